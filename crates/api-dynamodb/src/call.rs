@@ -11,10 +11,10 @@ use tenancy::action::Action;
 use tenancy::{Authorized, Principal, TableRef};
 use types::{AccountId, TableName};
 
-use crate::breaches::Breaches;
 use crate::config::Config;
 use crate::error::{ApiError, ApiResult, Code};
 use crate::names;
+use crate::validation::Breaches;
 use crate::wire::Text;
 
 /// A verified request.

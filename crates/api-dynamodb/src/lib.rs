@@ -7,7 +7,6 @@
 //!
 //! Not here: storage, permissions, how expressions are read. Which operations are not built says one list, in [`ops`].
 
-mod breaches;
 mod call;
 mod config;
 mod error;
@@ -18,6 +17,7 @@ mod names;
 mod ops;
 mod parameters;
 mod service;
+mod validation;
 mod wire;
 
 pub use config::{Config, Limits};

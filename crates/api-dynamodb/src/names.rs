@@ -1,8 +1,8 @@
 //! Names of tables and indexes: what AWS finds wrong with them, and how it measures them.
 //! <https://docs.aws.amazon.com/amazondynamodb/latest/developerguide/HowItWorks.NamingRulesDataTypes.html>
 
-use crate::breaches::{Breaches, quoted};
 use crate::error::ApiError;
+use crate::validation::{Breaches, quoted};
 
 const LEN_MIN: usize = 3;
 const LEN_MAX: usize = 255;

@@ -7,8 +7,8 @@ use tables::expression::legacy::{self, Expected, Operator};
 use tables::expression::{Condition, ExpressionKind, Path, Placeholders, Projection};
 use tables::value::{Item, Value};
 
-use crate::breaches::{Breaches, Names};
 use crate::error::{ApiError, ApiResult};
+use crate::validation::{Breaches, Names};
 use crate::wire::{Raw, RawError, RawItem};
 
 /// A parameter, and whether the request has it.

@@ -4,14 +4,14 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
-use connections::{BodyError, Budget, Reply, Share, receive};
 use crc_fast::{CrcAlgorithm, checksum};
+use front::signature::{Claim, Scope, SignatureError, SigningKeys};
+use front::{BodyError, Budget, Reply, Share, receive};
 use http::header::{self, HeaderName, HeaderValue};
 use http::request::Parts;
 use http::{HeaderMap, Method, Request, Response, StatusCode};
 use http_body::Body;
 use memchr::memchr3_iter;
-use sigv4::{Claim, Scope, SignatureError, SigningKeys};
 
 use crate::call::{Call, with_texts};
 use crate::config::Config;

@@ -5,16 +5,16 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use front::signature::{Scope, sign_request};
 use http::{Request, StatusCode};
 use http_body::{Body, Frame};
 use http_body_util::{BodyExt, Full, StreamBody};
 use keys::Keyring;
 use kv::Kv;
-use kv::lease::Writer;
+use kv::lease::BatchIds;
 use kv::memory::Memory;
 use runtime::Runtime;
 use serde_json::{Value as Json, json};
-use sigv4::{Scope, sign_request};
 use tables::engine::{Engine, EngineConfig};
 use tenancy::{AccessKey, Credentials, Gate, Keychain, Secret};
 use types::{AccessKeyId, AccountId, BatchId, SessionId, UnixMillis};
@@ -31,7 +31,7 @@ async fn service() -> Service {
     let (session, sequence) = (SessionId::new(1), AtomicU64::new(1));
     kv.open_session(session, "test", UnixMillis(0)).await.expect("it opens");
     let next = move || sequence.fetch_add(1, Ordering::Relaxed);
-    let writer: Writer = Arc::new(move || BatchId { session, sequence: next() });
+    let writer: BatchIds = Arc::new(move || BatchId { session, sequence: next() });
     let keychain = Keychain::new(kv.clone(), runtime.clone(), writer.clone());
     let keyring = Keyring::random(&*runtime.entropy);
     assert!(keychain.adopt(keyring).await.expect("answers"));

@@ -5,8 +5,8 @@ use types::{BucketName, ObjectKey};
 
 use crate::address::{clip, parse_bucket, parse_key};
 use crate::error::{ApiError, ApiResult};
-use crate::gate::only_header;
 use crate::query::decode_strict;
+use crate::request_checks::only_header;
 use crate::version;
 
 const NAME: &str = "x-amz-copy-source";

@@ -13,7 +13,7 @@ use crate::address::clip;
 use crate::body::RequestBody;
 use crate::dates::parse_http_date;
 use crate::error::{ApiError, ApiResult, Code};
-use crate::gate::only_header;
+use crate::request_checks::only_header;
 
 /// What a checksum algorithm is called.
 struct ChecksumNames {

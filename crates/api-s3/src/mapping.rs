@@ -10,8 +10,8 @@ use types::{ErrorKind, limits};
 
 use crate::dates::http_date;
 use crate::error::{ApiError, Code};
-use crate::gate::framed_otherwise;
 use crate::headers::no_such_class;
+use crate::request_checks::framed_otherwise;
 
 /// 503 that says what is the matter.
 fn unavailable(message: &'static str) -> ApiError {

@@ -15,11 +15,11 @@ use types::{BucketName, ObjectKey};
 use crate::address::{Host, Target};
 use crate::config::S3Config;
 use crate::error::{ApiError, ApiResult, Code};
-use crate::gate::{Admitted, Means};
 use crate::mapping;
 use crate::ops::Operation;
 use crate::parameters;
 use crate::query::Query;
+use crate::request_checks::{Admitted, Means};
 use crate::route::route;
 
 /// Headers that only a request for an object has.

@@ -7,7 +7,7 @@ use crate::address::Target;
 use crate::error::{ApiError, ApiResult, Code};
 use crate::ops::Operation;
 use crate::query::Query;
-use crate::{parameters, unbuilt, version};
+use crate::{not_implemented, parameters, version};
 
 /// Sub-resources that are built, and the operations that they belong to.
 const SUBRESOURCES: &[(&str, &[Operation])] = &[
@@ -49,7 +49,7 @@ pub(crate) fn route(
     query: &Query,
     headers: &HeaderMap,
 ) -> ApiResult<Operation> {
-    unbuilt::check_query(method, target, query)?;
+    not_implemented::check_query(method, target, query)?;
     let operation = match (target, read(method, target, query)?) {
         (_, Some(operation)) => operation,
         (Target::Service, None) => service(method)?,
@@ -74,7 +74,7 @@ pub(crate) fn route(
         return Err(ApiError::unbuilt("If-Match").detail("Header", "If-Match"));
     }
     parameters::check(method, operation, query)?;
-    unbuilt::check_headers(operation, headers)?;
+    not_implemented::check_headers(operation, headers)?;
     Ok(operation)
 }
 

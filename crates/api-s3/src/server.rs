@@ -3,7 +3,7 @@
 use std::io;
 use std::sync::Arc;
 
-use connections::Limits;
+use front::Limits;
 use futures::future::BoxFuture;
 use tokio::net::TcpListener;
 
@@ -29,8 +29,7 @@ pub fn serve(
 }
 
 /// Most headers of a request: as many as user metadata can have, with names of two letters, and the usual ones.
-const MAX_HEADERS: usize =
-    types::limits::USER_METADATA_MAX_BYTES / 2 + connections::HYPER_MAX_HEADERS;
+const MAX_HEADERS: usize = types::limits::USER_METADATA_MAX_BYTES / 2 + front::HYPER_MAX_HEADERS;
 
 async fn serve_until(
     listener: TcpListener,
@@ -50,7 +49,7 @@ async fn serve_until(
     let service = Arc::new(Service::new(config));
     tracing::info!(%address, "serving S3");
     let answer = move |request| service.clone().handle(request);
-    connections::serve(listener, limits, clock, TOO_MANY, answer, shutdown).await;
+    front::serve(listener, limits, clock, TOO_MANY, answer, shutdown).await;
     Ok(())
 }
 

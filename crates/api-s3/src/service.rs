@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use base64::Engine as _;
 use bytes::Bytes;
-use connections::Idle;
+use front::Idle;
 use http::header::{self, HeaderName, HeaderValue};
 use http::request::Parts;
 use http::{Method, Request, Response, StatusCode};
@@ -20,11 +20,11 @@ use crate::body::{ChunkSigner, RequestBody, Wire};
 use crate::call::{Call, Shared, TREE_MAX_BYTES};
 use crate::config::S3Config;
 use crate::error::{ApiError, ApiResult, Code};
-use crate::gate::{self, Admitted, BUCKET_REGION, Policy};
 use crate::health::{Health, metadata_check};
 use crate::misdirected;
 use crate::pages::Pages;
 use crate::reply::{Reply, ReplyBody, Sending};
+use crate::request_checks::{self, Admitted, BUCKET_REGION, Policy};
 use crate::telemetry::{Record, Telemetry};
 use crate::verifier::Verifier;
 use crate::wire::Lingering;
@@ -132,7 +132,7 @@ impl Service {
             return reply;
         }
         let now = self.shared.config.runtime.clock.now();
-        let admitted = gate::check(parts, now, &self.policy);
+        let admitted = request_checks::check(parts, now, &self.policy);
         record.phases.gate = record.elapsed();
         let admitted = admitted?;
         record.about(admitted.operation.name(), &admitted.target);

@@ -13,8 +13,8 @@ use tracing::Span;
 use tracing::field::Empty;
 
 use crate::address::Target;
-use crate::gate::only_header;
 use crate::reply::CannotComplete;
+use crate::request_checks::only_header;
 use crate::slow::SlowLog;
 
 const REQUESTS: &str = "undercroft_http_requests_total";

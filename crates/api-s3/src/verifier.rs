@@ -8,6 +8,7 @@
 
 use std::sync::Arc;
 
+use front::signature::version_2::is_signature;
 use http::header::{HeaderMap, HeaderName, HeaderValue};
 use http::request::Parts;
 use http::{Extensions, Method, Uri};
@@ -17,13 +18,12 @@ use s3s::route::S3Route;
 use s3s::service::{S3Service, S3ServiceBuilder};
 use s3s::validation::NameValidation;
 use s3s::{Body, S3, S3Request, S3Response, S3Result, s3_error};
-use sigv4::version_2::is_signature;
 use tenancy::{Credentials, Principal};
 
 use crate::error::{ApiError, ApiResult, Code};
-use crate::gate::{Admitted, Claim, Means};
 use crate::headers::latin1_text;
 use crate::ops::Operation;
+use crate::request_checks::{Admitted, Claim, Means};
 use crate::xml::Element;
 
 /// Verifies signatures.

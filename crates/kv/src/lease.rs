@@ -26,7 +26,7 @@ const PATH: &str = "/leases/";
 const TENDED_PER_TERM: u32 = 4;
 
 /// Who writes: gives a fresh id for a batch of the process's writer session.
-pub type Writer = Arc<dyn Fn() -> BatchId + Send + Sync>;
+pub type BatchIds = Arc<dyn Fn() -> BatchId + Send + Sync>;
 
 /// Who has a lease, as it is stored.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -80,7 +80,7 @@ struct Seen {
 pub struct Lease {
     kv: Arc<dyn Kv>,
     clock: Arc<dyn Clock>,
-    writer: Writer,
+    writer: BatchIds,
     label: String,
     term: Duration,
     keys: [Key; 2],
@@ -96,7 +96,7 @@ impl Lease {
     pub fn new(
         kv: Arc<dyn Kv>,
         clock: Arc<dyn Clock>,
-        writer: Writer,
+        writer: BatchIds,
         name: &str,
         label: &str,
         term: Duration,
@@ -143,7 +143,9 @@ impl Lease {
             batch.unchanged(beat_key.clone(), revisions[1]).put(holder_key.clone(), text);
         }
         batch.put(beat_key, Vec::new());
-        let Some(committed) = crate::settle(&*self.kv, id, batch).await? else { return Ok(None) };
+        let Some(committed) = crate::commit_known(&*self.kv, id, batch).await? else {
+            return Ok(None);
+        };
         self.seen = None;
         let revision = revisions[0].filter(|_| is_mine).unwrap_or(committed);
         Ok(Some(Held { key: holder_key, revision, until: begun + self.term }))
@@ -159,7 +161,7 @@ impl Lease {
         for key in self.keys.clone() {
             batch.write(Write::Delete(key));
         }
-        crate::settle(&*self.kv, (self.writer)(), batch).await.map(drop)
+        crate::commit_known(&*self.kv, (self.writer)(), batch).await.map(drop)
     }
 
     /// Who has the lease, for people. It may have been silent for long.
@@ -236,7 +238,7 @@ mod tests {
             Self { kv: Memory::with_clock(clock.clone(), Duration::from_secs(60)), clock }
         }
 
-        async fn writer(&self, session: u64) -> Writer {
+        async fn writer(&self, session: u64) -> BatchIds {
             let session = SessionId::new(session);
             self.kv.open_session(session, "test", UnixMillis(0)).await.expect("opens");
             let sequence = AtomicU64::new(0);
@@ -258,7 +260,7 @@ mod tests {
     }
 
     /// Whether a batch with this guard commits.
-    async fn write(bed: &Bed, writer: &Writer, guard: Guard) -> bool {
+    async fn write(bed: &Bed, writer: &BatchIds, guard: Guard) -> bool {
         let mut batch = Batch::default();
         batch.guard(guard).put(Key::control("/plan").expect("a key"), "x");
         let outcome = bed.kv.commit(writer(), batch).await.expect("answers");

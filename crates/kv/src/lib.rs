@@ -16,6 +16,7 @@
 
 mod batch;
 mod codec;
+mod commit_known;
 pub mod conformance;
 pub mod control;
 mod cursor;
@@ -33,7 +34,6 @@ pub mod postgres;
 mod powercut;
 pub mod raft;
 pub mod remote;
-mod settle;
 #[cfg(all(test, target_os = "linux"))]
 mod small_disk_tests;
 pub mod transfer;
@@ -45,9 +45,9 @@ use bytes::Bytes;
 use types::{BatchId, ErrorKind, Revision, SessionId, UnixMillis};
 
 pub use batch::{Batch, BatchTooLarge, Guard, Write, decode_counter, encode_counter};
+pub use commit_known::commit_known;
 pub use cursor::Cursor;
 pub use key::{CONTROL_SPACE, DATA_SPACE, InvalidKey, Key, KeyRange, decode_text, encode_text};
-pub use settle::settle;
 
 /// A value and the revision of the batch that put it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use net::{
-    Authority, Carrier, Compacted, Deadlines, DriveState, DriveStatus, Frame, Listener,
-    LocalCarrier, NodeAddress, Presence, RemoteCarrier, RouteTable, Routes, ScrubBudget,
-    ScrubSlice, ServeLimits, Server, Service, ShardError, ShardHeader, ShardId, ShardServer,
+    Authority, Compacted, Deadlines, DriveState, DriveStatus, Frame, Listener, LocalTransport,
+    NodeAddress, Presence, RemoteTransport, RouteTable, Routes, ScrubBudget, ScrubSlice,
+    ServeLimits, Server, Service, ShardError, ShardHeader, ShardId, ShardServer, ShardTransport,
     ShardWriter, Transport,
 };
 use runtime::{Clock, RealClock};
@@ -33,7 +33,7 @@ async fn main() {
     let gib = arguments.next().and_then(Result::ok).unwrap_or(4);
     let at_once = arguments.next().and_then(Result::ok).unwrap_or(2).max(1);
     let clock: Arc<dyn Clock> = Arc::new(RealClock::new());
-    let nothing: Arc<dyn Carrier> = Arc::new(Nothing { frames: sample() });
+    let nothing: Arc<dyn ShardTransport> = Arc::new(Nothing { frames: sample() });
 
     let authority = Authority::create("cost").expect("made");
     let day = Duration::from_secs(86_400);
@@ -49,17 +49,17 @@ async fn main() {
         let (host, port) = ("127.0.0.1".to_owned(), listener.address().port());
         let address = NodeAddress { transport, host, port };
         let link = net::link(address, NODE, Service::Shards, &tls, clock.clone()).expect("a link");
-        Arc::new(RemoteCarrier::new(link, clock.clone(), Deadlines::default()))
+        Arc::new(RemoteTransport::new(link, clock.clone(), Deadlines::default()))
     };
     // As a gateway reaches a drive of its own.
-    let local = Routes::new(Arc::new(LocalCarrier::new(HashMap::new())));
+    let local = Routes::new(Arc::new(LocalTransport::new(HashMap::new())));
     let (drives, nodes) = (HashMap::from([(DRIVE, NODE)]), HashMap::from([(NODE, nothing)]));
     local.replace(RouteTable { drives, nodes });
 
     println!("{gib} GiB each way, {at_once} shards at once");
     println!("| carrier | write CPU-s/GB | write GB/s | read CPU-s/GB | read GB/s |");
     println!("|---|---|---|---|---|");
-    let carriers: [(&str, Arc<dyn Carrier>); 3] = [
+    let carriers: [(&str, Arc<dyn ShardTransport>); 3] = [
         ("local", Arc::new(local)),
         ("gRPC", remote(Transport::Grpc)),
         ("QUIC", remote(Transport::Quic)),
@@ -91,10 +91,10 @@ fn cpu_seconds() -> f64 {
 }
 
 async fn move_bytes<F: Future<Output = ()> + Send + 'static>(
-    carrier: &Arc<dyn Carrier>,
+    carrier: &Arc<dyn ShardTransport>,
     mib: u64,
     at_once: u64,
-    shard: fn(Arc<dyn Carrier>, u64) -> F,
+    shard: fn(Arc<dyn ShardTransport>, u64) -> F,
 ) {
     let share = mib / at_once;
     let tasks: Vec<_> = (0..at_once).map(|_| tokio::spawn(shard(carrier.clone(), share))).collect();
@@ -103,7 +103,7 @@ async fn move_bytes<F: Future<Output = ()> + Send + 'static>(
     }
 }
 
-async fn write(carrier: Arc<dyn Carrier>, mib: u64) {
+async fn write(carrier: Arc<dyn ShardTransport>, mib: u64) {
     let frames = sample();
     let mut writer = carrier.create(DRIVE, header(mib)).await.expect("begun");
     for _ in 0..mib {
@@ -112,7 +112,7 @@ async fn write(carrier: Arc<dyn Carrier>, mib: u64) {
     writer.commit().await.expect("committed");
 }
 
-async fn read(carrier: Arc<dyn Carrier>, mib: u64) {
+async fn read(carrier: Arc<dyn ShardTransport>, mib: u64) {
     let id = header(mib).id;
     for step in 0..mib {
         let frames = carrier.read(DRIVE, id, step * STEP, STEP as u32).await.expect("read");
@@ -138,7 +138,7 @@ struct Nothing {
 }
 
 #[async_trait::async_trait]
-impl Carrier for Nothing {
+impl ShardTransport for Nothing {
     async fn create(&self, _: DriveId, _: ShardHeader) -> Result<Box<dyn ShardWriter>, ShardError> {
         Ok(Box::new(Sink))
     }

@@ -11,7 +11,7 @@ use types::{DriveId, RefillId};
 /// Frames are sealed by the writing gateway and verified by the reading one, so a carrier and a drive are
 /// never trusted with the bytes.
 #[async_trait::async_trait]
-pub trait Carrier: Send + Sync + 'static {
+pub trait ShardTransport: Send + Sync + 'static {
     /// Begins a shard on `drive`. Refused at once when the drive is away, suspect or full.
     async fn create(
         &self,

@@ -1,17 +1,17 @@
-//! What every [`Carrier`] has to do: called in one line by the tests of each.
+//! What every [`ShardTransport`] has to do: called in one line by the tests of each.
 
 use bytes::Bytes;
 use shards::{DriveState, Frame, Presence, ScrubBudget, ShardError, ShardHeader, ShardId};
 use types::limits::FRAME_BYTES;
 use types::{BlobId, CopyId, DriveId, SessionId};
 
-use crate::Carrier;
+use crate::ShardTransport;
 
 /// Runs the suite on `drive`, which is up, has no shards and room for 32 MiB; `away` is no drive of the carrier.
 ///
 /// # Panics
 /// When the carrier does not conform.
-pub async fn run(carrier: &dyn Carrier, drive: DriveId, away: DriveId) {
+pub async fn run(carrier: &dyn ShardTransport, drive: DriveId, away: DriveId) {
     let headers: Vec<ShardHeader> =
         [0, 1, 5000, 70_000, 3_000_000].into_iter().zip(1..).map(|(l, n)| header(n, l)).collect();
     for header in &headers {
@@ -46,7 +46,7 @@ fn frames(header: &ShardHeader) -> Vec<Frame> {
 }
 
 async fn write(
-    carrier: &dyn Carrier,
+    carrier: &dyn ShardTransport,
     drive: DriveId,
     header: &ShardHeader,
 ) -> Result<(), ShardError> {
@@ -57,7 +57,7 @@ async fn write(
     writer.commit().await
 }
 
-async fn read_back(carrier: &dyn Carrier, drive: DriveId, header: &ShardHeader) {
+async fn read_back(carrier: &dyn ShardTransport, drive: DriveId, header: &ShardHeader) {
     assert_eq!(carrier.header(drive, header.id).await.as_ref(), Ok(header));
     let all = frames(header);
     let read = carrier.read(drive, header.id, 0, 1000).await.expect("frames");
@@ -68,7 +68,7 @@ async fn read_back(carrier: &dyn Carrier, drive: DriveId, header: &ShardHeader) 
     assert_eq!(carrier.read(drive, header.id, header.frames(), 1).await, Ok(Vec::new()));
 }
 
-async fn listing(carrier: &dyn Carrier, drive: DriveId, headers: &[ShardHeader]) {
+async fn listing(carrier: &dyn ShardTransport, drive: DriveId, headers: &[ShardHeader]) {
     let mut after = None;
     for page in headers.chunks(2) {
         let listed = carrier.list(drive, after, 2).await.expect("a page");
@@ -82,7 +82,7 @@ async fn listing(carrier: &dyn Carrier, drive: DriveId, headers: &[ShardHeader])
 }
 
 /// What the drive has is seen whole, in slices and by asking for it, and compaction changes nothing of that.
-async fn upkeep(carrier: &dyn Carrier, drive: DriveId, headers: &[ShardHeader]) {
+async fn upkeep(carrier: &dyn ShardTransport, drive: DriveId, headers: &[ShardHeader]) {
     let ids = headers.iter().map(|header| header.id).chain([header(51, 9).id]).collect();
     let mut expected = vec![Presence::Whole; headers.len()];
     expected.push(Presence::Absent);
@@ -104,7 +104,7 @@ async fn upkeep(carrier: &dyn Carrier, drive: DriveId, headers: &[ShardHeader]) 
     assert_eq!(seen, headers);
 }
 
-async fn refusals(carrier: &dyn Carrier, drive: DriveId) {
+async fn refusals(carrier: &dyn ShardTransport, drive: DriveId) {
     for len in [5000, 2_000_000] {
         let header = header(50, len);
         let misuse = Err(ShardError::Misuse(header.id));
@@ -118,7 +118,7 @@ async fn refusals(carrier: &dyn Carrier, drive: DriveId) {
     }
 }
 
-async fn absence(carrier: &dyn Carrier, away: DriveId, headers: &[ShardHeader]) {
+async fn absence(carrier: &dyn ShardTransport, away: DriveId, headers: &[ShardHeader]) {
     let Some(header) = headers.first() else { return };
     assert_eq!(write(carrier, away, header).await, Err(ShardError::Away(away)));
     assert_eq!(carrier.read(away, header.id, 0, 1).await, Err(ShardError::Away(away)));

@@ -4,9 +4,9 @@
 //! certificate of the cluster's own authority; a host that has none can do nothing but ask for one ([`join_link`]).
 //! By [`Gossip`] they know who of them is alive.
 //!
-//! Shards travel by a [`Carrier`]. In one process that is a direct call that copies nothing ([`LocalCarrier`]); between
-//! machines it is a service as any other ([`RemoteCarrier`], answered by a [`ShardServer`]). [`Routes`] knows which way leads
-//! to which drive. Engines see [`Carrier`] and never a drive's store; what they need of its vocabulary is re-exported here.
+//! Shards travel by a [`ShardTransport`]. In one process that is a direct call that copies nothing ([`LocalTransport`]); between
+//! machines it is a service as any other ([`RemoteTransport`], answered by a [`ShardServer`]). [`Routes`] knows which way leads
+//! to which drive. Engines see [`ShardTransport`] and never a drive's store; what they need of its vocabulary is re-exported here.
 
 mod address;
 mod carrier;
@@ -35,15 +35,15 @@ use rustls::pki_types::ServerName;
 use types::NodeId;
 
 pub use address::{InvalidAddress, NodeAddress, Transport};
-pub use carrier::{Carrier, ShardWriter};
+pub use carrier::{ShardTransport, ShardWriter};
 pub use fingerprint::{Fingerprint, InvalidFingerprint};
 pub use gossip::{Facts, Gossip, Membership, NodeStatus, TooManyFacts};
 pub use identity::{Authority, Identity, IdentityError, PendingKey};
 pub use limits::{Deadlines, ServeLimits};
 pub use link::{Call, Link, LinkError, Message, Refusal};
 pub use listen::Listener;
-pub use local::LocalCarrier;
-pub use remote::RemoteCarrier;
+pub use local::LocalTransport;
+pub use remote::RemoteTransport;
 pub use routes::{RouteTable, Routes};
 pub use serve::{Admits, Answer, Join, Server};
 pub use service::Service;

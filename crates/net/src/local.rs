@@ -10,16 +10,16 @@ use shards::{
 };
 use types::{DriveId, RefillId};
 
-use crate::{Carrier, ShardWriter};
+use crate::{ShardTransport, ShardWriter};
 
 /// Serves requests on the drives of this process. A drive that it does not have is away.
-pub struct LocalCarrier {
+pub struct LocalTransport {
     stores: Arc<Stores>,
 }
 
 type Stores = RwLock<HashMap<DriveId, Arc<Store>>>;
 
-impl LocalCarrier {
+impl LocalTransport {
     /// A carrier to `stores`.
     pub fn new(stores: HashMap<DriveId, Arc<Store>>) -> Self {
         Self { stores: Arc::new(RwLock::new(stores)) }
@@ -52,7 +52,7 @@ impl LocalCarrier {
 }
 
 #[async_trait::async_trait]
-impl Carrier for LocalCarrier {
+impl ShardTransport for LocalTransport {
     async fn create(
         &self,
         drive: DriveId,

@@ -20,16 +20,16 @@ use crate::link::{Call, Link, LinkError, within};
 use crate::wire::{
     self, Answer, Ask, Failure, Feed, List, Malformed, Operation, Read, Request, Scrub,
 };
-use crate::{Carrier, ShardWriter};
+use crate::{ShardTransport, ShardWriter};
 
 /// Carries shard operations over a [`Link`] to the drives of one node.
-pub struct RemoteCarrier {
+pub struct RemoteTransport {
     link: Arc<dyn Link>,
     clock: Arc<dyn Clock>,
     deadlines: Deadlines,
 }
 
-impl RemoteCarrier {
+impl RemoteTransport {
     /// A carrier over `link`, which leads to [`Service::Shards`](crate::Service::Shards). Nothing is connected before the
     /// first call.
     pub fn new(link: Arc<dyn Link>, clock: Arc<dyn Clock>, deadlines: Deadlines) -> Self {
@@ -157,7 +157,7 @@ fn heard(drive: DriveId) -> impl FnOnce(Failure) -> ShardError {
 }
 
 #[async_trait::async_trait]
-impl Carrier for RemoteCarrier {
+impl ShardTransport for RemoteTransport {
     async fn create(
         &self,
         drive: DriveId,

@@ -10,11 +10,11 @@ use shards::{
 };
 use types::{DriveId, NodeId, RefillId};
 
-use crate::{Carrier, ShardWriter};
+use crate::{ShardTransport, ShardWriter};
 
 /// Sends each call to the node that has the drive.
 pub struct Routes {
-    here: Arc<dyn Carrier>,
+    here: Arc<dyn ShardTransport>,
     table: RwLock<Arc<RouteTable>>,
 }
 
@@ -24,12 +24,12 @@ pub struct RouteTable {
     /// Drives of other nodes. What is not among them is looked for in this process.
     pub drives: HashMap<DriveId, NodeId>,
     /// The other nodes. Drives of one that is missing here are away.
-    pub nodes: HashMap<NodeId, Arc<dyn Carrier>>,
+    pub nodes: HashMap<NodeId, Arc<dyn ShardTransport>>,
 }
 
 impl Routes {
     /// Routes to the drives of this process alone.
-    pub fn new(here: Arc<dyn Carrier>) -> Self {
+    pub fn new(here: Arc<dyn ShardTransport>) -> Self {
         Self { here, table: RwLock::default() }
     }
 
@@ -43,7 +43,7 @@ impl Routes {
         *self.table.write() = Arc::new(table);
     }
 
-    fn to(&self, drive: DriveId) -> Result<Arc<dyn Carrier>, ShardError> {
+    fn to(&self, drive: DriveId) -> Result<Arc<dyn ShardTransport>, ShardError> {
         let table = self.table.read();
         match table.drives.get(&drive) {
             None => Ok(self.here.clone()),
@@ -53,7 +53,7 @@ impl Routes {
 }
 
 #[async_trait::async_trait]
-impl Carrier for Routes {
+impl ShardTransport for Routes {
     async fn create(
         &self,
         drive: DriveId,

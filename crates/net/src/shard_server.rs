@@ -11,7 +11,7 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use types::limits::FRAME_BYTES;
 use types::{DriveId, NodeId, RefillId};
 
-use crate::Carrier;
+use crate::ShardTransport;
 use crate::limits::{MESSAGE_FRAMES, PAGE_MAX, READ_FRAMES, SLICE_MAX, ServeLimits};
 use crate::link::{Call, LinkError, Message, within};
 use crate::wire::{self, Answer, Ask, Empty, Failure, Feed, Operation, Read, Reply};
@@ -21,7 +21,7 @@ const UNIT_BYTES: usize = 1024;
 
 /// Answers shard operations: [`Service::Shards`](crate::Service::Shards).
 pub struct ShardServer {
-    carrier: Arc<dyn Carrier>,
+    carrier: Arc<dyn ShardTransport>,
     clock: Arc<dyn Clock>,
     limits: ServeLimits,
     room: Semaphore,
@@ -38,7 +38,11 @@ impl crate::Answer for ShardServer {
 
 impl ShardServer {
     /// Answers on `carrier`, which is the local one: calls are not passed on to third nodes.
-    pub fn new(carrier: Arc<dyn Carrier>, clock: Arc<dyn Clock>, limits: ServeLimits) -> Self {
+    pub fn new(
+        carrier: Arc<dyn ShardTransport>,
+        clock: Arc<dyn Clock>,
+        limits: ServeLimits,
+    ) -> Self {
         let room = Semaphore::new(limits.bytes_under_way.div_ceil(UNIT_BYTES));
         Self { carrier, clock, limits, room }
     }
@@ -174,7 +178,7 @@ mod tests {
 
     use super::*;
     use crate::wire::Request;
-    use crate::{Answer as _, LocalCarrier};
+    use crate::{Answer as _, LocalTransport};
 
     /// Says one thing, and hears the answers.
     struct Once {
@@ -204,7 +208,7 @@ mod tests {
         let says = Some(wire::pack(&request).pieces.concat().into());
         let heard = Arc::<Mutex<Vec<Bytes>>>::default();
         let call = Box::new(Once { says, heard: heard.clone() });
-        let carrier = Arc::new(LocalCarrier::new(HashMap::new()));
+        let carrier = Arc::new(LocalTransport::new(HashMap::new()));
         let server =
             ShardServer::new(carrier, Arc::new(SimClock::default()), ServeLimits::default());
         server.answer(NodeId::new(1), call).await;

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use net::{Carrier, DriveState, Frame, LocalCarrier, ShardError, ShardHeader, ShardId};
+use net::{DriveState, Frame, LocalTransport, ShardError, ShardHeader, ShardId, ShardTransport};
 use runtime::Runtime;
 use runtime::disk::SimDisk;
 use shards::{DRIVE_VERSION, Identity, Store, StoreOptions};
@@ -30,13 +30,13 @@ fn store() -> Arc<Store> {
 
 #[tokio::test]
 async fn it_conforms() {
-    let carrier = LocalCarrier::new(HashMap::from([(DRIVE, store())]));
+    let carrier = LocalTransport::new(HashMap::from([(DRIVE, store())]));
     net::conformance::run(&carrier, DRIVE, DriveId::new(6)).await;
 }
 
 #[tokio::test]
 async fn a_detached_drive_is_away_until_it_is_attached_again() {
-    let carrier = LocalCarrier::new(HashMap::from([(DRIVE, store())]));
+    let carrier = LocalTransport::new(HashMap::from([(DRIVE, store())]));
     let id = ShardId {
         blob: BlobId { session: SessionId::new(1), sequence: 1 },
         index: 0,

@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use net::{
-    Authority, Carrier, Deadlines, DriveState, Frame, Listener, LocalCarrier, NodeAddress,
-    RemoteCarrier, RouteTable, Routes, ScrubBudget, ServeLimits, Server, Service, ShardError,
-    ShardHeader, ShardId, ShardServer, Tls, Transport,
+    Authority, Deadlines, DriveState, Frame, Listener, LocalTransport, NodeAddress,
+    RemoteTransport, RouteTable, Routes, ScrubBudget, ServeLimits, Server, Service, ShardError,
+    ShardHeader, ShardId, ShardServer, ShardTransport, Tls, Transport,
 };
 use probe::{Mode, Probe};
 use quinn::crypto::rustls::QuicClientConfig;
@@ -57,12 +57,12 @@ impl Pair {
         Self { transport, gateway: tls(&authority, GATEWAY), data, pem }
     }
 
-    async fn serve(&self, carrier: Arc<dyn Carrier>) -> Listener {
+    async fn serve(&self, carrier: Arc<dyn ShardTransport>) -> Listener {
         self.serve_at(0, carrier).await
     }
 
     /// The port may still be held by a listener that was just dropped.
-    async fn serve_at(&self, port: u16, carrier: Arc<dyn Carrier>) -> Listener {
+    async fn serve_at(&self, port: u16, carrier: Arc<dyn ShardTransport>) -> Listener {
         let limits = ServeLimits::default();
         let shards = Arc::new(ShardServer::new(carrier, clock(), limits));
         let server = Server::new(limits, Arc::new(|_| true)).with(Service::Shards, shards);
@@ -78,7 +78,7 @@ impl Pair {
         }
     }
 
-    fn carrier(&self, port: u16, deadlines: Deadlines) -> RemoteCarrier {
+    fn carrier(&self, port: u16, deadlines: Deadlines) -> RemoteTransport {
         carrier(self.transport, port, &self.gateway, DATA, deadlines)
     }
 }
@@ -89,10 +89,10 @@ fn carrier(
     tls: &Tls,
     to: NodeId,
     deadlines: Deadlines,
-) -> RemoteCarrier {
+) -> RemoteTransport {
     let address = NodeAddress { transport, host: "127.0.0.1".to_owned(), port };
     let link = net::link(address, to, Service::Shards, tls, clock()).expect("a link");
-    RemoteCarrier::new(link, clock(), deadlines)
+    RemoteTransport::new(link, clock(), deadlines)
 }
 
 /// For what never comes.
@@ -101,7 +101,7 @@ fn short() -> Deadlines {
     Deadlines { status: short, ask: short, transfer: short, commit: short, work: short }
 }
 
-fn store() -> Arc<dyn Carrier> {
+fn store() -> Arc<dyn ShardTransport> {
     let disk = Arc::new(SimDisk::new(128 << 20, 1));
     let identity = Identity {
         v: DRIVE_VERSION,
@@ -114,7 +114,7 @@ fn store() -> Arc<dyn Carrier> {
     let options =
         StoreOptions { high_watermark: 1.0, min_free_bytes: 0, ..StoreOptions::default() };
     let store = Store::open(disk, Runtime::simulated(1), Path::new("/d"), options);
-    Arc::new(LocalCarrier::new(HashMap::from([(DRIVE, store.expect("opened"))])))
+    Arc::new(LocalTransport::new(HashMap::from([(DRIVE, store.expect("opened"))])))
 }
 
 fn header(sequence: u64, frames: u64) -> ShardHeader {
@@ -144,7 +144,7 @@ async fn routes_conform(transport: Transport) {
     let pair = Pair::new(transport);
     let listener = pair.serve(store()).await;
     let remote = Arc::new(pair.carrier(listener.address().port(), Deadlines::default()));
-    let routes = Routes::new(Arc::new(LocalCarrier::new(HashMap::new())));
+    let routes = Routes::new(Arc::new(LocalTransport::new(HashMap::new())));
     assert_eq!(routes.status(DRIVE).await.state, DriveState::Away);
     let (drives, nodes) = (HashMap::from([(DRIVE, DATA)]), HashMap::new());
     routes.replace(RouteTable { drives, nodes });
@@ -217,7 +217,7 @@ async fn who_shows_no_certificate_is_refused(transport: Transport) {
     assert_eq!(probe.calls(), 0);
 }
 
-async fn every_method_fails(carrier: &dyn Carrier) {
+async fn every_method_fails(carrier: &dyn ShardTransport) {
     let (header, away) = (header(1, 1), ShardError::Away(DRIVE));
     assert_eq!(carrier.create(DRIVE, header).await.err(), Some(away.clone()));
     assert_eq!(carrier.read(DRIVE, header.id, 0, 1).await, Err(away.clone()));

@@ -26,7 +26,7 @@ use blob::{BlobStore, StoredBlob};
 use bytes::Bytes;
 use digest::Hasher;
 use futures::{StreamExt, TryStreamExt};
-use net::LocalCarrier;
+use net::LocalTransport;
 use placement::{Drive, DriveRole, Layout};
 use runtime::Runtime;
 use runtime::disk::RealDisk;
@@ -96,7 +96,7 @@ async fn measure(dir: &Path, arguments: &Arguments) {
     status.lines().filter(|line| line.starts_with("VmHWM")).for_each(|line| println!("{line}"));
 }
 
-fn open(dir: &Path, geometry: erasure::Geometry) -> (BlobStore, Arc<LocalCarrier>) {
+fn open(dir: &Path, geometry: erasure::Geometry) -> (BlobStore, Arc<LocalTransport>) {
     let runtime = Runtime::real();
     let mut drives = Vec::new();
     let mut stores = HashMap::new();
@@ -122,7 +122,7 @@ fn open(dir: &Path, geometry: erasure::Geometry) -> (BlobStore, Arc<LocalCarrier
     }
     let layout = Layout { drives, ..Layout::empty() };
     let session = SessionId::new(1);
-    let carrier = Arc::new(LocalCarrier::new(stores));
+    let carrier = Arc::new(LocalTransport::new(stores));
     let store = BlobStore::new(carrier.clone(), layout, geometry, runtime, session, 256 << 20);
     (store, carrier)
 }

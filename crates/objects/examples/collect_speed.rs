@@ -14,7 +14,7 @@ use erasure::Geometry;
 use futures::{StreamExt as _, stream};
 use kv::Kv;
 use kv::lsm::{Lsm, LsmOptions};
-use net::LocalCarrier;
+use net::LocalTransport;
 use objects::{
     DeclaredDigests, Engine, EngineConfig, ObjectHeaders, PutRequest, UpkeepOptions,
     WriteConditions,
@@ -137,7 +137,7 @@ async fn open(dir: &Path) -> World {
         Lsm::open(&meta, runtime.clone(), LsmOptions::default()).expect("the metadata store");
     let config = EngineConfig {
         kv: kv.clone(),
-        carrier: Arc::new(LocalCarrier::new(stores)),
+        carrier: Arc::new(LocalTransport::new(stores)),
         geometry: Geometry::default_for(layout.drives.len()),
         layout,
         throttle: Arc::new(Throttle::new(runtime.clock.clone(), 1.0)),

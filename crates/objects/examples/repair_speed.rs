@@ -15,7 +15,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures::StreamExt as _;
 use kv::lsm::{Lsm, LsmOptions};
-use net::LocalCarrier;
+use net::LocalTransport;
 use objects::*;
 use placement::{Drive, DriveRole, Layout};
 use runtime::disk::RealDisk;
@@ -29,7 +29,7 @@ const CLIENTS: usize = 4;
 
 struct World {
     engine: Engine,
-    carrier: Arc<LocalCarrier>,
+    carrier: Arc<LocalTransport>,
     gate: Gate,
     principal: Principal,
 }
@@ -233,7 +233,7 @@ async fn open(dir: &Path) -> World {
             path_hint: String::new(),
         });
     }
-    let carrier = Arc::new(LocalCarrier::new(stores));
+    let carrier = Arc::new(LocalTransport::new(stores));
     let config = EngineConfig {
         kv: kv.clone(),
         carrier: carrier.clone(),

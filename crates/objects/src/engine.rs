@@ -8,7 +8,7 @@ use std::time::Duration;
 use erasure::{BlobShape, Geometry};
 use futures::StreamExt as _;
 use kv::{Key, Kv, SessionInfo};
-use net::{Carrier, DriveState, DriveStatus};
+use net::{DriveState, DriveStatus, ShardTransport};
 use placement::{DriveRole, Layout};
 use runtime::{Runtime, Throttle, Worker};
 use tokio::sync::watch;
@@ -33,7 +33,7 @@ pub struct EngineConfig {
     /// Where every record is.
     pub kv: Arc<dyn Kv>,
     /// The way to the drives.
-    pub carrier: Arc<dyn Carrier>,
+    pub carrier: Arc<dyn ShardTransport>,
     /// Which drives there are. [`Engine::set_layout`] changes it later.
     pub layout: Layout,
     /// How new blobs are cut, unless their storage class says otherwise.
@@ -125,7 +125,7 @@ pub(crate) struct Inner {
     pub(crate) upkeep: upkeep::Shared,
     pub(crate) scrub: scrub::Figures,
     pub(crate) collect: collect::Shared,
-    pub(crate) carrier: Arc<dyn Carrier>,
+    pub(crate) carrier: Arc<dyn ShardTransport>,
     pub(crate) classes: Classes,
     region: String,
     session: SessionId,

@@ -2,7 +2,7 @@
 //!
 //! It knows no HTTP, XML or S3 wire form. What it is asked for comes as typed requests, what it may do it as
 //! by a proof from `tenancy`, and the resource is always the proof's. The bytes go to drives through
-//! `net::Carrier`; everything small is a record in `kv`, whose key space is [`schema::Kind`].
+//! `net::ShardTransport`; everything small is a record in `kv`, whose key space is [`schema::Kind`].
 
 mod audit;
 mod blob;

@@ -10,7 +10,7 @@ use erasure::Geometry;
 use kv::interpose::Interposed;
 use kv::memory::Memory;
 use kv::{Kv as _, KvError};
-use net::{Carrier, Deadlines, LocalCarrier, RemoteCarrier, RouteTable, Routes};
+use net::{Deadlines, LocalTransport, RemoteTransport, RouteTable, Routes, ShardTransport};
 use objects::{Engine, EngineConfig, UpkeepOptions};
 use parking_lot::Mutex;
 use placement::Layout;
@@ -73,11 +73,11 @@ impl Gateway {
             commit: Duration::from_secs(10),
             work: Duration::from_secs(10),
         };
-        let to = |node: &NodeId| -> (NodeId, Arc<dyn Carrier>) {
+        let to = |node: &NodeId| -> (NodeId, Arc<dyn ShardTransport>) {
             let link = network.link(id, *node);
-            (*node, Arc::new(RemoteCarrier::new(link, clock.clone(), deadlines)))
+            (*node, Arc::new(RemoteTransport::new(link, clock.clone(), deadlines)))
         };
-        let carrier = Routes::new(Arc::new(LocalCarrier::new(Default::default())));
+        let carrier = Routes::new(Arc::new(LocalTransport::new(Default::default())));
         let nodes = places.iter().map(|(_, node)| to(node)).collect();
         carrier.replace(RouteTable { drives: places.iter().copied().collect(), nodes });
         let wire = Wire::new(env.clone(), store.clone(), *weakness, spare.clone());

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use net::{LocalCarrier, ScrubBudget, ServeLimits, ShardId, ShardServer};
+use net::{LocalTransport, ScrubBudget, ServeLimits, ShardId, ShardServer};
 use parking_lot::Mutex;
 use runtime::disk::{Disk, Fault, SimDisk};
 use runtime::{Runtime, SimEntropy};
@@ -29,7 +29,7 @@ pub(crate) struct Machine {
     runtime: Runtime,
     disks: Mutex<BTreeMap<DriveId, SimDisk>>,
     /// While it runs.
-    carrier: Mutex<Option<Arc<LocalCarrier>>>,
+    carrier: Mutex<Option<Arc<LocalTransport>>>,
     /// Whether its disks only say that they sync.
     lies: AtomicBool,
     /// Disks whose power is about to fail, and the last call that each does.
@@ -113,7 +113,7 @@ impl Machine {
         }
         let drives = self.drives().into_iter();
         let stores = drives.filter_map(|drive| Some((drive, self.open(drive)?))).collect();
-        let carrier = Arc::new(LocalCarrier::new(stores));
+        let carrier = Arc::new(LocalTransport::new(stores));
         let (clock, limits) = (self.runtime.clock.clone(), ServeLimits::default());
         let server = Arc::new(ShardServer::new(carrier.clone(), clock, limits));
         *self.carrier.lock() = Some(carrier);
@@ -195,7 +195,7 @@ impl Machine {
     }
 
     /// The way to its drives from inside, while it runs.
-    pub(crate) fn carrier(&self) -> Option<Arc<LocalCarrier>> {
+    pub(crate) fn carrier(&self) -> Option<Arc<LocalTransport>> {
         self.carrier.lock().clone()
     }
 

@@ -11,8 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use keys::{Keyring, TokenHash, hex};
-use kv::lease::Writer;
-use kv::{Batch, Direction, Guard, Key, KeyRange, Kv, KvError, Write, settle};
+use kv::lease::BatchIds;
+use kv::{Batch, Direction, Guard, Key, KeyRange, Kv, KvError, Write, commit_known};
 use runtime::Runtime;
 use serde::{Deserialize, Serialize};
 use types::{AccessKeyId, AccountId, ErrorKind, Revision, UnixMillis, limits};
@@ -111,7 +111,7 @@ impl AccessKeyError {
 pub struct AccessKeys {
     kv: Arc<dyn Kv>,
     runtime: Runtime,
-    writer: Writer,
+    writer: BatchIds,
     keychain: Keychain,
     credentials: Credentials,
 }
@@ -121,7 +121,7 @@ impl AccessKeys {
     pub fn new(
         kv: Arc<dyn Kv>,
         runtime: Runtime,
-        writer: Writer,
+        writer: BatchIds,
         keychain: Keychain,
         credentials: Credentials,
     ) -> Self {
@@ -260,7 +260,7 @@ impl AccessKeys {
     }
 
     async fn commit(&self, batch: Batch) -> Result<Option<Revision>, KvError> {
-        settle(&*self.kv, (self.writer)(), batch).await
+        commit_known(&*self.kv, (self.writer)(), batch).await
     }
 
     /// Whether anybody can sign for an account: with one of these keys, or with one of the configuration.

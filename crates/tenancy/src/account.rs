@@ -3,8 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
-use kv::lease::Writer;
-use kv::{Batch, Direction, Guard, Key, KeyRange, Kv, KvError, Outcome, Write, settle};
+use kv::lease::BatchIds;
+use kv::{Batch, Direction, Guard, Key, KeyRange, Kv, KvError, Outcome, Write, commit_known};
 use runtime::Runtime;
 use serde::{Deserialize, Serialize};
 use types::{AccountId, BatchId, ErrorKind, Revision, TenantName, UnixMillis};
@@ -179,7 +179,7 @@ pub async fn called(kv: &dyn Kv, tenant: &Tenant) -> Result<Account, TenantError
 pub async fn create(
     kv: &dyn Kv,
     runtime: &Runtime,
-    writer: &Writer,
+    writer: &BatchIds,
     tenant: &Tenant,
 ) -> Result<Account, TenantError> {
     const NUMBERS: u64 = 1_000_000_000_000;
@@ -198,7 +198,7 @@ pub async fn create(
             let key = name_key(name)?;
             batch.unchanged(key.clone(), None).put(key, id.to_string().into_bytes());
         }
-        if settle(kv, writer(), batch).await?.is_some() {
+        if commit_known(kv, writer(), batch).await?.is_some() {
             return Ok(account);
         }
         match called(kv, tenant).await {
@@ -235,7 +235,7 @@ pub async fn list(kv: &dyn Kv) -> Result<Vec<Account>, KvError> {
 /// [`TenantError`].
 pub async fn delete<F>(
     kv: &dyn Kv,
-    writer: &Writer,
+    writer: &BatchIds,
     tenant: &Tenant,
     has_keys: impl Fn(AccountId) -> F + Send,
 ) -> Result<(), TenantError>
@@ -263,7 +263,7 @@ where
         if let Some(name) = &account.name {
             batch.write(Write::Delete(name_key(name)?));
         }
-        if settle(kv, writer(), batch).await?.is_some() {
+        if commit_known(kv, writer(), batch).await?.is_some() {
             return Ok(());
         }
     }

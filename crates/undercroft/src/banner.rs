@@ -5,9 +5,8 @@ use std::fmt::Write as _;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 
+use host::secrets::KeyOrigin;
 use tenancy::AccessKey;
-
-use crate::config::KeyOrigin;
 
 /// What the banner tells.
 pub(crate) struct Banner<'a> {

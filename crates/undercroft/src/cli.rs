@@ -16,7 +16,7 @@ use crate::bench_tables::BenchTablesArgs;
 use crate::check::CheckArgs;
 use crate::config::MachineArgs;
 use crate::meta::MetaCommand;
-use crate::node::{
+use crate::operator::{
     ClassCommand, ClockCommand, DriveCommand, JoinArgs, KeyCommand, NodeCommand, StatusArgs,
     TenantCommand, TokenCommand, UpgradeCommand,
 };
@@ -240,7 +240,7 @@ pub(crate) struct ServerArgs {
     )]
     pub(crate) keep_free: KeepFree,
     /// Pretends to be of a release that speaks this version, so that upgrades can be tried. For tests.
-    #[arg(long, value_name = "N", hide = true, default_value_t = fleet::version::SPEAKS)]
+    #[arg(long, value_name = "N", hide = true, default_value_t = membership::version::SPEAKS)]
     pub(crate) speaks: u32,
     /// What is told of single requests.
     #[command(flatten)]

@@ -1,20 +1,14 @@
 //! The `undercroft` program: configuration, roles, wiring, command line. No logic of storage.
 
-mod admin_token;
 mod banner;
 mod bench_s3;
 mod bench_tables;
 mod check;
 mod cli;
-mod clock;
-mod cluster;
 mod config;
-mod keyring;
-mod latest;
 mod logging;
 mod meta;
-mod metadata;
-mod node;
+mod operator;
 mod process;
 mod server;
 mod signals;
@@ -22,7 +16,6 @@ mod status;
 mod tables;
 mod together;
 mod traces;
-mod watch;
 
 use std::os::unix::process::CommandExt as _;
 use std::process::{self as system, ExitCode};
@@ -89,7 +82,7 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
         }
         Command::Check(args) => return Ok(check::run(args)),
         Command::Meta(command) => return meta::run(command),
-        Command::Join(args) => return node::join(args),
+        Command::Join(args) => return operator::join(args),
         Command::Status(args) => return args.run(),
         Command::Tenant(command) => return command.run(),
         Command::Key(command) => return command.run(),

@@ -7,17 +7,30 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use api_http::{AdminFace, AdminServer, MetricsHandle, ServeError, Source, readiness};
+use api_admin::{AdminFace, AdminServer, MetricsHandle, ServeError, Source, readiness};
 use api_s3::{HealthCheck, S3Config, S3Limits};
 use erasure::Geometry;
-use fleet::Records;
-use fleet::nodes::{self, Role};
-use fleet::operators::OperatorToken;
 use futures::future::BoxFuture;
+use host::clock::{self, ClockCheck};
+use host::cluster::{CLOSE_DEADLINE, Cluster, Opener};
+use host::keyring::{self, Alone, KeyringPlaces, KeyringRotation, OtherMachines, Secrets};
+use host::latest::Latest;
+use host::metadata::{MARKER, Store, Whereabouts, replica_dir, single_dir};
+use host::node::{ClusterSync, Sweeps, SyncWorker};
+use host::node::{
+    DeadSessionReaper, Node, NodeFiles, Others, Part, StatusServer, UpkeepLease, shared,
+};
+use host::places::{META_INSIDE, Mode};
+use host::secrets::admin_token;
+use host::secrets::{self, KeyOrigin, KeyPlaces, Keys};
+use host::watch::{DriveOrders, DriveWatch};
 use kv::Kv as _;
-use kv::lease::{Lease, Writer};
+use kv::lease::{BatchIds, Lease};
 use kv::transfer::Switch;
-use net::{Carrier, Routes};
+use membership::Records;
+use membership::nodes::{self, Role};
+use membership::operators::OperatorToken;
+use net::{Routes, ShardTransport};
 use objects::{Engine, EngineConfig, UpkeepOptions};
 use otlp::Exporter;
 use runtime::disk::{Disk, RealDisk};
@@ -28,25 +41,15 @@ use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 use types::{BatchId, SessionId};
 
-use crate::admin_token;
 use crate::banner::Banner;
-use crate::clock::{self, ClockCheck};
-use crate::cluster::{CLOSE_DEADLINE, Cluster, Opener};
-use crate::config::{self, KeyOrigin, KeyPlaces, Keys, META_INSIDE, Mode, Purpose, ServerConfig};
-use crate::keyring::{self, Alone, Custodian, KeyringPlaces, OtherMachines, Secrets};
-use crate::latest::Latest;
+use crate::config::{Purpose, ServerConfig};
 use crate::meta::{CHANGES_WAIT, ControlSocket, Operations};
-use crate::metadata::{MARKER, Store, Whereabouts, replica_dir, single_dir};
-use crate::node::{
-    Desk, Duty, Fleet, Followed, Follower, Home, Node, Others, Part, SilentWriters, Sweeps, Teller,
-    shared,
-};
+use crate::operator::{Desk, Fleet};
 use crate::process;
 use crate::signals::Signals;
 use crate::status::ServerStatus;
 use crate::tables::{self, Faces};
 use crate::traces::export;
-use crate::watch::{DriveOrders, DriveWatch};
 
 /// Bytes that all bodies under way may hold in memory together. Requests beyond wait, then are told to slow
 /// down.
@@ -78,7 +81,7 @@ pub(crate) async fn run(mut config: ServerConfig, traces: Option<Exporter>) -> a
     let clock = clock::open(&*disk, &config.meta);
     let runtime = Runtime { clock: clock.clone(), ..Runtime::real() };
     let admin = early_admin(&config, &runtime).await;
-    let home = Home::new(disk.clone(), &config.meta);
+    let home = NodeFiles::new(disk.clone(), &config.meta);
     let node = Node::open(home, config.reach.take(), config.named, runtime.clone()).await?;
     check_identity(&config, node.as_deref())?;
     let opener = Opener {
@@ -186,14 +189,18 @@ async fn serve(
     let used = tenancy::account::any(&*cluster.kv).await.context("the accounts cannot be read")?;
     let places = KeyPlaces {
         path: &config.credentials,
-        copies: if config.has_own_credentials { Vec::new() } else { copies(cluster, config::COPY) },
+        copies: if config.has_own_credentials {
+            Vec::new()
+        } else {
+            copies(cluster, secrets::COPY)
+        },
         is_unused: !used,
         is_lost: used && !is_marked,
     };
-    let keys = config::load(&places, config.pair.take(), root, entropy, disk)?;
+    let keys = secrets::load(&places, config.pair.take(), root, entropy, disk)?;
     let followed = followed(config, start).await?;
     clock_check(config, start).compare_at_first_start().await;
-    let carrier: Arc<dyn Carrier> = match &followed {
+    let carrier: Arc<dyn ShardTransport> = match &followed {
         Some(followed) => followed.routes.clone(),
         None => cluster.carrier.clone(),
     };
@@ -204,7 +211,7 @@ async fn serve(
 }
 
 /// What this machine follows of the others, with the way to their drives.
-async fn followed(config: &ServerConfig, start: &Start<'_>) -> anyhow::Result<Option<Followed>> {
+async fn followed(config: &ServerConfig, start: &Start<'_>) -> anyhow::Result<Option<ClusterSync>> {
     let Start { cluster, node: Some(node), runtime, .. } = *start else { return Ok(None) };
     let id = cluster.node.context("this machine has no drive")?;
     if let Some(named) = config.named.id.filter(|named| *named != id) {
@@ -213,7 +220,7 @@ async fn followed(config: &ServerConfig, start: &Start<'_>) -> anyhow::Result<Op
             named.get()
         );
     }
-    let followed = Followed {
+    let followed = ClusterSync {
         node: node.clone(),
         id,
         cluster: cluster.record.id.parse().context("the cluster's id is damaged")?,
@@ -223,7 +230,7 @@ async fn followed(config: &ServerConfig, start: &Start<'_>) -> anyhow::Result<Op
         geometry: config.geometry,
     };
     // Nothing is written by this.
-    let writer: Writer = Arc::new(|| BatchId { session: SessionId::new(0), sequence: 0 });
+    let writer: BatchIds = Arc::new(|| BatchId { session: SessionId::new(0), sequence: 0 });
     let records = Records::new(cluster.kv.clone(), runtime.clone(), writer);
     let nodes = nodes::list(&records).await.context("the nodes of the cluster cannot be read")?;
     followed.route(&cluster.layout, &nodes);
@@ -241,7 +248,7 @@ async fn start_engine(
     config: &ServerConfig,
     cluster: &Cluster,
     runtime: &Runtime,
-    carrier: Arc<dyn Carrier>,
+    carrier: Arc<dyn ShardTransport>,
 ) -> anyhow::Result<Engine> {
     let command = match config.mode {
         Mode::Dev { .. } => "dev",
@@ -267,7 +274,7 @@ async fn start_engine(
 async fn serve_engine(
     config: &ServerConfig,
     start: &Start<'_>,
-    followed: Option<Followed>,
+    followed: Option<ClusterSync>,
     keys: Keys,
     engine: Engine,
     admin: Option<AdminServer>,
@@ -352,7 +359,7 @@ async fn secrets(
         copies: if config.has_own_keyring { Vec::new() } else { copies(cluster, keyring::COPY) },
         disk: cluster.maker.disk().clone(),
     };
-    let writer: Writer = Arc::new(move || engine.next_batch_id());
+    let writer: BatchIds = Arc::new(move || engine.next_batch_id());
     Secrets::open(cluster.kv.clone(), runtime, writer, credentials.clone(), places).await
 }
 
@@ -450,21 +457,23 @@ struct Offers {
 async fn take_part(
     config: &ServerConfig,
     start: &Start<'_>,
-    followed: Option<Followed>,
+    followed: Option<ClusterSync>,
     engine: &Engine,
     sweeps: &Sweeps,
     offers: Offers,
 ) -> anyhow::Result<(Desk, Vec<Box<dyn Worker>>)> {
     let Start { cluster, runtime, .. } = *start;
     let (kv, owner, clock) = (cluster.kv.clone(), cluster.owner(), runtime.clock.clone());
-    let duty = Duty::new(clock.clone());
+    let duty = UpkeepLease::new(clock.clone());
     let (writer, keychain) = (offers.secrets.writer.clone(), offers.secrets.keychain.clone());
     let records = Records::new(kv.clone(), runtime.clone(), writer.clone());
     let others = others(followed.as_ref(), &records);
     let (known, of) = (kv.clone(), runtime.clone());
-    let custodian = Arc::new(Custodian::new(offers.secrets, records.clone(), known, of, others));
+    let custodian =
+        Arc::new(KeyringRotation::new(offers.secrets, records.clone(), known, of, others));
     let (source, known) = (offers.source.clone(), records.clone());
-    let teller = Teller::new(source, duty.clone(), engine.clone(), keychain.clone(), known);
+    let list = Arc::new(move || api_admin::workers_json(&source.workers()));
+    let teller = StatusServer::new(list, duty.clone(), engine.clone(), keychain.clone(), known);
     let mut desk = Desk {
         kv: kv.clone(),
         runtime: runtime.clone(),
@@ -505,11 +514,11 @@ async fn take_part(
         Lease::new(kv.clone(), clock, writer, "upkeep", &owner.label("upkeep"), UPKEEP_TERM);
     let lease = lease.context("the lease has no name")?;
     let lease = start.has_role(Role::Control).then_some(lease);
-    let silent = SilentWriters::new(node.clone(), kv.clone(), config.repair_after);
+    let silent = DeadSessionReaper::new(node.clone(), kv.clone(), config.repair_after);
     workers.push(Box::new(silent));
     let mut workers = shared(workers, lease, &duty);
     let (engine, sweeps) = (engine.clone(), sweeps.clone());
-    let follower = Follower::new(followed, engine, kv, records.clone(), keychain, sweeps);
+    let follower = SyncWorker::new(followed, engine, kv, records.clone(), keychain, sweeps);
     workers.push(Box::new(follower));
     let latest = Latest::new(runtime.clock.clone());
     desk.fleet = Some(Fleet { node, id, records, invitations, latest });
@@ -517,9 +526,9 @@ async fn take_part(
 }
 
 /// The machines beside this one, as far as keyrings go.
-fn others(followed: Option<&Followed>, records: &Records) -> Box<dyn OtherMachines> {
+fn others(followed: Option<&ClusterSync>, records: &Records) -> Box<dyn OtherMachines> {
     match followed {
-        Some(Followed { node, .. }) => {
+        Some(ClusterSync { node, .. }) => {
             Box::new(Others { node: node.clone(), records: records.clone() })
         }
         None => Box::new(Alone),

@@ -5,22 +5,22 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
-use api_http::{
+use api_admin::{
     DriveReport, DriveState, MemberReport, MetadataReport, NodeReport, Order, RedundancyReport,
     Report, Source, WorkerReports,
 };
 use futures::future::join_all;
+use host::cluster::{Cluster, Places};
+use host::latest::Latest;
+use host::metadata::{Keeper, Whereabouts};
+use host::node::{Node, PeerDamage, damage_of_others};
+use host::records::{read_layout, read_parity};
 use kv::{Kv, KvStatus, MemberState, MemberStatus};
 use net::DriveStatus;
 use objects::Engine;
 use placement::{Drive, Layout};
 use runtime::{Clock, UnknownWorker, Workers};
 use types::{DriveId, NodeId};
-
-use crate::cluster::{Cluster, Places, read_layout, read_parity};
-use crate::latest::Latest;
-use crate::metadata::{Keeper, Whereabouts};
-use crate::node::{Node, PeerDamage, damage_of_others};
 
 /// How long a report waits for drives and metadata.
 pub(crate) const PATIENCE: Duration = Duration::from_millis(700);

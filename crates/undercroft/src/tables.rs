@@ -4,18 +4,20 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
+use api_admin::{Body, Operator};
+use api_documents::{TablesConfig, TablesFace};
 use api_dynamodb::{Config, Limits, Service};
-use api_http::{Body, Operator, TablesConfig, TablesFace};
 use api_s3::S3Config;
+use host::cluster::Cluster;
+use host::keyring::Secrets;
+use host::metadata::{Foreign, MetadataUrl};
+use host::metadata::{Outside, Store};
 use kv::Kv;
 use runtime::{Runtime, Throttle, Worker};
 use tables::engine::{Engine, EngineConfig};
 use tokio::net::TcpListener;
 
-use crate::cluster::Cluster;
-use crate::config::{Foreign, MetadataUrl, ServerConfig, Wanted};
-use crate::keyring::Secrets;
-use crate::metadata::{Outside, Store};
+use crate::config::{ServerConfig, Wanted};
 use crate::process;
 
 /// What a client gets when there are too many connections.
@@ -123,10 +125,10 @@ impl Faces {
     /// Serves until `stopped`, then lets requests end.
     pub(crate) async fn serve(self, listener: TcpListener, stopped: impl Future<Output = ()>) {
         let Self { dynamodb, plain, throttle, runtime } = self;
-        let limits = connections::Limits {
+        let limits = front::Limits {
             max_connections: process::connections_max(),
             max_head_bytes: 64 * 1024,
-            max_headers: connections::HYPER_MAX_HEADERS,
+            max_headers: front::HYPER_MAX_HEADERS,
             header_timeout: Duration::from_secs(60),
             write_idle: Duration::from_secs(60),
             drain: Duration::from_secs(8),
@@ -141,7 +143,7 @@ impl Faces {
                 reply
             }
         };
-        connections::serve(listener, limits, runtime.clock, TOO_MANY, answer, stopped).await;
+        front::serve(listener, limits, runtime.clock, TOO_MANY, answer, stopped).await;
     }
 }
 

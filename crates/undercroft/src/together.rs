@@ -6,8 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use api_http::{Ask, MetricsHandle};
-use fleet::nodes::Role;
+use api_admin::{Ask, MetricsHandle};
+use host::node::{FACTS, become_node};
+use membership::nodes::Role;
 use otlp::Exporter;
 use runtime::disk::{Disk, RealDisk};
 use runtime::{Clock as _, RealClock};
@@ -16,7 +17,6 @@ use tokio::task::JoinSet;
 use crate::cli::ServeArgs;
 use crate::config::{Machine, Purpose, ServerConfig};
 use crate::meta::ask_server;
-use crate::node::{FACTS, become_node};
 use crate::server;
 
 /// How often it is asked whether the first machine serves already.

@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use clap::Args;
+use host::cluster::Cluster;
 use otlp::{Endpoint, EndpointError, Exporter, Exporting, Service};
 use runtime::Runtime;
 
 use crate::cli::{ServerArgs, time};
-use crate::cluster::Cluster;
 use crate::logging;
 
 /// The variable by which all programs of a machine are told of its collector.

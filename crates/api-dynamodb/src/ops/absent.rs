@@ -8,10 +8,10 @@ use serde_json::json;
 use types::TableName;
 
 use super::tags::resource;
-use crate::breaches::Breaches;
 use crate::call::{Call, not_found, write};
 use crate::error::{ApiError, ApiResult, Code};
 use crate::mapping;
+use crate::validation::Breaches;
 
 macro_rules! lists {
     ($($list:ident: $member:literal;)*) => {$(

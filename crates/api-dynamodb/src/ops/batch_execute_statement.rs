@@ -11,9 +11,9 @@ use types::TableName;
 
 use super::REPLY_MAX_BYTES;
 use super::execute_statement::{Done, RawStatement, execute_one};
-use crate::breaches::Breaches;
 use crate::call::{Call, write, written};
 use crate::error::{ApiError, ApiResult, Code, Members};
+use crate::validation::Breaches;
 use crate::wire::{Consumed, Detail};
 
 /// Most statements of a request.

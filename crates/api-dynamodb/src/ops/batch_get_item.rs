@@ -12,11 +12,11 @@ use tables::{Failure, ReadError};
 use types::TableName;
 
 use super::REPLY_MAX_BYTES;
-use crate::breaches::{Breaches, quoted};
 use crate::call::{Call, read, write, written};
 use crate::error::{ApiError, ApiResult};
 use crate::mapping;
 use crate::parameters::{check_mix, placeholders, projection};
+use crate::validation::{Breaches, quoted};
 use crate::wire::{Consumed, Detail, RawItem, Shown, Text, text, to_item};
 
 /// What is told of names that no table can have.

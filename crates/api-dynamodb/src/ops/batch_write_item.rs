@@ -12,10 +12,10 @@ use tables::engine::{BatchWrite, Written};
 use tables::value::Item;
 
 use super::collection::{self, Metrics, all_metrics};
-use crate::breaches::{Breaches, quoted};
 use crate::call::{Call, write};
 use crate::error::{ApiError, ApiResult};
 use crate::mapping;
+use crate::validation::{Breaches, quoted};
 use crate::wire::{Consumed, Detail, RawItem, Shown, to_batch_item};
 
 /// Most writes of a request.

@@ -8,8 +8,8 @@ use serde_json::{Value as Json, json};
 use tables::engine::Written;
 use types::TableName;
 
-use crate::breaches::Breaches;
 use crate::call::Call;
+use crate::validation::Breaches;
 use crate::wire::Shown;
 
 const GIB: u64 = 1 << 30;

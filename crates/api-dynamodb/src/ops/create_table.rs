@@ -12,9 +12,9 @@ use types::TableName;
 
 use super::tags::{RawTag, read_tags};
 use super::unbuilt;
-use crate::breaches::Breaches;
 use crate::call::{Call, write};
 use crate::error::{ApiError, ApiResult};
+use crate::validation::Breaches;
 use crate::wire::stream;
 use crate::wire::{
     RawOnDemand, RawTable, RawThroughput, billing, billing_mode, describe, table_class,

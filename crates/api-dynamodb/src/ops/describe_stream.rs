@@ -5,10 +5,10 @@ use serde::Deserialize;
 use serde_json::json;
 use tables::engine::Position;
 
-use crate::breaches::{Breaches, Names};
 use crate::call::{Call, write};
 use crate::error::ApiResult;
 use crate::mapping;
+use crate::validation::{Breaches, Names};
 use crate::wire::key_schema;
 use crate::wire::stream::{Named, label, sequence, shard, view_name};
 

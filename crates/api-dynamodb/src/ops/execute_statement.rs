@@ -12,10 +12,10 @@ use tables::partiql::{Returning, Select, Statement, columns};
 use tables::value::{Item, item_size};
 use types::TableName;
 
-use crate::breaches::Breaches;
 use crate::call::{Call, write, written};
 use crate::error::{ApiError, ApiResult};
 use crate::mapping;
+use crate::validation::Breaches;
 use crate::wire::{Consumed, Detail, Raw, RawItem, Shown, Text, text, to_item};
 
 #[derive(Debug, Default, Deserialize)]

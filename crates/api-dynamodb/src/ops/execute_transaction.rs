@@ -15,11 +15,11 @@ use types::TableName;
 use super::check_transaction;
 use super::execute_statement::{RawStatement, told};
 use super::transact_write_items::check_token;
-use crate::breaches::Breaches;
 use crate::call::{Call, write};
 use crate::error::{ApiError, ApiResult};
 use crate::identity::identity;
 use crate::mapping;
+use crate::validation::Breaches;
 use crate::wire::{Consumed, Detail, Shown};
 
 #[derive(Debug, Default, Deserialize)]

@@ -9,11 +9,11 @@ use tables::expression::Projection;
 use tables::value::{Item, item_size};
 use types::TableName;
 
-use crate::breaches::Breaches;
 use crate::call::{Call, write};
 use crate::error::{ApiError, ApiResult};
 use crate::mapping;
 use crate::parameters::{check_mix, placeholders, projection};
+use crate::validation::Breaches;
 use crate::wire::{Consumed, Detail, RawItem, Shown, to_item};
 
 #[derive(Debug, Default, Deserialize)]

@@ -7,10 +7,10 @@ use tables::StreamError;
 use tables::engine::{Change, ChangeKind, Position};
 use tables::value::{Item, item_size};
 
-use crate::breaches::Breaches;
 use crate::call::{Call, write};
 use crate::error::{ApiError, ApiResult, Code};
 use crate::mapping;
+use crate::validation::Breaches;
 use crate::wire::Shown;
 use crate::wire::stream::{Iterator, no_stream, sequence, view_name};
 

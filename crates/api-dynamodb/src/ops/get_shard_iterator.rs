@@ -8,10 +8,10 @@ use tables::engine::Position;
 use types::{TableId, UnixMillis};
 
 use super::get_records::refused;
-use crate::breaches::{Breaches, Names};
 use crate::call::{Call, write};
 use crate::error::{ApiError, ApiResult, Code};
 use crate::mapping;
+use crate::validation::{Breaches, Names};
 use crate::wire::stream::{Iterator, Named, position, shard};
 
 /// Tolerance for a `Timestamp` in the future, in milliseconds, since clocks differ.

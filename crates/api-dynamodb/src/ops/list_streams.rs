@@ -6,10 +6,10 @@ use serde_json::{Value as Json, json};
 use tables::settings::Stream;
 use types::TableName;
 
-use crate::breaches::Breaches;
 use crate::call::{Call, write};
 use crate::error::ApiResult;
 use crate::mapping;
+use crate::validation::Breaches;
 use crate::wire::stream::{Named, label};
 
 /// Most streams of a page.

@@ -3,9 +3,9 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::breaches::Breaches;
 use crate::call::{Call, write};
 use crate::error::ApiResult;
+use crate::validation::Breaches;
 use crate::{mapping, names};
 
 /// Most names of a page.

@@ -34,9 +34,9 @@ use std::future::ready;
 
 use futures::future::BoxFuture;
 
-use crate::breaches::{Breaches, quoted};
 use crate::call::{Call, read};
 use crate::error::{ApiError, ApiResult, Code};
+use crate::validation::{Breaches, quoted};
 
 /// What DynamoDB has and this server has not.
 const UNBUILT: [&str; 22] = [

@@ -9,13 +9,13 @@ use tables::expression::{ExpressionKind, Placeholders, Projection};
 use tables::value::Item;
 use types::TableName;
 
-use crate::breaches::{Breaches, Names};
 use crate::call::{Call, write, written};
 use crate::error::{ApiError, ApiResult};
 use crate::parameters::{
     Given, RawConditions, check_mix, check_operators, condition, conditions, conjunction,
     placeholders, projection,
 };
+use crate::validation::{Breaches, Names};
 use crate::wire::{Consumed, Detail, RawItem, Shown, Text, text, to_item};
 
 /// What both can be asked with.

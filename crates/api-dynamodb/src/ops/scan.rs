@@ -2,10 +2,10 @@
 //! <https://docs.aws.amazon.com/amazondynamodb/latest/APIReference/API_Scan.html>
 
 use super::reading::{Kind, Request};
-use crate::breaches::{Breaches, quoted};
 use crate::call::Call;
 use crate::error::{ApiError, ApiResult};
 use crate::mapping;
+use crate::validation::{Breaches, quoted};
 
 /// Most parts that a table can be scanned in.
 const SEGMENTS_MAX: i64 = 1_000_000;

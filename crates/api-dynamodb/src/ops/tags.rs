@@ -8,10 +8,10 @@ use serde_json::json;
 use tables::settings::TAGS_MAX;
 use types::TableName;
 
-use crate::breaches::Breaches;
 use crate::call::{Call, not_found, write};
 use crate::error::{ApiError, ApiResult, Code};
 use crate::mapping;
+use crate::validation::Breaches;
 
 /// How long tags may be, in characters.
 const KEY_MAX: usize = 128;

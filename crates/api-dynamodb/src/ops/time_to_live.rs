@@ -5,10 +5,10 @@ use serde::{Deserialize, Serialize};
 use serde_json::json;
 use tables::settings::{Expiry, ExpiryChange};
 
-use crate::breaches::Breaches;
 use crate::call::{Call, write};
 use crate::error::ApiResult;
 use crate::mapping;
+use crate::validation::Breaches;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]

@@ -9,10 +9,10 @@ use tables::throughput::Access;
 use tables::value::Item;
 
 use super::{check_transaction, get_item};
-use crate::breaches::Breaches;
 use crate::call::{Call, write};
 use crate::error::ApiResult;
 use crate::mapping;
+use crate::validation::Breaches;
 use crate::wire::{Consumed, Detail, Shown};
 
 #[derive(Debug, Default, Deserialize)]

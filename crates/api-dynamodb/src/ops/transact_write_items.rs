@@ -13,11 +13,11 @@ use types::TableName;
 use super::check_transaction;
 use super::collection::{self, Metrics, all_metrics};
 use super::writing::{Kind, Request as Write, Wanted};
-use crate::breaches::{Breaches, quoted};
 use crate::call::{Call, write};
 use crate::error::{ApiError, ApiResult};
 use crate::identity::identity;
 use crate::mapping;
+use crate::validation::{Breaches, quoted};
 use crate::wire::{Consumed, Detail};
 
 /// Longest token of a client.

@@ -9,10 +9,10 @@ use tables::expression::{Action, ExpressionKind, Path, Placeholders, Projection,
 use tables::value::Item;
 
 use super::writing::{Kind, Request, Returned, Wanted};
-use crate::breaches::{Breaches, Names};
 use crate::call::Call;
 use crate::error::{ApiError, ApiResult};
 use crate::mapping;
+use crate::validation::{Breaches, Names};
 use crate::wire::Raw;
 
 /// An entry of `AttributeUpdates`.

@@ -11,10 +11,10 @@ use tables::settings::{Changes, IndexChange, OnDemandChange};
 
 use super::create_table::{Encryption, StreamSpecification};
 use super::unbuilt;
-use crate::breaches::Breaches;
 use crate::call::{Call, write};
 use crate::error::{ApiError, ApiResult, Code};
 use crate::mapping;
+use crate::validation::Breaches;
 use crate::wire::{
     RawAttribute, RawIndex, RawOnDemand, RawThroughput, billing, billing_mode, describe,
     table_class,

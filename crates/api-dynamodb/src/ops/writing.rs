@@ -11,13 +11,13 @@ use types::TableName;
 
 use super::collection::{self, Metrics, metrics};
 use super::update_item::{RawUpdate, actions, check_actions, expression};
-use crate::breaches::{Breaches, Names};
 use crate::call::{Call, write};
 use crate::error::{ApiError, ApiResult};
 use crate::parameters::{
     Conjunction, RawConditions, check_mix, check_operators, condition as parse, conditions,
     conjunction, placeholders,
 };
+use crate::validation::{Breaches, Names};
 use crate::wire::{Consumed, Detail, RawItem, Shown, to_item};
 
 /// What all three can be asked with.

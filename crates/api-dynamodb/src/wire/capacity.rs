@@ -7,7 +7,7 @@ use serde::Serialize;
 use tables::capacity::{Capacity, Halves};
 use tables::throughput::Access;
 
-use crate::breaches::{Breaches, Names};
+use crate::validation::{Breaches, Names};
 
 /// How much is told of what an operation took.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]

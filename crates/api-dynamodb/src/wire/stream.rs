@@ -10,9 +10,9 @@ use time::OffsetDateTime;
 use time::macros::format_description;
 use types::{Revision, TableId, TableName, UnixMillis};
 
-use crate::breaches::{Breaches, Names, quoted};
 use crate::call::Call;
 use crate::error::{ApiError, ApiResult, Code};
+use crate::validation::{Breaches, Names, quoted};
 
 /// `StreamViewType`
 const VIEWS: Names<View, 4> = [

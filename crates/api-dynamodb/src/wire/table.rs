@@ -13,10 +13,10 @@ use tables::schema::table::Table;
 use tables::settings::{Billing, IndexChange, OnDemandChange, OnDemandLimit, Throughput};
 
 use super::stream;
-use crate::breaches::{Breaches, Names, quoted};
 use crate::call::Call;
 use crate::error::{ApiError, ApiResult};
 use crate::names;
+use crate::validation::{Breaches, Names, quoted};
 
 const KEY_KINDS: Names<KeyKind, 3> =
     [("B", KeyKind::Binary), ("N", KeyKind::Number), ("S", KeyKind::String)];

@@ -10,9 +10,9 @@ use s3s::crypto::{Checksum as _, Crc32};
 
 use super::{Fault, TrailerSlot};
 use crate::error::Code;
-use crate::gate::Trailer;
 use crate::headers::checksum_header;
 use crate::query::hex_digit;
+use crate::request_checks::Trailer;
 
 /// Longest line that announces a chunk: 16 digits, the signature, and room for more.
 pub(super) const LINE_MAX_BYTES: usize = 256;

@@ -15,7 +15,7 @@ use std::task::{Context, Poll, ready};
 
 use aws_lc_rs::digest;
 use bytes::Bytes;
-use connections::Idle;
+use front::Idle;
 use futures::{Stream, StreamExt};
 use http_body::Body;
 use http_body_util::combinators::UnsyncBoxBody;
@@ -23,7 +23,7 @@ use objects::{BodyError, BodyStream, ChecksumAlgorithm, ChecksumValue};
 use parking_lot::Mutex;
 
 use crate::error::Code;
-use crate::gate::{Claim, Payload, Trailer};
+use crate::request_checks::{Claim, Payload, Trailer};
 pub(crate) use chunked::ChunkSigner;
 use chunked::Chunked;
 #[cfg(test)]

@@ -1,7 +1,7 @@
 //! Requests as real clients make them, where a request of one kind could be taken for another one.
 
+use front::signature::version_2::Signed;
 use http::{HeaderMap, HeaderValue};
-use sigv4::version_2::Signed;
 
 use super::support::*;
 use crate::query::decode_strict;

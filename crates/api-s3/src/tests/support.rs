@@ -10,7 +10,7 @@ use aws_lc_rs::{digest, hmac};
 use erasure::Geometry;
 use kv::interpose::{self, Interposed, Interposer};
 use kv::{Batch, Key, Kv, KvError, Outcome};
-use net::LocalCarrier;
+use net::LocalTransport;
 use objects::{Engine, EngineConfig};
 use parking_lot::Mutex;
 use placement::{Drive, DriveRole, Layout};
@@ -85,7 +85,7 @@ impl Server {
         let kv = Interposed::new(lsm.expect("opened"), calls.clone());
         let engine = Engine::start(EngineConfig {
             kv: kv.clone(),
-            carrier: Arc::new(LocalCarrier::new(stores)),
+            carrier: Arc::new(LocalTransport::new(stores)),
             layout,
             geometry: Geometry::new(2, 1).expect("a geometry"),
             runtime: runtime.clone(),

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use net::{
-    Carrier, Compacted, DriveState, DriveStatus, Frame, Presence, ScrubBudget, ScrubSlice,
-    ShardError, ShardHeader, ShardId, ShardWriter,
+    Compacted, DriveState, DriveStatus, Frame, Presence, ScrubBudget, ScrubSlice, ShardError,
+    ShardHeader, ShardId, ShardTransport, ShardWriter,
 };
 use tokio::sync::Notify;
 use types::{DriveId, RefillId};
@@ -78,7 +78,7 @@ impl Probe {
 }
 
 #[async_trait::async_trait]
-impl Carrier for Probe {
+impl ShardTransport for Probe {
     async fn create(
         &self,
         drive: DriveId,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use erasure::Geometry;
 use futures::future::join_all;
-use net::{Carrier, DriveState};
+use net::{DriveState, ShardTransport};
 use parking_lot::{Mutex, RwLock};
 use placement::Layout;
 use runtime::Clock;
@@ -48,7 +48,7 @@ impl Topology {
 
 /// The drives of the layout that counts and, remembered for a moment, how they are.
 pub(super) struct Drives {
-    carrier: Arc<dyn Carrier>,
+    carrier: Arc<dyn ShardTransport>,
     clock: Arc<dyn Clock>,
     topology: RwLock<Arc<Topology>>,
     states: Mutex<Option<Known>>,
@@ -79,7 +79,7 @@ pub(super) struct Choice {
 
 impl Drives {
     pub(super) fn new(
-        carrier: Arc<dyn Carrier>,
+        carrier: Arc<dyn ShardTransport>,
         clock: Arc<dyn Clock>,
         topology: Topology,
     ) -> Self {

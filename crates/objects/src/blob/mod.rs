@@ -25,7 +25,7 @@ use erasure::{BlobShape, Codec, Geometry, Matrix};
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, TryFutureExt};
-use net::{Carrier, ShardId};
+use net::{ShardId, ShardTransport};
 use parking_lot::Mutex;
 use placement::Layout;
 use runtime::Runtime;
@@ -118,7 +118,7 @@ pub(crate) struct BlobStore {
 }
 
 struct Inner {
-    carrier: Arc<dyn Carrier>,
+    carrier: Arc<dyn ShardTransport>,
     drives: Drives,
     runtime: Runtime,
     session: SessionId,
@@ -134,7 +134,7 @@ impl BlobStore {
     /// `geometry` is what new blobs should have; `memory_budget_bytes` is what all bodies under way may hold
     /// together.
     pub(crate) fn new(
-        carrier: Arc<dyn Carrier>,
+        carrier: Arc<dyn ShardTransport>,
         layout: Layout,
         geometry: Geometry,
         runtime: Runtime,

@@ -7,7 +7,7 @@ use erasure::{BlobShape, Geometry};
 use futures::StreamExt;
 use futures::future::OptionFuture;
 use futures::stream::FuturesUnordered;
-use net::{Carrier, ShardError, ShardHeader, ShardId, ShardWriter};
+use net::{ShardError, ShardHeader, ShardId, ShardTransport, ShardWriter};
 use runtime::Clock;
 use tracing::{error, warn};
 use types::{BlobId, BucketId, CopyId, DriveId};
@@ -70,7 +70,7 @@ enum State {
 }
 
 /// The way to the drives, and a clock.
-type Means<'a> = (&'a dyn Carrier, &'a dyn Clock);
+type Means<'a> = (&'a dyn ShardTransport, &'a dyn Clock);
 
 /// What a write came to.
 pub(super) struct Written {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use net::{Carrier as _, ShardId};
+use net::{ShardId, ShardTransport as _};
 use objects::{Failure, GetError};
 use types::UploadId;
 

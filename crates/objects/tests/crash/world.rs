@@ -10,7 +10,7 @@ use futures::StreamExt as _;
 use kv::Kv;
 use kv::interpose::Interposed;
 use kv::memory::Memory;
-use net::{Carrier as _, LocalCarrier, ShardId};
+use net::{LocalTransport, ShardId, ShardTransport as _};
 use objects::schema::{Kind, Record as _, blob, kind_of};
 use objects::*;
 use placement::{Drive, DriveRole, Layout};
@@ -61,7 +61,7 @@ pub struct Machine {
 /// A running process.
 pub struct World {
     pub kv: Arc<Mortal>,
-    pub carrier: Arc<LocalCarrier>,
+    pub carrier: Arc<LocalTransport>,
     pub engine: Engine,
     workers: Vec<Box<dyn Worker>>,
     clock: Arc<HandClock>,
@@ -129,7 +129,7 @@ impl Machine {
                 Store::open(self.disk(drive), runtime.clone(), &dir(drive), options.clone());
             stores.insert(drive, store.expect("a drive opens"));
         }
-        let carrier = Arc::new(LocalCarrier::new(stores));
+        let carrier = Arc::new(LocalTransport::new(stores));
         let disks = self.disks.clone();
         let will = Box::new(move || disks.iter().for_each(cut));
         let kv = Arc::new(Mortal::new(will));
@@ -184,7 +184,7 @@ fn layout() -> Layout {
     Layout { drives: drives().map(drive).collect(), ..Layout::empty() }
 }
 
-async fn engine(kv: Arc<dyn Kv>, carrier: Arc<LocalCarrier>, runtime: Runtime) -> Engine {
+async fn engine(kv: Arc<dyn Kv>, carrier: Arc<LocalTransport>, runtime: Runtime) -> Engine {
     let config = EngineConfig {
         kv,
         carrier,

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use kv::Batch;
-use net::Carrier as _;
+use net::ShardTransport as _;
 use objects::check::{Problem, ProblemKind as Kind};
 use objects::schema::Record as _;
 use objects::schema::hold::{self, Orphans, Switch};

@@ -2,7 +2,7 @@
 //! the drives are said to hold.
 
 use kv::{Batch, Direction, Key, KeyRange, Write};
-use net::{Carrier as _, ShardHeader};
+use net::{ShardHeader, ShardTransport as _};
 use objects::check::{Copies, Counts, Harm, Lost, Problem, ProblemKind as Kind, Severity};
 use objects::schema::blob::Blob;
 use objects::schema::manifest::Manifest;

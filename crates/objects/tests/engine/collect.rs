@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::{FutureExt as _, StreamExt as _};
 use kv::{Batch, Write};
-use net::{Carrier as _, Frame, ShardHeader, ShardId};
+use net::{Frame, ShardHeader, ShardId, ShardTransport as _};
 use objects::schema::garbage::{self, Candidate, Garbage};
 use objects::schema::hold::{self, Orphans, Switch};
 use objects::schema::{CopyPlace, Home, Kind, Record as _, blob, kind_of};

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use erasure::{BlobShape, Geometry};
 use futures::future::join;
-use net::Carrier as _;
+use net::ShardTransport as _;
 use objects::schema::object::{self, Body, Object};
 use objects::schema::rebalance as schema;
 use objects::schema::{BlobLocation, Record as _};

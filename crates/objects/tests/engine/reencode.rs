@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use erasure::Geometry;
-use net::Carrier as _;
+use net::ShardTransport as _;
 use types::DriveId;
 
 use crate::hooked::Fate;

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use net::Carrier as _;
+use net::ShardTransport as _;
 use objects::Engine;
 use runtime::disk::RealDisk;
 use runtime::{Runtime, SimClock};

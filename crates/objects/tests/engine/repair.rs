@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::join_all;
-use net::{Carrier as _, ShardId};
+use net::{ShardId, ShardTransport as _};
 use objects::schema::blob::{self, Blob};
 use objects::schema::{CopyPlace, Record as _};
 use objects::*;

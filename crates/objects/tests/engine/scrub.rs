@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use erasure::Geometry;
 use net::{
-    Carrier, Compacted, DriveStatus, Frame, LocalCarrier, Presence, ScrubBudget, ScrubSlice,
-    ShardError, ShardHeader, ShardId, ShardWriter,
+    Compacted, DriveStatus, Frame, LocalTransport, Presence, ScrubBudget, ScrubSlice, ShardError,
+    ShardHeader, ShardId, ShardTransport, ShardWriter,
 };
 use objects::schema::repair::{self, Fault, Repair};
 use objects::schema::scrub::{self as position, Progress as Position};
@@ -29,7 +29,7 @@ const DAY: Duration = Duration::from_secs(24 * 3600);
 /// A carrier that notes what scrubs saw, and may tell of damage that is not there. A scrub takes a second of its
 /// clock, so that pieces stay small.
 struct Watched {
-    inner: Arc<LocalCarrier>,
+    inner: Arc<LocalTransport>,
     clock: Arc<SimClock>,
     seen: Mutex<Vec<(DriveId, ShardId)>>,
     lies_once: AtomicBool,
@@ -52,7 +52,7 @@ impl Watched {
 }
 
 #[async_trait::async_trait]
-impl Carrier for Watched {
+impl ShardTransport for Watched {
     async fn create(
         &self,
         drive: DriveId,

@@ -10,7 +10,7 @@ use erasure::Geometry;
 use futures::{StreamExt as _, stream};
 use kv::Kv;
 use kv::lsm::{Lsm, LsmOptions};
-use net::{Carrier as _, LocalCarrier};
+use net::{LocalTransport, ShardTransport as _};
 use objects::*;
 use placement::{Drive, DriveRole, Layout};
 use runtime::Runtime;
@@ -26,7 +26,7 @@ use types::{
 pub struct World {
     pub engine: Engine,
     pub kv: Arc<dyn Kv>,
-    pub carrier: Arc<LocalCarrier>,
+    pub carrier: Arc<LocalTransport>,
     pub principal: Principal,
     pub layout: Layout,
     gate: Gate,
@@ -89,7 +89,7 @@ impl World {
                 path_hint: String::new(),
             });
         }
-        let carrier = Arc::new(LocalCarrier::new(stores));
+        let carrier = Arc::new(LocalTransport::new(stores));
         let engine = start(&kv, &carrier, &layout).await;
         let principal = Principal {
             account: AccountId::new(1).expect("an account"),
@@ -337,11 +337,11 @@ impl World {
     }
 }
 
-async fn start(kv: &Arc<dyn Kv>, carrier: &Arc<LocalCarrier>, layout: &Layout) -> Engine {
+async fn start(kv: &Arc<dyn Kv>, carrier: &Arc<LocalTransport>, layout: &Layout) -> Engine {
     Engine::start(config(kv, carrier, layout)).await.expect("the engine starts")
 }
 
-fn config(kv: &Arc<dyn Kv>, carrier: &Arc<LocalCarrier>, layout: &Layout) -> EngineConfig {
+fn config(kv: &Arc<dyn Kv>, carrier: &Arc<LocalTransport>, layout: &Layout) -> EngineConfig {
     EngineConfig {
         kv: kv.clone(),
         carrier: carrier.clone(),

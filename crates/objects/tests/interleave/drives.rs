@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use net::{
-    Carrier, Compacted, DriveState, DriveStatus, Frame, Presence, ScrubBudget, ScrubSlice,
-    Scrubbed, ShardError, ShardHeader, ShardId, ShardWriter,
+    Compacted, DriveState, DriveStatus, Frame, Presence, ScrubBudget, ScrubSlice, Scrubbed,
+    ShardError, ShardHeader, ShardId, ShardTransport, ShardWriter,
 };
 use parking_lot::Mutex;
 use types::{DriveId, RefillId};
@@ -111,7 +111,7 @@ impl Drives {
 }
 
 #[async_trait::async_trait]
-impl Carrier for Drives {
+impl ShardTransport for Drives {
     async fn create(
         &self,
         drive: DriveId,

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use net::{Carrier as _, Presence, ShardId};
+use net::{Presence, ShardId, ShardTransport as _};
 use types::DriveId;
 
 use crate::cluster::Cluster;

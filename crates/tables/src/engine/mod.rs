@@ -20,7 +20,7 @@ mod write;
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use kv::lease::Writer;
+use kv::lease::BatchIds;
 use kv::{Batch, Direction, Guard, KeyRange, Kv, Write, decode_counter};
 use parking_lot::Mutex;
 use runtime::Runtime;
@@ -67,7 +67,7 @@ pub struct EngineConfig {
     /// Clock and entropy.
     pub runtime: Runtime,
     /// Ids for batches of the process's writer session.
-    pub writer: Writer,
+    pub writer: BatchIds,
     /// What items are sealed with.
     pub keychain: Keychain,
 }
@@ -150,7 +150,7 @@ impl Engine {
             let mut batch = wanted.clone();
             batch.guard(tenant.guard);
             batch.put(key.clone(), table.encode().map_err(|_| Failure::Damaged)?);
-            let made = kv::settle(&*config.kv, (config.writer)(), batch).await;
+            let made = kv::commit_known(&*config.kv, (config.writer)(), batch).await;
             if let Some(version) = made.map_err(Failure::from)? {
                 let (name, table) = (place.name, Arc::new(table));
                 let indexes = BTreeMap::new();
@@ -352,7 +352,7 @@ impl Inner {
     /// Whether a batch was committed; not, when a guard did not hold.
     async fn commit(&self, batch: Batch) -> Result<bool, Failure> {
         let config = &self.config;
-        Ok(kv::settle(&*config.kv, (config.writer)(), batch).await?.is_some())
+        Ok(kv::commit_known(&*config.kv, (config.writer)(), batch).await?.is_some())
     }
 
     /// What is known of a table.

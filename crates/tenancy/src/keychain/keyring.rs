@@ -16,7 +16,7 @@ use std::sync::Arc;
 
 use keys::{KeyId, Keyring, Part, Purpose, hex, sealing_key};
 use kv::control::KEYRING;
-use kv::{Batch, Guard, Key, KvError, settle};
+use kv::{Batch, Guard, Key, KvError, commit_known};
 use runtime::Entropy;
 use serde::{Deserialize, Serialize};
 use types::{ErrorKind, Revision, UnixMillis};
@@ -324,7 +324,7 @@ impl Keychain {
     async fn replace(&self, revision: Option<Revision>, known: &Known) -> Result<bool, KvError> {
         let (key, mut batch) = (KEYRING.key(&[])?, Batch::default());
         batch.unchanged(key.clone(), revision).put(key, encode(known)?);
-        let committed = settle(&*self.inner.kv, (self.inner.writer)(), batch).await?;
+        let committed = commit_known(&*self.inner.kv, (self.inner.writer)(), batch).await?;
         Ok(committed.is_some())
     }
 }

@@ -11,8 +11,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use keys::{Generation, KeyId, Keyring, Part, TenantKeys, hex};
-use kv::lease::Writer;
-use kv::{Batch, Guard, Key, Kv, KvError, Versioned, settle};
+use kv::lease::BatchIds;
+use kv::{Batch, Guard, Key, Kv, KvError, Versioned, commit_known};
 use parking_lot::Mutex;
 use runtime::Runtime;
 use serde::{Deserialize, Serialize};
@@ -83,14 +83,14 @@ pub struct Keychain {
 struct Inner {
     kv: Arc<dyn Kv>,
     runtime: Runtime,
-    writer: Writer,
+    writer: BatchIds,
     keyring: watch::Sender<Option<Arc<Keyring>>>,
     tenants: Mutex<HashMap<AccountId, (Revision, Arc<TenantKeys>)>>,
 }
 
 impl Keychain {
     /// Over these records; `writer` names the batches. It has no keyring yet.
-    pub fn new(kv: Arc<dyn Kv>, runtime: Runtime, writer: Writer) -> Self {
+    pub fn new(kv: Arc<dyn Kv>, runtime: Runtime, writer: BatchIds) -> Self {
         let (keyring, tenants) = (watch::Sender::new(None), Mutex::default());
         Self { inner: Arc::new(Inner { kv, runtime, writer, keyring, tenants }) }
     }
@@ -154,7 +154,7 @@ impl Keychain {
             batch.guard(sealer.guard());
             batch.unchanged(key.clone(), None).put(key.clone(), encode(&record)?);
             // If somebody else just did it, theirs are found.
-            settle(&**kv, writer(), batch).await?;
+            commit_known(&**kv, writer(), batch).await?;
         }
         Err(KvError::Unavailable("the keys of a tenant cannot be made: try again".to_owned()))
     }
@@ -202,7 +202,7 @@ mod tests {
             kv.open_session(session, "test", UnixMillis(0)).await.expect("it opens");
             let sequence = std::sync::atomic::AtomicU64::new(1);
             let next = move || sequence.fetch_add(1, std::sync::atomic::Ordering::Relaxed);
-            let writer: Writer = Arc::new(move || BatchId { session, sequence: next() });
+            let writer: BatchIds = Arc::new(move || BatchId { session, sequence: next() });
             made.push(Keychain::new(kv.clone(), runtime.clone(), writer));
         }
         made.try_into().unwrap_or_else(|_| panic!("there are two"))

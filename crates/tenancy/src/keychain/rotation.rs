@@ -9,7 +9,7 @@
 //! where it was first. A table is made with the newest generation, and guards that it still is.
 
 use keys::hex;
-use kv::{Batch, Direction, Guard, Key, KeyRange, KvError, Step, Write, settle};
+use kv::{Batch, Direction, Guard, Key, KeyRange, KvError, Step, Write, commit_known};
 use serde::{Deserialize, Serialize};
 use types::{AccountId, Revision, TableName, UnixMillis};
 
@@ -132,7 +132,7 @@ impl Keychain {
             batch.unchanged(key.clone(), Some(found.revision)).put(key.clone(), encode(&record)?);
             batch.unchanged(progress.clone(), under_way.as_ref().map(|found| found.revision));
             batch.put(progress.clone(), encode(&begun)?);
-            if settle(&*inner.kv, (inner.writer)(), batch).await?.is_some() {
+            if commit_known(&*inner.kv, (inner.writer)(), batch).await?.is_some() {
                 return Ok(());
             }
         }
@@ -210,7 +210,7 @@ impl Keychain {
             record.generations.drain(..record.generations.len().saturating_sub(1));
             batch.unchanged(key.clone(), Some(found.revision)).put(key, encode(&record)?);
         }
-        settle(&*inner.kv, (inner.writer)(), batch).await.map(drop)
+        commit_known(&*inner.kv, (inner.writer)(), batch).await.map(drop)
     }
 
     /// Visits the keys of all tenants, those that are gone among them.
@@ -294,7 +294,7 @@ mod tests {
         let (table, mut batch) = (TableName::new("music").expect("a name"), Batch::default());
         let next = Key::control("/a").expect("a key");
         rotation.go_on(&table, Some(&next), &mut batch).expect("it can be written");
-        let committed = settle(&*one.inner.kv, (one.inner.writer)(), batch).await;
+        let committed = commit_known(&*one.inner.kv, (one.inner.writer)(), batch).await;
         assert!(committed.expect("answers").is_some());
         one.end_rotation(&rotation).await.expect("answers");
         let rotation = under_way(&one).await.remove(0);

@@ -15,6 +15,8 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use clap::Args;
+use host::cluster::{SNAPSHOT_LIFE, drive_dirs, metadata_at_rest};
+use host::places::Mode;
 use keys::Keyring;
 use kv::Kv;
 use objects::Engine;
@@ -28,8 +30,6 @@ use shards::check::DriveCheck;
 use tenancy::Keychain;
 use types::DriveId;
 
-use crate::cluster::{SNAPSHOT_LIFE, drive_dirs, metadata_at_rest};
-use crate::config::Mode;
 use crate::meta::{StoreArgs, StorePlace};
 use document::{Document, Drive, Problem};
 

@@ -4,14 +4,15 @@ use std::path::Path;
 use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
+use host::keyring::{COPY, KeyringPlaces};
+use host::places::{META_INSIDE, Mode};
 use keys::Keyring;
 use kv::Reader;
 use runtime::Runtime;
 use runtime::disk::Disk;
 
 use super::document::{Document, Problem, severity};
-use crate::config::{META_INSIDE, Mode, keyring_at};
-use crate::keyring::{COPY, KeyringPlaces};
+use crate::config::keyring_at;
 
 /// The keyrings of a store that is stopped: the one that was named, or all that are where a start looks for one.
 ///

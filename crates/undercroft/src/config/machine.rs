@@ -6,16 +6,16 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use clap::Args;
-use fleet::file::{ClusterFile, FileNode, ReedSolomon};
-use fleet::nodes::Role;
+use host::metadata::read_file;
+use host::node::{Reach, everything};
+use membership::file::{ClusterFile, FileNode, ReedSolomon};
+use membership::nodes::Role;
 use net::{NodeAddress, Transport};
 use runtime::disk::RealDisk;
 use tenancy::Secret;
 use types::NodeId;
 
 use super::{META_INSIDE, absolute, serve_places};
-use crate::metadata::read_file;
-use crate::node::{Reach, everything};
 
 /// Options that say which machine it is.
 #[derive(Clone, Debug, Args)]

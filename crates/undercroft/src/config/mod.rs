@@ -1,46 +1,24 @@
 //! From a parsed command line to what a server needs to know. Reads the environment; nothing else does.
 
-mod credentials;
 mod machine;
-mod metadata_url;
-mod private_file;
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use api_http::MetricsHandle;
+use api_admin::MetricsHandle;
 use erasure::Geometry;
+use host::metadata::MetadataUrl;
+use host::metadata::{MARKER, SINGLE, Wishes};
+use host::node::{FACTS, Named, Reach};
+use host::places::{META_INSIDE, Mode};
+use host::secrets::{KEYS, KeyPair, environment_pair};
 use tenancy::Secret;
 
-pub(crate) use credentials::{COPY, KeyOrigin, KeyPair, KeyPlaces, Keys, environment_pair, load};
 pub(crate) use machine::{Machine, MachineArgs, OfCluster};
-pub(crate) use metadata_url::{Foreign, MetadataUrl};
-pub(crate) use private_file::PrivateFile;
 
 use crate::cli::{DevArgs, InitArgs, KeepFree, ServeArgs, ServerArgs};
-use crate::metadata::{MARKER, SINGLE, Wishes};
-use crate::node::{FACTS, Named, Reach};
-
-/// Which command it is; they differ in their defaults and in what they tell a person.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Mode {
-    /// Drives are the folders `node-*` of this directory.
-    Dev {
-        /// Where everything is.
-        dir: PathBuf,
-        /// How many nodes were asked for.
-        nodes: Option<u16>,
-    },
-    /// Drives are these directories.
-    Serve {
-        /// Absolute, in the order given.
-        data: Vec<PathBuf>,
-        /// Absolute: places of lost drives that may be filled again.
-        accept_empty: Vec<PathBuf>,
-    },
-}
 
 /// What a start is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -258,12 +236,6 @@ pub(crate) fn keyring_at(mode: &Mode, meta: &Path) -> PathBuf {
         Mode::Serve { .. } => meta.join(KEYRING),
     }
 }
-
-/// Name of the file of access keys.
-pub(crate) const KEYS: &str = "credentials.json";
-
-/// Name of the metadata directory inside a drive's directory.
-pub(crate) const META_INSIDE: &str = "meta";
 
 /// What makes a directory inside a drive the metadata directory: every drive may have one with a replica.
 const META_SIGNS: [&str; 4] = [MARKER, SINGLE, KEYS, FACTS];

@@ -6,6 +6,10 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
 use clap::Args;
+use host::cluster::{AtRest, CLOSE_DEADLINE, Remake, Target, metadata_at_rest};
+use host::metadata::MetadataUrl;
+use host::metadata::{Store, Wishes, copy_at_rest};
+use host::records::tell_moved;
 use runtime::Runtime;
 use runtime::disk::Disk;
 use serde_json::json;
@@ -15,9 +19,6 @@ use super::moving::{Private, telling};
 use super::online::{self, Ask};
 use super::place::StorePlace;
 use super::{PlainArgs, say_progress, show};
-use crate::cluster::{AtRest, CLOSE_DEADLINE, Remake, Target, metadata_at_rest, tell_moved};
-use crate::config::MetadataUrl;
-use crate::metadata::{Store, Wishes, copy_at_rest};
 
 /// `copy`.
 #[derive(Debug, Args)]

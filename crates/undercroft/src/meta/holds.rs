@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
 use clap::Args;
+use host::cluster::metadata_at_rest;
+use host::records::commit_alone;
 use kv::{Batch, Direction, Entry, Key, Kv, Write as Change};
 use objects::schema::Record as _;
 use objects::schema::hold::{self, Hold, Orphans, Switch};
@@ -15,7 +17,6 @@ use types::{Revision, UnixMillis};
 
 use super::online::{self, Ask};
 use super::{PlainArgs, say_progress, show};
-use crate::cluster::{commit_alone, metadata_at_rest};
 
 /// Holds in one page.
 const PAGE: usize = 256;

@@ -35,7 +35,7 @@ use online::Ask;
 /// What the server says, or that it ended in the middle.
 pub(crate) async fn ask_server(
     meta: &Path,
-    question: api_http::Ask,
+    question: api_admin::Ask,
     on_progress: &mut (dyn FnMut(&str) + Send),
 ) -> anyhow::Result<Option<Value>> {
     online::ask(meta, &Ask::Fleet(question), on_progress).await

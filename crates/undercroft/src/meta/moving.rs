@@ -7,15 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::bail;
+use host::metadata::MetadataUrl;
+use host::metadata::{Engine, Location, Marker, NotMarked, Whereabouts, moved, outside};
+use host::records::tell_moved;
 use kv::transfer::{Copied, Copy, CopyProgress, Phase, Switch, TransferError};
 use runtime::Runtime;
 use runtime::disk::Disk;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
-
-use crate::cluster::tell_moved;
-use crate::config::MetadataUrl;
-use crate::metadata::{Engine, Location, Marker, NotMarked, Whereabouts, moved, outside};
 
 /// How long changes of clients wait for a move before they are told to come again, and how long it may keep them.
 pub(crate) const CHANGES_WAIT: Duration = Duration::from_secs(30);

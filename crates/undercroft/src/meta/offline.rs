@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use host::cluster::{AtRest, metadata_at_rest};
 use kv::transfer::backup_file;
 use runtime::Runtime;
 use runtime::disk::Disk;
@@ -13,7 +14,6 @@ use serde_json::Value;
 use super::online::backed_up;
 use super::place::StorePlace;
 use super::{holds, online};
-use crate::cluster::{AtRest, metadata_at_rest};
 
 /// Writes a backup of a stopped store. The hold counts from the next start on.
 pub(super) async fn backup(

@@ -9,6 +9,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
+use host::cluster::on_thread;
+use host::metadata::MetadataUrl;
+use host::metadata::Whereabouts;
 use kv::Kv;
 use kv::transfer::{Progress, Switch, backup_file};
 use objects::{Audit, Engine, Tally};
@@ -26,10 +29,7 @@ use types::SessionId;
 use super::moving::{Moving, Private};
 use super::{holds, status};
 use crate::check::Running;
-use crate::cluster::on_thread;
-use crate::config::MetadataUrl;
-use crate::metadata::Whereabouts;
-use crate::node::Desk;
+use crate::operator::Desk;
 
 /// Its name in the metadata directory.
 const SOCKET: &str = "control.sock";
@@ -80,7 +80,7 @@ pub(super) enum Ask {
         settle: Option<Value>,
     },
     /// About nodes, drives and tokens.
-    Fleet(api_http::Ask),
+    Fleet(api_admin::Ask),
 }
 
 /// A line of an answer.

@@ -3,10 +3,12 @@
 use std::path::PathBuf;
 
 use clap::Args;
+use host::metadata::MetadataUrl;
+use host::metadata::Wishes;
+use host::places::Mode;
 use tenancy::Secret;
 
-use crate::config::{MetadataUrl, Mode, serve_places};
-use crate::metadata::Wishes;
+use crate::config::serve_places;
 
 /// Options that say which store is meant.
 #[derive(Clone, Debug, Args)]

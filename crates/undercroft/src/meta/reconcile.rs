@@ -7,13 +7,13 @@ use std::sync::Arc;
 
 use anyhow::bail;
 use clap::Args;
+use host::cluster::metadata_at_rest;
 use runtime::Runtime;
 use runtime::disk::Disk;
 use serde_json::json;
 
 use super::online::{self, Ask};
 use super::{PlainArgs, confirmed, holds, say_progress, show};
-use crate::cluster::metadata_at_rest;
 
 /// Nobody has agreed.
 const NOT_AGREED: u8 = 1;

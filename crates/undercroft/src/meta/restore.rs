@@ -6,6 +6,8 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
 use clap::Args;
+use host::cluster::{CLOSE_DEADLINE, Remake, Target};
+use host::metadata::{Engine, Wishes};
 use kv::Kv;
 use kv::raft::HistoryId;
 use kv::transfer::{Summary, read_record, restore, verify_file};
@@ -20,8 +22,6 @@ use types::Revision;
 use super::online::{self, Ask};
 use super::place::StorePlace;
 use super::{PlainArgs, confirmed, holds, say_progress, show};
-use crate::cluster::{CLOSE_DEADLINE, Remake, Target};
-use crate::metadata::{Engine, Wishes};
 
 /// `restore`.
 #[derive(Debug, Args)]

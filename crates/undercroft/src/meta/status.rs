@@ -4,6 +4,7 @@ use std::fmt::Write as _;
 use std::process::ExitCode;
 use std::sync::Arc;
 
+use host::cluster::{metadata_at_rest, metadata_found, metadata_set_aside};
 use kv::raft::SetAside;
 use kv::{Kv, MemberState, MemberStatus};
 use objects::schema::Record as _;
@@ -14,7 +15,6 @@ use serde_json::{Value, json};
 
 use super::online::{self, Ask};
 use super::{PlainArgs, say_progress, show};
-use crate::cluster::{metadata_at_rest, metadata_found, metadata_set_aside};
 
 /// The metadata does not answer.
 const NO_ANSWER: u8 = 1;

@@ -6,8 +6,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use bytes::Bytes;
 use net::{
-    Carrier, Compacted, DriveState, DriveStatus, Frame, Presence, ScrubBudget, ScrubSlice,
-    ShardError, ShardHeader, ShardId, ShardWriter,
+    Compacted, DriveState, DriveStatus, Frame, Presence, ScrubBudget, ScrubSlice, ShardError,
+    ShardHeader, ShardId, ShardTransport, ShardWriter,
 };
 use parking_lot::Mutex;
 use types::{DriveId, RefillId};
@@ -144,7 +144,7 @@ fn io(drive: DriveId) -> ShardError {
 }
 
 #[async_trait::async_trait]
-impl Carrier for TestDrives {
+impl ShardTransport for TestDrives {
     async fn create(
         &self,
         drive: DriveId,

@@ -2,13 +2,13 @@
 
 use std::collections::HashMap;
 
-use net::LocalCarrier;
+use net::LocalTransport;
 use runtime::disk::RealDisk;
 use shards::{Identity, Store, StoreOptions};
 
 use super::*;
 
-fn carrier(dir: &std::path::Path, drives: usize) -> Arc<LocalCarrier> {
+fn carrier(dir: &std::path::Path, drives: usize) -> Arc<LocalTransport> {
     let open = |number| {
         let (disk, dir) = (Arc::new(RealDisk), dir.join(format!("drive-{number}")));
         let identity = Identity {
@@ -23,7 +23,7 @@ fn carrier(dir: &std::path::Path, drives: usize) -> Arc<LocalCarrier> {
             StoreOptions { high_watermark: 1.0, min_free_bytes: 0, ..StoreOptions::default() };
         (drive(number), Store::open(disk, Runtime::real(), &dir, options).expect("a drive"))
     };
-    Arc::new(LocalCarrier::new((0..drives).map(open).collect::<HashMap<_, _>>()))
+    Arc::new(LocalTransport::new((0..drives).map(open).collect::<HashMap<_, _>>()))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -1,0 +1,215 @@
+//! Whether the clock of this machine may be believed. While it may not, nothing is removed because its time has come:
+//! [`runtime::ProvenClock`] says how that works, this page brings it the evidence, and remembers in `clock.json` of the
+//! metadata directory what was certain when the machine ended.
+
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use anyhow::Context as _;
+use runtime::disk::Disk;
+use runtime::{Clock as _, Progress, ProvenClock, RealClock, Worker, is_synchronised};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
+use types::UnixMillis;
+
+use crate::cluster::on_thread;
+use crate::metadata::{read_file, write_file};
+use crate::node::{Node, times_of_others};
+
+/// Its name in the metadata directory.
+const FILE: &str = "clock.json";
+const VERSION: u32 = 1;
+/// How often it looks, and remembers the time.
+const INTERVAL: Duration = Duration::from_secs(60);
+/// Machines whose clocks are this close agree.
+const AGREEMENT: Duration = Duration::from_secs(10 * 60);
+
+#[derive(Serialize, Deserialize)]
+struct Stored {
+    v: u32,
+    certain_ms: UnixMillis,
+}
+
+/// The clock of this machine, which goes on from what `meta` remembers.
+pub fn open(disk: &dyn Disk, meta: &Path) -> Arc<ProvenClock> {
+    let last = remembered(disk, meta).unwrap_or_else(|error| {
+        tracing::warn!("the time of the last run is not known: {error:#}");
+        None
+    });
+    Arc::new(ProvenClock::new(Arc::new(RealClock::new()), last))
+}
+
+fn remembered(disk: &dyn Disk, meta: &Path) -> anyhow::Result<Option<UnixMillis>> {
+    let Some(text) = read_file(disk, &meta.join(FILE))? else { return Ok(None) };
+    let stored: Stored =
+        serde_json::from_slice(&text).with_context(|| format!("{FILE} is damaged"))?;
+    Ok(Some(stored.certain_ms))
+}
+
+fn remember(disk: &dyn Disk, meta: &Path, certain: UnixMillis) -> anyhow::Result<()> {
+    let text = serde_json::to_vec(&Stored { v: VERSION, certain_ms: certain })?;
+    write_file(disk, meta, FILE, &text).with_context(|| format!("{FILE} cannot be written"))
+}
+
+/// What there is to say of a clock to operators.
+fn shown(clock: &ProvenClock) -> Value {
+    json!({
+        "now_ms": clock.now(),
+        "certain_ms": clock.certain(),
+        "is_believed": clock.doubtful().is_none(),
+    })
+}
+
+/// Bounds a clock without a history by the median of the other machines' clocks.
+fn adopt_median(clock: &ProvenClock, mut others: Vec<UnixMillis>) {
+    others.sort_unstable();
+    if let Some(median) = others.get(others.len() / 2) {
+        clock.count_from(clock.now().min(*median));
+    }
+}
+
+/// Whether most of the others, and at least one, show about the same time.
+fn agrees(now: UnixMillis, others: &[UnixMillis]) -> bool {
+    let is_close =
+        |other: &&UnixMillis| u128::from(now.0.abs_diff(other.0)) <= AGREEMENT.as_millis();
+    2 * others.iter().filter(is_close).count() > others.len()
+}
+
+/// Looks for evidence.
+#[derive(Clone)]
+pub struct ClockCheck {
+    clock: Arc<ProvenClock>,
+    disk: Arc<dyn Disk>,
+    meta: PathBuf,
+    node: Option<Arc<Node>>,
+    /// Serialises writes of the file.
+    writing: Arc<Mutex<()>>,
+}
+
+impl ClockCheck {
+    /// For the machine whose metadata directory is `meta`; `node` is the way to others, if there may be some.
+    pub fn new(
+        clock: Arc<ProvenClock>,
+        disk: Arc<dyn Disk>,
+        meta: &Path,
+        node: Option<Arc<Node>>,
+    ) -> Self {
+        Self { clock, disk, meta: meta.to_path_buf(), node, writing: Arc::default() }
+    }
+
+    /// Takes the known time from the other machines, if this one remembers none and has no time server.
+    pub async fn compare_at_first_start(&self) {
+        let Some(node) = &self.node else { return };
+        let has_history = matches!(remembered(&*self.disk, &self.meta), Ok(Some(_)));
+        if !has_history && is_synchronised() != Some(true) {
+            adopt_median(&self.clock, times_of_others(node).await);
+        }
+    }
+
+    /// Answers an operator, who may confirm the clock.
+    ///
+    /// # Errors
+    /// When the confirmation cannot be stored; it still holds until the process ends.
+    pub async fn answer(&self, is_right: bool) -> anyhow::Result<Value> {
+        if is_right {
+            self.clock.confirm();
+            self.store().await?;
+        }
+        Ok(shown(&self.clock))
+    }
+
+    /// Stores the certain time, on a thread of its own because the disk may hang.
+    async fn store(&self) -> anyhow::Result<()> {
+        let Self { clock, disk, meta, writing, .. } = self.clone();
+        let written = on_thread("clock", move || {
+            let _alone = writing.lock().unwrap_or_else(PoisonError::into_inner);
+            remember(&*disk, &meta, clock.settle())
+        });
+        written.await?
+    }
+}
+
+#[async_trait::async_trait]
+impl Worker for ClockCheck {
+    fn name(&self) -> &'static str {
+        "clock"
+    }
+
+    fn about(&self) -> &'static str {
+        "Looks whether this machine's clock may be right, before anything is removed because its time has come."
+    }
+
+    fn is_local(&self) -> bool {
+        true
+    }
+
+    async fn step(&mut self) -> Result<Progress, String> {
+        if is_synchronised() == Some(true) {
+            self.clock.confirm();
+        } else if let (Some(_), Some(node)) = (self.clock.doubtful(), &self.node) {
+            let others = times_of_others(node).await;
+            if agrees(self.clock.now(), &others) {
+                self.clock.confirm();
+            }
+        }
+        self.store().await.map_err(|error| format!("{error:#}"))?;
+        match self.clock.doubtful() {
+            None => Ok(Progress::Idle(INTERVAL)),
+            Some(ahead) => Err(format!(
+                "the clock of this machine is {} days ahead of what is known, and neither a time server nor another machine \
+                 confirms it: holds of backups, expired items and old changes of streams are kept meanwhile. Set the clock, \
+                 or say that it is right: undercroft clock confirm",
+                ahead.as_secs() / (24 * 3600)
+            )),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use runtime::disk::SimDisk;
+
+    use super::*;
+
+    #[test]
+    fn the_time_of_the_last_run_is_remembered() {
+        let (disk, meta) = (SimDisk::new(1 << 20, 1), Path::new("/meta"));
+        assert_eq!(remembered(&disk, meta).expect("nothing yet"), None);
+        let week = Duration::from_secs(7 * 24 * 3600);
+        let now = open(&disk, meta).now();
+        assert!(open(&disk, meta).doubtful().is_none(), "a first start believes its clock");
+        let long_ago = UnixMillis(now.0 - week.as_millis() as u64);
+        remember(&disk, meta, long_ago).expect("written");
+        let clock = open(&disk, meta);
+        assert!(clock.doubtful().is_some_and(|ahead| ahead >= week), "{:?}", clock.doubtful());
+        assert!(clock.certain().0 < now.0 - 6 * 24 * 3600 * 1000);
+        assert_eq!(shown(&clock)["is_believed"], false);
+        clock.confirm();
+        assert_eq!(shown(&clock)["is_believed"], true);
+        write_file(&disk, meta, FILE, b"{").expect("written");
+        assert!(remembered(&disk, meta).is_err());
+    }
+
+    #[test]
+    fn most_of_the_others_have_to_agree() {
+        let (now, near, far) = (UnixMillis(1 << 40), UnixMillis((1 << 40) - 1000), UnixMillis(0));
+        assert!(agrees(now, &[near]));
+        assert!(agrees(now, &[near, far, near]));
+        for others in [&[][..], &[far], &[near, far]] {
+            assert!(!agrees(now, others), "{others:?}");
+        }
+    }
+
+    #[test]
+    fn a_first_start_doubts_a_clock_that_is_far_ahead_of_most_others() {
+        let (now, far) = (RealClock::new().now(), UnixMillis(0));
+        for (others, is_doubted) in
+            [(vec![], false), (vec![now, far, now], false), (vec![far, now, far], true)]
+        {
+            let clock = open(&SimDisk::new(1 << 20, 1), Path::new("/meta"));
+            adopt_median(&clock, others);
+            assert_eq!(clock.doubtful().is_some(), is_doubted);
+        }
+    }
+}

@@ -1,0 +1,148 @@
+//! Makes, opens and closes the drives of one cluster; the start and the watch both do it this way.
+
+use std::future::Future;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use runtime::disk::Disk;
+use runtime::{Runtime, spawn_thread};
+use shards::{Identity, OpenError, Store, StoreOptions};
+use tokio::sync::oneshot;
+use types::{DriveId, NodeId, RefillId};
+
+use super::remade::Remade;
+
+/// See the module. Cheap to clone.
+#[derive(Clone)]
+pub struct Maker {
+    disk: Arc<dyn Disk>,
+    runtime: Runtime,
+    cluster: String,
+    remade: Arc<Remade>,
+    /// How drives are used.
+    pub(super) options: StoreOptions,
+}
+
+impl Maker {
+    /// For the cluster with this id.
+    pub(super) fn new(
+        disk: Arc<dyn Disk>,
+        runtime: Runtime,
+        cluster: String,
+        remade: Remade,
+    ) -> Self {
+        let (remade, options) = (Arc::new(remade), StoreOptions::default());
+        Self { disk, runtime, cluster, remade, options }
+    }
+
+    /// The disk that the drives are on.
+    pub fn disk(&self) -> &Arc<dyn Disk> {
+        &self.disk
+    }
+
+    /// The cluster's id.
+    pub fn cluster(&self) -> &str {
+        &self.cluster
+    }
+
+    /// Clock and entropy.
+    pub fn runtime(&self) -> &Runtime {
+        &self.runtime
+    }
+
+    /// Makes the directory at `path` (made if absent) this drive. Blocks.
+    ///
+    /// # Errors
+    /// As [`Store::format`]; an existing drive is never overwritten.
+    pub fn make(&self, path: &Path, drive: DriveId, node: NodeId) -> Result<Identity, OpenError> {
+        let identity = self.identity(drive, node);
+        Store::format(self.disk.clone(), path, &identity)?;
+        Ok(identity)
+    }
+
+    /// Makes the empty directory at `path` this drive again, which was lost. It counts as lost until repair has refilled
+    /// it. Blocks.
+    ///
+    /// # Errors
+    /// As [`Store::format`]; an existing drive is never overwritten.
+    pub(crate) fn make_again(
+        &self,
+        path: &Path,
+        drive: DriveId,
+        node: NodeId,
+    ) -> Result<(), OpenError> {
+        let identity = self.identity(drive, node);
+        // First: if a crash comes between, and the former disk back, that is looked through once in vain.
+        self.remade.set(&identity);
+        Store::format_for_refill(self.disk.clone(), path, &identity, self.new_refill())
+    }
+
+    fn new_refill(&self) -> RefillId {
+        RefillId::new(self.runtime.entropy.nonzero_u64())
+    }
+
+    fn identity(&self, drive: DriveId, node: NodeId) -> Identity {
+        Identity {
+            v: shards::DRIVE_VERSION,
+            cluster: self.cluster.clone(),
+            drive,
+            node,
+            created_at_ms: self.runtime.clock.now().0,
+        }
+    }
+
+    /// Opens the drive at `path`. The former disk of one that was made again since counts as lost until it is refilled.
+    /// Blocks.
+    ///
+    /// # Errors
+    /// As [`Store::open`].
+    pub fn open(&self, path: &Path) -> Result<Arc<Store>, OpenError> {
+        let (disk, runtime) = (self.disk.clone(), self.runtime.clone());
+        let store = Store::open(disk, runtime, path, self.options.clone())?;
+        let identity = store.drive_identity();
+        if identity.cluster == self.cluster && self.remade.is_former(identity) {
+            tracing::warn!(
+                drive = %identity.drive,
+                path = %path.display(),
+                "the former disk of this drive is back: what was written since is made again on it"
+            );
+            store.refill(self.new_refill())?;
+            self.remade.set(identity);
+        }
+        Ok(store)
+    }
+
+    /// Closes a store on a thread of its own; the answer comes when it is closed, which it may never be when its
+    /// disk hangs. An error means that there are no threads left.
+    pub fn close(&self, store: Arc<Store>) -> oneshot::Receiver<()> {
+        let runtime = tokio::runtime::Handle::current();
+        on_thread("drive-close", move || runtime.block_on(store.close()))
+    }
+
+    /// What `waited` comes to, unless that takes longer than `limit`.
+    pub async fn within<T>(&self, limit: Duration, waited: impl Future<Output = T>) -> Option<T> {
+        tokio::select! {
+            done = waited => Some(done),
+            () = self.runtime.clock.sleep(limit) => None,
+        }
+    }
+}
+
+/// Runs `job`, which may hang in a call of the operating system for ever, on a thread that nobody waits for. An
+/// error means that there are no threads left.
+pub fn on_thread<T: Send + 'static>(
+    name: &str,
+    job: impl FnOnce() -> T + Send + 'static,
+) -> oneshot::Receiver<T> {
+    let (reply, answer) = oneshot::channel();
+    let started = spawn_thread(name, move || {
+        // Nobody may be waiting any more.
+        let _ = reply.send(job());
+    });
+    match started {
+        Ok(thread) => thread.detach(),
+        Err(error) => tracing::warn!(%error, name, "the system gives no threads"),
+    }
+    answer
+}

@@ -1,0 +1,314 @@
+//! A stopped cluster whose metadata is made anew: restored from a backup, moved from or to another engine, or begun
+//! again from one replica. Its drives are locked meanwhile. What is in the way is put aside, never removed.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::{Context as _, bail};
+use kv::lsm::{Lsm, LsmOptions};
+use kv::raft::{self, HistoryId, Raft, RaftOptions};
+use placement::{Drive, Layout};
+use runtime::Runtime;
+use runtime::disk::Disk;
+use shards::OpenError;
+use shards::check::DriveCheck;
+use types::Revision;
+
+use super::plan::present;
+use super::refusal::Refusal;
+use super::store::raft_place;
+use super::survey::{self, Seen};
+use super::{CLOSE_DEADLINE, cannot};
+use crate::metadata::Wishes;
+use crate::metadata::{self, Engine, Marker, Store, Survey, outside, replica_dir, single_dir};
+use crate::places::Mode;
+
+/// See the module.
+pub struct Remake<'a> {
+    disk: &'a Arc<dyn Disk>,
+    meta: &'a Path,
+    survey: Survey,
+    seen: Vec<Seen>,
+    // Nobody starts on these drives meanwhile.
+    _locks: Vec<DriveCheck>,
+}
+
+/// A store that can be made.
+pub enum Target {
+    /// It is open, and empty.
+    Outside(Store),
+    /// So many replicas on these drives, or a single store.
+    Local {
+        /// Drives that are here.
+        places: Vec<raft::Place>,
+        /// Replicas.
+        wanted: usize,
+    },
+}
+
+impl<'a> Remake<'a> {
+    /// Locks the drives of a cluster that is not running.
+    ///
+    /// # Errors
+    /// When it is running, or a directory cannot be read.
+    pub fn begin(disk: &'a Arc<dyn Disk>, mode: &Mode, meta: &'a Path) -> anyhow::Result<Self> {
+        let seen = survey::look(disk, survey::slots(&**disk, mode, None)?);
+        let at: Vec<_> = seen.iter().map(|s| (s.slot.path.as_path(), s.identity())).collect();
+        let survey = Survey::new(disk, meta, &at)?;
+        let mut locks = Vec::new();
+        for Seen { slot, .. } in seen.iter().filter(|seen| seen.identity().is_some()) {
+            match DriveCheck::open(disk.clone(), &slot.path) {
+                Ok(lock) => locks.push(lock),
+                Err(error @ OpenError::Locked { .. }) => {
+                    return Err(error)
+                        .context("the store is running: stop it first. Nothing was changed");
+                }
+                Err(error) => tracing::warn!("{error}"),
+            }
+        }
+        Ok(Self { disk, meta, survey, seen, _locks: locks })
+    }
+
+    /// The cluster that the drives belong to, if there are any.
+    pub fn cluster(&self) -> Option<&str> {
+        self.survey.cluster()
+    }
+
+    /// Refuses records of another cluster than the drives'.
+    ///
+    /// # Errors
+    /// Which drive is of which cluster.
+    pub fn check_cluster(&self, cluster: &str) -> anyhow::Result<()> {
+        if !self.seen.iter().any(|seen| seen.identity().is_some()) {
+            bail!(
+                "no drive was found, so nobody can say what these records are of. Nothing was changed. Name the \
+                 directories of the drives (--data, or --dir of dev)"
+            );
+        }
+        present(cluster, &self.seen)?;
+        Ok(())
+    }
+
+    /// The URL of the store of somebody else's that is in use, as far as is known here.
+    pub fn outside(&self) -> Option<&str> {
+        match self.survey.marked() {
+            Some(Engine::Outside(url)) => Some(url),
+            _ => None,
+        }
+    }
+
+    /// Where the records of the local store in this directory were moved to.
+    pub fn moved(&self, dir: &Path) -> Option<&str> {
+        self.survey.moved(dir)
+    }
+
+    /// The local store in this directory counts again.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub fn unmove(&self, dir: &Path) -> anyhow::Result<()> {
+        metadata::moved::forget(&**self.disk, dir)
+    }
+
+    /// Writes into local stores that their records have been moved to this URL. What could not be written is logged; the
+    /// next start tries again.
+    pub fn tell_moved(&self, cluster: &str, to: &str) {
+        let dirs = self.survey.unmoved(cluster);
+        for why in metadata::moved::tell(&**self.disk, &dirs, cluster, to) {
+            tracing::warn!("{why}");
+        }
+    }
+
+    /// Drives of this layout that were not found, by where they were.
+    pub fn missing(&self, layout: &Layout) -> Vec<String> {
+        let is_here = |drive: &Drive| {
+            self.seen.iter().filter_map(Seen::identity).any(|identity| identity.drive == drive.id)
+        };
+        let missing = layout.drives.iter().filter(|drive| !is_here(drive));
+        missing.map(|drive| drive.path_hint.clone()).collect()
+    }
+
+    /// Directories with metadata.
+    pub fn in_the_way(&self) -> Vec<PathBuf> {
+        let single = self.survey.single().map(Path::to_owned);
+        single.into_iter().chain(self.survey.replica_dirs()).collect()
+    }
+
+    /// Renames what is in the way, but for `kept`; gives the new names.
+    ///
+    /// # Errors
+    /// When a disk fails; what was renamed until then stays so.
+    pub fn put_aside(
+        &self,
+        runtime: &Runtime,
+        kept: Option<&Path>,
+    ) -> anyhow::Result<Vec<PathBuf>> {
+        let mut renamed = Vec::new();
+        for dir in self.in_the_way().into_iter().filter(|dir| Some(dir.as_path()) != kept) {
+            let name = dir.file_name().and_then(|name| name.to_str()).unwrap_or("metadata");
+            let now = runtime.clock.now().0;
+            let aside = dir.with_file_name(format!("{name}.put-aside-{now}"));
+            let parent = dir.parent().unwrap_or(Path::new("."));
+            let moved = self.disk.rename(&dir, &aside).map(|()| renamed.push(aside));
+            moved.and_then(|()| self.disk.sync_dir(parent)).with_context(|| {
+                let renamed: Vec<_> = renamed.iter().map(|dir| dir.display().to_string()).collect();
+                format!("{}; renamed so far: [{}]", cannot("put aside", &dir), renamed.join(", "))
+            })?;
+        }
+        Ok(renamed)
+    }
+
+    /// Finds out whether an empty store can be made, before anything is put aside for it: outside, or as a first start on
+    /// these drives would.
+    ///
+    /// # Errors
+    /// When that is not possible. No file was changed.
+    pub async fn prepare(
+        &self,
+        cluster: &str,
+        wishes: &Wishes,
+        runtime: &Runtime,
+    ) -> anyhow::Result<Target> {
+        let Some(url) = &wishes.url else {
+            let places = self.places();
+            let wanted = metadata::wanted(places.len(), wishes.replicas);
+            return Ok(Target::Local { wanted: wanted.map_err(Refusal::Unclear)?, places });
+        };
+        let store = outside::open(url, Some(cluster), runtime.clone()).await?;
+        let kv = store.kv();
+        if kv.revision().await? == Revision(0) && kv.sessions().await?.is_empty() {
+            return Ok(Target::Outside(Store::Outside(store, url.shown().to_owned())));
+        }
+        // Best effort: nothing was done in it.
+        let _ = kv.close(CLOSE_DEADLINE).await;
+        bail!("{} holds records already: give an empty schema or prefix", url.shown())
+    }
+
+    fn places(&self) -> Vec<raft::Place> {
+        let drives = self.seen.iter().filter_map(|seen| Some((seen, seen.identity()?)));
+        drives
+            .map(|(seen, drive)| raft_place(self.disk, drive.drive, drive.node, &seen.slot.path))
+            .collect()
+    }
+
+    /// Makes the empty store.
+    ///
+    /// # Errors
+    /// When that is not possible.
+    pub async fn make(
+        &self,
+        cluster: &str,
+        target: Target,
+        runtime: &Runtime,
+    ) -> anyhow::Result<Store> {
+        let (places, wanted) = match target {
+            Target::Outside(store) => return Ok(store),
+            Target::Local { places, wanted } => (places, wanted),
+        };
+        if wanted == 1 {
+            self.disk.create_dir_all(self.meta).with_context(|| cannot("make", self.meta))?;
+            let single = single_dir(self.meta);
+            let store = Lsm::open(&single, runtime.clone(), LsmOptions::default());
+            let store = store.map_err(|error| Refusal::metadata(self.meta, error))?;
+            return Ok(Store::Single(store));
+        }
+        let options = RaftOptions::new(cluster, places, wanted);
+        let store = Raft::create(options, runtime.clone()).await;
+        Ok(Store::Replicas(store.map_err(|error| Refusal::metadata(self.meta, error))?))
+    }
+
+    /// Writes down where the records are from now on.
+    ///
+    /// # Errors
+    /// When the disk fails: it says which store counts then.
+    pub fn mark(&self, cluster: &str, engine: Engine) -> anyhow::Result<()> {
+        let former = Marker::read(&**self.disk, self.meta)?;
+        Ok(Marker::new(cluster, engine).replace(&**self.disk, self.meta, former.as_ref())?)
+    }
+
+    /// Writes down again what was there before, because nothing came of what was begun.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub fn unmark(&self) -> anyhow::Result<()> {
+        match self.survey.marker() {
+            Some(former) => former.write(&**self.disk, self.meta),
+            None => metadata::remove_marker(&**self.disk, self.meta),
+        }
+    }
+
+    /// The replica at `path`, which is its directory or its drive's.
+    ///
+    /// # Errors
+    /// When there is none; says which there are.
+    pub fn replica(&self, path: &Path) -> anyhow::Result<PathBuf> {
+        let known = self.survey.replica_dirs();
+        let candidates = [path.to_owned(), replica_dir(path)];
+        let is_it = |dir: &&PathBuf| candidates.iter().any(|c| same(c, dir));
+        match known.iter().find(is_it) {
+            Some(dir) => Ok(dir.clone()),
+            None => {
+                let known: Vec<_> = known.iter().map(|dir| dir.display().to_string()).collect();
+                bail!(
+                    "there is no replica of the metadata at {}. Nothing was changed. Replicas that were found: {}",
+                    path.display(),
+                    known.join(", ")
+                )
+            }
+        }
+    }
+
+    /// Makes a new beginning from this replica alone. The others must have been put aside.
+    ///
+    /// # Errors
+    /// When it cannot be opened; it is as it was then.
+    pub async fn force_from(
+        &self,
+        dir: &Path,
+        runtime: &Runtime,
+    ) -> anyhow::Result<(HistoryId, Revision)> {
+        let (place, cluster) = self.alone(dir)?;
+        let forced = Raft::force_from(place, cluster, runtime.clone()).await;
+        forced.with_context(|| format!("{} cannot be used", dir.display()))
+    }
+
+    /// Opens this replica alone, after [`Remake::force_from`].
+    ///
+    /// # Errors
+    /// When it cannot be opened.
+    pub async fn open_alone(
+        &self,
+        dir: &Path,
+        history: HistoryId,
+        runtime: &Runtime,
+    ) -> anyhow::Result<Arc<Raft>> {
+        let (place, cluster) = self.alone(dir)?;
+        let options = RaftOptions {
+            heals: false,
+            supervises: false,
+            history: Some(history),
+            ..RaftOptions::new(cluster, vec![place], 1)
+        };
+        let opened = Raft::open(options, runtime.clone()).await;
+        opened.with_context(|| format!("{} cannot be opened again", dir.display()))
+    }
+
+    /// The place of this replica, and its cluster.
+    fn alone(&self, dir: &Path) -> anyhow::Result<(raft::Place, &str)> {
+        let at = self.seen.iter().find(|seen| replica_dir(&seen.slot.path) == dir);
+        let at = at.context("the replica is on none of the drives")?;
+        let drive = self.survey.replica_drive(&at.slot.path).context("it cannot be read")?;
+        let node = at.identity().map_or(types::NodeId::new(0), |identity| identity.node);
+        let cluster = self.cluster().context("nothing tells which cluster it is of")?;
+        Ok((raft_place(self.disk, drive, node, &at.slot.path), cluster))
+    }
+}
+
+fn same(left: &Path, right: &Path) -> bool {
+    let absolute =
+        |path: &Path| std::path::absolute(path).map(|p| p.components().collect::<PathBuf>());
+    match (absolute(left), absolute(right)) {
+        (Ok(left), Ok(right)) => left == right,
+        _ => left == right,
+    }
+}

@@ -1,0 +1,496 @@
+//! Looks after the cluster's keyring: gets what is missing here from other machines, replaces its keys when an operator asks, and takes out of the
+//! file what nothing needs any more. Which steps that has, and why they are safe, is told where the record of them is: `tenancy`,
+//! `keychain/keyring.rs`.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use keys::{KeyId, Keyring};
+use kv::{Direction, Kv};
+use membership::{Records, authority};
+use objects::schema::Record as _;
+use objects::schema::hold::{self, Hold};
+use runtime::{Progress, Runtime, Worker};
+use serde_json::{Value, json};
+use tables::engine::sealed_so_far;
+use tenancy::access_keys::AccessKeys;
+use tenancy::{Keychain, Stage};
+use tokio::sync::Mutex;
+use types::{NodeId, Revision, limits};
+
+use super::{KeyringPlaces, Secrets};
+
+/// How often it looks.
+const LOOK: Duration = Duration::from_secs(2);
+/// For how long keys stay in the file that nothing is sealed under any more: not every backup is one that the cluster knows of.
+const SPARE_KEPT: Duration = Duration::from_secs(90 * 24 * 60 * 60);
+/// How often it looks for what is still sealed under old keys: all records of tenants and access keys are read for that.
+const PASS: Duration = Duration::from_secs(5);
+
+/// The other machines of the cluster.
+#[async_trait::async_trait]
+pub trait OtherMachines: Send + Sync + 'static {
+    /// The texts of their keyrings, of those that answer and have one.
+    async fn keyrings(&self) -> BTreeMap<NodeId, String>;
+
+    /// Those that serve.
+    async fn serving(&self) -> anyhow::Result<Vec<NodeId>>;
+}
+
+/// There are none.
+pub struct Alone;
+
+#[async_trait::async_trait]
+impl OtherMachines for Alone {
+    async fn keyrings(&self) -> BTreeMap<NodeId, String> {
+        BTreeMap::new()
+    }
+
+    async fn serving(&self) -> anyhow::Result<Vec<NodeId>> {
+        Ok(Vec::new())
+    }
+}
+
+/// See the module.
+pub struct KeyringRotation {
+    places: KeyringPlaces,
+    /// The keys of the tenants' data.
+    pub keychain: Keychain,
+    /// Those that were made while the cluster ran.
+    pub access_keys: AccessKeys,
+    /// Those of nodes, among which the cluster's authority is.
+    records: Records,
+    kv: Arc<dyn Kv>,
+    runtime: Runtime,
+    others: Box<dyn OtherMachines>,
+    /// Who changes the file has it.
+    turn: Mutex<()>,
+    /// For how long keys stay in the file that nothing is sealed under any more.
+    spare_kept: Duration,
+}
+
+impl KeyringRotation {
+    /// Of these secrets; `records` and `kv` are the cluster's, both.
+    pub fn new(
+        secrets: Secrets,
+        records: Records,
+        kv: Arc<dyn Kv>,
+        runtime: Runtime,
+        others: Box<dyn OtherMachines>,
+    ) -> Self {
+        let Secrets { keychain, access_keys, places, .. } = secrets;
+        let (turn, spare_kept) = (Mutex::default(), SPARE_KEPT);
+        Self { places, keychain, access_keys, records, kv, runtime, others, turn, spare_kept }
+    }
+
+    /// Its loops: the first one is for every machine, and the second for one of them at a time.
+    pub fn workers(self: &Arc<Self>) -> [Box<dyn Worker>; 2] {
+        let replacing = Replacing { custodian: self.clone(), has_looked: false };
+        [Box::new(Keeping(self.clone())), Box::new(replacing)]
+    }
+
+    /// Makes new keys for the keyring. They are used once every machine has them.
+    ///
+    /// # Errors
+    /// Why not, for people.
+    pub async fn renew(&self) -> anyhow::Result<()> {
+        let _turn = self.turn.lock().await;
+        self.places.renew(&self.keychain, &*self.runtime.entropy).await
+    }
+
+    /// What is being replaced, the keyring first, as `GET /v1/rotations` lists it.
+    ///
+    /// # Errors
+    /// When the store does not answer.
+    pub async fn rotations(&self) -> anyhow::Result<Value> {
+        let state = match self.keychain.stage().await? {
+            Stage::Settled => None,
+            Stage::Spreading(_) if !self.keychain.is_current().await? => Some(
+                "this machine lacks the new keys. When that stays so, the one that made them is lost: rotate again"
+                    .to_owned(),
+            ),
+            Stage::Spreading(keys) => {
+                let lacking = self.lacking(&keys).await?;
+                let lacking: Vec<String> = lacking.iter().map(NodeId::to_string).collect();
+                Some(match lacking.is_empty() {
+                    true => {
+                        "every machine has the new keys: they are used within seconds".to_owned()
+                    }
+                    false => {
+                        format!("waits for machines that lack the new keys: {}", lacking.join(", "))
+                    }
+                })
+            }
+            Stage::Sealing => Some("what is under the old keys is sealed anew".to_owned()),
+        };
+        let keyring = state.map(|state| json!({ "of": "keyring", "state": state }));
+        let tenants = self.keychain.rotations(None, limits::LIST_PAGE_MAX_KEYS).await?;
+        let tenants = tenants.into_iter().map(|rotation| {
+            let state = match &rotation.table {
+                Some(table) => {
+                    format!("table {table} is sealed anew: {}", sealed_so_far(&rotation))
+                }
+                None => "begins".to_owned(),
+            };
+            json!({ "of": rotation.tenant, "state": state, "began_at_ms": rotation.began_at })
+        });
+        Ok(keyring.into_iter().chain(tenants).collect())
+    }
+
+    /// Which machines that serve lack one of these keys.
+    async fn lacking(&self, keys: &[KeyId]) -> anyhow::Result<Vec<NodeId>> {
+        let (mut serving, keyrings) = (self.others.serving().await?, self.others.keyrings().await);
+        let has_all = |text: &String| {
+            let has = |keyring: Keyring| keys.iter().all(|id| keyring.find(*id).is_some());
+            Keyring::parse(text).is_ok_and(has)
+        };
+        serving.retain(|node| !keyrings.get(node).is_some_and(has_all));
+        Ok(serving)
+    }
+
+    /// Brings the keyring of this machine up to date.
+    async fn look(&self) -> anyhow::Result<()> {
+        let _turn = self.turn.lock().await;
+        let (places, keychain) = (&self.places, &self.keychain);
+        if !keychain.is_current().await? {
+            // Somebody may have put it there by hand.
+            let here = places.read().ok().flatten();
+            let of_others = self.others.keyrings().await.into_values();
+            let of_others = of_others.filter_map(|text| Keyring::parse(&text).ok());
+            for keyring in here.into_iter().chain(of_others) {
+                if places.keep(keychain, keyring).await? && keychain.is_current().await? {
+                    break;
+                }
+            }
+        }
+        let (spare, revision, since) = keychain.spare().await?;
+        let is_due = self.runtime.clock.certain().0 >= since.0 + self.spare_kept.as_millis() as u64;
+        if let Some(keyring) = keychain.keyring().filter(|_| !spare.is_empty() && is_due)
+            && !self.is_backup_kept(revision).await?
+            && places.keep(keychain, keyring.without(&spare)).await?
+        {
+            tracing::info!("keys that nothing is sealed under any more are gone from the keyring");
+        }
+        Ok(())
+    }
+
+    /// Whether a backup from before this revision is to be kept.
+    async fn is_backup_kept(&self, before: Revision) -> anyhow::Result<bool> {
+        let (now, mut rest) = (self.runtime.clock.certain(), Some(hold::range()));
+        while let Some(range) = rest {
+            let most = limits::LIST_PAGE_MAX_KEYS;
+            let page = self.kv.scan(&range, most, Direction::Forward).await?;
+            let is_kept = |entry: &kv::Entry| match Hold::decode(&entry.value) {
+                Ok(hold) => hold.session.is_none() && hold.until_ms > now && hold.revision < before,
+                Err(_) => true,
+            };
+            if page.entries.iter().any(is_kept) {
+                return Ok(true);
+            }
+            let last = page.entries.last().filter(|_| page.more);
+            rest = last.and_then(|last| range.starting_at(last.key.successor()));
+        }
+        Ok(false)
+    }
+
+    /// Goes on with the replacement of the keyring's keys, if one is under way.
+    async fn go_on(&self) -> anyhow::Result<Progress> {
+        match self.keychain.stage().await? {
+            Stage::Settled => Ok(Progress::Idle(LOOK)),
+            Stage::Spreading(keys) => {
+                if !self.keychain.is_current().await? || !self.lacking(&keys).await?.is_empty() {
+                    return Ok(Progress::Idle(LOOK));
+                }
+                self.keychain.use_next(&keys).await?;
+                tracing::info!("the new keys of the keyring are used from now on");
+                Ok(Progress::More)
+            }
+            // What hangs on tenants' keys takes its time.
+            Stage::Sealing if !self.keychain.rotations(None, 1).await?.is_empty() => {
+                Ok(Progress::Idle(PASS))
+            }
+            Stage::Sealing => {
+                let sealer = self.keychain.sealer().await?;
+                let Some(sealer) = sealer else { return Ok(Progress::Idle(LOOK)) };
+                let tenants = self.keychain.rotate_former(&sealer).await?;
+                let access_keys = self.access_keys.seal_anew(&sealer).await?;
+                let authority =
+                    authority::seal_anew(&self.records, &self.keychain, &sealer).await?;
+                if tenants + access_keys == 0 && !authority {
+                    self.keychain.release_former(&sealer).await?;
+                    tracing::info!("nothing is sealed under the old keys of the keyring any more");
+                }
+                Ok(Progress::Idle(PASS))
+            }
+        }
+    }
+
+    /// The authority's key may lie in plain since before there was a keyring.
+    async fn seal_authority(&self) -> anyhow::Result<bool> {
+        let Some(sealer) = self.keychain.sealer().await? else { return Ok(false) };
+        authority::seal_anew(&self.records, &self.keychain, &sealer).await?;
+        Ok(true)
+    }
+}
+
+struct Keeping(Arc<KeyringRotation>);
+
+#[async_trait::async_trait]
+impl Worker for Keeping {
+    fn name(&self) -> &'static str {
+        "keyring"
+    }
+
+    fn about(&self) -> &'static str {
+        "Asks the other machines for the keys that tables are sealed under, as long as they are not here, and removes those that nothing needs any more."
+    }
+
+    fn is_local(&self) -> bool {
+        true
+    }
+
+    async fn step(&mut self) -> Result<Progress, String> {
+        self.0.look().await.map_err(|error| format!("{error:#}"))?;
+        Ok(Progress::Idle(LOOK))
+    }
+}
+
+struct Replacing {
+    custodian: Arc<KeyringRotation>,
+    /// For what an older release has left in plain.
+    has_looked: bool,
+}
+
+#[async_trait::async_trait]
+impl Worker for Replacing {
+    fn name(&self) -> &'static str {
+        "keyring-rotation"
+    }
+
+    fn about(&self) -> &'static str {
+        "Uses new keys of the keyring once every machine has them, and seals anew what is under the old ones."
+    }
+
+    async fn step(&mut self) -> Result<Progress, String> {
+        let why = |error: anyhow::Error| format!("{error:#}");
+        if !self.has_looked {
+            self.has_looked = self.custodian.seal_authority().await.map_err(why)?;
+        }
+        self.custodian.go_on().await.map_err(why)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::PathBuf;
+    use std::sync::Mutex as Lock;
+    use std::sync::atomic::{AtomicU64, Ordering};
+
+    use kv::lease::BatchIds;
+    use kv::memory::Memory;
+    use kv::{Batch, commit_known};
+    use runtime::disk::RealDisk;
+    use tenancy::Credentials;
+    use tenancy::account::{self, Tenant};
+    use types::{BatchId, ClusterId, SessionId, UnixMillis};
+
+    use super::*;
+
+    const ALL: [NodeId; 3] = [NodeId::new(1), NodeId::new(2), NodeId::new(3)];
+
+    /// The keychains of machines that are on.
+    type Running = Arc<Lock<BTreeMap<NodeId, Keychain>>>;
+
+    struct Reached {
+        own: NodeId,
+        running: Running,
+    }
+
+    #[async_trait::async_trait]
+    impl OtherMachines for Reached {
+        async fn keyrings(&self) -> BTreeMap<NodeId, String> {
+            let running = self.running.lock().expect("nobody has panicked");
+            let others = running.iter().filter(|(node, _)| **node != self.own);
+            let text = |keychain: &Keychain| Some(keychain.keyring()?.to_text().to_string());
+            others.filter_map(|(node, keychain)| Some((*node, text(keychain)?))).collect()
+        }
+
+        async fn serving(&self) -> anyhow::Result<Vec<NodeId>> {
+            Ok(ALL.into_iter().filter(|node| *node != self.own).collect())
+        }
+    }
+
+    /// A cluster of machines with a directory each.
+    struct Bed {
+        kv: Arc<Memory>,
+        dir: tempfile::TempDir,
+        running: Running,
+        sessions: AtomicU64,
+    }
+
+    struct Machine {
+        custodian: KeyringRotation,
+        credentials: Credentials,
+        writer: BatchIds,
+    }
+
+    impl Bed {
+        fn new() -> Self {
+            let dir = tempfile::tempdir().expect("a directory");
+            let (running, sessions) = (Running::default(), AtomicU64::new(0));
+            Self { kv: Memory::new(), dir, running, sessions }
+        }
+
+        fn file(&self, node: NodeId) -> PathBuf {
+            self.dir.path().join(node.to_string()).join("keyring.json")
+        }
+
+        fn copy(&self, node: NodeId) -> PathBuf {
+            self.dir.path().join(node.to_string()).join("drive/copy.json")
+        }
+
+        async fn start(&self, node: NodeId) -> Machine {
+            let session = SessionId::new(self.sessions.fetch_add(1, Ordering::Relaxed) + 1);
+            self.kv.open_session(session, "test", UnixMillis(0)).await.expect("it opens");
+            let sequence = AtomicU64::new(1);
+            let next = move || sequence.fetch_add(1, Ordering::Relaxed);
+            let writer: BatchIds = Arc::new(move || BatchId { session, sequence: next() });
+            let (kv, runtime): (Arc<dyn Kv>, _) = (self.kv.clone(), Runtime::real());
+            let places = KeyringPlaces {
+                path: self.file(node),
+                copies: vec![self.copy(node)],
+                disk: Arc::new(RealDisk),
+            };
+            let credentials = Credentials::default();
+            let (of, known) = (writer.clone(), credentials.clone());
+            let secrets = Secrets::open(kv.clone(), &runtime, of, known, places).await;
+            let secrets = secrets.expect("it opens");
+            let (running, keychain) = (self.running.clone(), secrets.keychain.clone());
+            running.lock().expect("nobody has panicked").insert(node, keychain);
+            let records = Records::new(kv.clone(), runtime.clone(), writer.clone());
+            let others = Box::new(Reached { own: node, running });
+            let mut custodian = KeyringRotation::new(secrets, records, kv, runtime, others);
+            custodian.spare_kept = Duration::ZERO;
+            Machine { custodian, credentials, writer }
+        }
+
+        fn stop(&self, node: NodeId, machine: Machine) {
+            self.running.lock().expect("nobody has panicked").remove(&node);
+            drop(machine);
+        }
+
+        fn text(&self, node: NodeId) -> String {
+            std::fs::read_to_string(self.file(node)).expect("the file")
+        }
+
+        fn keys_in_file(&self, node: NodeId) -> usize {
+            self.text(node).matches("purpose").count()
+        }
+
+        /// A machine that is off has this file alone.
+        #[allow(clippy::disallowed_methods, reason = "a test prepares files")]
+        fn set_back(&self, node: NodeId, text: &str) {
+            std::fs::write(self.file(node), text).expect("written");
+            std::fs::remove_file(self.copy(node)).expect("removed");
+        }
+    }
+
+    impl Machine {
+        async fn stage(&self) -> Stage {
+            self.custodian.keychain.stage().await.expect("answers")
+        }
+
+        /// Replaces what hangs on old keys, as if there were no tables.
+        async fn seal_all(&self) {
+            let keychain = &self.custodian.keychain;
+            while self.stage().await == Stage::Sealing {
+                self.custodian.go_on().await.expect("it goes on");
+                for rotation in keychain.rotations(None, 10).await.expect("answers") {
+                    keychain.end_rotation(&rotation).await.expect("it ends");
+                }
+            }
+        }
+    }
+
+    #[tokio::test]
+    async fn the_keyring_gets_new_keys_when_every_machine_has_them() {
+        let bed = Bed::new();
+        let [first, second, third] = ALL;
+        let (one, two, three) =
+            (bed.start(first).await, bed.start(second).await, bed.start(third).await);
+        for machine in [&two, &three] {
+            machine.custodian.look().await.expect("it asks");
+            assert!(machine.custodian.keychain.keyring().is_some());
+        }
+        let runtime = &one.custodian.runtime;
+        let acme: Tenant = "acme".parse().expect("a name");
+        let acme = account::create(&*bed.kv, runtime, &one.writer, &acme).await.expect("made");
+        let made = one.custodian.access_keys.create(acme.id, "").await.expect("made");
+        one.custodian.keychain.recorded(acme.id).await.expect("answers").expect("made");
+        let (records, keychain) = (&one.custodian.records, &one.custodian.keychain);
+        let authority = authority::ensure(records, keychain, ClusterId::new(1)).await;
+        let authority = authority.expect("made").fingerprint().expect("a certificate");
+
+        let old = bed.text(second);
+
+        // One machine is off. Two operators ask at once, and the later one's keys count.
+        bed.stop(third, three);
+        let both = tokio::join!(one.custodian.renew(), two.custodian.renew());
+        assert!(both.0.is_ok() && both.1.is_ok(), "{both:?}");
+        for machine in [&one, &two] {
+            machine.custodian.look().await.expect("it asks");
+            assert!(machine.custodian.keychain.is_current().await.expect("answers"));
+        }
+        one.custodian.go_on().await.expect("it waits");
+        let listed = one.custodian.rotations().await.expect("answers").to_string();
+        assert!(listed.contains(&format!("lack the new keys: {third}\"")), "{listed}");
+
+        // It comes back with its old file, serves with it, and gets the new keys; then they are used.
+        let three = bed.start(third).await;
+        assert!(three.credentials.find(made.key.id.as_str()).is_some());
+        three.custodian.look().await.expect("it asks");
+        one.custodian.go_on().await.expect("they are used");
+        assert_eq!(one.stage().await, Stage::Sealing);
+        let refused = two.custodian.renew().await.expect_err("one after the other").to_string();
+        assert!(refused.contains("key rotations"), "{refused}");
+        bed.stop(second, two);
+        one.seal_all().await;
+
+        // A backup from before needs the old keys.
+        let (hold, mut batch) = (hold::key(1), Batch::default());
+        let kept = Hold {
+            v: 1,
+            revision: Revision(1),
+            reason: "a backup".to_owned(),
+            created_at_ms: UnixMillis(0),
+            until_ms: UnixMillis(u64::MAX),
+            session: None,
+        };
+        batch.put(hold.clone(), kept.encode());
+        commit_known(&*bed.kv, (one.writer)(), batch).await.expect("answers");
+        one.custodian.look().await.expect("it looks");
+        let before = bed.keys_in_file(first);
+        let mut batch = Batch::default();
+        batch.write(kv::Write::Delete(hold));
+        commit_known(&*bed.kv, (one.writer)(), batch).await.expect("answers");
+        one.custodian.look().await.expect("it looks");
+        assert_eq!(before - bed.keys_in_file(first), 2);
+
+        // Who was away all the time opens nothing with its old file, and asks.
+        bed.set_back(second, &old);
+        let two = bed.start(second).await;
+        assert!(two.custodian.keychain.keyring().is_none());
+        two.custodian.look().await.expect("it asks");
+        two.custodian.access_keys.load().await.expect("they are read");
+        for machine in [&one, &two, &three] {
+            let KeyringRotation { records, keychain, access_keys, .. } = &machine.custodian;
+            access_keys.load().await.expect("they are read");
+            let found = machine.credentials.find(made.key.id.as_str()).expect("it opens");
+            assert_eq!(found.secret.expose(), made.key.secret.expose());
+            let opened = authority::load(records, keychain, ClusterId::new(1)).await;
+            let opened = opened.expect("it opens").expect("it is there");
+            assert_eq!(opened.fingerprint().expect("a certificate"), authority);
+        }
+    }
+}

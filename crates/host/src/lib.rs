@@ -1,0 +1,18 @@
+//! This machine: its drives, its metadata store, its peers and its secrets.
+//!
+//! [`cluster`] opens the drives and the store that [`metadata`] chooses; [`watch`] supervises the drives while the server runs. [`node`] connects the
+//! machine to its peers and applies the cluster's changes to it. [`secrets`] and [`keyring`] keep the private files, and [`clock`] decides whether
+//! the machine's time can be trusted.
+//!
+//! Not here: the command line, HTTP, and what operators request (crate `control`).
+
+pub mod clock;
+pub mod cluster;
+pub mod keyring;
+pub mod latest;
+pub mod metadata;
+pub mod node;
+pub mod places;
+pub mod records;
+pub mod secrets;
+pub mod watch;

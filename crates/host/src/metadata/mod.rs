@@ -1,0 +1,139 @@
+//! Where the records of a cluster are: in one store in the metadata directory, in replicas on drives, or in a store of
+//! somebody else's. Finds out which, opens it, and keeps replicas on the drives that are there. Not here: what is in
+//! the records.
+
+mod choice;
+mod convert;
+mod location;
+mod marker;
+pub mod moved;
+pub mod outside;
+mod owner;
+mod replicas;
+mod survey;
+mod url;
+
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use kv::lsm::Lsm;
+use kv::raft::Raft;
+use kv::{Kv, KvError, SessionInfo};
+use types::SessionId;
+
+pub use choice::wanted;
+pub(crate) use choice::{REPLICAS_MAX, Unclear, odd_at_most, other_engine};
+pub use convert::copy_at_rest;
+pub(crate) use convert::{Conversion, Step, remove_tree};
+pub use location::{Location, Whereabouts};
+pub use marker::{Engine, MARKER, Marker, NotMarked, read_file};
+pub(crate) use marker::{remove as remove_marker, write_file};
+pub use outside::Outside;
+pub use owner::SessionOwner;
+pub use replicas::{Keeper, replica_dir};
+pub use survey::set_aside;
+pub(crate) use survey::{Survey, Which};
+pub use url::{Foreign, MetadataUrl};
+
+/// Name of the single store's directory.
+pub const SINGLE: &str = "kv";
+
+/// How a person wants metadata to be kept.
+#[derive(Clone, Debug, Default)]
+pub struct Wishes {
+    /// `--metadata-replicas`.
+    pub replicas: Option<usize>,
+    /// `--metadata`.
+    pub url: Option<MetadataUrl>,
+    /// How long a replica may be away before there is another one for it, if that was said.
+    pub replace_after: Option<Duration>,
+}
+
+/// An open store.
+#[derive(Clone)]
+pub enum Store {
+    /// One, in the metadata directory.
+    Single(Arc<Lsm>),
+    /// Replicas on drives.
+    Replicas(Arc<Raft>),
+    /// Somebody else's; its URL without the password.
+    Outside(Outside, String),
+}
+
+impl Store {
+    /// As what it is to everybody.
+    pub fn kv(&self) -> Arc<dyn Kv> {
+        match self {
+            Self::Single(store) => store.clone(),
+            Self::Replicas(store) => store.clone(),
+            Self::Outside(store, _) => store.kv(),
+        }
+    }
+
+    /// For the marker.
+    pub fn engine(&self) -> Engine {
+        match self {
+            Self::Single(_) => Engine::Single { moves: false },
+            Self::Replicas(store) => Engine::Replicas(store.history()),
+            Self::Outside(_, url) => Engine::Outside(url.clone()),
+        }
+    }
+
+    /// Where it is, in words; `meta` is the metadata directory.
+    pub fn place(&self, meta: &Path) -> String {
+        match self {
+            Self::Single(_) => meta.display().to_string(),
+            Self::Replicas(_) => format!("replicas on drives (and {})", meta.display()),
+            Self::Outside(_, url) => url.clone(),
+        }
+    }
+
+    /// Ends the writer sessions of former processes, which are all of a store that is ours alone: its lock is held. For one
+    /// that others use, too, there is [`end_sessions_of`].
+    ///
+    /// # Errors
+    /// When the store does not answer.
+    pub(crate) async fn end_former_sessions(&self) -> Result<(), KvError> {
+        match self {
+            Self::Single(store) => store.end_all_sessions().await,
+            Self::Replicas(store) => store.end_all_sessions().await,
+            Self::Outside(..) => Ok(()),
+        }
+    }
+
+    /// Closes it.
+    ///
+    /// # Errors
+    /// When it still has work at the end of `deadline`.
+    pub async fn close(&self, deadline: Duration) -> anyhow::Result<()> {
+        self.kv().close(deadline).await.context("closing the metadata store")
+    }
+}
+
+/// Ends the writer sessions of former processes of `owner` in a store that others use, too, and those of first starts. The
+/// caller holds the locks of the owner's drives, so that no other process of it runs, and keeps the session of its `own`
+/// start.
+///
+/// # Errors
+/// When the store does not answer.
+pub(crate) async fn end_sessions_of(
+    store: &dyn Kv,
+    owner: SessionOwner,
+    own: Option<SessionId>,
+) -> Result<(), KvError> {
+    let is_former = |session: &SessionInfo| {
+        let is_ours = [owner, SessionOwner::FirstStart].contains(&SessionOwner::of(session));
+        session.ended.is_none() && is_ours && Some(session.id) != own
+    };
+    for session in store.sessions().await?.iter().filter(|session| is_former(session)) {
+        store.end_session(session.id).await?;
+    }
+    Ok(())
+}
+
+/// The place of the single store.
+pub fn single_dir(meta: &Path) -> std::path::PathBuf {
+    meta.join(SINGLE)
+}

@@ -1,0 +1,96 @@
+//! The owner of a writer session: which node opened it.
+//!
+//! A session's record has room for one text, its label. That begins with the owner, in a form that every release writes and
+//! reads, and goes on with words for people: `node 00000000000000a1: undercroft serve, process 7`. Only this module makes
+//! such labels and takes them apart.
+
+use kv::SessionInfo;
+use types::NodeId;
+
+const NODE: &str = "node ";
+const BETWEEN: &str = ": ";
+/// For people: the session under which a start or an operator changes control records. A process that is no node yet has
+/// this alone as its label.
+const CONTROL: &str = "control";
+
+/// The process that opened a writer session.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SessionOwner {
+    /// A node of the cluster.
+    Node(NodeId),
+    /// The first start of a machine, which has no id before the cluster is made.
+    FirstStart,
+    /// Another program, or a copy of the records.
+    Other,
+}
+
+impl SessionOwner {
+    /// The owner of an open or ended session.
+    pub fn of(session: &SessionInfo) -> Self {
+        let node = session.label.strip_prefix(NODE).and_then(|rest| rest.split_once(BETWEEN));
+        match node.and_then(|(id, _)| id.parse().ok()) {
+            Some(id) => Self::Node(id),
+            None if session.label == CONTROL => Self::FirstStart,
+            None => Self::Other,
+        }
+    }
+
+    /// The label of a session of this owner; `purpose` is for people.
+    pub fn label(self, purpose: &str) -> String {
+        match self {
+            Self::Node(id) => format!("{NODE}{id}{BETWEEN}{purpose}"),
+            Self::FirstStart | Self::Other => purpose.to_owned(),
+        }
+    }
+
+    /// The label of a session that changes control records.
+    pub(crate) fn control_label(self) -> String {
+        self.label(CONTROL)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use types::{Revision, SessionId, UnixMillis};
+
+    use super::*;
+
+    fn owner_of(label: &str) -> SessionOwner {
+        SessionOwner::of(&SessionInfo {
+            id: SessionId::new(1),
+            label: label.to_owned(),
+            opened_at: UnixMillis(0),
+            oldest_read: Revision(0),
+            ended: None,
+            last_sequence: 0,
+        })
+    }
+
+    /// Nodes of every release end each other's sessions by this form.
+    #[test]
+    fn the_stored_form_is_golden() {
+        let node = SessionOwner::Node(NodeId::new(0xa1));
+        assert_eq!(node.control_label(), "node 00000000000000a1: control");
+        assert_eq!(SessionOwner::FirstStart.control_label(), "control");
+    }
+
+    #[test]
+    fn the_owner_is_read_from_the_whole_form_alone() {
+        let node = SessionOwner::Node(NodeId::new(0xa1));
+        for purpose in ["", "undercroft serve, process 7", "node 00000000000000b2: x"] {
+            assert_eq!(owner_of(&node.label(purpose)), node);
+        }
+        assert_eq!(owner_of(&SessionOwner::FirstStart.control_label()), SessionOwner::FirstStart);
+        for other in [
+            "",
+            "node",
+            "node 00000000000000a1",
+            "node a1: x",
+            "node 00000000000000a10: x",
+            "my node 00000000000000a1: x",
+            "copy of the metadata",
+        ] {
+            assert_eq!(owner_of(other), SessionOwner::Other, "{other}");
+        }
+    }
+}

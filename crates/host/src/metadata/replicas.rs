@@ -1,0 +1,116 @@
+//! Keeps the replicas of the records on drives that are there: tells the engine the places whenever drives come, go or
+//! are made anew. The engine does the rest.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
+
+use kv::raft::{Place, Raft, Site};
+use kv::{Kv as _, MemberState, MemberStatus};
+use runtime::Clock;
+use runtime::disk::Disk;
+use types::{DriveId, NodeId};
+
+use crate::places::META_INSIDE;
+
+/// How long the engine has to stop the replica of a drive that was lost, before it is told that the drive is back.
+const PATIENCE: Duration = Duration::from_secs(10);
+/// How often it is asked whether it has.
+const LOOK: Duration = Duration::from_millis(50);
+
+/// Name of a replica's directory.
+const REPLICA: &str = "replica";
+
+/// The directory of the replica on the drive at `drive`.
+pub fn replica_dir(drive: &Path) -> PathBuf {
+    drive.join(META_INSIDE).join(REPLICA)
+}
+
+/// See the module.
+pub struct Keeper {
+    raft: Arc<Raft>,
+    disk: Arc<dyn Disk>,
+    clock: Arc<dyn Clock>,
+    wanted: AtomicUsize,
+    /// All drives of this process; those in service with their directories.
+    places: Mutex<BTreeMap<DriveId, Option<(NodeId, PathBuf)>>>,
+}
+
+impl Keeper {
+    /// Over replicas that are open; `wanted` of them, on these drives. Those without a directory are away.
+    pub fn new(
+        raft: Arc<Raft>,
+        disk: Arc<dyn Disk>,
+        clock: Arc<dyn Clock>,
+        wanted: usize,
+        drives: impl IntoIterator<Item = (DriveId, Option<(NodeId, PathBuf)>)>,
+    ) -> Self {
+        let (places, wanted) = (Mutex::new(drives.into_iter().collect()), AtomicUsize::new(wanted));
+        let keeper = Self { raft, disk, clock, wanted, places };
+        keeper.tell();
+        keeper
+    }
+
+    /// How many replicas there are to be.
+    pub fn wanted(&self) -> usize {
+        self.wanted.load(Ordering::Relaxed)
+    }
+
+    /// The cluster has these drives now, in this process and in others, and so many replicas are to be on them.
+    pub(crate) fn spread(&self, sites: Vec<Site>, wanted: usize) {
+        self.wanted.store(wanted, Ordering::Relaxed);
+        self.raft.set_sites(sites);
+        self.tell();
+    }
+
+    /// The place of this drive, which is made anew, is to have a replica again.
+    pub fn replace(&self, drive: DriveId) {
+        self.raft.replace(drive);
+    }
+
+    /// A drive is no longer there, and neither is what it had.
+    pub fn lost(&self, drive: DriveId) {
+        self.places.lock().unwrap_or_else(PoisonError::into_inner).insert(drive, None);
+        self.tell();
+    }
+
+    /// A drive has come back, or was made anew. The engine hears of it once it has stopped the replica that was there,
+    /// which may still be running on files that have no names any more.
+    pub(crate) fn came(self: &Arc<Self>, drive: DriveId, node: NodeId, path: &Path) {
+        let (keeper, path) = (self.clone(), path.to_owned());
+        tokio::spawn(async move {
+            let clock = &keeper.clock;
+            let until = clock.monotonic() + PATIENCE;
+            while clock.monotonic() < until && keeper.is_running(drive).await {
+                clock.sleep(LOOK).await;
+            }
+            let mut places = keeper.places.lock().unwrap_or_else(PoisonError::into_inner);
+            places.insert(drive, Some((node, path)));
+            drop(places);
+            keeper.tell();
+        });
+    }
+
+    async fn is_running(&self, drive: DriveId) -> bool {
+        let is_it =
+            |member: &MemberStatus| member.drive == drive && member.state != MemberState::Down;
+        self.raft.status().await.is_ok_and(|status| status.members.iter().any(is_it))
+    }
+
+    fn tell(&self) {
+        let places = self.places.lock().unwrap_or_else(PoisonError::into_inner);
+        let place = |(drive, place): (&DriveId, &Option<(NodeId, PathBuf)>)| {
+            let (node, path) = place.as_ref()?;
+            let dir = replica_dir(path);
+            Some(Place { drive: *drive, node: *node, dir, disk: self.disk.clone() })
+        };
+        let away = places.iter().filter(|(_, place)| place.is_none()).map(|(drive, _)| *drive);
+        self.raft.set_places(
+            places.iter().filter_map(place).collect(),
+            away.collect(),
+            self.wanted(),
+        );
+    }
+}

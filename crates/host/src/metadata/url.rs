@@ -1,0 +1,109 @@
+//! The URL of a metadata store of somebody else's. Its password is shown to nobody: not in messages, logs, markers or
+//! debug output.
+
+use std::fmt;
+
+use anyhow::bail;
+use tenancy::Secret;
+
+/// Which engine a URL is for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Foreign {
+    /// `postgres://` or `postgresql://`.
+    Postgres,
+    /// `etcd://`.
+    Etcd,
+}
+
+/// See the module.
+#[derive(Clone)]
+pub struct MetadataUrl {
+    engine: Foreign,
+    whole: Secret,
+    shown: String,
+}
+
+impl MetadataUrl {
+    /// Reads it.
+    ///
+    /// # Errors
+    /// When it is for no engine that is known. The message does not repeat the URL.
+    pub fn parse(text: &str) -> anyhow::Result<Self> {
+        let (scheme, rest) = text.split_once("://").unwrap_or((text, ""));
+        let engine = match scheme {
+            "postgres" | "postgresql" => Foreign::Postgres,
+            "etcd" => Foreign::Etcd,
+            _ => bail!("--metadata begins with neither postgres:// nor etcd://"),
+        };
+        if rest.is_empty() || rest.contains(|c: char| c.is_whitespace() || c.is_control()) {
+            bail!("--metadata names no host, or has a blank in it");
+        }
+        Ok(Self { engine, whole: Secret::new(text), shown: without_secrets(scheme, rest) })
+    }
+
+    /// Which engine it is for.
+    pub fn engine(&self) -> Foreign {
+        self.engine
+    }
+
+    /// All of it, for the engine alone.
+    pub fn whole(&self) -> &str {
+        self.whole.expose()
+    }
+
+    /// What people and files may see: no password, and of the options only those that say which records it is.
+    pub fn shown(&self) -> &str {
+        &self.shown
+    }
+}
+
+/// As [`MetadataUrl::shown`].
+impl fmt::Debug for MetadataUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.shown)
+    }
+}
+
+/// User without password, hosts, path, and of the options the schema alone: the others say how to get there, or are
+/// secret.
+fn without_secrets(scheme: &str, rest: &str) -> String {
+    let scheme = if scheme == "postgresql" { "postgres" } else { scheme };
+    let (rest, options) = rest.split_once('?').unwrap_or((rest, ""));
+    let schema = options.split('&').find(|option| option.starts_with("schema="));
+    let schema = schema.map(|schema| format!("?{schema}")).unwrap_or_default();
+    // The last @ ends the password: it may hold an @ or a slash itself, though it should not.
+    let (user, place) = match rest.rsplit_once('@') {
+        Some((user, place)) => (user.split([':', '/']).next().unwrap_or_default(), place),
+        None => ("", rest),
+    };
+    let at = if user.is_empty() { "" } else { "@" };
+    format!("{scheme}://{user}{at}{}{schema}", place.trim_end_matches('/'))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn passwords_are_never_shown() {
+        for (text, shown) in [
+            ("postgres://me:hunter2@db/undercroft", "postgres://me@db/undercroft"),
+            ("postgresql://me:hunter2@db:5432/undercroft/", "postgres://me@db:5432/undercroft"),
+            ("postgres://me:a@b/hunter2@db/uc", "postgres://me@db/uc"),
+            ("postgres://db/uc?user=me&password=hunter2", "postgres://db/uc"),
+            ("postgres://db/uc?password=hunter2&schema=a", "postgres://db/uc?schema=a"),
+            ("postgres://:hunter2@db", "postgres://db"),
+            ("etcd://root:hunter2@a:2379,b:2379/prefix", "etcd://root@a:2379,b:2379/prefix"),
+            ("etcd://a:2379", "etcd://a:2379"),
+        ] {
+            let url = MetadataUrl::parse(text).expect("parses");
+            assert_eq!((url.shown(), url.whole()), (shown, text));
+            assert!(!format!("{url:?}").contains("hunter2"));
+        }
+        for text in ["", "postgres", "postgres://", "mysql://me:hunter2@db", "etcd://a b", "/tmp/x"]
+        {
+            let refused = MetadataUrl::parse(text).expect_err(text).to_string();
+            assert!(!refused.contains("hunter2") && !refused.is_empty());
+        }
+    }
+}

@@ -1,0 +1,215 @@
+//! Where the nodes of the cluster are, and the connections to them.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::{Arc, OnceLock, PoisonError, RwLock, RwLockReadGuard};
+
+use bytes::Bytes;
+use kv::line::{Line, Peers};
+use net::{Call, Link, LinkError, Membership, Message, NodeAddress, NodeStatus, Service, Tls};
+use runtime::Clock;
+use types::NodeId;
+
+/// See the module.
+pub(crate) struct Directory {
+    clock: Arc<dyn Clock>,
+    /// What this node shows to others; unset as long as it has no certificate.
+    tls: OnceLock<Tls>,
+    known: RwLock<Known>,
+}
+
+#[derive(Default)]
+struct Known {
+    /// As the records have them.
+    recorded: BTreeMap<NodeId, NodeAddress>,
+    /// As the nodes that are alive say of themselves. That counts more: one that moved is recorded only once it serves.
+    told: BTreeMap<NodeId, NodeAddress>,
+    /// Of those that are silent, though they were heard before.
+    dead: BTreeSet<NodeId>,
+    /// Nodes that were banned or removed; unset before the records were read.
+    shut_out: Option<BTreeSet<NodeId>>,
+    links: HashMap<(NodeId, Service), Arc<dyn Link>>,
+    /// Rises with each change.
+    version: u64,
+}
+
+impl Known {
+    fn address(&self, node: NodeId) -> Option<&NodeAddress> {
+        self.told.get(&node).or_else(|| self.recorded.get(&node))
+    }
+
+    fn is_shut_out(&self, node: NodeId) -> bool {
+        self.shut_out.as_ref().is_some_and(|shut_out| shut_out.contains(&node))
+    }
+
+    fn addresses(&self) -> BTreeMap<NodeId, NodeAddress> {
+        let mut all = self.recorded.clone();
+        all.extend(self.told.iter().map(|(node, address)| (*node, address.clone())));
+        all.retain(|node, _| !self.is_shut_out(*node));
+        all
+    }
+
+    /// Changes something, and gives up the links to nodes that are elsewhere now.
+    fn change(&mut self, change: impl FnOnce(&mut Self)) {
+        let before = self.addresses();
+        change(self);
+        let after = self.addresses();
+        self.links.retain(|(node, _), _| before.get(node) == after.get(node));
+        self.version += 1;
+    }
+}
+
+impl Directory {
+    /// Knows nobody yet.
+    pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
+        Self { clock, tls: OnceLock::new(), known: RwLock::default() }
+    }
+
+    /// From here on this is shown to others. Only the first one counts: a certificate is renewed in place.
+    pub(crate) fn show(&self, tls: Tls) {
+        let _ = self.tls.set(tls);
+    }
+
+    /// What is shown to others.
+    pub(crate) fn tls(&self) -> Option<&Tls> {
+        self.tls.get()
+    }
+
+    /// These are the other nodes from now on, and these are none any more.
+    pub(crate) fn replace(
+        &self,
+        addresses: BTreeMap<NodeId, NodeAddress>,
+        shut_out: Option<BTreeSet<NodeId>>,
+    ) {
+        let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
+        if known.recorded != addresses || known.shut_out != shut_out {
+            known.change(|known| (known.recorded, known.shut_out) = (addresses, shut_out));
+        }
+    }
+
+    /// Takes note of what is heard of the others, `own` being this node: where they are, and who has died.
+    pub(crate) fn hear(&self, own: NodeId, heard: &BTreeMap<NodeId, NodeStatus>) {
+        let others = || heard.iter().filter(|(node, _)| **node != own);
+        let url = |(node, status): (&NodeId, &NodeStatus)| {
+            Some((*node, status.facts.get(URL)?.parse().ok()?))
+        };
+        let told = others().filter(|(_, status)| status.is_alive).filter_map(url).collect();
+        // One that nobody has heard yet may be starting, or not know of gossip.
+        let is_dead = |status: &NodeStatus| !status.is_alive && status.silent_for.is_some();
+        let dead = others().filter(|(_, status)| is_dead(status)).map(|(node, _)| *node).collect();
+        let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
+        if known.told != told || known.dead != dead {
+            known.change(|known| (known.told, known.dead) = (told, dead));
+        }
+    }
+
+    /// Whether a node was heard before and is silent now.
+    pub(crate) fn is_dead(&self, node: NodeId) -> bool {
+        self.known().dead.contains(&node)
+    }
+
+    /// The other nodes that are not heard now.
+    pub(crate) fn silent(&self) -> Vec<NodeId> {
+        let known = self.known();
+        let all = known.addresses().into_keys();
+        all.filter(|node| !known.told.contains_key(node)).collect()
+    }
+
+    /// Another one whenever something has changed.
+    pub(crate) fn version(&self) -> u64 {
+        self.known().version
+    }
+
+    /// The other nodes, and where they are.
+    pub(crate) fn addresses(&self) -> BTreeMap<NodeId, NodeAddress> {
+        self.known().addresses()
+    }
+
+    /// Whether a node with a valid certificate may call. One that has joined just now is not known yet; before the records
+    /// were read, only those are let in that were nodes at the last start.
+    pub(crate) fn admits(&self, node: NodeId) -> bool {
+        let known = self.known();
+        match &known.shut_out {
+            Some(shut_out) => !shut_out.contains(&node),
+            None => known.address(node).is_some(),
+        }
+    }
+
+    /// The way to a service of a node; nothing is connected before the first call.
+    ///
+    /// # Errors
+    /// Why there is none, for people.
+    pub(crate) fn link(&self, node: NodeId, service: Service) -> Result<Arc<dyn Link>, String> {
+        if let Some(link) = self.known().links.get(&(node, service)) {
+            return Ok(link.clone());
+        }
+        let tls = self.tls.get().ok_or("this node has no certificate yet")?;
+        let mut known = self.known.write().unwrap_or_else(PoisonError::into_inner);
+        let address = known.address(node).cloned();
+        let address = address.ok_or_else(|| format!("nobody knows where node {node} is"))?;
+        let made = net::link(address, node, service, tls, self.clock.clone());
+        let made = made.map_err(|error| error.to_string())?;
+        Ok(known.links.entry((node, service)).or_insert(made).clone())
+    }
+
+    fn known(&self) -> RwLockReadGuard<'_, Known> {
+        self.known.read().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+/// The fact that says where a node is reached.
+pub(crate) const URL: &str = "url";
+
+impl Membership for Directory {
+    fn nodes(&self) -> Vec<NodeId> {
+        self.addresses().into_keys().collect()
+    }
+
+    fn admits(&self, node: NodeId) -> bool {
+        Self::admits(self, node)
+    }
+
+    fn link(&self, node: NodeId) -> Option<Arc<dyn Link>> {
+        Self::link(self, node, Service::Gossip).ok()
+    }
+}
+
+/// Lays lines to one service of other nodes.
+pub(crate) struct Lines {
+    directory: Arc<Directory>,
+    service: Service,
+}
+
+impl Lines {
+    /// To this service.
+    pub(crate) fn new(directory: Arc<Directory>, service: Service) -> Arc<Self> {
+        Arc::new(Self { directory, service })
+    }
+}
+
+#[async_trait::async_trait]
+impl Peers for Lines {
+    async fn open(&self, node: NodeId) -> Result<Box<dyn Line>, String> {
+        let link = self.directory.link(node, self.service)?;
+        let call = match link.open().await {
+            // A connection that broke is noticed by the call that comes next.
+            Err(LinkError::Unreached(_)) => link.open().await,
+            opened => opened,
+        };
+        Ok(Box::new(OverCall(call.map_err(|error| error.to_string())?)))
+    }
+}
+
+/// Either end of a line.
+pub(crate) struct OverCall(pub Box<dyn Call>);
+
+#[async_trait::async_trait]
+impl Line for OverCall {
+    async fn send(&mut self, message: Bytes) -> Result<(), String> {
+        let message = Message { pieces: vec![message] };
+        self.0.send(message).await.map_err(|error| error.to_string())
+    }
+
+    async fn receive(&mut self) -> Result<Option<Bytes>, String> {
+        self.0.receive().await.map_err(|error| error.to_string())
+    }
+}

@@ -1,0 +1,222 @@
+//! What a machine keeps of being a node: `node.json` and `node.pem` in its metadata directory. With them it finds the others
+//! again after all of them were stopped.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use anyhow::{Context as _, bail};
+use membership::nodes::Role;
+use net::{Identity, NodeAddress};
+use runtime::disk::Disk;
+use serde::{Deserialize, Serialize};
+use types::NodeId;
+use zeroize::Zeroizing;
+
+use crate::metadata::{read_file, write_file};
+
+/// Its name: whoever has it is a node.
+pub const FACTS: &str = "node.json";
+const CERTIFICATE: &str = "node.pem";
+const VERSION: u32 = 1;
+
+/// `node.json`: who it is, and where the others were last.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Facts {
+    v: u32,
+    /// The cluster's id.
+    pub cluster: String,
+    /// This node.
+    pub node: NodeId,
+    /// Where others reach it.
+    #[serde(with = "url")]
+    pub url: NodeAddress,
+    /// Where it listens, if that is something else.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub listen: Option<SocketAddr>,
+    /// What fails together with it.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub zone: String,
+    /// What it is for.
+    #[serde(default = "everything")]
+    pub roles: BTreeSet<Role>,
+    /// URLs of the others.
+    pub(crate) peers: BTreeMap<NodeId, String>,
+}
+
+impl Facts {
+    /// Of a node that knows no others yet.
+    pub fn new(cluster: &str, node: NodeId, reach: &Reach) -> Self {
+        let Reach { url, listen, zone, roles } = reach.clone();
+        let (cluster, peers) = (cluster.to_owned(), BTreeMap::new());
+        Self { v: VERSION, cluster, node, url, listen, zone, roles, peers }
+    }
+
+    /// It is reached in this way from now on.
+    pub(crate) fn reached(&mut self, reach: &Reach) {
+        let Reach { url, listen, zone, roles } = reach.clone();
+        (self.url, self.listen, self.zone, self.roles) = (url, listen, zone, roles);
+    }
+
+    /// How it is reached.
+    pub fn reach(&self) -> Reach {
+        let (url, zone, roles) = (self.url.clone(), self.zone.clone(), self.roles.clone());
+        Reach { url, listen: self.listen, zone, roles }
+    }
+
+    /// The others, as far as their URLs are understood.
+    pub fn addresses(&self) -> BTreeMap<NodeId, NodeAddress> {
+        let parsed = |(id, url): (&NodeId, &String)| Some((*id, url.parse().ok()?));
+        self.peers.iter().filter_map(parsed).collect()
+    }
+}
+
+/// All roles: what a machine is for of which nobody has said more.
+pub fn everything() -> BTreeSet<Role> {
+    Role::ALL.into()
+}
+
+/// How a node is reached, and for what.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Reach {
+    /// By others.
+    pub url: NodeAddress,
+    /// Where it listens, if that is something else.
+    pub listen: Option<SocketAddr>,
+    /// What fails together with it; may be empty.
+    pub zone: String,
+    /// What it is for.
+    pub roles: BTreeSet<Role>,
+}
+
+impl Reach {
+    /// Where to listen: at the URL's address, or for a name everywhere.
+    pub fn listen(&self) -> SocketAddr {
+        let host = self.url.host.parse().unwrap_or([0, 0, 0, 0].into());
+        self.listen.unwrap_or(SocketAddr::new(host, self.url.port))
+    }
+}
+
+/// The two files.
+#[derive(Clone)]
+pub struct NodeFiles {
+    disk: Arc<dyn Disk>,
+    meta: PathBuf,
+}
+
+impl NodeFiles {
+    /// In this metadata directory.
+    pub fn new(disk: Arc<dyn Disk>, meta: &Path) -> Self {
+        Self { disk, meta: meta.to_owned() }
+    }
+
+    /// The disk that it is on.
+    pub fn disk(&self) -> &Arc<dyn Disk> {
+        &self.disk
+    }
+
+    /// What is there; `None` on a machine that is no node of a cluster of several.
+    ///
+    /// # Errors
+    /// When it cannot be read or understood.
+    pub fn read(&self) -> anyhow::Result<Option<(Facts, Identity)>> {
+        let path = self.meta.join(FACTS);
+        let Some(bytes) = read_file(&*self.disk, &path)? else { return Ok(None) };
+        let unusable = || format!("{} is not usable", path.display());
+        let facts: Facts = serde_json::from_slice(&bytes).with_context(unusable)?;
+        if facts.v != VERSION {
+            bail!("{} has version {}: use a newer program", path.display(), facts.v);
+        }
+        let path = self.meta.join(CERTIFICATE);
+        let pem = read_file(&*self.disk, &path)?.map(Zeroizing::new);
+        let pem = pem.with_context(|| format!("{} is missing", path.display()))?;
+        let pem = std::str::from_utf8(&pem).ok().and_then(|pem| Identity::from_pem(pem).ok());
+        let identity = pem.with_context(|| format!("{} is not usable", path.display()))?;
+        if identity.node() != facts.node {
+            bail!("{} is the certificate of another node", path.display());
+        }
+        Ok(Some((facts, identity)))
+    }
+
+    /// Keeps both. The certificate is there first: without `node.json` it counts for nothing.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub fn write(&self, facts: &Facts, identity: &Identity) -> anyhow::Result<()> {
+        self.write_identity(identity)?;
+        self.write_facts(facts)
+    }
+
+    /// Keeps a renewed certificate.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub(crate) fn write_identity(&self, identity: &Identity) -> anyhow::Result<()> {
+        self.put(CERTIFICATE, identity.to_pem().as_bytes())
+    }
+
+    /// Keeps what is known of the others now.
+    ///
+    /// # Errors
+    /// When the disk fails.
+    pub(crate) fn write_facts(&self, facts: &Facts) -> anyhow::Result<()> {
+        self.put(FACTS, &serde_json::to_vec_pretty(facts)?)
+    }
+
+    fn put(&self, name: &str, bytes: &[u8]) -> anyhow::Result<()> {
+        write_file(&*self.disk, &self.meta, name, bytes)
+            .with_context(|| format!("cannot write {}", self.meta.join(name).display()))
+    }
+}
+
+/// An address, as people write it.
+mod url {
+    use net::NodeAddress;
+    use serde::de::Error as _;
+    use serde::{Deserialize as _, Deserializer, Serializer};
+
+    pub(super) fn serialize<S: Serializer>(url: &NodeAddress, to: S) -> Result<S::Ok, S::Error> {
+        to.collect_str(url)
+    }
+
+    pub(super) fn deserialize<'de, D: Deserializer<'de>>(from: D) -> Result<NodeAddress, D::Error> {
+        String::deserialize(from)?.parse().map_err(D::Error::custom)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use net::Authority;
+    use runtime::disk::SimDisk;
+    use types::UnixMillis;
+
+    use super::*;
+
+    #[test]
+    fn a_node_knows_itself_again() {
+        let home = NodeFiles::new(Arc::new(SimDisk::new(1 << 20, 1)), Path::new("/meta"));
+        assert!(home.read().expect("reads").is_none());
+        let url = "grpc://127.0.0.1:7400".parse().expect("a URL");
+        let reach = Reach { url, listen: None, zone: "a".to_owned(), roles: everything() };
+        assert_eq!(reach.listen().to_string(), "127.0.0.1:7400");
+        let mut facts = Facts::new("c1", NodeId::new(7), &reach);
+        facts.peers.insert(NodeId::new(8), "quic://host:1".to_owned());
+        let authority = Authority::create("c1").expect("made");
+        let issue = |node| {
+            authority.issue(
+                NodeId::new(node),
+                Duration::from_secs(86_400),
+                UnixMillis(1_767_225_600_000),
+            )
+        };
+        home.write(&facts, &issue(7).expect("issued")).expect("written");
+        let (found, identity) = home.read().expect("reads").expect("is there");
+        assert_eq!((&found, found.reach(), identity.node()), (&facts, reach, NodeId::new(7)));
+        assert_eq!(found.addresses().len(), 1);
+        home.write_identity(&issue(9).expect("issued")).expect("written");
+        assert!(home.read().is_err(), "another node's certificate");
+    }
+}

@@ -1,0 +1,285 @@
+//! How a host becomes a node: it shows a join token, and hears who it is, where the others are, and which keys clients use. One
+//! message of JSON each way, over a connection on which nothing else can be said.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::Context as _;
+use kv::raft::HistoryId;
+use membership::Records;
+use membership::authority::{self, AuthorityError};
+use membership::nodes::{NodeFacts, Role};
+use membership::tokens::{JoinRequest, Signer, Token, Tokens};
+use net::{
+    Authority, Call, Fingerprint, Identity, IdentityError, Join, LinkError, Message, NodeAddress,
+};
+use runtime::disk::Disk;
+use runtime::{Clock, RealClock};
+use serde::{Deserialize, Serialize};
+use tenancy::Keychain;
+use tokio::sync::OnceCell;
+use types::{ClusterId, NodeId, UnixMillis};
+
+use super::files::{Facts, NodeFiles, Reach, everything};
+use crate::metadata::{Engine, Marker, read_file, write_file};
+use crate::secrets::KEYS;
+
+/// What a host asks.
+#[derive(Serialize, Deserialize)]
+struct Knock {
+    token: String,
+    name: String,
+    url: String,
+    zone: String,
+    #[serde(default = "everything")]
+    roles: BTreeSet<Role>,
+    /// The id that people gave it.
+    #[serde(default)]
+    node: Option<NodeId>,
+    /// The newest version of formats and messages that it understands.
+    speaks: u32,
+    csr: String,
+}
+
+/// What it hears.
+#[derive(Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Heard {
+    Welcome(Welcome),
+    Refused(String),
+}
+
+/// What a host needs to be a node.
+#[derive(Serialize, Deserialize)]
+struct Welcome {
+    node: NodeId,
+    cluster: String,
+    /// PEM, with the authority's behind it.
+    certificate: String,
+    /// Of the metadata's replicas; none where the metadata is in a store of somebody else's.
+    history: Option<String>,
+    /// URLs of other nodes.
+    peers: BTreeMap<NodeId, String>,
+    /// The file of access keys, if there is one.
+    keys: Option<String>,
+}
+
+/// The authority, as tokens use it.
+pub struct Signing {
+    authority: Authority,
+    fingerprint: Fingerprint,
+}
+
+impl Signing {
+    /// Signs with this authority.
+    ///
+    /// # Errors
+    /// When its certificate is none.
+    pub(super) fn new(authority: Authority) -> Result<Self, IdentityError> {
+        let fingerprint = authority.fingerprint()?;
+        Ok(Self { authority, fingerprint })
+    }
+}
+
+impl Signer for Signing {
+    fn fingerprint(&self) -> [u8; 32] {
+        self.fingerprint.0
+    }
+
+    fn sign(
+        &self,
+        csr: &str,
+        node: NodeId,
+        life: Duration,
+        now: UnixMillis,
+    ) -> Result<String, IdentityError> {
+        self.authority.sign(csr, node, life, now)
+    }
+}
+
+/// The join tokens. They need the cluster's authority, which is sealed: a machine that is new, or was away, gets the keyring from the others only
+/// after it has begun to take part.
+pub struct Invitations {
+    records: Records,
+    keychain: Keychain,
+    cluster: ClusterId,
+    tokens: OnceCell<Tokens<Signing>>,
+}
+
+impl Invitations {
+    /// Those of this cluster.
+    pub(super) fn new(records: Records, keychain: Keychain, cluster: ClusterId) -> Self {
+        Self { records, keychain, cluster, tokens: OnceCell::new() }
+    }
+
+    /// The tokens, once the authority can be opened.
+    ///
+    /// # Errors
+    /// [`AuthorityError`].
+    pub async fn tokens(&self) -> Result<&Tokens<Signing>, AuthorityError> {
+        let make = async || {
+            let authority = authority::ensure(&self.records, &self.keychain, self.cluster).await?;
+            Ok(Tokens::new(self.records.clone(), self.cluster, Signing::new(authority)?))
+        };
+        self.tokens.get_or_try_init(make).await
+    }
+}
+
+/// Answers hosts that want to join.
+pub(super) struct Door {
+    pub(super) invitations: Arc<Invitations>,
+    pub(super) cluster: String,
+    pub(super) history: Option<HistoryId>,
+    /// This node, which is among those that a new one is told of.
+    pub(super) own: (NodeId, NodeAddress),
+    /// The file of access keys, if new nodes get it.
+    pub(super) keys: Option<PathBuf>,
+    pub(super) disk: Arc<dyn Disk>,
+}
+
+impl Door {
+    async fn answer(&self, message: &[u8]) -> Result<Welcome, String> {
+        let knock: Knock = serde_json::from_slice(message).map_err(|_| {
+            "the cluster does not understand this host: use the same release".to_owned()
+        })?;
+        let token: Token = knock.token.parse().map_err(|error| format!("{error}"))?;
+        let url = knock.url.parse().map_err(|error| format!("{error}"))?;
+        let facts = NodeFacts {
+            name: knock.name,
+            addresses: vec![url],
+            zone: knock.zone,
+            roles: knock.roles,
+            speaks: knock.speaks,
+        };
+        let request = JoinRequest { node: knock.node, facts, csr: knock.csr };
+        // Before the token is used up.
+        let keys = match &self.keys {
+            Some(path) => read_file(&*self.disk, path).map_err(|error| format!("{error:#}"))?,
+            None => None,
+        };
+        let keys = keys.map(String::from_utf8).transpose();
+        let keys = keys.map_err(|_| "the access keys are no text".to_owned())?;
+        let tokens = self.invitations.tokens().await.map_err(|error| error.to_string())?;
+        let joined = tokens.redeem(&token, &request).await;
+        let joined = joined.map_err(|error| error.to_string())?;
+        let url = |node: &membership::nodes::Node| {
+            Some((node.id, node.facts.addresses.first()?.to_string()))
+        };
+        let mut peers: BTreeMap<NodeId, String> = joined.peers.iter().filter_map(url).collect();
+        peers.insert(self.own.0, self.own.1.to_string());
+        tracing::info!(node = %joined.node.id, "a node has joined");
+        Ok(Welcome {
+            node: joined.node.id,
+            cluster: self.cluster.clone(),
+            certificate: joined.certificate,
+            history: self.history.map(|history| history.to_string()),
+            peers,
+            keys,
+        })
+    }
+}
+
+#[async_trait::async_trait]
+impl Join for Door {
+    async fn join(&self, mut call: Box<dyn Call>) {
+        // Whoever says nothing, or goes before the answer, is no node.
+        let Ok(Some(message)) = call.receive().await else { return };
+        let heard = match self.answer(&message).await {
+            Ok(welcome) => Heard::Welcome(welcome),
+            Err(why) => {
+                tracing::warn!(why, "a host was refused that wanted to join");
+                Heard::Refused(why)
+            }
+        };
+        let Ok(text) = serde_json::to_vec(&heard) else { return };
+        let _ = call.send(Message { pieces: vec![text.into()] }).await;
+        call.finish();
+        // Until it has been read.
+        let _ = call.receive().await;
+    }
+}
+
+/// Makes this machine, whose metadata directory is `meta`, a node of the cluster that the token is for. Gives its id.
+///
+/// # Errors
+/// When the cluster refuses or does not answer, or the disk fails.
+pub async fn become_node(
+    disk: &Arc<dyn Disk>,
+    meta: &Path,
+    token: &Token,
+    reach: &Reach,
+    named: Option<NodeId>,
+) -> anyhow::Result<NodeId> {
+    let clock: Arc<dyn Clock> = Arc::new(RealClock::new());
+    let (key, csr) = Identity::request()?;
+    let welcome = knock(token, reach, named, &csr, &clock).await?;
+    let identity = key.complete(&welcome.certificate)?;
+    if let Some(history) = welcome.history {
+        let history = history.parse().map_err(anyhow::Error::msg)?;
+        Marker::new(&welcome.cluster, Engine::Replicas(history)).write(&**disk, meta)?;
+    }
+    if let Some(keys) = welcome.keys
+        && read_file(&**disk, &meta.join(KEYS))?.is_none()
+    {
+        write_file(&**disk, meta, KEYS, keys.as_bytes()).context("the keys cannot be written")?;
+    }
+    let mut facts = Facts::new(&welcome.cluster, welcome.node, reach);
+    facts.peers = welcome.peers;
+    NodeFiles::new(disk.clone(), meta).write(&facts, &identity)?;
+    Ok(welcome.node)
+}
+
+/// Why a host did not become a node.
+#[derive(Debug, thiserror::Error)]
+enum NotJoined {
+    #[error("the cluster refuses: {0}")]
+    Refused(String),
+    #[error("no node of the cluster answers: {0}")]
+    Silent(String),
+    #[error(transparent)]
+    Identity(#[from] IdentityError),
+}
+
+/// Asks the nodes that the token names, one after another, to let this host in, under the id that people gave it, if they
+/// did; `csr` is its certificate request.
+async fn knock(
+    token: &Token,
+    reach: &Reach,
+    node: Option<NodeId>,
+    csr: &str,
+    clock: &Arc<dyn Clock>,
+) -> Result<Welcome, NotJoined> {
+    let knock = Knock {
+        token: token.to_text().to_string(),
+        name: super::label_of(&reach.url.host),
+        url: reach.url.to_string(),
+        zone: reach.zone.clone(),
+        roles: reach.roles.clone(),
+        node,
+        speaks: membership::version::SPEAKS,
+        csr: csr.to_owned(),
+    };
+    let text = serde_json::to_vec(&knock).map_err(|error| NotJoined::Refused(error.to_string()))?;
+    let (mut silent, mut refused) = ("the token names none".to_owned(), None);
+    for address in &token.addresses {
+        let link = net::join_link(address.clone(), Fingerprint(token.fingerprint), clock.clone())?;
+        let exchange = async {
+            let mut call = link.open().await?;
+            call.send(Message { pieces: vec![text.clone().into()] }).await?;
+            let heard = call.receive().await?;
+            heard.ok_or_else(|| LinkError::Cut("it hung up".to_owned()))
+        };
+        match exchange.await {
+            Ok(heard) => match serde_json::from_slice(&heard) {
+                Ok(Heard::Welcome(welcome)) => return Ok(welcome),
+                // That uses nothing up, and another one may be better off: this one may lack the keyring yet.
+                Ok(Heard::Refused(why)) => refused = Some(why),
+                Err(_) => return Err(NotJoined::Refused("it is of another release".to_owned())),
+            },
+            Err(error) => silent = format!("{address}: {error}"),
+        }
+    }
+    Err(refused.map_or(NotJoined::Silent(silent), NotJoined::Refused))
+}

@@ -1,0 +1,294 @@
+//! This machine as a node of a cluster of several: who it is, how others reach it and it reaches them, what it answers, and
+//! how it follows what becomes of the cluster. Without `--node-url`, and where none was ever given, there is none of this.
+
+mod directory;
+mod files;
+mod joining;
+mod serving;
+mod session_reaper;
+mod status;
+mod sync;
+mod upkeep_lease;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::path::PathBuf;
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::time::Duration;
+
+use anyhow::{Context as _, bail};
+use kv::Kv;
+use kv::line::Peers;
+use kv::raft::{HistoryId, Raft};
+use kv::remote::{Client, Nearest, RemoteOptions};
+use membership::nodes::{self, NodeError, NodeFacts, NodeState, Role};
+use membership::tokens::CERTIFICATE_LIFE;
+use membership::{Records, authority};
+use net::{
+    Answer, Facts as Told, Gossip, Identity, Listener, ServeLimits, Service, ShardServer,
+    ShardTransport,
+};
+use runtime::Runtime;
+use tenancy::Keychain;
+use tokio::task::JoinHandle;
+use types::{ClusterId, NodeId};
+
+pub use files::{FACTS, NodeFiles, Reach, everything};
+pub use joining::{Invitations, become_node};
+pub use session_reaper::DeadSessionReaper;
+pub(crate) use status::times_of_others;
+pub use status::{NodeStatus, Others, PeerDamage, StatusServer, damage_of_others};
+pub use sync::{ClusterSync, Sweeps, SyncWorker};
+pub use upkeep_lease::{UpkeepLease, shared};
+
+use directory::{Directory, Lines, URL};
+use files::Facts;
+use joining::Door;
+use serving::{ForRecords, ForReplicas, Services};
+
+/// How long calls of others are waited for at the end.
+const CLOSE: Duration = Duration::from_secs(2);
+
+/// A host, as nodes are named for people.
+fn label_of(host: &str) -> String {
+    let is_fine = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
+    host.chars().take(63).map(|c| if is_fine(c) { c } else { '-' }).collect()
+}
+
+/// What a node takes part with.
+pub struct Part<'a> {
+    /// Its id.
+    pub id: NodeId,
+    /// The cluster's.
+    pub cluster: ClusterId,
+    /// The cluster's control records.
+    pub records: &'a Records,
+    /// What opens the cluster's authority.
+    pub keychain: Keychain,
+    /// Its own drives.
+    pub drives: Arc<dyn ShardTransport>,
+    /// Of the metadata's replicas, if there are some.
+    pub history: Option<HistoryId>,
+    /// The file of access keys, which new nodes get; none where an operator hands out one of his own.
+    pub keys: Option<PathBuf>,
+    /// Tells others how this node is.
+    pub teller: StatusServer,
+}
+
+/// What people said of a machine that a start cannot find out.
+#[derive(Clone, Copy, Debug)]
+pub struct Named {
+    /// The id that it is to have, once it has none.
+    pub id: Option<NodeId>,
+    /// The newest version of formats and messages that it understands.
+    pub speaks: u32,
+}
+
+/// See the module.
+pub struct Node {
+    home: NodeFiles,
+    reach: Reach,
+    named: Named,
+    /// Unset as long as it has no certificate: before the first start of a cluster's first node.
+    facts: Mutex<Option<Facts>>,
+    directory: Arc<Directory>,
+    services: Services,
+    listener: tokio::sync::Mutex<Option<Listener>>,
+    client: OnceLock<Arc<Client>>,
+    /// Hears of the others; unset as long as it has no certificate.
+    hearing: Mutex<Option<JoinHandle<()>>>,
+    runtime: Runtime,
+}
+
+impl Node {
+    /// Finds out whether this machine is a node, and listens if it was one before. `reach` is how others reach it, where that
+    /// was said for this start.
+    ///
+    /// # Errors
+    /// When what it keeps of that is not usable, or it cannot listen.
+    pub async fn open(
+        home: NodeFiles,
+        reach: Option<Reach>,
+        named: Named,
+        runtime: Runtime,
+    ) -> anyhow::Result<Option<Arc<Self>>> {
+        let found = home.read()?;
+        let reach = reach.or_else(|| found.as_ref().map(|(facts, _)| facts.reach()));
+        let Some(reach) = reach else { return Ok(None) };
+        let directory = Arc::new(Directory::new(runtime.clock.clone()));
+        let node = Self {
+            home,
+            reach,
+            named,
+            facts: Mutex::new(None),
+            directory,
+            services: Services::default(),
+            listener: tokio::sync::Mutex::new(None),
+            client: OnceLock::new(),
+            hearing: Mutex::new(None),
+            runtime,
+        };
+        if let Some((facts, identity)) = found {
+            node.directory.replace(facts.addresses(), None);
+            node.become_one(facts, &identity).await?;
+        }
+        Ok(Some(Arc::new(node)))
+    }
+
+    /// Its id, once it has a certificate.
+    pub fn id(&self) -> Option<NodeId> {
+        self.facts().as_ref().map(|facts| facts.node)
+    }
+
+    /// The id that it is to have, if people gave it one.
+    pub fn named(&self) -> Option<NodeId> {
+        self.named.id
+    }
+
+    /// What it is for.
+    pub fn roles(&self) -> &BTreeSet<Role> {
+        &self.reach.roles
+    }
+
+    /// What fails together with it; may be empty.
+    pub fn zone(&self) -> &str {
+        &self.reach.zone
+    }
+
+    /// The cluster that it is a node of, once it is one.
+    pub fn cluster(&self) -> Option<String> {
+        self.facts().as_ref().map(|facts| facts.cluster.clone())
+    }
+
+    /// The way to the replicas of other nodes.
+    pub(crate) fn peers(&self) -> Arc<dyn Peers> {
+        Lines::new(self.directory.clone(), Service::Replicas)
+    }
+
+    /// From here on others reach these replicas.
+    pub fn host(&self, raft: &Arc<Raft>) {
+        self.services.replicas.set(Arc::new(ForReplicas(raft.clone())));
+        self.services.records.set(Arc::new(ForRecords(raft.clone())));
+    }
+
+    /// The records: of the replicas here, or of other nodes.
+    pub fn records(&self, raft: &Arc<Raft>) -> Arc<dyn Kv> {
+        let others = self.directory.addresses().into_keys().collect();
+        let lines = Lines::new(self.directory.clone(), Service::Records);
+        let client = Client::new(lines, others, self.runtime.clone(), RemoteOptions::default());
+        Nearest::new(raft.clone(), self.client.get_or_init(|| client).clone())
+    }
+
+    /// Takes part: has a certificate, listens, is recorded as it is now, and answers for its drives and to hosts that join.
+    ///
+    /// # Errors
+    /// When that cannot be recorded, or it cannot listen.
+    pub async fn begin(&self, part: Part<'_>) -> anyhow::Result<Arc<Invitations>> {
+        let Part { id, cluster, records, keychain, drives, history, keys, teller } = part;
+        let clock = self.runtime.clock.clone();
+        if self.id().is_none() {
+            let authority = authority::ensure(records, &keychain, cluster).await;
+            let authority = authority.context("the cluster has no authority for certificates")?;
+            let identity = authority.issue(id, CERTIFICATE_LIFE, clock.now())?;
+            let facts = Facts::new(&cluster.to_string(), id, &self.reach);
+            self.home.write(&facts, &identity)?;
+            self.become_one(facts, &identity).await?;
+        }
+        let known = match nodes::get(records, id).await {
+            Err(NodeError::Unknown(_)) => nodes::register(records, id, self.described()).await,
+            Err(error) => Err(error),
+            Ok(_) => nodes::describe(records, id, self.described()).await,
+        };
+        let known = known.context("this node cannot be recorded")?;
+        if !known.state.is_trusted() {
+            bail!("this machine was shut out of the cluster: it is {}", known.state.name());
+        }
+        if known.state == NodeState::Joining {
+            nodes::enable(records, id).await.context("this node cannot be recorded")?;
+        }
+        let invitations = Arc::new(Invitations::new(records.clone(), keychain, cluster));
+        let shards = ShardServer::new(drives, clock, ServeLimits::default());
+        self.services.shards.set(Arc::new(shards));
+        self.services.cluster.set(Arc::new(teller) as Arc<dyn Answer>);
+        self.services.join.set(Arc::new(Door {
+            invitations: invitations.clone(),
+            cluster: cluster.to_string(),
+            history,
+            own: (id, self.reach.url.clone()),
+            keys,
+            disk: self.home.disk().clone(),
+        }));
+        Ok(invitations)
+    }
+
+    /// What it says of itself.
+    fn described(&self) -> NodeFacts {
+        NodeFacts {
+            name: label_of(&self.reach.url.host),
+            addresses: vec![self.reach.url.clone()],
+            zone: self.reach.zone.clone(),
+            roles: self.reach.roles.clone(),
+            speaks: self.named.speaks,
+        }
+    }
+
+    /// Shows a certificate from now on, and listens.
+    async fn become_one(&self, mut facts: Facts, identity: &Identity) -> anyhow::Result<()> {
+        let clock = self.runtime.clock.clone();
+        let tls = identity.tls(clock.clone()).context("the node's certificate is not usable")?;
+        let (address, server) = (self.reach.listen(), self.services.server(&self.directory));
+        let listener = Listener::bind(address, &tls, clock, Arc::new(server)).await;
+        let listener = listener.with_context(|| {
+            format!("{address} cannot be used for other nodes; name another with --node-listen")
+        })?;
+        self.directory.show(tls);
+        tracing::info!(node = %facts.node, url = %self.reach.url, "reached by other nodes");
+        *self.listener.lock().await = Some(listener);
+        self.gossip(facts.node)?;
+        facts.reached(&self.reach);
+        self.home.write_facts(&facts)?;
+        *self.facts() = Some(facts);
+        Ok(())
+    }
+
+    /// Tells others of this node and hears of them, from now on.
+    fn gossip(&self, id: NodeId) -> anyhow::Result<()> {
+        let facts = [
+            (URL, self.reach.url.to_string()),
+            ("zone", self.reach.zone.clone()),
+            ("release", env!("CARGO_PKG_VERSION").to_owned()),
+        ];
+        let facts: BTreeMap<_, _> =
+            facts.into_iter().map(|(name, value)| (name.to_owned(), value)).collect();
+        let (directory, runtime) = (self.directory.clone(), self.runtime.clone());
+        // Clocks may be wrong; one that was set back makes others wait until they have taken the node for dead.
+        let incarnation = runtime.clock.now().0;
+        let gossip =
+            Gossip::start(id, incarnation, Told::new(facts)?, self.directory.clone(), runtime);
+        self.services.gossip.set(gossip.answer());
+        let hearing = tokio::spawn(async move {
+            let mut changes = gossip.changes();
+            loop {
+                directory.hear(id, &gossip.view());
+                if changes.changed().await.is_err() {
+                    return;
+                }
+            }
+        });
+        *self.hearing.lock().unwrap_or_else(PoisonError::into_inner) = Some(hearing);
+        Ok(())
+    }
+
+    /// Answers nobody any more.
+    pub async fn end(&self) {
+        if let Some(hearing) = self.hearing.lock().unwrap_or_else(PoisonError::into_inner).take() {
+            hearing.abort();
+        }
+        if let Some(listener) = self.listener.lock().await.take() {
+            listener.close(CLOSE).await;
+        }
+    }
+
+    fn facts(&self) -> std::sync::MutexGuard<'_, Option<Facts>> {
+        self.facts.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}

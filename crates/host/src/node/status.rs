@@ -1,0 +1,217 @@
+//! What nodes tell each other of how they are: which of them looks after the cluster's data, and how far that is. Asked
+//! when an operator asks. And the cluster's keyring, for those that have none.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures::future::join_all;
+use membership::Records;
+use membership::nodes::{self, NodeState};
+use net::{Answer, Call, LinkError, Message, Service};
+use objects::Engine;
+use runtime::Clock;
+use serde::de::DeserializeOwned;
+use serde::{Deserialize, Serialize};
+use serde_json::Value;
+use tenancy::Keychain;
+use types::{DriveId, NodeId, UnixMillis};
+
+use super::Node;
+use super::directory::Directory;
+use super::upkeep_lease::UpkeepLease;
+use crate::keyring::OtherMachines;
+
+/// How long a keyring is waited for.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// What is asked. A node of an older release answers everything as if it were `{}`.
+#[derive(Debug, Default, Serialize, Deserialize)]
+#[serde(default)]
+struct Question {
+    /// The text of the keyring's file is wanted, and not how the node is.
+    keyring: bool,
+}
+
+/// The answer then; nothing where there is none either.
+#[derive(Serialize, Deserialize)]
+struct KeyringText {
+    keyring: Option<String>,
+}
+
+/// How a node is.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct NodeStatus {
+    /// It repairs, scrubs and collects for all.
+    pub has_duty: bool,
+    /// Its background workers, as `GET /workers` lists them.
+    pub workers: Vec<Value>,
+    /// Bytes that are left on drives that are being emptied, as far as it knows.
+    #[serde(default)]
+    pub draining: BTreeMap<DriveId, u64>,
+    /// The time that its clock shows; none from a node of the first release.
+    #[serde(default)]
+    now_ms: Option<UnixMillis>,
+    /// Smallest margin of the repair tasks that it has filed or counted.
+    #[serde(default)]
+    smallest_margin: Option<u8>,
+    /// Blobs that its repair worker found unreadable; absent in the first release.
+    #[serde(default)]
+    unrecoverable: Option<u64>,
+}
+
+/// The damage that other nodes report.
+#[derive(Default)]
+pub struct PeerDamage {
+    /// Smallest margin of any of their repair tasks.
+    pub smallest_margin: Option<u8>,
+    /// Unreadable blobs, if one of these nodes holds the upkeep lease.
+    pub unrecoverable: Option<u64>,
+}
+
+/// Collects the damage from the nodes that answer within `patience`.
+pub async fn damage_of_others(node: &Node, patience: Duration) -> PeerDamage {
+    let answers = node.peer_statuses(patience).await;
+    let on_duty = answers.values().find(|tidings| tidings.has_duty);
+    PeerDamage {
+        smallest_margin: answers.values().filter_map(|tidings| tidings.smallest_margin).min(),
+        unrecoverable: on_duty.and_then(|tidings| tidings.unrecoverable),
+    }
+}
+
+/// Lists the background workers as `GET /workers` does.
+pub(crate) type WorkerList = Arc<dyn Fn() -> Vec<Value> + Send + Sync>;
+
+/// Answers other nodes with the status of this one.
+#[derive(Clone)]
+pub struct StatusServer {
+    workers: WorkerList,
+    duty: UpkeepLease,
+    engine: Engine,
+    keychain: Keychain,
+    records: Records,
+}
+
+impl StatusServer {
+    /// Reports the `workers`, whether this node has the `duty`, and the keyring of the `keychain`.
+    pub fn new(
+        workers: WorkerList,
+        duty: UpkeepLease,
+        engine: Engine,
+        keychain: Keychain,
+        records: Records,
+    ) -> Self {
+        Self { workers, duty, engine, keychain, records }
+    }
+
+    /// How this node is now.
+    pub fn tidings(&self) -> NodeStatus {
+        let workers = (self.workers)();
+        let draining = self.engine.draining().into_iter();
+        let figures = self.engine.metrics_snapshot();
+        NodeStatus {
+            has_duty: self.duty.is_ours(),
+            workers,
+            draining: draining.filter_map(|(drive, left)| Some((drive, left?))).collect(),
+            now_ms: Some(self.duty.clock.now()),
+            smallest_margin: figures.smallest_margin.flatten(),
+            unrecoverable: Some(figures.unrecoverable),
+        }
+    }
+}
+
+#[async_trait::async_trait]
+impl Answer for StatusServer {
+    async fn answer(&self, peer: NodeId, mut call: Box<dyn Call>) {
+        let Ok(Some(question)) = call.receive().await else { return };
+        let question: Question = serde_json::from_slice(&question).unwrap_or_default();
+        let text = match question.keyring {
+            true => {
+                // A certificate is not enough: whoever had the authority's key could make one for a node that there is not.
+                let is_known = nodes::get(&self.records, peer).await;
+                let is_known = is_known.is_ok_and(|node| node.state.is_trusted());
+                let keyring = self.keychain.keyring().filter(|_| is_known);
+                let keyring = keyring.map(|keyring| keyring.to_text().to_string());
+                serde_json::to_vec(&KeyringText { keyring })
+            }
+            false => serde_json::to_vec(&self.tidings()),
+        };
+        let Ok(text) = text else { return };
+        // Whoever asked may have gone.
+        let _ = call.send(Message { pieces: vec![text.into()] }).await;
+        call.finish();
+        let _ = call.receive().await;
+    }
+}
+
+impl Node {
+    /// Asks all other nodes for their status at once; leaves out those that do not answer within `patience`.
+    pub async fn peer_statuses(&self, patience: Duration) -> BTreeMap<NodeId, NodeStatus> {
+        ask_each(&self.directory, &*self.runtime.clock, &Question::default(), patience).await
+    }
+}
+
+/// The time that the clocks of the other nodes show that answer.
+pub(crate) async fn times_of_others(node: &Node) -> Vec<UnixMillis> {
+    let answers = node.peer_statuses(PATIENCE).await;
+    answers.into_values().filter_map(|tidings| tidings.now_ms).collect()
+}
+
+/// The other nodes, as those who may have the keyring, and have to.
+pub struct Others {
+    /// This node.
+    pub node: Arc<Node>,
+    /// The cluster's control records.
+    pub records: Records,
+}
+
+#[async_trait::async_trait]
+impl OtherMachines for Others {
+    async fn keyrings(&self) -> BTreeMap<NodeId, String> {
+        let (directory, clock) = (&self.node.directory, &*self.node.runtime.clock);
+        let answers: BTreeMap<NodeId, KeyringText> =
+            ask_each(directory, clock, &Question { keyring: true }, PATIENCE).await;
+        answers.into_iter().filter_map(|(node, answer)| Some((node, answer.keyring?))).collect()
+    }
+
+    async fn serving(&self) -> anyhow::Result<Vec<NodeId>> {
+        let serves = |state| matches!(state, NodeState::Active | NodeState::Draining);
+        let nodes = nodes::list(&self.records).await?.into_iter();
+        let serving = nodes.filter(|node| serves(node.state) && Some(node.id) != self.node.id());
+        Ok(serving.map(|node| node.id).collect())
+    }
+}
+
+async fn ask_each<T: DeserializeOwned>(
+    directory: &Directory,
+    clock: &dyn Clock,
+    question: &Question,
+    patience: Duration,
+) -> BTreeMap<NodeId, T> {
+    let nodes = directory.addresses().into_keys();
+    let answers = nodes.map(async |node| {
+        tokio::select! {
+            answer = ask(directory, node, question) => Some((node, answer.ok()?)),
+            () = clock.sleep(patience) => None,
+        }
+    });
+    join_all(answers).await.into_iter().flatten().collect()
+}
+
+async fn ask<T: DeserializeOwned>(
+    directory: &Directory,
+    node: NodeId,
+    question: &Question,
+) -> Result<T, LinkError> {
+    let link = directory.link(node, Service::Cluster).map_err(LinkError::Unreached)?;
+    let mut call = match link.open().await {
+        // A connection that broke is noticed by the call that comes next.
+        Err(LinkError::Unreached(_)) => link.open().await,
+        opened => opened,
+    }?;
+    let cut = |error: serde_json::Error| LinkError::Cut(error.to_string());
+    let question = serde_json::to_vec(question).map_err(cut)?;
+    call.send(Message { pieces: vec![question.into()] }).await?;
+    let answer = call.receive().await?.ok_or_else(|| LinkError::Cut("it hung up".to_owned()))?;
+    serde_json::from_slice(&answer).map_err(cut)
+}

@@ -1,0 +1,268 @@
+//! Follows what becomes of the cluster: drives and nodes that come and go, and the node's own certificate. What is recorded
+//! holds within a second or two on every node.
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use erasure::Geometry;
+use kv::Kv;
+use kv::raft::Site;
+use membership::Records;
+use membership::authority::{self, AuthorityError};
+use membership::nodes::{self, Node as Recorded, Role};
+use membership::tokens::CERTIFICATE_LIFE;
+use net::{Deadlines, RemoteTransport, RouteTable, Routes, Service, ShardTransport};
+use objects::{ClassError, Engine};
+use placement::{DriveRole, Layout};
+use runtime::{Progress, Worker};
+use tenancy::Keychain;
+use types::{ClusterId, NodeId, Revision, StorageClass, UnixMillis};
+
+use super::Node;
+use crate::metadata::{Keeper, wanted};
+use crate::records::read_layout;
+
+/// How often it looks.
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// What changes with the cluster.
+pub struct ClusterSync {
+    /// This node.
+    pub node: Arc<Node>,
+    /// This node's id.
+    pub id: NodeId,
+    /// The cluster's id.
+    pub cluster: ClusterId,
+    /// The routes to all drives.
+    pub routes: Arc<Routes>,
+    /// Keeps the metadata replicas on drives; absent without replicas.
+    pub keeper: Option<Arc<Keeper>>,
+    /// `--metadata-replicas`.
+    pub replicas: Option<usize>,
+    /// How data is cut, as `cluster.toml` says it.
+    pub geometry: Option<Geometry>,
+}
+
+impl ClusterSync {
+    /// The way to the drives of this layout, as far as it is known where their nodes are; and where replicas of the metadata
+    /// may be.
+    pub fn route(&self, layout: &Layout, known: &[Recorded]) {
+        let others = layout.drives.iter().filter(|drive| drive.node != self.id);
+        let drives: HashMap<_, _> = others.map(|drive| (drive.id, drive.node)).collect();
+        let clock = &self.node.runtime.clock;
+        let carrier = |node: NodeId| {
+            // Nobody waits for one that is dead: its drives are away at once.
+            if self.node.directory.is_dead(node) {
+                return None;
+            }
+            let link = self.node.directory.link(node, Service::Shards).ok()?;
+            let carrier = RemoteTransport::new(link, clock.clone(), Deadlines::default());
+            Some((node, Arc::new(carrier) as Arc<dyn ShardTransport>))
+        };
+        let nodes: BTreeSet<NodeId> = drives.values().copied().collect();
+        let nodes = nodes.into_iter().filter_map(carrier).collect();
+        self.routes.replace(RouteTable { drives, nodes });
+        let Some(keeper) = &self.keeper else { return };
+        let site = |drive: &placement::Drive| Site {
+            drive: drive.id,
+            node: drive.node,
+            zone: drive.zone.clone(),
+        };
+        let own = self.node.roles();
+        let takes_replicas = |drive: &&placement::Drive| {
+            let node = known.iter().find(|node| node.id == drive.node);
+            let roles =
+                if drive.node == self.id { own } else { node.map_or(own, |n| &n.facts.roles) };
+            let stays = !matches!(drive.state, DriveRole::Draining | DriveRole::Out);
+            stays && roles.contains(&Role::Metadata)
+        };
+        let sites: Vec<Site> = layout.drives.iter().filter(takes_replicas).map(site).collect();
+        // What was asked for may be too much for as many drives as there are now.
+        let count = wanted(sites.len(), self.replicas).or_else(|_| wanted(sites.len(), None));
+        keeper.spread(sites, count.unwrap_or(1));
+    }
+}
+
+/// Asks for passes over all records that find what is missing. Wherever one is asked for, the node that looks after the
+/// cluster's data does it.
+#[derive(Clone)]
+pub struct Sweeps {
+    engine: Engine,
+    /// Others are to hear of it. At first, for drives of this node were away before it started.
+    is_asked: Arc<AtomicBool>,
+}
+
+impl Sweeps {
+    /// Of this engine, and of those of other nodes.
+    pub fn new(engine: Engine) -> Self {
+        Self { engine, is_asked: Arc::new(AtomicBool::new(true)) }
+    }
+
+    /// Asks for one.
+    pub fn ask(&self) {
+        self.engine.sweep();
+        self.is_asked.store(true, Ordering::Relaxed);
+    }
+}
+
+/// See the module.
+pub struct SyncWorker {
+    followed: ClusterSync,
+    engine: Engine,
+    kv: Arc<dyn Kv>,
+    records: Records,
+    /// What opens the cluster's authority.
+    keychain: Keychain,
+    sweeps: Sweeps,
+    layout: Option<Revision>,
+    swept: Option<Revision>,
+    /// Of the directory, when the ways to the drives were laid.
+    routed: u64,
+    /// When this node wants another certificate, once its present one was read.
+    renew_at: Option<UnixMillis>,
+}
+
+impl SyncWorker {
+    /// Tells `engine` and what is followed of all that changes in the records from now on.
+    pub fn new(
+        followed: ClusterSync,
+        engine: Engine,
+        kv: Arc<dyn Kv>,
+        records: Records,
+        keychain: Keychain,
+        sweeps: Sweeps,
+    ) -> Self {
+        let (layout, swept, routed, renew_at) = (None, None, 0, None);
+        Self { followed, engine, kv, records, keychain, sweeps, layout, swept, routed, renew_at }
+    }
+
+    async fn look(&mut self) -> anyhow::Result<()> {
+        self.follow_sweeps().await?;
+        let nodes = self.follow_nodes().await?;
+        self.renew().await?;
+        let Some((layout, revision)) = read_layout(&*self.kv).await? else { return Ok(()) };
+        if self.layout == Some(revision) {
+            return Ok(());
+        }
+        self.followed.route(&layout, &nodes);
+        let geometry = Geometry::default_for(layout.active().count());
+        self.engine.set_layout(layout, geometry);
+        self.cut_as_asked().await?;
+        self.layout = Some(revision);
+        Ok(())
+    }
+
+    /// What the file says of how data is cut holds once there are enough drives, and where no operator has said otherwise.
+    async fn cut_as_asked(&self) -> Result<(), ClassError> {
+        let Some(geometry) = self.followed.geometry else { return Ok(()) };
+        let classes = self.engine.storage_classes().await?;
+        if !classes.iter().any(|class| class.follows_drives) {
+            return Ok(());
+        }
+        match self.engine.set_storage_class(&StorageClass::STANDARD, geometry).await {
+            // It is asked again when a drive comes.
+            Err(ClassError::TooFewDrives { .. }) => Ok(()),
+            set => set,
+        }
+    }
+
+    /// Hands on that a sweep was asked for here, and hears of those that were asked for elsewhere.
+    async fn follow_sweeps(&mut self) -> anyhow::Result<()> {
+        if self.sweeps.is_asked.swap(false, Ordering::Relaxed)
+            && let Err(error) = membership::sweeps::ask(&self.records).await
+        {
+            self.sweeps.is_asked.store(true, Ordering::Relaxed);
+            return Err(error.into());
+        }
+        let asked = membership::sweeps::last(&self.records).await?;
+        if asked > self.swept {
+            self.engine.sweep();
+            self.swept = asked;
+        }
+        Ok(())
+    }
+
+    /// Where other nodes came, went or moved, the ways to their drives are laid anew.
+    async fn follow_nodes(&mut self) -> anyhow::Result<Vec<Recorded>> {
+        let node = &self.followed.node;
+        let (mut addresses, mut shut_out) = (BTreeMap::new(), BTreeSet::new());
+        let nodes = nodes::list(&self.records).await?;
+        for other in &nodes {
+            match other.facts.addresses.first().cloned() {
+                _ if other.id == self.followed.id => {}
+                Some(address) if other.state.is_trusted() => {
+                    addresses.insert(other.id, address);
+                }
+                _ => drop(shut_out.insert(other.id)),
+            }
+        }
+        node.directory.replace(addresses, Some(shut_out));
+        let version = node.directory.version();
+        if std::mem::replace(&mut self.routed, version) == version {
+            return Ok(nodes);
+        }
+        self.layout = None;
+        let addresses = node.directory.addresses();
+        let urls = addresses.iter().map(|(id, address)| (*id, address.to_string())).collect();
+        let ids = addresses.keys().copied().collect();
+        if let Some(client) = node.client.get() {
+            client.set_nodes(ids);
+        }
+        let changed = node.facts().as_mut().filter(|facts| facts.peers != urls).map(|facts| {
+            facts.peers = urls;
+            facts.clone()
+        });
+        // The disk may hang, so the lock is released first.
+        if let Some(facts) = changed {
+            node.home.write_facts(&facts)?;
+        }
+        Ok(nodes)
+    }
+
+    /// Takes a new certificate when two thirds of the old one's life are over.
+    async fn renew(&mut self) -> anyhow::Result<()> {
+        let node = &self.followed.node;
+        let now = node.runtime.clock.now();
+        if self.renew_at.is_some_and(|renew_at| now < renew_at) {
+            return Ok(());
+        }
+        let (Some((_, identity)), Some(tls)) = (node.home.read()?, node.directory.tls()) else {
+            return Ok(());
+        };
+        self.renew_at = Some(identity.renew_at());
+        if now < identity.renew_at() {
+            return Ok(());
+        }
+        let authority = authority::load(&self.records, &self.keychain, self.followed.cluster).await;
+        let authority = match authority {
+            // It comes when the keyring does.
+            Err(AuthorityError::Sealed) | Ok(None) => return Ok(()),
+            Ok(Some(authority)) => authority,
+            Err(error) => return Err(error.into()),
+        };
+        let identity = authority.issue(self.followed.id, CERTIFICATE_LIFE, now)?;
+        tls.renew(&identity)?;
+        node.home.write_identity(&identity)?;
+        self.renew_at = Some(identity.renew_at());
+        tracing::info!("the certificate of this node was renewed");
+        Ok(())
+    }
+}
+
+#[async_trait::async_trait]
+impl Worker for SyncWorker {
+    fn name(&self) -> &'static str {
+        "cluster-watch"
+    }
+
+    fn about(&self) -> &'static str {
+        "Follows what nodes and drives the cluster has."
+    }
+
+    async fn step(&mut self) -> Result<Progress, String> {
+        self.look().await.map_err(|error| format!("{error:#}"))?;
+        Ok(Progress::Idle(INTERVAL))
+    }
+}

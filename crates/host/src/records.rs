@@ -1,0 +1,358 @@
+//! The control records that the binary owns: `/cluster` and `/layout`, JSON.
+
+use std::sync::Arc;
+
+use anyhow::{Context, bail};
+use erasure::Geometry;
+use kv::control::{self, ControlKind};
+use kv::{Batch, Key, Kv, Outcome};
+use placement::Layout;
+use runtime::Runtime;
+use serde::{Deserialize, Serialize};
+use types::{AccountId, BatchId, Revision, SessionId, UnixMillis};
+
+use crate::metadata::SessionOwner;
+
+/// What is recorded about a cluster.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct ClusterRecord {
+    /// Version of this record's format: 1.
+    pub v: u32,
+    /// A random 128-bit number in hex; every drive repeats it.
+    pub id: String,
+    /// When it was made.
+    pub created_at_ms: UnixMillis,
+    /// The account of keys that name none.
+    pub root_account: AccountId,
+    /// Every geometry that blobs were ever cut by: old blobs keep theirs when drives are added.
+    pub(crate) geometries: Vec<String>,
+}
+
+impl ClusterRecord {
+    /// Drives that may be lost while all are there: the smallest parity of any geometry ever used.
+    pub fn parity(&self) -> usize {
+        let parities = self.geometries.iter().filter_map(|text| text.parse().ok());
+        parities.map(Geometry::parity).min().unwrap_or(0)
+    }
+}
+
+/// That the records of a store are elsewhere now: in a store of somebody else's that was left, for it has no directory
+/// in which that could be written.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+struct Moved {
+    /// Version of this record's format: 1.
+    v: u32,
+    /// A URL without its password, or `local`.
+    to: String,
+}
+
+/// Reads and writes the control records, under a writer session that is opened when it is first needed.
+pub(crate) struct Control {
+    kv: Arc<dyn Kv>,
+    runtime: Runtime,
+    /// Of its session.
+    label: String,
+    session: Option<SessionId>,
+    sequence: u64,
+    record_revision: Option<Revision>,
+    layout_revision: Option<Revision>,
+}
+
+/// How often a batch is repeated when its outcome is not known.
+const ATTEMPTS: u32 = 3;
+/// How often a change is made again when others changed the records meanwhile.
+const CONFLICTS: u32 = 16;
+
+/// What is recorded about the drives of a cluster.
+pub struct Published {
+    /// The cluster's record.
+    pub record: ClusterRecord,
+    /// All drives.
+    pub layout: Layout,
+    /// How new blobs are cut.
+    pub geometry: Geometry,
+}
+
+impl Control {
+    /// Over `kv`, under sessions of `owner`.
+    pub(crate) fn new(kv: Arc<dyn Kv>, runtime: Runtime, owner: SessionOwner) -> Self {
+        Self {
+            kv,
+            runtime,
+            label: owner.control_label(),
+            session: None,
+            sequence: 0,
+            record_revision: None,
+            layout_revision: None,
+        }
+    }
+
+    /// The cluster's record, if there is one.
+    ///
+    /// # Errors
+    /// When it cannot be read or understood.
+    pub(crate) async fn record(&mut self) -> anyhow::Result<Option<ClusterRecord>> {
+        let found =
+            self.kv.get(&key(control::CLUSTER)?).await.context("reading the cluster's record")?;
+        let Some(found) = found else { return Ok(None) };
+        self.record_revision = Some(found.revision);
+        let record: ClusterRecord =
+            serde_json::from_slice(&found.value).context("the cluster's record is damaged")?;
+        if record.v != 1 {
+            bail!(
+                "the cluster's record has version {}, which this program is too old for",
+                record.v
+            );
+        }
+        Ok(Some(record))
+    }
+
+    /// The layout, if there is one.
+    ///
+    /// # Errors
+    /// When it cannot be read or understood.
+    pub(crate) async fn layout(&mut self) -> anyhow::Result<Option<Layout>> {
+        let found = self.kv.get(&key(control::LAYOUT)?).await.context("reading the layout")?;
+        let Some(found) = found else { return Ok(None) };
+        self.layout_revision = Some(found.revision);
+        serde_json::from_slice(&found.value).map(Some).context("the layout's record is damaged")
+    }
+
+    /// Where the records of this store were moved to, if they were.
+    ///
+    /// # Errors
+    /// When that cannot be read or understood.
+    pub(crate) async fn moved(&self) -> anyhow::Result<Option<String>> {
+        let found =
+            self.kv.get(&key(control::MOVED)?).await.context("reading where the records are")?;
+        let Some(found) = found else { return Ok(None) };
+        let moved: Moved = serde_json::from_slice(&found.value)
+            .context("the record that says where the metadata was moved to is damaged")?;
+        if moved.v != 1 {
+            bail!("where the metadata was moved to has version {}: use a newer program", moved.v);
+        }
+        Ok(Some(moved.to))
+    }
+
+    /// Makes the record of a new cluster with this id. It is durable before any drive bears the cluster's id.
+    ///
+    /// # Errors
+    /// When it cannot be written.
+    pub(crate) async fn create_record(&mut self, id: String) -> anyhow::Result<ClusterRecord> {
+        let entropy = self.runtime.entropy.clone();
+        // Twelve digits, the first not 0, so that spreadsheets keep them all.
+        let account = 100_000_000_000 + entropy.nonzero_u64() % 900_000_000_000;
+        let record = ClusterRecord {
+            v: 1,
+            id,
+            created_at_ms: self.runtime.clock.now(),
+            root_account: AccountId::new(account).context("twelve digits are an account")?,
+            geometries: Vec::new(),
+        };
+        let mut batch = Batch::default();
+        batch
+            .unchanged(key(control::CLUSTER)?, None)
+            .put(key(control::CLUSTER)?, serde_json::to_vec(&record)?);
+        let committed = self.commit(batch).await?;
+        self.record_revision = Some(committed.context("another start made the cluster's record")?);
+        Ok(record)
+    }
+
+    /// Changes the layout, and with it the geometry of new blobs; writes what is new. `change` is made to the layout as it
+    /// is, and again when somebody else was faster.
+    ///
+    /// # Errors
+    /// When `change` refuses, or it cannot be written.
+    pub(crate) async fn publish(
+        &mut self,
+        change: impl Fn(&Layout) -> anyhow::Result<Layout> + Send + Sync,
+    ) -> anyhow::Result<Published> {
+        for _ in 0..CONFLICTS {
+            let record = self.record().await?;
+            let mut record = record.context("the cluster's record is gone")?;
+            let stored = self.layout().await?;
+            let layout = change(stored.as_ref().unwrap_or(&Layout::empty()))?;
+            let geometry = Geometry::default_for(layout.active().count());
+            let mut batch = Batch::default();
+            if stored.as_ref() != Some(&layout) {
+                let path = key(control::LAYOUT)?;
+                let stored = serde_json::to_vec(&layout)?;
+                batch.unchanged(path.clone(), self.layout_revision).put(path, stored);
+            }
+            if !record.geometries.contains(&geometry.to_string()) {
+                record.geometries.push(geometry.to_string());
+                let path = key(control::CLUSTER)?;
+                let stored = serde_json::to_vec(&record)?;
+                batch.unchanged(path.clone(), self.record_revision).put(path, stored);
+            }
+            if batch.writes.is_empty() || self.commit(batch).await?.is_some() {
+                return Ok(Published { record, layout, geometry });
+            }
+        }
+        bail!("others change the drives of the cluster again and again: try again")
+    }
+
+    /// The session, if one was opened.
+    pub(crate) fn session(&self) -> Option<SessionId> {
+        self.session
+    }
+
+    /// Ends the session, if one was opened.
+    ///
+    /// # Errors
+    /// When that cannot be recorded.
+    pub(crate) async fn end(self) -> anyhow::Result<()> {
+        if let Some(session) = self.session {
+            self.kv.end_session(session).await.context("ending the control session")?;
+        }
+        Ok(())
+    }
+
+    /// The commit's revision; `None` when somebody else was faster.
+    async fn commit(&mut self, batch: Batch) -> anyhow::Result<Option<Revision>> {
+        let session = match self.session {
+            Some(session) => session,
+            None => {
+                let session = SessionId::new(self.runtime.entropy.nonzero_u64());
+                let now = self.runtime.clock.now();
+                let opened = self.kv.open_session(session, &self.label, now).await;
+                opened.context("opening a session")?;
+                *self.session.insert(session)
+            }
+        };
+        self.sequence += 1;
+        let id = BatchId { session, sequence: self.sequence };
+        for _ in 0..ATTEMPTS {
+            match self.kv.commit(id, batch.clone()).await.context("writing the control records")? {
+                Outcome::Committed(revision) => return Ok(Some(revision)),
+                Outcome::Conflict(_) => return Ok(None),
+                Outcome::Fenced => bail!("the control session was ended by somebody else"),
+                Outcome::Unknown => {}
+            }
+        }
+        bail!("nobody can say whether the control records were written; start again")
+    }
+}
+
+/// Commits one batch under a session of its own, for those who change a record of a store that is not running.
+///
+/// # Errors
+/// When it did not commit, or nobody can say.
+pub async fn commit_alone(
+    kv: Arc<dyn Kv>,
+    runtime: Runtime,
+    batch: Batch,
+) -> anyhow::Result<Revision> {
+    let mut control = Control::new(kv, runtime, SessionOwner::FirstStart);
+    let committed = control.commit(batch).await;
+    let ended = control.end().await;
+    let revision = committed?.context("somebody else changed the control records meanwhile")?;
+    ended?;
+    Ok(revision)
+}
+
+/// Changes the layout of a running cluster, as [`Control::publish`] does, under a session of its own.
+///
+/// # Errors
+/// When `change` refuses, or it cannot be written.
+pub async fn change_layout(
+    kv: Arc<dyn Kv>,
+    runtime: Runtime,
+    owner: SessionOwner,
+    change: impl Fn(&Layout) -> anyhow::Result<Layout> + Send + Sync,
+) -> anyhow::Result<Published> {
+    let mut control = Control::new(kv, runtime, owner);
+    let published = control.publish(change).await;
+    if let Err(error) = control.end().await {
+        tracing::warn!("a control session stays open until the next start: {error:#}");
+    }
+    published
+}
+
+/// The layout, and when it was recorded.
+///
+/// # Errors
+/// When it cannot be read or understood.
+pub async fn read_layout(kv: &dyn Kv) -> anyhow::Result<Option<(Layout, Revision)>> {
+    let found = kv.get(&key(control::LAYOUT)?).await.context("reading the layout")?;
+    let Some(found) = found else { return Ok(None) };
+    let layout = serde_json::from_slice(&found.value).context("the layout's record is damaged")?;
+    Ok(Some((layout, found.revision)))
+}
+
+/// How many drives any blob bears by the geometries that were ever used; `None` without a record.
+///
+/// # Errors
+/// When it cannot be read or understood.
+pub async fn read_parity(kv: &dyn Kv) -> anyhow::Result<Option<usize>> {
+    let found = kv.get(&key(control::CLUSTER)?).await.context("reading the cluster's record")?;
+    let Some(found) = found else { return Ok(None) };
+    let record: ClusterRecord =
+        serde_json::from_slice(&found.value).context("the cluster's record is damaged")?;
+    Ok(Some(record.parity()))
+}
+
+/// Writes into a store of somebody else's that its records have been moved to another place and that it is old, so that
+/// no start takes it for the one in use.
+///
+/// # Errors
+/// When that cannot be written.
+pub async fn tell_moved(kv: Arc<dyn Kv>, runtime: Runtime, to: &str) -> anyhow::Result<()> {
+    let moved = Moved { v: 1, to: to.to_owned() };
+    let mut batch = Batch::default();
+    batch.put(key(control::MOVED)?, serde_json::to_vec(&moved)?);
+    commit_alone(kv, runtime, batch).await.map(drop)
+}
+
+/// The key of the only record of this kind.
+fn key(kind: ControlKind) -> anyhow::Result<Key> {
+    kind.key(&[]).context("a control key is malformed")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn parity_is_the_least_of_all_geometries() {
+        let record = |geometries: &[&str]| ClusterRecord {
+            v: 1,
+            id: "0".repeat(32),
+            created_at_ms: UnixMillis(0),
+            root_account: AccountId::new(1).expect("small"),
+            geometries: geometries.iter().map(|g| (*g).to_owned()).collect(),
+        };
+        assert_eq!(record(&["1+0", "3+2"]).parity(), 0);
+        assert_eq!(record(&["3+2", "8+2"]).parity(), 2);
+        assert_eq!(record(&[]).parity(), 0);
+    }
+
+    #[tokio::test]
+    async fn a_store_that_was_left_says_where_its_records_are() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let runtime = Runtime::real();
+        let kv = kv::lsm::Lsm::open(dir.path(), runtime.clone(), kv::lsm::LsmOptions::default());
+        let kv: Arc<dyn Kv> = kv.expect("opens");
+        let control = Control::new(kv.clone(), runtime.clone(), SessionOwner::FirstStart);
+        assert_eq!(control.moved().await.expect("reads"), None);
+        tell_moved(kv.clone(), runtime, "etcd://a").await.expect("written");
+        assert_eq!(control.moved().await.expect("reads").as_deref(), Some("etcd://a"));
+        let found =
+            kv.get(&key(control::MOVED).expect("a key")).await.expect("reads").expect("is there");
+        assert_eq!(found.value, r#"{"v":1,"to":"etcd://a"}"#);
+    }
+
+    #[test]
+    fn the_stored_form_is_golden() {
+        let record = ClusterRecord {
+            v: 1,
+            id: "00000000000000000000000000000abc".to_owned(),
+            created_at_ms: UnixMillis(5),
+            root_account: AccountId::new(123_456_789_012).expect("twelve digits"),
+            geometries: vec!["3+2".to_owned()],
+        };
+        let text = r#"{"v":1,"id":"00000000000000000000000000000abc","created_at_ms":5,"root_account":"123456789012","geometries":["3+2"]}"#;
+        assert_eq!(serde_json::to_string(&record).expect("JSON"), text);
+        assert_eq!(serde_json::from_str::<ClusterRecord>(text).expect("JSON"), record);
+    }
+}

@@ -1,0 +1,362 @@
+//! Access keys: from the environment, from a private file, or made once at random. Never a default.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context, bail};
+use runtime::{Entropy, disk::Disk};
+use serde::{Deserialize, Serialize};
+use tenancy::{AccessKey, Credentials, Secret};
+use types::{AccessKeyId, AccountId};
+
+use super::private_file::{PrivateFile, without_content};
+
+/// Names of the environment's pair.
+const ID_VARIABLE: &str = "UNDERCROFT_ACCESS_KEY_ID";
+const SECRET_VARIABLE: &str = "UNDERCROFT_SECRET_ACCESS_KEY";
+
+/// Shortest secret that is accepted.
+const SECRET_MIN_CHARS: usize = 16;
+
+/// A pair without an account: the root account's.
+pub struct KeyPair {
+    /// The public part.
+    pub id: AccessKeyId,
+    /// The secret part.
+    pub secret: Secret,
+}
+
+/// Where the first key came from, for the banner.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum KeyOrigin {
+    /// The environment.
+    Environment,
+    /// The file, as it was.
+    File,
+    /// The file, made just now.
+    Generated,
+}
+
+/// All keys of this process.
+pub struct Keys {
+    /// For verifying signatures.
+    pub credentials: Credentials,
+    /// The key that the banner tells of.
+    pub first: AccessKey,
+    /// Where that is from.
+    pub origin: KeyOrigin,
+}
+
+/// The file: `{"v": 1, "keys": [{"account", "access_key_id", "secret_access_key"}]}`.
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct KeyFile {
+    v: u32,
+    keys: Vec<KeyEntry>,
+}
+
+#[derive(Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+struct KeyEntry {
+    account: AccountId,
+    access_key_id: String,
+    secret_access_key: String,
+}
+
+/// The pair in the environment, if there is one.
+///
+/// # Errors
+/// When only one of the two is set, or one is not usable.
+#[allow(clippy::disallowed_methods, reason = "this is the binary's configuration")]
+pub fn environment_pair() -> anyhow::Result<Option<KeyPair>> {
+    let read = |name: &str| match std::env::var(name) {
+        Ok(value) => Ok(Some(value)),
+        Err(std::env::VarError::NotPresent) => Ok(None),
+        Err(std::env::VarError::NotUnicode(_)) => bail!("{name} is not text"),
+    };
+    pair(read(ID_VARIABLE)?, read(SECRET_VARIABLE)?)
+}
+
+fn pair(id: Option<String>, secret: Option<String>) -> anyhow::Result<Option<KeyPair>> {
+    match (id, secret) {
+        (None, None) => Ok(None),
+        (Some(id), Some(secret)) => {
+            let id =
+                AccessKeyId::new(&id).with_context(|| format!("{ID_VARIABLE} is not usable"))?;
+            check_secret(&secret).with_context(|| format!("{SECRET_VARIABLE} is not usable"))?;
+            Ok(Some(KeyPair { id, secret: Secret::new(secret) }))
+        }
+        _ => bail!("set both of {ID_VARIABLE} and {SECRET_VARIABLE}, or neither"),
+    }
+}
+
+fn check_secret(secret: &str) -> anyhow::Result<()> {
+    if secret.chars().count() < SECRET_MIN_CHARS {
+        bail!("a secret access key needs at least {SECRET_MIN_CHARS} characters");
+    }
+    if !secret.bytes().all(|b| b.is_ascii_graphic()) {
+        bail!("a secret access key is made of visible ASCII characters");
+    }
+    Ok(())
+}
+
+/// Where the file of keys is, and what may be done when it is absent.
+pub struct KeyPlaces<'a> {
+    /// The file.
+    pub path: &'a Path,
+    /// Its copies, one on each drive: whoever loses the file with its directory still has the keys that everybody uses.
+    /// None when the file is one of the operator's own.
+    pub copies: Vec<PathBuf>,
+    /// Whether nobody has used this cluster yet: then keys may be made.
+    pub is_unused: bool,
+    /// Whether all of the file's directory was lost. Else nobody but a person has removed the file, who may do with the
+    /// pair in the environment.
+    pub is_lost: bool,
+}
+
+/// Name of a copy, in the metadata directory of a drive.
+pub const COPY: &str = "credentials.copy.json";
+
+/// All keys: the environment's pair for the root account and those of the file. Where both are absent, or the file was
+/// lost with its directory, it is made again from the newest of its copies; with none, and nobody who has keys of this cluster, a random pair is written to
+/// it, durable before anybody is told of it.
+///
+/// # Errors
+/// When the file is readable by others, cannot be understood, or cannot be written; when there are no keys, and there
+/// were some.
+pub fn load(
+    places: &KeyPlaces<'_>,
+    pair: Option<KeyPair>,
+    root: AccountId,
+    entropy: &dyn Entropy,
+    disk: &dyn Disk,
+) -> anyhow::Result<Keys> {
+    let file = PrivateFile {
+        path: places.path,
+        copies: &places.copies,
+        what: "a file of access keys",
+        parse,
+    };
+    let from_pair = pair.map(|KeyPair { id, secret }| AccessKey { account: root, id, secret });
+    let mut found = file.read()?;
+    if found.is_none() && (from_pair.is_none() || places.is_lost) {
+        found = file.bring_back(disk)?;
+    }
+    if found.is_none() && from_pair.is_none() && !places.is_unused {
+        bail!(no_keys(places));
+    }
+    let (origin, keys) = match (from_pair, found) {
+        (Some(key), file) => {
+            // The environment's key stands last, and so wins over a key of the same id in the file.
+            let mut keys = file.unwrap_or_default();
+            keys.push(key);
+            (KeyOrigin::Environment, keys)
+        }
+        (None, Some(keys)) => (KeyOrigin::File, keys),
+        (None, None) => (KeyOrigin::Generated, vec![generate(&file, root, entropy, disk)?]),
+    };
+    file.spread(disk);
+    let first = if origin == KeyOrigin::Environment { keys.last() } else { keys.first() };
+    let first = first.cloned().with_context(|| format!("{} has no keys", places.path.display()))?;
+    Ok(Keys { credentials: Credentials::new(keys), first, origin })
+}
+
+fn no_keys(places: &KeyPlaces<'_>) -> String {
+    let copies: Vec<_> = places.copies.iter().map(|copy| copy.display().to_string()).collect();
+    let or_in = if copies.is_empty() { "" } else { ", and neither are copies of it: " };
+    format!(
+        "there are no access keys: {} is not there{or_in}{}. Nothing was started, and no new keys were made, because this \
+         cluster is in use and its clients have keys. Bring the file back (mount its disk, or name it with --credentials), \
+         or give keys in {ID_VARIABLE} and {SECRET_VARIABLE}",
+        places.path.display(),
+        copies.join(", ")
+    )
+}
+
+fn parse(text: &str) -> anyhow::Result<Vec<AccessKey>> {
+    let file: KeyFile = serde_json::from_str(text).map_err(without_content)?;
+    if file.v != 1 {
+        bail!("version {} is not known to this version of the program", file.v);
+    }
+    let mut ids = std::collections::BTreeSet::new();
+    let mut keys = Vec::with_capacity(file.keys.len());
+    for (index, entry) in file.keys.into_iter().enumerate() {
+        let place = || format!("key number {}", index + 1);
+        let id = AccessKeyId::new(&entry.access_key_id).with_context(place)?;
+        check_secret(&entry.secret_access_key).with_context(place)?;
+        if !ids.insert(id.clone()) {
+            bail!("{id} stands there twice");
+        }
+        let secret = Secret::new(entry.secret_access_key);
+        keys.push(AccessKey { account: entry.account, id, secret });
+    }
+    if keys.is_empty() {
+        bail!("it has no keys");
+    }
+    Ok(keys)
+}
+
+fn generate(
+    file: &PrivateFile<'_, Vec<AccessKey>>,
+    account: AccountId,
+    entropy: &dyn Entropy,
+    disk: &dyn Disk,
+) -> anyhow::Result<AccessKey> {
+    let key = AccessKey::random(account, entropy);
+    let entry = KeyEntry {
+        account,
+        access_key_id: key.id.to_string(),
+        secret_access_key: key.secret.expose().to_owned(),
+    };
+    let text = serde_json::to_string_pretty(&KeyFile { v: 1, keys: vec![entry] })?;
+    file.write(&format!("{text}\n"), disk)?;
+    Ok(key)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::disallowed_methods, reason = "tests prepare files")]
+
+    use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _};
+
+    use runtime::{RealEntropy, disk::RealDisk};
+
+    use super::*;
+
+    const SECRET: &str = "a-secret-of-enough-length";
+
+    fn root() -> AccountId {
+        AccountId::new(7).expect("small enough")
+    }
+
+    fn load_from(path: &Path, pair: Option<KeyPair>) -> anyhow::Result<Keys> {
+        load_with(path, &[], true, pair)
+    }
+
+    fn load_with(
+        path: &Path,
+        copies: &[PathBuf],
+        is_unused: bool,
+        pair: Option<KeyPair>,
+    ) -> anyhow::Result<Keys> {
+        let places = KeyPlaces { path, copies: copies.to_vec(), is_unused, is_lost: false };
+        load(&places, pair, root(), &RealEntropy, &RealDisk)
+    }
+
+    fn write(path: &Path, text: &str, mode: u32) {
+        std::fs::write(path, text).expect("written");
+        std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode)).expect("set");
+    }
+
+    #[test]
+    fn a_pair_is_made_once_and_found_again() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("new/credentials.json");
+        let made = load_from(&path, None).expect("made");
+        assert_eq!(made.origin, KeyOrigin::Generated);
+        assert_eq!(std::fs::metadata(&path).expect("there").mode() & 0o777, 0o600);
+        let found = load_from(&path, None).expect("found");
+        assert_eq!(found.origin, KeyOrigin::File);
+        assert_eq!(found.first.id, made.first.id);
+        assert_eq!(found.first.secret.expose(), made.first.secret.expose());
+        assert_eq!(found.first.account, root());
+        assert_eq!((made.first.id.as_str().len(), made.first.secret.expose().len()), (20, 40));
+    }
+
+    #[test]
+    fn whoever_loses_the_file_has_its_copies_and_never_gets_other_keys() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("meta/credentials.json");
+        let copies = ["a", "b", "c"].map(|drive| dir.path().join(drive).join("meta").join(COPY));
+        let made = load_with(&path, &copies, true, None).expect("made");
+        let text = std::fs::read_to_string(&path).expect("the file");
+        for copy in &copies {
+            assert_eq!(std::fs::read_to_string(copy).expect("a copy"), text);
+            assert_eq!(std::fs::metadata(copy).expect("there").mode() & 0o777, 0o600);
+        }
+        // Keys change while a drive is away: its copy is older then.
+        let changed = text.replacen("UC", "VC", 1);
+        write(&path, &changed, 0o600);
+        let old = std::fs::metadata(&copies[0]).expect("there").modified().expect("a time");
+        load_with(&path, &copies[1..], false, None).expect("loaded");
+        let later = old + std::time::Duration::from_secs(60);
+        for copy in &copies[1..] {
+            let file = std::fs::File::options().write(true).open(copy).expect("opens");
+            file.set_modified(later).expect("set");
+        }
+        write(&copies[2], "damaged", 0o600);
+        std::fs::remove_dir_all(dir.path().join("meta")).expect("removed");
+        let found = load_with(&path, &copies, false, None).expect("brought back");
+        assert_ne!(found.first.id, made.first.id);
+        assert_eq!(std::fs::read_to_string(&path).expect("the file"), changed);
+        for copy in &copies {
+            assert_eq!(std::fs::read_to_string(copy).expect("a copy"), changed, "up to date again");
+        }
+        // An operator's own file has no copies, and is not made in a cluster that has clients.
+        std::fs::remove_file(&path).expect("removed");
+        let refused = load_with(&path, &[], false, None).err().expect("refused").to_string();
+        assert!(refused.contains("no new keys were made") && !path.exists(), "{refused}");
+        let given = || pair(Some("ROOT".to_owned()), Some(SECRET.to_owned())).expect("usable");
+        load_with(&path, &copies, false, given()).expect("the environment's");
+        assert!(!path.exists(), "who gives a pair may have removed the file for good");
+        // Others have keys in it, too.
+        let places =
+            KeyPlaces { path: &path, copies: copies.to_vec(), is_unused: false, is_lost: true };
+        let keys = load(&places, given(), root(), &RealEntropy, &RealDisk).expect("both");
+        assert_eq!((keys.origin, path.exists()), (KeyOrigin::Environment, true));
+        assert!(keys.credentials.find(found.first.id.as_str()).is_some());
+    }
+
+    #[test]
+    fn the_environment_adds_to_the_file_and_makes_none() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("credentials.json");
+        let given = || pair(Some("ROOT".to_owned()), Some(SECRET.to_owned())).expect("usable");
+        let keys = load_from(&path, given()).expect("no file is needed");
+        assert_eq!((keys.origin, path.exists()), (KeyOrigin::Environment, false));
+        let entry = |id: &str, account: &str| {
+            format!(
+                r#"{{"account":"{account}","access_key_id":"{id}","secret_access_key":"{SECRET}"}}"#
+            )
+        };
+        write(&path, &format!(r#"{{"v":1,"keys":[{}]}}"#, entry("OTHER", "000000000042")), 0o600);
+        let keys = load_from(&path, given()).expect("both");
+        assert_eq!(keys.first.id.as_str(), "ROOT");
+        let other = keys.credentials.find("OTHER").expect("the file's key");
+        assert_eq!(other.account.to_string(), "000000000042");
+        assert_eq!(keys.credentials.accounts().count(), 2);
+    }
+
+    #[test]
+    fn half_a_pair_and_weak_secrets_are_refused() {
+        let text = |s: &str| Some(s.to_owned());
+        assert!(pair(text("ROOT"), None).is_err());
+        assert!(pair(None, text(SECRET)).is_err());
+        assert!(pair(text("ROOT"), text("short")).is_err());
+        assert!(pair(text("RO OT"), text(SECRET)).is_err());
+        assert!(pair(None, None).expect("neither").is_none());
+    }
+
+    #[test]
+    fn files_that_are_open_or_wrong_are_refused_without_telling_their_content() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("credentials.json");
+        let key = format!(
+            r#"{{"account":"000000000042","access_key_id":"KEY","secret_access_key":"{SECRET}"}}"#
+        );
+        write(&path, &format!(r#"{{"v":1,"keys":[{key}]}}"#), 0o644);
+        let message = format!("{:#}", load_from(&path, None).err().expect("refused"));
+        assert!(message.contains("chmod 600"), "{message}");
+        for wrong in [
+            "".to_owned(),
+            format!(r#"{{"v":2,"keys":[{key}]}}"#),
+            format!(r#"{{"v":1,"keys":[{key},{key}]}}"#),
+            r#"{"v":1,"keys":[]}"#.to_owned(),
+            format!(r#"{{"v":1,"keys":["{SECRET}"]}}"#),
+            format!(r#"{{"v":1,"keys":[{key}],"more":1}}"#),
+        ] {
+            write(&path, &wrong, 0o600);
+            let message = format!("{:#}", load_from(&path, None).err().expect("refused"));
+            assert!(!message.contains(SECRET), "{message}");
+        }
+    }
+}

@@ -1,0 +1,11 @@
+//! The secrets that this machine keeps in private files: access keys and the operators' token. Not here: the keyring ([`crate::keyring`]).
+
+pub mod admin_token;
+mod credentials;
+mod private_file;
+
+pub use credentials::{COPY, KeyOrigin, KeyPair, KeyPlaces, Keys, environment_pair, load};
+pub(crate) use private_file::PrivateFile;
+
+/// Name of the file of access keys.
+pub const KEYS: &str = "credentials.json";
