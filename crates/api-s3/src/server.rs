@@ -3,9 +3,8 @@
 use std::io;
 use std::sync::Arc;
 
-use front::Limits;
+use front::{Limits, Listener};
 use futures::future::BoxFuture;
-use tokio::net::TcpListener;
 
 use crate::config::S3Config;
 use crate::service::Service;
@@ -21,7 +20,7 @@ Retry-After: 1\r\nContent-Length: 148\r\n\r\n<?xml version=\"1.0\" encoding=\"UT
 /// # Errors
 /// When the listener is unusable from the start. Failures to accept a single connection are survived.
 pub fn serve(
-    listener: TcpListener,
+    listener: Listener,
     config: S3Config,
     shutdown: BoxFuture<'static, ()>,
 ) -> BoxFuture<'static, io::Result<()>> {
@@ -32,7 +31,7 @@ pub fn serve(
 const MAX_HEADERS: usize = types::limits::USER_METADATA_MAX_BYTES / 2 + front::HYPER_MAX_HEADERS;
 
 async fn serve_until(
-    listener: TcpListener,
+    listener: Listener,
     config: S3Config,
     shutdown: BoxFuture<'static, ()>,
 ) -> io::Result<()> {
@@ -48,7 +47,7 @@ async fn serve_until(
     let clock = config.runtime.clock.clone();
     let service = Arc::new(Service::new(config));
     tracing::info!(%address, "serving S3");
-    let answer = move |request| service.clone().handle(request);
+    let answer = move |request, _peer| service.clone().handle(request);
     front::serve(listener, limits, clock, TOO_MANY, answer, shutdown).await;
     Ok(())
 }

@@ -10,4 +10,4 @@ pub mod signature;
 
 pub use bodies::{BodyError, Budget, Busy, Reply, Share, receive};
 pub use idle::Idle;
-pub use listener::{HYPER_MAX_HEADERS, Limits, serve};
+pub use listener::{HYPER_MAX_HEADERS, Limits, Listener, Peer, serve};

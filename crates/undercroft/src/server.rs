@@ -10,6 +10,7 @@ use anyhow::{Context, bail};
 use api_admin::{AdminFace, AdminServer, MetricsHandle, ServeError, Source, readiness};
 use api_s3::{HealthCheck, S3Config, S3Limits};
 use erasure::Geometry;
+use front::Listener;
 use futures::future::BoxFuture;
 use host::clock::{self, ClockCheck};
 use host::cluster::{CLOSE_DEADLINE, Cluster, Opener};
@@ -36,7 +37,6 @@ use otlp::Exporter;
 use runtime::disk::{Disk, RealDisk};
 use runtime::{ProvenClock, Runtime, Throttle, Worker, Workers};
 use tenancy::{Credentials, Gate};
-use tokio::net::TcpListener;
 use tokio::sync::watch;
 use tokio::task::{JoinHandle, JoinSet};
 use types::{BatchId, SessionId};
@@ -365,9 +365,9 @@ async fn secrets(
 
 /// Where clients and operators reach this process. A machine without role gateway listens to no clients.
 struct Listeners {
-    s3: Option<TcpListener>,
+    s3: Option<Listener>,
     /// Or why there is none.
-    tables: Result<TcpListener, String>,
+    tables: Result<Listener, String>,
     admin: Option<AdminServer>,
 }
 
@@ -381,7 +381,7 @@ impl Listeners {
         let tables = Err(NO_CLIENTS.to_owned());
         let mut listeners = Self { s3: None, tables, admin };
         if let Some(address) = config.s3_listen.filter(|_| start.has_role(Role::Gateway)) {
-            let s3 = TcpListener::bind(address).await;
+            let s3 = Listener::bind(address, None).await;
             listeners.s3 = Some(s3.with_context(|| cannot_listen("S3", "--s3-listen", address))?);
         }
         if let Some(wanted) = config.tables_listen.filter(|_| start.has_role(Role::Gateway)) {
@@ -689,7 +689,7 @@ fn banner(
     let tables = listeners.tables.as_ref();
     let banner = Banner {
         tables: tables
-            .map(TcpListener::local_addr)
+            .map(Listener::local_addr)
             .map_err(Clone::clone)
             .and_then(|address| address.map_err(|error| error.to_string())),
         missing_keyring: secrets.keychain.keyring().is_none().then_some(&*config.keyring),

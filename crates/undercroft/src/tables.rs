@@ -8,6 +8,7 @@ use api_admin::{Body, Operator};
 use api_documents::{TablesConfig, TablesFace};
 use api_dynamodb::{Config, Limits, Service};
 use api_s3::S3Config;
+use front::Listener;
 use host::cluster::Cluster;
 use host::keyring::Secrets;
 use host::metadata::{Foreign, MetadataUrl};
@@ -15,7 +16,6 @@ use host::metadata::{Outside, Store};
 use kv::Kv;
 use runtime::{Runtime, Throttle, Worker};
 use tables::engine::{Engine, EngineConfig};
-use tokio::net::TcpListener;
 
 use crate::config::{ServerConfig, Wanted};
 use crate::process;
@@ -65,12 +65,12 @@ pub(crate) async fn check_move(records: &dyn Kv, to: &MetadataUrl) -> anyhow::Re
 pub(crate) async fn bind(
     wanted: Wanted,
     has_engine: bool,
-) -> anyhow::Result<Result<TcpListener, String>> {
+) -> anyhow::Result<Result<Listener, String>> {
     let address = wanted.address;
     if !has_engine {
         return Ok(Err(TOO_SMALL.to_owned()));
     }
-    match TcpListener::bind(address).await {
+    match Listener::bind(address, None).await {
         Ok(listener) => Ok(Ok(listener)),
         Err(error) if !wanted.is_asked => {
             Ok(Err(format!("{address} cannot be used ({error}); name another with --tables-listen")))
@@ -123,7 +123,7 @@ impl Faces {
     }
 
     /// Serves until `stopped`, then lets requests end.
-    pub(crate) async fn serve(self, listener: TcpListener, stopped: impl Future<Output = ()>) {
+    pub(crate) async fn serve(self, listener: Listener, stopped: impl Future<Output = ()>) {
         let Self { dynamodb, plain, throttle, runtime } = self;
         let limits = front::Limits {
             max_connections: process::connections_max(),
@@ -133,7 +133,7 @@ impl Faces {
             write_idle: Duration::from_secs(60),
             drain: Duration::from_secs(8),
         };
-        let answer = move |request| {
+        let answer = move |request, _peer| {
             let (dynamodb, plain) = (dynamodb.clone(), plain.clone());
             // Background work stands back meanwhile.
             let foreground = throttle.foreground();

@@ -111,7 +111,7 @@ impl Server {
         let address = listener.local_addr().expect("an address");
         let (stop, stopped) = oneshot::channel();
         let task = tokio::spawn(serve(
-            listener,
+            listener.into(),
             config,
             Box::pin(async {
                 let _ = stopped.await;

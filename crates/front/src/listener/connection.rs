@@ -1,0 +1,129 @@
+//! Serves one accepted connection: the TLS handshake if the listener has one, then HTTP/1.1 or HTTP/2.
+
+use std::convert::Infallible;
+use std::pin::pin;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use http::{Request, Response};
+use http_body::Body;
+use http_body_util::BodyExt as _;
+use hyper::body::Incoming;
+use hyper::server::conn::http1;
+use hyper::service::service_fn;
+use hyper_util::rt::{TokioIo, TokioTimer};
+use runtime::Clock;
+use rustls::ServerConfig;
+use tokio::net::TcpStream;
+use tokio::sync::watch;
+
+use super::handshake::handshake;
+use super::stalled::IdleIo;
+use super::transport::Transport;
+use super::{BoxError, HYPER_MAX_HEADERS, Limits, http2};
+
+/// What all connections of a listener share.
+pub(super) struct ConnectionServer {
+    tls: Option<Arc<ServerConfig>>,
+    http1: http1::Builder,
+    limits: Limits,
+    clock: Arc<dyn Clock>,
+    /// Its sender is dropped when the drain begins.
+    draining: watch::Receiver<()>,
+}
+
+impl ConnectionServer {
+    pub(super) fn new(
+        tls: Option<Arc<ServerConfig>>,
+        limits: Limits,
+        clock: Arc<dyn Clock>,
+        draining: watch::Receiver<()>,
+    ) -> Self {
+        let mut http1 = http1::Builder::new();
+        http1
+            .timer(TokioTimer::new())
+            .header_read_timeout(limits.header_timeout)
+            .max_header_size(limits.max_head_bytes)
+            // Not `pipeline_flush`: it makes hyper copy every byte of a reply into one buffer.
+            .max_buf_size(limits.max_head_bytes.max(64 * 1024));
+        if limits.max_headers != HYPER_MAX_HEADERS {
+            http1.max_headers(limits.max_headers);
+        }
+        Self { tls, http1, limits, clock, draining }
+    }
+
+    /// Serves `stream` until the client closes it, a limit ends it, or it is drained.
+    pub(super) async fn serve<A, F, B>(&self, stream: TcpStream, answer: A) -> Result<(), BoxError>
+    where
+        A: Fn(Request<Incoming>) -> F + Send + Sync + 'static,
+        F: Future<Output = Response<B>> + Send + 'static,
+        B: Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
+    {
+        stream.set_nodelay(true)?;
+        let socket = IdleIo::new(stream, self.clock.clone(), self.limits.write_idle);
+        let Some(tls) = &self.tls else {
+            return self.serve_http1(Transport::Plain(socket), answer).await;
+        };
+        // The TLS futures are boxed, so that a plain connection does not carry their size.
+        let handshake = Box::pin(handshake(socket, tls.clone(), &*self.clock, &self.limits));
+        let stream = tokio::select! {
+            stream = handshake => stream?,
+            () = self.drain_begins() => return Ok(()),
+        };
+        match stream.get_ref().1.alpn_protocol() {
+            Some(b"h2") => self.serve_http2(Transport::Tls(stream), erased(answer)).await,
+            None | Some(b"http/1.1" | b"http/1.0") => {
+                self.serve_http1(Transport::Tls(stream), answer).await
+            }
+            // An ACME validation needs only the handshake.
+            Some(_) => Ok(()),
+        }
+    }
+
+    async fn serve_http1<A, F, B>(&self, transport: Transport, answer: A) -> Result<(), BoxError>
+    where
+        A: Fn(Request<Incoming>) -> F + Send + Sync + 'static,
+        F: Future<Output = Response<B>> + Send + 'static,
+        B: Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
+    {
+        let service = service_fn(move |request| {
+            let answered = answer(request);
+            async move { Ok::<_, Infallible>(answered.await) }
+        });
+        let mut connection = pin!(self.http1.serve_connection(TokioIo::new(transport), service));
+        tokio::select! {
+            biased;
+            ended = connection.as_mut() => return Ok(ended?),
+            () = self.drain_begins() => {}
+        }
+        connection.as_mut().graceful_shutdown();
+        Ok(connection.await?)
+    }
+
+    async fn serve_http2(
+        &self,
+        transport: Transport,
+        answer: http2::Answer,
+    ) -> Result<(), BoxError> {
+        let (clock, draining) = (self.clock.clone(), self.draining.clone());
+        Box::pin(http2::serve(transport, answer, self.limits, clock, draining)).await
+    }
+
+    async fn drain_begins(&self) {
+        // No value is ever sent: this fails when the sender is dropped.
+        let _ = self.draining.clone().changed().await;
+    }
+}
+
+/// Hides the types of a face, so that the HTTP/2 server is compiled once for all faces.
+fn erased<A, F, B>(answer: A) -> http2::Answer
+where
+    A: Fn(Request<Incoming>) -> F + Send + Sync + 'static,
+    F: Future<Output = Response<B>> + Send + 'static,
+    B: Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
+{
+    Box::new(move |request| {
+        let answered = answer(request);
+        Box::pin(async move { answered.await.map(|body| body.map_err(Into::into).boxed_unsync()) })
+    })
+}
