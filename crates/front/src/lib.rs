@@ -7,6 +7,7 @@ mod bodies;
 mod idle;
 mod listener;
 pub mod signature;
+pub mod tls;
 
 pub use bodies::{BodyError, Budget, Busy, Reply, Share, receive};
 pub use idle::Idle;

@@ -1,4 +1,4 @@
-//! Installs what the tests drive: S3 clients, and the servers that metadata engines use. Does nothing when all is there.
+//! Installs what the tests drive: S3 clients, an ACME CA, and the servers that metadata engines use. Does nothing when all is there.
 //!
 //! Debian packages for the clients that are programs and for PostgreSQL, a Python environment in `.venv` with the
 //! versions pinned in `crates/conformance/requirements.txt` for those that are Python. Of etcd only the program is
@@ -13,8 +13,15 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, bail};
 
-/// Program and the Debian package that has it.
-const PROGRAMS: [(&str, &str); 2] = [("rclone", "rclone"), ("restic", "restic")];
+/// Programs whose Debian package has the same name, each with an argument that makes it succeed at once.
+const PROGRAMS: [(&str, &str); 6] = [
+    ("curl", "--version"),
+    ("openssl", "version"),
+    ("pebble", "-help"),
+    ("rclone", "version"),
+    ("restic", "version"),
+    ("shellcheck", "--version"),
+];
 const REQUIREMENTS: &str = "crates/conformance/requirements.txt";
 const POSTGRESQL: &str = "postgresql";
 const ETCD: &str = "etcd-server";
@@ -33,14 +40,11 @@ const STAMP: &str = "installed.txt";
 pub(crate) fn run(root: &Path) -> anyhow::Result<()> {
     let mut packages: Vec<&str> = PROGRAMS
         .iter()
-        .filter(|(program, _)| !runs(program, &["version"]))
-        .map(|(_, p)| *p)
+        .filter(|(program, argument)| !runs(program, &[argument]))
+        .map(|(program, _)| *program)
         .collect();
     if !runs("python3", &["-c", "import venv, ensurepip"]) {
         packages.push("python3-venv");
-    }
-    if !runs("shellcheck", &["--version"]) {
-        packages.push("shellcheck");
     }
     if !packages.is_empty() {
         apt_install(&packages)?;

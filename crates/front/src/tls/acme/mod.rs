@@ -1,0 +1,174 @@
+//! Obtains a certificate from an ACME CA (RFC 8555), stores it, and renews it at two thirds of its lifetime.
+//!
+//! The server never waits for the CA: until the first certificate arrives, the resolver serves those of the other sources.
+
+mod challenges;
+mod order;
+mod schedule;
+
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use aws_lc_rs::digest::{SHA256, digest};
+use runtime::{Progress, Worker};
+use rustls::RootCertStore;
+use rustls::pki_types::CertificateDer;
+use rustls::pki_types::pem::PemObject as _;
+
+use super::certificate::Certificate;
+use super::{Shared, Source, TlsError};
+use challenges::Challenges;
+use order::OrderError;
+use schedule::OrderSchedule;
+
+/// The worker looks at the wall clock at least this often: it may jump, and a machine may sleep.
+const MAX_SLEEP: Duration = Duration::from_secs(3600);
+
+/// Which certificate to order, and from which CA. Passing these options agrees to the CA's terms of service.
+#[derive(Clone, Debug)]
+pub struct AcmeOptions {
+    /// The DNS names of the certificate, in lower case and without wildcards.
+    pub domains: Vec<String>,
+    /// The contact address of a new account.
+    pub email: Option<String>,
+    /// The URL of the CA's directory.
+    pub directory_url: String,
+    /// A PEM file with the root that signed the CA's own HTTPS certificate; `None` trusts the system's roots.
+    pub root_file: Option<PathBuf>,
+    /// Where to answer HTTP-01 challenges; `None` answers TLS-ALPN-01 on the TLS listeners instead.
+    pub http_listen: Option<SocketAddr>,
+}
+
+/// The options and files for one CA.
+#[derive(Clone)]
+pub(super) struct Acme {
+    options: AcmeOptions,
+    account_file: PathBuf,
+    certificate_file: PathBuf,
+    shared: Shared,
+}
+
+impl Acme {
+    /// Installs the certificate that an earlier start got from this CA.
+    pub(super) async fn load(
+        options: AcmeOptions,
+        directory: &Path,
+        shared: Shared,
+    ) -> Result<Self, TlsError> {
+        if let Some(path) = &options.root_file {
+            let root = CertificateDer::from_pem_slice(&shared.files.read(path).await?).ok();
+            let added = root.and_then(|root| RootCertStore::empty().add(root).ok());
+            added.ok_or_else(|| TlsError::AcmeRoot(path.clone()))?;
+        }
+        // Each CA has a directory of its own, so a move from staging to production reuses nothing.
+        let hash = digest(&SHA256, options.directory_url.as_bytes());
+        let id: String = hash.as_ref().iter().take(8).map(|byte| format!("{byte:02x}")).collect();
+        let directory = directory.join(format!("acme-{id}"));
+        let certificate_file = directory.join("certificate-key.pem");
+        if let Some(pem) = shared.files.read_if_exists(&certificate_file).await? {
+            match Certificate::parse_bundle(&certificate_file, &pem) {
+                Ok(certificate) => shared.resolver.set(Source::Acme, certificate),
+                Err(_) => {
+                    let file = certificate_file.display();
+                    tracing::warn!(%file, "the stored ACME certificate is damaged; ordering a new one");
+                }
+            }
+        }
+        Ok(Self { options, account_file: directory.join("account.json"), certificate_file, shared })
+    }
+
+    /// Binds the HTTP-01 listener if there is one. It serves until the worker is dropped.
+    pub(super) async fn start(self) -> Result<AcmeRenewal, TlsError> {
+        let challenges = match self.options.http_listen {
+            Some(address) => Challenges::http(address, self.shared.clock.clone()).await?,
+            None => Challenges::TlsAlpn(Arc::clone(&self.shared.resolver)),
+        };
+        let schedule = OrderSchedule::default();
+        Ok(AcmeRenewal { acme: self, challenges, schedule, unsaved: None, failure: None })
+    }
+
+    /// Zero when there is no certificate for all domains.
+    fn until_renewal(&self) -> Duration {
+        let lists_all =
+            |current: &Certificate| self.options.domains.iter().all(|d| current.lists(d));
+        let current = self.shared.resolver.get(Source::Acme).filter(lists_all);
+        current.map_or(Duration::ZERO, |current| current.until_renewal(self.shared.clock.now()))
+    }
+}
+
+/// The worker that orders and renews the certificate.
+pub(super) struct AcmeRenewal {
+    acme: Acme,
+    challenges: Challenges,
+    schedule: OrderSchedule,
+    /// A certificate that is in use but not yet on disk. A failing disk must not cause more orders.
+    unsaved: Option<String>,
+    /// Why the latest order failed. Each step reports it until an order succeeds, so that `/health` shows it.
+    failure: Option<String>,
+}
+
+impl AcmeRenewal {
+    async fn renew(&mut self) -> Result<(), OrderError> {
+        let Shared { resolver, clock, .. } = &self.acme.shared;
+        let ordered = order::order(&self.acme, &self.challenges).await;
+        self.challenges.clear();
+        let pem = ordered?;
+        let certificate = Certificate::parse_bundle(&self.acme.certificate_file, pem.as_bytes());
+        let certificate = certificate.map_err(|_| OrderError::UnusableCertificate)?;
+        self.schedule.succeeded(clock.monotonic(), certificate.lifetime());
+        resolver.set(Source::Acme, certificate);
+        self.unsaved = Some(pem);
+        Ok(())
+    }
+
+    async fn save(&mut self) -> Result<(), TlsError> {
+        if let Some(pem) = &self.unsaved {
+            self.acme.shared.files.replace(&self.acme.certificate_file, pem.as_bytes()).await?;
+            self.unsaved = None;
+            let domains = self.acme.options.domains.join(",");
+            tracing::info!(domains, "obtained a TLS certificate by ACME");
+        }
+        Ok(())
+    }
+
+    fn until_next_order(&self) -> Duration {
+        self.acme.until_renewal().max(self.schedule.pause(self.acme.shared.clock.monotonic()))
+    }
+}
+
+#[async_trait::async_trait]
+impl Worker for AcmeRenewal {
+    fn name(&self) -> &'static str {
+        "tls-acme"
+    }
+
+    fn about(&self) -> &'static str {
+        "Obtains the TLS certificate from the ACME CA, and renews it."
+    }
+
+    fn is_local(&self) -> bool {
+        true
+    }
+
+    async fn step(&mut self) -> Result<Progress, String> {
+        if self.until_next_order().is_zero() {
+            self.failure = self.renew().await.err().map(|error| {
+                let now = self.acme.shared.clock.monotonic();
+                self.schedule.failed(now, error.counts_against_rate_limits());
+                let url = &self.acme.options.directory_url;
+                format!("no certificate from {url}: {error}; the current certificate stays in use")
+            });
+        }
+        self.save().await.map_err(|error| error.to_string())?;
+        if let Some(failure) = &self.failure {
+            return Err(failure.clone());
+        }
+        Ok(Progress::Idle(self.until_next_order().min(MAX_SLEEP)))
+    }
+
+    fn round_asked(&mut self) {
+        self.schedule = OrderSchedule::default();
+    }
+}

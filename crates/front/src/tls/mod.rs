@@ -1,0 +1,144 @@
+//! The certificates of the TLS listeners: where they come from, which one a client gets, and how they are replaced.
+//!
+//! [`Tls::load`] only reads, so it can run before the process owns its metadata directory. [`Tls::start`] writes, and returns the
+//! workers that keep the certificates current. A new certificate applies to later handshakes; open connections stay.
+//! Not here: handshakes and HTTP/2 (`listener`), and TLS between nodes (crate `net`).
+
+mod acme;
+mod certificate;
+mod error;
+mod files;
+mod reload;
+mod resolver;
+mod self_signed;
+#[cfg(test)]
+mod tests;
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use runtime::disk::Disk;
+use runtime::{Clock, Worker};
+use rustls::ServerConfig;
+use rustls::crypto::aws_lc_rs::{Ticketer, default_provider};
+use rustls::version::{TLS12, TLS13};
+
+use acme::Acme;
+pub use acme::AcmeOptions;
+pub use error::TlsError;
+use files::SmallFiles;
+use reload::FileReload;
+pub use reload::PemFiles;
+use resolver::{ACME_PROTOCOL, Resolver, Source};
+use self_signed::SelfSigned;
+
+/// Where the certificates come from. The sources can be combined.
+#[derive(Clone, Debug)]
+pub struct TlsOptions {
+    /// The operator's certificates. The first is the default.
+    pub files: Vec<PemFiles>,
+    /// A certificate from an ACME CA.
+    pub acme: Option<AcmeOptions>,
+    /// The DNS names and IP addresses of a self-signed certificate; empty for none.
+    pub self_signed_names: Vec<String>,
+    /// The directory for the keys and certificates that this process makes. The process's umask must keep new files private.
+    pub directory: PathBuf,
+    /// Whether ALPN offers HTTP/2.
+    pub offers_http2: bool,
+}
+
+/// TLS for all listeners of a process.
+pub struct Tls {
+    config: Arc<ServerConfig>,
+    reload: Option<FileReload>,
+    self_signed: Option<SelfSigned>,
+    acme: Option<Acme>,
+}
+
+/// What the sources of certificates share.
+#[derive(Clone)]
+struct Shared {
+    resolver: Arc<Resolver>,
+    files: SmallFiles,
+    clock: Arc<dyn Clock>,
+}
+
+impl Tls {
+    /// Reads the operator's certificates and those of earlier starts. Writes nothing.
+    ///
+    /// # Errors
+    /// When a file that the operator named is missing or unusable, or a stored file cannot be read.
+    pub async fn load(
+        options: TlsOptions,
+        disk: Arc<dyn Disk>,
+        clock: Arc<dyn Clock>,
+    ) -> Result<Self, TlsError> {
+        let TlsOptions { files, acme, self_signed_names: names, directory, offers_http2 } = options;
+        let resolver = Arc::new(Resolver::default());
+        let config = server_config(resolver.clone(), offers_http2, acme.is_some())?;
+        let shared = Shared { resolver, files: SmallFiles::new(disk, clock.clone()), clock };
+        let mut tls = Self { config, reload: None, self_signed: None, acme: None };
+        if !files.is_empty() {
+            tls.reload = Some(FileReload::load(files, shared.clone()).await?);
+        }
+        if let Some(acme) = acme {
+            tls.acme = Some(Acme::load(acme, &directory, shared.clone()).await?);
+        }
+        if !names.is_empty() {
+            tls.self_signed = Some(SelfSigned::load(names, directory, shared).await?);
+        }
+        Ok(tls)
+    }
+
+    /// The configuration for a [`Listener`](crate::Listener).
+    pub fn server_config(&self) -> Arc<ServerConfig> {
+        self.config.clone()
+    }
+
+    /// The file that clients must trust to accept the self-signed certificate, if there is one.
+    pub fn self_signed_ca_file(&self) -> Option<PathBuf> {
+        self.self_signed.as_ref().map(SelfSigned::ca_file)
+    }
+
+    /// Makes the self-signed certificate if it is missing, and binds the HTTP-01 listener. Does not wait for an ACME CA.
+    /// The caller runs the returned workers once the listeners are bound.
+    ///
+    /// # Errors
+    /// When a file cannot be written, or the address for HTTP-01 cannot be used.
+    pub async fn start(&self) -> Result<Vec<Box<dyn Worker>>, TlsError> {
+        let mut workers: Vec<Box<dyn Worker>> = Vec::new();
+        if let Some(reload) = &self.reload {
+            workers.push(Box::new(reload.clone()));
+        }
+        if let Some(self_signed) = &self.self_signed {
+            self_signed.ensure().await?;
+            workers.push(Box::new(self_signed.clone()));
+        }
+        if let Some(acme) = &self.acme {
+            workers.push(Box::new(acme.clone().start().await?));
+        }
+        Ok(workers)
+    }
+}
+
+fn server_config(
+    resolver: Arc<Resolver>,
+    offers_http2: bool,
+    has_acme: bool,
+) -> Result<Arc<ServerConfig>, TlsError> {
+    let mut config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
+        .with_protocol_versions(&[&TLS13, &TLS12])?
+        .with_no_client_auth()
+        .with_cert_resolver(resolver);
+    config.ticketer = Ticketer::new()?;
+    // In the order of preference.
+    let protocols: [(&[u8], bool); 4] = [
+        (b"h2", offers_http2),
+        (b"http/1.1", true),
+        (b"http/1.0", true),
+        (ACME_PROTOCOL, has_acme),
+    ];
+    let offered = protocols.into_iter().filter(|(_, is_offered)| *is_offered);
+    config.alpn_protocols = offered.map(|(name, _)| name.to_vec()).collect();
+    Ok(Arc::new(config))
+}
