@@ -5,9 +5,9 @@ use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use serde::{Serialize, Serializer};
+use serde::Serialize;
 
-use crate::BenchError;
+use crate::{BenchError, Endpoint};
 
 /// One measurement of one S3 endpoint.
 #[derive(Clone, Debug)]
@@ -210,80 +210,6 @@ fn split_unit(text: &str) -> Option<(u64, &str)> {
     Some((number.parse().ok()?, unit))
 }
 
-/// An `http://host[:port]` address. Buckets are addressed by path.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Endpoint {
-    host: String,
-    port: u16,
-}
-
-/// Why an endpoint was refused.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub enum InvalidEndpoint {
-    /// Transport encryption is not built into the load generator.
-    #[error("https is not implemented in the load generator; measure over http")]
-    HttpsNotImplemented,
-    /// Not an address of a service.
-    #[error("expected an endpoint such as http://127.0.0.1:9000, without path, query or user")]
-    Malformed,
-}
-
-impl Endpoint {
-    /// The host to connect to: a name, an IPv4 address or an IPv6 address without brackets.
-    pub fn host(&self) -> &str {
-        self.host.trim_start_matches('[').trim_end_matches(']')
-    }
-
-    /// The TCP port.
-    pub fn port(&self) -> u16 {
-        self.port
-    }
-
-    /// The value of the `Host` header: without the port when that is 80.
-    pub fn authority(&self) -> String {
-        match self.port {
-            80 => self.host.clone(),
-            port => format!("{}:{port}", self.host),
-        }
-    }
-}
-
-impl FromStr for Endpoint {
-    type Err = InvalidEndpoint;
-
-    fn from_str(text: &str) -> Result<Self, InvalidEndpoint> {
-        let uri: http::Uri = text.parse().map_err(|_| InvalidEndpoint::Malformed)?;
-        match uri.scheme_str() {
-            Some("http") => {}
-            Some("https") => return Err(InvalidEndpoint::HttpsNotImplemented),
-            _ => return Err(InvalidEndpoint::Malformed),
-        }
-        let authority = uri.authority().ok_or(InvalidEndpoint::Malformed)?;
-        let plain = uri.path() == "/" && uri.query().is_none() && !authority.as_str().contains('@');
-        if !plain || authority.host().is_empty() {
-            return Err(InvalidEndpoint::Malformed);
-        }
-        let port = match authority.port_u16() {
-            Some(port) => port,
-            None if authority.as_str() == authority.host() => 80,
-            None => return Err(InvalidEndpoint::Malformed),
-        };
-        Ok(Self { host: authority.host().to_owned(), port })
-    }
-}
-
-impl fmt::Display for Endpoint {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "http://{}", self.authority())
-    }
-}
-
-impl Serialize for Endpoint {
-    fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        serializer.collect_str(self)
-    }
-}
-
 /// An access key and its secret; the secret does not show in debug output.
 #[derive(Clone)]
 pub struct Credentials {
@@ -344,34 +270,6 @@ mod tests {
         }
         for text in ["", "s", "0s", "-1s", "1.5s", "1d", "999999999h", "10 s"] {
             assert!(text.parse::<Span>().is_err(), "{text}");
-        }
-    }
-
-    #[test]
-    fn endpoints() {
-        for (text, host, port, authority) in [
-            ("http://127.0.0.1:9000", "127.0.0.1", 9000, "127.0.0.1:9000"),
-            ("http://s3.example.org/", "s3.example.org", 80, "s3.example.org"),
-            ("http://[::1]:9000", "::1", 9000, "[::1]:9000"),
-        ] {
-            let endpoint: Endpoint = text.parse().expect("an endpoint");
-            assert_eq!((endpoint.host(), endpoint.port()), (host, port));
-            assert_eq!(endpoint.authority(), authority);
-        }
-        let https = "https://s3.example.org".parse::<Endpoint>();
-        assert_eq!(https, Err(InvalidEndpoint::HttpsNotImplemented));
-        for text in [
-            "",
-            "127.0.0.1:9000",
-            "http://",
-            "http://h/path",
-            "http://h?q",
-            "http://u:p@h:1",
-            "http://h:99999",
-            "ftp://h",
-            "http://h:",
-        ] {
-            assert_eq!(text.parse::<Endpoint>(), Err(InvalidEndpoint::Malformed), "{text}");
         }
     }
 

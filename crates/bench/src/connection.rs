@@ -6,10 +6,8 @@ use bytes::{Bytes, BytesMut};
 use http::{HeaderValue, Method, Request, Response, header};
 use http_body_util::BodyExt as _;
 use hyper::body::Incoming;
-use hyper::client::conn::http1::{SendRequest, handshake};
-use hyper_util::rt::TokioIo;
+use hyper::client::conn::http1::SendRequest;
 use runtime::Clock;
-use tokio::net::TcpStream;
 
 use crate::payload::Payload;
 use crate::sign::{EMPTY_SHA256, Signer, UNSIGNED_PAYLOAD, Unsigned, stamp};
@@ -93,13 +91,7 @@ impl Connection {
 
     /// Connects now.
     pub(crate) async fn connect(&mut self) -> std::io::Result<()> {
-        let stream = TcpStream::connect((self.endpoint.host(), self.endpoint.port())).await?;
-        stream.set_nodelay(true)?;
-        let (sender, connection) =
-            handshake(TokioIo::new(stream)).await.map_err(std::io::Error::other)?;
-        // It ends with the connection; what goes wrong on it shows in the requests.
-        tokio::spawn(connection);
-        self.sender = Some(sender);
+        self.sender = Some(self.endpoint.connect().await?);
         Ok(())
     }
 
