@@ -4,33 +4,27 @@ use std::convert::identity;
 use std::sync::Arc;
 
 use aws_lc_rs::digest::{SHA256, digest};
-use axum::http::{HeaderMap, HeaderName, StatusCode, header};
-use axum::response::Response;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use front::BodyError;
+use http::{HeaderMap, HeaderName, StatusCode, header};
 use serde_json::json;
 use tables::definition::{KeyAttribute, KeyKind, Keys};
 use tables::engine::{Selection, Written};
 use tables::expression::{Condition, Path};
 use tables::value::item_size;
 use tables::{Item, ReadError, Value, WriteError};
-use tenancy::Principal;
-use types::TableName;
 
-use super::document::{merge, of_item, parse, to_item, to_text};
-use super::{Face, Given, PAGE_DEFAULT, PAGE_MAX, Problem, reply, reply_text, tagged};
+use crate::document::{merge, of_item, parse, to_item, to_text};
+use crate::problem::Problem;
+use crate::reply::{Response, reply, reply_text, tagged};
+use crate::request::{Given, Place, decode, encode};
+use crate::service::Shared;
 
 /// Bytes of JSON that a byte of an item comes to at most: a control character takes six.
 const TEXT_FACTOR: usize = 6;
 /// How often a document is read again because others changed it meanwhile.
 const ATTEMPTS_MAX: u32 = 64;
-
-/// The table of an entry, and who asks.
-pub(super) struct Place {
-    pub(super) principal: Principal,
-    pub(super) table: TableName,
-}
 
 /// What the client wants to be there before anything is written.
 enum Wish {
@@ -96,7 +90,7 @@ impl Wish {
     }
 }
 
-impl Face {
+impl Shared {
     /// The document under an id.
     pub(super) async fn read_entry(
         &self,
@@ -207,11 +201,11 @@ impl Face {
                 let id =
                     URL_SAFE_NO_PAD.decode(after).ok().and_then(|id| String::from_utf8(id).ok());
                 let id = id.ok_or_else(|| Problem::invalid("`after` is `next` of another page"))?;
-                let id: Vec<String> = id.split('/').map(super::decode).collect::<Result<_, _>>()?;
+                let id: Vec<String> = id.split('/').map(decode).collect::<Result<_, _>>()?;
                 Some(key_of(&keys, &id)?)
             }
         };
-        let limit = Some(given.limit(PAGE_DEFAULT, PAGE_MAX)?);
+        let limit = Some(given.limit()?);
         let selection = Selection { after, limit, ..Selection::default() };
         let found = self.config.engine.scan(self.may(place), None, &selection, identity).await?;
         let held = self.memory.reserve(TEXT_FACTOR * (found.bytes + 64 * found.looked_at)).await;
@@ -318,7 +312,7 @@ fn id_text(item: &Item, keys: &Keys) -> String {
             Value::String(text) => text.clone(),
             _ => return None,
         };
-        Some(super::encode(&text))
+        Some(encode(&text))
     };
     keys.all().filter_map(part).collect::<Vec<_>>().join("/")
 }

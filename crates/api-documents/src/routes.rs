@@ -1,5 +1,6 @@
 //! What the listener for tables has beside DynamoDB's API: one list, from which the OpenAPI document and the page for people are made.
 
+use http::Method;
 use serde_json::{Map, Value, json};
 
 /// One endpoint.
@@ -80,7 +81,38 @@ const ENDPOINTS: &[Endpoint] = &[
     },
 ];
 
-/// The document that describes them to programs (<https://spec.openapis.org/oas/v3.1.0>).
+/// The name of a request's operation in metrics, logs and traces.
+pub(super) fn operation_name(method: &Method, path: &str) -> Option<&'static str> {
+    let mut segments = path.split('/').skip(1);
+    let segments: [Option<&str>; 7] = std::array::from_fn(|_| segments.next());
+    let (get, put, post, delete) = match segments {
+        [Some(""), None, ..] => ("GetIndex", None, None, None),
+        [Some("openapi.json"), None, ..] => ("GetOpenApi", None, None, None),
+        [Some("v1"), Some("tenant"), rest @ ..] => match rest {
+            [None, ..] => ("ListTenants", None, None, None),
+            [_, None, ..] => ("GetTenant", Some("PutTenant"), None, Some("DeleteTenant")),
+            [_, Some("table"), None, ..] => ("ListTables", None, None, None),
+            [_, Some("table"), _, None, _] => {
+                ("GetTable", Some("PutTable"), None, Some("DeleteTable"))
+            }
+            [_, Some("table"), _, Some("id"), None] => ("ListEntries", None, None, None),
+            [_, Some("table"), _, Some("id"), _] => {
+                ("GetEntry", Some("PutEntry"), Some("MergeEntry"), Some("DeleteEntry"))
+            }
+            _ => return None,
+        },
+        _ => return None,
+    };
+    match *method {
+        Method::GET | Method::HEAD => Some(get),
+        Method::PUT => put,
+        Method::POST => post,
+        Method::DELETE => delete,
+        _ => None,
+    }
+}
+
+/// The document that describes the endpoints to programs (<https://spec.openapis.org/oas/v3.1.0>).
 pub(super) fn openapi(version: &str) -> Value {
     let mut paths: Map<String, Value> = Map::new();
     for endpoint in ENDPOINTS {
@@ -166,6 +198,17 @@ pub(super) fn page(version: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn every_endpoint_has_an_operation_name_of_its_own() {
+        let name = |endpoint: &Endpoint| {
+            let method = endpoint.method.parse().expect("a method");
+            operation_name(&method, endpoint.path).expect(endpoint.path)
+        };
+        let names: std::collections::HashSet<_> = ENDPOINTS.iter().map(name).collect();
+        assert_eq!(names.len(), ENDPOINTS.len());
+        assert_eq!(operation_name(&Method::GET, "/v1/tenant/acme/bucket"), None);
+    }
 
     #[test]
     fn the_document_and_the_page_have_every_endpoint() {

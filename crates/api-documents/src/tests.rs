@@ -1,20 +1,27 @@
 //! The face over an engine in memory.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use front::signature::sign_request;
+use api_admin::{Ask, Operator, Refused};
+use bytes::Bytes;
+use front::signature::{Scope, sign_request};
+use front::{Peer, Pipeline, PipelineConfig};
+use http::{Request, header};
 use http_body_util::{BodyExt as _, Full};
 use keys::Keyring;
 use kv::Kv;
 use kv::lease::BatchIds;
 use kv::memory::Memory;
-use tables::engine::EngineConfig;
+use runtime::Runtime;
+use serde_json::{Value as Json, json};
+use tables::engine::{Engine, EngineConfig};
 use tenancy::access_keys::AccessKeys;
-use tenancy::{AccessKey, Keychain, account};
+use tenancy::{AccessKey, Credentials, Gate, Keychain, account};
 use types::{BatchId, ErrorKind, SessionId, UnixMillis};
 
-use super::*;
-use api_admin::Refused;
+use crate::request::encode;
+use crate::{TablesConfig, TablesFace};
 
 const OPERATOR: &str = "the-operators-token";
 
@@ -38,7 +45,7 @@ impl Operator for Desk {
 }
 
 struct Bench {
-    face: TablesFace,
+    pipeline: Pipeline,
     token: String,
     key: AccessKey,
 }
@@ -82,7 +89,8 @@ impl Bench {
             runtime,
             version: "1",
         });
-        Self { face, token: made.token.expose().to_owned(), key: made.key }
+        let pipeline = Pipeline::new(face, PipelineConfig::new(Runtime::real()));
+        Self { pipeline, token: made.token.expose().to_owned(), key: made.key }
     }
 
     async fn with_table() -> Self {
@@ -117,7 +125,8 @@ impl Bench {
     }
 
     async fn answer(&self, request: Request<Full<Bytes>>) -> Answer {
-        let reply = self.face.handle(request).await;
+        let peer = Peer { address: ([192, 0, 2, 1], 1).into(), is_tls: false };
+        let reply = self.pipeline.handle(request, peer).await;
         let tag = reply.headers().get(header::ETAG).and_then(|tag| tag.to_str().ok());
         let (status, tag) = (reply.status().as_u16(), tag.unwrap_or_default().to_owned());
         let body = reply.into_body().collect().await.expect("a body").to_bytes();

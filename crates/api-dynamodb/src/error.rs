@@ -123,23 +123,6 @@ codes! {
     Internal = INTERNAL_SERVER_ERROR "com.amazonaws.dynamodb.v20120810#InternalServerError";
 }
 
-impl Code {
-    /// Whether somebody may get it who has not signed, or who asks for what there is not.
-    pub(crate) fn is_of_strangers(self) -> bool {
-        matches!(
-            self,
-            Self::UnknownOperation
-                | Self::TooLarge
-                | Self::MissingToken
-                | Self::UnknownClient
-                | Self::IncompleteSignature
-                | Self::InvalidSignature
-                | Self::Serialization
-                | Self::Unavailable
-        )
-    }
-}
-
 impl ApiError {
     /// With these words.
     pub(crate) fn new(code: Code, message: impl ToString) -> Self {

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use front::signature::{Scope, sign_request};
+use front::{Peer, Pipeline, PipelineConfig};
 use http::{Request, StatusCode};
 use http_body::{Body, Frame};
 use http_body_util::{BodyExt, Full, StreamBody};
@@ -25,7 +26,7 @@ mod programs;
 
 const REGION: &str = "eu-west-1";
 
-async fn service() -> Service {
+async fn service() -> Pipeline {
     let (kv, runtime) = (Memory::new(), Runtime::real());
     let account = AccountId::new(42).expect("an account");
     let (session, sequence) = (SessionId::new(1), AtomicU64::new(1));
@@ -42,18 +43,20 @@ async fn service() -> Service {
         id: AccessKeyId::new("KEY").expect("an id"),
         secret: Secret::new("a secret"),
     };
-    Service::new(Config {
+    let pipeline = PipelineConfig::new(runtime.clone());
+    let face = Service::new(Config {
         engine,
         gate: Gate::new(kv),
         credentials: Credentials::new([key]),
         region: REGION.to_owned(),
         runtime,
         limits: Limits::default(),
-    })
+    });
+    Pipeline::new(face, pipeline)
 }
 
 /// A signed request, and the status and JSON of the reply.
-async fn ask(service: &Service, operation: &str, body: &str) -> (StatusCode, Json) {
+async fn ask(service: &Pipeline, operation: &str, body: &str) -> (StatusCode, Json) {
     send(service, request(operation, body, Some(("KEY", "a secret")))).await
 }
 
@@ -72,24 +75,25 @@ fn request(operation: &str, body: &str, key: Option<(&str, &str)>) -> Request<Fu
     Request::from_parts(head, Full::new(body))
 }
 
-async fn send<B>(service: &Service, request: Request<B>) -> (StatusCode, Json)
+async fn send<B>(service: &Pipeline, request: Request<B>) -> (StatusCode, Json)
 where
-    B: Body<Data = Bytes> + Send,
+    B: Body<Data = Bytes> + Send + 'static,
 {
-    let reply = service.handle(request).await;
+    let peer = Peer { address: ([192, 0, 2, 1], 1).into(), is_tls: false };
+    let reply = service.handle(request, peer).await;
     let status = reply.status();
     let body = reply.into_body().collect().await.expect("a body").to_bytes();
     (status, serde_json::from_slice(&body).unwrap_or_default())
 }
 
-async fn fine(service: &Service, operation: &str, body: Json) -> Json {
+async fn fine(service: &Pipeline, operation: &str, body: Json) -> Json {
     let (status, reply) = ask(service, operation, &body.to_string()).await;
     assert_eq!(status, StatusCode::OK, "{operation} {body}: {reply}");
     reply
 }
 
 /// The name of the refusal, and its words.
-async fn refused(service: &Service, operation: &str, body: Json) -> (String, String) {
+async fn refused(service: &Pipeline, operation: &str, body: Json) -> (String, String) {
     let (status, reply) = ask(service, operation, &body.to_string()).await;
     assert_ne!(status, StatusCode::OK, "{operation} {body}: {reply}");
     let text = |name: &str| reply[name].as_str().unwrap_or_default().to_owned();
@@ -97,7 +101,7 @@ async fn refused(service: &Service, operation: &str, body: Json) -> (String, Str
     (name, text("message"))
 }
 
-async fn with_music() -> Service {
+async fn with_music() -> Pipeline {
     let service = service().await;
     let key = |name: &str, role: &str| json!({ "AttributeName": name, "KeyType": role });
     let attribute = |name: &str| json!({ "AttributeName": name, "AttributeType": "S" });
@@ -132,7 +136,7 @@ async fn a_body_may_come_in_many_parts() {
         request("ListTables", r#"{ "Limit": 3 }"#, Some(("KEY", "a secret"))).into_parts();
     let body = body.collect().await.expect("a body").to_bytes();
     let part = |at| Ok::<_, Infallible>(Frame::data(body.slice(at..=at)));
-    let parts = StreamBody::new(futures::stream::iter((0..body.len()).map(part)));
+    let parts = StreamBody::new(futures::stream::iter(Vec::from_iter((0..body.len()).map(part))));
     let (status, reply) = send(&service, Request::from_parts(head, parts)).await;
     assert_eq!((status, &reply["TableNames"]), (StatusCode::OK, &json!(["Music"])));
 }
@@ -323,7 +327,7 @@ fn schema(text: &str) -> (Vec<Json>, Vec<Json>) {
 }
 
 /// A table of matches, which are found by their cup and district, and lie there by round and court.
-async fn with_matches() -> Service {
+async fn with_matches() -> Pipeline {
     let service = service().await;
     let (mut attributes, by_place) =
         schema("Cup S HASH, District S HASH, Round S RANGE, Court N RANGE");

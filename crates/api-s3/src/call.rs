@@ -82,6 +82,8 @@ pub(crate) struct Call {
     pub(crate) shared: Arc<Shared>,
     /// Who signed it.
     pub(crate) principal: Principal,
+    /// Its id, client and scheme.
+    pub(crate) info: front::RequestInfo,
     /// What it is about.
     pub(crate) target: Target,
     /// Its query.

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use front::TrustedProxies;
 use objects::Engine;
 use runtime::Runtime;
 use tenancy::{Credentials, Gate};
@@ -25,6 +26,8 @@ pub struct S3Config {
     pub signature_version_2: bool,
     /// What the health checks of MinIO's clients are answered from.
     pub health: HealthCheck,
+    /// Peers whose `X-Forwarded-For` and `X-Forwarded-Proto` count.
+    pub trusted_proxies: TrustedProxies,
     /// Clock and entropy.
     pub runtime: Runtime,
     /// Limits.

@@ -41,17 +41,14 @@ mod request_checks;
 mod route;
 mod server;
 mod service;
-mod slow;
 mod telemetry;
 mod verifier;
 mod version;
-mod wire;
 mod xml;
 
 pub use config::{S3Config, S3Limits};
 pub use health::HealthCheck;
 pub use server::serve;
-pub use telemetry::{METRICS, describe_metrics};
 
 #[cfg(test)]
 mod tests;

@@ -1,9 +1,8 @@
 //! Serves S3 on a listener.
 
 use std::io;
-use std::sync::Arc;
 
-use front::{Limits, Listener};
+use front::{Limits, Listener, Pipeline, PipelineConfig};
 use futures::future::BoxFuture;
 
 use crate::config::S3Config;
@@ -44,11 +43,17 @@ async fn serve_until(
         write_idle: config.limits.write_idle,
         drain: config.limits.drain,
     };
-    let clock = config.runtime.clock.clone();
-    let service = Arc::new(Service::new(config));
+    let pipeline = PipelineConfig {
+        runtime: config.runtime.clone(),
+        max_in_flight: config.limits.max_in_flight,
+        admission_wait: config.limits.admission_wait,
+        throttle: Some(config.engine.throttle().clone()),
+        slow_request: config.limits.slow_request,
+        trusted_proxies: config.trusted_proxies.clone(),
+    };
+    let pipeline = Pipeline::new(Service::new(config), pipeline);
     tracing::info!(%address, "serving S3");
-    let answer = move |request, _peer| service.clone().handle(request);
-    front::serve(listener, limits, clock, TOO_MANY, answer, shutdown).await;
+    pipeline.serve(listener, limits, TOO_MANY, shutdown).await;
     Ok(())
 }
 

@@ -1,38 +1,33 @@
-//! One request from its head to its reply: gate, signature, admission, operation, and what every reply carries.
+//! The S3 face behind the front's pipeline: request checks, signature, admission, operation, and the error form.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use base64::Engine as _;
-use bytes::Bytes;
-use front::Idle;
+use front::{Api, Exchange, Face, Idle, IncomingBody, RequestInfo};
+use futures::future::BoxFuture;
 use http::header::{self, HeaderName, HeaderValue};
 use http::request::Parts;
 use http::{Method, Request, Response, StatusCode};
-use http_body::Body;
+use http_body_util::BodyExt as _;
 use objects::Shortage;
 use parking_lot::Mutex;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tracing::Instrument as _;
+use tokio::sync::Semaphore;
 
 use crate::address::{Domains, Target};
-use crate::body::{ChunkSigner, RequestBody, Wire};
+use crate::body::{Broken, ChunkSigner, RequestBody, Wire};
 use crate::call::{Call, Shared, TREE_MAX_BYTES};
 use crate::config::S3Config;
 use crate::error::{ApiError, ApiResult, Code};
 use crate::health::{Health, metadata_check};
 use crate::misdirected;
 use crate::pages::Pages;
-use crate::reply::{Reply, ReplyBody, Sending};
+use crate::reply::{Reply, ReplyBody};
 use crate::request_checks::{self, Admitted, BUCKET_REGION, Policy};
-use crate::telemetry::{Record, Telemetry};
+use crate::telemetry::describe;
 use crate::verifier::Verifier;
-use crate::wire::Lingering;
 
 const SERVER: HeaderValue = HeaderValue::from_static("Undercroft");
-const REQUEST_ID: HeaderName = HeaderName::from_static("x-amz-request-id");
 const HOST_ID: HeaderName = HeaderName::from_static("x-amz-id-2");
-const SERVER_TIMING: HeaderName = HeaderName::from_static("server-timing");
 
 /// Less could not hold the longest document that an operation takes, which would then wait for ever.
 const XML_MEMORY_MIN_BYTES: usize = 16 << 20;
@@ -42,11 +37,29 @@ pub(crate) struct Service {
     shared: Arc<Shared>,
     policy: Policy,
     verifier: Verifier,
-    places: Arc<Semaphore>,
-    waiting: AtomicUsize,
     host_id: String,
-    telemetry: Arc<Telemetry>,
     health: Health,
+}
+
+impl Face for Service {
+    fn api(&self) -> Api {
+        Api::S3
+    }
+
+    fn answer<'a>(
+        &'a self,
+        request: Request<IncomingBody>,
+        exchange: &'a mut Exchange,
+    ) -> BoxFuture<'a, Response<ReplyBody>> {
+        Box::pin(async move {
+            let (parts, body) = request.into_parts();
+            let reply = self.run(&parts, body, exchange).await.unwrap_or_else(|error| {
+                exchange.set_error_code(error.code().as_str());
+                self.refusal(&parts, &error, exchange.info().id.as_str())
+            });
+            self.finish(reply)
+        })
+    }
 }
 
 impl Service {
@@ -60,14 +73,12 @@ impl Service {
             version_2: config.signature_version_2,
         };
         let verifier = Verifier::new(config.credentials.clone());
-        let places = Arc::new(Semaphore::new(config.limits.max_in_flight));
         let xml_memory = config.limits.xml_memory_bytes.max(XML_MEMORY_MIN_BYTES) / 1024;
         let tree_memory = xml_memory.max(TREE_MAX_BYTES / 1024);
         let (xml_memory, tree_memory) =
             (Arc::new(Semaphore::new(xml_memory)), Arc::new(Semaphore::new(tree_memory)));
         let limits = &config.limits;
         let clock = config.runtime.clock.clone();
-        let telemetry = Arc::new(Telemetry::new(clock.clone(), limits.slow_request));
         let reads = metadata_check(config.engine.clone());
         let health = Health::new(reads, config.health.clone(), clock.clone());
         let pages = Pages::new(limits.page_memory_bytes, clock, limits.admission_wait);
@@ -75,79 +86,31 @@ impl Service {
             shared: Arc::new(Shared { config, xml_memory, tree_memory, pages }),
             policy,
             verifier,
-            places,
-            waiting: AtomicUsize::new(0),
             host_id: base64::engine::general_purpose::STANDARD.encode(host_id),
-            telemetry,
             health,
         }
     }
 
-    /// Answers one request. Never fails: what goes wrong is a reply too.
-    pub(crate) async fn handle<B>(self: Arc<Self>, request: Request<B>) -> Response<Sending>
-    where
-        B: Body<Data = Bytes> + Unpin + Send + 'static,
-        B::Error: Send,
-    {
-        let runtime = &self.shared.config.runtime;
-        let id = format!("{:016X}", runtime.entropy.nonzero_u64());
-        let (parts, body) = request.into_parts();
-        let mut record = Record::begin(self.telemetry.clone(), id, &parts);
-        let expects = parts.headers.contains_key(header::EXPECT);
-        // Nobody says 100 (Continue) when there is nothing to continue with, and aws-cli takes the reply behind such a
-        // one apart wrongly: it waits a minute after an empty file.
-        let unasked = expects && body.is_end_stream();
-        let body = Lingering::new(body, expects, record.meter(), runtime.clock.clone());
-        let held_back = body.held_back();
-        let span = record.span().clone();
-        let mut reply = match self.answer(&parts, body, &mut record).instrument(span).await {
-            Ok(reply) => {
-                record.answer(reply.status.as_u16(), "");
-                reply
-            }
-            Err(error) => {
-                record.answer(error.code().status_code(), error.code().as_str());
-                self.refusal(&parts, &error, record.request_id())
-            }
-        };
-        if held_back.is_true() || unasked {
-            // Said, not just done: a client would send its next request into the closing connection.
-            reply.headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
-        }
-        self.finish(reply, record)
-    }
-
-    async fn answer<B>(
+    async fn run(
         &self,
         parts: &Parts,
-        body: Lingering<B>,
-        record: &mut Record,
-    ) -> ApiResult<Reply>
-    where
-        B: Body<Data = Bytes> + Unpin + Send + 'static,
-        B::Error: Send,
-    {
+        body: IncomingBody,
+        exchange: &mut Exchange,
+    ) -> ApiResult<Reply> {
         if let Some(reply) = self.health.answer(parts).await {
-            record.about("HealthCheck", &Target::Service);
+            describe(exchange, "HealthCheck", &Target::Service);
             return reply;
         }
         let now = self.shared.config.runtime.clock.now();
-        let admitted = request_checks::check(parts, now, &self.policy);
-        record.phases.gate = record.elapsed();
-        let admitted = admitted?;
-        record.about(admitted.operation.name(), &admitted.target);
-        let verified = self.verifier.verify(parts, &admitted).await;
-        record.phases.auth = record.elapsed();
-        let (principal, secret) = verified?;
-        let wire = body.into_authenticated_wire();
-        // Only now: a stranger takes no place, none in the queue for one, and slows no repair down.
-        let foreground = self.shared.config.engine.throttle().foreground();
-        let place = self.admit().await;
-        record.phases.wait = record.elapsed();
-        record.admit(place?, foreground);
+        let admitted = request_checks::check(parts, now, &self.policy)?;
+        exchange.mark_checked();
+        describe(exchange, admitted.operation.name(), &admitted.target);
+        let (principal, secret) = self.verifier.verify(parts, &admitted).await?;
+        exchange.admit(Some(principal.account)).await.map_err(|_| Code::SlowDown)?;
+        let wire = body.map_err(|_| Broken).boxed_unsync();
         misdirected::check_buckets(&self.shared.config, &principal, &admitted).await?;
         let operation = admitted.operation;
-        let call = self.call(admitted, principal, &secret, wire);
+        let call = self.call(admitted, principal, &secret, wire, *exchange.info());
         let place = self.shared.pages.place_for(operation).await?;
         let mut reply = match operation.run(call).await {
             Err(error) if error.code() == Code::StorageFull => {
@@ -180,6 +143,7 @@ impl Service {
         principal: tenancy::Principal,
         secret: &tenancy::Secret,
         wire: Wire,
+        info: RequestInfo,
     ) -> Call {
         let Admitted { target, query, headers, claim, payload, body_len, .. } = admitted;
         let config = &self.shared.config;
@@ -191,30 +155,11 @@ impl Service {
         Call {
             shared: self.shared.clone(),
             principal,
+            info,
             target,
             query,
             headers,
             body: Mutex::new(body),
-        }
-    }
-
-    /// A place among the requests under way. Nothing of a body has been read by then.
-    async fn admit(&self) -> ApiResult<OwnedSemaphorePermit> {
-        if let Ok(permit) = self.places.clone().try_acquire_owned() {
-            return Ok(permit);
-        }
-        let limits = &self.shared.config.limits;
-        let waiting = Waiting::begin(&self.waiting);
-        if waiting.before >= limits.max_in_flight {
-            return Err(Code::SlowDown.into());
-        }
-        tokio::select! {
-            permit = self.places.clone().acquire_owned() => {
-                permit.map_err(|_| Code::ServiceUnavailable.into())
-            }
-            () = self.shared.config.runtime.clock.sleep(limits.admission_wait) => {
-                Err(Code::SlowDown.into())
-            }
         }
     }
 
@@ -238,43 +183,15 @@ impl Service {
         reply
     }
 
-    fn finish(&self, reply: Reply, mut record: Record) -> Response<Sending> {
+    fn finish(&self, reply: Reply) -> Response<ReplyBody> {
         let Reply { status, mut headers, body } = reply;
-        let timing = record.answered();
         headers.insert(header::SERVER, SERVER);
-        for (name, value) in [
-            (REQUEST_ID, record.request_id()),
-            (HOST_ID, self.host_id.as_str()),
-            (SERVER_TIMING, timing.as_str()),
-        ] {
-            if let Ok(value) = HeaderValue::from_str(value) {
-                headers.insert(name, value);
-            }
+        if let Ok(host_id) = HeaderValue::from_str(&self.host_id) {
+            headers.insert(HOST_ID, host_id);
         }
-        if let ReplyBody::Bytes(bytes) = &body {
-            headers.insert(header::CONTENT_LENGTH, bytes.len().into());
-        }
-        let mut response = Response::new(Sending::new(body, record));
+        let mut response = Response::new(body);
         *response.status_mut() = status;
         *response.headers_mut() = headers;
         response
-    }
-}
-
-/// Counts a request that waits for a place.
-struct Waiting<'s> {
-    count: &'s AtomicUsize,
-    before: usize,
-}
-
-impl<'s> Waiting<'s> {
-    fn begin(count: &'s AtomicUsize) -> Self {
-        Self { count, before: count.fetch_add(1, Ordering::Relaxed) }
-    }
-}
-
-impl Drop for Waiting<'_> {
-    fn drop(&mut self) {
-        self.count.fetch_sub(1, Ordering::Relaxed);
     }
 }

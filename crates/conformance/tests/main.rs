@@ -20,6 +20,7 @@ mod migration;
 mod network;
 mod outside;
 mod reencode;
+mod request_pipeline;
 mod survival;
 mod tables;
 mod traces;

@@ -1,20 +1,18 @@
-//! Whole bodies in memory, within a budget: anybody who can reach a listener can send one.
+//! Reads whole bodies into memory, within a budget: any client that reaches a listener can send one.
 
-use std::convert::Infallible;
-use std::pin::{Pin, pin};
+use std::pin::pin;
 use std::sync::Arc;
-use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use http_body::{Body, Frame, SizeHint};
-use http_body_util::{BodyExt as _, Full};
+use http_body::Body;
+use http_body_util::BodyExt as _;
 use runtime::Clock;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 const KIB: usize = 1024;
 
-/// Memory that requests share: whoever wants some when there is none waits, and is turned away after a while.
+/// Memory that requests share. A request waits for its share, for a limited time.
 #[derive(Clone)]
 pub struct Budget {
     clock: Arc<dyn Clock>,
@@ -23,7 +21,7 @@ pub struct Budget {
     wait: Duration,
 }
 
-/// There was no memory for too long.
+/// No memory or no place became free in time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("too many requests at once")]
 pub struct Busy;
@@ -33,7 +31,7 @@ pub struct Busy;
 pub struct Share(Option<OwnedSemaphorePermit>);
 
 impl Budget {
-    /// So many bytes; nobody waits longer than `wait` for a part of them.
+    /// A budget of `bytes`, for which a request waits at most `wait`.
     pub fn new(bytes: usize, clock: Arc<dyn Clock>, wait: Duration) -> Self {
         Self { clock, free: Arc::new(Semaphore::new(bytes.div_ceil(KIB))), wait }
     }
@@ -71,6 +69,13 @@ impl Share {
         Ok(())
     }
 
+    /// Ties the share to `bytes`: the surplus returns now, and the rest when the bytes are dropped.
+    pub fn attach(mut self, bytes: impl Into<Bytes>) -> Bytes {
+        let bytes = bytes.into();
+        self.shrink(bytes.len());
+        Bytes::from_owner(Held { bytes, _memory: self })
+    }
+
     fn bytes(&self) -> usize {
         self.0.as_ref().map_or(0, OwnedSemaphorePermit::num_permits) * KIB
     }
@@ -83,11 +88,7 @@ impl Share {
     }
 }
 
-/// A reply, and the memory that it takes until it has been sent.
-#[derive(Debug, Default)]
-pub struct Reply(Full<Bytes>);
-
-/// Bytes and their memory. They go together: whoever sends them has no body any more, but the bytes.
+/// Bytes that own their memory: hyper keeps the bytes longer than the body that yielded them.
 struct Held {
     bytes: Bytes,
     _memory: Share,
@@ -96,35 +97,6 @@ struct Held {
 impl AsRef<[u8]> for Held {
     fn as_ref(&self) -> &[u8] {
         &self.bytes
-    }
-}
-
-impl Reply {
-    /// These bytes, which take a part of `held`.
-    pub fn new(bytes: impl Into<Bytes>, mut held: Share) -> Self {
-        let bytes = bytes.into();
-        held.shrink(bytes.len());
-        Self(Full::new(Bytes::from_owner(Held { bytes, _memory: held })))
-    }
-}
-
-impl Body for Reply {
-    type Data = Bytes;
-    type Error = Infallible;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, Infallible>>> {
-        Pin::new(&mut self.0).poll_frame(cx)
-    }
-
-    fn is_end_stream(&self) -> bool {
-        self.0.is_end_stream()
-    }
-
-    fn size_hint(&self) -> SizeHint {
-        self.0.size_hint()
     }
 }
 
@@ -140,6 +112,9 @@ pub enum BodyError {
     /// It took too long.
     #[error("the body did not arrive in time")]
     Late,
+    /// It declares gzip and cannot be decoded.
+    #[error("the body is not valid gzip")]
+    Gzip,
     /// There is no memory for it.
     #[error(transparent)]
     Busy(#[from] Busy),
@@ -191,6 +166,9 @@ where
 
 #[cfg(test)]
 mod tests {
+    use std::convert::Infallible;
+
+    use http_body::Frame;
     use http_body_util::StreamBody;
     use runtime::RealClock;
 
@@ -206,9 +184,7 @@ mod tests {
         assert_eq!((whole.len(), held.bytes()), (3000, 3 * KIB));
         let busy = receive(body(3), 5000, wait, &budget).await.err();
         assert_eq!(busy, Some(BodyError::Busy(Busy)));
-        let mut reply = Reply::new(vec![7; 1000], held);
-        let sent = reply.frame().await.expect("a frame");
-        drop(reply);
+        let sent = held.attach(vec![7; 1000]);
         assert_eq!(budget.free.available_permits(), 3);
         drop(sent);
         assert!(receive(body(3), 5000, wait, &budget).await.is_ok());

@@ -1,14 +1,22 @@
 //! The front: what every HTTP request passes before a face sees it.
 //!
 //! [`serve`] accepts, limits and drains connections. [`signature`] verifies who signed a request. [`receive`] reads a short body into memory
-//! within a [`Budget`].
+//! within a [`Budget`]. A [`Pipeline`] gives each request its id, admission, logs, metrics and trace, and hands it to a [`Face`].
 
 mod bodies;
+mod gzip;
 mod idle;
 mod listener;
+mod pipeline;
 pub mod signature;
 pub mod tls;
 
-pub use bodies::{BodyError, Budget, Busy, Reply, Share, receive};
+pub use bodies::{BodyError, Budget, Busy, Share, receive};
+pub use gzip::decode_gzip;
 pub use idle::Idle;
 pub use listener::{HYPER_MAX_HEADERS, Limits, Listener, Peer, serve};
+pub use pipeline::{
+    ACCESS_LOG_TARGETS, Api, BrokenBody, Exchange, Face, IncomingBody, IncompleteReply, IpRange,
+    IpRangeError, OutgoingBody, Pipeline, PipelineConfig, ReplyBody, RequestId, RequestInfo,
+    TrustedProxies,
+};

@@ -62,12 +62,12 @@ fn start_again() -> std::io::Error {
 fn run(command: Command) -> anyhow::Result<ExitCode> {
     match command {
         Command::Dev(args) => {
-            let traces = traces::start_log(&args.server);
+            let traces = traces::start_log(&args.server)?;
             let config = ServerConfig::dev(args)?;
             run_server(server::run(config, traces))?;
         }
         Command::Serve(args) => {
-            let traces = traces::start_log(&args.server);
+            let traces = traces::start_log(&args.server)?;
             if args.machine.is_all() {
                 run_server(together::run(args, traces))?;
             } else {
@@ -76,7 +76,7 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
             }
         }
         Command::Init(args) => {
-            let traces = traces::start_log(&args.server);
+            let traces = traces::start_log(&args.server)?;
             let config = ServerConfig::init(args)?;
             run_server(server::run(config, traces))?;
         }
@@ -112,6 +112,7 @@ fn run_server(server: impl Future<Output = anyhow::Result<()>>) -> anyhow::Resul
         .context("the system gives no threads")?;
     let served = runtime.block_on(server);
     runtime.shutdown_timeout(END_PATIENCE);
+    logging::finish();
     served
 }
 

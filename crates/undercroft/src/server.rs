@@ -286,7 +286,6 @@ async fn serve_engine(
     }
     let installed = || MetricsHandle::install(VERSION);
     let metrics = config.metrics.clone().map_or_else(installed, Ok)?;
-    api_s3::describe_metrics();
     let throttle = engine.throttle().clone();
     let (tables, table_workers) = tables::engine(cluster, runtime, &secrets, throttle);
     let listeners = Listeners::bind(config, start, tables.is_some(), admin).await?;
@@ -605,6 +604,7 @@ fn s3_config(
         domains: config.domains.clone(),
         signature_version_2: config.signature_version_2,
         health,
+        trusted_proxies: config.trusted_proxies.clone(),
         runtime: runtime.clone(),
         limits: S3Limits {
             max_connections: process::connections_max(),

@@ -4,11 +4,12 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use api_admin::{Body, Operator};
+use api_admin::Operator;
 use api_documents::{TablesConfig, TablesFace};
 use api_dynamodb::{Config, Limits, Service};
 use api_s3::S3Config;
-use front::Listener;
+use front::{Listener, Pipeline, PipelineConfig};
+use futures::future::BoxFuture;
 use host::cluster::Cluster;
 use host::keyring::Secrets;
 use host::metadata::{Foreign, MetadataUrl};
@@ -83,13 +84,8 @@ pub(crate) async fn bind(
     }
 }
 
-/// What the faces are made of.
-pub(crate) struct Faces {
-    dynamodb: Service,
-    plain: TablesFace,
-    throttle: Arc<Throttle>,
-    runtime: Runtime,
-}
+/// The two faces of tables, behind one pipeline.
+pub(crate) struct Faces(Pipeline);
 
 impl Faces {
     /// Over this engine, for those who may use S3, too.
@@ -100,7 +96,6 @@ impl Faces {
         operator: Arc<dyn Operator>,
     ) -> Self {
         let S3Config { gate, credentials, runtime, .. } = s3;
-        let throttle = s3.engine.throttle().clone();
         let dynamodb = Service::new(Config {
             engine: engine.clone(),
             gate: gate.clone(),
@@ -119,12 +114,19 @@ impl Faces {
             runtime: runtime.clone(),
             version: env!("CARGO_PKG_VERSION"),
         });
-        Self { dynamodb, plain, throttle, runtime: runtime.clone() }
+        let pipeline = PipelineConfig {
+            // The faces' memory budgets are the tighter limit. This one bounds the streams of HTTP/2.
+            max_in_flight: process::connections_max(),
+            throttle: Some(s3.engine.throttle().clone()),
+            slow_request: config.slow_request,
+            trusted_proxies: config.trusted_proxies.clone(),
+            ..PipelineConfig::new(runtime.clone())
+        };
+        Self(Pipeline::new(plain, pipeline).with_face(dynamodb))
     }
 
     /// Serves until `stopped`, then lets requests end.
-    pub(crate) async fn serve(self, listener: Listener, stopped: impl Future<Output = ()>) {
-        let Self { dynamodb, plain, throttle, runtime } = self;
+    pub(crate) async fn serve(self, listener: Listener, stopped: BoxFuture<'static, ()>) {
         let limits = front::Limits {
             max_connections: process::connections_max(),
             max_head_bytes: 64 * 1024,
@@ -133,32 +135,7 @@ impl Faces {
             write_idle: Duration::from_secs(60),
             drain: Duration::from_secs(8),
         };
-        let answer = move |request, _peer| {
-            let (dynamodb, plain) = (dynamodb.clone(), plain.clone());
-            // Background work stands back meanwhile.
-            let foreground = throttle.foreground();
-            async move {
-                let reply = answer(dynamodb, plain, request).await;
-                drop(foreground);
-                reply
-            }
-        };
-        front::serve(listener, limits, runtime.clock, TOO_MANY, answer, stopped).await;
-    }
-}
-
-/// DynamoDB's requests say what they want in a header of their own.
-async fn answer<B>(
-    dynamodb: Service,
-    plain: TablesFace,
-    request: http::Request<B>,
-) -> http::Response<Body>
-where
-    B: http_body::Body<Data = bytes::Bytes> + Send,
-{
-    match Service::is_for(request.headers()) {
-        true => dynamodb.handle(request).await.map(Body::new),
-        false => plain.handle(request).await,
+        self.0.serve(listener, limits, TOO_MANY, stopped).await;
     }
 }
 

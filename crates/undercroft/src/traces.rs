@@ -1,14 +1,15 @@
-//! What operators may learn of single requests: traces, sent to a collector, and which of them are slow.
+//! Options about single requests: the access log, the slow log, traces, and the proxies that name their clients.
 
 use std::time::Duration;
 
 use clap::Args;
+use front::IpRange;
 use host::cluster::Cluster;
 use otlp::{Endpoint, EndpointError, Exporter, Exporting, Service};
 use runtime::Runtime;
 
 use crate::cli::{ServerArgs, time};
-use crate::logging;
+use crate::logging::{self, AccessLog};
 
 /// The variable by which all programs of a machine are told of its collector.
 const STANDARD_VARIABLE: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";
@@ -16,7 +17,7 @@ const STANDARD_VARIABLE: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";
 /// Options about single requests.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct TraceArgs {
-    /// Sends a trace of each S3 request to this OpenTelemetry collector, by OTLP over HTTP: http://HOST:4318. There are
+    /// Sends a trace of each request to this OpenTelemetry collector, by OTLP over HTTP: http://HOST:4318. There are
     /// no traces without. [default: what OTEL_EXPORTER_OTLP_ENDPOINT says]
     #[arg(long, value_name = "URL", env = "UNDERCROFT_OTLP_ENDPOINT")]
     otlp_endpoint: Option<Endpoint>,
@@ -39,6 +40,18 @@ pub(crate) struct TraceArgs {
         value_parser = time
     )]
     pub(crate) slow_request: Duration,
+    /// Where the line for each request goes: stderr, stdout, off, or the path of a file. Rename the file to rotate it.
+    #[arg(long, value_name = "WHERE", env = "UNDERCROFT_ACCESS_LOG", default_value = "stderr")]
+    access_log: AccessLog,
+    /// The address or CIDR range of a proxy whose X-Forwarded-For and X-Forwarded-Proto name the client and its scheme.
+    /// Repeatable, or with commas. The server ignores these headers from all other peers.
+    #[arg(
+        long = "trusted-proxy",
+        value_name = "RANGE",
+        env = "UNDERCROFT_TRUSTED_PROXY",
+        value_delimiter = ','
+    )]
+    pub(crate) trusted_proxies: Vec<IpRange>,
 }
 
 impl TraceArgs {
@@ -52,17 +65,20 @@ impl TraceArgs {
     }
 }
 
-/// Starts the log, and traces beside it if they are wanted: what will send them.
-pub(crate) fn start_log(args: &ServerArgs) -> Option<Exporter> {
+/// Starts the log, and returns the exporter of traces if they are configured.
+///
+/// # Errors
+/// When the access log cannot be opened.
+pub(crate) fn start_log(args: &ServerArgs) -> anyhow::Result<Option<Exporter>> {
     let endpoint = args.traces.endpoint();
     let traces = |endpoint| otlp::traces(endpoint, args.traces.trace_sample, Runtime::real());
     let (spans, exporter) = endpoint.clone().ok().flatten().map(traces).unzip();
-    logging::start(args.log_format, args.log_level, spans);
+    logging::start(args.log_format, args.log_level, &args.traces.access_log, spans)?;
     if let Err(error) = endpoint {
         // It was said to all programs: no reason for one not to start.
         tracing::warn!("no traces are sent, {STANDARD_VARIABLE} is of no use here: {error}");
     }
-    exporter
+    Ok(exporter)
 }
 
 /// Begins to send traces, in the name of this machine.

@@ -3,7 +3,7 @@
 use super::*;
 
 /// A service whose table has a stream, and the ARN of the stream.
-async fn with_stream() -> (Service, Json) {
+async fn with_stream() -> (Pipeline, Json) {
     let service = with_music().await;
     let stream = json!({ "StreamEnabled": true, "StreamViewType": "KEYS_ONLY" });
     let update = json!({ "TableName": "Music", "StreamSpecification": stream });
@@ -11,7 +11,7 @@ async fn with_stream() -> (Service, Json) {
     (service, updated["TableDescription"]["LatestStreamArn"].clone())
 }
 
-async fn put(service: &Service, artist: &str, title: &str) {
+async fn put(service: &Pipeline, artist: &str, title: &str) {
     let put = json!({ "TableName": "Music", "Item": song(artist, title) });
     fine(service, "PutItem", put).await;
 }

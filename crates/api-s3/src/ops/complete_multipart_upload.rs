@@ -1,6 +1,6 @@
 //! CompleteMultipartUpload.
 
-use http::{HeaderMap, HeaderValue, header};
+use http::{HeaderMap, header};
 use objects::{ChecksumAlgorithm, ChecksumValue, CompleteRequest, CompletedPart};
 use tenancy::action::PutObject;
 use types::{PartNumber, limits};
@@ -52,10 +52,7 @@ pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
 /// Where the client can get the object: at the address that it used itself.
 fn location(call: &Call) -> ApiResult<String> {
     let host = only_header(&call.headers, header::HOST.as_str())?.unwrap_or_default();
-    // TLS ends at a proxy, which says so.
-    let proxied = call.headers.get("x-forwarded-proto").map(HeaderValue::as_bytes);
-    let is_tls = proxied.is_some_and(|scheme| scheme.eq_ignore_ascii_case(b"https"));
-    let scheme = if is_tls { "https" } else { "http" };
+    let scheme = if call.info.is_secure { "https" } else { "http" };
     let domains = Domains::new(&call.shared.config.domains);
     let names_bucket = matches!(Target::resolve(host, "/", &domains), Ok(Target::Bucket(_)));
     let key = encode_url(call.key()?.as_str());

@@ -24,7 +24,7 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     let result = result.map_err(|error| mapping::get(error, range_text(&call.headers)))?;
     let mut reply = described(&call, &result.info, overrides);
     let len = result.info.range.end.saturating_sub(result.info.range.start);
-    reply.body = ReplyBody::Stream(result.body, len);
+    reply.body = ReplyBody::stream(result.body, len);
     Ok(reply)
 }
 

@@ -104,6 +104,7 @@ impl Server {
             domains: vec!["localhost".to_owned()],
             signature_version_2: true,
             health: Arc::new(|| Box::pin(async { true })),
+            trusted_proxies: "127.0.0.1".parse().into_iter().collect(),
             runtime,
             limits,
         };

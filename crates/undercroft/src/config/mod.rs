@@ -92,6 +92,8 @@ pub(crate) struct ServerConfig {
     pub(crate) keep_free: KeepFree,
     /// See [`crate::traces::TraceArgs::slow_request`].
     pub(crate) slow_request: Duration,
+    /// See [`crate::traces::TraceArgs::trusted_proxies`].
+    pub(crate) trusted_proxies: front::TrustedProxies,
 }
 
 impl ServerConfig {
@@ -193,6 +195,7 @@ impl ServerConfig {
             repair_after: server.repair_after,
             keep_free: server.keep_free,
             slow_request: server.traces.slow_request,
+            trusted_proxies: server.traces.trusted_proxies.into_iter().collect(),
         })
     }
 }

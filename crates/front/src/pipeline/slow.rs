@@ -1,17 +1,16 @@
-//! The slow-request log: which requests were slow by the server's doing, and how many lines that may take.
+//! The slow log's policy: which requests count as slow, and how many lines they may take.
 
 use std::time::Duration;
 
 use parking_lot::Mutex;
 
-/// What a request may move in a second beyond its allowance: a body that goes faster than this is long, not slow.
+/// The threshold grows by 1 s for this many bytes transferred.
 const BYTES_PER_SECOND: f64 = (64_u64 << 20) as f64;
-/// When everything is slow, so many lines a second say it as well as all would.
+/// When every request is slow, a few lines a second show it.
 const LINES_PER_SECOND: u32 = 10;
 
-/// Decides what is told.
-pub(crate) struct SlowLog {
-    allowance: Duration,
+pub(super) struct SlowLog {
+    threshold: Duration,
     written: Mutex<Written>,
 }
 
@@ -23,22 +22,21 @@ struct Written {
 }
 
 impl SlowLog {
-    /// Of requests that take the server longer than `allowance`; of none when that is 0.
-    pub(crate) fn new(allowance: Duration) -> Self {
-        Self { allowance, written: Mutex::default() }
+    /// A threshold of 0 turns the log off.
+    pub(super) fn new(threshold: Duration) -> Self {
+        Self { threshold, written: Mutex::default() }
     }
 
-    /// Whether a request was slow that took the server `took` and moved so many bytes.
-    pub(crate) fn is_slow(&self, took: Duration, bytes: u64) -> bool {
-        // Most requests end here.
-        if took <= self.allowance || self.allowance.is_zero() {
+    /// Whether a request that transferred `bytes` in `server_time` was slow.
+    pub(super) fn is_slow(&self, server_time: Duration, bytes: u64) -> bool {
+        if server_time <= self.threshold || self.threshold.is_zero() {
             return false;
         }
-        took - self.allowance > Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND)
+        server_time - self.threshold > Duration::from_secs_f64(bytes as f64 / BYTES_PER_SECOND)
     }
 
-    /// Whether a line may be written `now` (on the monotonic clock), and then how many were left out before it.
-    pub(crate) fn line(&self, now: Duration) -> Option<u64> {
+    /// Grants a line at monotonic time `now`, and returns how many were refused since the last one.
+    pub(super) fn line(&self, now: Duration) -> Option<u64> {
         let mut written = self.written.lock();
         if written.second != now.as_secs() {
             (written.second, written.lines) = (now.as_secs(), 0);

@@ -1,0 +1,113 @@
+//! Authenticates a request, admits it and receives its body.
+
+use std::time::Duration;
+
+use bytes::Bytes;
+use front::signature::{Claim, Scope, SignatureError};
+use front::{BodyError, Exchange, IncomingBody, Share, decode_gzip, receive};
+use http::header;
+use http::request::Parts;
+use tables::Failure;
+use tenancy::account::Tenant;
+use tenancy::{Principal, Refusal};
+
+use crate::problem::Problem;
+use crate::service::Shared;
+
+/// Longest body: an item has at most 400 KB, and JSON may take six bytes for one.
+const BODY_MAX_BYTES: usize = 3 << 20;
+const BODY_WAIT: Duration = Duration::from_secs(60);
+const SERVICE: &str = "dynamodb";
+
+/// The authenticated sender of a request.
+pub(crate) enum Caller {
+    Tenant(Principal),
+    Operator,
+}
+
+impl Caller {
+    async fn admit(&self, exchange: &mut Exchange) -> Result<(), BodyError> {
+        let tenant = match self {
+            Self::Tenant(principal) => Some(principal.account),
+            Self::Operator => None,
+        };
+        Ok(exchange.admit(tenant).await?)
+    }
+}
+
+impl Shared {
+    /// The caller and the decoded body. The body of an unknown key or token is not read.
+    pub(crate) async fn receive(
+        &self,
+        head: &Parts,
+        body: IncomingBody,
+        exchange: &mut Exchange,
+    ) -> Result<(Caller, Bytes, Share), Problem> {
+        let authorization = head.headers.get(header::AUTHORIZATION);
+        let token = authorization.and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
+        let (caller, received) = match token {
+            Some(token) => {
+                let caller = self.bearer(token)?;
+                caller.admit(exchange).await?;
+                (caller, receive(body, BODY_MAX_BYTES, BODY_WAIT, &self.memory).await?)
+            }
+            None => {
+                let (caller, received) = self.signer(head, body).await?;
+                caller.admit(exchange).await?;
+                (caller, received)
+            }
+        };
+        let (body, held) =
+            decode_gzip(&head.headers, received, BODY_MAX_BYTES, &self.memory).await?;
+        Ok((caller, body, held))
+    }
+
+    fn bearer(&self, token: &str) -> Result<Caller, Problem> {
+        match self.config.credentials.find_token(token) {
+            Some(key) => Ok(Caller::Tenant(key.principal())),
+            None if self.is_operator(token) => Ok(Caller::Operator),
+            None => Err(Problem::unauthorized("this token is unknown")),
+        }
+    }
+
+    /// Receives the body, which the signature covers, and verifies the signature.
+    async fn signer(
+        &self,
+        head: &Parts,
+        body: IncomingBody,
+    ) -> Result<(Caller, (Bytes, Share)), Problem> {
+        let config = &self.config;
+        let (scope, now) =
+            (Scope { region: &config.region, service: SERVICE }, config.runtime.clock.now());
+        let unsigned = |error: SignatureError| {
+            Problem::unauthorized(&format!(
+                "{error} (or show a token: Authorization: Bearer TOKEN)"
+            ))
+        };
+        let claim = Claim::read(&head.headers, scope, now).map_err(unsigned)?;
+        let key = config.credentials.find(claim.access_key());
+        let key = key.ok_or_else(|| Problem::unauthorized("this access key is unknown"))?;
+        let (body, held) = receive(body, BODY_MAX_BYTES, BODY_WAIT, &self.memory).await?;
+        claim.verify(head, &body, &key.secret, &self.signing_keys).map_err(unsigned)?;
+        Ok((Caller::Tenant(key.principal()), (body, held)))
+    }
+
+    /// The caller, if it is this tenant.
+    pub(crate) async fn principal(
+        &self,
+        caller: Caller,
+        tenant: &str,
+    ) -> Result<Principal, Problem> {
+        let Caller::Tenant(principal) = caller else {
+            let message = "operators make and remove tenants; what a tenant has is its own";
+            return Err(Problem::denied(message));
+        };
+        let tenant: Tenant =
+            tenant.parse().map_err(|error| Problem::invalid(&format!("{error}")))?;
+        match self.config.gate.is_tenant(&principal, &tenant).await {
+            Ok(()) => Ok(principal),
+            Err(Refusal::Kv(error)) => Err(Failure::from(error).into()),
+            Err(refusal) => Err(Problem::denied(&refusal.to_string())),
+        }
+    }
+}

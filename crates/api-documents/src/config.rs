@@ -1,0 +1,29 @@
+//! What the face is made of.
+
+use std::sync::Arc;
+
+use runtime::Runtime;
+use tables::engine::Engine;
+use tenancy::{Credentials, Gate};
+
+use crate::tenants::Operator;
+
+/// What the face is made of.
+pub struct TablesConfig {
+    /// Where the tables are.
+    pub engine: Engine,
+    /// Who may do what.
+    pub gate: Gate,
+    /// The access keys that may be used.
+    pub credentials: Credentials,
+    /// Makes and removes tenants.
+    pub operator: Arc<dyn Operator>,
+    /// The region that requests must be signed for, and the place in resource ids.
+    pub region: String,
+    /// The service in resource ids: `rid:SERVICE:tenant:region:table:name`.
+    pub rid_service: String,
+    /// Clock.
+    pub runtime: Runtime,
+    /// Of the program.
+    pub version: &'static str,
+}

@@ -1,0 +1,186 @@
+//! Routes a request to its operation.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use front::signature::SigningKeys;
+use front::{Api, Budget, Exchange, Face, IncomingBody, Share};
+use futures::future::BoxFuture;
+use http::request::Parts;
+use http::{Method, Request, StatusCode, header};
+use tenancy::action::Action;
+use tenancy::{Authorized, TableRef};
+use tokio::sync::Semaphore;
+
+use crate::caller::Caller;
+use crate::config::TablesConfig;
+use crate::entries::Act;
+use crate::problem::{Problem, unknown, wrong_method};
+use crate::reply::{Response, reply, reply_html, reply_json};
+use crate::request::{Given, Place, decode, table_name};
+use crate::{document, routes};
+
+/// Memory for bodies, and how long a request waits for its share.
+const MEMORY_BYTES: usize = 128 << 20;
+const MEMORY_WAIT: Duration = Duration::from_secs(10);
+/// Most writes that are answered before they are durable. Further ones are answered afterwards.
+const ASYNC_MAX: usize = 1024;
+
+/// The documents face. A clone is another handle of the same.
+#[derive(Clone)]
+pub struct TablesFace(Arc<Shared>);
+
+/// What all requests share.
+pub(crate) struct Shared {
+    pub(crate) config: TablesConfig,
+    pub(crate) memory: Budget,
+    pub(crate) signing_keys: SigningKeys,
+    unfinished: Arc<Semaphore>,
+}
+
+impl Face for TablesFace {
+    fn api(&self) -> Api {
+        Api::Documents
+    }
+
+    fn answer<'a>(
+        &'a self,
+        request: Request<IncomingBody>,
+        exchange: &'a mut Exchange,
+    ) -> BoxFuture<'a, Response> {
+        Box::pin(async move {
+            self.run(request, exchange).await.unwrap_or_else(|problem| {
+                exchange.set_error_code(problem.error);
+                problem.reply()
+            })
+        })
+    }
+}
+
+impl TablesFace {
+    /// Over that configuration.
+    pub fn new(config: TablesConfig) -> Self {
+        let memory = Budget::new(MEMORY_BYTES, config.runtime.clock.clone(), MEMORY_WAIT);
+        let unfinished = Arc::new(Semaphore::new(ASYNC_MAX));
+        let signing_keys = SigningKeys::default();
+        Self(Arc::new(Shared { config, memory, unfinished, signing_keys }))
+    }
+
+    async fn run(
+        &self,
+        request: Request<IncomingBody>,
+        exchange: &mut Exchange,
+    ) -> Result<Response, Problem> {
+        let (head, body) = request.into_parts();
+        if let Some(operation) = routes::operation_name(&head.method, head.uri.path()) {
+            exchange.set_operation(operation);
+        }
+        let version = self.0.config.version;
+        match (&head.method, head.uri.path()) {
+            (&Method::GET, "/") => Ok(reply_html(routes::page(version))),
+            (&Method::GET, "/openapi.json") => {
+                Ok(reply_json(StatusCode::OK, &routes::openapi(version)))
+            }
+            _ => {
+                exchange.mark_checked();
+                let (caller, body, held) = self.0.receive(&head, body, exchange).await?;
+                self.route(&head, caller, body, held).await
+            }
+        }
+    }
+
+    async fn route(
+        &self,
+        head: &Parts,
+        caller: Caller,
+        body: Bytes,
+        held: Share,
+    ) -> Result<Response, Problem> {
+        let face = &self.0;
+        let segments = head.uri.path().split('/').skip(1).map(decode);
+        let segments: Vec<String> = segments.collect::<Result<_, _>>()?;
+        let query = head.uri.query().unwrap_or_default();
+        let given = Given { query, headers: &head.headers, body: &body };
+        let names: Vec<&str> = segments.iter().map(String::as_str).collect();
+        match names.as_slice() {
+            ["v1", "tenant"] => face.tenants(&caller, &head.method, None).await,
+            ["v1", "tenant", tenant] => face.tenants(&caller, &head.method, Some(tenant)).await,
+            ["v1", "tenant", tenant, "table", rest @ ..] => {
+                let principal = face.principal(caller, tenant).await?;
+                match rest {
+                    [] => face.list_tables(&principal, &head.method, &given).await,
+                    [table] => face.table(principal, table, &head.method, &given).await,
+                    [table, "id", id @ ..] => {
+                        let place = Place { principal, table: table_name(table)? };
+                        let id: Vec<String> = id.iter().map(|&part| part.to_owned()).collect();
+                        self.entry(place, id, &head.method, &given, (body.clone(), held)).await
+                    }
+                    _ => Err(unknown(head)),
+                }
+            }
+            _ => Err(unknown(head)),
+        }
+    }
+
+    async fn entry(
+        &self,
+        place: Place,
+        id: Vec<String>,
+        method: &Method,
+        given: &Given<'_>,
+        (body, held): (Bytes, Share),
+    ) -> Result<Response, Problem> {
+        let act = match *method {
+            Method::GET | Method::HEAD if id.is_empty() => {
+                return self.0.list_entries(&place, given).await;
+            }
+            Method::GET | Method::HEAD => {
+                return self.0.read_entry(&place, &id, given.headers).await;
+            }
+            Method::PUT if !id.is_empty() => Act::Put,
+            Method::POST if !id.is_empty() => Act::Merge,
+            Method::DELETE if !id.is_empty() => Act::Delete,
+            _ => return Err(wrong_method(method)),
+        };
+        let is_async = match given.query("durability") {
+            None => false,
+            Some("async") => true,
+            Some(_) => return Err(Problem::invalid("durability is async, or left out")),
+        };
+        let is_conditional = [header::IF_MATCH, header::IF_NONE_MATCH];
+        if is_async && is_conditional.iter().any(|name| given.headers.contains_key(name)) {
+            return Err(Problem::invalid(
+                "a write that is answered before it is made cannot be conditional",
+            ));
+        }
+        let unfinished = is_async.then(|| self.0.unfinished.clone().try_acquire_owned().ok());
+        match unfinished.flatten() {
+            Some(permit) => {
+                let (face, headers) = (self.0.clone(), given.headers.clone());
+                // Report the errors that need no write before answering.
+                face.config.engine.known_table(face.may(&place)).await?;
+                if act != Act::Delete {
+                    document::parse(&body).map_err(|error| Problem::invalid(&error.to_string()))?;
+                }
+                tokio::spawn(async move {
+                    let given = Given { query: "", headers: &headers, body: &body };
+                    if let Err(problem) = face.write_entry(&place, &id, act, &given).await {
+                        let (table, message) = (&place.table, problem.message);
+                        tracing::warn!(%table, message, "a write failed after it was answered");
+                    }
+                    drop((permit, held));
+                });
+                Ok(reply(StatusCode::ACCEPTED, None))
+            }
+            None => self.0.write_entry(&place, &id, act, given).await,
+        }
+    }
+}
+
+impl Shared {
+    /// That the caller may do `A` to the table.
+    pub(crate) fn may<A: Action<Resource = TableRef>>(&self, place: &Place) -> Authorized<A> {
+        self.config.gate.table(&place.principal, place.table.clone())
+    }
+}

@@ -1,0 +1,257 @@
+//! One request from its head to the last byte of its reply.
+
+use std::borrow::Cow;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use http::request::Parts;
+use http::{HeaderValue, StatusCode};
+use runtime::{Clock, SPANS};
+use tracing::Span;
+use tracing::field::Empty;
+use types::AccountId;
+
+use super::admission::{Admission, Ticket};
+use super::face::Api;
+use super::incoming::Meter;
+use super::logs::{self, Summary, milliseconds};
+use super::metrics::FaceMetrics;
+use super::request_id::RequestId;
+use super::slow::SlowLog;
+use super::timing::{Marks, Phases};
+use crate::bodies::Busy;
+
+/// What the pipeline knows of a request before a face reads it.
+#[derive(Clone, Copy, Debug)]
+pub struct RequestInfo {
+    /// The request's id.
+    pub id: RequestId,
+    /// The client's address: the peer's, or the one that trusted proxies report. IPv4 is never mapped into IPv6.
+    pub client: IpAddr,
+    /// Whether the client used TLS, to this server or to a trusted proxy.
+    pub is_secure: bool,
+}
+
+/// What all requests of one face share.
+pub(super) struct Instruments {
+    pub(super) api: Api,
+    pub(super) clock: Arc<dyn Clock>,
+    pub(super) admission: Arc<Admission>,
+    pub(super) metrics: FaceMetrics,
+    pub(super) slow: SlowLog,
+}
+
+/// The record of one request, which the face completes. Dropping it writes the logs and the metrics, also when the client has disconnected.
+pub struct Exchange {
+    instruments: Arc<Instruments>,
+    info: RequestInfo,
+    summary: Summary,
+    span: Span,
+    meter: Arc<Meter>,
+    started: Duration,
+    marks: Marks,
+    /// Set when the reply begins.
+    phases: Option<Phases>,
+    /// The part of the wait for the client that came before authentication.
+    client_wait_in_auth: Option<Duration>,
+    stalled_since: Option<Duration>,
+    /// Time for which the client waited for further bytes of the reply.
+    stalled: Duration,
+    _ticket: Option<Ticket>,
+}
+
+impl Exchange {
+    /// The request's id, client and scheme.
+    pub fn info(&self) -> &RequestInfo {
+        &self.info
+    }
+
+    /// The root span of the request's trace.
+    pub fn span(&self) -> &Span {
+        &self.span
+    }
+
+    /// Names the operation in metrics, logs and the trace.
+    pub fn set_operation(&mut self, operation: &'static str) {
+        self.summary.operation = operation;
+    }
+
+    /// Sets what the request names, for the logs alone: a bucket and key, or the client's own text for the operation. For documents and
+    /// the admin API it is preset to the path.
+    pub fn set_target(&mut self, target: impl Into<Cow<'static, str>>) {
+        self.summary.target = target.into();
+    }
+
+    /// Sets the API's code of the error that the face answers with.
+    pub fn set_error_code(&mut self, code: &'static str) {
+        self.summary.code = code;
+    }
+
+    /// Ends the `gate` phase: the request is well-formed, and authentication begins.
+    pub fn mark_checked(&mut self) {
+        self.marks.checked = Some(self.elapsed());
+    }
+
+    /// Waits for a place among the requests in flight, which the request keeps until its last byte. Call it once, after authentication:
+    /// an unauthenticated client then takes no place, joins no queue and slows no repair. `tenant` is `None` for an operator.
+    ///
+    /// # Errors
+    /// [`Busy`] when the queue is full or the wait runs out.
+    pub async fn admit(&mut self, tenant: Option<AccountId>) -> Result<(), Busy> {
+        self.summary.tenant = tenant;
+        self.meter.set_authenticated();
+        self.client_wait_in_auth = Some(self.meter.waited());
+        self.marks.authenticated = Some(self.elapsed());
+        self._ticket = Some(self.instruments.admission.admit().await?);
+        self.marks.admitted = Some(self.elapsed());
+        Ok(())
+    }
+
+    pub(super) fn begin(
+        instruments: Arc<Instruments>,
+        info: RequestInfo,
+        head: &Parts,
+        is_probe: bool,
+    ) -> Self {
+        instruments.metrics.begin();
+        Self {
+            info,
+            summary: Summary::new(instruments.api, head, is_probe),
+            span: if is_probe { Span::none() } else { root_span(head, info.id) },
+            meter: Arc::new(Meter::new(instruments.api, instruments.clock.clone())),
+            started: instruments.clock.monotonic(),
+            marks: Marks::default(),
+            phases: None,
+            client_wait_in_auth: None,
+            stalled_since: None,
+            stalled: Duration::ZERO,
+            _ticket: None,
+            instruments,
+        }
+    }
+
+    pub(super) fn meter(&self) -> &Arc<Meter> {
+        &self.meter
+    }
+
+    /// Records the status, and returns the value of `Server-Timing`.
+    pub(super) fn begin_reply(&mut self, status: StatusCode) -> HeaderValue {
+        self.summary.status = Some(status);
+        let phases = self.phases_until(self.elapsed());
+        self.phases.insert(phases).to_header()
+    }
+
+    /// The client could take more of the reply, and the face has nothing yet.
+    pub(super) fn begin_stall(&mut self) {
+        if self.stalled_since.is_none() {
+            self.stalled_since = Some(self.elapsed());
+        }
+    }
+
+    pub(super) fn end_stall(&mut self) {
+        if let Some(since) = self.stalled_since.take() {
+            self.stalled += self.elapsed().saturating_sub(since);
+        }
+    }
+
+    pub(super) fn count_sent(&mut self, bytes: usize) {
+        self.summary.bytes_out += bytes as u64;
+    }
+
+    /// Records that the reply cannot be completed.
+    pub(super) fn break_off(&mut self, why: &str) {
+        self.summary.is_broken = true;
+        self.span.record("error", why);
+        tracing::error!(
+            request_id = %self.info.id,
+            operation = self.summary.operation,
+            resource = ?self.summary.target,
+            why,
+            "a reply was broken off"
+        );
+    }
+
+    fn elapsed(&self) -> Duration {
+        self.instruments.clock.monotonic().saturating_sub(self.started)
+    }
+
+    fn phases_until(&self, total: Duration) -> Phases {
+        self.marks.phases(total, !self.summary.code.is_empty())
+    }
+
+    /// Logs the request if the server was slow. Waiting for the client does not count.
+    fn log_if_slow(&self, phases: Phases) {
+        let (Instruments { slow, metrics, .. }, summary) = (&*self.instruments, &self.summary);
+        let client = self.meter.waited();
+        let total = phases.total.saturating_sub(client) + self.stalled;
+        if summary.is_probe || !slow.is_slow(total, summary.bytes_in + summary.bytes_out) {
+            return;
+        }
+        metrics.count_slow(summary.operation);
+        let Some(left_out) = slow.line(self.started + summary.elapsed) else { return };
+        let client_in_auth = self.client_wait_in_auth.unwrap_or(client);
+        let auth = phases.auth.saturating_sub(client_in_auth);
+        let work = phases.work.saturating_sub(client.saturating_sub(client_in_auth));
+        let server = Phases { auth, work, total, ..phases };
+        let times = logs::SlowTimes { server, read: self.stalled, client };
+        logs::slow(&self.info, summary, &times, left_out);
+    }
+
+    fn end_span(&self, phases: Phases) {
+        let Self { span, summary, .. } = self;
+        if span.is_disabled() {
+            return;
+        }
+        span.record("otel.name", summary.operation);
+        span.record("http.request.body.size", summary.bytes_in);
+        span.record("http.response.body.size", summary.bytes_out);
+        span.record("wait_ms", milliseconds(phases.wait));
+        span.record("client_ms", milliseconds(self.meter.waited()));
+        if let Some(status) = summary.status {
+            span.record("http.response.status_code", status.as_u16());
+            if status.is_server_error() {
+                span.record("error", summary.code);
+            }
+        }
+    }
+}
+
+impl Drop for Exchange {
+    fn drop(&mut self) {
+        self.end_stall();
+        self.summary.elapsed = self.elapsed();
+        self.summary.bytes_in = self.meter.bytes();
+        let phases = self.phases.unwrap_or_else(|| self.phases_until(self.summary.elapsed));
+        self.instruments.metrics.end(&self.summary);
+        logs::access(&self.info, &self.summary);
+        self.log_if_slow(phases);
+        self.end_span(phases);
+    }
+}
+
+/// The span has no key and no path, which a collector need not see. The log has them under the same id.
+fn root_span(head: &Parts, id: RequestId) -> Span {
+    tracing::info_span!(
+        target: SPANS,
+        "request",
+        otel.kind = "server",
+        otel.name = Empty,
+        traceparent = traceparent(head),
+        http.request.method = head.method.as_str(),
+        http.request.body.size = Empty,
+        http.response.status_code = Empty,
+        http.response.body.size = Empty,
+        aws.request_id = id.as_str(),
+        aws.s3.bucket = Empty,
+        wait_ms = Empty,
+        client_ms = Empty,
+        error = Empty,
+    )
+}
+
+/// The caller's trace context. W3C Trace Context treats a repeated header as none.
+fn traceparent(head: &Parts) -> Option<&str> {
+    let mut values = head.headers.get_all("traceparent").iter();
+    values.next().filter(|_| values.next().is_none())?.to_str().ok()
+}

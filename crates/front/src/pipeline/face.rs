@@ -1,0 +1,91 @@
+//! The door between the pipeline and an API.
+
+use futures::future::BoxFuture;
+use http::request::Parts;
+use http::{HeaderName, Request, Response};
+
+use super::exchange::Exchange;
+use super::incoming::IncomingBody;
+use super::outgoing::ReplyBody;
+
+/// An API behind the pipeline: its routes, its wire forms and its error form.
+pub trait Face: Send + Sync + 'static {
+    /// The API that this face serves.
+    fn api(&self) -> Api;
+
+    /// Answers one request; an error is a reply in the API's own form.
+    ///
+    /// The face names the operation with [`Exchange::set_operation`], and calls [`Exchange::admit`] once it has authenticated the caller.
+    /// It may drop the body unread.
+    fn answer<'a>(
+        &'a self,
+        request: Request<IncomingBody>,
+        exchange: &'a mut Exchange,
+    ) -> BoxFuture<'a, Response<ReplyBody>>;
+
+    /// Whether this face takes the request from the default face of a shared listener.
+    fn claims(&self, _head: &Parts) -> bool {
+        false
+    }
+
+    /// Whether the request is a scrape or a health probe. The pipeline counts these, logs them at level debug and does not trace them.
+    /// The face answers them without admission.
+    fn is_probe(&self, _head: &Parts) -> bool {
+        false
+    }
+}
+
+/// The APIs. Each has its own log targets, request id header and `face` label.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Api {
+    /// S3.
+    S3,
+    /// DynamoDB and DynamoDB Streams.
+    DynamoDb,
+    /// JSON documents under ids.
+    Documents,
+    /// Health, metrics and the operators' API.
+    Admin,
+}
+
+impl Api {
+    /// The value of the `face` label.
+    pub(super) fn label(self) -> &'static str {
+        match self {
+            Self::S3 => "s3",
+            Self::DynamoDb => "dynamodb",
+            Self::Documents => "documents",
+            Self::Admin => "admin",
+        }
+    }
+
+    pub(super) fn request_id_header(self) -> HeaderName {
+        match self {
+            Self::S3 => const { HeaderName::from_static("x-amz-request-id") },
+            Self::DynamoDb => const { HeaderName::from_static("x-amzn-requestid") },
+            Self::Documents | Self::Admin => const { HeaderName::from_static("x-request-id") },
+        }
+    }
+
+    /// The `operation` label of a request that the face has not named.
+    pub(super) fn unknown_operation(self) -> &'static str {
+        match self {
+            Self::DynamoDb => "unknown",
+            Self::S3 | Self::Documents | Self::Admin => "Unknown",
+        }
+    }
+
+    /// Whether scripts of any web page may call the API. That is safe where every request carries its own credentials.
+    pub(super) fn allows_any_origin(self) -> bool {
+        matches!(self, Self::DynamoDb | Self::Documents)
+    }
+
+    /// Most bytes that the server discards of a refused body before authentication.
+    pub(super) fn unauthenticated_linger_bytes(self) -> u64 {
+        match self {
+            Self::S3 | Self::Admin => 8 << 20,
+            // The signature covers the body, so an oversized request is never authenticated. This is twice DynamoDB's limit.
+            Self::DynamoDb | Self::Documents => 32 << 20,
+        }
+    }
+}

@@ -1,0 +1,204 @@
+//! A request's body as it comes from the connection. It counts its bytes and the time spent waiting for them. When a face drops it unread, it
+//! discards the rest for a bounded time, so that the client sees the refusal and not a reset connection.
+
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::task::{Context, Poll};
+use std::time::Duration;
+
+use bytes::Bytes;
+use http_body::{Body, Frame, SizeHint};
+use http_body_util::BodyExt as _;
+use http_body_util::combinators::UnsyncBoxBody;
+use runtime::Clock;
+
+use super::face::Api;
+
+/// Most bytes that the server discards of an authenticated request. Many clients send the whole body before they read the answer.
+const LINGER_MAX_BYTES: u64 = types::limits::PUT_MAX_BYTES;
+/// Time allowed for a refused body, and the longest pause within it.
+const LINGER: Duration = Duration::from_secs(10);
+/// The time allowed for an authenticated request grows by 1 s for this many bytes.
+const LINGER_BYTES_PER_SECOND: u64 = 128 << 10;
+
+/// The connection failed or closed before the body ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the request's body broke off")]
+pub struct BrokenBody;
+
+/// The state that a body shares with its exchange.
+pub(super) struct Meter {
+    api: Api,
+    clock: Arc<dyn Clock>,
+    bytes: AtomicU64,
+    waited_us: AtomicU64,
+    was_polled: AtomicBool,
+    is_authenticated: AtomicBool,
+}
+
+impl Meter {
+    pub(super) fn new(api: Api, clock: Arc<dyn Clock>) -> Self {
+        Self {
+            api,
+            clock,
+            bytes: AtomicU64::new(0),
+            waited_us: AtomicU64::new(0),
+            was_polled: AtomicBool::new(false),
+            is_authenticated: AtomicBool::new(false),
+        }
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        self.bytes.load(Ordering::Relaxed)
+    }
+
+    /// Time spent waiting for the client's bytes.
+    pub(super) fn waited(&self) -> Duration {
+        Duration::from_micros(self.waited_us.load(Ordering::Relaxed))
+    }
+
+    /// Whether the face has asked the connection for bytes, which makes hyper send `100 Continue`.
+    pub(super) fn was_polled(&self) -> bool {
+        self.was_polled.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_authenticated(&self) {
+        self.is_authenticated.store(true, Ordering::Relaxed);
+    }
+}
+
+/// The body of a request. A face may drop it at any point.
+pub struct IncomingBody {
+    /// `None` after the end or an error.
+    inner: Option<UnsyncBoxBody<Bytes, BrokenBody>>,
+    expects_continue: bool,
+    meter: Arc<Meter>,
+    waiting_since: Option<Duration>,
+}
+
+impl IncomingBody {
+    pub(super) fn new<B>(body: B, expects_continue: bool, meter: Arc<Meter>) -> Self
+    where
+        B: Body<Data = Bytes> + Send + 'static,
+    {
+        let inner = (!body.is_end_stream()).then(|| body.map_err(|_| BrokenBody).boxed_unsync());
+        Self { inner, expects_continue, meter, waiting_since: None }
+    }
+
+    fn stop_waiting(&mut self) {
+        if let Some(since) = self.waiting_since.take() {
+            let waited = self.meter.clock.monotonic().saturating_sub(since);
+            self.meter.waited_us.fetch_add(waited.as_micros() as u64, Ordering::Relaxed);
+        }
+    }
+}
+
+impl Body for IncomingBody {
+    type Data = Bytes;
+    type Error = BrokenBody;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, BrokenBody>>> {
+        let this = &mut *self;
+        let Some(inner) = &mut this.inner else { return Poll::Ready(None) };
+        this.meter.was_polled.store(true, Ordering::Relaxed);
+        let Poll::Ready(frame) = Pin::new(inner).poll_frame(cx) else {
+            this.waiting_since.get_or_insert_with(|| this.meter.clock.monotonic());
+            return Poll::Pending;
+        };
+        this.stop_waiting();
+        match &frame {
+            Some(Ok(frame)) => {
+                this.meter.bytes.fetch_add(data_len(frame), Ordering::Relaxed);
+            }
+            Some(Err(_)) | None => this.inner = None,
+        }
+        Poll::Ready(frame)
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.inner.as_ref().is_none_or(Body::is_end_stream)
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        self.inner.as_ref().map_or_else(|| SizeHint::with_exact(0), Body::size_hint)
+    }
+}
+
+impl Drop for IncomingBody {
+    fn drop(&mut self) {
+        self.stop_waiting();
+        let Some(inner) = self.inner.take() else { return };
+        let is_withheld = self.expects_continue && !self.meter.was_polled();
+        if inner.is_end_stream() || is_withheld {
+            return;
+        }
+        let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
+        runtime.spawn(discard(inner, self.meter.clone()));
+    }
+}
+
+fn data_len(frame: &Frame<Bytes>) -> u64 {
+    frame.data_ref().map_or(0, Bytes::len) as u64
+}
+
+/// Reads a refused body until it ends or exceeds a limit.
+async fn discard<B: Body<Data = Bytes> + Unpin>(mut body: B, meter: Arc<Meter>) {
+    let (clock, is_authenticated) = (&*meter.clock, meter.is_authenticated.load(Ordering::Relaxed));
+    let max_bytes =
+        if is_authenticated { LINGER_MAX_BYTES } else { meter.api.unauthenticated_linger_bytes() };
+    let (began, mut read) = (clock.monotonic(), 0);
+    while read <= max_bytes {
+        let earned = if is_authenticated { read / LINGER_BYTES_PER_SECOND } else { 0 };
+        let allowed = LINGER + Duration::from_secs(earned);
+        let left = allowed.saturating_sub(clock.monotonic().saturating_sub(began));
+        if left.is_zero() {
+            return;
+        }
+        match runtime::timeout(clock, left.min(LINGER), body.frame()).await {
+            Some(Some(Ok(frame))) => read += data_len(&frame),
+            _ => return,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use futures::FutureExt as _;
+    use http_body_util::StreamBody;
+    use runtime::SimClock;
+
+    use super::*;
+
+    /// Seconds until the server drops a client that sends `bytes` each second for `seconds`, and then stalls.
+    fn dropped_after(is_authenticated: bool, bytes: usize, seconds: u64) -> Option<u64> {
+        let clock = Arc::new(SimClock::default());
+        let meter = Arc::new(Meter::new(Api::S3, clock.clone()));
+        if is_authenticated {
+            meter.set_authenticated();
+        }
+        let (client, frames) = futures::channel::mpsc::unbounded::<Result<_, BrokenBody>>();
+        let mut server = Box::pin(discard(StreamBody::new(frames), meter));
+        (0..100).find(|&second| {
+            if second < seconds {
+                let frame = Frame::data(Bytes::from(vec![0; bytes]));
+                assert!(client.unbounded_send(Ok(frame)).is_ok());
+            }
+            let has_ended = server.as_mut().now_or_never().is_some();
+            clock.advance(Duration::from_secs(1));
+            has_ended
+        })
+    }
+
+    #[test]
+    fn only_an_authenticated_client_that_keeps_sending_earns_time() {
+        assert_eq!(dropped_after(true, 256 << 10, 100), None);
+        assert_eq!(dropped_after(true, 9 << 20, 1), Some(10));
+        assert_eq!(dropped_after(true, 1, 100), Some(10));
+        assert_eq!(dropped_after(false, 256 << 10, 100), Some(10));
+        assert_eq!(dropped_after(false, 9 << 20, 1), Some(0));
+    }
+}

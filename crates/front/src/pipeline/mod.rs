@@ -1,0 +1,182 @@
+//! The request pipeline: the steps that every request takes, whichever [`Face`] answers it.
+//!
+//! The pipeline assigns the request id, resolves the client behind trusted proxies, opens the trace span and calls the face. The face routes,
+//! authenticates, calls [`Exchange::admit`] and builds the reply. The pipeline then adds the request id, `Server-Timing` and CORS headers. When the
+//! last byte has left, or the client has, it writes the access log, the slow log and the metrics.
+//!
+//! Not here: connections and TLS (`listener`), signatures (`signature`), routes, wire forms and error forms (the faces).
+
+mod admission;
+mod cors;
+mod exchange;
+mod face;
+mod incoming;
+mod logs;
+mod metrics;
+mod outgoing;
+mod proxies;
+mod request_id;
+mod slow;
+#[cfg(test)]
+mod tests;
+mod timing;
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::BoxFuture;
+use http::header::{self, HeaderName, HeaderValue};
+use http::{Method, Request, Response, Version};
+use http_body::Body;
+use runtime::{Runtime, Throttle};
+use tracing::Instrument as _;
+
+pub use exchange::{Exchange, RequestInfo};
+pub use face::{Api, Face};
+pub use incoming::{BrokenBody, IncomingBody};
+pub use logs::ACCESS_LOG_TARGETS;
+pub use outgoing::{IncompleteReply, OutgoingBody, ReplyBody};
+pub use proxies::{IpRange, IpRangeError, TrustedProxies};
+pub use request_id::RequestId;
+
+use self::metrics::FaceMetrics;
+use crate::listener::{Limits, Listener, Peer, serve};
+use admission::Admission;
+use exchange::Instruments;
+use request_id::RequestIds;
+use slow::SlowLog;
+
+const SERVER_TIMING: HeaderName = HeaderName::from_static("server-timing");
+
+/// Settings of a [`Pipeline`].
+#[derive(Clone)]
+pub struct PipelineConfig {
+    /// Clock and entropy.
+    pub runtime: Runtime,
+    /// Most requests between admission and the last byte of their reply. As many again may wait.
+    pub max_in_flight: usize,
+    /// Longest wait for admission.
+    pub admission_wait: Duration,
+    /// The throttle that slows background work while an admitted request runs.
+    pub throttle: Option<Arc<Throttle>>,
+    /// Threshold of the slow log; 0 turns it off.
+    pub slow_request: Duration,
+    /// Peers whose `X-Forwarded-For` and `X-Forwarded-Proto` count.
+    pub trusted_proxies: TrustedProxies,
+}
+
+impl PipelineConfig {
+    /// The defaults: 512 requests at once, 5 s of waiting, no throttle, a slow log from 1 s, no trusted proxy.
+    pub fn new(runtime: Runtime) -> Self {
+        Self {
+            runtime,
+            max_in_flight: 512,
+            admission_wait: Duration::from_secs(5),
+            throttle: None,
+            slow_request: Duration::from_secs(1),
+            trusted_proxies: TrustedProxies::default(),
+        }
+    }
+}
+
+/// Answers the requests of one listener. Create it after the metrics recorder is installed: it caches its handles.
+pub struct Pipeline {
+    config: PipelineConfig,
+    admission: Arc<Admission>,
+    request_ids: RequestIds,
+    default: Route,
+    others: Vec<Route>,
+}
+
+struct Route {
+    face: Box<dyn Face>,
+    instruments: Arc<Instruments>,
+}
+
+impl Route {
+    fn new(face: Box<dyn Face>, config: &PipelineConfig, admission: &Arc<Admission>) -> Self {
+        let instruments = Instruments {
+            api: face.api(),
+            clock: config.runtime.clock.clone(),
+            admission: admission.clone(),
+            metrics: FaceMetrics::new(face.api()),
+            slow: SlowLog::new(config.slow_request),
+        };
+        Self { face, instruments: Arc::new(instruments) }
+    }
+}
+
+impl Pipeline {
+    /// A pipeline in which `face` answers every request that no other face claims.
+    pub fn new(face: impl Face, config: PipelineConfig) -> Self {
+        let admission = Arc::new(Admission::new(&config));
+        let default = Route::new(Box::new(face), &config, &admission);
+        let request_ids = RequestIds::new(&*config.runtime.entropy);
+        Self { config, admission, request_ids, default, others: Vec::new() }
+    }
+
+    /// Adds a face for the requests that it [claims](Face::claims). All faces share the admission limit.
+    #[must_use]
+    pub fn with_face(mut self, face: impl Face) -> Self {
+        self.others.push(Route::new(Box::new(face), &self.config, &self.admission));
+        self
+    }
+
+    /// Serves `listener` until `shutdown`, then drains it. `too_many` is the whole HTTP reply for connections beyond the limit.
+    pub fn serve(
+        self,
+        listener: Listener,
+        limits: Limits,
+        too_many: &'static [u8],
+        shutdown: BoxFuture<'static, ()>,
+    ) -> BoxFuture<'static, ()> {
+        let (clock, pipeline) = (self.config.runtime.clock.clone(), Arc::new(self));
+        let answer = move |request, peer| {
+            let pipeline = pipeline.clone();
+            async move { pipeline.handle(request, peer).await }
+        };
+        Box::pin(serve(listener, limits, clock, too_many, answer, shutdown))
+    }
+
+    /// Answers one request of `peer`. Errors are replies, too.
+    pub async fn handle<B>(&self, request: Request<B>, peer: Peer) -> Response<OutgoingBody>
+    where
+        B: Body<Data = Bytes> + Send + 'static,
+    {
+        let (head, body) = request.into_parts();
+        let claimed = self.others.iter().find(|route| route.face.claims(&head));
+        let Route { face, instruments } = claimed.unwrap_or(&self.default);
+        let (client, is_secure) = self.config.trusted_proxies.resolve(&peer, &head.headers);
+        let info = RequestInfo { id: self.request_ids.next(), client, is_secure };
+        let mut exchange = Exchange::begin(instruments.clone(), info, &head, face.is_probe(&head));
+
+        let expects_continue =
+            head.version < Version::HTTP_2 && head.headers.contains_key(header::EXPECT);
+        let is_cross_origin =
+            instruments.api.allows_any_origin() && head.headers.contains_key(header::ORIGIN);
+        let is_head = head.method == Method::HEAD;
+        let body = IncomingBody::new(body, expects_continue, exchange.meter().clone());
+        let mut response = if is_cross_origin && let Some(reply) = cors::preflight(&head) {
+            exchange.set_operation("Preflight");
+            reply
+        } else {
+            let span = exchange.span().clone();
+            face.answer(Request::from_parts(head, body), &mut exchange).instrument(span).await
+        };
+
+        let timing = exchange.begin_reply(response.status());
+        let headers = response.headers_mut();
+        headers.insert(instruments.api.request_id_header(), info.id.to_header());
+        headers.insert(SERVER_TIMING, timing);
+        if is_cross_origin {
+            cors::allow(headers);
+        }
+        // The client got no `100 Continue`. It either withholds its body, which leaves the connection unusable, or has none: then aws-cli
+        // misreads the next reply on the connection and waits for a minute.
+        if expects_continue && !exchange.meter().was_polled() {
+            headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
+        }
+        OutgoingBody::attach(response, is_head, exchange)
+    }
+}

@@ -1,0 +1,115 @@
+//! A reply's body: of exact length, sent without copying, and measured until its last byte.
+
+use std::error::Error;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use bytes::Bytes;
+use futures::stream::BoxStream;
+use futures::{Stream, TryStreamExt as _};
+use http::{Response, header};
+use http_body::{Body, Frame, SizeHint};
+
+use super::exchange::Exchange;
+
+/// The body that a face answers with.
+#[derive(Default)]
+pub enum ReplyBody {
+    /// No body.
+    #[default]
+    Empty,
+    /// A body in memory.
+    Bytes(Bytes),
+    /// A stream, and its exact length in bytes.
+    Stream(BoxStream<'static, Result<Bytes, Box<dyn Error + Send + Sync>>>, u64),
+}
+
+impl ReplyBody {
+    /// A stream of exactly `len` bytes. An error or another length breaks the connection.
+    pub fn stream<E: Error + Send + Sync + 'static>(
+        stream: impl Stream<Item = Result<Bytes, E>> + Send + 'static,
+        len: u64,
+    ) -> Self {
+        Self::Stream(Box::pin(stream.err_into()), len)
+    }
+
+    fn len(&self) -> u64 {
+        match self {
+            Self::Empty => 0,
+            Self::Bytes(bytes) => bytes.len() as u64,
+            Self::Stream(_, len) => *len,
+        }
+    }
+}
+
+/// The reply cannot be completed, so the server breaks the connection.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("the reply could not be completed")]
+pub struct IncompleteReply;
+
+/// A [`ReplyBody`] on its way to the client. Dropping it ends the request's [`Exchange`].
+pub struct OutgoingBody {
+    body: ReplyBody,
+    exchange: Exchange,
+}
+
+impl OutgoingBody {
+    /// Declares the body's length, and leaves the body out of the reply to a HEAD request.
+    pub(super) fn attach(
+        mut response: Response<ReplyBody>,
+        is_head: bool,
+        exchange: Exchange,
+    ) -> Response<Self> {
+        let len = response.body().len();
+        if len > 0 {
+            response.headers_mut().entry(header::CONTENT_LENGTH).or_insert_with(|| len.into());
+        }
+        response.map(|body| Self { body: if is_head { ReplyBody::Empty } else { body }, exchange })
+    }
+}
+
+impl Body for OutgoingBody {
+    type Data = Bytes;
+    type Error = IncompleteReply;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, IncompleteReply>>> {
+        let Self { body, exchange } = &mut *self;
+        let (stream, left) = match body {
+            ReplyBody::Empty | ReplyBody::Stream(_, 0) => return Poll::Ready(None),
+            ReplyBody::Bytes(bytes) => {
+                let bytes = std::mem::take(bytes);
+                exchange.count_sent(bytes.len());
+                return Poll::Ready((!bytes.is_empty()).then(|| Ok(Frame::data(bytes))));
+            }
+            ReplyBody::Stream(stream, left) => (stream, left),
+        };
+        let Poll::Ready(piece) = exchange.span().in_scope(|| stream.as_mut().poll_next(cx)) else {
+            exchange.begin_stall();
+            return Poll::Pending;
+        };
+        exchange.end_stall();
+        let why = match piece {
+            Some(Ok(bytes)) if bytes.len() as u64 <= *left => {
+                *left -= bytes.len() as u64;
+                exchange.count_sent(bytes.len());
+                return Poll::Ready(Some(Ok(Frame::data(bytes))));
+            }
+            Some(Ok(_)) => "more bytes than promised".to_owned(),
+            Some(Err(error)) => error.to_string(),
+            None => "fewer bytes than promised".to_owned(),
+        };
+        exchange.break_off(&why);
+        Poll::Ready(Some(Err(IncompleteReply)))
+    }
+
+    fn is_end_stream(&self) -> bool {
+        self.body.len() == 0
+    }
+
+    fn size_hint(&self) -> SizeHint {
+        SizeHint::with_exact(self.body.len())
+    }
+}
