@@ -2,11 +2,10 @@
 
 use std::time::Duration;
 
+use control::health::{self, DriveCondition, Report};
+use control::workers::WorkerActivity;
 use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle};
 use runtime::{Progress, Worker, WorkerState};
-
-use crate::report::{DriveReport, Report};
-use crate::{health, workers};
 
 /// The recorder could not be installed: there is one already, or a bucket list is wrong.
 #[derive(Debug, thiserror::Error)]
@@ -129,10 +128,10 @@ fn record(report: &Report) {
             gauge!("undercroft_node_shards", &labels).set(drive.shards as f64);
             gauge!("undercroft_node_disk_quarantine_bytes", &labels)
                 .set(drive.quarantine_bytes as f64);
-            for state in DriveReport::STATES {
+            for (condition, state) in DriveCondition::ALL {
                 let [node, drive_id] = labels.clone();
                 let labels = [node, drive_id, ("state", state.to_owned())];
-                let value = if state == drive.state_text() { 1.0 } else { 0.0 };
+                let value = if condition == drive.condition() { 1.0 } else { 0.0 };
                 gauge!("undercroft_drive_state", &labels).set(value);
             }
         }
@@ -174,9 +173,10 @@ fn record(report: &Report) {
 
 fn record_worker(name: &'static str, state: &WorkerState) {
     use ::metrics::{counter, gauge};
-    for word in workers::ACTIVITY_WORDS {
-        let value = if word == workers::activity_word(state.activity) { 1.0 } else { 0.0 };
-        gauge!("undercroft_worker_state", "worker" => name, "state" => word).set(value);
+    for activity in WorkerActivity::ALL {
+        let value = if activity == state.activity.into() { 1.0 } else { 0.0 };
+        gauge!("undercroft_worker_state", "worker" => name, "state" => activity.as_str())
+            .set(value);
     }
     counter!("undercroft_worker_steps_total", "worker" => name).absolute(state.steps);
     counter!("undercroft_worker_errors_total", "worker" => name).absolute(state.errors);
@@ -190,19 +190,59 @@ fn record_worker(name: &'static str, state: &WorkerState) {
 
 #[cfg(test)]
 mod tests {
+    use control::health::{DriveReport, DriveState, MetadataReport, NodeReport, RedundancyReport};
+    use runtime::{Activity, Gauge};
+    use types::{DriveId, NodeId, UnixMillis};
+
     use super::*;
-    use crate::report::DriveState;
+
+    /// One drive up, one away, and a paused worker.
+    fn degraded() -> Report {
+        let drive = |id, state| DriveReport {
+            id: DriveId::new(id),
+            path: String::new(),
+            state,
+            is_refilling: false,
+            is_silent: false,
+            trouble: None,
+            capacity_bytes: 100,
+            available_bytes: 50,
+            room_bytes: 45,
+            missing_bytes: 0,
+            used_bytes: 10,
+            shards: 3,
+            quarantine_bytes: 0,
+        };
+        let drives = vec![drive(1, DriveState::Up), drive(2, DriveState::Away)];
+        let scrub = WorkerState {
+            about: "Verifies.",
+            activity: Activity::Paused,
+            since: UnixMillis(5),
+            paused: true,
+            steps: 7,
+            errors: 2,
+            last_error: None,
+            gauge: Gauge { done: 9, round: Some((3, 4)), unit: "bytes" },
+            rate: 1.5,
+        };
+        Report {
+            nodes: vec![NodeReport { id: NodeId::new(1), name: "node-1".to_owned(), drives }],
+            metadata: MetadataReport { available: true, ..MetadataReport::default() },
+            redundancy: RedundancyReport { drives_may_be_lost: 1, ..RedundancyReport::default() },
+            workers: [("scrub", scrub)].into(),
+            objects: Some(4),
+            counters: vec![("undercroft_repair_operations_total", 5)],
+            ..Report::default()
+        }
+    }
 
     #[test]
     fn a_report_is_rendered_under_the_documented_names() {
         let recorder = builder().expect("the buckets are not empty").build_recorder();
         let handle = MetricsHandle { prometheus: recorder.handle() };
-        let mut report = health::tests::report(&[DriveState::Up, DriveState::Away], 1);
-        report.counters.push(("undercroft_repair_operations_total", 5));
-        report.workers.insert("scrub", health::tests::worker(runtime::Activity::Paused, None));
         let text = ::metrics::with_local_recorder(&recorder, || {
             ::metrics::histogram!("undercroft_http_request_duration_seconds").record(0.002);
-            handle.render(&report)
+            handle.render(&degraded())
         });
         for line in [
             "undercroft_objects_total 4",

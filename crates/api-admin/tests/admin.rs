@@ -3,11 +3,15 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use api_admin::{
-    AdminFace, AdminServer, Ask, DriveReport, DriveState, MetadataReport, MetricsHandle,
-    NodeReport, Operator, Order, RedundancyReport, Refused, Report, Source, WorkerReports,
+use api_admin::{AdminFace, AdminServer, MetricsHandle};
+use control::health::{
+    DriveReport, DriveState, HealthSource, MetadataReport, NodeReport, RedundancyReport, Report,
 };
-use runtime::{Progress, Runtime, UnknownWorker, Worker, Workers};
+use control::{Executor, Refusal, Request};
+use front::{Listener, PipelineConfig};
+use membership::operators::OperatorToken;
+use runtime::{Progress, Runtime, Worker, Workers};
+use tenancy::Secret;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use types::{DriveId, ErrorKind, NodeId};
@@ -16,7 +20,7 @@ const TOKEN: &str = "the-operators-token";
 
 struct Switch {
     drive_is_away: AtomicBool,
-    workers: Workers,
+    workers: Arc<Workers>,
 }
 
 /// Has nothing to do.
@@ -38,7 +42,7 @@ impl Worker for Lazy {
 }
 
 #[async_trait::async_trait]
-impl Source for Switch {
+impl HealthSource for Switch {
     async fn report(&self) -> Report {
         let away = self.drive_is_away.load(Ordering::SeqCst);
         let drive = DriveReport {
@@ -64,37 +68,21 @@ impl Source for Switch {
             }],
             metadata: MetadataReport { replicas: 1, available: true, ..Default::default() },
             redundancy: RedundancyReport { geometry: "1+0".to_owned(), ..Default::default() },
-            workers: self.workers(),
+            workers: self.workers.states(),
             ..Default::default()
-        }
-    }
-
-    fn workers(&self) -> WorkerReports {
-        self.workers.states()
-    }
-
-    fn steer(&self, name: &str, order: Order) -> Result<(), UnknownWorker> {
-        match order {
-            Order::Pause => self.workers.pause(name),
-            Order::Resume => self.workers.resume(name),
-            Order::Run => self.workers.run_now(name),
         }
     }
 }
 
-/// Tells what was asked, and refuses tokens.
+/// Echoes each request, and refuses to list tokens.
 #[async_trait::async_trait]
-impl Operator for Switch {
-    fn admits(&self, token: &str) -> bool {
-        token == TOKEN
-    }
-
-    async fn carry_out(&self, ask: Ask) -> Result<serde_json::Value, Refused> {
-        match ask {
-            Ask::Tokens => {
-                Err(Refused { kind: ErrorKind::Unavailable, message: "not now".to_owned() })
+impl Executor for Switch {
+    async fn execute(&self, request: Box<dyn Request>) -> Result<serde_json::Value, Refusal> {
+        match format!("{request:?}").as_str() {
+            "ListTokens" => {
+                Err(Refusal { kind: ErrorKind::Unavailable, message: "not now".to_owned() })
             }
-            ask => Ok(serde_json::json!({ "asked": format!("{ask:?}") })),
+            request => Ok(request.into()),
         }
     }
 }
@@ -126,15 +114,18 @@ async fn exchange_with(address: std::net::SocketAddr, head: &str, body: &str) ->
 
 #[tokio::test]
 async fn health_metrics_index_and_strangers() {
-    let workers = Workers::new(Runtime::real().clock);
+    let workers = Arc::new(Workers::new(Runtime::real().clock));
     workers.start(Lazy);
-    let source = Arc::new(Switch { drive_is_away: AtomicBool::new(false), workers });
+    let source =
+        Arc::new(Switch { drive_is_away: AtomicBool::new(false), workers: workers.clone() });
     let handle = MetricsHandle::install("9.9.9").expect("the first recorder of this process");
     assert!(MetricsHandle::install("9.9.9").is_err());
     let any = "127.0.0.1:0".parse().expect("an address");
-    let server = AdminServer::bind(any, Runtime::real().clock).await.expect("a free port");
-    let (operator, version) = (source.clone(), "9.9.9");
-    let face = AdminFace { source: source.clone(), metrics: handle, operator, version };
+    let listener = Listener::bind(any, None).await.expect("a free port");
+    let server = AdminServer::start(listener, PipelineConfig::new(Runtime::real())).expect("bound");
+    let token = OperatorToken::new(Secret::new(TOKEN)).expect("long enough");
+    let (health, executor) = (source.clone(), source.clone());
+    let face = AdminFace { health, workers, metrics: handle, executor, token, version: "9.9.9" };
     let address = server.address();
     // While a process starts it lives, and nothing is known of it.
     let (code, body) = ask(address, "GET /livez").await;
@@ -145,12 +136,7 @@ async fn health_metrics_index_and_strangers() {
     }
     assert_eq!(ask_as(address, "GET /livez", "evil.example").await.0, 421);
     let (stop, stopped) = tokio::sync::oneshot::channel::<()>();
-    let serving = tokio::spawn(server.serve(
-        face,
-        Box::pin(async {
-            let _ = stopped.await;
-        }),
-    ));
+    let serving = tokio::spawn(server.serve(face, Box::pin(async { drop(stopped.await) })));
 
     let (code, body) = ask(address, "GET /health").await;
     assert_eq!(code, 200);
@@ -195,7 +181,7 @@ async fn health_metrics_index_and_strangers() {
     serving.await.expect("no panic").expect("a clean end");
 }
 
-/// Whoever has the token asks, and nobody else.
+/// Operations need the token.
 async fn operating(address: std::net::SocketAddr) {
     let say = async |line: &str, token: &str, body: &str| {
         let len = body.len();
@@ -211,10 +197,15 @@ async fn operating(address: std::net::SocketAddr) {
     let reply = say("GET /v1/status", &bearer, "").await;
     assert!(reply.starts_with("HTTP/1.1 200 ") && reply.contains("Status"), "{reply}");
     let reply = say("POST /v1/nodes/000000000000000a/remove", &bearer, r#"{"forced":true}"#).await;
-    assert!(reply.contains("Remove { forced: true }"), "{reply}");
+    assert!(reply.contains("RemoveNode") && reply.contains("forced: true"), "{reply}");
     assert!(say("POST /v1/nodes/a/drain", &bearer, "").await.starts_with("HTTP/1.1 400 "));
     let reply = say("GET /v1/tokens", &bearer, "").await;
     assert!(reply.starts_with("HTTP/1.1 503 ") && reply.contains("not now"), "{reply}");
+    assert!(reply.contains("x-request-id: ") && reply.contains("server-timing: "), "{reply}");
+    let reply = say("POST /v1/tokens", &bearer, &" ".repeat(65 << 10)).await;
+    assert!(reply.starts_with("HTTP/1.1 413 "), "{reply}");
+    let reply = say("HEAD /v1/status", &bearer, "").await;
+    assert!(reply.starts_with("HTTP/1.1 200 ") && reply.ends_with("\r\n\r\n"), "{reply}");
     assert!(say("PUT /v1/tokens", &bearer, "").await.starts_with("HTTP/1.1 405 "));
     let (code, document) = ask(address, "GET /openapi.json").await;
     assert!(code == 200 && document.contains("/v1/nodes/{id}/drain"), "{document}");

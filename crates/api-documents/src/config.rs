@@ -1,12 +1,10 @@
 //! What the face is made of.
 
-use std::sync::Arc;
-
+use control::tenants::Tenants;
+use membership::operators::OperatorToken;
 use runtime::Runtime;
 use tables::engine::Engine;
 use tenancy::{Credentials, Gate};
-
-use crate::tenants::Operator;
 
 /// What the face is made of.
 pub struct TablesConfig {
@@ -17,7 +15,9 @@ pub struct TablesConfig {
     /// The access keys that may be used.
     pub credentials: Credentials,
     /// Makes and removes tenants.
-    pub operator: Arc<dyn Operator>,
+    pub tenants: Tenants,
+    /// The token that this needs.
+    pub operator_token: OperatorToken,
     /// The region that requests must be signed for, and the place in resource ids.
     pub region: String,
     /// The service in resource ids: `rid:SERVICE:tenant:region:table:name`.

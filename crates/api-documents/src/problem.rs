@@ -7,7 +7,6 @@ use serde_json::json;
 use tables::{CreateError, DeleteError, Failure, ReadError, WriteError};
 
 use crate::reply::{Response, reply_json};
-use crate::tenants::code_of;
 
 /// Why a request failed.
 #[derive(Debug)]
@@ -54,7 +53,7 @@ impl From<Failure> for Problem {
     fn from(failure: Failure) -> Self {
         let (status, error) = match failure {
             Failure::Throttled(_) => (StatusCode::TOO_MANY_REQUESTS, "throttled"),
-            _ => code_of(failure.kind()),
+            _ => front::code_of(failure.kind()),
         };
         let message = match failure {
             Failure::NoTable => "there is no such table".to_owned(),
@@ -66,12 +65,7 @@ impl From<Failure> for Problem {
 
 impl From<BodyError> for Problem {
     fn from(error: BodyError) -> Self {
-        let (status, code) = match error {
-            BodyError::TooLong => (StatusCode::PAYLOAD_TOO_LARGE, "too_large"),
-            BodyError::Broken | BodyError::Gzip => (StatusCode::BAD_REQUEST, "invalid"),
-            BodyError::Late => (StatusCode::REQUEST_TIMEOUT, "late"),
-            BodyError::Busy(_) => (StatusCode::SERVICE_UNAVAILABLE, "unavailable"),
-        };
+        let (status, code) = error.code();
         Self::new(status, code, error.to_string())
     }
 }

@@ -1,9 +1,9 @@
-//! `/v1/tenant` and `/v1/tenant/{tenant}`. This is the only file that calls the operators' API.
+//! `/v1/tenant` and `/v1/tenant/{tenant}`: the tenant operations of `control` in this API's form.
 
-use api_admin::Ask;
-pub(crate) use api_admin::{Operator, code_of};
+use control::Refusal;
+use control::tenants::TenantsError;
 use http::{Method, StatusCode};
-use serde_json::{Value as Json, json};
+use serde_json::json;
 
 use crate::caller::Caller;
 use crate::problem::{Problem, wrong_method};
@@ -13,7 +13,7 @@ use crate::service::Shared;
 impl Shared {
     /// Whether `token` is the operators'.
     pub(crate) fn is_operator(&self, token: &str) -> bool {
-        self.config.operator.admits(token)
+        self.config.operator_token.is(token)
     }
 
     /// Lists, shows, creates or removes tenants. A tenant sees only itself.
@@ -23,35 +23,37 @@ impl Shared {
         method: &Method,
         tenant: Option<&str>,
     ) -> Result<Response, Problem> {
-        let given = tenant.map(str::to_owned);
-        let ask = match (caller, method, given) {
-            (Caller::Operator, &Method::GET, None) => Ask::Tenants,
-            (Caller::Operator, &Method::GET, Some(tenant)) => Ask::ShowTenant { tenant },
-            (Caller::Operator, &Method::PUT, Some(tenant)) => Ask::CreateTenant { tenant },
-            (Caller::Operator, &Method::DELETE, Some(tenant)) => Ask::RemoveTenant { tenant },
+        let tenants = &self.config.tenants;
+        let reply = match (caller, method, tenant) {
+            (Caller::Operator, &Method::GET, None) => json!(tenants.list().await?),
+            (Caller::Operator, &Method::GET, Some(tenant)) => json!(tenants.show(tenant).await?),
+            (Caller::Operator, &Method::PUT, Some(tenant)) => json!(tenants.create(tenant).await?),
+            (Caller::Operator, &Method::DELETE, Some(tenant)) => {
+                json!(tenants.remove(tenant).await?)
+            }
             (Caller::Tenant(principal), &Method::GET, tenant) => {
-                let account = principal.account.to_string();
-                if let Some(tenant) = &tenant {
+                if let Some(tenant) = tenant {
                     self.principal(Caller::Tenant(principal.clone()), tenant).await?;
                 }
-                let own = self.carry_out(Ask::ShowTenant { tenant: account }).await?;
-                let shown = if tenant.is_some() { own } else { json!([own]) };
-                return Ok(reply_json(StatusCode::OK, &shown));
+                let own = tenants.show(&principal.account.to_string()).await?;
+                if tenant.is_some() { json!(own) } else { json!([own]) }
             }
             (Caller::Tenant(_), &Method::PUT | &Method::DELETE, Some(_)) => {
                 return Err(Problem::denied("only operators make and remove tenants"));
             }
             _ => return Err(wrong_method(method)),
         };
-        let is_new = matches!(ask, Ask::CreateTenant { .. });
-        let done = self.carry_out(ask).await?;
-        Ok(reply_json(if is_new { StatusCode::CREATED } else { StatusCode::OK }, &done))
+        Ok(reply_json(
+            if method == Method::PUT { StatusCode::CREATED } else { StatusCode::OK },
+            &reply,
+        ))
     }
+}
 
-    async fn carry_out(&self, ask: Ask) -> Result<Json, Problem> {
-        self.config.operator.carry_out(ask).await.map_err(|refused| {
-            let (status, error) = code_of(refused.kind);
-            Problem::new(status, error, refused.message)
-        })
+impl From<TenantsError> for Problem {
+    fn from(error: TenantsError) -> Self {
+        let Refusal { kind, message } = error.into();
+        let (status, word) = front::code_of(kind);
+        Self::new(status, word, message)
     }
 }

@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use api_admin::{Ask, Operator, Refused};
 use bytes::Bytes;
+use control::tenants::Tenants;
 use front::signature::{Scope, sign_request};
 use front::{Peer, Pipeline, PipelineConfig};
 use http::{Request, header};
@@ -13,36 +13,18 @@ use keys::Keyring;
 use kv::Kv;
 use kv::lease::BatchIds;
 use kv::memory::Memory;
+use membership::operators::OperatorToken;
 use runtime::Runtime;
 use serde_json::{Value as Json, json};
 use tables::engine::{Engine, EngineConfig};
 use tenancy::access_keys::AccessKeys;
-use tenancy::{AccessKey, Credentials, Gate, Keychain, account};
-use types::{BatchId, ErrorKind, SessionId, UnixMillis};
+use tenancy::{AccessKey, Credentials, Gate, Keychain, Secret, account};
+use types::{BatchId, SessionId, UnixMillis};
 
 use crate::request::encode;
 use crate::{TablesConfig, TablesFace};
 
 const OPERATOR: &str = "the-operators-token";
-
-/// Tells what was asked.
-struct Desk;
-
-#[async_trait::async_trait]
-impl Operator for Desk {
-    fn admits(&self, token: &str) -> bool {
-        token == OPERATOR
-    }
-
-    async fn carry_out(&self, ask: Ask) -> Result<Json, Refused> {
-        match ask {
-            Ask::RemoveTenant { .. } => {
-                Err(Refused { kind: ErrorKind::Conflict, message: "it has tables".to_owned() })
-            }
-            ask => Ok(json!({ "asked": format!("{ask:?}") })),
-        }
-    }
-}
 
 struct Bench {
     pipeline: Pipeline,
@@ -73,6 +55,12 @@ impl Bench {
             credentials.clone(),
         );
         let made = keys.create(acme.id, "test").await.expect("made");
+        let tenants = Tenants {
+            kv: kv.clone(),
+            runtime: runtime.clone(),
+            writer: writer.clone(),
+            access_keys: keys,
+        };
         let engine = Engine::new(EngineConfig {
             kv: kv.clone(),
             runtime: runtime.clone(),
@@ -83,7 +71,8 @@ impl Bench {
             engine,
             gate: Gate::new(kv),
             credentials,
-            operator: Arc::new(Desk),
+            tenants,
+            operator_token: OperatorToken::new(Secret::new(OPERATOR)).expect("long enough"),
             region: "here".to_owned(),
             rid_service: "store".to_owned(),
             runtime,
@@ -264,7 +253,9 @@ async fn strangers_and_other_tenants_are_refused() {
     for (method, path, status) in [
         ("GET", "/v1/tenant", 200),
         ("PUT", "/v1/tenant/new", 201),
-        ("DELETE", "/v1/tenant/new", 409),
+        ("DELETE", "/v1/tenant/acme", 409),
+        ("DELETE", "/v1/tenant/new", 200),
+        ("GET", "/v1/tenant/new", 404),
     ] {
         assert_eq!(bench.send(method, path, "", &operator).await.0, status, "{method} {path}");
     }

@@ -1,5 +1,6 @@
 //! Real clients, disks and machines against the real binary: one program, so that everything is linked once.
 
+mod admin_api;
 mod boto3;
 mod clients;
 mod clocks;

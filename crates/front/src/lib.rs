@@ -4,6 +4,7 @@
 //! within a [`Budget`]. A [`Pipeline`] gives each request its id, admission, logs, metrics and trace, and hands it to a [`Face`].
 
 mod bodies;
+mod error_codes;
 mod gzip;
 mod idle;
 mod listener;
@@ -12,6 +13,7 @@ pub mod signature;
 pub mod tls;
 
 pub use bodies::{BodyError, Budget, Busy, Share, receive};
+pub use error_codes::code_of;
 pub use gzip::decode_gzip;
 pub use idle::Idle;
 pub use listener::{HYPER_MAX_HEADERS, Limits, Listener, Peer, serve};

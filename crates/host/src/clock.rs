@@ -10,7 +10,6 @@ use anyhow::Context as _;
 use runtime::disk::Disk;
 use runtime::{Clock as _, Progress, ProvenClock, RealClock, Worker, is_synchronised};
 use serde::{Deserialize, Serialize};
-use serde_json::{Value, json};
 use types::UnixMillis;
 
 use crate::cluster::on_thread;
@@ -50,15 +49,6 @@ fn remembered(disk: &dyn Disk, meta: &Path) -> anyhow::Result<Option<UnixMillis>
 fn remember(disk: &dyn Disk, meta: &Path, certain: UnixMillis) -> anyhow::Result<()> {
     let text = serde_json::to_vec(&Stored { v: VERSION, certain_ms: certain })?;
     write_file(disk, meta, FILE, &text).with_context(|| format!("{FILE} cannot be written"))
-}
-
-/// What there is to say of a clock to operators.
-fn shown(clock: &ProvenClock) -> Value {
-    json!({
-        "now_ms": clock.now(),
-        "certain_ms": clock.certain(),
-        "is_believed": clock.doubtful().is_none(),
-    })
 }
 
 /// Bounds a clock without a history by the median of the other machines' clocks.
@@ -107,16 +97,18 @@ impl ClockCheck {
         }
     }
 
-    /// Answers an operator, who may confirm the clock.
+    /// The clock of this machine.
+    pub fn clock(&self) -> &ProvenClock {
+        &self.clock
+    }
+
+    /// Records an operator's confirmation of the clock.
     ///
     /// # Errors
     /// When the confirmation cannot be stored; it still holds until the process ends.
-    pub async fn answer(&self, is_right: bool) -> anyhow::Result<Value> {
-        if is_right {
-            self.clock.confirm();
-            self.store().await?;
-        }
-        Ok(shown(&self.clock))
+    pub async fn confirm(&self) -> anyhow::Result<()> {
+        self.clock.confirm();
+        self.store().await
     }
 
     /// Stores the certain time, on a thread of its own because the disk may hang.
@@ -184,9 +176,8 @@ mod tests {
         let clock = open(&disk, meta);
         assert!(clock.doubtful().is_some_and(|ahead| ahead >= week), "{:?}", clock.doubtful());
         assert!(clock.certain().0 < now.0 - 6 * 24 * 3600 * 1000);
-        assert_eq!(shown(&clock)["is_believed"], false);
         clock.confirm();
-        assert_eq!(shown(&clock)["is_believed"], true);
+        assert!(clock.doubtful().is_none());
         write_file(&disk, meta, FILE, b"{").expect("written");
         assert!(remembered(&disk, meta).is_err());
     }

@@ -2,16 +2,74 @@
 
 use std::sync::Arc;
 
-use anyhow::{Context, bail};
+use anyhow::Context as _;
 use erasure::Geometry;
 use kv::control::{self, ControlKind};
-use kv::{Batch, Key, Kv, Outcome};
-use placement::Layout;
+use kv::{Batch, InvalidKey, Key, Kv, KvError, Outcome};
+use placement::{Layout, LayoutError};
 use runtime::Runtime;
 use serde::{Deserialize, Serialize};
-use types::{AccountId, BatchId, Revision, SessionId, UnixMillis};
+use types::{AccountId, BatchId, ErrorKind, Revision, SessionId, UnixMillis};
 
 use crate::metadata::SessionOwner;
+
+/// A control record could not be read or changed.
+#[derive(Debug, thiserror::Error)]
+pub enum RecordError {
+    /// The store failed during the named step.
+    #[error("{0}")]
+    Store(&'static str, #[source] KvError),
+    /// The named record does not decode.
+    #[error("{0} is damaged")]
+    Damaged(&'static str, #[source] serde_json::Error),
+    /// A newer release wrote the named record in this version.
+    #[error("{0} has version {1}, which this program is too old for")]
+    Newer(&'static str, u32),
+    /// The store lacks the cluster's record.
+    #[error("the cluster's record is gone")]
+    Missing,
+    /// The requested layout is not valid.
+    #[error(transparent)]
+    Layout(#[from] LayoutError),
+    /// Another process changed the same records.
+    #[error("another process changed the control records meanwhile: try again")]
+    Contended,
+    /// Another process ended this writer session.
+    #[error("another process ended the control session")]
+    Fenced,
+    /// The store cannot confirm or rule out the commit.
+    #[error("it is not known whether the control records were written; try again")]
+    OutcomeUnknown,
+    /// The program built a malformed key.
+    #[error("a control key is malformed")]
+    Key(#[from] InvalidKey),
+    /// The program built a record without a JSON form.
+    #[error("a control record cannot be encoded")]
+    Encode(#[from] serde_json::Error),
+}
+
+impl RecordError {
+    /// What the caller must do.
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Store(_, error) => error.kind(),
+            Self::Damaged(..) | Self::Missing => ErrorKind::Corrupt,
+            Self::Newer(..) => ErrorKind::NotImplemented,
+            Self::Layout(error) => error.kind(),
+            Self::Contended | Self::Fenced => ErrorKind::Unavailable,
+            Self::OutcomeUnknown => ErrorKind::Unknown,
+            Self::Key(_) | Self::Encode(_) => ErrorKind::Internal,
+        }
+    }
+
+    fn during(step: &'static str) -> impl FnOnce(KvError) -> Self {
+        move |error| Self::Store(step, error)
+    }
+
+    fn damaged(record: &'static str) -> impl FnOnce(serde_json::Error) -> Self {
+        move |error| Self::Damaged(record, error)
+    }
+}
 
 /// What is recorded about a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,18 +149,18 @@ impl Control {
     ///
     /// # Errors
     /// When it cannot be read or understood.
-    pub(crate) async fn record(&mut self) -> anyhow::Result<Option<ClusterRecord>> {
-        let found =
-            self.kv.get(&key(control::CLUSTER)?).await.context("reading the cluster's record")?;
+    pub(crate) async fn record(&mut self) -> Result<Option<ClusterRecord>, RecordError> {
+        let found = self
+            .kv
+            .get(&key(control::CLUSTER)?)
+            .await
+            .map_err(RecordError::during("reading the cluster's record"))?;
         let Some(found) = found else { return Ok(None) };
         self.record_revision = Some(found.revision);
-        let record: ClusterRecord =
-            serde_json::from_slice(&found.value).context("the cluster's record is damaged")?;
+        let record: ClusterRecord = serde_json::from_slice(&found.value)
+            .map_err(RecordError::damaged("the cluster's record"))?;
         if record.v != 1 {
-            bail!(
-                "the cluster's record has version {}, which this program is too old for",
-                record.v
-            );
+            return Err(RecordError::Newer("the cluster's record", record.v));
         }
         Ok(Some(record))
     }
@@ -111,25 +169,38 @@ impl Control {
     ///
     /// # Errors
     /// When it cannot be read or understood.
-    pub(crate) async fn layout(&mut self) -> anyhow::Result<Option<Layout>> {
-        let found = self.kv.get(&key(control::LAYOUT)?).await.context("reading the layout")?;
+    pub(crate) async fn layout(&mut self) -> Result<Option<Layout>, RecordError> {
+        let found = self
+            .kv
+            .get(&key(control::LAYOUT)?)
+            .await
+            .map_err(RecordError::during("reading the layout"))?;
         let Some(found) = found else { return Ok(None) };
         self.layout_revision = Some(found.revision);
-        serde_json::from_slice(&found.value).map(Some).context("the layout's record is damaged")
+        serde_json::from_slice(&found.value)
+            .map(Some)
+            .map_err(RecordError::damaged("the layout's record"))
     }
 
     /// Where the records of this store were moved to, if they were.
     ///
     /// # Errors
     /// When that cannot be read or understood.
-    pub(crate) async fn moved(&self) -> anyhow::Result<Option<String>> {
-        let found =
-            self.kv.get(&key(control::MOVED)?).await.context("reading where the records are")?;
+    pub(crate) async fn moved(&self) -> Result<Option<String>, RecordError> {
+        let found = self
+            .kv
+            .get(&key(control::MOVED)?)
+            .await
+            .map_err(RecordError::during("reading where the records are"))?;
         let Some(found) = found else { return Ok(None) };
-        let moved: Moved = serde_json::from_slice(&found.value)
-            .context("the record that says where the metadata was moved to is damaged")?;
+        let moved: Moved = serde_json::from_slice(&found.value).map_err(RecordError::damaged(
+            "the record that says where the metadata was moved to",
+        ))?;
         if moved.v != 1 {
-            bail!("where the metadata was moved to has version {}: use a newer program", moved.v);
+            return Err(RecordError::Newer(
+                "the record of where the metadata was moved to",
+                moved.v,
+            ));
         }
         Ok(Some(moved.to))
     }
@@ -165,11 +236,11 @@ impl Control {
     /// When `change` refuses, or it cannot be written.
     pub(crate) async fn publish(
         &mut self,
-        change: impl Fn(&Layout) -> anyhow::Result<Layout> + Send + Sync,
-    ) -> anyhow::Result<Published> {
+        change: impl Fn(&Layout) -> Result<Layout, LayoutError> + Send + Sync,
+    ) -> Result<Published, RecordError> {
         for _ in 0..CONFLICTS {
             let record = self.record().await?;
-            let mut record = record.context("the cluster's record is gone")?;
+            let mut record = record.ok_or(RecordError::Missing)?;
             let stored = self.layout().await?;
             let layout = change(stored.as_ref().unwrap_or(&Layout::empty()))?;
             let geometry = Geometry::default_for(layout.active().count());
@@ -189,7 +260,7 @@ impl Control {
                 return Ok(Published { record, layout, geometry });
             }
         }
-        bail!("others change the drives of the cluster again and again: try again")
+        Err(RecordError::Contended)
     }
 
     /// The session, if one was opened.
@@ -201,36 +272,44 @@ impl Control {
     ///
     /// # Errors
     /// When that cannot be recorded.
-    pub(crate) async fn end(self) -> anyhow::Result<()> {
+    pub(crate) async fn end(self) -> Result<(), RecordError> {
         if let Some(session) = self.session {
-            self.kv.end_session(session).await.context("ending the control session")?;
+            self.kv
+                .end_session(session)
+                .await
+                .map_err(RecordError::during("ending the control session"))?;
         }
         Ok(())
     }
 
     /// The commit's revision; `None` when somebody else was faster.
-    async fn commit(&mut self, batch: Batch) -> anyhow::Result<Option<Revision>> {
+    async fn commit(&mut self, batch: Batch) -> Result<Option<Revision>, RecordError> {
         let session = match self.session {
             Some(session) => session,
             None => {
                 let session = SessionId::new(self.runtime.entropy.nonzero_u64());
                 let now = self.runtime.clock.now();
                 let opened = self.kv.open_session(session, &self.label, now).await;
-                opened.context("opening a session")?;
+                opened.map_err(RecordError::during("opening a session"))?;
                 *self.session.insert(session)
             }
         };
         self.sequence += 1;
         let id = BatchId { session, sequence: self.sequence };
         for _ in 0..ATTEMPTS {
-            match self.kv.commit(id, batch.clone()).await.context("writing the control records")? {
+            match self
+                .kv
+                .commit(id, batch.clone())
+                .await
+                .map_err(RecordError::during("writing the control records"))?
+            {
                 Outcome::Committed(revision) => return Ok(Some(revision)),
                 Outcome::Conflict(_) => return Ok(None),
-                Outcome::Fenced => bail!("the control session was ended by somebody else"),
+                Outcome::Fenced => return Err(RecordError::Fenced),
                 Outcome::Unknown => {}
             }
         }
-        bail!("nobody can say whether the control records were written; start again")
+        Err(RecordError::OutcomeUnknown)
     }
 }
 
@@ -242,11 +321,11 @@ pub async fn commit_alone(
     kv: Arc<dyn Kv>,
     runtime: Runtime,
     batch: Batch,
-) -> anyhow::Result<Revision> {
+) -> Result<Revision, RecordError> {
     let mut control = Control::new(kv, runtime, SessionOwner::FirstStart);
     let committed = control.commit(batch).await;
     let ended = control.end().await;
-    let revision = committed?.context("somebody else changed the control records meanwhile")?;
+    let revision = committed?.ok_or(RecordError::Contended)?;
     ended?;
     Ok(revision)
 }
@@ -259,11 +338,12 @@ pub async fn change_layout(
     kv: Arc<dyn Kv>,
     runtime: Runtime,
     owner: SessionOwner,
-    change: impl Fn(&Layout) -> anyhow::Result<Layout> + Send + Sync,
-) -> anyhow::Result<Published> {
+    change: impl Fn(&Layout) -> Result<Layout, LayoutError> + Send + Sync,
+) -> Result<Published, RecordError> {
     let mut control = Control::new(kv, runtime, owner);
     let published = control.publish(change).await;
     if let Err(error) = control.end().await {
+        let error = anyhow::Error::from(error);
         tracing::warn!("a control session stays open until the next start: {error:#}");
     }
     published
@@ -273,10 +353,12 @@ pub async fn change_layout(
 ///
 /// # Errors
 /// When it cannot be read or understood.
-pub async fn read_layout(kv: &dyn Kv) -> anyhow::Result<Option<(Layout, Revision)>> {
-    let found = kv.get(&key(control::LAYOUT)?).await.context("reading the layout")?;
+pub async fn read_layout(kv: &dyn Kv) -> Result<Option<(Layout, Revision)>, RecordError> {
+    let found =
+        kv.get(&key(control::LAYOUT)?).await.map_err(RecordError::during("reading the layout"))?;
     let Some(found) = found else { return Ok(None) };
-    let layout = serde_json::from_slice(&found.value).context("the layout's record is damaged")?;
+    let layout = serde_json::from_slice(&found.value)
+        .map_err(RecordError::damaged("the layout's record"))?;
     Ok(Some((layout, found.revision)))
 }
 
@@ -284,11 +366,14 @@ pub async fn read_layout(kv: &dyn Kv) -> anyhow::Result<Option<(Layout, Revision
 ///
 /// # Errors
 /// When it cannot be read or understood.
-pub async fn read_parity(kv: &dyn Kv) -> anyhow::Result<Option<usize>> {
-    let found = kv.get(&key(control::CLUSTER)?).await.context("reading the cluster's record")?;
+pub async fn read_parity(kv: &dyn Kv) -> Result<Option<usize>, RecordError> {
+    let found = kv
+        .get(&key(control::CLUSTER)?)
+        .await
+        .map_err(RecordError::during("reading the cluster's record"))?;
     let Some(found) = found else { return Ok(None) };
-    let record: ClusterRecord =
-        serde_json::from_slice(&found.value).context("the cluster's record is damaged")?;
+    let record: ClusterRecord = serde_json::from_slice(&found.value)
+        .map_err(RecordError::damaged("the cluster's record"))?;
     Ok(Some(record.parity()))
 }
 
@@ -297,7 +382,7 @@ pub async fn read_parity(kv: &dyn Kv) -> anyhow::Result<Option<usize>> {
 ///
 /// # Errors
 /// When that cannot be written.
-pub async fn tell_moved(kv: Arc<dyn Kv>, runtime: Runtime, to: &str) -> anyhow::Result<()> {
+pub async fn tell_moved(kv: Arc<dyn Kv>, runtime: Runtime, to: &str) -> Result<(), RecordError> {
     let moved = Moved { v: 1, to: to.to_owned() };
     let mut batch = Batch::default();
     batch.put(key(control::MOVED)?, serde_json::to_vec(&moved)?);
@@ -305,8 +390,8 @@ pub async fn tell_moved(kv: Arc<dyn Kv>, runtime: Runtime, to: &str) -> anyhow::
 }
 
 /// The key of the only record of this kind.
-fn key(kind: ControlKind) -> anyhow::Result<Key> {
-    kind.key(&[]).context("a control key is malformed")
+fn key(kind: ControlKind) -> Result<Key, RecordError> {
+    Ok(kind.key(&[])?)
 }
 
 #[cfg(test)]

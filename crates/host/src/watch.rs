@@ -17,7 +17,7 @@ use tokio::sync::oneshot;
 use tokio::sync::oneshot::error::TryRecvError;
 use types::{DriveId, NodeId};
 
-pub use orders::DriveOrders;
+pub use orders::{DriveOrders, NewDriveError};
 
 use crate::cluster::{Cluster, Found, Maker, Places, look_at, on_thread, refilled, vacancy};
 use crate::metadata::Keeper;

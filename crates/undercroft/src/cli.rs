@@ -1,6 +1,5 @@
 //! The command line: names, defaults and help, and nothing that acts on them.
 
-use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -9,7 +8,6 @@ use clap::{Args, Parser, Subcommand, ValueEnum};
 use shards::StoreOptions;
 use tenancy::Secret;
 use tracing_subscriber::filter::LevelFilter;
-use types::NodeId;
 
 use crate::bench_s3::BenchS3Args;
 use crate::bench_tables::BenchTablesArgs;
@@ -21,6 +19,7 @@ use crate::operator::{
     TenantCommand, TokenCommand, UpgradeCommand,
 };
 use crate::traces::TraceArgs;
+use crate::values::{secret, time};
 
 /// S3 objects and DynamoDB tables on your own disks: one program, erasure coding, any number of drives of any size.
 #[derive(Debug, Parser)]
@@ -297,45 +296,6 @@ impl KeepFree {
     }
 }
 
-/// Takes it as it is: what is wrong with it is said later, by somebody who does not repeat it.
-pub(crate) fn secret(text: &str) -> Result<Secret, Infallible> {
-    Ok(Secret::new(text))
-}
-
-/// Reads a node's id as it is listed, or its number in `cluster.toml`.
-pub(crate) fn node_id(text: &str) -> Result<NodeId, String> {
-    let number = text.parse().ok().filter(|number| *number > 0 && text.len() < 2 * NodeId::LEN);
-    number
-        .map(NodeId::new)
-        .map_or_else(|| text.parse().map_err(|_| "no id of a node".to_owned()), Ok)
-}
-
-/// Reads `500ms`, `90s`, `30m`, `12h`, `14d` or `0`; ten years are the most.
-pub(crate) fn time(text: &str) -> Result<Duration, String> {
-    const MAX_SECONDS: u64 = 10 * 366 * 24 * 3600;
-    if text == "0" {
-        return Ok(Duration::ZERO);
-    }
-    if let Some(number) = text.strip_suffix("ms").filter(|number| !number.starts_with('+')) {
-        let ms = number.parse::<u32>().map_err(|_| WRONG_TIME)?;
-        return Ok(Duration::from_millis(ms.into()));
-    }
-    let seconds = text.char_indices().next_back().and_then(|(at, unit)| {
-        let unit = match unit {
-            's' => 1,
-            'm' => 60,
-            'h' => 3600,
-            'd' => 24 * 3600,
-            _ => return None,
-        };
-        let number = text.get(..at).filter(|number| number.bytes().all(|b| b.is_ascii_digit()))?;
-        number.parse::<u64>().ok()?.checked_mul(unit).filter(|seconds| *seconds <= MAX_SECONDS)
-    });
-    seconds.map(Duration::from_secs).ok_or_else(|| WRONG_TIME.to_owned())
-}
-
-const WRONG_TIME: &str = "a number with ms, s, m, h or d (up to ten years), as in 12h, or 0";
-
 /// How logs look.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum LogFormat {
@@ -394,30 +354,6 @@ mod tests {
         command.build();
         command.clone().debug_assert();
         check(&command);
-    }
-
-    #[test]
-    fn nodes_have_ids_and_numbers() {
-        assert_eq!(node_id("3"), Ok(NodeId::new(3)));
-        assert_eq!(node_id("0000000000000010"), Ok(NodeId::new(16)));
-        for wrong in ["", "0", "-1", "x", "10000000000000000"] {
-            assert!(node_id(wrong).is_err(), "{wrong}");
-        }
-    }
-
-    #[test]
-    fn times() {
-        let seconds = |text| time(text).map(|time| time.as_secs()).ok();
-        for (text, expected) in
-            [("0", 0), ("0s", 0), ("90s", 90), ("30m", 1800), ("12h", 43_200), ("14d", 1_209_600)]
-        {
-            assert_eq!(seconds(text), Some(expected), "{text}");
-        }
-        assert_eq!(time("1500ms"), Ok(Duration::from_millis(1500)));
-        let wrong = " d 14 -1d +1d 1.5h 14D 1w 4000d 99999999999999999999s 1é d1 ms +5ms 1sms";
-        for wrong in wrong.split(' ').chain(["1 d"]) {
-            assert_eq!(seconds(wrong), None, "{wrong}");
-        }
     }
 
     #[test]

@@ -9,13 +9,15 @@ mod config;
 mod logging;
 mod meta;
 mod operator;
+mod output;
 mod process;
 mod server;
 mod signals;
-mod status;
+mod store;
 mod tables;
 mod together;
 mod traces;
+mod values;
 
 use std::os::unix::process::CommandExt as _;
 use std::process::{self as system, ExitCode};
@@ -82,19 +84,22 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
         }
         Command::Check(args) => return Ok(check::run(args)),
         Command::Meta(command) => return meta::run(command),
-        Command::Join(args) => return operator::join(args),
+        Command::Join(args) => operator::join(args)?,
         Command::Status(args) => return args.run(),
-        Command::Tenant(command) => return command.run(),
-        Command::Key(command) => return command.run(),
-        Command::Class(command) => return command.run(),
-        Command::Upgrade(command) => return command.run(),
-        Command::Clock(command) => return command.run(),
-        Command::Token(command) => return command.run(),
-        Command::Node(command) => return command.run(),
-        Command::Drive(command) => return command.run(),
-        Command::Bench(BenchCommand::S3(args)) => bench_runtime()?.block_on(bench_s3::run(args))?,
+        Command::Tenant(command) => command.run()?,
+        Command::Key(command) => command.run()?,
+        Command::Class(command) => command.run()?,
+        Command::Upgrade(command) => command.run()?,
+        Command::Clock(command) => command.run()?,
+        Command::Token(command) => command.run()?,
+        Command::Node(command) => command.run()?,
+        Command::Drive(command) => command.run()?,
+        // One thread leaves the processors to a server that is measured on the same machine.
+        Command::Bench(BenchCommand::S3(args)) => {
+            process::single_thread()?.block_on(bench_s3::run(args))?
+        }
         Command::Bench(BenchCommand::Tables(args)) => {
-            bench_runtime()?.block_on(bench_tables::run(args))?;
+            process::single_thread()?.block_on(bench_tables::run(args))?;
         }
     }
     Ok(ExitCode::SUCCESS)
@@ -114,10 +119,4 @@ fn run_server(server: impl Future<Output = anyhow::Result<()>>) -> anyhow::Resul
     runtime.shutdown_timeout(END_PATIENCE);
     logging::finish();
     served
-}
-
-/// One thread: it leaves the processors to the server that is measured on the same machine.
-fn bench_runtime() -> anyhow::Result<tokio::runtime::Runtime> {
-    let mut builder = tokio::runtime::Builder::new_current_thread();
-    builder.enable_all().build().context("the system gives no timer or network")
 }

@@ -1,6 +1,7 @@
 //! What a server asks of the operating system for its own process: that its files are nobody else's business, and
 //! that clients cannot take the file descriptors that its drives need.
 
+use anyhow::Context as _;
 use rustix::fs::Mode;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, umask};
 
@@ -33,6 +34,15 @@ pub(crate) fn prepare() {
 /// New files of this process are readable by this user only.
 pub(crate) fn private_files() {
     umask(Mode::RWXG | Mode::RWXO);
+}
+
+/// An executor on the calling thread, for commands that mostly wait.
+///
+/// # Errors
+/// When the operating system refuses its timer or its poller.
+pub(crate) fn single_thread() -> anyhow::Result<tokio::runtime::Runtime> {
+    let mut builder = tokio::runtime::Builder::new_current_thread();
+    builder.enable_all().build().context("the system gives no timer or network")
 }
 
 /// Connections that each of the two listeners for clients may have open at once: together at most half of the descriptors, the others are the

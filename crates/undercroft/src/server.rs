@@ -7,10 +7,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use api_admin::{AdminFace, AdminServer, MetricsHandle, ServeError, Source, readiness};
+use api_admin::{AdminFace, AdminServer, MetricsHandle};
 use api_s3::{HealthCheck, S3Config, S3Limits};
+use control::health::{HealthSource, ServerHealth, readiness};
+use control::metadata::CHANGES_WAIT;
+use control::socket::ControlSocket;
+use control::{Control, Membership, MetadataStore};
 use erasure::Geometry;
-use front::Listener;
+use front::{Listener, PipelineConfig};
 use futures::future::BoxFuture;
 use host::clock::{self, ClockCheck};
 use host::cluster::{CLOSE_DEADLINE, Cluster, Opener};
@@ -30,7 +34,6 @@ use kv::lease::{BatchIds, Lease};
 use kv::transfer::Switch;
 use membership::Records;
 use membership::nodes::{self, Role};
-use membership::operators::OperatorToken;
 use net::{Routes, ShardTransport};
 use objects::{Engine, EngineConfig, UpkeepOptions};
 use otlp::Exporter;
@@ -38,16 +41,13 @@ use runtime::disk::{Disk, RealDisk};
 use runtime::{ProvenClock, Runtime, Throttle, Worker, Workers};
 use tenancy::{Credentials, Gate};
 use tokio::sync::watch;
-use tokio::task::{JoinHandle, JoinSet};
+use tokio::task::{JoinError, JoinHandle, JoinSet};
 use types::{BatchId, SessionId};
 
 use crate::banner::Banner;
 use crate::config::{Purpose, ServerConfig};
-use crate::meta::{CHANGES_WAIT, ControlSocket, Operations};
-use crate::operator::{Desk, Fleet};
 use crate::process;
 use crate::signals::Signals;
-use crate::status::ServerStatus;
 use crate::tables::{self, Faces};
 use crate::traces::export;
 
@@ -57,9 +57,6 @@ const BODY_MEMORY_BYTES: usize = 192 << 20;
 
 /// Part of the time that background work may take while clients are served.
 const BACKGROUND_SHARE: f64 = 0.2;
-
-/// How long the admin listener may take to answer what it has begun.
-const ADMIN_DRAIN: Duration = Duration::from_secs(2);
 
 const STILL_SINGLE: &str = "the metadata is still in a single store, which other machines cannot use: its move to \
      replicas failed, as the log says, and the next start tries again";
@@ -80,6 +77,8 @@ pub(crate) async fn run(mut config: ServerConfig, traces: Option<Exporter>) -> a
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     let clock = clock::open(&*disk, &config.meta);
     let runtime = Runtime { clock: clock.clone(), ..Runtime::real() };
+    // The recorder comes first: a listener's pipeline keeps handles of its metrics.
+    let metrics = config.metrics.take().map_or_else(|| MetricsHandle::install(VERSION), Ok)?;
     let admin = early_admin(&config, &runtime).await;
     let home = NodeFiles::new(disk.clone(), &config.meta);
     let node = Node::open(home, config.reach.take(), config.named, runtime.clone()).await?;
@@ -111,6 +110,7 @@ pub(crate) async fn run(mut config: ServerConfig, traces: Option<Exporter>) -> a
         runtime: &runtime,
         clock: &clock,
         node: node.as_ref(),
+        metrics: &metrics,
     };
     let traces = traces.map(|traces| export(traces, &cluster));
     let served = serve(&mut config, &start, &*disk, is_marked, admin).await;
@@ -132,7 +132,20 @@ pub(crate) async fn run(mut config: ServerConfig, traces: Option<Exporter>) -> a
 /// else is wrong with the start is said first.
 async fn early_admin(config: &ServerConfig, runtime: &Runtime) -> Option<AdminServer> {
     let address = config.admin_listen.filter(|_| config.purpose != Purpose::Make)?;
-    AdminServer::bind(address, runtime.clock.clone()).await.ok()
+    start_admin(config, address, runtime).await.ok()
+}
+
+async fn start_admin(
+    config: &ServerConfig,
+    address: SocketAddr,
+    runtime: &Runtime,
+) -> std::io::Result<AdminServer> {
+    let pipeline = PipelineConfig {
+        slow_request: config.slow_request,
+        trusted_proxies: config.trusted_proxies.clone(),
+        ..PipelineConfig::new(runtime.clone())
+    };
+    AdminServer::start(Listener::bind(address, None).await?, pipeline)
 }
 
 /// Refuses a start as another machine than this is, and one that would make a cluster beside the one that it is to belong to.
@@ -167,6 +180,7 @@ struct Start<'a> {
     clock: &'a Arc<ProvenClock>,
     /// This machine, where it is one of several.
     node: Option<&'a Arc<Node>>,
+    metrics: &'a MetricsHandle,
 }
 
 impl Start<'_> {
@@ -284,16 +298,15 @@ async fn serve_engine(
     if let Err(error) = engine.drop_ended_holds().await {
         tracing::warn!(%error, "holds on collection that have ended stay listed");
     }
-    let installed = || MetricsHandle::install(VERSION);
-    let metrics = config.metrics.clone().map_or_else(installed, Ok)?;
+    let metrics = start.metrics.clone();
     let throttle = engine.throttle().clone();
     let (tables, table_workers) = tables::engine(cluster, runtime, &secrets, throttle);
     let listeners = Listeners::bind(config, start, tables.is_some(), admin).await?;
     let workers = Arc::new(Workers::new(runtime.clock.clone()));
     let whereabouts = Whereabouts::new(cluster.metadata_location(&config.meta));
     let status =
-        ServerStatus::new(cluster, engine.clone(), whereabouts.clone(), workers.clone(), node);
-    let source: Arc<dyn Source> = Arc::new(status);
+        ServerHealth::new(cluster, engine.clone(), whereabouts.clone(), workers.clone(), node);
+    let source: Arc<dyn HealthSource> = Arc::new(status);
     let geometry = geometry_of_new(config, &engine).await;
     let banner = banner(config, cluster, &keys, &listeners, (&engine, geometry), &secrets);
     let sweeps = Sweeps::new(engine.clone());
@@ -305,30 +318,38 @@ async fn serve_engine(
     let offers = Offers {
         source: source.clone(),
         orders: watch.orders(),
-        token,
+        whereabouts,
         secrets,
-        workers: table_workers,
+        workers: workers.clone(),
+        table_workers,
     };
-    let (desk, upkeep) = take_part(config, start, followed, &engine, &sweeps, offers).await?;
+    let (control, upkeep) = take_part(config, start, followed, &engine, &sweeps, offers).await?;
     if config.purpose == Purpose::Make {
         say(&made(cluster));
         return Ok(());
     }
     upkeep.into_iter().for_each(|worker| workers.start(worker));
     workers.start(watch);
-    let desk = Arc::new(desk);
-    let operations = Arc::new(operations(config, start, engine.clone(), whereabouts, desk.clone()));
+    let control = Arc::new(control);
     // Ends with this function.
     let mut following = JoinSet::new();
     following.spawn(async move { access_keys.follow().await });
     let (stop, stopped) = watch::channel(false);
     let health = health_check(source.clone());
     let s3_config = s3_config(config, start, keys.credentials, engine.clone(), health);
-    let of_tables = tables.map(|tables| Faces::new(config, tables, &s3_config, desk.clone()));
-    let face = AdminFace { source, metrics, operator: desk, version: VERSION };
+    let of_tables = tables
+        .map(|tables| Faces::new(config, tables, &s3_config, control.tenants(), token.clone()));
+    let face = AdminFace {
+        health: source,
+        workers: workers.clone(),
+        metrics,
+        executor: control.clone(),
+        token,
+        version: VERSION,
+    };
     let (clients, admin) = listeners.serve(s3_config, of_tables, face, &stopped);
-    match ControlSocket::open(&config.meta, operations.disk.clone()) {
-        Ok(socket) => drop(tokio::spawn(socket.serve(operations, until(stopped)))),
+    match ControlSocket::open(&config.meta, control.store.disk.clone()) {
+        Ok(socket) => drop(tokio::spawn(socket.serve(control, until(stopped)))),
         Err(error) => {
             tracing::warn!(%error, "no control socket: `undercroft meta` works when this is stopped")
         }
@@ -387,7 +408,7 @@ impl Listeners {
             listeners.tables = tables::bind(wanted, has_tables).await?;
         }
         if let Some(address) = config.admin_listen.filter(|_| listeners.admin.is_none()) {
-            let admin = AdminServer::bind(address, start.runtime.clock.clone()).await;
+            let admin = start_admin(config, address, start.runtime).await;
             let cannot = || cannot_listen("administration", "--admin-listen", address);
             listeners.admin = Some(admin.with_context(cannot)?);
         }
@@ -401,7 +422,7 @@ impl Listeners {
         tables: Option<Faces>,
         admin: AdminFace,
         stopped: &watch::Receiver<bool>,
-    ) -> (JoinSet<anyhow::Result<&'static str>>, JoinHandle<Result<(), ServeError>>) {
+    ) -> (JoinSet<anyhow::Result<&'static str>>, JoinHandle<Result<(), JoinError>>) {
         let mut clients = JoinSet::new();
         let ended = until(stopped.clone());
         clients.spawn(async {
@@ -443,16 +464,18 @@ fn made(cluster: &Cluster) -> String {
 
 /// What this process offers to operators.
 struct Offers {
-    source: Arc<dyn Source>,
+    source: Arc<dyn HealthSource>,
     orders: DriveOrders,
-    token: OperatorToken,
+    whereabouts: Whereabouts,
     secrets: Secrets,
-    /// Of tables: one node of all has them at work.
-    workers: Vec<Box<dyn Worker>>,
+    /// Runs the workers of this process.
+    workers: Arc<Workers>,
+    /// One node of the cluster runs these.
+    table_workers: Vec<Box<dyn Worker>>,
 }
 
 /// Takes part in the cluster, if there are other machines: from here on they reach this one, and one of all does the work
-/// behind the scenes. Gives who answers operators, and the workers of this process.
+/// behind the scenes. Returns the handles for operators, and the workers of this process.
 async fn take_part(
     config: &ServerConfig,
     start: &Start<'_>,
@@ -460,39 +483,38 @@ async fn take_part(
     engine: &Engine,
     sweeps: &Sweeps,
     offers: Offers,
-) -> anyhow::Result<(Desk, Vec<Box<dyn Worker>>)> {
+) -> anyhow::Result<(Control, Vec<Box<dyn Worker>>)> {
     let Start { cluster, runtime, .. } = *start;
     let (kv, owner, clock) = (cluster.kv.clone(), cluster.owner(), runtime.clock.clone());
     let duty = UpkeepLease::new(clock.clone());
     let (writer, keychain) = (offers.secrets.writer.clone(), offers.secrets.keychain.clone());
     let records = Records::new(kv.clone(), runtime.clone(), writer.clone());
     let others = others(followed.as_ref(), &records);
-    let (known, of) = (kv.clone(), runtime.clone());
-    let custodian =
-        Arc::new(KeyringRotation::new(offers.secrets, records.clone(), known, of, others));
-    let (source, known) = (offers.source.clone(), records.clone());
-    let list = Arc::new(move || api_admin::workers_json(&source.workers()));
-    let teller = StatusServer::new(list, duty.clone(), engine.clone(), keychain.clone(), known);
-    let mut desk = Desk {
+    let keyring =
+        KeyringRotation::new(offers.secrets, records.clone(), kv.clone(), runtime.clone(), others);
+    let (keyring, known) = (Arc::new(keyring), records.clone());
+    let teller =
+        StatusServer::new(offers.workers, duty.clone(), engine.clone(), keychain.clone(), known);
+    let mut control = Control {
         kv: kv.clone(),
         runtime: runtime.clone(),
         engine: engine.clone(),
         owner,
-        source: offers.source,
-        teller: teller.clone(),
-        version: VERSION,
-        token: offers.token,
-        drives: offers.orders,
         writer: writer.clone(),
-        custodian: custodian.clone(),
+        health: offers.source,
+        node_status: teller.clone(),
+        version: VERSION,
+        drives: offers.orders,
+        keyring: keyring.clone(),
         clock: clock_check(config, start),
-        fleet: None,
+        store: metadata_store(config, start, offers.whereabouts),
+        membership: None,
     };
     let mut workers = engine.workers();
-    workers.extend(offers.workers);
-    workers.extend(custodian.workers());
-    workers.push(Box::new(desk.clock.clone()));
-    let Some(followed) = followed else { return Ok((desk, workers)) };
+    workers.extend(offers.table_workers);
+    workers.extend(keyring.workers());
+    workers.push(Box::new(control.clock.clone()));
+    let Some(followed) = followed else { return Ok((control, workers)) };
     let part = Part {
         id: followed.id,
         cluster: followed.cluster,
@@ -519,9 +541,9 @@ async fn take_part(
     let (engine, sweeps) = (engine.clone(), sweeps.clone());
     let follower = SyncWorker::new(followed, engine, kv, records.clone(), keychain, sweeps);
     workers.push(Box::new(follower));
-    let latest = Latest::new(runtime.clock.clone());
-    desk.fleet = Some(Fleet { node, id, records, invitations, latest });
-    Ok((desk, workers))
+    let last_nodes = Latest::new(runtime.clock.clone());
+    control.membership = Some(Membership { node, id, records, invitations, last_nodes });
+    Ok((control, workers))
 }
 
 /// The machines beside this one, as far as keyrings go.
@@ -534,25 +556,19 @@ fn others(followed: Option<&ClusterSync>, records: &Records) -> Box<dyn OtherMac
     }
 }
 
-fn operations(
+fn metadata_store(
     config: &ServerConfig,
     start: &Start<'_>,
-    engine: Engine,
     whereabouts: Whereabouts,
-    desk: Arc<Desk>,
-) -> Operations {
-    let Start { cluster, front, runtime, .. } = *start;
-    Operations {
-        engine,
-        kv: cluster.kv.clone(),
-        front: front.clone(),
-        whereabouts,
+) -> MetadataStore {
+    let Start { cluster, front, .. } = *start;
+    MetadataStore {
         cluster: cluster.record.id.clone(),
-        desk,
-        meta: config.meta.clone(),
-        local: local_stores(config, cluster),
+        switch: front.clone(),
+        whereabouts,
+        dir: config.meta.clone(),
+        local_dirs: local_stores(config, cluster),
         disk: cluster.maker.disk().clone(),
-        runtime: runtime.clone(),
     }
 }
 
@@ -581,7 +597,7 @@ fn cannot_listen(purpose: &str, flag: &str, address: SocketAddr) -> String {
 }
 
 /// What health checks on the S3 listener are answered from: the judgement of `GET /readyz`.
-fn health_check(source: Arc<dyn Source>) -> HealthCheck {
+fn health_check(source: Arc<dyn HealthSource>) -> HealthCheck {
     Arc::new(move || {
         let source = source.clone();
         Box::pin(async move { readiness(&source.report().await).takes_writes })
@@ -627,7 +643,7 @@ async fn until_asked(
     signals: Signals,
     cut_off: impl Future<Output = ()>,
     mut clients: JoinSet<anyhow::Result<&'static str>>,
-    mut admin: JoinHandle<Result<(), ServeError>>,
+    mut admin: JoinHandle<Result<(), JoinError>>,
     stop: watch::Sender<bool>,
     start: &Start<'_>,
 ) -> anyhow::Result<()> {
@@ -648,10 +664,7 @@ async fn until_asked(
     while let Some(ended) = clients.join_next().await {
         ended.context("a listener failed while it drained")??;
     }
-    tokio::select! {
-        ended = &mut admin => ended.context("the admin listener failed while it drained")??,
-        () = start.runtime.clock.sleep(ADMIN_DRAIN) => admin.abort(),
-    }
+    admin.await.context("the admin listener failed while it drained")??;
     if is_cut_off {
         tracing::warn!("cut off from the others: starting again");
         return Err(CutOff.into());

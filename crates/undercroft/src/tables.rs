@@ -3,18 +3,17 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::{Context as _, bail};
-use api_admin::Operator;
+use anyhow::Context as _;
 use api_documents::{TablesConfig, TablesFace};
 use api_dynamodb::{Config, Limits, Service};
 use api_s3::S3Config;
+use control::tenants::Tenants;
 use front::{Listener, Pipeline, PipelineConfig};
 use futures::future::BoxFuture;
 use host::cluster::Cluster;
 use host::keyring::Secrets;
-use host::metadata::{Foreign, MetadataUrl};
 use host::metadata::{Outside, Store};
-use kv::Kv;
+use membership::operators::OperatorToken;
 use runtime::{Runtime, Throttle, Worker};
 use tables::engine::{Engine, EngineConfig};
 
@@ -44,19 +43,6 @@ pub(crate) fn engine(
     }
     let workers = engine.workers(throttle);
     (Some(engine), workers)
-}
-
-/// Refuses to move records to a store that takes no transactions that are large enough for the tables that they have.
-///
-/// # Errors
-/// When it does, or the records cannot be read.
-pub(crate) async fn check_move(records: &dyn Kv, to: &MetadataUrl) -> anyhow::Result<()> {
-    if to.engine() == Foreign::Etcd && tables::schema::table::are_any(records).await? {
-        bail!(
-            "there are tables, and {TOO_SMALL}. Nothing was changed: delete them first, or choose PostgreSQL"
-        );
-    }
-    Ok(())
 }
 
 /// Listens for clients of tables.
@@ -93,7 +79,8 @@ impl Faces {
         config: &ServerConfig,
         engine: Engine,
         s3: &S3Config,
-        operator: Arc<dyn Operator>,
+        tenants: Tenants,
+        operator_token: OperatorToken,
     ) -> Self {
         let S3Config { gate, credentials, runtime, .. } = s3;
         let dynamodb = Service::new(Config {
@@ -108,7 +95,8 @@ impl Faces {
             engine,
             gate: gate.clone(),
             credentials: credentials.clone(),
-            operator,
+            tenants,
+            operator_token,
             region: config.region.clone(),
             rid_service: config.rid_service.clone(),
             runtime: runtime.clone(),

@@ -6,7 +6,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use api_admin::{Ask, MetricsHandle};
+use api_admin::MetricsHandle;
+use control::client;
+use control::tokens::CreateToken;
 use host::node::{FACTS, become_node};
 use membership::nodes::Role;
 use otlp::Exporter;
@@ -16,7 +18,6 @@ use tokio::task::JoinSet;
 
 use crate::cli::ServeArgs;
 use crate::config::{Machine, Purpose, ServerConfig};
-use crate::meta::ask_server;
 use crate::server;
 
 /// How often it is asked whether the first machine serves already.
@@ -81,9 +82,9 @@ fn told(ended: Ended) -> anyhow::Result<()> {
 async fn join(disk: &Arc<dyn Disk>, known: &Path, new: &ServerConfig) -> anyhow::Result<()> {
     let (Some(reach), clock) = (&new.reach, RealClock::new()) else { bail!("it has no address") };
     let token = loop {
-        let ask = Ask::CreateToken { valid_s: 60, label: String::new() };
-        match ask_server(known, ask, &mut |_| {}).await? {
-            Some(made) => break made["token"].as_str().unwrap_or_default().parse()?,
+        let request = CreateToken { valid_s: 60, label: String::new() };
+        match client::call(known, &request, &|_| {}).await? {
+            Some(made) => break made.token.parse()?,
             None => clock.sleep(LOOK).await,
         }
     };

@@ -8,8 +8,9 @@ use host::cluster::Cluster;
 use otlp::{Endpoint, EndpointError, Exporter, Exporting, Service};
 use runtime::Runtime;
 
-use crate::cli::{ServerArgs, time};
+use crate::cli::ServerArgs;
 use crate::logging::{self, AccessLog};
+use crate::values::time;
 
 /// The variable by which all programs of a machine are told of its collector.
 const STANDARD_VARIABLE: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";

@@ -24,7 +24,7 @@ use erasure::Geometry;
 use kv::{Direction, KeyRange, Kv, KvError};
 use membership::nodes::Role;
 use net::LocalTransport;
-use placement::{Drive, DriveRole, Layout};
+use placement::{Drive, DriveRole, Layout, LayoutError};
 use runtime::Runtime;
 use runtime::disk::Disk;
 use shards::{OpenError, Store, StoreOptions};
@@ -526,7 +526,7 @@ fn is_in_a_drive(meta: &Path, places: &Places, layout: &Layout) -> bool {
 ///
 /// # Errors
 /// When the store does not answer.
-pub async fn end_former(
+async fn end_former(
     kv: &dyn Kv,
     owner: SessionOwner,
     own: Option<SessionId>,
@@ -556,7 +556,7 @@ fn merged(
     ours: &Layout,
     node: Option<NodeId>,
     zone: &str,
-) -> anyhow::Result<Layout> {
+) -> Result<Layout, LayoutError> {
     if node.is_none() {
         return Ok(ours.clone());
     }

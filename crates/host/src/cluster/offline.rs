@@ -20,7 +20,7 @@ use crate::metadata::{
     self, Engine, SessionOwner, Store, Survey, Unclear, Which, Wishes, outside, single_dir,
 };
 use crate::places::Mode;
-use crate::records::{ClusterRecord, Control};
+use crate::records::{ClusterRecord, Control, RecordError};
 
 /// The metadata of a cluster that is not running.
 pub struct AtRest {
@@ -107,11 +107,11 @@ pub async fn metadata_at_rest(
             // Best effort: what failed above is what a person must hear of.
             let _ = store.close(CLOSE_DEADLINE).await;
             let is_replicated = matches!(store, Store::Replicas(_));
-            match error.downcast_ref::<KvError>() {
-                Some(unavailable @ KvError::Unavailable(_)) if is_replicated => {
+            match &error {
+                RecordError::Store(_, unavailable @ KvError::Unavailable(_)) if is_replicated => {
                     Err(no_majority(&survey, unavailable).into())
                 }
-                _ => Err(error),
+                _ => Err(error.into()),
             }
         }
     }
@@ -156,7 +156,7 @@ pub(super) async fn outside_is_it(
 async fn control_records(
     store: &Store,
     runtime: Runtime,
-) -> anyhow::Result<(Option<ClusterRecord>, Option<Layout>)> {
+) -> Result<(Option<ClusterRecord>, Option<Layout>), RecordError> {
     let mut control = Control::new(store.kv(), runtime, SessionOwner::FirstStart);
     Ok((control.record().await?, control.layout().await?))
 }

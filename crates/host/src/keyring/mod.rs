@@ -1,5 +1,5 @@
 //! The cluster's keyring on this machine: a file, as that of the access keys is one. The first machine makes it; the others ask for it. Who does
-//! that, and replaces its keys, is in `custodian.rs`.
+//! that, and replaces its keys, is in `rotation.rs`.
 
 mod rotation;
 
@@ -14,8 +14,9 @@ use runtime::disk::Disk;
 use runtime::{Entropy, Runtime};
 use tenancy::access_keys::AccessKeys;
 use tenancy::{Credentials, Keychain, RotationError, Stage};
+use types::ErrorKind;
 
-pub use rotation::{Alone, KeyringRotation, OtherMachines};
+pub use rotation::{Alone, KeyringProgress, KeyringRotation, OtherMachines};
 
 use crate::secrets::PrivateFile;
 
@@ -113,16 +114,37 @@ impl KeyringPlaces {
     ///
     /// # Errors
     /// When others are still being replaced, or the file cannot be written: then nothing has changed.
-    async fn renew(&self, keychain: &Keychain, entropy: &dyn Entropy) -> anyhow::Result<()> {
+    async fn renew(&self, keychain: &Keychain, entropy: &dyn Entropy) -> Result<(), RenewError> {
         let keyring = keychain.keyring().ok_or(RotationError::NoKeyring)?;
-        if keychain.stage().await? == Stage::Sealing {
+        if keychain.stage().await.map_err(RotationError::from)? == Stage::Sealing {
             return Err(RotationError::UnderWay.into());
         }
         let (file, renewed) = (self.file(), keyring.renewed(entropy));
-        file.write(&renewed.to_text(), &*self.disk)?;
+        file.write(&renewed.to_text(), &*self.disk).map_err(RenewError::File)?;
         keychain.announce(renewed).await?;
         file.spread(&*self.disk);
         Ok(())
+    }
+}
+
+/// A rotation of the keyring did not start.
+#[derive(Debug, thiserror::Error)]
+pub enum RenewError {
+    /// The cluster's records refuse it.
+    #[error(transparent)]
+    Rotation(#[from] RotationError),
+    /// The keyring's file could not be written.
+    #[error(transparent)]
+    File(anyhow::Error),
+}
+
+impl RenewError {
+    /// What the caller must do.
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Rotation(error) => error.kind(),
+            Self::File(_) => ErrorKind::Unavailable,
+        }
     }
 }
 

@@ -7,19 +7,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use keys::{KeyId, Keyring};
-use kv::{Direction, Kv};
+use kv::{Direction, Kv, KvError};
 use membership::{Records, authority};
 use objects::schema::Record as _;
 use objects::schema::hold::{self, Hold};
 use runtime::{Progress, Runtime, Worker};
-use serde_json::{Value, json};
-use tables::engine::sealed_so_far;
 use tenancy::access_keys::AccessKeys;
 use tenancy::{Keychain, Stage};
 use tokio::sync::Mutex;
 use types::{NodeId, Revision, limits};
 
-use super::{KeyringPlaces, Secrets};
+use super::{KeyringPlaces, RenewError, Secrets};
 
 /// How often it looks.
 const LOOK: Duration = Duration::from_secs(2);
@@ -35,7 +33,7 @@ pub trait OtherMachines: Send + Sync + 'static {
     async fn keyrings(&self) -> BTreeMap<NodeId, String>;
 
     /// Those that serve.
-    async fn serving(&self) -> anyhow::Result<Vec<NodeId>>;
+    async fn serving(&self) -> Result<Vec<NodeId>, KvError>;
 }
 
 /// There are none.
@@ -47,9 +45,20 @@ impl OtherMachines for Alone {
         BTreeMap::new()
     }
 
-    async fn serving(&self) -> anyhow::Result<Vec<NodeId>> {
+    async fn serving(&self) -> Result<Vec<NodeId>, KvError> {
         Ok(Vec::new())
     }
+}
+
+/// The progress of a keyring's rotation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum KeyringProgress {
+    /// This machine lacks the new keys.
+    MissingHere,
+    /// These machines lack the new keys. With none left, the keys come into use within seconds.
+    MissingOn(Vec<NodeId>),
+    /// Records under the old keys are being resealed.
+    Resealing,
 }
 
 /// See the module.
@@ -93,53 +102,29 @@ impl KeyringRotation {
     /// Makes new keys for the keyring. They are used once every machine has them.
     ///
     /// # Errors
-    /// Why not, for people.
-    pub async fn renew(&self) -> anyhow::Result<()> {
+    /// [`RenewError`].
+    pub async fn renew(&self) -> Result<(), RenewError> {
         let _turn = self.turn.lock().await;
         self.places.renew(&self.keychain, &*self.runtime.entropy).await
     }
 
-    /// What is being replaced, the keyring first, as `GET /v1/rotations` lists it.
+    /// The progress of the keyring's rotation; `None` without one.
     ///
     /// # Errors
     /// When the store does not answer.
-    pub async fn rotations(&self) -> anyhow::Result<Value> {
-        let state = match self.keychain.stage().await? {
+    pub async fn progress(&self) -> Result<Option<KeyringProgress>, KvError> {
+        Ok(match self.keychain.stage().await? {
             Stage::Settled => None,
-            Stage::Spreading(_) if !self.keychain.is_current().await? => Some(
-                "this machine lacks the new keys. When that stays so, the one that made them is lost: rotate again"
-                    .to_owned(),
-            ),
-            Stage::Spreading(keys) => {
-                let lacking = self.lacking(&keys).await?;
-                let lacking: Vec<String> = lacking.iter().map(NodeId::to_string).collect();
-                Some(match lacking.is_empty() {
-                    true => {
-                        "every machine has the new keys: they are used within seconds".to_owned()
-                    }
-                    false => {
-                        format!("waits for machines that lack the new keys: {}", lacking.join(", "))
-                    }
-                })
+            Stage::Spreading(_) if !self.keychain.is_current().await? => {
+                Some(KeyringProgress::MissingHere)
             }
-            Stage::Sealing => Some("what is under the old keys is sealed anew".to_owned()),
-        };
-        let keyring = state.map(|state| json!({ "of": "keyring", "state": state }));
-        let tenants = self.keychain.rotations(None, limits::LIST_PAGE_MAX_KEYS).await?;
-        let tenants = tenants.into_iter().map(|rotation| {
-            let state = match &rotation.table {
-                Some(table) => {
-                    format!("table {table} is sealed anew: {}", sealed_so_far(&rotation))
-                }
-                None => "begins".to_owned(),
-            };
-            json!({ "of": rotation.tenant, "state": state, "began_at_ms": rotation.began_at })
-        });
-        Ok(keyring.into_iter().chain(tenants).collect())
+            Stage::Spreading(keys) => Some(KeyringProgress::MissingOn(self.lacking(&keys).await?)),
+            Stage::Sealing => Some(KeyringProgress::Resealing),
+        })
     }
 
     /// Which machines that serve lack one of these keys.
-    async fn lacking(&self, keys: &[KeyId]) -> anyhow::Result<Vec<NodeId>> {
+    async fn lacking(&self, keys: &[KeyId]) -> Result<Vec<NodeId>, KvError> {
         let (mut serving, keyrings) = (self.others.serving().await?, self.others.keyrings().await);
         let has_all = |text: &String| {
             let has = |keyring: Keyring| keys.iter().all(|id| keyring.find(*id).is_some());
@@ -316,7 +301,7 @@ mod tests {
             others.filter_map(|(node, keychain)| Some((*node, text(keychain)?))).collect()
         }
 
-        async fn serving(&self) -> anyhow::Result<Vec<NodeId>> {
+        async fn serving(&self) -> Result<Vec<NodeId>, KvError> {
             Ok(ALL.into_iter().filter(|node| *node != self.own).collect())
         }
     }
@@ -443,8 +428,8 @@ mod tests {
             assert!(machine.custodian.keychain.is_current().await.expect("answers"));
         }
         one.custodian.go_on().await.expect("it waits");
-        let listed = one.custodian.rotations().await.expect("answers").to_string();
-        assert!(listed.contains(&format!("lack the new keys: {third}\"")), "{listed}");
+        let progress = one.custodian.progress().await.expect("answers");
+        assert_eq!(progress, Some(KeyringProgress::MissingOn(vec![third])));
 
         // It comes back with its old file, serves with it, and gets the new keys; then they are used.
         let three = bed.start(third).await;

@@ -118,7 +118,7 @@ impl Store {
 ///
 /// # Errors
 /// When the store does not answer.
-pub(crate) async fn end_sessions_of(
+pub async fn end_sessions_of(
     store: &dyn Kv,
     owner: SessionOwner,
     own: Option<SessionId>,

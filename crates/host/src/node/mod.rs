@@ -9,6 +9,7 @@ mod session_reaper;
 mod status;
 mod sync;
 mod upkeep_lease;
+mod worker_status;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -39,6 +40,7 @@ pub(crate) use status::times_of_others;
 pub use status::{NodeStatus, Others, PeerDamage, StatusServer, damage_of_others};
 pub use sync::{ClusterSync, Sweeps, SyncWorker};
 pub use upkeep_lease::{UpkeepLease, shared};
+pub use worker_status::{WorkerActivity, WorkerProgress, WorkerStatus};
 
 use directory::{Directory, Lines, URL};
 use files::Facts;

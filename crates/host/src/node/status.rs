@@ -6,20 +6,21 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use kv::KvError;
 use membership::Records;
 use membership::nodes::{self, NodeState};
 use net::{Answer, Call, LinkError, Message, Service};
 use objects::Engine;
-use runtime::Clock;
+use runtime::{Clock, Workers};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use serde_json::Value;
 use tenancy::Keychain;
 use types::{DriveId, NodeId, UnixMillis};
 
 use super::Node;
 use super::directory::Directory;
 use super::upkeep_lease::UpkeepLease;
+use super::worker_status::WorkerStatus;
 use crate::keyring::OtherMachines;
 
 /// How long a keyring is waited for.
@@ -39,13 +40,13 @@ struct KeyringText {
     keyring: Option<String>,
 }
 
-/// How a node is.
+/// The status that a node reports to its peers.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct NodeStatus {
     /// It repairs, scrubs and collects for all.
     pub has_duty: bool,
-    /// Its background workers, as `GET /workers` lists them.
-    pub workers: Vec<Value>,
+    /// Its background workers.
+    pub workers: Vec<WorkerStatus>,
     /// Bytes that are left on drives that are being emptied, as far as it knows.
     #[serde(default)]
     pub draining: BTreeMap<DriveId, u64>,
@@ -72,20 +73,17 @@ pub struct PeerDamage {
 /// Collects the damage from the nodes that answer within `patience`.
 pub async fn damage_of_others(node: &Node, patience: Duration) -> PeerDamage {
     let answers = node.peer_statuses(patience).await;
-    let on_duty = answers.values().find(|tidings| tidings.has_duty);
+    let on_duty = answers.values().find(|status| status.has_duty);
     PeerDamage {
-        smallest_margin: answers.values().filter_map(|tidings| tidings.smallest_margin).min(),
-        unrecoverable: on_duty.and_then(|tidings| tidings.unrecoverable),
+        smallest_margin: answers.values().filter_map(|status| status.smallest_margin).min(),
+        unrecoverable: on_duty.and_then(|status| status.unrecoverable),
     }
 }
-
-/// Lists the background workers as `GET /workers` does.
-pub(crate) type WorkerList = Arc<dyn Fn() -> Vec<Value> + Send + Sync>;
 
 /// Answers other nodes with the status of this one.
 #[derive(Clone)]
 pub struct StatusServer {
-    workers: WorkerList,
+    workers: Arc<Workers>,
     duty: UpkeepLease,
     engine: Engine,
     keychain: Keychain,
@@ -95,7 +93,7 @@ pub struct StatusServer {
 impl StatusServer {
     /// Reports the `workers`, whether this node has the `duty`, and the keyring of the `keychain`.
     pub fn new(
-        workers: WorkerList,
+        workers: Arc<Workers>,
         duty: UpkeepLease,
         engine: Engine,
         keychain: Keychain,
@@ -104,9 +102,9 @@ impl StatusServer {
         Self { workers, duty, engine, keychain, records }
     }
 
-    /// How this node is now.
-    pub fn tidings(&self) -> NodeStatus {
-        let workers = (self.workers)();
+    /// The current status of this node.
+    pub fn status(&self) -> NodeStatus {
+        let workers = WorkerStatus::of_all(&self.workers);
         let draining = self.engine.draining().into_iter();
         let figures = self.engine.metrics_snapshot();
         NodeStatus {
@@ -134,7 +132,7 @@ impl Answer for StatusServer {
                 let keyring = keyring.map(|keyring| keyring.to_text().to_string());
                 serde_json::to_vec(&KeyringText { keyring })
             }
-            false => serde_json::to_vec(&self.tidings()),
+            false => serde_json::to_vec(&self.status()),
         };
         let Ok(text) = text else { return };
         // Whoever asked may have gone.
@@ -154,7 +152,7 @@ impl Node {
 /// The time that the clocks of the other nodes show that answer.
 pub(crate) async fn times_of_others(node: &Node) -> Vec<UnixMillis> {
     let answers = node.peer_statuses(PATIENCE).await;
-    answers.into_values().filter_map(|tidings| tidings.now_ms).collect()
+    answers.into_values().filter_map(|status| status.now_ms).collect()
 }
 
 /// The other nodes, as those who may have the keyring, and have to.
@@ -174,7 +172,7 @@ impl OtherMachines for Others {
         answers.into_iter().filter_map(|(node, answer)| Some((node, answer.keyring?))).collect()
     }
 
-    async fn serving(&self) -> anyhow::Result<Vec<NodeId>> {
+    async fn serving(&self) -> Result<Vec<NodeId>, KvError> {
         let serves = |state| matches!(state, NodeState::Active | NodeState::Draining);
         let nodes = nodes::list(&self.records).await?.into_iter();
         let serving = nodes.filter(|node| serves(node.state) && Some(node.id) != self.node.id());

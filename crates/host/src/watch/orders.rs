@@ -5,9 +5,9 @@ use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use anyhow::{Context as _, bail};
 use placement::{Drive, DriveRole};
-use types::{DriveId, NodeId};
+use shards::OpenError;
+use types::{DriveId, ErrorKind, NodeId};
 
 use super::Watched;
 use crate::cluster::{Cluster, Found, Maker, Place, Places, look_at, on_thread};
@@ -20,6 +20,48 @@ pub struct DriveOrders {
     places: Arc<Places>,
     keeper: Option<Arc<Keeper>>,
     asked: Arc<Mutex<Asked>>,
+}
+
+/// A directory did not become a drive.
+#[derive(Debug, thiserror::Error)]
+pub enum NewDriveError {
+    /// The directory is a drive already.
+    #[error("{} is a drive of another machine or cluster", .0.display())]
+    Foreign(PathBuf),
+    /// The directory holds the named entry.
+    #[error("{} is not empty (there is {entry:?}): nothing was changed", path.display())]
+    NotEmpty {
+        /// The directory.
+        path: PathBuf,
+        /// One of its entries.
+        entry: String,
+    },
+    /// The directory cannot be read or measured.
+    #[error("{} cannot be used: {why}", path.display())]
+    Unusable {
+        /// The directory.
+        path: PathBuf,
+        /// The operating system's error.
+        why: String,
+    },
+    /// The drive's files cannot be written in the directory.
+    #[error(transparent)]
+    Format(#[from] OpenError),
+    /// The thread that formats the drive did not start.
+    #[error("the system gives no threads")]
+    NoThread,
+}
+
+impl NewDriveError {
+    /// What the caller must do.
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Foreign(_) | Self::NotEmpty { .. } | Self::Unusable { .. } | Self::Format(_) => {
+                ErrorKind::Invalid
+            }
+            Self::NoThread => ErrorKind::Unavailable,
+        }
+    }
 }
 
 #[derive(Default)]
@@ -48,10 +90,10 @@ impl DriveOrders {
     ///
     /// # Errors
     /// When there is something in it, or the disk fails.
-    pub async fn make(&self, path: &Path, node: NodeId) -> anyhow::Result<Drive> {
+    pub async fn make(&self, path: &Path, node: NodeId) -> Result<Drive, NewDriveError> {
         let (maker, path) = (self.maker.clone(), path.to_owned());
         let made = on_thread("drive-make", move || make(&maker, &path, node));
-        made.await.context("the system gives no threads")?
+        made.await.map_err(|_| NewDriveError::NoThread)?
     }
 
     /// A drive that was made, and that the layout has, comes into service within seconds.
@@ -96,8 +138,8 @@ impl DriveOrders {
     }
 }
 
-fn make(maker: &Maker, path: &Path, node: NodeId) -> anyhow::Result<Drive> {
-    let shown = path.display();
+fn make(maker: &Maker, path: &Path, node: NodeId) -> Result<Drive, NewDriveError> {
+    let unusable = |why| NewDriveError::Unusable { path: path.to_owned(), why };
     let id = match look_at(maker.disk(), path) {
         Found::Empty => {
             let id = DriveId::new(maker.runtime().entropy.nonzero_u64());
@@ -107,13 +149,13 @@ fn make(maker: &Maker, path: &Path, node: NodeId) -> anyhow::Result<Drive> {
         Found::Drive(identity) if identity.cluster == maker.cluster() && identity.node == node => {
             identity.drive
         }
-        Found::Drive(_) => bail!("{shown} is a drive of another machine or cluster"),
+        Found::Drive(_) => return Err(NewDriveError::Foreign(path.to_owned())),
         Found::Other(entry) => {
-            bail!("{shown} is not empty (there is {entry:?}): nothing was changed")
+            return Err(NewDriveError::NotEmpty { path: path.to_owned(), entry });
         }
-        Found::Unreadable(why) => bail!("{shown} cannot be used: {why}"),
+        Found::Unreadable(why) => return Err(unusable(why)),
     };
-    let space = maker.disk().space(path).with_context(|| format!("cannot measure {shown}"))?;
+    let space = maker.disk().space(path).map_err(|error| unusable(error.to_string()))?;
     Ok(Drive {
         id,
         node,

@@ -37,7 +37,7 @@ pub(crate) struct MachineArgs {
     #[arg(long, value_name = "FILE", conflicts_with_all = ["data", "node_url"])]
     config: Option<PathBuf>,
     /// Which machine of the file this is: its id there.
-    #[arg(long, value_name = "ID", requires = "config", value_parser = crate::cli::node_id)]
+    #[arg(long, value_name = "ID", requires = "config", value_parser = crate::values::node_id)]
     node: Option<NodeId>,
 }
 

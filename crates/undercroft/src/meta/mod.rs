@@ -1,45 +1,24 @@
-//! `undercroft meta`: looks after the records of a store, running or stopped. A running one is asked through the control
-//! socket in its metadata directory; a stopped one is opened here. Not here: what the operations do to records, which
-//! is in `kv::transfer` and `objects`.
+//! `undercroft meta`: the flags, the questions to the operator and the exit codes. The operations are in `control::metadata`.
 
-mod copy;
-mod holds;
-mod moving;
-mod offline;
-mod online;
-mod place;
-mod reconcile;
-mod restore;
-mod status;
+mod text;
 
-use std::io::{IsTerminal as _, Write as _};
-use std::path::{Path, PathBuf};
+use std::io::IsTerminal as _;
+use std::path::PathBuf;
 use std::process::ExitCode;
-use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
-use runtime::disk::{Disk, RealDisk};
-use serde_json::Value;
+use control::client;
+use control::metadata::{self, Backup, ForcePlan, KeepOrphans, RemoveHold, RestorePlan, Verify};
+use tenancy::Secret;
 
-pub(crate) use moving::CHANGES_WAIT;
-pub(crate) use online::{ControlSocket, Operations};
-pub(crate) use place::{StoreArgs, StorePlace};
+use crate::check::{self, CheckArgs};
+use crate::output::{WithText, print, progress};
+use crate::store::StoreArgs;
 
-use online::Ask;
-
-/// Asks the server whose metadata directory this is about its cluster; `None` when none is running there.
-///
-/// # Errors
-/// What the server says, or that it ended in the middle.
-pub(crate) async fn ask_server(
-    meta: &Path,
-    question: api_admin::Ask,
-    on_progress: &mut (dyn FnMut(&str) + Send),
-) -> anyhow::Result<Option<Value>> {
-    online::ask(meta, &Ask::Fleet(question), on_progress).await
-}
+/// The reason that `reconcile --hold-back` records.
+const SET_BACK: &str = "metadata that was set back to an older state (reconcile --hold-back)";
 
 /// What can be done with metadata.
 #[derive(Debug, Subcommand)]
@@ -49,17 +28,17 @@ pub(crate) enum MetaCommand {
     /// Writes a consistent copy of all metadata into a new file, and verifies it. The store may be running.
     Backup(BackupArgs),
     /// Puts metadata back from a backup, or makes a new start from a single replica. The store must be stopped.
-    Restore(restore::RestoreArgs),
+    Restore(RestoreArgs),
     /// Checks every record, every reference, every counter, and that each blob's copies are there.
     Verify(VerifyArgs),
-    /// After a restore: shows what no record names, and once that is agreed to lets it be collected. Exit code 1 when
-    /// nobody has agreed.
-    Reconcile(reconcile::ReconcileArgs),
+    /// After a restore: shows what no record names, and once that is agreed to lets it be collected. Exit code 1 if
+    /// the operator does not agree.
+    Reconcile(ReconcileArgs),
     /// Lists what holds collection back, each backup for one, and removes it.
-    Holds(holds::HoldsArgs),
+    Holds(HoldsArgs),
     /// Moves metadata to another engine: from its own directories to PostgreSQL or etcd, or back. A store that is
     /// running can be moved to PostgreSQL or etcd while it is in use; stop it for the way back.
-    Copy(copy::CopyArgs),
+    Copy(CopyArgs),
 }
 
 /// Options of commands that need no others.
@@ -90,13 +69,78 @@ pub(crate) struct BackupArgs {
     file: PathBuf,
     /// How long the shards that the backup names are kept for it: 12h, 7d. Collection of what is deleted meanwhile
     /// waits so long. 0 keeps nothing: after a restore, what was deleted since is lost.
-    #[arg(long, value_name = "TIME", default_value = "7d", value_parser = crate::cli::time)]
+    #[arg(long, value_name = "TIME", default_value = "7d", value_parser = crate::values::time)]
     retain: Duration,
     #[command(flatten)]
     plain: PlainArgs,
 }
 
-/// Carries out a command; what it says goes to standard output.
+/// `restore`.
+#[derive(Debug, Args)]
+pub(crate) struct RestoreArgs {
+    /// A backup that `undercroft meta backup` made.
+    #[arg(
+        value_name = "FILE",
+        required_unless_present = "force_from",
+        conflicts_with = "force_from"
+    )]
+    file: Option<PathBuf>,
+    /// Instead of a backup: makes a new beginning from this replica, when most replicas are lost for good. What only
+    /// the others had is lost, the newest writes that were acknowledged among it.
+    #[arg(long, value_name = "REPLICA")]
+    force_from: Option<PathBuf>,
+    /// How many replicas are made: 1, 3 or 5. [default: as for a first start]
+    #[arg(long, value_name = "N", conflicts_with = "force_from")]
+    metadata_replicas: Option<usize>,
+    /// Agrees to what would be asked.
+    #[arg(long)]
+    yes: bool,
+    #[command(flatten)]
+    plain: PlainArgs,
+}
+
+/// `reconcile`.
+#[derive(Debug, Args)]
+pub(crate) struct ReconcileArgs {
+    /// Agrees to what is shown.
+    #[arg(long, conflicts_with = "hold_back")]
+    yes: bool,
+    /// Shows nothing, and lets nothing be collected that no record names, until reconcile was agreed to. For metadata
+    /// that was set back to an older state by other means than `restore`, before the store is started again on it.
+    #[arg(long)]
+    hold_back: bool,
+    #[command(flatten)]
+    plain: PlainArgs,
+}
+
+/// `holds`.
+#[derive(Debug, Args)]
+pub(crate) struct HoldsArgs {
+    /// Removes this hold: what the backup names and is deleted since may be collected, and the backup then restores
+    /// objects whose bytes are gone.
+    #[arg(long, value_name = "ID")]
+    remove: Option<String>,
+    #[command(flatten)]
+    plain: PlainArgs,
+}
+
+/// `copy`.
+#[derive(Debug, Args)]
+pub(crate) struct CopyArgs {
+    /// Where metadata is: a URL as for --metadata of `serve`, or `local` for the store's own directories.
+    #[arg(long, value_name = "URL", value_parser = crate::values::secret)]
+    from: Secret,
+    /// Where it is to be: the same. Nothing may be there yet.
+    #[arg(long, value_name = "URL", value_parser = crate::values::secret)]
+    to: Secret,
+    /// How many replicas are made with `--to local`: 1, 3 or 5. [default: as for a first start]
+    #[arg(long, value_name = "N")]
+    metadata_replicas: Option<usize>,
+    #[command(flatten)]
+    plain: PlainArgs,
+}
+
+/// Runs a command and prints its reply.
 ///
 /// # Errors
 /// With what happened, what was kept and what to do, for a person.
@@ -108,91 +152,104 @@ pub(crate) fn run(command: MetaCommand) -> anyhow::Result<ExitCode> {
         .build()
         .context("the system gives no threads")?;
     match command {
+        MetaCommand::Status(args) => executor.block_on(status(args)),
+        MetaCommand::Reconcile(args) => executor.block_on(reconcile(args)),
         MetaCommand::Verify(args) => verify(&executor, args),
-        other => executor.block_on(carry_out(other)),
+        MetaCommand::Backup(args) => executor.block_on(backup(args)).map(|()| ExitCode::SUCCESS),
+        MetaCommand::Restore(args) => executor.block_on(restore(args)).map(|()| ExitCode::SUCCESS),
+        MetaCommand::Holds(args) => executor.block_on(holds(args)).map(|()| ExitCode::SUCCESS),
+        MetaCommand::Copy(args) => executor.block_on(copy(args)).map(|()| ExitCode::SUCCESS),
     }
 }
 
-async fn carry_out(command: MetaCommand) -> anyhow::Result<ExitCode> {
-    let disk: Arc<dyn Disk> = Arc::new(RealDisk);
-    match command {
-        MetaCommand::Status(args) => return status::run(&disk, args).await,
-        MetaCommand::Reconcile(args) => return reconcile::run(&disk, args).await,
-        MetaCommand::Backup(args) => backup(&disk, args).await?,
-        MetaCommand::Restore(args) => restore::run(&disk, args).await?,
-        MetaCommand::Holds(args) => holds::run(&disk, args).await?,
-        MetaCommand::Copy(args) => copy::run(&disk, args).await?,
-        MetaCommand::Verify(_) => bail!("verify is carried out elsewhere"),
+async fn status(args: PlainArgs) -> anyhow::Result<ExitCode> {
+    let survey = metadata::survey(&args.store.resolve()?).await?;
+    print(&survey, args.json)?;
+    Ok(if survey.status.available { ExitCode::SUCCESS } else { ExitCode::FAILURE })
+}
+
+async fn backup(BackupArgs { file, retain, plain }: BackupArgs) -> anyhow::Result<()> {
+    let file = std::path::absolute(&file)
+        .with_context(|| format!("{} is no usable path", file.display()))?;
+    let request = Backup { file: file.clone(), retain_s: retain.as_secs() };
+    let summary = metadata::backup(&plain.store.resolve()?, request, &progress).await?;
+    print(&WithText { text: text::backup(&file, &summary), reply: &summary }, plain.json)
+}
+
+async fn restore(args: RestoreArgs) -> anyhow::Result<()> {
+    let RestoreArgs { file, force_from, metadata_replicas, yes, plain } = args;
+    let place = plain.store.resolve()?;
+    let accept = |warnings: &[String], question| {
+        warnings.iter().for_each(|warning| eprintln!("{warning}"));
+        if warnings.is_empty() || yes || confirmed(question)? {
+            Ok(())
+        } else {
+            bail!("nothing was changed")
+        }
+    };
+    if let Some(replica) = force_from {
+        let plan = ForcePlan::new(&place, &replica).await?;
+        accept(&plan.warnings, "Go on?")?;
+        return print(&plan.execute().await?, plain.json);
     }
+    let file = file.context("give a backup, or --force-from REPLICA")?;
+    let plan = RestorePlan::new(&place, &file, metadata_replicas).await?;
+    accept(&plan.warnings, "Restore?")?;
+    print(&plan.execute(&progress).await?, plain.json)
+}
+
+/// The exit code is that of `undercroft check`.
+fn verify(executor: &tokio::runtime::Runtime, args: VerifyArgs) -> anyhow::Result<ExitCode> {
+    let VerifyArgs { plain: PlainArgs { store, json }, keyring } = args;
+    let meta = store.clone().resolve()?.meta;
+    let Some(verified) = executor.block_on(client::call(&meta, &Verify, &progress))? else {
+        // The check of a stopped store reads every frame, too.
+        return Ok(check::run(CheckArgs { store, keyring, json }));
+    };
+    // The server's text, because only its copy of the document knows how to rank the problems.
+    print(&WithText { reply: &verified.document, text: verified.text }, json)?;
+    Ok(ExitCode::from(verified.exit_code))
+}
+
+async fn reconcile(
+    ReconcileArgs { yes, hold_back, plain }: ReconcileArgs,
+) -> anyhow::Result<ExitCode> {
+    let place = plain.store.resolve()?;
+    if hold_back {
+        let request = KeepOrphans { reason: SET_BACK.to_owned() };
+        print(&metadata::keep_orphans(&place, request).await?, plain.json)?;
+        return Ok(ExitCode::SUCCESS);
+    }
+    let orphans = metadata::find_orphans(&place).await?;
+    print(&orphans, plain.json)?;
+    if !yes && !confirmed("Collect them, and let orphans be collected again?")? {
+        eprintln!("Nothing was changed: what no record names is kept.");
+        return Ok(ExitCode::FAILURE);
+    }
+    metadata::release_orphans(&place, orphans).await?;
+    eprintln!("Agreed: collection takes them from now on.");
     Ok(ExitCode::SUCCESS)
 }
 
-async fn backup(disk: &Arc<dyn Disk>, args: BackupArgs) -> anyhow::Result<()> {
-    let file = std::path::absolute(&args.file)
-        .with_context(|| format!("{} is no usable path", args.file.display()))?;
-    let (place, json) = (args.plain.store.resolve()?, args.plain.json);
-    let retain_s = args.retain.as_secs();
-    let ask = Ask::Backup { file: file.display().to_string(), retain_s };
-    let done = match online::ask(&place.meta, &ask, &mut say_progress).await? {
-        Some(done) => done,
-        None => offline::backup(disk, &place, &file, args.retain, &mut say_progress).await?,
-    };
-    show(json, &done, || {
-        let figure = |name: &str| done[name].to_string();
-        let mut text = format!(
-            "{}: {} records as of revision {}, {} bytes, verified.\n",
-            file.display(),
-            figure("records"),
-            figure("revision"),
-            figure("bytes"),
-        );
-        if let Some(hold) = done["hold"].as_str() {
-            text += &format!(
-                "Shards that it names are kept for {} s (hold {hold}; see undercroft meta holds).\n",
-                figure("retain_s"),
-            );
-        }
-        text
-    })
+async fn holds(HoldsArgs { remove, plain }: HoldsArgs) -> anyhow::Result<()> {
+    let place = plain.store.resolve()?;
+    match remove {
+        Some(id) => print(&metadata::remove_hold(&place, RemoveHold { id }).await?, plain.json),
+        None => print(&metadata::list_holds(&place).await?, plain.json),
+    }
 }
 
-/// The exit code is that of `undercroft check`: 0 clean, 1 damaged, 2 lost or records wrong, 3 not checked.
-fn verify(executor: &tokio::runtime::Runtime, args: VerifyArgs) -> anyhow::Result<ExitCode> {
-    let VerifyArgs { plain: args, keyring } = args;
-    let (place, json) = (args.store.clone().resolve()?, args.json);
-    let done = executor.block_on(online::ask(&place.meta, &Ask::Verify, &mut say_progress));
-    let Some(done) = done? else {
-        // A check of a stopped store reads every frame, too.
-        return Ok(crate::check::run(crate::check::CheckArgs::new(args.store, keyring, json)));
-    };
-    let code = done["exit_code"].as_u64().and_then(|code| u8::try_from(code).ok()).unwrap_or(3);
-    let text = done["text"].as_str().unwrap_or_default().to_owned();
-    show(json, &done["document"], || text)?;
-    Ok(ExitCode::from(code))
+async fn copy(CopyArgs { from, to, metadata_replicas, plain }: CopyArgs) -> anyhow::Result<()> {
+    let from = metadata::parse_location(from.expose()).context("--from")?;
+    let to = metadata::parse_location(to.expose()).context("--to")?;
+    let place = plain.store.resolve()?;
+    print(&metadata::copy(&place, from, to, metadata_replicas, &progress).await?, plain.json)
 }
 
-/// Prints the document, or what `text` makes of it.
-///
-/// # Errors
-/// When standard output is closed.
-pub(crate) fn show(
-    json: bool,
-    document: &Value,
-    text: impl FnOnce() -> String,
-) -> anyhow::Result<()> {
-    let text = if json { format!("{document:#}\n") } else { text() };
-    std::io::stdout().write_all(text.as_bytes()).context("standard output cannot be written")
-}
-
-/// Says on standard error how far something is.
-pub(crate) fn say_progress(text: &str) {
-    eprintln!("{text}");
-}
-
-/// Asks a person; without a terminal nobody agrees.
+/// Asks the operator. Without a terminal the answer is no.
 fn confirmed(question: &str) -> anyhow::Result<bool> {
     if !std::io::stdin().is_terminal() {
-        eprintln!("{question} Nobody is there to ask: give --yes to agree.");
+        eprintln!("{question} There is no terminal to answer on: give --yes to agree.");
         return Ok(false);
     }
     eprint!("{question} Type yes to agree: ");

@@ -1,13 +1,49 @@
-//! The operators' commands.
+//! The operators' commands. Each but `join` builds a request of `control`, sends it to the running server and prints the reply.
 
-mod command;
-mod desk;
-mod show;
+mod cluster;
+mod join;
+mod status;
+mod tables;
 mod tenants;
 
-pub(crate) use command::{
-    ClassCommand, ClockCommand, DriveCommand, JoinArgs, NodeCommand, StatusArgs, TokenCommand,
-    UpgradeCommand, join,
+pub(crate) use cluster::{
+    ClassCommand, ClockCommand, DriveCommand, NodeCommand, StatusArgs, TokenCommand, UpgradeCommand,
 };
-pub(crate) use desk::{Desk, Fleet};
+pub(crate) use join::{JoinArgs, join};
 pub(crate) use tenants::{KeyCommand, TenantCommand};
+
+use anyhow::Context as _;
+use clap::Args;
+use control::{Operation, client};
+
+use crate::output::{self, Render};
+use crate::process;
+use crate::store::StoreArgs;
+
+/// The server that receives the request, and the form of the output.
+#[derive(Debug, Args)]
+pub(crate) struct CallArgs {
+    #[command(flatten)]
+    store: StoreArgs,
+    /// Prints one JSON document.
+    #[arg(long)]
+    json: bool,
+}
+
+impl CallArgs {
+    /// Sends `request` and prints the reply.
+    fn run(self, request: impl Operation<Reply: Render>) -> anyhow::Result<()> {
+        self.run_for_reply(request).map(drop)
+    }
+
+    fn run_for_reply<O: Operation<Reply: Render>>(self, request: O) -> anyhow::Result<O::Reply> {
+        let meta = self.store.resolve()?.meta;
+        let reply =
+            process::single_thread()?.block_on(client::call(&meta, &request, &output::progress))?;
+        let reply = reply.with_context(|| {
+            format!("no server is running here: {} has no control socket", meta.display())
+        })?;
+        output::print(&reply, self.json)?;
+        Ok(reply)
+    }
+}

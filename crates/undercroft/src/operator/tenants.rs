@@ -1,36 +1,28 @@
-//! Tenants and their access keys: `undercroft tenant`, `undercroft key`, and what a running server does when it is asked about them.
+//! `undercroft tenant` and `undercroft key`.
 
-use std::process::ExitCode;
-
-use anyhow::Context as _;
-use api_admin::{Ask, Whose};
 use clap::{Args, Subcommand};
-use serde_json::{Value, json};
-use tenancy::access_keys::{AccessKeys, Listed};
-use tenancy::account::{self, Account, Tenant, TenantError};
-use types::AccessKeyId;
+use control::{keys, rotations, tenants};
 
-use super::command::{AskArgs, ask, run};
-use super::desk::Desk;
+use super::CallArgs;
 
 /// `tenant`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum TenantCommand {
     /// Lists tenants: accounts that have buckets and tables of their own.
-    List(AskArgs),
+    List(CallArgs),
     /// Makes a tenant.
     Create {
         /// Its name, or the number of its account.
         tenant: String,
         #[command(flatten)]
-        ask: AskArgs,
+        call: CallArgs,
     },
     /// Removes a tenant. Refused while it has buckets, tables or access keys.
     Delete {
         /// By its name or its number.
         tenant: String,
         #[command(flatten)]
-        ask: AskArgs,
+        call: CallArgs,
     },
 }
 
@@ -46,7 +38,7 @@ pub(crate) enum KeyCommand {
         #[arg(long, value_name = "LABEL", default_value = "")]
         label: String,
         #[command(flatten)]
-        ask: AskArgs,
+        call: CallArgs,
     },
     /// Lists the access keys that were made with `key create`. Those of a file of keys are not among them.
     List {
@@ -54,7 +46,7 @@ pub(crate) enum KeyCommand {
         #[arg(long, value_name = "TENANT")]
         tenant: Option<String>,
         #[command(flatten)]
-        ask: AskArgs,
+        call: CallArgs,
     },
     /// Lets an access key be used no more, until it is enabled. It holds within a second on every machine, and within
     /// 30 seconds on one that is cut off from news.
@@ -62,218 +54,80 @@ pub(crate) enum KeyCommand {
         /// Its id, as listed.
         id: String,
         #[command(flatten)]
-        ask: AskArgs,
+        call: CallArgs,
     },
     /// Lets an access key be used again.
     Enable {
         /// Its id, as listed.
         id: String,
         #[command(flatten)]
-        ask: AskArgs,
+        call: CallArgs,
     },
-    /// Removes an access key for ever.
+    /// Removes an access key permanently.
     Delete {
         /// Its id, as listed.
         id: String,
         #[command(flatten)]
-        ask: AskArgs,
+        call: CallArgs,
     },
-    /// Replaces the keys that tables and secrets are sealed under, while everything goes on: what is there is sealed anew in the background.
+    /// Replaces the keys that tables and secrets are sealed under, while everything goes on: what is there is resealed in the background.
     /// Access keys stay as they are.
     Rotate {
         #[command(flatten)]
-        whose: WhoseArgs,
+        scope: ScopeArgs,
         #[command(flatten)]
-        ask: AskArgs,
+        call: CallArgs,
     },
     /// Lists the keys that are being replaced, and how far that is.
-    Rotations(AskArgs),
+    Rotations(CallArgs),
 }
 
-/// Whose keys are replaced.
+/// The keys to rotate.
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
-pub(crate) struct WhoseArgs {
+pub(crate) struct ScopeArgs {
     /// Those of this tenant's tables, by its name or the number of its account.
     #[arg(long, value_name = "TENANT")]
     tenant: Option<String>,
     /// Those of all tenants' tables.
     #[arg(long)]
     all_tenants: bool,
-    /// Those in keyring.json, and with them those of all tenants. Copy the file anew when `key rotations` lists nothing any more, and keep the former
+    /// Those in keyring.json, and with them those of all tenants. Copy the file again when `key rotations` lists nothing any more, and keep the former
     /// copy for as long as you keep backups from before.
     #[arg(long)]
     keyring: bool,
 }
 
-impl WhoseArgs {
-    fn whose(self) -> Whose {
-        match self.tenant {
-            Some(tenant) => Whose::Tenant(tenant),
-            None if self.keyring => Whose::Keyring,
-            None => Whose::AllTenants,
-        }
-    }
-}
-
 impl TenantCommand {
-    /// Asks the server.
+    /// Sends the request to the running server and prints its reply.
     ///
     /// # Errors
-    /// What it says, or that there is none.
-    pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
-        let (ask, question) = match self {
-            Self::List(ask) => (ask, Ask::Tenants),
-            Self::Create { tenant, ask } => (ask, Ask::CreateTenant { tenant }),
-            Self::Delete { tenant, ask } => (ask, Ask::RemoveTenant { tenant }),
-        };
-        run(ask, question, &["tenant", "name", "created_at_ms"])
+    /// When the server refuses, or none is running.
+    pub(crate) fn run(self) -> anyhow::Result<()> {
+        match self {
+            Self::List(call) => call.run(tenants::ListTenants),
+            Self::Create { tenant, call } => call.run(tenants::CreateTenant { tenant }),
+            Self::Delete { tenant, call } => call.run(tenants::RemoveTenant { tenant }),
+        }
     }
 }
 
 impl KeyCommand {
-    /// Asks the server.
+    /// Sends the request to the running server and prints its reply.
     ///
     /// # Errors
-    /// What it says, or that there is none.
-    pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
-        let (args, question) = match self {
-            Self::Create { tenant, label, ask: args } => {
-                let json = args.json;
-                let made = ask(args, Ask::CreateKey { tenant, label })?;
-                crate::meta::show(json, &made, || shown(&made))?;
-                return Ok(ExitCode::SUCCESS);
+    /// When the server refuses, or none is running.
+    pub(crate) fn run(self) -> anyhow::Result<()> {
+        match self {
+            Self::Create { tenant, label, call } => call.run(keys::CreateKey { tenant, label }),
+            Self::List { tenant, call } => call.run(keys::ListKeys { tenant }),
+            Self::Disable { id, call } => call.run(keys::DisableKey { id }),
+            Self::Enable { id, call } => call.run(keys::EnableKey { id }),
+            Self::Delete { id, call } => call.run(keys::RemoveKey { id }),
+            Self::Rotate { scope: ScopeArgs { tenant, all_tenants, keyring }, call } => {
+                call.run(rotations::Rotate { tenant, all_tenants, keyring })
             }
-            Self::List { tenant, ask } => (ask, Ask::Keys { tenant }),
-            Self::Disable { id, ask } => (ask, Ask::SwitchKey { id, is_disabled: true }),
-            Self::Enable { id, ask } => (ask, Ask::SwitchKey { id, is_disabled: false }),
-            Self::Delete { id, ask } => (ask, Ask::RemoveKey { id }),
-            Self::Rotate { whose, ask } => (ask, Ask::Rotate { whose: whose.whose() }),
-            Self::Rotations(ask) => (ask, Ask::Rotations),
-        };
-        let columns =
-            ["id", "tenant", "label", "is_disabled", "of", "state", "began_at_ms", "created_at_ms"];
-        run(args, question, &columns)
-    }
-}
-
-/// A new key, for a person.
-fn shown(made: &Value) -> String {
-    let text = |name: &str| made[name].as_str().unwrap_or_default().to_owned();
-    format!(
-        "Tenant:             {}\nAccess key:         {}\nSecret access key:  {}\nBearer token:       {}\n\nKeep them now: nobody can tell them again.\n",
-        text("tenant"),
-        text("access_key_id"),
-        text("secret_access_key"),
-        text("bearer_token"),
-    )
-}
-
-impl Desk {
-    /// Answers what is asked of tenants and their keys.
-    ///
-    /// # Errors
-    /// Why not, for people.
-    pub(super) async fn of_tenants(&self, ask: Ask) -> anyhow::Result<Value> {
-        let (kv, keys) = (&*self.kv, &self.custodian.access_keys);
-        match ask {
-            Ask::Tenants => Ok(account::list(kv).await?.iter().map(tenant).collect()),
-            Ask::ShowTenant { tenant: called } => {
-                Ok(tenant(&account::called(kv, &called.parse()?).await?))
-            }
-            Ask::CreateTenant { tenant: called } => {
-                let made =
-                    account::create(kv, &self.runtime, &self.writer, &called.parse()?).await?;
-                Ok(tenant(&made))
-            }
-            Ask::RemoveTenant { tenant: called } => {
-                let called: Tenant = called.parse()?;
-                let removed = account::called(kv, &called).await?;
-                account::delete(kv, &self.writer, &called, |id| keys.has_any(id)).await?;
-                Ok(tenant(&removed))
-            }
-            Ask::Keys { tenant } => {
-                let of = match tenant {
-                    Some(tenant) => Some(account::called(kv, &tenant.parse()?).await?.id),
-                    None => None,
-                };
-                Ok(keys.list(of).await?.iter().map(key).collect())
-            }
-            Ask::CreateKey { tenant, label } => self.create_key(&tenant.parse()?, &label).await,
-            Ask::SwitchKey { id, is_disabled } => {
-                let id = AccessKeyId::new(&id).context("this is no id of an access key")?;
-                keys.set_disabled(&id, is_disabled).await?;
-                one_of(keys, &id).await
-            }
-            Ask::RemoveKey { id } => {
-                let id = AccessKeyId::new(&id).context("this is no id of an access key")?;
-                let removed = one_of(keys, &id).await?;
-                keys.delete(&id).await?;
-                Ok(removed)
-            }
-            _ => anyhow::bail!("this is no question about tenants"),
+            Self::Rotations(call) => call.run(rotations::ListRotations),
         }
     }
-
-    /// Begins to replace keys, and lists what is being replaced then.
-    ///
-    /// # Errors
-    /// Why not, for people.
-    pub(super) async fn rotate(&self, whose: Whose) -> anyhow::Result<Value> {
-        let keychain = &self.custodian.keychain;
-        match whose {
-            Whose::Tenant(tenant) => {
-                let account = account::called(&*self.kv, &tenant.parse()?).await?;
-                keychain.rotate(account.id).await?;
-            }
-            Whose::AllTenants => keychain.rotate_all().await?,
-            Whose::Keyring => self.custodian.renew().await?,
-        }
-        self.custodian.rotations().await
-    }
-
-    async fn create_key(&self, tenant: &Tenant, label: &str) -> anyhow::Result<Value> {
-        let kv = &*self.kv;
-        let account = match account::called(kv, tenant).await {
-            Err(TenantError::Unknown(_)) => {
-                account::create(kv, &self.runtime, &self.writer, tenant).await
-            }
-            known => known,
-        }?;
-        let made = self.custodian.access_keys.create(account.id, label).await?;
-        let called = match &account.name {
-            Some(name) => format!("{name} ({})", account.id),
-            None => account.id.to_string(),
-        };
-        Ok(json!({
-            "tenant": called,
-            "access_key_id": made.key.id.as_str(),
-            "secret_access_key": made.key.secret.expose(),
-            "bearer_token": made.token.expose(),
-        }))
-    }
-}
-
-/// A key, as a list with it alone.
-async fn one_of(keys: &AccessKeys, id: &AccessKeyId) -> anyhow::Result<Value> {
-    let all = keys.list(None).await?;
-    Ok(all.iter().filter(|listed| listed.id == *id).map(key).collect())
-}
-
-fn tenant(account: &Account) -> Value {
-    json!({
-        "tenant": account.id,
-        "name": account.name,
-        "created_at_ms": account.created_at_ms,
-    })
-}
-
-fn key(listed: &Listed) -> Value {
-    json!({
-        "id": listed.id.as_str(),
-        "tenant": listed.account,
-        "label": listed.label,
-        "is_disabled": listed.is_disabled,
-        "created_at_ms": listed.created_at,
-    })
 }

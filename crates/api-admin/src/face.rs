@@ -1,0 +1,199 @@
+//! Answers one request to the admin listener.
+
+use std::sync::{Arc, OnceLock};
+use std::time::Duration;
+
+use control::health::{self, Health, HealthSource, Status};
+use control::{Executor, workers};
+use front::{Api, BodyError, Budget, Exchange, Face, IncomingBody, receive};
+use futures::future::BoxFuture;
+use http::request::Parts;
+use http::{HeaderValue, Request, StatusCode, header};
+use membership::operators::OperatorToken;
+use runtime::{Clock, Workers};
+
+use crate::arguments::percent_decode;
+use crate::metrics::MetricsHandle;
+use crate::reply::{self, Index, Liveness, Problem, Readiness, Response, json};
+use crate::routes::{self, Action, ROUTES};
+use crate::{guards, openapi};
+
+const BODY_MAX_BYTES: usize = 64 << 10;
+/// Memory for all request bodies together.
+const BODIES_MAX_BYTES: usize = 64 * BODY_MAX_BYTES;
+/// The longest wait for a body, and for its memory.
+const BODY_WAIT: Duration = Duration::from_secs(10);
+
+/// What the admin listener answers from.
+pub struct AdminFace {
+    /// Reports on drives, metadata and redundancy.
+    pub health: Arc<dyn HealthSource>,
+    /// The background workers of this process.
+    pub workers: Arc<Workers>,
+    /// The recorded metrics.
+    pub metrics: MetricsHandle,
+    /// Runs the operations under `/v1`.
+    pub executor: Arc<dyn Executor>,
+    /// The token that these operations need.
+    pub token: OperatorToken,
+    /// The program's version.
+    pub version: &'static str,
+}
+
+/// Routes the requests of one listener.
+pub(crate) struct Router {
+    /// Unset while the process starts.
+    face: Arc<OnceLock<AdminFace>>,
+    is_loopback: bool,
+    bodies: Budget,
+}
+
+impl Face for Router {
+    fn api(&self) -> Api {
+        Api::Admin
+    }
+
+    fn answer<'a>(
+        &'a self,
+        request: Request<IncomingBody>,
+        exchange: &'a mut Exchange,
+    ) -> BoxFuture<'a, Response> {
+        Box::pin(async move {
+            let (head, body) = request.into_parts();
+            self.dispatch(&head, body, exchange).await.unwrap_or_else(|problem| {
+                exchange.set_error_code(problem.error);
+                problem.response()
+            })
+        })
+    }
+
+    /// Monitors poll what they can read without a token.
+    fn is_probe(&self, head: &Parts) -> bool {
+        let action = routes::find(&head.method, head.uri.path()).map(|(route, _)| &route.action);
+        matches!(
+            action,
+            Some(Action::Health | Action::Live | Action::Ready | Action::Metrics | Action::Workers)
+        )
+    }
+}
+
+impl Router {
+    pub(crate) fn new(
+        face: Arc<OnceLock<AdminFace>>,
+        is_loopback: bool,
+        clock: Arc<dyn Clock>,
+    ) -> Self {
+        let bodies = Budget::new(BODIES_MAX_BYTES, clock, BODY_WAIT);
+        Self { face, is_loopback, bodies }
+    }
+
+    async fn dispatch(
+        &self,
+        head: &Parts,
+        body: IncomingBody,
+        exchange: &mut Exchange,
+    ) -> Result<Response, Problem> {
+        if self.is_loopback {
+            guards::check_host(head)?;
+        }
+        let face = || self.face.get().ok_or_else(Problem::starting);
+        let Some((route, parameter)) = routes::find(&head.method, head.uri.path()) else {
+            return face().map(|_| no_route(head));
+        };
+        exchange.set_operation(route.name);
+        Ok(match &route.action {
+            // This asks nothing: a restart does not help a process whose drives are gone.
+            Action::Live => json(StatusCode::OK, &Liveness { status: "live" }),
+            Action::Index => face()?.index(),
+            Action::Health => face()?.health().await,
+            Action::Ready => face()?.readiness().await,
+            Action::Metrics => face()?.metrics().await,
+            Action::OpenApi => json(StatusCode::OK, &openapi::document(face()?.version)),
+            Action::Workers => json(StatusCode::OK, &workers::list(&face()?.workers)),
+            Action::Steer(order) => {
+                guards::check_not_from_page(head)?;
+                let steered = workers::steer(&face()?.workers, &percent_decode(parameter)?, *order);
+                json(StatusCode::OK, &steered.map_err(Problem::unknown_worker)?)
+            }
+            Action::Operation(entry, _, arguments) => {
+                exchange.mark_checked();
+                face()?.authenticate(head)?;
+                exchange.admit(None).await.map_err(BodyError::from)?;
+                let received = receive(body, BODY_MAX_BYTES, BODY_WAIT, &self.bodies).await;
+                let (body, _memory) = received?;
+                let arguments =
+                    arguments.gather(parameter, head.uri.query().unwrap_or_default(), &body)?;
+                let request =
+                    entry.parse(&arguments).map_err(|error| Problem::invalid(error.to_string()))?;
+                json(StatusCode::OK, &face()?.executor.execute(request).await?)
+            }
+        })
+    }
+}
+
+impl AdminFace {
+    fn authenticate(&self, head: &Parts) -> Result<(), Problem> {
+        let given = head.headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
+        if given
+            .and_then(|value| value.strip_prefix("Bearer "))
+            .is_some_and(|token| self.token.is(token))
+        {
+            return Ok(());
+        }
+        let message = "show the operators' token: Authorization: Bearer TOKEN (admin.token in the metadata directory)";
+        Err(Problem::new(StatusCode::UNAUTHORIZED, "unauthorized", message))
+    }
+
+    fn index(&self) -> Response {
+        let endpoints = ROUTES
+            .iter()
+            .map(|route| (format!("{} {}", route.method, route.path), route.summary.as_str()));
+        let index = Index {
+            service: "undercroft admin",
+            version: self.version,
+            endpoints: endpoints.collect(),
+        };
+        json(StatusCode::OK, &index)
+    }
+
+    async fn health(&self) -> Response {
+        let health = Health::new(&self.health.report().await, self.version);
+        // A degraded server still serves everything, so a load balancer must keep it.
+        let code = match health.summary.status {
+            Status::Healthy | Status::Degraded => StatusCode::OK,
+            Status::Unhealthy => StatusCode::SERVICE_UNAVAILABLE,
+        };
+        json(code, &health)
+    }
+
+    async fn readiness(&self) -> Response {
+        let health::Readiness { serves, takes_writes } =
+            health::readiness(&self.health.report().await);
+        let (code, status) = match serves {
+            true => (StatusCode::OK, "ready"),
+            false => (StatusCode::SERVICE_UNAVAILABLE, "not_ready"),
+        };
+        json(code, &Readiness { status, takes_writes })
+    }
+
+    async fn metrics(&self) -> Response {
+        let text = self.metrics.render(&self.health.report().await);
+        reply::text_as(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", text)
+    }
+}
+
+/// 405 if another method has the path, else 404.
+fn no_route(head: &Parts) -> Response {
+    let (method, path) = (&head.method, head.uri.path());
+    let Some(allow) =
+        HeaderValue::try_from(routes::allowed(path)).ok().filter(|allow| !allow.is_empty())
+    else {
+        let message = format!("there is no {method} {path}; see GET /");
+        return Problem::new(StatusCode::NOT_FOUND, "not_found", message).response();
+    };
+    let message = format!("{path} does not take {method}; see GET /");
+    let mut response =
+        Problem::new(StatusCode::METHOD_NOT_ALLOWED, "method_not_allowed", message).response();
+    response.headers_mut().insert(header::ALLOW, allow);
+    response
+}

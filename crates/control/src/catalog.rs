@@ -1,0 +1,186 @@
+//! The list of all operations.
+
+use crate::operation::Entry;
+use crate::operation::Method::{Delete, Get, Post};
+use crate::{
+    classes, clock, drives, keys, metadata, nodes, rotations, status, tenants, tokens, upgrade,
+};
+
+/// Every operation. A line here gives it a message on the control socket and, with a route, a path in the admin API and in the OpenAPI document.
+pub static OPERATIONS: &[Entry] = &[
+    Entry::routed::<status::GetStatus>(Get, "/v1/status"),
+    Entry::routed::<nodes::ListNodes>(Get, "/v1/nodes"),
+    Entry::routed::<nodes::ShowNode>(Get, "/v1/nodes/{id}"),
+    Entry::routed::<nodes::EnableNode>(Post, "/v1/nodes/{id}/enable"),
+    Entry::routed::<nodes::DrainNode>(Post, "/v1/nodes/{id}/drain"),
+    Entry::routed::<nodes::DisableNode>(Post, "/v1/nodes/{id}/disable"),
+    Entry::routed::<nodes::BanNode>(Post, "/v1/nodes/{id}/ban"),
+    Entry::routed::<nodes::RemoveNode>(Post, "/v1/nodes/{id}/remove"),
+    Entry::routed::<drives::ListDrives>(Get, "/v1/drives"),
+    Entry::routed::<drives::AddDrive>(Post, "/v1/drives"),
+    Entry::routed::<drives::EnableDrive>(Post, "/v1/drives/{id}/enable"),
+    Entry::routed::<drives::DrainDrive>(Post, "/v1/drives/{id}/drain"),
+    Entry::routed::<drives::DisableDrive>(Post, "/v1/drives/{id}/disable"),
+    Entry::routed::<drives::RemoveDrive>(Post, "/v1/drives/{id}/remove"),
+    Entry::routed::<drives::ReplaceDrive>(Post, "/v1/drives/{id}/replace"),
+    Entry::routed::<tokens::ListTokens>(Get, "/v1/tokens"),
+    Entry::routed::<tokens::CreateToken>(Post, "/v1/tokens"),
+    Entry::routed::<tokens::RevokeToken>(Delete, "/v1/tokens/{id}"),
+    Entry::routed::<classes::ListClasses>(Get, "/v1/classes"),
+    Entry::routed::<classes::SetClass>(Post, "/v1/classes/{id}"),
+    Entry::routed::<classes::RemoveClass>(Delete, "/v1/classes/{id}"),
+    Entry::routed::<classes::SetBucketClass>(Post, "/v1/buckets/{id}/class"),
+    Entry::routed::<tenants::ListTenants>(Get, "/v1/tenants"),
+    Entry::routed::<tenants::ShowTenant>(Get, "/v1/tenants/{id}"),
+    Entry::routed::<tenants::CreateTenant>(Post, "/v1/tenants/{id}"),
+    Entry::routed::<tenants::RemoveTenant>(Delete, "/v1/tenants/{id}"),
+    Entry::routed::<keys::ListKeys>(Get, "/v1/keys"),
+    Entry::routed::<keys::CreateKey>(Post, "/v1/keys"),
+    Entry::routed::<keys::DisableKey>(Post, "/v1/keys/{id}/disable"),
+    Entry::routed::<keys::EnableKey>(Post, "/v1/keys/{id}/enable"),
+    Entry::routed::<keys::RemoveKey>(Delete, "/v1/keys/{id}"),
+    Entry::routed::<rotations::ListRotations>(Get, "/v1/rotations"),
+    Entry::routed::<rotations::Rotate>(Post, "/v1/rotations"),
+    Entry::routed::<clock::GetClock>(Get, "/v1/clock"),
+    Entry::routed::<clock::ConfirmClock>(Post, "/v1/clock/confirm"),
+    Entry::routed::<upgrade::GetUpgrade>(Get, "/v1/upgrade"),
+    Entry::routed::<upgrade::FinalizeUpgrade>(Post, "/v1/upgrade/finalize"),
+    Entry::local::<metadata::GetMetadataStatus>(),
+    Entry::local::<metadata::Backup>(),
+    Entry::local::<metadata::Verify>(),
+    Entry::local::<metadata::ListHolds>(),
+    Entry::local::<metadata::RemoveHold>(),
+    Entry::local::<metadata::MoveMetadata>(),
+    Entry::local::<metadata::KeepOrphans>(),
+    Entry::local::<metadata::FindOrphans>(),
+    Entry::local::<metadata::ReleaseOrphans>(),
+];
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use serde_json::{Value, json};
+    use types::{DriveId, JoinTokenId, NodeId, SessionId};
+
+    use super::*;
+    use crate::operation::Operation;
+    use crate::protocol::{decode, encode};
+
+    /// Holds requests against the messages that older releases send and expect.
+    #[derive(Default)]
+    struct Golden {
+        covered: BTreeSet<&'static str>,
+    }
+
+    impl Golden {
+        fn message<O: Operation>(&mut self, request: O, message: Value) {
+            let arguments = serde_json::to_value(&request).expect("JSON");
+            assert_eq!(encode(O::NAME, arguments), message);
+            let (name, arguments) = decode(message).expect("a known message");
+            let entry = OPERATIONS.iter().find(|entry| entry.name == name).expect("listed");
+            let parsed = entry.parse(&arguments).expect("valid arguments");
+            assert_eq!(format!("{parsed:?}"), format!("{request:?}"));
+            self.covered.insert(O::NAME);
+        }
+
+        fn fleet<O: Operation>(&mut self, request: O, name: &str, arguments: Value) {
+            self.message(request, json!({ "do": "fleet", name: arguments }));
+        }
+
+        fn nodes_and_drives(&mut self) {
+            let hex = "000000000000000a";
+            let order = |order: Value| json!({ "id": hex, "order": order });
+            let remove = |forced| order(json!({ "remove": { "forced": forced } }));
+            let id = NodeId::new(10);
+            self.fleet(status::GetStatus, "status", Value::Null);
+            self.fleet(nodes::ListNodes, "nodes", Value::Null);
+            self.fleet(nodes::ShowNode { id }, "show_node", json!({ "id": hex }));
+            self.fleet(nodes::EnableNode { id }, "node", order("enable".into()));
+            self.fleet(nodes::DrainNode { id }, "node", order("drain".into()));
+            self.fleet(nodes::DisableNode { id }, "node", order("disable".into()));
+            self.fleet(nodes::BanNode { id }, "node", order("ban".into()));
+            self.fleet(nodes::RemoveNode { id, forced: true }, "node", remove(true));
+            let id = DriveId::new(10);
+            self.fleet(drives::ListDrives, "drives", Value::Null);
+            self.fleet(
+                drives::AddDrive { path: "/a".into() },
+                "add_drive",
+                json!({ "path": "/a" }),
+            );
+            self.fleet(drives::EnableDrive { id }, "drive", order("enable".into()));
+            self.fleet(drives::DrainDrive { id }, "drive", order("drain".into()));
+            self.fleet(drives::DisableDrive { id }, "drive", order("disable".into()));
+            self.fleet(drives::RemoveDrive { id, forced: false }, "drive", remove(false));
+            self.fleet(drives::ReplaceDrive { id }, "replace_drive", json!({ "id": hex }));
+            let (id, label) = (JoinTokenId::new(10), "x".to_owned());
+            self.fleet(tokens::ListTokens, "tokens", Value::Null);
+            let arguments = json!({ "valid_s": 5, "label": "x" });
+            self.fleet(tokens::CreateToken { valid_s: 5, label }, "create_token", arguments);
+            self.fleet(tokens::RevokeToken { id }, "revoke_token", json!({ "id": hex }));
+            self.fleet(clock::GetClock, "clock", json!({ "is_right": false }));
+            self.fleet(clock::ConfirmClock, "clock", json!({ "is_right": true }));
+            self.fleet(upgrade::GetUpgrade, "upgrade", Value::Null);
+            self.fleet(upgrade::FinalizeUpgrade, "finalize_upgrade", Value::Null);
+        }
+
+        fn classes_and_tenants(&mut self) {
+            let (x, y) = (|| "x".to_owned(), || "y".to_owned());
+            self.fleet(classes::ListClasses, "classes", Value::Null);
+            let arguments = json!({ "name": "x", "geometry": "y" });
+            self.fleet(classes::SetClass { name: x(), geometry: y() }, "set_class", arguments);
+            self.fleet(classes::RemoveClass { name: x() }, "remove_class", json!({ "name": "x" }));
+            let request = classes::SetBucketClass { bucket: x(), class: y() };
+            self.fleet(request, "set_bucket_class", json!({ "bucket": "x", "class": "y" }));
+            let tenant = || json!({ "tenant": "x" });
+            self.fleet(tenants::ListTenants, "tenants", Value::Null);
+            self.fleet(tenants::ShowTenant { tenant: x() }, "show_tenant", tenant());
+            self.fleet(tenants::CreateTenant { tenant: x() }, "create_tenant", tenant());
+            self.fleet(tenants::RemoveTenant { tenant: x() }, "remove_tenant", tenant());
+            self.fleet(keys::ListKeys { tenant: None }, "keys", json!({ "tenant": null }));
+            let arguments = json!({ "tenant": "x", "label": "y" });
+            self.fleet(keys::CreateKey { tenant: x(), label: y() }, "create_key", arguments);
+            let switch = |is_disabled| json!({ "id": "x", "is_disabled": is_disabled });
+            self.fleet(keys::DisableKey { id: x() }, "switch_key", switch(true));
+            self.fleet(keys::EnableKey { id: x() }, "switch_key", switch(false));
+            self.fleet(keys::RemoveKey { id: x() }, "remove_key", json!({ "id": "x" }));
+            self.fleet(rotations::ListRotations, "rotations", Value::Null);
+            for (tenant, all_tenants, keyring, whose) in [
+                (Some(x()), false, false, tenant()),
+                (None, true, false, "all_tenants".into()),
+                (None, false, true, "keyring".into()),
+            ] {
+                let request = rotations::Rotate { tenant, all_tenants, keyring };
+                self.fleet(request, "rotate", json!({ "whose": whose }));
+            }
+        }
+
+        fn metadata(&mut self) {
+            let x = || "x".to_owned();
+            self.message(metadata::GetMetadataStatus, json!({ "do": "status" }));
+            let message = json!({ "do": "backup", "file": "x", "retain_s": 5 });
+            self.message(metadata::Backup { file: "x".into(), retain_s: 5 }, message);
+            self.message(metadata::Verify, json!({ "do": "verify" }));
+            self.message(metadata::ListHolds, json!({ "do": "holds" }));
+            let message = json!({ "do": "remove_hold", "id": "x" });
+            self.message(metadata::RemoveHold { id: x() }, message);
+            let request = metadata::MoveMetadata { from: None, to: metadata::SecretUrl(x()) };
+            self.message(request, json!({ "do": "move", "from": null, "to": "x" }));
+            let message = json!({ "do": "keep_orphans", "reason": "x" });
+            self.message(metadata::KeepOrphans { reason: x() }, message);
+            self.message(metadata::FindOrphans, json!({ "do": "reconcile", "settle": null }));
+            let request = metadata::ReleaseOrphans { sessions: [SessionId::new(10)].into() };
+            self.message(request, json!({ "do": "reconcile", "settle": ["000000000000000a"] }));
+        }
+    }
+
+    #[test]
+    fn every_operation_keeps_its_message_on_the_control_socket() {
+        let mut golden = Golden::default();
+        golden.nodes_and_drives();
+        golden.classes_and_tenants();
+        golden.metadata();
+        assert_eq!(golden.covered, OPERATIONS.iter().map(|entry| entry.name).collect());
+        assert_eq!(golden.covered.len(), OPERATIONS.len(), "two operations share a name");
+    }
+}

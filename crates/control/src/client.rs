@@ -1,0 +1,78 @@
+//! Sends an operation to a running server through its control socket.
+
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+
+use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::UnixStream;
+
+use crate::operation::{Operation, Progress};
+use crate::protocol::{Line, SOCKET, encode, short_path};
+
+/// A request through the control socket failed.
+#[derive(Debug, thiserror::Error)]
+pub enum ClientError {
+    /// The socket exists and refuses this process.
+    #[error("the server at {} cannot be asked", .0.display())]
+    Connect(PathBuf, #[source] io::Error),
+    /// The connection broke.
+    #[error("the server does not answer")]
+    Connection(#[from] io::Error),
+    /// The request has no JSON form, for example because a path is not UTF-8.
+    #[error("the request cannot be sent")]
+    Request(#[source] serde_json::Error),
+    /// The answer has an unexpected form.
+    #[error("the server is of another version")]
+    Reply(#[source] serde_json::Error),
+    /// The server closed the connection without a result.
+    #[error("the server ended before it was done; look at its log, and ask again")]
+    Ended,
+    /// The operation failed with this message.
+    #[error("{0}")]
+    Refused(String),
+}
+
+/// Runs `request` on the server whose metadata directory is `meta`. Returns `None` if no server runs there.
+///
+/// # Errors
+/// [`ClientError`].
+pub async fn call<O: Operation>(
+    meta: &Path,
+    request: &O,
+    progress: &Progress,
+) -> Result<Option<O::Reply>, ClientError> {
+    let stream = match connect(meta).await {
+        Ok(stream) => stream,
+        Err(error)
+            if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused) =>
+        {
+            return Ok(None);
+        }
+        Err(error) => return Err(ClientError::Connect(meta.join(SOCKET), error)),
+    };
+    let (input, mut output) = stream.into_split();
+    let arguments = serde_json::to_value(request).map_err(ClientError::Request)?;
+    let message = format!("{}\n", encode(O::NAME, arguments));
+    output.write_all(message.as_bytes()).await?;
+    let mut lines = BufReader::new(input).lines();
+    while let Some(line) = lines.next_line().await? {
+        match serde_json::from_str(&line).map_err(ClientError::Reply)? {
+            Line::Progress(text) => progress(&text),
+            Line::Done(reply) => {
+                return serde_json::from_value(reply).map(Some).map_err(ClientError::Reply);
+            }
+            Line::Error(message) => return Err(ClientError::Refused(message)),
+        }
+    }
+    Err(ClientError::Ended)
+}
+
+pub(crate) async fn connect(meta: &Path) -> io::Result<UnixStream> {
+    match UnixStream::connect(meta.join(SOCKET)).await {
+        Err(error) if error.kind() == ErrorKind::InvalidInput => {
+            let (_open, path) = short_path(meta)?;
+            UnixStream::connect(path).await
+        }
+        connected => connected,
+    }
+}

@@ -1,0 +1,297 @@
+//! Operations on drives.
+
+use std::convert::Infallible;
+use std::path::PathBuf;
+
+use host::watch::NewDriveError;
+use membership::nodes::{self, NodeError, Role};
+use placement::{Drive, DriveRole};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use types::{DriveId, ErrorKind, NodeId};
+
+use crate::handles::Control;
+use crate::health::{DriveCondition, DriveReport, Report};
+use crate::layout::{self, LayoutChangeError};
+use crate::operation::{Operation, OperationError, Progress};
+
+/// Lists all drives of the cluster.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ListDrives;
+
+/// Makes an empty directory a drive of the machine that receives the request, without a restart.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct AddDrive {
+    /// The directory's absolute path.
+    pub path: PathBuf,
+}
+
+/// Lets a drive take new data.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct EnableDrive {
+    /// The drive's id.
+    #[schemars(with = "String")]
+    pub id: DriveId,
+}
+
+/// Moves all data of a drive to the others.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct DrainDrive {
+    /// The drive's id.
+    #[schemars(with = "String")]
+    pub id: DriveId,
+}
+
+/// Stops sending new data to a drive during maintenance, and leaves its data in place.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct DisableDrive {
+    /// The drive's id.
+    #[schemars(with = "String")]
+    pub id: DriveId,
+}
+
+/// Removes a drive from the cluster. Refused while it holds data.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct RemoveDrive {
+    /// The drive's id.
+    #[schemars(with = "String")]
+    pub id: DriveId,
+    /// Abandons the data on the drive. Objects with too few shards elsewhere are lost.
+    #[serde(default)]
+    pub forced: bool,
+}
+
+/// Recreates a lost drive of the machine that receives the request, in the drive's empty directory. Repair refills it.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ReplaceDrive {
+    /// The drive's id.
+    #[schemars(with = "String")]
+    pub id: DriveId,
+}
+
+/// A drive of the cluster.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct DriveInfo {
+    /// 16 hexadecimal digits.
+    #[schemars(with = "String")]
+    pub id: DriveId,
+    /// The id of its node.
+    #[schemars(with = "String")]
+    pub node: NodeId,
+    /// The failure domain; may be empty.
+    pub zone: String,
+    /// Its role in the layout: `active`, `draining`, `disabled`, `metadata` or `out`.
+    #[schemars(with = "String")]
+    pub wanted: DriveRole,
+    /// Its current condition.
+    pub state: DriveCondition,
+    /// Its size in the layout.
+    pub capacity_bytes: u64,
+    /// Bytes of live shards.
+    pub used_bytes: u64,
+    /// Its directory on its node.
+    pub path: String,
+}
+
+/// A drive after a change of its role.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ChangedDrive {
+    /// The drive's id.
+    #[schemars(with = "String")]
+    pub id: DriveId,
+    /// Its new role in the layout; `null` after its removal.
+    #[schemars(with = "Option<String>")]
+    pub wanted: Option<DriveRole>,
+    /// A warning for the operator.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub note: Option<String>,
+}
+
+/// A drive that comes into service within seconds.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct NewDrive {
+    /// The drive's id.
+    #[schemars(with = "String")]
+    pub id: DriveId,
+    /// The id of its node.
+    #[schemars(with = "String")]
+    pub node: NodeId,
+    /// Its role in the layout.
+    #[schemars(with = "String")]
+    pub wanted: DriveRole,
+    /// Its directory.
+    pub path: String,
+    /// What the operator does next.
+    pub note: String,
+}
+
+/// An operation on drives failed.
+#[derive(Debug, thiserror::Error)]
+pub enum DrivesError {
+    /// The layout has no such drive.
+    #[error("there is no drive {0}")]
+    Unknown(DriveId),
+    /// Only the drive's own node can replace it.
+    #[error("drive {0} is not one of this machine: ask on node {1}")]
+    OnOtherNode(DriveId, NodeId),
+    /// The machine has neither a membership nor a drive to take its id from.
+    #[error("this machine has no id yet")]
+    NoNodeId,
+    /// The directory cannot become a drive.
+    #[error(transparent)]
+    Directory(#[from] NewDriveError),
+    /// The record of the drive's node could not be read.
+    #[error(transparent)]
+    Node(#[from] NodeError),
+    /// The layout was not changed.
+    #[error(transparent)]
+    Layout(#[from] LayoutChangeError),
+}
+
+impl OperationError for DrivesError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Unknown(_) => ErrorKind::NotFound,
+            Self::OnOtherNode(..) | Self::NoNodeId => ErrorKind::Invalid,
+            Self::Directory(error) => error.kind(),
+            Self::Node(error) => error.kind(),
+            Self::Layout(error) => error.kind(),
+        }
+    }
+}
+
+impl Operation for ListDrives {
+    const NAME: &'static str = "drives";
+    type Reply = Vec<DriveInfo>;
+    type Error = Infallible;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        Ok(listed(control, &control.health.report().await))
+    }
+}
+
+impl Operation for AddDrive {
+    const NAME: &'static str = "add_drive";
+    type Reply = NewDrive;
+    type Error = DrivesError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        let member = control.membership.as_ref();
+        let first = || control.engine.layout().drives.first().map(|drive| drive.node);
+        let node = member.map(|member| member.id).or_else(first).ok_or(DrivesError::NoNodeId)?;
+        let mut drive = control.drives.make(&self.path, node).await?;
+        if let Some(member) = member {
+            member.node.zone().clone_into(&mut drive.zone);
+        }
+        drive.state = layout::role_on_node(drive.state, holds_data(control, node).await?);
+        layout::publish(control, |stored| match stored.drive(drive.id) {
+            Some(_) => Ok(stored.clone()),
+            None => stored.with_drive(drive.clone()),
+        })
+        .await?;
+        let path = self.path.display().to_string();
+        control.drives.admit(drive.id, node, self.path);
+        let note = format!(
+            "Give --data {path} with each start from now on: without it the drive counts as missing."
+        );
+        Ok(NewDrive { id: drive.id, node, wanted: drive.state, path, note })
+    }
+}
+
+impl Operation for EnableDrive {
+    const NAME: &'static str = "enable_drive";
+    type Reply = ChangedDrive;
+    type Error = DrivesError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        assign_role(control, self.id, DriveRole::Active).await
+    }
+}
+
+impl Operation for DrainDrive {
+    const NAME: &'static str = "drain_drive";
+    type Reply = ChangedDrive;
+    type Error = DrivesError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        assign_role(control, self.id, DriveRole::Draining).await
+    }
+}
+
+impl Operation for DisableDrive {
+    const NAME: &'static str = "disable_drive";
+    type Reply = ChangedDrive;
+    type Error = DrivesError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        let changed = assign_role(control, self.id, DriveRole::Disabled).await?;
+        Ok(ChangedDrive { note: layout::shutdown_warning(control, &[self.id]).await, ..changed })
+    }
+}
+
+impl Operation for RemoveDrive {
+    const NAME: &'static str = "remove_drive";
+    type Reply = ChangedDrive;
+    type Error = DrivesError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        let id = find(control, self.id)?.id;
+        layout::check_removal(control, &[id], self.forced).await?;
+        layout::publish(control, |stored| stored.without_drive(id)).await?;
+        Ok(ChangedDrive { id, wanted: None, note: None })
+    }
+}
+
+impl Operation for ReplaceDrive {
+    const NAME: &'static str = "replace_drive";
+    type Reply = NewDrive;
+    type Error = DrivesError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        let Drive { id, node, state, path_hint, .. } = find(control, self.id)?;
+        if !control.drives.refill(id) {
+            return Err(DrivesError::OnOtherNode(id, node));
+        }
+        let note = "It is recreated within seconds if its directory is empty, and repair refills it: see status.";
+        Ok(NewDrive { id, node, wanted: state, path: path_hint, note: note.to_owned() })
+    }
+}
+
+/// The drives of the layout, with their condition in `report`.
+pub(crate) fn listed(control: &Control, report: &Report) -> Vec<DriveInfo> {
+    let info = |drive: Drive| {
+        let mut reports = report.nodes.iter().flat_map(|node| &node.drives);
+        let report = reports.find(|report| report.id == drive.id);
+        DriveInfo {
+            id: drive.id,
+            node: drive.node,
+            zone: drive.zone,
+            wanted: drive.state,
+            state: report.map_or(DriveCondition::Away, DriveReport::condition),
+            capacity_bytes: drive.capacity_bytes,
+            used_bytes: report.map_or(0, |report| report.used_bytes),
+            path: drive.path_hint,
+        }
+    };
+    control.engine.layout().drives.into_iter().map(info).collect()
+}
+
+fn find(control: &Control, id: DriveId) -> Result<Drive, DrivesError> {
+    control.engine.layout().drive(id).cloned().ok_or(DrivesError::Unknown(id))
+}
+
+async fn assign_role(
+    control: &Control,
+    id: DriveId,
+    role: DriveRole,
+) -> Result<ChangedDrive, DrivesError> {
+    let node = find(control, id)?.node;
+    let wanted = Some(layout::role_on_node(role, holds_data(control, node).await?));
+    layout::publish(control, |stored| layout::with_role(stored, id, wanted)).await?;
+    Ok(ChangedDrive { id, wanted, note: None })
+}
+
+async fn holds_data(control: &Control, node: NodeId) -> Result<bool, NodeError> {
+    let Some(member) = &control.membership else { return Ok(true) };
+    Ok(nodes::get(&member.records, node).await?.facts.roles.contains(&Role::Data))
+}

@@ -1,0 +1,101 @@
+//! The handles of a running server that operations act on.
+
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use host::clock::ClockCheck;
+use host::keyring::KeyringRotation;
+use host::latest::Latest;
+use host::metadata::{SessionOwner, Whereabouts};
+use host::node::{Invitations, Node, NodeStatus, StatusServer};
+use host::watch::DriveOrders;
+use kv::Kv;
+use kv::lease::BatchIds;
+use kv::transfer::Switch;
+use membership::{Records, nodes};
+use objects::Engine;
+use runtime::Runtime;
+use runtime::disk::Disk;
+use types::NodeId;
+
+use crate::health::{HealthSource, PATIENCE};
+
+/// A running server.
+pub struct Control {
+    /// The cluster's records.
+    pub kv: Arc<dyn Kv>,
+    /// Clock and entropy.
+    pub runtime: Runtime,
+    /// The object engine.
+    pub engine: Engine,
+    /// The owner of this process's writer sessions.
+    pub owner: SessionOwner,
+    /// Batch ids of this process.
+    pub writer: BatchIds,
+    /// Reports on drives, metadata and redundancy.
+    pub health: Arc<dyn HealthSource>,
+    /// This node's status, as its peers receive it.
+    pub node_status: StatusServer,
+    /// The program's version.
+    pub version: &'static str,
+    /// Adds and replaces drives of this machine.
+    pub drives: DriveOrders,
+    /// The keyring and the access keys in the cluster's records.
+    pub keyring: Arc<KeyringRotation>,
+    /// This machine's clock.
+    pub clock: ClockCheck,
+    /// Where the records are stored.
+    pub store: MetadataStore,
+    /// `None` on a server that other machines cannot join.
+    pub membership: Option<Membership>,
+}
+
+/// The metadata store of a running server.
+pub struct MetadataStore {
+    /// The cluster's id.
+    pub cluster: String,
+    /// Exchanges the store behind [`Control::kv`].
+    pub switch: Arc<Switch>,
+    /// The location that reports show.
+    pub whereabouts: Whereabouts,
+    /// The metadata directory.
+    pub dir: PathBuf,
+    /// Every directory of this machine that may hold a store or a replica.
+    pub local_dirs: Vec<PathBuf>,
+    /// The disk of these directories and of backups.
+    pub disk: Arc<dyn Disk>,
+}
+
+/// This node's membership in a cluster of several machines.
+pub struct Membership {
+    /// The connections to the peers.
+    pub node: Arc<Node>,
+    /// This node's id.
+    pub id: NodeId,
+    /// The records of nodes and tokens.
+    pub records: Records,
+    /// Issues join tokens.
+    pub invitations: Arc<Invitations>,
+    /// The last list of nodes, for a status while the metadata is unavailable.
+    pub last_nodes: Latest<Vec<nodes::Node>>,
+}
+
+/// The operation needs a cluster of several machines.
+#[derive(Clone, Copy, Debug, thiserror::Error)]
+#[error("this server is alone: start it with --node-url to let other machines join")]
+pub struct NoCluster;
+
+impl Control {
+    pub(crate) fn membership(&self) -> Result<&Membership, NoCluster> {
+        self.membership.as_ref().ok_or(NoCluster)
+    }
+
+    /// The status of every node that answers in time, including this one.
+    pub(crate) async fn node_statuses(&self) -> BTreeMap<NodeId, NodeStatus> {
+        let Some(Membership { node, id, .. }) = &self.membership else { return BTreeMap::new() };
+        let mut statuses = node.peer_statuses(PATIENCE).await;
+        statuses.insert(*id, self.node_status.status());
+        statuses
+    }
+}

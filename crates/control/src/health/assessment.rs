@@ -1,0 +1,433 @@
+//! Judging a report: healthy, degraded or unhealthy, and why in words. Pure.
+
+use net::DriveState;
+use runtime::Activity;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+
+use super::report::{DriveReport, MetadataReport, Report, WorkerReports};
+
+/// The overall judgement.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[serde(rename_all = "snake_case")]
+pub enum Status {
+    /// Everything is there.
+    Healthy,
+    /// Everything can be read, but something needs attention.
+    Degraded,
+    /// Some data cannot be read, or nothing can be written.
+    Unhealthy,
+}
+
+/// A judgement with its grounds.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Assessment {
+    /// The judgement.
+    pub status: Status,
+    /// How many more drives may be lost before data of some object cannot be read, or the metadata with its records:
+    /// the smaller of both.
+    pub drives_may_be_lost_now: u32,
+    /// One sentence for each thing that is not as it should be.
+    pub problems: Vec<String>,
+    /// One sentence for each thing that is good to know and no problem: workers that rest or fail, drives on one disk.
+    pub notes: Vec<String>,
+    /// What to know about the metadata store's durability; `None` when it has several replicas, or is in PostgreSQL or etcd.
+    pub metadata_warning: Option<String>,
+}
+
+/// Judges `report`.
+pub fn assess(report: &Report) -> Assessment {
+    let drives = || report.nodes.iter().flat_map(|node| &node.drives);
+    let up = drives().filter(|drive| drive.state == DriveState::Up).count();
+    let lost = drives().filter(|drive| drive.is_lost()).count() as u32;
+    let mut problems = drive_problems(drives());
+    let is_beyond_parity = lost > report.redundancy.drives_may_be_lost;
+    if is_beyond_parity {
+        problems.push(BEYOND_PARITY.to_owned());
+    }
+    if up == 0 {
+        problems.push("no drive takes writes".to_owned());
+    }
+    let unrecoverable = report.redundancy.unrecoverable;
+    if unrecoverable > 0 {
+        let what = "blob(s) have too few whole shards to be read; the log names their objects";
+        problems.push(format!("{unrecoverable} {what}"));
+    }
+    if report.redundancy.is_uncounted {
+        problems.push("redundancy is being counted after a start or a change of drives".to_owned());
+    }
+    if report.redundancy.under_replicated > 0 {
+        let count = report.redundancy.under_replicated;
+        problems.push(format!("{count} blob(s) have lost some of their redundancy"));
+    }
+    if !report.metadata.available {
+        problems.push("the metadata store does not answer".to_owned());
+    }
+    problems.extend(metadata_problems(&report.metadata));
+    let (worker_problems, mut notes) = workers(&report.workers);
+    notes.extend(report.notes.iter().cloned());
+    problems.extend(worker_problems);
+    let unreadable = is_beyond_parity || unrecoverable > 0;
+    let broken = unreadable || up == 0 || !report.metadata.available;
+    let status = match (broken, problems.is_empty()) {
+        (true, _) => Status::Unhealthy,
+        (false, false) => Status::Degraded,
+        (false, true) => Status::Healthy,
+    };
+    let metadata_warning = metadata_warning(report);
+    let silent = drives().filter(|drive| drive.is_silent && !drive.is_lost()).count() as u32;
+    let of_data = report.redundancy.bearable().saturating_sub(lost + silent);
+    let of_metadata = report.metadata.drives_may_be_lost().map(|left| left.saturating_sub(silent));
+    let drives_may_be_lost_now = of_metadata.map_or(of_data, |bearable| bearable.min(of_data));
+    Assessment { status, drives_may_be_lost_now, problems, notes, metadata_warning }
+}
+
+/// While this one rests, nothing that was lost is made again.
+const REPAIR: &str = "repair";
+
+/// Problems and notes.
+fn workers(workers: &WorkerReports) -> (Vec<String>, Vec<String>) {
+    let (mut problems, mut notes) = (Vec::new(), Vec::new());
+    for (name, state) in workers {
+        if state.paused {
+            let text = format!("worker {name} is paused: POST /workers/{name}/resume");
+            if *name == REPAIR { problems.push(text) } else { notes.push(text) }
+        }
+        if let (Activity::Failed(_), Some((_, error))) = (state.activity, &state.last_error) {
+            notes.push(format!("worker {name} fails and is tried again: {error}"));
+        }
+    }
+    (problems, notes)
+}
+
+const BEYOND_PARITY: &str = "more drives are away or being refilled than the parity covers: some objects cannot be read until drives \
+     return";
+
+/// What this process can do for clients now.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Readiness {
+    /// It answers requests: the metadata does. A balancer should send them elsewhere when it does not.
+    pub serves: bool,
+    /// It takes new objects, too.
+    pub takes_writes: bool,
+}
+
+/// Judges whether clients should be sent here. Objects that cannot be read because of their drives are no reason not to:
+/// another process could not read them either.
+pub fn readiness(report: &Report) -> Readiness {
+    let mut drives = report.nodes.iter().flat_map(|node| &node.drives);
+    let serves = report.metadata.available;
+    let takes_writes = serves && drives.any(|drive| drive.state == DriveState::Up);
+    Readiness { serves, takes_writes }
+}
+
+fn drive_problems<'a>(drives: impl Iterator<Item = &'a DriveReport>) -> Vec<String> {
+    drives
+        .filter_map(|drive| {
+            let what = match drive.state {
+                DriveState::Up if drive.is_refilling => {
+                    "was lost and made again empty: it counts as lost until it is refilled"
+                }
+                DriveState::Up if drive.is_silent => "did not answer in time and counts as lost",
+                DriveState::Up if drive.missing_bytes > 0 => "is full and refuses some objects",
+                DriveState::Up if drive.is_nearly_full() => "is nearly full",
+                DriveState::Up if drive.trouble.is_none() => return None,
+                DriveState::Up => "is up",
+                DriveState::Suspect => "failed a write and takes no new data",
+                DriveState::Full => "is full and takes no new data",
+                DriveState::Away => "is away",
+            };
+            let why = drive.trouble.iter().fold(String::new(), |_, why| format!(": {why}"));
+            Some(format!("drive {} ({}) {what}{why}", drive.id, drive.path))
+        })
+        .collect()
+}
+
+fn metadata_warning(report: &Report) -> Option<String> {
+    let path = &report.metadata.path;
+    let is_one = report.metadata.replicas <= 1 && !report.metadata.is_outside;
+    is_one
+        .then(|| format!("metadata has one replica, in {path}: if it is lost, so is every object"))
+}
+
+/// Replicas that do not answer, are being filled, or are not there.
+fn metadata_problems(metadata: &MetadataReport) -> Vec<String> {
+    let members = || metadata.members.iter();
+    let mut problems: Vec<String> = members()
+        .filter_map(|member| {
+            let what = match (member.is_up, member.is_voter, &member.trouble) {
+                (true, true, None) => return None,
+                (false, ..) => "does not answer",
+                (true, false, _) => "is being filled",
+                (true, true, Some(_)) => "is not as it should be",
+            };
+            let why = member.trouble.iter().fold(String::new(), |_, why| format!(": {why}"));
+            Some(format!("the metadata replica on drive {} {what}{why}", member.drive))
+        })
+        .collect();
+    let trouble = metadata.trouble.iter();
+    problems.extend(trouble.map(|why| format!("the metadata store is not as it should be: {why}")));
+    let voters = members().filter(|member| member.is_voter).count() as u32;
+    if voters > 0 && voters < metadata.wanted {
+        problems.push(format!("metadata has {voters} of {} replicas", metadata.wanted));
+    }
+    problems
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use runtime::{Gauge, WorkerState};
+    use serde_json::{Value, json};
+    use types::{DriveId, NodeId, UnixMillis};
+
+    use super::*;
+    use crate::health::{
+        DriveCondition, Health, MemberReport, NodeReport, RedundancyReport, ReplicaState,
+    };
+
+    fn health_json(report: &Report, version: &str) -> (Status, Value) {
+        let health = Health::new(report, version);
+        (health.summary.status, json!(health))
+    }
+
+    fn worker(activity: Activity, last_error: Option<&str>) -> WorkerState {
+        WorkerState {
+            about: "does things",
+            activity,
+            since: UnixMillis(5),
+            paused: activity == Activity::Paused,
+            steps: 7,
+            errors: 2,
+            last_error: last_error.map(|text| (UnixMillis(6), text.to_owned())),
+            gauge: Gauge { done: 9, round: Some((3, 4)), unit: "bytes" },
+            rate: 1.5,
+        }
+    }
+
+    fn report(states: &[DriveState], parity: u32) -> Report {
+        let node = |(index, state): (usize, &DriveState)| NodeReport {
+            id: NodeId::new(index as u64 + 1),
+            name: format!("node-{}", index + 1),
+            drives: vec![DriveReport {
+                id: DriveId::new(index as u64 + 1),
+                path: format!("node-{}", index + 1),
+                state: *state,
+                is_refilling: false,
+                is_silent: false,
+                trouble: None,
+                capacity_bytes: 100,
+                available_bytes: 50,
+                room_bytes: 45,
+                missing_bytes: 0,
+                used_bytes: 10,
+                shards: 3,
+                quarantine_bytes: 0,
+            }],
+        };
+        Report {
+            nodes: states.iter().enumerate().map(node).collect(),
+            metadata: MetadataReport {
+                engine: "lsm".to_owned(),
+                replicas: 1,
+                available: true,
+                disk_bytes: 7,
+                path: "meta".to_owned(),
+                ..MetadataReport::default()
+            },
+            redundancy: RedundancyReport {
+                geometry: "3+2".to_owned(),
+                drives_may_be_lost: parity,
+                ..RedundancyReport::default()
+            },
+            notes: Vec::new(),
+            workers: WorkerReports::new(),
+            objects: Some(4),
+            counters: Vec::new(),
+            gauges: Vec::new(),
+        }
+    }
+
+    #[test]
+    fn the_judgement_follows_the_drives() {
+        use DriveState::{Away, Full, Suspect, Up};
+        for (states, status, left) in [
+            ([Up, Up, Up, Up, Up], Status::Healthy, 2),
+            ([Up, Up, Up, Up, Away], Status::Degraded, 1),
+            ([Up, Up, Up, Full, Suspect], Status::Degraded, 2),
+            ([Up, Up, Up, Away, Away], Status::Degraded, 0),
+            ([Up, Up, Away, Away, Away], Status::Unhealthy, 0),
+            ([Full, Full, Full, Full, Full], Status::Unhealthy, 2),
+        ] {
+            let assessment = assess(&report(&states, 2));
+            assert_eq!(
+                (assessment.status, assessment.drives_may_be_lost_now),
+                (status, left),
+                "{states:?}"
+            );
+            assert_eq!(assessment.problems.is_empty(), status == Status::Healthy);
+            assert!(assessment.metadata_warning.is_some());
+        }
+    }
+
+    #[test]
+    fn lost_redundancy_and_silent_metadata_are_told() {
+        let mut tired = report(&[DriveState::Up; 5], 2);
+        tired.redundancy.under_replicated = 3;
+        for margin in [1, 0] {
+            tired.redundancy.smallest_margin = Some(margin);
+            let assessment = assess(&tired);
+            let told = (assessment.status, assessment.drives_may_be_lost_now);
+            assert_eq!(told, (Status::Degraded, margin));
+        }
+        let mut torn = tired.clone();
+        torn.redundancy.unrecoverable = 1;
+        assert_eq!(assess(&torn).status, Status::Unhealthy);
+        assert!(assess(&torn).problems.iter().any(|p| p.starts_with("1 blob(s) have too few")));
+        tired.metadata.available = false;
+        assert_eq!(assess(&tired).status, Status::Unhealthy);
+        tired.metadata.replicas = 3;
+        assert_eq!(assess(&tired).metadata_warning, None);
+    }
+
+    #[test]
+    fn a_drive_that_was_made_again_counts_as_lost() {
+        let refilling = |count: usize| {
+            let mut report = report(&[DriveState::Up; 5], 2);
+            let nodes = report.nodes.iter_mut().take(count);
+            nodes.for_each(|node| node.drives[0].is_refilling = true);
+            report
+        };
+        for (count, status, left) in [
+            (0, Status::Healthy, 2),
+            (1, Status::Degraded, 1),
+            (2, Status::Degraded, 0),
+            (3, Status::Unhealthy, 0),
+        ] {
+            let assessment = assess(&refilling(count));
+            let told = (assessment.status, assessment.drives_may_be_lost_now);
+            assert_eq!(told, (status, left), "{count}: {:?}", assessment.problems);
+        }
+        let (_, shown) = health_json(&refilling(1), "1.2.3");
+        assert_eq!(shown["nodes"][0]["state"], "degraded");
+        assert_eq!(shown["nodes"][0]["drives"][0]["state"], "refilling");
+        // One of them is away besides.
+        let mut both = refilling(2);
+        both.nodes[4].drives[0].state = DriveState::Away;
+        assert_eq!(assess(&both).status, Status::Unhealthy);
+        assert!(readiness(&both).takes_writes, "other objects are served");
+    }
+
+    #[test]
+    fn a_drive_that_fills_up_is_told_before_and_when_it_refuses() {
+        let mut filling = report(&[DriveState::Up; 5], 2);
+        filling.nodes[0].drives[0].room_bytes = 4;
+        let assessment = assess(&filling);
+        assert_eq!((assessment.status, assessment.drives_may_be_lost_now), (Status::Degraded, 2));
+        assert_eq!(assessment.problems, ["drive 0000000000000001 (node-1) is nearly full"]);
+        filling.nodes[0].drives[0].missing_bytes = 1;
+        let (status, shown) = health_json(&filling, "1.2.3");
+        assert_eq!(status, Status::Degraded);
+        assert_eq!(shown["nodes"][0]["drives"][0]["state"], "full");
+        filling.nodes[0].drives[0].is_refilling = true;
+        assert_eq!(filling.nodes[0].drives[0].condition(), DriveCondition::Refilling);
+    }
+
+    #[test]
+    fn what_is_not_known_allows_no_loss() {
+        let mut fresh = report(&[DriveState::Up; 5], 2);
+        fresh.redundancy.is_uncounted = true;
+        let assessment = assess(&fresh);
+        assert_eq!((assessment.status, assessment.drives_may_be_lost_now), (Status::Degraded, 0));
+        let mut silent = report(&[DriveState::Up; 5], 2);
+        silent.nodes[0].drives[0].is_silent = true;
+        let assessment = assess(&silent);
+        assert_eq!((assessment.status, assessment.drives_may_be_lost_now), (Status::Degraded, 1));
+        assert!(assessment.problems[0].contains("did not answer in time"));
+        silent.metadata.available = false;
+        let none = Readiness { serves: false, takes_writes: false };
+        assert_eq!(readiness(&silent), none);
+    }
+
+    fn replicas(states: &[(ReplicaState, bool, bool)]) -> Vec<MemberReport> {
+        let member = |(n, (state, is_voter, is_up)): (usize, &(ReplicaState, bool, bool))| {
+            let (id, drive) = (format!("{n}.1"), n.to_string());
+            let (state, is_voter, is_up) = (*state, *is_voter, *is_up);
+            MemberReport { id, drive, state, is_voter, is_up, ..MemberReport::default() }
+        };
+        states.iter().enumerate().map(member).collect()
+    }
+
+    #[test]
+    fn the_smaller_of_what_data_and_metadata_bear_is_told() {
+        let (leader, up) =
+            ((ReplicaState::Leader, true, true), (ReplicaState::Follower, true, true));
+        let (down, new) = ((ReplicaState::Down, true, false), (ReplicaState::Learner, false, true));
+        let of = |members: &[_], parity| {
+            let mut report = report(&[DriveState::Up; 5], parity);
+            report.metadata.replicas = 5;
+            report.metadata.wanted = 5;
+            report.metadata.members = replicas(members);
+            assess(&report)
+        };
+        let told = |members: &[_], parity| {
+            let assessment = of(members, parity);
+            (assessment.status, assessment.drives_may_be_lost_now)
+        };
+        assert_eq!(told(&[leader, up, up, up, up], 2), (Status::Healthy, 2));
+        assert_eq!(told(&[leader, up, up, up, down], 2), (Status::Degraded, 1));
+        assert_eq!(told(&[leader, up, up, down, down], 2), (Status::Degraded, 0));
+        assert_eq!(told(&[leader, up, down, down, down], 2), (Status::Degraded, 0));
+        assert_eq!(told(&[leader, up, up, up, up], 1), (Status::Healthy, 1));
+        let healing = of(&[leader, up, up, up, new], 2);
+        assert_eq!((healing.status, healing.drives_may_be_lost_now), (Status::Degraded, 1));
+        let told =
+            ["the metadata replica on drive 4 is being filled", "metadata has 4 of 5 replicas"];
+        assert_eq!(healing.problems, told);
+        let mut single = report(&[DriveState::Up; 2], 1);
+        assert_eq!(assess(&single).drives_may_be_lost_now, 1, "on a disk of its own");
+        single.metadata.is_in_a_drive = true;
+        assert_eq!(assess(&single).drives_may_be_lost_now, 0);
+        single.metadata =
+            MetadataReport { is_outside: true, available: true, ..MetadataReport::default() };
+        assert_eq!(assess(&single).metadata_warning, None);
+    }
+
+    #[test]
+    fn a_single_metadata_store_on_a_nearly_full_file_system_degrades() {
+        let mut report = report(&[DriveState::Up; 5], 2);
+        report.metadata.trouble = Some("its file system is nearly full".to_owned());
+        let assessment = assess(&report);
+        assert_eq!(assessment.status, Status::Degraded);
+        assert!(assessment.problems[0].ends_with("its file system is nearly full"));
+    }
+
+    #[test]
+    fn a_paused_repair_is_a_problem_and_other_workers_are_noted() {
+        let mut report = report(&[DriveState::Up; 5], 2);
+        report.workers.insert("scrub", worker(Activity::Paused, None));
+        report.workers.insert("sweep", worker(Activity::Failed(Duration::ZERO), Some("no drive")));
+        report.workers.insert("census", worker(Activity::Running, Some("long ago")));
+        let assessment = assess(&report);
+        assert_eq!(assessment.status, Status::Healthy);
+        let notes = [
+            "worker scrub is paused: POST /workers/scrub/resume",
+            "worker sweep fails and is tried again: no drive",
+        ];
+        assert_eq!(assessment.notes, notes);
+        report.workers.insert("repair", worker(Activity::Paused, None));
+        let assessment = assess(&report);
+        assert_eq!(assessment.status, Status::Degraded);
+        assert_eq!(assessment.problems, ["worker repair is paused: POST /workers/repair/resume"]);
+    }
+
+    #[test]
+    fn the_body_names_every_drive() {
+        let (status, body) = health_json(&report(&[DriveState::Up, DriveState::Away], 1), "1.2.3");
+        assert_eq!((status, &body["version"]), (Status::Degraded, &json!("1.2.3")));
+        assert_eq!(body["nodes"][1]["state"], json!("down"));
+        assert_eq!(body["nodes"][0]["drives"][0]["used_bytes"], json!(10));
+        assert_eq!(body["metadata"]["replicas"], json!(1));
+    }
+}

@@ -1,0 +1,292 @@
+//! Gathers the report of a running server within a second. A part that does not answer in time appears in its last known state.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::time::Duration;
+
+use futures::future::join_all;
+use host::cluster::{Cluster, Places};
+use host::latest::Latest;
+use host::metadata::{Keeper, Whereabouts};
+use host::node::{Node, PeerDamage, damage_of_others};
+use host::records::{read_layout, read_parity};
+use kv::{Kv, KvStatus};
+use net::{DriveState, DriveStatus};
+use objects::Engine;
+use placement::{Drive, Layout};
+use runtime::{Clock, Workers};
+use types::{DriveId, NodeId};
+
+use super::report::{
+    DriveReport, HealthSource, MemberReport, MetadataReport, NodeReport, RedundancyReport,
+    ReplicaState, Report,
+};
+
+/// How long a report waits for drives and metadata.
+pub(crate) const PATIENCE: Duration = Duration::from_millis(700);
+
+/// Stands in for a drive whose first look has not ended: it is silent, and not known to be away.
+const UNSEEN: DriveStatus = DriveStatus { state: DriveState::Up, ..DriveStatus::AWAY };
+
+/// The health of a running server.
+pub struct ServerHealth {
+    engine: Engine,
+    workers: Arc<Workers>,
+    kv: Arc<dyn Kv>,
+    places: Arc<Places>,
+    names: BTreeMap<NodeId, String>,
+    whereabouts: Whereabouts,
+    /// Where there are replicas.
+    keeper: Option<Arc<Keeper>>,
+    /// Drives that are lost together.
+    shared_disks: Vec<String>,
+    clock: Arc<dyn Clock>,
+    /// How each drive was.
+    drives: Mutex<HashMap<DriveId, Latest<DriveStatus>>>,
+    /// How the metadata store was; `None` when it said that it cannot answer.
+    store: Latest<Option<KvStatus>>,
+    /// What [`least_parity`] has come to.
+    parity: Latest<usize>,
+    /// Epoch of the layout in the records.
+    epoch: Latest<u64>,
+    /// The way to other machines. Weak, because the node's listener holds this value.
+    node: Weak<Node>,
+    /// The least parity of any geometry that was in use before this start: it holds until the records have answered.
+    former_parity: usize,
+}
+
+/// A drive, how it is, and whether it has said so just now.
+type Seen = (Drive, DriveStatus, bool);
+
+impl ServerHealth {
+    /// For `engine` on `cluster`, and the process's workers.
+    pub fn new(
+        cluster: &Cluster,
+        engine: Engine,
+        whereabouts: Whereabouts,
+        workers: Arc<Workers>,
+        node: Option<&Arc<Node>>,
+    ) -> Self {
+        let clock = cluster.maker.runtime().clock.clone();
+        Self {
+            engine,
+            workers,
+            drives: Mutex::default(),
+            store: Latest::new(clock.clone()),
+            parity: Latest::new(clock.clone()),
+            epoch: Latest::new(clock.clone()),
+            node: node.map(Arc::downgrade).unwrap_or_default(),
+            clock,
+            kv: cluster.kv.clone(),
+            places: cluster.places.clone(),
+            names: node_names(&cluster.layout),
+            whereabouts,
+            keeper: cluster.keeper.clone(),
+            shared_disks: cluster.shared_disks.clone(),
+            former_parity: cluster.record.parity(),
+        }
+    }
+
+    /// The status of each drive, from a fresh probe: a report shows a drive that was removed just before it.
+    async fn look_at_drives(&self) -> Vec<Seen> {
+        let look = async |drive: Drive| {
+            let latest = {
+                let mut drives = self.drives.lock().unwrap_or_else(PoisonError::into_inner);
+                let new = || Latest::new(self.clock.clone());
+                drives.entry(drive.id).or_insert_with(new).clone()
+            };
+            let (engine, id) = (self.engine.clone(), drive.id);
+            let look = async move { engine.look_at_drive(id).await };
+            let known = latest.ask(PATIENCE, look).await;
+            let is_now = known.is_now();
+            (drive, known.value().unwrap_or(UNSEEN), is_now)
+        };
+        join_all(self.engine.layout().drives.into_iter().map(look)).await
+    }
+
+    /// How many drives may be lost while all are there and whole, as far as geometries go.
+    async fn bearable(&self) -> usize {
+        let (engine, kv) = (self.engine.clone(), self.kv.clone());
+        let parity =
+            self.parity.try_ask(PATIENCE, async move { least_parity(&engine, &*kv).await });
+        let parity = parity.await.value().unwrap_or(self.former_parity);
+        self.engine.least_parity(parity.min(self.engine.geometry().parity()))
+    }
+
+    /// The damage that other machines report, and whether one has published a layout later than `epoch`.
+    async fn ask_others(&self, epoch: u64) -> (PeerDamage, bool) {
+        let Some(node) = self.node.upgrade() else { return (PeerDamage::default(), false) };
+        let kv = self.kv.clone();
+        let stored = async move { Some(read_layout(&*kv).await.ok()??.0.epoch) };
+        let (damage, stored) =
+            tokio::join!(damage_of_others(&node, PATIENCE), self.epoch.try_ask(PATIENCE, stored));
+        (damage, stored.value() > Some(epoch))
+    }
+
+    fn drive(&self, (drive, status, is_now): &Seen) -> DriveReport {
+        let place = self.places.get(drive.id);
+        let missing = status.missing_bytes;
+        let short = || format!("{missing} bytes are missing. Delete something or add drives");
+        let trouble = place.trouble.or_else(|| (missing > 0).then(short));
+        let path = place.path.map(|path| path.display().to_string());
+        DriveReport {
+            id: drive.id,
+            path: path.unwrap_or_else(|| drive.path_hint.clone()),
+            state: status.state,
+            is_refilling: status.refill.is_some(),
+            is_silent: !is_now,
+            trouble,
+            capacity_bytes: status.capacity_bytes,
+            available_bytes: status.available_bytes,
+            room_bytes: status.room_bytes,
+            missing_bytes: status.missing_bytes,
+            used_bytes: status.used_bytes,
+            shards: status.shards,
+            quarantine_bytes: status.quarantine_bytes,
+        }
+    }
+
+    fn nodes(&self, drives: &[Seen]) -> Vec<NodeReport> {
+        let mut nodes: Vec<NodeReport> = Vec::new();
+        for seen @ (drive, ..) in drives {
+            let report = self.drive(seen);
+            match nodes.iter_mut().find(|node| node.id == drive.node) {
+                Some(node) => node.drives.push(report),
+                None => {
+                    let name = self.names.get(&drive.node).cloned().unwrap_or_default();
+                    nodes.push(NodeReport { id: drive.node, name, drives: vec![report] });
+                }
+            }
+        }
+        nodes
+    }
+
+    async fn metadata(&self) -> (MetadataReport, u64, u64) {
+        let mut known = metadata(&self.whereabouts);
+        if let Some(keeper) = self.keeper.as_ref().filter(|_| known.wanted > 0) {
+            // Machines that join and leave change it.
+            known.wanted = u32::try_from(keeper.wanted()).unwrap_or(known.wanted);
+        }
+        let kv = self.kv.clone();
+        let asked = self.store.ask(PATIENCE, async move {
+            let status = kv.status().await;
+            status
+                .inspect_err(
+                    |error| tracing::warn!(%error, "the metadata store does not tell its figures"),
+                )
+                .ok()
+        });
+        let asked = asked.await;
+        let is_now = asked.is_now();
+        match asked.value().flatten() {
+            Some(status) => {
+                let mut report = MetadataReport {
+                    engine: status.engine.to_owned(),
+                    replicas: status.replicas,
+                    members: status.members.iter().map(MemberReport::from).collect(),
+                    disk_bytes: status.disk_bytes,
+                    trouble: status.trouble,
+                    ..known
+                };
+                report.available = is_now && report.has_majority();
+                (report, status.commits, status.syncs)
+            }
+            None => (known, 0, 0),
+        }
+    }
+}
+
+#[async_trait::async_trait]
+impl HealthSource for ServerHealth {
+    async fn report(&self) -> Report {
+        let others = self.ask_others(self.engine.layout().epoch);
+        let (drives, (mut metadata, commits, syncs), parity, (damage, is_layout_stale)) =
+            tokio::join!(self.look_at_drives(), self.metadata(), self.bearable(), others);
+        let nodes = self.nodes(&drives);
+        without_lost_drives(&mut metadata, &nodes);
+        let figures = self.engine.metrics_snapshot();
+        let scrub = self.engine.scrub_metrics();
+        let margin =
+            figures.smallest_margin.flatten().into_iter().chain(damage.smallest_margin).min();
+        Report {
+            nodes,
+            metadata,
+            redundancy: RedundancyReport {
+                geometry: self.engine.standard_geometry().to_string(),
+                drives_may_be_lost: u32::try_from(parity).unwrap_or(u32::MAX),
+                under_replicated: figures.under_replicated.max(u64::from(margin.is_some())),
+                unrecoverable: damage.unrecoverable.unwrap_or(figures.unrecoverable),
+                smallest_margin: margin.map(u32::from),
+                is_uncounted: figures.smallest_margin.is_none() || is_layout_stale,
+            },
+            notes: self.shared_disks.clone(),
+            workers: self.workers.states(),
+            objects: Some(figures.objects),
+            counters: vec![
+                ("undercroft_repair_operations_total", figures.repair_tasks),
+                ("undercroft_repaired_blobs_total", figures.repaired_blobs),
+                ("undercroft_repaired_bytes_total", figures.repaired_bytes),
+                ("undercroft_degraded_reads_total", figures.degraded_reads),
+                ("undercroft_degraded_writes_total", figures.degraded_writes),
+                ("undercroft_commit_conflicts_total", figures.conflicts),
+                ("undercroft_unknown_outcomes_total", figures.unknown_outcomes),
+                ("undercroft_scrub_frames_total", scrub.frames),
+                ("undercroft_scrub_bytes_total", scrub.bytes),
+                ("undercroft_scrub_passes_total", scrub.passes),
+                ("undercroft_scrub_corrupt_total", scrub.corrupt),
+                ("undercroft_scrub_missing_total", scrub.missing),
+                ("undercroft_scrub_orphans_total", scrub.orphans),
+                ("undercroft_sweep_blobs_total", scrub.blobs),
+                ("undercroft_metadata_commits_total", commits),
+                ("undercroft_metadata_syncs_total", syncs),
+            ],
+            gauges: vec![("undercroft_open_reads", figures.open_reads)],
+        }
+    }
+}
+
+/// The least parity of any blob, by what the records say now; `None` when they do not.
+async fn least_parity(engine: &Engine, kv: &dyn Kv) -> Option<usize> {
+    // Classes that were changed elsewhere count, too.
+    engine.storage_classes().await.ok()?;
+    match engine.surveyed_parity().await.ok()? {
+        Some(parity) => Some(parity),
+        None => read_parity(kv).await.ok()?,
+    }
+}
+
+/// A replica on a drive that is not there answers for a moment longer, and counts for nothing.
+fn without_lost_drives(metadata: &mut MetadataReport, nodes: &[NodeReport]) {
+    let drives = || nodes.iter().flat_map(|node| &node.drives);
+    let is_there = |id: &str| {
+        let mut lost = drives().filter(|drive| drive.state == DriveState::Away);
+        !lost.any(|drive| drive.id.to_string() == id)
+    };
+    for member in metadata.members.iter_mut().filter(|member| !is_there(&member.drive)) {
+        (member.is_up, member.state) = (false, ReplicaState::Down);
+        member.trouble.get_or_insert_with(|| "its drive is away".to_owned());
+    }
+    metadata.available &= metadata.has_majority();
+}
+
+/// What is known of the metadata store without asking it.
+fn metadata(whereabouts: &Whereabouts) -> MetadataReport {
+    let location = whereabouts.now();
+    MetadataReport {
+        path: location.path,
+        wanted: location.replicas,
+        is_outside: location.is_outside,
+        is_in_a_drive: location.is_in_a_drive,
+        ..MetadataReport::default()
+    }
+}
+
+/// `node-1`, `node-2` … in the order in which they came to the cluster.
+fn node_names(layout: &Layout) -> BTreeMap<NodeId, String> {
+    let mut names = BTreeMap::new();
+    for drive in &layout.drives {
+        let number = names.len() + 1;
+        names.entry(drive.node).or_insert_with(|| format!("node-{number}"));
+    }
+    names
+}

@@ -1,0 +1,16 @@
+//! The health of a server: [`ServerHealth`] gathers a [`Report`] of facts, [`assess`] judges it, and [`Health`] is the reply that operators read.
+
+mod assessment;
+mod gather;
+mod reply;
+mod report;
+
+pub use assessment::{Assessment, Readiness, Status, assess, readiness};
+pub(crate) use gather::PATIENCE;
+pub use gather::ServerHealth;
+pub use net::DriveState;
+pub use reply::{DriveHealth, Health, HealthSummary, MetadataHealth, NodeHealth, Replica};
+pub use report::{
+    DriveCondition, DriveReport, HealthSource, MemberReport, MetadataReport, NodeCondition,
+    NodeReport, RedundancyReport, ReplicaState, Report, WorkerReports,
+};

@@ -1,0 +1,188 @@
+//! A judged report in the form that operators read.
+
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use types::{DriveId, NodeId};
+
+use super::assessment::{Status, assess};
+use super::report::{
+    DriveCondition, DriveReport, MemberReport, NodeCondition, NodeReport, ReplicaState, Report,
+};
+
+/// The health of a cluster with all its drives.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Health {
+    /// The judgement.
+    #[serde(flatten)]
+    pub summary: HealthSummary,
+    /// The nodes of the layout.
+    pub nodes: Vec<NodeHealth>,
+}
+
+/// The judgement of a cluster's health.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct HealthSummary {
+    /// The overall judgement.
+    pub status: Status,
+    /// The version of the program that answers.
+    pub version: String,
+    /// One sentence for each problem; empty when healthy.
+    pub problems: Vec<String>,
+    /// One sentence for each notable fact that does not affect `status`.
+    pub notes: Vec<String>,
+    /// How many more drives may fail before an object or the metadata becomes unreadable.
+    pub drives_may_be_lost_now: u32,
+    /// Data and parity shards of new objects of the standard class, such as `3+2`.
+    pub geometry: String,
+    /// Blobs that lack some of their shards.
+    pub under_replicated: u64,
+    /// Blobs with too few intact shards to be read.
+    pub unrecoverable: u64,
+    /// The metadata store.
+    pub metadata: MetadataHealth,
+}
+
+/// The health of a node.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct NodeHealth {
+    /// The node's id.
+    #[schemars(with = "String")]
+    pub id: NodeId,
+    /// `node-1`, `node-2` and so on, in the order of the layout.
+    pub name: String,
+    /// The combined condition of its drives.
+    pub state: NodeCondition,
+    /// Its drives.
+    pub drives: Vec<DriveHealth>,
+}
+
+/// The health of a drive. The figures of a drive that is away are 0.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct DriveHealth {
+    /// The drive's id.
+    #[schemars(with = "String")]
+    pub id: DriveId,
+    /// Its last known directory.
+    pub path: String,
+    /// Its condition.
+    pub state: DriveCondition,
+    /// Its problem and the remedy, if known.
+    pub trouble: Option<String>,
+    /// The size of its file system.
+    pub capacity_bytes: u64,
+    /// Free bytes of its file system.
+    pub available_bytes: u64,
+    /// Bytes that it accepts before it is full.
+    pub room_bytes: u64,
+    /// Bytes of live shards.
+    pub used_bytes: u64,
+    /// The number of live shards.
+    pub shards: u64,
+    /// Bytes of unreadable files that were set aside.
+    pub quarantine_bytes: u64,
+}
+
+/// The health of the metadata store.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct MetadataHealth {
+    /// The engine's name.
+    pub engine: String,
+    /// Copies of every record.
+    pub replicas: u32,
+    /// Whether the store answers.
+    pub available: bool,
+    /// Its size on disk.
+    pub disk_bytes: u64,
+    /// Its location, without a password.
+    pub path: String,
+    /// How many more drives may fail before the metadata is unavailable; `null` if it does not depend on drives.
+    pub drives_may_be_lost_now: Option<u32>,
+    /// Its replicas on drives.
+    pub members: Vec<Replica>,
+    /// Set when the metadata has a single replica.
+    pub warning: Option<String>,
+}
+
+/// A replica of the metadata.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct Replica {
+    /// Its drive and incarnation.
+    pub id: String,
+    /// The id of its drive.
+    pub drive: String,
+    /// Its part in the consensus.
+    pub state: ReplicaState,
+    /// The last log entry that it has applied, if known.
+    pub applied: Option<u64>,
+    /// Log entries by which it trails the leader, if known.
+    pub lag: Option<u64>,
+    /// Its size on disk, if known.
+    pub disk_bytes: Option<u64>,
+    /// Its problem, if known.
+    pub trouble: Option<String>,
+}
+
+impl Health {
+    /// Judges `report`; `version` is the program's.
+    pub fn new(report: &Report, version: &str) -> Self {
+        let nodes = report.nodes.iter().map(NodeHealth::from).collect();
+        Self { summary: HealthSummary::new(report, version), nodes }
+    }
+}
+
+impl HealthSummary {
+    pub(crate) fn new(report: &Report, version: &str) -> Self {
+        let (assessment, metadata) = (assess(report), &report.metadata);
+        Self {
+            status: assessment.status,
+            version: version.to_owned(),
+            problems: assessment.problems,
+            notes: assessment.notes,
+            drives_may_be_lost_now: assessment.drives_may_be_lost_now,
+            geometry: report.redundancy.geometry.clone(),
+            under_replicated: report.redundancy.under_replicated,
+            unrecoverable: report.redundancy.unrecoverable,
+            metadata: MetadataHealth {
+                engine: metadata.engine.clone(),
+                replicas: metadata.replicas,
+                available: metadata.available,
+                disk_bytes: metadata.disk_bytes,
+                path: metadata.path.clone(),
+                drives_may_be_lost_now: metadata.drives_may_be_lost(),
+                members: metadata.members.iter().cloned().map(Replica::from).collect(),
+                warning: assessment.metadata_warning,
+            },
+        }
+    }
+}
+
+impl From<&NodeReport> for NodeHealth {
+    fn from(node: &NodeReport) -> Self {
+        let drives = node.drives.iter().map(DriveHealth::from).collect();
+        Self { id: node.id, name: node.name.clone(), state: node.condition(), drives }
+    }
+}
+
+impl From<&DriveReport> for DriveHealth {
+    fn from(drive: &DriveReport) -> Self {
+        Self {
+            id: drive.id,
+            path: drive.path.clone(),
+            state: drive.condition(),
+            trouble: drive.trouble.clone(),
+            capacity_bytes: drive.capacity_bytes,
+            available_bytes: drive.available_bytes,
+            room_bytes: drive.room_bytes,
+            used_bytes: drive.used_bytes,
+            shards: drive.shards,
+            quarantine_bytes: drive.quarantine_bytes,
+        }
+    }
+}
+
+impl From<MemberReport> for Replica {
+    fn from(member: MemberReport) -> Self {
+        let MemberReport { id, drive, state, applied, lag, disk_bytes, trouble, .. } = member;
+        Self { id, drive, state, applied, lag, disk_bytes, trouble }
+    }
+}

@@ -1,0 +1,210 @@
+//! Operations on the access keys in the cluster's records. Keys from a credentials file are changed in that file.
+
+use kv::KvError;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tenancy::access_keys::{AccessKeyError, Listed};
+use tenancy::account::TenantError;
+use types::{AccessKeyId, AccountId, ErrorKind, InvalidName, UnixMillis};
+
+use crate::handles::Control;
+use crate::operation::{Operation, OperationError, Progress};
+use crate::tenants::TenantsError;
+
+/// Lists the access keys that operators created. Keys from a credentials file are not listed.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ListKeys {
+    /// Lists only the keys of this tenant, given by name or account number.
+    pub tenant: Option<String>,
+}
+
+/// Creates an access key, and its tenant if necessary. Only this reply shows the secrets.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct CreateKey {
+    /// The tenant's name or account number.
+    pub tenant: String,
+    /// One word for the key's purpose.
+    #[serde(default)]
+    pub label: String,
+}
+
+/// Disables an access key until it is enabled again.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct DisableKey {
+    /// The access key id.
+    pub id: String,
+}
+
+/// Enables an access key.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct EnableKey {
+    /// The access key id.
+    pub id: String,
+}
+
+/// Removes an access key permanently.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct RemoveKey {
+    /// The access key id.
+    pub id: String,
+}
+
+/// An access key without its secrets.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct KeyInfo {
+    /// The access key id.
+    pub id: String,
+    /// The account number of its tenant.
+    #[schemars(with = "String")]
+    pub tenant: AccountId,
+    /// Its purpose; may be empty.
+    pub label: String,
+    /// Whether requests with it are refused.
+    pub is_disabled: bool,
+    /// When it was created, in milliseconds since 1970.
+    #[schemars(with = "u64")]
+    pub created_at_ms: UnixMillis,
+}
+
+/// A new access key with its secrets.
+#[derive(Serialize, Deserialize, JsonSchema)]
+pub struct NewKey {
+    /// The tenant: `NAME (ACCOUNT)`, or the account number if it has no name.
+    pub tenant: String,
+    /// The access key id.
+    pub access_key_id: String,
+    /// Signs requests.
+    pub secret_access_key: String,
+    /// Authenticates to the documents API as `Authorization: Bearer TOKEN`.
+    pub bearer_token: String,
+}
+
+/// An operation on access keys failed.
+#[derive(Debug, thiserror::Error)]
+pub enum KeysError {
+    /// The id is malformed.
+    #[error("this is no id of an access key")]
+    Id(#[from] InvalidName),
+    /// The tenant was not found or not created.
+    #[error(transparent)]
+    Tenant(#[from] TenantsError),
+    /// The key was not found or not changed.
+    #[error(transparent)]
+    Key(#[from] AccessKeyError),
+    /// The metadata store failed.
+    #[error(transparent)]
+    Store(#[from] KvError),
+}
+
+impl OperationError for KeysError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Id(_) => ErrorKind::Invalid,
+            Self::Tenant(error) => error.kind(),
+            Self::Key(error) => error.kind(),
+            Self::Store(error) => error.kind(),
+        }
+    }
+}
+
+impl Operation for ListKeys {
+    const NAME: &'static str = "keys";
+    type Reply = Vec<KeyInfo>;
+    type Error = KeysError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        let account = match self.tenant {
+            Some(tenant) => Some(control.tenants().show(&tenant).await?.tenant),
+            None => None,
+        };
+        let keys = control.keyring.access_keys.list(account).await?;
+        Ok(keys.into_iter().map(KeyInfo::from).collect())
+    }
+}
+
+impl Operation for CreateKey {
+    const NAME: &'static str = "create_key";
+    type Reply = NewKey;
+    type Error = KeysError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        let tenants = control.tenants();
+        let owner = match tenants.show(&self.tenant).await {
+            Err(TenantsError::Tenant(TenantError::Unknown(_))) => {
+                tenants.create(&self.tenant).await
+            }
+            found => found,
+        }?;
+        let new = control.keyring.access_keys.create(owner.tenant, &self.label).await?;
+        Ok(NewKey {
+            tenant: match owner.name {
+                Some(name) => format!("{name} ({})", owner.tenant),
+                None => owner.tenant.to_string(),
+            },
+            access_key_id: new.key.id.to_string(),
+            secret_access_key: new.key.secret.expose().to_owned(),
+            bearer_token: new.token.expose().to_owned(),
+        })
+    }
+}
+
+impl Operation for DisableKey {
+    const NAME: &'static str = "disable_key";
+    type Reply = Vec<KeyInfo>;
+    type Error = KeysError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        set_disabled(control, &self.id, true).await
+    }
+}
+
+impl Operation for EnableKey {
+    const NAME: &'static str = "enable_key";
+    type Reply = Vec<KeyInfo>;
+    type Error = KeysError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        set_disabled(control, &self.id, false).await
+    }
+}
+
+impl Operation for RemoveKey {
+    const NAME: &'static str = "remove_key";
+    type Reply = Vec<KeyInfo>;
+    type Error = KeysError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        let id = AccessKeyId::new(&self.id)?;
+        let removed = list_one(control, &id).await?;
+        control.keyring.access_keys.delete(&id).await?;
+        Ok(removed)
+    }
+}
+
+impl From<Listed> for KeyInfo {
+    fn from(key: Listed) -> Self {
+        Self {
+            id: key.id.to_string(),
+            tenant: key.account,
+            label: key.label,
+            is_disabled: key.is_disabled,
+            created_at_ms: key.created_at,
+        }
+    }
+}
+
+async fn set_disabled(
+    control: &Control,
+    id: &str,
+    is_disabled: bool,
+) -> Result<Vec<KeyInfo>, KeysError> {
+    let id = AccessKeyId::new(id)?;
+    control.keyring.access_keys.set_disabled(&id, is_disabled).await?;
+    list_one(control, &id).await
+}
+
+/// A list that holds only the key `id`.
+async fn list_one(control: &Control, id: &AccessKeyId) -> Result<Vec<KeyInfo>, KeysError> {
+    let keys = control.keyring.access_keys.list(None).await?;
+    Ok(keys.into_iter().filter(|key| key.id == *id).map(KeyInfo::from).collect())
+}

@@ -1,0 +1,146 @@
+//! Changes of drive roles in the layout, and the checks that protect data from them. The operations on nodes and on drives share both.
+
+use host::records::{RecordError, change_layout};
+use net::DriveState;
+use objects::Failure;
+use placement::{DriveRole, Layout, LayoutError};
+use types::{DriveId, ErrorKind};
+
+use crate::handles::Control;
+use crate::health::Report;
+use crate::operation::OperationError;
+
+/// The layout was not changed.
+#[derive(Debug, thiserror::Error)]
+pub enum LayoutChangeError {
+    /// The drive still takes writes.
+    #[error("drive {0} is in use: drain it first")]
+    InUse(DriveId),
+    /// The drive still holds shards.
+    #[error(
+        "drive {drive} still has {shards} shards ({bytes} bytes): drain it first and wait until it is empty, or remove it \
+         with --forced and have them made again from the others"
+    )]
+    NotEmpty {
+        /// The drive.
+        drive: DriveId,
+        /// Shards on it.
+        shards: u64,
+        /// Their size.
+        bytes: u64,
+    },
+    /// Redundancy is reduced for the given reason, and some objects depend on the drive.
+    #[error(
+        "{0}: without this one objects would be lost that can be saved. Wait until `undercroft status` says that a drive \
+         may be lost"
+    )]
+    Needed(String),
+    /// The drive's contents could not be counted.
+    #[error("what it has is not known")]
+    Uncounted(#[from] Failure),
+    /// The layout's record could not be changed.
+    #[error(transparent)]
+    Record(#[from] RecordError),
+}
+
+impl OperationError for LayoutChangeError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::InUse(_) | Self::NotEmpty { .. } | Self::Needed(_) => ErrorKind::Conflict,
+            Self::Uncounted(error) => error.kind(),
+            Self::Record(error) => error.kind(),
+        }
+    }
+}
+
+/// The role of an enabled or disabled drive: on a node without the data role it only holds metadata replicas.
+pub(crate) fn role_on_node(role: DriveRole, holds_data: bool) -> DriveRole {
+    match role {
+        DriveRole::Active | DriveRole::Disabled if !holds_data => DriveRole::Metadata,
+        role => role,
+    }
+}
+
+/// `layout` with the drive in `role`, or without the drive for `None`.
+pub(crate) fn with_role(
+    layout: &Layout,
+    id: DriveId,
+    role: Option<DriveRole>,
+) -> Result<Layout, LayoutError> {
+    match role {
+        Some(role) => layout.with_change(id, |drive| drive.state = role),
+        None => layout.without_drive(id),
+    }
+}
+
+/// Stores the changed layout and applies it to this process. Other nodes follow the record.
+pub(crate) async fn publish(
+    control: &Control,
+    change: impl Fn(&Layout) -> Result<Layout, LayoutError> + Send + Sync,
+) -> Result<(), LayoutChangeError> {
+    let (kv, runtime) = (control.kv.clone(), control.runtime.clone());
+    let published = change_layout(kv, runtime, control.owner, change).await?;
+    control.engine.set_layout(published.layout, published.geometry);
+    Ok(())
+}
+
+/// Refuses to remove drives that hold data, unless `forced`. Even then it refuses while waiting for repair would save objects.
+pub(crate) async fn check_removal(
+    control: &Control,
+    drives: &[DriveId],
+    forced: bool,
+) -> Result<(), LayoutChangeError> {
+    if !forced {
+        for drive in drives {
+            check_empty(control, *drive).await?;
+        }
+    }
+    let mut needed = 0;
+    for drive in drives {
+        let is_present = control.engine.look_at_drive(*drive).await.state != DriveState::Away;
+        needed += usize::from(is_present && control.engine.is_needed(*drive).await?);
+    }
+    match why_needed(control, drives, needed).await {
+        Some(why) => Err(LayoutChangeError::Needed(why)),
+        None => Ok(()),
+    }
+}
+
+/// A warning if some objects become unreadable when these disabled drives are switched off.
+pub(crate) async fn shutdown_warning(control: &Control, drives: &[DriveId]) -> Option<String> {
+    let why = why_needed(control, drives, drives.len()).await?;
+    Some(format!("Do not switch it off yet: {why}, and some objects cannot be read without it."))
+}
+
+async fn check_empty(control: &Control, drive: DriveId) -> Result<(), LayoutChangeError> {
+    let engine = &control.engine;
+    // Requests in flight may still write to an active drive.
+    if engine.layout().drive(drive).is_some_and(|drive| drive.state == DriveRole::Active) {
+        return Err(LayoutChangeError::InUse(drive));
+    }
+    if engine.is_needed(drive).await? {
+        let left = engine.remaining(drive).await?;
+        return Err(LayoutChangeError::NotEmpty { drive, shards: left.copies, bytes: left.bytes });
+    }
+    Ok(())
+}
+
+/// Names the current loss of redundancy, if it makes objects unreadable without `count` of `these` drives.
+async fn why_needed(control: &Control, these: &[DriveId], count: usize) -> Option<String> {
+    if count == 0 {
+        return None;
+    }
+    let Report { nodes, redundancy, .. } = control.health.report().await;
+    let drives = nodes.iter().flat_map(|node| &node.drives);
+    let others = drives.filter(|drive| !these.contains(&drive.id));
+    let lost = others.filter(|drive| drive.is_lost() || drive.is_silent).count();
+    if lost + count <= redundancy.bearable() as usize {
+        None
+    } else if lost > 0 {
+        Some(format!("{lost} other drives are away or being refilled"))
+    } else if redundancy.is_uncounted {
+        Some("redundancy is still being counted".to_owned())
+    } else {
+        redundancy.smallest_margin.map(|_| "objects wait for repair".to_owned())
+    }
+}

@@ -1,0 +1,38 @@
+//! The operations that operators request, each with a typed request, reply and error.
+//!
+//! One module holds the operations on one noun. Each operation is a type that implements [`Operation`] and has one line in [`OPERATIONS`].
+//! The HTTP routes, the OpenAPI document and the dispatch of the control [`socket`] read that list; the command line sends the request types through
+//! [`client`] and prints the reply types. Operations run against [`Control`], the handles of a running server.
+//!
+//! Not here: HTTP (crate `api-admin`), flags and printing (crate `undercroft`).
+
+mod catalog;
+pub mod check;
+pub mod classes;
+pub mod client;
+pub mod clock;
+pub mod drives;
+mod handles;
+pub mod health;
+pub mod keys;
+mod layout;
+pub mod metadata;
+pub mod nodes;
+mod operation;
+mod place;
+mod protocol;
+pub mod rotations;
+pub mod socket;
+pub mod status;
+pub mod tenants;
+pub mod tokens;
+pub mod upgrade;
+pub mod workers;
+
+pub use catalog::OPERATIONS;
+pub use handles::{Control, Membership, MetadataStore, NoCluster};
+pub use layout::LayoutChangeError;
+pub use operation::{
+    Entry, Executor, Method, Operation, OperationError, Progress, Refusal, Request, Route,
+};
+pub use place::StorePlace;

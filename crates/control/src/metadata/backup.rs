@@ -1,0 +1,171 @@
+//! Backups of the metadata. A hold keeps the shards that a backup names from garbage collection.
+
+use std::path::PathBuf;
+
+use host::cluster::AtRest;
+use kv::transfer::{Summary, backup_file};
+use runtime::Runtime;
+use serde::{Deserialize, Serialize};
+use types::{Revision, UnixMillis};
+
+use super::error::{MetadataError, Outcome as _};
+use super::{holds, record_progress, with_stopped};
+use crate::client;
+use crate::handles::Control;
+use crate::operation::{Operation, Progress};
+use crate::place::StorePlace;
+
+/// The longest time that writing a backup may take. The hold of an interrupted backup expires this much later than requested.
+const WRITING_MAX_S: u64 = 24 * 3600;
+
+const NO_HOLD: &str = "no hold, no backup";
+const NO_BACKUP: &str = "no backup was made, and no file of that name";
+const HOLD_ENDS_LATE: &str =
+    "the backup was made, but its hold may end up to a day late: see `undercroft meta holds`";
+
+/// Writes a consistent copy of all metadata into a new file, and verifies it.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct Backup {
+    /// The absolute path of the file.
+    pub file: PathBuf,
+    /// Seconds for which the shards that the backup names are kept; 0 for no hold.
+    pub retain_s: u64,
+}
+
+/// A verified backup.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct BackupSummary {
+    /// The cluster's id.
+    pub cluster: String,
+    /// The revision of its records.
+    pub revision: Revision,
+    /// The number of records.
+    pub records: u64,
+    /// The number of writer sessions.
+    pub sessions: u64,
+    /// The file's size.
+    pub bytes: u64,
+    /// The hash of the records, in hexadecimal.
+    pub hash: String,
+    /// The id of its hold, if it has one.
+    pub hold: Option<String>,
+    /// As requested.
+    pub retain_s: u64,
+}
+
+/// Backs up a running or stopped store.
+///
+/// # Errors
+/// [`MetadataError`]; its message says whether the file exists.
+pub async fn backup(
+    place: &StorePlace,
+    request: Backup,
+    progress: &Progress,
+) -> Result<BackupSummary, MetadataError> {
+    match client::call(&place.meta, &request, progress).await? {
+        Some(summary) => Ok(summary),
+        None => {
+            with_stopped(place, async |store| request.run_stopped(place, store, progress).await)
+                .await
+        }
+    }
+}
+
+impl Operation for Backup {
+    const NAME: &'static str = "backup";
+    type Reply = BackupSummary;
+    type Error = MetadataError;
+
+    async fn run(self, control: &Control, progress: &Progress) -> Result<Self::Reply, Self::Error> {
+        let Control { engine, runtime, store, .. } = control;
+        if let Err(error) = engine.drop_ended_holds().await {
+            tracing::warn!(%error, "holds that have ended stay listed");
+        }
+        let now = runtime.clock.now();
+        let hold = match self.first_expiry(runtime) {
+            Some(until) => Some(engine.put_hold(&self.reason(), until).await.or_outcome(NO_HOLD)?),
+            None => None,
+        };
+        let mut progress = record_progress("backup", runtime, progress);
+        let written = backup_file(
+            &*control.kv,
+            &store.cluster,
+            now,
+            store.disk.clone(),
+            &self.file,
+            &mut progress,
+        )
+        .await;
+        match (hold, &written) {
+            (None, _) => {}
+            // On failure the hold expires by itself.
+            (Some(hold), Err(_)) => drop(engine.remove_hold(hold).await),
+            (Some(hold), Ok(_)) => {
+                let exists = engine.end_hold_at(hold, expiry(runtime, self.retain_s)).await;
+                if !exists.or_outcome(HOLD_ENDS_LATE)? {
+                    return Err(MetadataError::HoldRemoved);
+                }
+            }
+        }
+        Ok(self.summary(written.or_outcome(NO_BACKUP)?, hold))
+    }
+}
+
+impl Backup {
+    /// The hold takes effect at the store's next start.
+    async fn run_stopped(
+        &self,
+        place: &StorePlace,
+        store: &AtRest,
+        progress: &Progress,
+    ) -> Result<BackupSummary, MetadataError> {
+        let (kv, runtime) = (store.kv(), &place.runtime);
+        let cluster = &store.record.as_ref().ok_or(MetadataError::NoClusterRecord)?.id;
+        let now = runtime.clock.now();
+        let hold = match self.first_expiry(runtime) {
+            Some(until) => {
+                Some(holds::put(&kv, self.reason(), until, runtime).await.or_outcome(NO_HOLD)?)
+            }
+            None => None,
+        };
+        let mut progress = record_progress("backup", runtime, progress);
+        let written =
+            backup_file(&*kv, cluster, now, place.disk.clone(), &self.file, &mut progress).await;
+        match (hold, &written) {
+            (None, _) => {}
+            // On failure the hold expires by itself.
+            (Some(hold), Err(_)) => drop(holds::remove(&kv, &holds::hex(hold), runtime).await),
+            (Some(hold), Ok(_)) => {
+                let until = expiry(runtime, self.retain_s);
+                holds::end_at(&kv, hold, until, runtime).await.or_outcome(HOLD_ENDS_LATE)?;
+            }
+        }
+        Ok(self.summary(written.or_outcome(NO_BACKUP)?, hold))
+    }
+
+    fn reason(&self) -> String {
+        format!("backup {}", self.file.display())
+    }
+
+    /// The hold's expiry while the backup is written; `None` if the backup has no hold.
+    fn first_expiry(&self, runtime: &Runtime) -> Option<UnixMillis> {
+        (self.retain_s > 0).then(|| expiry(runtime, self.retain_s.saturating_add(WRITING_MAX_S)))
+    }
+
+    fn summary(&self, written: Summary, hold: Option<u64>) -> BackupSummary {
+        BackupSummary {
+            cluster: written.header.cluster,
+            revision: written.header.revision,
+            records: written.digest.count,
+            sessions: written.sessions,
+            bytes: written.len_bytes,
+            hash: format!("{:016x}", written.digest.hash),
+            hold: hold.map(holds::hex),
+            retain_s: self.retain_s,
+        }
+    }
+}
+
+fn expiry(runtime: &Runtime, seconds: u64) -> UnixMillis {
+    UnixMillis(runtime.clock.now().0.saturating_add(seconds.saturating_mul(1000)))
+}

@@ -1,0 +1,132 @@
+//! The error of operations on the metadata store.
+
+use kv::KvError;
+use kv::transfer::TransferError;
+use objects::Failure;
+use types::ErrorKind;
+
+use crate::client::ClientError;
+use crate::operation::OperationError;
+
+/// An operation on the metadata store failed.
+#[derive(Debug, thiserror::Error)]
+pub enum MetadataError {
+    /// The operation needs a stopped store.
+    #[error("the store is running: stop it first. Nothing was changed")]
+    Running,
+    /// Reconciling needs a running store.
+    #[error(
+        "the store is not running. Nothing was changed. Start it, so that its drives can be asked what they hold, and \
+         reconcile then. After a restore it collects no orphans until that is done; after metadata was set back by other \
+         means, see --hold-back first"
+    )]
+    Stopped,
+    /// The server stopped between the two steps of reconciling.
+    #[error("the server has ended meanwhile. Nothing was changed; start it and reconcile again")]
+    StoppedMeanwhile,
+    /// The store lacks the record that names its cluster.
+    #[error("the metadata has no record of its cluster")]
+    NoClusterRecord,
+    /// A hold's id is malformed.
+    #[error("{0:?} is no hold's id: that is 16 hexadecimal digits")]
+    MalformedHold(String),
+    /// No hold has this id.
+    #[error("there is no hold {0}; undercroft meta holds lists them")]
+    UnknownHold(String),
+    /// An operator removed a backup's hold while the backup was written.
+    #[error("the hold was removed meanwhile: shards that the backup names may have been collected")]
+    HoldRemoved,
+    /// The layout in a backup is not valid.
+    #[error("the backup's record of the drives cannot be understood. Nothing was changed")]
+    BackupLayout(#[source] serde_json::Error),
+    /// A copy's source is its target.
+    #[error("--from and --to are the same. Nothing was changed")]
+    SameLocation,
+    /// A move names a source that the store does not use.
+    #[error("the metadata is not in {named}, but in {actual}. Nothing was changed")]
+    WrongSource {
+        /// The source in the request.
+        named: String,
+        /// The location in use.
+        actual: String,
+    },
+    /// A live move works on a single machine only.
+    #[error("the metadata of several machines cannot be moved while they run")]
+    SeveralMachines,
+    /// The target's transactions are too small for tables.
+    #[error(
+        "there are tables, and the transactions of etcd are too small for them (see docs/metadata-etcd.md). Nothing was \
+         changed: delete them first, or choose PostgreSQL"
+    )]
+    TablesInEtcd,
+    /// A thread for a long scan did not start.
+    #[error("the system gives no threads")]
+    NoThread,
+    /// A step failed; `outcome` states what that left behind and what to do.
+    #[error("{outcome}")]
+    Step {
+        /// The consequence for the operator.
+        outcome: String,
+        /// The step's error.
+        source: Box<MetadataError>,
+    },
+    /// The running server refused, or could not be reached.
+    #[error(transparent)]
+    Client(#[from] ClientError),
+    /// The store failed.
+    #[error(transparent)]
+    Store(#[from] KvError),
+    /// Writing, reading or copying records failed.
+    #[error(transparent)]
+    Transfer(#[from] TransferError),
+    /// The object engine failed.
+    #[error(transparent)]
+    Engine(#[from] Failure),
+    /// Reading or writing a control record failed.
+    #[error(transparent)]
+    Record(#[from] host::records::RecordError),
+    /// The machine's directories or stores could not be opened or changed.
+    #[error(transparent)]
+    Host(#[from] anyhow::Error),
+}
+
+impl OperationError for MetadataError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::MalformedHold(_)
+            | Self::SameLocation
+            | Self::WrongSource { .. }
+            | Self::SeveralMachines
+            | Self::TablesInEtcd => ErrorKind::Invalid,
+            Self::Running | Self::Stopped | Self::StoppedMeanwhile | Self::HoldRemoved => {
+                ErrorKind::Conflict
+            }
+            Self::UnknownHold(_) => ErrorKind::NotFound,
+            Self::NoClusterRecord | Self::BackupLayout(_) => ErrorKind::Corrupt,
+            Self::NoThread | Self::Client(_) | Self::Host(_) => ErrorKind::Unavailable,
+            Self::Step { source, .. } => source.kind(),
+            Self::Store(error) => error.kind(),
+            Self::Transfer(error) => error.kind(),
+            Self::Engine(error) => error.kind(),
+            Self::Record(error) => error.kind(),
+        }
+    }
+}
+
+impl MetadataError {
+    /// Wraps the error in [`Self::Step`].
+    pub(super) fn leaving(self, outcome: impl Into<String>) -> Self {
+        Self::Step { outcome: outcome.into(), source: Box::new(self) }
+    }
+}
+
+/// States the consequence of a failed step.
+pub(super) trait Outcome<T> {
+    fn or_outcome(self, outcome: impl Into<String>) -> Result<T, MetadataError>;
+}
+
+impl<T, E: Into<MetadataError>> Outcome<T> for Result<T, E> {
+    fn or_outcome(self, outcome: impl Into<String>) -> Result<T, MetadataError> {
+        self.map_err(|error| error.into().leaving(outcome))
+    }
+}

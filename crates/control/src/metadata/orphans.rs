@@ -1,0 +1,239 @@
+//! Reconciling drives with metadata that went back to an older state.
+//!
+//! Shards written after that state are orphans: no record names them. [`KeepOrphans`] stops their collection (a restore does the same), [`FindOrphans`] counts them, and
+//! [`ReleaseOrphans`] resumes collection once the operator has agreed.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use host::cluster::on_thread;
+use host::records::commit_alone;
+use kv::{Batch, Kv};
+use objects::schema::Record as _;
+use objects::schema::hold::{self, Orphans, Switch};
+use objects::{Audit, Tally};
+use runtime::Runtime;
+use serde::{Deserialize, Serialize};
+use tokio::runtime::Handle;
+use types::{DriveId, Revision, SessionId};
+
+use super::error::{MetadataError, Outcome as _};
+use super::with_stopped;
+use crate::client;
+use crate::handles::Control;
+use crate::operation::{Operation, Progress};
+use crate::place::StorePlace;
+
+/// Stops the collection of orphans until they are released.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct KeepOrphans {
+    /// The reason, which the record keeps.
+    pub reason: String,
+}
+
+/// Counts the shards on the drives that no record names.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct FindOrphans;
+
+/// Resumes the collection of orphans, including those of the given unknown writers.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ReleaseOrphans {
+    /// The sessions that [`FindOrphans`] reported and the operator agreed to.
+    pub sessions: BTreeSet<SessionId>,
+}
+
+/// Whether orphans are collected.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum OrphanCollection {
+    /// They are collected.
+    On,
+    /// They are kept.
+    Off,
+    /// The store did not answer.
+    Unknown,
+}
+
+/// The collection of orphans has stopped.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct OrphansKept {
+    /// Always `Off`.
+    pub orphan_collection: OrphanCollection,
+    /// The revision of the change.
+    pub revision: Revision,
+}
+
+/// The shards that no record names.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct OrphanReport {
+    /// The revision of the records that were compared.
+    pub revision: Revision,
+    /// Shards of requests in flight.
+    pub in_flight: ShardTally,
+    /// Shards of writers that have ended.
+    pub collectable: ShardTally,
+    /// Shards of writers that the records do not know.
+    pub unknown: ShardTally,
+    /// Those unknown writers.
+    pub sessions: BTreeSet<SessionId>,
+    /// Drives that did not answer.
+    pub drives_away: Vec<DriveId>,
+    /// The report in sentences.
+    pub text: String,
+}
+
+/// A number of shards and their size.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct ShardTally {
+    /// The number.
+    pub shards: u64,
+    /// The size.
+    pub bytes: u64,
+}
+
+/// The collection of orphans has resumed.
+#[derive(Debug, Serialize, Deserialize)]
+pub struct OrphansReleased {
+    /// The number of unknown writers whose shards are now collected.
+    pub settled: usize,
+}
+
+/// Stops the collection of orphans in a running or stopped store.
+///
+/// # Errors
+/// When the store cannot be changed.
+pub async fn keep_orphans(
+    place: &StorePlace,
+    request: KeepOrphans,
+) -> Result<OrphansKept, MetadataError> {
+    match client::call(&place.meta, &request, &|_| {}).await? {
+        Some(kept) => Ok(kept),
+        None => {
+            with_stopped(place, async |store| {
+                keep(&store.kv(), request.reason, &place.runtime).await
+            })
+            .await
+        }
+    }
+}
+
+/// Counts the orphans of a running store.
+///
+/// # Errors
+/// When the store is stopped, or its records cannot be read.
+pub async fn find_orphans(place: &StorePlace) -> Result<OrphanReport, MetadataError> {
+    client::call(&place.meta, &FindOrphans, &|_| {}).await?.ok_or(MetadataError::Stopped)
+}
+
+/// Lets a running store collect the orphans in `report`.
+///
+/// # Errors
+/// When the store has stopped, or cannot be changed.
+pub async fn release_orphans(
+    place: &StorePlace,
+    report: OrphanReport,
+) -> Result<OrphansReleased, MetadataError> {
+    let request = ReleaseOrphans { sessions: report.sessions };
+    client::call(&place.meta, &request, &|_| {}).await?.ok_or(MetadataError::StoppedMeanwhile)
+}
+
+impl Operation for KeepOrphans {
+    const NAME: &'static str = "keep_orphans";
+    type Reply = OrphansKept;
+    type Error = MetadataError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        keep(&control.kv, self.reason, &control.runtime).await
+    }
+}
+
+impl Operation for FindOrphans {
+    const NAME: &'static str = "find_orphans";
+    type Reply = OrphanReport;
+    type Error = MetadataError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        let (engine, executor) = (control.engine.clone(), Handle::current());
+        // The audit's future is not `Send`.
+        let audit = on_thread("meta-audit", move || executor.block_on(engine.audit(&mut |_| {})));
+        let audit = audit.await.map_err(|_| MetadataError::NoThread)?;
+        Ok(audit.or_outcome("what is there is not known; nothing was changed")?.into())
+    }
+}
+
+impl Operation for ReleaseOrphans {
+    const NAME: &'static str = "release_orphans";
+    type Reply = OrphansReleased;
+    type Error = MetadataError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        let settled = control.engine.settle_strays_of(&self.sessions).await;
+        settled.or_outcome("not all of it was settled; reconcile again")?;
+        Ok(OrphansReleased { settled: self.sessions.len() })
+    }
+}
+
+pub(super) async fn keep(
+    kv: &Arc<dyn Kv>,
+    reason: String,
+    runtime: &Runtime,
+) -> Result<OrphansKept, MetadataError> {
+    let switch = Switch { v: 1, orphans: Orphans::Off, reason };
+    let found = kv.get(&hold::switch_key()).await?;
+    let mut batch = Batch::default();
+    batch.unchanged(hold::switch_key(), found.map(|found| found.revision));
+    batch.put(hold::switch_key(), switch.encode());
+    let revision = commit_alone(kv.clone(), runtime.clone(), batch).await?;
+    Ok(OrphansKept { orphan_collection: OrphanCollection::Off, revision })
+}
+
+/// An unreadable record keeps orphans, too.
+pub(super) async fn collection(kv: &dyn Kv) -> OrphanCollection {
+    match kv.get(&hold::switch_key()).await {
+        Ok(None) => OrphanCollection::On,
+        Ok(Some(found)) => match Switch::decode(&found.value) {
+            Ok(switch) if switch.orphans == Orphans::On => OrphanCollection::On,
+            _ => OrphanCollection::Off,
+        },
+        Err(_) => OrphanCollection::Unknown,
+    }
+}
+
+impl From<Audit> for OrphanReport {
+    fn from(audit: Audit) -> Self {
+        let tally = |tally: &Tally| ShardTally { shards: tally.shards, bytes: tally.bytes };
+        Self {
+            text: describe(&audit),
+            revision: audit.revision,
+            in_flight: tally(&audit.strays.in_flight),
+            collectable: tally(&audit.strays.collectable),
+            unknown: tally(&audit.strays.unknown),
+            sessions: audit.strays.unknown_sessions,
+            drives_away: audit.away,
+        }
+    }
+}
+
+fn describe(Audit { revision, strays, away, .. }: &Audit) -> String {
+    let line = |tally: &Tally, what: &str| {
+        format!("  {} shards, {} bytes: {what}\n", tally.shards, tally.bytes)
+    };
+    let writers = strays.unknown_sessions.len();
+    let unknown = format!(
+        "of {writers} unknown writers, which wrote after the backup was made; they are kept until you agree"
+    );
+    let mut text =
+        format!("As of revision {}, on the drives and named by no record:\n", revision.0);
+    text += &line(&strays.in_flight, "of requests that are under way; they are left alone");
+    text +=
+        &line(&strays.collectable, "of writers that have ended; collection takes them once it may");
+    text += &line(&strays.unknown, &unknown);
+    text += "Objects written after the backup are among them: once collected, nothing brings them back.\n";
+    if !away.is_empty() {
+        text += &format!(
+            "{} drives could not be asked; reconcile again when they are back.\n",
+            away.len()
+        );
+    }
+    text
+}

@@ -1,0 +1,218 @@
+//! Restoring the metadata of a stopped store from a backup or from one replica.
+//!
+//! Both take two steps, so that the operator can refuse in between: a plan locks the drives and lists the risks, and executing it renames the existing metadata and writes the new.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use host::cluster::{CLOSE_DEADLINE, Remake, Target};
+use host::metadata::{Engine, MetadataUrl, Wishes};
+use kv::Kv;
+use kv::transfer::{Summary, read_record, restore, verify_file};
+use objects::schema::Record as _;
+use objects::schema::hold::{self, Orphans, Switch};
+use placement::Layout;
+use serde::Serialize;
+use types::Revision;
+
+use super::error::{MetadataError, Outcome as _};
+use super::{displayed, orphans, record_progress, require_stopped};
+use crate::operation::Progress;
+use crate::place::StorePlace;
+
+const UNCHANGED: &str = "nothing was changed";
+
+/// A restore from a verified backup that has not changed anything yet.
+pub struct RestorePlan<'a> {
+    /// Risks that the operator must accept, one paragraph each.
+    pub warnings: Vec<String>,
+    place: &'a StorePlace,
+    file: &'a Path,
+    wishes: Wishes,
+    summary: Summary,
+    remake: Remake<'a>,
+}
+
+/// Metadata restored from a backup.
+#[derive(Debug, Serialize)]
+pub struct Restored {
+    /// The cluster's id.
+    pub cluster: String,
+    /// The backup's revision.
+    pub revision: Revision,
+    /// The number of records.
+    pub records: u64,
+    /// The new names of the directories with the previous metadata.
+    pub put_aside: Vec<String>,
+}
+
+/// A restart from one replica that has not changed anything yet.
+pub struct ForcePlan<'a> {
+    /// Risks that the operator must accept, one paragraph each.
+    pub warnings: Vec<String>,
+    place: &'a StorePlace,
+    dir: PathBuf,
+    remake: Remake<'a>,
+}
+
+/// A replica that is now the only valid one.
+#[derive(Debug, Serialize)]
+pub struct ForcedReplica {
+    /// Its directory.
+    pub replica: String,
+    /// Its revision.
+    pub revision: Revision,
+    /// The new names of the other replicas' directories.
+    pub put_aside: Vec<String>,
+}
+
+impl<'a> RestorePlan<'a> {
+    /// Verifies the backup in `file` and locks the drives. The restored store gets `replicas` replicas, or as many as a first start would create.
+    ///
+    /// # Errors
+    /// When the store is running, or the backup is damaged or belongs to another cluster.
+    pub async fn new(
+        place: &'a StorePlace,
+        file: &'a Path,
+        replicas: Option<usize>,
+    ) -> Result<Self, MetadataError> {
+        require_stopped(place).await?;
+        let summary = verify_file(&*place.disk, file).or_outcome(UNCHANGED)?;
+        let remake = Remake::begin(&place.disk, &place.mode, &place.meta)?;
+        let matches = remake.check_cluster(&summary.header.cluster);
+        matches.or_outcome("the backup is of other drives; nothing was changed")?;
+        let wishes = Wishes { replicas, url: place.wishes.url.clone(), ..Wishes::default() };
+        let plan = Self { warnings: Vec::new(), place, file, wishes, summary, remake };
+        Ok(Self { warnings: plan.find_risks()?, ..plan })
+    }
+
+    /// Restores the metadata, with the collection of orphans stopped.
+    ///
+    /// # Errors
+    /// [`MetadataError`]; its message names the directories that were renamed.
+    pub async fn execute(self, progress: &Progress) -> Result<Restored, MetadataError> {
+        let (header, runtime) = (&self.summary.header, &self.place.runtime);
+        let target = self.remake.prepare(&header.cluster, &self.wishes, runtime).await;
+        let target = target.or_outcome(UNCHANGED)?;
+        let put_aside = displayed(&self.remake.put_aside(runtime, None)?);
+        self.fill(target, progress).await.or_outcome(format!(
+            "the metadata was not restored; restore it again. What was there is kept under new names: [{}]",
+            put_aside.join(", ")
+        ))?;
+        let (cluster, records) = (header.cluster.clone(), self.summary.digest.count);
+        Ok(Restored { cluster, revision: header.revision, records, put_aside })
+    }
+
+    fn find_risks(&self) -> Result<Vec<String>, MetadataError> {
+        let (remake, revision) = (&self.remake, self.summary.header.revision);
+        let mut risks = Vec::new();
+        let in_the_way = displayed(&remake.in_the_way()).join(", ");
+        if !in_the_way.is_empty() {
+            risks.push(format!(
+                "There is metadata already: {in_the_way}. It is put aside, and what was written after the backup (revision \
+                 {revision}) is not in the restored one."
+            ));
+        }
+        let wanted = self.wishes.url.as_ref().map(MetadataUrl::shown);
+        if let Some(url) = remake.outside().filter(|url| Some(*url) != wanted) {
+            risks.push(format!(
+                "The store uses the metadata in {url}. It is left as it is and not used any more, and what was written after \
+                 the backup (revision {revision}) is not in the restored one."
+            ));
+        }
+        let missing = self.layout()?.map(|layout| remake.missing(&layout)).unwrap_or_default();
+        if !missing.is_empty() {
+            risks.push(format!(
+                "The backup is of more drives than were found: {} are missing. The metadata gets fewer replicas, or none, \
+                 without them, and what they have of old metadata is not put aside, so a later start with them is refused \
+                 until that is removed. Mount or name them first, unless they are lost.",
+                missing.join(", ")
+            ));
+        }
+        Ok(risks)
+    }
+
+    /// The layout in the backup.
+    fn layout(&self) -> Result<Option<Layout>, MetadataError> {
+        let key = kv::control::LAYOUT.key(&[]).map_err(anyhow::Error::from)?;
+        let record = read_record(&*self.place.disk, self.file, &key).or_outcome(UNCHANGED)?;
+        let layout = record.map(|record| serde_json::from_slice(&record)).transpose();
+        layout.map_err(MetadataError::BackupLayout)
+    }
+
+    /// Creates the store, fills it, and marks it as the valid one.
+    async fn fill(&self, target: Target, progress: &Progress) -> Result<(), MetadataError> {
+        let (header, StorePlace { disk, runtime, .. }) = (&self.summary.header, self.place);
+        let store = self.remake.make(&header.cluster, target, runtime).await?;
+        let reason = format!("restored from a backup as of revision {}", header.revision);
+        let switch = Switch { v: 1, orphans: Orphans::Off, reason };
+        let on_top = vec![(hold::switch_key(), switch.encode())];
+        let mut progress = record_progress("restore", runtime, progress);
+        let restored = restore(&**disk, self.file, &*store.kv(), on_top, &mut progress).await;
+        let closed = store.close(CLOSE_DEADLINE).await;
+        restored?;
+        closed?;
+        Ok(self.remake.mark(&header.cluster, store.engine())?)
+    }
+}
+
+impl<'a> ForcePlan<'a> {
+    /// Locks the drives and finds `replica`.
+    ///
+    /// # Errors
+    /// When the store is running, or the directory holds no replica.
+    pub async fn new(place: &'a StorePlace, replica: &Path) -> Result<Self, MetadataError> {
+        require_stopped(place).await?;
+        let remake = Remake::begin(&place.disk, &place.mode, &place.meta)?;
+        let dir = remake.replica(replica)?;
+        let mut warnings = vec![format!(
+            "This makes the replica in {} the only one that counts. A write is acknowledged when most replicas have it, and \
+             this one may lack the newest: objects that were written or deleted last may be missing or there again, and \
+             what it does not know of is not found again. Do this only when the missing replicas are lost for good; as \
+             long as most of them may come back, bring them back instead. The others are put aside.",
+            dir.display()
+        )];
+        if let Some(to) = remake.moved(&dir).or_else(|| remake.outside()) {
+            warnings.push(format!(
+                "Its records were moved to {to} once: what was written since is not in it, and is not used any more."
+            ));
+        }
+        Ok(Self { warnings, place, dir, remake })
+    }
+
+    /// Makes the replica the only valid one, with the collection of orphans stopped.
+    ///
+    /// # Errors
+    /// [`MetadataError`]; its message names the directories that were renamed.
+    pub async fn execute(self) -> Result<ForcedReplica, MetadataError> {
+        let (Self { remake, dir, .. }, runtime) = (&self, &self.place.runtime);
+        let put_aside = displayed(&remake.put_aside(runtime, Some(dir))?);
+        let (cluster, renamed) = (remake.cluster().unwrap_or_default(), put_aside.join(", "));
+        let forced = async {
+            // The marker refuses starts until the collection of orphans has stopped.
+            remake.mark(cluster, Engine::BeginningAgain)?;
+            remake.force_from(dir, runtime).await
+        };
+        // The first error matters; a marker that stays only makes a start ask for this command again.
+        let (history, _) = forced.await.inspect_err(|_| drop(remake.unmark())).or_outcome(format!(
+            "no new metadata was made. The other replicas were renamed; undo that if you need them: [{renamed}]"
+        ))?;
+        // Shards that only the other replicas knew look like orphans.
+        let kept = async {
+            let alone = remake.open_alone(dir, history, runtime).await?;
+            let kv: Arc<dyn Kv> = alone.clone();
+            let reason = format!("a new beginning from the replica in {} alone", dir.display());
+            let kept = orphans::keep(&kv, reason, runtime).await;
+            let closed = alone.close(CLOSE_DEADLINE).await;
+            let revision = kept?.revision;
+            closed?;
+            Ok::<_, MetadataError>(revision)
+        };
+        let revision = kept.await.or_outcome(format!(
+            "it has not come to its end: carry out the same command again. The other replicas were renamed: [{renamed}]"
+        ))?;
+        remake.unmove(dir)?;
+        remake.mark(cluster, Engine::Replicas(history))?;
+        Ok(ForcedReplica { replica: dir.display().to_string(), revision, put_aside })
+    }
+}

@@ -1,0 +1,311 @@
+//! Operations on the machines of a cluster.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use host::metadata::{SessionOwner, end_sessions_of};
+use host::node::NodeStatus;
+use kv::KvError;
+use membership::nodes::{self, Node, NodeState, Role};
+use placement::DriveRole;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use types::{DriveId, ErrorKind, NodeId, UnixMillis};
+
+use crate::drives::{self, DriveInfo};
+use crate::handles::{Control, NoCluster};
+use crate::layout::{self, LayoutChangeError};
+use crate::operation::{Operation, OperationError, Progress};
+
+/// Lists the machines of the cluster.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ListNodes;
+
+/// Shows one machine with its drives.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ShowNode {
+    /// The node's id.
+    #[schemars(with = "String")]
+    pub id: NodeId,
+}
+
+/// Lets a machine serve and take new data.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct EnableNode {
+    /// The node's id.
+    #[schemars(with = "String")]
+    pub id: NodeId,
+}
+
+/// Moves all data of a machine to the others. The machine keeps serving meanwhile.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct DrainNode {
+    /// The node's id.
+    #[schemars(with = "String")]
+    pub id: NodeId,
+}
+
+/// Stops sending new data to a machine during maintenance, and leaves its data in place.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct DisableNode {
+    /// The node's id.
+    #[schemars(with = "String")]
+    pub id: NodeId,
+}
+
+/// Shuts a machine out. Repair rebuilds its data on the others.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct BanNode {
+    /// The node's id.
+    #[schemars(with = "String")]
+    pub id: NodeId,
+}
+
+/// Removes a machine from the cluster permanently. Refused while its drives hold data.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct RemoveNode {
+    /// The node's id.
+    #[schemars(with = "String")]
+    pub id: NodeId,
+    /// Abandons the data on its drives. Objects with too few shards elsewhere are lost.
+    #[serde(default)]
+    pub forced: bool,
+}
+
+/// A machine as the cluster records it.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct NodeInfo {
+    /// 16 hexadecimal digits.
+    #[schemars(with = "String")]
+    pub id: NodeId,
+    /// The host name.
+    pub name: String,
+    /// The failure domain; may be empty.
+    pub zone: String,
+    /// Any of `gateway`, `data`, `control` and `metadata`.
+    #[schemars(with = "Vec<String>")]
+    pub roles: BTreeSet<Role>,
+    /// `joining`, `active`, `draining`, `disabled`, `banned` or `removed`.
+    #[schemars(with = "String")]
+    pub state: NodeState,
+    /// Where other nodes reach it.
+    pub urls: Vec<String>,
+    /// When it entered `state`, in milliseconds since 1970.
+    #[schemars(with = "u64")]
+    pub since_ms: UnixMillis,
+}
+
+/// A machine, and whether it answers.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ListedNode {
+    /// Its record.
+    #[serde(flatten)]
+    pub node: NodeInfo,
+    /// Whether it answered just now.
+    pub is_up: bool,
+}
+
+/// A machine with its drives.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct NodeWithDrives {
+    /// The machine.
+    #[serde(flatten)]
+    pub listed: ListedNode,
+    /// Its drives.
+    pub drives: Vec<DriveInfo>,
+}
+
+/// A machine after a change.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ChangedNode {
+    /// Its new record.
+    #[serde(flatten)]
+    pub node: NodeInfo,
+    /// A warning for the operator.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub note: Option<String>,
+}
+
+/// An operation on nodes failed.
+#[derive(Debug, thiserror::Error)]
+pub enum NodesError {
+    /// The server has no peers.
+    #[error(transparent)]
+    NoCluster(#[from] NoCluster),
+    /// The node is unknown, or its state forbids the change.
+    #[error(transparent)]
+    Node(#[from] nodes::NodeError),
+    /// The node's drives were not changed.
+    #[error(transparent)]
+    Layout(#[from] LayoutChangeError),
+    /// The node is shut out, but its writer sessions remain open.
+    #[error("the node's writer sessions were not ended; repeat the request")]
+    Sessions(#[source] KvError),
+    /// The metadata store failed.
+    #[error(transparent)]
+    Store(#[from] KvError),
+}
+
+impl OperationError for NodesError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::NoCluster(_) => ErrorKind::Invalid,
+            Self::Node(error) => error.kind(),
+            Self::Layout(error) => error.kind(),
+            Self::Sessions(error) | Self::Store(error) => error.kind(),
+        }
+    }
+}
+
+impl Operation for ListNodes {
+    const NAME: &'static str = "nodes";
+    type Reply = Vec<ListedNode>;
+    type Error = NodesError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        let nodes = nodes::list(&control.membership()?.records).await?;
+        Ok(listed(nodes, &control.node_statuses().await))
+    }
+}
+
+impl Operation for ShowNode {
+    const NAME: &'static str = "show_node";
+    type Reply = NodeWithDrives;
+    type Error = NodesError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        let node = nodes::get(&control.membership()?.records, self.id).await?.into();
+        let (statuses, report) = tokio::join!(control.node_statuses(), control.health.report());
+        let mut drives = drives::listed(control, &report);
+        drives.retain(|drive| drive.node == self.id);
+        let listed = ListedNode { node, is_up: statuses.contains_key(&self.id) };
+        Ok(NodeWithDrives { listed, drives })
+    }
+}
+
+impl Operation for EnableNode {
+    const NAME: &'static str = "enable_node";
+    type Reply = ChangedNode;
+    type Error = NodesError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        let node = nodes::enable(&control.membership()?.records, self.id).await?;
+        assign_role(control, node, DriveRole::Active).await
+    }
+}
+
+impl Operation for DrainNode {
+    const NAME: &'static str = "drain_node";
+    type Reply = ChangedNode;
+    type Error = NodesError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        let node = nodes::drain(&control.membership()?.records, self.id).await?;
+        assign_role(control, node, DriveRole::Draining).await
+    }
+}
+
+impl Operation for DisableNode {
+    const NAME: &'static str = "disable_node";
+    type Reply = ChangedNode;
+    type Error = NodesError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        let node = nodes::disable(&control.membership()?.records, self.id).await?;
+        let changed = assign_role(control, node, DriveRole::Disabled).await?;
+        let note = layout::shutdown_warning(control, &drives_of(control, self.id)).await;
+        Ok(ChangedNode { note, ..changed })
+    }
+}
+
+impl Operation for BanNode {
+    const NAME: &'static str = "ban_node";
+    type Reply = ChangedNode;
+    type Error = NodesError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        let node = nodes::ban(&control.membership()?.records, self.id).await?;
+        let changed = assign_role(control, node, DriveRole::Out).await?;
+        end_sessions(control, self.id).await?;
+        Ok(changed)
+    }
+}
+
+impl Operation for RemoveNode {
+    const NAME: &'static str = "remove_node";
+    type Reply = NodeInfo;
+    type Error = NodesError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        let (Self { id, forced }, records) = (self, &control.membership()?.records);
+        layout::check_removal(control, &drives_of(control, id), forced).await?;
+        let removed = if forced {
+            // The drives count as lost together with the node.
+            let removed = nodes::remove(records, id, true).await?;
+            publish_role(control, id, None).await?;
+            removed
+        } else {
+            // The record may only go when the layout has no drive of the node.
+            nodes::get(records, id).await?;
+            publish_role(control, id, None).await?;
+            nodes::remove(records, id, false).await?
+        };
+        end_sessions(control, id).await?;
+        Ok(removed.into())
+    }
+}
+
+impl From<Node> for NodeInfo {
+    fn from(node: Node) -> Self {
+        Self {
+            id: node.id,
+            urls: node.facts.addresses.iter().map(ToString::to_string).collect(),
+            name: node.facts.name,
+            zone: node.facts.zone,
+            roles: node.facts.roles,
+            state: node.state,
+            since_ms: node.since,
+        }
+    }
+}
+
+/// The nodes that were not removed; those with a status are up.
+pub(crate) fn listed(nodes: Vec<Node>, statuses: &BTreeMap<NodeId, NodeStatus>) -> Vec<ListedNode> {
+    let nodes = nodes.into_iter().filter(|node| node.state != NodeState::Removed);
+    nodes
+        .map(|node| ListedNode { is_up: statuses.contains_key(&node.id), node: node.into() })
+        .collect()
+}
+
+fn drives_of(control: &Control, node: NodeId) -> Vec<DriveId> {
+    let drives = control.engine.layout().drives.into_iter();
+    drives.filter(|drive| drive.node == node).map(|drive| drive.id).collect()
+}
+
+async fn assign_role(
+    control: &Control,
+    node: Node,
+    role: DriveRole,
+) -> Result<ChangedNode, NodesError> {
+    let role = layout::role_on_node(role, node.facts.roles.contains(&Role::Data));
+    publish_role(control, node.id, Some(role)).await?;
+    Ok(ChangedNode { node: node.into(), note: None })
+}
+
+/// Gives all drives of `node` the role, or removes them for `None`.
+async fn publish_role(
+    control: &Control,
+    node: NodeId,
+    role: Option<DriveRole>,
+) -> Result<(), LayoutChangeError> {
+    layout::publish(control, move |stored| {
+        let mut drives = stored.drives.iter().filter(|drive| drive.node == node);
+        drives.try_fold(stored.clone(), |next, drive| layout::with_role(&next, drive.id, role))
+    })
+    .await
+}
+
+/// Garbage collection waits for every open session, so the sessions of a node that is shut out must end.
+async fn end_sessions(control: &Control, node: NodeId) -> Result<(), NodesError> {
+    let ended = end_sessions_of(&*control.kv, SessionOwner::Node(node), None).await;
+    ended.map_err(NodesError::Sessions)
+}

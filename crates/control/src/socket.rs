@@ -1,0 +1,163 @@
+//! The server's end of the control socket. Only the owner of the metadata directory can connect, so requests carry no token.
+
+use std::io::{self, ErrorKind};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use runtime::disk::Disk;
+use rustix::fs::Mode;
+use serde_json::Value;
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::{UnixListener, UnixStream};
+use tokio::sync::mpsc;
+use tokio::task::JoinSet;
+
+use crate::catalog::OPERATIONS;
+use crate::handles::Control;
+use crate::operation::{Progress, Request};
+use crate::protocol::{Line, SOCKET, decode, short_path};
+
+const REQUEST_MAX_BYTES: u64 = 16 << 20;
+/// Requests that run at once; the server closes further connections.
+const REQUESTS_MAX: usize = 8;
+/// The pause after a failed `accept`.
+const ACCEPT_PAUSE: Duration = Duration::from_secs(1);
+
+/// The listening socket. Dropping it removes its file.
+pub struct ControlSocket {
+    listener: UnixListener,
+    path: PathBuf,
+    disk: Arc<dyn Disk>,
+}
+
+impl ControlSocket {
+    /// Listens in the metadata directory `meta`. The caller holds the store's locks, so an existing socket file is stale and is replaced.
+    ///
+    /// # Errors
+    /// When the socket cannot be created.
+    pub fn open(meta: &Path, disk: Arc<dyn Disk>) -> io::Result<Self> {
+        let path = meta.join(SOCKET);
+        disk.create_dir_all(meta)?;
+        match disk.remove(&path) {
+            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+            _ => {}
+        }
+        let listener = bind(meta)?;
+        rustix::fs::chmod(&path, Mode::RUSR | Mode::WUSR)?;
+        Ok(Self { listener, path, disk })
+    }
+
+    /// Serves requests until `shutdown` resolves.
+    pub async fn serve(self, control: Arc<Control>, shutdown: impl Future<Output = ()> + Send) {
+        let mut tasks = JoinSet::new();
+        tokio::pin!(shutdown);
+        loop {
+            let accepted = tokio::select! {
+                accepted = self.listener.accept() => accepted,
+                () = &mut shutdown => break,
+            };
+            while tasks.try_join_next().is_some() {}
+            match accepted {
+                Ok(_) if tasks.len() >= REQUESTS_MAX => {}
+                Ok((stream, _)) => {
+                    let control = control.clone();
+                    tasks.spawn(async move {
+                        if let Err(error) = answer(stream, &control).await {
+                            tracing::debug!(%error, "a client of the control socket disconnected");
+                        }
+                    });
+                }
+                Err(error) => {
+                    tracing::warn!(%error, "the control socket cannot accept a connection");
+                    control.runtime.clock.sleep(ACCEPT_PAUSE).await;
+                }
+            }
+        }
+        tasks.shutdown().await;
+    }
+}
+
+impl Drop for ControlSocket {
+    fn drop(&mut self) {
+        // On failure the next start removes the file.
+        let _ = runtime::off_the_runtime(|| self.disk.remove(&self.path));
+    }
+}
+
+fn bind(meta: &Path) -> io::Result<UnixListener> {
+    match UnixListener::bind(meta.join(SOCKET)) {
+        Err(error) if error.kind() == ErrorKind::InvalidInput => {
+            let (_open, path) = short_path(meta)?;
+            UnixListener::bind(path)
+        }
+        bound => bound,
+    }
+}
+
+/// Answers one connection. The operation runs to its end even if the client disconnects.
+async fn answer(stream: UnixStream, control: &Control) -> io::Result<()> {
+    let (input, mut output) = stream.into_split();
+    let mut message = String::new();
+    BufReader::new(input.take(REQUEST_MAX_BYTES)).read_line(&mut message).await?;
+    let (sender, mut lines) = mpsc::unbounded_channel();
+    let work = async move {
+        // `lines` outlives this future, so sending cannot fail.
+        let reporter = sender.clone();
+        let progress = move |text: &str| drop(reporter.send(Line::Progress(text.to_owned())));
+        let result = run(&message, control, &progress).await;
+        drop(sender.send(result.map_or_else(Line::Error, Line::Done)));
+    };
+    let write = async {
+        while let Some(line) = lines.recv().await {
+            let text = serde_json::to_string(&line)? + "\n";
+            output.write_all(text.as_bytes()).await?;
+        }
+        io::Result::Ok(())
+    };
+    tokio::join!(work, write).1
+}
+
+async fn run(message: &str, control: &Control, progress: &Progress) -> Result<Value, String> {
+    let request =
+        parse(message).map_err(|why| format!("this server does not understand that: {why}"))?;
+    tracing::info!(?request, "request on the control socket");
+    let result = request.execute(control, progress).await;
+    match &result {
+        Ok(_) => tracing::info!("the request on the control socket succeeded"),
+        Err(refusal) => tracing::warn!("the request on the control socket failed: {refusal}"),
+    }
+    result.map_err(|refusal| refusal.message)
+}
+
+fn parse(message: &str) -> Result<Box<dyn Request>, String> {
+    let message = serde_json::from_str(message).map_err(|error| error.to_string())?;
+    let (name, arguments) = decode(message).ok_or("the message names no operation")?;
+    let entry = OPERATIONS.iter().find(|entry| entry.name == name);
+    let entry = entry.ok_or_else(|| format!("there is no operation {name:?}"))?;
+    entry.parse(&arguments).map_err(|error| error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use runtime::disk::RealDisk;
+
+    use super::*;
+    use crate::client::connect;
+
+    #[tokio::test]
+    async fn the_socket_works_however_long_its_path_is() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+        for meta in [dir.path().join("meta"), dir.path().join("long/".repeat(60)).join("meta")] {
+            let absent = connect(&meta).await.expect_err("no listener").kind();
+            assert_eq!(absent, ErrorKind::NotFound);
+            let socket = ControlSocket::open(&meta, disk.clone()).expect("listens");
+            let (connected, accepted) = tokio::join!(connect(&meta), socket.listener.accept());
+            connected.expect("connects");
+            accepted.expect("accepts");
+            drop(socket);
+            assert_eq!(connect(&meta).await.expect_err("removed").kind(), ErrorKind::NotFound);
+        }
+    }
+}

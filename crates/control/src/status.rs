@@ -1,0 +1,98 @@
+//! The status of the whole cluster. It answers within a second, also while the metadata is unavailable.
+
+use std::convert::Infallible;
+
+use host::node::{NodeStatus, WorkerActivity, WorkerStatus};
+use membership::nodes::Node;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use types::DriveId;
+
+use crate::drives::{self, DriveInfo};
+use crate::handles::{Control, Membership};
+use crate::health::{HealthSummary, PATIENCE};
+use crate::nodes::{self, ListedNode};
+use crate::operation::{Operation, Progress};
+
+/// The worker that empties draining drives.
+const REBALANCE: &str = "rebalance";
+
+/// Shows the health of the whole cluster and the progress of repair and rebalancing.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct GetStatus;
+
+/// The status of a cluster.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ClusterStatus {
+    /// The judgement of `GET /health`.
+    #[serde(flatten)]
+    pub health: HealthSummary,
+    /// The machines; empty on a server without peers.
+    pub nodes: Vec<ListedNode>,
+    /// All drives.
+    pub drives: Vec<DriveInfo>,
+    /// The drives that are being emptied.
+    #[serde(default)]
+    pub draining: Vec<DrainProgress>,
+    /// The workers of the node that holds the upkeep lease.
+    pub work: Vec<WorkerStatus>,
+}
+
+/// The progress of emptying a drive.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct DrainProgress {
+    /// The drive's id.
+    #[schemars(with = "String")]
+    pub drive: DriveId,
+    /// Bytes still to move; `null` until they are counted.
+    pub left_bytes: Option<u64>,
+    /// The remaining time at the current rate; `null` while no data moves.
+    pub time_left_ms: Option<u64>,
+}
+
+impl Operation for GetStatus {
+    const NAME: &'static str = "status";
+    type Reply = ClusterStatus;
+    type Error = Infallible;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        let (report, statuses, recorded) = tokio::join!(
+            control.health.report(),
+            control.node_statuses(),
+            last_known_nodes(control)
+        );
+        let nodes = nodes::listed(recorded, &statuses);
+        let on_duty = statuses.into_values().find(|status| status.has_duty);
+        let on_duty = on_duty.unwrap_or_else(|| control.node_status.status());
+        Ok(ClusterStatus {
+            health: HealthSummary::new(&report, control.version),
+            nodes,
+            drives: drives::listed(control, &report),
+            draining: draining(control, &on_duty),
+            work: on_duty.workers,
+        })
+    }
+}
+
+async fn last_known_nodes(control: &Control) -> Vec<Node> {
+    let Some(Membership { records, last_nodes, .. }) = &control.membership else {
+        return Vec::new();
+    };
+    let records = records.clone();
+    let list = async move { membership::nodes::list(&records).await.ok() };
+    last_nodes.try_ask(PATIENCE, list).await.value().unwrap_or_default()
+}
+
+/// Only the node that moves the data knows how much is left.
+fn draining(control: &Control, on_duty: &NodeStatus) -> Vec<DrainProgress> {
+    let mover = on_duty.workers.iter().find(|worker| worker.name == REBALANCE);
+    let mover = mover.filter(|worker| worker.state == WorkerActivity::Running);
+    let rate = mover.map(|worker| worker.rate_per_second).filter(|rate| *rate > 0.0);
+    let progress = |drive| {
+        let left_bytes = on_duty.draining.get(&drive).copied();
+        let time_left_ms =
+            left_bytes.zip(rate).map(|(left, rate)| (left as f64 / rate * 1000.0) as u64);
+        DrainProgress { drive, left_bytes, time_left_ms }
+    };
+    control.engine.draining().into_keys().map(progress).collect()
+}

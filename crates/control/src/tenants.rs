@@ -1,0 +1,190 @@
+//! Operations on tenants. [`Tenants`] needs only the records, so the documents API offers the same operations through it.
+
+use std::sync::Arc;
+
+use kv::lease::BatchIds;
+use kv::{Kv, KvError};
+use runtime::Runtime;
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use tenancy::access_keys::AccessKeys;
+use tenancy::account::{self, Account, NoTenant, Tenant, TenantError};
+use types::{AccountId, ErrorKind, UnixMillis};
+
+use crate::handles::Control;
+use crate::operation::{Operation, OperationError, Progress};
+
+/// Lists the tenants: accounts that own buckets and tables.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ListTenants;
+
+/// Shows one tenant.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ShowTenant {
+    /// The tenant's name or account number.
+    pub tenant: String,
+}
+
+/// Creates a tenant.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct CreateTenant {
+    /// The tenant's name or account number.
+    pub tenant: String,
+}
+
+/// Removes a tenant. Refused while it has buckets, tables or access keys.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct RemoveTenant {
+    /// The tenant's name or account number.
+    pub tenant: String,
+}
+
+/// A tenant.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct TenantInfo {
+    /// The account number: 12 digits.
+    #[schemars(with = "String")]
+    pub tenant: AccountId,
+    /// The name, if it has one.
+    pub name: Option<String>,
+    /// When it was created, in milliseconds since 1970.
+    #[schemars(with = "u64")]
+    pub created_at_ms: UnixMillis,
+}
+
+/// An operation on tenants failed.
+#[derive(Debug, thiserror::Error)]
+pub enum TenantsError {
+    /// The text is neither a name nor an account number.
+    #[error(transparent)]
+    Malformed(#[from] NoTenant),
+    /// The tenant is unknown, exists already, or is not empty.
+    #[error(transparent)]
+    Tenant(#[from] TenantError),
+    /// The metadata store failed.
+    #[error(transparent)]
+    Store(#[from] KvError),
+}
+
+impl OperationError for TenantsError {
+    fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Malformed(_) => ErrorKind::Invalid,
+            Self::Tenant(error) => error.kind(),
+            Self::Store(error) => error.kind(),
+        }
+    }
+}
+
+/// The tenants in the cluster's records. Each method takes a tenant's name or account number.
+#[derive(Clone)]
+pub struct Tenants {
+    /// The cluster's records.
+    pub kv: Arc<dyn Kv>,
+    /// Clock and entropy.
+    pub runtime: Runtime,
+    /// Batch ids of this process.
+    pub writer: BatchIds,
+    /// A tenant with access keys cannot be removed.
+    pub access_keys: AccessKeys,
+}
+
+impl Tenants {
+    /// See [`ListTenants`].
+    ///
+    /// # Errors
+    /// When the metadata store fails.
+    pub async fn list(&self) -> Result<Vec<TenantInfo>, TenantsError> {
+        Ok(account::list(&*self.kv).await?.into_iter().map(TenantInfo::from).collect())
+    }
+
+    /// See [`ShowTenant`].
+    ///
+    /// # Errors
+    /// When the tenant does not exist.
+    pub async fn show(&self, tenant: &str) -> Result<TenantInfo, TenantsError> {
+        Ok(account::called(&*self.kv, &tenant.parse()?).await?.into())
+    }
+
+    /// See [`CreateTenant`].
+    ///
+    /// # Errors
+    /// When the tenant exists.
+    pub async fn create(&self, tenant: &str) -> Result<TenantInfo, TenantsError> {
+        Ok(account::create(&*self.kv, &self.runtime, &self.writer, &tenant.parse()?).await?.into())
+    }
+
+    /// See [`RemoveTenant`].
+    ///
+    /// # Errors
+    /// When the tenant does not exist or is not empty.
+    pub async fn remove(&self, tenant: &str) -> Result<TenantInfo, TenantsError> {
+        let tenant: Tenant = tenant.parse()?;
+        let removed = account::called(&*self.kv, &tenant).await?;
+        account::delete(&*self.kv, &self.writer, &tenant, |id| self.access_keys.has_any(id))
+            .await?;
+        Ok(removed.into())
+    }
+}
+
+impl Control {
+    /// The tenants of this server.
+    pub fn tenants(&self) -> Tenants {
+        Tenants {
+            kv: self.kv.clone(),
+            runtime: self.runtime.clone(),
+            writer: self.writer.clone(),
+            access_keys: self.keyring.access_keys.clone(),
+        }
+    }
+}
+
+impl Operation for ListTenants {
+    const NAME: &'static str = "tenants";
+    type Reply = Vec<TenantInfo>;
+    type Error = TenantsError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        control.tenants().list().await
+    }
+}
+
+impl Operation for ShowTenant {
+    const NAME: &'static str = "show_tenant";
+    const PATH_FIELD: &'static str = "tenant";
+    type Reply = TenantInfo;
+    type Error = TenantsError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        control.tenants().show(&self.tenant).await
+    }
+}
+
+impl Operation for CreateTenant {
+    const NAME: &'static str = "create_tenant";
+    const PATH_FIELD: &'static str = "tenant";
+    type Reply = TenantInfo;
+    type Error = TenantsError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        control.tenants().create(&self.tenant).await
+    }
+}
+
+impl Operation for RemoveTenant {
+    const NAME: &'static str = "remove_tenant";
+    const PATH_FIELD: &'static str = "tenant";
+    type Reply = TenantInfo;
+    type Error = TenantsError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        control.tenants().remove(&self.tenant).await
+    }
+}
+
+impl From<Account> for TenantInfo {
+    fn from(account: Account) -> Self {
+        let name = account.name.map(|name| name.to_string());
+        Self { tenant: account.id, name, created_at_ms: account.created_at_ms }
+    }
+}

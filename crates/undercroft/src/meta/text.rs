@@ -1,0 +1,166 @@
+//! The replies of `undercroft meta` for people.
+
+use std::fmt::{self, Write as _};
+use std::path::Path;
+
+use control::metadata::{
+    BackupSummary, CopySummary, ForcedReplica, HoldInfo, HoldList, MetadataSurvey,
+    OrphanCollection, OrphanReport, OrphansKept, RemovedHold, Restored, SetAsideReplica,
+    StoreDetails,
+};
+
+use crate::output::{Render, cell};
+
+/// The text for a backup in `file`.
+pub(super) fn backup(file: &Path, summary: &BackupSummary) -> String {
+    let BackupSummary { records, revision, bytes, hold, retain_s, .. } = summary;
+    let (file, revision) = (file.display(), revision.0);
+    let hold = hold.as_ref().map(|hold| {
+        format!("Shards that it names are kept for {retain_s} s (hold {hold}; see undercroft meta holds).\n")
+    });
+    format!(
+        "{file}: {records} records as of revision {revision}, {bytes} bytes, verified.\n{}",
+        hold.unwrap_or_default()
+    )
+}
+
+impl Render for MetadataSurvey {
+    fn render(&self, out: &mut String) -> fmt::Result {
+        if let Some(error) = &self.status.error {
+            writeln!(out, "The metadata does not answer: {error}")?;
+        }
+        if let Some(store) = &self.status.store {
+            if self.status.available {
+                store_lines(store, out)?;
+            }
+            for member in &store.members {
+                let (drive, state) = (&member.drive, cell(&member.state));
+                let [applied, lag, bytes] =
+                    [member.applied, member.lag, member.disk_bytes].map(number);
+                let why =
+                    member.trouble.as_ref().map(|why| format!(" ({why})")).unwrap_or_default();
+                writeln!(
+                    out,
+                    "Replica:   drive {drive}: {state}, applied {applied}, lacks {lag}, {bytes} bytes{why}"
+                )?;
+            }
+        }
+        self.found.iter().try_for_each(|found| writeln!(out, "Found:     {found}"))?;
+        self.set_aside.iter().try_for_each(|SetAsideReplica { path, bytes, .. }| {
+            writeln!(
+                out,
+                "Set aside: a lost replica, {bytes} bytes, in {path}; it is removed after some days"
+            )
+        })
+    }
+}
+
+fn store_lines(store: &StoreDetails, out: &mut String) -> fmt::Result {
+    let StoreDetails { cluster, engine, replicas, disk_bytes, path, .. } = store;
+    writeln!(out, "Cluster:   {cluster} ({})", if store.running { "running" } else { "stopped" })?;
+    writeln!(out, "Engine:    {engine}, {replicas} replicas, {disk_bytes} bytes")?;
+    writeln!(out, "Place:     {path}")?;
+    writeln!(out, "Revision:  {}", number(store.revision.map(|revision| revision.0)))?;
+    if store.orphan_collection == OrphanCollection::Off {
+        writeln!(out, "Orphans:   kept until `undercroft meta reconcile` was agreed to")?;
+    }
+    Ok(())
+}
+
+fn number(number: Option<u64>) -> String {
+    number.map_or_else(|| "?".to_owned(), |number| number.to_string())
+}
+
+impl Render for HoldList {
+    fn render(&self, out: &mut String) -> fmt::Result {
+        if self.holds.is_empty() {
+            writeln!(out, "Nothing holds collection back.")?;
+        }
+        self.holds.iter().try_for_each(|hold| match hold {
+            HoldInfo::Unreadable { id, unreadable } => {
+                writeln!(out, "{id}  unreadable ({unreadable}), and so nothing is collected; remove it if it is not needed")
+            }
+            HoldInfo::Valid { id, reason, revision, left_s, .. } => {
+                let left = match left_s {
+                    0 => "has ended by itself".to_owned(),
+                    seconds => format!("ends in {} h {} min", seconds / 3600, seconds / 60 % 60),
+                };
+                writeln!(out, "{id}  revision {}, {left}: {reason}", revision.0)
+            }
+        })
+    }
+}
+
+impl Render for RemovedHold {
+    fn render(&self, out: &mut String) -> fmt::Result {
+        writeln!(out, "Hold {} was removed.", self.removed)
+    }
+}
+
+impl Render for OrphanReport {
+    fn render(&self, out: &mut String) -> fmt::Result {
+        out.write_str(&self.text)
+    }
+}
+
+impl Render for OrphansKept {
+    fn render(&self, out: &mut String) -> fmt::Result {
+        out.write_str(
+            "What no record names is kept from now on. Next: start the store, run `undercroft meta verify`, and then \
+             `undercroft meta reconcile`.\n",
+        )
+    }
+}
+
+impl Render for Restored {
+    fn render(&self, out: &mut String) -> fmt::Result {
+        let (records, revision) = (self.records, self.revision.0);
+        writeln!(
+            out,
+            "Restored {records} records as of revision {revision}, and compared them with the backup."
+        )?;
+        self.put_aside.iter().try_for_each(|path| writeln!(out, "Put aside: {path}"))?;
+        out.write_str(
+            "Next: start the store and run `undercroft meta verify`. Shards of what was written after the backup are kept \
+             until `undercroft meta reconcile` has shown them and you have agreed.\n",
+        )
+    }
+}
+
+impl Render for ForcedReplica {
+    fn render(&self, out: &mut String) -> fmt::Result {
+        writeln!(out, "{} counts now, at revision {}.", self.replica, self.revision)?;
+        self.put_aside.iter().try_for_each(|path| writeln!(out, "Put aside: {path}"))?;
+        out.write_str(
+            "Next: start the store. It recreates the other replicas; then run `undercroft meta verify`. Shards of what the \
+             replica does not know of are kept until `undercroft meta reconcile` has shown them and you have agreed.\n",
+        )
+    }
+}
+
+impl Render for CopySummary {
+    fn render(&self, out: &mut String) -> fmt::Result {
+        match self {
+            Self::Live(moved) => out.write_str(&moved.text),
+            Self::AtRest(copied) => writeln!(
+                out,
+                "Moved {} records and compared them. From now on the store starts with its metadata there. The former place \
+                 is marked as old and otherwise unchanged; you can remove it once all is well.",
+                copied.records
+            ),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_unreadable_hold_is_named() {
+        let hold = HoldInfo::Unreadable { id: "mine".to_owned(), unreadable: "v2".to_owned() };
+        let mut text = String::new();
+        HoldList { holds: vec![hold] }.render(&mut text).expect("written");
+        assert!(text.starts_with("mine  unreadable (v2)"), "{text}");
+    }
+}

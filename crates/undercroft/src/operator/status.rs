@@ -1,0 +1,138 @@
+//! The status of a cluster in a few lines.
+
+use std::fmt::{self, Write as _};
+
+use control::health::{DriveCondition, MetadataHealth, ReplicaState};
+use control::status::{ClusterStatus, DrainProgress};
+use control::workers::{WorkerActivity, WorkerProgress, WorkerStatus};
+
+use crate::output::{Render, cell};
+
+impl Render for ClusterStatus {
+    fn render(&self, out: &mut String) -> fmt::Result {
+        let Self { health, nodes, drives, draining, work } = self;
+        writeln!(out, "The cluster is {}.", cell(&health.status))?;
+        health.problems.iter().try_for_each(|problem| writeln!(out, "  * {problem}"))?;
+        if !nodes.is_empty() {
+            let up = nodes.iter().filter(|node| node.is_up).count();
+            writeln!(out, "Machines:  {} ({up} answer)", nodes.len())?;
+        }
+        let up = drives.iter().filter(|drive| drive.state == DriveCondition::Up).count();
+        let used = bytes(drives.iter().map(|drive| drive.used_bytes).sum());
+        writeln!(out, "Drives:    {} ({up} up), {used} used", drives.len())?;
+        let (geometry, margin) = (&health.geometry, health.drives_may_be_lost_now);
+        writeln!(out, "Geometry:  {geometry}; {margin} more may be lost now")?;
+        writeln!(out, "Metadata:  {}", metadata(&health.metadata))?;
+        let lacking = health.under_replicated;
+        if lacking > 0 {
+            writeln!(out, "Redundancy is being restored: {lacking} blobs lack some of theirs.")?;
+        }
+        let mut lines = draining.iter().map(drain).chain(work.iter().filter_map(round));
+        lines.try_for_each(|line| writeln!(out, "{line}"))?;
+        health.notes.iter().try_for_each(|note| writeln!(out, "Note: {note}"))
+    }
+}
+
+fn metadata(metadata: &MetadataHealth) -> String {
+    let engine = cell(&metadata.engine);
+    let up = metadata.members.iter().filter(|member| member.state != ReplicaState::Down).count();
+    match metadata.members.len() {
+        0 => engine,
+        1 => format!("{engine}, 1 replica"),
+        count => format!("{engine}, {count} replicas ({up} up)"),
+    }
+}
+
+fn drain(drain: &DrainProgress) -> String {
+    let left = match (drain.left_bytes, drain.time_left_ms) {
+        (None, _) => "what is left is being counted".to_owned(),
+        (Some(0), _) => "nothing is left; take it out with `drive remove`".to_owned(),
+        (Some(left), Some(ms)) => format!("{} left, {}", bytes(left), time(ms / 1000)),
+        (Some(left), None) => format!("{} left, and nothing is moving now", bytes(left)),
+    };
+    format!("Drive {} is being emptied: {left}", drain.drive)
+}
+
+/// The progress of a worker's round; `None` if the round has no work.
+fn round(worker: &WorkerStatus) -> Option<String> {
+    let WorkerProgress { done, total } = worker.progress.filter(|progress| progress.total > 0)?;
+    let amount = match worker.unit.as_deref() {
+        Some("bytes") => bytes(total),
+        _ => format!("{total} {}", cell(&worker.unit)),
+    };
+    let name = &worker.name;
+    if done >= total || worker.state != WorkerActivity::Running {
+        return Some(format!("{name}: {}, {amount} in its last round", worker.state.as_str()));
+    }
+    let percent = 100 * u128::from(done) / u128::from(total);
+    let left = worker.time_left_ms.map(|ms| format!(", {} left", time(ms / 1000)));
+    Some(format!("{name}: {percent} % of {amount}{}", left.unwrap_or_default()))
+}
+
+/// A size such as `1.5 GiB`.
+fn bytes(count: u64) -> String {
+    const UNITS: [&str; 6] = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
+    if count < 1024 {
+        return format!("{count} B");
+    }
+    let power = (count.ilog2() / 10) as usize;
+    let tenths = (u128::from(count) * 10) >> (10 * power);
+    format!("{}.{} {}", tenths / 10, tenths % 10, UNITS[power - 1])
+}
+
+fn time(seconds: u64) -> String {
+    match seconds {
+        0..=119 => format!("{seconds} s"),
+        120..=7199 => format!("{} min", seconds / 60),
+        _ => format!("{} h", seconds / 3600),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    fn sample() -> Value {
+        let id = |number: u8| format!("{number:016x}");
+        let node = |is_up: bool| json!({ "id": id(1), "name": "a", "zone": "", "roles": [], "state": "active", "urls": [], "since_ms": 0, "is_up": is_up });
+        let drive = |state: &str, used: u64| json!({ "id": id(1), "node": id(1), "zone": "", "wanted": "active", "state": state, "capacity_bytes": 0, "used_bytes": used, "path": "" });
+        let work = |name: &str, state: &str, done: u64| {
+            let progress = json!({ "done": done, "total": 4_u64 << 30 });
+            json!({ "name": name, "state": state, "unit": "bytes", "progress": progress, "time_left_ms": 130_000 })
+        };
+        let members =
+            ["leader", "down"].map(|state| json!({ "id": "", "drive": "", "state": state }));
+        json!({
+            "status": "degraded", "version": "1", "problems": ["drive 7 (a) is away"], "notes": [],
+            "nodes": [node(true), node(false)], "drives": [drive("up", 1536), drive("away", 0)],
+            "geometry": "2+1", "drives_may_be_lost_now": 0, "under_replicated": 9, "unrecoverable": 0,
+            "metadata": { "engine": "raft", "replicas": 2, "available": true, "disk_bytes": 0, "path": "", "members": members },
+            "draining": [
+                { "drive": id(1) }, { "drive": id(2), "left_bytes": 0 },
+                { "drive": id(3), "left_bytes": 2048, "time_left_ms": 7_000_000 }, { "drive": id(4), "left_bytes": 2048 },
+            ],
+            "work": [work("rebalance", "idle", 4 << 30), work("repair", "running", 1 << 30), json!({ "name": "collect" })],
+        })
+    }
+
+    #[test]
+    fn the_status_in_a_few_lines() {
+        let (status, mut text) = (serde_json::from_value::<ClusterStatus>(sample()), String::new());
+        status.expect("a status").render(&mut text).expect("written");
+        assert_eq!(
+            text,
+            "The cluster is degraded.\n  * drive 7 (a) is away\nMachines:  2 (1 answer)\n\
+             Drives:    2 (1 up), 1.5 KiB used\nGeometry:  2+1; 0 more may be lost now\n\
+             Metadata:  raft, 2 replicas (1 up)\n\
+             Redundancy is being restored: 9 blobs lack some of theirs.\n\
+             Drive 0000000000000001 is being emptied: what is left is being counted\n\
+             Drive 0000000000000002 is being emptied: nothing is left; take it out with `drive remove`\n\
+             Drive 0000000000000003 is being emptied: 2.0 KiB left, 116 min\n\
+             Drive 0000000000000004 is being emptied: 2.0 KiB left, and nothing is moving now\n\
+             rebalance: idle, 4.0 GiB in its last round\nrepair: 25 % of 4.0 GiB, 2 min left\n"
+        );
+        assert_eq!([1023, 1024, u64::MAX].map(bytes), ["1023 B", "1.0 KiB", "15.9 EiB"]);
+    }
+}

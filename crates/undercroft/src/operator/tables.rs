@@ -1,0 +1,179 @@
+//! The replies of the operators' commands as tables.
+
+use std::fmt::{self, Write as _};
+
+use control::classes::{BucketClass, ClassInfo};
+use control::clock::ClockStatus;
+use control::drives::{ChangedDrive, DriveInfo, NewDrive};
+use control::keys::{KeyInfo, NewKey};
+use control::nodes::{ChangedNode, ListedNode, NodeInfo, NodeWithDrives};
+use control::rotations::RotationInfo;
+use control::tenants::TenantInfo;
+use control::tokens::{NewToken, RevokedToken, TokenInfo};
+use control::upgrade::{NodeVersion, UpgradeStatus};
+use serde::Serialize;
+
+use crate::output::{Render, cell};
+
+/// A reply that is one row of a table.
+pub(crate) trait Row: Serialize {
+    /// The column headings and cells, the same columns for every value.
+    fn cells(&self) -> Vec<(&'static str, String)>;
+}
+
+/// Implements [`Row`] with one column for each of the fields.
+macro_rules! columns {
+    ($reply:ty: $($field:ident),+) => {
+        impl Row for $reply {
+            fn cells(&self) -> Vec<(&'static str, String)> {
+                vec![$((stringify!($field), cell(&self.$field))),+]
+            }
+        }
+    };
+}
+
+columns!(NodeInfo: id, state, zone, roles, urls);
+columns!(NodeVersion: id, name, speaks);
+columns!(UpgradeStatus: cluster, possible);
+columns!(DriveInfo: id, node, wanted, state, used_bytes, capacity_bytes, path);
+columns!(ChangedDrive: id, wanted);
+columns!(NewDrive: id, node, wanted, path);
+columns!(TokenInfo: id, label, expires_at_ms, used_by);
+columns!(RevokedToken: revoked);
+columns!(ClassInfo: name, geometry, follows_drives);
+columns!(BucketClass: bucket, class);
+columns!(TenantInfo: tenant, name, created_at_ms);
+columns!(KeyInfo: id, tenant, label, is_disabled, created_at_ms);
+columns!(RotationInfo: of, state, began_at_ms);
+columns!(ClockStatus: now_ms, certain_ms, is_believed);
+
+impl Row for ListedNode {
+    fn cells(&self) -> Vec<(&'static str, String)> {
+        let mut cells = self.node.cells();
+        cells.insert(2, ("is_up", cell(&self.is_up)));
+        cells
+    }
+}
+
+/// Implements [`Render`] as a table of one row.
+macro_rules! single_rows {
+    ($($reply:ty),+) => {$(
+        impl Render for $reply {
+            fn render(&self, out: &mut String) -> fmt::Result {
+                table([self], out)
+            }
+        }
+    )+};
+}
+
+single_rows!(NodeInfo, RevokedToken, BucketClass, TenantInfo, ClockStatus);
+
+impl<R: Row> Render for Vec<R> {
+    fn render(&self, out: &mut String) -> fmt::Result {
+        table(self, out)
+    }
+}
+
+impl Render for NodeWithDrives {
+    fn render(&self, out: &mut String) -> fmt::Result {
+        table([&self.listed], out)?;
+        writeln!(out)?;
+        table(&self.drives, out)
+    }
+}
+
+impl Render for UpgradeStatus {
+    fn render(&self, out: &mut String) -> fmt::Result {
+        table([self], out)?;
+        writeln!(out)?;
+        table(&self.nodes, out)
+    }
+}
+
+impl Render for ChangedNode {
+    fn render(&self, out: &mut String) -> fmt::Result {
+        row_with_note(&self.node, self.note.as_deref(), out)
+    }
+}
+
+impl Render for ChangedDrive {
+    fn render(&self, out: &mut String) -> fmt::Result {
+        row_with_note(self, self.note.as_deref(), out)
+    }
+}
+
+impl Render for NewDrive {
+    fn render(&self, out: &mut String) -> fmt::Result {
+        row_with_note(self, Some(&self.note), out)
+    }
+}
+
+impl Render for NewToken {
+    fn render(&self, out: &mut String) -> fmt::Result {
+        writeln!(out, "{}", self.token)
+    }
+}
+
+impl Render for NewKey {
+    fn render(&self, out: &mut String) -> fmt::Result {
+        writeln!(out, "Tenant:             {}", self.tenant)?;
+        writeln!(out, "Access key:         {}", self.access_key_id)?;
+        writeln!(out, "Secret access key:  {}", self.secret_access_key)?;
+        writeln!(out, "Bearer token:       {}", self.bearer_token)?;
+        writeln!(out, "\nKeep them now: they cannot be shown again.")
+    }
+}
+
+fn row_with_note(row: &impl Row, note: Option<&str>, out: &mut String) -> fmt::Result {
+    table([row], out)?;
+    note.map_or(Ok(()), |note| writeln!(out, "\n{note}"))
+}
+
+/// Writes aligned columns under their headings, and nothing without rows.
+fn table<'a, R: Row + 'a>(rows: impl IntoIterator<Item = &'a R>, out: &mut String) -> fmt::Result {
+    let mut lines: Vec<Vec<String>> = Vec::new();
+    for row in rows {
+        let (headings, cells): (Vec<_>, _) = row.cells().into_iter().unzip();
+        if lines.is_empty() {
+            lines.push(headings.into_iter().map(str::to_uppercase).collect());
+        }
+        lines.push(cells);
+    }
+    let width =
+        |column: usize| lines.iter().filter_map(|line| line.get(column)).map(String::len).max();
+    let widths: Vec<usize> = (0..).map_while(width).collect();
+    for line in &lines {
+        let padded = line.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}"));
+        writeln!(out, "{}", padded.collect::<Vec<_>>().join("  ").trim_end())?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[derive(Serialize)]
+    struct Sample {
+        id: u32,
+        is_up: Option<bool>,
+        urls: Option<[&'static str; 2]>,
+    }
+
+    columns!(Sample: id, is_up, urls);
+
+    #[test]
+    fn lists_are_aligned_tables() {
+        let text = |rows: Vec<Sample>| {
+            let mut text = String::new();
+            rows.render(&mut text).expect("written");
+            text
+        };
+        let rows = vec![
+            Sample { id: 7, is_up: Some(true), urls: Some(["a", "b"]) },
+            Sample { id: 100, is_up: None, urls: None },
+        ];
+        assert_eq!(text(rows), "ID   IS_UP  URLS\n7    yes    a,b\n100  -      -\n");
+        assert_eq!(text(Vec::new()), "");
+    }
+}

@@ -1,0 +1,60 @@
+//! Prints the replies of commands: as text for people, or as one JSON document.
+
+use std::fmt;
+use std::io::Write as _;
+
+use anyhow::Context as _;
+use serde::Serialize;
+
+/// A reply that a command prints.
+pub(crate) trait Render: Serialize {
+    /// Writes the reply for people.
+    fn render(&self, out: &mut String) -> fmt::Result;
+}
+
+/// A reply whose text for people is already written.
+#[derive(Serialize)]
+#[serde(transparent)]
+pub(crate) struct WithText<'a, R> {
+    pub(crate) reply: &'a R,
+    #[serde(skip)]
+    pub(crate) text: String,
+}
+
+impl<R: Serialize> Render for WithText<'_, R> {
+    fn render(&self, out: &mut String) -> fmt::Result {
+        out.push_str(&self.text);
+        Ok(())
+    }
+}
+
+/// Prints `reply` on standard output.
+///
+/// # Errors
+/// When standard output is closed.
+pub(crate) fn print(reply: &impl Render, as_json: bool) -> anyhow::Result<()> {
+    let mut text = String::new();
+    match as_json {
+        true => text = serde_json::to_string_pretty(reply)? + "\n",
+        false => reply.render(&mut text)?,
+    }
+    std::io::stdout().write_all(text.as_bytes()).context("standard output cannot be written")
+}
+
+/// Prints a line of progress on standard error.
+pub(crate) fn progress(text: &str) {
+    eprintln!("{text}");
+}
+
+/// A value as text in a table: its JSON form without quotes, `yes` or `no`, a list joined by commas, and `-` for nothing.
+pub(crate) fn cell(value: &impl Serialize) -> String {
+    use serde_json::Value;
+    match serde_json::to_value(value).unwrap_or_default() {
+        Value::Null => "-".to_owned(),
+        Value::Bool(is_set) => if is_set { "yes" } else { "no" }.to_owned(),
+        Value::String(text) if text.is_empty() => "-".to_owned(),
+        Value::String(text) => text,
+        Value::Array(items) => items.iter().map(cell).collect::<Vec<_>>().join(","),
+        other => other.to_string(),
+    }
+}
