@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use front::signature::{Claim, Scope, SignatureError};
+use front::signature::{Service, SignatureError};
 use front::{BodyError, Exchange, IncomingBody, Share, decode_gzip, receive};
 use http::header;
 use http::request::Parts;
@@ -17,7 +17,6 @@ use crate::service::Shared;
 /// Longest body: an item has at most 400 KB, and JSON may take six bytes for one.
 const BODY_MAX_BYTES: usize = 3 << 20;
 const BODY_WAIT: Duration = Duration::from_secs(60);
-const SERVICE: &str = "dynamodb";
 
 /// The authenticated sender of a request.
 pub(crate) enum Caller {
@@ -76,20 +75,10 @@ impl Shared {
         head: &Parts,
         body: IncomingBody,
     ) -> Result<(Caller, (Bytes, Share)), Problem> {
-        let config = &self.config;
-        let (scope, now) =
-            (Scope { region: &config.region, service: SERVICE }, config.runtime.clock.now());
-        let unsigned = |error: SignatureError| {
-            Problem::unauthorized(&format!(
-                "{error} (or show a token: Authorization: Bearer TOKEN)"
-            ))
-        };
-        let claim = Claim::read(&head.headers, scope, now).map_err(unsigned)?;
-        let key = config.credentials.find(claim.access_key());
-        let key = key.ok_or_else(|| Problem::unauthorized("this access key is unknown"))?;
+        let now = self.config.runtime.clock.now();
+        let signed = self.verifier.check_head(head, Service::DYNAMODB, now)?;
         let (body, held) = receive(body, BODY_MAX_BYTES, BODY_WAIT, &self.memory).await?;
-        claim.verify(head, &body, &key.secret, &self.signing_keys).map_err(unsigned)?;
-        Ok((Caller::Tenant(key.principal()), (body, held)))
+        Ok((Caller::Tenant(signed.verify(&body)?), (body, held)))
     }
 
     /// The caller, if it is this tenant.
@@ -109,5 +98,14 @@ impl Shared {
             Err(Refusal::Kv(error)) => Err(Failure::from(error).into()),
             Err(refusal) => Err(Problem::denied(&refusal.to_string())),
         }
+    }
+}
+
+impl From<SignatureError> for Problem {
+    fn from(error: SignatureError) -> Self {
+        Self::unauthorized(&match error {
+            SignatureError::UnknownKey => "this access key is unknown".to_owned(),
+            _ => format!("{error} (or show a token: Authorization: Bearer TOKEN)"),
+        })
     }
 }

@@ -18,7 +18,7 @@ pub struct TablesConfig {
     pub tenants: Tenants,
     /// The token that this needs.
     pub operator_token: OperatorToken,
-    /// The region that requests must be signed for, and the place in resource ids.
+    /// The region in resource ids. Requests may be signed for any region.
     pub region: String,
     /// The service in resource ids: `rid:SERVICE:tenant:region:table:name`.
     pub rid_service: String,

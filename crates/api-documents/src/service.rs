@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use front::signature::SigningKeys;
+use front::signature::Verifier;
 use front::{Api, Budget, Exchange, Face, IncomingBody, Share};
 use futures::future::BoxFuture;
 use http::request::Parts;
@@ -35,7 +35,7 @@ pub struct TablesFace(Arc<Shared>);
 pub(crate) struct Shared {
     pub(crate) config: TablesConfig,
     pub(crate) memory: Budget,
-    pub(crate) signing_keys: SigningKeys,
+    pub(crate) verifier: Verifier,
     unfinished: Arc<Semaphore>,
 }
 
@@ -63,8 +63,8 @@ impl TablesFace {
     pub fn new(config: TablesConfig) -> Self {
         let memory = Budget::new(MEMORY_BYTES, config.runtime.clock.clone(), MEMORY_WAIT);
         let unfinished = Arc::new(Semaphore::new(ASYNC_MAX));
-        let signing_keys = SigningKeys::default();
-        Self(Arc::new(Shared { config, memory, unfinished, signing_keys }))
+        let verifier = Verifier::new(config.credentials.clone());
+        Self(Arc::new(Shared { config, memory, unfinished, verifier }))
     }
 
     async fn run(

@@ -269,7 +269,7 @@ async fn requests_may_be_signed() {
         let request = Request::put(AT).header("host", "localhost").body(()).expect("a request");
         let (mut head, ()) = request.into_parts();
         let (key, now) = ((bench.key.id.as_str(), &bench.key.secret), Runtime::real().clock.now());
-        let scope = Scope { region: "here", service: "dynamodb" };
+        let scope = Scope { region: "elsewhere", service: "dynamodb" };
         sign_request(&mut head, body.as_bytes(), key, scope, now).expect("it is signed");
         bench.answer(Request::from_parts(head, Full::new(Bytes::from(sent))))
     };

@@ -14,7 +14,7 @@ pub struct Config {
     pub gate: Gate,
     /// The access keys that may sign.
     pub credentials: Credentials,
-    /// The region that requests must be signed for, and that tables report.
+    /// The region that tables report. Requests may be signed for any region.
     pub region: String,
     /// Clock and entropy.
     pub runtime: Runtime,

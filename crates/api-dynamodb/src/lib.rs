@@ -1,12 +1,13 @@
 //! The DynamoDB face: JSON requests in, calls of the table engine out.
 //! <https://docs.aws.amazon.com/amazondynamodb/latest/APIReference/>
 //!
-//! A request passes, in this order and without exception: its signature (crate `sigv4`), then its operation in `ops`, which cannot call the
+//! A request passes, in this order and without exception: its signature (`front::signature`), then its operation in `ops`, which cannot call the
 //! engine without a proof from `tenancy`. What is wrong with a request is told in the words of AWS and in its order: what breaks the model of the
 //! API ([`breaches`]), what does not go together ([`parameters`]), expressions, items and keys, and at last what the table says.
 //!
 //! Not here: storage, permissions, how expressions are read. Which operations are not built says one list, in [`ops`].
 
+mod authentication;
 mod call;
 mod config;
 mod error;

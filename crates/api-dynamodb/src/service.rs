@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use crc_fast::{CrcAlgorithm, checksum};
-use front::signature::{Claim, Scope, SignatureError, SigningKeys};
+use front::signature::{self, Verifier};
 use front::{
     Api, BodyError, Budget, Exchange, Face, IncomingBody, ReplyBody, Share, decode_gzip, receive,
 };
@@ -26,7 +26,6 @@ const CHECKSUM: HeaderName = HeaderName::from_static("x-amz-crc32");
 const TARGET: &str = "x-amz-target";
 /// Before the name of an operation.
 const TARGETS: [&str; 2] = ["DynamoDB_20120810.", "DynamoDBStreams_20120810."];
-const SERVICE: &str = "dynamodb";
 /// The part of all memory that bodies may take while they arrive.
 const ARRIVING: usize = 4;
 /// What is made of a value takes so much memory at most, beside its own bytes: as it was sent, as what it means, and for those to come.
@@ -45,7 +44,7 @@ pub struct Service {
     /// Memory for parsed requests and for replies.
     memory: Budget,
     memory_bytes: usize,
-    signing_keys: SigningKeys,
+    verifier: Verifier,
 }
 
 impl Face for Service {
@@ -89,8 +88,8 @@ impl Service {
         let budget =
             |bytes| Budget::new(bytes, config.runtime.clock.clone(), limits.admission_wait);
         let (arriving, memory) = (budget(arriving), budget(memory_bytes));
-        let signing_keys = SigningKeys::default();
-        Self { arriving, memory, memory_bytes, signing_keys, config: Arc::new(config) }
+        let verifier = Verifier::new(config.credentials.clone());
+        Self { arriving, memory, memory_bytes, verifier, config: Arc::new(config) }
     }
 
     /// Returns the body of the reply. `held` receives the memory for it, or for the error.
@@ -131,22 +130,13 @@ impl Service {
         body: IncomingBody,
     ) -> ApiResult<(Principal, (Bytes, Share))> {
         let config = &self.config;
-        let (scope, now) =
-            (Scope { region: &config.region, service: SERVICE }, config.runtime.clock.now());
-        let claim = Claim::read(&head.headers, scope, now).map_err(|error| unsigned(&error))?;
+        let now = config.runtime.clock.now();
         // The body of an unknown key is not read.
-        let key = config.credentials.find(claim.access_key()).ok_or_else(|| {
-            ApiError::new(
-                Code::UnknownClient,
-                "The security token included in the request is invalid.",
-            )
-        })?;
+        let signed = self.verifier.check_head(head, signature::Service::DYNAMODB, now)?;
         let limits = &config.limits;
         let received = receive(body, limits.body_max_bytes, limits.body_wait, &self.arriving).await;
         let (body, arrived) = received.map_err(no_body)?;
-        let signed = claim.verify(head, &body, &key.secret, &self.signing_keys);
-        signed.map_err(|error| unsigned(&error))?;
-        Ok((key.principal(), (body, arrived)))
+        Ok((signed.verify(&body)?, (body, arrived)))
     }
 }
 
@@ -178,18 +168,6 @@ fn operation(head: &Parts) -> Option<&str> {
         head.method == Method::POST && head.uri.path() == "/" && head.uri.query().is_none();
     let operation = TARGETS.iter().find_map(|begin| target.strip_prefix(begin));
     operation.filter(|_| is_plain)
-}
-
-fn unsigned(error: &SignatureError) -> ApiError {
-    let code = match error {
-        SignatureError::Missing => Code::MissingToken,
-        SignatureError::Incomplete(_) => Code::IncompleteSignature,
-        SignatureError::Token => Code::UnknownClient,
-        SignatureError::Scope(_) | SignatureError::Time { .. } | SignatureError::Mismatch => {
-            Code::InvalidSignature
-        }
-    };
-    ApiError::new(code, error)
 }
 
 fn reply(status: StatusCode, body: Vec<u8>, held: Share) -> Response<ReplyBody> {

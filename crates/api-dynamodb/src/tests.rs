@@ -160,6 +160,22 @@ async fn only_those_who_sign_are_heard() {
 }
 
 #[tokio::test]
+async fn a_request_may_be_signed_for_any_region_but_no_other_service() {
+    let service = service().await;
+    for (region, name, expected) in [
+        ("localhost", "dynamodb", StatusCode::OK),
+        ("us-east-1", "dynamodb", StatusCode::OK),
+        (REGION, "s3", StatusCode::BAD_REQUEST),
+    ] {
+        let (mut head, body) = request("ListTables", "{}", None).into_parts();
+        let (key, now) = (("KEY", &Secret::new("a secret")), Runtime::real().clock.now());
+        sign_request(&mut head, b"{}", key, Scope { region, service: name }, now).expect("signed");
+        let (status, reply) = send(&service, Request::from_parts(head, body)).await;
+        assert_eq!(status, expected, "{region} {name}: {reply}");
+    }
+}
+
+#[tokio::test]
 async fn items_come_and_go() {
     let service = with_music().await;
     let mut item = song("Ella", "Summertime");

@@ -2,11 +2,12 @@
 
 use std::sync::Arc;
 
+use front::Idle;
+use front::signature::Verified;
 use futures::StreamExt;
 use http::{HeaderMap, header};
-use objects::ChecksumValue;
+use objects::{BodyError, ChecksumAlgorithm, ChecksumValue};
 use parking_lot::Mutex;
-use s3s::crypto::Checksum as _;
 use tenancy::action::Action;
 use tenancy::{Authorized, BucketRef, ObjectRef, Principal};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
@@ -14,12 +15,13 @@ use tracing::Instrument as _;
 use types::{BucketName, ObjectKey, PartNumber, UploadId};
 
 use crate::address::{Target, clip};
-use crate::body::RequestBody;
+use crate::body::{RequestBody, Wire};
 use crate::config::S3Config;
 use crate::error::{ApiError, ApiResult, Code};
 use crate::headers::{content_md5, expected_owner, is_chunked};
 use crate::pages::Pages;
 use crate::query::Query;
+use crate::request_checks::{Admitted, Payload};
 use crate::telemetry::authorization;
 use crate::xml::Element;
 use crate::{copy_source, mapping};
@@ -90,12 +92,41 @@ pub(crate) struct Call {
     pub(crate) query: Query,
     /// Its headers.
     pub(crate) headers: HeaderMap,
-    /// Its body; `None` when the client declared no length. The lock is never waited for: it only lets several
-    /// borrow a call whose body only one can read.
+    /// Its body, until an operation takes it. The lock is never waited for: it only lets several borrow a call
+    /// whose body only one can read.
     pub(crate) body: Mutex<Option<RequestBody>>,
+    /// Whether the client declared the body's length. Otherwise the body must be empty.
+    has_length: bool,
 }
 
 impl Call {
+    /// The call for a verified request whose body arrives on `wire`.
+    pub(crate) fn new(
+        shared: Arc<Shared>,
+        request: Admitted,
+        verified: Verified,
+        wire: Wire,
+        info: front::RequestInfo,
+    ) -> Self {
+        let Admitted { target, query, headers, claim, payload, body_len, .. } = request;
+        let config = &shared.config;
+        let idle = Idle::new(config.runtime.clock.clone(), config.limits.body_idle);
+        let payload = if body_len.is_some() { payload } else { Payload::Unsigned };
+        let signer = || verified.chunk_signer(&claim);
+        let body = RequestBody::new(wire, payload, body_len.unwrap_or(0), signer, idle);
+        let (body, has_length) = (Mutex::new(Some(body)), body_len.is_some());
+        Self {
+            shared,
+            principal: verified.principal,
+            info,
+            target,
+            query,
+            headers,
+            body,
+            has_length,
+        }
+    }
+
     /// The engine.
     pub(crate) fn engine(&self) -> &objects::Engine {
         &self.shared.config.engine
@@ -193,7 +224,8 @@ impl Call {
 
     /// The body of an object or a part, of at most `types::limits::PUT_MAX_BYTES`.
     pub(crate) fn take_body(&mut self) -> ApiResult<RequestBody> {
-        let mut body = self.body.get_mut().take().ok_or(Code::MissingContentLength)?;
+        let body = self.body.get_mut().take().filter(|_| self.has_length);
+        let mut body = body.ok_or(Code::MissingContentLength)?;
         if is_chunked(&self.headers) {
             body.refuse_framing();
         }
@@ -214,11 +246,10 @@ impl Call {
         max_bytes: usize,
         check: impl FnOnce(&HeaderMap, &[u8]) -> ApiResult<()>,
     ) -> ApiResult<Option<Document>> {
-        let Some(mut body) = self.body.get_mut().take() else {
-            // A body without a declared length is not the same as no body.
-            let framed = self.headers.contains_key(header::TRANSFER_ENCODING);
-            return if framed { Err(Code::MissingContentLength.into()) } else { Ok(None) };
-        };
+        let Some(mut body) = self.body.get_mut().take() else { return Ok(None) };
+        if !self.has_length {
+            return expect_no_body(&self.headers, body).await.map(|()| None);
+        }
         if body.len() > max_bytes as u64 {
             return Err(Code::MaxMessageLengthExceeded.into());
         }
@@ -230,7 +261,8 @@ impl Call {
             bytes.extend_from_slice(&piece.map_err(mapping::body)?);
         }
         let md5 = content_md5(&self.headers)?;
-        if md5.is_some_and(|expected| s3s::crypto::Md5::checksum(&bytes) != expected) {
+        let actual = || ChecksumValue::of(ChecksumAlgorithm::Md5, &bytes);
+        if md5.is_some_and(|expected| actual().as_bytes() != expected) {
             return Err(Code::BadDigest.into());
         }
         check(&self.headers, &bytes)?;
@@ -245,6 +277,18 @@ impl Call {
     }
 }
 
+/// Refuses a body of undeclared length, which is not the same as no body. HTTP/1.1 announces one in a header; in HTTP/2 only reading tells.
+async fn expect_no_body(headers: &HeaderMap, mut body: RequestBody) -> ApiResult<()> {
+    if headers.contains_key(header::TRANSFER_ENCODING) {
+        return Err(Code::MissingContentLength.into());
+    }
+    match body.next().await {
+        None => Ok(()),
+        Some(Ok(_) | Err(BodyError::TooLong)) => Err(Code::MissingContentLength.into()),
+        Some(Err(error)) => Err(mapping::body(error)),
+    }
+}
+
 /// Whether `value` is the checksum of `bytes`; `BadDigest` when it is not.
 pub(crate) fn check_checksum(value: &ChecksumValue, bytes: &[u8]) -> ApiResult<()> {
     let matches = ChecksumValue::of(value.algorithm(), bytes) == *value;
@@ -253,7 +297,21 @@ pub(crate) fn check_checksum(value: &ChecksumValue, bytes: &[u8]) -> ApiResult<(
 
 #[cfg(test)]
 mod tests {
+    use http_body_util::{BodyExt, Full};
+    use runtime::Runtime;
+
     use super::*;
+
+    #[tokio::test]
+    async fn a_body_that_no_header_announces_is_not_ignored() {
+        for (sent, expected) in [("", Ok(())), ("<a/>", Err(Code::MissingContentLength))] {
+            let wire = Full::from(sent).map_err(|never| match never {}).boxed_unsync();
+            let idle = Idle::new(Runtime::real().clock, std::time::Duration::from_secs(60));
+            let body = RequestBody::new(wire, Payload::Unsigned, 0, || None, idle);
+            let checked = expect_no_body(&HeaderMap::new(), body).await;
+            assert_eq!(checked.map_err(|error| error.code()), expected);
+        }
+    }
 
     #[test]
     fn the_longest_good_document_has_room_and_a_hoard_of_elements_has_not() {

@@ -94,22 +94,6 @@ pub(crate) fn amz_date(at: UnixMillis) -> String {
     format!("{:04}{:02}{:02}T{:02}{:02}{:02}Z", c.year, c.month, c.day, c.hour, c.minute, c.second)
 }
 
-/// The inverse of [`amz_date`]; seconds since 1970.
-pub(crate) fn parse_amz_date(text: &str) -> Option<u64> {
-    let bytes = text.as_bytes();
-    if bytes.len() != 16 || bytes.get(8) != Some(&b'T') || bytes.get(15) != Some(&b'Z') {
-        return None;
-    }
-    seconds_of(
-        digits(text.get(0..4)?)?,
-        digits(text.get(4..6)?)?,
-        digits(text.get(6..8)?)?,
-        digits(text.get(9..11)?)?,
-        digits(text.get(11..13)?)?,
-        digits(text.get(13..15)?)?,
-    )
-}
-
 /// An HTTP date in any of the three forms of RFC 9110 §5.6.7. Other text is `None`, which a condition header
 /// treats as not being there.
 pub(crate) fn parse_http_date(text: &str) -> Option<UnixMillis> {
@@ -212,11 +196,6 @@ mod tests {
         ] {
             assert_eq!(parse_http_date(text), None, "{text}");
         }
-        for text in
-            ["", "20130524T000000", "20130524 000000Z", "20131324T000000Z", "2013052éT00000Z"]
-        {
-            assert_eq!(parse_amz_date(text), None, "{text}");
-        }
     }
 
     proptest::proptest! {
@@ -224,12 +203,11 @@ mod tests {
         fn round_trips(seconds in 0u64..253_402_300_800) {
             let at = UnixMillis(seconds * 1000);
             proptest::prop_assert_eq!(parse_http_date(&http_date(at)), Some(at));
-            proptest::prop_assert_eq!(parse_amz_date(&amz_date(at)), Some(seconds));
         }
 
         #[test]
         fn any_text_is_survived(text in ".{0,40}") {
-            let _ = (parse_http_date(&text), parse_amz_date(&text));
+            let _ = parse_http_date(&text);
         }
     }
 }

@@ -1,7 +1,7 @@
 //! The S3 face: HTTP requests in, calls of the object engine out.
 //!
-//! A request passes, in this order and without exception: the [`gate`] (what every request must be), admission
-//! (how many at once), the [`verifier`] (who signed), its operation in [`ops`] (which cannot call the engine without
+//! A request passes, in this order and without exception: [`request_checks`] (its form, and who signed it), admission
+//! (how many at once), its operation in [`ops`] (which cannot call the engine without
 //! a proof from `tenancy`), and [`reply`]. Only [`health`] checks are answered before. Errors become S3 codes in [`mapping`].
 //! What S3 has and this server has not is one table, [`unbuilt`]; which parameters an operation has, another one,
 //! [`parameters`].
@@ -15,9 +15,7 @@
 //! * A write whose outcome nobody knows is 503 `ServiceUnavailable`, and its message says so.
 //! * An account's twelve digits are also its canonical user id.
 //!
-//! Logs: target `api_s3::access` has one line a request; `api_s3` is this crate's own. s3s logs every refused
-//! signature under the target `s3s` at level error, and opens spans at level info: `s3s=off` belongs into the
-//! filter of every log that users see.
+//! Logs: target `api_s3::access` has one line a request; `api_s3` is this crate's own.
 
 mod address;
 mod body;
@@ -42,7 +40,6 @@ mod route;
 mod server;
 mod service;
 mod telemetry;
-mod verifier;
 mod version;
 mod xml;
 

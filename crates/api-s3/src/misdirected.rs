@@ -5,6 +5,7 @@
 //! The server serves path style at such a host, unless the host begins with the name of one of the caller's buckets. Then
 //! the request must show that it is in path style: by its parameters, or as a read whose path repeats that bucket.
 
+use front::signature::Means;
 use futures::future::try_join_all;
 use http::{HeaderMap, Method};
 use objects::{GetError, GetRequest};
@@ -19,7 +20,7 @@ use crate::mapping;
 use crate::ops::Operation;
 use crate::parameters;
 use crate::query::Query;
-use crate::request_checks::{Admitted, Means};
+use crate::request_checks::Admitted;
 use crate::route::route;
 
 /// Headers that only a request for an object has.
@@ -88,7 +89,7 @@ pub(crate) async fn check_buckets(
 ) -> ApiResult<()> {
     let host = &request.host;
     // Version 2 signs the bucket, wherever it stands: such a request says which it means.
-    let is_certain = request.claim.means == Means::QueryOfVersion2 || is_in_path_style(request);
+    let is_certain = request.claim.means() == Means::QueryOfVersion2 || is_in_path_style(request);
     if host.buckets.is_empty() || is_certain {
         return Ok(());
     }

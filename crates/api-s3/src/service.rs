@@ -3,18 +3,18 @@
 use std::sync::Arc;
 
 use base64::Engine as _;
-use front::{Api, Exchange, Face, Idle, IncomingBody, RequestInfo};
+use front::signature::Verifier;
+use front::{Api, Exchange, Face, IncomingBody};
 use futures::future::BoxFuture;
 use http::header::{self, HeaderName, HeaderValue};
 use http::request::Parts;
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::BodyExt as _;
 use objects::Shortage;
-use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
 use crate::address::{Domains, Target};
-use crate::body::{Broken, ChunkSigner, RequestBody, Wire};
+use crate::body::Broken;
 use crate::call::{Call, Shared, TREE_MAX_BYTES};
 use crate::config::S3Config;
 use crate::error::{ApiError, ApiResult, Code};
@@ -22,9 +22,8 @@ use crate::health::{Health, metadata_check};
 use crate::misdirected;
 use crate::pages::Pages;
 use crate::reply::{Reply, ReplyBody};
-use crate::request_checks::{self, Admitted, BUCKET_REGION, Policy};
+use crate::request_checks::{self, BUCKET_REGION, Policy};
 use crate::telemetry::describe;
-use crate::verifier::Verifier;
 
 const SERVER: HeaderValue = HeaderValue::from_static("Undercroft");
 const HOST_ID: HeaderName = HeaderName::from_static("x-amz-id-2");
@@ -105,12 +104,12 @@ impl Service {
         let admitted = request_checks::check(parts, now, &self.policy)?;
         exchange.mark_checked();
         describe(exchange, admitted.operation.name(), &admitted.target);
-        let (principal, secret) = self.verifier.verify(parts, &admitted).await?;
-        exchange.admit(Some(principal.account)).await.map_err(|_| Code::SlowDown)?;
+        let verified = request_checks::verify(&self.verifier, parts, &admitted)?;
+        exchange.admit(Some(verified.principal.account)).await.map_err(|_| Code::SlowDown)?;
         let wire = body.map_err(|_| Broken).boxed_unsync();
-        misdirected::check_buckets(&self.shared.config, &principal, &admitted).await?;
+        misdirected::check_buckets(&self.shared.config, &verified.principal, &admitted).await?;
         let operation = admitted.operation;
-        let call = self.call(admitted, principal, &secret, wire, *exchange.info());
+        let call = Call::new(self.shared.clone(), admitted, verified, wire, *exchange.info());
         let place = self.shared.pages.place_for(operation).await?;
         let mut reply = match operation.run(call).await {
             Err(error) if error.code() == Code::StorageFull => {
@@ -135,32 +134,6 @@ impl Service {
             error.message()
         );
         ApiError::with(Code::StorageFull, message)
-    }
-
-    fn call(
-        &self,
-        admitted: Admitted,
-        principal: tenancy::Principal,
-        secret: &tenancy::Secret,
-        wire: Wire,
-        info: RequestInfo,
-    ) -> Call {
-        let Admitted { target, query, headers, claim, payload, body_len, .. } = admitted;
-        let config = &self.shared.config;
-        let body = body_len.map(|len| {
-            let idle = Idle::new(config.runtime.clock.clone(), config.limits.body_idle);
-            let signer = || ChunkSigner::of_claim(&claim, secret.expose());
-            RequestBody::new(wire, payload, len, signer, idle)
-        });
-        Call {
-            shared: self.shared.clone(),
-            principal,
-            info,
-            target,
-            query,
-            headers,
-            body: Mutex::new(body),
-        }
     }
 
     fn refusal(&self, parts: &Parts, error: &ApiError, request_id: &str) -> Reply {

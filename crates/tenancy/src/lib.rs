@@ -7,6 +7,7 @@
 pub mod access_keys;
 pub mod account;
 pub mod action;
+mod context;
 mod credentials;
 pub mod directory;
 mod gate;
@@ -15,6 +16,7 @@ mod proof;
 
 use kv::{InvalidKey, Key, KvError};
 
+pub use context::RequestContext;
 pub use credentials::{AccessKey, Credentials, MadeKey, Principal, Secret};
 pub use gate::{Gate, Refusal};
 pub use keychain::{Keychain, Recorded, Rotation, RotationError, Sealer, SeenKeys, Stage};

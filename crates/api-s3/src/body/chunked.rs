@@ -1,17 +1,17 @@
 //! aws-chunked framing (<https://docs.aws.amazon.com/AmazonS3/latest/API/sigv4-streaming.html>,
-//! …/sigv4-streaming-trailers.html): a decoder that holds no more than one line, and signs as it goes.
+//! …/sigv4-streaming-trailers.html): a decoder that holds no more than one line, and verifies signatures as it goes.
 
 use std::collections::VecDeque;
 
-use aws_lc_rs::{digest, hmac};
+use aws_lc_rs::digest;
 use bytes::{Buf, Bytes};
+use crc_fast::{CrcAlgorithm, Digest as Crc};
+use front::signature::{ChunkSigner, hex};
 use objects::{ChecksumAlgorithm, ChecksumValue};
-use s3s::crypto::{Checksum as _, Crc32};
 
 use super::{Fault, TrailerSlot};
 use crate::error::Code;
 use crate::headers::checksum_header;
-use crate::query::hex_digit;
 use crate::request_checks::Trailer;
 
 /// Longest line that announces a chunk: 16 digits, the signature, and room for more.
@@ -21,7 +21,7 @@ const TRAILERS_MAX_BYTES: usize = 4096;
 /// A signed chunk that is not the last may not be smaller, as on AWS.
 const SIGNED_CHUNK_MIN_BYTES: u64 = 8192;
 
-const EMPTY_SHA256: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
+const MISMATCH: Fault = Fault::Refused(Code::SignatureDoesNotMatch);
 
 /// The framing's state.
 pub(super) struct Chunked {
@@ -32,7 +32,7 @@ pub(super) struct Chunked {
     signer: Option<ChunkSigner>,
     trailer: Trailer,
     /// Of the data, for a trailer that is not announced.
-    crc32: Option<Crc32>,
+    crc32: Option<Crc>,
     slot: TrailerSlot,
     last_size: Option<u64>,
 }
@@ -56,7 +56,7 @@ impl Chunked {
         slot: TrailerSlot,
     ) -> Self {
         let (step, line, last_size) = (Step::Size, Vec::new(), None);
-        let crc32 = (trailer == Trailer::Unannounced).then(Crc32::new);
+        let crc32 = (trailer == Trailer::Unannounced).then(|| Crc::new(CrcAlgorithm::Crc32IsoHdlc));
         Self { step, left: len, line, signer, trailer, crc32, slot, last_size }
     }
 
@@ -132,13 +132,14 @@ impl Chunked {
         if let Some(crc32) = self.crc32.take() {
             let Some(value) = checksum else { return Ok(()) };
             let value = ChecksumValue::from_base64(algorithm, &value).ok_or(malformed)?;
-            let is_same = value.as_bytes() == crc32.finalize();
+            let is_same = *value.as_bytes() == crc32.finalize().to_be_bytes()[4..];
             return if is_same { Ok(()) } else { Err(Fault::Refused(Code::BadDigest)) };
         }
         let value = checksum.ok_or(malformed)?;
-        if let Some(signer) = &mut self.signer {
-            let canonical = format!("{}:{value}\n", checksum_header(algorithm));
-            signer.check_trailer(&canonical, &signature.ok_or(malformed)?)?;
+        if let Some(signer) = &self.signer {
+            let signature = hex::decode_32(&signature.ok_or(malformed)?).ok_or(MISMATCH)?;
+            let name = checksum_header(algorithm);
+            signer.verify_trailer(name, &value, &signature).map_err(|_| MISMATCH)?;
         }
         let value = ChecksumValue::from_base64(algorithm, &value);
         self.slot.set(value.ok_or(Fault::Refused(Code::InvalidRequest))?);
@@ -163,15 +164,15 @@ impl Chunked {
             Some((size, extension)) => (size, Some(extension)),
             None => (line, None),
         };
-        let hex = (1..=16).contains(&size.len()) && size.bytes().all(|b| b.is_ascii_hexdigit());
-        let size = u64::from_str_radix(size, 16).ok().filter(|_| hex).ok_or(framing)?;
+        let is_hex = (1..=16).contains(&size.len()) && size.bytes().all(|b| b.is_ascii_hexdigit());
+        let size = u64::from_str_radix(size, 16).ok().filter(|_| is_hex).ok_or(framing)?;
         let signature = match (&self.signer, signature) {
             (None, None) => None,
             (Some(_), Some(extension)) => {
-                let text = extension.strip_prefix("chunk-signature=").and_then(parse_signature);
-                Some(text.ok_or(Fault::Refused(Code::SignatureDoesNotMatch))?)
+                let text = extension.strip_prefix("chunk-signature=").and_then(hex::decode_32);
+                Some(text.ok_or(MISMATCH)?)
             }
-            (Some(_), None) => return Err(Fault::Refused(Code::SignatureDoesNotMatch)),
+            (Some(_), None) => return Err(MISMATCH),
             (None, Some(_)) => return Err(framing),
         };
         self.begin_chunk(size, signature)
@@ -181,7 +182,8 @@ impl Chunked {
         self.left = self.left.checked_sub(size).ok_or(Fault::TooLong)?;
         if size == 0 {
             if let (Some(signer), Some(signature)) = (&mut self.signer, signature) {
-                signer.check_chunk(EMPTY_SHA256, &signature)?;
+                let empty = digest::digest(&digest::SHA256, b"");
+                signer.verify_chunk(&empty, &signature).map_err(|_| MISMATCH)?;
             }
             self.step = Step::Trailer;
             return Ok(());
@@ -200,7 +202,7 @@ impl Chunked {
         if let (Step::Data { signed: Some((context, signature)), .. }, Some(signer)) =
             (step, &mut self.signer)
         {
-            signer.check_chunk(&hex(context.finish().as_ref()), &signature)?;
+            signer.verify_chunk(&context.finish(), &signature).map_err(|_| MISMATCH)?;
         }
         Ok(())
     }
@@ -219,98 +221,4 @@ pub(super) fn is_framed(first: &[u8], whole: u64) -> Option<bool> {
     // The line and the chunk with their ends, and an empty chunk when this one is none.
     let least = |size: u64| size.saturating_add(end as u64 + if size == 0 { 3 } else { 6 });
     Some(size.is_some_and(|size| least(size) <= whole))
-}
-
-/// Makes the signatures of the chunks behind a signed request, each over the one before.
-pub(crate) struct ChunkSigner {
-    key: hmac::Key,
-    date: String,
-    scope: String,
-    previous: String,
-}
-
-impl ChunkSigner {
-    /// `date` is `X-Amz-Date`, `seed` the request's own signature.
-    pub(crate) fn new(
-        secret: &str,
-        scope_date: &str,
-        region: &str,
-        date: &str,
-        seed: &str,
-    ) -> Self {
-        let mut key = format!("AWS4{secret}").into_bytes();
-        for part in [scope_date, region, "s3", "aws4_request"] {
-            let tag = hmac::sign(&hmac::Key::new(hmac::HMAC_SHA256, &key), part.as_bytes());
-            key.fill(0);
-            key = tag.as_ref().to_vec();
-        }
-        Self {
-            key: hmac::Key::new(hmac::HMAC_SHA256, &key),
-            date: date.to_owned(),
-            scope: format!("{scope_date}/{region}/s3/aws4_request"),
-            previous: seed.to_owned(),
-        }
-    }
-
-    fn check_chunk(&mut self, data_sha256: &str, signature: &[u8; 32]) -> Result<(), Fault> {
-        let tail = format!("{EMPTY_SHA256}\n{data_sha256}");
-        self.check("AWS4-HMAC-SHA256-PAYLOAD", &tail, signature)
-    }
-
-    fn check_trailer(&mut self, canonical: &str, signature: &str) -> Result<(), Fault> {
-        let signature =
-            parse_signature(signature).ok_or(Fault::Refused(Code::SignatureDoesNotMatch))?;
-        let tail = hex(digest::digest(&digest::SHA256, canonical.as_bytes()).as_ref());
-        self.check("AWS4-HMAC-SHA256-TRAILER", &tail, &signature)
-    }
-
-    /// Compares in constant time.
-    fn check(&mut self, algorithm: &str, tail: &str, signature: &[u8; 32]) -> Result<(), Fault> {
-        let text = self.string_to_sign(algorithm, tail);
-        hmac::verify(&self.key, text.as_bytes(), signature)
-            .map_err(|_| Fault::Refused(Code::SignatureDoesNotMatch))?;
-        self.previous = hex(signature);
-        Ok(())
-    }
-
-    fn string_to_sign(&self, algorithm: &str, tail: &str) -> String {
-        format!("{algorithm}\n{}\n{}\n{}\n{tail}", self.date, self.scope, self.previous)
-    }
-
-    /// Signs as a client does.
-    #[cfg(test)]
-    pub(crate) fn sign(&mut self, algorithm: &str, tail: &str) -> String {
-        let text = self.string_to_sign(algorithm, tail);
-        self.previous = hex(hmac::sign(&self.key, text.as_bytes()).as_ref());
-        self.previous.clone()
-    }
-
-    /// The string behind the previous signature of a chunk with that data.
-    #[cfg(test)]
-    pub(crate) fn chunk_tail(data: &[u8]) -> String {
-        format!("{EMPTY_SHA256}\n{}", hex(digest::digest(&digest::SHA256, data).as_ref()))
-    }
-}
-
-fn parse_signature(text: &str) -> Option<[u8; 32]> {
-    let mut signature = [0; 32];
-    if text.len() != 64 {
-        return None;
-    }
-    for (byte, pair) in signature.iter_mut().zip(text.as_bytes().chunks_exact(2)) {
-        let [high, low] = pair else { return None };
-        *byte = hex_digit(*high)? << 4 | hex_digit(*low)?;
-    }
-    Some(signature)
-}
-
-/// Lower-case hexadecimal.
-pub(crate) fn hex(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(bytes.len() * 2);
-    for byte in bytes {
-        for digit in [byte >> 4, byte & 15] {
-            text.push(char::from_digit(u32::from(digit), 16).unwrap_or('0'));
-        }
-    }
-    text
 }

@@ -1,10 +1,8 @@
 //! A request's body on its way in: framing taken off, length, hash, chunk signatures and trailer verified, silence
 //! noticed.
 //!
-//! The last piece of a body is held back until everything has been verified, so that whoever has all the bytes it
-//! was promised also knows that they are the signer's. (s3s would collect each chunk, up to 4 GiB, before it let
-//! it pass; takes the end of the connection between two chunks for the end of the body; and does not hold the
-//! decoded length against what was declared. Its decoder is not used.)
+//! The last piece of a body is held back until everything has been verified, so a reader that has all the declared
+//! bytes knows that they are the signer's.
 
 mod chunked;
 
@@ -16,6 +14,7 @@ use std::task::{Context, Poll, ready};
 use aws_lc_rs::digest;
 use bytes::Bytes;
 use front::Idle;
+use front::signature::ChunkSigner;
 use futures::{Stream, StreamExt};
 use http_body::Body;
 use http_body_util::combinators::UnsyncBoxBody;
@@ -23,11 +22,8 @@ use objects::{BodyError, BodyStream, ChecksumAlgorithm, ChecksumValue};
 use parking_lot::Mutex;
 
 use crate::error::Code;
-use crate::request_checks::{Claim, Payload, Trailer};
-pub(crate) use chunked::ChunkSigner;
+use crate::request_checks::{Payload, Trailer};
 use chunked::Chunked;
-#[cfg(test)]
-pub(crate) use chunked::hex;
 
 /// The connection failed or ended too early.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -100,16 +96,18 @@ enum Framing {
         doubtful: Option<Vec<u8>>,
     },
     Chunked(Box<Chunked>),
+    /// Signed chunks behind a signature that they cannot continue.
+    Unverifiable,
 }
 
 impl RequestBody {
-    /// A body of `len` decoded bytes that is protected as `payload` says. `signer` makes the chunk signatures of a
-    /// verified claim.
+    /// A body of `len` decoded bytes that is protected as `payload` says. `signer` continues the request's
+    /// signature.
     pub(crate) fn new(
         wire: Wire,
         payload: Payload,
         len: u64,
-        signer: impl FnOnce() -> ChunkSigner,
+        signer: impl FnOnce() -> Option<ChunkSigner>,
         idle: Idle,
     ) -> Self {
         let trailer = TrailerSlot::default();
@@ -124,8 +122,14 @@ impl RequestBody {
                 if let Trailer::Checksum(algorithm) = declared {
                     trailer_algorithm = Some(algorithm);
                 }
-                let signer = signed.then(signer);
-                Framing::Chunked(Box::new(Chunked::new(len, signer, declared, trailer.clone())))
+                match signed.then(signer) {
+                    Some(None) => Framing::Unverifiable,
+                    signer => {
+                        let chunked =
+                            Chunked::new(len, signer.flatten(), declared, trailer.clone());
+                        Framing::Chunked(Box::new(chunked))
+                    }
+                }
             }
         };
         let (ready, held, state) = (VecDeque::new(), None, State::Reading);
@@ -237,6 +241,7 @@ impl Framing {
                 Ok(())
             }
             Self::Chunked(chunked) => chunked.push(data, ready),
+            Self::Unverifiable => Err(Fault::Refused(Code::SignatureDoesNotMatch)),
         }
     }
 
@@ -254,14 +259,8 @@ impl Framing {
             }
             Self::Plain { .. } => Err(Fault::Incomplete),
             Self::Chunked(chunked) => chunked.finish(),
+            Self::Unverifiable => Err(Fault::Refused(Code::SignatureDoesNotMatch)),
         }
-    }
-}
-
-impl ChunkSigner {
-    /// For the chunks behind a verified claim.
-    pub(crate) fn of_claim(claim: &Claim, secret: &str) -> Self {
-        Self::new(secret, &claim.scope_date, &claim.region, &claim.date, &claim.signature)
     }
 }
 

@@ -3,10 +3,12 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use front::signature::hex;
 use futures::StreamExt;
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
 use runtime::{RealClock, SimClock};
+use tenancy::Secret;
 
 use super::*;
 
@@ -21,7 +23,8 @@ const UNSIGNED_TRAILER: Payload =
     Payload::Chunked { signed: false, trailer: Trailer::Checksum(ChecksumAlgorithm::Crc32c) };
 
 pub(crate) fn signer(seed: &str) -> ChunkSigner {
-    ChunkSigner::new(SECRET, "20130524", "us-east-1", "20130524T000000Z", seed)
+    let (secret, seed) = (Secret::new(SECRET), hex::decode_32(seed).expect("a signature"));
+    ChunkSigner::new(&secret, "20130524/us-east-1/s3/aws4_request", "20130524T000000Z", &seed)
 }
 
 fn wire(pieces: Vec<Vec<u8>>) -> Wire {
@@ -40,7 +43,7 @@ async fn read_pieces(
     len: u64,
     pieces: Vec<Vec<u8>>,
 ) -> Result<(Vec<u8>, Option<ChecksumValue>), BodyError> {
-    let body = RequestBody::new(wire(pieces), payload, len, || signer(seed), idle());
+    let body = RequestBody::new(wire(pieces), payload, len, || Some(signer(seed)), idle());
     let trailer = body.trailer();
     let mut stream = body.into_stream().await?;
     let mut bytes = Vec::new();
@@ -106,8 +109,8 @@ pub(crate) fn framed(data: &[u8], sizes: &[usize], signed: Option<&str>, trailer
         let (chunk, tail) = rest.split_at(size);
         rest = tail;
         let extension = signer.as_mut().map(|s| {
-            let tail = ChunkSigner::chunk_tail(chunk);
-            format!(";chunk-signature={}", s.sign("AWS4-HMAC-SHA256-PAYLOAD", &tail))
+            let signature = s.sign_chunk(&digest::digest(&digest::SHA256, chunk));
+            format!(";chunk-signature={}", signature.escape_ascii())
         });
         wire.extend_from_slice(format!("{size:X}{}\r\n", extension.unwrap_or_default()).as_bytes());
         wire.extend_from_slice(chunk);
@@ -118,10 +121,9 @@ pub(crate) fn framed(data: &[u8], sizes: &[usize], signed: Option<&str>, trailer
     assert!(rest.is_empty(), "the sizes cover the data");
     if trailer {
         wire.extend_from_slice(b"x-amz-checksum-crc32c:AAAAAA==\r\n");
-        if let Some(signer) = &mut signer {
-            let canonical = digest::digest(&digest::SHA256, b"x-amz-checksum-crc32c:AAAAAA==\n");
-            let tail = chunked::hex(canonical.as_ref());
-            let signature = signer.sign("AWS4-HMAC-SHA256-TRAILER", &tail);
+        if let Some(signer) = &signer {
+            let signature = signer.sign_trailer("x-amz-checksum-crc32c", "AAAAAA==");
+            let signature = signature.escape_ascii();
             wire.extend_from_slice(format!("x-amz-trailer-signature:{signature}\r\n").as_bytes());
         }
     }
@@ -137,6 +139,13 @@ async fn the_published_examples_verify() {
     let (bytes, checksum) = read.expect("verified");
     assert_eq!(bytes, vec![b'a'; 66_560]);
     assert_eq!(checksum.map(|c| c.to_base64()).as_deref(), Some("sOO8/Q=="));
+}
+
+#[tokio::test]
+async fn signed_chunks_need_a_signature_to_continue() {
+    let unsigned = framed(b"data", &[4], None, false);
+    let mut body = RequestBody::new(wire(vec![unsigned]), CHUNKED, 4, || None, idle());
+    assert_eq!(body.next().await, Some(Err(refused(Code::SignatureDoesNotMatch))));
 }
 
 #[tokio::test]
@@ -174,7 +183,7 @@ async fn no_truncation_is_taken_for_a_whole_body() {
                 super::tests::wire(vec![wire[..at].to_vec()]),
                 payload,
                 20,
-                || signer(SEED),
+                || Some(signer(SEED)),
                 idle(),
             );
             let mut stream = body.into_stream().await.expect("not empty");
@@ -314,7 +323,7 @@ async fn the_last_piece_waits_for_the_verdict() {
         wire(vec![b"abc".to_vec(), b"def".to_vec()]),
         hash,
         6,
-        || signer(SEED),
+        || Some(signer(SEED)),
         idle(),
     );
     let mut stream = body.into_stream().await.expect("not empty");
@@ -332,7 +341,7 @@ async fn silence_is_noticed() {
     .chain(futures::stream::pending());
     let wire = StreamBody::new(frames).map_err(|_| Broken).boxed_unsync();
     let idle = Idle::new(clock.clone(), Duration::from_secs(60));
-    let body = RequestBody::new(wire, Payload::Unsigned, 3, || signer(SEED), idle);
+    let body = RequestBody::new(wire, Payload::Unsigned, 3, || Some(signer(SEED)), idle);
     let mut stream = body.into_stream().await.expect("not empty");
     let reader = tokio::spawn(async move { stream.next().await });
     tokio::task::yield_now().await;
@@ -392,7 +401,7 @@ async fn framing_that_cannot_be_taken_off_is_refused() {
         let pieces = text.as_bytes().chunks(piece).map(<[u8]>::to_vec).collect();
         let len = text.len() as u64;
         let mut body =
-            RequestBody::new(wire(pieces), Payload::Unsigned, len, || signer(SEED), idle());
+            RequestBody::new(wire(pieces), Payload::Unsigned, len, || Some(signer(SEED)), idle());
         body.refuse_framing();
         let mut bytes = Vec::new();
         while let Some(piece) = body.next().await {

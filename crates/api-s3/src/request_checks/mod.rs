@@ -1,15 +1,16 @@
-//! The one gate before routing: what every request must be before anything else looks at it.
+//! The checks that every request passes before its operation runs.
 //!
-//! It decides who claims to sign and over what, and refuses every shape that the signature check (of s3s, see
-//! [`crate::verifier`]) would let through or would handle in a way that is not ours: anonymous requests, Signature
-//! Version 2 in a header, two kinds of authentication at once, `x-amz-*` headers that the signature does not cover, stale or
-//! foreign credential scopes, forms, and bodies whose length or hash nobody declared. It does not verify the
-//! signature, and it knows nothing of permissions: those are `tenancy`'s.
+//! [`check`] reads who claims to have signed, routes the request, and refuses anonymous requests, Signature Version 2 in a header, two kinds
+//! of authentication at once, `x-amz-*` headers that the signature does not cover, stale or foreign credential scopes, forms, and bodies
+//! without a declared hash. [`verify`] then verifies the signature.
+//!
+//! Not here: permissions, which `tenancy` decides.
 
-mod authorization;
+mod authentication;
 mod payload;
 mod version_2;
 
+use front::signature::{Claim, Means};
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, header};
 use types::UnixMillis;
@@ -21,10 +22,13 @@ use crate::query::Query;
 use crate::route::route;
 use crate::{misdirected, parameters};
 
-pub(crate) use authorization::{BUCKET_REGION, Claim, Means};
+pub(crate) use authentication::verify;
 pub(crate) use payload::{Payload, Trailer, framed_otherwise};
 
-/// What the gate measures against.
+/// The header from which clients learn the region of a bucket.
+pub(crate) const BUCKET_REGION: HeaderName = HeaderName::from_static("x-amz-bucket-region");
+
+/// The settings that the checks apply.
 #[derive(Clone, Debug)]
 pub(crate) struct Policy {
     /// The region of this server.
@@ -52,6 +56,10 @@ pub(crate) struct Admitted {
     pub(crate) operation: Operation,
     /// Who claims to have signed it.
     pub(crate) claim: Claim,
+    /// The text that Version 2 signs; empty for Version 4.
+    version_2_text: String,
+    /// When it arrived.
+    pub(crate) arrived: UnixMillis,
     /// How its body is protected.
     pub(crate) payload: Payload,
     /// Length of the body in bytes, without framing; `None` when the client did not say.
@@ -66,16 +74,17 @@ pub(crate) fn check(parts: &Parts, now: UnixMillis, policy: &Policy) -> ApiResul
     let query = Query::parse(parts.uri.query())?;
     refuse_forms(parts)?;
     check_values(&parts.headers)?;
-    let mut claim = Claim::read(&parts.headers, &query, policy)?;
-    claim.check_covers(&parts.headers)?;
-    claim.check_time(&parts.headers, now)?;
+    let claim = authentication::read_claim(&parts.headers, &query, policy.version_2, now)?;
+    let mut version_2_text = String::new();
     let mut headers = parts.headers.clone();
-    match claim.means {
+    match claim.means() {
         Means::Header => parameters::check_headers_in(&query, &parts.method)?,
         Means::Query => adopt_parameters(&mut headers, &query, is_ignored)?,
         Means::QueryOfVersion2 => {
             adopt_parameters(&mut headers, &query, |_| false)?;
-            claim.cover(parts, &query, &headers, policy.domains.bucket_of(name).as_deref())?;
+            let bucket = policy.domains.bucket_of(name);
+            version_2_text =
+                version_2::signed_text(&claim, parts, &query, &headers, bucket.as_deref())?;
             let from_query = |name: &HeaderName| !parts.headers.contains_key(name);
             let ignored =
                 headers.keys().filter(|name| is_ignored(name.as_str()) && from_query(name));
@@ -89,12 +98,37 @@ pub(crate) fn check(parts: &Parts, now: UnixMillis, policy: &Policy) -> ApiResul
         misdirected::explain_unrouted(error, &parts.method, &target, &query, &headers, &host)
     })?;
     misdirected::check_itself(operation, &query, &headers, &host)?;
-    claim.check_scope(policy, operation)?;
-    claim.check_parameters(&target, operation, &query)?;
-    let payload = Payload::read(&headers, &claim)?;
+    check_region(&claim, &policy.region, operation)?;
+    if claim.means() == Means::QueryOfVersion2 {
+        version_2::check_parameters(&target, operation, &query)?;
+    }
+    let payload = Payload::read(parts, &headers, claim.means())?;
     let body_len = payload.body_len(&headers)?;
     let is_read = [Method::GET, Method::HEAD].contains(&parts.method);
-    Ok(Admitted { target, host, is_read, query, headers, operation, claim, payload, body_len })
+    Ok(Admitted {
+        target,
+        host,
+        is_read,
+        query,
+        headers,
+        operation,
+        claim,
+        version_2_text,
+        arrived: now,
+        payload,
+        body_len,
+    })
+}
+
+/// The scope must name this region. As on AWS, `us-east-1` may always ask where a bucket is.
+fn check_region(claim: &Claim, region: &str, operation: Operation) -> ApiResult<()> {
+    match claim.region() {
+        Some("us-east-1") if operation == Operation::GetBucketLocation => Ok(()),
+        Some(given) if given != region => {
+            Err(authentication::wrong_region(claim.means(), given, region))
+        }
+        _ => Ok(()),
+    }
 }
 
 /// A form would have to be held in memory until its signature is found inside it. Forms are not built.
@@ -199,13 +233,13 @@ pub(crate) fn only_header<'h>(headers: &'h HeaderMap, name: &str) -> ApiResult<O
         (None, _) => Ok(None),
         (Some(value), None) => match std::str::from_utf8(value.as_bytes()) {
             Ok(text) => Ok(Some(text.trim())),
-            Err(_) => Err(repeated(name)),
+            Err(_) => Err(invalid_header(name)),
         },
-        (Some(_), Some(_)) => Err(repeated(name)),
+        (Some(_), Some(_)) => Err(invalid_header(name)),
     }
 }
 
-fn repeated(name: &str) -> ApiError {
+fn invalid_header(name: &str) -> ApiError {
     ApiError::with(Code::InvalidRequest, "A header is repeated or is not valid UTF-8")
         .detail("Header", name)
 }

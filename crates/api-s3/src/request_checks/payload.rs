@@ -1,12 +1,13 @@
 //! How a request's body is protected, from `x-amz-content-sha256` and its companions.
 
-use http::{HeaderMap, header};
+use front::signature::{Means, hex};
+use http::request::Parts;
+use http::{HeaderMap, Method, Version, header};
 use objects::ChecksumAlgorithm;
 
-use super::{Claim, Means, only_header};
+use super::only_header;
 use crate::error::{ApiError, ApiResult, Code};
 use crate::headers::checksum_algorithm_of;
-use crate::query::hex_digit;
 
 /// How a body is protected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,11 +50,11 @@ pub(crate) fn framed_otherwise() -> ApiError {
 }
 
 impl Payload {
-    /// Reads the declaration.
-    pub(super) fn read(headers: &HeaderMap, claim: &Claim) -> ApiResult<Self> {
+    /// Reads the declaration. `headers` includes those that a presigned URL carries.
+    pub(super) fn read(parts: &Parts, headers: &HeaderMap, means: Means) -> ApiResult<Self> {
         let trailer = read_trailer(headers)?;
         let declared = only_header(headers, "x-amz-content-sha256")?;
-        let payload = match (declared, claim.means) {
+        let payload = match (declared, means) {
             (None, Means::Query | Means::QueryOfVersion2) => Self::Unsigned,
             (None, Means::Header) => {
                 return Err(ApiError::with(
@@ -63,7 +64,7 @@ impl Payload {
             }
             (Some(text), means) => Self::parse(text, means, trailer)?,
         };
-        let payload = payload.or_framed(headers, trailer)?;
+        let payload = payload.or_framed(parts, headers, trailer)?;
         let takes_trailer = matches!(payload, Self::Chunked { trailer: Trailer::Checksum(_), .. });
         if trailer != Trailer::None && !takes_trailer {
             return Err(ApiError::with(
@@ -77,10 +78,15 @@ impl Payload {
     /// Corrects the declaration of a body that is in aws-chunked framing although it is not declared as such: some
     /// frameworks exchange the signer of AWS's SDK for Java, and send `UNSIGNED-PAYLOAD` with a framed body. Framing
     /// always makes a body longer, so the two lengths differ.
-    fn or_framed(self, headers: &HeaderMap, trailer: Trailer) -> ApiResult<Self> {
+    fn or_framed(self, parts: &Parts, headers: &HeaderMap, trailer: Trailer) -> ApiResult<Self> {
         let length = only_header(headers, header::CONTENT_LENGTH.as_str())?;
         let decoded = only_header(headers, DECODED_LENGTH)?;
-        let has_body = length.is_some() || headers.contains_key(header::TRANSFER_ENCODING);
+        // In HTTP/2 no header has to announce a body.
+        let may_be_unannounced =
+            parts.version >= Version::HTTP_2 && [Method::PUT, Method::POST].contains(&parts.method);
+        let has_body = length.is_some()
+            || headers.contains_key(header::TRANSFER_ENCODING)
+            || may_be_unannounced;
         if matches!(self, Self::Chunked { .. })
             || !has_body
             || decoded.is_none_or(|decoded| Some(decoded) == length)
@@ -168,13 +174,5 @@ fn read_trailer(headers: &HeaderMap) -> ApiResult<Trailer> {
 }
 
 fn parse_hash(text: &str) -> Option<[u8; 32]> {
-    let mut hash = [0; 32];
-    if text.len() != 64 || text.bytes().any(|b| b.is_ascii_uppercase()) {
-        return None;
-    }
-    for (byte, pair) in hash.iter_mut().zip(text.as_bytes().chunks_exact(2)) {
-        let [high, low] = pair else { return None };
-        *byte = hex_digit(*high)? << 4 | hex_digit(*low)?;
-    }
-    Some(hash)
+    hex::decode_32(text).filter(|_| !text.bytes().any(|byte| byte.is_ascii_uppercase()))
 }

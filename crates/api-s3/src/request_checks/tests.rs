@@ -1,4 +1,4 @@
-//! Tests of the gate: every check, for both ways of signing, and for every operation.
+//! Tests of the request checks: every check, for both ways of signing, and for every operation.
 
 use http::Request;
 
@@ -133,7 +133,7 @@ fn signed_requests_of_both_kinds_are_admitted() {
     for means in MEANS {
         for (method, path) in &ROUTES[..18] {
             let admitted = Sketch::new(means, method, path).ask().expect("admitted");
-            assert_eq!(admitted.claim.access_key, "KEY");
+            assert_eq!(admitted.claim.access_key(), "KEY");
             assert_eq!(admitted.payload, Payload::Unsigned);
         }
         let copy = Sketch::new(means, "PUT", "/abc/k").header("x-amz-copy-source", "/abc/j");
@@ -206,7 +206,6 @@ fn version_2_is_refused_clearly() {
     let policy = Policy { region: "us-east-1".to_owned(), domains, version_2: false };
     let error = check(&parts, NOW, &policy).expect_err("refused");
     assert_eq!(error.code(), Code::InvalidRequest);
-    // s3s would look at these first.
     let mixed = Sketch::new(Means::Header, "GET", query);
     assert_eq!(mixed.refused().code(), Code::InvalidArgument);
     let mixed = Sketch::new(Means::Query, "GET", query);
@@ -430,7 +429,10 @@ fn checksums_in_a_url_are_not_of_the_body() {
     assert_eq!(names(admitted), ["host", "x-amz-checksum-mode", "x-amz-meta-a"]);
     let more = query.replace("/abc/k?", "&");
     let admitted = ask_version_2("PUT", "/abc/k", &more).expect("admitted");
-    assert!(admitted.claim.text.contains("x-amz-checksum-crc32:AAAAAA==\n"), "signed all the same");
+    assert!(
+        admitted.version_2_text.contains("x-amz-checksum-crc32:AAAAAA==\n"),
+        "signed all the same"
+    );
     assert_eq!(names(admitted), ["host", "x-amz-checksum-mode", "x-amz-meta-a"]);
 }
 
@@ -455,6 +457,17 @@ fn framing_is_known_by_the_lengths() {
     assert_eq!(ask(&[sha(hash), plain, decoded]), Err(Code::InvalidArgument));
     let same = ("x-amz-decoded-content-length", "50");
     assert_eq!(ask(&[sha(unsigned), plain, same]), Ok((Payload::Unsigned, Some(50))));
+}
+
+#[test]
+fn a_framed_body_needs_no_length_header_in_http_2() {
+    let sketch = Sketch::new(Means::Header, "PUT", "/abc/k");
+    let mut parts = sketch.header("x-amz-decoded-content-length", "5").parts();
+    assert_eq!(check_at(&parts, NOW).expect("admitted").body_len, None);
+    parts.version = http::Version::HTTP_2;
+    let admitted = check_at(&parts, NOW).expect("admitted");
+    let framed = Payload::Chunked { signed: false, trailer: Trailer::Unannounced };
+    assert_eq!((admitted.payload, admitted.body_len), (framed, Some(5)));
 }
 
 #[test]

@@ -320,8 +320,9 @@ async fn a_path_is_decoded_once() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_presigned_body_is_what_was_signed() {
     let server = with_bucket().await;
-    let hash =
-        crate::body::hex(aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, b"right").as_ref());
+    let hash = front::signature::hex::encode(
+        aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, b"right").as_ref(),
+    );
     let in_query = Request::new("PUT", &format!("/bucket/k?X-Amz-Content-Sha256={hash}"));
     let in_header = Request::new("PUT", "/bucket/k").header("x-amz-content-sha256", &hash);
     for request in [in_query, in_header] {

@@ -91,9 +91,7 @@ fn request_for_setting(operation: Operation) -> Request {
 }
 
 pub(super) fn crc32(bytes: &[u8]) -> String {
-    use base64::Engine as _;
-    use s3s::crypto::Checksum as _;
-    base64::engine::general_purpose::STANDARD.encode(s3s::crypto::Crc32::checksum(bytes))
+    objects::ChecksumValue::of(objects::ChecksumAlgorithm::Crc32, bytes).to_base64()
 }
 
 #[tokio::test(flavor = "multi_thread")]

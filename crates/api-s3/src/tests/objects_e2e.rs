@@ -211,7 +211,8 @@ async fn bad_bodies() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn chunked_bodies() {
-    use crate::body::{ChunkSigner, hex};
+    use aws_lc_rs::digest::{SHA256, digest};
+    use front::signature::{ChunkSigner, hex};
     let server = with_bucket().await;
     let data = vec![b'a'; 20_000];
     let put = |payload: &'static str, trailer: bool| {
@@ -225,14 +226,15 @@ async fn chunked_bodies() {
         request.sign(OWNER)
     };
     let frame = |request: &Request, signed: bool, trailer: bool, damage: bool| {
-        let date = request.date.clone();
-        let mut signer = signed
-            .then(|| ChunkSigner::new(OWNER.secret, &date[..8], REGION, &date, &request.signature));
+        let scope = format!("{}/{REGION}/s3/aws4_request", &request.date[..8]);
+        let seed = hex::decode_32(&request.signature).expect("a signature");
+        let secret = tenancy::Secret::new(OWNER.secret);
+        let mut signer = signed.then(|| ChunkSigner::new(&secret, &scope, &request.date, &seed));
         let mut wire = Vec::new();
         for chunk in [&data[..9000], &data[9000..], &[]] {
             let extension = signer.as_mut().map(|s| {
-                let tail = ChunkSigner::chunk_tail(chunk);
-                format!(";chunk-signature={}", s.sign("AWS4-HMAC-SHA256-PAYLOAD", &tail))
+                let signature = s.sign_chunk(&digest(&SHA256, chunk));
+                format!(";chunk-signature={}", signature.escape_ascii())
             });
             wire.extend_from_slice(
                 format!("{:x}{}\r\n", chunk.len(), extension.unwrap_or_default()).as_bytes(),
@@ -245,12 +247,9 @@ async fn chunked_bodies() {
         if trailer {
             let line = format!("x-amz-checksum-crc32:{}", crc32(&data));
             wire.extend_from_slice(format!("{line}\r\n").as_bytes());
-            if let Some(signer) = &mut signer {
-                let hash = aws_lc_rs::digest::digest(
-                    &aws_lc_rs::digest::SHA256,
-                    format!("{line}\n").as_bytes(),
-                );
-                let signature = signer.sign("AWS4-HMAC-SHA256-TRAILER", &hex(hash.as_ref()));
+            if let Some(signer) = &signer {
+                let signature = signer.sign_trailer("x-amz-checksum-crc32", &crc32(&data));
+                let signature = signature.escape_ascii();
                 wire.extend_from_slice(
                     format!("x-amz-trailer-signature:{signature}\r\n").as_bytes(),
                 );

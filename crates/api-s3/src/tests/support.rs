@@ -1,4 +1,4 @@
-//! A server over a real engine in temporary directories, a signer of its own (the server's is s3s's), and an
+//! A server over a real engine in temporary directories, a signer that shares no code with the server's, and an
 //! HTTP client that sends exactly what it is told.
 
 use std::collections::HashMap;
@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use aws_lc_rs::{digest, hmac};
 use erasure::Geometry;
+use front::signature::hex::encode as hex;
 use kv::interpose::{self, Interposed, Interposer};
 use kv::{Batch, Key, Kv, KvError, Outcome};
 use net::LocalTransport;
@@ -23,7 +24,6 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
 use types::{AccessKeyId, AccountId, BatchId, DriveId, NodeId};
 
-use crate::body::hex;
 use crate::dates::amz_date;
 use crate::headers::latin1_text;
 use crate::query::{decode_strict, encode_url};

@@ -1,56 +1,77 @@
-//! Keys that signatures are made with: four rounds of HMAC from a secret, and the same all day.
-//! <https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_sigv-create-signed-request.html>
+//! Signing keys of Version 4. Deriving one takes four rounds of HMAC, and it serves one scope for a whole day, so the server caches them.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::hmac;
-use parking_lot::Mutex;
+use parking_lot::RwLock;
 use tenancy::Secret;
 
-/// Keys that are remembered; when there are more, they are derived again.
-const KNOWN_MAX: usize = 10_000;
+use super::hex::{self, Digits};
 
-/// What was derived from secrets of late, by the access key. Empty at first.
-#[derive(Default)]
-pub struct SigningKeys(Mutex<HashMap<String, Derived>>);
+/// The cache starts over when it holds this many keys.
+const CACHED_MAX: usize = 10_000;
+/// The client chooses the region of a credential. Longer credentials are not cached.
+const CREDENTIAL_MAX_BYTES: usize = 256;
 
-struct Derived {
+/// The key that one secret signs with in one scope.
+pub(super) struct SigningKey {
+    key: hmac::Key,
+    scope: String,
     secret: Secret,
-    /// Date, region, service and `aws4_request`.
-    scope: [String; 4],
-    key: Arc<hmac::Key>,
 }
 
-impl SigningKeys {
-    /// What this secret signs with in that scope.
-    pub(crate) fn of(&self, access_key: &str, secret: &Secret, scope: [&str; 4]) -> Arc<hmac::Key> {
-        let is_same = |derived: &&Derived| {
-            let (one, other) = (derived.secret.expose(), secret.expose());
-            derived.scope == scope
-                && verify_slices_are_equal(one.as_bytes(), other.as_bytes()).is_ok()
-        };
-        if let Some(derived) = self.0.lock().get(access_key).filter(is_same) {
-            return derived.key.clone();
+impl SigningKey {
+    /// `scope` is like `20150830/us-east-1/s3/aws4_request`.
+    pub(super) fn derive(secret: &Secret, scope: &str) -> Self {
+        let first = Secret::new(["AWS4", secret.expose()].concat());
+        let first = hmac::Key::new(hmac::HMAC_SHA256, first.expose().as_bytes());
+        let key = scope.split('/').fold(first, |key, element| {
+            hmac::Key::new(hmac::HMAC_SHA256, hmac::sign(&key, element.as_bytes()).as_ref())
+        });
+        Self { key, scope: scope.to_owned(), secret: secret.clone() }
+    }
+
+    /// Signs the lines `algorithm`, `date`, the scope, and `hashes`.
+    pub(super) fn sign(&self, algorithm: &str, date: &str, hashes: &[Digits]) -> Digits {
+        let mut context = hmac::Context::with_key(&self.key);
+        context.update(algorithm.as_bytes());
+        let lines = [date.as_bytes(), self.scope.as_bytes()].into_iter();
+        for line in lines.chain(hashes.iter().map(|hash| hash.as_slice())) {
+            context.update(b"\n");
+            context.update(line);
         }
-        let key = Arc::new(derive(secret, scope));
-        let (secret, scope) = (secret.clone(), scope.map(str::to_owned));
-        let mut known = self.0.lock();
-        if known.len() >= KNOWN_MAX {
-            known.clear();
-        }
-        known.insert(access_key.to_owned(), Derived { secret, scope, key: key.clone() });
-        key
+        hex::digits(context.sign().as_ref())
     }
 }
 
-fn derive(secret: &Secret, scope: [&str; 4]) -> hmac::Key {
-    let first = ["AWS4", secret.expose()].concat();
-    let first = hmac::Key::new(hmac::HMAC_SHA256, first.as_bytes());
-    scope.iter().fold(first, |key, part| {
-        hmac::Key::new(hmac::HMAC_SHA256, hmac::sign(&key, part.as_bytes()).as_ref())
-    })
+/// Keys by credential. Only a key that has verified a signature enters, so an unauthenticated client cannot evict any.
+#[derive(Default)]
+pub(super) struct SigningKeys(RwLock<HashMap<String, Arc<SigningKey>>>);
+
+impl SigningKeys {
+    /// The cached key of `credential`, unless the access key has another secret by now.
+    pub(super) fn get(&self, credential: &str, secret: &Secret) -> Option<Arc<SigningKey>> {
+        let key = self.0.read().get(credential).cloned()?;
+        is_same(key.secret.expose().as_bytes(), secret.expose().as_bytes()).then_some(key)
+    }
+
+    pub(super) fn insert(&self, credential: &str, key: Arc<SigningKey>) {
+        if credential.len() > CREDENTIAL_MAX_BYTES {
+            return;
+        }
+        let mut cached = self.0.write();
+        if cached.len() >= CACHED_MAX {
+            cached.clear();
+        }
+        cached.insert(credential.to_owned(), key);
+    }
+}
+
+/// Compares in a time that does not depend on where the two differ.
+pub(super) fn is_same(one: &[u8], other: &[u8]) -> bool {
+    verify_slices_are_equal(one, other).is_ok()
 }
 
 #[cfg(test)]
@@ -58,16 +79,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn another_secret_or_day_has_another_key() {
-        let keys = SigningKeys::default();
-        let scope = |day| [day, "us-east-1", "dynamodb", "aws4_request"];
-        let sign = |secret: &str, day| {
-            hmac::sign(&keys.of("KEY", &Secret::new(secret), scope(day)), b"text").as_ref().to_vec()
-        };
-        let first = sign("a", "20150830");
-        assert_eq!(sign("a", "20150830"), first);
-        assert_ne!(sign("b", "20150830"), first);
-        assert_ne!(sign("a", "20150831"), first);
-        assert_eq!(sign("a", "20150830"), first);
+    fn a_cached_key_serves_only_its_secret_and_credential() {
+        let (keys, secret) = (SigningKeys::default(), Secret::new("a"));
+        let key = Arc::new(SigningKey::derive(&secret, "20150830/here/s3/aws4_request"));
+        let credential = "KEY/20150830/here/s3/aws4_request";
+        keys.insert(credential, key.clone());
+        assert!(keys.get(credential, &secret).is_some_and(|found| Arc::ptr_eq(&found, &key)));
+        assert!(keys.get(credential, &Secret::new("b")).is_none());
+        assert!(keys.get("KEY/20150831/here/s3/aws4_request", &secret).is_none());
+    }
+
+    #[test]
+    fn the_cache_is_bounded() {
+        let (keys, secret) = (SigningKeys::default(), Secret::new("a"));
+        let key = Arc::new(SigningKey::derive(&secret, "scope"));
+        keys.insert(&"k".repeat(CREDENTIAL_MAX_BYTES + 1), key.clone());
+        assert!(keys.0.read().is_empty());
+        (0..=CACHED_MAX).for_each(|number| keys.insert(&number.to_string(), key.clone()));
+        assert_eq!(keys.0.read().len(), 1);
     }
 }

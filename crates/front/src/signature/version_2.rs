@@ -4,11 +4,13 @@
 //! It covers the method, the bucket and the key, the sub-resources and `response-*` parameters of [`SIGNED_PARAMETERS`], `Content-Type`, `Content-MD5`
 //! and every `x-amz-*` header. Nothing else of a request is signed: the caller must not let another parameter decide anything.
 //!
-//! Not here: Version 2 in the `Authorization` header, the expiry.
+//! Not here: Version 2 in the `Authorization` header.
 
 use std::collections::BTreeMap;
 
 use aws_lc_rs::hmac;
+use base64::Engine as _;
+use base64::engine::general_purpose::STANDARD;
 use http::{HeaderMap, header};
 use tenancy::Secret;
 
@@ -107,9 +109,9 @@ impl Signed<'_> {
 }
 
 /// Whether `secret` has made `signature`, which is in Base64, for this text. The comparison takes the same time wherever they differ.
-pub fn is_signature(signature: &[u8], text: &str, secret: &Secret) -> bool {
+pub(super) fn is_signature(signature: &str, text: &str, secret: &Secret) -> bool {
     let key = hmac::Key::new(hmac::HMAC_SHA1_FOR_LEGACY_USE_ONLY, secret.expose().as_bytes());
-    hmac::verify(&key, text.as_bytes(), signature).is_ok()
+    STANDARD.decode(signature).is_ok_and(|tag| hmac::verify(&key, text.as_bytes(), &tag).is_ok())
 }
 
 #[cfg(test)]
@@ -144,12 +146,13 @@ mod tests {
             0xd4, 0xda, 0x38, 0x9a, 0xae, 0x44, 0x4d, 0xfd, 0x36, 0xcf, 0xc6, 0x9e, 0xb7, 0xdb,
             0xe8, 0xcb, 0xa8, 0x2e, 0x8b, 0xa1,
         ];
+        let signature = STANDARD.encode(SIGNATURE);
         let secret = Secret::new("wJalrXUtnFEMI/K7MDENG/bPxRfiCYEXAMPLEKEY");
-        assert!(is_signature(&SIGNATURE, &text, &secret));
-        assert!(!is_signature(&SIGNATURE, &text, &Secret::new("another")));
-        assert!(!is_signature(&SIGNATURE, &text.replace("puppy", "kitten"), &secret));
-        assert!(!is_signature(&SIGNATURE[..19], &text, &secret));
-        assert!(!is_signature(b"", &text, &secret));
+        assert!(is_signature(&signature, &text, &secret));
+        assert!(!is_signature(&signature, &text, &Secret::new("another")));
+        assert!(!is_signature(&signature, &text.replace("puppy", "kitten"), &secret));
+        assert!(!is_signature(&STANDARD.encode(&SIGNATURE[..19]), &text, &secret));
+        assert!(!is_signature("", &text, &secret));
     }
 
     #[test]

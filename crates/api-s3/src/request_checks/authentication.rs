@@ -1,0 +1,180 @@
+//! Authenticates requests for S3 with `front::signature`, and translates its errors into the codes and words of S3.
+
+use front::signature::{
+    Claim, Malformed, Means, SKEW_MAX_SECONDS, SignatureError, Verified, Verifier,
+};
+use http::HeaderMap;
+use http::request::Parts;
+use types::UnixMillis;
+
+use super::{Admitted, BUCKET_REGION, invalid_header, version_2};
+use crate::address::clip;
+use crate::dates::{amz_date, iso8601};
+use crate::error::{ApiError, ApiResult, Code};
+use crate::query::Query;
+
+/// Reads the claim of a request, and checks that it covers the headers and is valid at `now`.
+pub(super) fn read_claim(
+    headers: &HeaderMap,
+    query: &Query,
+    accepts_version_2: bool,
+    now: UnixMillis,
+) -> ApiResult<Claim> {
+    let means =
+        Claim::locate(headers, query).map_err(|error| refusal(error, Means::Header, now))?;
+    if means == Means::QueryOfVersion2 && !accepts_version_2 {
+        return Err(version_2_refused());
+    }
+    let checked = Claim::for_s3(means, headers, query).and_then(|claim| {
+        claim.check_coverage(headers)?;
+        claim.check_time(now)?;
+        Ok(claim)
+    });
+    checked.map_err(|error| refusal(error, means, now))
+}
+
+/// Verifies the signature of a request that has passed the other checks.
+///
+/// # Errors
+/// `InvalidAccessKeyId` or `SignatureDoesNotMatch`.
+pub(crate) fn verify(verifier: &Verifier, head: &Parts, request: &Admitted) -> ApiResult<Verified> {
+    let claim = &request.claim;
+    let verified = match claim.means() {
+        Means::Header | Means::Query => {
+            verifier.verify_s3(claim, head, &request.query, &request.headers)
+        }
+        Means::QueryOfVersion2 => {
+            let texts = version_2::spellings(&request.version_2_text, request.operation);
+            verifier.verify_version_2(claim, &texts)
+        }
+    };
+    verified.map_err(|error| {
+        let is_mismatch = error == SignatureError::Mismatch;
+        let error = refusal(error, claim.means(), request.arrived);
+        let error = error.detail("AWSAccessKeyId", clip(claim.access_key()));
+        if is_mismatch { error.detail("SignatureProvided", clip(claim.signature())) } else { error }
+    })
+}
+
+fn refusal(error: SignatureError, means: Means, now: UnixMillis) -> ApiError {
+    match error {
+        SignatureError::Missing => Code::AccessDenied.into(),
+        SignatureError::Ambiguous => ApiError::argument(
+            "Authorization",
+            "",
+            "Only one auth mechanism allowed; only the X-Amz-Algorithm query parameter, Signature query \
+             string parameter or the Authorization header should be specified",
+        ),
+        SignatureError::UnsupportedScheme(scheme) => match scheme.as_str() {
+            "AWS" => version_2_refused(),
+            "AWS4-ECDSA-P256-SHA256" => ApiError::unbuilt(&scheme),
+            _ => {
+                ApiError::argument("Authorization", clip(&scheme), "Unsupported Authorization Type")
+            }
+        },
+        SignatureError::InvalidHeader(name) => invalid_header(name),
+        SignatureError::Malformed(fault) => malformed(&fault, means),
+        SignatureError::SessionToken => Code::InvalidToken.into(),
+        SignatureError::UnsignedHeaders(mut names) => {
+            names.sort_unstable();
+            denied("There were headers present in the request which were not signed")
+                .detail("HeadersNotSigned", names.join(", "))
+        }
+        SignatureError::Premature(date) if means == Means::Query => {
+            denied("Request is not valid yet")
+                .detail("X-Amz-Date", date)
+                .detail("ServerTime", amz_date(now))
+        }
+        SignatureError::Premature(date) | SignatureError::Stale(date) => {
+            ApiError::new(Code::RequestTimeTooSkewed)
+                .detail("RequestTime", date)
+                .detail("ServerTime", iso8601(now))
+                .detail("MaxAllowedSkewMilliseconds", (SKEW_MAX_SECONDS * 1000).to_string())
+        }
+        SignatureError::Expired { end_seconds, lifetime_seconds } => {
+            let mut error = denied("Request has expired");
+            if let Some(seconds) = lifetime_seconds {
+                error = error.detail("X-Amz-Expires", seconds.to_string());
+            }
+            let end = UnixMillis(end_seconds.saturating_mul(1000));
+            error.detail("Expires", iso8601(end)).detail("ServerTime", iso8601(now))
+        }
+        SignatureError::UnknownKey => Code::InvalidAccessKeyId.into(),
+        SignatureError::Mismatch => Code::SignatureDoesNotMatch.into(),
+    }
+}
+
+fn malformed(fault: &Malformed, means: Means) -> ApiError {
+    let is_version_2 = means == Means::QueryOfVersion2;
+    let what = match fault {
+        Malformed::Parameter(_) if is_version_2 => {
+            return denied(
+                "Query-string authentication requires the Signature, Expires and AWSAccessKeyId parameters",
+            );
+        }
+        Malformed::Date(text) if is_version_2 => {
+            return denied("Invalid date (should be seconds since epoch)")
+                .detail("Expires", clip(text));
+        }
+        Malformed::MissingDate | Malformed::Date(_) => {
+            return denied("AWS authentication requires a valid Date or x-amz-date header");
+        }
+        Malformed::FieldWithoutValue => "a field has no value.",
+        Malformed::UnknownField => "it has a field that is not known.",
+        Malformed::RepeatedField(_) => "it has a field twice.",
+        Malformed::MissingField(_) => {
+            "the authorization header requires three components: Credential, SignedHeaders, and Signature."
+        }
+        Malformed::Parameter(_) => {
+            "Query-string authentication version 4 requires the X-Amz-Algorithm, X-Amz-Credential, \
+             X-Amz-Signature, X-Amz-Date, X-Amz-SignedHeaders, and X-Amz-Expires parameters."
+        }
+        Malformed::Algorithm
+        | Malformed::LifetimeNotNumber
+        | Malformed::LifetimeTooShort
+        | Malformed::LifetimeTooLong => &fault.to_string(),
+        Malformed::Credential => {
+            "the Credential is mal-formed; expecting \"<YOUR-AKID>/YYYYMMDD/REGION/SERVICE/aws4_request\"."
+        }
+        Malformed::Service(_) => "incorrect service. This endpoint belongs to \"s3\".",
+        Malformed::Terminator => "incorrect terminal. This endpoint uses \"aws4_request\".",
+        Malformed::ScopeDate => "the Credential's date is not the same as X-Amz-Date.",
+        Malformed::SignedHeaders => "the SignedHeaders are mal-formed.",
+    };
+    match means {
+        Means::Header => malformed_header(what),
+        Means::Query | Means::QueryOfVersion2 => {
+            ApiError::with(Code::AuthorizationQueryParametersError, what.to_owned())
+        }
+    }
+}
+
+/// The claim is for another region than `expected`.
+pub(super) fn wrong_region(means: Means, given: &str, expected: &str) -> ApiError {
+    let wrong = format!("the region '{}' is wrong; expecting '{expected}'", clip(given));
+    let error = match means {
+        Means::Header => malformed_header(&wrong),
+        Means::Query | Means::QueryOfVersion2 => ApiError::with(
+            Code::AuthorizationQueryParametersError,
+            format!("Error parsing the X-Amz-Credential parameter; {wrong}"),
+        ),
+    };
+    // A refused HEAD has no document, so clients take the region from this header and sign again.
+    error.header(BUCKET_REGION, expected).detail("Region", expected)
+}
+
+fn malformed_header(what: &str) -> ApiError {
+    let message = format!("The authorization header is malformed; {what}");
+    ApiError::with(Code::AuthorizationHeaderMalformed, message)
+}
+
+fn denied(message: &'static str) -> ApiError {
+    ApiError::with(Code::AccessDenied, message)
+}
+
+fn version_2_refused() -> ApiError {
+    ApiError::with(
+        Code::InvalidRequest,
+        "The authorization mechanism you have provided is not supported. Please use AWS4-HMAC-SHA256.",
+    )
+}

@@ -1,0 +1,179 @@
+//! Builds the canonical request of Version 4, the text whose hash a client signs.
+
+use std::borrow::Cow;
+use std::cmp::Ordering;
+
+use aws_lc_rs::digest::{Digest, SHA256, digest};
+use http::request::Parts;
+use http::{HeaderMap, HeaderValue};
+
+use super::query::percent_decoded;
+use super::{Query, Service, hex};
+
+/// Holds the canonical request of most requests without growing.
+const USUAL_BYTES: usize = 1024;
+
+/// The parts of a request that a signature covers.
+pub(super) struct CanonicalRequest<'a> {
+    pub(super) service: Service,
+    pub(super) head: &'a Parts,
+    pub(super) query: &'a Query,
+    /// For a presigned URL, the headers that it carries as parameters. AWS's SDK 2 for JavaScript signs them both as parameters and as
+    /// headers, and the holder of the URL need not repeat them.
+    pub(super) url_headers: Option<&'a HeaderMap>,
+    /// Unique lower-case names, joined by `;`.
+    pub(super) signed_headers: &'a str,
+    /// The SHA-256 of the body in hexadecimal, or the keyword that replaces it.
+    pub(super) payload: &'a [u8],
+}
+
+/// Where a client of S3 departs from the specification. Each variant signs the same method, key, parameters and headers.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Variant {
+    /// The client signs the path as it sends it, with reserved characters unescaped.
+    raw_path: bool,
+    /// The client does not sort the values of a repeated parameter.
+    unsorted_values: bool,
+}
+
+impl CanonicalRequest<'_> {
+    /// The specified form, then the variants that can differ from it for this request.
+    pub(super) fn variants(&self) -> impl Iterator<Item = Variant> {
+        let all = [(false, false), (true, false), (false, true), (true, true)].into_iter();
+        let all = all.map(|(raw_path, unsorted_values)| Variant { raw_path, unsorted_values });
+        all.filter(|variant| {
+            let is_s3 = self.service == Service::S3;
+            let has_odd_path = || is_s3 && !self.head.uri.path().bytes().all(is_plain_in_path);
+            let has_unsorted_values = || is_s3 && self.parameters(true) != self.parameters(false);
+            (!variant.raw_path || has_odd_path())
+                && (!variant.unsorted_values || has_unsorted_values())
+        })
+    }
+
+    /// The SHA-256 of the canonical request; `None` when a signed header is missing.
+    pub(super) fn hash(&self, variant: Variant) -> Option<Digest> {
+        let mut text = Vec::with_capacity(USUAL_BYTES);
+        text.extend_from_slice(self.head.method.as_str().as_bytes());
+        text.push(b'\n');
+        self.write_path(&mut text, variant);
+        text.push(b'\n');
+        for (at, (name, value)) in self.parameters(variant.unsorted_values).into_iter().enumerate()
+        {
+            text.extend((at > 0).then_some(b'&'));
+            escape(&mut text, name.bytes(), is_unreserved);
+            text.push(b'=');
+            escape(&mut text, value.bytes(), is_unreserved);
+        }
+        text.push(b'\n');
+        for name in self.signed_headers.split(';') {
+            self.write_header(&mut text, name)?;
+        }
+        for part in [b"\n", self.signed_headers.as_bytes(), b"\n", self.payload] {
+            text.extend_from_slice(part);
+        }
+        Some(digest(&SHA256, &text))
+    }
+
+    /// S3 escapes the decoded path and keeps every segment, because `a/../b` is a key. The other services resolve dot segments and escape
+    /// the path as it was sent, so a second time.
+    fn write_path(&self, text: &mut Vec<u8>, variant: Variant) {
+        let path = self.head.uri.path();
+        if self.service != Service::S3 {
+            escape(text, normalized(path).bytes(), is_plain_in_path);
+        } else if variant.raw_path {
+            text.extend_from_slice(path.as_bytes());
+        } else {
+            escape(text, percent_decoded(path, b'+'), is_plain_in_path);
+        }
+    }
+
+    /// The signed parameters in the order of their escaped forms.
+    fn parameters(&self, unsorted_values: bool) -> Vec<(&str, &str)> {
+        let is_signature = |name| self.url_headers.is_some() && name == "X-Amz-Signature";
+        let mut pairs: Vec<_> =
+            self.query.iter().filter(|(name, _)| !is_signature(*name)).collect();
+        pairs.sort_by(|one, other| match escaped_order(one.0, other.0) {
+            Ordering::Equal if !unsorted_values => escaped_order(one.1, other.1),
+            order => order,
+        });
+        pairs
+    }
+
+    fn write_header(&self, text: &mut Vec<u8>, name: &str) -> Option<()> {
+        let mut values = self.head.headers.get_all(name).iter();
+        let first = values.next().or_else(|| self.url_headers?.get(name))?;
+        text.extend_from_slice(name.as_bytes());
+        text.push(b':');
+        self.write_value(text, first);
+        for value in values {
+            text.push(b',');
+            self.write_value(text, value);
+        }
+        text.push(b'\n');
+        Some(())
+    }
+
+    /// Trims a value and folds each run of blanks into one space. Clients of S3 fold all whitespace, other clients only spaces.
+    fn write_value(&self, text: &mut Vec<u8>, value: &HeaderValue) {
+        let bytes = value.as_bytes();
+        if bytes.iter().all(u8::is_ascii_graphic) {
+            return text.extend_from_slice(bytes);
+        }
+        // Some clients, boto3 among them, sign a value in UTF-8 and send it in ISO-8859-1.
+        let value: Cow<'_, str> = match std::str::from_utf8(bytes) {
+            Ok(value) => value.into(),
+            Err(_) => bytes.iter().copied().map(char::from).collect(),
+        };
+        let is_s3 = self.service == Service::S3;
+        let words = value.split(|letter: char| letter == ' ' || (is_s3 && letter.is_whitespace()));
+        for (at, word) in words.filter(|word| !word.is_empty()).enumerate() {
+            text.extend((at > 0).then_some(b' '));
+            text.extend_from_slice(word.as_bytes());
+        }
+    }
+}
+
+fn is_unreserved(byte: u8) -> bool {
+    byte.is_ascii_alphanumeric() || matches!(byte, b'-' | b'_' | b'.' | b'~')
+}
+
+fn is_plain_in_path(byte: u8) -> bool {
+    is_unreserved(byte) || byte == b'/'
+}
+
+/// Writes every byte that is not plain as `%XX`.
+fn escape(text: &mut Vec<u8>, bytes: impl Iterator<Item = u8>, is_plain: impl Fn(u8) -> bool) {
+    for byte in bytes {
+        if is_plain(byte) {
+            text.push(byte);
+        } else {
+            text.push(b'%');
+            text.extend(hex::pair_of(byte).map(|digit| digit.to_ascii_uppercase()));
+        }
+    }
+}
+
+/// Compares two texts as if they were escaped: `%` sorts before every unreserved character.
+fn escaped_order(one: &str, other: &str) -> Ordering {
+    let key = |byte| (is_unreserved(byte), byte);
+    one.bytes().map(key).cmp(other.bytes().map(key))
+}
+
+/// The path without empty and dot segments (RFC 3986, section 5.2.4).
+fn normalized(path: &str) -> Cow<'_, str> {
+    if path.starts_with('/') && !path.contains("/.") && !path.contains("//") {
+        return path.into();
+    }
+    let mut kept = Vec::new();
+    for segment in path.split('/') {
+        match segment {
+            "" | "." => {}
+            ".." => drop(kept.pop()),
+            _ => kept.push(segment),
+        }
+    }
+    if matches!(path.rsplit('/').next(), Some("" | "." | "..")) {
+        kept.push("");
+    }
+    format!("/{}", kept.join("/")).into()
+}

@@ -1,0 +1,55 @@
+//! The timestamps of Version 4: `20150830T123600Z`.
+
+use time::format_description::BorrowedFormatItem;
+use time::macros::format_description;
+use time::{OffsetDateTime, PrimitiveDateTime};
+use types::UnixMillis;
+
+const FORMAT: &[BorrowedFormatItem<'_>] =
+    format_description!("[year][month][day]T[hour][minute][second]Z");
+
+/// Seconds since 1970, for the years 1970 to 9999.
+pub(super) fn parse(text: &str) -> Option<u64> {
+    // The library also accepts a sign before the year.
+    let moment = PrimitiveDateTime::parse(text, FORMAT).ok().filter(|_| text.len() == 16)?;
+    moment.assume_utc().unix_timestamp().try_into().ok()
+}
+
+/// The inverse of [`parse`].
+pub(super) fn format(at: UnixMillis) -> Option<String> {
+    OffsetDateTime::from_unix_timestamp(at.seconds().try_into().ok()?).ok()?.format(FORMAT).ok()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn malformed_timestamps_are_refused() {
+        for text in [
+            "",
+            "20130524T000000",
+            "20130524 000000Z",
+            "20131324T000000Z",
+            "20130229T000000Z",
+            "2013052éT00000Z",
+            "+20130524T000000Z",
+            "19691231T235959Z",
+        ] {
+            assert_eq!(parse(text), None, "{text}");
+        }
+    }
+
+    proptest::proptest! {
+        #[test]
+        fn timestamps_round_trip(seconds in 0u64..253_402_300_800) {
+            let text = format(UnixMillis(seconds * 1000)).expect("a timestamp");
+            proptest::prop_assert_eq!(parse(&text), Some(seconds));
+        }
+
+        #[test]
+        fn no_text_panics(text in ".{0,40}") {
+            let _ = parse(&text);
+        }
+    }
+}

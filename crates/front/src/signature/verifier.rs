@@ -1,0 +1,163 @@
+//! Turns a claim into a principal: looks up the access key once, signs the request again, and compares.
+
+use std::sync::Arc;
+
+use aws_lc_rs::digest::{SHA256, digest};
+use http::HeaderMap;
+use http::request::Parts;
+use tenancy::{AccessKey, Credentials, Principal};
+use types::UnixMillis;
+
+use super::canonical::CanonicalRequest;
+use super::claim::only_header;
+use super::hex::{self, Digits};
+use super::signing_keys::{SigningKey, SigningKeys, is_same};
+use super::{ALGORITHM, ChunkSigner, Claim, Means, Query, Service, SignatureError, version_2};
+
+/// Verifies signatures. Clones share the cache of signing keys.
+#[derive(Clone)]
+pub struct Verifier {
+    credentials: Credentials,
+    signing_keys: Arc<SigningKeys>,
+}
+
+/// The result of a verified signature.
+pub struct Verified {
+    /// Who signed.
+    pub principal: Principal,
+    /// The key and the signature that chunk signatures continue; Version 2 has none.
+    seed: Option<(Arc<SigningKey>, Digits)>,
+}
+
+/// A request whose head names a known access key and whose signature also covers the body.
+pub struct AwaitingBody<'a> {
+    verifier: &'a Verifier,
+    head: &'a Parts,
+    claim: Claim,
+    key: AccessKey,
+}
+
+impl Verifier {
+    /// Verifies against these access keys.
+    pub fn new(credentials: Credentials) -> Self {
+        Self { credentials, signing_keys: Arc::default() }
+    }
+
+    /// Checks the head of a request for a service other than S3, in any region. The caller reads the body only after this succeeds.
+    ///
+    /// # Errors
+    /// The `Authorization` header is missing, malformed, incomplete or out of date, or its key is unknown.
+    pub fn check_head<'a>(
+        &'a self,
+        head: &'a Parts,
+        service: Service,
+        now: UnixMillis,
+    ) -> Result<AwaitingBody<'a>, SignatureError> {
+        let claim = Claim::from_header(&head.headers, service)?;
+        if only_header(&head.headers, "x-amz-security-token")?.is_some() {
+            return Err(SignatureError::SessionToken);
+        }
+        claim.check_time(now)?;
+        claim.check_coverage(&head.headers)?;
+        let key = self.find_key(&claim)?;
+        Ok(AwaitingBody { verifier: self, head, claim, key })
+    }
+
+    /// Verifies a claim of Version 4 for S3, whose time and coverage the caller has checked. The signature covers `x-amz-content-sha256`,
+    /// and the caller must check the body against that. `url_headers` has the headers that a presigned URL carries as parameters.
+    ///
+    /// # Errors
+    /// [`SignatureError::UnknownKey`] or [`SignatureError::Mismatch`].
+    pub fn verify_s3(
+        &self,
+        claim: &Claim,
+        head: &Parts,
+        query: &Query,
+        url_headers: &HeaderMap,
+    ) -> Result<Verified, SignatureError> {
+        let key = self.find_key(claim)?;
+        let (payload, url_headers) = match claim.means() {
+            Means::Header => (only_header(&head.headers, "x-amz-content-sha256")?, None),
+            Means::Query => (Some("UNSIGNED-PAYLOAD"), Some(url_headers)),
+            Means::QueryOfVersion2 => (None, None),
+        };
+        let payload = payload.ok_or(SignatureError::Mismatch)?.as_bytes();
+        let (service, signed_headers) = (claim.service(), claim.signed_headers());
+        let request =
+            CanonicalRequest { service, head, query, url_headers, signed_headers, payload };
+        self.verify(claim, key, &request)
+    }
+
+    /// Verifies a claim of Version 2, whose time the caller has checked. It must sign one of `texts`; see [`version_2::Signed::text`].
+    ///
+    /// # Errors
+    /// [`SignatureError::UnknownKey`] or [`SignatureError::Mismatch`].
+    pub fn verify_version_2(
+        &self,
+        claim: &Claim,
+        texts: &[String],
+    ) -> Result<Verified, SignatureError> {
+        let key = self.find_key(claim)?;
+        if !texts.iter().any(|text| version_2::is_signature(claim.signature(), text, &key.secret)) {
+            return Err(SignatureError::Mismatch);
+        }
+        Ok(Verified { principal: principal_of(key), seed: None })
+    }
+
+    fn find_key(&self, claim: &Claim) -> Result<AccessKey, SignatureError> {
+        self.credentials.find(claim.access_key()).ok_or(SignatureError::UnknownKey)
+    }
+
+    fn verify(
+        &self,
+        claim: &Claim,
+        key: AccessKey,
+        request: &CanonicalRequest<'_>,
+    ) -> Result<Verified, SignatureError> {
+        let cached = self.signing_keys.get(claim.credential(), &key.secret);
+        let is_cached = cached.is_some();
+        let signing_key =
+            cached.unwrap_or_else(|| Arc::new(SigningKey::derive(&key.secret, claim.scope())));
+        let signature = request
+            .variants()
+            .map_while(|variant| request.hash(variant))
+            .map(|hash| signing_key.sign(ALGORITHM, claim.date(), &[hex::digits(hash.as_ref())]))
+            .find(|signature| is_same(signature, claim.signature().as_bytes()))
+            .ok_or(SignatureError::Mismatch)?;
+        if !is_cached {
+            self.signing_keys.insert(claim.credential(), signing_key.clone());
+        }
+        Ok(Verified { principal: principal_of(key), seed: Some((signing_key, signature)) })
+    }
+}
+
+impl Verified {
+    /// The chain that continues the signature of `claim` through a streamed body; `None` for Version 2.
+    pub fn chunk_signer(&self, claim: &Claim) -> Option<ChunkSigner> {
+        let (key, previous) = self.seed.clone()?;
+        Some(ChunkSigner { key, date: claim.date().to_owned(), previous })
+    }
+}
+
+impl AwaitingBody<'_> {
+    /// Verifies the signature over the head and `body`, as it was sent.
+    ///
+    /// # Errors
+    /// [`SignatureError::Mismatch`].
+    pub fn verify(self, body: &[u8]) -> Result<Principal, SignatureError> {
+        let Self { verifier, head, claim, key } = self;
+        let request = CanonicalRequest {
+            service: claim.service(),
+            head,
+            query: &Query::parse(head.uri.query()).map_err(|_| SignatureError::Mismatch)?,
+            url_headers: None,
+            signed_headers: claim.signed_headers(),
+            payload: &hex::digits(digest(&SHA256, body).as_ref()),
+        };
+        Ok(verifier.verify(&claim, key, &request)?.principal)
+    }
+}
+
+fn principal_of(key: AccessKey) -> Principal {
+    Principal { account: key.account, access_key: key.id }
+}
