@@ -1,22 +1,20 @@
 //! ListMultipartUploads.
 
-use objects::{UploadPage, UploadsRequest};
+use objects::UploadsRequest;
 use tenancy::action::ListBucketMultipartUploads;
-use types::{UploadId, limits};
+use types::UploadId;
 
-use super::listing::{Encoding, beyond_every_key, checksum, owner, parse_limit, parse_position};
+use super::listing::{Listing, checksum, owner, parse_position};
 use crate::address::clip;
 use crate::call::Call;
 use crate::dates::iso8601;
 use crate::error::{ApiError, ApiResult};
-use crate::mapping;
 use crate::reply::Reply;
 use crate::xml::Writer;
 
 pub(super) async fn run(call: Call) -> ApiResult<Reply> {
-    let encoding = Encoding::read(&call.query)?;
-    let most = limits::LIST_PAGE_MAX_KEYS;
-    let max = parse_limit(&call.query, "max-uploads", 0, most, most)?;
+    let listing = Listing::read(&call.query, "max-uploads")?;
+    let (encoding, max) = (listing.encoding, listing.max);
     let after_key = parse_position(&call.query, "key-marker")?;
     let after_upload = match &after_key {
         Some(_) => upload_marker(&call)?,
@@ -24,20 +22,15 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
         None => None,
     };
     let request = UploadsRequest {
-        prefix: call.query.get("prefix").unwrap_or_default().to_owned(),
-        delimiter: call.query.nonempty("delimiter").map(str::to_owned),
+        prefix: listing.prefix.clone(),
+        delimiter: listing.delimiter.clone(),
         after_key,
         after_upload,
         max,
     };
     let proof = call.may_bucket::<ListBucketMultipartUploads>().await?;
     let bucket = proof.resource().clone();
-    let page = if max == 0 || beyond_every_key(&request.prefix) {
-        UploadPage::default()
-    } else {
-        let page = call.engine().list_uploads(proof, request.clone()).await;
-        page.map_err(mapping::failure)?
-    };
+    let page = listing.fetch(call.engine().list_uploads(proof, request.clone())).await?;
 
     let mut xml = Writer::new();
     xml.open_root("ListMultipartUploadsResult");

@@ -1,14 +1,107 @@
-//! What listings have in common: limits, encoding, opaque tokens, owners.
+//! What listings have in common: parameters, limits, encoding, opaque tokens, owners.
 
 use base64::Engine as _;
-use objects::{ChecksumAlgorithm, ChecksumKind};
-use types::{AccountId, limits};
+use objects::{ChecksumAlgorithm, ChecksumKind, Failure, ListPage, ListRequest, ListedObject};
+use types::{AccountId, BucketName, limits};
 
 use crate::address::clip;
+use crate::dates::iso8601;
 use crate::error::{ApiError, ApiResult};
 use crate::headers::{checksum_kind_name, checksum_name};
+use crate::mapping;
 use crate::query::{Query, encode_url};
+use crate::reply::Reply;
 use crate::xml::Writer;
+
+/// The parameters that the listings of objects, versions and uploads share.
+pub(super) struct Listing {
+    pub(super) encoding: Encoding,
+    /// Most entries of a page.
+    pub(super) max: usize,
+    pub(super) prefix: String,
+    pub(super) delimiter: Option<String>,
+}
+
+impl Listing {
+    /// `limit` names the parameter that bounds a page.
+    pub(super) fn read(query: &Query, limit: &'static str) -> ApiResult<Self> {
+        let most = limits::LIST_PAGE_MAX_KEYS;
+        Ok(Self {
+            encoding: Encoding::read(query)?,
+            max: parse_limit(query, limit, 0, most, most)?,
+            prefix: query.get("prefix").unwrap_or_default().to_owned(),
+            delimiter: query.nonempty("delimiter").map(str::to_owned),
+        })
+    }
+
+    /// The engine's request for the keys that follow `after`.
+    pub(super) fn request(&self, after: Option<String>) -> ListRequest {
+        let (prefix, delimiter) = (self.prefix.clone(), self.delimiter.clone());
+        ListRequest { prefix, delimiter, after, max: self.max }
+    }
+
+    /// Awaits the engine's page, unless the page can only be empty.
+    pub(super) async fn fetch<P: Default>(
+        &self,
+        page: impl Future<Output = Result<P, Failure>>,
+    ) -> ApiResult<P> {
+        if self.max == 0 || beyond_every_key(&self.prefix) {
+            return Ok(P::default());
+        }
+        page.await.map_err(mapping::failure)
+    }
+
+    /// The reply for a page of objects or versions. `positions` writes where the page begins and ends; `entry` writes one object.
+    pub(super) fn reply(
+        &self,
+        root: &str,
+        bucket: &BucketName,
+        page: &ListPage,
+        positions: impl FnOnce(&mut Writer),
+        entry: impl Fn(&mut Writer, &ListedObject),
+    ) -> Reply {
+        let (mut xml, encoding) = (Writer::new(), self.encoding);
+        xml.open_root(root);
+        xml.text("Name", bucket.as_str());
+        encoding.write(&mut xml, "Prefix", &self.prefix);
+        positions(&mut xml);
+        xml.number("MaxKeys", self.max as u64);
+        encoding.write_optional(&mut xml, "Delimiter", self.delimiter.as_deref());
+        xml.flag("IsTruncated", page.next.is_some());
+        encoding.declare(&mut xml);
+        for object in &page.objects {
+            entry(&mut xml, object);
+        }
+        encoding.prefixes(&mut xml, &page.prefixes);
+        xml.close(root);
+        Reply::xml(xml.finish())
+    }
+
+    /// Writes an object as both versions of ListObjects show it.
+    pub(super) fn contents(
+        &self,
+        xml: &mut Writer,
+        object: &ListedObject,
+        account: Option<AccountId>,
+    ) {
+        xml.open("Contents");
+        self.encoding.write(xml, "Key", &object.key);
+        attributes(xml, object, account);
+        xml.close("Contents");
+    }
+}
+
+/// Writes the elements that follow the key of a listed object or version.
+pub(super) fn attributes(xml: &mut Writer, object: &ListedObject, account: Option<AccountId>) {
+    xml.text("LastModified", &iso8601(object.last_modified));
+    xml.etag(&object.etag);
+    checksum(xml, object.checksum);
+    xml.number("Size", object.len);
+    if let Some(account) = account {
+        owner(xml, "Owner", account);
+    }
+    xml.text("StorageClass", object.class.as_str());
+}
 
 /// A numeric parameter of a listing: `default` when it is not there, `most` when it is more.
 pub(super) fn parse_limit(
@@ -117,7 +210,7 @@ impl Token {
 }
 
 /// Whether a listing with this prefix can hold nothing, because no key is that long.
-pub(super) fn beyond_every_key(prefix: &str) -> bool {
+fn beyond_every_key(prefix: &str) -> bool {
     prefix.len() > limits::OBJECT_KEY_MAX_BYTES
 }
 
