@@ -93,11 +93,8 @@ impl Shared {
         };
         let tenant: Tenant =
             tenant.parse().map_err(|error| Problem::invalid(&format!("{error}")))?;
-        match self.config.gate.is_tenant(&principal, &tenant).await {
-            Ok(()) => Ok(principal),
-            Err(Refusal::Kv(error)) => Err(Failure::from(error).into()),
-            Err(refusal) => Err(Problem::denied(&refusal.to_string())),
-        }
+        self.config.gate.is_tenant(&principal, &tenant).await?;
+        Ok(principal)
     }
 }
 
@@ -107,5 +104,14 @@ impl From<SignatureError> for Problem {
             SignatureError::UnknownKey => "this access key is unknown".to_owned(),
             _ => format!("{error} (or show a token: Authorization: Bearer TOKEN)"),
         })
+    }
+}
+
+impl From<Refusal> for Problem {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::Kv(error) => Failure::from(error).into(),
+            Refusal::AccessDenied | Refusal::NoSuchBucket => Self::denied(&refusal.to_string()),
+        }
     }
 }

@@ -133,10 +133,10 @@ impl Shared {
             let (key, condition) = (basis.key.clone(), basis.condition.clone());
             let engine = &self.config.engine;
             let written = match &document {
-                None => engine.delete_item(self.may(place), key, condition).await,
+                None => engine.delete_item(self.may(place).await?, key, condition).await,
                 Some(document) => {
                     let item = to_item(basis.document(act, document), &basis.keys, key);
-                    engine.put_item(self.may(place), item, condition).await
+                    engine.put_item(self.may(place).await?, item, condition).await
                 }
             };
             match written {
@@ -207,7 +207,8 @@ impl Shared {
         };
         let limit = Some(given.limit()?);
         let selection = Selection { after, limit, ..Selection::default() };
-        let found = self.config.engine.scan(self.may(place), None, &selection, identity).await?;
+        let found =
+            self.config.engine.scan(self.may(place).await?, None, &selection, identity).await?;
         let held = self.memory.reserve(TEXT_FACTOR * (found.bytes + 64 * found.looked_at)).await;
         let held = held.map_err(|busy| Problem::from(BodyError::from(busy)))?;
         let entries = found.items.iter().map(|item| {
@@ -235,7 +236,7 @@ impl Shared {
         for is_first in [true, false] {
             let keys = self.keys(place, is_first).await?;
             let key = key_of(&keys, id)?;
-            match self.config.engine.get_item(self.may(place), &key, true).await {
+            match self.config.engine.get_item(self.may(place).await?, &key, true).await {
                 Ok(item) => return Ok((keys, item)),
                 Err(ReadError::Key(_)) if is_first => {}
                 Err(error) => return Err(error.into()),
@@ -248,8 +249,8 @@ impl Shared {
     async fn keys(&self, place: &Place, as_known: bool) -> Result<Arc<Keys>, Problem> {
         let engine = &self.config.engine;
         let table = match as_known {
-            true => engine.known_table(self.may(place)).await?,
-            false => engine.describe_table(self.may(place)).await?.table,
+            true => engine.known_table(self.may(place).await?).await?,
+            false => engine.describe_table(self.may(place).await?).await?.table,
         };
         Ok(Arc::new(table.definition.keys.clone()))
     }

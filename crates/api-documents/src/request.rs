@@ -1,7 +1,7 @@
 //! Reads the parts of a request: path, query and limits.
 
 use http::HeaderMap;
-use tenancy::Principal;
+use tenancy::{Principal, RequestContext};
 use types::TableName;
 
 use crate::problem::Problem;
@@ -12,14 +12,16 @@ const PAGE_MAX: usize = 1000;
 /// The table that a request names, and its caller.
 pub(crate) struct Place {
     pub(crate) principal: Principal,
+    pub(crate) context: RequestContext,
     pub(crate) table: TableName,
 }
 
-/// A request's query, headers and body.
+/// A request's query, headers, body and circumstances.
 pub(crate) struct Given<'a> {
     pub(crate) query: &'a str,
     pub(crate) headers: &'a HeaderMap,
     pub(crate) body: &'a [u8],
+    pub(crate) context: RequestContext,
 }
 
 impl Given<'_> {

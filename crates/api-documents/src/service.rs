@@ -10,7 +10,7 @@ use futures::future::BoxFuture;
 use http::request::Parts;
 use http::{Method, Request, StatusCode, header};
 use tenancy::action::Action;
-use tenancy::{Authorized, TableRef};
+use tenancy::{Authorized, Refusal, RequestContext, TableRef};
 use tokio::sync::Semaphore;
 
 use crate::caller::Caller;
@@ -84,8 +84,9 @@ impl TablesFace {
             }
             _ => {
                 exchange.mark_checked();
+                let context = exchange.info().context(self.0.config.runtime.clock.now());
                 let (caller, body, held) = self.0.receive(&head, body, exchange).await?;
-                self.route(&head, caller, body, held).await
+                self.route(&head, caller, context, body, held).await
             }
         }
     }
@@ -94,6 +95,7 @@ impl TablesFace {
         &self,
         head: &Parts,
         caller: Caller,
+        context: RequestContext,
         body: Bytes,
         held: Share,
     ) -> Result<Response, Problem> {
@@ -101,7 +103,7 @@ impl TablesFace {
         let segments = head.uri.path().split('/').skip(1).map(decode);
         let segments: Vec<String> = segments.collect::<Result<_, _>>()?;
         let query = head.uri.query().unwrap_or_default();
-        let given = Given { query, headers: &head.headers, body: &body };
+        let given = Given { query, headers: &head.headers, body: &body, context };
         let names: Vec<&str> = segments.iter().map(String::as_str).collect();
         match names.as_slice() {
             ["v1", "tenant"] => face.tenants(&caller, &head.method, None).await,
@@ -112,7 +114,7 @@ impl TablesFace {
                     [] => face.list_tables(&principal, &head.method, &given).await,
                     [table] => face.table(principal, table, &head.method, &given).await,
                     [table, "id", id @ ..] => {
-                        let place = Place { principal, table: table_name(table)? };
+                        let place = Place { principal, context, table: table_name(table)? };
                         let id: Vec<String> = id.iter().map(|&part| part.to_owned()).collect();
                         self.entry(place, id, &head.method, &given, (body.clone(), held)).await
                     }
@@ -159,12 +161,13 @@ impl TablesFace {
             Some(permit) => {
                 let (face, headers) = (self.0.clone(), given.headers.clone());
                 // Report the errors that need no write before answering.
-                face.config.engine.known_table(face.may(&place)).await?;
+                face.config.engine.known_table(face.may(&place).await?).await?;
                 if act != Act::Delete {
                     document::parse(&body).map_err(|error| Problem::invalid(&error.to_string()))?;
                 }
                 tokio::spawn(async move {
-                    let given = Given { query: "", headers: &headers, body: &body };
+                    let context = place.context;
+                    let given = Given { query: "", headers: &headers, body: &body, context };
                     if let Err(problem) = face.write_entry(&place, &id, act, &given).await {
                         let (table, message) = (&place.table, problem.message);
                         tracing::warn!(%table, message, "a write failed after it was answered");
@@ -180,7 +183,10 @@ impl TablesFace {
 
 impl Shared {
     /// That the caller may do `A` to the table.
-    pub(crate) fn may<A: Action<Resource = TableRef>>(&self, place: &Place) -> Authorized<A> {
-        self.config.gate.table(&place.principal, place.table.clone())
+    pub(crate) async fn may<A>(&self, place: &Place) -> Result<Authorized<A>, Refusal>
+    where
+        A: Action<Resource = TableRef>,
+    {
+        self.config.gate.authorize(&place.principal, place.table.clone(), &place.context).await
     }
 }

@@ -36,7 +36,8 @@ impl Shared {
         let after = given.query("after").map(decode).transpose()?;
         let after = after.map(|after| table_name(&after)).transpose()?;
         let limit = given.limit()?;
-        let proof = self.config.gate.own_account(principal);
+        let proof =
+            self.config.gate.authorize(principal, principal.account, &given.context).await?;
         let listed = self.config.engine.list_tables(proof, after.as_ref(), limit).await;
         let (names, has_more) = listed?;
         let rid = |name: &TableName| json!({ "name": name.as_str(), "rid": self.rid(principal.account, name) });
@@ -53,18 +54,18 @@ impl Shared {
         method: &Method,
         given: &Given<'_>,
     ) -> Result<Response, Problem> {
-        let place = Place { principal, table: table_name(table)? };
+        let place = Place { principal, context: given.context, table: table_name(table)? };
         let engine = &self.config.engine;
         let (status, description) = match *method {
             Method::GET => (StatusCode::OK, self.describe(&place, given.query("wait")).await?),
             Method::PUT => {
                 let asked = asked(given.body)?;
                 let made = engine
-                    .create_table(self.may(&place), &asked, Settings::default(), None)
+                    .create_table(self.may(&place).await?, &asked, Settings::default(), None)
                     .await?;
                 (StatusCode::CREATED, made)
             }
-            Method::DELETE => (StatusCode::OK, engine.delete_table(self.may(&place)).await?),
+            Method::DELETE => (StatusCode::OK, engine.delete_table(self.may(&place).await?).await?),
             _ => return Err(wrong_method(method)),
         };
         Ok(reply_json(status, &self.shown(place.principal.account, &description)))
@@ -74,7 +75,7 @@ impl Shared {
         let clock = &self.config.runtime.clock;
         let end = clock.monotonic() + READY_WAIT;
         loop {
-            let description = self.config.engine.describe_table(self.may(place)).await?;
+            let description = self.config.engine.describe_table(self.may(place).await?).await?;
             match wait {
                 None => return Ok(description),
                 Some("ready") if is_ready(&description) || clock.monotonic() >= end => {

@@ -8,14 +8,14 @@ use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use tables::engine::Engine;
 use tenancy::action::Action;
-use tenancy::{Authorized, Principal, TableRef};
+use tenancy::{Authorized, Principal, Refusal, RequestContext, TableRef};
 use types::{AccountId, TableName};
 
 use crate::config::Config;
 use crate::error::{ApiError, ApiResult, Code};
-use crate::names;
 use crate::validation::Breaches;
 use crate::wire::Text;
+use crate::{mapping, names};
 
 /// A verified request.
 pub(crate) struct Call {
@@ -23,6 +23,8 @@ pub(crate) struct Call {
     pub(crate) config: Arc<Config>,
     /// Who signed it.
     pub(crate) principal: Principal,
+    /// Its circumstances, for the gate.
+    pub(crate) context: RequestContext,
     /// What was sent.
     pub(crate) body: Bytes,
     /// The host that it was sent to, as the client says.
@@ -36,13 +38,26 @@ impl Call {
     }
 
     /// That the caller may do `A` to a table.
-    pub(crate) fn may<A: Action<Resource = TableRef>>(&self, table: &TableName) -> Authorized<A> {
-        self.config.gate.table(&self.principal, table.clone())
+    pub(crate) async fn may<A>(&self, table: &TableName) -> ApiResult<Authorized<A>>
+    where
+        A: Action<Resource = TableRef>,
+    {
+        let proof = self.config.gate.authorize(&self.principal, table.clone(), &self.context).await;
+        proof.map_err(|refusal| self.refused::<A>(refusal, &self.arn(table.as_str())))
     }
 
     /// That the caller may do `A` to its account.
-    pub(crate) fn may_account<A: Action<Resource = AccountId>>(&self) -> Authorized<A> {
-        self.config.gate.own_account(&self.principal)
+    pub(crate) async fn may_account<A>(&self) -> ApiResult<Authorized<A>>
+    where
+        A: Action<Resource = AccountId>,
+    {
+        let account = self.principal.account;
+        let proof = self.config.gate.authorize(&self.principal, account, &self.context).await;
+        proof.map_err(|refusal| self.refused::<A>(refusal, &self.arn("*")))
+    }
+
+    fn refused<A: Action>(&self, refusal: Refusal, arn: &str) -> ApiError {
+        mapping::refusal(refusal, &self.principal, A::NAME, arn)
     }
 
     /// The Amazon Resource Name of a table of the caller.

@@ -5,12 +5,26 @@ use tables::throughput::{Access, Throttled};
 use tables::{
     CreateError, DeleteError, Failure, ReadError, TransactError, UpdateTableError, WriteError,
 };
+use tenancy::{Principal, Refusal};
 use types::ErrorKind;
 
 use crate::call::not_found;
 use crate::error::{ApiError, Code, Members};
 use crate::ops::REPLY_MAX_BYTES;
 use crate::wire::Shown;
+
+/// The gate refused `action` on the resource `arn`, or could not decide.
+pub(crate) fn refusal(refusal: Refusal, caller: &Principal, action: &str, arn: &str) -> ApiError {
+    match refusal {
+        Refusal::Kv(error) => failure(error.into()),
+        Refusal::AccessDenied | Refusal::NoSuchBucket => {
+            let user = format!("arn:aws:iam::{}:root", caller.account);
+            let message =
+                format!("User: {user} is not authorized to perform: {action} on resource: {arn}");
+            ApiError::new(Code::AccessDenied, message)
+        }
+    }
+}
 
 /// What can go wrong with everything.
 pub(crate) fn failure(error: Failure) -> ApiError {

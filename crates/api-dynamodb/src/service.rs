@@ -15,6 +15,7 @@ use http::request::Parts;
 use http::{Method, Request, Response, StatusCode};
 use memchr::memchr3_iter;
 use tenancy::Principal;
+use types::UnixMillis;
 
 use crate::call::{Call, with_texts};
 use crate::config::Config;
@@ -104,7 +105,8 @@ impl Service {
         let built = ops::name(operation);
         exchange.set_target(built.map_or_else(|| Cow::Owned(operation.to_owned()), Cow::Borrowed));
         exchange.mark_checked();
-        let (principal, received) = self.authenticate(head, body).await?;
+        let context = exchange.info().context(self.config.runtime.clock.now());
+        let (principal, received) = self.authenticate(head, body, context.time).await?;
         if let Some(built) = built {
             exchange.set_operation(built);
         }
@@ -119,7 +121,7 @@ impl Service {
         drop(arrived);
         let host = head.headers.get(header::HOST).and_then(|host| host.to_str().ok());
         let host = host.map(str::to_owned);
-        let call = Call { config: self.config.clone(), principal, body, host };
+        let call = Call { config: self.config.clone(), principal, context, body, host };
         ops::run(&call, operation).await
     }
 
@@ -128,12 +130,11 @@ impl Service {
         &self,
         head: &Parts,
         body: IncomingBody,
+        now: UnixMillis,
     ) -> ApiResult<(Principal, (Bytes, Share))> {
-        let config = &self.config;
-        let now = config.runtime.clock.now();
         // The body of an unknown key is not read.
         let signed = self.verifier.check_head(head, signature::Service::DYNAMODB, now)?;
-        let limits = &config.limits;
+        let limits = &self.config.limits;
         let received = receive(body, limits.body_max_bytes, limits.body_wait, &self.arriving).await;
         let (body, arrived) = received.map_err(no_body)?;
         Ok((signed.verify(&body)?, (body, arrived)))

@@ -9,7 +9,7 @@ use http::{HeaderMap, header};
 use objects::{BodyError, ChecksumAlgorithm, ChecksumValue};
 use parking_lot::Mutex;
 use tenancy::action::Action;
-use tenancy::{Authorized, BucketRef, ObjectRef, Principal};
+use tenancy::{Authorized, BucketRef, ObjectRef, Principal, RequestContext, Resource};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tracing::Instrument as _;
 use types::{BucketName, ObjectKey, PartNumber, UploadId};
@@ -37,6 +37,8 @@ pub(crate) struct Shared {
     /// Memory for long replies.
     pub(crate) pages: Pages,
 }
+
+const EXPECTED_OWNER: &str = "x-amz-expected-bucket-owner";
 
 /// Most elements of a document: more than 10,000 parts with a checksum each have.
 const ELEMENTS_MAX: usize = 50_000;
@@ -84,8 +86,8 @@ pub(crate) struct Call {
     pub(crate) shared: Arc<Shared>,
     /// Who signed it.
     pub(crate) principal: Principal,
-    /// Its id, client and scheme.
-    pub(crate) info: front::RequestInfo,
+    /// Its client, scheme and time.
+    pub(crate) context: RequestContext,
     /// What it is about.
     pub(crate) target: Target,
     /// Its query.
@@ -106,9 +108,8 @@ impl Call {
         request: Admitted,
         verified: Verified,
         wire: Wire,
-        info: front::RequestInfo,
     ) -> Self {
-        let Admitted { target, query, headers, claim, payload, body_len, .. } = request;
+        let Admitted { target, query, headers, claim, context, payload, body_len, .. } = request;
         let config = &shared.config;
         let idle = Idle::new(config.runtime.clock.clone(), config.limits.body_idle);
         let payload = if body_len.is_some() { payload } else { Payload::Unsigned };
@@ -118,7 +119,7 @@ impl Call {
         Self {
             shared,
             principal: verified.principal,
-            info,
+            context,
             target,
             query,
             headers,
@@ -142,18 +143,21 @@ impl Call {
         self.target.key().ok_or_else(|| Code::InvalidUri.into())
     }
 
+    /// That the caller may do `A` to `resource`. Ignores the expected bucket owner.
+    pub(crate) async fn may<A: Action>(
+        &self,
+        resource: <A::Resource as Resource>::Name,
+    ) -> ApiResult<Authorized<A>> {
+        self.authorize(resource, self.context).await
+    }
+
     /// That the caller may do `A` to the bucket.
     pub(crate) async fn may_bucket<A>(&self) -> ApiResult<Authorized<A>>
     where
         A: Action<Resource = BucketRef>,
     {
-        let expected = expected_owner(&self.headers, "x-amz-expected-bucket-owner")?;
-        let gate = &self.shared.config.gate;
-        let proof = gate
-            .bucket(&self.principal, self.bucket()?, expected)
-            .instrument(authorization())
-            .await;
-        proof.map_err(mapping::refusal)
+        let context = self.expecting(EXPECTED_OWNER)?;
+        self.authorize::<A>(self.bucket()?.clone(), context).await
     }
 
     /// That the caller may do `A` to the object.
@@ -161,28 +165,23 @@ impl Call {
     where
         A: Action<Resource = ObjectRef>,
     {
-        let expected = expected_owner(&self.headers, "x-amz-expected-bucket-owner")?;
-        let gate = &self.shared.config.gate;
-        let key = self.key()?.clone();
-        let proof = gate
-            .object(&self.principal, self.bucket()?, key, expected)
-            .instrument(authorization())
-            .await;
-        proof.map_err(mapping::refusal)
+        let context = self.expecting(EXPECTED_OWNER)?;
+        self.authorize::<A>((self.bucket()?.clone(), self.key()?.clone()), context).await
     }
 
-    /// That the caller may do `A` to each of several objects of the bucket.
-    pub(crate) async fn may_objects<A>(&self, keys: Vec<ObjectKey>) -> ApiResult<Vec<Authorized<A>>>
+    /// For each of several objects of the bucket, that the caller may do `A` to it, or the refusal.
+    pub(crate) async fn may_objects<A>(
+        &self,
+        keys: Vec<ObjectKey>,
+    ) -> ApiResult<Vec<ApiResult<Authorized<A>>>>
     where
         A: Action<Resource = ObjectRef>,
     {
-        let expected = expected_owner(&self.headers, "x-amz-expected-bucket-owner")?;
-        let gate = &self.shared.config.gate;
-        let proofs = gate
-            .objects(&self.principal, self.bucket()?, keys, expected)
-            .instrument(authorization())
-            .await;
-        proofs.map_err(mapping::refusal)
+        let (context, bucket) = (self.expecting(EXPECTED_OWNER)?, self.bucket()?.clone());
+        let answers =
+            self.shared.config.gate.authorize_each(&self.principal, bucket, keys, &context);
+        let answers = answers.instrument(authorization()).await.map_err(mapping::refusal)?;
+        Ok(answers.into_iter().map(|answer| answer.map_err(mapping::refusal)).collect())
     }
 
     /// That the caller may read the source of a copy.
@@ -190,12 +189,22 @@ impl Call {
     where
         A: Action<Resource = ObjectRef>,
     {
-        let (bucket, key) = copy_source::read(&self.headers)?;
-        let expected = expected_owner(&self.headers, "x-amz-source-expected-bucket-owner")?;
-        let gate = &self.shared.config.gate;
-        let proof =
-            gate.object(&self.principal, &bucket, key, expected).instrument(authorization()).await;
-        proof.map_err(mapping::refusal)
+        let source = copy_source::read(&self.headers)?;
+        self.authorize::<A>(source, self.expecting("x-amz-source-expected-bucket-owner")?).await
+    }
+
+    /// The request's context, with the owner that `header` expects.
+    fn expecting(&self, header: &str) -> ApiResult<RequestContext> {
+        Ok(self.context.expecting(expected_owner(&self.headers, header)?))
+    }
+
+    async fn authorize<A: Action>(
+        &self,
+        resource: <A::Resource as Resource>::Name,
+        context: RequestContext,
+    ) -> ApiResult<Authorized<A>> {
+        let proof = self.shared.config.gate.authorize(&self.principal, resource, &context);
+        proof.instrument(authorization()).await.map_err(mapping::refusal)
     }
 
     /// `?uploadId`.

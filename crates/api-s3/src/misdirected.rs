@@ -93,13 +93,14 @@ pub(crate) async fn check_buckets(
     if host.buckets.is_empty() || is_certain {
         return Ok(());
     }
-    let owned = try_join_all(host.buckets.iter().map(|name| owned(config, principal, name)));
+    let owned =
+        try_join_all(host.buckets.iter().map(|name| owned(config, principal, request, name)));
     for bucket in owned.await?.into_iter().flatten() {
         // Links such as `media.example.com/media/a.jpg` are common, and they read no other bucket.
         let repeats_bucket = request.target.bucket() == Some(bucket);
         if request.is_read
             && repeats_bucket
-            && !has_object(config, principal, bucket, &request.target).await?
+            && !has_object(config, principal, bucket, request).await?
         {
             continue;
         }
@@ -132,9 +133,10 @@ fn is_in_path_style(request: &Admitted) -> bool {
 async fn owned<'n>(
     config: &S3Config,
     principal: &Principal,
+    request: &Admitted,
     name: &'n BucketName,
 ) -> ApiResult<Option<&'n BucketName>> {
-    match config.gate.bucket::<ListBucket>(principal, name, None).await {
+    match config.gate.authorize::<ListBucket>(principal, name.clone(), &request.context).await {
         Ok(_) => Ok(Some(name)),
         Err(Refusal::NoSuchBucket | Refusal::AccessDenied) => Ok(None),
         Err(error) => Err(mapping::refusal(error)),
@@ -151,10 +153,11 @@ async fn has_object(
     config: &S3Config,
     principal: &Principal,
     bucket: &BucketName,
-    target: &Target,
+    request: &Admitted,
 ) -> ApiResult<bool> {
-    let Some(key) = path_as_key(target) else { return Ok(false) };
-    let proof = config.gate.object::<GetObject>(principal, bucket, key, None).await;
+    let Some(key) = path_as_key(&request.target) else { return Ok(false) };
+    let object = (bucket.clone(), key);
+    let proof = config.gate.authorize::<GetObject>(principal, object, &request.context).await;
     let proof = proof.map_err(mapping::refusal)?;
     match config.engine.head_object(proof, GetRequest::default()).await {
         Ok(_) => Ok(true),

@@ -100,8 +100,8 @@ impl Service {
             describe(exchange, "HealthCheck", &Target::Service);
             return reply;
         }
-        let now = self.shared.config.runtime.clock.now();
-        let admitted = request_checks::check(parts, now, &self.policy)?;
+        let context = exchange.info().context(self.shared.config.runtime.clock.now());
+        let admitted = request_checks::check(parts, context, &self.policy)?;
         exchange.mark_checked();
         describe(exchange, admitted.operation.name(), &admitted.target);
         let verified = request_checks::verify(&self.verifier, parts, &admitted)?;
@@ -109,7 +109,7 @@ impl Service {
         let wire = body.map_err(|_| Broken).boxed_unsync();
         misdirected::check_buckets(&self.shared.config, &verified.principal, &admitted).await?;
         let operation = admitted.operation;
-        let call = Call::new(self.shared.clone(), admitted, verified, wire, *exchange.info());
+        let call = Call::new(self.shared.clone(), admitted, verified, wire);
         let place = self.shared.pages.place_for(operation).await?;
         let mut reply = match operation.run(call).await {
             Err(error) if error.code() == Code::StorageFull => {

@@ -24,7 +24,7 @@ use runtime::disk::RealDisk;
 use runtime::{Progress, Runtime, Throttle};
 use shards::{Identity, Store, StoreOptions};
 use tenancy::action::Action;
-use tenancy::{Authorized, Gate, ObjectRef, Principal};
+use tenancy::{Authorized, Gate, ObjectRef, Principal, RequestContext};
 use types::{AccessKeyId, AccountId, BucketName, DriveId, NodeId, ObjectKey};
 
 const DRIVES: u64 = 5;
@@ -104,7 +104,10 @@ fn report(what: &str, count: usize, len: usize, began: Instant) {
 impl World {
     async fn on<A: Action<Resource = ObjectRef>>(&self, key: &str) -> Authorized<A> {
         let key = ObjectKey::new(key).expect("a key");
-        self.gate.object(&self.principal, &self.bucket, key, None).await.expect("allowed")
+        self.gate
+            .authorize(&self.principal, (self.bucket.clone(), key), &RequestContext::default())
+            .await
+            .expect("allowed")
     }
 }
 
@@ -153,7 +156,10 @@ async fn open(dir: &Path) -> World {
         access_key: AccessKeyId::new("AKMEASURE").expect("a key id"),
     };
     let (gate, bucket) = (Gate::new(kv), BucketName::new("measure").expect("a name"));
-    let proof = gate.new_bucket(&principal, bucket.clone());
+    let proof = gate
+        .authorize(&principal, bucket.clone(), &RequestContext::default())
+        .await
+        .expect("allowed");
     engine.create_bucket(proof).await.expect("a bucket");
     World { engine, gate, principal, bucket }
 }

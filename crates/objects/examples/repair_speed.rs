@@ -21,7 +21,7 @@ use placement::{Drive, DriveRole, Layout};
 use runtime::disk::RealDisk;
 use runtime::{Progress, Runtime, Throttle, Worker};
 use shards::{Identity, Store, StoreOptions};
-use tenancy::{Gate, Principal};
+use tenancy::{Gate, Principal, RequestContext};
 use types::{AccessKeyId, AccountId, BucketName, DriveId, NodeId, ObjectKey};
 
 const SMALL_BYTES: usize = 64 << 10;
@@ -175,7 +175,11 @@ impl World {
     async fn put(&self, key: &str, len: usize) -> usize {
         let name = BucketName::new("speed").expect("a name");
         let key = ObjectKey::new(key).expect("a key");
-        let proof = self.gate.object(&self.principal, &name, key, None).await.expect("allowed");
+        let proof = self
+            .gate
+            .authorize(&self.principal, (name, key), &RequestContext::default())
+            .await
+            .expect("allowed");
         let piece = Bytes::from(
             (0..128_u32 << 10).map(|i| (i.wrapping_mul(i) >> 7) as u8).collect::<Vec<_>>(),
         );
@@ -197,7 +201,11 @@ impl World {
     async fn get(&self, key: &str) -> usize {
         let name = BucketName::new("speed").expect("a name");
         let key = ObjectKey::new(key).expect("a key");
-        let proof = self.gate.object(&self.principal, &name, key, None).await.expect("allowed");
+        let proof = self
+            .gate
+            .authorize(&self.principal, (name, key), &RequestContext::default())
+            .await
+            .expect("allowed");
         let found = self.engine.get_object(proof, GetRequest::default()).await.expect("an object");
         found.body.fold(0, |sum, piece| async move { sum + piece.expect("bytes").len() }).await
     }
@@ -252,7 +260,14 @@ async fn open(dir: &Path) -> World {
         access_key: AccessKeyId::new("AKSPEED").expect("a key id"),
     };
     let gate = Gate::new(kv);
-    let proof = gate.new_bucket(&principal, BucketName::new("speed").expect("a name"));
+    let proof = gate
+        .authorize(
+            &principal,
+            BucketName::new("speed").expect("a name"),
+            &RequestContext::default(),
+        )
+        .await
+        .expect("allowed");
     engine.create_bucket(proof).await.expect("a bucket");
     World { engine, carrier, gate, principal }
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use objects::*;
 use tenancy::action::Action;
-use tenancy::{Authorized, BucketRef, ObjectRef, Principal, Refusal};
+use tenancy::{Authorized, BucketRef, ObjectRef, Principal, Refusal, RequestContext};
 use types::{AccessKeyId, AccountId, BucketName, ObjectKey, PartNumber};
 
 use crate::checks::whole;
@@ -312,7 +312,10 @@ impl Way {
         let bucket = if key == GUEST { PASSING } else { BUCKET };
         let name = BucketName::new(bucket).expect("a name");
         let key = ObjectKey::new(key).expect("a key");
-        self.gate.object(&self.client.principal, &name, key, None).await.map_err(denied)
+        self.gate
+            .authorize(&self.client.principal, (name, key), &RequestContext::default())
+            .await
+            .map_err(denied)
     }
 
     async fn bucket<A: Action<Resource = BucketRef>>(
@@ -320,13 +323,20 @@ impl Way {
         name: &str,
     ) -> Result<Authorized<A>, No> {
         let name = BucketName::new(name).expect("a name");
-        self.gate.bucket(&self.client.principal, &name, None).await.map_err(denied)
+        self.gate
+            .authorize(&self.client.principal, name, &RequestContext::default())
+            .await
+            .map_err(denied)
     }
 
     /// Makes a bucket, if it is not there.
     async fn create_bucket(&self, name: &str) -> Result<(), No> {
         let name = BucketName::new(name).expect("a name");
-        let proof = self.gate.new_bucket(&self.client.principal, name);
+        let proof = self
+            .gate
+            .authorize(&self.client.principal, name, &RequestContext::default())
+            .await
+            .expect("allowed");
         match self.engine.create_bucket(proof).await {
             Ok(_) | Err(CreateBucketError::OwnedByYou) => Ok(()),
             Err(CreateBucketError::Failure(failure)) => Err(no(failure)),

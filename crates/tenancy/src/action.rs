@@ -4,12 +4,12 @@
 
 use types::AccountId;
 
-use crate::{BucketRef, NewBucket, ObjectRef, TableRef};
+use crate::{BucketRef, NewBucket, ObjectRef, Resource, TableRef};
 
 /// Something that a principal can ask to do.
 pub trait Action: Send + Sync + 'static {
     /// What it is done to.
-    type Resource: Send + Sync + std::fmt::Debug;
+    type Resource: Resource;
     /// Its name in policies and audit records.
     const NAME: &'static str;
 }

@@ -1,13 +1,14 @@
-//! The gate: the only maker of proofs.
+//! The gate finds a resource, asks [`decide`], and makes the proof. Nothing else makes proofs.
 
 use std::sync::Arc;
 
 use kv::{Kv, KvError};
-use types::{AccountId, BucketName, ErrorKind, ObjectKey, TableName};
+use types::{AccountId, BucketName, ErrorKind, ObjectKey};
 
 use crate::account::{self, Tenant};
-use crate::action::{Action, CreateBucket};
-use crate::{Authorized, BucketRef, NewBucket, ObjectRef, Principal, TableRef, directory};
+use crate::action::Action;
+use crate::decision::{AccessRequest, Decision, ResourceName, decide};
+use crate::{Authorized, BucketRef, ObjectRef, Principal, RequestContext, Resource};
 
 /// Why the gate said no.
 #[derive(Debug, thiserror::Error)]
@@ -34,7 +35,7 @@ impl Refusal {
     }
 }
 
-/// Decides, and proves that it has.
+/// Authorizes every action on an account, a bucket, an object or a table.
 #[derive(Clone)]
 pub struct Gate {
     kv: Arc<dyn Kv>,
@@ -46,12 +47,36 @@ impl Gate {
         Self { kv }
     }
 
-    /// For what a principal does to its own account.
-    pub fn own_account<A>(&self, principal: &Principal) -> Authorized<A>
-    where
-        A: Action<Resource = AccountId>,
-    {
-        Authorized::new(principal.clone(), principal.account)
+    /// Finds the resource and decides whether `caller` may perform `A` on it. The action's [`Resource`] says what names one: an account's
+    /// id, a bucket's name, a bucket's name with a key, or a table's name.
+    ///
+    /// # Errors
+    /// [`Refusal`].
+    pub async fn authorize<A: Action>(
+        &self,
+        caller: &Principal,
+        resource: <A::Resource as Resource>::Name,
+        context: &RequestContext,
+    ) -> Result<Authorized<A>, Refusal> {
+        let resource = A::Resource::resolve(self.kv.as_ref(), caller, resource).await?;
+        prove(caller, resource, context)
+    }
+
+    /// Looks the bucket up once and gives one answer for each key, in order.
+    ///
+    /// # Errors
+    /// The bucket is missing or cannot be looked up, or the caller may perform `A` on none of its objects.
+    pub async fn authorize_each<A: Action<Resource = ObjectRef>>(
+        &self,
+        caller: &Principal,
+        bucket: BucketName,
+        keys: impl IntoIterator<Item = ObjectKey>,
+        context: &RequestContext,
+    ) -> Result<Vec<Result<Authorized<A>, Refusal>>, Refusal> {
+        let bucket = BucketRef::resolve(self.kv.as_ref(), caller, bucket).await?;
+        check::<A>(caller, (bucket.owner, ResourceName::SomeObject(&bucket.name)), context)?;
+        let answer = |key| prove(caller, ObjectRef { bucket: bucket.clone(), key }, context);
+        Ok(keys.into_iter().map(answer).collect())
     }
 
     /// Whether a principal acts for this tenant.
@@ -65,85 +90,24 @@ impl Gate {
         };
         if account == Some(principal.account) { Ok(()) } else { Err(Refusal::AccessDenied) }
     }
+}
 
-    /// For making a bucket, which the principal's account will own.
-    pub fn new_bucket(&self, principal: &Principal, name: BucketName) -> Authorized<CreateBucket> {
-        Authorized::new(principal.clone(), NewBucket { name, owner: principal.account })
-    }
+fn prove<A: Action>(
+    caller: &Principal,
+    resource: A::Resource,
+    context: &RequestContext,
+) -> Result<Authorized<A>, Refusal> {
+    check::<A>(caller, resource.describe(), context)?;
+    Ok(Authorized::new(caller.clone(), resource))
+}
 
-    /// For what is done to a table of the principal's account: others cannot be named.
-    pub fn table<A>(&self, principal: &Principal, name: TableName) -> Authorized<A>
-    where
-        A: Action<Resource = TableRef>,
-    {
-        Authorized::new(principal.clone(), TableRef { owner: principal.account, name })
-    }
-
-    /// For what is done to a bucket. `expected_owner` is the caller's own condition
-    /// (`x-amz-expected-bucket-owner`): any other owner is a denial.
-    pub async fn bucket<A>(
-        &self,
-        principal: &Principal,
-        name: &BucketName,
-        expected_owner: Option<AccountId>,
-    ) -> Result<Authorized<A>, Refusal>
-    where
-        A: Action<Resource = BucketRef>,
-    {
-        let bucket = self.find(principal, name, expected_owner).await?;
-        Ok(Authorized::new(principal.clone(), bucket))
-    }
-
-    /// For what is done to one object.
-    pub async fn object<A>(
-        &self,
-        principal: &Principal,
-        name: &BucketName,
-        key: ObjectKey,
-        expected_owner: Option<AccountId>,
-    ) -> Result<Authorized<A>, Refusal>
-    where
-        A: Action<Resource = ObjectRef>,
-    {
-        let bucket = self.find(principal, name, expected_owner).await?;
-        Ok(Authorized::new(principal.clone(), ObjectRef { bucket, key }))
-    }
-
-    /// For what is done to several objects of one bucket: one look-up, one proof a key, in order.
-    pub async fn objects<A>(
-        &self,
-        principal: &Principal,
-        name: &BucketName,
-        keys: impl IntoIterator<Item = ObjectKey>,
-        expected_owner: Option<AccountId>,
-    ) -> Result<Vec<Authorized<A>>, Refusal>
-    where
-        A: Action<Resource = ObjectRef>,
-    {
-        let bucket = self.find(principal, name, expected_owner).await?;
-        let resource = |key| ObjectRef { bucket: bucket.clone(), key };
-        Ok(keys.into_iter().map(|k| Authorized::new(principal.clone(), resource(k))).collect())
-    }
-
-    /// The one decision: an account may do everything to its own buckets and nothing to others'.
-    async fn find(
-        &self,
-        principal: &Principal,
-        name: &BucketName,
-        expected_owner: Option<AccountId>,
-    ) -> Result<BucketRef, Refusal> {
-        let found = directory::find(self.kv.as_ref(), name).await?;
-        let (entry, directory_revision) = found.ok_or(Refusal::NoSuchBucket)?;
-        let expected = expected_owner.is_none_or(|owner| owner == entry.owner);
-        if entry.owner != principal.account || !expected {
-            return Err(Refusal::AccessDenied);
-        }
-        Ok(BucketRef {
-            name: name.clone(),
-            id: entry.id,
-            owner: entry.owner,
-            created_at: entry.created_at_ms,
-            directory_revision,
-        })
+fn check<A: Action>(
+    caller: &Principal,
+    (owner, resource): (AccountId, ResourceName<'_>),
+    context: &RequestContext,
+) -> Result<(), Refusal> {
+    match decide(&AccessRequest { caller, action: A::NAME, owner, resource, context }) {
+        Decision::Allow => Ok(()),
+        Decision::Deny => Err(Refusal::AccessDenied),
     }
 }

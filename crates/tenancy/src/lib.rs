@@ -9,10 +9,12 @@ pub mod account;
 pub mod action;
 mod context;
 mod credentials;
+pub mod decision;
 pub mod directory;
 mod gate;
 mod keychain;
 mod proof;
+mod resource;
 
 use kv::{InvalidKey, Key, KvError};
 
@@ -21,6 +23,7 @@ pub use credentials::{AccessKey, Credentials, MadeKey, Principal, Secret};
 pub use gate::{Gate, Refusal};
 pub use keychain::{Keychain, Recorded, Rotation, RotationError, Sealer, SeenKeys, Stage};
 pub use proof::{Authorized, BucketRef, NewBucket, ObjectRef, TableRef};
+pub use resource::Resource;
 
 /// The key of a control record.
 fn control(path: &str) -> Result<Key, KvError> {

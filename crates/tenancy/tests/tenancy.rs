@@ -9,10 +9,13 @@ use kv::{Batch, Key, Kv, KvError, Outcome};
 use runtime::Runtime;
 use tempfile::TempDir;
 use tenancy::action::{
-    CreateBucket, DeleteBucket, DeleteObject, GetObject, ListAllMyBuckets, ListBucket, PutObject,
+    CreateBucket, DeleteBucket, DeleteObject, GetItem, GetObject, ListAllMyBuckets, ListBucket,
+    PutObject,
 };
 use tenancy::directory::{self, BucketEntry};
-use tenancy::{AccessKey, Authorized, Credentials, Gate, Principal, Refusal, Secret, account};
+use tenancy::{
+    AccessKey, Authorized, Credentials, Gate, Principal, Refusal, RequestContext, Secret, account,
+};
 use types::{
     AccessKeyId, AccountId, BatchId, BucketId, BucketName, ErrorKind, ObjectKey, SessionId,
     UnixMillis,
@@ -166,17 +169,19 @@ async fn an_account_does_everything_to_its_own_and_nothing_to_others() {
     let world = World::new().await;
     world.claim("mine", 1, 1).await;
     let (mine, owner, other) = (name("mine"), principal(1), principal(2));
+    let (gate, plain) = (&world.gate, &RequestContext::default());
+    let expecting = |number| plain.expecting(Some(account_id(number)));
     let key = || ObjectKey::new("a/../b").expect("a key");
 
     let proof: Authorized<ListBucket> =
-        world.gate.bucket(&owner, &mine, None).await.expect("allowed");
+        gate.authorize(&owner, mine.clone(), plain).await.expect("allowed");
     let bucket = proof.resource();
     assert_eq!((bucket.id, bucket.owner), (BucketId::new(1), account_id(1)));
     assert_eq!((&bucket.name, bucket.created_at), (&mine, UnixMillis(5)));
     assert_eq!(bucket.token(), types::Token::of(&1_u64.to_be_bytes()));
     assert_eq!(proof.principal(), &owner);
     let proof: Authorized<GetObject> =
-        world.gate.object(&owner, &mine, key(), Some(account_id(1))).await.expect("allowed");
+        gate.authorize(&owner, (mine.clone(), key()), &expecting(1)).await.expect("allowed");
     assert_eq!(proof.into_resource().key, key(), "never cleaned, never normalised");
 
     let denied = |result: Result<(), Refusal>| {
@@ -184,14 +189,16 @@ async fn an_account_does_everything_to_its_own_and_nothing_to_others() {
         assert!(matches!(refusal, Refusal::AccessDenied), "{refusal}");
         assert_eq!(refusal.kind(), ErrorKind::Denied);
     };
-    denied(world.gate.bucket::<ListBucket>(&other, &mine, None).await.map(drop));
-    denied(world.gate.bucket::<DeleteBucket>(&other, &mine, Some(account_id(1))).await.map(drop));
-    denied(world.gate.object::<PutObject>(&other, &mine, key(), None).await.map(drop));
-    denied(world.gate.objects::<DeleteObject>(&other, &mine, [key()], None).await.map(drop));
+    denied(gate.authorize::<ListBucket>(&other, mine.clone(), plain).await.map(drop));
+    denied(gate.authorize::<DeleteBucket>(&other, mine.clone(), &expecting(1)).await.map(drop));
+    denied(gate.authorize::<PutObject>(&other, (mine.clone(), key()), plain).await.map(drop));
+    denied(
+        gate.authorize_each::<DeleteObject>(&other, mine.clone(), [key()], plain).await.map(drop),
+    );
     // The caller's own condition: another owner than it expects.
-    denied(world.gate.bucket::<ListBucket>(&owner, &mine, Some(account_id(2))).await.map(drop));
+    denied(gate.authorize::<ListBucket>(&owner, mine.clone(), &expecting(2)).await.map(drop));
 
-    let missing = world.gate.bucket::<ListBucket>(&owner, &name("missing"), None).await;
+    let missing = gate.authorize::<ListBucket>(&owner, name("missing"), plain).await;
     let missing = missing.map(drop).expect_err("no bucket");
     assert_eq!(
         (missing.kind(), matches!(missing, Refusal::NoSuchBucket)),
@@ -199,15 +206,35 @@ async fn an_account_does_everything_to_its_own_and_nothing_to_others() {
     );
 
     let keys = ["a", "b", "a"].map(|k| ObjectKey::new(k).expect("a key"));
+    let answers = gate.authorize_each(&owner, mine.clone(), keys.clone(), plain).await;
     let proofs: Vec<Authorized<DeleteObject>> =
-        world.gate.objects(&owner, &mine, keys.clone(), None).await.expect("allowed");
+        answers.expect("allowed").into_iter().map(|answer| answer.expect("allowed")).collect();
     assert!(proofs.iter().map(|p| &p.resource().key).eq(&keys));
     assert!(proofs.iter().all(|p| p.resource().bucket.id == BucketId::new(1)));
 
-    let own: Authorized<ListAllMyBuckets> = world.gate.own_account(&other);
+    let own: Authorized<ListAllMyBuckets> =
+        gate.authorize(&other, other.account, plain).await.expect("allowed");
     assert_eq!(*own.resource(), account_id(2));
-    let new: Authorized<CreateBucket> = world.gate.new_bucket(&other, name("new"));
+    let new: Authorized<CreateBucket> =
+        gate.authorize(&other, name("new"), plain).await.expect("allowed");
     assert_eq!(new.into_resource().owner, account_id(2));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_gate_can_refuse_every_kind_of_resource() {
+    let (world, caller) = (World::new().await, &principal(1));
+    let (gate, table) = (&world.gate, types::TableName::new("music").expect("a name"));
+    let plain = &RequestContext::default();
+    let proof = gate.authorize::<GetItem>(caller, table.clone(), plain).await.expect("allowed");
+    assert_eq!((proof.resource().owner, &proof.resource().name), (account_id(1), &table));
+    let foreign = &plain.expecting(Some(account_id(2)));
+    for answer in [
+        gate.authorize::<ListAllMyBuckets>(caller, account_id(2), plain).await.map(drop),
+        gate.authorize::<CreateBucket>(caller, name("new"), foreign).await.map(drop),
+        gate.authorize::<GetItem>(caller, table, foreign).await.map(drop),
+    ] {
+        assert!(matches!(answer, Err(Refusal::AccessDenied)), "{answer:?}");
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -221,13 +248,19 @@ async fn the_gate_denies_what_it_cannot_read() {
         )
         .await;
     for bucket in ["broken", "newer"] {
-        let refusal = world.gate.bucket::<ListBucket>(&principal(1), &name(bucket), None).await;
+        let refusal = world
+            .gate
+            .authorize::<ListBucket>(&principal(1), name(bucket), &RequestContext::default())
+            .await;
         let refusal = refusal.map(drop).expect_err("not readable");
         assert!(matches!(refusal, Refusal::Kv(KvError::Corrupt(_))), "{refusal}");
         assert_eq!(refusal.kind(), ErrorKind::Corrupt);
     }
     world.kv.close(std::time::Duration::from_secs(5)).await.expect("closed");
-    let refusal = world.gate.bucket::<ListBucket>(&principal(1), &name("mine"), None).await;
+    let refusal = world
+        .gate
+        .authorize::<ListBucket>(&principal(1), name("mine"), &RequestContext::default())
+        .await;
     assert_eq!(refusal.map(drop).expect_err("closed").kind(), ErrorKind::Unavailable);
 }
 

@@ -79,7 +79,7 @@ pub(super) async fn global_table(_: &Call, request: Request) -> ApiResult<Vec<u8
 
 /// Checks that the table, and the index if one is given, exist.
 async fn check(call: &Call, table: &TableName, index: Option<&str>) -> ApiResult<()> {
-    let found = call.engine().describe_table(call.may(table)).await;
+    let found = call.engine().describe_table(call.may(table).await?).await;
     let found = found.map_err(mapping::of_table(table))?;
     let mut indexes = found.table.definition.indexes();
     match index {

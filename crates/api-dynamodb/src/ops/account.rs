@@ -37,7 +37,7 @@ pub(super) async fn endpoints(call: &Call, _: IgnoredAny) -> ApiResult<Vec<u8>> 
 /// There are none, and none can be switched on: `UpdateContinuousBackups` is not built.
 pub(super) async fn continuous_backups(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
     let name = call.table_itself(request.table_name.as_deref())?;
-    let table = call.engine().describe_table(call.may(&name)).await;
+    let table = call.engine().describe_table(call.may(&name).await?).await;
     table.map_err(|failure| match failure {
         tables::Failure::NoTable => {
             ApiError::new(Code::NoTable, format!("Table not found: {name}"))

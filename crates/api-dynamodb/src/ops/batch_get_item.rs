@@ -9,6 +9,7 @@ use tables::capacity::{Capacity, read as taken_by_read};
 use tables::expression::Projection;
 use tables::value::{Item, item_size};
 use tables::{Failure, ReadError};
+use tenancy::action::BatchGetItem;
 use types::TableName;
 
 use super::REPLY_MAX_BYTES;
@@ -116,10 +117,14 @@ pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
     )?;
     let parts = asked.into_iter().map(|(given, asked)| Part::new(call, given, asked));
     let mut parts = parts.collect::<ApiResult<Vec<_>>>()?;
+    // One refused table fails the request, also if the reply would be full before its turn.
+    for part in &parts {
+        call.may::<BatchGetItem>(&part.table).await?;
+    }
     let (mut bytes, mut consumed_capacity) = (0, Vec::new());
     let mut throttled = None;
     for part in &mut parts {
-        let (taken, ended) = part.read(call, &mut bytes).await;
+        let (taken, ended) = part.read(call, &mut bytes).await?;
         match ended {
             Ok(()) => {}
             Err(ReadError::Failure(error @ Failure::Throttled(_))) => throttled = Some(error),
@@ -179,15 +184,20 @@ impl Part {
     }
 
     /// Reads until the reply has `bytes` enough. Gives what that took, also when it ended early.
-    async fn read(&mut self, call: &Call, bytes: &mut usize) -> (u64, Result<(), ReadError>) {
+    async fn read(
+        &mut self,
+        call: &Call,
+        bytes: &mut usize,
+    ) -> ApiResult<(u64, Result<(), ReadError>)> {
         let (mut taken, is_consistent) = (0, self.asked.consistent_read.unwrap_or_default());
         while self.read < self.keys.len() && *bytes < REPLY_MAX_BYTES {
             let rest = self.keys.get(self.read..).unwrap_or_default();
             let enough = AT_ONCE_BYTES.min(REPLY_MAX_BYTES - *bytes);
-            let found = call.engine().get_items(call.may(&self.table), rest, enough, is_consistent);
+            let proof = call.may(&self.table).await?;
+            let found = call.engine().get_items(proof, rest, enough, is_consistent);
             let found = match found.await {
                 Ok(found) => found,
-                Err(error) => return (taken, Err(error)),
+                Err(error) => return Ok((taken, Err(error))),
             };
             for item in found {
                 if *bytes >= REPLY_MAX_BYTES {
@@ -206,7 +216,7 @@ impl Part {
                 self.found.extend(told);
             }
         }
-        (taken, Ok(()))
+        Ok((taken, Ok(())))
     }
 
     /// What was not read, because the reply is long enough, or the table has no throughput left; `None` when all was.

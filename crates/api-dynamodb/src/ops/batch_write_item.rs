@@ -77,8 +77,11 @@ pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
             writes.push(write.read()?);
         }
     }
-    let ready = tables.iter().zip(&writes).map(|((_, table), one)| (call.may(table), one.clone()));
-    let done = call.engine().write_items(ready.collect()).await.map_err(refused)?;
+    let mut ready = Vec::with_capacity(writes.len());
+    for ((_, table), write) in tables.iter().zip(&writes) {
+        ready.push((call.may(table).await?, write.clone()));
+    }
+    let done = call.engine().write_items(ready).await.map_err(refused)?;
     let (mut written, mut unwritten) = (BTreeMap::<_, Vec<Written>>::new(), BTreeMap::new());
     let mut failure = None;
     for (((given, table), write), done) in tables.iter().zip(&writes).zip(done) {

@@ -36,9 +36,9 @@ pub(super) async fn metrics(call: &Call, table: &TableName, written: &Written) -
     let partition = partition.map(|key| &key.name)?;
     let item = written.new.as_deref().or(written.old.as_deref())?;
     let value = item.get(partition)?;
-    let bytes = call.engine().collection_bytes(call.may(table), item).await;
-    // The write is done: nobody may hear that it failed.
-    let Ok(Some(bytes)) = bytes else { return None };
+    // The write has succeeded, so a refusal or a failure here only omits the metrics.
+    let proof = call.may(table).await.ok()?;
+    let bytes = call.engine().collection_bytes(proof, item).await.ok()??;
     let least = bytes / GIB;
     Some(Metrics {
         item_collection_key: json!({ partition: Shown(value) }),

@@ -125,7 +125,7 @@ pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
         tags: read_tags(request.tags.unwrap_or_default())?,
         ..Settings::default()
     };
-    let made = call.engine().create_table(call.may(&name), &asked, settings, stream).await;
+    let made = call.engine().create_table(call.may(&name).await?, &asked, settings, stream).await;
     let made = made.map_err(mapping::create)?;
     write(&json!({ "TableDescription": describe(call, &made, "ACTIVE") }))
 }

@@ -11,6 +11,7 @@ use crate::wire::describe;
 
 pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
     let name = call.table_itself(request.table_name.as_deref())?;
-    let gone = call.engine().delete_table(call.may(&name)).await.map_err(mapping::delete(&name))?;
+    let gone =
+        call.engine().delete_table(call.may(&name).await?).await.map_err(mapping::delete(&name))?;
     write(&json!({ "TableDescription": describe(call, &gone, "DELETING") }))
 }

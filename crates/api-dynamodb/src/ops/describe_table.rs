@@ -18,7 +18,7 @@ pub(super) struct Request {
 
 pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
     let name = call.table_itself(request.table_name.as_deref())?;
-    let table = call.engine().describe_table(call.may(&name)).await;
+    let table = call.engine().describe_table(call.may(&name).await?).await;
     let table = table.map_err(mapping::of_table(&name))?;
     write(&json!({ "Table": describe(call, &table, "ACTIVE") }))
 }

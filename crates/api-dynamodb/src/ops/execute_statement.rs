@@ -152,18 +152,18 @@ async fn execute(call: &Call, asked: Asked, page: Option<Page>) -> ApiResult<Don
         }
         Statement::Insert { table, item } => {
             let table = call.table(Some(&table))?;
-            let written = engine.insert(call.may(&table), item).await.map_err(refused)?;
+            let written = engine.insert(call.may(&table).await?, item).await.map_err(refused)?;
             Ok(done(table, Some(written), None, &[]))
         }
         Statement::Update { table, update, condition, returning } => {
             let table = call.table(Some(&table))?;
             let paths = paths(&update);
-            let written = engine.update_where(call.may(&table), condition, update).await;
+            let written = engine.update_where(call.may(&table).await?, condition, update).await;
             Ok(done(table, Some(written.map_err(refused)?), returning, &paths))
         }
         Statement::Delete { table, condition, returning } => {
             let table = call.table(Some(&table))?;
-            let written = engine.delete_where(call.may(&table), condition).await;
+            let written = engine.delete_where(call.may(&table).await?, condition).await;
             Ok(done(table, written.map_err(refused)?, returning, &[]))
         }
     }
@@ -174,7 +174,7 @@ async fn select(call: &Call, select: &Select, page: Page, is_consistent: bool) -
     let after = page.token.as_deref().map(|token| read_token(select, token)).transpose()?;
     let selection = Selection { limit: page.limit, after, is_consistent, ..Selection::default() };
     let shown = |item| text(&told(select, item));
-    let found = call.engine().select(call.may(&table), select, selection, shown).await;
+    let found = call.engine().select(call.may(&table).await?, select, selection, shown).await;
     let found = found.map_err(mapping::select)?;
     let token = found.last.as_ref().map(|last| token(select, last)).transpose()?;
     Ok(Done { table, items: found.items, last: found.last, token, taken: found.taken })
@@ -182,7 +182,7 @@ async fn select(call: &Call, select: &Select, page: Page, is_consistent: bool) -
 
 async fn select_one(call: &Call, select: &Select, is_consistent: bool) -> ApiResult<Done> {
     let table = call.table(Some(&select.table))?;
-    let found = call.engine().select_one(call.may(&table), select, is_consistent).await;
+    let found = call.engine().select_one(call.may(&table).await?, select, is_consistent).await;
     let found = found.map_err(mapping::select)?;
     let taken = taken_by_read(found.as_ref().map_or(0, item_size), is_consistent);
     let taken = Capacity { table: taken, ..Capacity::default() };

@@ -120,7 +120,7 @@ async fn read_all(call: &Call, selects: &[Select]) -> ApiResult<Done> {
     let (mut tables, mut asked) = (Vec::new(), Vec::new());
     for select in selects {
         let table = call.table(Some(&select.table))?;
-        asked.push((call.may(&table), select.condition.clone()));
+        asked.push((call.may(&table).await?, select.condition.clone()));
         tables.push(table);
     }
     let found = call.engine().transact_select(asked).await;
@@ -146,7 +146,7 @@ async fn write_all(
     let (mut tables, mut writes) = (Vec::new(), Vec::new());
     for statement in statements {
         let table = call.table(Some(statement.table()))?;
-        writes.push(read_write(call, &table, statement));
+        writes.push(read_write(call, &table, statement).await?);
         tables.push(table);
     }
     let identity = token.map(|_| identity(&call.body, "TransactStatements")).transpose()?;
@@ -168,21 +168,23 @@ async fn write_all(
     Ok(Done { items: Vec::new(), taken: taken.collect(), access: Access::Write })
 }
 
-fn read_write(
+async fn read_write(
     call: &Call,
     table: &TableName,
     statement: Statement,
-) -> (TransactWrite, Option<Condition>) {
-    match statement {
-        Statement::Insert { item, .. } => (TransactWrite::Insert(call.may(table), item), None),
+) -> ApiResult<(TransactWrite, Option<Condition>)> {
+    Ok(match statement {
+        Statement::Insert { item, .. } => {
+            (TransactWrite::Insert(call.may(table).await?, item), None)
+        }
         Statement::Update { update, condition, .. } => {
-            (TransactWrite::UpdateWhere(call.may(table), update), Some(condition))
+            (TransactWrite::UpdateWhere(call.may(table).await?, update), Some(condition))
         }
         Statement::Delete { condition, .. } => {
-            (TransactWrite::DeleteWhere(call.may(table)), Some(condition))
+            (TransactWrite::DeleteWhere(call.may(table).await?), Some(condition))
         }
         Statement::Exists(select) | Statement::Select(select) => {
-            (TransactWrite::CheckWhere(call.may(table)), select.condition)
+            (TransactWrite::CheckWhere(call.may(table).await?), select.condition)
         }
-    }
+    })
 }

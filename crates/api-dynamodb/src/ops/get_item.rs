@@ -48,7 +48,7 @@ pub(super) struct Checked {
 
 pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
     let mut checked = request.check(call)?;
-    let (proof, key) = (call.may(&checked.table), std::mem::take(&mut checked.key));
+    let (proof, key) = (call.may(&checked.table).await?, std::mem::take(&mut checked.key));
     let found = call.engine().get_item(proof, &key, checked.is_consistent).await;
     let found = found.map_err(mapping::read)?;
     let taken = || {

@@ -70,7 +70,7 @@ pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
     breaches.finish()?;
     let now = call.config.runtime.clock.now();
     let Iterator { table, stream, at } = Iterator::read(request.shard_iterator.as_deref(), now)?;
-    let found = call.engine().read_stream(call.may(&table), stream, at, max).await;
+    let found = call.engine().read_stream(call.may(&table).await?, stream, at, max).await;
     let found = found.map_err(refused)?;
     let (view, region) = (view_name(found.view), call.config.region.as_str());
     let records = found.changes.iter().map(|(at, change)| record(*at, change, view, region));

@@ -86,7 +86,7 @@ pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
     let now = call.config.runtime.clock.now();
     request.check(start, now)?;
     let named = Named::read(call, request.stream_arn.as_deref())?;
-    let table = call.engine().table_of_stream(call.may(&named.table)).await;
+    let table = call.engine().table_of_stream(call.may(&named.table).await?).await;
     let table = table.map_err(mapping::failure)?;
     let stream = named.find(&table)?;
     if request.shard_id.as_ref().is_none_or(|given| *given != shard(stream)) {
@@ -97,13 +97,13 @@ pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
     let at = match start {
         Start::Oldest => Position::default(),
         Start::Latest => {
-            let end = call.engine().end_of_stream(call.may(&named.table)).await;
+            let end = call.engine().end_of_stream(call.may(&named.table).await?).await;
             end.map_err(mapping::failure)?
         }
         Start::Since => {
             let time = request.time().unwrap_or_default();
             let since =
-                call.engine().stream_position_at(call.may(&named.table), stream, time).await;
+                call.engine().stream_position_at(call.may(&named.table).await?, stream, time).await;
             since.map_err(refused)?
         }
         Start::At | Start::After => {
@@ -129,7 +129,7 @@ async fn resumed(
         return Ok(at);
     }
     let can_resume =
-        call.engine().can_resume_stream(call.may(&named.table), stream, at, has_read).await;
+        call.engine().can_resume_stream(call.may(&named.table).await?, stream, at, has_read).await;
     match can_resume.map_err(refused)? {
         true if has_read => Ok(at.next()),
         true => Ok(at),

@@ -35,14 +35,14 @@ pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
     let (tables, has_more) = match &request.table_name {
         Some(given) => {
             let name = call.table(Some(given))?;
-            let table = call.engine().table_of_stream(call.may(&name)).await;
+            let table = call.engine().table_of_stream(call.may(&name).await?).await;
             let table = table.map_err(mapping::of_table(&name))?;
             (vec![(name, table.settings.streams.clone())], false)
         }
         None => {
             // A table has few streams, and they are told together: so a page ends with one of its tables.
             let after = after.as_ref().map(|after| &after.table);
-            let listed = call.engine().list_streams(call.may_account(), after, max).await;
+            let listed = call.engine().list_streams(call.may_account().await?, after, max).await;
             listed.map_err(mapping::failure)?
         }
     };

@@ -35,7 +35,7 @@ pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
     }
     breaches.finish()?;
     let after = after.map(|name| call.table(Some(name))).transpose()?;
-    let listed = call.engine().list_tables(call.may_account(), after.as_ref(), max).await;
+    let listed = call.engine().list_tables(call.may_account().await?, after.as_ref(), max).await;
     let (names, has_more) = listed.map_err(mapping::failure)?;
     write(&Reply {
         table_names: names.iter().map(|name| name.as_str()).collect(),

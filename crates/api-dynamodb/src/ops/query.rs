@@ -26,7 +26,7 @@ pub(super) async fn run(call: &Call, mut request: Request) -> ApiResult<Vec<u8>>
     let conditions = conditions.map_err(ApiError::invalid)?;
     checked.finish()?;
     let is_backward = request.scan_index_forward == Some(false);
-    let proof = call.may(&checked.table);
+    let proof = call.may(&checked.table).await?;
     let of = |keys: &Keys| conditions.of(keys);
     let (selection, told) = (&checked.selection, |item| checked.told(item));
     let found = call.engine().query(proof, of, is_backward, selection, told).await;

@@ -14,7 +14,7 @@ pub(super) async fn run(call: &Call, mut request: Request) -> ApiResult<Vec<u8>>
     let mut checked = request.check(call, Kind::Scan)?;
     let segment = segment(request.segment, request.total_segments)?;
     checked.finish()?;
-    let (proof, told) = (call.may(&checked.table), |item| checked.told(item));
+    let (proof, told) = (call.may(&checked.table).await?, |item| checked.told(item));
     let found = call.engine().scan(proof, segment, &checked.selection, told).await;
     checked.reply(found.map_err(mapping::read)?)
 }

@@ -60,21 +60,21 @@ pub(super) fn resource<'a>(call: &Call, arn: Option<&'a str>) -> ApiResult<&'a s
 pub(super) async fn tag(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
     let table = request.table(call)?;
     let tags = read_tags(request.tags)?;
-    let tagged = call.engine().tag_table(call.may(&table), tags).await;
+    let tagged = call.engine().tag_table(call.may(&table).await?, tags).await;
     tagged.map_err(mapping::update(&table))?;
     Ok(Vec::new())
 }
 
 pub(super) async fn untag(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
     let table = request.table(call)?;
-    let untagged = call.engine().untag_table(call.may(&table), request.tag_keys).await;
+    let untagged = call.engine().untag_table(call.may(&table).await?, request.tag_keys).await;
     untagged.map_err(mapping::update(&table))?;
     Ok(Vec::new())
 }
 
 pub(super) async fn list(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
     let table = request.table(call)?;
-    let tags = call.engine().table_tags(call.may(&table)).await;
+    let tags = call.engine().table_tags(call.may(&table).await?).await;
     let tags = tags.map_err(mapping::of_table(&table))?;
     let tags: Vec<RawTag> = tags.into_iter().map(|(key, value)| RawTag { key, value }).collect();
     write(&json!({ "Tags": tags }))

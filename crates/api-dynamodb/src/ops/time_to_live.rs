@@ -35,14 +35,14 @@ pub(super) async fn update(call: &Call, request: Request) -> ApiResult<Vec<u8>> 
     breaches.finish()?;
     let attribute = attribute.unwrap_or_default().to_owned();
     let change = ExpiryChange { attribute, is_on: specification.enabled };
-    let set = call.engine().set_expiry(call.may(&table), change).await;
+    let set = call.engine().set_expiry(call.may(&table).await?, change).await;
     set.map_err(mapping::update(&table))?;
     write(&json!({ "TimeToLiveSpecification": specification }))
 }
 
 pub(super) async fn describe(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
     let table = call.table_itself(request.table_name.as_deref())?;
-    let expiry = call.engine().expiry(call.may(&table)).await;
+    let expiry = call.engine().expiry(call.may(&table).await?).await;
     let description = match expiry.map_err(mapping::of_table(&table))? {
         Expiry::Never => json!({ "TimeToLiveStatus": "DISABLED" }),
         Expiry::At(attribute) => {

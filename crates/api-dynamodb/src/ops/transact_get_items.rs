@@ -52,8 +52,11 @@ pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
     let parts =
         request.transact_items.into_iter().map(|part| part.get.in_transaction().check(call));
     let mut parts = parts.collect::<ApiResult<Vec<_>>>()?;
-    let get = |part: &mut get_item::Checked| (call.may(&part.table), std::mem::take(&mut part.key));
-    let found = call.engine().transact_get(parts.iter_mut().map(get).collect()).await;
+    let mut gets = Vec::with_capacity(parts.len());
+    for part in &mut parts {
+        gets.push((call.may(&part.table).await?, std::mem::take(&mut part.key)));
+    }
+    let found = call.engine().transact_get(gets).await;
     let found = found.map_err(|error| mapping::transact(error, &[]))?;
     let mut taken = BTreeMap::<_, Capacity>::new();
     for (part, item) in parts.iter().zip(&found) {

@@ -74,7 +74,7 @@ pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
     breaches.finish()?;
     let (mut tables, mut writes, mut tells_item) = (Vec::new(), Vec::new(), Vec::new());
     for (number, part) in request.transact_items.into_iter().enumerate() {
-        let ready = part.read(call, number + 1)?;
+        let ready = part.read(call, number + 1).await?;
         tables.push(ready.table);
         writes.push((ready.write, ready.condition));
         tells_item.push(ready.tells_item);
@@ -128,7 +128,7 @@ struct Ready {
 }
 
 impl Part {
-    fn read(self, call: &Call, number: usize) -> ApiResult<Ready> {
+    async fn read(self, call: &Call, number: usize) -> ApiResult<Ready> {
         let all = [self.condition_check, self.put, self.delete, self.update];
         let mut given = all.into_iter().enumerate().filter_map(|(kind, one)| Some((kind, one?)));
         let (Some((kind, mut request)), None) = (given.next(), given.next()) else {
@@ -152,10 +152,10 @@ impl Part {
         let Wanted { item, update, condition } = request.read(&checked)?;
         let table = checked.table;
         let write = match kind {
-            0 => TransactWrite::Check(call.may(&table), item),
-            1 => TransactWrite::Put(call.may(&table), item),
-            2 => TransactWrite::Delete(call.may(&table), item),
-            _ => TransactWrite::Update(call.may(&table), item, update),
+            0 => TransactWrite::Check(call.may(&table).await?, item),
+            1 => TransactWrite::Put(call.may(&table).await?, item),
+            2 => TransactWrite::Delete(call.may(&table).await?, item),
+            _ => TransactWrite::Update(call.may(&table).await?, item, update),
         };
         Ok(Ready { table, write, condition, tells_item: checked.tells_item })
     }

@@ -31,7 +31,7 @@ pub(super) async fn run(call: &Call, mut request: Request) -> ApiResult<Vec<u8>>
     let wanted = request.read(&checked).map_err(ApiError::detected)?;
     let Wanted { item: key, update, condition } = wanted;
     let paths: Vec<Path> = update.actions.iter().map(|action| action.path().clone()).collect();
-    let proof = call.may(&checked.table);
+    let proof = call.may(&checked.table).await?;
     let written = call.engine().update_item(proof, key, update, condition).await;
     let written = written.map_err(|error| mapping::write(error, checked.tells_item))?;
     let updated = |item: Option<&Item>| Some(Projection::of(&paths).apply(item?));

@@ -96,7 +96,7 @@ pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
             "At least one of ProvisionedThroughput, BillingMode, UpdateStreamEnabled, GlobalSecondaryIndexUpdates or SSESpecification or ReplicaUpdates is required",
         ));
     }
-    let table = call.engine().update_table(call.may(&name), &changes).await;
+    let table = call.engine().update_table(call.may(&name).await?, &changes).await;
     let table = table.map_err(mapping::update(&name))?;
     write(&json!({ "TableDescription": describe(call, &table, "ACTIVE") }))
 }

@@ -52,7 +52,7 @@ pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
 /// Where the client can get the object: at the address that it used itself.
 fn location(call: &Call) -> ApiResult<String> {
     let host = only_header(&call.headers, header::HOST.as_str())?.unwrap_or_default();
-    let scheme = if call.info.is_secure { "https" } else { "http" };
+    let scheme = if call.context.is_secure { "https" } else { "http" };
     let domains = Domains::new(&call.shared.config.domains);
     let names_bucket = matches!(Target::resolve(host, "/", &domains), Ok(Target::Bucket(_)));
     let key = encode_url(call.key()?.as_str());

@@ -1,6 +1,7 @@
 //! CreateBucket.
 
 use http::{StatusCode, header};
+use tenancy::action::CreateBucket;
 
 use crate::call::Call;
 use crate::error::{ApiError, ApiResult, Code};
@@ -18,7 +19,7 @@ pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
     }
     let name = call.bucket()?.clone();
     let location = format!("/{name}");
-    let proof = call.shared.config.gate.new_bucket(&call.principal, name);
+    let proof = call.may::<CreateBucket>(name).await?;
     call.engine().create_bucket(proof).await.map_err(mapping::create_bucket)?;
     let mut reply = Reply::empty(StatusCode::OK);
     reply.set(header::LOCATION, &location);

@@ -17,14 +17,14 @@ const DOCUMENT_MAX_BYTES: usize = 8 << 20;
 
 pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
     require_digest(&mut call)?;
-    // Before anything of the document is read: whoever may not delete costs no memory.
+    // Ask before the document is read, so that a caller who may delete nothing costs no memory.
     call.may_objects::<DeleteObject>(Vec::new()).await?;
     let document = call.document("Delete", DOCUMENT_MAX_BYTES, check_digest).await?;
-    let order = Order::read(&*document.ok_or(Code::MalformedXml)?)?;
+    let mut order = Order::read(&*document.ok_or(Code::MalformedXml)?)?;
     let place = call.shared.pages.place().await?;
     let keys: Vec<ObjectKey> =
         order.entries.iter().filter_map(|entry| entry.key.as_ref().ok().cloned()).collect();
-    let proofs = call.may_objects::<DeleteObject>(keys).await?;
+    let proofs = order.keep_allowed(call.may_objects::<DeleteObject>(keys).await?);
     let mut results = call.engine().delete_objects(proofs).await.into_iter();
 
     let mut xml = Writer::new();
@@ -114,6 +114,18 @@ impl Order {
         }
         Ok(Self { quiet, entries })
     }
+
+    /// Takes the gate's answer for each valid key. Records each refusal in its entry and returns the proofs of the others.
+    fn keep_allowed<P>(&mut self, answers: Vec<ApiResult<P>>) -> Vec<P> {
+        let mut proofs = Vec::with_capacity(answers.len());
+        for (entry, answer) in self.entries.iter_mut().filter(|e| e.key.is_ok()).zip(answers) {
+            match answer {
+                Ok(proof) => proofs.push(proof),
+                Err(refusal) => entry.key = Err(refusal),
+            }
+        }
+        proofs
+    }
 }
 
 impl Entry {
@@ -168,6 +180,19 @@ mod tests {
         let expected = [Code::KeyTooLong, Code::NoSuchVersion, Code::NotImplemented];
         assert_eq!(codes[0], None);
         assert_eq!(codes[1..], expected.map(Some));
+    }
+
+    #[test]
+    fn a_refusal_belongs_to_its_own_key() {
+        let mut order =
+            ask("<Object><Key>a</Key><ETag>x</ETag></Object><Object><Key>b</Key></Object>\
+             <Object><Key>c</Key></Object><Object><Key>d</Key></Object>")
+            .expect("an order");
+        let proofs = order.keep_allowed(vec![Ok("b"), Err(Code::AccessDenied.into()), Ok("d")]);
+        assert_eq!(proofs, ["b", "d"]);
+        let codes: Vec<_> =
+            order.entries.iter().map(|e| e.key.as_ref().err().map(ApiError::code)).collect();
+        assert_eq!(codes, [Some(Code::NotImplemented), None, Some(Code::AccessDenied), None]);
     }
 
     #[test]

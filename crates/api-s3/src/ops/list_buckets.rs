@@ -24,7 +24,7 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     let mut buckets = Vec::new();
     let mut more = false;
     while !elsewhere && buckets.len() < max {
-        let proof = call.shared.config.gate.own_account::<ListAllMyBuckets>(&call.principal);
+        let proof = call.may::<ListAllMyBuckets>(call.principal.account).await?;
         let wanted = (max - buckets.len()).min(ENGINE_PAGE_MAX);
         let page = call.engine().list_buckets(proof, prefix, after.as_deref(), wanted).await;
         let (page, has_more) = page.map_err(mapping::failure)?;

@@ -50,7 +50,7 @@ pub(crate) fn verify(verifier: &Verifier, head: &Parts, request: &Admitted) -> A
     };
     verified.map_err(|error| {
         let is_mismatch = error == SignatureError::Mismatch;
-        let error = refusal(error, claim.means(), request.arrived);
+        let error = refusal(error, claim.means(), request.context.time);
         let error = error.detail("AWSAccessKeyId", clip(claim.access_key()));
         if is_mismatch { error.detail("SignatureProvided", clip(claim.signature())) } else { error }
     })

@@ -13,7 +13,7 @@ mod version_2;
 use front::signature::{Claim, Means};
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, header};
-use types::UnixMillis;
+use tenancy::RequestContext;
 
 use crate::address::{Domains, Host, Target};
 use crate::error::{ApiError, ApiResult, Code};
@@ -58,23 +58,27 @@ pub(crate) struct Admitted {
     pub(crate) claim: Claim,
     /// The text that Version 2 signs; empty for Version 4.
     version_2_text: String,
-    /// When it arrived.
-    pub(crate) arrived: UnixMillis,
+    /// Its circumstances, for the gate.
+    pub(crate) context: RequestContext,
     /// How its body is protected.
     pub(crate) payload: Payload,
     /// Length of the body in bytes, without framing; `None` when the client did not say.
     pub(crate) body_len: Option<u64>,
 }
 
-/// Checks a request at `now`.
-pub(crate) fn check(parts: &Parts, now: UnixMillis, policy: &Policy) -> ApiResult<Admitted> {
+/// Checks a request at the time of its context.
+pub(crate) fn check(
+    parts: &Parts,
+    context: RequestContext,
+    policy: &Policy,
+) -> ApiResult<Admitted> {
     let name = only_header(&parts.headers, header::HOST.as_str())?.unwrap_or_default();
     let host = Host::new(name, &policy.domains);
     let target = Target::resolve(name, parts.uri.path(), &policy.domains)?;
     let query = Query::parse(parts.uri.query())?;
     refuse_forms(parts)?;
     check_values(&parts.headers)?;
-    let claim = authentication::read_claim(&parts.headers, &query, policy.version_2, now)?;
+    let claim = authentication::read_claim(&parts.headers, &query, policy.version_2, context.time)?;
     let mut version_2_text = String::new();
     let mut headers = parts.headers.clone();
     match claim.means() {
@@ -114,7 +118,7 @@ pub(crate) fn check(parts: &Parts, now: UnixMillis, policy: &Policy) -> ApiResul
         operation,
         claim,
         version_2_text,
-        arrived: now,
+        context,
         payload,
         body_len,
     })

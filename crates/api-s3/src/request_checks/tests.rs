@@ -1,6 +1,7 @@
 //! Tests of the request checks: every check, for both ways of signing, and for every operation.
 
 use http::Request;
+use types::UnixMillis;
 
 use super::*;
 
@@ -101,7 +102,11 @@ impl Sketch {
 
 fn check_at(parts: &Parts, now: UnixMillis) -> ApiResult<Admitted> {
     let domains = Domains::new(&["localhost".to_owned()]);
-    check(parts, now, &Policy { region: "us-east-1".to_owned(), domains, version_2: true })
+    check(
+        parts,
+        RequestContext::at(now),
+        &Policy { region: "us-east-1".to_owned(), domains, version_2: true },
+    )
 }
 
 const ROUTES: [(&str, &str); 19] = [
@@ -204,7 +209,7 @@ fn version_2_is_refused_clearly() {
     let parts = Sketch::new(Means::Header, "GET", query).bare_parts();
     let domains = Domains::new(&[]);
     let policy = Policy { region: "us-east-1".to_owned(), domains, version_2: false };
-    let error = check(&parts, NOW, &policy).expect_err("refused");
+    let error = check(&parts, RequestContext::at(NOW), &policy).expect_err("refused");
     assert_eq!(error.code(), Code::InvalidRequest);
     let mixed = Sketch::new(Means::Header, "GET", query);
     assert_eq!(mixed.refused().code(), Code::InvalidArgument);

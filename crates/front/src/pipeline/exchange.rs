@@ -8,9 +8,10 @@ use std::time::Duration;
 use http::request::Parts;
 use http::{HeaderValue, StatusCode};
 use runtime::{Clock, SPANS};
+use tenancy::RequestContext;
 use tracing::Span;
 use tracing::field::Empty;
-use types::AccountId;
+use types::{AccountId, UnixMillis};
 
 use super::admission::{Admission, Ticket};
 use super::face::Api;
@@ -31,6 +32,14 @@ pub struct RequestInfo {
     pub client: IpAddr,
     /// Whether the client used TLS, to this server or to a trusted proxy.
     pub is_secure: bool,
+}
+
+impl RequestInfo {
+    /// The gate's view of this request, which arrived at `time`.
+    pub fn context(&self, time: UnixMillis) -> RequestContext {
+        let (source, is_secure) = (Some(self.client), self.is_secure);
+        RequestContext { source, is_secure, time, expected_owner: None }
+    }
 }
 
 /// What all requests of one face share.

@@ -18,7 +18,7 @@ use runtime::disk::{Disk, Fault, SimDisk};
 use runtime::{Progress, RealEntropy, Runtime, Throttle, Worker};
 use shards::{DRIVE_VERSION, Identity, Store, StoreOptions};
 use tenancy::action::{Action, ListBucket};
-use tenancy::{Authorized, Gate, ObjectRef, Principal};
+use tenancy::{Authorized, Gate, ObjectRef, Principal, RequestContext};
 use types::{
     AccessKeyId, AccountId, BlobId, BucketName, DriveId, NodeId, ObjectKey, PartNumber, Token,
     UploadId,
@@ -203,14 +203,21 @@ async fn engine(kv: Arc<dyn Kv>, carrier: Arc<LocalTransport>, runtime: Runtime)
 impl World {
     pub async fn create_bucket(&self) {
         let name = BucketName::new(BUCKET).expect("a name");
-        let proof = self.gate.new_bucket(&self.principal, name);
+        let proof = self
+            .gate
+            .authorize(&self.principal, name, &RequestContext::default())
+            .await
+            .expect("allowed");
         self.engine.create_bucket(proof).await.expect("a bucket");
     }
 
     async fn on<A: Action<Resource = ObjectRef>>(&self, name: &str) -> Authorized<A> {
         let bucket = BucketName::new(BUCKET).expect("a name");
         let key = ObjectKey::new(name).expect("a key");
-        self.gate.object(&self.principal, &bucket, key, None).await.expect("allowed")
+        self.gate
+            .authorize(&self.principal, (bucket, key), &RequestContext::default())
+            .await
+            .expect("allowed")
     }
 
     pub async fn put(&self, name: &str, content: Content) -> Result<(), PutError> {
@@ -297,8 +304,11 @@ impl World {
     /// All names.
     pub async fn names(&self) -> BTreeSet<String> {
         let name = BucketName::new(BUCKET).expect("a name");
-        let proof: Authorized<ListBucket> =
-            self.gate.bucket(&self.principal, &name, None).await.expect("allowed");
+        let proof: Authorized<ListBucket> = self
+            .gate
+            .authorize(&self.principal, name, &RequestContext::default())
+            .await
+            .expect("allowed");
         let request = ListRequest { max: 1000, ..ListRequest::default() };
         let page = self.engine.list_objects(proof, request).await.expect("a list");
         page.objects.into_iter().map(|object| object.key).collect()

@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use erasure::Geometry;
+use futures::FutureExt as _;
 use futures::{StreamExt as _, stream};
 use kv::Kv;
 use kv::lsm::{Lsm, LsmOptions};
@@ -18,7 +19,7 @@ use runtime::disk::RealDisk;
 use shards::{Identity, Store, StoreOptions};
 use tempfile::TempDir;
 use tenancy::action::Action;
-use tenancy::{Authorized, BucketRef, Gate, ObjectRef, Principal};
+use tenancy::{Authorized, BucketRef, Gate, ObjectRef, Principal, RequestContext};
 use types::{
     AccessKeyId, AccountId, BucketId, BucketName, DriveId, NodeId, ObjectKey, PartNumber, UploadId,
 };
@@ -137,13 +138,20 @@ impl World {
 
     pub async fn create_bucket(&self, name: &str) -> BucketInfo {
         let name = BucketName::new(name).expect("a name");
-        let proof = self.gate.new_bucket(&self.principal, name);
+        let proof = self
+            .gate
+            .authorize(&self.principal, name, &RequestContext::default())
+            .await
+            .expect("allowed");
         self.engine.create_bucket(proof).await.expect("a bucket")
     }
 
     pub async fn on_bucket<A: Action<Resource = BucketRef>>(&self, name: &str) -> Authorized<A> {
         let name = BucketName::new(name).expect("a name");
-        self.gate.bucket(&self.principal, &name, None).await.expect("allowed")
+        self.gate
+            .authorize(&self.principal, name, &RequestContext::default())
+            .await
+            .expect("allowed")
     }
 
     pub async fn on<A: Action<Resource = ObjectRef>>(&self, key: &str) -> Authorized<A> {
@@ -157,11 +165,17 @@ impl World {
     ) -> Authorized<A> {
         let name = BucketName::new(bucket).expect("a name");
         let key = ObjectKey::new(key).expect("a key");
-        self.gate.object(&self.principal, &name, key, None).await.expect("allowed")
+        self.gate
+            .authorize(&self.principal, (name, key), &RequestContext::default())
+            .await
+            .expect("allowed")
     }
 
     pub async fn on_account(&self) -> Authorized<tenancy::action::ListAllMyBuckets> {
-        self.gate.own_account(&self.principal)
+        self.gate
+            .authorize(&self.principal, self.principal.account, &RequestContext::default())
+            .await
+            .expect("allowed")
     }
 
     pub fn new_bucket(
@@ -171,7 +185,10 @@ impl World {
     ) -> Authorized<tenancy::action::CreateBucket> {
         let account = AccountId::new(account).expect("an account");
         let principal = Principal { account, access_key: self.principal.access_key.clone() };
-        self.gate.new_bucket(&principal, BucketName::new(name).expect("a name"))
+        let context = RequestContext::default();
+        let proof =
+            self.gate.authorize(&principal, BucketName::new(name).expect("a name"), &context);
+        proof.now_or_never().expect("needs no look-up").expect("allowed")
     }
 
     pub async fn put(&self, key: &str, bytes: &[u8]) -> WriteResult {

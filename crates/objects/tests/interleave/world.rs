@@ -17,7 +17,7 @@ use objects::*;
 use placement::{Drive, DriveRole, Layout};
 use runtime::{Clock as _, Progress, Runtime, SimEntropy, Throttle, Worker};
 use tenancy::action::Action;
-use tenancy::{Authorized, BucketRef, Gate, ObjectRef, Principal, Refusal};
+use tenancy::{Authorized, BucketRef, Gate, ObjectRef, Principal, Refusal, RequestContext};
 use types::{AccessKeyId, AccountId, BucketName, DriveId, NodeId, ObjectKey, PartNumber, UploadId};
 
 use crate::bodies::Content;
@@ -96,7 +96,11 @@ impl World {
             world.engines.push(engine);
         }
         let name = BucketName::new(BUCKET).expect("a name");
-        let proof = world.gate.new_bucket(&world.principal, name);
+        let proof = world
+            .gate
+            .authorize(&world.principal, name, &RequestContext::default())
+            .await
+            .expect("allowed");
         world.engines[0].create_bucket(proof).await.expect("a bucket");
         let proof = world.on(MADE).await.expect("a bucket");
         let upload = world.engines[0].create_upload(proof, NewUpload::default()).await;
@@ -148,12 +152,15 @@ impl World {
     ) -> Result<Authorized<A>, Refusal> {
         let bucket = BucketName::new(BUCKET).expect("a name");
         let key = ObjectKey::new(name).expect("a key");
-        self.gate.object(&self.principal, &bucket, key, None).await
+        self.gate.authorize(&self.principal, (bucket, key), &RequestContext::default()).await
     }
 
     async fn on_bucket<A: Action<Resource = BucketRef>>(&self) -> Authorized<A> {
         let bucket = BucketName::new(BUCKET).expect("a name");
-        self.gate.bucket(&self.principal, &bucket, None).await.expect("allowed")
+        self.gate
+            .authorize(&self.principal, bucket, &RequestContext::default())
+            .await
+            .expect("allowed")
     }
 
     /// A client's request, which has passed the gate.

@@ -4,13 +4,14 @@ use std::collections::BTreeMap;
 use std::convert::identity;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use futures::FutureExt as _;
 use keys::Keyring;
 use kv::Key;
 use kv::memory::Memory;
 use proptest::prelude::*;
 use runtime::{Clock, ProvenClock, SimClock, SimEntropy};
 use tenancy::action::Action;
-use tenancy::{Gate, Principal};
+use tenancy::{Gate, Principal, RequestContext};
 use types::{AccessKeyId, BatchId, SessionId, UnixMillis};
 
 use super::*;
@@ -76,7 +77,9 @@ impl Bench {
     }
 
     fn may<A: Action<Resource = TableRef>>(&self, table: &str) -> Authorized<A> {
-        self.gate.table(&self.principal, name(table))
+        let context = RequestContext::default();
+        let proof = self.gate.authorize(&self.principal, name(table), &context);
+        proof.now_or_never().expect("needs no look-up").expect("allowed")
     }
 
     async fn create(&self, table: &str, asked: &Asked) {
@@ -187,7 +190,9 @@ async fn tables_come_and_go() {
         bench.engine.create_table(bench.may("music"), &plain(), Settings::default(), None).await;
     assert_eq!(again.expect_err("is there").to_string(), "Table already exists: music");
     let list = async |after: Option<&str>, max| {
-        let (proof, after) = (bench.gate.own_account(&bench.principal), after.map(name));
+        let (caller, context) = (&bench.principal, RequestContext::default());
+        let proof = bench.gate.authorize(caller, caller.account, &context).await;
+        let (proof, after) = (proof.expect("allowed"), after.map(name));
         bench.engine.list_tables(proof, after.as_ref(), max).await.expect("it lists")
     };
     assert_eq!(list(None, 2).await, (vec![name("books"), name("films")], true));
