@@ -388,7 +388,9 @@ impl Server {
 
     /// Takes note of the endpoint that a line tells, if it does.
     fn note_endpoint(&mut self, line: &str) {
-        let url = line.split_whitespace().find(|word| word.starts_with("http://"));
+        let url = line
+            .split_whitespace()
+            .find(|word| word.starts_with("http://") || word.starts_with("https://"));
         let url = url.unwrap_or_default().trim_end_matches('/').to_owned();
         match line.trim_start() {
             text if text.starts_with("S3 endpoint") => self.s3 = url,

@@ -24,4 +24,5 @@ mod reencode;
 mod request_pipeline;
 mod survival;
 mod tables;
+mod tls;
 mod traces;

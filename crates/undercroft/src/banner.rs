@@ -8,6 +8,8 @@ use std::path::Path;
 use host::secrets::KeyOrigin;
 use tenancy::AccessKey;
 
+use crate::tls::TlsSummary;
+
 /// What the banner tells.
 pub(crate) struct Banner<'a> {
     /// Where S3 listens, if this machine serves clients.
@@ -18,6 +20,8 @@ pub(crate) struct Banner<'a> {
     pub(crate) missing_keyring: Option<&'a Path>,
     /// Where health and metrics listen, if they do.
     pub(crate) admin: Option<SocketAddr>,
+    /// The certificates, if the listeners use TLS.
+    pub(crate) tls: Option<&'a TlsSummary>,
     /// The region that clients sign for.
     pub(crate) region: &'a str,
     /// Where metadata is, in words.
@@ -61,18 +65,21 @@ impl Banner<'_> {
     }
 
     fn write(&self, out: &mut String) -> std::fmt::Result {
-        let Some(admin) = self.admin.map(url) else { return Ok(()) };
-        let s3 = self.s3.map(url);
+        let Some(admin) = self.admin.map(|admin| self.url(admin)) else { return Ok(()) };
+        let s3 = self.s3.map(|s3| self.url(s3));
         let none = "none: this machine does not serve clients";
         writeln!(out, "Undercroft {}\n", env!("CARGO_PKG_VERSION"))?;
         writeln!(out, "S3 endpoint:     {}", s3.as_deref().unwrap_or(none))?;
         match &self.tables {
             Ok(tables) => {
-                writeln!(out, "Tables endpoint: {}  (DynamoDB, and GET /)", url(*tables))?
+                writeln!(out, "Tables endpoint: {}  (DynamoDB, and GET /)", self.url(*tables))?
             }
             Err(why) => writeln!(out, "Tables endpoint: none: {why}")?,
         }
         writeln!(out, "Admin endpoint:  {admin}  (GET /health, GET /metrics)")?;
+        if let Some(tls) = self.tls {
+            writeln!(out, "TLS:             {}", tls.sources)?;
+        }
         writeln!(out, "Region:          {}", self.region)?;
         let drives = self.drives;
         writeln!(
@@ -131,6 +138,17 @@ impl Banner<'_> {
         self.notes.iter().try_for_each(|note| writeln!(out, "NOTE: {note}"))
     }
 
+    /// A URL that a client on this machine can use: listening on every address includes loopback.
+    fn url(&self, address: SocketAddr) -> String {
+        let ip = match address.ip() {
+            IpAddr::V4(ip) if ip.is_unspecified() => IpAddr::V4(Ipv4Addr::LOCALHOST),
+            IpAddr::V6(ip) if ip.is_unspecified() => IpAddr::V6(Ipv6Addr::LOCALHOST),
+            ip => ip,
+        };
+        let scheme = if self.tls.is_some() { "https" } else { "http" };
+        format!("{scheme}://{}", SocketAddr::new(ip, address.port()))
+    }
+
     /// Drives that may still be lost now.
     fn left(&self) -> usize {
         let left = self.parity.saturating_sub(self.missing + self.refilled);
@@ -172,11 +190,14 @@ impl Banner<'_> {
             writeln!(out, "  export AWS_SECRET_ACCESS_KEY=…  # {place}")?;
         }
         writeln!(out, "  export AWS_ENDPOINT_URL={s3} AWS_REGION={}", self.region)?;
+        if let Some(file) = self.tls.and_then(|tls| tls.ca_bundle.as_ref()) {
+            writeln!(out, "  export AWS_CA_BUNDLE={}", file.display())?;
+        }
         writeln!(out, "  aws s3 mb s3://first-bucket")?;
         writeln!(out, "  aws s3 cp README.md s3://first-bucket/")?;
         writeln!(out, "  aws s3 ls s3://first-bucket/")?;
         if let Ok(tables) = &self.tables {
-            writeln!(out, "  aws dynamodb list-tables --endpoint-url {}", url(*tables))?;
+            writeln!(out, "  aws dynamodb list-tables --endpoint-url {}", self.url(*tables))?;
         }
         Ok(())
     }
@@ -184,16 +205,6 @@ impl Banner<'_> {
 
 fn plural(count: usize) -> &'static str {
     if count == 1 { "" } else { "s" }
-}
-
-/// A URL that a client on this machine can use: listening on every address includes loopback.
-fn url(address: SocketAddr) -> String {
-    let ip = match address.ip() {
-        IpAddr::V4(ip) if ip.is_unspecified() => IpAddr::V4(Ipv4Addr::LOCALHOST),
-        IpAddr::V6(ip) if ip.is_unspecified() => IpAddr::V6(Ipv6Addr::LOCALHOST),
-        ip => ip,
-    };
-    format!("http://{}", SocketAddr::new(ip, address.port()))
 }
 
 #[cfg(test)]
@@ -223,6 +234,7 @@ mod tests {
             tables: Ok("0.0.0.0:8000".parse().expect("an address")),
             missing_keyring: None,
             admin: Some("[::1]:9001".parse().expect("an address")),
+            tls: None,
             region: "us-east-1",
             metadata: "5 replicas".to_owned(),
             metadata_warning: (parity == 0).then(|| "one store".to_owned()),

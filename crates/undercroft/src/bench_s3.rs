@@ -7,12 +7,16 @@ use bench::{ByteSize, Credentials, Endpoint, Operation, Progress, Report, S3Benc
 use clap::Args;
 use runtime::Runtime;
 
+use crate::bench_trust::TrustArgs;
+
 /// Options of `bench s3`.
 #[derive(Args)]
 pub(crate) struct BenchS3Args {
-    /// The endpoint to measure, such as http://127.0.0.1:9000. Plain HTTP only.
+    /// The endpoint to measure, such as http://127.0.0.1:9000.
     #[arg(long, value_name = "URL", env = "AWS_ENDPOINT_URL")]
     endpoint: Endpoint,
+    #[command(flatten)]
+    trust: TrustArgs,
     /// The bucket to use. Made if it is missing, and removed afterwards unless --keep is given.
     #[arg(long, value_name = "NAME", default_value = "undercroft-bench")]
     bucket: String,
@@ -70,9 +74,9 @@ impl std::fmt::Debug for BenchS3Args {
 }
 
 impl BenchS3Args {
-    fn config(self) -> S3BenchConfig {
-        S3BenchConfig {
-            endpoint: self.endpoint,
+    fn config(self) -> anyhow::Result<S3BenchConfig> {
+        Ok(S3BenchConfig {
+            endpoint: self.trust.apply(self.endpoint)?,
             bucket: self.bucket,
             op: self.op,
             size: self.size,
@@ -90,7 +94,7 @@ impl BenchS3Args {
             keep: self.keep,
             sign_payload: self.sign_payload,
             server_pids: self.server_pids,
-        }
+        })
     }
 }
 
@@ -100,7 +104,7 @@ impl BenchS3Args {
 /// When the measurement cannot be made; failed requests are in the report instead.
 pub(crate) async fn run(args: BenchS3Args) -> anyhow::Result<()> {
     let json = args.json;
-    let report = bench::run_s3(args.config(), &Runtime::real(), &Progress::terminal()).await?;
+    let report = bench::run_s3(args.config()?, &Runtime::real(), &Progress::terminal()).await?;
     let text = render(&report, json)?;
     std::io::stdout().write_all(text.as_bytes()).context("the report cannot be printed")
 }

@@ -7,12 +7,16 @@ use bench::{ByteSize, Credentials, Endpoint, Progress, Span, TablesBenchConfig, 
 use clap::Args;
 use runtime::Runtime;
 
+use crate::bench_trust::TrustArgs;
+
 /// Options of `bench tables`.
 #[derive(Args)]
 pub(crate) struct BenchTablesArgs {
-    /// The endpoint to measure, such as http://127.0.0.1:8000. Plain HTTP only.
+    /// The endpoint to measure, such as http://127.0.0.1:8000.
     #[arg(long, value_name = "URL", env = "AWS_ENDPOINT_URL_DYNAMODB")]
     endpoint: Endpoint,
+    #[command(flatten)]
+    trust: TrustArgs,
     /// The table to use. It is made, and removed afterwards unless --keep is given.
     #[arg(long, value_name = "NAME", default_value = "undercroft-bench")]
     table: String,
@@ -68,7 +72,7 @@ impl std::fmt::Debug for BenchTablesArgs {
 pub(crate) async fn run(args: BenchTablesArgs) -> anyhow::Result<()> {
     let json = args.json;
     let config = TablesBenchConfig {
-        endpoint: args.endpoint,
+        endpoint: args.trust.apply(args.endpoint)?,
         table: args.table,
         op: args.op,
         size: args.size,

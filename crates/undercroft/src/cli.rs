@@ -18,6 +18,7 @@ use crate::operator::{
     ClassCommand, ClockCommand, DriveCommand, JoinArgs, KeyCommand, NodeCommand, StatusArgs,
     TenantCommand, TokenCommand, UpgradeCommand,
 };
+use crate::tls::TlsArgs;
 use crate::traces::TraceArgs;
 use crate::values::{secret, time};
 
@@ -250,6 +251,9 @@ pub(crate) struct ServerArgs {
     /// The least important messages that are logged.
     #[arg(long, value_name = "LEVEL", env = "UNDERCROFT_LOG_LEVEL", default_value = "info")]
     pub(crate) log_level: LogLevel,
+    /// Certificates for HTTPS.
+    #[command(flatten)]
+    pub(crate) tls: TlsArgs,
 }
 
 /// What stays free on each drive.

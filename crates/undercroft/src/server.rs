@@ -1,21 +1,18 @@
 //! `dev` and `serve`: builds the graph of handles, serves, and takes it down again in order.
 
 use std::io::Write as _;
-use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use api_admin::{AdminFace, AdminServer, MetricsHandle};
+use api_admin::{AdminFace, MetricsHandle};
 use api_s3::{HealthCheck, S3Config, S3Limits};
 use control::health::{HealthSource, ServerHealth, readiness};
 use control::metadata::CHANGES_WAIT;
 use control::socket::ControlSocket;
 use control::{Control, Membership, MetadataStore};
 use erasure::Geometry;
-use front::{Listener, PipelineConfig};
-use futures::future::BoxFuture;
 use host::clock::{self, ClockCheck};
 use host::cluster::{CLOSE_DEADLINE, Cluster, Opener};
 use host::keyring::{self, Alone, KeyringPlaces, KeyringRotation, OtherMachines, Secrets};
@@ -46,6 +43,7 @@ use types::{BatchId, SessionId};
 
 use crate::banner::Banner;
 use crate::config::{Purpose, ServerConfig};
+use crate::listeners::{EarlyListeners, Listeners, until};
 use crate::process;
 use crate::signals::Signals;
 use crate::tables::{self, Faces};
@@ -64,8 +62,6 @@ const STILL_SINGLE: &str = "the metadata is still in a single store, which other
 /// How long the node that looks after the cluster's data may be silent before another one does.
 const UPKEEP_TERM: Duration = Duration::from_secs(10);
 
-const NO_CLIENTS: &str = "this machine does not serve clients";
-
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// Serves until a signal asks to end; or makes a cluster, and ends. `traces` sends what is told of requests.
@@ -79,7 +75,7 @@ pub(crate) async fn run(mut config: ServerConfig, traces: Option<Exporter>) -> a
     let runtime = Runtime { clock: clock.clone(), ..Runtime::real() };
     // The recorder comes first: a listener's pipeline keeps handles of its metrics.
     let metrics = config.metrics.take().map_or_else(|| MetricsHandle::install(VERSION), Ok)?;
-    let admin = early_admin(&config, &runtime).await;
+    let early = EarlyListeners::bind(&config, disk.clone(), &runtime).await?;
     let home = NodeFiles::new(disk.clone(), &config.meta);
     let node = Node::open(home, config.reach.take(), config.named, runtime.clone()).await?;
     check_identity(&config, node.as_deref())?;
@@ -113,7 +109,7 @@ pub(crate) async fn run(mut config: ServerConfig, traces: Option<Exporter>) -> a
         metrics: &metrics,
     };
     let traces = traces.map(|traces| export(traces, &cluster));
-    let served = serve(&mut config, &start, &*disk, is_marked, admin).await;
+    let served = serve(&mut config, &start, &*disk, is_marked, early).await;
     if let Some(traces) = traces {
         traces.finish().await;
     }
@@ -126,26 +122,6 @@ pub(crate) async fn run(mut config: ServerConfig, traces: Option<Exporter>) -> a
         front.close(CLOSE_DEADLINE).await.context("closing the metadata store")?;
     }
     served.and(closed)
-}
-
-/// The admin listener, which answers from now on that the process lives. When it cannot be had yet that is no error: whatever
-/// else is wrong with the start is said first.
-async fn early_admin(config: &ServerConfig, runtime: &Runtime) -> Option<AdminServer> {
-    let address = config.admin_listen.filter(|_| config.purpose != Purpose::Make)?;
-    start_admin(config, address, runtime).await.ok()
-}
-
-async fn start_admin(
-    config: &ServerConfig,
-    address: SocketAddr,
-    runtime: &Runtime,
-) -> std::io::Result<AdminServer> {
-    let pipeline = PipelineConfig {
-        slow_request: config.slow_request,
-        trusted_proxies: config.trusted_proxies.clone(),
-        ..PipelineConfig::new(runtime.clone())
-    };
-    AdminServer::start(Listener::bind(address, None).await?, pipeline)
 }
 
 /// Refuses a start as another machine than this is, and one that would make a cluster beside the one that it is to belong to.
@@ -195,7 +171,7 @@ async fn serve(
     start: &Start<'_>,
     disk: &dyn Disk,
     is_marked: bool,
-    admin: Option<AdminServer>,
+    early: EarlyListeners,
 ) -> anyhow::Result<()> {
     let Start { cluster, runtime, .. } = *start;
     let entropy = &*runtime.entropy;
@@ -219,7 +195,7 @@ async fn serve(
         None => cluster.carrier.clone(),
     };
     let engine = start_engine(config, cluster, runtime, carrier).await?;
-    let served = serve_engine(config, start, followed, keys, engine.clone(), admin).await;
+    let served = serve_engine(config, start, followed, keys, engine.clone(), early).await;
     engine.stop().await;
     served
 }
@@ -291,7 +267,7 @@ async fn serve_engine(
     followed: Option<ClusterSync>,
     keys: Keys,
     engine: Engine,
-    admin: Option<AdminServer>,
+    early: EarlyListeners,
 ) -> anyhow::Result<()> {
     let Start { cluster, runtime, node, .. } = *start;
     let secrets = secrets(config, start, &keys.credentials, engine.clone()).await?;
@@ -301,7 +277,8 @@ async fn serve_engine(
     let metrics = start.metrics.clone();
     let throttle = engine.throttle().clone();
     let (tables, table_workers) = tables::engine(cluster, runtime, &secrets, throttle);
-    let listeners = Listeners::bind(config, start, tables.is_some(), admin).await?;
+    let listeners =
+        early.bind_rest(config, start.has_role(Role::Gateway), tables.is_some()).await?;
     let workers = Arc::new(Workers::new(runtime.clock.clone()));
     let whereabouts = Whereabouts::new(cluster.metadata_location(&config.meta));
     let status =
@@ -347,7 +324,7 @@ async fn serve_engine(
         token,
         version: VERSION,
     };
-    let (clients, admin) = listeners.serve(s3_config, of_tables, face, &stopped);
+    let (clients, admin) = listeners.serve(s3_config, of_tables, face, &workers, &stopped);
     match ControlSocket::open(&config.meta, control.store.disk.clone()) {
         Ok(socket) => drop(tokio::spawn(socket.serve(control, until(stopped)))),
         Err(error) => {
@@ -381,76 +358,6 @@ async fn secrets(
     };
     let writer: BatchIds = Arc::new(move || engine.next_batch_id());
     Secrets::open(cluster.kv.clone(), runtime, writer, credentials.clone(), places).await
-}
-
-/// Where clients and operators reach this process. A machine without role gateway listens to no clients.
-struct Listeners {
-    s3: Option<Listener>,
-    /// Or why there is none.
-    tables: Result<Listener, String>,
-    admin: Option<AdminServer>,
-}
-
-impl Listeners {
-    async fn bind(
-        config: &ServerConfig,
-        start: &Start<'_>,
-        has_tables: bool,
-        admin: Option<AdminServer>,
-    ) -> anyhow::Result<Self> {
-        let tables = Err(NO_CLIENTS.to_owned());
-        let mut listeners = Self { s3: None, tables, admin };
-        if let Some(address) = config.s3_listen.filter(|_| start.has_role(Role::Gateway)) {
-            let s3 = Listener::bind(address, None).await;
-            listeners.s3 = Some(s3.with_context(|| cannot_listen("S3", "--s3-listen", address))?);
-        }
-        if let Some(wanted) = config.tables_listen.filter(|_| start.has_role(Role::Gateway)) {
-            listeners.tables = tables::bind(wanted, has_tables).await?;
-        }
-        if let Some(address) = config.admin_listen.filter(|_| listeners.admin.is_none()) {
-            let admin = start_admin(config, address, start.runtime).await;
-            let cannot = || cannot_listen("administration", "--admin-listen", address);
-            listeners.admin = Some(admin.with_context(cannot)?);
-        }
-        Ok(listeners)
-    }
-
-    /// Serves until `stopped`.
-    fn serve(
-        self,
-        s3: S3Config,
-        tables: Option<Faces>,
-        admin: AdminFace,
-        stopped: &watch::Receiver<bool>,
-    ) -> (JoinSet<anyhow::Result<&'static str>>, JoinHandle<Result<(), JoinError>>) {
-        let mut clients = JoinSet::new();
-        let ended = until(stopped.clone());
-        clients.spawn(async {
-            match self.s3 {
-                Some(listener) => {
-                    api_s3::serve(listener, s3, ended).await.context("the S3 listener failed")?;
-                }
-                None => ended.await,
-            }
-            Ok("S3")
-        });
-        if let (Ok(listener), Some(faces)) = (self.tables, tables) {
-            let ended = until(stopped.clone());
-            clients.spawn(async {
-                faces.serve(listener, ended).await;
-                Ok("tables")
-            });
-        }
-        let ended = until(stopped.clone());
-        let admin = match self.admin {
-            Some(listener) => tokio::spawn(listener.serve(admin, ended)),
-            None => tokio::spawn(async {
-                ended.await;
-                Ok(())
-            }),
-        };
-        (clients, admin)
-    }
 }
 
 /// What `undercroft init` says at its end.
@@ -590,12 +497,6 @@ fn drive_watch(config: &ServerConfig, cluster: &Cluster, sweeps: Sweeps) -> Driv
     DriveWatch::new(cluster, is_dev, &config.meta, move || sweeps.ask())
 }
 
-fn cannot_listen(purpose: &str, flag: &str, address: SocketAddr) -> String {
-    format!(
-        "{address} cannot be used for {purpose}; name another with {flag} (port 0 picks a free one)"
-    )
-}
-
 /// What health checks on the S3 listener are answered from: the judgement of `GET /readyz`.
 fn health_check(source: Arc<dyn HealthSource>) -> HealthCheck {
     Arc::new(move || {
@@ -673,11 +574,6 @@ async fn until_asked(
     Ok(())
 }
 
-/// Resolves when `stopped` turns true, or its sender is gone.
-fn until(mut stopped: watch::Receiver<bool>) -> BoxFuture<'static, ()> {
-    Box::pin(async move { drop(runtime::until(&mut stopped, |stop| *stop).await) })
-}
-
 /// How new objects are cut that ask for nothing else: by the storage class STANDARD, or as the file says that it is to be.
 async fn geometry_of_new(config: &ServerConfig, engine: &Engine) -> Geometry {
     let classes = engine.storage_classes().await.unwrap_or_default();
@@ -699,15 +595,12 @@ fn banner(
     let bears = cluster.metadata_bears();
     let (metadata, metadata_warning) = metadata_line(config, cluster);
     let metadata_bears = bears;
-    let tables = listeners.tables.as_ref();
     let banner = Banner {
-        tables: tables
-            .map(Listener::local_addr)
-            .map_err(Clone::clone)
-            .and_then(|address| address.map_err(|error| error.to_string())),
+        tables: listeners.tables_address(),
         missing_keyring: secrets.keychain.keyring().is_none().then_some(&*config.keyring),
-        s3: listeners.s3.as_ref().and_then(|s3| s3.local_addr().ok()),
-        admin: listeners.admin.as_ref().map(AdminServer::address),
+        s3: listeners.s3_address(),
+        admin: listeners.admin_address(),
+        tls: listeners.tls.as_ref(),
         region: &config.region,
         metadata,
         metadata_warning,

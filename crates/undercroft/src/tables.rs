@@ -8,6 +8,7 @@ use api_documents::{TablesConfig, TablesFace};
 use api_dynamodb::{Config, Limits, Service};
 use api_s3::S3Config;
 use control::tenants::Tenants;
+use front::tls::Tls;
 use front::{Listener, Pipeline, PipelineConfig};
 use futures::future::BoxFuture;
 use host::cluster::Cluster;
@@ -52,12 +53,13 @@ pub(crate) fn engine(
 pub(crate) async fn bind(
     wanted: Wanted,
     has_engine: bool,
+    tls: Option<&Tls>,
 ) -> anyhow::Result<Result<Listener, String>> {
     let address = wanted.address;
     if !has_engine {
         return Ok(Err(TOO_SMALL.to_owned()));
     }
-    match Listener::bind(address, None).await {
+    match Listener::bind(address, tls.map(Tls::server_config)).await {
         Ok(listener) => Ok(Ok(listener)),
         Err(error) if !wanted.is_asked => {
             Ok(Err(format!("{address} cannot be used ({error}); name another with --tables-listen")))

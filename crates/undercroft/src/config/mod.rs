@@ -19,6 +19,7 @@ use tenancy::Secret;
 pub(crate) use machine::{Machine, MachineArgs, OfCluster};
 
 use crate::cli::{DevArgs, InitArgs, KeepFree, ServeArgs, ServerArgs};
+use crate::tls::TlsArgs;
 
 /// What a start is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -94,6 +95,8 @@ pub(crate) struct ServerConfig {
     pub(crate) slow_request: Duration,
     /// See [`crate::traces::TraceArgs::trusted_proxies`].
     pub(crate) trusted_proxies: front::TrustedProxies,
+    /// See [`ServerArgs::tls`].
+    pub(crate) tls: TlsArgs,
 }
 
 impl ServerConfig {
@@ -196,6 +199,7 @@ impl ServerConfig {
             keep_free: server.keep_free,
             slow_request: server.traces.slow_request,
             trusted_proxies: server.traces.trusted_proxies.into_iter().collect(),
+            tls: server.tls,
         })
     }
 }

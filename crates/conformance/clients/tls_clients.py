@@ -1,0 +1,119 @@
+"""boto3 and Python's ssl against a server with TLS. AWS_CA_BUNDLE names the file to trust.
+
+`tls_clients.py strict` uses S3, DynamoDB and the admin listener, with OpenSSL's strict checks.
+`tls_clients.py exchange LINK TARGET` points the symbolic link LINK at TARGET under load; no request may fail.
+"""
+
+import http.client
+import json
+import os
+import ssl
+import sys
+import threading
+import time
+import urllib.parse
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+import boto3
+import common
+
+PATIENCE_S = 120
+
+
+def connect(variable: str, context: ssl.SSLContext) -> http.client.HTTPSConnection:
+    """A connection that fails instead of reconnecting."""
+    url = urllib.parse.urlsplit(os.environ[variable])
+    assert url.scheme == "https", url
+    connection = http.client.HTTPSConnection(url.netloc, context=context, timeout=PATIENCE_S)
+    connection.connect()
+    connection.auto_open = 0
+    return connection
+
+
+def status(connection: http.client.HTTPSConnection, path: str) -> int:
+    connection.request("GET", path)
+    response = connection.getresponse()
+    response.read()
+    return response.status
+
+
+def certificate(variable: str, context: ssl.SSLContext) -> bytes:
+    connection = connect(variable, context)
+    try:
+        return connection.sock.getpeercert(binary_form=True)
+    finally:
+        connection.close()
+
+
+def round_trip(s3: Any, bucket: str, key: str, size: int) -> None:
+    content = common.data(size, seed=len(key))
+    s3.put_object(Bucket=bucket, Key=key, Body=content)
+    assert s3.get_object(Bucket=bucket, Key=key)["Body"].read() == content
+
+
+def strict(context: ssl.SSLContext) -> None:
+    context.verify_flags |= ssl.VERIFY_X509_STRICT
+    assert status(connect("UC_ADMIN", context), "/livez") == 200
+    s3 = common.boto()
+    s3.create_bucket(Bucket="boto")
+    # Over TLS, boto3 sends a body in unsigned aws-chunked framing with a checksum in its trailer.
+    for size in (0, 5, common.MIB + 1):
+        round_trip(s3, "boto", f"size-{size}", size)
+    tables = boto3.client("dynamodb")
+    tables.create_table(
+        TableName="notes",
+        KeySchema=[{"AttributeName": "id", "KeyType": "HASH"}],
+        AttributeDefinitions=[{"AttributeName": "id", "AttributeType": "S"}],
+        BillingMode="PAY_PER_REQUEST",
+    )
+    tables.get_waiter("table_exists").wait(TableName="notes", WaiterConfig={"Delay": 1})
+    item = {"id": {"S": "one"}, "text": {"S": "over TLS"}}
+    tables.put_item(TableName="notes", Item=item)
+    assert tables.get_item(TableName="notes", Key={"id": item["id"]}, ConsistentRead=True)["Item"] == item
+
+
+def exchange(context: ssl.SSLContext, link: str, target: str) -> None:
+    clients = [common.boto() for _ in range(4)]
+    clients[0].create_bucket(Bucket="load")
+    kept, old = connect("UC_ADMIN", context), certificate("UC_ENDPOINT", context)
+    running, exchanged = threading.Barrier(len(clients) + 1, timeout=PATIENCE_S), threading.Event()
+
+    def load(index: int) -> int:
+        """Odd clients make a handshake for each round; even ones keep their connection."""
+        rounds, is_last = 0, False
+        while not is_last:
+            is_last = exchanged.is_set()
+            round_trip(clients[index], "load", "k" * (index + 1), 20 * common.KIB)
+            if index % 2:
+                clients[index].close()
+            if rounds == 0:
+                running.wait()
+            rounds += 1
+        return rounds
+
+    with ThreadPoolExecutor(len(clients)) as pool:
+        loads = [pool.submit(load, index) for index in range(len(clients))]
+        try:
+            running.wait()
+            os.symlink(target, link + ".new")
+            os.rename(link + ".new", link)
+            deadline = time.monotonic() + PATIENCE_S
+            while certificate("UC_ENDPOINT", context) == old:
+                assert time.monotonic() < deadline, "the old certificate is still served"
+                assert status(kept, "/livez") == 200
+                time.sleep(0.1)
+        finally:
+            exchanged.set()
+        rounds = [one.result() for one in loads]
+    assert certificate("UC_TABLES", context) == certificate("UC_ADMIN", context) != old
+    assert status(kept, "/livez") == 200
+    print(json.dumps({"rounds": min(rounds)}))
+
+
+if __name__ == "__main__":
+    trusting = ssl.create_default_context(cafile=os.environ["AWS_CA_BUNDLE"])
+    if sys.argv[1] == "strict":
+        strict(trusting)
+    else:
+        exchange(trusting, *sys.argv[2:])

@@ -1,0 +1,191 @@
+//! The listeners for S3, tables and operators: binds them, all with the same TLS or none, and runs their faces.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use anyhow::Context as _;
+use api_admin::{AdminFace, AdminServer};
+use api_s3::S3Config;
+use front::tls::Tls;
+use front::{Listener, PipelineConfig};
+use futures::future::BoxFuture;
+use runtime::disk::Disk;
+use runtime::{Runtime, Worker, Workers};
+use tokio::sync::watch;
+use tokio::task::{JoinError, JoinHandle, JoinSet};
+
+use crate::config::ServerConfig;
+use crate::tables::{self, Faces};
+use crate::tls::{self, TlsSummary};
+
+const NO_CLIENTS: &str = "this machine does not serve clients";
+
+/// What listens before the stores are open: the admin listener, which reports that the process is alive.
+pub(crate) struct EarlyListeners {
+    tls: Option<Tls>,
+    admin: Option<AdminServer>,
+    runtime: Runtime,
+}
+
+impl EarlyListeners {
+    /// Reads the certificates and binds the admin listener. A failure to bind is reported by [`Self::bind_rest`], so that a
+    /// more telling error, such as a second process on the same drives, comes first.
+    ///
+    /// # Errors
+    /// When the options of TLS contradict each other, or a certificate is unusable.
+    pub(crate) async fn bind(
+        config: &ServerConfig,
+        disk: Arc<dyn Disk>,
+        runtime: &Runtime,
+    ) -> anyhow::Result<Self> {
+        let mut early = Self { tls: None, admin: None, runtime: runtime.clone() };
+        // A machine without an admin listener has no listener at all.
+        let Some(admin) = config.admin_listen else { return Ok(early) };
+        let tables = config.tables_listen.map(|wanted| wanted.address);
+        let addresses = [config.s3_listen, tables, Some(admin)].into_iter().flatten();
+        let names = tls::machine_names(addresses, &config.domains, &*disk);
+        if let Some(options) = config.tls.options(&config.meta, names)? {
+            early.tls = Some(Tls::load(options, disk, runtime.clock.clone()).await?);
+        }
+        early.admin = early.start_admin(config, admin).await.ok();
+        Ok(early)
+    }
+
+    async fn listen(&self, address: SocketAddr) -> std::io::Result<Listener> {
+        Listener::bind(address, self.tls.as_ref().map(Tls::server_config)).await
+    }
+
+    async fn start_admin(
+        &self,
+        config: &ServerConfig,
+        address: SocketAddr,
+    ) -> std::io::Result<AdminServer> {
+        let pipeline = PipelineConfig {
+            slow_request: config.slow_request,
+            trusted_proxies: config.trusted_proxies.clone(),
+            ..PipelineConfig::new(self.runtime.clone())
+        };
+        AdminServer::start(self.listen(address).await?, pipeline)
+    }
+
+    /// Binds the other listeners. The process must own its metadata directory: TLS may write there.
+    ///
+    /// # Errors
+    /// When an address cannot be used, or a certificate cannot be stored.
+    pub(crate) async fn bind_rest(
+        mut self,
+        config: &ServerConfig,
+        is_gateway: bool,
+        has_tables: bool,
+    ) -> anyhow::Result<Listeners> {
+        let mut listeners = Listeners {
+            s3: None,
+            tables: Err(NO_CLIENTS.to_owned()),
+            admin: self.admin.take(),
+            tls: self.tls.as_ref().map(|tls| TlsSummary::new(&config.tls, tls)),
+            tls_workers: Vec::new(),
+        };
+        if let Some(address) = config.s3_listen.filter(|_| is_gateway) {
+            let s3 = self.listen(address).await;
+            listeners.s3 = Some(s3.with_context(|| cannot_listen("S3", "--s3-listen", address))?);
+        }
+        if let Some(wanted) = config.tables_listen.filter(|_| is_gateway) {
+            listeners.tables = tables::bind(wanted, has_tables, self.tls.as_ref()).await?;
+        }
+        if let Some(address) = config.admin_listen.filter(|_| listeners.admin.is_none()) {
+            let admin = self.start_admin(config, address).await;
+            let cannot = || cannot_listen("administration", "--admin-listen", address);
+            listeners.admin = Some(admin.with_context(cannot)?);
+        }
+        match &self.tls {
+            Some(tls) => listeners.tls_workers = tls.start().await?,
+            None => listeners.warn_if_exposed(),
+        }
+        Ok(listeners)
+    }
+}
+
+/// Where clients and operators reach this process. A machine without the role gateway has only the admin listener.
+pub(crate) struct Listeners {
+    s3: Option<Listener>,
+    /// Or why there is none.
+    tables: Result<Listener, String>,
+    admin: Option<AdminServer>,
+    /// `None` when the listeners speak plain HTTP.
+    pub(crate) tls: Option<TlsSummary>,
+    tls_workers: Vec<Box<dyn Worker>>,
+}
+
+impl Listeners {
+    pub(crate) fn s3_address(&self) -> Option<SocketAddr> {
+        self.s3.as_ref().and_then(|s3| s3.local_addr().ok())
+    }
+
+    /// # Errors
+    /// Why there is no listener for tables.
+    pub(crate) fn tables_address(&self) -> Result<SocketAddr, String> {
+        self.tables.as_ref()?.local_addr().map_err(|error| error.to_string())
+    }
+
+    pub(crate) fn admin_address(&self) -> Option<SocketAddr> {
+        self.admin.as_ref().map(AdminServer::address)
+    }
+
+    fn warn_if_exposed(&self) {
+        let (s3, tables) = (self.s3_address(), self.tables_address().ok());
+        let all = [("S3", s3), ("tables", tables), ("admin", self.admin_address())];
+        if let Some(warning) = tls::exposure_warning(all) {
+            tracing::warn!("{warning}");
+        }
+    }
+
+    /// Serves until `stopped`, and starts the workers of TLS: an ACME CA can now reach the listeners.
+    pub(crate) fn serve(
+        self,
+        s3: S3Config,
+        tables: Option<Faces>,
+        admin: AdminFace,
+        workers: &Workers,
+        stopped: &watch::Receiver<bool>,
+    ) -> (JoinSet<anyhow::Result<&'static str>>, JoinHandle<Result<(), JoinError>>) {
+        self.tls_workers.into_iter().for_each(|worker| workers.start(worker));
+        let mut clients = JoinSet::new();
+        let ended = until(stopped.clone());
+        clients.spawn(async {
+            match self.s3 {
+                Some(listener) => {
+                    api_s3::serve(listener, s3, ended).await.context("the S3 listener failed")?;
+                }
+                None => ended.await,
+            }
+            Ok("S3")
+        });
+        if let (Ok(listener), Some(faces)) = (self.tables, tables) {
+            let ended = until(stopped.clone());
+            clients.spawn(async {
+                faces.serve(listener, ended).await;
+                Ok("tables")
+            });
+        }
+        let ended = until(stopped.clone());
+        let admin = match self.admin {
+            Some(listener) => tokio::spawn(listener.serve(admin, ended)),
+            None => tokio::spawn(async {
+                ended.await;
+                Ok(())
+            }),
+        };
+        (clients, admin)
+    }
+}
+
+fn cannot_listen(purpose: &str, flag: &str, address: SocketAddr) -> String {
+    format!(
+        "{address} cannot be used for {purpose}; name another with {flag} (port 0 picks a free one)"
+    )
+}
+
+/// Resolves when `stopped` turns true, or its sender is gone.
+pub(crate) fn until(mut stopped: watch::Receiver<bool>) -> BoxFuture<'static, ()> {
+    Box::pin(async move { drop(runtime::until(&mut stopped, |stop| *stop).await) })
+}
