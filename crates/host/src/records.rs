@@ -416,7 +416,7 @@ mod tests {
     async fn a_store_that_was_left_says_where_its_records_are() {
         let dir = tempfile::tempdir().expect("a directory");
         let runtime = Runtime::real();
-        let kv = kv::lsm::Lsm::open(dir.path(), runtime.clone(), kv::lsm::LsmOptions::default());
+        let kv = kv_local::Lsm::open(dir.path(), runtime.clone(), kv_local::LsmOptions::default());
         let kv: Arc<dyn Kv> = kv.expect("opens");
         let control = Control::new(kv.clone(), runtime.clone(), SessionOwner::FirstStart);
         assert_eq!(control.moved().await.expect("reads"), None);

@@ -30,21 +30,23 @@ use crate::{
 };
 
 /// Writes stored forms.
-pub(crate) struct Out(pub(crate) BytesMut);
+pub struct Out(pub BytesMut);
 
 impl Out {
-    pub(crate) fn count(&mut self, count: usize) {
+    /// Writes a count or length in four bytes.
+    pub fn count(&mut self, count: usize) {
         // Everything counted here is bounded far below by `types::limits`.
         self.0.put_u32(u32::try_from(count).unwrap_or(u32::MAX));
     }
 
-    pub(crate) fn bytes(&mut self, bytes: &[u8]) {
+    /// Writes bytes with their length.
+    pub fn bytes(&mut self, bytes: &[u8]) {
         self.count(bytes.len());
         self.0.extend_from_slice(bytes);
     }
 
     /// How many, and each.
-    pub(crate) fn all<T>(&mut self, items: &[T], mut one: impl FnMut(&mut Self, &T)) {
+    pub fn all<T>(&mut self, items: &[T], mut one: impl FnMut(&mut Self, &T)) {
         self.count(items.len());
         items.iter().for_each(|item| one(self, item));
     }
@@ -57,11 +59,13 @@ impl Out {
         }
     }
 
-    pub(crate) fn key(&mut self, key: &Key) {
+    /// Writes a key.
+    pub fn key(&mut self, key: &Key) {
         self.bytes(key.as_bytes());
     }
 
-    pub(crate) fn demand(&mut self, demand: &Demand) {
+    /// Writes a demand.
+    pub fn demand(&mut self, demand: &Demand) {
         match demand {
             Demand::Commit { id, batch } => {
                 self.0.put_u8(1);
@@ -88,7 +92,8 @@ impl Out {
         }
     }
 
-    pub(crate) fn range(&mut self, range: &KeyRange) {
+    /// Writes the two ends of a range.
+    pub fn range(&mut self, range: &KeyRange) {
         self.key(range.start());
         self.key(range.end());
     }
@@ -149,13 +154,15 @@ impl Out {
         }
     }
 
-    pub(crate) fn event(&mut self, event: &Event) {
+    /// Writes an event.
+    pub fn event(&mut self, event: &Event) {
         self.key(&event.key);
         self.0.put_u64(event.revision.0);
         self.maybe(event.value.as_ref(), |out, value| out.bytes(value));
     }
 
-    pub(crate) fn session(&mut self, session: &SessionInfo) {
+    /// Writes a session.
+    pub fn session(&mut self, session: &SessionInfo) {
         self.0.put_u64(session.id.get());
         self.bytes(session.label.as_bytes());
         self.0.put_u64(session.opened_at.0);
@@ -164,17 +171,20 @@ impl Out {
         self.0.put_u64(session.last_sequence);
     }
 
-    pub(crate) fn numbered(&mut self, kind: u8, number: u64) {
+    /// Writes a kind (1 byte) and a number (8).
+    pub fn numbered(&mut self, kind: u8, number: u64) {
         self.0.put_u8(kind);
         self.0.put_u64(number);
     }
 
-    pub(crate) fn said(&mut self, kind: u8, why: &str) {
+    /// Writes a kind (1 byte) and a text.
+    pub fn said(&mut self, kind: u8, why: &str) {
         self.0.put_u8(kind);
         self.bytes(why.as_bytes());
     }
 
-    pub(crate) fn result(&mut self, result: &Result<Done, KvError>) {
+    /// Writes the result of a demand.
+    pub fn result(&mut self, result: &Result<Done, KvError>) {
         match result {
             Ok(Done::Outcome(Outcome::Committed(revision))) => self.numbered(0, revision.0),
             Ok(Done::Outcome(Outcome::Conflict(guard))) => self.numbered(1, *guard as u64),
@@ -186,7 +196,8 @@ impl Out {
         }
     }
 
-    pub(crate) fn error(&mut self, error: &KvError) {
+    /// Writes an error.
+    pub fn error(&mut self, error: &KvError) {
         match error {
             KvError::Unavailable(why) => self.said(16, why),
             KvError::Full(why) => self.said(17, why),
@@ -213,32 +224,37 @@ impl Out {
 }
 
 /// Reads stored forms; `None` when they are not.
-pub(crate) struct In(pub(crate) Bytes);
+pub struct In(pub Bytes);
 
 impl In {
-    pub(crate) fn u8(&mut self) -> Option<u8> {
+    /// Reads one byte.
+    pub fn u8(&mut self) -> Option<u8> {
         self.0.try_get_u8().ok()
     }
 
-    pub(crate) fn u64(&mut self) -> Option<u64> {
+    /// Reads an integer of eight bytes.
+    pub fn u64(&mut self) -> Option<u64> {
         self.0.try_get_u64().ok()
     }
 
-    pub(crate) fn count(&mut self) -> Option<usize> {
+    /// Reads a count or length in four bytes.
+    pub fn count(&mut self) -> Option<usize> {
         self.0.try_get_u32().ok().map(|count| count as usize)
     }
 
-    pub(crate) fn bytes(&mut self) -> Option<Bytes> {
+    /// Reads bytes with their length.
+    pub fn bytes(&mut self) -> Option<Bytes> {
         let len = self.count()?;
         (len <= self.0.len()).then(|| self.0.split_to(len))
     }
 
-    pub(crate) fn text(&mut self) -> Option<String> {
+    /// Reads UTF-8 text with its length.
+    pub fn text(&mut self) -> Option<String> {
         String::from_utf8(self.bytes()?.to_vec()).ok()
     }
 
     /// As many as are counted. What is not there cannot be counted into memory: each takes a byte at least.
-    pub(crate) fn all<T>(&mut self, mut one: impl FnMut(&mut Self) -> Option<T>) -> Option<Vec<T>> {
+    pub fn all<T>(&mut self, mut one: impl FnMut(&mut Self) -> Option<T>) -> Option<Vec<T>> {
         let count = self.count().filter(|count| *count <= self.0.len())?;
         (0..count).map(|_| one(self)).collect()
     }
@@ -251,7 +267,8 @@ impl In {
         Some(if self.flag()? { Some(one(self)?) } else { None })
     }
 
-    pub(crate) fn flag(&mut self) -> Option<bool> {
+    /// Reads a byte that must be 0 or 1.
+    pub fn flag(&mut self) -> Option<bool> {
         match self.u8()? {
             0 => Some(false),
             1 => Some(true),
@@ -259,15 +276,18 @@ impl In {
         }
     }
 
-    pub(crate) fn number(&mut self) -> Option<usize> {
+    /// Reads an integer of eight bytes that fits a `usize`.
+    pub fn number(&mut self) -> Option<usize> {
         usize::try_from(self.u64()?).ok()
     }
 
-    pub(crate) fn key(&mut self) -> Option<Key> {
+    /// Reads a key.
+    pub fn key(&mut self) -> Option<Key> {
         Key::new(self.bytes()?).ok()
     }
 
-    pub(crate) fn range(&mut self) -> Option<KeyRange> {
+    /// Reads the two ends of a range.
+    pub fn range(&mut self) -> Option<KeyRange> {
         KeyRange::of_ends(self.bytes()?, self.bytes()?)
     }
 
@@ -275,7 +295,8 @@ impl In {
         self.u64().map(SessionId::new)
     }
 
-    pub(crate) fn demand(&mut self) -> Option<Demand> {
+    /// Reads a demand.
+    pub fn demand(&mut self) -> Option<Demand> {
         Some(match self.u8()? {
             1 => {
                 let id = BatchId { session: self.session_id()?, sequence: self.u64()? };
@@ -315,12 +336,14 @@ impl In {
         })
     }
 
-    pub(crate) fn event(&mut self) -> Option<Event> {
+    /// Reads an event.
+    pub fn event(&mut self) -> Option<Event> {
         let (key, revision) = (self.key()?, Revision(self.u64()?));
         Some(Event { key, value: self.maybe(Self::bytes)?, revision })
     }
 
-    pub(crate) fn session(&mut self) -> Option<SessionInfo> {
+    /// Reads a session.
+    pub fn session(&mut self) -> Option<SessionInfo> {
         Some(SessionInfo {
             id: self.session_id()?,
             label: self.text()?,
@@ -331,7 +354,8 @@ impl In {
         })
     }
 
-    pub(crate) fn result(&mut self) -> Option<Result<Done, KvError>> {
+    /// Reads the result of a demand.
+    pub fn result(&mut self) -> Option<Result<Done, KvError>> {
         Some(Ok(match self.u8()? {
             0 => Done::Outcome(Outcome::Committed(Revision(self.u64()?))),
             1 => Done::Outcome(Outcome::Conflict(self.number()?)),
@@ -343,7 +367,8 @@ impl In {
         }))
     }
 
-    pub(crate) fn error(&mut self) -> Option<KvError> {
+    /// Reads an error.
+    pub fn error(&mut self) -> Option<KvError> {
         let kind = self.u8()?;
         self.error_of(kind)
     }

@@ -1,11 +1,19 @@
 //! The narrow waist: one ordered, transactional key-value store under everything that is small and mutable.
 //!
-//! [`Kv`] is the trait; [`conformance`] is the public suite that every engine passes, called in one line;
-//! [`lsm`] is the embedded engine of one replica, [`raft`] replicates over drives, [`postgres`] and [`etcd`] use
-//! what is there already, and [`memory`] is for tests and simulation. [`remote`] is for a process that has no records,
-//! and uses those of others. [`transfer`] moves records between them and
-//! into backups, [`control`] lists the kinds of control records, [`lease`] gives a duty to one process at a time, and with [`interpose`] a test stands in front of any of
-//! them. An engine never interprets a value: record types, their keys and codecs belong to the crates that own them.
+//! [`Kv`] is the trait. An engine never interprets a value: record types, their keys and codecs belong to the crates that
+//! own them.
+//!
+//! | module | contents |
+//! |---|---|
+//! | [`memory`] | the engine for tests and simulation |
+//! | [`remote`], [`line`](mod@line) | a client for a process without records, and the network that it needs |
+//! | [`transfer`] | backups, and moves between engines |
+//! | [`control`], [`lease`], [`sql`] | the kinds of control records; a duty for one process at a time; rows for SQL queries |
+//! | [`interpose`] | lets a test stand in front of any engine |
+//! | [`engine`], [`codec`] | parts that engines share |
+//!
+//! Not here: the engines that store durably (`kv-local` and `kv-raft` on `kv-fjall`, `kv-postgres`, `kv-etcd`), and the suite
+//! that every engine passes (`kv-testing`).
 //!
 //! The promises, in short (each is a test of the suite):
 //! * Batches are serializable and all or nothing. Guards see every batch that committed before.
@@ -15,27 +23,18 @@
 //! * [`Outcome::Committed`] means durable (but for `memory`, where nothing is).
 
 mod batch;
-mod codec;
+pub mod codec;
 mod commit_known;
-pub mod conformance;
 pub mod control;
 mod cursor;
-mod engine;
-pub mod etcd;
+pub mod engine;
 pub mod interpose;
 mod key;
 pub mod lease;
-mod library;
 pub mod line;
-pub mod lsm;
 pub mod memory;
-pub mod postgres;
-#[cfg(all(test, target_os = "linux", target_arch = "x86_64"))]
-mod powercut;
-pub mod raft;
 pub mod remote;
-#[cfg(all(test, target_os = "linux"))]
-mod small_disk_tests;
+pub mod sql;
 pub mod transfer;
 
 use std::ops::ControlFlow;

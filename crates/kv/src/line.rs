@@ -4,10 +4,13 @@
 //! over a line in messages of a bounded one: a length (4 bytes, big-endian), and the text. Not here: what the texts say.
 
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
+mod wire;
 
 use bytes::{Buf as _, BufMut as _, Bytes, BytesMut};
 use types::NodeId;
+
+pub use wire::Wire;
 
 /// Longest message of a line, in bytes.
 pub const MESSAGE_MAX_BYTES: usize = 1 << 20;
@@ -16,7 +19,7 @@ pub const MESSAGE_MAX_BYTES: usize = 1 << 20;
 #[async_trait::async_trait]
 pub trait Peers: Send + Sync + 'static {
     /// Lays a line to the process that `node` is in. At its other end is whoever these lines are for: either
-    /// [`crate::raft::Raft::answer`] or [`crate::remote::answer`], which do not understand each other's.
+    /// `kv_raft::Raft::answer` or [`crate::remote::answer`], which do not understand each other's.
     ///
     /// # Errors
     /// Why not, for people.
@@ -41,7 +44,7 @@ pub trait Line: Send {
 }
 
 /// Says a text of any length.
-pub(crate) async fn say(line: &mut dyn Line, mut text: Bytes) -> Result<(), String> {
+pub async fn say(line: &mut dyn Line, mut text: Bytes) -> Result<(), String> {
     let len = u32::try_from(text.len()).map_err(|_| "a text is too long for a line".to_owned())?;
     let head = text.split_to(text.len().min(MESSAGE_MAX_BYTES - 4));
     let mut first = BytesMut::with_capacity(4 + head.len());
@@ -55,7 +58,7 @@ pub(crate) async fn say(line: &mut dyn Line, mut text: Bytes) -> Result<(), Stri
 }
 
 /// The next text of at most `most` bytes; `None` when the other end has hung up before it.
-pub(crate) async fn hear(line: &mut dyn Line, most: usize) -> Result<Option<Bytes>, String> {
+pub async fn hear(line: &mut dyn Line, most: usize) -> Result<Option<Bytes>, String> {
     let Some(mut part) = line.receive().await? else { return Ok(None) };
     let len = part.try_get_u32().map_err(|_| "a message has no length".to_owned())? as usize;
     if len > most || part.len() > len {

@@ -13,7 +13,7 @@ use bytes::Bytes;
 use erasure::Geometry;
 use futures::{StreamExt as _, stream};
 use kv::Kv;
-use kv::lsm::{Lsm, LsmOptions};
+use kv_local::{Lsm, LsmOptions};
 use net::LocalTransport;
 use objects::{
     DeclaredDigests, Engine, EngineConfig, ObjectHeaders, PutRequest, UpkeepOptions,

@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use futures::StreamExt as _;
-use kv::lsm::{Lsm, LsmOptions};
+use kv_local::{Lsm, LsmOptions};
 use net::LocalTransport;
 use objects::*;
 use placement::{Drive, DriveRole, Layout};

@@ -1,7 +1,7 @@
-//! What records say to people who query with SQL: rows for the tables that `kv::postgres` keeps beside its store.
+//! What records say to people who query with SQL: rows for the tables that `kv-postgres` keeps beside its store.
 //! Not here: the tables, and when they are written.
 
-use kv::postgres::{Decoder, Row};
+use kv::sql::{Decoder, Row};
 use kv::{CONTROL_SPACE, Key, decode_counter};
 use types::UnixMillis;
 

@@ -4,8 +4,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use kv::lsm::{Lsm, LsmOptions};
 use kv::{Batch, Key, Kv, KvError, Outcome};
+use kv_local::{Lsm, LsmOptions};
 use runtime::Runtime;
 use tempfile::TempDir;
 use tenancy::action::{

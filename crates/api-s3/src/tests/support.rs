@@ -79,8 +79,8 @@ impl Server {
                 path_hint: String::new(),
             });
         }
-        let options = kv::lsm::LsmOptions { reserve_bytes: 0, ..Default::default() };
-        let lsm = kv::lsm::Lsm::open(&dirs.path().join("meta"), runtime.clone(), options);
+        let options = kv_local::LsmOptions { reserve_bytes: 0, ..Default::default() };
+        let lsm = kv_local::Lsm::open(&dirs.path().join("meta"), runtime.clone(), options);
         let calls = Arc::new(Calls::default());
         let kv = Interposed::new(lsm.expect("opened"), calls.clone());
         let engine = Engine::start(EngineConfig {

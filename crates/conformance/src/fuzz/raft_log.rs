@@ -4,10 +4,10 @@ use std::io::IoSlice;
 use std::path::Path;
 use std::sync::{Arc, OnceLock, mpsc};
 
-use kv::raft::log::format::{
+use kv_raft::log::format::{
     Header, Op, Record, decode_header, decode_record, encode_header, encode_record, payload_sum,
 };
-use kv::raft::log::{Entry, EntryId, Log, LogOptions, Stamp, State, Vote};
+use kv_raft::log::{Entry, EntryId, Log, LogOptions, Stamp, State, Vote};
 use runtime::Runtime;
 use runtime::disk::{Disk, SimDisk};
 
@@ -85,7 +85,7 @@ fn whole() -> &'static Whole {
     })
 }
 
-fn durable(ask: impl FnOnce(kv::raft::log::Done) -> Result<(), kv::raft::log::LogError>) {
+fn durable(ask: impl FnOnce(kv_raft::log::Done) -> Result<(), kv_raft::log::LogError>) {
     let (sender, done) = mpsc::channel();
     ask(Box::new(move |outcome| sender.send(outcome).expect("awaited"))).expect("taken");
     done.recv().expect("answered").expect("durable");

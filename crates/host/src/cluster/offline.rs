@@ -5,9 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use kv::lsm::{Lsm, LsmOptions};
-use kv::raft::{Raft, RaftOptions, SetAside};
 use kv::{Kv, KvError};
+use kv_local::{Lsm, LsmOptions};
+use kv_raft::{Raft, RaftOptions, SetAside};
 use placement::Layout;
 use runtime::Runtime;
 use runtime::disk::Disk;

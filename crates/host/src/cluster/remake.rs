@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
-use kv::lsm::{Lsm, LsmOptions};
-use kv::raft::{self, HistoryId, Raft, RaftOptions};
+use kv_local::{Lsm, LsmOptions};
+use kv_raft::{HistoryId, Raft, RaftOptions};
 use placement::{Drive, Layout};
 use runtime::Runtime;
 use runtime::disk::Disk;
@@ -40,7 +40,7 @@ pub enum Target {
     /// So many replicas on these drives, or a single store.
     Local {
         /// Drives that are here.
-        places: Vec<raft::Place>,
+        places: Vec<kv_raft::Place>,
         /// Replicas.
         wanted: usize,
     },
@@ -184,7 +184,7 @@ impl<'a> Remake<'a> {
         bail!("{} holds records already: give an empty schema or prefix", url.shown())
     }
 
-    fn places(&self) -> Vec<raft::Place> {
+    fn places(&self) -> Vec<kv_raft::Place> {
         let drives = self.seen.iter().filter_map(|seen| Some((seen, seen.identity()?)));
         drives
             .map(|(seen, drive)| raft_place(self.disk, drive.drive, drive.node, &seen.slot.path))
@@ -294,7 +294,7 @@ impl<'a> Remake<'a> {
     }
 
     /// The place of this replica, and its cluster.
-    fn alone(&self, dir: &Path) -> anyhow::Result<(raft::Place, &str)> {
+    fn alone(&self, dir: &Path) -> anyhow::Result<(kv_raft::Place, &str)> {
         let at = self.seen.iter().find(|seen| replica_dir(&seen.slot.path) == dir);
         let at = at.context("the replica is on none of the drives")?;
         let drive = self.survey.replica_drive(&at.slot.path).context("it cannot be read")?;

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use kv::lsm::{Lsm, LsmOptions};
-use kv::raft::{self, Raft, RaftOptions};
 use kv::{Kv, KvError};
+use kv_local::{Lsm, LsmOptions};
+use kv_raft::{Raft, RaftOptions};
 use placement::Layout;
 use runtime::disk::Disk;
 use types::{DriveId, NodeId};
@@ -171,7 +171,7 @@ impl Opener<'_> {
         self.create_replicas(names, seen).await
     }
 
-    fn place(&self, names: &Names, seen: &Seen) -> raft::Place {
+    fn place(&self, names: &Names, seen: &Seen) -> kv_raft::Place {
         let path = &seen.slot.path;
         let (drive, node) = match seen.identity() {
             Some(identity) => (identity.drive, identity.node),
@@ -180,7 +180,7 @@ impl Opener<'_> {
         raft_place(&self.disk, drive, node, path)
     }
 
-    fn options(&self, cluster: &str, places: Vec<raft::Place>, wanted: usize) -> RaftOptions {
+    fn options(&self, cluster: &str, places: Vec<kv_raft::Place>, wanted: usize) -> RaftOptions {
         let heals = matches!(self.mode, Mode::Dev { .. });
         let peers = self.node.as_ref().map(|node| node.peers());
         let usual = RaftOptions::new(cluster, places, wanted);
@@ -333,8 +333,8 @@ pub(super) fn raft_place(
     drive: DriveId,
     node: NodeId,
     path: &Path,
-) -> raft::Place {
-    raft::Place { drive, node, dir: replica_dir(path), disk: disk.clone() }
+) -> kv_raft::Place {
+    kv_raft::Place { drive, node, dir: replica_dir(path), disk: disk.clone() }
 }
 
 /// Places that have a replica whose records were not moved away.

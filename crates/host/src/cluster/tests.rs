@@ -329,7 +329,7 @@ async fn a_move_to_replicas_that_stops_at_any_step_is_done_again() {
             store::raft_place(single.maker.disk(), drive.id, drive.node, &path)
         };
         let places = single.layout.drives.iter().map(raft_place).collect();
-        let options = kv::raft::RaftOptions::new(&single.record.id, places, 3);
+        let options = kv_raft::RaftOptions::new(&single.record.id, places, 3);
         let (mode, meta) =
             (Mode::Dev { dir: place.root.path().to_owned(), nodes: None }, place.path("meta"));
         let (wishes, runtime) = (Wishes::default(), Runtime::real());

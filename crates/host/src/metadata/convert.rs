@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use kv::Kv;
-use kv::lsm::Lsm;
-use kv::raft::{Raft, RaftOptions};
 use kv::transfer::{Copy, CopyProgress, Digest, Phase, Switch, digest};
+use kv_local::Lsm;
+use kv_raft::{Raft, RaftOptions};
 use runtime::Runtime;
 use runtime::disk::Disk;
 use tokio::sync::mpsc;

@@ -6,7 +6,7 @@ use std::io::ErrorKind;
 use std::path::Path;
 
 use anyhow::{Context as _, bail};
-use kv::raft::HistoryId;
+use kv_raft::HistoryId;
 use runtime::disk::Disk;
 use serde::{Deserialize, Serialize};
 

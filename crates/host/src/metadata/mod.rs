@@ -18,9 +18,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use kv::lsm::Lsm;
-use kv::raft::Raft;
 use kv::{Kv, KvError, SessionInfo};
+use kv_local::Lsm;
+use kv_raft::Raft;
 use types::SessionId;
 
 pub use choice::wanted;

@@ -3,9 +3,9 @@
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use kv::etcd::{Etcd, EtcdOptions};
-use kv::postgres::{Postgres, PostgresOptions};
 use kv::{Kv, KvError};
+use kv_etcd::{Etcd, EtcdOptions};
+use kv_postgres::{Postgres, PostgresOptions};
 use runtime::Runtime;
 
 use super::{Foreign, MetadataUrl};

@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use kv::raft::{Place, Raft, Site};
 use kv::{Kv as _, MemberState, MemberStatus};
+use kv_raft::{Place, Raft, Site};
 use runtime::Clock;
 use runtime::disk::Disk;
 use types::{DriveId, NodeId};

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use kv::raft::{self, HistoryId, Place, Raft, SetAside};
+use kv_raft::{HistoryId, Place, Raft, SetAside};
 use runtime::disk::Disk;
 use shards::Identity;
 use types::{DriveId, NodeId};
@@ -35,7 +35,7 @@ struct Replica {
     /// The replica's.
     dir: PathBuf,
     /// `None` when it cannot be read.
-    identity: Option<raft::Identity>,
+    identity: Option<kv_raft::Identity>,
     /// Where its records were moved to.
     moved: Option<String>,
 }
@@ -170,9 +170,9 @@ fn replica(disk: &Arc<dyn Disk>, drive: &Path) -> anyhow::Result<Option<Replica>
         return Ok(None);
     };
     let identity = match surveyed.found {
-        raft::Found::Nothing => return Ok(None),
-        raft::Found::Replica(identity) => Some(identity),
-        raft::Found::Refused(why) => {
+        kv_raft::Found::Nothing => return Ok(None),
+        kv_raft::Found::Replica(identity) => Some(identity),
+        kv_raft::Found::Refused(why) => {
             tracing::warn!("{why}");
             None
         }

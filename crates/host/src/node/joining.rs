@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use kv::raft::HistoryId;
+use kv_raft::HistoryId;
 use membership::Records;
 use membership::authority::{self, AuthorityError};
 use membership::nodes::{NodeFacts, Role};

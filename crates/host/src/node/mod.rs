@@ -19,8 +19,8 @@ use std::time::Duration;
 use anyhow::{Context as _, bail};
 use kv::Kv;
 use kv::line::Peers;
-use kv::raft::{HistoryId, Raft};
-use kv::remote::{Client, Nearest, RemoteOptions};
+use kv::remote::{Client, RemoteOptions};
+use kv_raft::{HistoryId, Nearest, Raft};
 use membership::nodes::{self, NodeError, NodeFacts, NodeState, Role};
 use membership::tokens::CERTIFICATE_LIFE;
 use membership::{Records, authority};
@@ -33,6 +33,11 @@ use tenancy::Keychain;
 use tokio::task::JoinHandle;
 use types::{ClusterId, NodeId};
 
+use directory::{Directory, Lines, URL};
+use files::Facts;
+use joining::Door;
+use serving::{ForRecords, ForReplicas, Services};
+
 pub use files::{FACTS, NodeFiles, Reach, everything};
 pub use joining::{Invitations, become_node};
 pub use session_reaper::DeadSessionReaper;
@@ -41,11 +46,6 @@ pub use status::{NodeStatus, Others, PeerDamage, StatusServer, damage_of_others}
 pub use sync::{ClusterSync, Sweeps, SyncWorker};
 pub use upkeep_lease::{UpkeepLease, shared};
 pub use worker_status::{WorkerActivity, WorkerProgress, WorkerStatus};
-
-use directory::{Directory, Lines, URL};
-use files::Facts;
-use joining::Door;
-use serving::{ForRecords, ForReplicas, Services};
 
 /// How long calls of others are waited for at the end.
 const CLOSE: Duration = Duration::from_secs(2);

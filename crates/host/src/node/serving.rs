@@ -3,7 +3,7 @@
 
 use std::sync::{Arc, OnceLock};
 
-use kv::raft::Raft;
+use kv_raft::Raft;
 use net::{Answer, Call, Join, ServeLimits, Server, Service};
 use types::NodeId;
 

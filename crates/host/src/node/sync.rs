@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use erasure::Geometry;
 use kv::Kv;
-use kv::raft::Site;
+use kv_raft::Site;
 use membership::Records;
 use membership::authority::{self, AuthorityError};
 use membership::nodes::{self, Node as Recorded, Role};

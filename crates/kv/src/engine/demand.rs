@@ -8,20 +8,40 @@ use crate::{Batch, KvError, Outcome};
 
 /// A change that is asked for.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Demand {
+pub enum Demand {
     /// See [`crate::Kv::commit`].
-    Commit { id: BatchId, batch: Batch },
+    Commit {
+        /// Identifies the batch across retries.
+        id: BatchId,
+        /// Its guards and writes.
+        batch: Batch,
+    },
     /// See [`crate::Kv::open_session`].
-    OpenSession { id: SessionId, label: String, now: UnixMillis },
+    OpenSession {
+        /// The new session.
+        id: SessionId,
+        /// Its owner and purpose.
+        label: String,
+        /// The time on the caller's clock.
+        now: UnixMillis,
+    },
     /// See [`crate::Kv::report_oldest_read`].
-    ReportOldestRead { id: SessionId, oldest: Revision },
+    ReportOldestRead {
+        /// The reporting session.
+        id: SessionId,
+        /// The oldest revision that it still reads at.
+        oldest: Revision,
+    },
     /// See [`crate::Kv::end_session`].
-    EndSession { id: SessionId },
+    EndSession {
+        /// The session to end.
+        id: SessionId,
+    },
 }
 
 /// What came of a demand that was decided.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Done {
+pub enum Done {
     /// Of a commit.
     Outcome(Outcome),
     /// Of a session that was opened or has reported.
@@ -32,7 +52,7 @@ pub(crate) enum Done {
 
 impl Done {
     /// Of a commit.
-    pub(crate) fn outcome(self) -> Result<Outcome, KvError> {
+    pub fn outcome(self) -> Result<Outcome, KvError> {
         match self {
             Self::Outcome(outcome) => Ok(outcome),
             _ => Err(mismatched()),
@@ -40,7 +60,7 @@ impl Done {
     }
 
     /// Of a session that was opened or has reported.
-    pub(crate) fn unit(self) -> Result<(), KvError> {
+    pub fn unit(self) -> Result<(), KvError> {
         match self {
             Self::Unit => Ok(()),
             _ => Err(mismatched()),
@@ -48,7 +68,7 @@ impl Done {
     }
 
     /// Of a session that was ended.
-    pub(crate) fn revision(self) -> Result<Revision, KvError> {
+    pub fn revision(self) -> Result<Revision, KvError> {
         match self {
             Self::Revision(revision) => Ok(revision),
             _ => Err(mismatched()),
@@ -62,13 +82,13 @@ fn mismatched() -> KvError {
 
 impl Demand {
     /// Bytes that it keeps in memory while it waits, about.
-    pub(crate) fn waiting_bytes(&self) -> usize {
+    pub fn waiting_bytes(&self) -> usize {
         let Self::Commit { batch, .. } = self else { return 64 };
         64 * (1 + batch.guards.len() + batch.writes.len()) + batch.bytes()
     }
 
     /// The batch that it commits.
-    pub(crate) fn batch_id(&self) -> Option<BatchId> {
+    pub fn batch_id(&self) -> Option<BatchId> {
         match self {
             Self::Commit { id, .. } => Some(*id),
             _ => None,
@@ -82,7 +102,7 @@ impl<B: Base> Group<'_, B> {
     ///
     /// # Errors
     /// When nothing came of it.
-    pub(crate) fn carry_out(
+    pub fn carry_out(
         &mut self,
         demand: Demand,
         admit: impl FnOnce(&Batch) -> Result<(), KvError>,
@@ -99,7 +119,7 @@ impl<B: Base> Group<'_, B> {
     ///
     /// # Errors
     /// When nothing came of it.
-    pub(crate) fn evaluate(&mut self, demand: Demand) -> Result<Done, Refused> {
+    pub fn evaluate(&mut self, demand: Demand) -> Result<Done, Refused> {
         Ok(match demand {
             Demand::Commit { id, batch } => Done::Outcome(match self.decided(id) {
                 Some(outcome) => outcome,

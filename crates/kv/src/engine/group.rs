@@ -15,7 +15,7 @@ use crate::{
 };
 
 /// What is stored when a group begins.
-pub(crate) trait Base {
+pub trait Base {
     /// The newest revision.
     fn revision(&self) -> Revision;
 
@@ -28,7 +28,7 @@ pub(crate) trait Base {
 
 /// Why nothing came of a demand.
 #[derive(Debug)]
-pub(crate) enum Refused {
+pub enum Refused {
     /// It was evaluated, and this is the answer: on every replica that has the same records.
     Answer(KvError),
     /// What it rests on could not be read: this says something of a disk, and nothing of the demand.
@@ -86,7 +86,7 @@ struct Cell {
 type Stage = BTreeMap<Key, Option<Bytes>>;
 
 /// A group under evaluation.
-pub(crate) struct Group<'a, B> {
+pub struct Group<'a, B> {
     base: &'a B,
     table: &'a dyn Sessions,
     cells: BTreeMap<Key, Cell>,
@@ -107,24 +107,24 @@ pub(crate) struct Group<'a, B> {
 }
 
 /// What a group comes to, free of what it was evaluated against.
-pub(crate) struct Decided {
+pub struct Decided {
     /// The newest revision.
-    pub(crate) revision: Revision,
+    pub revision: Revision,
     /// Changed records, by key; `None` for those removed.
-    pub(crate) records: Vec<(Key, Option<Versioned>)>,
+    pub records: Vec<(Key, Option<Versioned>)>,
     /// New outcomes.
-    pub(crate) outcomes: BTreeMap<BatchId, Memo>,
+    pub outcomes: BTreeMap<BatchId, Memo>,
     /// New and changed sessions.
-    pub(crate) sessions: BTreeMap<SessionId, SessionRecord>,
+    pub sessions: BTreeMap<SessionId, SessionRecord>,
     /// For watchers.
-    pub(crate) changes: Vec<Change>,
+    pub changes: Vec<Change>,
     /// Batches that committed.
-    pub(crate) commits: u64,
+    pub commits: u64,
 }
 
 impl Decided {
     /// Whether there is anything to make durable. Conflicts alone are not: they travel with the next commit.
-    pub(crate) fn is_durable_work(&self) -> bool {
+    pub fn is_durable_work(&self) -> bool {
         self.commits > 0 || !self.sessions.is_empty()
     }
 
@@ -143,7 +143,7 @@ fn crowded() -> KvError {
 
 impl<'a, B: Base> Group<'a, B> {
     /// An empty group over what is durable.
-    pub(crate) fn new(base: &'a B, table: &'a dyn Sessions) -> Self {
+    pub fn new(base: &'a B, table: &'a dyn Sessions) -> Self {
         Self {
             base,
             table,
@@ -161,24 +161,24 @@ impl<'a, B: Base> Group<'a, B> {
     }
 
     /// What its changes come to, in bytes, about.
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         self.bytes
     }
 
     /// Says that what follows is of another log entry: what an entry comes to is bounded entry by entry.
-    pub(crate) fn begin_entry(&mut self) {
+    pub fn begin_entry(&mut self) {
         self.bytes_before = self.bytes;
     }
 
     /// Has each end of a session drop the outcomes of all but the `kept` that ended last, given those that have ended
     /// and have outcomes.
-    pub(crate) fn keep_windows(mut self, kept: usize, ended: Vec<(Revision, SessionId)>) -> Self {
+    pub fn keep_windows(mut self, kept: usize, ended: Vec<(Revision, SessionId)>) -> Self {
         self.windows = Some((kept, ended));
         self
     }
 
     /// Ends the evaluation.
-    pub(crate) fn decide(self) -> Decided {
+    pub fn decide(self) -> Decided {
         let changed = self.cells.into_iter().filter(|(_, cell)| cell.dirty);
         let records = changed
             .map(|(key, cell)| {
@@ -197,12 +197,12 @@ impl<'a, B: Base> Group<'a, B> {
     }
 
     /// A session, as the group leaves it.
-    pub(crate) fn session(&self, id: SessionId) -> Option<&SessionRecord> {
+    pub fn session(&self, id: SessionId) -> Option<&SessionRecord> {
         self.sessions.get(&id).or_else(|| self.table.record(id))
     }
 
     /// What became of a batch that was handed in before: as if each batch of the group had been one by itself.
-    pub(crate) fn decided(&self, id: BatchId) -> Option<Outcome> {
+    pub fn decided(&self, id: BatchId) -> Option<Outcome> {
         if self.sessions.get(&id.session).is_some_and(|record| id.sequence < record.floor) {
             return Some(Outcome::Unknown);
         }
@@ -228,7 +228,7 @@ impl<'a, B: Base> Group<'a, B> {
     ///
     /// # Errors
     /// When nothing came of it: it breaks a limit, or what it relies on cannot be read.
-    pub(crate) fn commit(&mut self, id: BatchId, batch: Batch) -> Result<Outcome, Refused> {
+    pub fn commit(&mut self, id: BatchId, batch: Batch) -> Result<Outcome, Refused> {
         if self.session(id.session).is_none_or(|record| record.info.ended.is_some()) {
             return Ok(Outcome::Fenced);
         }
@@ -248,7 +248,7 @@ impl<'a, B: Base> Group<'a, B> {
     }
 
     /// Opens a session.
-    pub(crate) fn open_session(
+    pub fn open_session(
         &mut self,
         id: SessionId,
         label: String,
@@ -270,11 +270,7 @@ impl<'a, B: Base> Group<'a, B> {
     }
 
     /// Records how far back a session still reads. An ended one reads nothing that counts.
-    pub(crate) fn report_oldest_read(
-        &mut self,
-        id: SessionId,
-        oldest: Revision,
-    ) -> Result<(), KvError> {
+    pub fn report_oldest_read(&mut self, id: SessionId, oldest: Revision) -> Result<(), KvError> {
         let mut record = self.known_session(id)?;
         if record.info.ended.is_none() && oldest > record.info.oldest_read {
             record.info.oldest_read = oldest;
@@ -284,7 +280,7 @@ impl<'a, B: Base> Group<'a, B> {
     }
 
     /// Ends a session.
-    pub(crate) fn end_session(&mut self, id: SessionId) -> Result<Revision, KvError> {
+    pub fn end_session(&mut self, id: SessionId) -> Result<Revision, KvError> {
         let mut record = self.known_session(id)?;
         if let Some(ended) = record.info.ended {
             return Ok(ended);

@@ -15,7 +15,7 @@ const WARNING_SHARE: u64 = 50;
 
 /// How much room is left.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Headroom {
+pub enum Headroom {
     /// No batch is taken; sessions still end.
     None,
     /// Only batches that make the store smaller are taken.
@@ -31,7 +31,7 @@ fn full() -> KvError {
 
 impl Headroom {
     /// With this much left, where `reserve` is kept.
-    pub(crate) fn of(available: u64, reserve: u64) -> Self {
+    pub fn of(available: u64, reserve: u64) -> Self {
         if available < reserve / LAST_SHARE {
             Self::None
         } else if available < reserve {
@@ -45,7 +45,7 @@ impl Headroom {
     ///
     /// # Errors
     /// [`KvError::Full`] when it is not.
-    pub(crate) fn check(self, batch: &Batch) -> Result<(), KvError> {
+    pub fn check(self, batch: &Batch) -> Result<(), KvError> {
         let fits = match self {
             Self::Enough => true,
             Self::Low => shrinks(batch) || lease::is_renewal(batch),
@@ -81,7 +81,7 @@ fn shrinks(batch: &Batch) -> bool {
 /// `available` bytes on a file system where `needed` are to stay free, as bytes of one where the usual `reserve` is: both
 /// have the same [`Headroom`]. So rooms of file systems with unlike needs can be compared, also by processes that know
 /// the usual reserve alone. The last part of the reserve, below which nothing is taken, does not grow with the need.
-pub(crate) fn as_usual(available: u64, needed: u64, reserve: u64) -> u64 {
+pub fn as_usual(available: u64, needed: u64, reserve: u64) -> u64 {
     let last = reserve / LAST_SHARE;
     if needed <= reserve || available <= last {
         return available;
@@ -95,7 +95,7 @@ pub(crate) fn as_usual(available: u64, needed: u64, reserve: u64) -> u64 {
 
 /// A sentence for operators while a file system of so many bytes is full or nearly so, given what [`as_usual`] says of what
 /// it has left.
-pub(crate) fn warning(room: u64, total: u64, reserve: u64) -> Option<String> {
+pub fn warning(room: u64, total: u64, reserve: u64) -> Option<String> {
     let what = match Headroom::of(room, reserve) {
         Headroom::None => "its file system is full, and nothing is written any more: make room",
         Headroom::Low => {

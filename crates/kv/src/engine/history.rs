@@ -18,9 +18,11 @@ const HISTORY_BYTES: usize = 8 << 20;
 const PAGE_EVENTS: usize = 1024;
 
 /// All changes of one revision, in key order.
-pub(crate) struct Change {
-    pub(crate) revision: Revision,
-    pub(crate) events: Vec<Event>,
+pub struct Change {
+    /// The revision of the batch.
+    pub revision: Revision,
+    /// Its changes, in key order.
+    pub events: Vec<Event>,
 }
 
 impl Change {
@@ -46,21 +48,21 @@ struct Head {
 }
 
 /// The ring and the bell that wakes its watchers.
-pub(crate) struct History {
+pub struct History {
     ring: Mutex<Ring>,
     head: watch::Sender<Head>,
 }
 
 impl History {
     /// Empty, from `newest` on.
-    pub(crate) fn new(newest: Revision) -> Arc<Self> {
+    pub fn new(newest: Revision) -> Arc<Self> {
         let ring = Ring { changes: VecDeque::new(), events: 0, bytes: 0, floor: newest, newest };
         let (head, _) = watch::channel(Head { newest, closed: false });
         Arc::new(Self { ring: Mutex::new(ring), head })
     }
 
     /// Adds changes, oldest first, and drops the oldest of all beyond the bounds.
-    pub(crate) fn push(&self, changes: Vec<Change>) {
+    pub fn push(&self, changes: Vec<Change>) {
         let Some(newest) = changes.last().map(|change| change.revision) else { return };
         {
             let mut ring = self.ring.lock();
@@ -85,7 +87,7 @@ impl History {
     }
 
     /// Forgets all: the store was filled and now stands at `newest`. Watchers of before are told so.
-    pub(crate) fn restart(&self, newest: Revision) {
+    pub fn restart(&self, newest: Revision) {
         {
             let mut ring = self.ring.lock();
             ring.changes.clear();
@@ -96,17 +98,17 @@ impl History {
     }
 
     /// The revision that it stands at.
-    pub(crate) fn newest(&self) -> Revision {
+    pub fn newest(&self) -> Revision {
         self.ring.lock().newest
     }
 
     /// Tells all watchers that no more will come.
-    pub(crate) fn close(&self) {
+    pub fn close(&self) {
         self.head.send_modify(|head| head.closed = true);
     }
 
     /// A watcher of what lies under `prefix` behind `after`.
-    pub(crate) fn watch(
+    pub fn watch(
         self: &Arc<Self>,
         prefix: &Key,
         after: Revision,
@@ -143,7 +145,7 @@ impl History {
 }
 
 /// See [`Watcher`].
-pub(crate) struct HistoryWatcher {
+pub struct HistoryWatcher {
     history: Arc<History>,
     head: watch::Receiver<Head>,
     prefix: Key,
@@ -152,7 +154,7 @@ pub(crate) struct HistoryWatcher {
 
 impl HistoryWatcher {
     /// Up to which revision it has given all that there is.
-    pub(crate) fn reached(&self) -> Revision {
+    pub fn reached(&self) -> Revision {
         self.after
     }
 }

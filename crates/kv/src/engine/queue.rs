@@ -17,23 +17,23 @@ use crate::{KvError, Outcome};
 const YIELDS: u32 = 3;
 
 /// Where an answer goes.
-pub(crate) type Reply = oneshot::Sender<Result<Done, KvError>>;
+pub type Reply = oneshot::Sender<Result<Done, KvError>>;
 
 /// A demand and who waits for it.
-pub(crate) struct Request {
+pub struct Request {
     /// What is asked.
-    pub(crate) demand: Demand,
+    pub demand: Demand,
     /// Its [`Demand::waiting_bytes`].
-    pub(crate) bytes: usize,
+    pub bytes: usize,
     /// When its caller gives up, on the monotonic clock. Kept only by engines whose server may be away.
-    pub(crate) deadline: Duration,
+    pub deadline: Duration,
     /// Where the answer goes. A commit whose reply is dropped is [`Outcome::Unknown`] to its caller.
-    pub(crate) reply: Reply,
+    pub reply: Reply,
 }
 
 impl Request {
     /// A request and where its answer will come.
-    pub(crate) fn new(demand: Demand) -> (Self, oneshot::Receiver<Result<Done, KvError>>) {
+    pub fn new(demand: Demand) -> (Self, oneshot::Receiver<Result<Done, KvError>>) {
         let (reply, answer) = oneshot::channel();
         let bytes = demand.waiting_bytes();
         (Self { demand, bytes, deadline: Duration::MAX, reply }, answer)
@@ -42,7 +42,7 @@ impl Request {
 
 /// Why the queue takes nothing more.
 #[derive(Clone, Debug)]
-pub(crate) enum Shut {
+pub enum Shut {
     /// It was closed.
     Closed,
     /// A write failed; the text says how.
@@ -53,7 +53,7 @@ pub(crate) enum Shut {
 
 impl Shut {
     /// As the trait says it.
-    pub(crate) fn error(&self) -> KvError {
+    pub fn error(&self) -> KvError {
         match self {
             Self::Closed => closed(),
             Self::Failed(why) => KvError::Unavailable(format!(
@@ -94,13 +94,15 @@ impl State {
 
 /// Bounds, in requests and bytes.
 #[derive(Clone, Copy)]
-pub(crate) struct Bounds {
-    pub(crate) requests: usize,
-    pub(crate) bytes: usize,
+pub struct Bounds {
+    /// Most requests.
+    pub requests: usize,
+    /// Most bytes of all requests together.
+    pub bytes: usize,
 }
 
 /// The queue.
-pub(crate) struct Queue {
+pub struct Queue {
     state: Mutex<State>,
     ready: Condvar,
     /// Wakes the task of [`Self::take_async`].
@@ -110,26 +112,26 @@ pub(crate) struct Queue {
 
 /// How the commit thread waits for a group.
 #[derive(Clone, Copy)]
-pub(crate) struct Gather {
+pub struct Gather {
     /// Requests that it would like to see before it begins.
-    pub(crate) target: usize,
+    pub target: usize,
     /// How long it waits for them once there is one.
-    pub(crate) patience: Duration,
+    pub patience: Duration,
     /// How long it waits for the first.
-    pub(crate) idle: Duration,
+    pub idle: Duration,
     /// What one group may hold.
-    pub(crate) bounds: Bounds,
+    pub bounds: Bounds,
 }
 
 impl Queue {
     /// Empty and open.
-    pub(crate) fn new(bounds: Bounds) -> Self {
+    pub fn new(bounds: Bounds) -> Self {
         Self { state: Mutex::default(), ready: Condvar::new(), bell: Notify::new(), bounds }
     }
 
     /// Adds a request, or gives it back with the reason.
     #[allow(clippy::result_large_err, reason = "the request goes back to its caller at once")]
-    pub(crate) fn push(&self, request: Request) -> Result<(), (Request, KvError)> {
+    pub fn push(&self, request: Request) -> Result<(), (Request, KvError)> {
         let bytes = request.bytes;
         let mut state = self.state.lock();
         if let Some(shut) = &state.shut {
@@ -156,16 +158,12 @@ impl Queue {
     ///
     /// # Errors
     /// Those of the answer; or nothing was done, for the queue is shut or full.
-    pub(crate) async fn ask(&self, demand: Demand) -> Result<Done, KvError> {
+    pub async fn ask(&self, demand: Demand) -> Result<Done, KvError> {
         self.ask_until(demand, Duration::MAX).await
     }
 
     /// As [`Self::ask`], with a [`Request::deadline`].
-    pub(crate) async fn ask_until(
-        &self,
-        demand: Demand,
-        deadline: Duration,
-    ) -> Result<Done, KvError> {
+    pub async fn ask_until(&self, demand: Demand, deadline: Duration) -> Result<Done, KvError> {
         let is_commit = demand.batch_id().is_some();
         let (mut request, answer) = Request::new(demand);
         request.deadline = deadline;
@@ -178,13 +176,13 @@ impl Queue {
     }
 
     /// Whether the batch is queued or being committed.
-    pub(crate) fn is_pending(&self, id: BatchId) -> bool {
+    pub fn is_pending(&self, id: BatchId) -> bool {
         self.state.lock().pending.contains_key(&id)
     }
 
     /// The next group; empty when nothing came in `gather.idle`, and `None` when the queue is closed and
     /// empty.
-    pub(crate) fn take(&self, gather: Gather) -> Option<Vec<Request>> {
+    pub fn take(&self, gather: Gather) -> Option<Vec<Request>> {
         let mut state = self.state.lock();
         state.wake_at = 1;
         while state.requests.is_empty() {
@@ -208,7 +206,7 @@ impl Queue {
     ///
     /// Those who were just answered and ask again at once belong into this group, not into the one behind it: other
     /// tasks go first as long as that makes it grow.
-    pub(crate) async fn take_async(&self, bounds: Bounds) -> Option<Vec<Request>> {
+    pub async fn take_async(&self, bounds: Bounds) -> Option<Vec<Request>> {
         let (mut seen, mut yields) = (0, 0);
         loop {
             let waiting = {
@@ -236,7 +234,7 @@ impl Queue {
     }
 
     /// Says that batches that were taken are decided.
-    pub(crate) fn settle(&self, ids: &[BatchId]) {
+    pub fn settle(&self, ids: &[BatchId]) {
         let mut state = self.state.lock();
         for id in ids {
             if let Some(count) = state.pending.get_mut(id) {
@@ -249,7 +247,7 @@ impl Queue {
     }
 
     /// Takes nothing more; what is queued stays. The first reason stands, but a failure replaces a close.
-    pub(crate) fn shut(&self, why: Shut) {
+    pub fn shut(&self, why: Shut) {
         let mut state = self.state.lock();
         state.closed |= matches!(why, Shut::Closed);
         if matches!(state.shut, None | Some(Shut::Closed)) {
@@ -260,7 +258,7 @@ impl Queue {
     }
 
     /// Takes requests again after [`Shut::Full`], unless it was closed meanwhile.
-    pub(crate) fn open_again(&self) {
+    pub fn open_again(&self) {
         let mut state = self.state.lock();
         if matches!(state.shut, Some(Shut::Full(_))) {
             state.shut = state.closed.then_some(Shut::Closed);
@@ -268,14 +266,14 @@ impl Queue {
     }
 
     /// Drops what is queued; whoever waits for it sees the answer's channel close.
-    pub(crate) fn drop_all(&self) {
+    pub fn drop_all(&self) {
         let mut state = self.state.lock();
         state.requests.clear();
         state.bytes = 0;
     }
 
     /// Why it is shut.
-    pub(crate) fn why_shut(&self) -> Option<Shut> {
+    pub fn why_shut(&self) -> Option<Shut> {
         self.state.lock().shut.clone()
     }
 }

@@ -8,21 +8,21 @@ use types::{BatchId, Revision, SessionId};
 use crate::{Outcome, SessionInfo};
 
 /// Outcomes remembered per session: about two seconds of the fastest commit rate measured.
-pub(crate) const WINDOW_SLOTS: u64 = 65_536;
+pub const WINDOW_SLOTS: u64 = 65_536;
 
 /// A writer session, as engines keep it.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct SessionRecord {
+pub struct SessionRecord {
     /// What the trait shows of it.
-    pub(crate) info: SessionInfo,
+    pub info: SessionInfo,
     /// Nobody can say what became of batches with sequences below this: their outcomes were dropped after the
     /// session's end, or were left behind in the store that the session was brought over from. 0: of none.
-    pub(crate) floor: u64,
+    pub floor: u64,
 }
 
 impl SessionRecord {
     /// A session that has just been opened, or that outcomes will be added to.
-    pub(crate) fn new(info: SessionInfo) -> Self {
+    pub fn new(info: SessionInfo) -> Self {
         Self { info, floor: 0 }
     }
 
@@ -33,7 +33,7 @@ impl SessionRecord {
 
     /// A session whose outcomes up to now are not kept here: those of batches up to its last sequence, and the
     /// first of all, can be asked for no more.
-    pub(crate) fn without_outcomes(info: SessionInfo) -> Self {
+    pub fn without_outcomes(info: SessionInfo) -> Self {
         let floor = info.last_sequence.saturating_add(1);
         Self { info, floor }
     }
@@ -41,7 +41,7 @@ impl SessionRecord {
 
 /// What is remembered of a batch: only outcomes that are decided are.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Memo {
+pub enum Memo {
     /// It committed.
     Committed(Revision),
     /// This guard did not hold.
@@ -50,7 +50,7 @@ pub(crate) enum Memo {
 
 impl Memo {
     /// As the trait says it.
-    pub(crate) fn outcome(self) -> Outcome {
+    pub fn outcome(self) -> Outcome {
         match self {
             Self::Committed(revision) => Outcome::Committed(revision),
             Self::Conflict(index) => Outcome::Conflict(index as usize),
@@ -60,7 +60,7 @@ impl Memo {
 
 /// What is known of a batch that was handed in.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Seen {
+pub enum Seen {
     /// It was never decided.
     Never,
     /// It was decided so.
@@ -70,7 +70,7 @@ pub(crate) enum Seen {
 }
 
 /// The sessions that a group is evaluated against.
-pub(crate) trait Sessions {
+pub trait Sessions {
     /// One of them; `None` when it was never opened.
     fn record(&self, id: SessionId) -> Option<&SessionRecord>;
 
@@ -124,7 +124,7 @@ impl Session {
 
 /// All sessions.
 #[derive(Default)]
-pub(crate) struct SessionTable {
+pub struct SessionTable {
     sessions: BTreeMap<SessionId, Session>,
 }
 
@@ -140,7 +140,7 @@ impl Sessions for SessionTable {
 
 impl SessionTable {
     /// Puts or replaces a session's record and keeps its outcomes.
-    pub(crate) fn put(&mut self, record: SessionRecord) {
+    pub fn put(&mut self, record: SessionRecord) {
         match self.sessions.get_mut(&record.info.id) {
             Some(session) => {
                 let last = session.record.info.last_sequence.max(record.info.last_sequence);
@@ -156,7 +156,7 @@ impl SessionTable {
     }
 
     /// Drops the outcomes of a session below a sequence that its record says are not kept.
-    pub(crate) fn forget_below(&mut self, id: SessionId, floor: u64) {
+    pub fn forget_below(&mut self, id: SessionId, floor: u64) {
         let Some(session) = self.sessions.get_mut(&id) else { return };
         if floor > session.record.info.last_sequence {
             session.window = Vec::new();
@@ -164,7 +164,7 @@ impl SessionTable {
     }
 
     /// The batches of a session whose outcomes are kept.
-    pub(crate) fn outcomes(&self, id: SessionId) -> impl Iterator<Item = BatchId> {
+    pub fn outcomes(&self, id: SessionId) -> impl Iterator<Item = BatchId> {
         let window = self.sessions.get(&id).map_or(&[][..], |session| &session.window);
         window
             .iter()
@@ -173,31 +173,31 @@ impl SessionTable {
     }
 
     /// Records an outcome; one of an unknown session has nobody who could ask for it.
-    pub(crate) fn remember(&mut self, id: BatchId, memo: Memo) {
+    pub fn remember(&mut self, id: BatchId, memo: Memo) {
         if let Some(session) = self.sessions.get_mut(&id.session) {
             session.remember(id.sequence, memo);
         }
     }
 
     /// What is known of a batch; of an unknown session nothing ever was.
-    pub(crate) fn seen(&self, id: BatchId) -> Seen {
+    pub fn seen(&self, id: BatchId) -> Seen {
         self.sessions.get(&id.session).map_or(Seen::Never, |session| session.seen(id.sequence))
     }
 
     /// Whether no session was ever opened.
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.sessions.is_empty()
     }
 
     /// Sessions that have ended and whose outcomes are kept, with the commits that ended them.
-    pub(crate) fn ended_with_outcomes(&self) -> Vec<(Revision, SessionId)> {
+    pub fn ended_with_outcomes(&self) -> Vec<(Revision, SessionId)> {
         let records = self.sessions.values().map(|session| &session.record);
         let kept = records.filter(|record| record.may_have_outcomes());
         kept.filter_map(|record| Some((record.info.ended?, record.info.id))).collect()
     }
 
     /// What the trait shows, by id.
-    pub(crate) fn infos(&self) -> Vec<SessionInfo> {
+    pub fn infos(&self) -> Vec<SessionInfo> {
         self.sessions.values().map(|session| session.record.info.clone()).collect()
     }
 }

@@ -1,43 +1,6 @@
-//! Lines in memory, and texts of any length over them.
-
-use std::future::Future;
-
-use tokio::sync::mpsc;
+//! Texts of any length over a line.
 
 use super::*;
-
-/// One end of a line.
-pub(crate) struct Wire {
-    outgoing: mpsc::Sender<Bytes>,
-    incoming: mpsc::Receiver<Bytes>,
-}
-
-impl Wire {
-    /// Both ends.
-    pub(crate) fn pair() -> (Self, Self) {
-        let ((there, from_here), (here, from_there)) = (mpsc::channel(1), mpsc::channel(1));
-        let near = Self { outgoing: there, incoming: from_there };
-        (near, Self { outgoing: here, incoming: from_here })
-    }
-
-    /// Waits until the other end is dropped.
-    pub(crate) fn hung_up(&self) -> impl Future<Output = ()> + Send + use<> {
-        let outgoing = self.outgoing.clone();
-        async move { outgoing.closed().await }
-    }
-}
-
-#[async_trait::async_trait]
-impl Line for Wire {
-    async fn send(&mut self, message: Bytes) -> Result<(), String> {
-        assert!(message.len() <= MESSAGE_MAX_BYTES, "a message of {} bytes", message.len());
-        self.outgoing.send(message).await.map_err(|_| "the other end is gone".to_owned())
-    }
-
-    async fn receive(&mut self) -> Result<Option<Bytes>, String> {
-        Ok(self.incoming.recv().await)
-    }
-}
 
 #[tokio::test]
 async fn texts_of_any_length_go_over_a_line() {

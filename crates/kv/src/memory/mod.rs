@@ -10,8 +10,6 @@
 
 mod import;
 mod records;
-#[cfg(test)]
-mod tests;
 
 use std::sync::Arc;
 use std::time::Duration;

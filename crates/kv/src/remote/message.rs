@@ -1,6 +1,6 @@
 //! What a process without records asks one that has them, and what it is answered, version 1.
 //!
-//! Fields are as in `codec.rs`, at the top of the crate; `maybe` is 0, or 1 and what there is.
+//! Fields are as in [`crate::codec`]; `maybe` is 0, or 1 and what there is.
 //!
 //! ```text
 //! question  version (1 byte: 1), kind (1), body
@@ -38,7 +38,7 @@ use crate::{
 
 const VERSION: u8 = 1;
 /// Most keys that are asked for at once: more are asked for in portions, of one snapshot.
-pub(super) const KEYS_MAX: usize = 128;
+pub const KEYS_MAX: usize = 128;
 /// Names of engines, as [`KvStatus::engine`] has them.
 const ENGINES: [&str; 5] = ["lsm", "raft", "postgres", "etcd", "memory"];
 

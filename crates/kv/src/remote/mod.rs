@@ -10,20 +10,21 @@
 //! | `answering.rs` | the process with the records |
 //! | `calls.rs` | one call: which node is asked, and for how long |
 //! | `client.rs`, `reader.rs`, `watcher.rs` | the process without: calls, snapshots, watches |
-//! | `nearest.rs` | a process that may get a replica of its own, or lose it |
 //!
 //! **A node that does not answer** is no answer: the next one is asked, within the deadline of the call. Reads may be
 //! repeated freely, and batches because they have ids. What may have arrived somewhere and has no answer at the deadline
 //! is [`Outcome::Unknown`](crate::Outcome::Unknown), what surely did not is [`KvError::Unavailable`](crate::KvError::Unavailable).
+//!
+//! At most five machines hold replicas. The others use this client behind the same trait, and `kv_raft::Nearest` switches
+//! when a replica arrives or leaves, so the code above `kv` is the same on every machine.
 
 mod answering;
 mod calls;
 mod client;
 mod message;
-mod nearest;
 mod reader;
 #[cfg(test)]
-pub(crate) mod tests;
+mod tests;
 mod watcher;
 
 use bytes::Bytes;
@@ -31,12 +32,12 @@ use types::limits;
 
 use crate::KvError;
 use crate::line::{Line, hear, say};
-use message::{Answer, KEYS_MAX, decode_answer};
+use message::{Answer, decode_answer};
 
 pub use answering::answer;
 pub use calls::RemoteOptions;
 pub use client::Client;
-pub use nearest::Nearest;
+pub use message::KEYS_MAX;
 
 /// Longest question: a batch, or keys.
 const QUESTION_MAX_BYTES: usize = types::limits::KV_BATCH_MAX_BYTES + (2 << 20);

@@ -15,8 +15,6 @@ mod format;
 mod hash;
 mod restore;
 mod switch;
-#[cfg(test)]
-mod tests;
 
 pub use backup::{BackupFile, Sink, backup, backup_file};
 pub use copy::{Copied, Copy, CopyProgress, Phase, is_mark};

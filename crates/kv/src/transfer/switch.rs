@@ -298,3 +298,64 @@ impl Kv for Switch {
         self.store().close(deadline).await
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use runtime::SimClock;
+    use types::Token;
+
+    use super::*;
+    use crate::memory::Memory;
+    use crate::{Write, decode_counter};
+
+    const SESSION: SessionId = SessionId::new(1);
+
+    fn counter_key() -> Key {
+        Key::data(Token(7), &[b"counter".as_slice()]).expect("a key")
+    }
+
+    fn add(by: i64) -> Batch {
+        let mut batch = Batch::default();
+        batch.write(Write::Add(counter_key(), by));
+        batch
+    }
+
+    async fn counter(store: &dyn Kv) -> i64 {
+        let found = store.get(&counter_key()).await.expect("reads");
+        found.and_then(|found| decode_counter(&found.value)).unwrap_or(0)
+    }
+
+    #[tokio::test]
+    async fn changes_wait_at_a_fence_for_as_long_as_said() {
+        let clock = Arc::new(SimClock::default());
+        let store: Arc<dyn Kv> = Memory::new();
+        let front = Switch::new(store.clone(), clock.clone(), Duration::from_secs(5));
+        front.open_session(SESSION, "x", UnixMillis(1)).await.expect("a session");
+        let claim = front.claim().expect("the only move");
+        let fence = claim.fence().await.expect("nothing is under way");
+        assert!(claim.fence().await.is_err(), "one at a time");
+        let waits = tokio::spawn({
+            let front = front.clone();
+            async move { front.commit(BatchId { session: SESSION, sequence: 1 }, add(1)).await }
+        });
+        for _ in 0..20 {
+            tokio::task::yield_now().await;
+        }
+        assert!(!waits.is_finished());
+        assert_eq!(counter(&*front).await, 0, "reads go on");
+        clock.advance(Duration::from_secs(5));
+        let refused = waits.await.expect("ends");
+        assert!(matches!(refused, Err(KvError::Unavailable(ref why)) if why.contains("try again")));
+        let waits = tokio::spawn({
+            let front = front.clone();
+            async move { front.commit(BatchId { session: SESSION, sequence: 2 }, add(1)).await }
+        });
+        for _ in 0..20 {
+            tokio::task::yield_now().await;
+        }
+        drop(fence);
+        let committed = waits.await.expect("ends").expect("answers");
+        assert!(matches!(committed, Outcome::Committed(_)));
+        assert_eq!(counter(&*store).await, 1, "what was refused was not done");
+    }
+}

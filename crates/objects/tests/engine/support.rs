@@ -10,7 +10,7 @@ use erasure::Geometry;
 use futures::FutureExt as _;
 use futures::{StreamExt as _, stream};
 use kv::Kv;
-use kv::lsm::{Lsm, LsmOptions};
+use kv_local::{Lsm, LsmOptions};
 use net::{LocalTransport, ShardTransport as _};
 use objects::*;
 use placement::{Drive, DriveRole, Layout};

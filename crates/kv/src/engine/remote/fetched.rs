@@ -17,20 +17,20 @@ const MORE: usize = 4;
 
 /// What is to be fetched.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Needs {
+pub struct Needs {
     /// Records: their revisions, and their values up to [`super::PEEK_BYTES`].
-    pub(crate) keys: BTreeSet<Key>,
+    pub keys: BTreeSet<Key>,
     /// The first keys of ranges, ascending: at most so many.
-    pub(crate) ranges: BTreeMap<KeyRange, usize>,
+    pub ranges: BTreeMap<KeyRange, usize>,
     /// Sessions.
-    pub(crate) sessions: BTreeSet<SessionId>,
+    pub sessions: BTreeSet<SessionId>,
     /// Outcomes: what lies in the slots of these batches.
-    pub(crate) batches: BTreeSet<BatchId>,
+    pub batches: BTreeSet<BatchId>,
 }
 
 impl Needs {
     /// What the demands will read, as far as that can be told before.
-    pub(crate) fn of<'a>(demands: impl IntoIterator<Item = &'a Demand>) -> Self {
+    pub fn of<'a>(demands: impl IntoIterator<Item = &'a Demand>) -> Self {
         let mut needs = Self::default();
         for demand in demands {
             match demand {
@@ -81,7 +81,7 @@ impl Needs {
     }
 
     /// Whether there is nothing to fetch.
-    pub(crate) fn is_empty(&self) -> bool {
+    pub fn is_empty(&self) -> bool {
         self.keys.is_empty()
             && self.ranges.is_empty()
             && self.sessions.is_empty()
@@ -91,39 +91,39 @@ impl Needs {
 
 /// The first keys of a range.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct FetchedRange {
+pub struct FetchedRange {
     /// Ascending.
-    pub(crate) keys: Vec<Key>,
+    pub keys: Vec<Key>,
     /// Whether the range has no others.
-    pub(crate) is_all: bool,
+    pub is_all: bool,
 }
 
 /// What the server had when the turn began, as far as it was asked for.
 #[derive(Default)]
-pub(crate) struct Fetched {
+pub struct Fetched {
     /// The newest revision.
-    pub(crate) revision: Revision,
+    pub revision: Revision,
     /// Records that were asked for; `None` when there is none.
-    pub(crate) records: HashMap<Key, Option<(Revision, Option<Bytes>)>>,
+    pub records: HashMap<Key, Option<(Revision, Option<Bytes>)>>,
     /// Ranges that were asked for.
-    pub(crate) ranges: BTreeMap<KeyRange, FetchedRange>,
+    pub ranges: BTreeMap<KeyRange, FetchedRange>,
     /// Sessions that were asked for; `None` when it was never opened. Their last sequences are kept up with every
     /// group.
-    pub(crate) sessions: HashMap<SessionId, Option<SessionRecord>>,
+    pub sessions: HashMap<SessionId, Option<SessionRecord>>,
     /// What lies in the slots that were asked for: the highest sequence there that has an outcome.
-    pub(crate) slots: HashMap<BatchId, Option<(u64, Memo)>>,
+    pub slots: HashMap<BatchId, Option<(u64, Memo)>>,
     /// What an evaluation found missing.
     missing: Mutex<Needs>,
 }
 
 impl Fetched {
     /// Nothing yet, at this revision.
-    pub(crate) fn at(revision: Revision) -> Self {
+    pub fn at(revision: Revision) -> Self {
         Self { revision, ..Self::default() }
     }
 
     /// Marks everything asked for as absent, for the store to fill in what there is.
-    pub(crate) fn expect(&mut self, needs: &Needs) {
+    pub fn expect(&mut self, needs: &Needs) {
         self.records.extend(needs.keys.iter().map(|key| (key.clone(), None)));
         self.sessions.extend(needs.sessions.iter().map(|id| (*id, None)));
         self.slots.extend(needs.batches.iter().map(|id| (*id, None)));
@@ -192,7 +192,7 @@ impl Sessions for Fetched {
 ///
 /// # Errors
 /// What must be fetched in addition before this can be told.
-pub(crate) fn evaluate<'a>(
+pub fn evaluate<'a>(
     fetched: &Fetched,
     demands: impl IntoIterator<Item = (&'a Demand, bool)>,
 ) -> Result<(Vec<Result<Done, KvError>>, Decided), Needs> {

@@ -32,11 +32,11 @@ const GRACE: Duration = Duration::from_millis(1500);
 
 /// How a [`Front`] behaves.
 #[derive(Clone, Copy)]
-pub(crate) struct FrontOptions {
+pub struct FrontOptions {
     /// What may wait at once; more is refused as unavailable.
-    pub(crate) queue: Bounds,
+    pub queue: Bounds,
     /// How long a demand waits for a server that is away.
-    pub(crate) deadline: Duration,
+    pub deadline: Duration,
 }
 
 /// Where an answer comes.
@@ -50,7 +50,7 @@ struct Pending {
 }
 
 /// The queue, and what its task and the callers share.
-pub(crate) struct Front<S> {
+pub struct Front<S> {
     store: Arc<S>,
     runtime: Runtime,
     queue: Queue,
@@ -65,7 +65,7 @@ pub(crate) struct Front<S> {
 
 impl<S: RemoteStore> Front<S> {
     /// Starts the task on the current tokio runtime; it ends when the front was closed and the queue is empty.
-    pub(crate) fn start(store: Arc<S>, runtime: Runtime, options: FrontOptions) -> Arc<Self> {
+    pub fn start(store: Arc<S>, runtime: Runtime, options: FrontOptions) -> Arc<Self> {
         let front = Arc::new(Self {
             store,
             runtime,
@@ -84,7 +84,7 @@ impl<S: RemoteStore> Front<S> {
     }
 
     /// See [`crate::Kv::commit`].
-    pub(crate) async fn commit(&self, id: BatchId, batch: Batch) -> Result<Outcome, KvError> {
+    pub async fn commit(&self, id: BatchId, batch: Batch) -> Result<Outcome, KvError> {
         batch.check_limits()?;
         let (request, answer) = self.request(Demand::Commit { id, batch });
         match self.queue.push(request) {
@@ -98,7 +98,7 @@ impl<S: RemoteStore> Front<S> {
     }
 
     /// See [`crate::Kv::open_session`].
-    pub(crate) async fn open_session(
+    pub async fn open_session(
         &self,
         id: SessionId,
         label: &str,
@@ -109,36 +109,32 @@ impl<S: RemoteStore> Front<S> {
     }
 
     /// See [`crate::Kv::report_oldest_read`].
-    pub(crate) async fn report_oldest_read(
-        &self,
-        id: SessionId,
-        oldest: Revision,
-    ) -> Result<(), KvError> {
+    pub async fn report_oldest_read(&self, id: SessionId, oldest: Revision) -> Result<(), KvError> {
         self.ask(Demand::ReportOldestRead { id, oldest }).await?.unit()
     }
 
     /// See [`crate::Kv::end_session`].
-    pub(crate) async fn end_session(&self, id: SessionId) -> Result<Revision, KvError> {
+    pub async fn end_session(&self, id: SessionId) -> Result<Revision, KvError> {
         self.ask(Demand::EndSession { id }).await?.revision()
     }
 
     /// Batches committed, and writes that carried them, since the start.
-    pub(crate) fn figures(&self) -> (u64, u64) {
+    pub fn figures(&self) -> (u64, u64) {
         (self.commits.load(Ordering::Relaxed), self.writes.load(Ordering::Relaxed))
     }
 
     /// An error once it was closed.
-    pub(crate) fn check_open(&self) -> Result<(), KvError> {
+    pub fn check_open(&self) -> Result<(), KvError> {
         self.queue.why_shut().map_or(Ok(()), |shut| Err(shut.error()))
     }
 
     /// Takes nothing more.
-    pub(crate) fn shut(&self) {
+    pub fn shut(&self) {
         self.queue.shut(Shut::Closed);
     }
 
     /// Takes nothing more and waits for what is queued.
-    pub(crate) async fn close(&self, deadline: Duration) -> Result<(), KvError> {
+    pub async fn close(&self, deadline: Duration) -> Result<(), KvError> {
         self.shut();
         let mut stopped = self.stopped.subscribe();
         tokio::select! {
@@ -228,10 +224,10 @@ impl<S: RemoteStore> Front<S> {
                     let pause = races.next_jittered(&*self.runtime.entropy);
                     ("other processes were first".to_owned(), pause)
                 }
-                Trouble::Retry(why) => (why, away.next()),
+                Trouble::Retry(why) => (why, away.next_pause()),
                 Trouble::Lost(why) => {
                     group.iter_mut().for_each(|pending| pending.in_doubt = true);
-                    (why, away.next())
+                    (why, away.next_pause())
                 }
             };
             tracing::debug!(why, "a turn at the metadata server came to nothing; repeating");
@@ -397,7 +393,7 @@ fn not_in_time() -> KvError {
 }
 
 /// The same error for one more caller.
-pub(crate) fn repeated(error: &KvError) -> KvError {
+pub fn repeated(error: &KvError) -> KvError {
     match error {
         KvError::Unavailable(why) => KvError::Unavailable(why.clone()),
         KvError::Full(why) => KvError::Full(why.clone()),

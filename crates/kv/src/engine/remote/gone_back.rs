@@ -7,12 +7,12 @@ use crate::KvError;
 /// Whether the server was seen to have gone back. From then on nothing is served and nothing is written: what is read
 /// would be stale, and what is collected could be needed.
 #[derive(Debug, Default)]
-pub(crate) struct GoneBack(OnceLock<String>);
+pub struct GoneBack(OnceLock<String>);
 
 impl GoneBack {
     /// Notes what shows it, as `PostgreSQL was at revision 7 and then at 5`, and gives the error of this call and of
     /// every later one. Only the first is kept and logged.
-    pub(crate) fn note(&self, what: &str) -> KvError {
+    pub fn note(&self, what: &str) -> KvError {
         let why = self.0.get_or_init(|| {
             tracing::error!(what, "the metadata server has gone back; nothing is served");
             format!(
@@ -25,7 +25,7 @@ impl GoneBack {
     }
 
     /// An error once it was noted.
-    pub(crate) fn check(&self) -> Result<(), KvError> {
+    pub fn check(&self) -> Result<(), KvError> {
         self.0.get().map_or(Ok(()), |why| Err(KvError::Corrupt(why.clone())))
     }
 }

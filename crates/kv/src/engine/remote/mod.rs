@@ -30,22 +30,22 @@ use super::queue::Bounds;
 use super::{Decided, Demand, WINDOW_SLOTS};
 use crate::KvError;
 
-pub(crate) use fetched::{Fetched, FetchedRange, Needs, evaluate};
-pub(crate) use front::{Front, FrontOptions, repeated};
-pub(crate) use gone_back::GoneBack;
-pub(crate) use recent::Recent;
+pub use fetched::{Fetched, FetchedRange, Needs, evaluate};
+pub use front::{Front, FrontOptions, repeated};
+pub use gone_back::GoneBack;
+pub use recent::Recent;
 
 /// Values up to this length are fetched with their keys, for they may be counters.
-pub(crate) const PEEK_BYTES: usize = 16;
+pub const PEEK_BYTES: usize = 16;
 
 /// The slot of a batch's outcome in its session's window.
-pub(crate) fn slot_of(id: BatchId) -> u32 {
+pub fn slot_of(id: BatchId) -> u32 {
     (id.sequence % WINDOW_SLOTS) as u32
 }
 
 /// Why a turn came to nothing, by what is to be done.
 #[derive(Debug)]
-pub(crate) enum Trouble {
+pub enum Trouble {
     /// Nothing was written, and a repetition may succeed: the server is away.
     Retry(String),
     /// Nothing was written, for somebody else was first. A repetition soon may be.
@@ -61,7 +61,7 @@ pub(crate) enum Trouble {
 
 /// A server that keeps the records of a store. Its calls may be dropped at any point.
 #[async_trait::async_trait]
-pub(crate) trait RemoteStore: Send + Sync + 'static {
+pub trait RemoteStore: Send + Sync + 'static {
     /// A turn at being the only writer. When it is dropped, nothing of it was or will be written.
     type Turn: Send;
 
@@ -100,7 +100,7 @@ pub(crate) trait RemoteStore: Send + Sync + 'static {
 /// Sessions that ended before the last two whose outcomes are kept, given all that have ended as `(revision of the
 /// end, id)`. Their floor rises to behind their last sequence before their outcomes go, so that their batches are
 /// `Unknown` when they may have committed, as in every engine.
-pub(crate) fn forgettable(mut ended: Vec<(types::Revision, SessionId)>) -> Vec<SessionId> {
+pub fn forgettable(mut ended: Vec<(types::Revision, SessionId)>) -> Vec<SessionId> {
     const ENDED_WINDOWS_KEPT: usize = 2;
     ended.sort_unstable();
     ended.reverse();
@@ -113,14 +113,20 @@ const AWAY_PAUSE_MAX: Duration = Duration::from_millis(250);
 const RACE_PAUSE_MAX: Duration = Duration::from_millis(16);
 
 /// Pauses between attempts: short at first, then longer, up to a bound.
-pub(crate) struct Backoff {
+pub struct Backoff {
     next: Duration,
     most: Duration,
 }
 
+impl Default for Backoff {
+    fn default() -> Self {
+        Self::new()
+    }
+}
+
 impl Backoff {
     /// For a server that is away. The first pause is a millisecond.
-    pub(crate) fn new() -> Self {
+    pub fn new() -> Self {
         Self { next: Duration::from_millis(1), most: AWAY_PAUSE_MAX }
     }
 
@@ -130,7 +136,7 @@ impl Backoff {
     }
 
     /// The next pause.
-    pub(crate) fn next(&mut self) -> Duration {
+    pub fn next_pause(&mut self) -> Duration {
         let pause = self.next;
         self.next = (pause * 2).min(self.most);
         pause
@@ -138,7 +144,7 @@ impl Backoff {
 
     /// The next pause or less, so that several who began at the same time do not meet again.
     pub(crate) fn next_jittered(&mut self, entropy: &dyn Entropy) -> Duration {
-        let pause = self.next();
+        let pause = self.next_pause();
         let mut byte = [0];
         entropy.fill(&mut byte);
         pause.mul_f64(f64::from(byte[0]) / 255.0)

@@ -12,14 +12,14 @@ const REMEMBERED: usize = WINDOW_SLOTS as usize;
 
 /// The newest batches and what became of them: [`Outcome::Unknown`] for those in doubt.
 #[derive(Default)]
-pub(crate) struct Recent {
+pub struct Recent {
     outcomes: HashMap<BatchId, Outcome>,
     order: VecDeque<BatchId>,
 }
 
 impl Recent {
     /// Remembers what a caller was told, as far as that cannot change.
-    pub(crate) fn note(&mut self, id: BatchId, outcome: Outcome) {
+    pub fn note(&mut self, id: BatchId, outcome: Outcome) {
         // A session may be opened later, and the end of one is in the store.
         if outcome == Outcome::Fenced {
             return;
@@ -42,7 +42,7 @@ impl Recent {
     }
 
     /// What became of a batch that is not handed on now, or else that nothing did and why.
-    pub(crate) fn known(&self, id: BatchId, error: KvError) -> Result<Outcome, KvError> {
+    pub fn known(&self, id: BatchId, error: KvError) -> Result<Outcome, KvError> {
         self.outcomes.get(&id).copied().ok_or(error)
     }
 }

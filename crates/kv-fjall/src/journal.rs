@@ -1,0 +1,552 @@
+//! A look at the library's journals before the library opens them.
+//!
+//! The library, on its own, (1) refuses to open a store whose last batch was torn by a power cut so that
+//! its checksum is wrong, and (2) silently cuts a journal off at the first entry that it cannot parse,
+//! even when whole, acknowledged batches stand behind it. So we read the journals first. Every batch is
+//! synced before the next one begins, so only the last one can be torn: it is cut off. A whole batch
+//! behind a broken one is damage, and the store is not opened.
+//!
+//! Where batches are not synced one by one ([`Tail::Unsynced`]), the last journal may break off anywhere behind its
+//! last sync, with whole batches behind the break: pages are written in any order. There the first broken batch ends
+//! the journal; whoever uses the store knows what was synced, and refuses a store that lacks it.
+//!
+//! What was read is also written back in place and synced: a failed sync may have left pages that read
+//! well from the cache and are not on the disk, and everything served after this start rests on them.
+//!
+//! Layout (fjall 3, little-endian): a batch is `01`, item count u32, seqno u64; then items: `02`,
+//! type u8, compression u8, keyspace u64, key length u16, value length u32, stored length u32, key, stored
+//! bytes; then `03`, xxh3-64 of all items' bytes, `46 4a 4c 03`. Unwritten space is zero.
+
+use std::io::{self, IoSlice};
+use std::path::{Path, PathBuf};
+
+use kv::KvError;
+use runtime::disk::{Disk, File};
+use twox_hash::XxHash3_64;
+
+use super::layout::{self, Stage};
+use super::record::damaged;
+
+const START: u8 = 1;
+const ITEM: u8 = 2;
+const END: u8 = 3;
+const CLEAR: u8 = 4;
+const MAGIC: &[u8] = b"FJL\x03";
+const START_LEN: usize = 1 + 4 + 8;
+const ITEM_HEAD_LEN: usize = 1 + 1 + 1 + 8 + 2 + 4 + 4;
+const END_LEN: usize = 1 + 8 + 4;
+const CHUNK_BYTES: usize = 1 << 20;
+const BLANK: [u8; 4096] = [0; 4096];
+
+/// The library's marker file; its content is checked by the library.
+pub(super) const VERSION_FILE: &str = "version";
+/// Where the library keeps a directory for each keyspace.
+pub(crate) const KEYSPACES_DIR: &str = "keyspaces";
+
+/// How a journal may end.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Tail {
+    /// Each batch was synced before the next one began.
+    Synced,
+    /// Batches are synced now and then, many at once.
+    Unsynced,
+}
+
+/// Whether all of it is zero; most of a journal is.
+fn is_blank(bytes: &[u8]) -> bool {
+    bytes.chunks(BLANK.len()).all(|chunk| BLANK.starts_with(chunk))
+}
+
+#[derive(Debug, PartialEq, Eq)]
+enum Parsed {
+    /// A whole batch of this many bytes.
+    Batch { len: usize, seqno: u64 },
+    /// What is here may be the beginning of one.
+    More,
+    /// No batch begins here.
+    Bad,
+}
+
+/// Reads what `bytes` begin with, where so many are left of the file, those of `bytes` among them.
+fn parse_batch(bytes: &[u8], left: u64) -> Parsed {
+    let Some((head, mut rest)) = bytes.split_first_chunk::<START_LEN>() else {
+        return if bytes.first().is_none_or(|tag| *tag == START) {
+            Parsed::More
+        } else {
+            Parsed::Bad
+        };
+    };
+    let [START, c0, c1, c2, c3, seqno @ ..] = *head else { return Parsed::Bad };
+    let (mut items, seqno) = (u32::from_le_bytes([c0, c1, c2, c3]), u64::from_le_bytes(seqno));
+    let body = rest;
+    loop {
+        let len = match rest.first() {
+            None => return Parsed::More,
+            Some(&END) => break,
+            Some(&ITEM) => {
+                let Some(head) = rest.first_chunk::<ITEM_HEAD_LEN>() else { return Parsed::More };
+                let key = usize::from(u16::from_le_bytes([head[11], head[12]]));
+                let stored = u32::from_le_bytes([head[17], head[18], head[19], head[20]]) as usize;
+                ITEM_HEAD_LEN + key + stored
+            }
+            Some(&CLEAR) => 1 + 8,
+            Some(_) => return Parsed::Bad,
+        };
+        let done = body.len() - rest.len();
+        // What does not fit into the file is no batch, and is not waited for.
+        if items == 0 || (START_LEN + done + len + END_LEN) as u64 > left {
+            return Parsed::Bad;
+        }
+        items -= 1;
+        match rest.get(len..) {
+            Some(tail) => rest = tail,
+            None => return Parsed::More,
+        }
+    }
+    let Some((end, _)) = rest.split_first_chunk::<END_LEN>() else { return Parsed::More };
+    let [_, h0, h1, h2, h3, h4, h5, h6, h7, magic @ ..] = end;
+    let done = body.len() - rest.len();
+    let checksum = u64::from_le_bytes([*h0, *h1, *h2, *h3, *h4, *h5, *h6, *h7]);
+    let hashed = body.get(..done).map(XxHash3_64::oneshot);
+    if items != 0 || magic != MAGIC || hashed != Some(checksum) {
+        return Parsed::Bad;
+    }
+    Parsed::Batch { len: START_LEN + done + END_LEN, seqno }
+}
+
+/// A file read from front to back through a buffer.
+struct Source<'a> {
+    file: &'a dyn File,
+    /// Its length.
+    len: u64,
+    buffer: Vec<u8>,
+    /// Bytes of the buffer that are done with.
+    done: usize,
+    /// Where in the file what is left of the buffer begins.
+    at: u64,
+    /// Whether the buffer reaches the end of the file.
+    ended: bool,
+}
+
+impl Source<'_> {
+    /// Reads a chunk more, and writes it back as it is.
+    fn fill(&mut self) -> io::Result<()> {
+        self.buffer.drain(..self.done);
+        self.done = 0;
+        let begin = self.buffer.len();
+        let offset = self.at + begin as u64;
+        self.buffer.resize(begin + CHUNK_BYTES, 0);
+        let mut len = 0;
+        while len < CHUNK_BYTES {
+            let chunk = self.buffer.get_mut(begin + len..).unwrap_or_default();
+            match self.file.read_at(chunk, offset + len as u64) {
+                Ok(0) => break,
+                Ok(read) => len += read,
+                Err(e) if e.kind() == io::ErrorKind::Interrupted => {}
+                Err(e) => return Err(e),
+            }
+        }
+        self.buffer.truncate(begin + len);
+        self.ended = len < CHUNK_BYTES;
+        let chunk = self.buffer.get(begin..).unwrap_or_default();
+        if !is_blank(chunk) {
+            self.file.write_at(&[IoSlice::new(chunk)], offset)?;
+        }
+        Ok(())
+    }
+
+    fn rest(&self) -> &[u8] {
+        self.buffer.get(self.done..).unwrap_or_default()
+    }
+
+    fn skip(&mut self, len: usize) {
+        self.done += len;
+        self.at += len as u64;
+    }
+
+    /// The batch here, if there is a whole one.
+    fn batch(&mut self) -> io::Result<Option<(usize, u64)>> {
+        loop {
+            match parse_batch(self.rest(), self.len.saturating_sub(self.at)) {
+                Parsed::Batch { len, seqno } => return Ok(Some((len, seqno))),
+                Parsed::Bad => return Ok(None),
+                Parsed::More if self.ended => return Ok(None),
+                Parsed::More => self.fill()?,
+            }
+        }
+    }
+
+    /// Skips to the next byte that may begin a batch; whether all skipped was zero, and `None` at the end.
+    fn next_start(&mut self) -> io::Result<(bool, Option<()>)> {
+        let mut blank = true;
+        loop {
+            let rest = self.rest();
+            let all_blank = is_blank(rest);
+            let found = if all_blank { None } else { rest.iter().position(|byte| *byte == START) };
+            let len = found.unwrap_or(rest.len());
+            blank &= all_blank || is_blank(rest.get(..len).unwrap_or_default());
+            self.skip(len);
+            if found.is_some() {
+                return Ok((blank, Some(())));
+            }
+            if self.ended {
+                return Ok((blank, None));
+            }
+            self.fill()?;
+        }
+    }
+}
+
+/// What a journal holds.
+#[derive(Debug, PartialEq, Eq)]
+struct Findings {
+    /// Length of its whole batches, from the front.
+    valid_len: u64,
+    /// Whether something other than zeroes follows.
+    torn: bool,
+    /// Whether a whole batch follows behind something broken.
+    damaged: bool,
+}
+
+fn inspect(file: &dyn File) -> io::Result<Findings> {
+    let len = file.len()?;
+    let mut source = Source { file, len, buffer: Vec::new(), done: 0, at: 0, ended: false };
+    let mut last_seqno = None;
+    while let Some((len, seqno)) = source.batch()? {
+        last_seqno = Some(seqno);
+        source.skip(len);
+    }
+    let valid_len = source.at;
+    let mut findings = Findings { valid_len, torn: false, damaged: false };
+    loop {
+        let (blank, start) = source.next_start()?;
+        findings.torn |= !blank || start.is_some();
+        if start.is_none() {
+            return Ok(findings);
+        }
+        // A stored value may look like a batch, but not like one that is newer than all before it.
+        if let Some((_, seqno)) = source.batch()?
+            && last_seqno.is_none_or(|last| seqno > last)
+        {
+            findings.damaged = true;
+            return Ok(findings);
+        }
+        source.skip(1);
+    }
+}
+
+fn journals(disk: &dyn Disk, dir: &Path) -> io::Result<Vec<(u64, PathBuf)>> {
+    let mut found: Vec<(u64, PathBuf)> = Vec::new();
+    for entry in disk.list(dir)? {
+        let number = entry.name.strip_suffix(".jnl").and_then(|stem| stem.parse().ok());
+        if let Some(number) = number {
+            found.push((number, dir.join(&entry.name)));
+        }
+    }
+    found.sort();
+    Ok(found)
+}
+
+/// Removes what a crash in the middle of the library's very first start leaves: it would refuse to go on.
+fn mend_creation(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+    for (_, path) in journals(disk, dir)? {
+        disk.remove(&path)?;
+    }
+    let version = dir.join(VERSION_FILE);
+    if disk.exists(&version)? {
+        disk.remove(&version)?;
+    }
+    disk.sync_dir(dir)
+}
+
+/// Syncs what has reached the file of the newest journal, while the library writes on. Blocks.
+pub fn sync_newest(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
+    loop {
+        let found = journals(disk, dir)?;
+        let Some((newest, path)) = found.last() else { return Ok(()) };
+        match disk.open(path, false) {
+            Ok(file) => return file.sync(),
+            // The library has begun another one since, and has removed this one.
+            Err(e) if e.kind() == io::ErrorKind::NotFound => {
+                let now = journals(disk, dir)?.last().map(|(number, _)| *number);
+                if now <= Some(*newest) {
+                    return Err(e);
+                }
+            }
+            Err(e) => return Err(e),
+        }
+    }
+}
+
+/// A journal that was looked at.
+struct Inspected {
+    path: PathBuf,
+    file: Box<dyn File>,
+    findings: Findings,
+}
+
+/// Looks at all journals, the newest first. Changes nothing.
+fn inspect_all(
+    disk: &dyn Disk,
+    found: &[(u64, PathBuf)],
+    tail: Tail,
+) -> Result<Vec<Inspected>, KvError> {
+    let mut inspected: Vec<Inspected> = Vec::new();
+    let mut later_batches = false;
+    for (_, path) in found.iter().rev() {
+        let file = disk.open(path, true).map_err(unchecked)?;
+        let findings = inspect(&*file).map_err(unchecked)?;
+        // A journal is synced whole before anything is written to its successor.
+        let is_last = !later_batches;
+        let damaged_here = findings.damaged && !(is_last && tail == Tail::Unsynced);
+        if damaged_here || (findings.torn && later_batches) {
+            return Err(damaged(&format!(
+                "the journal {} has an unreadable batch at byte {} and valid data behind it",
+                path.display(),
+                findings.valid_len
+            )));
+        }
+        later_batches |= findings.valid_len > 0;
+        inspected.push(Inspected { path: path.clone(), file, findings });
+    }
+    Ok(inspected)
+}
+
+fn unchecked(error: io::Error) -> KvError {
+    KvError::Unavailable(format!("cannot check the journals: {error}"))
+}
+
+/// Checks the library's directory, and makes all journals in it such that the library opens them and loses nothing.
+/// A store that is made has so many keyspaces. Blocks.
+///
+/// # Errors
+/// [`KvError::Corrupt`], and nothing was changed, when a whole batch stands behind a broken one or something is
+/// missing (`layout.rs`); [`KvError::Unavailable`] when the disk fails.
+pub fn prepare(disk: &dyn Disk, dir: &Path, tail: Tail, keyspaces: usize) -> Result<(), KvError> {
+    let found = journals(disk, dir).map_err(unchecked)?;
+    let inspected = inspect_all(disk, &found, tail)?;
+    let seen = layout::Journals {
+        newest: found.last().map(|(number, _)| *number),
+        have_batches: inspected.iter().any(|journal| journal.findings.valid_len > 0),
+    };
+    if layout::check(disk, dir, &seen, keyspaces)? == Stage::Begun {
+        return mend_creation(disk, dir).map_err(unchecked);
+    }
+    for Inspected { path, file, findings } in &inspected {
+        if findings.torn {
+            tracing::warn!(
+                journal = %path.display(),
+                at = findings.valid_len,
+                "what was never synced is cut off"
+            );
+            file.set_len(findings.valid_len).map_err(unchecked)?;
+        }
+        file.sync().map_err(unchecked)?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+#[allow(clippy::disallowed_methods, reason = "tests damage files on purpose")]
+mod tests {
+    use fjall::{Database, KeyspaceCreateOptions, PersistMode};
+    use proptest::prelude::*;
+    use runtime::disk::RealDisk;
+
+    use super::*;
+
+    /// Three batches as the library itself writes them, and where each ends.
+    fn written(dir: &Path) -> (Vec<u8>, Vec<usize>) {
+        let journal = dir.join("0.jnl");
+        let database = Database::builder(dir)
+            .manual_journal_persist(true)
+            .journal_compression(fjall::CompressionType::None)
+            .open()
+            .expect("opens");
+        let keyspace = database.keyspace("k", KeyspaceCreateOptions::default).expect("opens");
+        for n in 0..3u8 {
+            let mut batch = database.batch().durability(Some(PersistMode::SyncData));
+            for item in 0..4u8 {
+                batch.insert(&keyspace, [n, item], vec![n + 1; 3000]);
+            }
+            batch.remove(&keyspace, [9]);
+            batch.commit().expect("commits");
+        }
+        let bytes = std::fs::read(&journal).expect("reads");
+        let mut ends = Vec::new();
+        let mut at = 0;
+        while let Parsed::Batch { len, .. } = parse_batch(&bytes[at..], (bytes.len() - at) as u64) {
+            at += len;
+            ends.push(at);
+        }
+        (bytes[..at + 10_000].to_vec(), ends)
+    }
+
+    /// A disk on which the newest journal is gone when it is opened for the first time.
+    struct Vanishing {
+        dir: PathBuf,
+        /// Whether there is another one then.
+        has_next: bool,
+        opened: std::sync::atomic::AtomicBool,
+    }
+
+    impl Vanishing {
+        fn new(dir: &Path, has_next: bool) -> Self {
+            Self { dir: dir.to_owned(), has_next, opened: false.into() }
+        }
+    }
+
+    impl Disk for Vanishing {
+        fn open(&self, path: &Path, writable: bool) -> io::Result<Box<dyn File>> {
+            if self.opened.swap(true, std::sync::atomic::Ordering::Relaxed) {
+                return RealDisk.open(path, writable);
+            }
+            if self.has_next {
+                std::fs::rename(path, self.dir.join("8.jnl"))?;
+            }
+            Err(io::ErrorKind::NotFound.into())
+        }
+        fn list(&self, path: &Path) -> io::Result<Vec<runtime::disk::Entry>> {
+            RealDisk.list(path)
+        }
+        fn create(&self, path: &Path) -> io::Result<Box<dyn File>> {
+            RealDisk.create(path)
+        }
+        fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
+            RealDisk.rename(from, to)
+        }
+        fn remove(&self, path: &Path) -> io::Result<()> {
+            RealDisk.remove(path)
+        }
+        fn create_dir_all(&self, path: &Path) -> io::Result<()> {
+            RealDisk.create_dir_all(path)
+        }
+        fn remove_dir(&self, path: &Path) -> io::Result<()> {
+            RealDisk.remove_dir(path)
+        }
+        fn sync_dir(&self, path: &Path) -> io::Result<()> {
+            RealDisk.sync_dir(path)
+        }
+        fn space(&self, path: &Path) -> io::Result<runtime::disk::Space> {
+            RealDisk.space(path)
+        }
+        fn lock(&self, path: &Path) -> io::Result<Box<dyn runtime::disk::Lock>> {
+            RealDisk.lock(path)
+        }
+        fn exists(&self, path: &Path) -> io::Result<bool> {
+            RealDisk.exists(path)
+        }
+    }
+
+    fn count(dir: &Path) -> usize {
+        let database = Database::builder(dir).open().expect("opens");
+        let keyspace = database.keyspace("k", KeyspaceCreateOptions::default).expect("opens");
+        keyspace.len().expect("reads")
+    }
+
+    #[test]
+    fn our_reading_agrees_with_the_library_and_a_torn_end_is_cut_off() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (bytes, ends) = written(dir.path());
+        assert_eq!(ends.len(), 3, "the library writes what this module reads");
+        let journal = dir.path().join("0.jnl");
+        let torn: [(&str, Vec<u8>, usize); 5] = [
+            ("whole", bytes.clone(), 12),
+            ("cut in the middle", bytes[..ends[1] + 5000].to_vec(), 8),
+            ("cut in the head", bytes[..ends[1] + 7].to_vec(), 8),
+            (
+                "a lost page",
+                [&bytes[..ends[1] + 100], &[0; 4096], &bytes[ends[1] + 4196..]].concat(),
+                8,
+            ),
+            ("a lost head", [&bytes[..ends[1]], &[0; 600], &bytes[ends[1] + 600..]].concat(), 8),
+        ];
+        for (what, content, expected) in torn {
+            std::fs::write(&journal, content).expect("writes");
+            prepare(&RealDisk, dir.path(), Tail::Synced, 1).expect(what);
+            assert_eq!(count(dir.path()), expected, "{what}");
+        }
+    }
+
+    #[test]
+    fn a_batch_is_as_long_as_it_is() {
+        let dir = tempfile::tempdir().expect("a directory");
+        {
+            let database = Database::builder(dir.path())
+                .journal_compression(fjall::CompressionType::None)
+                .open()
+                .expect("opens");
+            let keyspace = database.keyspace("k", KeyspaceCreateOptions::default).expect("opens");
+            let mut batch = database.batch().durability(Some(PersistMode::SyncData));
+            for item in 0..66u8 {
+                batch.insert(&keyspace, [item], vec![item; 1 << 20]);
+            }
+            batch.commit().expect("commits");
+        }
+        prepare(&RealDisk, dir.path(), Tail::Synced, 1).expect("is whole");
+        assert_eq!(count(dir.path()), 66);
+    }
+
+    #[test]
+    fn a_journal_that_vanishes_between_two_looks_has_a_successor() {
+        let dir = tempfile::tempdir().expect("a directory");
+        std::fs::write(dir.path().join("7.jnl"), b"").expect("writes");
+        sync_newest(&Vanishing::new(dir.path(), true), dir.path()).expect("the next one is there");
+        let refused = sync_newest(&Vanishing::new(dir.path(), false), dir.path());
+        assert_eq!(refused.map_err(|e| e.kind()), Err(io::ErrorKind::NotFound));
+    }
+
+    #[test]
+    fn damage_in_the_middle_is_refused() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (bytes, ends) = written(dir.path());
+        for at in [0, 3, ends[0] - 5, ends[0] + 1, ends[0] + 40, ends[1] - 2] {
+            let mut bytes = bytes.clone();
+            bytes[at] ^= 0x10;
+            std::fs::write(dir.path().join("0.jnl"), &bytes).expect("writes");
+            let refused = prepare(&RealDisk, dir.path(), Tail::Synced, 1);
+            assert!(matches!(refused, Err(KvError::Corrupt(_))), "byte {at}: {refused:?}");
+        }
+    }
+
+    #[test]
+    fn a_torn_journal_is_damage_once_its_successor_has_batches() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (bytes, ends) = written(dir.path());
+        let torn = &bytes[..ends[1] - 1];
+        std::fs::write(dir.path().join("0.jnl"), torn).expect("writes");
+        std::fs::write(dir.path().join("1.jnl"), &bytes[ends[1]..]).expect("writes");
+        assert!(matches!(
+            prepare(&RealDisk, dir.path(), Tail::Synced, 1),
+            Err(KvError::Corrupt(_))
+        ));
+        std::fs::write(dir.path().join("1.jnl"), [0; 5000]).expect("writes");
+        prepare(&RealDisk, dir.path(), Tail::Synced, 1)
+            .expect("the end of the last write was torn");
+        assert_eq!(count(dir.path()), 4);
+    }
+
+    #[test]
+    fn a_creation_that_was_interrupted_begins_again() {
+        for version in [None, Some(&b""[..])] {
+            let dir = tempfile::tempdir().expect("a directory");
+            std::fs::create_dir(dir.path().join(KEYSPACES_DIR)).expect("makes");
+            std::fs::write(dir.path().join("0.jnl"), [0; 100]).expect("writes");
+            if let Some(version) = version {
+                std::fs::write(dir.path().join(VERSION_FILE), version).expect("writes");
+            }
+            prepare(&RealDisk, dir.path(), Tail::Synced, 1).expect("mends");
+            assert_eq!(count(dir.path()), 0);
+        }
+    }
+
+    proptest! {
+        #[test]
+        fn garbage_is_no_batch_and_no_panic(bytes: Vec<u8>, begin in 0u8..5) {
+            let mut bytes = bytes;
+            bytes.insert(0, begin);
+            let is_batch = matches!(parse_batch(&bytes, bytes.len() as u64), Parsed::Batch { .. });
+            prop_assert!(!is_batch);
+        }
+    }
+}

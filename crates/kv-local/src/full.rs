@@ -1,0 +1,111 @@
+//! What the engine does about a full file system: it has deletions give their room back while little is left, and opens
+//! the library again in place after a write or a merge has found none. Reads go on, but for the moment of that.
+
+use std::time::Duration;
+
+use kv::KvError;
+use kv::engine::Headroom;
+use kv::engine::queue::Shut;
+use kv_fjall::reader::Shown as _;
+
+use super::committer::Committer;
+use super::store::Store;
+use super::{LsmOptions, Shared};
+
+/// How long the engine waits before it opens the library again, at first and at most.
+const OPEN_PAUSE: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(60));
+
+/// When the library is opened again.
+pub(super) struct Reopening {
+    pub(super) options: LsmOptions,
+    at: Duration,
+    wait: Duration,
+}
+
+impl Reopening {
+    pub(super) fn new(options: LsmOptions) -> Self {
+        Self { options, at: Duration::ZERO, wait: OPEN_PAUSE.0 }
+    }
+}
+
+impl Shared {
+    /// Has readers see the newest tables, so that those before can go. Nothing else changes.
+    fn refresh(&self, store: &Store) {
+        let _writing = self.writing.lock();
+        if self.store.lock().is_none() {
+            return;
+        }
+        let mut view = self.view.write();
+        if let Some(revision) = view.as_ref().map(|view| view.revision()) {
+            *view = Some(store.view(revision));
+        }
+    }
+}
+
+impl Committer {
+    /// Begins to reclaim room beside what goes on, while little is left.
+    pub(super) fn reclaim(&mut self, headroom: Headroom) {
+        let Some(store) = self.store.clone().filter(|_| headroom < Headroom::Enough) else {
+            return;
+        };
+        let shared = self.shared.clone();
+        let begun = self.reclaimer.begin(move || {
+            let reclaimed = store.reclaim(&|| shared.refresh(&store));
+            if let Err(error) = reclaimed {
+                tracing::warn!(%error, "deleted metadata did not give its room back");
+                if let KvError::Full(why) = error {
+                    shared.queue.shut(Shut::Full(why));
+                }
+            }
+        });
+        if begun.is_some() {
+            self.reclaiming = begun;
+        }
+    }
+
+    /// Opens the library again when it has stopped for want of room: that removes what failed merges have left, and
+    /// tells what became of the batches that were under way.
+    pub(super) fn open_again(&mut self) {
+        let (shared, now) = (self.shared.clone(), self.shared.clock.monotonic());
+        let is_full = matches!(shared.queue.why_shut(), Some(Shut::Full(_)));
+        if !is_full || shared.phase.check().is_err() || now < self.reopening.at {
+            return;
+        }
+        self.reopening.at = now + self.reopening.wait;
+        self.reopening.wait = (self.reopening.wait * 2).min(OPEN_PAUSE.1);
+        // It uses the library, too.
+        drop(self.reclaiming.take());
+        let _writing = shared.writing.lock();
+        self.store = None;
+        shared.release_store();
+        let dir = self.room.dir.join("fjall");
+        let (store, recovered) = match Store::open(&self.room.disk, &dir, &self.reopening.options) {
+            Ok(opened) => opened,
+            Err(error) => {
+                tracing::warn!(%error, "the metadata store cannot be opened again yet");
+                return;
+            }
+        };
+        {
+            let mut sessions = shared.sessions.write();
+            *sessions = recovered.sessions;
+            // Conflicts that were answered and not stored yet.
+            self.carried.iter().for_each(|(id, memo)| sessions.remember(*id, *memo));
+        }
+        // What is not known now was not written, and may be tried again.
+        shared.doubtful.lock().clear();
+        if shared.history.newest() != recovered.revision {
+            shared.history.restart(recovered.revision);
+        }
+        *shared.view.write() = Some(store.view(recovered.revision));
+        *shared.store.lock() = Some(store.clone());
+        self.store = Some(store);
+        shared.queue.open_again();
+        tracing::info!("the metadata store was opened again after it had found no room");
+    }
+
+    /// Notes that there is room again: the next time the library is opened again without delay.
+    pub(super) fn note_room(&mut self) {
+        self.reopening.wait = OPEN_PAUSE.0;
+    }
+}

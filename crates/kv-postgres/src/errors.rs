@@ -1,0 +1,86 @@
+//! What an error of the server means for what was asked.
+
+use kv::KvError;
+use kv::engine::remote::Trouble;
+use tokio_postgres::error::SqlState;
+
+/// What is to be done about an error.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Remedy {
+    /// Ask again, on another connection: it is away, busy, or two got into each other's way.
+    Repeat,
+    /// There is no room.
+    Full,
+    /// What is stored does not verify.
+    Corrupt,
+    /// Asking again does not help.
+    Refuse,
+}
+
+/// Judges an error.
+pub(super) fn remedy(error: &tokio_postgres::Error) -> Remedy {
+    let Some(code) = error.code() else {
+        // Nothing that the server said: the connection is at fault, unless an answer was of another shape.
+        let shape = error.to_string();
+        let is_shape = shape.starts_with("error deserializing")
+            || shape.starts_with("error serializing")
+            || shape.starts_with("invalid column");
+        return if is_shape { Remedy::Corrupt } else { Remedy::Repeat };
+    };
+    if *code == SqlState::DISK_FULL {
+        return Remedy::Full;
+    }
+    if *code == SqlState::READ_ONLY_SQL_TRANSACTION || *code == SqlState::LOCK_NOT_AVAILABLE {
+        return Remedy::Repeat;
+    }
+    // The server ended a transaction that had waited too long for its client, or what came behind that.
+    if matches!(code.code(), "25P02" | "25P03" | "25P04") {
+        return Remedy::Repeat;
+    }
+    match code.code().get(..2) {
+        // Connection, transaction rolled back, resources, operator intervention, system error.
+        Some("08" | "40" | "53" | "57" | "58") => Remedy::Repeat,
+        Some("XX") => Remedy::Corrupt,
+        // A column that is missing or of another type: not our tables.
+        Some("42") if *code != SqlState::INSUFFICIENT_PRIVILEGE => Remedy::Corrupt,
+        _ => Remedy::Refuse,
+    }
+}
+
+/// An error for people, in one line and with its causes. None of them holds what was sent.
+pub(super) fn describe(error: &tokio_postgres::Error) -> String {
+    if let Some(db) = error.as_db_error() {
+        let mut text = format!("PostgreSQL says: {} ({})", db.message(), db.code().code());
+        if let Some(hint) = db.hint() {
+            text.push_str("; ");
+            text.push_str(hint);
+        }
+        return text.replace('\n', " ");
+    }
+    let mut text = format!("PostgreSQL: {error}");
+    let mut cause = std::error::Error::source(error);
+    while let Some(inner) = cause {
+        text.push_str(": ");
+        text.push_str(&inner.to_string());
+        cause = inner.source();
+    }
+    text.replace('\n', " ")
+}
+
+/// As the trait says it.
+pub(super) fn error(error: &tokio_postgres::Error) -> KvError {
+    let text = describe(error);
+    match remedy(error) {
+        Remedy::Repeat | Remedy::Refuse => KvError::Unavailable(text),
+        Remedy::Full => KvError::Full(text),
+        Remedy::Corrupt => KvError::Corrupt(text),
+    }
+}
+
+/// As a turn says it, when nothing was written.
+pub(super) fn trouble(error: &tokio_postgres::Error) -> Trouble {
+    match remedy(error) {
+        Remedy::Repeat => Trouble::Retry(describe(error)),
+        _ => Trouble::Refused(self::error(error)),
+    }
+}

@@ -1,0 +1,195 @@
+//! The URL of a database. What is wrong with one is said without showing any of it: it holds a password.
+
+use kv::KvError;
+use tokio_postgres::Config;
+use tokio_postgres::config::{Host, SslMode, TargetSessionAttrs};
+
+/// The schema of a URL that names none.
+const DEFAULT_SCHEMA: &str = "undercroft";
+/// Longest name of a schema: the channel's name is longer, and both must fit into PostgreSQL's 63 bytes.
+const SCHEMA_MAX_BYTES: usize = 48;
+
+/// Where a store is.
+#[derive(Clone)]
+pub(super) struct Place {
+    /// How to connect. Its `Debug` hides the password.
+    pub(super) config: Config,
+    /// The schema that holds the tables.
+    pub(super) schema: String,
+}
+
+impl Place {
+    /// How to connect to each of the hosts by itself: the library would let the first take all the time there is.
+    pub(super) fn each_host(&self) -> Vec<Config> {
+        let all = &self.config;
+        let count = all.get_hosts().len().max(all.get_hostaddrs().len());
+        if count < 2 {
+            return vec![all.clone()];
+        }
+        (0..count).map(|index| one_host(all, index)).collect()
+    }
+}
+
+/// The same of one host only.
+fn one_host(all: &Config, index: usize) -> Config {
+    let mut one = Config::new();
+    match all.get_hosts().get(index) {
+        Some(Host::Tcp(name)) => {
+            one.host(name.as_str());
+        }
+        #[cfg(unix)]
+        Some(Host::Unix(path)) => {
+            one.host_path(path);
+        }
+        None => {}
+    }
+    if let Some(address) = all.get_hostaddrs().get(index) {
+        one.hostaddr(*address);
+    }
+    let ports = all.get_ports();
+    if let Some(port) = ports.get(index).or_else(|| ports.first()) {
+        one.port(*port);
+    }
+    if let Some(user) = all.get_user() {
+        one.user(user);
+    }
+    if let Some(password) = all.get_password() {
+        one.password(password);
+    }
+    if let Some(name) = all.get_dbname() {
+        one.dbname(name);
+    }
+    if let Some(options) = all.get_options() {
+        one.options(options);
+    }
+    if let Some(name) = all.get_application_name() {
+        one.application_name(name);
+    }
+    if let Some(limit) = all.get_connect_timeout() {
+        one.connect_timeout(*limit);
+    }
+    if let Some(limit) = all.get_tcp_user_timeout() {
+        one.tcp_user_timeout(*limit);
+    }
+    one.keepalives(all.get_keepalives()).keepalives_idle(all.get_keepalives_idle());
+    if let Some(interval) = all.get_keepalives_interval() {
+        one.keepalives_interval(interval);
+    }
+    if let Some(retries) = all.get_keepalives_retries() {
+        one.keepalives_retries(retries);
+    }
+    one.ssl_mode(all.get_ssl_mode())
+        .target_session_attrs(all.get_target_session_attrs())
+        .channel_binding(all.get_channel_binding())
+        .load_balance_hosts(all.get_load_balance_hosts());
+    one
+}
+
+/// Reads `postgres://user:password@host:port/database?schema=NAME&…`.
+pub(super) fn parse(url: &str) -> Result<Place, KvError> {
+    let refused = |what: &str| KvError::Unavailable(format!("the PostgreSQL URL {what}"));
+    let (base, query) = url.rsplit_once('?').unwrap_or((url, ""));
+    if !base.starts_with("postgres://") && !base.starts_with("postgresql://") {
+        return Err(refused("must begin with postgres:// or postgresql://"));
+    }
+    let mut schema = DEFAULT_SCHEMA.to_owned();
+    let mut kept: Vec<&str> = Vec::new();
+    for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
+        match parameter.split_once('=') {
+            Some(("schema", name)) => schema = name.to_owned(),
+            Some(("sslmode", mode)) if !matches!(mode, "disable" | "allow" | "prefer") => {
+                return Err(refused(
+                    "asks for TLS (sslmode), which this program does not speak to PostgreSQL: leave sslmode out \
+                     and keep the connection on a trusted network or in a tunnel",
+                ));
+            }
+            // The library knows no `allow`, and plain is what either comes to.
+            Some(("sslmode", _)) => {}
+            _ => kept.push(parameter),
+        }
+    }
+    let letters = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
+    let is_name = schema.starts_with(|c: char| c.is_ascii_lowercase() || c == '_')
+        && schema.chars().all(letters)
+        && !schema.starts_with("pg_")
+        && schema.len() <= SCHEMA_MAX_BYTES;
+    if !is_name {
+        return Err(refused(
+            "names a schema that is not one: up to 48 lower-case letters, digits and _, beginning with a letter",
+        ));
+    }
+    let mut config: Config = format!("{base}?{}", kept.join("&")).parse().map_err(|_| {
+        refused(
+            "does not parse: it must be postgres://USER:PASSWORD@HOST:PORT/DATABASE?schema=NAME, with %XX for \
+             letters like / ? # @ % in the password, and only parameters of libpq behind the ?",
+        )
+    })?;
+    config.ssl_mode(SslMode::Disable).target_session_attrs(TargetSessionAttrs::ReadWrite);
+    if config.get_application_name().is_none() {
+        config.application_name("undercroft");
+    }
+    Ok(Place { config, schema })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn refused(url: &str) -> String {
+        match parse(url) {
+            Ok(place) => panic!("{url} was taken: {:?}", place.config),
+            Err(error) => error.to_string(),
+        }
+    }
+
+    #[test]
+    fn the_schema_is_taken_out_of_the_url() {
+        let place = parse("postgres://u:p%40ss@h:5433/db?schema=other_1&connect_timeout=3");
+        let place = place.expect("parses");
+        assert_eq!(place.schema, "other_1");
+        assert_eq!(place.config.get_password(), Some(&b"p@ss"[..]));
+        assert_eq!(place.config.get_ports(), [5433]);
+        assert_eq!(
+            parse("postgresql://u@h/db?sslmode=prefer").expect("parses").schema,
+            "undercroft"
+        );
+    }
+
+    #[test]
+    fn each_host_is_reached_in_the_same_way() {
+        let url = "postgres://u:p@a:1,b,%2Frun/db?application_name=x&connect_timeout=3&options=-c%20a%3Db&schema=s";
+        let hosts = parse(url).expect("parses").each_host();
+        let single = |host: &str| {
+            let url = url.replace("a:1,b,%2Frun", host);
+            parse(&url).expect("parses").config
+        };
+        assert_eq!(hosts, [single("a:1"), single("b"), single("%2Frun")]);
+        let only = parse("postgres://u:p@a/db").expect("parses");
+        assert_eq!(only.each_host(), [only.config]);
+    }
+
+    #[test]
+    fn what_is_wrong_is_said_without_the_password() {
+        for url in [
+            "mysql://u:sesame@h/db",
+            "postgres://u:sesame@h:port/db",
+            "postgres://u:sesame@h/db?sslmode=require",
+            "postgres://u:sesame@h/db?sslmode=verify-full",
+            "postgres://u:sesame@h/db?schema=Mixed",
+            "postgres://u:sesame@h/db?schema=a;drop",
+            "postgres://u:sesame@h/db?schema=pg_catalog",
+            "postgres://u:sesame@h/db?sesame=1",
+        ] {
+            let why = refused(url);
+            assert!(!why.contains("sesame") && !why.contains("ame@"), "{why}");
+            assert!(!why.contains('\n'), "{why}");
+        }
+        assert!(refused("postgres://u@h/db?sslmode=require").contains("TLS"));
+    }
+
+    #[test]
+    fn the_password_is_not_in_what_is_logged() {
+        let place = parse("postgres://u:sesame@h/db").expect("parses");
+        assert!(!format!("{:?}", place.config).contains("sesame"));
+    }
+}

@@ -1,0 +1,206 @@
+//! Reads that go round a replica which cannot be read, or whose disk hangs: what it holds the others have too.
+//!
+//! A replica is stopped only when another one can read just what it cannot, and a majority goes on without it: a record
+//! that no replica can read says something of the record. One that only takes long is left alone.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use ::types::Revision;
+use futures::future::{Either, select};
+use kv::{Direction, Key, KeyRange, KvError, Page, Reader, Step, Versioned};
+use kv_fjall::reader::Shown;
+use kv_fjall::reads::{Extent, disk_hangs, is_disk_hang};
+
+use super::ids::ReplicaId;
+use super::machine::NotRead;
+use super::replica::Replica;
+use super::shared::Shared;
+
+/// A read that takes this long is sent to a second replica as well.
+pub(super) const LATE: Duration = Duration::from_millis(250);
+/// The same for a range, which may be slow on every replica.
+const RANGE_LATE: Duration = Duration::from_secs(1);
+
+impl Shared {
+    /// Reads what shows all that was acknowledged before this call; at another replica, too, when the first one fails or
+    /// is late.
+    pub(super) async fn read<T: Send + 'static>(
+        &self,
+        extent: Extent,
+        read: impl Fn(&dyn Shown) -> Result<T, KvError> + Clone + Send + 'static,
+    ) -> Result<T, KvError> {
+        let first = self.fresh().await?;
+        let mut reading = std::pin::pin!(first.machine.read(extent, read.clone()));
+        let delay = if extent == Extent::Keys { LATE } else { RANGE_LATE };
+        let reading = match self.within(delay, &mut reading).await {
+            Some(Ok(found)) => return Ok(found),
+            Some(failed) => Either::Left(std::future::ready(failed)),
+            None => Either::Right(reading),
+        };
+        // Boxed, so that this rare path does not enlarge the future of every read.
+        let second = Box::pin(self.read_elsewhere(first.id, extent, read));
+        let found = self.within(extent.timeout(), self.hedge(&first, reading, second));
+        found.await.ok_or_else(disk_hangs)?
+    }
+
+    /// The same, at another replica than this one; `None` when there is none that can.
+    async fn read_elsewhere<T: Send + 'static>(
+        &self,
+        than: ReplicaId,
+        extent: Extent,
+        read: impl FnOnce(&dyn Shown) -> Result<T, KvError> + Send + 'static,
+    ) -> Option<T> {
+        if !self.has_another(than) {
+            return None;
+        }
+        let second = self.fresh_but(Some(than)).await.ok()?;
+        second.machine.read(extent, read).await.ok()
+    }
+
+    /// The first success of a read of `replica`, which is late or has failed, and of the same read elsewhere.
+    async fn hedge<T>(
+        &self,
+        replica: &Replica,
+        first: impl Future<Output = Result<T, NotRead>> + Unpin,
+        second: impl Future<Output = Option<T>> + Unpin,
+    ) -> Result<T, KvError> {
+        let (failed, second) = match select(first, second).await {
+            Either::Left((Ok(found), _)) | Either::Right((Some(found), _)) => return Ok(found),
+            Either::Right((None, first)) => return Ok(first.await?),
+            Either::Left((Err(failed), second)) => (failed, second),
+        };
+        let Some(found) = second.await else { return Err(failed.into()) };
+        if let NotRead::Failed(error) = failed
+            && !is_disk_hang(&error)
+        {
+            self.give_up(replica, &error);
+        }
+        Ok(found)
+    }
+
+    /// A snapshot of one replica. What it cannot read is an error of that snapshot; the next one is of another replica.
+    pub(super) async fn snapshot(
+        self: &Arc<Self>,
+        life: Duration,
+    ) -> Result<Box<dyn Reader>, KvError> {
+        let replica = self.fresh().await?;
+        let inner = replica.machine.snapshot(life)?;
+        Ok(Box::new(Minding { inner, replica: replica.id, shared: Arc::downgrade(self) }))
+    }
+
+    /// Resolves once this replica is stalled and a retry could use another one.
+    async fn stalls(&self, id: ReplicaId) {
+        loop {
+            self.setup.runtime.clock.sleep(LATE).await;
+            let is_stalled = self.replica(id).is_some_and(|replica| replica.is_stalled());
+            if is_stalled && (self.setup.options.peers.is_some() || self.has_another(id)) {
+                return;
+            }
+        }
+    }
+
+    fn has_another(&self, than: ReplicaId) -> bool {
+        let leader = self.leader.borrow().clone();
+        leader.is_some_and(|leader| self.readable(&leader, Some(than)).is_some())
+    }
+
+    /// Stops a replica that cannot read what another one can, if that leaves a majority.
+    pub(super) fn give_up(&self, replica: &Replica, error: &KvError) {
+        tracing::error!(%error, replica = %replica.id, "a metadata replica cannot read what others can");
+        if self.goes_on_without(replica.id, None) {
+            replica.machine.give_up(error);
+        }
+    }
+
+    /// A replica failed to read something; `again` reads the same.
+    async fn mistrust(
+        &self,
+        id: ReplicaId,
+        error: &KvError,
+        again: impl FnOnce(&dyn Shown) -> Result<(), KvError> + Send + 'static,
+    ) {
+        let leader = self.leader.borrow().clone();
+        let other = leader.and_then(|leader| self.readable(&leader, Some(id)));
+        let (Some(replica), Some(other)) = (self.replica(id), other) else { return };
+        let read =
+            self.within(self.setup.options.deadline, other.machine.read(Extent::Range, again));
+        if matches!(read.await, Some(Ok(()))) {
+            self.give_up(&replica, error);
+        }
+    }
+}
+
+/// A snapshot that tells of a replica which cannot be read.
+struct Minding {
+    inner: Box<dyn Reader>,
+    replica: ReplicaId,
+    shared: Weak<Shared>,
+}
+
+impl Minding {
+    async fn mind<T>(
+        &self,
+        read: impl Future<Output = Result<T, KvError>>,
+        again: impl FnOnce(&dyn Shown) -> Result<(), KvError> + Send + 'static,
+    ) -> Result<T, KvError> {
+        let Some(shared) = self.shared.upgrade() else { return read.await };
+        let found = tokio::select! {
+            biased;
+            found = read => found,
+            () = shared.stalls(self.replica) => return Err(disk_hangs()),
+        };
+        if let Err(error @ (KvError::Corrupt(_) | KvError::Unavailable(_))) = &found
+            && !is_disk_hang(error)
+        {
+            shared.mistrust(self.replica, error, again).await;
+        }
+        found
+    }
+}
+
+#[async_trait::async_trait]
+impl Reader for Minding {
+    fn revision(&self) -> Revision {
+        self.inner.revision()
+    }
+
+    async fn get(&self, key: &Key) -> Result<Option<Versioned>, KvError> {
+        let again = key.clone();
+        self.mind(self.inner.get(key), move |view| view.get(&again).map(drop)).await
+    }
+
+    async fn multi_get(&self, keys: &[Key]) -> Result<Vec<Option<Versioned>>, KvError> {
+        let again = keys.to_vec();
+        let again =
+            move |view: &dyn Shown| again.iter().try_for_each(|key| view.get(key).map(drop));
+        self.mind(self.inner.multi_get(keys), again).await
+    }
+
+    async fn scan(
+        &self,
+        range: &KeyRange,
+        limit: usize,
+        direction: Direction,
+    ) -> Result<Page, KvError> {
+        let again = range.clone();
+        let again = move |view: &dyn Shown| view.scan(&again, limit, direction).map(drop);
+        self.mind(self.inner.scan(range, limit, direction), again).await
+    }
+
+    async fn visit(
+        &self,
+        range: &KeyRange,
+        visitor: &mut (dyn for<'a> FnMut(&'a [u8], &'a [u8], Revision) -> Step + Send),
+    ) -> Result<(), KvError> {
+        let again = range.clone();
+        let again = move |view: &dyn Shown| {
+            let mut cursor = view.cursor(&again);
+            while let Some(entry) = cursor.next() {
+                entry?;
+            }
+            Ok(())
+        };
+        self.mind(self.inner.visit(range, visitor), again).await
+    }
+}

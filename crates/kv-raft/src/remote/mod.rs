@@ -1,0 +1,195 @@
+//! Replicas of other processes: the same questions and answers, as messages over lines that somebody else lays.
+//!
+//! A line is laid for each question, and dropped with its asker. Not here: what the texts say (`message.rs`).
+
+mod message;
+mod report;
+#[cfg(test)]
+mod tests;
+
+use std::io;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use kv::line::{Line, Peers, hear, say};
+use tokio::sync::mpsc;
+use types::NodeId;
+
+use super::census::Report;
+use super::ids::{HistoryId, ReplicaId, ReplicaNode};
+use super::transport::{Ask, Chunks, LocalTransport, SnapshotMeta, Told, Transport, Unreached};
+use super::types::Vote;
+use message::{Answer, Asked, Question, What};
+
+/// Longest question: what a leader sends at once, with an entry that exceeds it.
+const QUESTION_MAX_BYTES: usize = 80 << 20;
+/// Longest chunk of a snapshot.
+const CHUNK_MAX_BYTES: usize = 8 << 20;
+/// Longest answer: what became of a whole group of batches.
+const ANSWER_MAX_BYTES: usize = 8 << 20;
+
+async fn hear_answer(line: &mut dyn Line) -> Result<Answer, String> {
+    let text = hear(line, ANSWER_MAX_BYTES).await?;
+    Answer::decode(text.ok_or_else(|| "the other end hung up without an answer".to_owned())?)
+}
+
+/// Reaches the replicas of this process, and those of others through [`Peers`].
+pub(super) struct Remote {
+    local: Arc<LocalTransport>,
+    peers: Arc<dyn Peers>,
+    history: HistoryId,
+}
+
+impl Remote {
+    pub(super) fn new(
+        local: Arc<LocalTransport>,
+        peers: Arc<dyn Peers>,
+        history: HistoryId,
+    ) -> Self {
+        Self { local, peers, history }
+    }
+
+    fn question(&self, from: Option<ReplicaId>, to: ReplicaId, ask: What) -> Bytes {
+        Question { history: self.history, what: Asked::Replica { from, to, ask } }.encode()
+    }
+}
+
+/// Tells the process that a node is in what there is in this one, and hears the same from it.
+///
+/// # Errors
+/// When it does not answer, or does not understand.
+pub(super) async fn tell(
+    peers: &dyn Peers,
+    node: NodeId,
+    history: HistoryId,
+    report: Report,
+) -> Result<Report, String> {
+    let mut line = peers.open(node).await?;
+    say(&mut *line, Question { history, what: Asked::Report(report) }.encode()).await?;
+    match hear_answer(&mut *line).await? {
+        Answer::Report(report) => Ok(report),
+        Answer::None(why) => Err(why),
+        _ => Err(mismatched().0),
+    }
+}
+
+#[async_trait::async_trait]
+impl Transport for Remote {
+    async fn ask(
+        &self,
+        from: Option<ReplicaId>,
+        (to, node): (ReplicaId, &ReplicaNode),
+        ask: Ask,
+    ) -> Result<Told, Unreached> {
+        if self.local.has(to) {
+            return self.local.ask(from, (to, node), ask).await;
+        }
+        let question = self.question(from, to, What::Ask(ask));
+        let exchange = async {
+            let mut line = self.peers.open(node.node).await?;
+            say(&mut *line, question).await?;
+            hear_answer(&mut *line).await
+        };
+        match exchange.await.map_err(Unreached)? {
+            Answer::Told(told) => Ok(told),
+            Answer::None(why) => Err(Unreached(why)),
+            Answer::Installed(_) | Answer::Report(_) => Err(mismatched()),
+        }
+    }
+
+    async fn send_snapshot(
+        &self,
+        from: ReplicaId,
+        (to, node): (ReplicaId, &ReplicaNode),
+        (vote, meta): (Vote, SnapshotMeta),
+        mut chunks: Chunks,
+    ) -> Result<Vote, Unreached> {
+        if self.local.has(to) {
+            return self.local.send_snapshot(from, (to, node), (vote, meta), chunks).await;
+        }
+        let question = self.question(Some(from), to, What::Snapshot(vote, meta));
+        let exchange = async {
+            let mut line = self.peers.open(node.node).await?;
+            say(&mut *line, question).await?;
+            while let Some(chunk) = chunks.recv().await {
+                let chunk = chunk.map_err(|error| error.to_string())?;
+                if let Err(error) = say(&mut *line, chunk).await {
+                    // Most often it has said why it takes no more.
+                    return hear_answer(&mut *line).await.map_err(|_| error);
+                }
+            }
+            hear_answer(&mut *line).await
+        };
+        match exchange.await.map_err(Unreached)? {
+            Answer::Installed(vote) => Ok(vote),
+            Answer::None(why) => Err(Unreached(why)),
+            Answer::Told(_) | Answer::Report(_) => Err(mismatched()),
+        }
+    }
+}
+
+fn mismatched() -> Unreached {
+    Unreached("a metadata replica answered something else".to_owned())
+}
+
+/// Answers the question that comes over a line, for the replicas of this process. What another one tells of itself is
+/// `swapped` for what there is to tell of this one.
+pub(super) async fn answer(
+    local: &LocalTransport,
+    history: HistoryId,
+    swapped: impl FnOnce(Report) -> Report + Send,
+    line: &mut dyn Line,
+) -> Result<(), String> {
+    let Some(text) = hear(line, QUESTION_MAX_BYTES).await? else { return Ok(()) };
+    let answer = match Question::decode(text) {
+        Ok(question) if question.history != history => {
+            Err(Unreached(format!("metadata is of history {history} here")))
+        }
+        Ok(Question { what: Asked::Report(report), .. }) => Ok(Answer::Report(swapped(report))),
+        Ok(Question { what: Asked::Replica { from, to, ask }, .. }) => {
+            reply(local, line, from, to, ask).await
+        }
+        Err(why) => Err(Unreached(why)),
+    };
+    let answer = answer.unwrap_or_else(|Unreached(why)| Answer::None(why));
+    say(line, answer.encode()).await
+}
+
+async fn reply(
+    local: &LocalTransport,
+    line: &mut dyn Line,
+    from: Option<ReplicaId>,
+    to: ReplicaId,
+    ask: What,
+) -> Result<Answer, Unreached> {
+    let replica = local.find(to)?;
+    match ask {
+        What::Ask(ask) => replica.answer(from, ask).await.map(Answer::Told),
+        What::Snapshot(vote, meta) => {
+            let (chunks, taken) = mpsc::channel(1);
+            tokio::select! {
+                biased;
+                vote = replica.take_snapshot((vote, meta), taken) => vote.map(Answer::Installed),
+                never = feed(line, chunks) => match never {},
+            }
+        }
+    }
+}
+
+/// Hands chunks over as they come. Who takes them knows the last one, and ends this.
+async fn feed(
+    line: &mut dyn Line,
+    chunks: mpsc::Sender<io::Result<Bytes>>,
+) -> std::convert::Infallible {
+    loop {
+        let chunk = match hear(line, CHUNK_MAX_BYTES).await {
+            Ok(Some(chunk)) => Ok(chunk),
+            Ok(None) => Err(io::Error::other("the sender of a snapshot hung up")),
+            Err(error) => Err(io::Error::other(error)),
+        };
+        let is_last = chunk.is_err();
+        if chunks.send(chunk).await.is_err() || is_last {
+            return std::future::pending().await;
+        }
+    }
+}

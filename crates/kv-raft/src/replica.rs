@@ -1,0 +1,750 @@
+//! One replica of this process: its directory, its log, its records, and the consensus library on top of them.
+//!
+//! A replica that fails stops alone. One that has lost its log, its vote or its records while its identity is there
+//! is set aside, and never votes again.
+
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use kv::KvError;
+use kv::engine::{Headroom, headroom};
+use kv_fjall::Reclaimer;
+use openraft::async_runtime::watch::WatchReceiver as _;
+use openraft::errors::{ClientWriteError, RaftError};
+use openraft::{Config, LinearizerOption, SnapshotPolicy};
+use parking_lot::Mutex;
+use runtime::disk::{Lock, Space};
+use runtime::{Clock, Runtime, Thread, off_the_runtime};
+
+use super::census::Running;
+use super::fence::Fence;
+use super::identity::{self, Found, Identity};
+use super::ids::{HistoryId, ReplicaId};
+use super::log::{Log, LogError, LogOptions, LogStore, OpenError, State, entry_id, stamp};
+use super::machine::{self, Cause, Failure, Machine, MachineHandle, MachineOptions, RangeHash};
+use super::network::Network;
+use super::options::{Place, RaftOptions};
+use super::reads::LATE;
+use super::rounds::Rounds;
+use super::snapshots;
+use super::transport::{
+    Answering, Ask, Chunks, Proposed, ReadIndex, SnapshotMeta, Told, Transport, Unreached,
+};
+use super::types::{LogId, Payload, TypeConfig, Vote};
+
+/// The consensus library.
+pub(super) type Library = openraft::Raft<TypeConfig, Machine>;
+
+/// How long a replica that stops is waited for.
+const STOP: Duration = Duration::from_secs(30);
+/// How long a snapshot that was asked for has to begin before it is asked for again.
+const SNAPSHOT_PAUSE: Duration = Duration::from_millis(250);
+
+/// Bytes of log entries for which a snapshot is taken while there is too little room.
+const SHORTEN_BYTES: u64 = 1 << 20;
+
+/// How long an entry that is to come is waited for.
+const PIN_PATIENCE: Duration = Duration::from_secs(30);
+
+/// What all replicas of a process have in common.
+pub(super) struct Setup {
+    pub(super) cluster: String,
+    pub(super) history: HistoryId,
+    pub(super) runtime: Runtime,
+    pub(super) options: RaftOptions,
+    pub(super) transport: Arc<dyn Transport>,
+    pub(super) fence: Arc<Fence>,
+}
+
+/// Why a replica is not open.
+#[derive(Debug)]
+pub(super) enum NotOpened {
+    /// It has lost what it promised, and must not vote again.
+    Lost(String),
+    /// It may be well, but cannot be opened now; nothing was changed.
+    Refused(String),
+    /// It stopped while it applied what its log has.
+    Stopped { failure: Failure, applied: Option<u64> },
+}
+
+impl NotOpened {
+    /// For people.
+    pub(super) fn why(self) -> String {
+        match self {
+            Self::Lost(why) | Self::Refused(why) => why,
+            Self::Stopped { failure, .. } => failure.why,
+        }
+    }
+}
+
+/// An open replica.
+pub(super) struct Replica {
+    pub(super) id: ReplicaId,
+    pub(super) place: Place,
+    pub(super) library: Library,
+    pub(super) machine: MachineHandle,
+    pub(super) log: Arc<Log>,
+    fence: Arc<Fence>,
+    rounds: Arc<Rounds>,
+    election: Duration,
+    clock: Arc<dyn Clock>,
+    /// What its directory took up when it was last measured.
+    disk_bytes: Mutex<Option<u64>>,
+    /// Held until it has stopped.
+    lock: Mutex<Option<Arc<dyn Lock>>>,
+    seen: Mutex<Seen>,
+    /// Bytes that all replicas on its file system are to leave free there.
+    needed: AtomicU64,
+    reserve_bytes: u64,
+    reclaimer: Reclaimer,
+    stalled: AtomicBool,
+}
+
+/// What was seen of a replica's directory at the last look.
+#[derive(Clone, Copy, Default)]
+struct Seen {
+    is_displaced: bool,
+    /// Its file system's size, and what is left of it.
+    space: Option<Space>,
+    /// The number of that.
+    file_system: Option<u64>,
+    /// Bytes that this replica is to leave free.
+    spare: u64,
+}
+
+impl Setup {
+    /// What is at a place, and belongs there.
+    pub(super) fn found_at(&self, place: &Place) -> Found {
+        identity::read_at(place, &self.cluster, Some(self.history))
+    }
+
+    fn config(&self) -> Result<Arc<Config>, NotOpened> {
+        let millis = |duration: Duration| u64::try_from(duration.as_millis()).unwrap_or(u64::MAX);
+        let entries = self.options.snapshot_entries;
+        let config = Config {
+            cluster_name: self.cluster.clone(),
+            heartbeat_interval: millis(self.options.heartbeat),
+            election_timeout_min: millis(self.options.election),
+            election_timeout_max: millis(self.options.election * 2),
+            install_snapshot_timeout: 600_000,
+            max_payload_entries: 64,
+            replication_lag_threshold: 2 * entries,
+            snapshot_policy: SnapshotPolicy::LogsSinceLast(entries),
+            max_in_snapshot_log_to_keep: machine::log_kept_entries(entries),
+            purge_batch_size: 256,
+            enable_pre_vote: Some(true),
+            // The records may be older than what was shown before the restart: an election finds out.
+            enable_leader_restore: Some(false),
+            backoff: "20ms 40ms ...500ms".to_owned(),
+            ..Config::default()
+        };
+        let config = config.validate().map_err(|e| NotOpened::Refused(e.to_string()))?;
+        Ok(Arc::new(config))
+    }
+}
+
+/// Makes the identity, the log and the records of a fresh incarnation in an empty directory.
+pub(super) fn make(setup: &Setup, place: &Place) -> Result<Identity, String> {
+    let incarnation = setup.runtime.entropy.nonzero_u64();
+    let id = ReplicaId { drive: place.drive, incarnation };
+    let created_at = setup.runtime.clock.now();
+    let (cluster, history) = (setup.cluster.clone(), setup.history);
+    let identity = Identity { cluster, id, history, created_at };
+    let failed = |what: &str, why: String| {
+        format!("cannot make the {what} of a metadata replica in {}: {why}", place.dir.display())
+    };
+    let _lock = identity::lock(&*place.disk, &place.dir).map_err(|refusal| refusal.to_string())?;
+    // The identity comes last: what is there without one is of an attempt that ended, and is made anew.
+    clear_unfinished(place).map_err(|e| failed("directory", e.to_string()))?;
+    let log = Log::create(
+        place.disk.clone(),
+        &setup.runtime,
+        &place.dir.join("log"),
+        stamp(&identity.cluster, identity.id),
+        LogOptions::default(),
+    )
+    .map_err(|e| failed("log", e.to_string()))?;
+    log.close_blocking();
+    if let Some(volatile) = &setup.options.volatile {
+        volatile.forget(&place.dir);
+    }
+    identity::write(&*place.disk, &place.dir, &identity)
+        .map_err(|e| failed("identity", e.to_string()))?;
+    Ok(identity)
+}
+
+/// Moves what is in a directory without an identity to the side.
+fn clear_unfinished(place: &Place) -> io::Result<()> {
+    let entries = place.disk.list(&place.dir)?;
+    if entries.iter().any(|entry| entry.name != "lock") {
+        identity::set_aside(
+            &*place.disk,
+            &place.dir,
+            ReplicaId { drive: place.drive, incarnation: 0 },
+        )?;
+    }
+    Ok(())
+}
+
+fn open_machine(setup: &Setup, place: &Place) -> Result<Machine, KvError> {
+    let options = MachineOptions {
+        cache_bytes: setup.options.cache_bytes,
+        memtable_bytes: setup.options.memtable_bytes,
+        table_bytes: setup.options.table_bytes,
+        snapshot_entries: setup.options.snapshot_entries,
+        held_bytes: setup.options.held_bytes,
+        ..MachineOptions::new(&setup.cluster)
+    };
+    match &setup.options.volatile {
+        Some(volatile) => Machine::memory(&volatile.place(&place.dir), &setup.runtime, options),
+        None => Machine::open_fjall(place.disk.clone(), &place.dir, &setup.runtime, options),
+    }
+}
+
+/// Opens log and records, and looks whether they are all that they should be. Blocks.
+fn open_files(
+    setup: &Setup,
+    place: &Place,
+    identity: &Identity,
+) -> Result<(Log, Machine), NotOpened> {
+    let dir = place.dir.join("log");
+    let disk = place.disk.clone();
+    let opened = Log::open(
+        disk,
+        &setup.runtime,
+        &dir,
+        stamp(&identity.cluster, identity.id),
+        LogOptions::default(),
+    );
+    let log = opened.map_err(|error| match error {
+        OpenError::Io { .. }
+        | OpenError::Full { .. }
+        | OpenError::InUse { .. }
+        | OpenError::Newer { .. } => NotOpened::Refused(error.to_string()),
+        other => NotOpened::Lost(other.to_string()),
+    })?;
+    let state = log.state();
+    let last = state.last.map(|last| last.index);
+    if setup.fence.ends(identity.id, &setup.fence.known(identity.id), last) {
+        let known = setup.fence.committed_of(identity.id).unwrap_or(0);
+        let refusal = identity::Refusal::Older { dir: place.dir.clone(), found: last, known };
+        return Err(NotOpened::Lost(refusal.to_string()));
+    }
+    let machine = open_machine(setup, place).map_err(|error| match error {
+        KvError::Corrupt(_) => NotOpened::Lost(error.to_string()),
+        other => NotOpened::Refused(other.to_string()),
+    })?;
+    let applied = machine.handle().applied().index();
+    if let Some(purged) = state.purged.filter(|purged| applied < Some(purged.index)) {
+        return Err(NotOpened::Lost(format!(
+            "the records in {} are missing or older than the log, which begins behind entry {}",
+            place.dir.display(),
+            purged.index
+        )));
+    }
+    match_up(&log, &machine.handle())?;
+    Ok((log, machine))
+}
+
+/// Makes sure that the log and the records go together. The records may be ahead: the library applies what a majority
+/// has, before this disk has it. All of that is committed, so the library lets the log go on behind it; but nothing in
+/// the log could make these records again, and so they are made durable first. What both have must be the same: what
+/// was cut off the log was gone before anything else was applied, unless the disk has lied.
+fn match_up(log: &Log, machine: &MachineHandle) -> Result<(), NotOpened> {
+    let Some(applied) = machine.applied().log_id.map(|id| entry_id(&id)) else { return Ok(()) };
+    let State { last, purged, .. } = log.state();
+    let ends_before = last.is_none_or(|last| last.index < applied.index);
+    let agrees = if ends_before {
+        last.is_none_or(|last| last.term <= applied.term)
+    } else if purged.is_some_and(|purged| applied.index <= purged.index) {
+        purged == Some(applied)
+    } else {
+        let found = log.read(applied.index..applied.index + 1, 0);
+        let found = found.map_err(|error| match error {
+            LogError::Damaged { .. } => NotOpened::Lost(error.to_string()),
+            other => NotOpened::Refused(other.to_string()),
+        })?;
+        found.first().is_some_and(|entry| entry.id == applied)
+    };
+    if !agrees {
+        let (dir, index) = (log.dir().display(), applied.index);
+        return Err(NotOpened::Lost(format!(
+            "the log in {dir} contradicts the records at entry {index}"
+        )));
+    }
+    if ends_before {
+        machine.persist().map_err(|error| NotOpened::Refused(error.to_string()))?;
+    }
+    Ok(())
+}
+
+impl Replica {
+    /// Begins to open what is at a place in a task of its own. It takes part in no election by itself before
+    /// [`Self::may_lead`]: those that open first would elect one of them, and the others, which know more, depose it.
+    pub(super) fn begin_open(
+        setup: Arc<Setup>,
+        place: Place,
+        identity: Identity,
+    ) -> BoxFuture<'static, Result<Arc<Self>, NotOpened>> {
+        let opening = tokio::spawn(async move {
+            let replica = Self::open(&setup, &place, &identity).await?;
+            replica.may_lead(false);
+            Ok(replica)
+        });
+        Box::pin(async move {
+            let panicked =
+                |_| Err(NotOpened::Refused("the program failed at opening it".to_owned()));
+            opening.await.unwrap_or_else(panicked)
+        })
+    }
+
+    /// Opens what is at a place under its identity.
+    pub(super) async fn open(
+        setup: &Setup,
+        place: &Place,
+        identity: &Identity,
+    ) -> Result<Arc<Self>, NotOpened> {
+        let id = identity.id;
+        let refused = NotOpened::Refused;
+        let opened: Result<_, NotOpened> = off_the_runtime(|| {
+            let lock = identity::lock(&*place.disk, &place.dir);
+            let lock = lock.map_err(|refusal| NotOpened::Refused(refusal.to_string()))?;
+            Ok((lock, open_files(setup, place, identity)?))
+        });
+        let (lock, (log, machine)) = opened?;
+        let log = Arc::new(log);
+        let handle = machine.handle();
+        let network = Network {
+            from: id,
+            transport: setup.transport.clone(),
+            fence: setup.fence.clone(),
+            clock: setup.runtime.clock.clone(),
+        };
+        let store = LogStore::new(log.clone());
+        let library =
+            Library::new(id, setup.config()?, network, store, machine).await.map_err(|error| {
+                match handle.failure() {
+                    Some(failure) => {
+                        NotOpened::Stopped { failure, applied: handle.applied().index() }
+                    }
+                    None => refused(error.to_string()),
+                }
+            })?;
+        tokio::spawn(snapshots_when_due(
+            library.clone(),
+            handle.clone(),
+            setup.runtime.clock.clone(),
+        ));
+        Ok(Arc::new(Self {
+            id,
+            place: place.clone(),
+            library,
+            machine: handle,
+            log,
+            fence: setup.fence.clone(),
+            rounds: Arc::default(),
+            election: setup.options.election,
+            clock: setup.runtime.clock.clone(),
+            disk_bytes: Mutex::new(None),
+            lock: Mutex::new(Some(lock.into())),
+            seen: Mutex::default(),
+            needed: AtomicU64::new(0),
+            reserve_bytes: setup.options.reserve_bytes,
+            reclaimer: Reclaimer::new(setup.runtime.clock.clone()),
+            stalled: AtomicBool::new(false),
+        }))
+    }
+
+    /// Stops it: what was acknowledged is on the disk. Its directory can be opened again when this has returned.
+    pub(super) async fn stop(&self) {
+        let _ = self.library.shutdown().await;
+        // The library's other tasks let go of the records a little later.
+        let (clock, begun) = (&self.clock, self.clock.monotonic());
+        let is_used = || self.machine.is_open() || self.reclaimer.is_running();
+        while is_used() && clock.monotonic() < begun + STOP {
+            clock.sleep(Duration::from_millis(1)).await;
+        }
+        self.log.close().await;
+        let Some(lock) = self.lock.lock().take() else { return };
+        // Somebody may still look at it.
+        while Arc::strong_count(&lock) > 1 && clock.monotonic() < begun + STOP {
+            clock.sleep(Duration::from_millis(1)).await;
+        }
+    }
+
+    /// Looks at its directory: whether it is still there, and how much room is left. Blocks, for ever if the disk
+    /// hangs; what was seen is remembered for those who must not wait.
+    pub(super) fn look(&self) {
+        let (held, path) = (self.lock.lock().clone(), identity::lock_path(&self.place.dir));
+        let is_displaced = held.is_some_and(|held| held.is_at(&path).is_ok_and(|at| !at));
+        let Place { disk, dir, .. } = &self.place;
+        let space = disk.space(dir).inspect_err(|error| {
+            tracing::debug!(%error, replica = %self.id, "cannot tell how much room is left");
+        });
+        let file_system = disk.device(dir).ok().flatten();
+        let spare = self.machine.spare_bytes();
+        *self.seen.lock() = Seen { is_displaced, space: space.ok(), file_system, spare };
+    }
+
+    /// Room on its file system at the last look, in bytes, if that could be told. It is comparable with the usual reserve,
+    /// whatever is needed there: see [`headroom::as_usual`].
+    pub(super) fn room(&self) -> Option<u64> {
+        let available = self.seen.lock().space?.available;
+        let needed = self.needed.load(Ordering::Relaxed);
+        Some(headroom::as_usual(available, needed, self.reserve_bytes))
+    }
+
+    /// Its file system, if the disk tells them apart, and the bytes that it is to leave free there, as of the last look.
+    pub(super) fn claim(&self) -> (Option<u64>, u64) {
+        let seen = self.seen.lock();
+        (seen.file_system, seen.spare)
+    }
+
+    /// Notes how many bytes all replicas on its file system are to leave free there.
+    pub(super) fn set_needed(&self, needed: u64) {
+        self.needed.store(needed, Ordering::Relaxed);
+        self.machine.set_short(self.is_short());
+    }
+
+    /// Begins to reclaim room, if too little is left and its last reclaim is long enough ago; says whether it did.
+    pub(super) fn reclaim(&self) -> bool {
+        let machine = self.machine.clone();
+        let begun = self.is_short().then(|| self.reclaimer.begin(move || machine.reclaim()));
+        begun.flatten().map(Thread::detach).is_some()
+    }
+
+    /// Whether it is reclaiming room.
+    pub(super) fn is_reclaiming(&self) -> bool {
+        self.reclaimer.is_running()
+    }
+
+    /// While its file system has too little room, has the log let go of all that a snapshot has. A few large entries are
+    /// kept for followers that lag otherwise, and can be as many bytes as the records.
+    pub(super) async fn shorten_log(&self) {
+        if !self.is_short() {
+            return;
+        }
+        let (snapshot, purged) = {
+            let metrics = self.library.metrics();
+            let metrics = metrics.borrow_watched();
+            let index = |id: &Option<LogId>| id.as_ref().map(|id| id.index);
+            (index(&metrics.snapshot), index(&metrics.purged))
+        };
+        // Both return at once, and fail only when it has stopped.
+        if self.machine.backlog_bytes() >= SHORTEN_BYTES {
+            let _ = self.library.trigger().snapshot().await;
+        } else if let Some(upto) = snapshot.filter(|_| snapshot > purged) {
+            let _ = self.library.trigger().purge_log(upto).await;
+        }
+    }
+
+    /// Whether its file system has less room than is to stay free.
+    pub(super) fn is_short(&self) -> bool {
+        let headroom = self.room().map(|room| Headroom::of(room, self.reserve_bytes));
+        headroom.is_some_and(|headroom| headroom < Headroom::Enough)
+    }
+
+    /// What operators are to know of it: why it has stopped, or that its file system is nearly full.
+    pub(super) fn trouble(&self) -> Option<String> {
+        if let Some(failure) = self.failure() {
+            return Some(failure.why);
+        }
+        let total = self.seen.lock().space?.total;
+        headroom::warning(self.room()?, total, self.reserve_bytes)
+    }
+
+    /// Notes whether it waits for a disk that does not answer.
+    pub(super) fn set_stalled(&self, stalled: bool) {
+        self.stalled.store(stalled, Ordering::Relaxed);
+    }
+
+    /// Whether it waits for a disk that does not answer.
+    pub(super) fn is_stalled(&self) -> bool {
+        self.stalled.load(Ordering::Relaxed)
+    }
+
+    /// Whether reads should prefer another replica, because this one waits for its disk.
+    pub(super) fn is_late(&self) -> bool {
+        self.is_stalled() || self.machine.is_read_late(LATE) || self.machine.is_apply_late(LATE)
+    }
+
+    /// Why it has stopped by itself, or must be stopped, if so. One whose directory was removed could go on for long on
+    /// files that have no names any more: what it promises would be gone with the process.
+    pub(super) fn failure(&self) -> Option<Failure> {
+        if self.seen.lock().is_displaced {
+            let why = "its directory was removed, exchanged or unmounted".to_owned();
+            return Some(Failure { why, cause: Cause::Away });
+        }
+        if let Some(failure) = self.machine.failure() {
+            return Some(failure);
+        }
+        let metrics = self.library.metrics();
+        let fatal = metrics.borrow_watched().running_state.clone().err()?;
+        let cause = match self.log.failure() {
+            Some(LogError::Full(_)) => Cause::Full,
+            _ => Cause::Other,
+        };
+        Some(Failure { why: fatal.to_string(), cause })
+    }
+
+    /// What other processes are told of it.
+    pub(super) fn running(&self) -> Running {
+        Running {
+            id: self.id,
+            applied: self.applied(),
+            is_well: self.failure().is_none() && !self.is_stalled(),
+            room: self.room(),
+            disk_bytes: self.disk_bytes(),
+        }
+    }
+
+    /// What its directory takes up, as of the last [`Self::measure`]; `None` before the first.
+    pub(super) fn disk_bytes(&self) -> Option<u64> {
+        *self.disk_bytes.lock()
+    }
+
+    /// Measures what its directory takes up, its log included. Blocks, off the runtime's threads.
+    pub(super) fn measure(&self) {
+        match off_the_runtime(|| self.place.disk.used(&self.place.dir)) {
+            Ok(bytes) => *self.disk_bytes.lock() = Some(bytes),
+            Err(error) => {
+                tracing::debug!(%error, replica = %self.id, "cannot tell what it takes up");
+            }
+        }
+    }
+
+    /// Sets whether it asks for votes when it misses a leader. Others may ask it to lead all the same.
+    pub(super) fn may_lead(&self, may: bool) {
+        self.library.runtime_config().elect(may);
+    }
+
+    /// Whether it leads, as far as it knows.
+    pub(super) fn is_leader(&self) -> bool {
+        self.library.is_leader()
+    }
+
+    /// Puts a proposal into the log if it leads.
+    pub(super) async fn propose(&self, payload: Payload) -> Proposed {
+        let pause = self.machine.brake();
+        if !pause.is_zero() {
+            self.clock.sleep(pause).await;
+        }
+        match self.library.client_write(payload).await {
+            Ok(response) => Proposed::Done(response.data.0),
+            Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => Proposed::NotHere,
+            Err(other) => Proposed::Doubtful(other.to_string()),
+        }
+    }
+
+    /// Up to which entry a read that begins now must see, if it leads.
+    pub(super) async fn read_index(&self) -> ReadIndex {
+        if !self.is_leader() {
+            return ReadIndex::NotHere("it is not the leader".to_owned());
+        }
+        let (library, patience) = (self.library.clone(), self.election);
+        let round = move || {
+            let library = library.clone();
+            async move {
+                let option = LinearizerOption::new(Some(Duration::ZERO), true);
+                match library.get_read_linearizer(option.with_wait_timeout(patience)).await {
+                    Ok(linearizer) => ReadIndex::At(linearizer.read_log_id().index()),
+                    Err(error) => ReadIndex::NotHere(error.to_string()),
+                }
+            }
+        };
+        self.rounds.join(round).await
+    }
+
+    /// The hashes of what it holds as of the entry `index`, which is yet to come.
+    async fn hash_at(&self, index: u64) -> Result<Vec<RangeHash>, KvError> {
+        let missed = || KvError::Unavailable(format!("it does not show log entry {index}"));
+        let coming = self.machine.pin_at(index)?.ok_or_else(missed)?;
+        let pin = tokio::select! {
+            pin = coming => pin.map_err(|_| missed())?,
+            () = self.clock.sleep(PIN_PATIENCE) => return Err(missed()),
+        };
+        Ok(self.machine.hash(&pin, &|| false)?.ranges)
+    }
+
+    /// Waits until it has applied the entry `index`; false when it never will.
+    pub(super) async fn has_applied(&self, index: u64) -> bool {
+        self.machine.applied_at_least(index).await.is_ok()
+    }
+
+    /// The last entry that it has applied and that its own log has durably, by index, and the term in which it was
+    /// written there: a leader applies what a majority of the others has before its own disk does.
+    pub(super) fn durably_committed(&self) -> Option<(u64, u64)> {
+        let durable = self.library.watch_log_progress().get()?;
+        let index = self.applied()?.min(durable.last_log_id?.index);
+        Some((index, durable.vote.leader_id.term))
+    }
+
+    /// Whether a majority has synced entries that its own log has not.
+    pub(super) fn is_overtaken(&self) -> bool {
+        let progress = self.library.watch_log_progress().get();
+        let durable = progress.and_then(|durable| durable.last_log_id).map(|last| last.index);
+        if self.applied() > durable {
+            return true;
+        }
+        let metrics = self.library.metrics();
+        let metrics = metrics.borrow_watched();
+        let Some(replication) = &metrics.replication else { return false };
+        let matched = |id: &ReplicaId| replication.get(id)?.as_ref().map(|last| last.index);
+        let is_ahead = |id: &&ReplicaId| **id != self.id && matched(id) > durable;
+        let configs = metrics.membership_config.membership().get_joint_config();
+        configs.iter().all(|voters| 2 * voters.iter().filter(is_ahead).count() > voters.len())
+    }
+
+    /// Voters that could lead in its place while it leads, those with most of its entries first.
+    pub(super) fn successors(&self) -> Vec<ReplicaId> {
+        let metrics = self.library.metrics();
+        let metrics = metrics.borrow_watched();
+        let matched = metrics.replication.as_ref();
+        let mut others: Vec<_> = metrics
+            .membership_config
+            .voter_ids()
+            .filter(|id| *id != self.id)
+            .filter_map(|id| Some((matched?.get(&id)?.as_ref()?.index, id)))
+            .collect();
+        others.sort_unstable_by(|a, b| b.cmp(a));
+        others.into_iter().map(|(_, id)| id).collect()
+    }
+
+    /// The last entry that it has applied, by index.
+    pub(super) fn applied(&self) -> Option<u64> {
+        self.machine.applied().index()
+    }
+}
+
+/// Takes snapshots by the bytes of the log that they let go; openraft counts entries only, which differ in size a
+/// thousandfold.
+async fn snapshots_when_due(library: Library, machine: MachineHandle, clock: Arc<dyn Clock>) {
+    while machine.snapshot_due().await {
+        if library.trigger().snapshot().await.is_err() {
+            return;
+        }
+        clock.sleep(SNAPSHOT_PAUSE).await;
+    }
+}
+
+fn unreached(error: impl std::fmt::Display) -> Unreached {
+    Unreached(error.to_string())
+}
+
+#[async_trait::async_trait]
+impl Answering for Replica {
+    async fn answer(&self, from: Option<ReplicaId>, ask: Ask) -> Result<Told, Unreached> {
+        // One that is lost is not listened to either.
+        if let Some(from) = from.filter(|from| self.fence.is_lost(*from)) {
+            return Err(Unreached(format!("the replica {from} is lost, and is not listened to")));
+        }
+        // One that would only like to be a candidate has not left its leader: it may acknowledge more meanwhile.
+        if let (Some(from), Ask::Vote(request)) = (from, &ask)
+            && let last = request.last_log_id.map(|last| last.index)
+            && self.fence.asks(from, request.vote.leader_id.term, last)
+        {
+            return Err(Unreached(format!("the replica {from} has lost entries")));
+        }
+        Ok(match ask {
+            Ask::Append(request) => {
+                Told::Append(self.library.append_entries(request).await.map_err(unreached)?)
+            }
+            Ask::Vote(request) => Told::Vote(self.library.vote(request).await.map_err(unreached)?),
+            Ask::PreVote(request) => {
+                Told::Vote(self.library.pre_vote(request).await.map_err(unreached)?)
+            }
+            Ask::Transfer(request) => {
+                let answer = self.library.handle_transfer_leader(request).await;
+                Told::Transfer(answer.map_err(unreached)?)
+            }
+            Ask::Propose(payload) => Told::Proposed(self.propose(payload).await),
+            Ask::ReadIndex => Told::ReadIndex(self.read_index().await),
+            Ask::Hash(at) => Told::Hashes(self.hash_at(at).await.map_err(unreached)?),
+        })
+    }
+
+    async fn take_snapshot(
+        &self,
+        (vote, meta): (Vote, SnapshotMeta),
+        chunks: Chunks,
+    ) -> Result<Vote, Unreached> {
+        let snapshot = snapshots::receive(&self.machine, chunks).await.map_err(unreached)?;
+        let snapshot = openraft::Snapshot { meta, snapshot };
+        let taken = self.library.install_full_snapshot(vote, snapshot).await.map_err(unreached)?;
+        Ok(taken.vote)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::PathBuf;
+
+    use openraft::EntryPayload;
+    use runtime::disk::SimDisk;
+    use types::{DriveId, NodeId};
+
+    use super::super::log::{Entry, Vote};
+    use super::super::options::Volatile;
+    use super::super::types::{self as library, LogId};
+    use super::super::{Paths, build};
+    use super::*;
+
+    fn at((term, index): (u64, u64)) -> LogId {
+        let leader_id = library::Vote::new(term, ReplicaId::from(7)).leader_id;
+        LogId { leader_id, index }
+    }
+
+    /// Opens a replica with these entries in its log, and records that have applied up to another one.
+    fn opened(log: &[(u64, u64)], applied: (u64, u64)) -> Result<(Log, Machine), NotOpened> {
+        let place = Place {
+            drive: DriveId::new(1),
+            node: NodeId::new(1),
+            dir: PathBuf::from("/replica"),
+            disk: Arc::new(SimDisk::new(64 << 20, 1)),
+        };
+        let mut options = RaftOptions::new("c", vec![place.clone()], 1);
+        options.volatile = Some(Volatile::default());
+        let paths = Paths::new(&options, HistoryId::from_u64(1).expect("is one"));
+        let built = build(options, Runtime::simulated(1), paths);
+        let shared = built.expect("is built");
+        let identity = make(&shared.setup, &place).expect("is made");
+        let (files, machine) = open_files(&shared.setup, &place, &identity)?;
+        let vote = Vote { term: 9, leader: identity.id.to_bytes(), committed: false };
+        files.save_vote(vote, Box::new(|_| ())).expect("is taken");
+        let entry = |id: &(u64, u64)| Entry {
+            id: entry_id(&at(*id)),
+            kind: 0,
+            payload: bytes::Bytes::new(),
+        };
+        files.append(log.iter().map(entry).collect(), Box::new(|_| ())).expect("is taken");
+        files.close_blocking();
+        let entry = library::Entry { log_id: at(applied), payload: EntryPayload::Blank };
+        machine.apply_group(vec![entry]).expect("is applied");
+        drop(machine);
+        open_files(&shared.setup, &place, &identity)
+    }
+
+    #[test]
+    fn records_and_log_do_not_contradict_each_other() {
+        let log = [(1, 0), (1, 1), (1, 2), (3, 3)];
+        for applied in [(1, 0), (1, 2), (3, 3), (3, 4), (4, 9)] {
+            let (_, machine) = opened(&log, applied).expect("opens");
+            let status = machine.handle().status();
+            assert_eq!(status.applied.index(), Some(applied.1));
+            let is_ahead = applied.1 > 3;
+            assert_eq!(status.persisted.is_some(), is_ahead, "{applied:?}");
+        }
+        for applied in [(2, 2), (2, 3), (4, 3), (2, 4), (2, 9)] {
+            let refused = opened(&log, applied).map(drop).expect_err("is refused");
+            assert!(
+                matches!(&refused, NotOpened::Lost(why) if why.contains("contradicts")),
+                "{refused:?}"
+            );
+        }
+        let (_, machine) = opened(&[], (2, 5)).expect("opens");
+        assert_eq!(machine.handle().status().persisted, Some(5));
+    }
+}

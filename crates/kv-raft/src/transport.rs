@@ -1,0 +1,169 @@
+//! What replicas ask each other, and how it gets there.
+//!
+//! All messages are plain data. [`LocalTransport`] hands them to replicas of this process and copies nothing; those of
+//! others are reached by `remote/`. An [`Unreached`] ask may have been carried out all the same.
+
+use std::collections::HashMap;
+use std::io;
+use std::sync::{Arc, Weak};
+
+use bytes::Bytes;
+use kv::KvError;
+use kv::engine::Done;
+use parking_lot::RwLock;
+use tokio::sync::mpsc;
+
+use super::ids::{ReplicaId, ReplicaNode};
+use super::machine::RangeHash;
+use super::types::{Payload, TypeConfig, Vote};
+
+pub(crate) type AppendRequest = openraft::raft::AppendEntriesRequest<TypeConfig>;
+pub(crate) type AppendAnswer = openraft::raft::AppendEntriesResponse<TypeConfig>;
+pub(crate) type VoteRequest = openraft::raft::VoteRequest<TypeConfig>;
+pub(crate) type VoteAnswer = openraft::raft::VoteResponse<TypeConfig>;
+pub(crate) type TransferRequest = openraft::raft::TransferLeaderRequest<TypeConfig>;
+pub(crate) type TransferAnswer = openraft::raft::TransferLeaderResponse<TypeConfig>;
+pub(crate) type SnapshotMeta = openraft::type_config::alias::SnapshotMetaOf<TypeConfig>;
+
+/// What a replica is asked.
+#[derive(Clone)]
+pub(crate) enum Ask {
+    /// By the leader: to append entries, or just to hear from it.
+    Append(AppendRequest),
+    /// By a candidate.
+    Vote(VoteRequest),
+    /// By one that would like to be a candidate.
+    PreVote(VoteRequest),
+    /// By a leader that would like to be relieved.
+    Transfer(TransferRequest),
+    /// To put a proposal into the log; only the leader does.
+    Propose(Payload),
+    /// Up to which entry a read that begins now must see; only the leader says.
+    ReadIndex,
+    /// For the hashes of what it holds as of this entry, which is yet to come.
+    Hash(u64),
+}
+
+/// What it answers, in the order of [`Ask`].
+pub(crate) enum Told {
+    Append(AppendAnswer),
+    Vote(VoteAnswer),
+    Transfer(TransferAnswer),
+    Proposed(Proposed),
+    ReadIndex(ReadIndex),
+    Hashes(Vec<RangeHash>),
+}
+
+/// What came of a proposal.
+#[derive(Debug)]
+pub(crate) enum Proposed {
+    /// It was applied.
+    Done(Vec<Result<Done, KvError>>),
+    /// It surely was not and never will be: this is not the leader.
+    NotHere,
+    /// It may have been, or may be yet.
+    Doubtful(String),
+}
+
+/// What came of a question for a read index.
+#[derive(Clone, Debug)]
+pub(crate) enum ReadIndex {
+    /// Whoever has applied this entry shows all that was acknowledged before the question.
+    At(u64),
+    /// This is not the leader, or it does not know yet whether it is.
+    NotHere(String),
+}
+
+/// The target did not answer.
+#[derive(Clone, Debug, thiserror::Error)]
+#[error("{0}")]
+pub(crate) struct Unreached(pub(crate) String);
+
+/// Bytes of a snapshot, in order; an error ends it.
+pub(crate) type Chunks = mpsc::Receiver<io::Result<Bytes>>;
+
+/// Carries asks to replicas.
+#[async_trait::async_trait]
+pub(crate) trait Transport: Send + Sync + 'static {
+    /// Asks a replica. `from` is the replica that asks, if one does.
+    async fn ask(
+        &self,
+        from: Option<ReplicaId>,
+        to: (ReplicaId, &ReplicaNode),
+        ask: Ask,
+    ) -> Result<Told, Unreached>;
+
+    /// Sends a snapshot, which was taken by a leader with this vote; the target's own vote when it has it installed.
+    async fn send_snapshot(
+        &self,
+        from: ReplicaId,
+        to: (ReplicaId, &ReplicaNode),
+        head: (Vote, SnapshotMeta),
+        chunks: Chunks,
+    ) -> Result<Vote, Unreached>;
+}
+
+/// A replica that can be asked.
+#[async_trait::async_trait]
+pub(crate) trait Answering: Send + Sync + 'static {
+    /// Answers.
+    async fn answer(&self, from: Option<ReplicaId>, ask: Ask) -> Result<Told, Unreached>;
+
+    /// Takes a snapshot in.
+    async fn take_snapshot(
+        &self,
+        head: (Vote, SnapshotMeta),
+        chunks: Chunks,
+    ) -> Result<Vote, Unreached>;
+}
+
+/// Reaches the replicas of this process.
+#[derive(Default)]
+pub(crate) struct LocalTransport {
+    replicas: RwLock<HashMap<ReplicaId, Weak<dyn Answering>>>,
+}
+
+impl LocalTransport {
+    /// From here on this replica is reached.
+    pub(crate) fn add(&self, id: ReplicaId, replica: &Arc<dyn Answering>) {
+        self.replicas.write().insert(id, Arc::downgrade(replica));
+    }
+
+    /// From here on this replica is not reached.
+    pub(crate) fn remove(&self, id: ReplicaId) {
+        self.replicas.write().remove(&id);
+    }
+
+    /// Whether this replica is reached.
+    pub(crate) fn has(&self, id: ReplicaId) -> bool {
+        self.replicas.read().contains_key(&id)
+    }
+
+    /// A replica of this process.
+    pub(crate) fn find(&self, id: ReplicaId) -> Result<Arc<dyn Answering>, Unreached> {
+        let found = self.replicas.read().get(&id).and_then(Weak::upgrade);
+        found.ok_or_else(|| Unreached(format!("the replica {id} is not open")))
+    }
+}
+
+#[async_trait::async_trait]
+impl Transport for LocalTransport {
+    async fn ask(
+        &self,
+        from: Option<ReplicaId>,
+        (to, _): (ReplicaId, &ReplicaNode),
+        ask: Ask,
+    ) -> Result<Told, Unreached> {
+        self.find(to)?.answer(from, ask).await
+    }
+
+    async fn send_snapshot(
+        &self,
+        _from: ReplicaId,
+        (to, _): (ReplicaId, &ReplicaNode),
+        head: (Vote, SnapshotMeta),
+        chunks: Chunks,
+    ) -> Result<Vote, Unreached> {
+        self.find(to)?.take_snapshot(head, chunks).await
+    }
+}

@@ -1,0 +1,7 @@
+//! Tests of `kv` that need this crate or several engines.
+
+mod memory;
+mod remote;
+#[cfg(target_os = "linux")]
+mod small_disk;
+mod transfer;
