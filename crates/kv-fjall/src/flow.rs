@@ -219,7 +219,7 @@ mod tests {
     fn a_worker_that_is_behind_holds_the_writer_back_and_then_gets_on() {
         let dir = tempfile::tempdir().expect("a directory");
         let (library, spaces) = open(dir.path(), &["state"]);
-        let tree = spaces[0].0.tree.clone();
+        let tree = spaces[0].keyspace.tree.clone();
         let bounded = || {
             let active = tree.active_memtable().size();
             assert!(active <= MEMTABLE_BYTES + BATCH_BYTES, "{active} bytes in one memtable");
@@ -262,7 +262,7 @@ mod tests {
     fn a_writer_that_waits_hears_that_the_worker_has_died() {
         let dir = tempfile::tempdir().expect("a directory");
         let (library, spaces) = open(dir.path(), &["state"]);
-        let tree = spaces[0].0.tree.clone();
+        let tree = spaces[0].keyspace.tree.clone();
         let standing = tree.get_flush_lock();
         let (_writing, told) = writer(&library, &spaces[0], 20_000);
         until("a writer that waits", || tree.sealed_memtable_count() > SEALED_MAX);
@@ -278,7 +278,7 @@ mod tests {
     fn a_writer_gives_up_when_nothing_gets_on() {
         let dir = tempfile::tempdir().expect("a directory");
         let (library, spaces) = open(dir.path(), &["state"]);
-        let space = spaces[0].0.clone();
+        let space = spaces[0].keyspace.clone();
         let flow = Flow {
             patience: Duration::from_millis(20),
             ..Flow::new(
@@ -304,17 +304,20 @@ mod tests {
     fn with_many_journals_a_quiet_keyspace_is_written_out_too() {
         let dir = tempfile::tempdir().expect("a directory");
         let (library, spaces) = open(dir.path(), &["busy", "quiet"]);
-        let limits = spaces.iter().map(|space| (space.0.clone(), MEMTABLE_BYTES)).collect();
+        let limits = spaces.iter().map(|space| (space.keyspace.clone(), MEMTABLE_BYTES)).collect();
         let mut flow = Flow::new(library.database.clone(), limits, library.room.clone());
         write(&library, &spaces[1], 1).expect("writes");
-        let quiet = || spaces[1].0.tree.active_memtable().size();
+        let quiet = || spaces[1].keyspace.tree.active_memtable().size();
         let fill = |flow: &Flow| {
-            let before = spaces[0].0.tree.active_memtable().id();
+            let before = spaces[0].keyspace.tree.active_memtable().id();
             for number in 0.. {
                 // Past the library's own batch, for that one rotates.
-                spaces[0].0.insert(u64::to_be_bytes(number), [0; VALUE_BYTES]).expect("writes");
+                spaces[0]
+                    .keyspace
+                    .insert(u64::to_be_bytes(number), [0; VALUE_BYTES])
+                    .expect("writes");
                 flow.rotate().expect("rotates");
-                if spaces[0].0.tree.active_memtable().id() != before {
+                if spaces[0].keyspace.tree.active_memtable().id() != before {
                     return;
                 }
             }

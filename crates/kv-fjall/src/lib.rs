@@ -7,6 +7,7 @@
 //! No other crate of the product names fjall, so it can be replaced. Not here: what the records mean, and which of them an
 //! engine keeps where.
 
+mod cache;
 mod flow;
 pub mod journal;
 mod layout;
@@ -28,6 +29,7 @@ use parking_lot::{Condvar, Mutex};
 use runtime::disk::Disk;
 use types::Revision;
 
+use cache::{KeyHash, PointCache};
 use flow::Flow;
 use journal::Tail;
 use record::damaged;
@@ -48,6 +50,9 @@ const OPEN_BYTES: u64 = 1 << 20;
 
 /// Memtables of fewer bytes replay faster than they flush.
 const FLUSH_MIN_BYTES: u64 = 4 << 20;
+
+/// The cache of point reads is this many times smaller than that of blocks: 32 MiB in all for five default replicas.
+const POINT_CACHE_DIVISOR: u64 = 5;
 
 /// Bytes as the library gives them: a clone is cheap.
 pub type Slice = fjall::Slice;
@@ -115,13 +120,14 @@ fn check_closed(disk: &dyn Disk, dir: &Path) -> Result<(), KvError> {
 
 /// How a database is opened.
 pub struct Settings<'a> {
-    /// Memory for cached blocks, in bytes.
+    /// Memory for cached blocks, in bytes. Cached point reads take a fifth as much in addition.
     pub cache_bytes: u64,
     /// Threads that write tables out and merge them.
     pub threads: usize,
     /// Whether each batch is synced before the next one begins.
     pub tail: Tail,
-    /// Keyspaces, by name, and at which size the memtable of each is written out, in bytes.
+    /// Keyspaces, by name, and at which size the memtable of each is written out, in bytes. Point reads of the first one
+    /// are cached.
     pub keyspaces: &'a [(&'a str, u64)],
     /// Size of the tables of keyspaces that are made now, in bytes; those that are there keep theirs.
     pub table_bytes: u64,
@@ -138,6 +144,7 @@ pub struct Library {
     tail: Tail,
     flow: Arc<Flow>,
     room: Arc<Room>,
+    cache: Arc<PointCache>,
     keep_open: Arc<KeepOpen>,
 }
 
@@ -153,7 +160,10 @@ impl Drop for KeepOpen {
 
 /// One of its keyspaces.
 #[derive(Clone)]
-pub struct Space(Keyspace);
+pub struct Space {
+    keyspace: Keyspace,
+    is_cached: bool,
+}
 
 impl Library {
     /// Opens or makes the library's files in `dir`, which the caller has locked, and its keyspaces in the order asked
@@ -203,12 +213,19 @@ impl Library {
             database.keyspace(name, options).map(|keyspace| (keyspace, *memtable_bytes))
         };
         let opened = settings.keyspaces.iter().map(open).collect::<Result<Vec<_>, _>>()?;
-        let spaces = opened.iter().map(|(keyspace, _)| Space(keyspace.clone())).collect();
+        let spaces = (opened.iter().enumerate())
+            .map(|(index, (keyspace, _))| Space {
+                keyspace: keyspace.clone(),
+                is_cached: index == 0,
+            })
+            .collect();
+        let cache =
+            Arc::new(PointCache::new((settings.cache_bytes / POINT_CACHE_DIVISOR) as usize));
         let room = Room::new(database.clone(), opened.clone(), disk.clone(), dir.to_owned());
         let room = Arc::new(room);
         let flow = Arc::new(Flow::new(database.clone(), opened, room.clone()));
         let keep_open = Arc::new(KeepOpen(Some(database.clone())));
-        Ok((Self { database, tail: settings.tail, flow, room, keep_open }, spaces))
+        Ok((Self { database, tail: settings.tail, flow, room, cache, keep_open }, spaces))
     }
 
     /// A batch, to be filled and committed by the one writing thread.
@@ -217,7 +234,12 @@ impl Library {
             Tail::Synced => Some(PersistMode::SyncData),
             Tail::Unsynced => None,
         };
-        Batch { inner: self.database.batch().durability(durability), flow: self.flow.clone() }
+        Batch {
+            inner: self.database.batch().durability(durability),
+            flow: self.flow.clone(),
+            cache: self.cache.clone(),
+            changed: Vec::new(),
+        }
     }
 
     /// Syncs all that was committed. A failed sync is never retried: the library takes no more batches.
@@ -250,7 +272,7 @@ impl Library {
 
     /// What `space` holds now. Only for the writing thread, and only while it is not writing.
     pub fn view(&self, space: &Space, revision: Revision) -> Arc<View> {
-        Arc::new(View::new(self, space.0.clone(), revision))
+        Arc::new(View::new(self, space, revision))
     }
 
     /// Bytes on disk.
@@ -262,13 +284,13 @@ impl Library {
 impl Space {
     /// One of its values, the newest.
     pub fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, KvError> {
-        let found = self.0.get(key).map_err(|e| failure("cannot read", e))?;
+        let found = self.keyspace.get(key).map_err(|e| failure("cannot read", e))?;
         Ok(found.map(|value| value.to_vec()))
     }
 
     /// Whether it holds nothing.
     pub fn is_empty(&self) -> Result<bool, KvError> {
-        self.0.is_empty().map_err(|e| failure("cannot read", e))
+        self.keyspace.is_empty().map_err(|e| failure("cannot read", e))
     }
 
     /// Keys and values that begin with `prefix`, ascending.
@@ -276,7 +298,9 @@ impl Space {
         &self,
         prefix: &[u8],
     ) -> impl Iterator<Item = Result<(fjall::UserKey, fjall::UserValue), KvError>> + use<> {
-        self.0.prefix(prefix).map(|item| item.into_inner().map_err(|e| failure("cannot read", e)))
+        self.keyspace
+            .prefix(prefix)
+            .map(|item| item.into_inner().map_err(|e| failure("cannot read", e)))
     }
 }
 
@@ -284,17 +308,21 @@ impl Space {
 pub struct Batch {
     inner: OwnedWriteBatch,
     flow: Arc<Flow>,
+    cache: Arc<PointCache>,
+    changed: Vec<KeyHash>,
 }
 
 impl Batch {
     /// Puts a value.
     pub fn insert(&mut self, space: &Space, key: &[u8], value: impl AsRef<[u8]>) {
-        self.inner.insert(&space.0, key, value.as_ref());
+        self.changed.extend(space.is_cached.then(|| KeyHash::of(key)));
+        self.inner.insert(&space.keyspace, key, value.as_ref());
     }
 
     /// Removes a key.
     pub fn remove(&mut self, space: &Space, key: &[u8]) {
-        self.inner.remove(&space.0, key);
+        self.changed.extend(space.is_cached.then(|| KeyHash::of(key)));
+        self.inner.remove(&space.keyspace, key);
     }
 
     /// How many keys it changes.
@@ -309,7 +337,10 @@ impl Batch {
     /// Whatever happened: nobody can say whether the batch will be there after the next open.
     pub fn commit(self) -> Result<(), KvError> {
         self.flow.wait()?;
-        self.inner.commit().map_err(|e| self.flow.room.failure("cannot write", e))?;
+        let written = self.inner.commit();
+        // Also after a failure: the batch may be visible all the same.
+        self.cache.commit(&self.changed);
+        written.map_err(|e| self.flow.room.failure("cannot write", e))?;
         self.flow.rotate()
     }
 }

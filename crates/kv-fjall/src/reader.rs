@@ -33,6 +33,16 @@ pub trait Shown: Send + Sync + 'static {
     /// See [`Reader::get`].
     fn get(&self, key: &Key) -> Result<Option<Versioned>, KvError>;
 
+    /// The result of [`Self::get`] if it is in memory. Never blocks, so an async task may call it.
+    fn cached(&self, _key: &Key) -> Option<Option<Versioned>> {
+        None
+    }
+
+    /// [`Self::cached`] for each key; `None` if any key misses.
+    fn all_cached(&self, keys: &[Key]) -> Option<Vec<Option<Versioned>>> {
+        keys.iter().map(|key| self.cached(key)).collect()
+    }
+
     /// See [`Reader::scan`].
     fn scan(&self, range: &KeyRange, limit: usize, direction: Direction) -> Result<Page, KvError>;
 
@@ -170,12 +180,20 @@ impl<V: Shown + ?Sized> Reader for SnapshotReader<V> {
     }
 
     async fn get(&self, key: &Key) -> Result<Option<Versioned>, KvError> {
-        let (view, key) = (self.view()?, key.clone());
+        let view = self.view()?;
+        if let Some(found) = view.cached(key) {
+            return Ok(found);
+        }
+        let key = key.clone();
         self.reads.read(Extent::Keys, move || view.get(&key)).await
     }
 
     async fn multi_get(&self, keys: &[Key]) -> Result<Vec<Option<Versioned>>, KvError> {
-        let (view, keys) = (self.view()?, keys.to_vec());
+        let view = self.view()?;
+        if let Some(found) = view.all_cached(keys) {
+            return Ok(found);
+        }
+        let keys = keys.to_vec();
         self.reads.read(Extent::Keys, move || keys.iter().map(|key| view.get(key)).collect()).await
     }
 

@@ -1,5 +1,5 @@
 //! Reads of a store's files. They run on threads of their own, so a caller can abandon a read that hangs, and a range
-//! with millions of tombstones delays no other request.
+//! with millions of tombstones delays no other request. Point reads that hit the cache (`cache.rs`) do not come here.
 
 use std::sync::Arc;
 use std::time::Duration;

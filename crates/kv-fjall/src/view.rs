@@ -12,8 +12,9 @@ use kv::engine::Base;
 use kv::{Direction, Key, KeyRange, KvError, Page, Versioned};
 use types::Revision;
 
+use super::cache::PointCache;
 use super::record::{decode_value, split_value, stored_key};
-use super::{KeepOpen, Library, failure};
+use super::{KeepOpen, Library, Space, failure};
 use crate::reader::{Cursor, Show, Shown, Stored, page};
 
 /// A keyspace as of one revision. Cheap to share; the library keeps what it shows until it is dropped.
@@ -21,6 +22,8 @@ pub struct View {
     snapshot: Snapshot,
     data: Keyspace,
     revision: Revision,
+    /// The cache of this keyspace, and the number of the last batch that this view shows.
+    cache: Option<(Arc<PointCache>, u64)>,
     keep_open: Arc<KeepOpen>,
 }
 
@@ -30,10 +33,11 @@ fn unreadable(error: fjall::Error) -> KvError {
 
 impl View {
     /// What is there now.
-    pub(super) fn new(library: &Library, data: Keyspace, revision: Revision) -> Self {
+    pub(super) fn new(library: &Library, space: &Space, revision: Revision) -> Self {
         Self {
+            cache: space.is_cached.then(|| (library.cache.clone(), library.cache.last_batch())),
             snapshot: library.database.snapshot(),
-            data,
+            data: space.keyspace.clone(),
             revision,
             keep_open: library.keep_open.clone(),
         }
@@ -74,7 +78,19 @@ impl Shown for View {
     }
 
     fn get(&self, key: &Key) -> Result<Option<Versioned>, KvError> {
-        self.stored(key)?.map(|stored| decode_value(&stored)).transpose()
+        if let Some(found) = self.cached(key) {
+            return Ok(found);
+        }
+        let found = self.stored(key)?.map(|stored| decode_value(&stored)).transpose()?;
+        if let Some((cache, batch)) = &self.cache {
+            cache.fill(*batch, key.as_bytes(), found.clone());
+        }
+        Ok(found)
+    }
+
+    fn cached(&self, key: &Key) -> Option<Option<Versioned>> {
+        let (cache, batch) = self.cache.as_ref()?;
+        cache.get(*batch, key.as_bytes())
     }
 
     fn scan(&self, range: &KeyRange, limit: usize, direction: Direction) -> Result<Page, KvError> {

@@ -71,7 +71,7 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How an [`Lsm`] is opened.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LsmOptions {
-    /// Memory for cached blocks, in bytes.
+    /// Memory for cached blocks, in bytes. Cached point reads take a fifth as much in addition.
     pub cache_bytes: u64,
     /// Size at which a memtable is written out, in bytes; at most four of them are in memory at once.
     pub memtable_bytes: u64,
@@ -139,6 +139,11 @@ impl Shared {
             Some(view) => Ok(view),
             None => self.phase.check().and_then(|()| Err(self.why_unread())),
         }
+    }
+
+    /// Runs a lookup that does not block on the newest view, if there is one.
+    fn cached<T>(&self, lookup: impl FnOnce(&View) -> Option<T>) -> Option<T> {
+        self.view.read().as_deref().and_then(lookup)
     }
 
     /// Drops all shared handles of the store. The last one closes files, so no lock that readers take is held meanwhile.
@@ -285,11 +290,17 @@ impl Drop for Lsm {
 #[async_trait::async_trait]
 impl Kv for Lsm {
     async fn get(&self, key: &Key) -> Result<Option<Versioned>, KvError> {
+        if let Some(found) = self.shared.cached(|view| view.cached(key)) {
+            return Ok(found);
+        }
         let (view, key) = (self.shared.view()?, key.clone());
         self.shared.reads.read(Extent::Keys, move || view.get(&key)).await
     }
 
     async fn multi_get(&self, keys: &[Key]) -> Result<Vec<Option<Versioned>>, KvError> {
+        if let Some(found) = self.shared.cached(|view| view.all_cached(keys)) {
+            return Ok(found);
+        }
         let (view, keys) = (self.shared.view()?, keys.to_vec());
         self.shared
             .reads

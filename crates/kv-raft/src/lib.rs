@@ -79,7 +79,6 @@ use kv::{
     Batch, Direction, Import, Key, KeyRange, Kv, KvError, KvStatus, MemberState, MemberStatus,
     Outcome, Page, Reader, SessionInfo, Versioned, Watcher, engine,
 };
-use kv_fjall::reads::Extent;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use parking_lot::{Mutex, RwLock};
 use runtime::{Clock, Runtime};
@@ -564,15 +563,11 @@ impl Drop for Raft {
 #[async_trait::async_trait]
 impl Kv for Raft {
     async fn get(&self, key: &Key) -> Result<Option<Versioned>, KvError> {
-        let key = key.clone();
-        self.shared.read(Extent::Keys, move |view| view.get(&key)).await
+        self.shared.get(key).await
     }
 
     async fn multi_get(&self, keys: &[Key]) -> Result<Vec<Option<Versioned>>, KvError> {
-        let keys: Arc<[Key]> = keys.into();
-        self.shared
-            .read(Extent::Keys, move |view| keys.iter().map(|key| view.get(key)).collect())
-            .await
+        self.shared.multi_get(keys).await
     }
 
     async fn scan(
@@ -581,8 +576,7 @@ impl Kv for Raft {
         limit: usize,
         direction: Direction,
     ) -> Result<Page, KvError> {
-        let range = range.clone();
-        self.shared.read(Extent::Range, move |view| view.scan(&range, limit, direction)).await
+        self.shared.scan(range, limit, direction).await
     }
 
     async fn snapshot(&self) -> Result<Box<dyn Reader>, KvError> {

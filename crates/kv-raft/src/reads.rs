@@ -23,14 +23,45 @@ pub(super) const LATE: Duration = Duration::from_millis(250);
 const RANGE_LATE: Duration = Duration::from_secs(1);
 
 impl Shared {
-    /// Reads what shows all that was acknowledged before this call; at another replica, too, when the first one fails or
-    /// is late.
-    pub(super) async fn read<T: Send + 'static>(
+    /// See [`kv::Kv::get`].
+    pub(super) async fn get(&self, key: &Key) -> Result<Option<Versioned>, KvError> {
+        let replica = self.fresh().await?;
+        if let Some(found) = replica.machine.cached(|view| view.cached(key)) {
+            return Ok(found);
+        }
+        let key = key.clone();
+        self.read(replica, Extent::Keys, move |view| view.get(&key)).await
+    }
+
+    /// See [`kv::Kv::multi_get`].
+    pub(super) async fn multi_get(&self, keys: &[Key]) -> Result<Vec<Option<Versioned>>, KvError> {
+        let replica = self.fresh().await?;
+        if let Some(found) = replica.machine.cached(|view| view.all_cached(keys)) {
+            return Ok(found);
+        }
+        let keys: Arc<[Key]> = keys.into();
+        self.read(replica, Extent::Keys, move |view| keys.iter().map(|key| view.get(key)).collect())
+            .await
+    }
+
+    /// See [`kv::Kv::scan`].
+    pub(super) async fn scan(
         &self,
+        range: &KeyRange,
+        limit: usize,
+        direction: Direction,
+    ) -> Result<Page, KvError> {
+        let (replica, range) = (self.fresh().await?, range.clone());
+        self.read(replica, Extent::Range, move |view| view.scan(&range, limit, direction)).await
+    }
+
+    /// Reads at `first`, which is up to date, and also at another replica when `first` fails or is late.
+    async fn read<T: Send + 'static>(
+        &self,
+        first: Arc<Replica>,
         extent: Extent,
         read: impl Fn(&dyn Shown) -> Result<T, KvError> + Clone + Send + 'static,
     ) -> Result<T, KvError> {
-        let first = self.fresh().await?;
         let mut reading = std::pin::pin!(first.machine.read(extent, read.clone()));
         let delay = if extent == Extent::Keys { LATE } else { RANGE_LATE };
         let reading = match self.within(delay, &mut reading).await {

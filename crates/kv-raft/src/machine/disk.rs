@@ -420,6 +420,10 @@ impl Shown for DiskView {
         self.view.get(key)
     }
 
+    fn cached(&self, key: &Key) -> Option<Option<Versioned>> {
+        self.view.cached(key)
+    }
+
     fn scan(&self, range: &KeyRange, limit: usize, direction: Direction) -> Result<Page, KvError> {
         self.view.scan(range, limit, direction)
     }

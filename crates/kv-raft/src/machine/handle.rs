@@ -75,6 +75,17 @@ impl MachineHandle {
         self.shared.reads.run(extent, move || read(&*view)).await.map_err(NotRead::Failed)
     }
 
+    /// Runs a lookup that does not block on what is applied now, if the machine is open.
+    pub(in super::super) fn cached<T>(
+        &self,
+        lookup: impl FnOnce(&dyn Shown) -> Option<T>,
+    ) -> Option<T> {
+        match &*self.shared.face.read() {
+            Face::Open(view) => lookup(&**view),
+            Face::Importing | Face::Closed | Face::Failed(_) => None,
+        }
+    }
+
     /// Whether a read of single keys has been running for at least `limit`.
     pub(in super::super) fn is_read_late(&self, limit: Duration) -> bool {
         self.shared.reads.is_late(limit)

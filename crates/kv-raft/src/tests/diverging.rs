@@ -1,6 +1,7 @@
 //! Replicas whose records change under them: who differs from the majority, the leader too, is found without being asked
 //! for and made anew; where there is no majority nobody is touched.
 
+use kv_fjall::reads::Extent;
 use kv_fjall::record::encode_value;
 
 use super::*;
