@@ -1,6 +1,10 @@
 //! What the processes of a cluster tell each other of the places for replicas: what is there, how far it is, who is lost,
 //! and where a fresh one is to be made. Each that has replicas asks those that have others, once a second; the one that the
 //! leader is in asks all. Not here: what follows from it (`supervisor.rs`, `members.rs`).
+//!
+//! One plan must place all replicas, so the leader's process makes it. A report counts against a replica only if it answers
+//! a request sent after that replica became known here; a stale report would condemn a replica that was just created. The
+//! leader only asks for a fresh replica: the process that has the drive inspects it and decides.
 
 use std::collections::BTreeMap;
 use std::time::Duration;

@@ -1,5 +1,12 @@
 //! Which replica it is. A replica is a drive and a random incarnation: one that lost its log or its vote comes back
 //! under another incarnation, so that nobody takes its vote for that of the one that promised something.
+//!
+//! A voter that forgets its promises, after a wipe or a restore from an old copy, could help to elect a leader that lacks
+//! acknowledged entries. A new incarnation has no vote until it has caught up and the others have added it.
+//!
+//! All replicas of a store also share a random [`HistoryId`], drawn when the store is created, restored or restarted from
+//! one replica. Former replicas may return later, even as a majority with higher terms, and raft cannot tell them from
+//! members that were offline. The history id does: replicas of another history are refused, never merged.
 
 use std::fmt;
 use std::num::NonZeroU64;

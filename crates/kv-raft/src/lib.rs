@@ -30,6 +30,11 @@
 //!
 //! **A replica that lost what it promised never votes again.** Its incarnation is removed by the others, and a fresh
 //! one begins with nothing, follows, and votes once it has caught up.
+//!
+//! **Replicas live on the data drives**, in a folder next to the shards. Shards that survive the loss of `m` drives are
+//! useless unless their records do too, which takes `2m+1` replicas; a machine with five disks then needs nothing else.
+//! With one or two drives no majority survives a loss, so such a store uses `kv-local`. openraft provides consensus; this
+//! crate provides the log, the state machine and the membership.
 
 mod aside;
 mod census;

@@ -4,6 +4,10 @@
 //! drive leaves stays until another has taken its place. Nobody is removed when what is left would not be led by a
 //! majority that is up, and the last holder never is. Replicas are spread over zones first and over nodes then; one that
 //! votes moves only for a better spread.
+//!
+//! An offline voter keeps its vote until another drive can replace it. Three voters with one offline tolerate no fewer
+//! failures than the remaining two would, and recover whichever voter returns. A voter is removed without replacement only
+//! when its drive has left the layout or it has lost acknowledged data.
 
 use std::collections::{BTreeMap, BTreeSet};
 

@@ -8,6 +8,10 @@
 //!  kind 2   import: count (4), events
 //!  kind 3   the import's end: revision (8), count (4), sessions
 //! ```
+//!
+//! An entry holds requests, not their results, because a guard must see everything before it in the log and only the log
+//! decides that order. One entry carries all requests that waited during the previous sync, so they share one append and
+//! one sync on each replica.
 
 use bytes::{BufMut as _, BytesMut};
 use kv::codec::{In, Out};

@@ -3,6 +3,8 @@
 //! A stalled leader still sends heartbeats, so no follower deposes it. It hands over only when a majority is ahead of it:
 //! a slow disk that all replicas share would make another leader no better. This task calls no disk, and runs apart from
 //! the supervisor, whose turn may take many seconds.
+//!
+//! A stalled replica is not lost: when its disk answers again, it catches up under the same incarnation.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,6 +1,10 @@
 //! The task that keeps replicas as they should be: notices those that stopped or are lost, opens what can be
 //! opened again, and carries out what `members.rs` plans, one change at a time. What it decides is there; this only
 //! looks and does. It waits for no disk and for no other process: when one hangs, it is what the others need.
+//!
+//! A fresh incarnation replaces a replica that has diverged, stops for damage, or stops three times before the same entry.
+//! This requires that a majority of *all* voters agrees and has passed that entry. A smaller group could not continue
+//! without the replica, and an entry that stops every replica is evidence against the entry, not against a disk.
 
 mod places;
 

@@ -15,6 +15,10 @@
 //! the one in use by one renamed file. While one travels, the log keeps the entries behind it (`sending.rs`).
 //!
 //! **Files**: `disk.rs`; **records**: `record.rs`. Not here: the log, elections, the network, and who proposes.
+//!
+//! **The machine may be ahead of its own log**, because a replica applies an entry once a majority has it. Those entries
+//! are committed, so after a power cut the log continues behind them, as after a snapshot, once the machine is synced. The
+//! machine must never contradict the log: a truncation by a new leader is durable before anything else happens.
 
 mod adapter;
 mod disk;

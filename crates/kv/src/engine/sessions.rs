@@ -1,5 +1,9 @@
 //! Writer sessions and the outcomes of their batches, in memory. An engine changes the table only after
 //! what it will say is durable.
+//!
+//! The reply to a commit can be lost although the commit succeeded. A blind retry would count twice, or conflict with its
+//! own write. Each batch therefore has an id (session, sequence); the engine stores the outcome with the batch and answers
+//! a retry from it.
 
 use std::collections::BTreeMap;
 

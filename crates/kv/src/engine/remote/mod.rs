@@ -13,6 +13,10 @@
 //! the deadline of each call. Not here: how anything is stored, and reads.
 //!
 //! Every outcome is written, conflicts too: another process may be asked next, and it has no memory of this one.
+//!
+//! One writer at a time keeps revisions in commit order, so a watcher cannot miss a lower revision that commits later.
+//! Concurrent writers would force watchers to track the oldest open transaction, and would contend for counter rows; a
+//! group writes each counter once.
 
 mod fetched;
 mod front;
