@@ -3,10 +3,10 @@
 //! A request passes, in this order and without exception: [`request_checks`] (its form, and who signed it), admission
 //! (how many at once), its operation in [`ops`] (which cannot call the engine without
 //! a proof from `tenancy`), and [`reply`]. Only [`health`] checks are answered before. Errors become S3 codes in [`mapping`].
-//! What S3 has and this server has not is one table, [`unbuilt`]; which parameters an operation has, another one,
+//! What S3 has and this server has not is one table, [`not_implemented`]; which parameters an operation has, another one,
 //! [`parameters`].
 //!
-//! Not here: storage, permissions, metadata. Nothing in this crate touches `kv` or a drive.
+//! Not here: request ids, logs and metrics (crate `front`), storage, permissions, metadata. Nothing in this crate touches `kv` or a drive.
 //!
 //! Choices that AWS does not force:
 //! * An object gets a checksum only when the client declares one.
@@ -14,8 +14,6 @@
 //! * No room is 507 `XMinioStorageFull`: no client repeats a 507 by itself.
 //! * A write whose outcome nobody knows is 503 `ServiceUnavailable`, and its message says so.
 //! * An account's twelve digits are also its canonical user id.
-//!
-//! Logs: target `api_s3::access` has one line a request; `api_s3` is this crate's own.
 
 mod address;
 mod body;

@@ -26,8 +26,7 @@ use lines::Lines;
 pub(crate) const WORKER_THREAD: &str = "undercroft-worker";
 
 /// Libraries whose own messages repeat ours, or tell clients' mistakes as errors.
-const QUIET: [(&str, LevelFilter); 7] = [
-    ("s3s", LevelFilter::OFF),
+const QUIET: [(&str, LevelFilter); 6] = [
     ("hyper", LevelFilter::WARN),
     ("hyper_util", LevelFilter::WARN),
     ("fjall", LevelFilter::WARN),
@@ -176,7 +175,7 @@ mod tests {
         assert!(debug.would_enable("objects::put", &Level::DEBUG));
         assert!(debug.would_enable("hyper::proto", &Level::WARN));
         assert!(!debug.would_enable("hyper::proto", &Level::INFO));
-        assert!(!debug.would_enable("s3s::ops", &Level::ERROR));
+        assert!(!debug.would_enable(runtime::SPANS, &Level::ERROR));
         let error = targets(LevelFilter::ERROR, &AccessLog::Stderr);
         assert!(!error.would_enable("hyper::proto", &Level::WARN));
         assert!(!error.would_enable("api_s3::access", &Level::INFO));
