@@ -72,14 +72,8 @@ impl Arguments {
 }
 
 pub(crate) fn percent_decode(text: &str) -> Result<String, Problem> {
-    let malformed = || Problem::invalid("the URL has a malformed escape");
-    let (mut input, mut decoded) = (text.bytes(), Vec::with_capacity(text.len()));
-    while let Some(byte) = input.next() {
-        let mut digit =
-            || input.next().and_then(|digit| char::from(digit).to_digit(16)).ok_or_else(malformed);
-        decoded.push(if byte == b'%' { (digit()? * 16 + digit()?) as u8 } else { byte });
-    }
-    String::from_utf8(decoded).map_err(|_| malformed())
+    front::percent_decode(text)
+        .ok_or_else(|| Problem::invalid("the URL has a malformed escape, or is not UTF-8"))
 }
 
 #[cfg(test)]

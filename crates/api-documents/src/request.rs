@@ -49,20 +49,8 @@ pub(crate) fn table_name(text: &str) -> Result<TableName, Problem> {
 
 /// Percent-decodes a segment of a path.
 pub(crate) fn decode(text: &str) -> Result<String, Problem> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.bytes();
-    while let Some(byte) = rest.next() {
-        bytes.push(match byte {
-            b'%' => {
-                let digit = |byte: Option<u8>| char::from(byte?).to_digit(16);
-                let (high, low) = (digit(rest.next()), digit(rest.next()));
-                let byte = high.zip(low).and_then(|(high, low)| u8::try_from(16 * high + low).ok());
-                byte.ok_or_else(|| Problem::invalid("a % in the path has no two digits behind it"))?
-            }
-            byte => byte,
-        });
-    }
-    String::from_utf8(bytes).map_err(|_| Problem::invalid("the path is no text"))
+    front::percent_decode(text)
+        .ok_or_else(|| Problem::invalid("the path has a malformed escape, or is not UTF-8"))
 }
 
 /// Percent-encodes a segment of a path.

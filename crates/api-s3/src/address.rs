@@ -4,7 +4,6 @@
 use types::{BucketName, InvalidName, ObjectKey};
 
 use crate::error::{ApiError, ApiResult, Code};
-use crate::query::decode_strict;
 
 /// The target of a request.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -97,7 +96,7 @@ fn is_machine(name: &str) -> bool {
 impl Target {
     /// Of a host header and a path as it was sent.
     pub(crate) fn resolve(host: &str, raw_path: &str, domains: &Domains) -> ApiResult<Self> {
-        let path = decode_strict(raw_path).ok_or(Code::InvalidUri)?;
+        let path = front::percent_decode(raw_path).ok_or(Code::InvalidUri)?;
         let path = path.strip_prefix('/').ok_or(Code::InvalidUri)?;
         let virtual_bucket = domains.bucket_of(host);
         let (bucket, key) = match &virtual_bucket {

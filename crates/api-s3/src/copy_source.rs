@@ -5,7 +5,6 @@ use types::{BucketName, ObjectKey};
 
 use crate::address::{clip, parse_bucket, parse_key};
 use crate::error::{ApiError, ApiResult};
-use crate::query::decode_strict;
 use crate::request_checks::only_header;
 use crate::version;
 
@@ -25,7 +24,7 @@ fn parse(text: &str) -> ApiResult<(BucketName, ObjectKey)> {
     };
     let invalid = |message: &'static str| ApiError::argument(NAME, clip(text), message);
     // As in a query, a space may be a plus, and a plus is `%2B`.
-    let path = decode_strict(&path.replace('+', " "))
+    let path = front::percent_decode(&path.replace('+', " "))
         .ok_or_else(|| invalid("Invalid copy source encoding."))?;
     if path.starts_with("arn:") {
         return Err(ApiError::unbuilt("a copy source that is an access point"));

@@ -1,6 +1,6 @@
-//! Percent-encoding in paths and listings. The query itself is decoded in `front`, where the signature covers the same decoding.
+//! Percent-encoding in listings. `front` decodes paths and queries.
 
-use front::signature::{InvalidQuery, hex};
+use front::signature::InvalidQuery;
 
 use crate::error::{ApiError, Code};
 
@@ -10,23 +10,6 @@ impl From<InvalidQuery> for ApiError {
     fn from(_: InvalidQuery) -> Self {
         Code::InvalidUri.into()
     }
-}
-
-/// Decodes `%XX` strictly: `None` when an escape is broken or the result is not UTF-8.
-pub(crate) fn decode_strict(text: &str) -> Option<String> {
-    if !text.contains('%') {
-        return Some(text.to_owned());
-    }
-    let mut out = Vec::with_capacity(text.len());
-    let mut bytes = text.bytes();
-    while let Some(byte) = bytes.next() {
-        if byte == b'%' {
-            out.push(hex::decode_pair(bytes.next()?, bytes.next()?)?);
-        } else {
-            out.push(byte);
-        }
-    }
-    String::from_utf8(out).ok()
 }
 
 /// Encodes for `encoding-type=url`: unreserved characters and `/` stand for themselves.
@@ -53,19 +36,11 @@ pub(crate) fn encode_url(text: &str) -> String {
 mod tests {
     use super::*;
 
-    #[test]
-    fn strict_decoding() {
-        assert_eq!(decode_strict("a%2Fb+c").as_deref(), Some("a/b+c"));
-        for bad in ["%", "%a", "%zz", "%ff"] {
-            assert_eq!(decode_strict(bad), None, "{bad}");
-        }
-    }
-
     proptest::proptest! {
         #[test]
         fn encoding_round_trips(text in ".{0,60}") {
             let encoded = encode_url(&text);
-            proptest::prop_assert_eq!(decode_strict(&encoded), Some(text.clone()));
+            proptest::prop_assert_eq!(front::percent_decode(&encoded), Some(text.clone()));
             let query = Query::parse(Some(&format!("k={encoded}"))).expect("valid");
             proptest::prop_assert_eq!(query.get("k"), Some(text.as_str()));
         }

@@ -8,6 +8,7 @@ mod error_codes;
 mod gzip;
 mod idle;
 mod listener;
+mod percent;
 mod pipeline;
 pub mod signature;
 pub mod tls;
@@ -17,6 +18,7 @@ pub use error_codes::code_of;
 pub use gzip::decode_gzip;
 pub use idle::Idle;
 pub use listener::{HYPER_MAX_HEADERS, Limits, Listener, Peer, serve};
+pub use percent::percent_decode;
 pub use pipeline::{
     ACCESS_LOG_TARGETS, Api, BrokenBody, Exchange, Face, IncomingBody, IncompleteReply, IpRange,
     IpRangeError, OutgoingBody, Pipeline, PipelineConfig, ReplyBody, RequestId, RequestInfo,

@@ -30,7 +30,7 @@ use anyhow::Context;
 use clap::Parser as _;
 
 use cli::{BenchCommand, Cli, Command};
-use config::ServerConfig;
+use config::{ServerArgs, ServerConfig};
 use server::CutOff;
 
 /// How long tasks that are left may take when a server has ended.
@@ -67,12 +67,12 @@ fn start_again() -> std::io::Error {
 fn run(command: Command) -> anyhow::Result<ExitCode> {
     match command {
         Command::Dev(args) => {
-            let traces = traces::start_log(&args.server)?;
+            let traces = start_log(&args.server)?;
             let config = ServerConfig::dev(args)?;
             run_server(server::run(config, traces))?;
         }
         Command::Serve(args) => {
-            let traces = traces::start_log(&args.server)?;
+            let traces = start_log(&args.server)?;
             if args.machine.is_all() {
                 run_server(together::run(args, traces))?;
             } else {
@@ -81,7 +81,7 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
             }
         }
         Command::Init(args) => {
-            let traces = traces::start_log(&args.server)?;
+            let traces = start_log(&args.server)?;
             let config = ServerConfig::init(args)?;
             run_server(server::run(config, traces))?;
         }
@@ -106,6 +106,10 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
         }
     }
     Ok(ExitCode::SUCCESS)
+}
+
+fn start_log(args: &ServerArgs) -> anyhow::Result<Option<otlp::Exporter>> {
+    traces::start_log(&args.traces, args.log_format, args.log_level)
 }
 
 /// Runs a server to its end, and abandons calls that still hang on a disk: no acknowledged write depends on them.

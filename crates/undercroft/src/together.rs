@@ -16,8 +16,7 @@ use runtime::disk::{Disk, RealDisk};
 use runtime::{Clock as _, RealClock};
 use tokio::task::JoinSet;
 
-use crate::cli::ServeArgs;
-use crate::config::{Machine, Purpose, ServerConfig};
+use crate::config::{Machine, Purpose, ServeArgs, ServerConfig};
 use crate::server;
 
 /// How often it is asked whether the first machine serves already.

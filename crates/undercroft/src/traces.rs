@@ -8,8 +8,7 @@ use host::cluster::Cluster;
 use otlp::{Endpoint, EndpointError, Exporter, Exporting, Service};
 use runtime::Runtime;
 
-use crate::cli::ServerArgs;
-use crate::logging::{self, AccessLog};
+use crate::logging::{self, AccessLog, LogFormat, LogLevel};
 use crate::values::time;
 
 /// The variable by which all programs of a machine are told of its collector.
@@ -70,11 +69,15 @@ impl TraceArgs {
 ///
 /// # Errors
 /// When the access log cannot be opened.
-pub(crate) fn start_log(args: &ServerArgs) -> anyhow::Result<Option<Exporter>> {
-    let endpoint = args.traces.endpoint();
-    let traces = |endpoint| otlp::traces(endpoint, args.traces.trace_sample, Runtime::real());
+pub(crate) fn start_log(
+    args: &TraceArgs,
+    format: LogFormat,
+    level: LogLevel,
+) -> anyhow::Result<Option<Exporter>> {
+    let endpoint = args.endpoint();
+    let traces = |endpoint| otlp::traces(endpoint, args.trace_sample, Runtime::real());
     let (spans, exporter) = endpoint.clone().ok().flatten().map(traces).unzip();
-    logging::start(args.log_format, args.log_level, &args.traces.access_log, spans)?;
+    logging::start(format, level, &args.access_log, spans)?;
     if let Err(error) = endpoint {
         // It was said to all programs: no reason for one not to start.
         tracing::warn!("no traces are sent, {STANDARD_VARIABLE} is of no use here: {error}");

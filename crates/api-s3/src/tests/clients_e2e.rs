@@ -4,7 +4,6 @@ use front::signature::version_2::Signed;
 use http::{HeaderMap, HeaderValue};
 
 use super::support::*;
-use crate::query::decode_strict;
 
 async fn with_bucket() -> Server {
     let server = Server::start().await;
@@ -24,7 +23,9 @@ fn presign_2(request: Request, identity: Identity2, expires: u64) -> Request {
     let decoded: Vec<(String, String)> = request
         .query
         .iter()
-        .map(|(name, value)| (name.clone(), decode_strict(value).expect("an encoded value")))
+        .map(|(name, value)| {
+            (name.clone(), front::percent_decode(value).expect("an encoded value"))
+        })
         .collect();
     let query: Vec<(&str, &str)> =
         decoded.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();

@@ -26,7 +26,7 @@ use types::{AccessKeyId, AccountId, BatchId, DriveId, NodeId};
 
 use crate::dates::amz_date;
 use crate::headers::latin1_text;
-use crate::query::{decode_strict, encode_url};
+use crate::query::encode_url;
 use crate::{S3Config, S3Limits, serve};
 
 pub(super) const REGION: &str = "us-east-1";
@@ -257,7 +257,8 @@ impl Request {
         let mut query = self.query.clone();
         query.sort();
         let query: Vec<String> = query.iter().map(|(n, v)| format!("{n}={v}")).collect();
-        let path = decode_strict(&self.path).map_or_else(|| self.path.clone(), |p| encode_url(&p));
+        let path =
+            front::percent_decode(&self.path).map_or_else(|| self.path.clone(), |p| encode_url(&p));
         let canonical =
             format!("{}\n{path}\n{}\n{lines}\n{signed}\n{payload}", self.method, query.join("&"));
         let hash = hex(digest::digest(&digest::SHA256, canonical.as_bytes()).as_ref());

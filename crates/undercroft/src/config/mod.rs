@@ -1,5 +1,6 @@
 //! From a parsed command line to what a server needs to know. Reads the environment; nothing else does.
 
+mod args;
 mod machine;
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -16,10 +17,11 @@ use host::places::{META_INSIDE, Mode};
 use host::secrets::{KEYS, KeyPair, environment_pair};
 use tenancy::Secret;
 
+pub(crate) use args::{DevArgs, InitArgs, ServeArgs, ServerArgs};
 pub(crate) use machine::{Machine, MachineArgs, OfCluster};
 
-use crate::cli::{DevArgs, InitArgs, KeepFree, ServeArgs, ServerArgs};
 use crate::tls::TlsArgs;
+use args::KeepFree;
 
 /// What a start is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -259,15 +261,13 @@ fn default_meta(data: &[PathBuf]) -> PathBuf {
 mod tests {
     #![allow(clippy::disallowed_methods, reason = "tests prepare directories")]
 
+    use super::args::parse;
     use super::*;
 
     #[test]
     fn presigned_urls_of_version_2_can_be_refused() {
-        use crate::cli::{Cli, Command};
-        use clap::Parser as _;
         let serves = |more: &[&str]| {
-            let cli = Cli::parse_from([&["undercroft", "serve", "--data", "/a"], more].concat());
-            let Command::Serve(args) = cli.command else { panic!("another command") };
+            let args = parse([&["--data", "/a"], more].concat()).expect("valid flags");
             ServerConfig::serve(args).expect("usable").signature_version_2
         };
         assert!(serves(&[]));
@@ -276,11 +276,8 @@ mod tests {
 
     #[test]
     fn a_place_is_spelled_in_one_way() {
-        use crate::cli::{Cli, Command};
-        use clap::Parser as _;
         let data = |args: &[&str]| {
-            let cli = Cli::parse_from([&["undercroft", "serve", "--data"], args].concat());
-            let Command::Serve(args) = cli.command else { panic!("another command") };
+            let args = parse([&["--data"], args].concat()).expect("valid flags");
             match ServerConfig::serve(args).expect("usable").mode {
                 Mode::Serve { data, .. } => data,
                 Mode::Dev { .. } => panic!("another mode"),

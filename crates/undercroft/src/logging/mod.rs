@@ -2,6 +2,7 @@
 
 mod access;
 mod lines;
+mod options;
 
 use std::io::{self, IsTerminal as _};
 use std::sync::OnceLock;
@@ -18,9 +19,9 @@ use tracing_subscriber::layer::SubscriberExt as _;
 use tracing_subscriber::registry::LookupSpan;
 use tracing_subscriber::util::SubscriberInitExt as _;
 
-use crate::cli::{LogFormat, LogLevel};
 pub(crate) use access::AccessLog;
 use lines::Lines;
+pub(crate) use options::{LogFormat, LogLevel};
 
 /// Name of the runtime's threads: a panic on one of them ends a request, not the process.
 pub(crate) const WORKER_THREAD: &str = "undercroft-worker";

@@ -1,0 +1,252 @@
+//! The flags of `dev`, `serve` and `init`: names, defaults and help.
+
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use clap::Args;
+use shards::StoreOptions;
+use tenancy::Secret;
+
+use super::machine::MachineArgs;
+use crate::logging::{LogFormat, LogLevel};
+use crate::tls::TlsArgs;
+use crate::traces::TraceArgs;
+use crate::values::{secret, time};
+
+/// `dev`: drives are folders side by side, so that losing one can be tried with `rm`.
+#[derive(Debug, Args)]
+pub(crate) struct DevArgs {
+    /// Where everything is kept: drives in node-1, node-2 …, metadata in meta, keys in credentials.json.
+    #[arg(long, value_name = "DIR", default_value = "./undercroft-data")]
+    pub(crate) dir: PathBuf,
+    /// How many data nodes to start. More than before adds nodes; fewer takes none away. [default: 5, or
+    /// as many as there are already]
+    #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=64))]
+    pub(crate) nodes: Option<u16>,
+    /// What both servers share.
+    #[command(flatten)]
+    pub(crate) server: ServerArgs,
+}
+
+/// `serve`: each `--data` is a drive.
+#[derive(Debug, Args)]
+pub(crate) struct ServeArgs {
+    /// Which machine it is.
+    #[command(flatten)]
+    pub(crate) machine: MachineArgs,
+    /// Refills this --data directory: its drive is lost, and what is there now is a new, empty disk. Without
+    /// this, an empty directory stays a missing drive, as a disk that is not mounted looks just the same. For
+    /// one start; repeat it for each lost drive.
+    #[arg(long, value_name = "DIR")]
+    pub(crate) accept_empty: Vec<PathBuf>,
+    /// What both servers share.
+    #[command(flatten)]
+    pub(crate) server: ServerArgs,
+}
+
+/// `init`: the first machine of a cluster.
+#[derive(Debug, Args)]
+pub(crate) struct InitArgs {
+    /// Which machine it is.
+    #[command(flatten)]
+    pub(crate) machine: MachineArgs,
+    /// What servers share.
+    #[command(flatten)]
+    pub(crate) server: ServerArgs,
+}
+
+/// Options of everything that serves. A flag goes before its environment variable, that before the default.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct ServerArgs {
+    /// Address of the S3 endpoint; port 0 picks a free one.
+    #[arg(
+        long,
+        value_name = "ADDR:PORT",
+        env = "UNDERCROFT_S3_LISTEN",
+        default_value = "127.0.0.1:9000"
+    )]
+    pub(crate) s3_listen: SocketAddr,
+    /// Address of the endpoint for tables: DynamoDB's API, and plain JSON documents under ids; port 0 picks a free one.
+    /// [default: 127.0.0.1:8000, if it is free]
+    #[arg(long, value_name = "ADDR:PORT", env = "UNDERCROFT_TABLES_LISTEN")]
+    pub(crate) tables_listen: Option<SocketAddr>,
+    /// Address of health, metrics and the operators' API. Health and metrics ask for no credentials: keep it private.
+    #[arg(
+        long,
+        value_name = "ADDR:PORT",
+        env = "UNDERCROFT_ADMIN_LISTEN",
+        default_value = "127.0.0.1:9001"
+    )]
+    pub(crate) admin_listen: SocketAddr,
+    /// The region that clients must sign for. [default: that of --config, or us-east-1]
+    #[arg(long, value_name = "NAME", env = "UNDERCROFT_REGION")]
+    pub(crate) region: Option<String>,
+    /// A domain under which buckets are host names (BUCKET.DOMAIN). Repeatable, or with commas. Name every one that clients
+    /// use. Path style needs its host here only if the host begins with the name of a bucket.
+    #[arg(
+        long = "domain",
+        value_name = "DOMAIN",
+        env = "UNDERCROFT_DOMAIN",
+        value_delimiter = ',',
+        default_value = "localhost"
+    )]
+    pub(crate) domains: Vec<String>,
+    /// Refuses presigned URLs of Signature Version 2. boto3 and aws-cli 1 make them by default.
+    #[arg(long, env = "UNDERCROFT_REFUSE_SIGNATURE_V2")]
+    pub(crate) refuse_signature_v2: bool,
+    /// File of access keys. Without it a new cluster makes one with a random key, if the environment gives none.
+    /// [default: credentials.json in --dir, or in the metadata directory, with a copy on each drive]
+    #[arg(long, value_name = "FILE", env = "UNDERCROFT_CREDENTIALS")]
+    pub(crate) credentials: Option<PathBuf>,
+    /// File of the keys that tables and secrets are sealed under: losing it loses every table. The first start makes it,
+    /// and the other machines of a cluster get it. [default: keyring.json in the metadata directory, with a copy on each drive]
+    #[arg(long, value_name = "FILE", env = "UNDERCROFT_KEYRING")]
+    pub(crate) keyring: Option<PathBuf>,
+    /// The service that resource ids of tables name: rid:SERVICE:tenant:region:table:name.
+    #[arg(long, value_name = "NAME", env = "UNDERCROFT_RID_SERVICE", default_value = "undercroft")]
+    pub(crate) rid_service: String,
+    /// The token that operators show to the API on the admin listener. Give it in the environment rather than here.
+    /// [default: that in admin.token in the metadata directory, which the first start makes]
+    #[arg(
+        long,
+        value_name = "TOKEN",
+        env = "UNDERCROFT_ADMIN_TOKEN",
+        hide_env_values = true,
+        value_parser = secret
+    )]
+    pub(crate) admin_token: Option<Secret>,
+    /// How many replicas of the metadata there are, on distinct drives: 1, 3 or 5. [default: as many as bear the losses
+    /// that data bears: 3 from three drives on, 5 from five; a single store with fewer]
+    #[arg(long, value_name = "N", env = "UNDERCROFT_METADATA_REPLICAS")]
+    pub(crate) metadata_replicas: Option<usize>,
+    /// Keeps metadata in a PostgreSQL or etcd cluster of yours: postgres://USER:PASSWORD@HOST/DATABASE or
+    /// etcd://HOST:PORT,HOST:PORT/PREFIX. Give a password in the environment rather than here, where others see it.
+    #[arg(
+        long,
+        value_name = "URL",
+        env = "UNDERCROFT_METADATA",
+        hide_env_values = true,
+        conflicts_with = "metadata_replicas",
+        value_parser = secret
+    )]
+    pub(crate) metadata: Option<Secret>,
+    /// In which time every byte of every drive is read and verified once: 90s, 30m, 12h or 14d. 0 is as fast as
+    /// clients' requests let it.
+    #[arg(
+        long,
+        value_name = "TIME",
+        env = "UNDERCROFT_SCRUB_PASS",
+        default_value = "14d",
+        value_parser = time
+    )]
+    pub(crate) scrub_pass: Duration,
+    /// How long a drive or a machine may be away before what it had is made again elsewhere. The same on each machine.
+    #[arg(
+        long,
+        value_name = "TIME",
+        env = "UNDERCROFT_REPAIR_AFTER",
+        default_value = "10m",
+        value_parser = time
+    )]
+    pub(crate) repair_after: Duration,
+    /// How much of each drive stays free: a part of its size such as 5%, or a size such as 20GiB. A drive that has no more
+    /// than that takes no new data. 256 MiB always stay free, for deletes need some room, too.
+    #[arg(
+        long,
+        value_name = "PART|SIZE",
+        env = "UNDERCROFT_KEEP_FREE",
+        default_value = "5%",
+        value_parser = KeepFree::parse
+    )]
+    pub(crate) keep_free: KeepFree,
+    /// Pretends to be of a release that speaks this version, so that upgrades can be tried. For tests.
+    #[arg(long, value_name = "N", hide = true, default_value_t = membership::version::SPEAKS)]
+    pub(crate) speaks: u32,
+    /// What is told of single requests.
+    #[command(flatten)]
+    pub(crate) traces: TraceArgs,
+    /// Logs for people or for machines, on standard error.
+    #[arg(long, value_name = "FORMAT", env = "UNDERCROFT_LOG_FORMAT", default_value = "human")]
+    pub(crate) log_format: LogFormat,
+    /// The least important messages that are logged.
+    #[arg(long, value_name = "LEVEL", env = "UNDERCROFT_LOG_LEVEL", default_value = "info")]
+    pub(crate) log_level: LogLevel,
+    /// Certificates for HTTPS.
+    #[command(flatten)]
+    pub(crate) tls: TlsArgs,
+}
+
+/// What stays free on each drive.
+#[derive(Clone, Copy, Debug, PartialEq)]
+pub(crate) enum KeepFree {
+    /// Hundredths of its size.
+    Percent(f64),
+    /// Bytes.
+    Bytes(u64),
+}
+
+impl KeepFree {
+    fn parse(text: &str) -> Result<Self, String> {
+        const WRONG: &str = "give a part such as 5%, or a size such as 20GiB";
+        let number = |text: &str| {
+            let is_plain = text.bytes().all(|byte| byte.is_ascii_digit() || byte == b'.');
+            text.parse::<f64>().ok().filter(|_| is_plain).ok_or(WRONG)
+        };
+        if let Some(percent) = text.strip_suffix('%') {
+            let percent = number(percent)?;
+            return match percent < 100.0 {
+                true => Ok(Self::Percent(percent)),
+                false => Err("then nothing could be stored".to_owned()),
+            };
+        }
+        let units = [("TiB", 40), ("GiB", 30), ("MiB", 20)];
+        let found = units.iter().find_map(|(unit, bits)| Some((text.strip_suffix(unit)?, bits)));
+        let (size, bits) = found.ok_or(WRONG)?;
+        Ok(Self::Bytes((number(size)? * (1_u64 << bits) as f64) as u64))
+    }
+
+    /// For the stores of drives.
+    pub(crate) fn options(self) -> StoreOptions {
+        let usual = StoreOptions::default();
+        match self {
+            Self::Percent(percent) => {
+                StoreOptions { high_watermark: 1.0 - percent / 100.0, ..usual }
+            }
+            Self::Bytes(bytes) => {
+                let min_free_bytes = bytes.max(usual.min_free_bytes);
+                StoreOptions { high_watermark: 1.0, min_free_bytes, ..usual }
+            }
+        }
+    }
+}
+
+/// Parses the flags of one command.
+#[cfg(test)]
+pub(super) fn parse<'a, A: Args>(
+    flags: impl IntoIterator<Item = &'a str>,
+) -> Result<A, clap::Error> {
+    let command = A::augment_args(clap::Command::new("undercroft").no_binary_name(true));
+    A::from_arg_matches(&command.try_get_matches_from(flags)?)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn what_stays_free() {
+        let parse = |text| KeepFree::parse(text).ok();
+        assert_eq!(parse("5%"), Some(KeepFree::Percent(5.0)));
+        assert_eq!(parse("0.5%"), Some(KeepFree::Percent(0.5)));
+        assert_eq!(parse("1.5GiB"), Some(KeepFree::Bytes(3 << 29)));
+        for wrong in ["", "5", "100%", "-1%", "5GB", "1e3MiB", "NaN%", "GiB", " 5%", "inf%"] {
+            assert_eq!(parse(wrong), None, "{wrong}");
+        }
+        let options = KeepFree::Percent(5.0).options();
+        let usual = StoreOptions::default().high_watermark;
+        assert!((options.high_watermark - usual).abs() < 1e-9, "{options:?}");
+        assert_eq!(KeepFree::Bytes(1).options().min_free_bytes, 256 << 20);
+        assert_eq!(KeepFree::Bytes(1 << 40).options().min_free_bytes, 1 << 40);
+    }
+}
