@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use http::{Method, StatusCode};
 use serde_json::{Value as Json, json};
-use tables::asked::{Asked, KeyRole};
 use tables::definition::KeyKind;
 use tables::engine::Description;
 use tables::settings::Settings;
+use tables::spec::{KeyRole, TableSpec};
 use tenancy::Principal;
 use types::{AccountId, TableName};
 
@@ -122,7 +122,7 @@ fn is_ready(of: &Description) -> bool {
 }
 
 /// Reads the specification of a new table.
-fn asked(body: &[u8]) -> Result<Asked, Problem> {
+fn asked(body: &[u8]) -> Result<TableSpec, Problem> {
     let body: Json = match body.trim_ascii() {
         [] => json!({}),
         text => serde_json::from_slice(text)
@@ -141,9 +141,9 @@ fn asked(body: &[u8]) -> Result<Asked, Problem> {
             _ => return Err(Problem::invalid("`id_type` is string, integer or bytes")),
         },
     };
-    Ok(Asked {
+    Ok(TableSpec {
         attributes: vec![(ID.to_owned(), kind)],
         keys: vec![(ID.to_owned(), KeyRole::Partition)],
-        ..Asked::default()
+        ..TableSpec::default()
     })
 }

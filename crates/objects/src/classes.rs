@@ -21,10 +21,10 @@ use crate::commit::{Attempts, Verdict};
 use crate::engine::Engine;
 use crate::error::{ClassError, Failure};
 use crate::model::ClassInfo;
+use crate::scan;
 use crate::schema::bucket::{self, Bucket};
 use crate::schema::class::{self, Class};
 use crate::schema::{Home, Kind, Record as _, Undecodable};
-use crate::tour;
 
 /// How long what was read of classes and buckets is used again.
 const FRESH: Duration = Duration::from_secs(2);
@@ -271,7 +271,7 @@ impl Engine {
             }
             _ => ControlFlow::Continue(()),
         };
-        tour::visit(self.inner.kv.as_ref(), &[Kind::Bucket], &mut visit).await?;
+        scan::visit(self.inner.kv.as_ref(), &[Kind::Bucket], &mut visit).await?;
         Ok(first)
     }
 

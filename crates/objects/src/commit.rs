@@ -16,9 +16,9 @@ use types::Revision;
 use crate::body::Pending;
 use crate::engine::Engine;
 use crate::error::Failure;
+use crate::scan::place_of;
 use crate::schema::{Kind, repair};
 use crate::spans;
-use crate::tour::place_of;
 
 /// Most times that one operation is evaluated.
 const ATTEMPTS_MAX: u32 = 32;

@@ -19,11 +19,11 @@ use crate::engine::Engine;
 use crate::error::Failure;
 use crate::model::OutputStream;
 use crate::repair::Finding;
+use crate::scan;
 use crate::schema::blob::{self, Blob};
 use crate::schema::counter::{self, Counter};
 use crate::schema::repair::{Fault, Missed, Reason};
 use crate::schema::{BlobLocation, Home, Kind, Record as _, repair};
-use crate::tour;
 
 /// Blobs that may wait here; what is over is found again by the next read or by scrubbing.
 const WAITING_MAX: usize = 10_000;
@@ -297,13 +297,13 @@ async fn count(kv: &dyn kv::Kv) -> Result<Counted, kv::KvError> {
             let margin = repair::parse_key(key).map_or(0, |(margin, _)| margin);
             let smallest = counted.smallest_margin.map_or(margin, |known| known.min(margin));
             counted.smallest_margin = Some(smallest);
-            counted.tokens.extend(tour::place_of(key).map(|(token, _)| token));
+            counted.tokens.extend(scan::place_of(key).map(|(token, _)| token));
         } else if counter::parse_key(key).is_some_and(|(_, which)| which == Counter::Objects) {
             let value = kv::decode_counter(value).unwrap_or(0);
             counted.objects += u64::try_from(value).unwrap_or(0);
         }
         ControlFlow::Continue(())
     };
-    tour::visit(kv, &[Kind::Counter, Kind::Repair], &mut visit).await?;
+    scan::visit(kv, &[Kind::Counter, Kind::Repair], &mut visit).await?;
     Ok(counted)
 }

@@ -22,7 +22,7 @@ use crate::commit::Gates;
 use crate::damage::{self, DamageQueue};
 use crate::error::Failure;
 use crate::margin::least;
-use crate::reads::{self, OpenReads};
+use crate::read_horizon::{self, OpenReads};
 use crate::repair;
 use crate::scrub;
 use crate::spans;
@@ -266,7 +266,7 @@ impl Engine {
     /// of repair tasks, and the census of objects and repair tasks.
     pub fn workers(&self) -> Vec<Box<dyn Worker>> {
         vec![
-            Box::new(reads::Reporter::new(self.clone())),
+            Box::new(read_horizon::Reporter::new(self.clone())),
             Box::new(damage::Filer::new(self.clone())),
             Box::new(damage::Census::new(self.clone())),
             Box::new(repair::Repairer::new(self.clone())),

@@ -9,7 +9,7 @@ use parking_lot::Mutex;
 
 use crate::error::ReadError;
 use crate::model::OutputStream;
-use crate::reads::OpenRead;
+use crate::read_horizon::OpenRead;
 
 type Item = Result<Bytes, ReadError>;
 

@@ -16,7 +16,7 @@ use crate::engine::Engine;
 use crate::margin::Margins;
 use crate::refills::Refills;
 use crate::removed::RemovedDrives;
-use crate::tour::TokenIndex;
+use crate::scan::TokenIndex;
 
 /// How the background workers behave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -118,8 +118,8 @@ fn of_entry(index: &Index, old: Option<Item>, new: Option<Item>) -> Halves {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::asked::{Asked, AskedIndex, AskedProjection, KeyRole};
     use crate::definition::KeyKind;
+    use crate::spec::{IndexSpec, KeyRole, ProjectionType, TableSpec};
     use crate::value::Value;
 
     fn definition() -> Definition {
@@ -127,17 +127,17 @@ mod tests {
             let roles = [KeyRole::Partition, KeyRole::Sort];
             names.iter().map(|name| (*name).to_owned()).zip(roles).collect()
         };
-        let index = |name: &str, of: &[&str], projection| AskedIndex {
+        let index = |name: &str, of: &[&str], projection| IndexSpec {
             name: name.to_owned(),
             keys: keys(of),
             projection: Some(projection),
             attributes: None,
         };
-        let asked = Asked {
+        let asked = TableSpec {
             attributes: ["a", "b", "c"].map(|name| (name.to_owned(), KeyKind::String)).into(),
             keys: keys(&["a", "b"]),
-            local: Some(vec![index("l", &["a", "c"], AskedProjection::KeysOnly)]),
-            global: Some(vec![index("g", &["c"], AskedProjection::All)]),
+            local: Some(vec![index("l", &["a", "c"], ProjectionType::KeysOnly)]),
+            global: Some(vec![index("g", &["c"], ProjectionType::All)]),
         };
         Definition::new(&asked).expect("it is fine")
     }

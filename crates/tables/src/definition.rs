@@ -384,7 +384,7 @@ pub(crate) mod testing {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::asked::testing::definition;
+    use crate::spec::testing::definition;
 
     fn text(text: &str) -> Value {
         Value::String(text.to_owned())

@@ -5,10 +5,10 @@ use std::sync::Arc;
 use kv::{InvalidKey, KvError};
 use types::ErrorKind;
 
-use crate::asked::DefinitionError;
 use crate::codec::DamagedItem;
 use crate::definition::KeyError;
 use crate::expression::{KeyConditionError, UpdateError};
+use crate::spec::DefinitionError;
 use crate::throughput::Throttled;
 use crate::value::Item;
 

@@ -6,7 +6,6 @@
 //! What is refused is refused with the words of AWS, which applications and their tests look at. The words are the `#[error]` texts of
 //! the error enums, and nowhere else.
 
-pub mod asked;
 pub mod capacity;
 pub mod check;
 pub mod codec;
@@ -19,6 +18,7 @@ pub mod partiql;
 pub mod schema;
 pub mod settings;
 pub mod sortable;
+pub mod spec;
 pub mod throughput;
 pub mod value;
 

@@ -6,9 +6,9 @@ use serde::{Deserialize, Serialize};
 
 use types::UnixMillis;
 
-use crate::asked::AskedIndex;
 use crate::definition::{Definition, KeyKind};
 use crate::error::UpdateTableError;
+use crate::spec::IndexSpec;
 use crate::throughput::Access;
 
 /// Most tags of a table.
@@ -189,7 +189,7 @@ pub enum IndexChange {
     /// It is made, and then filled with the items that are there.
     Add {
         /// As asked for.
-        index: AskedIndex,
+        index: IndexSpec,
         /// `AttributeDefinitions`: what its keys are, where the table does not say it.
         attributes: Vec<(String, KeyKind)>,
     },

@@ -6,11 +6,11 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
-use tables::asked::{Asked, AskedIndex, AskedKeys, AskedProjection, KeyRole};
 use tables::definition::{Index, KeyAttribute, KeyKind, Keys, Projected};
 use tables::engine::Description;
 use tables::schema::table::Table;
 use tables::settings::{Billing, IndexChange, OnDemandChange, OnDemandLimit, Throughput};
+use tables::spec::{IndexSpec, KeyRole, KeySchema, ProjectionType, TableSpec};
 
 use super::stream;
 use crate::call::Call;
@@ -21,10 +21,10 @@ use crate::validation::{Breaches, Names, quoted};
 const KEY_KINDS: Names<KeyKind, 3> =
     [("B", KeyKind::Binary), ("N", KeyKind::Number), ("S", KeyKind::String)];
 const KEY_ROLES: Names<KeyRole, 2> = [("HASH", KeyRole::Partition), ("RANGE", KeyRole::Sort)];
-const PROJECTIONS: Names<AskedProjection, 3> = [
-    ("ALL", AskedProjection::All),
-    ("INCLUDE", AskedProjection::Include),
-    ("KEYS_ONLY", AskedProjection::KeysOnly),
+const PROJECTIONS: Names<ProjectionType, 3> = [
+    ("ALL", ProjectionType::All),
+    ("INCLUDE", ProjectionType::Include),
+    ("KEYS_ONLY", ProjectionType::KeysOnly),
 ];
 /// `BillingMode`: whether a table has so much and no more.
 const BILLING_MODES: Names<bool, 2> = [("PROVISIONED", true), ("PAY_PER_REQUEST", false)];
@@ -127,7 +127,7 @@ pub(crate) struct RawTable {
     global_secondary_indexes: Option<Vec<RawIndex>>,
 }
 
-fn keys(breaches: &mut Breaches, at: &str, raw: &[RawKey], most: usize) -> AskedKeys {
+fn keys(breaches: &mut Breaches, at: &str, raw: &[RawKey], most: usize) -> KeySchema {
     if raw.is_empty() {
         breaches.add("'[]'", at, "Member must have length greater than or equal to 1");
     }
@@ -150,7 +150,7 @@ fn indexes(
     at: &str,
     raw: Option<&Vec<RawIndex>>,
     most_keys: usize,
-) -> Option<Vec<AskedIndex>> {
+) -> Option<Vec<IndexSpec>> {
     breaches.at_most(at, raw.map_or(0, Vec::len), LIST_MAX);
     let index = |(number, raw): (usize, &RawIndex)| {
         raw.asked(breaches, &format!("{at}.{}.member", number + 1), most_keys)
@@ -171,10 +171,10 @@ fn attributes(breaches: &mut Breaches, raw: &[RawAttribute]) -> Vec<(String, Key
 }
 
 impl RawIndex {
-    fn asked(&self, breaches: &mut Breaches, at: &str, most_keys: usize) -> AskedIndex {
+    fn asked(&self, breaches: &mut Breaches, at: &str, most_keys: usize) -> IndexSpec {
         names::check(breaches, &format!("{at}.indexName"), self.index_name.as_deref());
         let projection = self.projection.projection_type.as_deref();
-        AskedIndex {
+        IndexSpec {
             name: self.index_name.clone().unwrap_or_default(),
             keys: keys(breaches, &format!("{at}.keySchema"), &self.key_schema, most_keys),
             projection: breaches.named(
@@ -207,9 +207,9 @@ impl RawIndex {
 
 impl RawTable {
     /// What the engine is asked for, when nothing breaches the model.
-    pub(crate) fn asked(&self, breaches: &mut Breaches) -> Asked {
+    pub(crate) fn asked(&self, breaches: &mut Breaches) -> TableSpec {
         // AWS tells what is wrong with global indexes before what is wrong with local ones.
-        Asked {
+        TableSpec {
             attributes: attributes(breaches, &self.attribute_definitions),
             keys: keys(breaches, "keySchema", &self.key_schema, KEY_ATTRIBUTES_MAX),
             global: indexes(

@@ -43,8 +43,8 @@ pub use orphans::{Orphan, OrphanJudge};
 
 use crate::engine::Engine;
 use crate::error::Failure;
+use crate::scan::Scope;
 use crate::schema::garbage::Candidate;
-use crate::tour::Scope;
 use batch::Item;
 use copies::{Silent, VoidLeft};
 use pages::Filed;

@@ -5,9 +5,9 @@ use std::collections::BTreeSet;
 use kv::{Key, KeyRange, Kv, KvError, Step};
 use types::{Revision, Token};
 
+use crate::scan::{self, Scope};
 use crate::schema::garbage::{self, Candidate, Garbage};
 use crate::schema::{Home, Kind, Record as _, kind_range};
-use crate::tour::{self, Scope};
 
 /// A garbage record.
 #[derive(Clone, Debug)]
@@ -53,7 +53,7 @@ pub(super) async fn read(
     let (mut page, mut leaps) = (Page::default(), 0);
     let Some(range) = KeyRange::new(start, end) else { return Ok(page) };
     let mut visit = |key: &[u8], value: &[u8], _| {
-        let Some((token, kind)) = tour::place_of(key) else { return Step::Next };
+        let Some((token, kind)) = scan::place_of(key) else { return Step::Next };
         let filed = match scope.at(token) {
             Some(at) if at == token && kind == Kind::Garbage.byte() => {
                 page.tokens.insert(token);
@@ -63,7 +63,7 @@ pub(super) async fn read(
                 let is_past = at == Some(token) && kind > Kind::Garbage.byte();
                 let next = if is_past { scope.behind(token) } else { at };
                 return next.map_or(Step::Stop, |next| {
-                    tour::leap(&mut leaps, &mut page.next, begin(next))
+                    scan::leap(&mut leaps, &mut page.next, begin(next))
                 });
             }
         };
@@ -71,7 +71,7 @@ pub(super) async fn read(
         if filed.as_ref().is_some_and(|filed| filed.revision > horizon) {
             let next = scope.behind(token);
             return next
-                .map_or(Step::Stop, |next| tour::leap(&mut leaps, &mut page.next, begin(next)));
+                .map_or(Step::Stop, |next| scan::leap(&mut leaps, &mut page.next, begin(next)));
         }
         match filed {
             Some(filed) if page.filed.len() == limit => {
@@ -153,7 +153,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_tour_of_very_many_buckets_goes_on_where_it_was() {
-        let buckets = u64::from(3 * tour::LEAPS_MAX);
+        let buckets = u64::from(3 * scan::LEAPS_MAX);
         let with_garbage = [1, 77, 5000, 9999, buckets];
         let store = store(buckets, &with_garbage).await;
         let (found, pieces) = tour(&store, &Scope::All).await;

@@ -2,7 +2,7 @@
 //!
 //! A task in the metadata only says where to look. What is to be done is decided by comparing the blob's record with
 //! what the drives have ([`plan`]); then the missing shards are made from the others and committed under the
-//! record's revision ([`mend`]). Every new copy has a copy id of its own, so that a late return of an old one harms
+//! record's revision ([`rebuild_blob`]). Every new copy has a copy id of its own, so that a late return of an old one harms
 //! nothing. A blob that cannot be helped now rests for a while that grows, and is looked at again at once when a
 //! drive comes back.
 //!
@@ -10,11 +10,11 @@
 //! left to be made whole.
 
 mod file;
-mod mend;
 mod moves;
 mod plan;
 mod queue;
 mod rebalance;
+mod rebuild_blob;
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
@@ -32,11 +32,11 @@ use crate::engine::Engine;
 use crate::error::Failure;
 
 pub(crate) use file::{Finding, replace_tasks};
-use mend::{Doubt, Look, Mended, Now};
-pub(crate) use mend::{Job, TURN};
 use queue::{Queue, Queued};
 pub(crate) use rebalance::Rebalancer;
 pub use rebalance::Remaining;
+use rebuild_blob::{Doubt, Look, Mended, Now};
+pub(crate) use rebuild_blob::{Job, TURN};
 
 /// Tasks looked at together.
 const AT_ONCE: usize = 64;

@@ -1,5 +1,5 @@
 //! What is to be done about a blob: a pure decision over what its record says, what its drives were seen to have,
-//! and how the drives are. Not here: looking and doing (`mend`).
+//! and how the drives are. Not here: looking and doing (`rebuild_blob`).
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 

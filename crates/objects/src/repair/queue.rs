@@ -7,9 +7,9 @@ use std::time::Duration;
 use kv::{Key, KeyRange, Kv, KvError, Step};
 use types::{BlobId, Revision, Token};
 
+use crate::scan::{self, Scope};
 use crate::schema::repair::{self, Repair};
 use crate::schema::{Home, Kind, Record as _};
-use crate::tour::{self, Scope};
 
 /// Tasks that one look goes over at most, taken or not: a snapshot does not live long.
 const LOOK_MAX: usize = 20_000;
@@ -124,12 +124,12 @@ impl Queue {
             match place(key, level, scope) {
                 Place::Elsewhere(next) => {
                     return next
-                        .map_or(Step::Stop, |next| tour::leap(&mut leaps, &mut stopped, next));
+                        .map_or(Step::Stop, |next| scan::leap(&mut leaps, &mut stopped, next));
                 }
                 Place::Higher(margin, next) => {
                     higher = Some(higher.map_or(margin, |known: u8| known.min(margin)));
                     return next
-                        .map_or(Step::Stop, |next| tour::leap(&mut leaps, &mut stopped, next));
+                        .map_or(Step::Stop, |next| scan::leap(&mut leaps, &mut stopped, next));
                 }
                 Place::Here(blob) => {
                     seen += 1;
@@ -167,7 +167,7 @@ enum Place {
 }
 
 fn place(key: &[u8], level: u8, scope: &Scope) -> Place {
-    let Some((token, kind)) = tour::place_of(key) else { return Place::Elsewhere(None) };
+    let Some((token, kind)) = scan::place_of(key) else { return Place::Elsewhere(None) };
     let next_token = || first(scope.behind(token)?, level);
     if scope.at(token) != Some(token) {
         return Place::Elsewhere(next_token());

@@ -21,14 +21,14 @@ use placement::DriveRole;
 use runtime::{Gauge, Progress, Urgency, Worker};
 use types::{BlobId, DriveId, Token};
 
-use super::mend::{Doubt, Mended, Ready};
 use super::moves::{Balance, Moves};
+use super::rebuild_blob::{Doubt, Mended, Ready};
 use super::{Job, SMALL_AT_ONCE, SMALL_BYTES};
 use crate::engine::Engine;
 use crate::error::Failure;
+use crate::scan::Homes;
 use crate::schema::reference::Target;
 use crate::schema::{BlobLocation, Record as _, blob, kind_of, rebalance as schema};
-use crate::tour::Homes;
 
 /// How soon a change of the layout is noticed, and how often the drives are looked at.
 const LOOK: Duration = Duration::from_secs(1);

@@ -24,9 +24,9 @@ use crate::engine::Engine;
 use crate::error::Failure;
 use crate::refills;
 use crate::repair::Finding;
+use crate::scan::Homes;
 use crate::schema::repair::{Fault, Missed, Reason};
 use crate::schema::{BlobLocation, CopyPlace, Home};
-use crate::tour::Homes;
 
 /// The first round begins so long after a start: drives may still be coming.
 const AFTER_START: Duration = Duration::from_secs(10);

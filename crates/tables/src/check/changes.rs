@@ -5,7 +5,7 @@ use kv::{Cursor, Entry, KeyRange, KvError};
 use super::indexes::numbers;
 use super::{Checker, ProblemKind, shown};
 use crate::codec;
-use crate::engine::known::Known;
+use crate::engine::cached_table::CachedTable;
 use crate::schema::Kind;
 use crate::schema::change::{self, Position};
 use crate::schema::place::{changes, place_of_change};
@@ -15,7 +15,7 @@ type Pending = Option<(Position, Vec<u8>)>;
 
 impl Checker<'_> {
     /// Checks all changes of a table's streams.
-    pub(super) async fn changes(&mut self, known: &Known) -> Result<(), KvError> {
+    pub(super) async fn changes(&mut self, known: &CachedTable) -> Result<(), KvError> {
         let all = |number| KeyRange::prefix(&changes(known.table.id, number));
         let behind = |number| all(number).end().clone();
         let (numbers, short) = numbers(self.reader, known, Kind::Change, behind).await?;
@@ -48,7 +48,7 @@ impl Checker<'_> {
 }
 
 /// Reads a part of a change. `None` when it cannot be read, or follows one that is not whole.
-fn read(known: &Known, entry: &Entry, pending: &mut Pending) -> Option<()> {
+fn read(known: &CachedTable, entry: &Entry, pending: &mut Pending) -> Option<()> {
     let begun = pending.take();
     let (at, part) = place_of_change(&entry.key)?;
     let plain = known.open_change(&entry.key, &entry.value).ok()?;

@@ -6,7 +6,7 @@ use kv::{Cursor, Entry, Key, KvError, Reader, Step};
 
 use super::{AT_ONCE, Checker, ProblemKind, shown};
 use crate::codec;
-use crate::engine::known::Known;
+use crate::engine::cached_table::CachedTable;
 use crate::schema::Kind;
 use crate::schema::job;
 use crate::schema::place::{EXPIRY, all_entries, all_of, number_of};
@@ -35,7 +35,7 @@ struct Opened {
 }
 
 /// Nothing is known yet of the indexes that a table has.
-pub(super) fn tallies(known: &Known) -> Tallies {
+pub(super) fn tallies(known: &CachedTable) -> Tallies {
     let indexes = known.table.definition.indexes().map(|index| index.number);
     let expiry = (known.table.settings.expiry != Expiry::Never).then_some(EXPIRY);
     indexes.chain(expiry).map(|number| (number, Tally::default())).collect()
@@ -43,7 +43,7 @@ pub(super) fn tallies(known: &Known) -> Tallies {
 
 /// What the index of this number has of an item, and where.
 pub(super) fn entry_of(
-    known: &Known,
+    known: &CachedTable,
     number: u16,
     at: &Key,
     item: &Item,
@@ -56,13 +56,13 @@ pub(super) fn entry_of(
 }
 
 /// What an index is called, for people.
-fn name(known: &Known, number: u16) -> String {
+fn name(known: &CachedTable, number: u16) -> String {
     let index = known.table.definition.indexes().find(|index| index.number == number);
     index.map_or("the times at which items go".to_owned(), |index| format!("index {}", index.name))
 }
 
 /// Whether an index may lack entries of items that were there before it.
-fn is_filling(known: &Known, number: u16) -> bool {
+fn is_filling(known: &CachedTable, number: u16) -> bool {
     let index = known.table.definition.indexes().find(|index| index.number == number);
     index.map_or(known.table.settings.is_expiry_filling, |index| index.is_filling)
 }
@@ -70,7 +70,7 @@ fn is_filling(known: &Known, number: u16) -> bool {
 /// The numbers that stand in a table's keys of this kind; and the keys that are too short to have one.
 pub(super) async fn numbers(
     reader: &dyn Reader,
-    known: &Known,
+    known: &CachedTable,
     kind: Kind,
     behind: impl Fn(u16) -> Key + Sync,
 ) -> Result<(Vec<u16>, Vec<Vec<u8>>), KvError> {
@@ -93,7 +93,7 @@ impl Checker<'_> {
     /// Checks all entries of a table.
     pub(super) async fn indexes(
         &mut self,
-        known: &Known,
+        known: &CachedTable,
         tallies: &mut Tallies,
     ) -> Result<(), KvError> {
         let id = known.table.id;
@@ -119,21 +119,21 @@ impl Checker<'_> {
         if lacking.is_empty() { Ok(()) } else { self.missing(known, &lacking).await }
     }
 
-    pub(super) fn short_keys(&mut self, known: &Known, short: Vec<Vec<u8>>) {
+    pub(super) fn short_keys(&mut self, known: &CachedTable, short: Vec<Vec<u8>>) {
         for key in short {
             let message = format!("The key {} is that of no record.", keys::hex::encode(&key));
             self.problem(ProblemKind::Key, Some(&known.place), message);
         }
     }
 
-    async fn has_job(&self, known: &Known, number: u16) -> Result<bool, KvError> {
+    async fn has_job(&self, known: &CachedTable, number: u16) -> Result<bool, KvError> {
         let key = job::key(known.table.id, number);
         let key = key.map_err(|error| KvError::Corrupt(error.to_string()))?;
         Ok(self.reader.get(&key).await?.is_some())
     }
 
     /// Compares the entries of one index with their items. Gives how many are where they should be.
-    async fn entries(&mut self, known: &Known, number: u16) -> Result<u64, KvError> {
+    async fn entries(&mut self, known: &CachedTable, number: u16) -> Result<u64, KvError> {
         let mut entries = Cursor::new(self.reader, all_entries(known.table.id, number));
         let (mut found, mut stale) = (0, 0);
         loop {
@@ -183,7 +183,7 @@ impl Checker<'_> {
         Ok(found)
     }
 
-    fn open(&mut self, known: &Known, number: u16, entry: Entry) -> Option<Opened> {
+    fn open(&mut self, known: &CachedTable, number: u16, entry: Entry) -> Option<Opened> {
         let content = known.open_entry(&entry.key, &entry.value).ok();
         let item = content.as_ref().and_then(|(keys, _)| known.places().of(keys, None));
         if let Some((content, item)) = content.zip(item) {
@@ -196,7 +196,7 @@ impl Checker<'_> {
     }
 
     /// Goes over the items once more, and names those that these indexes lack.
-    async fn missing(&mut self, known: &Known, numbers: &[u16]) -> Result<(), KvError> {
+    async fn missing(&mut self, known: &CachedTable, numbers: &[u16]) -> Result<(), KvError> {
         let mut items = Cursor::new(self.reader, known.places().all());
         loop {
             let some = items.next_some(AT_ONCE).await?;

@@ -4,7 +4,7 @@ use kv::{Cursor, Entry, Key, KvError};
 
 use super::indexes::{Tallies, entry_of, tallies};
 use super::{Checker, ProblemKind, shown};
-use crate::engine::known::Known;
+use crate::engine::cached_table::CachedTable;
 use crate::schema::place::{collection, collections};
 use crate::value::{Item, item_size};
 
@@ -16,7 +16,7 @@ struct Partition {
 
 impl Checker<'_> {
     /// Checks all items and counters of a table. Gives how many entries its indexes should have.
-    pub(super) async fn items(&mut self, known: &Known) -> Result<Tallies, KvError> {
+    pub(super) async fn items(&mut self, known: &CachedTable) -> Result<Tallies, KvError> {
         let id = known.table.id;
         let (mut tallies, mut sums) = (tallies(known), [Some(0), Some(0)]);
         let mut items = Cursor::new(self.reader, known.places().all());
@@ -55,7 +55,7 @@ impl Checker<'_> {
         Ok(tallies)
     }
 
-    fn item(&mut self, known: &Known, entry: &Entry) -> Option<Item> {
+    fn item(&mut self, known: &CachedTable, entry: &Entry) -> Option<Item> {
         let item = match known.open(&entry.key, &entry.value) {
             Ok(item) => item,
             Err(failure) => {
@@ -74,7 +74,7 @@ impl Checker<'_> {
     /// Compares the counter of a partition, and those in front of it, which have no items; all that are left when there is no partition any more.
     async fn collection(
         &mut self,
-        known: &Known,
+        known: &CachedTable,
         counters: &mut Cursor<'_>,
         partition: Option<&Partition>,
     ) -> Result<(), KvError> {

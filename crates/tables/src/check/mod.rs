@@ -20,7 +20,7 @@ use types::{AccountId, TableId};
 
 pub use problem::{Problem, ProblemKind};
 
-use crate::engine::known::Known;
+use crate::engine::cached_table::CachedTable;
 use crate::schema::Kind;
 use crate::schema::place::{Counter, all_of, counter};
 use crate::schema::table::{self, Table};
@@ -122,7 +122,7 @@ impl Checker<'_> {
         let SeenKeys::Open(keys) = &owner.keys else {
             return self.closed(&place, table.id, owner).await;
         };
-        let known = Known::seen(place, table, record, keys.clone(), self.runtime.clone());
+        let known = CachedTable::seen(place, table, record, keys.clone(), self.runtime.clone());
         let mut tallies = self.items(&known).await?;
         self.indexes(&known, &mut tallies).await?;
         self.changes(&known).await

@@ -10,7 +10,7 @@ use futures::future::join_all;
 use kv::{Batch, Direction, Entry, Guard, Key, KeyRange, Write};
 use types::{Revision, TableId, limits};
 
-use super::known::{ENTRY_MAX_BYTES, Known};
+use super::cached_table::{CachedTable, ENTRY_MAX_BYTES};
 use super::{Engine, Inner};
 use crate::definition::Definition;
 use crate::error::{Failure, UpdateTableError};
@@ -124,7 +124,7 @@ impl Inner {
     /// Removes a page of items whose time has come for certain. Gives how many.
     async fn expire(&self, found: &Found, job: &Job) -> Result<usize, Failure> {
         let known = self.table_of(found, job).await?;
-        let is_wanted = |known: &Arc<Known>| known.table.settings.expiry != Expiry::Never;
+        let is_wanted = |known: &Arc<CachedTable>| known.table.settings.expiry != Expiry::Never;
         let Some(known) = known.filter(is_wanted) else {
             return self.finish(found, Batch::default()).await;
         };
@@ -150,7 +150,7 @@ impl Inner {
 
     /// Removes the item that goes at the time of this entry; or the entry alone, when it is of another time. Gives how many: none when something
     /// changed meanwhile.
-    async fn expire_one(&self, known: &Known, entry: &Entry) -> Result<usize, Failure> {
+    async fn expire_one(&self, known: &CachedTable, entry: &Entry) -> Result<usize, Failure> {
         let (keys, _) = known.open_entry(&entry.key, &entry.value)?;
         let at = known.places().of(&keys, None).ok_or(Failure::Damaged)?;
         let stored = self.config.kv.get(&at).await?;
@@ -179,7 +179,7 @@ impl Inner {
         &self,
         found: &Found,
         job: &Job,
-    ) -> Result<Option<Arc<Known>>, Failure> {
+    ) -> Result<Option<Arc<CachedTable>>, Failure> {
         match self.read_table(&job.table().ok_or(Failure::Damaged)?).await {
             Ok(known) => Ok(Some(known).filter(|known| known.table.id == found.table)),
             Err(Failure::NoTable) => Ok(None),

@@ -4,8 +4,8 @@
 //! What is known of a table is kept in memory, and nothing is done by what is no longer so: each commit guards the table's record, and
 //! each read looks at it, too.
 
+pub(crate) mod cached_table;
 mod indexes;
-pub(crate) mod known;
 mod read;
 mod sealing;
 mod sizes;
@@ -13,9 +13,9 @@ mod statements;
 mod streams;
 mod throttled;
 mod transactions;
-mod turns;
 mod workers;
 mod write;
+mod write_coalescer;
 
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
@@ -31,7 +31,6 @@ use tenancy::action::{
 use tenancy::{Authorized, Keychain, TableRef};
 use types::{AccountId, Revision, TableId, TableName, limits};
 
-use crate::asked::Asked;
 use crate::definition::Definition;
 use crate::error::{CreateError, DeleteError, Failure, UpdateTableError};
 use crate::schema::Kind;
@@ -42,9 +41,10 @@ use crate::schema::transaction::Quarter;
 use crate::settings::{
     Billing, Changes, Expiry, ExpiryChange, OnDemandChange, Settings, TAGS_MAX, Throughput, View,
 };
+use crate::spec::TableSpec;
 use crate::value::Item;
-use known::Known;
-use turns::Turns;
+use cached_table::CachedTable;
+use write_coalescer::WriteCoalescer;
 
 pub use crate::schema::change::{Change, ChangeKind, Position};
 pub use read::{Attributes, Found, Selection};
@@ -97,8 +97,8 @@ pub struct Engine {
 
 struct Inner {
     config: EngineConfig,
-    known: Mutex<HashMap<TableRef, Arc<Known>>>,
-    turns: Arc<Turns<write::Wanted, write::Answer>>,
+    known: Mutex<HashMap<TableRef, Arc<CachedTable>>>,
+    coalescer: Arc<WriteCoalescer<write::Wanted, write::Answer>>,
     /// When old transactions of accounts were forgotten.
     forgotten: Mutex<HashMap<AccountId, Quarter>>,
 }
@@ -110,7 +110,7 @@ impl Engine {
             inner: Arc::new(Inner {
                 config,
                 known: Mutex::default(),
-                turns: Arc::default(),
+                coalescer: Arc::default(),
                 forgotten: Mutex::default(),
             }),
         }
@@ -123,12 +123,12 @@ impl Engine {
     pub async fn create_table(
         &self,
         proof: Authorized<CreateTable>,
-        asked: &Asked,
+        spec: &TableSpec,
         mut settings: Settings,
         stream: Option<View>,
     ) -> Result<Description, CreateError> {
         let place = proof.into_resource();
-        let mut definition = Definition::new(asked)?;
+        let mut definition = Definition::new(spec)?;
         settings.counts_collections = !definition.local.is_empty();
         let config = &self.inner.config;
         let id = TableId::new(config.runtime.entropy.nonzero_u64());
@@ -356,7 +356,7 @@ impl Inner {
     }
 
     /// What is known of a table.
-    async fn table(&self, place: &TableRef) -> Result<Arc<Known>, Failure> {
+    async fn table(&self, place: &TableRef) -> Result<Arc<CachedTable>, Failure> {
         let known = self.known.lock().get(place).cloned();
         match known {
             Some(known) => Ok(known),
@@ -365,7 +365,7 @@ impl Inner {
     }
 
     /// What is recorded of a table.
-    async fn read_table(&self, place: &TableRef) -> Result<Arc<Known>, Failure> {
+    async fn read_table(&self, place: &TableRef) -> Result<Arc<CachedTable>, Failure> {
         let key = table::key(place)?;
         let Some(found) = self.config.kv.get(&key).await? else {
             self.known.lock().remove(place);
@@ -376,7 +376,7 @@ impl Inner {
         let tenant = tenant.ok_or(Failure::NoKeys)?;
         let mut all = self.known.lock();
         let before = all.get(place).filter(|before| before.table.id == table.id);
-        let known = Arc::new(Known {
+        let known = Arc::new(CachedTable {
             place: place.clone(),
             buckets: before.map(|before| before.buckets.clone()).unwrap_or_default(),
             table,
@@ -440,7 +440,7 @@ impl Inner {
         Err(Failure::Contended.into())
     }
 
-    async fn describe(&self, known: &Known) -> Result<Description, Failure> {
+    async fn describe(&self, known: &CachedTable) -> Result<Description, Failure> {
         let keys = [Counter::Items, Counter::Bytes].map(|which| counter(known.table.id, which));
         let found = self.config.kv.multi_get(&keys).await?;
         let mut counts = found.iter().map(|found| {

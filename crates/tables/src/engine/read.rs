@@ -8,7 +8,7 @@ use tenancy::action::{BatchGetItem, GetItem, Query, Scan};
 use tenancy::{Authorized, TableRef};
 use types::limits;
 
-use super::known::Known;
+use super::cached_table::CachedTable;
 use super::{ATTEMPTS_MAX, Engine, Inner};
 use crate::capacity::{Capacity, read};
 use crate::definition::{Index, KeyAttribute, Keys, Projected};
@@ -89,7 +89,7 @@ type Show<'a, T> = dyn Fn(Item) -> T + Send + Sync + 'a;
 
 /// What is looked through, and how.
 pub(super) struct Way<'a> {
-    known: &'a Known,
+    known: &'a CachedTable,
     index: Option<&'a Index>,
     pub(super) places: Places<'a>,
     /// Whether the index lacks something that is wanted, which the table has.
@@ -203,7 +203,7 @@ impl Inner {
     /// The items at these places; `None` when the table is not as it was.
     async fn fetch(
         &self,
-        known: &Known,
+        known: &CachedTable,
         places: &[Key],
         enough: usize,
     ) -> Result<Option<Vec<Option<Item>>>, ReadError> {
@@ -259,7 +259,7 @@ impl Inner {
 
     async fn page<T: Send>(
         &self,
-        known: &Known,
+        known: &CachedTable,
         selection: &Selection,
         direction: Direction,
         ranges: &Ranges<'_>,
@@ -369,7 +369,7 @@ impl Inner {
 }
 
 /// Where the items with these keys are.
-fn places_of(known: &Known, keys: &[Item]) -> Result<Vec<Key>, ReadError> {
+fn places_of(known: &CachedTable, keys: &[Item]) -> Result<Vec<Key>, ReadError> {
     let mut places = Vec::with_capacity(keys.len());
     for key in keys {
         known.table.definition.check_key(key)?;
@@ -384,7 +384,7 @@ fn places_of(known: &Known, keys: &[Item]) -> Result<Vec<Key>, ReadError> {
 }
 
 impl<'a> Way<'a> {
-    fn new(known: &'a Known, selection: &Selection) -> Result<Self, ReadError> {
+    fn new(known: &'a CachedTable, selection: &Selection) -> Result<Self, ReadError> {
         let definition = &known.table.definition;
         let Some(name) = &selection.index else {
             return Ok(Self { known, index: None, places: known.places(), is_partial: false });

@@ -12,7 +12,7 @@ use kv::{Batch, Direction, Entry, Guard, Key};
 use tenancy::{Rotation, TableRef};
 use types::{TableId, limits};
 
-use super::known::{ENTRY_MAX_BYTES, Known};
+use super::cached_table::{CachedTable, ENTRY_MAX_BYTES};
 use super::{Engine, Inner};
 use crate::error::Failure;
 use crate::schema::Kind;
@@ -119,7 +119,7 @@ impl Inner {
     /// Seals anew what is under a former key. Gives how many records that were.
     async fn seal_portion(
         &self,
-        known: &Known,
+        known: &CachedTable,
         rotation: &Rotation,
         portion: Portion,
     ) -> Result<usize, Failure> {

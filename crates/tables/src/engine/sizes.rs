@@ -9,7 +9,7 @@ use futures::future::try_join_all;
 use kv::{Direction, Entry};
 
 use super::Inner;
-use super::known::Known;
+use super::cached_table::CachedTable;
 use crate::error::Failure;
 
 /// Segments of the table that are sampled: a single one could be one large partition.
@@ -34,7 +34,7 @@ impl Inner {
     /// Sizes of all indexes of a table that has so many `items` and `bytes`.
     pub(super) async fn index_sizes(
         &self,
-        known: &Known,
+        known: &CachedTable,
         items: u64,
         bytes: u64,
     ) -> Result<BTreeMap<String, IndexSize>, Failure> {
@@ -71,7 +71,7 @@ impl Inner {
     /// Reads all items of a small table, or the first items of each segment of a larger one. `items` is not 0.
     async fn sample_items(
         &self,
-        known: &Known,
+        known: &CachedTable,
         items: u64,
         bytes: u64,
     ) -> Result<Vec<Entry>, Failure> {

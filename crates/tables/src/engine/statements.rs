@@ -7,7 +7,7 @@ use tenancy::action::{PartiQLDelete, PartiQLInsert, PartiQLSelect, PartiQLUpdate
 use tenancy::{Authorized, TableRef};
 
 use super::read::{Attributes, Found, Selection, Way, check_values};
-use super::write::{Change, To, Written};
+use super::write::{Change, Mutation, Written};
 use super::{Engine, Inner};
 use crate::definition::Keys;
 use crate::error::{Failure, ReadError, WriteError};
@@ -81,7 +81,7 @@ impl Engine {
         proof: Authorized<PartiQLInsert>,
         item: Item,
     ) -> Result<Written, WriteError> {
-        let change = Change { condition: None, to: To::Appear(Arc::new(item)) };
+        let change = Change { condition: None, mutation: Mutation::Insert(Arc::new(item)) };
         self.write(proof.into_resource(), change).await
     }
 
@@ -98,7 +98,7 @@ impl Engine {
         let place = proof.into_resource();
         let key = self.inner.key_in(&place, |keys| whole_key(&condition, keys)).await?;
         let key = key.ok_or(WriteError::NoKey)?;
-        let change = Change { condition: Some(condition), to: To::Become(update, key) };
+        let change = Change { condition: Some(condition), mutation: Mutation::Update(update, key) };
         self.write(place, change).await
     }
 
@@ -114,7 +114,7 @@ impl Engine {
         let place = proof.into_resource();
         let key = self.inner.key_in(&place, |keys| whole_key(&condition, keys)).await?;
         let key = key.ok_or(WriteError::NoKey)?;
-        let change = Change { condition: Some(condition), to: To::Go(key) };
+        let change = Change { condition: Some(condition), mutation: Mutation::Delete(key) };
         match self.write(place, change).await {
             Err(WriteError::Condition(None)) => Ok(None),
             done => done.map(Some),

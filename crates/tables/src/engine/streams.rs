@@ -10,8 +10,8 @@ use tenancy::action::{DescribeStream, GetRecords, GetShardIterator, ListStreams}
 use tenancy::{Authorized, TableRef};
 use types::{Revision, TableId, TableName, UnixMillis, limits};
 
+use super::cached_table::CachedTable;
 use super::indexes::Found;
-use super::known::Known;
 use super::{ATTEMPTS_MAX, Engine, Inner};
 use crate::codec;
 use crate::error::{Failure, StreamError};
@@ -42,7 +42,7 @@ pub struct Changes {
     pub view: View,
 }
 
-impl Known {
+impl CachedTable {
     /// Tells the table's stream what became of an item, if it has one and something did.
     pub(super) fn tell(
         &self,
@@ -249,7 +249,7 @@ impl Inner {
         &self,
         place: &TableRef,
         (table, stream): (TableId, u16),
-    ) -> Result<(Arc<Known>, Stream), StreamError> {
+    ) -> Result<(Arc<CachedTable>, Stream), StreamError> {
         let known = self.read_table(place).await?;
         // Another table may have the name of a deleted one.
         let is_same = known.table.id == table;
@@ -276,7 +276,7 @@ impl Inner {
     /// Binary search for the first change that was made at `time` or later. Times ascend as far as the clocks of the writers agree.
     async fn position_at(
         &self,
-        known: &Known,
+        known: &CachedTable,
         of: &Stream,
         time: UnixMillis,
     ) -> Result<Position, Failure> {
@@ -305,7 +305,7 @@ impl Inner {
 
     async fn read_changes(
         &self,
-        known: &Known,
+        known: &CachedTable,
         of: &Stream,
         from: Position,
         max: usize,
@@ -417,7 +417,7 @@ impl Inner {
     /// Changes at the beginning of a stream that were made before `horizon`. Damaged ones expire with the next readable one.
     async fn old_changes(
         &self,
-        known: &Known,
+        known: &CachedTable,
         all: &KeyRange,
         horizon: u64,
     ) -> Result<Option<ExpiredChanges>, Failure> {
@@ -453,7 +453,12 @@ impl Inner {
     }
 
     /// Removes a stream that has ended, and has nothing left.
-    async fn forget(&self, found: &Found, known: &Known, stream: u16) -> Result<usize, Failure> {
+    async fn forget(
+        &self,
+        found: &Found,
+        known: &CachedTable,
+        stream: u16,
+    ) -> Result<usize, Failure> {
         let mut settings = known.table.settings.clone();
         settings.streams.retain(|other| other.number != stream);
         let table = known.table.with(known.table.definition.clone(), settings);

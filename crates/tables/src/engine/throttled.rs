@@ -5,8 +5,8 @@ use std::sync::Arc;
 use tenancy::TableRef;
 
 use super::Inner;
-use super::known::Known;
-use super::write::{Change, To, Written};
+use super::cached_table::CachedTable;
+use super::write::{Change, Mutation, Written};
 use crate::capacity::{Capacity, read};
 use crate::definition::{Definition, Index};
 use crate::error::{Failure, WriteError};
@@ -18,8 +18,8 @@ impl Inner {
     pub(super) async fn admitted(
         &self,
         place: &TableRef,
-        admit: impl Fn(&Known) -> Result<(), Failure> + Send + Sync,
-    ) -> Result<Arc<Known>, Failure> {
+        admit: impl Fn(&CachedTable) -> Result<(), Failure> + Send + Sync,
+    ) -> Result<Arc<CachedTable>, Failure> {
         let known = self.table(place).await?;
         if admit(&known).is_ok() {
             return Ok(known);
@@ -30,7 +30,7 @@ impl Inner {
     }
 }
 
-impl Known {
+impl CachedTable {
     /// Lets a read in, if there is throughput left: of the table, or of the global index that it looks through.
     pub(super) fn admit_read(&self, index: Option<&str>) -> Result<(), Failure> {
         // A local index has none of its own.
@@ -43,13 +43,13 @@ impl Known {
     pub(super) fn admit_write(&self, change: &Change) -> Result<(), Failure> {
         self.admit(None, Access::Write)?;
         let Definition { keys, global, .. } = &self.table.definition;
-        let may_change = |index: &&Index| match &change.to {
-            To::Be(item) | To::Appear(item) => index.entry_size(item, keys).is_some(),
-            To::Become(update, _) => {
+        let may_change = |index: &&Index| match &change.mutation {
+            Mutation::Put(item) | Mutation::Insert(item) => index.entry_size(item, keys).is_some(),
+            Mutation::Update(update, _) => {
                 let mut changed = update.actions.iter().map(|action| &action.path().attribute);
                 changed.any(|attribute| index.projects(attribute, keys))
             }
-            To::Go(_) | To::Stay(_) => false,
+            Mutation::Delete(_) | Mutation::Check(_) => false,
         };
         let mut changed = global.iter().filter(may_change);
         changed.try_for_each(|index| self.admit(Some(&index.name), Access::Write))

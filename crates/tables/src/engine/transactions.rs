@@ -15,9 +15,9 @@ use tenancy::action::{
 use tenancy::{Authorized, TableRef};
 use types::AccountId;
 
-use super::known::{Growth, Known};
+use super::cached_table::{CachedTable, Growth};
 use super::statements::{key_alone, key_and_more};
-use super::write::{Change, To, Written};
+use super::write::{Change, Mutation, Written};
 use super::{ATTEMPTS_MAX, Engine, Inner};
 use crate::capacity::Capacity;
 use crate::definition::KeyError;
@@ -75,7 +75,7 @@ pub enum TransactionResult {
 }
 
 /// The tables of a transaction.
-type Tables = HashMap<TableRef, Arc<Known>>;
+type Tables = HashMap<TableRef, Arc<CachedTable>>;
 
 /// What a transaction looks at, all as it was at one moment.
 struct Seen {
@@ -99,7 +99,7 @@ impl Engine {
             changes.push(self.inner.change(number, write, condition).await?);
         }
         let mut tables = self.inner.tables(&changes).await?;
-        let admit = |place: &TableRef, known: &Known| {
+        let admit = |place: &TableRef, known: &CachedTable| {
             let mut of_table = changes.iter().filter(|(table, _)| table == place);
             of_table.try_for_each(|(_, change)| known.admit_write(change))
         };
@@ -155,7 +155,7 @@ impl Engine {
         gets: Vec<(Authorized<GetItem>, Item)>,
     ) -> Result<Vec<Option<Item>>, TransactError> {
         let of = |(proof, key): (Authorized<GetItem>, Item)| {
-            (proof.into_resource(), Change { condition: None, to: To::Stay(key) })
+            (proof.into_resource(), Change { condition: None, mutation: Mutation::Check(key) })
         };
         self.inner.get_as_one(gets.into_iter().map(of).collect()).await
     }
@@ -174,7 +174,7 @@ impl Engine {
             let condition = condition.ok_or(TransactError::NoKey(number))?;
             let key = self.inner.key_in(&place, |keys| key_alone(&condition, keys)).await?;
             let key = key.ok_or(TransactError::NoKey(number))?;
-            all.push((place, Change { condition: None, to: To::Stay(key) }));
+            all.push((place, Change { condition: None, mutation: Mutation::Check(key) }));
         }
         self.inner.get_as_one(all).await
     }
@@ -240,34 +240,36 @@ impl Inner {
         write: TransactWrite,
         condition: Option<Condition>,
     ) -> Result<(TableRef, Change), TransactError> {
-        let (table, to) = match write {
-            TransactWrite::Put(proof, item) => (proof.into_resource(), To::Be(Arc::new(item))),
+        let (table, mutation) = match write {
+            TransactWrite::Put(proof, item) => {
+                (proof.into_resource(), Mutation::Put(Arc::new(item)))
+            }
             TransactWrite::Insert(proof, item) => {
-                (proof.into_resource(), To::Appear(Arc::new(item)))
+                (proof.into_resource(), Mutation::Insert(Arc::new(item)))
             }
             TransactWrite::Update(proof, key, update) => {
-                (proof.into_resource(), To::Become(update, key))
+                (proof.into_resource(), Mutation::Update(update, key))
             }
-            TransactWrite::Delete(proof, key) => (proof.into_resource(), To::Go(key)),
-            TransactWrite::Check(proof, key) => (proof.into_resource(), To::Stay(key)),
+            TransactWrite::Delete(proof, key) => (proof.into_resource(), Mutation::Delete(key)),
+            TransactWrite::Check(proof, key) => (proof.into_resource(), Mutation::Check(key)),
             TransactWrite::UpdateWhere(proof, update) => {
                 let table = proof.into_resource();
                 let key = self.key_of(&table, condition.as_ref()).await?;
-                (table, To::Become(update, key))
+                (table, Mutation::Update(update, key))
             }
             TransactWrite::DeleteWhere(proof) => {
                 let table = proof.into_resource();
                 let key = self.key_of(&table, condition.as_ref()).await?;
-                (table, To::Go(key))
+                (table, Mutation::Delete(key))
             }
             TransactWrite::CheckWhere(proof) => {
                 let table = proof.into_resource();
                 let condition = condition.as_ref().ok_or(TransactError::NoTest(number))?;
                 let key = self.key_in(&table, |keys| key_and_more(condition, keys)).await?;
-                (table, To::Stay(key.ok_or(TransactError::NoTest(number))?))
+                (table, Mutation::Check(key.ok_or(TransactError::NoTest(number))?))
             }
         };
-        Ok((table, Change { condition, to }))
+        Ok((table, Change { condition, mutation }))
     }
 
     async fn key_of(
@@ -295,7 +297,7 @@ impl Inner {
     async fn admit(
         &self,
         tables: &mut Tables,
-        admit: impl Fn(&TableRef, &Known) -> Result<(), Failure> + Send + Sync,
+        admit: impl Fn(&TableRef, &CachedTable) -> Result<(), Failure> + Send + Sync,
     ) -> Result<(), Failure> {
         for (place, known) in tables {
             if admit(place, known).is_err() {
@@ -331,7 +333,7 @@ impl Inner {
                 return Err(TransactError::TooLarge);
             }
         }
-        let is_current = |known: &Arc<Known>| {
+        let is_current = |known: &Arc<CachedTable>| {
             records.get(&known.key).map(|found: &Versioned| found.revision) == Some(known.revision)
         };
         if tables.values().all(is_current) {
@@ -447,7 +449,7 @@ fn is_malformed(error: &&WriteError) -> bool {
     )
 }
 
-fn known<'a>(tables: &'a Tables, table: &TableRef) -> Result<&'a Known, Failure> {
+fn known<'a>(tables: &'a Tables, table: &TableRef) -> Result<&'a CachedTable, Failure> {
     tables.get(table).map(|known| &**known).ok_or(Failure::NoTable)
 }
 

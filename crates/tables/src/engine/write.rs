@@ -10,8 +10,8 @@ use tenancy::action::{BatchWriteItem, DeleteItem, PutItem, UpdateItem};
 use tenancy::{Authorized, TableRef};
 use types::limits;
 
-use super::known::Known;
-use super::turns::{Turn, Waiting};
+use super::cached_table::CachedTable;
+use super::write_coalescer::{Turn, Waiting};
 use super::{ATTEMPTS_MAX, Engine, Inner};
 use crate::codec;
 use crate::error::{Failure, WriteError};
@@ -49,24 +49,24 @@ pub enum BatchWrite {
     Delete(Item),
 }
 
-/// What is to be done to an item.
+/// A mutation of one item, and the condition that the item must meet.
 pub(super) struct Change {
     pub(super) condition: Option<Condition>,
-    pub(super) to: To,
+    pub(super) mutation: Mutation,
 }
 
-/// What is to become of it.
-pub(super) enum To {
-    /// This.
-    Be(Arc<Item>),
-    /// This, where there is none yet.
-    Appear(Arc<Item>),
-    /// What this makes of it, or of its key when there is none.
-    Become(Update, Item),
-    /// Nothing.
-    Go(Item),
-    /// What it is: only the condition counts.
-    Stay(Item),
+/// What a write does to an item.
+pub(super) enum Mutation {
+    /// Stores the item, replacing any item with its key.
+    Put(Arc<Item>),
+    /// Stores the item; fails if its key exists.
+    Insert(Arc<Item>),
+    /// Applies the update to the item with this key, or to the bare key if there is no such item.
+    Update(Update, Item),
+    /// Removes the item with this key.
+    Delete(Item),
+    /// Only evaluates the condition on the item with this key.
+    Check(Item),
 }
 
 pub(super) type Wanted = Arc<Change>;
@@ -75,10 +75,10 @@ pub(super) type Answer = Option<Result<Written, WriteError>>;
 
 impl Change {
     /// Where the item is, if it can be in this table.
-    pub(super) fn place(&self, known: &Known) -> Result<Key, WriteError> {
+    pub(super) fn place(&self, known: &CachedTable) -> Result<Key, WriteError> {
         let definition = &known.table.definition;
-        let attributes = match &self.to {
-            To::Be(item) | To::Appear(item) => {
+        let attributes = match &self.mutation {
+            Mutation::Put(item) | Mutation::Insert(item) => {
                 definition.check_item(item)?;
                 check_depth(item)?;
                 if !fits(item) {
@@ -86,7 +86,7 @@ impl Change {
                 }
                 item
             }
-            To::Become(update, key) => {
+            Mutation::Update(update, key) => {
                 definition.check_key(key)?;
                 let attributes = update.actions.iter().map(|action| &action.path().attribute);
                 let mut changed = attributes.filter(|attribute| key.contains_key(*attribute));
@@ -95,7 +95,7 @@ impl Change {
                 }
                 key
             }
-            To::Go(key) | To::Stay(key) => {
+            Mutation::Delete(key) | Mutation::Check(key) => {
                 definition.check_key(key)?;
                 key
             }
@@ -119,14 +119,14 @@ impl Change {
                 return Err(WriteError::Condition(old.cloned()));
             }
         }
-        match &self.to {
-            To::Appear(_) if old.is_some() => Err(WriteError::Exists),
-            To::Be(item) | To::Appear(item) => Ok(Some(item.clone())),
-            To::Go(_) => Ok(None),
-            To::Stay(_) => Ok(old.cloned()),
+        match &self.mutation {
+            Mutation::Insert(_) if old.is_some() => Err(WriteError::Exists),
+            Mutation::Put(item) | Mutation::Insert(item) => Ok(Some(item.clone())),
+            Mutation::Delete(_) => Ok(None),
+            Mutation::Check(_) => Ok(old.cloned()),
             // There is nothing to take away, and that makes no item.
-            To::Become(update, _) if old.is_none() && update.only_removes() => Ok(None),
-            To::Become(update, key) => {
+            Mutation::Update(update, _) if old.is_none() && update.only_removes() => Ok(None),
+            Mutation::Update(update, key) => {
                 let new = update.apply(old.map_or(key, |item| item))?;
                 table.definition.check_item(&new)?;
                 if !fits(&new) {
@@ -149,7 +149,7 @@ impl Engine {
         item: Item,
         condition: Option<Condition>,
     ) -> Result<Written, WriteError> {
-        let change = Change { condition, to: To::Be(Arc::new(item)) };
+        let change = Change { condition, mutation: Mutation::Put(Arc::new(item)) };
         self.write(proof.into_resource(), change).await
     }
 
@@ -168,7 +168,7 @@ impl Engine {
         if update.set_bytes() > ITEM_MAX_BYTES {
             return Err(UpdateError::TooLarge.into());
         }
-        let change = Change { condition, to: To::Become(update, key) };
+        let change = Change { condition, mutation: Mutation::Update(update, key) };
         self.write(proof.into_resource(), change).await
     }
 
@@ -182,7 +182,8 @@ impl Engine {
         key: Item,
         condition: Option<Condition>,
     ) -> Result<Written, WriteError> {
-        self.write(proof.into_resource(), Change { condition, to: To::Go(key) }).await
+        self.write(proof.into_resource(), Change { condition, mutation: Mutation::Delete(key) })
+            .await
     }
 
     /// Makes several writes, each by itself, and gives what became of each. All are checked before the first is made.
@@ -195,11 +196,11 @@ impl Engine {
     ) -> Result<Vec<Result<Written, WriteError>>, WriteError> {
         let (mut places, mut changes) = (HashSet::new(), Vec::new());
         for (proof, write) in writes {
-            let to = match write {
-                BatchWrite::Put(item) => To::Be(item),
-                BatchWrite::Delete(key) => To::Go(key),
+            let mutation = match write {
+                BatchWrite::Put(item) => Mutation::Put(item),
+                BatchWrite::Delete(key) => Mutation::Delete(key),
             };
-            let (place, change) = (proof.into_resource(), Change { condition: None, to });
+            let (place, change) = (proof.into_resource(), Change { condition: None, mutation });
             let mut known = self.inner.table(&place).await?;
             if !places.insert(self.inner.place(&mut known, &change).await?) {
                 return Err(WriteError::Duplicates);
@@ -219,7 +220,7 @@ impl Engine {
         let mut known = inner.admitted(&place, |known| known.admit_write(&change)).await?;
         for _ in 0..ATTEMPTS_MAX {
             let at = inner.place(&mut known, &change).await?;
-            let (answer, turn) = inner.turns.join(&at, change.clone());
+            let (answer, turn) = inner.coalescer.join(&at, change.clone());
             if let Some(turn) = turn {
                 // A task of its own: when this caller goes away, others wait all the same.
                 tokio::spawn(inner.clone().serve(known.clone(), turn));
@@ -239,7 +240,11 @@ impl Engine {
 
 impl Inner {
     /// Where the item is that a change is made to, by what its table is now.
-    async fn place(&self, known: &mut Arc<Known>, change: &Change) -> Result<Key, WriteError> {
+    async fn place(
+        &self,
+        known: &mut Arc<CachedTable>,
+        change: &Change,
+    ) -> Result<Key, WriteError> {
         loop {
             let error = match change.place(known) {
                 Ok(at) => return Ok(at),
@@ -255,7 +260,7 @@ impl Inner {
     }
 
     /// Does what is wanted of an item, until nobody wants anything.
-    async fn serve(self: Arc<Self>, mut known: Arc<Known>, mut turn: Turn<Wanted, Answer>) {
+    async fn serve(self: Arc<Self>, mut known: Arc<CachedTable>, mut turn: Turn<Wanted, Answer>) {
         loop {
             let waiting = turn.take();
             if waiting.is_empty() {
@@ -290,7 +295,7 @@ impl Inner {
     /// Makes changes to one item, one after the other, in one commit. `None` when its table is not as it was.
     async fn write_all(
         &self,
-        known: &mut Arc<Known>,
+        known: &mut Arc<CachedTable>,
         at: &Key,
         changes: &[Wanted],
     ) -> Result<Option<Vec<Result<Written, WriteError>>>, Failure> {
@@ -336,7 +341,7 @@ impl Inner {
     }
 
     /// Removes the counter of a partition that has nothing any more, once an item has gone from it. When that fails, a zero stays.
-    pub(super) async fn forget_collection(&self, known: &Known, item: &Key) {
+    pub(super) async fn forget_collection(&self, known: &CachedTable, item: &Key) {
         if !known.table.settings.counts_collections {
             return;
         }

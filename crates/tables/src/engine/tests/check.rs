@@ -8,7 +8,7 @@ use runtime::SimClock;
 
 use super::*;
 use crate::check::{Counts, Problem};
-use crate::engine::known::Known;
+use crate::engine::cached_table::CachedTable;
 use crate::schema::change::TRIMMED;
 use crate::schema::place::{EXPIRY, all_entries, changes, place_of_change};
 use crate::settings::{Changes, View};
@@ -57,7 +57,7 @@ impl Bench {
         kinds
     }
 
-    async fn known(&self) -> Arc<Known> {
+    async fn known(&self) -> Arc<CachedTable> {
         let place = TableRef { owner: account(), name: name("music") };
         self.engine.inner.read_table(&place).await.expect("it is there")
     }
@@ -152,10 +152,10 @@ async fn a_table_is_clean_whatever_was_done_to_it() {
         let changes = Changes { index: Some(index), ..Changes::default() };
         bench.engine.update_table(bench.may("music"), &changes).await.expect("it changes");
     };
-    let index = AskedIndex {
+    let index = IndexSpec {
         name: "by_t".to_owned(),
         keys: schema(&["t"]),
-        projection: Some(AskedProjection::All),
+        projection: Some(ProjectionType::All),
         attributes: None,
     };
     let attributes = vec![("t".to_owned(), KeyKind::Number)];
@@ -199,7 +199,7 @@ async fn a_snapshot_is_read_with_the_keys_of_its_time() {
 }
 
 /// Three items in two partitions.
-async fn with_some() -> (Bench, Arc<Known>, [(Key, Item); 3]) {
+async fn with_some() -> (Bench, Arc<CachedTable>, [(Key, Item); 3]) {
     let bench = with_all().await;
     let later = Runtime::real().clock.now().seconds() + 10_000;
     let made = [("a", 1), ("a", 2), ("b", 3)].map(|(pk, sk)| {
@@ -340,10 +340,10 @@ async fn what_is_damaged_holds_up_nothing_else() {
         let (key, value) = bench.first(&all).await;
         bench.overwrite(vec![(key, flipped(value))]).await;
     }
-    let index = AskedIndex {
+    let index = IndexSpec {
         name: "by_n".to_owned(),
         keys: schema(&["n"]),
-        projection: Some(AskedProjection::All),
+        projection: Some(ProjectionType::All),
         attributes: None,
     };
     let attributes = vec![("n".to_owned(), KeyKind::Number)];

@@ -8,7 +8,7 @@ async fn what_an_index_lacks_is_read_from_the_table_or_refused() {
     let bench = Bench::new().await;
     let mut asked = indexed();
     for index in asked.local.iter_mut().flatten() {
-        index.projection = Some(AskedProjection::KeysOnly);
+        index.projection = Some(ProjectionType::KeysOnly);
     }
     bench.create("music", &asked).await;
     let whole = item([("pk", text("a")), ("sk", number(1)), ("a", number(2)), ("x", text("x"))]);
@@ -46,7 +46,7 @@ async fn large_items_are_in_indexes_too() {
     let bench = Bench::new().await;
     let mut asked = indexed();
     for index in asked.global.iter_mut().flatten() {
-        index.projection = Some(AskedProjection::All);
+        index.projection = Some(ProjectionType::All);
     }
     bench.create("music", &asked).await;
     let large = |sk, a, len| {
@@ -96,10 +96,10 @@ async fn indexes_come_and_go_while_their_table_is_used() {
             }
         }
     });
-    let index = AskedIndex {
+    let index = IndexSpec {
         name: "by_n".to_owned(),
         keys: schema(&["n"]),
-        projection: Some(AskedProjection::All),
+        projection: Some(ProjectionType::All),
         attributes: None,
     };
     let attributes = vec![("n".to_owned(), KeyKind::Number)];
@@ -173,10 +173,10 @@ async fn with_several() -> Bench {
     let kinds = [KeyKind::Number, KeyKind::String, KeyKind::String, KeyKind::Number];
     let names = ["p", "q", "r", "s"].map(str::to_owned);
     let roles = [KeyRole::Partition, KeyRole::Partition, KeyRole::Sort, KeyRole::Sort];
-    let index = AskedIndex {
+    let index = IndexSpec {
         name: "several".to_owned(),
         keys: names.clone().into_iter().zip(roles).collect(),
-        projection: Some(AskedProjection::All),
+        projection: Some(ProjectionType::All),
         attributes: None,
     };
     let attributes = names.into_iter().zip(kinds).collect();

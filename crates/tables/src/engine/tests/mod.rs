@@ -15,12 +15,12 @@ use tenancy::{Gate, Principal, RequestContext};
 use types::{AccessKeyId, BatchId, SessionId, UnixMillis};
 
 use super::*;
-use crate::asked::{AskedIndex, AskedProjection, KeyRole};
 use crate::definition::KeyKind;
 use crate::error::{ReadError, TransactError, WriteError};
 use crate::expression::{Comparison, Condition, KeyCondition, Placeholders, SortCondition, Update};
 use crate::partiql::Statement;
 use crate::settings::{IndexChange, Throughput};
+use crate::spec::{IndexSpec, KeyRole, ProjectionType};
 use crate::value::{Item, Value};
 
 mod check;
@@ -82,7 +82,7 @@ impl Bench {
         proof.now_or_never().expect("needs no look-up").expect("allowed")
     }
 
-    async fn create(&self, table: &str, asked: &Asked) {
+    async fn create(&self, table: &str, asked: &TableSpec) {
         let settings = Settings::default();
         self.engine.create_table(self.may(table), asked, settings, None).await.expect("it is made");
     }
@@ -158,25 +158,25 @@ fn schema(names: &[&str]) -> Vec<(String, KeyRole)> {
     names.iter().map(|name| (*name).to_owned()).zip(roles).collect()
 }
 
-fn plain() -> Asked {
+fn plain() -> TableSpec {
     let attributes = vec![("pk".to_owned(), KeyKind::String)];
-    Asked { attributes, keys: schema(&["pk"]), ..Asked::default() }
+    TableSpec { attributes, keys: schema(&["pk"]), ..TableSpec::default() }
 }
 
 /// By `pk` and `sk`; locally by `a`, and globally by `a` and `sk`.
-fn indexed() -> Asked {
-    let index = |name: &str, keys: &[&str], projection| AskedIndex {
+fn indexed() -> TableSpec {
+    let index = |name: &str, keys: &[&str], projection| IndexSpec {
         name: name.to_owned(),
         keys: schema(keys),
         projection: Some(projection),
         attributes: None,
     };
     let attributes = [("pk", KeyKind::String), ("sk", KeyKind::Number), ("a", KeyKind::Number)];
-    Asked {
+    TableSpec {
         attributes: attributes.map(|(name, kind)| (name.to_owned(), kind)).into(),
         keys: schema(&["pk", "sk"]),
-        local: Some(vec![index("by_a", &["pk", "a"], AskedProjection::All)]),
-        global: Some(vec![index("all_a", &["a", "sk"], AskedProjection::KeysOnly)]),
+        local: Some(vec![index("by_a", &["pk", "a"], ProjectionType::All)]),
+        global: Some(vec![index("all_a", &["a", "sk"], ProjectionType::KeysOnly)]),
     }
 }
 
@@ -320,7 +320,7 @@ async fn items_are_written_as_asked() {
 async fn keys_that_are_too_long_are_refused_everywhere() {
     let bench = Bench::new().await;
     let attributes = ["pk", "sk", "a"].map(|name| (name.to_owned(), KeyKind::String));
-    bench.create("music", &Asked { attributes: attributes.into(), ..indexed() }).await;
+    bench.create("music", &TableSpec { attributes: attributes.into(), ..indexed() }).await;
     let (short, long) = (|| text("a"), || text("x".repeat(5000)));
     let with = |sk, a| item([("pk", text("a")), ("sk", sk), ("a", a)]);
     for too_long in [with(long(), short()), with(short(), long())] {

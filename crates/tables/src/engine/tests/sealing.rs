@@ -87,10 +87,10 @@ async fn keys_are_replaced_while_the_table_is_used() {
     while bench.get(item([("pk", text("hot"))])).await.is_none() {}
     rotate(&bench).await;
     seal_some(&bench).await;
-    let index = AskedIndex {
+    let index = IndexSpec {
         name: "by_n".to_owned(),
         keys: schema(&["n"]),
-        projection: Some(AskedProjection::All),
+        projection: Some(ProjectionType::All),
         attributes: None,
     };
     let attributes = vec![("n".to_owned(), KeyKind::Number)];

@@ -118,10 +118,10 @@ async fn a_stream_and_an_index_may_begin_together() {
     let bench = Bench::new().await;
     bench.create("music", &plain()).await;
     bench.put(item([("pk", text("a")), ("g", text("x"))])).await;
-    let index = AskedIndex {
+    let index = IndexSpec {
         name: "by-g".to_owned(),
         keys: vec![("g".to_owned(), KeyRole::Partition)],
-        projection: Some(AskedProjection::All),
+        projection: Some(ProjectionType::All),
         attributes: None,
     };
     let attributes = vec![("g".to_owned(), KeyKind::String)];

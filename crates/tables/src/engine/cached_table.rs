@@ -1,4 +1,4 @@
-//! A table as this process knows it, and how it stores items.
+//! This process's cached copy of a table's record, and how the table stores items.
 
 use std::sync::Arc;
 
@@ -21,8 +21,9 @@ use crate::value::{Item, Value, item_size};
 /// stored of an item fits into one batch, however many indexes it is in.
 pub(super) const ENTRY_MAX_BYTES: usize = 4096;
 
-/// What is known of a table. Whoever uses it makes sure that it is still so: writes guard the record, and reads look at it.
-pub(crate) struct Known {
+/// A table's record at one revision, with the tenant's keys. It may be stale: each write guards the revision, and each read
+/// compares it.
+pub(crate) struct CachedTable {
     pub(crate) place: TableRef,
     pub(crate) table: Arc<Table>,
     /// Of its record.
@@ -34,8 +35,8 @@ pub(crate) struct Known {
     pub(super) buckets: Arc<Buckets>,
 }
 
-impl Known {
-    /// A table for whoever only looks at it, as `record` has it and with the keys of its owner.
+impl CachedTable {
+    /// A read-only view of the table in `record`, opened with its owner's keys.
     pub(crate) fn seen(
         place: TableRef,
         table: Table,
@@ -107,7 +108,7 @@ impl Known {
         Ok(codec::decode(&self.tenant.open(at.as_bytes(), sealed)?)?)
     }
 
-    /// That the table is still what is known of it.
+    /// Guards that the table's record still has the cached revision.
     pub(super) fn guard(&self, batch: &mut Batch) {
         batch.guard(Guard::Revision(self.key.clone(), self.revision));
     }

@@ -1,4 +1,4 @@
-//! A table or an index as it is asked for, and whether it can be like that.
+//! A table or an index as a client specifies it, and its validation into a [`Definition`].
 //! <https://docs.aws.amazon.com/amazondynamodb/latest/APIReference/API_CreateTable.html>
 
 use std::collections::BTreeSet;
@@ -20,25 +20,25 @@ pub enum KeyRole {
     Sort,
 }
 
-/// A key schema, as asked for.
-pub type AskedKeys = Vec<(String, KeyRole)>;
+/// `KeySchema`: attribute names with their roles, not yet validated.
+pub type KeySchema = Vec<(String, KeyRole)>;
 
-/// An index, as asked for.
+/// A requested index, not yet validated.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct AskedIndex {
+pub struct IndexSpec {
     /// Its name.
     pub name: String,
     /// `KeySchema`
-    pub keys: AskedKeys,
+    pub keys: KeySchema,
     /// `ProjectionType`; `None` when it says nothing.
-    pub projection: Option<AskedProjection>,
+    pub projection: Option<ProjectionType>,
     /// `NonKeyAttributes`
     pub attributes: Option<Vec<String>>,
 }
 
 /// `ProjectionType`
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum AskedProjection {
+pub enum ProjectionType {
     /// `ALL`
     All,
     /// `KEYS_ONLY`
@@ -47,17 +47,17 @@ pub enum AskedProjection {
     Include,
 }
 
-/// A table, as asked for.
+/// A requested table, not yet validated.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Asked {
+pub struct TableSpec {
     /// `AttributeDefinitions`, in their order.
     pub attributes: Vec<(String, KeyKind)>,
     /// `KeySchema`
-    pub keys: AskedKeys,
+    pub keys: KeySchema,
     /// `LocalSecondaryIndexes`
-    pub local: Option<Vec<AskedIndex>>,
+    pub local: Option<Vec<IndexSpec>>,
     /// `GlobalSecondaryIndexes`
-    pub global: Option<Vec<AskedIndex>>,
+    pub global: Option<Vec<IndexSpec>>,
 }
 
 /// Why a table cannot be like that.
@@ -182,7 +182,7 @@ pub enum DefinitionError {
 impl Keys {
     /// Those that were asked for: at most `most` partition keys, and as many sort keys.
     fn new(
-        asked: &AskedKeys,
+        spec: &KeySchema,
         defined: &[(String, KeyKind)],
         most: usize,
     ) -> Result<Self, DefinitionError> {
@@ -190,14 +190,14 @@ impl Keys {
         let attribute = |(name, _): &(String, KeyRole)| match find(name) {
             Some((name, kind)) => Ok(KeyAttribute { name: name.clone(), kind: *kind }),
             None => Err(DefinitionError::Undefined {
-                keys: joined(asked.iter().map(|(name, _)| name)),
+                keys: joined(spec.iter().map(|(name, _)| name)),
                 defined: joined(defined.iter().map(|(name, _)| name)),
             }),
         };
-        let mut partition = asked.iter().map(attribute).collect::<Result<Vec<_>, _>>()?;
-        let roles: Vec<KeyRole> = asked.iter().map(|(_, role)| *role).collect();
-        let names: BTreeSet<&String> = asked.iter().map(|(name, _)| name).collect();
-        if names.len() < asked.len() {
+        let mut partition = spec.iter().map(attribute).collect::<Result<Vec<_>, _>>()?;
+        let roles: Vec<KeyRole> = spec.iter().map(|(_, role)| *role).collect();
+        let names: BTreeSet<&String> = spec.iter().map(|(name, _)| name).collect();
+        if names.len() < spec.len() {
             let is_pair = most == 1 || roles == [KeyRole::Partition, KeyRole::Sort];
             return Err(if is_pair {
                 DefinitionError::SameName
@@ -223,28 +223,28 @@ impl Keys {
 
 impl Index {
     fn new(
-        asked: &AskedIndex,
+        spec: &IndexSpec,
         number: u16,
         defined: &[(String, KeyKind)],
         most_keys: usize,
     ) -> Result<Self, DefinitionError> {
-        let keys = Keys::new(&asked.keys, defined, most_keys)?;
-        let projected = match (asked.projection, &asked.attributes) {
+        let keys = Keys::new(&spec.keys, defined, most_keys)?;
+        let projected = match (spec.projection, &spec.attributes) {
             (None, _) => return Err(DefinitionError::NoProjection),
-            (Some(AskedProjection::All), Some(_)) => {
+            (Some(ProjectionType::All), Some(_)) => {
                 return Err(DefinitionError::Attributes("ALL"));
             }
-            (Some(AskedProjection::KeysOnly), Some(_)) => {
+            (Some(ProjectionType::KeysOnly), Some(_)) => {
                 return Err(DefinitionError::Attributes("KEYS_ONLY"));
             }
-            (Some(AskedProjection::All), None) => Projected::All,
-            (Some(AskedProjection::KeysOnly), None) => Projected::KeysOnly,
-            (Some(AskedProjection::Include), None) => return Err(DefinitionError::NoAttributes),
-            (Some(AskedProjection::Include), Some(attributes)) => {
+            (Some(ProjectionType::All), None) => Projected::All,
+            (Some(ProjectionType::KeysOnly), None) => Projected::KeysOnly,
+            (Some(ProjectionType::Include), None) => return Err(DefinitionError::NoAttributes),
+            (Some(ProjectionType::Include), Some(attributes)) => {
                 Projected::Include(attributes.iter().cloned().collect())
             }
         };
-        Ok(Self { name: asked.name.clone(), number, keys, projected, is_filling: false })
+        Ok(Self { name: spec.name.clone(), number, keys, projected, is_filling: false })
     }
 }
 
@@ -253,33 +253,33 @@ impl Definition {
     ///
     /// # Errors
     /// [`DefinitionError`].
-    pub fn new(asked: &Asked) -> Result<Self, DefinitionError> {
-        let defined = &asked.attributes;
-        if asked.keys.len() > defined.len() {
+    pub fn new(spec: &TableSpec) -> Result<Self, DefinitionError> {
+        let defined = &spec.attributes;
+        if spec.keys.len() > defined.len() {
             return Err(DefinitionError::TooFewDefinitions);
         }
-        let keys = Keys::new(&asked.keys, defined, 1)?;
-        let has_indexes = asked.local.is_some() || asked.global.is_some();
-        if !has_indexes && asked.keys.len() != defined.len() {
+        let keys = Keys::new(&spec.keys, defined, 1)?;
+        let has_indexes = spec.local.is_some() || spec.global.is_some();
+        if !has_indexes && spec.keys.len() != defined.len() {
             return Err(DefinitionError::DefinitionCount);
         }
-        let count = |asked: &Option<Vec<AskedIndex>>| asked.as_ref().map_or(0, Vec::len);
-        if count(&asked.local) > LOCAL_MAX {
+        let count = |spec: &Option<Vec<IndexSpec>>| spec.as_ref().map_or(0, Vec::len);
+        if count(&spec.local) > LOCAL_MAX {
             return Err(DefinitionError::TooManyLocal);
         }
-        if count(&asked.global) > GLOBAL_MAX {
+        if count(&spec.global) > GLOBAL_MAX {
             return Err(DefinitionError::TooManyGlobal);
         }
         let (mut names, mut numbers) = (BTreeSet::new(), 0..);
-        let mut indexes = |asked: &Option<Vec<AskedIndex>>, list, keys: Option<&Keys>| {
-            let Some(asked) = asked else { return Ok(Vec::new()) };
-            if asked.is_empty() {
+        let mut indexes = |spec: &Option<Vec<IndexSpec>>, list, keys: Option<&Keys>| {
+            let Some(spec) = spec else { return Ok(Vec::new()) };
+            if spec.is_empty() {
                 return Err(DefinitionError::NoIndexes(list));
             }
             let mut indexes = Vec::new();
-            for (asked, number) in asked.iter().zip(&mut numbers) {
+            for (spec, number) in spec.iter().zip(&mut numbers) {
                 let most_keys = if keys.is_some() { 1 } else { GLOBAL_KEYS_MAX };
-                let index = Index::new(asked, number, defined, most_keys)?;
+                let index = Index::new(spec, number, defined, most_keys)?;
                 if let Some(table) = keys {
                     check_local(&index, table)?;
                 }
@@ -290,8 +290,8 @@ impl Definition {
             }
             Ok(indexes)
         };
-        let local = indexes(&asked.local, "LocalSecondaryIndexes", Some(&keys))?;
-        let global = indexes(&asked.global, "GlobalSecondaryIndexes", None)?;
+        let local = indexes(&spec.local, "LocalSecondaryIndexes", Some(&keys))?;
+        let global = indexes(&spec.global, "GlobalSecondaryIndexes", None)?;
         let next_index = (local.len() + global.len()) as u16;
         let definition = Self { keys, local, global, next_index };
         let used: BTreeSet<&String> = definition.all_keys().map(|key| &key.name).collect();
@@ -309,10 +309,10 @@ impl Definition {
     /// [`DefinitionError`].
     pub fn with_index(
         &self,
-        asked: &AskedIndex,
+        spec: &IndexSpec,
         attributes: &[(String, KeyKind)],
     ) -> Result<Self, DefinitionError> {
-        if self.indexes().any(|index| index.name == asked.name) {
+        if self.indexes().any(|index| index.name == spec.name) {
             return Err(DefinitionError::IndexExists);
         }
         if self.global.len() >= GLOBAL_MAX {
@@ -320,7 +320,7 @@ impl Definition {
         }
         let mut definition = self.clone();
         let number = definition.take_number().ok_or(DefinitionError::TooManyGlobal)?;
-        let index = Index::new(asked, number, attributes, GLOBAL_KEYS_MAX)?;
+        let index = Index::new(spec, number, attributes, GLOBAL_KEYS_MAX)?;
         let is_other = |old: &KeyAttribute| {
             index.keys.all().any(|new| new.name == old.name && new.kind != old.kind)
         };
@@ -370,27 +370,27 @@ fn joined<'a>(names: impl Iterator<Item = &'a String>) -> String {
 pub(crate) mod testing {
     use super::*;
 
-    pub(crate) fn keys(names: &[&str]) -> AskedKeys {
+    pub(crate) fn keys(names: &[&str]) -> KeySchema {
         let roles = [KeyRole::Partition, KeyRole::Sort];
         names.iter().map(|name| (*name).to_owned()).zip(roles).collect()
     }
 
-    pub(crate) fn asked(attributes: &[&str], table: &[&str]) -> Asked {
+    pub(crate) fn spec(attributes: &[&str], table: &[&str]) -> TableSpec {
         let attributes = attributes.iter().map(|name| ((*name).to_owned(), KeyKind::String));
-        Asked { attributes: attributes.collect(), keys: keys(table), ..Asked::default() }
+        TableSpec { attributes: attributes.collect(), keys: keys(table), ..TableSpec::default() }
     }
 
-    pub(crate) fn index(name: &str, of: &[&str]) -> AskedIndex {
-        let (name, projection) = (name.to_owned(), Some(AskedProjection::All));
-        AskedIndex { name, keys: keys(of), projection, attributes: None }
+    pub(crate) fn index(name: &str, of: &[&str]) -> IndexSpec {
+        let (name, projection) = (name.to_owned(), Some(ProjectionType::All));
+        IndexSpec { name, keys: keys(of), projection, attributes: None }
     }
 
     pub(crate) fn definition() -> Definition {
         let mut global = index("g", &["b"]);
-        global.projection = Some(AskedProjection::Include);
+        global.projection = Some(ProjectionType::Include);
         global.attributes = Some(vec!["x".to_owned()]);
-        let asked = Asked { global: Some(vec![global]), ..asked(&["a", "b"], &["a"]) };
-        Definition::new(&asked).expect("it is fine")
+        let spec = TableSpec { global: Some(vec![global]), ..spec(&["a", "b"], &["a"]) };
+        Definition::new(&spec).expect("it is fine")
     }
 }
 
@@ -402,24 +402,23 @@ mod tests {
     #[test]
     fn tables_that_cannot_be_are_refused() {
         let local = |of: &[&str]| Some(vec![index("l", of)]);
-        let include =
-            AskedIndex { projection: Some(AskedProjection::Include), ..index("i", &["b"]) };
+        let include = IndexSpec { projection: Some(ProjectionType::Include), ..index("i", &["b"]) };
         let undefined = DefinitionError::Undefined { keys: "a, b".into(), defined: "a, c".into() };
         let cases = [
-            (asked(&["a"], &["a", "a"]), DefinitionError::TooFewDefinitions),
-            (asked(&["a", "c"], &["a", "b"]), undefined),
-            (asked(&["a", "b"], &["a", "a"]), DefinitionError::SameName),
-            (asked(&["a", "b"], &["a"]), DefinitionError::DefinitionCount),
+            (spec(&["a"], &["a", "a"]), DefinitionError::TooFewDefinitions),
+            (spec(&["a", "c"], &["a", "b"]), undefined),
+            (spec(&["a", "b"], &["a", "a"]), DefinitionError::SameName),
+            (spec(&["a", "b"], &["a"]), DefinitionError::DefinitionCount),
             (
-                Asked { local: local(&["a", "b"]), ..asked(&["a", "b"], &["a"]) },
+                TableSpec { local: local(&["a", "b"]), ..spec(&["a", "b"], &["a"]) },
                 DefinitionError::LocalWithoutSort,
             ),
             (
-                Asked { local: local(&["a"]), ..asked(&["a", "b"], &["a", "b"]) },
+                TableSpec { local: local(&["a"]), ..spec(&["a", "b"], &["a", "b"]) },
                 DefinitionError::IndexWithoutSort("l".into()),
             ),
             (
-                Asked { local: local(&["b", "a"]), ..asked(&["a", "b"], &["a", "b"]) },
+                TableSpec { local: local(&["b", "a"]), ..spec(&["a", "b"], &["a", "b"]) },
                 DefinitionError::OtherPartition {
                     index: "l".into(),
                     of_index: "b".into(),
@@ -427,36 +426,39 @@ mod tests {
                 },
             ),
             (
-                Asked { global: Some(vec![]), ..asked(&["a"], &["a"]) },
+                TableSpec { global: Some(vec![]), ..spec(&["a"], &["a"]) },
                 DefinitionError::NoIndexes("GlobalSecondaryIndexes"),
             ),
             (
-                Asked {
+                TableSpec {
                     global: Some(vec![index("l", &["b"])]),
                     local: local(&["a", "b"]),
-                    ..asked(&["a", "b"], &["a", "b"])
+                    ..spec(&["a", "b"], &["a", "b"])
                 },
                 DefinitionError::SameIndexName("l".into()),
             ),
             (
-                Asked { global: Some(vec![index("g", &["b"])]), ..asked(&["a", "b", "c"], &["a"]) },
+                TableSpec {
+                    global: Some(vec![index("g", &["b"])]),
+                    ..spec(&["a", "b", "c"], &["a"])
+                },
                 DefinitionError::Unused { defined: "a, b, c".into(), used: "a, b".into() },
             ),
             (
-                Asked { global: Some(vec![include]), ..asked(&["a", "b"], &["a"]) },
+                TableSpec { global: Some(vec![include]), ..spec(&["a", "b"], &["a"]) },
                 DefinitionError::NoAttributes,
             ),
         ];
-        for (asked, expected) in cases {
-            assert_eq!(Definition::new(&asked), Err(expected));
+        for (spec, expected) in cases {
+            assert_eq!(Definition::new(&spec), Err(expected));
         }
-        let mut turned = asked(&["a", "b"], &["a", "b"]);
+        let mut turned = spec(&["a", "b"], &["a", "b"]);
         turned.keys = vec![("a".into(), KeyRole::Sort), ("b".into(), KeyRole::Partition)];
         assert_eq!(Definition::new(&turned), Err(DefinitionError::FirstIsNoPartition));
     }
 
     /// `Ha Rb`: `a` is a partition key, and `b` a sort key.
-    fn schema(text: &str) -> AskedKeys {
+    fn schema(text: &str) -> KeySchema {
         let key = |key: &str| match key.split_at(1) {
             ("H", name) => (name.to_owned(), KeyRole::Partition),
             (_, name) => (name.to_owned(), KeyRole::Sort),
@@ -489,7 +491,7 @@ mod tests {
         let attributes = ["a", "b", "c", "d", "e", "f", "g", "h"];
         let defined = attributes.map(|name| (name.to_owned(), KeyKind::String));
         let added = |text: &str| -> Result<Keys, DefinitionError> {
-            let index = AskedIndex { keys: schema(text), ..index("several", &[]) };
+            let index = IndexSpec { keys: schema(text), ..index("several", &[]) };
             let added = definition().with_index(&index, &defined)?;
             Ok(added.global.last().expect("it is there").keys.clone())
         };
@@ -510,10 +512,10 @@ mod tests {
         ] {
             assert_eq!(added(text), Err(expected), "{text}");
         }
-        let two = Asked { keys: schema("Ha Hb"), ..asked(&["a", "b"], &[]) };
+        let two = TableSpec { keys: schema("Ha Hb"), ..spec(&["a", "b"], &[]) };
         assert_eq!(Definition::new(&two), Err(DefinitionError::SecondIsNoSort));
-        let local = AskedIndex { keys: schema("Ha Hb"), ..index("l", &[]) };
-        let local = Asked { local: Some(vec![local]), ..asked(&["a", "b"], &["a", "b"]) };
+        let local = IndexSpec { keys: schema("Ha Hb"), ..index("l", &[]) };
+        let local = TableSpec { local: Some(vec![local]), ..spec(&["a", "b"], &["a", "b"]) };
         assert_eq!(Definition::new(&local), Err(DefinitionError::SecondIsNoSort));
     }
 }
