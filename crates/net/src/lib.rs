@@ -15,6 +15,7 @@ mod fingerprint;
 mod gossip;
 mod grpc;
 mod identity;
+pub mod interpose;
 mod limits;
 mod link;
 mod listen;

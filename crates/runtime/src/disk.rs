@@ -6,12 +6,14 @@
 //! last good one.
 
 pub mod conformance;
+mod interpose;
 mod real;
 mod sim;
 
 use std::io;
 use std::path::Path;
 
+pub use interpose::{Interposed, Interposer, SkipSyncs};
 pub use real::RealDisk;
 pub use sim::{Call, Fault, SimDisk};
 

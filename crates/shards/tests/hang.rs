@@ -1,6 +1,6 @@
 //! A disk that hangs: what is queued for it must not cost anybody else anything.
 
-use std::io::{self, IoSlice};
+use std::io;
 use std::path::Path;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::common::*;
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
-use runtime::disk::{Disk, Entry, File, Lock, SimDisk, Space};
+use runtime::disk::{Call, Interposed, Interposer, SimDisk};
 use runtime::{Runtime, SimClock, SimEntropy};
 use shards::{DriveState, Frame, OpenError, ShardError, ShardHeader, Store};
 
@@ -52,76 +52,20 @@ impl Gate {
     }
 }
 
-#[derive(Clone)]
-struct Hanging(SimDisk, Arc<Gate>);
-
-struct HangingFile(Box<dyn File>, Arc<Gate>);
-
-impl Disk for Hanging {
-    fn create(&self, path: &Path) -> io::Result<Box<dyn File>> {
-        Ok(Box::new(HangingFile(self.0.create(path)?, self.1.clone())))
-    }
-    fn open(&self, path: &Path, writable: bool) -> io::Result<Box<dyn File>> {
-        Ok(Box::new(HangingFile(self.0.open(path, writable)?, self.1.clone())))
-    }
-    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.0.rename(from, to)
-    }
-    fn remove(&self, path: &Path) -> io::Result<()> {
-        self.0.remove(path)
-    }
-    fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        self.0.create_dir_all(path)
-    }
-    fn remove_dir(&self, path: &Path) -> io::Result<()> {
-        self.0.remove_dir(path)
-    }
-    fn list(&self, path: &Path) -> io::Result<Vec<Entry>> {
-        self.0.list(path)
-    }
-    fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        self.0.sync_dir(path)
-    }
-    fn space(&self, path: &Path) -> io::Result<Space> {
-        self.1.pass();
-        self.0.space(path)
-    }
-    fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>> {
-        self.0.lock(path)
-    }
-    fn exists(&self, path: &Path) -> io::Result<bool> {
-        self.0.exists(path)
-    }
-}
-
-impl File for HangingFile {
-    fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.1.pass();
-        self.1.reads.fetch_add(1, Ordering::SeqCst);
-        self.0.read_at(buffer, offset)
-    }
-    fn write_at(&self, buffers: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
-        self.1.pass();
-        self.0.write_at(buffers, offset)
-    }
-    fn sync(&self) -> io::Result<()> {
-        self.1.pass();
-        self.0.sync()
-    }
-    fn set_direct(&self, on: bool) -> io::Result<bool> {
-        self.0.set_direct(on)
-    }
-    fn len(&self) -> io::Result<u64> {
-        self.0.len()
-    }
-    fn is_at(&self, path: &Path) -> io::Result<bool> {
-        self.0.is_at(path)
-    }
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.0.set_len(len)
-    }
-    fn punch_hole(&self, offset: u64, len: u64) -> io::Result<()> {
-        self.0.punch_hole(offset, len)
+impl Interposer for Gate {
+    fn intercept<T>(
+        &self,
+        call: Call,
+        _: &Path,
+        inner: impl FnOnce() -> io::Result<T>,
+    ) -> io::Result<T> {
+        if matches!(call, Call::Space | Call::Read | Call::Write | Call::Sync) {
+            self.pass();
+        }
+        if call == Call::Read {
+            self.reads.fetch_add(1, Ordering::SeqCst);
+        }
+        inner()
     }
 }
 
@@ -133,7 +77,7 @@ fn store() -> (Arc<Store>, Arc<Gate>) {
 fn timed_store() -> (Arc<Store>, Arc<Gate>, SimDisk, Arc<SimClock>) {
     let (gate, clock) = (Arc::new(Gate::default()), Arc::new(SimClock::default()));
     let sim = sim_drive(64 << 20, 1);
-    let disk = Arc::new(Hanging(sim.clone(), gate.clone()));
+    let disk = Interposed::new(sim.clone(), gate.clone());
     let runtime = Runtime { clock: clock.clone(), entropy: Arc::new(SimEntropy::new(1)) };
     let opened = Store::open(disk, runtime, Path::new(DIR), options());
     (opened.expect("opened"), gate, sim, clock)

@@ -15,7 +15,6 @@ mod env;
 mod faults;
 mod gateway;
 mod history;
-mod lying;
 mod machine;
 mod network;
 mod play;

@@ -8,13 +8,12 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use net::{LocalTransport, ScrubBudget, ServeLimits, ShardId, ShardServer};
 use parking_lot::Mutex;
-use runtime::disk::{Disk, Fault, SimDisk};
+use runtime::disk::{Disk, Fault, Interposed, SimDisk, SkipSyncs};
 use runtime::{Runtime, SimEntropy};
 use shards::{DRIVE_VERSION, Identity, Store, StoreOptions};
 use types::{DriveId, NodeId};
 
 use crate::env::Env;
-use crate::lying::Lying;
 use crate::network::Network;
 use crate::time::MachineClock;
 
@@ -78,7 +77,7 @@ impl Machine {
     fn open(&self, drive: DriveId) -> Option<Arc<Store>> {
         let disk = self.disks.lock().get(&drive)?.clone();
         let disk: Arc<dyn Disk> = match self.lies.load(Ordering::Relaxed) {
-            true => Arc::new(Lying(disk)),
+            true => Interposed::new(disk, Arc::new(SkipSyncs)),
             false => Arc::new(disk),
         };
         let options = StoreOptions {

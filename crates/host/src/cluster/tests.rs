@@ -3,7 +3,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use runtime::disk::{Entry, File, Lock, RealDisk, Space};
+use runtime::disk::{Call, Interposed, Interposer, RealDisk};
 use shards::Identity;
 use tempfile::TempDir;
 
@@ -370,47 +370,25 @@ struct Unsynced {
     failed: AtomicUsize,
 }
 
-impl Disk for Unsynced {
-    fn create(&self, path: &Path) -> std::io::Result<Box<dyn File>> {
-        RealDisk.create(path)
-    }
-    fn open(&self, path: &Path, writable: bool) -> std::io::Result<Box<dyn File>> {
-        RealDisk.open(path, writable)
-    }
-    fn rename(&self, from: &Path, to: &Path) -> std::io::Result<()> {
-        RealDisk.rename(from, to)
-    }
-    fn remove(&self, path: &Path) -> std::io::Result<()> {
-        RealDisk.remove(path)
-    }
-    fn create_dir_all(&self, path: &Path) -> std::io::Result<()> {
-        RealDisk.create_dir_all(path)
-    }
-    fn remove_dir(&self, path: &Path) -> std::io::Result<()> {
-        RealDisk.remove_dir(path)
-    }
-    fn list(&self, path: &Path) -> std::io::Result<Vec<Entry>> {
-        RealDisk.list(path)
-    }
-    fn sync_dir(&self, path: &Path) -> std::io::Result<()> {
+impl Interposer for Unsynced {
+    fn intercept<T>(
+        &self,
+        call: Call,
+        path: &Path,
+        inner: impl FnOnce() -> std::io::Result<T>,
+    ) -> std::io::Result<T> {
+        if call != Call::SyncDir {
+            return inner();
+        }
         let marker = std::fs::read_to_string(self.meta.join(metadata::MARKER)).unwrap_or_default();
         let began = marker.contains("\"replicas\"") || self.failed.load(Ordering::Relaxed) > 0;
         let left = self.left.load(Ordering::Relaxed);
         if path != self.meta || !began || left == 0 {
-            return RealDisk.sync_dir(path);
+            return inner();
         }
         self.left.store(left - 1, Ordering::Relaxed);
         self.failed.fetch_add(1, Ordering::Relaxed);
         Err(std::io::Error::other("made to fail"))
-    }
-    fn space(&self, path: &Path) -> std::io::Result<Space> {
-        RealDisk.space(path)
-    }
-    fn lock(&self, path: &Path) -> std::io::Result<Box<dyn Lock>> {
-        RealDisk.lock(path)
-    }
-    fn exists(&self, path: &Path) -> std::io::Result<bool> {
-        RealDisk.exists(path)
     }
 }
 
@@ -429,7 +407,7 @@ async fn a_marker_that_is_not_durable_loses_nothing() {
         let disk = Arc::new(Unsynced { meta: place.path("meta"), left, failed });
         let data = drives.map(|name| place.path(name)).to_vec();
         let mode = Mode::Serve { data, accept_empty: Vec::new() };
-        let opened = place.open_on(&mode, disk.clone()).await;
+        let opened = place.open_on(&mode, Interposed::new(RealDisk, disk.clone())).await;
         assert!(disk.failed.load(Ordering::Relaxed) > 0, "the marker was never written");
         let later = kv::Key::control("/kept/later").expect("a key");
         match opened {

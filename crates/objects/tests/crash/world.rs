@@ -14,7 +14,7 @@ use net::{LocalTransport, ShardId, ShardTransport as _};
 use objects::schema::{Kind, Record as _, blob, kind_of};
 use objects::*;
 use placement::{Drive, DriveRole, Layout};
-use runtime::disk::{Disk, Fault, SimDisk};
+use runtime::disk::{self, Disk, Fault, SimDisk, SkipSyncs};
 use runtime::{Progress, RealEntropy, Runtime, Throttle, Worker};
 use shards::{DRIVE_VERSION, Identity, Store, StoreOptions};
 use tenancy::action::{Action, ListBucket};
@@ -27,7 +27,6 @@ use types::{
 use crate::bodies::Content;
 use crate::clock::HandClock;
 use crate::fsck;
-use crate::lying::Lying;
 use crate::mortal::Mortal;
 
 const BUCKET: &str = "bucket";
@@ -106,7 +105,7 @@ impl Machine {
 
     fn disk(&self, drive: DriveId) -> Arc<dyn Disk> {
         let disk = self.disks[drive.get() as usize % self.disks.len()].clone();
-        if self.lies { Arc::new(Lying(disk)) } else { Arc::new(disk) }
+        if self.lies { disk::Interposed::new(disk, Arc::new(SkipSyncs)) } else { Arc::new(disk) }
     }
 
     /// The process starts: it ends the sessions of the one before it.

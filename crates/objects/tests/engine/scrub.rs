@@ -7,10 +7,8 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use erasure::Geometry;
-use net::{
-    Compacted, DriveStatus, Frame, LocalTransport, Presence, ScrubBudget, ScrubSlice, ShardError,
-    ShardHeader, ShardId, ShardTransport, ShardWriter,
-};
+use net::interpose::{Call, Interposed, Interposer};
+use net::{ScrubSlice, ShardHeader, ShardId, ShardTransport};
 use objects::schema::repair::{self, Fault, Repair};
 use objects::schema::scrub::{self as position, Progress as Position};
 use objects::schema::{Home, Kind, Record as _, blob, kind_of};
@@ -18,7 +16,7 @@ use objects::*;
 use parking_lot::Mutex;
 use placement::{DriveRole, Layout};
 use runtime::{Progress, Runtime, SimClock, Throttle, Worker};
-use types::{BlobId, BucketId, DriveId, RefillId, Token};
+use types::{BlobId, BucketId, DriveId, Token};
 
 use crate::support::*;
 
@@ -26,10 +24,9 @@ use crate::support::*;
 const FILES: usize = 3 << 20;
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
-/// A carrier that notes what scrubs saw, and may tell of damage that is not there. A scrub takes a second of its
+/// Records what scrubs saw, and may report damage that is not there. A scrub takes a second of its
 /// clock, so that pieces stay small.
 struct Watched {
-    inner: Arc<LocalTransport>,
     clock: Arc<SimClock>,
     seen: Mutex<Vec<(DriveId, ShardId)>>,
     lies_once: AtomicBool,
@@ -52,80 +49,28 @@ impl Watched {
 }
 
 #[async_trait::async_trait]
-impl ShardTransport for Watched {
-    async fn create(
-        &self,
-        drive: DriveId,
-        header: ShardHeader,
-    ) -> Result<Box<dyn ShardWriter>, ShardError> {
-        self.inner.create(drive, header).await
+impl Interposer for Watched {
+    async fn before(&self, call: Call, drive: DriveId) {
+        if matches!(call, Call::Presence | Call::Scrub) {
+            self.hang(drive).await;
+        }
+        if call == Call::Presence {
+            self.answering.fetch_add(1, Ordering::SeqCst);
+        }
     }
 
-    async fn read(
-        &self,
-        drive: DriveId,
-        id: ShardId,
-        first: u64,
-        count: u32,
-    ) -> Result<Vec<Frame>, ShardError> {
-        self.inner.read(drive, id, first, count).await
+    fn after(&self, call: Call, _: DriveId) {
+        if call == Call::Presence {
+            self.answering.fetch_sub(1, Ordering::SeqCst);
+        }
     }
 
-    async fn header(&self, drive: DriveId, id: ShardId) -> Result<ShardHeader, ShardError> {
-        self.inner.header(drive, id).await
-    }
-
-    async fn delete(&self, drive: DriveId, id: ShardId) -> Result<bool, ShardError> {
-        self.inner.delete(drive, id).await
-    }
-
-    async fn list(
-        &self,
-        drive: DriveId,
-        after: Option<ShardId>,
-        limit: usize,
-    ) -> Result<Vec<ShardHeader>, ShardError> {
-        self.inner.list(drive, after, limit).await
-    }
-
-    async fn presence(
-        &self,
-        drive: DriveId,
-        ids: Vec<ShardId>,
-    ) -> Result<Vec<Presence>, ShardError> {
-        self.hang(drive).await;
-        self.answering.fetch_add(1, Ordering::SeqCst);
-        let answer = self.inner.presence(drive, ids).await;
-        self.answering.fetch_sub(1, Ordering::SeqCst);
-        answer
-    }
-
-    async fn scrub(
-        &self,
-        drive: DriveId,
-        after: Option<ShardId>,
-        budget: ScrubBudget,
-    ) -> Result<ScrubSlice, ShardError> {
-        self.hang(drive).await;
-        let mut slice = self.inner.scrub(drive, after, budget).await?;
+    fn scrubbed(&self, drive: DriveId, slice: &mut ScrubSlice) {
         self.clock.advance(Duration::from_secs(1));
         self.seen.lock().extend(slice.seen.iter().map(|seen| (drive, seen.id)));
         if self.lies_once.swap(false, Ordering::SeqCst) {
             slice.seen.iter_mut().for_each(|seen| seen.damaged.push(0));
         }
-        Ok(slice)
-    }
-
-    async fn compact(&self, drive: DriveId, budget_bytes: u64) -> Result<Compacted, ShardError> {
-        self.inner.compact(drive, budget_bytes).await
-    }
-
-    async fn status(&self, drive: DriveId) -> DriveStatus {
-        self.inner.status(drive).await
-    }
-
-    async fn refilled(&self, drive: DriveId, refill: RefillId) -> Result<(), ShardError> {
-        self.inner.refilled(drive, refill).await
     }
 }
 
@@ -145,7 +90,6 @@ impl Scrubber {
         let clock = Arc::new(SimClock::default());
         clock.advance(DAY);
         let carrier = Arc::new(Watched {
-            inner: world.carrier.clone(),
             clock: clock.clone(),
             seen: Mutex::default(),
             lies_once: AtomicBool::new(false),
@@ -158,7 +102,7 @@ impl Scrubber {
         change(&mut layout);
         let config = EngineConfig {
             kv: world.kv.clone(),
-            carrier: carrier.clone(),
+            carrier: Interposed::new(world.carrier.clone(), carrier.clone()),
             geometry: Geometry::default_for(layout.drives.len()),
             layout,
             runtime: Runtime { clock: clock.clone(), entropy: Runtime::real().entropy },

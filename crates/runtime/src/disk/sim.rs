@@ -18,7 +18,7 @@ mod inode;
 
 use inode::{BLOCK_BYTES, Dice, Inode};
 
-/// The kinds of disk call, for [`Fault`].
+/// The kinds of disk call, for a [`Fault`] or an [`Interposer`](super::Interposer).
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[allow(missing_docs, reason = "each is the call of the same name")]
 pub enum Call {
