@@ -6,6 +6,8 @@
 //! held fast by golden vectors and by a slow reference in the tests. The outside library does one
 //! thing, multiplying a slice by a constant of the field with the processor's vector unit (module
 //! `gf`); no matrix of its making is used.
+//!
+//! Stored shards outlive libraries, which is why no library defines the format.
 
 mod codec;
 mod geometry;

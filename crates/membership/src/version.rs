@@ -3,6 +3,9 @@
 //! During an upgrade, nodes of two releases serve side by side. The newer one understands everything of the older one, and
 //! writes and says nothing that only itself understands before people say that all nodes are upgraded ([`finalize`]). From
 //! then on there is no way back, and no older node may join.
+//!
+//! An older program is refused because a node that understands half of the records does more harm than one that does not
+//! start.
 
 use kv::control::{self, ControlKind};
 use kv::{Batch, KvError};

@@ -4,6 +4,9 @@
 //! has heard of late, and is answered with the same. Each message is whole, so a lost one costs nothing; what is not answered
 //! within the round is given up. Not here: who belongs to the cluster, which the records say ([`Membership`]), and what
 //! follows from a node's death.
+//!
+//! Nodes need to know who is alive most of all while the metadata store is down or failing over, so liveness cannot be a
+//! record.
 
 mod facts;
 mod message;

@@ -1,6 +1,12 @@
 //! What the transports have in common: calls, which are streams of messages both ways.
 //!
 //! Everything above is written once, against [`Link`] and [`Call`]. Not here: what the messages say (`wire`).
+//!
+//! There are two transports because networks and their operators know gRPC, while QUIC does not stall all calls for one
+//! lost packet and costs less when packets may be large. Both use one TLS configuration. A certificate names its node, and
+//! a caller accepts only the node that it dialled, so taking over an address gains nothing.
+//!
+//! Each service of a node has its own connections and limits, so consensus never waits behind shards.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -4,6 +4,10 @@
 //! of the class. So only new objects look a class up, and may do so in what was read a moment ago: a change holds in all
 //! processes within seconds.
 //!
+//! Repair must know whether a blob has few shards because drives were offline or because its class asked for that. So
+//! `BlobLocation::asked` stores the requested geometry. A blob without one wants the default geometry of the current
+//! layout.
+//!
 //! Not here: cutting (`blob`), and encoding again what was written with too few drives (`reencode`).
 
 use std::collections::{BTreeMap, HashMap};

@@ -2,6 +2,9 @@
 //!
 //! An upload is a record; parts are records under its id, each with a blob of its own. Completing deletes the
 //! upload and makes an object that points to the parts, which are never moved or copied.
+//!
+//! The object refers to this *part set* and to a small manifest that lists the parts that count. Completing 10,000 parts
+//! therefore takes one batch of a few operations, and a copy of the object shares the whole set through one reference.
 
 mod abort;
 mod complete;

@@ -1,4 +1,8 @@
 //! What all parts of a store share: the disk, the drive's health, its room and its counters.
+//!
+//! Open files still accept writes after their directory is removed or unmounted. So before it acknowledges a write, the
+//! drive checks that its open lock file is still the file at that path. If it is not, the write fails and the drive stays
+//! away.
 
 use std::collections::VecDeque;
 use std::io;

@@ -7,6 +7,9 @@
 //! something are left to repair, and while repair has work nothing is moved. Where a pass is, is recorded, so that it goes
 //! on there after a restart. Copies that could not move are looked after by another pass: when a drive returns, and once in
 //! a while.
+//!
+//! A process may have a stale layout, so a drive's absence from the layout never proves that its copies are useless. Such
+//! copies are rebuilt elsewhere and committed as usual; the drive's own scrub later finds what could not be deleted there.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::Arc;

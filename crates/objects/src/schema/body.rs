@@ -6,6 +6,9 @@
 //! The value is not a protobuf message: format version 1 (1 byte), the CRC-64/NVME of context and body (8 bytes,
 //! big-endian), the body. The context is what the body belongs to (a version id, or an upload id and a part
 //! number), so that a body beside the wrong record does not verify.
+//!
+//! Cut 3+2, an object of 4 KiB would cost five writes and five syncs on five drives. So a body of up to
+//! `types::limits::INLINE_MAX_BYTES` is a record instead of a blob.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use kv::Key;

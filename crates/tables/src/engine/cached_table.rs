@@ -1,4 +1,8 @@
 //! This process's cached copy of a table's record, and how the table stores items.
+//!
+//! An index stores what it projects only up to `ENTRY_MAX_BYTES`. For a larger item it stores the keys, and readers fetch
+//! the rest from the table. Otherwise a 400 KB item with twenty indexes would put 8 MB into one batch and onto every
+//! metadata disk.
 
 use std::sync::Arc;
 

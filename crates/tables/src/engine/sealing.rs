@@ -6,6 +6,9 @@
 //! is done, nothing is under the generations before, and they go from the tenant's keys.
 //!
 //! No item changes by that, and no stream tells of it.
+//!
+//! An old key may go only when no process writes under it any more. Processes cache keys, and neither a clock nor a poll of
+//! the other processes proves that they have stopped. The guard on the table's record does.
 
 use keys::generation_of;
 use kv::{Batch, Direction, Entry, Guard, Key};

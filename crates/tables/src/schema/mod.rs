@@ -11,6 +11,10 @@
 //!
 //! Items and entries of indexes are [`crate::codec`]'s bytes, sealed for their place under the tenant's key. Partition keys are not in the
 //! keys of records, but what stands for them (HMAC); **sort keys are there to be read**, for the order is theirs.
+//!
+//! All records of a table share its token, so a scan reads one contiguous range. Within the table, items are ordered by 128
+//! bits of HMAC of their partition key. That spreads them evenly: the segments of a parallel scan have equal sizes, and a
+//! store may split a table anywhere.
 
 pub(crate) mod change;
 pub(crate) mod job;

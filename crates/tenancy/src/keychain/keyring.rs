@@ -11,6 +11,11 @@
 //! Whoever seals something among the records guards this one in the same batch ([`Sealer`]). So nothing comes under a key that is former, and who
 //! looks for what is under it finds all of it. Whoever stops between two steps leaves the record as it was, and anybody goes on from there. A machine
 //! that was away all the time lacks keys when it comes back, and asks for them, as a new one does.
+//!
+//! The keys themselves are in a file on each machine, never in a record: records are in every backup, on every drive with a
+//! replica and in any external database, so what opens them must be elsewhere. A machine without the file fetches it from
+//! its peers and serves everything else meanwhile. By default the drives hold copies, because losing every table with one
+//! directory is worse than what a thief of drives, who has the objects anyway, could read; `--keyring` names another place.
 
 use std::sync::Arc;
 
