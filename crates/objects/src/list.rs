@@ -1,7 +1,9 @@
 //! Listings of objects: an ordered walk over one snapshot, which leaps over each common prefix instead of
 //! scanning it. Memory is one page.
 
-use kv::{Key, Step};
+use std::borrow::Cow;
+
+use kv::{KeyRange, Step};
 use tenancy::action::{ListBucket, ListBucketVersions};
 use tenancy::{Authorized, BucketRef};
 use tracing::Instrument as _;
@@ -41,85 +43,86 @@ impl Engine {
 
     async fn list(&self, bucket: BucketRef, request: ListRequest) -> Result<ListPage, Failure> {
         let home = Home::of(bucket.id);
-        let max = request.max.min(limits::LIST_PAGE_MAX_KEYS);
+        let mut walk = Walk::new(&request.prefix, request.delimiter.as_deref(), request.max);
+        let all = object::range(home, &request.prefix);
+        let range = walk.first(request.after.as_deref()).and_then(|first| match first {
+            Begin::At => Some(all),
+            Begin::Behind(text) => all.starting_at(object::raw_key(home, cut(text)).successor()),
+            Begin::BehindAll(prefix) => all.starting_at(object::range(home, prefix).end().clone()),
+        });
+        let objects = self.visit_page(home, range, &mut walk).await?;
+        Ok(ListPage { objects, next: walk.next(), prefixes: walk.prefixes })
+    }
+
+    /// Reads the entries of one page from `range`, in one snapshot; `walk` collects the common prefixes. Without a range it
+    /// only checks that the bucket exists.
+    pub(crate) async fn visit_page<T: Listable>(
+        &self,
+        home: Home,
+        range: Option<KeyRange>,
+        walk: &mut Walk<'_>,
+    ) -> Result<Vec<T>, Failure> {
         let reader = self.inner.kv.snapshot().await?;
         reader.get(&bucket::key(home)).await?.ok_or(Failure::NoSuchBucket)?;
-        let mut walk = Walk::new(&request.prefix, request.delimiter.as_deref(), max);
-        let Some(first) = walk.first(request.after.as_deref()) else {
-            return Ok(ListPage::default());
-        };
-        let mut range = Some(object::range(home, &request.prefix));
-        match first {
-            Begin::At => {}
-            Begin::Behind(text) => {
-                let next = object::raw_key(home, cut(text)).successor();
-                range = range.and_then(|r| r.starting_at(next));
-            }
-            Begin::BehindAll(prefix) => {
-                let next = object::range(home, prefix).end().clone();
-                range = range.and_then(|r| r.starting_at(next));
-            }
-        }
-        let Some(range) = range else { return Ok(ListPage::default()) };
-        let mut objects = Vec::new();
-        let mut wrong = None;
-        let mut visit =
-            |key: &[u8], value: &[u8], _| match listed(key, value, &mut walk, &mut objects) {
-                Ok(Next::Entry) => Step::Next,
-                Ok(Next::Leap(prefix)) => Step::SeekTo(end_of(home, &prefix)),
-                Ok(Next::Full) => Step::Stop,
-                Err(error) => {
-                    wrong = Some(error);
-                    Step::Stop
+        let Some(range) = range else { return Ok(Vec::new()) };
+        let (mut entries, mut damaged) = (Vec::new(), None);
+        let mut take = |key: &[u8], value: &[u8]| {
+            let (name, id) = T::parse_key(key)?;
+            Ok(match walk.take(&name) {
+                Taken::Full => Step::Stop,
+                Taken::Prefix(prefix) => Step::SeekTo(T::range(home, &prefix).end().clone()),
+                Taken::Entry => {
+                    entries.push(T::decode(name.into_owned(), id, value)?);
+                    Step::Next
                 }
-            };
+            })
+        };
+        let mut visit = |key: &[u8], value: &[u8], _| {
+            take(key, value).unwrap_or_else(|error: Undecodable| {
+                damaged = Some(error);
+                Step::Stop
+            })
+        };
         reader.visit(&range, &mut visit).instrument(spans::metadata_read()).await?;
-        match wrong {
-            Some(error) => Err(error.into()),
-            None => Ok(ListPage { objects, next: walk.next(), prefixes: walk.prefixes }),
-        }
+        damaged.map_or(Ok(entries), |error| Err(error.into()))
+    }
+}
+
+/// An entry of a listing: an object or an upload.
+pub(crate) trait Listable: Sized + Send {
+    /// What tells entries with the same object key apart.
+    type Id;
+
+    /// The records whose object keys begin with `prefix`.
+    fn range(home: Home, prefix: &str) -> KeyRange;
+
+    /// The object key and the id in a record's key.
+    fn parse_key(key: &[u8]) -> Result<(Cow<'_, str>, Self::Id), Undecodable>;
+
+    fn decode(key: String, id: Self::Id, value: &[u8]) -> Result<Self, Undecodable>;
+}
+
+impl Listable for ListedObject {
+    type Id = ();
+
+    fn range(home: Home, prefix: &str) -> KeyRange {
+        object::range(home, prefix)
+    }
+
+    fn parse_key(key: &[u8]) -> Result<(Cow<'_, str>, ()), Undecodable> {
+        let text = key.get(object::KEY_HEAD_LEN..).and_then(|text| std::str::from_utf8(text).ok());
+        Ok((text.ok_or(Undecodable("object"))?.into(), ()))
+    }
+
+    fn decode(key: String, (): (), value: &[u8]) -> Result<Self, Undecodable> {
+        let Summary { len, etag, last_modified, checksum, class, .. } = Summary::decode(value)?;
+        Ok(Self { key, len, etag: etag.to_text(), last_modified, checksum, class })
     }
 }
 
 /// An `after` longer than any key compares with every key as its front does.
 pub(crate) fn cut(text: &str) -> &[u8] {
     text.as_bytes().get(..limits::OBJECT_KEY_MAX_BYTES).unwrap_or(text.as_bytes())
-}
-
-fn end_of(home: Home, prefix: &str) -> Key {
-    object::range(home, prefix).end().clone()
-}
-
-enum Next {
-    Entry,
-    Leap(String),
-    Full,
-}
-
-fn listed(
-    key: &[u8],
-    value: &[u8],
-    walk: &mut Walk<'_>,
-    objects: &mut Vec<ListedObject>,
-) -> Result<Next, Undecodable> {
-    let text = key.get(object::KEY_HEAD_LEN..).and_then(|text| std::str::from_utf8(text).ok());
-    let text = text.ok_or(Undecodable("object"))?;
-    Ok(match walk.take(text) {
-        Taken::Full => Next::Full,
-        Taken::Prefix(prefix) => Next::Leap(prefix),
-        Taken::Entry => {
-            let summary = Summary::decode(value)?;
-            objects.push(ListedObject {
-                key: text.to_owned(),
-                len: summary.len,
-                etag: summary.etag.to_text(),
-                last_modified: summary.last_modified,
-                checksum: summary.checksum,
-                class: summary.class,
-            });
-            Next::Entry
-        }
-    })
 }
 
 /// The rules of a page, whatever is listed: which keys are rolled up, where a page begins, when it is full. Pure.
@@ -146,7 +149,7 @@ pub(crate) enum Begin<'a> {
 
 /// What became of a key.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Taken {
+enum Taken {
     /// It is on the page.
     Entry,
     /// This common prefix is on the page: go on behind all keys that begin with it.
@@ -157,7 +160,8 @@ pub(crate) enum Taken {
 
 impl<'a> Walk<'a> {
     pub(crate) fn new(prefix: &'a str, delimiter: Option<&'a str>, max: usize) -> Self {
-        let delimiter = delimiter.filter(|d| !d.is_empty());
+        let (delimiter, max) =
+            (delimiter.filter(|d| !d.is_empty()), max.min(limits::LIST_PAGE_MAX_KEYS));
         Self { prefix, delimiter, max, count: 0, more: false, last: None, prefixes: Vec::new() }
     }
 
@@ -185,7 +189,7 @@ impl<'a> Walk<'a> {
     }
 
     /// Takes the next key.
-    pub(crate) fn take(&mut self, key: &str) -> Taken {
+    fn take(&mut self, key: &str) -> Taken {
         if self.count == self.max {
             self.more = true;
             return Taken::Full;
