@@ -121,8 +121,10 @@ impl Tenants {
     pub async fn remove(&self, tenant: &str) -> Result<TenantInfo, TenantsError> {
         let tenant: Tenant = tenant.parse()?;
         let removed = account::called(&*self.kv, &tenant).await?;
-        account::delete(&*self.kv, &self.writer, &tenant, |id| self.access_keys.has_any(id))
-            .await?;
+        account::delete(&*self.kv, &self.runtime, &self.writer, &tenant, |id| {
+            self.access_keys.has_any(id)
+        })
+        .await?;
         Ok(removed.into())
     }
 }

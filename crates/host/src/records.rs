@@ -5,9 +5,10 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use erasure::Geometry;
 use kv::control::{self, ControlKind};
-use kv::{Batch, InvalidKey, Key, Kv, KvError, Outcome};
+use kv::{Attempt, Batch, InvalidKey, Key, Kv, KvError};
 use placement::{Layout, LayoutError};
 use runtime::Runtime;
+use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use types::{AccountId, BatchId, ErrorKind, Revision, SessionId, UnixMillis};
 
@@ -19,12 +20,12 @@ pub enum RecordError {
     /// The store failed during the named step.
     #[error("{0}")]
     Store(&'static str, #[source] KvError),
-    /// The named record does not decode.
-    #[error("{0} is damaged")]
-    Damaged(&'static str, #[source] serde_json::Error),
-    /// A newer release wrote the named record in this version.
-    #[error("{0} has version {1}, which this program is too old for")]
-    Newer(&'static str, u32),
+    /// A record is damaged, or has a format that this release cannot read or write. The store itself works.
+    #[error(transparent)]
+    Codec(KvError),
+    /// The layout does not decode.
+    #[error("the layout's record is damaged")]
+    DamagedLayout(#[source] serde_json::Error),
     /// The store lacks the cluster's record.
     #[error("the cluster's record is gone")]
     Missing,
@@ -34,40 +35,31 @@ pub enum RecordError {
     /// Another process changed the same records.
     #[error("another process changed the control records meanwhile: try again")]
     Contended,
-    /// Another process ended this writer session.
-    #[error("another process ended the control session")]
-    Fenced,
-    /// The store cannot confirm or rule out the commit.
-    #[error("it is not known whether the control records were written; try again")]
-    OutcomeUnknown,
     /// The program built a malformed key.
     #[error("a control key is malformed")]
     Key(#[from] InvalidKey),
-    /// The program built a record without a JSON form.
-    #[error("a control record cannot be encoded")]
-    Encode(#[from] serde_json::Error),
+}
+
+impl From<kv::Contended> for RecordError {
+    fn from(_: kv::Contended) -> Self {
+        Self::Contended
+    }
 }
 
 impl RecordError {
     /// What the caller must do.
     pub fn kind(&self) -> ErrorKind {
         match self {
-            Self::Store(_, error) => error.kind(),
-            Self::Damaged(..) | Self::Missing => ErrorKind::Corrupt,
-            Self::Newer(..) => ErrorKind::NotImplemented,
+            Self::Store(_, error) | Self::Codec(error) => error.kind(),
+            Self::DamagedLayout(_) | Self::Missing => ErrorKind::Corrupt,
             Self::Layout(error) => error.kind(),
-            Self::Contended | Self::Fenced => ErrorKind::Unavailable,
-            Self::OutcomeUnknown => ErrorKind::Unknown,
-            Self::Key(_) | Self::Encode(_) => ErrorKind::Internal,
+            Self::Contended => ErrorKind::Unavailable,
+            Self::Key(_) => ErrorKind::Internal,
         }
     }
 
     fn during(step: &'static str) -> impl FnOnce(KvError) -> Self {
         move |error| Self::Store(step, error)
-    }
-
-    fn damaged(record: &'static str) -> impl FnOnce(serde_json::Error) -> Self {
-        move |error| Self::Damaged(record, error)
     }
 }
 
@@ -116,11 +108,6 @@ pub(crate) struct Control {
     layout_revision: Option<Revision>,
 }
 
-/// How often a batch is repeated when its outcome is not known.
-const ATTEMPTS: u32 = 3;
-/// How often a change is made again when others changed the records meanwhile.
-const CONFLICTS: u32 = 16;
-
 /// What is recorded about the drives of a cluster.
 pub struct Published {
     /// The cluster's record.
@@ -150,18 +137,8 @@ impl Control {
     /// # Errors
     /// When it cannot be read or understood.
     pub(crate) async fn record(&mut self) -> Result<Option<ClusterRecord>, RecordError> {
-        let found = self
-            .kv
-            .get(&key(control::CLUSTER)?)
-            .await
-            .map_err(RecordError::during("reading the cluster's record"))?;
-        let Some(found) = found else { return Ok(None) };
-        self.record_revision = Some(found.revision);
-        let record: ClusterRecord = serde_json::from_slice(&found.value)
-            .map_err(RecordError::damaged("the cluster's record"))?;
-        if record.v != 1 {
-            return Err(RecordError::Newer("the cluster's record", record.v));
-        }
+        let Some((record, revision)) = read_record(&*self.kv).await? else { return Ok(None) };
+        self.record_revision = Some(revision);
         Ok(Some(record))
     }
 
@@ -170,16 +147,9 @@ impl Control {
     /// # Errors
     /// When it cannot be read or understood.
     pub(crate) async fn layout(&mut self) -> Result<Option<Layout>, RecordError> {
-        let found = self
-            .kv
-            .get(&key(control::LAYOUT)?)
-            .await
-            .map_err(RecordError::during("reading the layout"))?;
-        let Some(found) = found else { return Ok(None) };
-        self.layout_revision = Some(found.revision);
-        serde_json::from_slice(&found.value)
-            .map(Some)
-            .map_err(RecordError::damaged("the layout's record"))
+        let Some((layout, revision)) = read_layout(&*self.kv).await? else { return Ok(None) };
+        self.layout_revision = Some(revision);
+        Ok(Some(layout))
     }
 
     /// Where the records of this store were moved to, if they were.
@@ -187,22 +157,9 @@ impl Control {
     /// # Errors
     /// When that cannot be read or understood.
     pub(crate) async fn moved(&self) -> Result<Option<String>, RecordError> {
-        let found = self
-            .kv
-            .get(&key(control::MOVED)?)
-            .await
-            .map_err(RecordError::during("reading where the records are"))?;
-        let Some(found) = found else { return Ok(None) };
-        let moved: Moved = serde_json::from_slice(&found.value).map_err(RecordError::damaged(
-            "the record that says where the metadata was moved to",
-        ))?;
-        if moved.v != 1 {
-            return Err(RecordError::Newer(
-                "the record of where the metadata was moved to",
-                moved.v,
-            ));
-        }
-        Ok(Some(moved.to))
+        let found =
+            read::<Moved>(&*self.kv, control::MOVED, "reading where the records are").await?;
+        Ok(found.map(|(moved, _)| moved.to))
     }
 
     /// Makes the record of a new cluster with this id. It is durable before any drive bears the cluster's id.
@@ -221,9 +178,7 @@ impl Control {
             geometries: Vec::new(),
         };
         let mut batch = Batch::default();
-        batch
-            .unchanged(key(control::CLUSTER)?, None)
-            .put(key(control::CLUSTER)?, serde_json::to_vec(&record)?);
+        control::put(&mut batch, key(control::CLUSTER)?, None, &record)?;
         let committed = self.commit(batch).await?;
         self.record_revision = Some(committed.context("another start made the cluster's record")?);
         Ok(record)
@@ -238,29 +193,28 @@ impl Control {
         &mut self,
         change: impl Fn(&Layout) -> Result<Layout, LayoutError> + Send + Sync,
     ) -> Result<Published, RecordError> {
-        for _ in 0..CONFLICTS {
-            let record = self.record().await?;
-            let mut record = record.ok_or(RecordError::Missing)?;
-            let stored = self.layout().await?;
+        let (runtime, change) = (self.runtime.clone(), &change);
+        kv::transact_with(&runtime, self, |this| async move {
+            let mut record = this.record().await?.ok_or(RecordError::Missing)?;
+            let stored = this.layout().await?;
             let layout = change(stored.as_ref().unwrap_or(&Layout::empty()))?;
             let geometry = Geometry::default_for(layout.active().count());
             let mut batch = Batch::default();
             if stored.as_ref() != Some(&layout) {
-                let path = key(control::LAYOUT)?;
-                let stored = serde_json::to_vec(&layout)?;
-                batch.unchanged(path.clone(), self.layout_revision).put(path, stored);
+                control::put(&mut batch, key(control::LAYOUT)?, this.layout_revision, &layout)
+                    .map_err(RecordError::Codec)?;
             }
             if !record.geometries.contains(&geometry.to_string()) {
                 record.geometries.push(geometry.to_string());
-                let path = key(control::CLUSTER)?;
-                let stored = serde_json::to_vec(&record)?;
-                batch.unchanged(path.clone(), self.record_revision).put(path, stored);
+                control::put(&mut batch, key(control::CLUSTER)?, this.record_revision, &record)
+                    .map_err(RecordError::Codec)?;
             }
-            if batch.writes.is_empty() || self.commit(batch).await?.is_some() {
-                return Ok(Published { record, layout, geometry });
+            if batch.writes.is_empty() || this.commit(batch).await?.is_some() {
+                return Ok(Attempt::Done(Published { record, layout, geometry }));
             }
-        }
-        Err(RecordError::Contended)
+            Ok(Attempt::Retry(this))
+        })
+        .await
     }
 
     /// The session, if one was opened.
@@ -296,20 +250,8 @@ impl Control {
         };
         self.sequence += 1;
         let id = BatchId { session, sequence: self.sequence };
-        for _ in 0..ATTEMPTS {
-            match self
-                .kv
-                .commit(id, batch.clone())
-                .await
-                .map_err(RecordError::during("writing the control records"))?
-            {
-                Outcome::Committed(revision) => return Ok(Some(revision)),
-                Outcome::Conflict(_) => return Ok(None),
-                Outcome::Fenced => return Err(RecordError::Fenced),
-                Outcome::Unknown => {}
-            }
-        }
-        Err(RecordError::OutcomeUnknown)
+        let committed = kv::commit_known(&*self.kv, id, batch).await;
+        committed.map_err(RecordError::during("writing the control records"))
     }
 }
 
@@ -357,8 +299,7 @@ pub async fn read_layout(kv: &dyn Kv) -> Result<Option<(Layout, Revision)>, Reco
     let found =
         kv.get(&key(control::LAYOUT)?).await.map_err(RecordError::during("reading the layout"))?;
     let Some(found) = found else { return Ok(None) };
-    let layout = serde_json::from_slice(&found.value)
-        .map_err(RecordError::damaged("the layout's record"))?;
+    let layout = serde_json::from_slice(&found.value).map_err(RecordError::DamagedLayout)?;
     Ok(Some((layout, found.revision)))
 }
 
@@ -367,14 +308,26 @@ pub async fn read_layout(kv: &dyn Kv) -> Result<Option<(Layout, Revision)>, Reco
 /// # Errors
 /// When it cannot be read or understood.
 pub async fn read_parity(kv: &dyn Kv) -> Result<Option<usize>, RecordError> {
-    let found = kv
-        .get(&key(control::CLUSTER)?)
-        .await
-        .map_err(RecordError::during("reading the cluster's record"))?;
-    let Some(found) = found else { return Ok(None) };
-    let record: ClusterRecord = serde_json::from_slice(&found.value)
-        .map_err(RecordError::damaged("the cluster's record"))?;
-    Ok(Some(record.parity()))
+    Ok(read_record(kv).await?.map(|(record, _)| record.parity()))
+}
+
+async fn read_record(kv: &dyn Kv) -> Result<Option<(ClusterRecord, Revision)>, RecordError> {
+    read(kv, control::CLUSTER, "reading the cluster's record").await
+}
+
+/// Reads the only record of a kind. Unlike `control::read`, it tells an unreadable record from a failing store, which
+/// callers report as a lost majority.
+async fn read<T: DeserializeOwned>(
+    kv: &dyn Kv,
+    kind: ControlKind,
+    step: &'static str,
+) -> Result<Option<(T, Revision)>, RecordError> {
+    let key = key(kind)?;
+    let Some(found) = kv.get(&key).await.map_err(RecordError::during(step))? else {
+        return Ok(None);
+    };
+    let record = control::decode(&key, &found.value).map_err(RecordError::Codec)?;
+    Ok(Some((record, found.revision)))
 }
 
 /// Writes into a store of somebody else's that its records have been moved to another place and that it is old, so that
@@ -385,7 +338,7 @@ pub async fn read_parity(kv: &dyn Kv) -> Result<Option<usize>, RecordError> {
 pub async fn tell_moved(kv: Arc<dyn Kv>, runtime: Runtime, to: &str) -> Result<(), RecordError> {
     let moved = Moved { v: 1, to: to.to_owned() };
     let mut batch = Batch::default();
-    batch.put(key(control::MOVED)?, serde_json::to_vec(&moved)?);
+    batch.put(key(control::MOVED)?, control::encode(&moved).map_err(RecordError::Codec)?);
     commit_alone(kv, runtime, batch).await.map(drop)
 }
 

@@ -1,24 +1,24 @@
-//! Commits whose outcome has to be known.
+//! Commits a batch and resolves an unknown outcome.
 
 use types::{BatchId, Revision};
 
 use crate::{Batch, Kv, KvError, Outcome};
 
-/// How often a batch is repeated when its outcome is not known.
-const ATTEMPTS: u32 = 3;
+/// Most times that one batch is sent.
+const SENDS_MAX: u32 = 3;
 
-/// Commits a batch, and asks again under the same id while nobody can say what became of it. Gives the commit's
-/// revision; `None` when a guard did not hold.
+/// Commits a batch, repeating it under the same id while the outcome is unknown. Returns the commit's revision, or `None`
+/// when a guard failed.
 ///
 /// # Errors
-/// When the store does not answer, the writer session has ended, or the outcome is still in doubt: what the batch
-/// changes has to be read again then.
+/// When the store does not answer, the writer session has ended, or the outcome stays unknown. The batch may have
+/// committed, so the caller must read before it writes again.
 pub async fn commit_known(
     kv: &dyn Kv,
     id: BatchId,
     batch: Batch,
 ) -> Result<Option<Revision>, KvError> {
-    for _ in 0..ATTEMPTS {
+    for _ in 0..SENDS_MAX {
         match kv.commit(id, batch.clone()).await? {
             Outcome::Committed(revision) => return Ok(Some(revision)),
             Outcome::Conflict(_) => return Ok(None),
@@ -29,5 +29,5 @@ pub async fn commit_known(
             Outcome::Unknown => {}
         }
     }
-    Err(KvError::Unavailable("nobody can say whether it was written".to_owned()))
+    Err(KvError::Unavailable("the outcome of the write is unknown".to_owned()))
 }

@@ -1,14 +1,21 @@
-//! Kinds of control records: where each lies, and the form of its value.
+//! Control records: the list of their kinds, and the codec of those that are JSON.
 //!
-//! This is the only list. A writer makes the key of a record from its kind ([`ControlKind::key`]), and a check of a store
-//! finds the kind of a key ([`kind_of`]), so no record is written that a check does not know. What the values mean
-//! belongs to the crates that own the records.
+//! This is the only list. A writer makes a record's key from its kind ([`ControlKind::key`]), and a check of a store finds
+//! the kind of a key ([`kind_of`]), so the check knows every record. A JSON record is an object whose field `v` is
+//! [`FORMAT_VERSION`]; [`read`] and [`put`] load and store it. The crate that owns a record defines what it means.
 
 use std::fmt::Display;
 
-use serde::de::IgnoredAny;
+use serde::de::{DeserializeOwned, IgnoredAny};
+use serde::{Deserialize, Serialize};
+use types::Revision;
 
-use crate::{InvalidKey, Key};
+use crate::{Batch, Cursor, InvalidKey, Key, KeyRange, Kv, KvError};
+
+/// The format version in the field `v` of a JSON record.
+pub const FORMAT_VERSION: u32 = 1;
+/// How this program's records begin. Such a value needs no separate pass for its version.
+const CURRENT_PREFIX: &[u8] = br#"{"v":1,"#;
 
 /// A part of a path that differs from record to record.
 const ANY: &str = "*";
@@ -161,6 +168,99 @@ pub fn kind_of(key: &Key) -> Option<ControlKind> {
     ALL.iter().find(|kind| kind.is_at(path)).copied()
 }
 
+/// Reads a JSON record and its revision.
+///
+/// # Errors
+/// Those of the store and of [`decode`].
+pub async fn read<T: DeserializeOwned>(
+    kv: &dyn Kv,
+    key: &Key,
+) -> Result<Option<(T, Revision)>, KvError> {
+    let found = kv.get(key).await?;
+    found.map(|found| Ok((decode(key, &found.value)?, found.revision))).transpose()
+}
+
+/// Reads all records below a kind's prefix, in key order. No other kind may lie below that prefix.
+///
+/// # Errors
+/// As [`read`].
+pub async fn read_all<T: DeserializeOwned>(
+    kv: &dyn Kv,
+    kind: ControlKind,
+) -> Result<Vec<(T, Revision)>, KvError> {
+    let range = KeyRange::prefix(&kind.prefix(&[])?);
+    let (mut cursor, mut records) = (Cursor::live(kv, range).page_entries(usize::MAX), Vec::new());
+    while let Some(entry) = cursor.next().await? {
+        records.push((decode(&entry.key, &entry.value)?, entry.revision));
+    }
+    Ok(records)
+}
+
+/// Adds a JSON record to `batch`, with the guard that `key` still has the revision that was `read` (`None`: is absent).
+///
+/// # Errors
+/// As [`encode`].
+pub fn put(
+    batch: &mut Batch,
+    key: Key,
+    read: Option<Revision>,
+    record: &impl Serialize,
+) -> Result<(), KvError> {
+    let value = encode(record)?;
+    batch.unchanged(key.clone(), read).put(key, value);
+    Ok(())
+}
+
+/// The stored form of a JSON record.
+///
+/// # Errors
+/// [`KvError::Corrupt`] when the type has no JSON form, which is a bug.
+pub fn encode(record: &impl Serialize) -> Result<Vec<u8>, KvError> {
+    serde_json::to_vec(record)
+        .map_err(|error| KvError::Corrupt(format!("a control record cannot be written: {error}")))
+}
+
+/// Decodes the JSON record that is stored at `key`. An error never quotes the value, which may hold a secret.
+///
+/// # Errors
+/// [`KvError::Corrupt`] when it is damaged; [`KvError::Unavailable`] when it has another format version.
+pub fn decode<T: DeserializeOwned>(key: &Key, value: &[u8]) -> Result<T, KvError> {
+    let path = key.as_bytes().escape_ascii();
+    from_json(value).map_err(|error| match error {
+        Unreadable::Damaged { byte } => {
+            KvError::Corrupt(format!("record {path} is damaged at byte {byte}"))
+        }
+        Unreadable::Version(v) => KvError::Unavailable(format!(
+            "record {path} has version {v}, and this program knows {FORMAT_VERSION}: use a newer one"
+        )),
+    })
+}
+
+/// [`decode`] for callers with an error of their own: `None` when the record is damaged or has another format version.
+pub fn parse<T: DeserializeOwned>(value: &[u8]) -> Option<T> {
+    from_json(value).ok()
+}
+
+enum Unreadable {
+    Damaged { byte: usize },
+    Version(u32),
+}
+
+fn from_json<T: DeserializeOwned>(value: &[u8]) -> Result<T, Unreadable> {
+    #[derive(Deserialize)]
+    struct Header {
+        v: u32,
+    }
+    let damaged = |error: serde_json::Error| Unreadable::Damaged { byte: error.column() };
+    if !value.starts_with(CURRENT_PREFIX) {
+        let Header { v } = serde_json::from_slice(value).map_err(damaged)?;
+        if v != FORMAT_VERSION {
+            return Err(Unreadable::Version(v));
+        }
+    }
+    serde_json::from_slice(value).map_err(damaged)
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -182,6 +282,33 @@ mod tests {
         }
         for unknown in ["/", "/holds", "/holds/", "/holds/1/2", "/leases/x/other", "/clusters"] {
             assert_eq!(kind_of(&Key::control(unknown).expect("a key")), None, "{unknown}");
+        }
+    }
+
+    #[test]
+    fn a_json_record_decodes_only_in_the_current_version() {
+        #[derive(Debug, PartialEq, Serialize, Deserialize)]
+        struct Sample {
+            v: u32,
+            count: u8,
+        }
+        let (key, sample) =
+            (SWEEP.key(&[]).expect("a key"), Sample { v: FORMAT_VERSION, count: 7 });
+        let stored = encode(&sample).expect("JSON");
+        assert_eq!(stored, br#"{"v":1,"count":7}"#);
+        assert!(stored.starts_with(CURRENT_PREFIX));
+        assert_eq!(parse(&stored).as_ref(), Some(&sample));
+        assert_eq!(parse(br#"{"count":7, "v":1}"#), Some(sample));
+        let error = |text: &str| decode::<Sample>(&key, text.as_bytes()).expect_err("refused");
+        for newer in [r#"{"v":2}"#, r#"{"v":12,"count":7}"#] {
+            assert!(matches!(error(newer), KvError::Unavailable(_)), "{newer}");
+        }
+        for damaged in ["", "{}", r#"{"v":1,"v":2,"count":7}"#, r#"{"v":1,"count":"secret"}"#] {
+            let is_discreet = |why: &str| why.contains("/sweep") && !why.contains("secret");
+            assert!(
+                matches!(error(damaged), KvError::Corrupt(why) if is_discreet(&why)),
+                "{damaged}"
+            );
         }
     }
 

@@ -19,7 +19,6 @@ use types::{BatchId, Revision, SessionId, UnixMillis};
 
 use crate::{Batch, Guard, InvalidKey, Key, Kv, KvError, Versioned, Write, control};
 
-const VERSION: u32 = 1;
 /// All leases are below this path.
 const PATH: &str = "/leases/";
 /// A lease is to be tended so many times within its term.
@@ -121,7 +120,7 @@ impl Lease {
         let begun = self.clock.monotonic();
         let [holder, beat] = self.read().await?;
         let id = (self.writer)();
-        let held_by = holder.as_ref().map(parse).transpose()?;
+        let held_by = holder.as_ref().map(|found| parse(&self.keys[0], found)).transpose()?;
         let revisions = [&holder, &beat].map(|found| found.as_ref().map(|found| found.revision));
         let is_mine = held_by.is_some_and(|holder| holder.session == id.session);
         if !is_mine && holder.is_some() && !self.is_silent(revisions) {
@@ -132,13 +131,12 @@ impl Lease {
         batch.unchanged(holder_key.clone(), revisions[0]);
         if !is_mine {
             let holder = Holder {
-                v: VERSION,
+                v: control::FORMAT_VERSION,
                 session: id.session,
                 label: self.label.clone(),
                 taken_at: self.clock.now(),
             };
-            let text = serde_json::to_vec(&holder)
-                .map_err(|error| KvError::Corrupt(format!("a lease cannot be written: {error}")))?;
+            let text = control::encode(&holder)?;
             // It may have been renewed since it was read.
             batch.unchanged(beat_key.clone(), revisions[1]).put(holder_key.clone(), text);
         }
@@ -170,7 +168,7 @@ impl Lease {
     /// When the store does not answer, or the record is damaged or newer than this program.
     pub async fn holder(&self) -> Result<Option<Holder>, KvError> {
         let [holder, _] = self.read().await?;
-        holder.as_ref().map(parse).transpose()
+        holder.as_ref().map(|found| parse(&self.keys[0], found)).transpose()
     }
 
     async fn read(&self) -> Result<[Option<Versioned>; 2], KvError> {
@@ -202,16 +200,8 @@ pub(crate) fn is_renewal(batch: &Batch) -> bool {
     !batch.writes.is_empty() && batch.writes.iter().all(is_of_lease)
 }
 
-fn parse(found: &Versioned) -> Result<Holder, KvError> {
-    let holder: Holder = serde_json::from_slice(&found.value)
-        .map_err(|error| KvError::Corrupt(format!("the record of a lease: {error}")))?;
-    if holder.v > VERSION {
-        return Err(KvError::Unavailable(format!(
-            "a lease was taken by a newer program (version {} of its record, this one knows {VERSION})",
-            holder.v
-        )));
-    }
-    Ok(holder)
+fn parse(key: &Key, found: &Versioned) -> Result<Holder, KvError> {
+    control::decode(key, &found.value)
 }
 
 #[cfg(test)]
@@ -369,10 +359,11 @@ mod tests {
             value: value.as_bytes().to_vec().into(),
             revision: Revision(1),
         };
-        assert_eq!(parse(&found(text)).expect("parses"), holder);
+        let key = control::LEASE_HOLDER.key(&[&"repair"]).expect("a key");
+        assert_eq!(parse(&key, &found(text)).expect("parses"), holder);
         let newer = text.replace("\"v\":1", "\"v\":2");
-        assert!(matches!(parse(&found(&newer)), Err(KvError::Unavailable(_))));
-        assert!(matches!(parse(&found("{}")), Err(KvError::Corrupt(_))));
+        assert!(matches!(parse(&key, &found(&newer)), Err(KvError::Unavailable(_))));
+        assert!(matches!(parse(&key, &found("{}")), Err(KvError::Corrupt(_))));
     }
 
     #[tokio::test]

@@ -35,6 +35,7 @@ pub mod line;
 pub mod memory;
 pub mod remote;
 pub mod sql;
+mod transact;
 pub mod transfer;
 
 use std::ops::ControlFlow;
@@ -47,6 +48,7 @@ pub use batch::{Batch, BatchTooLarge, Guard, Write, decode_counter, encode_count
 pub use commit_known::commit_known;
 pub use cursor::Cursor;
 pub use key::{CONTROL_SPACE, DATA_SPACE, InvalidKey, Key, KeyRange, decode_text, encode_text};
+pub use transact::{Attempt, Contended, transact, transact_with};
 
 /// A value and the revision of the batch that put it.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -12,7 +12,7 @@ use tenancy::{Keychain, Sealer};
 use types::{ClusterId, ErrorKind, UnixMillis};
 use zeroize::Zeroizing;
 
-use crate::records::{self, CONFLICTS_MAX, Records, VERSION};
+use crate::records::{self, Records};
 
 const KIND: ControlKind = control::AUTHORITY;
 
@@ -34,7 +34,7 @@ impl Stored {
     fn new(at: &Key, created: UnixMillis, pem: Zeroizing<String>, with: Option<&Sealer>) -> Self {
         let sealed = with.map(|sealer| sealer.seal(at, pem.as_bytes()));
         let pem = sealed.is_none().then_some(pem);
-        Self { v: VERSION, created_at_ms: created, pem, sealed }
+        Self { v: control::FORMAT_VERSION, created_at_ms: created, pem, sealed }
     }
 
     fn open(&self, at: &Key, keychain: &Keychain) -> Result<Zeroizing<String>, AuthorityError> {
@@ -62,6 +62,12 @@ pub enum AuthorityError {
     /// The store did not answer.
     #[error(transparent)]
     Store(#[from] KvError),
+}
+
+impl From<kv::Contended> for AuthorityError {
+    fn from(error: kv::Contended) -> Self {
+        Self::Store(error.into())
+    }
 }
 
 impl AuthorityError {
@@ -100,21 +106,19 @@ pub async fn ensure(
     keychain: &Keychain,
     cluster: ClusterId,
 ) -> Result<Authority, AuthorityError> {
-    for _ in 0..CONFLICTS_MAX {
+    kv::transact(records.runtime(), || async {
         if let Some(authority) = load(records, keychain, cluster).await? {
-            return Ok(authority);
+            return Ok(Some(authority));
         }
         let (at, made) = (records::key(KIND)?, Authority::create(&cluster.to_string())?);
         let sealer = keychain.sealer().await?;
         let stored = Stored::new(&at, records.now(), made.to_pem(), sealer.as_ref());
         let mut batch = Batch::default();
         batch.guards.extend(sealer.map(|sealer| sealer.guard()));
-        batch.unchanged(at.clone(), None).put(at, records::encode(&stored)?);
-        if records.commit(batch).await? {
-            return Ok(made);
-        }
-    }
-    Err(KvError::Unavailable("the authority keeps changing: try again".to_owned()).into())
+        control::put(&mut batch, at, None, &stored)?;
+        Ok(records.commit(batch).await?.then_some(made))
+    })
+    .await
 }
 
 /// Seals the authority with `sealer` if it lies in plain, or under a key of the keyring that is former for it. Gives whether it did.
@@ -137,7 +141,7 @@ pub async fn seal_anew(
     let stored = Stored::new(&at, stored.created_at_ms, pem, Some(sealer));
     let mut batch = Batch::default();
     batch.guard(sealer.guard());
-    batch.unchanged(at.clone(), Some(revision)).put(at, records::encode(&stored)?);
+    control::put(&mut batch, at, Some(revision), &stored)?;
     records.commit(batch).await?;
     Ok(true)
 }

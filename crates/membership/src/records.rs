@@ -2,18 +2,12 @@
 
 use std::sync::Arc;
 
-use kv::control::ControlKind;
+use kv::control::{self, ControlKind};
 use kv::lease::BatchIds;
-use kv::{Batch, Direction, Key, KeyRange, Kv, KvError, Versioned};
+use kv::{Batch, Key, Kv, KvError};
 use runtime::Runtime;
 use serde::de::DeserializeOwned;
-use serde::{Deserialize, Serialize};
-use types::{Revision, UnixMillis, limits};
-
-/// Version of the format of every record here.
-pub(crate) const VERSION: u32 = 1;
-/// How often a change is decided anew when others changed what it relied on.
-pub(crate) const CONFLICTS_MAX: u32 = 16;
+use types::{Revision, UnixMillis};
 
 /// The cluster's control records, as one process reads and writes them.
 #[derive(Clone)]
@@ -27,6 +21,10 @@ impl Records {
     /// Those of `kv`, written under the process's writer session.
     pub fn new(kv: Arc<dyn Kv>, runtime: Runtime, writer: BatchIds) -> Self {
         Self { kv, runtime, writer }
+    }
+
+    pub(crate) fn runtime(&self) -> &Runtime {
+        &self.runtime
     }
 
     pub(crate) fn now(&self) -> UnixMillis {
@@ -46,8 +44,7 @@ impl Records {
         &self,
         key: &Key,
     ) -> Result<Option<(T, Revision)>, KvError> {
-        let found = self.kv.get(key).await?;
-        found.map(|found| Ok((decode(key, &found)?, found.revision))).transpose()
+        control::read(&*self.kv, key).await
     }
 
     /// All records of this kind, in the order of their keys.
@@ -55,18 +52,7 @@ impl Records {
         &self,
         kind: ControlKind,
     ) -> Result<Vec<(T, Revision)>, KvError> {
-        let mut range = Some(KeyRange::prefix(&kind.prefix(&[])?));
-        let mut records = Vec::new();
-        while let Some(rest) = range {
-            let page = self.kv.scan(&rest, limits::KV_SCAN_MAX_ENTRIES, Direction::Forward).await?;
-            let last = page.entries.last().filter(|_| page.more);
-            range = last.and_then(|last| rest.starting_at(last.key.successor()));
-            for entry in page.entries {
-                let found = Versioned { value: entry.value, revision: entry.revision };
-                records.push((decode(&entry.key, &found)?, found.revision));
-            }
-        }
-        Ok(records)
+        control::read_all(&*self.kv, kind).await
     }
 
     /// Commits `batch`; `false` when a guard did not hold.
@@ -78,29 +64,4 @@ impl Records {
 /// The key of the only record of this kind.
 pub(crate) fn key(kind: ControlKind) -> Result<Key, KvError> {
     Ok(kind.key(&[])?)
-}
-
-pub(crate) fn encode<T: Serialize>(record: &T) -> Result<Vec<u8>, KvError> {
-    serde_json::to_vec(record)
-        .map_err(|error| KvError::Corrupt(format!("a control record cannot be written: {error}")))
-}
-
-/// The message says where a record is damaged and nothing of what it holds: that may be a secret.
-fn decode<T: DeserializeOwned>(key: &Key, found: &Versioned) -> Result<T, KvError> {
-    #[derive(Deserialize)]
-    struct Header {
-        v: u32,
-    }
-    let path = || key.as_bytes().escape_ascii();
-    let damaged = |error: serde_json::Error| {
-        KvError::Corrupt(format!("record {} is damaged at byte {}", path(), error.column()))
-    };
-    let Header { v } = serde_json::from_slice(&found.value).map_err(damaged)?;
-    if v != VERSION {
-        return Err(KvError::Unavailable(format!(
-            "record {} has version {v}, and this program knows {VERSION}: use a newer one",
-            path()
-        )));
-    }
-    serde_json::from_slice(&found.value).map_err(damaged)
 }

@@ -6,7 +6,7 @@ use kv::{Batch, KvError};
 use serde::{Deserialize, Serialize};
 use types::{Revision, UnixMillis};
 
-use crate::records::{self, Records, VERSION};
+use crate::records::{self, Records};
 
 const KIND: ControlKind = control::SWEEP;
 
@@ -21,9 +21,9 @@ struct Stored {
 /// # Errors
 /// Those of the store.
 pub async fn ask(records: &Records) -> Result<(), KvError> {
-    let stored = Stored { v: VERSION, asked_at_ms: records.now() };
+    let stored = Stored { v: control::FORMAT_VERSION, asked_at_ms: records.now() };
     let mut batch = Batch::default();
-    batch.put(records::key(KIND)?, records::encode(&stored)?);
+    batch.put(records::key(KIND)?, control::encode(&stored)?);
     records.commit(batch).await.map(drop)
 }
 

@@ -13,7 +13,7 @@ use serde::{Deserialize, Serialize};
 use types::{ErrorKind, NodeId, Revision, UnixMillis};
 
 use crate::nodes::{self, Node, NodeState};
-use crate::records::{self, CONFLICTS_MAX, Records, VERSION};
+use crate::records::{self, Records};
 
 /// The newest version that this release speaks. It rises with each release that writes or says something new.
 pub const SPEAKS: u32 = 1;
@@ -53,6 +53,12 @@ pub enum UpgradeError {
     Store(#[from] KvError),
 }
 
+impl From<kv::Contended> for UpgradeError {
+    fn from(_: kv::Contended) -> Self {
+        Self::Contended
+    }
+}
+
 impl UpgradeError {
     /// What the caller must do.
     pub fn kind(&self) -> ErrorKind {
@@ -88,7 +94,7 @@ pub fn common(nodes: &[Node]) -> u32 {
 /// # Errors
 /// [`UpgradeError::Behind`] while a node speaks an older one, and those of the store.
 pub async fn finalize(records: &Records) -> Result<u32, UpgradeError> {
-    for _ in 0..CONFLICTS_MAX {
+    kv::transact(records.runtime(), || async {
         let (used, revision) = recorded(records).await?;
         let found = records.all::<Node>(control::NODE).await?;
         let nodes: Vec<Node> = found.iter().map(|(node, _)| node.clone()).collect();
@@ -98,21 +104,19 @@ pub async fn finalize(records: &Records) -> Result<u32, UpgradeError> {
             return Err(UpgradeError::Behind { node: id, name, speaks: node.facts.speaks, newest });
         }
         if newest <= used {
-            return Ok(used);
+            return Ok(Some(used));
         }
         // A node that joins or starts meanwhile relies on this record.
-        let stored = Stored { v: VERSION, uses: newest, since_ms: records.now() };
+        let stored = Stored { v: control::FORMAT_VERSION, uses: newest, since_ms: records.now() };
         let mut batch = Batch::default();
         batch.unchanged(records::key(KIND)?, revision);
         for (node, revision) in found.iter().filter(|(node, _)| is_member(node)) {
             batch.unchanged(nodes::key(node.id)?, Some(*revision));
         }
-        batch.put(records::key(KIND)?, records::encode(&stored)?);
-        if records.commit(batch).await? {
-            return Ok(newest);
-        }
-    }
-    Err(UpgradeError::Contended)
+        batch.put(records::key(KIND)?, control::encode(&stored)?);
+        Ok(records.commit(batch).await?.then_some(newest))
+    })
+    .await
 }
 
 /// Adds to `batch` that the cluster goes on using what it uses now, and gives that.

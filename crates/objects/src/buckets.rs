@@ -17,13 +17,13 @@
 //! upload can slip in between the look and the commit; so uploads are looked for once more behind the commit, when no
 //! other can begin.
 
-use kv::{Guard, Step};
+use kv::{Attempt, Guard, Step};
 use tenancy::Authorized;
 use tenancy::action::{CreateBucket, DeleteBucket, ListAllMyBuckets};
 use tenancy::directory::{self, BucketEntry};
 use types::{BucketId, Revision, StorageClass, limits};
 
-use crate::commit::{Attempts, Verdict};
+use crate::commit::{Committer, Verdict};
 use crate::engine::Engine;
 use crate::error::{CreateBucketError, DeleteBucketError, Failure};
 use crate::ledger::Ledger;
@@ -66,8 +66,8 @@ impl Engine {
         let entry = BucketEntry { v: 1, id, owner: wanted.owner, created_at_ms: created_at };
         let (name, class) = (wanted.name.clone(), StorageClass::STANDARD);
         let record = Bucket { name, owner: wanted.owner, created_at, class };
-        let mut attempts = Attempts::new(self, bucket::key(home));
-        loop {
+        let committer = Committer::new(self, bucket::key(home));
+        kv::transact(&self.inner.runtime, || async {
             let found = directory::find(self.inner.kv.as_ref(), &wanted.name).await;
             if let Some((taken, _)) = found.map_err(Failure::from)? {
                 return Err(match taken.owner == wanted.owner {
@@ -79,10 +79,15 @@ impl Engine {
             directory::claim(&mut batch, &wanted.name, &entry).map_err(Failure::from)?;
             batch.guard(Guard::Absent(bucket::key(home)));
             batch.put(bucket::key(home), record.encode());
-            if let Verdict::Committed(_) = attempts.commit(batch).await? {
-                return Ok(BucketInfo { name: wanted.name, id, owner: wanted.owner, created_at });
-            }
-        }
+            let is_committed = committer.commit(batch).await?.is_committed();
+            Ok(is_committed.then(|| BucketInfo {
+                name: wanted.name.clone(),
+                id,
+                owner: wanted.owner,
+                created_at,
+            }))
+        })
+        .await
     }
 
     /// Removes a bucket without objects; uploads in progress end with it, as on AWS.
@@ -94,16 +99,14 @@ impl Engine {
         &self,
         proof: Authorized<DeleteBucket>,
     ) -> Result<(), DeleteBucketError> {
-        let place = proof.into_resource();
+        let place = &proof.into_resource();
         let home = Home::of(place.id);
-        let mut attempts = Attempts::new(self, bucket::key(home));
-        let mut without_objects = None;
-        loop {
+        let committer = &Committer::new(self, bucket::key(home));
+        kv::transact_with(&self.inner.runtime, None, |searched_at| async move {
             let seen = self.see_bucket(home).await?;
-            // The search may take long where many objects were deleted: it is done once for each state of the counter.
-            if without_objects != Some(seen.objects) {
+            // The search is slow where many objects were deleted, so it runs once for each revision of the counter.
+            if searched_at != Some(seen.objects) {
                 self.refuse_objects(home).await?;
-                without_objects = Some(seen.objects);
             }
             self.abort_uploads_of(home, &seen).await?;
             let mut ledger = Ledger::new(self.now());
@@ -114,12 +117,13 @@ impl Engine {
             let mut batch = ledger.finish();
             directory::release(&mut batch, &place.name, place.owner, place.directory_revision)
                 .map_err(Failure::from)?;
-            match attempts.commit(batch).await? {
-                Verdict::Committed(_) => break,
-                Verdict::Conflict(OBJECTS_GUARD) => return Err(DeleteBucketError::NotEmpty),
-                Verdict::Conflict(_) => {}
+            match committer.commit(batch).await? {
+                Verdict::Committed(_) => Ok(Attempt::Done(())),
+                Verdict::Conflict(OBJECTS_GUARD) => Err(DeleteBucketError::NotEmpty),
+                Verdict::Conflict(_) => Ok(Attempt::Retry(Some(seen.objects))),
             }
-        }
+        })
+        .await?;
         if let Err(error) = self.abort_uploads_of(home, &SeenBucket::default()).await {
             tracing::warn!(bucket = %place.id, %error, "the bucket is removed, and uploads into it may be left");
         }

@@ -21,7 +21,7 @@ use parking_lot::Mutex;
 use tenancy::directory;
 use types::{BucketId, BucketName, StorageClass};
 
-use crate::commit::{Attempts, Verdict};
+use crate::commit::Committer;
 use crate::engine::Engine;
 use crate::error::{ClassError, Failure};
 use crate::model::ClassInfo;
@@ -96,18 +96,17 @@ impl Engine {
             return Err(ClassError::TooFewDrives { name: name.clone(), geometry, drives });
         }
         let key = class::key(name);
-        let mut attempts = Attempts::new(self, key.clone());
-        loop {
+        let committer = Committer::new(self, key.clone());
+        kv::transact(&self.inner.runtime, || async {
             let [found] = self.look([key.clone()]).await?;
             let mut class = decode(found.as_ref())?;
             class.geometry = Some(geometry);
             if !class.geometries.contains(&geometry) {
                 class.geometries.push(geometry);
             }
-            if self.put_class(&mut attempts, &key, found, &class).await? {
-                return Ok(());
-            }
-        }
+            Ok(self.put_class(&committer, &key, found, &class).await?.then_some(()))
+        })
+        .await
     }
 
     /// Removes a storage class: no new object can have it. Those that there are keep it. `STANDARD` follows the number of
@@ -117,12 +116,12 @@ impl Engine {
     /// [`ClassError::InUse`] while it is the class of a bucket; [`Failure::NoSuchClass`].
     pub async fn remove_storage_class(&self, name: &StorageClass) -> Result<(), ClassError> {
         let key = class::key(name);
-        let mut attempts = Attempts::new(self, key.clone());
-        loop {
+        let committer = Committer::new(self, key.clone());
+        kv::transact(&self.inner.runtime, || async {
             let [found] = self.look([key.clone()]).await?;
             let class = decode(found.as_ref())?;
             match class.geometry {
-                None if *name == StorageClass::STANDARD => return Ok(()),
+                None if *name == StorageClass::STANDARD => return Ok(Some(())),
                 None => return Err(Failure::NoSuchClass(name.clone()).into()),
                 Some(_) => {}
             }
@@ -133,10 +132,9 @@ impl Engine {
                 return Err(ClassError::InUse { name: name.clone(), bucket });
             }
             let class = Class { geometry: None, ..class };
-            if self.put_class(&mut attempts, &key, found, &class).await? {
-                return Ok(());
-            }
-        }
+            Ok(self.put_class(&committer, &key, found, &class).await?.then_some(()))
+        })
+        .await
     }
 
     /// Changes which storage class the objects of a bucket have whose requests name none. For operators: no tenant is asked.
@@ -151,8 +149,8 @@ impl Engine {
         let found = directory::find(self.inner.kv.as_ref(), bucket).await.map_err(Failure::from)?;
         let (entry, _) = found.ok_or(Failure::NoSuchBucket)?;
         let (key, class_key) = (bucket::key(Home::of(entry.id)), class::key(name));
-        let mut attempts = Attempts::new(self, key.clone());
-        loop {
+        let committer = Committer::new(self, key.clone());
+        kv::transact(&self.inner.runtime, || async {
             let [found, class] = self.look([key.clone(), class_key.clone()]).await?;
             let found = found.ok_or(Failure::NoSuchBucket)?;
             let mut batch = Batch::default();
@@ -167,11 +165,13 @@ impl Engine {
             let record = Bucket::decode(&found.value).map_err(Failure::from)?;
             let record = Bucket { class: name.clone(), ..record };
             batch.unchanged(key.clone(), Some(found.revision)).put(key.clone(), record.encode());
-            if let Verdict::Committed(_) = attempts.commit(batch).await? {
-                self.inner.classes.buckets.lock().remove(&entry.id);
-                return Ok(());
+            if !committer.commit(batch).await?.is_committed() {
+                return Ok(None);
             }
-        }
+            self.inner.classes.buckets.lock().remove(&entry.id);
+            Ok(Some(()))
+        })
+        .await
     }
 
     /// How many drives may be lost while all are there, when `parity` is what holds without storage classes: the least
@@ -282,7 +282,7 @@ impl Engine {
     /// Puts `class` in the place of what was `found`. Whether nobody else was faster.
     async fn put_class(
         &self,
-        attempts: &mut Attempts<'_>,
+        committer: &Committer<'_>,
         key: &Key,
         found: Option<Versioned>,
         class: &Class,
@@ -290,7 +290,7 @@ impl Engine {
         let mut batch = Batch::default();
         batch.unchanged(key.clone(), found.map(|found| found.revision));
         batch.put(key.clone(), class.encode());
-        let is_done = matches!(attempts.commit(batch).await?, Verdict::Committed(_));
+        let is_done = committer.commit(batch).await?.is_committed();
         // It holds here at once; if that fails, as soon as in other processes.
         if is_done && let Err(error) = self.class_table(Duration::ZERO).await {
             tracing::debug!(%error, "the storage classes are read again later");

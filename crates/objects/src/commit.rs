@@ -1,11 +1,13 @@
-//! Committing: what became of a batch, and when to evaluate it again.
+//! Commits of the object engine, and what they mean for a blob that waits for one.
 //!
-//! An operation reads, evaluates its conditions, builds a batch and hands it to its [`Attempts`]. On a conflict it
-//! does all of that again, with the same durable blob. Not here: what the batches say.
+//! An operation runs in `kv::transact`: it reads, evaluates its conditions, builds a batch and hands it to its
+//! [`Committer`]. After a conflict it does all of that again, with the same durable blob. The engine does not use
+//! `kv::commit_known`, because it must tell an unknown outcome from a refusal: only a refusal lets it discard the blob.
+//! Not here: what the batches say.
 
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use kv::{Batch, Key, Outcome, Write};
@@ -13,20 +15,16 @@ use tokio::sync::{Mutex, OwnedMutexGuard};
 use tracing::Instrument as _;
 use types::Revision;
 
-use crate::body::Pending;
+use crate::body::{Pending, TakenBytes};
 use crate::engine::Engine;
 use crate::error::Failure;
+use crate::ledger::Ledger;
 use crate::scan::place_of;
 use crate::schema::{Kind, repair};
 use crate::spans;
 
-/// Most times that one operation is evaluated.
-const ATTEMPTS_MAX: u32 = 32;
 /// How often a batch of unknown outcome is repeated under its id.
 const REPEATS_MAX: u32 = 4;
-/// Attempts without a pause; each further one may wait twice as long.
-const PROMPT_ATTEMPTS: u32 = 3;
-const PAUSE_MAX: Duration = Duration::from_millis(50);
 
 /// Locks that operations on one key queue at once they have met a conflict: without them, the slowest of many
 /// writers could lose every time. They are about fairness only; guards are what makes commits exact.
@@ -56,43 +54,58 @@ pub(crate) enum Verdict {
     Conflict(usize),
 }
 
-/// The attempts of one operation on one key.
-pub(crate) struct Attempts<'a> {
-    engine: &'a Engine,
-    key: Key,
-    made: u32,
-    gate: Option<OwnedMutexGuard<()>>,
+impl Verdict {
+    pub(crate) fn is_committed(self) -> bool {
+        matches!(self, Self::Committed(_))
+    }
 }
 
-impl<'a> Attempts<'a> {
-    /// `key` is what the operation is about: those that conflict over it queue.
+/// Commits the attempts of one operation on one key. From its first conflict on, it holds the key's gate.
+pub(crate) struct Committer<'a> {
+    engine: &'a Engine,
+    key: Key,
+    gate: OnceLock<OwnedMutexGuard<()>>,
+}
+
+impl<'a> Committer<'a> {
+    /// Operations that conflict over the same `key` queue.
     pub(crate) fn new(engine: &'a Engine, key: Key) -> Self {
-        Self { engine, key, made: 0, gate: None }
+        Self { engine, key, gate: OnceLock::new() }
     }
 
-    /// Commits `batch`, which names no blob that is pending.
+    /// Commits `batch`, which names no pending blob.
     ///
     /// # Errors
-    /// [`Failure::Contended`] when this was the last attempt; [`Failure::Unknown`] when nobody can say;
-    /// otherwise nothing was written.
-    pub(crate) async fn commit(&mut self, batch: Batch) -> Result<Verdict, Failure> {
+    /// After [`Failure::Unknown`] the batch may have committed; after any other error it has not.
+    pub(crate) async fn commit(&self, batch: Batch) -> Result<Verdict, Failure> {
         let verdict = self.engine.commit_once(batch).await?;
         if let Verdict::Conflict(_) = verdict {
-            self.after_conflict().await?;
+            self.after_conflict().await;
         }
         Ok(verdict)
     }
 
-    /// Commits `batch`, which makes `pending` part of the store: it is discarded when it is certain that it
-    /// never will be, kept for another attempt after a conflict, and let be in all other cases.
+    /// Commits `ledger`, whose records refer to `body`, together with the record of the body's blob if it has one.
     ///
     /// # Errors
     /// As [`Self::commit`].
-    pub(crate) async fn commit_blob(
-        &mut self,
-        batch: Batch,
-        pending: &mut Pending,
+    pub(crate) async fn commit_body(
+        &self,
+        mut ledger: Ledger,
+        body: &mut TakenBytes,
     ) -> Result<Verdict, Failure> {
+        let TakenBytes::Blob(pending) = body else { return self.commit(ledger.finish()).await };
+        let wanted = self.engine.inner.blobs.wanted(pending.blob().asked);
+        ledger.record_blob(pending.home, pending.blob(), wanted);
+        self.commit_blob(ledger.finish(), pending).await
+    }
+
+    /// Commits `batch`, which names `pending`. After a conflict or a refusal `pending` still owns the blob, and discards it when
+    /// dropped. After a commit or an unknown outcome the blob stays.
+    ///
+    /// # Errors
+    /// As [`Self::commit`].
+    async fn commit_blob(&self, batch: Batch, pending: &mut Pending) -> Result<Verdict, Failure> {
         // While the outcome is open, not even the caller's going away may discard the blob.
         pending.release();
         let verdict = match self.engine.commit_once(batch).await {
@@ -105,27 +118,22 @@ impl<'a> Attempts<'a> {
         };
         if let Verdict::Conflict(_) = verdict {
             pending.hold();
-            self.after_conflict().await?;
+            self.after_conflict().await;
         } else {
             self.engine.recheck_slow_write(pending.home, pending.blob(), pending.began).await;
+            self.engine.note_written(pending.blob());
         }
         Ok(verdict)
     }
 
-    async fn after_conflict(&mut self) -> Result<(), Failure> {
+    async fn after_conflict(&self) {
         let inner = &self.engine.inner;
         inner.figures.conflicts.fetch_add(1, Ordering::Relaxed);
-        self.made += 1;
-        if self.made >= ATTEMPTS_MAX {
-            return Err(Failure::Contended);
+        if self.gate.get().is_none()
+            && let Some(gate) = inner.gates.enter(&self.key).await
+        {
+            self.gate.get_or_init(|| gate);
         }
-        if self.gate.is_none() {
-            self.gate = inner.gates.enter(&self.key).await;
-        }
-        if let Some(doublings) = self.made.checked_sub(PROMPT_ATTEMPTS) {
-            self.engine.pause(Duration::from_millis(1) * (1 << doublings.min(8))).await;
-        }
-        Ok(())
     }
 }
 
@@ -167,10 +175,10 @@ impl Engine {
         }
     }
 
-    /// Waits a random time up to `most`, at most [`PAUSE_MAX`].
+    /// Waits a random time below `most`.
     async fn pause(&self, most: Duration) {
         let runtime = &self.inner.runtime;
-        let micros = (most.min(PAUSE_MAX).as_micros() as u64).max(1);
+        let micros = (most.as_micros() as u64).max(1);
         let pause = Duration::from_micros(runtime.entropy.nonzero_u64() % micros);
         runtime.clock.sleep(pause).await;
     }

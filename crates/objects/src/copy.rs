@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use futures::StreamExt as _;
-use kv::{Guard, Versioned};
+use kv::{Attempt, Guard, Versioned};
 use parking_lot::Mutex;
 use tenancy::Authorized;
 use tenancy::action::{GetObject, PutObject};
@@ -12,11 +12,11 @@ use types::{Revision, StorageClass, VersionId, limits};
 
 use crate::body::{Taken, TakenBytes};
 use crate::classes::Chosen;
-use crate::commit::{Attempts, Verdict};
+use crate::commit::{Committer, Verdict};
 use crate::digest::{ChecksumAlgorithm, ChecksumKind, ChecksumValue, Hasher};
 use crate::engine::Engine;
 use crate::error::{CopyError, Failure, GetError, PutError};
-use crate::get::{LOOKS_MAX, inline_bytes, present};
+use crate::get::{inline_bytes, present};
 use crate::ledger::{Current, Ledger, Place, target_of};
 use crate::model::{
     CopyHeaders, CopyRequest, DeclaredDigests, ObjectHeaders, ReadConditions, StoredChecksum,
@@ -60,10 +60,12 @@ impl Engine {
         let (source, target) = (source.into_resource(), target.into_resource());
         let from = Place { home: Home::of(source.bucket.id), key: source.key.as_str() };
         let to = Place { home: Home::of(target.bucket.id), key: target.key.as_str() };
-        let chosen = self.choose_class(to.home, request.class.clone()).await?;
-        let mut attempts = Attempts::new(self, to.current_key());
-        let (mut computed, mut rewritten, mut looks) = (None, None, 0);
-        loop {
+        let (chosen, request) =
+            (&self.choose_class(to.home, request.class.clone()).await?, &request);
+        let committer = &Committer::new(self, to.current_key());
+        // A checksum or a rewritten body serves later attempts too, as long as the source keeps its version.
+        let state: (&mut Option<Computed>, &mut Option<Rewritten>) = (&mut None, &mut None);
+        kv::transact_with(&self.inner.runtime, state, |(computed, rewritten)| async move {
             let began = self.inner.reads.begin();
             let keys = [
                 from.bucket_key(),
@@ -81,23 +83,17 @@ impl Engine {
             request.conditions.check(etag).map_err(PutError::from)?;
             let source = Source { current, beside, began };
             let onto_itself = from.current_key() == to.current_key();
-            refuse(&request, &chosen.class, &source.current.object, onto_itself)?;
-            let is_ready = self.rewrite(to, &source, &request, &chosen, &mut rewritten).await?;
-            let object = match &rewritten {
+            refuse(request, &chosen.class, &source.current.object, onto_itself)?;
+            let is_ready = self.rewrite(to, &source, request, chosen, rewritten).await?;
+            let object = match &*rewritten {
                 _ if !is_ready => None,
                 Some(Rewritten { taken, .. }) => {
-                    let headers = headers_of(&source.current.object, &request);
+                    let headers = headers_of(&source.current.object, request);
                     Some(self.object_of(to, chosen.class.clone(), headers, taken))
                 }
-                None => self.sharing(&source, &request, &chosen.class, &mut computed).await?,
+                None => self.sharing(&source, request, &chosen.class, computed).await?,
             };
-            let Some(object) = object else {
-                looks += 1;
-                if looks == LOOKS_MAX {
-                    return Err(Failure::Contended.into());
-                }
-                continue;
-            };
+            let Some(object) = object else { return Ok(Attempt::Retry((computed, rewritten))) };
             let mut ledger = Ledger::new(object.last_modified);
             ledger.bucket_unchanged(to.home, to_bucket.revision);
             if !onto_itself {
@@ -105,45 +101,35 @@ impl Engine {
             }
             let taken = rewritten.as_mut().map(|rewritten| &mut rewritten.taken.bytes);
             let place = (to, old.as_ref());
-            let verdict = self.commit_copy(&mut attempts, ledger, place, &object, source, taken);
-            if let Verdict::Committed(_) = verdict.await? {
-                return Ok(object.into_result());
-            }
-        }
+            let verdict = Self::commit_copy(committer, ledger, place, &object, source, taken);
+            Ok(match verdict.await?.is_committed() {
+                true => Attempt::Done(object.into_result()),
+                false => Attempt::Retry((computed, rewritten)),
+            })
+        })
+        .await
     }
 
-    /// Commits a copy: of bytes that were `taken` anew, or of what it shares with its source.
+    /// Commits a copy: of the rewritten body in `taken`, or else of the body that it shares with its source.
     async fn commit_copy(
-        &self,
-        attempts: &mut Attempts<'_>,
+        committer: &Committer<'_>,
         mut ledger: Ledger,
         (to, old): (Place<'_>, Option<&Current>),
         object: &Object,
         source: Source,
         taken: Option<&mut TakenBytes>,
     ) -> Result<Verdict, Failure> {
-        match taken {
-            Some(TakenBytes::Blob(pending)) => {
-                let blob = pending.blob().clone();
-                ledger.replace(to, old, object, &[]);
-                ledger.record_blob(to.home, &blob, self.inner.blobs.wanted(blob.asked));
-                let verdict = attempts.commit_blob(ledger.finish(), pending).await?;
-                if let Verdict::Committed(_) = verdict {
-                    self.note_written(&blob);
-                }
-                return Ok(verdict);
-            }
-            Some(TakenBytes::Inline { bytes, .. }) => ledger.replace(to, old, object, bytes),
-            None => {
-                guard_target(&mut ledger, object);
-                let bytes = match object.body {
-                    Body::Inline => inline_bytes(&source.current.object, source.beside)?,
-                    _ => bytes::Bytes::new(),
-                };
-                ledger.replace(to, old, object, &bytes);
-            }
+        if let Some(body) = taken {
+            ledger.replace(to, old, object, body.inline());
+            return committer.commit_body(ledger, body).await;
         }
-        attempts.commit(ledger.finish()).await
+        guard_target(&mut ledger, object);
+        let bytes = match object.body {
+            Body::Inline => inline_bytes(&source.current.object, source.beside)?,
+            _ => bytes::Bytes::new(),
+        };
+        ledger.replace(to, old, object, &bytes);
+        committer.commit(ledger.finish()).await
     }
 
     /// Sees to it that the source's bytes are `rewritten` if the copy's storage class is another one, and that nothing is if

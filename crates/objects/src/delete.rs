@@ -8,7 +8,7 @@ use tenancy::action::DeleteObject;
 use tracing::Instrument as _;
 use types::{BucketId, limits};
 
-use crate::commit::{Attempts, Verdict};
+use crate::commit::{Committer, Verdict};
 use crate::engine::Engine;
 use crate::error::Failure;
 use crate::ledger::{Current, Ledger, Place};
@@ -69,17 +69,16 @@ impl Engine {
     }
 
     async fn delete_one(&self, place: Place<'_>) -> Result<bool, Failure> {
-        let mut attempts = Attempts::new(self, place.current_key());
-        loop {
+        let committer = Committer::new(self, place.current_key());
+        kv::transact(&self.inner.runtime, || async {
             let [bucket, current] = self.look([place.bucket_key(), place.current_key()]).await?;
             bucket.ok_or(Failure::NoSuchBucket)?;
-            let Some(old) = Current::from_look_up(current)? else { return Ok(false) };
+            let Some(old) = Current::from_look_up(current)? else { return Ok(Some(false)) };
             let mut ledger = Ledger::new(self.now());
             ledger.remove(place, &old);
-            if let Verdict::Committed(_) = attempts.commit(ledger.finish()).await? {
-                return Ok(true);
-            }
-        }
+            Ok(committer.commit(ledger.finish()).await?.is_committed().then_some(true))
+        })
+        .await
     }
 
     /// Removes distinct keys of one bucket, at most [`KEYS_PER_BATCH`], together if it can.

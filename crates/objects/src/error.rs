@@ -304,3 +304,31 @@ pub enum CopyError {
     #[error(transparent)]
     Upload(#[from] UploadError),
 }
+
+impl From<Failure> for CopyError {
+    fn from(failure: Failure) -> Self {
+        Self::Target(failure.into())
+    }
+}
+
+/// Lets an operation's error end a `kv::transact`.
+macro_rules! from_contended {
+    ($($error:ty),*) => {$(
+        impl From<kv::Contended> for $error {
+            fn from(_: kv::Contended) -> Self {
+                Failure::Contended.into()
+            }
+        }
+    )*};
+}
+
+from_contended!(
+    Failure,
+    CreateBucketError,
+    DeleteBucketError,
+    ClassError,
+    PutError,
+    UploadError,
+    CompleteError,
+    CopyError
+);

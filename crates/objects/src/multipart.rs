@@ -19,7 +19,7 @@ use tenancy::ObjectRef;
 use types::{Revision, UploadId};
 
 use crate::engine::Engine;
-use crate::error::{CopyError, Failure, UploadError};
+use crate::error::{Failure, UploadError};
 use crate::schema::upload::{self, Upload};
 use crate::schema::{Home, Record as _};
 
@@ -47,11 +47,5 @@ impl Engine {
         let found = self.inner.kv.get(&place.record_key()).await.map_err(Failure::from)?;
         let found = found.ok_or(UploadError::NoSuchUpload)?;
         Ok((Upload::decode(&found.value).map_err(Failure::from)?, found.revision))
-    }
-}
-
-impl From<Failure> for CopyError {
-    fn from(failure: Failure) -> Self {
-        Self::Target(failure.into())
     }
 }

@@ -1,5 +1,6 @@
 //! PutObject.
 
+use kv::Attempt;
 use tenancy::Authorized;
 use tenancy::action::PutObject;
 use types::{StorageClass, limits};
@@ -7,9 +8,9 @@ use types::{StorageClass, limits};
 use std::sync::atomic::Ordering;
 
 use crate::blob::StoredBlob;
-use crate::body::{Taken, TakenBytes};
+use crate::body::Taken;
 use crate::classes::Chosen;
-use crate::commit::{Attempts, Verdict};
+use crate::commit::Committer;
 use crate::digest::ChecksumKind;
 use crate::engine::Engine;
 use crate::error::{Failure, PutError};
@@ -58,12 +59,13 @@ impl Engine {
     async fn commit_put(
         &self,
         place: Place<'_>,
-        mut object: Object,
+        object: Object,
         conditions: &WriteConditions,
         mut taken: Taken,
     ) -> Result<WriteResult, PutError> {
-        let mut attempts = Attempts::new(self, place.current_key());
-        loop {
+        let committer = &Committer::new(self, place.current_key());
+        let state = (object, &mut taken.bytes);
+        kv::transact_with(&self.inner.runtime, state, |(mut object, body)| async move {
             let [bucket, current] = self.look([place.bucket_key(), place.current_key()]).await?;
             let bucket = bucket.ok_or(Failure::NoSuchBucket)?;
             let old = Current::from_look_up(current)?;
@@ -71,20 +73,13 @@ impl Engine {
             object.last_modified = self.now();
             let mut ledger = Ledger::new(object.last_modified);
             ledger.bucket_unchanged(place.home, bucket.revision);
-            ledger.replace(place, old.as_ref(), &object, taken.bytes.inline());
-            if let Some(blob) = taken.bytes.blob() {
-                ledger.record_blob(place.home, blob, self.inner.blobs.wanted(blob.asked));
-            }
-            let batch = ledger.finish();
-            let verdict = match &mut taken.bytes {
-                TakenBytes::Inline { .. } => attempts.commit(batch).await?,
-                TakenBytes::Blob(pending) => attempts.commit_blob(batch, pending).await?,
-            };
-            if let Verdict::Committed(_) = verdict {
-                taken.bytes.blob().into_iter().for_each(|blob| self.note_written(blob));
-                return Ok(object.into_result());
-            }
-        }
+            ledger.replace(place, old.as_ref(), &object, body.inline());
+            Ok(match committer.commit_body(ledger, body).await?.is_committed() {
+                true => Attempt::Done(object.into_result()),
+                false => Attempt::Retry((object, body)),
+            })
+        })
+        .await
     }
 
     /// The object that a body becomes that was just taken.

@@ -12,7 +12,7 @@ use std::ops::ControlFlow;
 
 use erasure::Geometry;
 use futures::{SinkExt as _, StreamExt as _};
-use kv::{Direction, Guard};
+use kv::{Cursor, Direction, Guard};
 use net::DriveState;
 use placement::DriveRole;
 use runtime::Urgency;
@@ -112,7 +112,7 @@ impl Engine {
         // A copy that was made meanwhile has the old blob, too, and is to be switched another time.
         ledger.guard(Guard::EmptyRange(reference::range(home, Target::Blob(id))));
         replace_tasks(&mut ledger, home, id, &tasks, None);
-        Ok(matches!(self.commit_once(ledger.finish()).await?, Verdict::Committed(_)))
+        Ok(self.commit_once(ledger.finish()).await?.is_committed())
     }
 
     /// Writes the bytes of a blob as a new one.
@@ -197,21 +197,15 @@ impl Engine {
 
     /// Switches all owners, one by one. `Break`: the new blob cannot be used any more, or nobody can say.
     async fn switch_owners(&self, moving: &mut Move<'_>) -> Result<ControlFlow<()>, Failure> {
-        let mut range = reference::range(moving.home, Target::Blob(moving.old));
-        loop {
-            let page = self.inner.kv.scan(&range, PAGE_OWNERS, Direction::Forward).await?;
-            for entry in &page.entries {
-                let flow = self.switch_owner(moving, entry.key.as_bytes(), &entry.value).await?;
-                if flow.is_break() {
-                    return Ok(flow);
-                }
-            }
-            let last = page.entries.last().filter(|_| page.more);
-            match last.and_then(|last| range.starting_at(last.key.successor())) {
-                Some(rest) => range = rest,
-                None => return Ok(ControlFlow::Continue(())),
+        let range = reference::range(moving.home, Target::Blob(moving.old));
+        let mut owners = Cursor::live(&*self.inner.kv, range).page_entries(PAGE_OWNERS);
+        while let Some(entry) = owners.next().await? {
+            let flow = self.switch_owner(moving, entry.key.as_bytes(), &entry.value).await?;
+            if flow.is_break() {
+                return Ok(flow);
             }
         }
+        Ok(ControlFlow::Continue(()))
     }
 
     async fn switch_owner(

@@ -1,10 +1,9 @@
-//! Visiting the records of a few kinds in the whole key space: from token to token, skipping everything else. For blobs
-//! also page by page, and to which bucket one belongs.
+//! Scans the records of a few kinds across the whole key space, seeking from token to token. Blobs can also be scanned page by
+//! page, and traced to their bucket.
 //!
-//! There are as many tokens as buckets and tables. Where the records are on other machines, each one that has nothing to
-//! show costs a request, and a snapshot lives for minutes only. So every tour is made of pieces of at most [`LEAPS_MAX`]
-//! leaps, each of which goes on where the last one ended; and workers that look for what waits for them go to the tokens that
-//! are known to have something ([`TokenIndex`]).
+//! Each bucket and table has a token. With a remote store each token costs a request even when it holds nothing, and a snapshot
+//! expires after minutes. So a scan runs in pieces of at most [`LEAPS_MAX`] seeks, each resuming where the last one stopped, and
+//! workers look for their tasks only under the tokens that are known to have some ([`TokenIndex`]).
 
 use std::collections::{BTreeSet, HashMap};
 use std::ops::ControlFlow;

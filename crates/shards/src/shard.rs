@@ -2,7 +2,7 @@
 //!
 //! Each physical copy of a shard has a random id, stored in its header and in the blob's record. A drive may return with a
 //! shard that has since been moved, deleted or moved back; a delete names the copy id, so a late delete never hits another
-//! copy. Each frame's checksum is seeded with blob, index, copy and frame number, so a misplaced frame does not verify.
+//! copy.
 
 use types::{BlobId, CopyId, DriveId, ErrorKind, RefillId, limits};
 

@@ -58,6 +58,27 @@ impl From<KvError> for Failure {
     }
 }
 
+/// Lets an operation's error end a `kv::transact`.
+macro_rules! from_contended {
+    ($($error:ty),*) => {$(
+        impl From<kv::Contended> for $error {
+            fn from(_: kv::Contended) -> Self {
+                Failure::Contended.into()
+            }
+        }
+    )*};
+}
+
+from_contended!(
+    Failure,
+    CreateError,
+    DeleteError,
+    UpdateTableError,
+    WriteError,
+    TransactError,
+    ReadError
+);
+
 impl From<InvalidKey> for Failure {
     fn from(_: InvalidKey) -> Self {
         Self::Damaged

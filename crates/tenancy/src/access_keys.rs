@@ -11,24 +11,23 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use keys::{Keyring, TokenHash, hex};
+use kv::control::{self, FORMAT_VERSION};
 use kv::lease::BatchIds;
-use kv::{Batch, Direction, Guard, Key, KeyRange, Kv, KvError, Write, commit_known};
+use kv::{Batch, Cursor, Entry, Guard, Key, KeyRange, Kv, KvError, Write, commit_known};
 use runtime::Runtime;
 use serde::{Deserialize, Serialize};
 use types::{AccessKeyId, AccountId, ErrorKind, Revision, UnixMillis, limits};
 
-use crate::account::{self, Account};
+use crate::account;
 use crate::credentials::{MadeKey, random_secret};
-use crate::{AccessKey, Credentials, Keychain, Sealer, Secret, control, damaged};
+use crate::{AccessKey, Credentials, Keychain, Sealer, Secret, control};
 
-const VERSION: u32 = 1;
 const ALL: &str = "/access-keys/";
 /// How long to wait before the records are read again when the store did not answer, or there is no keyring yet.
 const PAUSE: Duration = Duration::from_secs(1);
 /// How often all are read again, whatever is heard of changes: a key that was disabled must not go on because somebody on the way has fallen
 /// silent.
 const RELOAD: Duration = Duration::from_secs(30);
-const ATTEMPTS_MAX: u32 = 8;
 /// Secrets that are sealed anew in one go.
 const SEALED_AT_ONCE: usize = 100;
 
@@ -95,6 +94,12 @@ pub enum AccessKeyError {
     Kv(#[from] KvError),
 }
 
+impl From<kv::Contended> for AccessKeyError {
+    fn from(_: kv::Contended) -> Self {
+        Self::Contended
+    }
+}
+
 impl AccessKeyError {
     /// What the caller must do.
     pub fn kind(&self) -> ErrorKind {
@@ -137,10 +142,10 @@ impl AccessKeys {
         let key = AccessKey::random(account, entropy);
         let token = Secret::new(format!("{}.{}", key.id, random_secret(entropy).expose()));
         let at = record_key(&key.id)?;
-        for _ in 0..ATTEMPTS_MAX {
+        kv::transact::<_, AccessKeyError, _>(&self.runtime, || async {
             let sealer = self.keychain.sealer().await?.ok_or(AccessKeyError::NoKeyring)?;
-            let record = encode(&Record {
-                v: VERSION,
+            let record = control::encode(&Record {
+                v: FORMAT_VERSION,
                 account,
                 secret: sealer.seal(&at, key.secret.expose().as_bytes()),
                 token: TokenHash::of(token.expose()).to_string(),
@@ -153,14 +158,12 @@ impl AccessKeys {
             let mut batch = Batch::default();
             batch.guard(sealer.guard());
             batch.unchanged(at.clone(), None).put(at.clone(), record.clone());
-            // Written as it was: whoever removes the account at the same time finds it changed, and looks for keys again.
-            touch(&mut batch, &owner, revision)?;
-            if let Some(revision) = self.commit(batch).await? {
-                self.learn(&at, Some(&record), revision);
-                return Ok(NewKey { key, token });
-            }
-        }
-        Err(AccessKeyError::Contended)
+            // Rewriting the account makes a concurrent removal of it conflict and look for keys again.
+            control::put(&mut batch, account::record_key(owner.id)?, Some(revision), &owner)?;
+            Ok(self.commit(batch).await?.map(|revision| self.learn(&at, Some(&record), revision)))
+        })
+        .await?;
+        Ok(NewKey { key, token })
     }
 
     /// Seals secrets anew that are under a key of the keyring which is former for `sealer`, some at a time. Gives how many there were.
@@ -169,12 +172,12 @@ impl AccessKeys {
     /// When the store does not answer.
     pub async fn seal_anew(&self, sealer: &Sealer) -> Result<usize, KvError> {
         let (mut count, mut former) = (0, Vec::new());
-        self.visit(|id, stored, revision| {
-            let record = decode(stored)?;
+        self.visit(|_, entry| {
+            let record: Record = control::decode(&entry.key, &entry.value)?;
             if sealer.is_former(&record.secret) {
                 count += 1;
                 if former.len() < SEALED_AT_ONCE {
-                    former.push((record_key(&id)?, revision, record));
+                    former.push((entry.key, entry.revision, record));
                 }
             }
             Ok(())
@@ -185,7 +188,7 @@ impl AccessKeys {
             let record = Record { secret: sealer.seal(&key, &secret), ..record };
             let mut batch = Batch::default();
             batch.guard(sealer.guard());
-            batch.unchanged(key.clone(), Some(revision)).put(key, encode(&record)?);
+            control::put(&mut batch, key, Some(revision), &record)?;
             self.commit(batch).await?;
         }
         Ok(count)
@@ -197,8 +200,8 @@ impl AccessKeys {
     /// When the store does not answer.
     pub async fn list(&self, account: Option<AccountId>) -> Result<Vec<Listed>, KvError> {
         let mut keys = Vec::new();
-        self.visit(|id, stored, _| {
-            let record = decode(stored)?;
+        self.visit(|id, entry| {
+            let record: Record = control::decode(&entry.key, &entry.value)?;
             if account.is_none_or(|account| account == record.account) {
                 keys.push(Listed {
                     id,
@@ -237,26 +240,23 @@ impl AccessKeys {
     async fn change(
         &self,
         id: &AccessKeyId,
-        change: impl Fn(Record) -> Option<Record> + Send,
+        change: impl Fn(Record) -> Option<Record> + Send + Sync,
     ) -> Result<(), AccessKeyError> {
         let key = record_key(id)?;
-        for _ in 0..ATTEMPTS_MAX {
-            let found = self.kv.get(&key).await?;
-            let found = found.ok_or_else(|| AccessKeyError::Unknown(id.clone()))?;
-            let changed =
-                change(decode(&found.value)?).map(|record| encode(&record)).transpose()?;
+        kv::transact(&self.runtime, || async {
+            let found = control::read(&*self.kv, &key).await?;
+            let (record, read) = found.ok_or_else(|| AccessKeyError::Unknown(id.clone()))?;
+            let changed = change(record).map(|record| control::encode(&record)).transpose()?;
             let mut batch = Batch::default();
-            batch.guard(Guard::Revision(key.clone(), found.revision));
+            batch.guard(Guard::Revision(key.clone(), read));
             match &changed {
                 Some(record) => batch.put(key.clone(), record.clone()),
                 None => batch.write(Write::Delete(key.clone())),
             };
-            if let Some(revision) = self.commit(batch).await? {
-                self.learn(&key, changed.as_deref(), revision);
-                return Ok(());
-            }
-        }
-        Err(AccessKeyError::Contended)
+            let committed = self.commit(batch).await?;
+            Ok(committed.map(|revision| self.learn(&key, changed.as_deref(), revision)))
+        })
+        .await
     }
 
     async fn commit(&self, batch: Batch) -> Result<Option<Revision>, KvError> {
@@ -303,8 +303,8 @@ impl AccessKeys {
     async fn load_with(&self, keyring: &Keyring) -> Result<Revision, KvError> {
         let before = self.kv.revision().await?;
         let mut all = HashMap::new();
-        self.visit(|id, stored, revision| {
-            all.insert(id.clone(), (revision, open(&id, stored, keyring)));
+        self.visit(|id, entry| {
+            all.insert(id.clone(), (entry.revision, open(&id, &entry.value, keyring)));
             Ok(())
         })
         .await?;
@@ -340,18 +340,14 @@ impl AccessKeys {
 
     async fn visit(
         &self,
-        mut visit: impl FnMut(AccessKeyId, &[u8], Revision) -> Result<(), KvError> + Send,
+        mut visit: impl FnMut(AccessKeyId, Entry) -> Result<(), KvError> + Send,
     ) -> Result<(), KvError> {
-        let mut rest = Some(KeyRange::prefix(&control(ALL)?));
-        while let Some(range) = rest {
-            let page = self.kv.scan(&range, limits::LIST_PAGE_MAX_KEYS, Direction::Forward).await?;
-            for entry in &page.entries {
-                if let Some(id) = id_of(&entry.key) {
-                    visit(id, &entry.value, entry.revision)?;
-                }
+        let all = KeyRange::prefix(&control(ALL)?);
+        let mut cursor = Cursor::live(&*self.kv, all).page_entries(limits::LIST_PAGE_MAX_KEYS);
+        while let Some(entry) = cursor.next().await? {
+            if let Some(id) = id_of(&entry.key) {
+                visit(id, entry)?;
             }
-            let last = page.entries.last().filter(|_| page.more);
-            rest = last.and_then(|last| range.starting_at(last.key.successor()));
         }
         Ok(())
     }
@@ -359,7 +355,7 @@ impl AccessKeys {
 
 /// What makes a key usable; `None` when it is disabled, or cannot be read.
 fn open(id: &AccessKeyId, stored: &[u8], keyring: &Keyring) -> Option<MadeKey> {
-    let record = decode(stored).ok()?;
+    let record: Record = control::parse(stored)?;
     if record.is_disabled {
         return None;
     }
@@ -374,14 +370,6 @@ fn open(id: &AccessKeyId, stored: &[u8], keyring: &Keyring) -> Option<MadeKey> {
     Some(MadeKey { key, token })
 }
 
-/// Adds that an account is still there, and has changed.
-fn touch(batch: &mut Batch, owner: &Account, revision: Revision) -> Result<(), KvError> {
-    let key = account::record_key(owner.id)?;
-    batch.guard(Guard::Revision(key.clone(), revision));
-    batch.put(key, account::encode(owner)?);
-    Ok(())
-}
-
 fn record_key(id: &AccessKeyId) -> Result<Key, KvError> {
     Ok(kv::control::ACCESS_KEY.key(&[id])?)
 }
@@ -389,15 +377,4 @@ fn record_key(id: &AccessKeyId) -> Result<Key, KvError> {
 fn id_of(key: &Key) -> Option<AccessKeyId> {
     let id = key.as_bytes().strip_prefix(ALL.as_bytes())?;
     AccessKeyId::new(std::str::from_utf8(id).ok()?).ok()
-}
-
-fn encode(record: &Record) -> Result<Vec<u8>, KvError> {
-    serde_json::to_vec(record).map_err(|error| KvError::Corrupt(error.to_string()))
-}
-
-fn decode(stored: &[u8]) -> Result<Record, KvError> {
-    match serde_json::from_slice::<Record>(stored) {
-        Ok(record) if record.v == VERSION => Ok(record),
-        _ => Err(damaged("the record of an access key")),
-    }
 }

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::str::FromStr;
 
+use kv::control::{self, FORMAT_VERSION};
 use kv::lease::BatchIds;
 use kv::{Batch, Direction, Guard, Key, KeyRange, Kv, KvError, Outcome, Write, commit_known};
 use runtime::Runtime;
@@ -11,9 +12,7 @@ use types::{AccountId, BatchId, ErrorKind, Revision, TenantName, UnixMillis};
 
 use crate::{control, damaged};
 
-const VERSION: u32 = 1;
 const ALL: &str = "/tenants/";
-const ATTEMPTS_MAX: u32 = 8;
 
 /// An account.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -63,6 +62,12 @@ pub enum TenantError {
     /// The store did not do it.
     #[error(transparent)]
     Kv(#[from] KvError),
+}
+
+impl From<kv::Contended> for TenantError {
+    fn from(_: kv::Contended) -> Self {
+        Self::Contended
+    }
 }
 
 impl TenantError {
@@ -121,9 +126,9 @@ pub async fn ensure(
     if kv.get(&key).await?.is_some() {
         return Ok(false);
     }
-    let record = Account { v: VERSION, id, created_at_ms: now, name: None };
+    let record = Account { v: FORMAT_VERSION, id, created_at_ms: now, name: None };
     let mut batch = Batch::default();
-    batch.unchanged(key.clone(), None).put(key, encode(&record)?);
+    control::put(&mut batch, key, None, &record)?;
     match kv.commit(batch_id, batch).await? {
         Outcome::Committed(_) => Ok(true),
         Outcome::Conflict(_) => Ok(false),
@@ -138,8 +143,7 @@ pub async fn ensure(
 /// # Errors
 /// Those of the store.
 pub async fn find(kv: &dyn Kv, id: AccountId) -> Result<Option<(Account, Revision)>, KvError> {
-    let found = kv.get(&record_key(id)?).await?;
-    found.map(|found| Ok((decode(&found.value)?, found.revision))).transpose()
+    control::read(kv, &record_key(id)?).await
 }
 
 /// The account that has this name.
@@ -183,32 +187,32 @@ pub async fn create(
     tenant: &Tenant,
 ) -> Result<Account, TenantError> {
     const NUMBERS: u64 = 1_000_000_000_000;
-    for _ in 0..ATTEMPTS_MAX {
+    kv::transact(runtime, || async {
         let (number, name) = match tenant {
             Tenant::Number(number) => (Some(*number), None),
             Tenant::Name(name) => {
                 (AccountId::new(runtime.entropy.nonzero_u64() % NUMBERS), Some(name.clone()))
             }
         };
-        let Some(id) = number else { continue };
-        let account = Account { v: VERSION, id, created_at_ms: runtime.clock.now(), name };
-        let (key, mut batch) = (record_key(id)?, Batch::default());
-        batch.unchanged(key.clone(), None).put(key, encode(&account)?);
+        let Some(id) = number else { return Ok(None) };
+        let account = Account { v: FORMAT_VERSION, id, created_at_ms: runtime.clock.now(), name };
+        let mut batch = Batch::default();
+        control::put(&mut batch, record_key(id)?, None, &account)?;
         if let Some(name) = &account.name {
             let key = name_key(name)?;
             batch.unchanged(key.clone(), None).put(key, id.to_string().into_bytes());
         }
         if commit_known(kv, writer(), batch).await?.is_some() {
-            return Ok(account);
+            return Ok(Some(account));
         }
         match called(kv, tenant).await {
-            Ok(_) => return Err(TenantError::Exists(tenant.clone())),
-            // The number was taken: another one.
-            Err(TenantError::Unknown(_)) => {}
-            Err(error) => return Err(error),
+            Ok(_) => Err(TenantError::Exists(tenant.clone())),
+            // The random number was taken: draw another.
+            Err(TenantError::Unknown(_)) => Ok(None),
+            Err(error) => Err(error),
         }
-    }
-    Err(TenantError::Contended)
+    })
+    .await
 }
 
 /// All tenants, by their numbers.
@@ -235,14 +239,15 @@ pub async fn list(kv: &dyn Kv) -> Result<Vec<Account>, KvError> {
 /// [`TenantError`].
 pub async fn delete<F>(
     kv: &dyn Kv,
+    runtime: &Runtime,
     writer: &BatchIds,
     tenant: &Tenant,
-    has_keys: impl Fn(AccountId) -> F + Send,
+    has_keys: impl Fn(AccountId) -> F + Send + Sync,
 ) -> Result<(), TenantError>
 where
     F: Future<Output = Result<bool, KvError>> + Send,
 {
-    for _ in 0..ATTEMPTS_MAX {
+    kv::transact(runtime, || async {
         let id = called(kv, tenant).await?.id;
         let found = find(kv, id).await?;
         let (account, revision) = found.ok_or_else(|| TenantError::Unknown(tenant.clone()))?;
@@ -263,11 +268,9 @@ where
         if let Some(name) = &account.name {
             batch.write(Write::Delete(name_key(name)?));
         }
-        if commit_known(kv, writer(), batch).await?.is_some() {
-            return Ok(());
-        }
-    }
-    Err(TenantError::Contended)
+        Ok(commit_known(kv, writer(), batch).await?.map(drop))
+    })
+    .await
 }
 
 /// The account that a key below `/tenants/` belongs to.
@@ -289,16 +292,4 @@ pub(crate) fn record_key(id: AccountId) -> Result<Key, KvError> {
 
 fn name_key(name: &TenantName) -> Result<Key, KvError> {
     Ok(kv::control::TENANT_NAME.key(&[name])?)
-}
-
-/// As it is stored.
-pub(crate) fn encode(account: &Account) -> Result<Vec<u8>, KvError> {
-    serde_json::to_vec(account).map_err(|error| KvError::Corrupt(error.to_string()))
-}
-
-fn decode(stored: &[u8]) -> Result<Account, KvError> {
-    match serde_json::from_slice::<Account>(stored) {
-        Ok(account) if account.v == VERSION => Ok(account),
-        _ => Err(damaged("the record of a tenant")),
-    }
 }

@@ -30,7 +30,7 @@ pub struct BucketEntry {
 
 /// Adds to `batch` what claims `name`: it must be free, and is the entry's afterwards.
 pub fn claim(batch: &mut Batch, name: &BucketName, entry: &BucketEntry) -> Result<(), KvError> {
-    let value = encode(entry)?;
+    let value = control::encode(entry)?;
     batch.guard(Guard::Absent(name_key(name)?));
     batch.put(name_key(name)?, value.clone());
     batch.put(owner_key(entry.owner, name)?, value);
@@ -55,8 +55,7 @@ pub async fn find(
     kv: &dyn Kv,
     name: &BucketName,
 ) -> Result<Option<(BucketEntry, Revision)>, KvError> {
-    let found = kv.get(&name_key(name)?).await?;
-    found.map(|v| Ok((decode(&v.value)?, v.revision))).transpose()
+    control::read(kv, &name_key(name)?).await
 }
 
 /// The buckets of `owner` that begin with `prefix` and lie behind `after`, in order of name, at most `limit`, and
@@ -106,7 +105,7 @@ async fn page(
         let name = entry.key.as_bytes().get(base.len()..).unwrap_or_default();
         let name = std::str::from_utf8(name).ok().and_then(|n| BucketName::new(n).ok());
         let name = name.ok_or_else(|| damaged("a bucket's name"))?;
-        buckets.push((name, decode(&entry.value)?));
+        buckets.push((name, control::decode(&entry.key, &entry.value)?));
     }
     Ok((buckets, page.more))
 }
@@ -125,16 +124,4 @@ fn name_key(name: &BucketName) -> Result<Key, KvError> {
 
 fn owner_key(owner: AccountId, name: &BucketName) -> Result<Key, KvError> {
     Ok(control::TENANT_BUCKET.key(&[&owner, name])?)
-}
-
-fn encode(entry: &BucketEntry) -> Result<Vec<u8>, KvError> {
-    serde_json::to_vec(entry).map_err(|e| KvError::Corrupt(e.to_string()))
-}
-
-fn decode(bytes: &[u8]) -> Result<BucketEntry, KvError> {
-    match serde_json::from_slice::<BucketEntry>(bytes) {
-        Ok(entry) if entry.v == 1 => Ok(entry),
-        Ok(entry) => Err(damaged(&format!("a bucket's directory record of format {}", entry.v))),
-        Err(_) => Err(damaged("a bucket's directory record")),
-    }
 }

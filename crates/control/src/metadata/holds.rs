@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use host::records::commit_alone;
-use kv::{Batch, Direction, Entry, Key, Kv, Write};
+use kv::{Batch, Cursor, Entry, Key, Kv, Write};
 use objects::Failure;
 use objects::schema::Record as _;
 use objects::schema::hold::{self, Hold};
@@ -17,8 +17,6 @@ use crate::client;
 use crate::handles::Control;
 use crate::operation::{Operation, Progress};
 use crate::place::StorePlace;
-
-const PAGE_HOLDS: usize = 256;
 
 /// Lists the holds.
 #[derive(Debug, Serialize, Deserialize)]
@@ -186,12 +184,9 @@ fn key_of(id: &str) -> Result<Key, MetadataError> {
 
 async fn list(kv: &dyn Kv, now: UnixMillis) -> Result<HoldList, MetadataError> {
     let mut holds = Vec::new();
-    let mut range = Some(hold::range());
-    while let Some(rest) = range.take() {
-        let page = kv.scan(&rest, PAGE_HOLDS, Direction::Forward).await?;
-        holds.extend(page.entries.iter().map(|entry| describe(entry, now)));
-        let last = page.entries.last().filter(|_| page.more);
-        range = last.and_then(|last| rest.starting_at(last.key.successor()));
+    let mut all = Cursor::live(kv, hold::range());
+    while let Some(entry) = all.next().await? {
+        holds.push(describe(&entry, now));
     }
     Ok(HoldList { holds })
 }

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use keys::{KeyId, Keyring};
-use kv::{Direction, Kv, KvError};
+use kv::{Cursor, Kv, KvError};
 use membership::{Records, authority};
 use objects::schema::Record as _;
 use objects::schema::hold::{self, Hold};
@@ -15,7 +15,7 @@ use runtime::{Progress, Runtime, Worker};
 use tenancy::access_keys::AccessKeys;
 use tenancy::{Keychain, Stage};
 use tokio::sync::Mutex;
-use types::{NodeId, Revision, limits};
+use types::{NodeId, Revision};
 
 use super::{KeyringPlaces, RenewError, Secrets};
 
@@ -162,19 +162,16 @@ impl KeyringRotation {
 
     /// Whether a backup from before this revision is to be kept.
     async fn is_backup_kept(&self, before: Revision) -> anyhow::Result<bool> {
-        let (now, mut rest) = (self.runtime.clock.certain(), Some(hold::range()));
-        while let Some(range) = rest {
-            let most = limits::LIST_PAGE_MAX_KEYS;
-            let page = self.kv.scan(&range, most, Direction::Forward).await?;
-            let is_kept = |entry: &kv::Entry| match Hold::decode(&entry.value) {
+        let now = self.runtime.clock.certain();
+        let mut holds = Cursor::live(&*self.kv, hold::range());
+        while let Some(entry) = holds.next().await? {
+            let is_kept = match Hold::decode(&entry.value) {
                 Ok(hold) => hold.session.is_none() && hold.until_ms > now && hold.revision < before,
                 Err(_) => true,
             };
-            if page.entries.iter().any(is_kept) {
+            if is_kept {
                 return Ok(true);
             }
-            let last = page.entries.last().filter(|_| page.more);
-            rest = last.and_then(|last| range.starting_at(last.key.successor()));
         }
         Ok(false)
     }

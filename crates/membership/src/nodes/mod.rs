@@ -13,7 +13,7 @@ use placement::{DriveRole, Layout};
 use serde::{Deserialize, Serialize};
 use types::{ErrorKind, NodeId, UnixMillis};
 
-use crate::records::{self, CONFLICTS_MAX, Records, VERSION};
+use crate::records::{self, Records};
 use crate::version;
 pub(crate) use facts::is_label;
 pub use facts::{InvalidFacts, NodeFacts, Role};
@@ -149,6 +149,12 @@ pub enum NodeError {
     Store(#[from] KvError),
 }
 
+impl From<kv::Contended> for NodeError {
+    fn from(_: kv::Contended) -> Self {
+        Self::Contended
+    }
+}
+
 impl NodeError {
     /// What the caller must do.
     pub fn kind(&self) -> ErrorKind {
@@ -190,14 +196,12 @@ pub async fn get(records: &Records, id: NodeId) -> Result<Node, NodeError> {
 /// # Errors
 /// [`NodeError::Taken`], [`NodeError::Invalid`], [`NodeError::TooOld`], and those of the store.
 pub async fn register(records: &Records, id: NodeId, facts: NodeFacts) -> Result<Node, NodeError> {
-    for _ in 0..CONFLICTS_MAX {
+    kv::transact(records.runtime(), || async {
         let mut batch = Batch::default();
         let node = admit(records, id, &facts, &mut batch).await?;
-        if records.commit(batch).await? {
-            return Ok(node);
-        }
-    }
-    Err(NodeError::Contended)
+        Ok(records.commit(batch).await?.then_some(node))
+    })
+    .await
 }
 
 /// Adds to `batch` what registers a node.
@@ -214,8 +218,8 @@ pub(crate) async fn admit(
         return Err(NodeError::Taken { id, name: facts.name, state });
     }
     let (facts, since) = (facts.clone(), records.now());
-    let node = Node { v: VERSION, id, facts, state: NodeState::Joining, since };
-    batch.unchanged(key.clone(), None).put(key, records::encode(&node)?);
+    let node = Node { v: control::FORMAT_VERSION, id, facts, state: NodeState::Joining, since };
+    control::put(batch, key, None, &node)?;
     Ok(node)
 }
 
@@ -283,10 +287,10 @@ async fn take_to(records: &Records, id: NodeId, to: NodeState) -> Result<Node, N
     change(records, id, Change::State { to, forced: false }).await
 }
 
-/// Changes a node's record, and decides anew when others were first.
+/// Changes a node's record in one transaction.
 async fn change(records: &Records, id: NodeId, change: Change) -> Result<Node, NodeError> {
     let key = key(id)?;
-    for _ in 0..CONFLICTS_MAX {
+    kv::transact(records.runtime(), || async {
         let found = records.find::<Node>(&key).await?;
         let (old, revision) = found.ok_or(NodeError::Unknown(id))?;
         let mut batch = Batch::default();
@@ -303,14 +307,12 @@ async fn change(records: &Records, id: NodeId, change: Change) -> Result<Node, N
             }
         }
         if new == old {
-            return Ok(old);
+            return Ok(Some(old));
         }
-        batch.unchanged(key.clone(), Some(revision)).put(key.clone(), records::encode(&new)?);
-        if records.commit(batch).await? {
-            return Ok(new);
-        }
-    }
-    Err(NodeError::Contended)
+        control::put(&mut batch, key.clone(), Some(revision), &new)?;
+        Ok(records.commit(batch).await?.then_some(new))
+    })
+    .await
 }
 
 /// Refuses a node that does not understand what the cluster uses, and guards that.
@@ -377,7 +379,7 @@ async fn leave_layout(
         return Err(NodeError::HasDrives { id, drives });
     }
     layout.epoch += 1;
-    batch.put(key, records::encode(&layout)?);
+    batch.put(key, control::encode(&layout)?);
     Ok(())
 }
 

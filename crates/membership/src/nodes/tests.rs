@@ -107,7 +107,7 @@ async fn a_node_goes_without_its_drives_or_by_force() {
     }
     let key = records::key(kv::control::LAYOUT).expect("a key");
     let mut batch = Batch::default();
-    batch.put(key.clone(), records::encode(&layout).expect("JSON"));
+    batch.put(key.clone(), control::encode(&layout).expect("JSON"));
     assert!(bed.records.commit(batch).await.expect("answers"));
     let refused = remove(&bed.records, ids[0], false).await.expect_err("has drives");
     assert!(matches!(refused, NodeError::HasDrives { drives: 2, .. }), "{refused}");

@@ -21,7 +21,7 @@ use types::{ClusterId, ErrorKind, JoinTokenId, NodeId, Revision, UnixMillis};
 use zeroize::Zeroizing;
 
 use crate::nodes::{self, Node, NodeError, NodeFacts, NodeState, is_label};
-use crate::records::{self, CONFLICTS_MAX, Records, VERSION};
+use crate::records::Records;
 pub use text::{InvalidToken, Token};
 
 /// A token may be used for so long at most.
@@ -165,6 +165,12 @@ pub enum TokenError {
     Store(#[from] KvError),
 }
 
+impl From<kv::Contended> for TokenError {
+    fn from(_: kv::Contended) -> Self {
+        NodeError::Contended.into()
+    }
+}
+
 impl TokenError {
     /// What the caller must do.
     pub fn kind(&self) -> ErrorKind {
@@ -216,7 +222,7 @@ impl<S: Signer> Tokens<S> {
         let id = JoinTokenId::new(self.records.random_u64());
         let now = self.records.now();
         let stored = Stored {
-            v: VERSION,
+            v: control::FORMAT_VERSION,
             id,
             label: label.to_owned(),
             secret_sha256: sha256(&*secret),
@@ -225,7 +231,7 @@ impl<S: Signer> Tokens<S> {
             used: None,
         };
         let mut batch = Batch::default();
-        batch.unchanged(key(id)?, None).put(key(id)?, records::encode(&stored)?);
+        control::put(&mut batch, key(id)?, None, &stored)?;
         self.forget(now, &mut batch).await?;
         if !self.records.commit(batch).await? {
             return Err(
@@ -276,13 +282,13 @@ impl<S: Signer> Tokens<S> {
             return Err(TokenError::RequestTooLong);
         }
         let key = key(token.id)?;
-        for _ in 0..CONFLICTS_MAX {
+        kv::transact(self.records.runtime(), || async {
             let found = self.records.find::<Stored>(&key).await?;
             let found = found.filter(|(stored, _)| is_secret(stored, token));
             let (mut stored, revision) = found.ok_or(TokenError::Unknown)?;
             let now = self.records.now();
             if let Some(used) = stored.used {
-                return self.answer_again(&used, request, now).await;
+                return self.answer_again(&used, request, now).await.map(Some);
             }
             if now >= stored.expires_at_ms {
                 return Err(TokenError::Expired);
@@ -294,13 +300,13 @@ impl<S: Signer> Tokens<S> {
             let certificate = self.authority.sign(&request.csr, id, CERTIFICATE_LIFE, now)?;
             let csr_sha256 = sha256(request.csr.as_bytes());
             stored.used = Some(Use { node: id, at_ms: now, csr_sha256 });
-            batch.unchanged(key.clone(), Some(revision));
-            batch.put(key.clone(), records::encode(&stored)?);
-            if self.records.commit(batch).await? {
-                return self.welcome(node, certificate).await;
+            control::put(&mut batch, key.clone(), Some(revision), &stored)?;
+            if !self.records.commit(batch).await? {
+                return Ok(None);
             }
-        }
-        Err(NodeError::Contended.into())
+            self.welcome(node, certificate).await.map(Some)
+        })
+        .await
     }
 
     /// For a token that was used: the same answer for the host that used it, if it is still wanted.

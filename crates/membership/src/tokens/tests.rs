@@ -4,7 +4,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::bed::{Bed, facts};
-use crate::records::encode;
+use kv::control::encode;
 
 const HOUR: Duration = Duration::from_secs(3600);
 const CLUSTER: ClusterId = ClusterId::new(0xc1);

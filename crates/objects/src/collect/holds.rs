@@ -3,7 +3,7 @@
 //! A hold has ended when its time has come for certain ([`runtime::Clock::certain`]): a machine whose clock runs ahead
 //! keeps it, in the list and in force.
 
-use kv::{Batch, Direction, Write};
+use kv::{Batch, Cursor, Write};
 use types::{Revision, SessionId, UnixMillis};
 
 use crate::commit::Verdict;
@@ -11,9 +11,6 @@ use crate::engine::Engine;
 use crate::error::Failure;
 use crate::schema::Record as _;
 use crate::schema::hold::{self, Hold, Orphans, Switch};
-
-/// Holds per look-up.
-const PAGE: usize = 256;
 
 impl Engine {
     /// Holds back, until `until`, the collection of everything that goes from now on. Metadata that is read after
@@ -61,15 +58,10 @@ impl Engine {
     /// [`Failure::Damaged`] when one cannot be read.
     pub async fn holds(&self) -> Result<Vec<(u64, Hold)>, Failure> {
         let mut holds = Vec::new();
-        let mut range = Some(hold::range());
-        while let Some(rest) = range.take() {
-            let page = self.inner.kv.scan(&rest, PAGE, Direction::Forward).await?;
-            for entry in &page.entries {
-                let id = hold::parse_key(entry.key.as_bytes()).ok_or(Failure::Damaged("hold"))?;
-                holds.push((id, Hold::decode(&entry.value)?));
-            }
-            let last = page.entries.last().filter(|_| page.more);
-            range = last.and_then(|last| rest.starting_at(last.key.successor()));
+        let mut all = Cursor::live(&*self.inner.kv, hold::range());
+        while let Some(entry) = all.next().await? {
+            let id = hold::parse_key(entry.key.as_bytes()).ok_or(Failure::Damaged("hold"))?;
+            holds.push((id, Hold::decode(&entry.value)?));
         }
         Ok(holds)
     }
@@ -84,7 +76,7 @@ impl Engine {
         let mut batch = Batch::default();
         batch.unchanged(hold::key(id), Some(found.revision)).put(hold::key(id), hold.encode());
         // Nobody changes holds but to remove them.
-        Ok(matches!(self.commit_once(batch).await?, Verdict::Committed(_)))
+        Ok(self.commit_once(batch).await?.is_committed())
     }
 
     /// Removes holds that have ended: by themselves, or with the writer session of whoever needed them. One that cannot
@@ -96,22 +88,16 @@ impl Engine {
         let sessions = self.inner.kv.sessions().await?;
         let lives = |id: SessionId| sessions.iter().any(|s| s.id == id && s.ended.is_none());
         let (now, mut removed) = (self.inner.runtime.clock.certain(), 0);
-        let mut range = Some(hold::range());
-        while let Some(rest) = range.take() {
-            let page = self.inner.kv.scan(&rest, PAGE, Direction::Forward).await?;
-            for entry in &page.entries {
-                let Ok(hold) = Hold::decode(&entry.value) else { continue };
-                if hold.until_ms > now && hold.session.is_none_or(lives) {
-                    continue;
-                }
-                let mut batch = Batch::default();
-                batch.unchanged(entry.key.clone(), Some(entry.revision));
-                batch.write(Write::Delete(entry.key.clone()));
-                removed +=
-                    usize::from(matches!(self.commit_once(batch).await?, Verdict::Committed(_)));
+        let mut all = Cursor::live(&*self.inner.kv, hold::range());
+        while let Some(entry) = all.next().await? {
+            let Ok(hold) = Hold::decode(&entry.value) else { continue };
+            if hold.until_ms > now && hold.session.is_none_or(lives) {
+                continue;
             }
-            let last = page.entries.last().filter(|_| page.more);
-            range = last.and_then(|last| rest.starting_at(last.key.successor()));
+            let mut batch = Batch::default();
+            batch.unchanged(entry.key.clone(), Some(entry.revision));
+            batch.write(Write::Delete(entry.key));
+            removed += usize::from(self.commit_once(batch).await?.is_committed());
         }
         Ok(removed)
     }

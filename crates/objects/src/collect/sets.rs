@@ -145,8 +145,7 @@ impl Engine {
                 item.writes.extend(remove_part(filed, id, number, entry.key.clone(), &part));
             }
         }
-        let last = page.entries.last().filter(|_| page.more);
-        Ok(last.and_then(|last| range.starting_at(last.key.successor())))
+        Ok(page.rest_of(range, Direction::Forward))
     }
 
     async fn one(&self, item: Item) -> Result<u64, Failure> {

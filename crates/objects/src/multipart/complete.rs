@@ -9,7 +9,7 @@ use tenancy::action::PutObject;
 use types::{UploadId, limits};
 
 use super::UploadPlace;
-use crate::commit::{Attempts, Verdict};
+use crate::commit::Committer;
 use crate::digest::{self, ChecksumAlgorithm, ChecksumKind, ChecksumValue};
 use crate::engine::Engine;
 use crate::error::{CompleteError, Failure};
@@ -37,12 +37,12 @@ impl Engine {
         check_order(&request.parts)?;
         let place = UploadPlace::of(proof.into_resource(), upload);
         let target = Place { home: place.home, key: &place.key };
-        let mut attempts = Attempts::new(self, target.current_key());
-        loop {
+        let committer = Committer::new(self, target.current_key());
+        kv::transact(&self.inner.runtime, || async {
             let reader = self.inner.kv.snapshot().await.map_err(Failure::from)?;
             let found = Found::look(reader.as_ref(), &place, target).await?;
             let Some((upload, upload_revision)) = found.upload else {
-                return made_before(found.current, &place, &request);
+                return made_before(found.current, &place, &request).map(Some);
             };
             request.conditions.check(found.current.as_ref().map(|c| c.object.etag))?;
             let listed = Listed::read(reader.as_ref(), &place, &request).await?;
@@ -63,10 +63,13 @@ impl Engine {
                 ledger.file(place.home, Candidate::Remainder(place.id));
             }
             ledger.replace(target, found.current.as_ref(), &object, &[]);
-            if let Verdict::Committed(_) = attempts.commit(ledger.finish()).await? {
-                return Ok(object.into_result());
-            }
-        }
+            Ok(committer
+                .commit(ledger.finish())
+                .await?
+                .is_committed()
+                .then(|| object.into_result()))
+        })
+        .await
     }
 
     fn object_from(

@@ -7,7 +7,7 @@ use types::UploadId;
 
 use super::UploadPlace;
 use crate::classes::Chosen;
-use crate::commit::{Attempts, Verdict};
+use crate::commit::Committer;
 use crate::engine::Engine;
 use crate::error::{Failure, UploadError};
 use crate::ledger::Ledger;
@@ -32,8 +32,8 @@ impl Engine {
         let Chosen { class, asked } = self.choose_class(place.home, class).await?;
         let initiated = self.now();
         let record = Upload { initiated, initiator, headers, checksum, class, asked };
-        let mut attempts = Attempts::new(self, place.record_key());
-        loop {
+        let committer = Committer::new(self, place.record_key());
+        kv::transact(&self.inner.runtime, || async {
             let [found] = self.look([bucket::key(place.home)]).await?;
             let found = found.ok_or(Failure::NoSuchBucket)?;
             let mut ledger = Ledger::new(record.initiated);
@@ -41,9 +41,8 @@ impl Engine {
             ledger.guard(Guard::Absent(place.record_key()));
             ledger.put(place.record_key(), record.encode());
             ledger.touch_bytes(place.home);
-            if let Verdict::Committed(_) = attempts.commit(ledger.finish()).await? {
-                return Ok(id);
-            }
-        }
+            Ok(committer.commit(ledger.finish()).await?.is_committed().then_some(id))
+        })
+        .await
     }
 }

@@ -1,6 +1,6 @@
 //! ListParts.
 
-use kv::{Direction, KeyRange};
+use kv::Cursor;
 use tenancy::Authorized;
 use tenancy::action::ListMultipartUploadParts;
 use types::{PartNumber, UploadId, limits};
@@ -33,28 +33,22 @@ impl Engine {
         let mut page = PartPage { checksum, class, ..PartPage::default() };
         let max = max.min(limits::LIST_PAGE_MAX_KEYS);
         let all = part::range(place.home, upload);
-        let mut range = match after {
+        let range = match after {
             0 => Some(all),
             _ => all.starting_at(part::key(place.home, upload, after).successor()),
         };
-        // A page of the store may be shorter than asked for, because of its size.
-        while let Some(rest) = range.take().filter(|_| page.parts.len() < max) {
-            let limit = max - page.parts.len();
-            let found = reader.scan(&rest, limit, Direction::Forward).await;
-            let found = found.map_err(Failure::from)?;
-            for entry in &found.entries {
-                page.parts.push(info(entry)?);
+        let Some(range) = range.filter(|_| max > 0) else { return Ok(page) };
+        // One entry more than the page shows whether another page follows.
+        let mut parts = Cursor::new(&*reader, range).page_entries(max + 1);
+        while let Some(entry) = parts.next().await.map_err(Failure::from)? {
+            if page.parts.len() == max {
+                page.next = page.parts.last().map(|part| part.number.get());
+                break;
             }
-            page.next = page.parts.last().filter(|_| found.more).map(|p| p.number.get());
-            range = next_range(&rest, &found);
+            page.parts.push(info(&entry)?);
         }
         Ok(page)
     }
-}
-
-fn next_range(range: &KeyRange, page: &kv::Page) -> Option<KeyRange> {
-    let last = page.entries.last().filter(|_| page.more)?;
-    range.starting_at(last.key.successor())
 }
 
 fn info(entry: &kv::Entry) -> Result<PartInfo, UploadError> {

@@ -1,13 +1,13 @@
 //! UploadPart.
 
-use kv::Guard;
+use kv::{Attempt, Guard};
 use tenancy::Authorized;
 use tenancy::action::PutObject;
 use types::{PartNumber, limits};
 
 use super::UploadPlace;
-use crate::body::{Taken, TakenBytes};
-use crate::commit::{Attempts, Verdict};
+use crate::body::Taken;
+use crate::commit::Committer;
 use crate::digest::{ChecksumAlgorithm, ChecksumKind};
 use crate::engine::Engine;
 use crate::error::{Failure, UploadError};
@@ -60,16 +60,17 @@ impl Engine {
         mut taken: Taken,
     ) -> Result<WriteResult, UploadError> {
         let number = number.get();
-        let key = part::key(place.home, place.id, number);
-        let mut record = Part {
+        let key = &part::key(place.home, place.id, number);
+        let record = Part {
             len: taken.len,
             md5: taken.md5,
             last_modified: self.now(),
             checksum: taken.checksum.clone(),
             blob: taken.bytes.blob().map(BlobLocation::of),
         };
-        let mut attempts = Attempts::new(self, key.clone());
-        loop {
+        let committer = &Committer::new(self, key.clone());
+        let state = (record, &mut taken.bytes);
+        kv::transact_with(&self.inner.runtime, state, |(mut record, body)| async move {
             let [upload, old] = self.look([place.record_key(), key.clone()]).await?;
             let upload = upload.ok_or(UploadError::NoSuchUpload)?;
             record.last_modified = self.now();
@@ -80,20 +81,13 @@ impl Engine {
                 None => Guard::Absent(key.clone()),
             });
             let old = old.map(|old| Part::decode(&old.value)).transpose().map_err(Failure::from)?;
-            write_part(&mut ledger, place, number, old.as_ref(), &record, taken.bytes.inline());
-            if let Some(blob) = taken.bytes.blob() {
-                ledger.record_blob(place.home, blob, self.inner.blobs.wanted(blob.asked));
-            }
-            let batch = ledger.finish();
-            let verdict = match &mut taken.bytes {
-                TakenBytes::Inline { .. } => attempts.commit(batch).await?,
-                TakenBytes::Blob(pending) => attempts.commit_blob(batch, pending).await?,
-            };
-            if let Verdict::Committed(_) = verdict {
-                taken.bytes.blob().into_iter().for_each(|blob| self.note_written(blob));
-                return Ok(result_of(record));
-            }
-        }
+            write_part(&mut ledger, place, number, old.as_ref(), &record, body.inline());
+            Ok(match committer.commit_body(ledger, body).await?.is_committed() {
+                true => Attempt::Done(result_of(record)),
+                false => Attempt::Retry((record, body)),
+            })
+        })
+        .await
     }
 }
 

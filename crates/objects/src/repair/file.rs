@@ -9,7 +9,6 @@ use std::sync::atomic::Ordering;
 use kv::Guard;
 use types::{BlobId, CopyId, Revision};
 
-use crate::commit::Verdict;
 use crate::engine::Engine;
 use crate::error::Failure;
 use crate::ledger::Ledger;
@@ -68,8 +67,7 @@ impl Engine {
             // After a conflict one by one: one that changes must not hold up the others.
             let now = if conflicts > 0 { &left[..1] } else { left };
             let (ledger, taken, count) = self.tasks_for(now).await?;
-            let done = count == 0
-                || matches!(self.commit_once(ledger.finish()).await?, Verdict::Committed(_));
+            let done = count == 0 || self.commit_once(ledger.finish()).await?.is_committed();
             if done || conflicts >= ATTEMPTS {
                 filed += if done { count } else { 0 };
                 left = left.get(taken..).unwrap_or_default();

@@ -55,27 +55,21 @@ struct Wire {
     geometries: Vec<String>,
 }
 
-const VERSION: u32 = 1;
-
 impl Record for Class {
     const NAME: &'static str = "storage class";
 
     fn encode(&self) -> Bytes {
         let wire = Wire {
-            v: VERSION,
+            v: control::FORMAT_VERSION,
             geometry: self.geometry.map(|geometry| geometry.to_string()),
             geometries: self.geometries.iter().map(Geometry::to_string).collect(),
         };
-        // Structures of numbers and texts always have a JSON form.
-        serde_json::to_vec(&wire).unwrap_or_default().into()
+        super::to_json(&wire)
     }
 
     fn decode(value: &[u8]) -> Result<Self, Undecodable> {
         let wrong = Undecodable(Self::NAME);
-        let wire: Wire = serde_json::from_slice(value).map_err(|_| wrong)?;
-        if wire.v != VERSION {
-            return Err(wrong);
-        }
+        let wire: Wire = control::parse(value).ok_or(wrong)?;
         let parse = |text: &String| text.parse().map_err(|_| wrong);
         Ok(Self {
             geometry: wire.geometry.as_ref().map(parse).transpose()?,

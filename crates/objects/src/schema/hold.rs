@@ -81,12 +81,11 @@ impl Record for Hold {
     const NAME: &'static str = "hold";
 
     fn encode(&self) -> Bytes {
-        to_json(self)
+        super::to_json(self)
     }
 
     fn decode(value: &[u8]) -> Result<Self, Undecodable> {
-        let hold: Self = serde_json::from_slice(value).map_err(|_| Undecodable(Self::NAME))?;
-        if hold.v == 1 { Ok(hold) } else { Err(Undecodable(Self::NAME)) }
+        control::parse(value).ok_or(Undecodable(Self::NAME))
     }
 }
 
@@ -94,18 +93,12 @@ impl Record for Switch {
     const NAME: &'static str = "collection";
 
     fn encode(&self) -> Bytes {
-        to_json(self)
+        super::to_json(self)
     }
 
     fn decode(value: &[u8]) -> Result<Self, Undecodable> {
-        let switch: Self = serde_json::from_slice(value).map_err(|_| Undecodable(Self::NAME))?;
-        if switch.v == 1 { Ok(switch) } else { Err(Undecodable(Self::NAME)) }
+        control::parse(value).ok_or(Undecodable(Self::NAME))
     }
-}
-
-/// Structures of numbers and texts always have a JSON form.
-fn to_json(record: &impl Serialize) -> Bytes {
-    serde_json::to_vec(record).unwrap_or_default().into()
 }
 
 #[cfg(test)]

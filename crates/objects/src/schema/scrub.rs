@@ -76,13 +76,11 @@ impl Record for Progress {
     const NAME: &'static str = "scrub";
 
     fn encode(&self) -> Bytes {
-        // Numbers and texts always have a JSON form.
-        serde_json::to_vec(self).unwrap_or_default().into()
+        super::to_json(self)
     }
 
     fn decode(value: &[u8]) -> Result<Self, Undecodable> {
-        let progress: Self = serde_json::from_slice(value).map_err(|_| Undecodable(Self::NAME))?;
-        if progress.v == 1 { Ok(progress) } else { Err(Undecodable(Self::NAME)) }
+        control::parse(value).ok_or(Undecodable(Self::NAME))
     }
 }
 

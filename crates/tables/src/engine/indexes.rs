@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use futures::future::join_all;
-use kv::{Batch, Direction, Entry, Guard, Key, KeyRange, Write};
+use kv::{Batch, Cursor, Direction, Entry, Guard, Key, KeyRange, Write};
 use types::{Revision, TableId, limits};
 
 use super::cached_table::{CachedTable, ENTRY_MAX_BYTES};
@@ -47,19 +47,13 @@ impl Engine {
     /// # Errors
     /// [`Failure`].
     pub async fn tend_indexes(&self) -> Result<usize, Failure> {
-        let kv = &self.inner.config.kv;
-        let mut rest = Some(KeyRange::prefix(&job::all()?));
+        let mut jobs = Cursor::live(&*self.inner.config.kv, KeyRange::prefix(&job::all()?));
         let (mut done, mut failed) = (0, None);
-        while let Some(range) = rest {
-            let page = kv.scan(&range, limits::LIST_PAGE_MAX_KEYS, Direction::Forward).await?;
-            let last = page.entries.last().filter(|_| page.more);
-            rest = last.and_then(|last| range.starting_at(last.key.successor()));
-            for entry in page.entries {
-                // What stands in the way of one is no reason to leave the others.
-                match self.inner.tend(entry).await {
-                    Ok(records) => done += records,
-                    Err(failure) => failed = failed.or(Some(failure)),
-                }
+        while let Some(entry) = jobs.next().await? {
+            // What stands in the way of one is no reason to leave the others.
+            match self.inner.tend(entry).await {
+                Ok(records) => done += records,
+                Err(failure) => failed = failed.or(Some(failure)),
             }
         }
         // Nor are the others to wait for it.
@@ -132,18 +126,16 @@ impl Inner {
         let Some(due) = expiring(found.table, now.saturating_sub(EXPIRED_MAX_SECONDS), now) else {
             return Ok(0);
         };
-        let (mut rest, mut failed) = (Some(due), None);
-        while let Some(due) = rest {
-            let page = self.config.kv.scan(&due, EXPIRED_AT_ONCE, Direction::Forward).await?;
-            let all = page.entries.iter().map(|entry| self.expire_one(&known, entry));
-            let done = join_all(all).await;
+        let mut due = Cursor::live(&*self.config.kv, due).page_entries(EXPIRED_AT_ONCE);
+        let mut failed = None;
+        // A page of which no item can be removed must not block later pages.
+        while due.peek().await?.is_some() {
+            let page = due.next_some(EXPIRED_AT_ONCE).await?;
+            let done = join_all(page.iter().map(|entry| self.expire_one(&known, entry))).await;
             match done.iter().flatten().sum() {
                 0 => failed = failed.or(done.into_iter().find_map(Result::err)),
                 removed => return Ok(removed),
             }
-            // None of them goes: they are not to be in the way of others.
-            let last = page.entries.last().filter(|_| page.more);
-            rest = last.and_then(|last| due.starting_at(last.key.successor()));
         }
         failed.map_or(Ok(0), Err)
     }
@@ -217,7 +209,7 @@ impl Inner {
             }
             settings.is_expiry_filling &= !is_expiry;
             let table = known.table.with(definition, settings);
-            batch.put(known.key.clone(), table.encode().map_err(|_| Failure::Damaged)?);
+            batch.put(known.key.clone(), table.encode()?);
             return match is_expiry {
                 true => self.go_on(found, &job.then(Work::Expire), batch).await.map(usize::from),
                 false => self.finish(found, batch).await,
@@ -248,7 +240,7 @@ impl Inner {
     /// Says what comes next of a job, with what else is in the batch.
     async fn go_on(&self, found: &Found, next: &Job, mut batch: Batch) -> Result<bool, Failure> {
         batch.guard(Guard::Revision(found.key.clone(), found.revision));
-        batch.put(found.key.clone(), next.encode().map_err(|_| Failure::Damaged)?);
+        batch.put(found.key.clone(), next.encode()?);
         self.commit(batch).await
     }
 

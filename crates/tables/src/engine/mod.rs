@@ -56,8 +56,6 @@ pub use write::{BatchWrite, Written};
 
 /// Tables that are known at once; when there are more, they are read again.
 const KNOWN_MAX: usize = 10_000;
-/// How often something is tried again because others changed the same.
-const ATTEMPTS_MAX: u32 = 32;
 
 /// What an engine works with.
 #[derive(Clone)]
@@ -136,31 +134,32 @@ impl Engine {
         if let Some(view) = stream {
             let number =
                 settings.begin_stream(&mut definition, view, now).ok_or(Failure::Damaged)?;
-            let job = Job::new(&place, Work::Trim).encode().map_err(|_| Failure::Damaged)?;
+            let job = Job::new(&place, Work::Trim).encode()?;
             wanted.put(job::key(id, number).map_err(Failure::from)?, job);
         }
         let table = Table::new(id, now, definition, settings);
         let key = table::key(&place).map_err(Failure::from)?;
         wanted.guard(Guard::Absent(key.clone()));
-        for _ in 0..ATTEMPTS_MAX {
+        kv::transact(&config.runtime, || async {
             // What its items will be sealed with: without that it would be of no use.
             let tenant = config.keychain.recorded(place.owner).await.map_err(Failure::from)?;
             let tenant = tenant.ok_or(Failure::NoKeys)?;
             let table = table.sealed_under(tenant.newest);
             let mut batch = wanted.clone();
             batch.guard(tenant.guard);
-            batch.put(key.clone(), table.encode().map_err(|_| Failure::Damaged)?);
+            batch.put(key.clone(), table.encode()?);
             let made = kv::commit_known(&*config.kv, (config.writer)(), batch).await;
             if let Some(version) = made.map_err(Failure::from)? {
-                let (name, table) = (place.name, Arc::new(table));
+                let (name, table) = (place.name.clone(), Arc::new(table));
                 let indexes = BTreeMap::new();
-                return Ok(Description { name, table, version, items: 0, bytes: 0, indexes });
+                return Ok(Some(Description { name, table, version, items: 0, bytes: 0, indexes }));
             }
-            if config.kv.get(&key).await.map_err(Failure::from)?.is_some() {
-                return Err(CreateError::Exists(place.name));
+            match config.kv.get(&key).await.map_err(Failure::from)? {
+                Some(_) => Err(CreateError::Exists(place.name.clone())),
+                None => Ok(None),
             }
-        }
-        Err(Failure::Contended.into())
+        })
+        .await
     }
 
     /// What a table is, and how much is in it.
@@ -215,7 +214,7 @@ impl Engine {
         proof: Authorized<DeleteTable>,
     ) -> Result<Description, DeleteError> {
         let place = proof.into_resource();
-        for _ in 0..ATTEMPTS_MAX {
+        let described = kv::transact(&self.inner.config.runtime, || async {
             let known = self.inner.read_table(&place).await?;
             if known.table.settings.is_protected {
                 return Err(DeleteError::Protected);
@@ -225,12 +224,11 @@ impl Engine {
             batch.guard(Guard::Revision(known.key.clone(), known.revision));
             batch.write(Write::Delete(known.key.clone()));
             batch.put(table::dropped(known.table.id).map_err(Failure::from)?, Vec::new());
-            if self.inner.commit(batch).await? {
-                self.inner.known.lock().remove(&place);
-                return Ok(described);
-            }
-        }
-        Err(Failure::Contended.into())
+            Ok(self.inner.commit(batch).await?.then_some(described))
+        })
+        .await?;
+        self.inner.known.lock().remove(&place);
+        Ok(described)
     }
 
     /// Changes how much a table may be used, and whether it can be removed.
@@ -410,7 +408,7 @@ impl Inner {
         place: &TableRef,
         changes: &Changes,
     ) -> Result<Description, UpdateTableError> {
-        for _ in 0..ATTEMPTS_MAX {
+        kv::transact(&self.config.runtime, || async {
             let known = self.read_table(place).await?;
             let (mut definition, work) = indexes::changed(&known.table, changes)?;
             check_changes(&definition, &known.table.settings, changes)?;
@@ -422,22 +420,23 @@ impl Inner {
                 return Err(UpdateTableError::TooManyTags);
             }
             let table = known.table.with(definition, settings);
-            if table != *known.table {
-                let mut batch = Batch::default();
-                known.guard(&mut batch);
-                batch.put(known.key.clone(), table.encode().map_err(|_| Failure::Damaged)?);
-                for (index, work) in work.into_iter().chain(stream) {
-                    let job = Job::new(place, work).encode().map_err(|_| Failure::Damaged)?;
-                    batch.put(job::key(table.id, index).map_err(Failure::from)?, job);
-                }
-                if !self.commit(batch).await? {
-                    continue;
-                }
+            if table == *known.table {
+                return Ok(Some(()));
             }
-            let newest = self.read_table(place).await?;
-            return Ok(self.describe(&newest).await?);
-        }
-        Err(Failure::Contended.into())
+            let mut batch = Batch::default();
+            known.guard(&mut batch);
+            batch.put(known.key.clone(), table.encode()?);
+            for (index, work) in work.into_iter().chain(stream) {
+                batch.put(
+                    job::key(table.id, index).map_err(Failure::from)?,
+                    Job::new(place, work).encode()?,
+                );
+            }
+            Ok(self.commit(batch).await?.then_some(()))
+        })
+        .await?;
+        let newest = self.read_table(place).await?;
+        Ok(self.describe(&newest).await?)
     }
 
     async fn describe(&self, known: &CachedTable) -> Result<Description, Failure> {

@@ -3,13 +3,12 @@
 use std::collections::{BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use kv::{Direction, Entry, Key, KeyRange};
+use kv::{Attempt, Cursor, Direction, Entry, Key, KeyRange};
 use tenancy::action::{BatchGetItem, GetItem, Query, Scan};
 use tenancy::{Authorized, TableRef};
-use types::limits;
 
 use super::cached_table::CachedTable;
-use super::{ATTEMPTS_MAX, Engine, Inner};
+use super::{Engine, Inner};
 use crate::capacity::{Capacity, read};
 use crate::definition::{Index, KeyAttribute, Keys, Projected};
 use crate::error::{Failure, ReadError};
@@ -185,19 +184,19 @@ impl Inner {
         enough: usize,
         is_consistent: bool,
     ) -> Result<Vec<Option<Item>>, ReadError> {
-        let mut known = self.admitted(place, |known| known.admit_read(None)).await?;
-        for _ in 0..ATTEMPTS_MAX {
+        let known = self.admitted(place, |known| known.admit_read(None)).await?;
+        kv::transact_with(&self.config.runtime, known, |known| async move {
             let places = places_of(&known, keys);
             let found = self.fetch(&known, places.as_deref().unwrap_or_default(), enough).await?;
             match found {
                 Some(items) => {
                     known.take_reads(&items, is_consistent);
-                    return places.map(|_| items);
+                    places.map(|_| Attempt::Done(items))
                 }
-                None => known = self.read_table(place).await?,
+                None => Ok(Attempt::Retry(self.read_table(place).await?)),
             }
-        }
-        Err(Failure::Contended.into())
+        })
+        .await
     }
 
     /// The items at these places; `None` when the table is not as it was.
@@ -242,19 +241,19 @@ impl Inner {
         shown: &Show<'_, T>,
     ) -> Result<Found<T>, ReadError> {
         let index = selection.index.as_deref();
-        let mut known = self.admitted(place, |known| known.admit_read(index)).await?;
-        for _ in 0..ATTEMPTS_MAX {
+        let known = self.admitted(place, |known| known.admit_read(index)).await?;
+        kv::transact_with(&self.config.runtime, known, |known| async move {
             let found = self.page(&known, selection, direction, ranges, shown).await;
             // Only now: it was so all the time.
             let newest = self.config.kv.get(&known.key).await.map_err(Failure::from)?;
             if newest.map(|newest| newest.revision) == Some(known.revision) {
                 let found = found?;
                 known.take(Access::Read, || found.taken.clone());
-                return Ok(found);
+                return Ok(Attempt::Done(found));
             }
-            known = self.read_table(place).await?;
-        }
-        Err(Failure::Contended.into())
+            Ok(Attempt::Retry(self.read_table(place).await?))
+        })
+        .await
     }
 
     async fn page<T: Send>(
@@ -300,38 +299,34 @@ impl Inner {
         &self,
         way: &Way<'_>,
         selection: &Selection,
-        (mut range, direction): (KeyRange, Direction),
+        (range, direction): (KeyRange, Direction),
         shown: &Show<'_, T>,
         found: &mut Found<T>,
     ) -> Result<(usize, Option<KeyRange>), ReadError> {
         let limit = selection.limit.unwrap_or(usize::MAX).max(1);
         let mut bytes = 0;
+        let mut cursor = Cursor::live(&*self.config.kv, range.clone()).direction(direction);
         loop {
-            let most = (limit - found.looked_at).min(limits::KV_SCAN_MAX_ENTRIES);
-            let page = self.config.kv.scan(&range, most, direction).await.map_err(Failure::from)?;
-            for entry in &page.entries {
-                let Some(item) = self.item_at(way, entry).await? else { continue };
-                let size = item_size(&item);
-                found.looked_at += 1;
-                found.bytes += size;
-                bytes += way.size_there(&item).unwrap_or(size);
-                if way.is_partial {
-                    found.taken.table += read(size, selection.is_consistent);
-                }
-                if found.looked_at >= limit || found.bytes >= PAGE_BYTES {
-                    found.last = Some(way.key_of(&item));
-                }
-                if selection.filter.as_ref().is_none_or(|filter| filter.holds(&item)) {
-                    found.items.push(shown(item));
-                }
-                if found.last.is_some() {
-                    return Ok((bytes, beyond(&range, &entry.key, direction)));
-                }
+            cursor.set_page_entries(limit - found.looked_at);
+            let Some(entry) = cursor.next().await.map_err(Failure::from)? else {
+                return Ok((bytes, None));
+            };
+            let Some(item) = self.item_at(way, &entry).await? else { continue };
+            let size = item_size(&item);
+            found.looked_at += 1;
+            found.bytes += size;
+            bytes += way.size_there(&item).unwrap_or(size);
+            if way.is_partial {
+                found.taken.table += read(size, selection.is_consistent);
             }
-            let last = page.entries.last().filter(|_| page.more);
-            match last.and_then(|last| beyond(&range, &last.key, direction)) {
-                Some(more) => range = more,
-                None => return Ok((bytes, None)),
+            if found.looked_at >= limit || found.bytes >= PAGE_BYTES {
+                found.last = Some(way.key_of(&item));
+            }
+            if selection.filter.as_ref().is_none_or(|filter| filter.holds(&item)) {
+                found.items.push(shown(item));
+            }
+            if found.last.is_some() {
+                return Ok((bytes, range.beyond(&entry.key, direction)));
             }
         }
     }
@@ -469,7 +464,7 @@ impl<'a> Way<'a> {
         let partition = partition.map(|(_, value)| value).collect();
         let there = self.places.matching(&KeyCondition { partition, ..condition.clone() });
         let there = there.filter(|there| there.contains(&at)).ok_or(ReadError::StartUnmatched)?;
-        let is_last = beyond(&there, &at, direction).is_none();
+        let is_last = there.beyond(&at, direction).is_none();
         match condition.sort {
             Some(SortCondition::Is(Comparison::Equal, _)) if is_last && is_here => {
                 Err(ReadError::StartAlone)
@@ -530,7 +525,7 @@ impl<'a> Way<'a> {
         let at = self.place_of(after)?;
         while let Some(range) = ranges.pop_front() {
             if range.contains(&at) {
-                let more = beyond(&range, &at, direction);
+                let more = range.beyond(&at, direction);
                 let is_begun = more.is_some();
                 more.into_iter().for_each(|more| ranges.push_front(more));
                 return Ok(is_begun);
@@ -544,14 +539,6 @@ impl<'a> Way<'a> {
 fn missing<'a>(index: &Index, table: &Keys, names: impl Iterator<Item = &'a str>) -> Vec<&'a str> {
     let mut told = BTreeSet::new();
     names.filter(|name| !index.projects(name, table) && told.insert(*name)).collect()
-}
-
-/// What is left of a range behind `key`.
-fn beyond(range: &KeyRange, key: &Key, direction: Direction) -> Option<KeyRange> {
-    match direction {
-        Direction::Forward => range.starting_at(key.successor()),
-        Direction::Backward => range.ending_before(key.clone()),
-    }
 }
 
 /// Checks the kinds of the values that keys are compared with.

@@ -67,7 +67,7 @@ impl Engine {
             let table = known.table.sealed_under(newest);
             let mut batch = Batch::default();
             known.guard(&mut batch);
-            batch.put(known.key.clone(), table.encode().map_err(|_| Failure::Damaged)?);
+            batch.put(known.key.clone(), table.encode()?);
             // When others changed it meanwhile, it comes again.
             return inner.commit(batch).await.map(|_| 0);
         }

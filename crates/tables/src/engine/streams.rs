@@ -5,14 +5,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kv::{Batch, Direction, Entry, Guard, Key, KeyRange, Write};
+use kv::{Batch, Cursor, Direction, Entry, Guard, Key, KeyRange, Write};
 use tenancy::action::{DescribeStream, GetRecords, GetShardIterator, ListStreams};
 use tenancy::{Authorized, TableRef};
 use types::{Revision, TableId, TableName, UnixMillis, limits};
 
 use super::cached_table::CachedTable;
 use super::indexes::Found;
-use super::{ATTEMPTS_MAX, Engine, Inner};
+use super::{Engine, Inner};
 use crate::codec;
 use crate::error::{Failure, StreamError};
 use crate::schema::change::{self, Change, ChangeKind, Position, TRIMMED};
@@ -22,6 +22,8 @@ use crate::schema::table::{self, Table};
 use crate::settings::{Stream, View};
 use crate::value::{Item, item_size};
 
+/// Most times that a read reloads a table whose key was rotated under it.
+const KEY_RELOADS_MAX: u32 = 32;
 /// How long a change is told.
 const KEPT: Duration = Duration::from_secs(24 * 3600);
 /// What one page of changes comes to, in bytes as items count.
@@ -109,24 +111,19 @@ impl Engine {
         max: usize,
     ) -> Result<(Vec<(TableName, Vec<Stream>)>, bool), Failure> {
         let owner = proof.into_resource();
-        let mut rest = table::behind(owner, after)?;
         let mut found = Vec::new();
-        while let Some(range) = rest {
-            let kv = &self.inner.config.kv;
-            let page = kv.scan(&range, limits::LIST_PAGE_MAX_KEYS, Direction::Forward).await?;
-            for entry in &page.entries {
-                let Some(name) = table::name_of(&entry.key, owner) else { continue };
-                let table = Table::decode(&entry.value).ok_or(Failure::Damaged)?;
-                if table.settings.streams.is_empty() {
-                    continue;
-                }
-                if found.len() == max {
-                    return Ok((found, true));
-                }
-                found.push((name, table.settings.streams));
+        let Some(range) = table::behind(owner, after)? else { return Ok((found, false)) };
+        let mut tables = Cursor::live(&*self.inner.config.kv, range);
+        while let Some(entry) = tables.next().await? {
+            let Some(name) = table::name_of(&entry.key, owner) else { continue };
+            let table = Table::decode(&entry.value).ok_or(Failure::Damaged)?;
+            if table.settings.streams.is_empty() {
+                continue;
             }
-            let last = page.entries.last().filter(|_| page.more);
-            rest = last.and_then(|last| range.starting_at(last.key.successor()));
+            if found.len() == max {
+                return Ok((found, true));
+            }
+            found.push((name, table.settings.streams));
         }
         Ok((found, false))
     }
@@ -203,7 +200,7 @@ impl Engine {
         time: UnixMillis,
     ) -> Result<Position, StreamError> {
         let place = proof.into_resource();
-        for _ in 0..ATTEMPTS_MAX {
+        for _ in 0..KEY_RELOADS_MAX {
             let (known, of) = self.inner.stream(&place, stream).await?;
             match self.inner.position_at(&known, &of, time).await {
                 Err(Failure::NoKeys) => {}
@@ -225,7 +222,7 @@ impl Engine {
         max: usize,
     ) -> Result<Changes, StreamError> {
         let place = proof.into_resource();
-        for _ in 0..ATTEMPTS_MAX {
+        for _ in 0..KEY_RELOADS_MAX {
             let (known, of) = self.inner.stream(&place, stream).await?;
             let read = match self.inner.read_changes(&known, &of, from, max).await {
                 // The table got another key since it was read.
@@ -310,38 +307,36 @@ impl Inner {
         from: Position,
         max: usize,
     ) -> Result<Changes, Failure> {
-        let (kv, mut found, mut bytes) = (&self.config.kv, Vec::new(), 0);
-        let mut rest = changes_from(known.table.id, of.number, from);
+        let (mut found, mut bytes) = (Vec::new(), 0);
+        // A change has up to three parts.
+        let most = limits::LIST_PAGE_MAX_KEYS.min(3 * max);
+        let range = changes_from(known.table.id, of.number, from);
+        let mut parts = range.map(|range| Cursor::live(&*self.config.kv, range).page_entries(most));
         // A change whose other parts are still to come.
         let mut pending: Option<Pending> = None;
-        while let Some(range) = rest {
-            // A change has up to three parts.
-            let most = limits::LIST_PAGE_MAX_KEYS.min(3 * max);
-            let page = kv.scan(&range, most, Direction::Forward).await?;
-            for entry in &page.entries {
-                let (at, part) = place_of_change(&entry.key).ok_or(Failure::Damaged)?;
-                if part == TRIMMED {
-                    continue;
-                }
-                let plain = known.open_change(&entry.key, &entry.value)?;
-                if part == 0 {
-                    let (change, missing) = change::decode(&plain).ok_or(Failure::Damaged)?;
-                    pending = Some(Pending { at, change, missing });
-                } else if let Some(pending) = pending.as_mut().filter(|pending| pending.at == at) {
-                    pending.add(part, &plain)?;
-                }
-                // Else it is what is left of a change that is being forgotten.
-                let done = pending.take_if(|pending| pending.missing.is_empty());
-                let Some(Pending { at, change, .. }) = done else { continue };
-                let images = [Some(&change.keys), change.new.as_ref(), change.old.as_ref()];
-                bytes += images.into_iter().flatten().map(item_size).sum::<usize>();
-                found.push((at, change));
-                if found.len() == max || bytes >= PAGE_BYTES {
-                    return Ok(Changes { changes: found, next: Some(at.next()), view: of.view });
-                }
+        while let Some(parts) = &mut parts
+            && let Some(entry) = parts.next().await?
+        {
+            let (at, part) = place_of_change(&entry.key).ok_or(Failure::Damaged)?;
+            if part == TRIMMED {
+                continue;
             }
-            let last = page.entries.last().filter(|_| page.more);
-            rest = last.and_then(|last| range.starting_at(last.key.successor()));
+            let plain = known.open_change(&entry.key, &entry.value)?;
+            if part == 0 {
+                let (change, missing) = change::decode(&plain).ok_or(Failure::Damaged)?;
+                pending = Some(Pending { at, change, missing });
+            } else if let Some(pending) = pending.as_mut().filter(|pending| pending.at == at) {
+                pending.add(part, &plain)?;
+            }
+            // Else it is what is left of a change that is being forgotten.
+            let done = pending.take_if(|pending| pending.missing.is_empty());
+            let Some(Pending { at, change, .. }) = done else { continue };
+            let images = [Some(&change.keys), change.new.as_ref(), change.old.as_ref()];
+            bytes += images.into_iter().flatten().map(item_size).sum::<usize>();
+            found.push((at, change));
+            if found.len() == max || bytes >= PAGE_BYTES {
+                return Ok(Changes { changes: found, next: Some(at.next()), view: of.view });
+            }
         }
         let next = found.last().map_or(from, |(at, _)| at.next());
         let next = of.ended_at_ms.is_none().then_some(next);
@@ -423,31 +418,26 @@ impl Inner {
     ) -> Result<Option<ExpiredChanges>, Failure> {
         let (mut old, mut looked_at) = (None, 0);
         // Usually the first change is young. The trim marker may precede it.
-        let (mut rest, mut most) = (Some(all.clone()), 2);
-        while let Some(range) = rest.take() {
-            let page = self.config.kv.scan(&range, most, Direction::Forward).await?;
-            most = TRIMMED_AT_ONCE;
-            let next = page.entries.last().filter(|_| page.more).map(|last| last.key.successor());
-            for entry in page.entries {
-                looked_at += 1;
-                let (at, part) = place_of_change(&entry.key).ok_or(Failure::Damaged)?;
-                if part != 0 {
-                    continue;
-                }
-                let plain = match known.open_change(&entry.key, &entry.value) {
-                    Err(Failure::Damaged) => continue,
-                    plain => plain?,
-                };
-                let (change, _) = change::decode(&plain).ok_or(Failure::Damaged)?;
-                if change.at.0 >= horizon {
-                    return Ok(old);
-                }
-                old = Some(ExpiredChanges { newest: (at, entry), entries: looked_at });
-                if looked_at >= TRIMMED_AT_ONCE {
-                    return Ok(old);
-                }
+        let mut parts = Cursor::live(&*self.config.kv, all.clone()).page_entries(2);
+        while let Some(entry) = parts.next().await? {
+            parts.set_page_entries(TRIMMED_AT_ONCE);
+            looked_at += 1;
+            let (at, part) = place_of_change(&entry.key).ok_or(Failure::Damaged)?;
+            if part != 0 {
+                continue;
             }
-            rest = next.and_then(|next| range.starting_at(next));
+            let plain = match known.open_change(&entry.key, &entry.value) {
+                Err(Failure::Damaged) => continue,
+                plain => plain?,
+            };
+            let (change, _) = change::decode(&plain).ok_or(Failure::Damaged)?;
+            if change.at.0 >= horizon {
+                return Ok(old);
+            }
+            old = Some(ExpiredChanges { newest: (at, entry), entries: looked_at });
+            if looked_at >= TRIMMED_AT_ONCE {
+                return Ok(old);
+            }
         }
         Ok(old)
     }
@@ -464,7 +454,7 @@ impl Inner {
         let table = known.table.with(known.table.definition.clone(), settings);
         let mut batch = Batch::default();
         known.guard(&mut batch);
-        batch.put(known.key.clone(), table.encode().map_err(|_| Failure::Damaged)?);
+        batch.put(known.key.clone(), table.encode()?);
         self.finish(found, batch).await
     }
 }

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
-use kv::{Batch, Guard, Key, KvError, Versioned};
+use kv::{Attempt, Batch, Guard, Key, KvError, Versioned};
 use tenancy::action::{
     ConditionCheckItem, DeleteItem, GetItem, PartiQLDelete, PartiQLInsert, PartiQLSelect,
     PartiQLUpdate, PutItem, UpdateItem,
@@ -18,7 +18,7 @@ use types::AccountId;
 use super::cached_table::{CachedTable, Growth};
 use super::statements::{key_alone, key_and_more};
 use super::write::{Change, Mutation, Written};
-use super::{ATTEMPTS_MAX, Engine, Inner};
+use super::{Engine, Inner};
 use crate::capacity::Capacity;
 use crate::definition::KeyError;
 use crate::error::{Failure, TransactError, WriteError};
@@ -105,45 +105,34 @@ impl Engine {
         };
         self.inner.admit(&mut tables, admit).await?;
         let token = self.inner.token(&tables, &changes, repeatable).await?;
-        for attempt in 0..ATTEMPTS_MAX {
-            self.inner.pause(attempt).await;
-            let more = token.as_ref().map_or(&[][..], |token| &token.near);
-            let Some(seen) = self.inner.look_at(&mut tables, &changes, more).await? else {
-                continue;
+        let (inner, changes, token) = (&self.inner, &changes, token.as_ref());
+        kv::transact_with(&inner.config.runtime, tables, |mut tables| async move {
+            let more = token.map_or(&[][..], |token| &token.near);
+            let Some(seen) = inner.look_at(&mut tables, changes, more).await? else {
+                return Ok(Attempt::Retry(tables));
             };
             let mut batch = Batch::default();
-            // What was done is not looked at again: it may be otherwise by now.
-            if let Some(token) = &token
+            // A repetition evaluates no condition: the items may have changed since the original.
+            if let Some(token) = token
                 && token.is_repetition(&seen, &mut batch)?
             {
-                return Ok(TransactionResult::Repeated(read_again(&tables, &changes, &seen)?));
+                let items = read_again(&tables, changes, &seen)?;
+                return Ok(Attempt::Done(TransactionResult::Repeated(items)));
             }
-            let done = carry_out(&tables, &changes, seen, &mut batch)?;
-            match self.inner.commit(batch).await {
+            let done = carry_out(&tables, changes, seen, &mut batch)?;
+            match inner.commit(batch).await {
                 Ok(true) => {
-                    for ((table, _), Written { old, new, .. }) in changes.iter().zip(&done) {
-                        let known = known(&tables, table)?;
-                        let (definition, old, new) =
-                            (&known.table.definition, old.as_deref(), new.as_deref());
-                        known.take(Access::Write, || {
-                            Capacity::of_write(definition, old, new).in_transaction()
-                        });
-                        if let (Some(item), None) = (old, new)
-                            && let Some(at) = known.places().of(item, None)
-                        {
-                            self.inner.forget_collection(known, &at).await;
-                        }
-                    }
-                    return Ok(TransactionResult::Committed(done));
+                    inner.account_for(&tables, changes, &done).await?;
+                    Ok(Attempt::Done(TransactionResult::Committed(done)))
                 }
-                Ok(false) => {}
+                Ok(false) => Ok(Attempt::Retry(tables)),
                 Err(Failure::Kv(error)) if matches!(*error, KvError::TooLarge(_)) => {
-                    return Err(TransactError::TooMuch);
+                    Err(TransactError::TooMuch)
                 }
-                Err(failure) => return Err(failure.into()),
+                Err(failure) => Err(failure.into()),
             }
-        }
-        Err(Failure::Contended.into())
+        })
+        .await
     }
 
     /// The items with these keys, all as they were at one moment.
@@ -181,14 +170,37 @@ impl Engine {
 }
 
 impl Inner {
+    /// After a commit: charges the tables' throughput, and removes the counters of emptied partitions.
+    async fn account_for(
+        &self,
+        tables: &Tables,
+        changes: &[(TableRef, Change)],
+        done: &[Written],
+    ) -> Result<(), Failure> {
+        for ((table, _), Written { old, new, .. }) in changes.iter().zip(done) {
+            let known = known(tables, table)?;
+            let (definition, old, new) = (&known.table.definition, old.as_deref(), new.as_deref());
+            known.take(Access::Write, || Capacity::of_write(definition, old, new).in_transaction());
+            if let (Some(item), None) = (old, new)
+                && let Some(at) = known.places().of(item, None)
+            {
+                self.forget_collection(known, &at).await;
+            }
+        }
+        Ok(())
+    }
+
     async fn get_as_one(
         &self,
         keys: Vec<(TableRef, Change)>,
     ) -> Result<Vec<Option<Item>>, TransactError> {
         let mut tables = self.tables(&keys).await?;
         self.admit(&mut tables, |_, known| known.admit_read(None)).await?;
-        for _ in 0..ATTEMPTS_MAX {
-            let Some(seen) = self.look_at(&mut tables, &keys, &[]).await? else { continue };
+        let keys = &keys;
+        kv::transact_with(&self.config.runtime, tables, |mut tables| async move {
+            let Some(seen) = self.look_at(&mut tables, keys, &[]).await? else {
+                return Ok(Attempt::Retry(tables));
+            };
             let places = all_or_reasons(seen.places)?;
             check_distinct(&places)?;
             let open = |((table, _), at): (&(TableRef, Change), &Key)| {
@@ -201,9 +213,9 @@ impl Inner {
                 let taken = || Capacity::of_get(item.as_ref()).in_transaction();
                 known(&tables, table)?.take(Access::Read, taken);
             }
-            return Ok(items);
-        }
-        Err(Failure::Contended.into())
+            Ok(Attempt::Done(items))
+        })
+        .await
     }
 }
 

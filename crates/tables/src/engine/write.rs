@@ -2,17 +2,16 @@
 
 use std::collections::HashSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use futures::future::join_all;
-use kv::{Batch, Guard, Key, Write, decode_counter};
+use kv::{Attempt, Batch, Guard, Key, Write, decode_counter};
 use tenancy::action::{BatchWriteItem, DeleteItem, PutItem, UpdateItem};
 use tenancy::{Authorized, TableRef};
 use types::limits;
 
 use super::cached_table::CachedTable;
 use super::write_coalescer::{Turn, Waiting};
-use super::{ATTEMPTS_MAX, Engine, Inner};
+use super::{Engine, Inner};
 use crate::codec;
 use crate::error::{Failure, WriteError};
 use crate::expression::{Condition, Update, UpdateError};
@@ -20,14 +19,10 @@ use crate::schema::place::collection;
 use crate::schema::table::Table;
 use crate::value::{ITEM_MAX_BYTES, Item, check_depth, item_size};
 
-/// Attempts without a pause.
-const PROMPT_ATTEMPTS: u32 = 3;
 /// Changes of one item that go into one commit when a stream tells each of them: of the largest items, with both images, 7 MB.
 const TOLD_AT_ONCE: usize = 8;
 const _: () =
     assert!((2 * TOLD_AT_ONCE + 2) * limits::KV_VALUE_MAX_BYTES <= limits::KV_BATCH_MAX_BYTES);
-/// Longest pause between two attempts.
-const PAUSE_MAX: Duration = Duration::from_millis(50);
 
 /// An item before and after a write.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -216,10 +211,11 @@ impl Engine {
         place: TableRef,
         change: Change,
     ) -> Result<Written, WriteError> {
-        let (inner, change) = (&self.inner, Arc::new(change));
-        let mut known = inner.admitted(&place, |known| known.admit_write(&change)).await?;
-        for _ in 0..ATTEMPTS_MAX {
-            let at = inner.place(&mut known, &change).await?;
+        let (inner, change) = (&self.inner, &Arc::new(change));
+        let place = &place;
+        let known = inner.admitted(place, |known| known.admit_write(change)).await?;
+        kv::transact_with(&inner.config.runtime, known, |mut known| async move {
+            let at = inner.place(&mut known, change).await?;
             let (answer, turn) = inner.coalescer.join(&at, change.clone());
             if let Some(turn) = turn {
                 // A task of its own: when this caller goes away, others wait all the same.
@@ -228,13 +224,13 @@ impl Engine {
             match answer.await {
                 Ok(Some(done)) => {
                     known.take_write(&done);
-                    return done;
+                    done.map(Attempt::Done)
                 }
-                Ok(None) => known = inner.read_table(&place).await?,
-                Err(_) => break,
+                Ok(None) => Ok(Attempt::Retry(inner.read_table(place).await?)),
+                Err(_) => Err(Failure::Contended.into()),
             }
-        }
-        Err(Failure::Contended.into())
+        })
+        .await
     }
 }
 
@@ -299,8 +295,7 @@ impl Inner {
         at: &Key,
         changes: &[Wanted],
     ) -> Result<Option<Vec<Result<Written, WriteError>>>, Failure> {
-        for attempt in 0..ATTEMPTS_MAX {
-            self.pause(attempt).await;
+        kv::transact_with(&self.config.runtime, known, |known| async move {
             let found = self.config.kv.multi_get(&[known.key.clone(), at.clone()]).await?;
             let [table, item] = found.as_slice() else { return Err(Failure::Damaged) };
             if table.as_ref().map(|table| table.revision) != Some(known.revision) {
@@ -310,7 +305,7 @@ impl Inner {
                 {
                     *known = newest;
                 }
-                return Ok(None);
+                return Ok(Attempt::Done(None));
             }
             let revision = item.as_ref().map(|item| item.revision);
             let old = item.as_ref().map(|item| known.open(at, &item.value).map(Arc::new));
@@ -320,7 +315,7 @@ impl Inner {
             let is_told = known.table.settings.stream().is_some()
                 && done.iter().flatten().any(|written| written.old != written.new);
             if new == old && !is_told {
-                return Ok(Some(done));
+                return Ok(Attempt::Done(Some(done)));
             }
             let mut batch = Batch::default();
             known.guard(&mut batch);
@@ -330,14 +325,15 @@ impl Inner {
             for Written { old, new, .. } in done.iter().flatten() {
                 known.tell(&mut batch, old.as_deref(), new.as_deref(), false)?;
             }
-            if self.commit(batch).await? {
-                if new.is_none() {
-                    self.forget_collection(known, at).await;
-                }
-                return Ok(Some(done));
+            if !self.commit(batch).await? {
+                return Ok(Attempt::Retry(known));
             }
-        }
-        Err(Failure::Contended)
+            if new.is_none() {
+                self.forget_collection(known, at).await;
+            }
+            Ok(Attempt::Done(Some(done)))
+        })
+        .await
     }
 
     /// Removes the counter of a partition that has nothing any more, once an item has gone from it. When that fails, a zero stays.
@@ -353,15 +349,6 @@ impl Inner {
             batch.write(Write::Delete(key));
             let _ = self.commit(batch).await;
         }
-    }
-
-    /// Waits before another attempt: a random time, longer from one to the next.
-    pub(super) async fn pause(&self, attempt: u32) {
-        let Some(doublings) = attempt.checked_sub(PROMPT_ATTEMPTS) else { return };
-        let runtime = &self.config.runtime;
-        let most = (Duration::from_millis(1) * (1 << doublings.min(8))).min(PAUSE_MAX);
-        let micros = runtime.entropy.nonzero_u64() % most.as_micros() as u64;
-        runtime.clock.sleep(Duration::from_micros(micros)).await;
     }
 }
 

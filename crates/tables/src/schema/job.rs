@@ -5,7 +5,8 @@ use serde::{Deserialize, Serialize};
 use tenancy::TableRef;
 use types::{AccountId, Revision, TableId, TableName};
 
-const VERSION: u32 = 1;
+use crate::error::Failure;
+
 const ALL: &str = "/table-indexes/";
 
 /// What is to be done.
@@ -38,7 +39,7 @@ pub(crate) struct Job {
 impl Job {
     pub(crate) fn new(table: &TableRef, work: Work) -> Self {
         let (owner, table) = (table.owner, table.name.to_string());
-        Self { v: VERSION, owner, table, work, after: None, since: None }
+        Self { v: control::FORMAT_VERSION, owner, table, work, after: None, since: None }
     }
 
     /// Of which table.
@@ -65,13 +66,13 @@ impl Job {
     }
 
     /// As it is stored.
-    pub(crate) fn encode(&self) -> Result<Vec<u8>, serde_json::Error> {
-        serde_json::to_vec(self)
+    pub(crate) fn encode(&self) -> Result<Vec<u8>, Failure> {
+        control::encode(self).map_err(|_| Failure::Damaged)
     }
 
     /// `None` when it is damaged, or newer than this program.
     pub(crate) fn decode(stored: &[u8]) -> Option<Self> {
-        serde_json::from_slice(stored).ok().filter(|job: &Self| job.v == VERSION)
+        control::parse(stored)
     }
 }
 

@@ -7,9 +7,9 @@ use tenancy::TableRef;
 use types::{AccountId, TableId, TableName, UnixMillis};
 
 use crate::definition::Definition;
+use crate::error::Failure;
 use crate::settings::{Changes, Settings};
 
-const VERSION: u32 = 1;
 const TENANTS: &str = "/tenants/";
 
 /// What is recorded of a table.
@@ -46,7 +46,14 @@ impl Table {
         definition: Definition,
         settings: Settings,
     ) -> Self {
-        Self { v: VERSION, id, created_at_ms, definition, settings, generation: first() }
+        Self {
+            v: control::FORMAT_VERSION,
+            id,
+            created_at_ms,
+            definition,
+            settings,
+            generation: first(),
+        }
     }
 
     /// The same table, of which this is said.
@@ -77,13 +84,13 @@ impl Table {
     }
 
     /// As it is stored.
-    pub(crate) fn encode(&self) -> Result<Vec<u8>, serde_json::Error> {
-        serde_json::to_vec(self)
+    pub(crate) fn encode(&self) -> Result<Vec<u8>, Failure> {
+        control::encode(self).map_err(|_| Failure::Damaged)
     }
 
     /// `None` when it is damaged, or newer than this program.
     pub(crate) fn decode(stored: &[u8]) -> Option<Self> {
-        serde_json::from_slice(stored).ok().filter(|table: &Self| table.v == VERSION)
+        control::parse(stored)
     }
 }
 

@@ -20,14 +20,14 @@
 use std::sync::Arc;
 
 use keys::{KeyId, Keyring, Part, Purpose, hex, sealing_key};
-use kv::control::KEYRING;
+use kv::control::{self, FORMAT_VERSION, KEYRING};
 use kv::{Batch, Guard, Key, KvError, commit_known};
 use runtime::Entropy;
 use serde::{Deserialize, Serialize};
 use types::{ErrorKind, Revision, UnixMillis};
 use zeroize::Zeroizing;
 
-use super::{ATTEMPTS_MAX, Keychain, VERSION, encode};
+use super::Keychain;
 use crate::damaged;
 
 /// The record.
@@ -109,6 +109,12 @@ pub enum RotationError {
     /// The store did not do it.
     #[error(transparent)]
     Kv(#[from] KvError),
+}
+
+impl From<kv::Contended> for RotationError {
+    fn from(_: kv::Contended) -> Self {
+        Self::Contended
+    }
 }
 
 impl RotationError {
@@ -208,8 +214,14 @@ impl Keychain {
             None => {
                 let in_use = Pair::newest(&keyring);
                 let (former, spare) = (vec![], vec![]);
-                let ours =
-                    Known { v: VERSION, in_use, next: None, former, spare, spare_since_ms: None };
+                let ours = Known {
+                    v: FORMAT_VERSION,
+                    in_use,
+                    next: None,
+                    former,
+                    spare,
+                    spare_since_ms: None,
+                };
                 self.replace(None, &ours).await?;
                 self.known().await?.ok_or_else(|| damaged("the record of the keyring"))?.0
             }
@@ -262,7 +274,7 @@ impl Keychain {
     /// # Errors
     /// [`RotationError`].
     pub async fn announce(&self, keyring: Keyring) -> Result<(), RotationError> {
-        for _ in 0..ATTEMPTS_MAX {
+        kv::transact(&self.inner.runtime, || async {
             let (known, revision) = self.known().await?.ok_or(RotationError::NoKeyring)?;
             if !known.is_in(&keyring) {
                 return Err(RotationError::NoKeyring);
@@ -271,12 +283,11 @@ impl Keychain {
                 return Err(RotationError::UnderWay);
             }
             let next = Some(Pair::newest(&keyring));
-            if self.replace(Some(revision), &Known { next, ..known }).await? {
-                self.inner.keyring.send_replace(Some(Arc::new(keyring)));
-                return Ok(());
-            }
-        }
-        Err(RotationError::Contended)
+            Ok(self.replace(Some(revision), &Known { next, ..known }).await?.then_some(()))
+        })
+        .await?;
+        self.inner.keyring.send_replace(Some(Arc::new(keyring)));
+        Ok(())
     }
 
     /// Uses these keys from now on, if they are still the next ones: every machine must have them.
@@ -318,17 +329,13 @@ impl Keychain {
     }
 
     async fn known(&self) -> Result<Option<(Known, Revision)>, KvError> {
-        let Some(found) = self.inner.kv.get(&KEYRING.key(&[])?).await? else { return Ok(None) };
-        match serde_json::from_slice::<Known>(&found.value) {
-            Ok(known) if known.v == VERSION => Ok(Some((known, found.revision))),
-            _ => Err(damaged("the record of the keyring")),
-        }
+        control::read(&*self.inner.kv, &KEYRING.key(&[])?).await
     }
 
     /// Whether the record was still of `revision`, and is this now.
     async fn replace(&self, revision: Option<Revision>, known: &Known) -> Result<bool, KvError> {
-        let (key, mut batch) = (KEYRING.key(&[])?, Batch::default());
-        batch.unchanged(key.clone(), revision).put(key, encode(known)?);
+        let mut batch = Batch::default();
+        control::put(&mut batch, KEYRING.key(&[])?, revision, known)?;
         let committed = commit_known(&*self.inner.kv, (self.inner.writer)(), batch).await?;
         Ok(committed.is_some())
     }

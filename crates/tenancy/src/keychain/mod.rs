@@ -11,6 +11,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use keys::{Generation, KeyId, Keyring, Part, TenantKeys, hex};
+use kv::control::{self, FORMAT_VERSION};
 use kv::lease::BatchIds;
 use kv::{Batch, Guard, Key, Kv, KvError, Versioned, commit_known};
 use parking_lot::Mutex;
@@ -19,15 +20,9 @@ use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
 use types::{AccountId, Revision};
 
-use crate::damaged;
-
 pub use keyring::{RotationError, Sealer, Stage};
 pub use rotation::Rotation;
 pub use seen::SeenKeys;
-
-const VERSION: u32 = 1;
-/// How often something is tried again because others changed the same.
-const ATTEMPTS_MAX: u32 = 8;
 
 /// `/tenants/ACCOUNT/keys`; what is wrapped is in hexadecimal digits.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -120,7 +115,7 @@ impl Keychain {
     pub async fn recorded(&self, tenant: AccountId) -> Result<Option<Recorded>, KvError> {
         let key = record_key(tenant)?;
         let Some(found) = self.find_or_make(&key).await? else { return Ok(None) };
-        let record = decode(&found.value)?;
+        let record: Record = control::decode(&key, &found.value)?;
         let Some(newest) = record.generations.last() else { return Ok(None) };
         let newest = Generation(newest.number);
         let known = self.inner.tenants.lock().get(&tenant).cloned();
@@ -140,23 +135,23 @@ impl Keychain {
     }
 
     async fn find_or_make(&self, key: &Key) -> Result<Option<Versioned>, KvError> {
-        let Inner { kv, writer, .. } = &*self.inner;
-        for _ in 0..ATTEMPTS_MAX {
+        let Inner { kv, runtime, writer, .. } = &*self.inner;
+        kv::transact(runtime, || async {
             if let Some(found) = kv.get(key).await? {
-                return Ok(Some(found));
+                return Ok(Some(Some(found)));
             }
-            let Some(sealer) = self.sealer().await? else { return Ok(None) };
+            let Some(sealer) = self.sealer().await? else { return Ok(Some(None)) };
             let index = Part::random(&*sealer.entropy).wrap(&sealer.cluster, &*sealer.entropy);
             let (index, generations) =
                 (hex::encode(&index), vec![GenerationRecord::new(1, &sealer)]);
-            let record = Record { v: VERSION, index, generations };
+            let value = control::encode(&Record { v: FORMAT_VERSION, index, generations })?;
             let mut batch = Batch::default();
             batch.guard(sealer.guard());
-            batch.unchanged(key.clone(), None).put(key.clone(), encode(&record)?);
-            // If somebody else just did it, theirs are found.
-            commit_known(&**kv, writer(), batch).await?;
-        }
-        Err(KvError::Unavailable("the keys of a tenant cannot be made: try again".to_owned()))
+            batch.unchanged(key.clone(), None).put(key.clone(), value.clone());
+            let committed = commit_known(&**kv, writer(), batch).await?;
+            Ok(committed.map(|revision| Some(Versioned { value: value.into(), revision })))
+        })
+        .await
     }
 }
 
@@ -174,17 +169,6 @@ fn open(tenant: AccountId, record: &Record, keyring: &Keyring) -> Option<TenantK
 
 fn record_key(tenant: AccountId) -> Result<Key, KvError> {
     Ok(kv::control::TENANT_KEYS.key(&[&tenant])?)
-}
-
-fn encode(record: &impl Serialize) -> Result<Vec<u8>, KvError> {
-    serde_json::to_vec(record).map_err(|error| KvError::Corrupt(error.to_string()))
-}
-
-fn decode(stored: &[u8]) -> Result<Record, KvError> {
-    match serde_json::from_slice::<Record>(stored) {
-        Ok(record) if record.v == VERSION => Ok(record),
-        _ => Err(damaged("the record of a tenant's keys")),
-    }
 }
 
 #[cfg(test)]

@@ -9,14 +9,12 @@
 //! where it was first. A table is made with the newest generation, and guards that it still is.
 
 use keys::hex;
+use kv::control::{self, FORMAT_VERSION};
 use kv::{Batch, Direction, Guard, Key, KeyRange, KvError, Step, Write, commit_known};
 use serde::{Deserialize, Serialize};
 use types::{AccountId, Revision, TableName, UnixMillis};
 
-use super::{
-    ATTEMPTS_MAX, GenerationRecord, Keychain, Record, RotationError, Sealer, VERSION, decode,
-    encode, record_key,
-};
+use super::{GenerationRecord, Keychain, Record, RotationError, Sealer, record_key};
 use crate::account::{behind, owner_of};
 use crate::{control, damaged};
 
@@ -53,14 +51,14 @@ pub struct Rotation {
 impl Rotation {
     fn read(key: &Key, stored: &[u8], revision: Revision) -> Option<Self> {
         let tenant = std::str::from_utf8(key.as_bytes().strip_prefix(ALL.as_bytes())?).ok()?;
-        let stored: Progress = serde_json::from_slice(stored).ok()?;
+        let stored: Progress = control::parse(stored)?;
         let table = stored.table.map(|table| TableName::new(&table)).transpose().ok()?;
         let next = match stored.next {
             Some(next) => Some(Key::new(hex::decode(&next)?).ok()?),
             None => None,
         };
         let (tenant, began_at) = (tenant.parse().ok()?, stored.began_at_ms);
-        (stored.v == VERSION).then_some(Self { tenant, began_at, table, next, revision })
+        Some(Self { tenant, began_at, table, next, revision })
     }
 
     /// Adds to a batch that from here on `table` is sealed anew, from `next` on. It does not commit when others went on meanwhile.
@@ -74,14 +72,12 @@ impl Rotation {
         batch: &mut Batch,
     ) -> Result<(), KvError> {
         let progress = Progress {
-            v: VERSION,
+            v: FORMAT_VERSION,
             began_at_ms: self.began_at,
             table: Some(table.to_string()),
             next: next.map(|next| hex::encode(next.as_bytes())),
         };
-        let key = rotation_key(self.tenant)?;
-        batch.unchanged(key.clone(), Some(self.revision)).put(key, encode(&progress)?);
-        Ok(())
+        control::put(batch, rotation_key(self.tenant)?, Some(self.revision), &progress)
     }
 }
 
@@ -110,13 +106,13 @@ impl Keychain {
     pub async fn rotate(&self, tenant: AccountId) -> Result<(), RotationError> {
         let (key, progress) = (record_key(tenant)?, rotation_key(tenant)?);
         let inner = &self.inner;
-        for _ in 0..ATTEMPTS_MAX {
+        kv::transact(&inner.runtime, || async {
             let sealer = self.sealer().await?.ok_or(RotationError::NoKeyring)?;
             let found = inner.kv.multi_get(&[key.clone(), progress.clone()]).await?;
-            let [Some(found), under_way] = found.as_slice() else { return Ok(()) };
-            let mut record = decode(&found.value)?;
+            let [Some(found), under_way] = found.as_slice() else { return Ok(Some(())) };
+            let mut record: Record = control::decode(&key, &found.value)?;
             if under_way.is_some() && record.is_current(&sealer) {
-                return Ok(());
+                return Ok(Some(()));
             }
             // It stays the same, and is only wrapped anew.
             let index = hex::decode(&record.index);
@@ -126,17 +122,15 @@ impl Keychain {
             let number = record.generations.last().map_or(0, |newest| newest.number) + 1;
             record.generations.push(GenerationRecord::new(number, &sealer));
             let began_at_ms = inner.runtime.clock.now();
-            let begun = Progress { v: VERSION, began_at_ms, table: None, next: None };
+            let begun = Progress { v: FORMAT_VERSION, began_at_ms, table: None, next: None };
             let mut batch = Batch::default();
             batch.guard(sealer.guard());
-            batch.unchanged(key.clone(), Some(found.revision)).put(key.clone(), encode(&record)?);
-            batch.unchanged(progress.clone(), under_way.as_ref().map(|found| found.revision));
-            batch.put(progress.clone(), encode(&begun)?);
-            if commit_known(&*inner.kv, (inner.writer)(), batch).await?.is_some() {
-                return Ok(());
-            }
-        }
-        Err(RotationError::Contended)
+            control::put(&mut batch, key.clone(), Some(found.revision), &record)?;
+            let read = under_way.as_ref().map(|found| found.revision);
+            control::put(&mut batch, progress.clone(), read, &begun)?;
+            Ok(commit_known(&*inner.kv, (inner.writer)(), batch).await?.map(drop))
+        })
+        .await
     }
 
     /// The same for all tenants, one after the other.
@@ -205,10 +199,9 @@ impl Keychain {
         let mut batch = Batch::default();
         batch.guard(Guard::Revision(progress.clone(), rotation.revision));
         batch.write(Write::Delete(progress));
-        if let Some(found) = inner.kv.get(&key).await? {
-            let mut record = decode(&found.value)?;
+        if let Some((mut record, read)) = control::read::<Record>(&*inner.kv, &key).await? {
             record.generations.drain(..record.generations.len().saturating_sub(1));
-            batch.unchanged(key.clone(), Some(found.revision)).put(key, encode(&record)?);
+            control::put(&mut batch, key, Some(read), &record)?;
         }
         commit_known(&*inner.kv, (inner.writer)(), batch).await.map(drop)
     }
@@ -225,7 +218,7 @@ impl Keychain {
                 return Ok(Step::SeekTo(at));
             }
             if key == at.as_bytes() {
-                visit(tenant, &decode(value)?);
+                visit(tenant, &control::decode(&at, value)?);
             }
             behind(tenant).map(Step::SeekTo)
         };

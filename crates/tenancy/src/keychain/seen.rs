@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use keys::{Keyring, TenantKeys};
-use kv::{KvError, Reader};
+use kv::{KvError, Reader, control};
 use types::AccountId;
 
-use super::{decode, open, record_key};
+use super::{open, record_key};
 
 /// What is seen of a tenant's keys.
 pub enum SeenKeys {
@@ -29,7 +29,7 @@ impl SeenKeys {
         keyrings: &[Keyring],
     ) -> Result<Self, KvError> {
         let found = reader.get(&record_key(tenant)?).await?;
-        let Some(record) = found.and_then(|found| decode(&found.value).ok()) else {
+        let Some(record) = found.and_then(|found| control::parse(&found.value)) else {
             return Ok(Self::Lost);
         };
         let opened = keyrings.iter().find_map(|keyring| open(tenant, &record, keyring));

@@ -64,7 +64,7 @@ impl Bench {
     async fn made(kv: Arc<Memory>, session: u64, runtime: Runtime) -> Self {
         let (session, sequence) = (SessionId::new(session), AtomicU64::new(0));
         kv.open_session(session, "test", UnixMillis(0)).await.expect("opens");
-        let writer: Writer = Arc::new(move || BatchId {
+        let writer: BatchIds = Arc::new(move || BatchId {
             session,
             sequence: sequence.fetch_add(1, Ordering::Relaxed) + 1,
         });
