@@ -22,11 +22,16 @@ use types::{AccessKeyId, AccountId, BatchId, SessionId, UnixMillis};
 
 use crate::{Config, Limits, Service};
 
+mod denied;
 mod programs;
 
 const REGION: &str = "eu-west-1";
 
 async fn service() -> Pipeline {
+    Pipeline::new(Service::new(config().await), PipelineConfig::new(Runtime::real()))
+}
+
+async fn config() -> Config {
     let (kv, runtime) = (Memory::new(), Runtime::real());
     let account = AccountId::new(42).expect("an account");
     let (session, sequence) = (SessionId::new(1), AtomicU64::new(1));
@@ -43,16 +48,14 @@ async fn service() -> Pipeline {
         id: AccessKeyId::new("KEY").expect("an id"),
         secret: Secret::new("a secret"),
     };
-    let pipeline = PipelineConfig::new(runtime.clone());
-    let face = Service::new(Config {
+    Config {
         engine,
         gate: Gate::new(kv),
         credentials: Credentials::new([key]),
         region: REGION.to_owned(),
         runtime,
         limits: Limits::default(),
-    });
-    Pipeline::new(face, pipeline)
+    }
 }
 
 /// A signed request, and the status and JSON of the reply.
