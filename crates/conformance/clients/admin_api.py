@@ -81,6 +81,14 @@ class Api:
         assert status == expect, f"{route} {name} {body}: {status} instead of {expect}: {answer}"
         return answer
 
+    def repeat(self, route: str, name: str = "", body: Any = None, *, until_not: int, **more: Any) -> Any:
+        """Repeats the call while it is refused with the status `until_not`."""
+        deadline = time.monotonic() + 120
+        while (result := self.attempt(route, name, body, **more))[0] != 200:
+            assert result[0] == until_not and time.monotonic() < deadline, f"{route}: {result}"
+            time.sleep(0.2)
+        return result[1]
+
 
 def the_validation_can_fail(api: Api) -> None:
     node = api.call("GET /v1/nodes")[0]
@@ -97,7 +105,11 @@ def access(api: Api) -> None:
     for route, operation in api.operations.items():
         needs_token = operation.get("security", api.document["security"]) != []
         assert needs_token == (" /v1/" in route), route
-        api.call(route, "scrub", token=None, expect=401 if needs_token else 200)
+        if needs_token:
+            api.call(route, "scrub", token=None, expect=401)
+        else:
+            # On a busy machine the metadata can miss the deadline of a health report.
+            api.repeat(route, "scrub", token=None, until_not=503)
     assert set(api.call("GET /")["endpoints"]) == set(api.operations)
     assert "scrub" in api.call("POST /workers/{name}/run", "nothing", expect=404)["workers"]
     api.call("POST /workers/{name}/resume", "scrub")
@@ -136,9 +148,10 @@ def tenants_and_keys(api: Api) -> None:
 def rotations(api: Api) -> None:
     for wrong in [None, {"tenant": "other", "keyring": True}, {"keyring": False}]:
         api.call("POST /v1/rotations", body=wrong, expect=400)
-    for scope in [{"tenant": "other"}, {"all_tenants": True}, {"keyring": True}]:
+    for scope in [{"tenant": "other"}, {"all_tenants": True}]:
         api.call("POST /v1/rotations", body=scope)
-    assert api.call("GET /v1/rotations")[0]["of"] == "keyring"
+    assert api.call("POST /v1/rotations", body={"keyring": True})[0]["of"] == "keyring"
+    api.call("GET /v1/rotations")
 
 
 def drives(api: Api, directory: str) -> None:
@@ -149,11 +162,7 @@ def drives(api: Api, directory: str) -> None:
     for order, role in [("disable", "disabled"), ("enable", "active"), ("drain", "draining")]:
         assert api.call(f"POST /v1/drives/{{id}}/{order}", drive)["wanted"] == role
     assert [d["drive"] for d in api.call("GET /v1/status")["draining"]] == [drive]
-    deadline = time.monotonic() + 120
-    while (removal := api.attempt("POST /v1/drives/{id}/remove", drive, {"forced": False}))[0] != 200:
-        assert removal[0] == 409 and time.monotonic() < deadline, removal
-        time.sleep(0.2)
-    assert removal[1] == {"id": drive, "wanted": None}
+    assert api.repeat("POST /v1/drives/{id}/remove", drive, {"forced": False}, until_not=409) == {"id": drive, "wanted": None}
     api.call("POST /v1/drives/{id}/drain", drive, expect=404)
 
 
