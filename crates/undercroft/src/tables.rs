@@ -13,7 +13,6 @@ use front::{Listener, Pipeline, PipelineConfig};
 use futures::future::BoxFuture;
 use host::cluster::Cluster;
 use host::keyring::Secrets;
-use host::metadata::{Outside, Store};
 use membership::operators::OperatorToken;
 use runtime::{Runtime, Throttle, Worker};
 use tables::engine::{Engine, EngineConfig};
@@ -39,7 +38,7 @@ pub(crate) fn engine(
     let (kv, runtime) = (cluster.kv.clone(), runtime.clone());
     let (writer, keychain) = (secrets.writer.clone(), secrets.keychain.clone());
     let engine = Engine::new(EngineConfig { kv, runtime, writer, keychain });
-    if matches!(cluster.store, Store::Outside(Outside::Etcd(_), _)) {
+    if cluster.store.batch_max_ops() < types::limits::KV_BATCH_MAX_OPS {
         return (None, vec![engine.sealer(throttle)]);
     }
     let workers = engine.workers(throttle);

@@ -4,14 +4,14 @@ use std::fmt;
 use std::path::Path;
 use std::time::Duration;
 
-use host::metadata::{Engine, Foreign, Location, Marker, MetadataUrl, NotMarked, moved, outside};
+use host::metadata::{Engine, Location, Marker, MetadataUrl, NotMarked, moved, outside};
 use host::records::tell_moved;
 use kv::Kv;
 use kv::transfer::{Copied, Copy, CopyProgress, Phase, TransferError};
 use runtime::Runtime;
 use runtime::disk::Disk;
 use serde::{Deserialize, Serialize};
-use types::Revision;
+use types::{Revision, limits};
 
 use super::PROGRESS_INTERVAL;
 use super::error::MetadataError;
@@ -114,7 +114,8 @@ impl Operation for MoveMetadata {
 
 /// Refuses a target whose transactions are too small for the tables in `records`.
 pub(super) async fn check_target(records: &dyn Kv, to: &MetadataUrl) -> Result<(), MetadataError> {
-    if to.engine() == Foreign::Etcd && tables::schema::table::are_any(records).await? {
+    let is_too_small = to.engine().batch_max_ops() < limits::KV_BATCH_MAX_OPS;
+    if is_too_small && tables::schema::table::are_any(records).await? {
         return Err(MetadataError::TablesInEtcd);
     }
     Ok(())

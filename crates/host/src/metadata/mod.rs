@@ -63,6 +63,14 @@ pub enum Store {
 }
 
 impl Store {
+    /// The number of guards and writes that it accepts in one batch.
+    pub fn batch_max_ops(&self) -> usize {
+        match self {
+            Self::Outside(store, _) => store.engine().batch_max_ops(),
+            Self::Single(_) | Self::Replicas(_) => types::limits::KV_BATCH_MAX_OPS,
+        }
+    }
+
     /// As what it is to everybody.
     pub fn kv(&self) -> Arc<dyn Kv> {
         match self {

@@ -36,6 +36,14 @@ pub async fn open(
 }
 
 impl Outside {
+    /// The kind of server.
+    pub fn engine(&self) -> Foreign {
+        match self {
+            Self::Postgres(_) => Foreign::Postgres,
+            Self::Etcd(_) => Foreign::Etcd,
+        }
+    }
+
     /// The records.
     pub fn kv(&self) -> Arc<dyn Kv> {
         match self {

@@ -5,6 +5,7 @@ use std::fmt;
 
 use anyhow::bail;
 use tenancy::Secret;
+use types::limits;
 
 /// Which engine a URL is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -13,6 +14,16 @@ pub enum Foreign {
     Postgres,
     /// `etcd://`.
     Etcd,
+}
+
+impl Foreign {
+    /// The number of guards and writes that this engine accepts in one batch, whatever the server's settings.
+    pub fn batch_max_ops(self) -> usize {
+        match self {
+            Self::Postgres => limits::KV_BATCH_MAX_OPS,
+            Self::Etcd => limits::SMALL_BATCH_MAX_OPS,
+        }
+    }
 }
 
 /// See the module.
