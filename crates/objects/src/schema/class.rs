@@ -8,7 +8,7 @@ use kv::{Key, KeyRange, control};
 use serde::{Deserialize, Serialize};
 use types::StorageClass;
 
-use super::codec::{Record, Undecodable};
+use super::codec::{Record, Undecodable, to_json};
 
 /// A class.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -64,7 +64,7 @@ impl Record for Class {
             geometry: self.geometry.map(|geometry| geometry.to_string()),
             geometries: self.geometries.iter().map(Geometry::to_string).collect(),
         };
-        super::to_json(&wire)
+        to_json(&wire)
     }
 
     fn decode(value: &[u8]) -> Result<Self, Undecodable> {

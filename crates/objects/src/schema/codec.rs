@@ -61,6 +61,29 @@ pub(crate) fn whole(high: u64, low: u64) -> u128 {
     (u128::from(high) << 64) | u128::from(low)
 }
 
+/// The stored form of a control record. Structures of numbers and texts always have one.
+pub(super) fn to_json(record: &impl serde::Serialize) -> Bytes {
+    kv::control::encode(record).unwrap_or_default().into()
+}
+
+/// Implements [`Record`] for a control record whose stored form is its own JSON form.
+macro_rules! json_record {
+    ($record:ty, $name:literal) => {
+        impl super::Record for $record {
+            const NAME: &'static str = $name;
+
+            fn encode(&self) -> bytes::Bytes {
+                super::codec::to_json(self)
+            }
+
+            fn decode(value: &[u8]) -> Result<Self, super::Undecodable> {
+                kv::control::parse(value).ok_or(super::Undecodable($name))
+            }
+        }
+    };
+}
+pub(super) use json_record;
+
 #[cfg(test)]
 pub(crate) mod testing {
     use std::fmt::Debug;

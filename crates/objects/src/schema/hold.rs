@@ -3,12 +3,11 @@
 //! Control records with JSON values, because people read and write them: `/holds/{id}` is a [`Hold`], where the id
 //! is 16 hexadecimal digits; `/collection` is a [`Switch`]. Whatever cannot be read holds everything back.
 
-use bytes::Bytes;
 use kv::{Key, KeyRange, control};
 use serde::{Deserialize, Serialize};
 use types::{Revision, SessionId, UnixMillis};
 
-use super::codec::{Record, Undecodable};
+use super::codec::json_record;
 
 /// While it stands, nothing is collected that was filed at its revision or later. Metadata as of any revision from
 /// then on keeps its shards.
@@ -77,35 +76,15 @@ pub fn switch_key() -> Key {
     control::COLLECTION.key(&[]).expect("a control key")
 }
 
-impl Record for Hold {
-    const NAME: &'static str = "hold";
-
-    fn encode(&self) -> Bytes {
-        super::to_json(self)
-    }
-
-    fn decode(value: &[u8]) -> Result<Self, Undecodable> {
-        control::parse(value).ok_or(Undecodable(Self::NAME))
-    }
-}
-
-impl Record for Switch {
-    const NAME: &'static str = "collection";
-
-    fn encode(&self) -> Bytes {
-        super::to_json(self)
-    }
-
-    fn decode(value: &[u8]) -> Result<Self, Undecodable> {
-        control::parse(value).ok_or(Undecodable(Self::NAME))
-    }
-}
+json_record!(Hold, "hold");
+json_record!(Switch, "collection");
 
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
 
     use super::*;
+    use crate::schema::Record as _;
 
     #[test]
     fn golden_bytes() {

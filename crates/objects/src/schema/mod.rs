@@ -105,11 +105,6 @@ impl Kind {
     }
 }
 
-/// The stored form of a control record. Structures of numbers and texts always have one.
-fn to_json(record: &impl serde::Serialize) -> bytes::Bytes {
-    kv::control::encode(record).unwrap_or_default().into()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

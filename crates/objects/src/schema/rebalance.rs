@@ -3,12 +3,11 @@
 //! One control record with a JSON value, because people read it: `/rebalance`. When it is missing or cannot be read, all
 //! blobs are gone over once more.
 
-use bytes::Bytes;
 use kv::{Key, control};
 use serde::{Deserialize, Serialize};
 use types::{BlobId, Token, UnixMillis};
 
-use super::codec::{Record, Undecodable};
+use super::codec::json_record;
 use super::{Kind, key};
 
 /// A pass over all blobs.
@@ -66,17 +65,7 @@ pub fn key() -> Key {
     control::REBALANCE.key(&[]).expect("a control key")
 }
 
-impl Record for Progress {
-    const NAME: &'static str = "rebalance";
-
-    fn encode(&self) -> Bytes {
-        super::to_json(self)
-    }
-
-    fn decode(value: &[u8]) -> Result<Self, Undecodable> {
-        control::parse(value).ok_or(Undecodable(Self::NAME))
-    }
-}
+json_record!(Progress, "rebalance");
 
 #[cfg(test)]
 mod tests {
@@ -84,6 +73,7 @@ mod tests {
     use types::SessionId;
 
     use super::*;
+    use crate::schema::Record as _;
 
     #[test]
     fn golden_bytes() {

@@ -4,13 +4,12 @@
 //! A control record with a JSON value, because people read it: `/scrub/{drive}`, where the drive is 16 hexadecimal
 //! digits. One that is missing or cannot be read makes the pass begin anew.
 
-use bytes::Bytes;
 use kv::{Key, control};
 use net::ShardId;
 use serde::{Deserialize, Serialize};
 use types::{BlobId, CopyId, DriveId, UnixMillis};
 
-use super::codec::{Record, Undecodable};
+use super::codec::json_record;
 
 /// Where a scrub is.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -72,17 +71,7 @@ fn parse_id(text: &str) -> Option<ShardId> {
     })
 }
 
-impl Record for Progress {
-    const NAME: &'static str = "scrub";
-
-    fn encode(&self) -> Bytes {
-        super::to_json(self)
-    }
-
-    fn decode(value: &[u8]) -> Result<Self, Undecodable> {
-        control::parse(value).ok_or(Undecodable(Self::NAME))
-    }
-}
+json_record!(Progress, "scrub");
 
 #[cfg(test)]
 mod tests {
@@ -90,6 +79,7 @@ mod tests {
     use types::SessionId;
 
     use super::*;
+    use crate::schema::Record as _;
 
     fn id(session: u64, sequence: u64, index: u8, copy: u64) -> ShardId {
         let blob = BlobId { session: SessionId::new(session), sequence };
