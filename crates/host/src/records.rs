@@ -5,7 +5,7 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use erasure::Geometry;
 use kv::control::{self, ControlKind};
-use kv::{Attempt, Batch, InvalidKey, Key, Kv, KvError};
+use kv::{Attempt, Batch, InvalidKey, Key, Kv, KvError, Outcome};
 use placement::{Layout, LayoutError};
 use runtime::Runtime;
 use serde::de::DeserializeOwned;
@@ -20,9 +20,12 @@ pub enum RecordError {
     /// The store failed during the named step.
     #[error("{0}")]
     Store(&'static str, #[source] KvError),
-    /// A record is damaged, or has a format that this release cannot read or write. The store itself works.
+    /// A record is damaged, or cannot be encoded.
     #[error(transparent)]
     Codec(KvError),
+    /// A newer release wrote the record at this path in this version.
+    #[error("record {0} has version {1}, which this program is too old for")]
+    Newer(String, u32),
     /// The layout does not decode.
     #[error("the layout's record is damaged")]
     DamagedLayout(#[source] serde_json::Error),
@@ -35,6 +38,12 @@ pub enum RecordError {
     /// Another process changed the same records.
     #[error("another process changed the control records meanwhile: try again")]
     Contended,
+    /// Another process ended this writer session.
+    #[error("another process ended the control session")]
+    Fenced,
+    /// The store cannot confirm or rule out the commit.
+    #[error("it is not known whether the control records were written; try again")]
+    OutcomeUnknown,
     /// The program built a malformed key.
     #[error("a control key is malformed")]
     Key(#[from] InvalidKey),
@@ -53,7 +62,9 @@ impl RecordError {
             Self::Store(_, error) | Self::Codec(error) => error.kind(),
             Self::DamagedLayout(_) | Self::Missing => ErrorKind::Corrupt,
             Self::Layout(error) => error.kind(),
-            Self::Contended => ErrorKind::Unavailable,
+            Self::Newer(..) => ErrorKind::NotImplemented,
+            Self::Contended | Self::Fenced => ErrorKind::Unavailable,
+            Self::OutcomeUnknown => ErrorKind::Unknown,
             Self::Key(_) => ErrorKind::Internal,
         }
     }
@@ -250,8 +261,13 @@ impl Control {
         };
         self.sequence += 1;
         let id = BatchId { session, sequence: self.sequence };
-        let committed = kv::commit_known(&*self.kv, id, batch).await;
-        committed.map_err(RecordError::during("writing the control records"))
+        let outcome = kv::commit_repeating(&*self.kv, id, batch).await;
+        match outcome.map_err(RecordError::during("writing the control records"))? {
+            Outcome::Committed(revision) => Ok(Some(revision)),
+            Outcome::Conflict(_) => Ok(None),
+            Outcome::Fenced => Err(RecordError::Fenced),
+            Outcome::Unknown => Err(RecordError::OutcomeUnknown),
+        }
     }
 }
 
@@ -315,8 +331,7 @@ async fn read_record(kv: &dyn Kv) -> Result<Option<(ClusterRecord, Revision)>, R
     read(kv, control::CLUSTER, "reading the cluster's record").await
 }
 
-/// Reads the only record of a kind. Unlike `control::read`, it tells an unreadable record from a failing store, which
-/// callers report as a lost majority.
+/// Reads the only record of a kind. Unlike `control::read`, it tells a newer record from a damaged one.
 async fn read<T: DeserializeOwned>(
     kv: &dyn Kv,
     kind: ControlKind,
@@ -326,6 +341,9 @@ async fn read<T: DeserializeOwned>(
     let Some(found) = kv.get(&key).await.map_err(RecordError::during(step))? else {
         return Ok(None);
     };
+    if let Some(v) = control::newer_version(&found.value) {
+        return Err(RecordError::Newer(key.as_bytes().escape_ascii().to_string(), v));
+    }
     let record = control::decode(&key, &found.value).map_err(RecordError::Codec)?;
     Ok(Some((record, found.revision)))
 }

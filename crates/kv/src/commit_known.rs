@@ -18,16 +18,25 @@ pub async fn commit_known(
     id: BatchId,
     batch: Batch,
 ) -> Result<Option<Revision>, KvError> {
+    let why = match commit_repeating(kv, id, batch).await? {
+        Outcome::Committed(revision) => return Ok(Some(revision)),
+        Outcome::Conflict(_) => return Ok(None),
+        Outcome::Fenced => "the writer session of this process has ended",
+        Outcome::Unknown => "the outcome of the write is unknown",
+    };
+    Err(KvError::Unavailable(why.to_owned()))
+}
+
+/// [`commit_known`] for callers that report a fenced session and an unknown outcome with errors of their own.
+///
+/// # Errors
+/// When the store does not answer.
+pub async fn commit_repeating(kv: &dyn Kv, id: BatchId, batch: Batch) -> Result<Outcome, KvError> {
     for _ in 0..SENDS_MAX {
         match kv.commit(id, batch.clone()).await? {
-            Outcome::Committed(revision) => return Ok(Some(revision)),
-            Outcome::Conflict(_) => return Ok(None),
-            Outcome::Fenced => {
-                let why = "the writer session of this process has ended";
-                return Err(KvError::Unavailable(why.to_owned()));
-            }
             Outcome::Unknown => {}
+            outcome => return Ok(outcome),
         }
     }
-    Err(KvError::Unavailable("the outcome of the write is unknown".to_owned()))
+    Ok(Outcome::Unknown)
 }

@@ -223,15 +223,15 @@ pub fn encode(record: &impl Serialize) -> Result<Vec<u8>, KvError> {
 /// Decodes the JSON record that is stored at `key`. An error never quotes the value, which may hold a secret.
 ///
 /// # Errors
-/// [`KvError::Corrupt`] when it is damaged; [`KvError::Unavailable`] when it has another format version.
+/// [`KvError::Corrupt`] when it is damaged or has another format version: a retry cannot help with either.
 pub fn decode<T: DeserializeOwned>(key: &Key, value: &[u8]) -> Result<T, KvError> {
     let path = key.as_bytes().escape_ascii();
     from_json(value).map_err(|error| match error {
         Unreadable::Damaged { byte } => {
             KvError::Corrupt(format!("record {path} is damaged at byte {byte}"))
         }
-        Unreadable::Version(v) => KvError::Unavailable(format!(
-            "record {path} has version {v}, and this program knows {FORMAT_VERSION}: use a newer one"
+        Unreadable::Version(v) => KvError::Corrupt(format!(
+            "record {path} has version {v}, and this program reads only version {FORMAT_VERSION}"
         )),
     })
 }
@@ -239,6 +239,14 @@ pub fn decode<T: DeserializeOwned>(key: &Key, value: &[u8]) -> Result<T, KvError
 /// [`decode`] for callers with an error of their own: `None` when the record is damaged or has another format version.
 pub fn parse<T: DeserializeOwned>(value: &[u8]) -> Option<T> {
     from_json(value).ok()
+}
+
+/// The format version of a JSON record, if a newer release wrote it.
+pub fn newer_version(value: &[u8]) -> Option<u32> {
+    match from_json::<IgnoredAny>(value) {
+        Err(Unreadable::Version(v)) if v > FORMAT_VERSION => Some(v),
+        _ => None,
+    }
 }
 
 enum Unreadable {
@@ -300,9 +308,18 @@ mod tests {
         assert_eq!(parse(&stored).as_ref(), Some(&sample));
         assert_eq!(parse(br#"{"count":7, "v":1}"#), Some(sample));
         let error = |text: &str| decode::<Sample>(&key, text.as_bytes()).expect_err("refused");
-        for newer in [r#"{"v":2}"#, r#"{"v":12,"count":7}"#] {
-            assert!(matches!(error(newer), KvError::Unavailable(_)), "{newer}");
+        for (other, newer) in [
+            (r#"{"v":2}"#, Some(2)),
+            (r#"{"v":12,"count":7}"#, Some(12)),
+            (r#"{"v":0,"count":7}"#, None),
+        ] {
+            assert!(
+                matches!(error(other), KvError::Corrupt(why) if why.contains("version")),
+                "{other}"
+            );
+            assert_eq!(newer_version(other.as_bytes()), newer);
         }
+        assert_eq!(newer_version(&stored), None);
         for damaged in ["", "{}", r#"{"v":1,"v":2,"count":7}"#, r#"{"v":1,"count":"secret"}"#] {
             let is_discreet = |why: &str| why.contains("/sweep") && !why.contains("secret");
             assert!(

@@ -201,6 +201,12 @@ pub(crate) fn is_renewal(batch: &Batch) -> bool {
 }
 
 fn parse(key: &Key, found: &Versioned) -> Result<Holder, KvError> {
+    // The newer holder may release the lease, so a retry can succeed.
+    if let Some(v) = control::newer_version(&found.value) {
+        return Err(KvError::Unavailable(format!(
+            "a newer program holds the lease (version {v} of its record)"
+        )));
+    }
     control::decode(key, &found.value)
 }
 

@@ -45,7 +45,7 @@ use bytes::Bytes;
 use types::{BatchId, ErrorKind, Revision, SessionId, UnixMillis};
 
 pub use batch::{Batch, BatchTooLarge, Guard, Write, decode_counter, encode_counter};
-pub use commit_known::commit_known;
+pub use commit_known::{commit_known, commit_repeating};
 pub use cursor::Cursor;
 pub use key::{CONTROL_SPACE, DATA_SPACE, InvalidKey, Key, KeyRange, decode_text, encode_text};
 pub use transact::{Attempt, Contended, transact, transact_with};
