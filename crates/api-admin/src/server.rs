@@ -14,16 +14,14 @@ use crate::face::{AdminFace, Router};
 /// Few connections and short waits: clients of this listener must not use up the file descriptors that the drives need.
 const LIMITS: Limits = Limits {
     max_connections: 64,
+    queues_excess: true,
+    max_age: Some(Duration::from_secs(60)),
     max_head_bytes: 64 << 10,
     max_headers: HYPER_MAX_HEADERS,
     header_timeout: Duration::from_secs(10),
     write_idle: Duration::from_secs(10),
-    drain: Duration::from_secs(2),
+    drain: Duration::from_secs(8),
 };
-
-/// The reply to a connection beyond the limit.
-const TOO_MANY: &[u8] = b"HTTP/1.1 503 Service Unavailable\r\nContent-Type: application/json\r\nConnection: close\r\n\
-Retry-After: 1\r\nContent-Length: 72\r\n\r\n{\"error\":\"unavailable\",\"message\":\"too many connections: try again soon\"}";
 
 /// A running admin listener. Dropping it stops the listener.
 pub struct AdminServer {
@@ -46,7 +44,7 @@ impl AdminServer {
         let (running, dropped) = oneshot::channel();
         let shutdown = Box::pin(async { drop(dropped.await) });
         let task =
-            tokio::spawn(Pipeline::new(router, config).serve(listener, LIMITS, TOO_MANY, shutdown));
+            tokio::spawn(Pipeline::new(router, config).serve(listener, LIMITS, b"", shutdown));
         Ok(Self { address, face, running, task })
     }
 
@@ -70,15 +68,5 @@ impl AdminServer {
             }
             task.await
         })
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    #[test]
-    fn the_canned_refusal_states_its_length() {
-        let text = std::str::from_utf8(super::TOO_MANY).expect("UTF-8");
-        let (head, body) = text.split_once("\r\n\r\n").expect("a head");
-        assert!(head.ends_with(&format!("Content-Length: {}", body.len())), "{}", body.len());
     }
 }

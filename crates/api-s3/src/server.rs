@@ -37,6 +37,8 @@ async fn serve_until(
     let address = listener.local_addr()?;
     let limits = Limits {
         max_connections: config.limits.max_connections,
+        queues_excess: false,
+        max_age: None,
         max_head_bytes: config.limits.max_head_bytes,
         max_headers: MAX_HEADERS,
         header_timeout: config.limits.header_timeout,

@@ -76,7 +76,7 @@ def strict(context: ssl.SSLContext) -> None:
 def exchange(context: ssl.SSLContext, link: str, target: str) -> None:
     clients = [common.boto() for _ in range(4)]
     clients[0].create_bucket(Bucket="load")
-    kept, old = connect("UC_ADMIN", context), certificate("UC_ENDPOINT", context)
+    kept, old = connect("UC_ENDPOINT", context), certificate("UC_ENDPOINT", context)
     running, exchanged = threading.Barrier(len(clients) + 1, timeout=PATIENCE_S), threading.Event()
 
     def load(index: int) -> int:
@@ -101,13 +101,13 @@ def exchange(context: ssl.SSLContext, link: str, target: str) -> None:
             deadline = time.monotonic() + PATIENCE_S
             while certificate("UC_ENDPOINT", context) == old:
                 assert time.monotonic() < deadline, "the old certificate is still served"
-                assert status(kept, "/livez") == 200
+                assert status(kept, "/") == 403
                 time.sleep(0.1)
         finally:
             exchanged.set()
         rounds = [one.result() for one in loads]
     assert certificate("UC_TABLES", context) == certificate("UC_ADMIN", context) != old
-    assert status(kept, "/livez") == 200
+    assert status(kept, "/") == 403
     print(json.dumps({"rounds": min(rounds)}))
 
 

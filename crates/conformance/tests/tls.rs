@@ -104,7 +104,7 @@ fn clients_trust_the_self_signed_certificate() {
 #[test]
 fn every_listener_speaks_all_versions_of_tls_and_http() {
     let scratch = Scratch::new();
-    let server = start(&scratch, "--tls-self-signed");
+    let server = start(&scratch, "--tls-self-signed --s3-prefer-http2");
     let (s3, tables, admin) = (server.s3(), server.tables(), server.admin());
     let run = |options: &str| {
         let client = curl(&server, &scratch, options).args(&["--cacert", OWN_CA, "-o", "out"]);
@@ -120,12 +120,13 @@ fn every_listener_speaks_all_versions_of_tls_and_http() {
         assert!(String::from_utf8_lossy(&plain.body).contains("Use https://"));
     }
 
-    // The object is larger than both flow-control windows.
+    // The object is larger than the flow-control window of a stream.
     let user = format!("--http2 -u {}:{}", ROOT.access_key_id, ROOT.secret_access_key);
     let signed =
         format!("{user} --aws-sigv4 aws:amz:us-east-1:s3 -H x-amz-content-sha256:UNSIGNED-PAYLOAD");
     write_noise(&scratch.path().join("file"), 9 << 20, 2);
-    assert_eq!(run(&format!("{signed} -X PUT {s3}/two")), "2 200");
+    // An empty body of undeclared length.
+    assert_eq!(run(&format!("{signed} -T - {s3}/two")), "2 200");
     assert_eq!(run(&format!("{signed} -T file {s3}/two/file")), "2 200");
     assert_eq!(run(&format!("{signed} {s3}/two/file")), "2 200");
     assert_same_file(&scratch.path().join("file"), &scratch.path().join("out"));
@@ -163,12 +164,12 @@ fn the_name_selects_among_the_operators_certificates() {
 
     let pairs = ["first", "second"]
         .map(|name| format!("--tls-cert {name}/tls.crt --tls-key {name}/tls.key "));
-    let server = start(&scratch, &(pairs.concat() + "--tls-no-http2"));
+    let server = start(&scratch, &pairs.concat());
     assert!(is_trusted_as(&server, &scratch, "first.test", "first/tls.crt"));
     assert!(is_trusted_as(&server, &scratch, "bucket.second.test", "second/tls.crt"));
     let nameless =
         format!("--cacert first/tls.crt --http2 -o out -w %{{http_version}} {}", server.s3());
-    assert_eq!(curl(&server, &scratch, &nameless).succeed().stdout, "1.1");
+    assert_eq!(curl(&server, &scratch, &nameless).succeed().stdout, "1.1", "S3 prefers HTTP/1.1");
     server.stop();
 }
 

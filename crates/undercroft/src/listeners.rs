@@ -6,7 +6,7 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use api_admin::{AdminFace, AdminServer};
 use api_s3::S3Config;
-use front::tls::Tls;
+use front::tls::{PreferredHttp, Tls};
 use front::{Listener, PipelineConfig};
 use futures::future::BoxFuture;
 use runtime::disk::Disk;
@@ -51,8 +51,8 @@ impl EarlyListeners {
         Ok(early)
     }
 
-    async fn listen(&self, address: SocketAddr) -> std::io::Result<Listener> {
-        Listener::bind(address, self.tls.as_ref().map(Tls::server_config)).await
+    async fn listen(&self, address: SocketAddr, http: PreferredHttp) -> std::io::Result<Listener> {
+        Listener::bind(address, self.tls.as_ref().map(|tls| tls.server_config(http))).await
     }
 
     async fn start_admin(
@@ -65,7 +65,7 @@ impl EarlyListeners {
             trusted_proxies: config.trusted_proxies.clone(),
             ..PipelineConfig::new(self.runtime.clone())
         };
-        AdminServer::start(self.listen(address).await?, pipeline)
+        AdminServer::start(self.listen(address, PreferredHttp::Http2).await?, pipeline)
     }
 
     /// Binds the other listeners. The process must own its metadata directory: TLS may write there.
@@ -86,7 +86,7 @@ impl EarlyListeners {
             tls_workers: Vec::new(),
         };
         if let Some(address) = config.s3_listen.filter(|_| is_gateway) {
-            let s3 = self.listen(address).await;
+            let s3 = self.listen(address, config.tls.s3_http()).await;
             listeners.s3 = Some(s3.with_context(|| cannot_listen("S3", "--s3-listen", address))?);
         }
         if let Some(wanted) = config.tables_listen.filter(|_| is_gateway) {

@@ -8,7 +8,7 @@ use api_documents::{TablesConfig, TablesFace};
 use api_dynamodb::{Config, Limits, Service};
 use api_s3::S3Config;
 use control::tenants::Tenants;
-use front::tls::Tls;
+use front::tls::{PreferredHttp, Tls};
 use front::{Listener, Pipeline, PipelineConfig};
 use futures::future::BoxFuture;
 use host::cluster::Cluster;
@@ -58,7 +58,7 @@ pub(crate) async fn bind(
     if !has_engine {
         return Ok(Err(TOO_SMALL.to_owned()));
     }
-    match Listener::bind(address, tls.map(Tls::server_config)).await {
+    match Listener::bind(address, tls.map(|tls| tls.server_config(PreferredHttp::Http2))).await {
         Ok(listener) => Ok(Ok(listener)),
         Err(error) if !wanted.is_asked => {
             Ok(Err(format!("{address} cannot be used ({error}); name another with --tables-listen")))
@@ -118,6 +118,8 @@ impl Faces {
     pub(crate) async fn serve(self, listener: Listener, stopped: BoxFuture<'static, ()>) {
         let limits = front::Limits {
             max_connections: process::connections_max(),
+            queues_excess: false,
+            max_age: None,
             max_head_bytes: 64 * 1024,
             max_headers: front::HYPER_MAX_HEADERS,
             header_timeout: Duration::from_secs(60),

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::bail;
 use clap::Args;
-use front::tls::{AcmeOptions, PemFiles, Tls, TlsOptions};
+use front::tls::{AcmeOptions, PemFiles, PreferredHttp, Tls, TlsOptions};
 use runtime::disk::Disk;
 
 /// The directory for keys and certificates, inside the metadata directory.
@@ -31,9 +31,10 @@ pub(crate) struct TlsArgs {
     /// Another DNS name or IP address for the self-signed certificate. Repeatable, or with commas.
     #[arg(long, value_name = "NAME", env = "UNDERCROFT_TLS_NAME", value_delimiter = ',', value_parser = name_or_address)]
     tls_name: Vec<String>,
-    /// Offers only HTTP/1.1 to TLS clients.
-    #[arg(long, env = "UNDERCROFT_TLS_NO_HTTP2")]
-    tls_no_http2: bool,
+    /// Gives HTTP/2 to S3 clients that offer both versions over TLS, as the other listeners do. Uploads that wait for
+    /// `100 Continue` are slower then.
+    #[arg(long, env = "UNDERCROFT_S3_PREFER_HTTP2")]
+    s3_prefer_http2: bool,
     /// Serves HTTPS with a certificate for this name from an ACME CA, and renews it. The CA must reach a listener at port 443 of
     /// the name, or --acme-http-listen at port 80. Repeatable, or with commas.
     #[arg(long, value_name = "NAME", env = "UNDERCROFT_ACME_DOMAIN", value_delimiter = ',', value_parser = acme_domain)]
@@ -86,8 +87,11 @@ impl TlsArgs {
             acme,
             self_signed_names: names.into_iter().collect(),
             directory: std::path::absolute(meta.join(DIRECTORY))?,
-            offers_http2: !self.tls_no_http2,
         }))
+    }
+
+    pub(crate) fn s3_http(&self) -> PreferredHttp {
+        if self.s3_prefer_http2 { PreferredHttp::Http2 } else { PreferredHttp::Http1 }
     }
 
     fn files(&self) -> anyhow::Result<Vec<PemFiles>> {

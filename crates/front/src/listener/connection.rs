@@ -15,7 +15,7 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use runtime::Clock;
 use rustls::ServerConfig;
 use tokio::net::TcpStream;
-use tokio::sync::watch;
+use tokio::sync::{Semaphore, watch};
 
 use super::handshake::handshake;
 use super::stalled::IdleIo;
@@ -26,6 +26,8 @@ use super::{BoxError, HYPER_MAX_HEADERS, Limits, http2};
 pub(super) struct ConnectionServer {
     tls: Option<Arc<ServerConfig>>,
     http1: http1::Builder,
+    /// One permit for each HTTP/2 request that may be open.
+    streams: Arc<Semaphore>,
     limits: Limits,
     clock: Arc<dyn Clock>,
     /// Its sender is dropped when the drain begins.
@@ -49,7 +51,8 @@ impl ConnectionServer {
         if limits.max_headers != HYPER_MAX_HEADERS {
             http1.max_headers(limits.max_headers);
         }
-        Self { tls, http1, limits, clock, draining }
+        let streams = Arc::new(Semaphore::new(limits.max_connections));
+        Self { tls, http1, streams, limits, clock, draining }
     }
 
     /// Serves `stream` until the client closes it, a limit ends it, or it is drained.
@@ -94,7 +97,7 @@ impl ConnectionServer {
         tokio::select! {
             biased;
             ended = connection.as_mut() => return Ok(ended?),
-            () = self.drain_begins() => {}
+            () = self.retirement() => {}
         }
         connection.as_mut().graceful_shutdown();
         Ok(connection.await?)
@@ -105,8 +108,26 @@ impl ConnectionServer {
         transport: Transport,
         answer: http2::Answer,
     ) -> Result<(), BoxError> {
-        let (clock, draining) = (self.clock.clone(), self.draining.clone());
-        Box::pin(http2::serve(transport, answer, self.limits, clock, draining)).await
+        let (clock, permits) = (self.clock.clone(), self.streams.clone());
+        Box::pin(http2::serve(
+            transport,
+            answer,
+            self.limits,
+            clock,
+            permits,
+            Box::pin(self.retirement()),
+        ))
+        .await
+    }
+
+    /// Resolves when a connection that begins now must take no more requests.
+    async fn retirement(&self) {
+        match self.limits.max_age {
+            Some(age) => {
+                runtime::timeout(&*self.clock, age, self.drain_begins()).await.unwrap_or_default()
+            }
+            None => self.drain_begins().await,
+        }
     }
 
     async fn drain_begins(&self) {

@@ -7,24 +7,24 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use http::{HeaderValue, Method, Request, Response, StatusCode, Uri, header};
-use http_body::Body;
 use http_body_util::combinators::UnsyncBoxBody;
 use hyper::body::Incoming;
 use hyper::server::conn::http2::Builder;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use runtime::Clock;
-use tokio::sync::watch;
+use tokio::sync::Semaphore;
 
 use super::stream_watch::{StreamWatch, WatchedBody};
 use super::transport::Transport;
 use super::{BoxError, Limits};
 
 /// Requests at once on one connection.
-const MAX_STREAMS: u32 = 100;
-/// How many request bytes a client may send ahead of the face that reads them: for one stream, and for the connection.
-const STREAM_WINDOW_BYTES: u32 = 2 << 20;
-const CONNECTION_WINDOW_BYTES: u32 = 8 << 20;
+const MAX_STREAMS: u32 = 16;
+/// How many request bytes a client may send ahead of the face that reads them.
+const STREAM_WINDOW_BYTES: u32 = 1 << 20;
+/// Has room for every stream, so that uploads that wait unread cannot starve the others.
+const CONNECTION_WINDOW_BYTES: u32 = MAX_STREAMS * STREAM_WINDOW_BYTES;
 /// Large frames cost less processor time than the default of 16 KiB.
 const MAX_FRAME_BYTES: u32 = 256 << 10;
 /// How often the streams of a connection are checked against the time limits.
@@ -34,26 +34,34 @@ pub(super) type ReplyBody = UnsyncBoxBody<Bytes, BoxError>;
 type Answered = Pin<Box<dyn Future<Output = Response<ReplyBody>> + Send>>;
 pub(super) type Answer = Box<dyn Fn(Request<Incoming>) -> Answered + Send + Sync>;
 
-/// Serves the connection until it ends.
+/// Serves the connection until it ends. Each request holds one of `permits` until its reply is sent, or gets a 503.
 ///
-/// The server sends GOAWAY when the drain begins, the connection is idle, or the client stalls a reply. It closes the connection
-/// once no stream is open, whether or not the client reacts. After a stall, the other streams have [`Limits::drain`] to end.
+/// The server sends GOAWAY at `retirement`, when the connection is idle, or when the client stalls a reply. It closes the
+/// connection once no stream is open or all are stalled, whether or not the client reacts.
 pub(super) async fn serve(
     transport: Transport,
     answer: Answer,
     limits: Limits,
     clock: Arc<dyn Clock>,
-    mut draining: watch::Receiver<()>,
+    permits: Arc<Semaphore>,
+    mut retirement: Pin<Box<dyn Future<Output = ()> + Send + '_>>,
 ) -> Result<(), BoxError> {
     let streams = StreamWatch::new(clock.clone());
     let watch = streams.clone();
-    let service = service_fn(move |mut request: Request<Incoming>| {
-        let (stream, is_head) = (watch.open(), request.method() == Method::HEAD);
-        let answered = to_http1_form(&mut request).map(|()| answer(request));
+    let service = service_fn(move |request: Request<Incoming>| {
+        // New requests would let a client that ignores GOAWAY keep a stalled reply alive.
+        let ignores_goaway = watch.stalls().longest >= limits.write_idle + limits.drain;
+        let permit = permits.clone().try_acquire_owned().ok().filter(|_| !ignores_goaway);
+        let is_head = request.method() == Method::HEAD;
+        let answered = match permit {
+            Some(_) => to_http1_form(request).map(&answer).ok_or(StatusCode::BAD_REQUEST),
+            None => Err(StatusCode::SERVICE_UNAVAILABLE),
+        };
+        let stream = watch.open(permit);
         async move {
             let mut response = match answered {
-                Some(answered) => answered.await,
-                None => bad_request(),
+                Ok(answered) => answered.await,
+                Err(status) => refusal(status),
             };
             drop_forbidden_body(&mut response, is_head);
             Ok::<_, Infallible>(response.map(|body| WatchedBody::new(body, stream)))
@@ -64,20 +72,21 @@ pub(super) async fn serve(
     loop {
         let goes_away = tokio::select! {
             biased;
-            _ = draining.changed(), if !is_going_away => true,
+            () = &mut retirement, if !is_going_away => true,
             () = &mut check => {
-                check = clock.sleep(CHECK_INTERVAL);
-                let (idle, stalled) = (streams.idle_for(), streams.longest_stall());
-                if stalled >= limits.write_idle + limits.drain {
-                    return Err("the client stopped reading an HTTP/2 stream".into());
+                let (idle, stalls) = (streams.idle_for(), streams.stalls());
+                if stalls.shortest >= limits.write_idle {
+                    return Err("the client stopped reading its HTTP/2 streams".into());
                 }
                 if is_going_away && idle >= CHECK_INTERVAL {
                     return Ok(());
                 }
-                idle >= limits.header_timeout || stalled >= limits.write_idle
+                idle >= limits.header_timeout || stalls.longest >= limits.write_idle
             }
             ended = connection.as_mut() => return Ok(ended?),
         };
+        // This also gives a request that crosses the GOAWAY a whole interval to arrive.
+        check = clock.sleep(CHECK_INTERVAL);
         if goes_away && !is_going_away {
             is_going_away = true;
             connection.as_mut().graceful_shutdown();
@@ -96,12 +105,11 @@ fn builder(limits: &Limits) -> Builder<TokioExecutor> {
     builder
 }
 
-/// Moves `:authority` to the `Host` header, which signatures cover, and marks a body of undeclared length as HTTP/1.1 does.
+/// Moves `:authority` to the `Host` header, which signatures cover.
 /// `None` for a request whose `Host` and `:authority` differ, or that has no path.
-fn to_http1_form(request: &mut Request<impl Body>) -> Option<()> {
+fn to_http1_form<B>(mut request: Request<B>) -> Option<Request<B>> {
     let path = Uri::from(request.uri().path_and_query()?.clone());
     let uri = std::mem::replace(request.uri_mut(), path);
-    let has_body = !request.body().is_end_stream();
     let headers = request.headers_mut();
     if let Some(authority) = uri.authority() {
         let authority = HeaderValue::from_str(authority.as_str()).ok()?;
@@ -110,10 +118,7 @@ fn to_http1_form(request: &mut Request<impl Body>) -> Option<()> {
             return None;
         }
     }
-    if has_body && !headers.contains_key(header::CONTENT_LENGTH) {
-        headers.insert(header::TRANSFER_ENCODING, HeaderValue::from_static("chunked"));
-    }
-    Some(())
+    Some(request)
 }
 
 /// hyper omits these bodies for HTTP/1.1 only; an HTTP/2 client treats them as a protocol error.
@@ -123,9 +128,10 @@ fn drop_forbidden_body(response: &mut Response<ReplyBody>, is_head: bool) {
     }
 }
 
-fn bad_request() -> Response<ReplyBody> {
+/// Has no body, so flow control cannot hold it back.
+fn refusal(status: StatusCode) -> Response<ReplyBody> {
     let mut response = Response::default();
-    *response.status_mut() = StatusCode::BAD_REQUEST;
+    *response.status_mut() = status;
     response
 }
 
@@ -133,32 +139,21 @@ fn bad_request() -> Response<ReplyBody> {
 mod tests {
     use super::*;
 
-    fn converted(headers: &[(&str, &str)], body: &str) -> Option<Request<String>> {
+    fn converted(headers: &[(&str, &str)]) -> Option<Request<()>> {
         let mut request = Request::put("https://bucket.example:9000/a%20b?uploads");
         for (name, value) in headers {
             request = request.header(*name, *value);
         }
-        let mut request = request.body(body.to_owned()).expect("a request");
-        to_http1_form(&mut request).map(|()| request)
+        to_http1_form(request.body(()).expect("a request"))
     }
 
     #[test]
     fn the_authority_becomes_the_host() {
-        let request = converted(&[], "").expect("accepted");
+        let request = converted(&[]).expect("accepted");
         assert_eq!(request.uri().to_string(), "/a%20b?uploads");
         assert_eq!(request.headers()["host"], "bucket.example:9000");
-        let request = converted(&[("host", "Bucket.example:9000")], "").expect("accepted");
+        let request = converted(&[("host", "Bucket.example:9000")]).expect("accepted");
         assert_eq!(request.headers()["host"], "Bucket.example:9000");
-        assert!(converted(&[("host", "other.example:9000")], "").is_none());
-    }
-
-    #[test]
-    fn only_a_body_of_undeclared_length_is_marked_as_chunked() {
-        let is_chunked = |headers: &[(&str, &str)], body| {
-            converted(headers, body).expect("accepted").headers().contains_key("transfer-encoding")
-        };
-        assert!(is_chunked(&[], "body"));
-        assert!(!is_chunked(&[("content-length", "4")], "body"));
-        assert!(!is_chunked(&[], ""));
+        assert!(converted(&[("host", "other.example:9000")]).is_none());
     }
 }

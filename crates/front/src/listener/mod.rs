@@ -83,8 +83,12 @@ pub struct Peer {
 /// Limits of a listener.
 #[derive(Clone, Copy, Debug)]
 pub struct Limits {
-    /// Connections at once, including those in a TLS handshake. Further ones are refused.
+    /// Connections at once, including those in a TLS handshake. Also the most HTTP/2 requests at once, over all connections.
     pub max_connections: usize,
+    /// Whether connections beyond the limit wait in the operating system's queue. Otherwise they are refused.
+    pub queues_excess: bool,
+    /// The age at which a connection takes no more requests, so that waiting clients get their turn.
+    pub max_age: Option<Duration>,
     /// Longest head of a request in bytes.
     pub max_head_bytes: usize,
     /// Most headers of an HTTP/1.1 request. With [`HYPER_MAX_HEADERS`] they take no memory on the heap.
@@ -99,10 +103,10 @@ pub struct Limits {
 
 /// Serves `listener` until `shutdown`, then drains: idle connections close, and running requests have [`Limits::drain`] to end.
 ///
-/// `answer` answers each request. It sees an HTTP/2 request in the form of HTTP/1.1: a path as the URI, a `Host` header, and
-/// `Transfer-Encoding: chunked` for a body of undeclared length.
+/// `answer` answers each request. It sees an HTTP/2 request in the form of HTTP/1.1: a path as the URI, and a `Host` header.
+/// No header announces an HTTP/2 body of undeclared length.
 ///
-/// `too_many` is the whole HTTP/1.1 reply for a plain connection beyond the limit. A TLS connection beyond the limit is closed
+/// `too_many` is the whole HTTP/1.1 reply for a plain connection that is refused. A TLS connection that is refused is closed
 /// without a reply, which would cost a handshake.
 pub async fn serve<A, F, B>(
     listener: Listener,
@@ -124,11 +128,12 @@ pub async fn serve<A, F, B>(
     let mut connections = JoinSet::new();
     tokio::pin!(shutdown);
     loop {
+        let is_accepting = !limits.queues_excess || connections.len() < limits.max_connections;
         let (stream, address) = tokio::select! {
             biased;
             () = &mut shutdown => break,
             Some(_) = connections.join_next(), if !connections.is_empty() => continue,
-            accepted = socket.accept() => match accepted {
+            accepted = socket.accept(), if is_accepting => match accepted {
                 Ok(accepted) => accepted,
                 Err(error) => {
                     pause_after(&error, clock.as_ref()).await;

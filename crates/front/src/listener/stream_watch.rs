@@ -12,6 +12,7 @@ use bytes::{Buf, Bytes};
 use http_body::{Body, Frame, SizeHint};
 use parking_lot::Mutex;
 use runtime::Clock;
+use tokio::sync::OwnedSemaphorePermit;
 
 /// The streams of one connection. Times are monotonic.
 pub(super) struct StreamWatch {
@@ -26,9 +27,13 @@ impl StreamWatch {
         Arc::new(Self { clock, streams: Mutex::default(), last_closed })
     }
 
-    /// Registers a stream. It is open until all clones of the result are dropped.
-    pub(super) fn open(self: &Arc<Self>) -> Arc<OpenStream> {
-        let stream = Arc::new(OpenStream { watch: self.clone(), backlog: Mutex::default() });
+    /// Registers a stream. It is open, and holds `permit`, until all clones of the result are dropped.
+    pub(super) fn open(self: &Arc<Self>, permit: Option<OwnedSemaphorePermit>) -> Arc<OpenStream> {
+        let stream = Arc::new(OpenStream {
+            watch: self.clone(),
+            backlog: Mutex::default(),
+            _permit: permit,
+        });
         let mut streams = self.streams.lock();
         streams.retain(|stream| stream.strong_count() > 0);
         streams.push(Arc::downgrade(&stream));
@@ -43,21 +48,32 @@ impl StreamWatch {
         self.clock.monotonic().saturating_sub(*self.last_closed.lock())
     }
 
-    /// The longest time for which a stream has had bytes to send and has sent none.
-    pub(super) fn longest_stall(&self) -> Duration {
+    pub(super) fn stalls(&self) -> Stalls {
         let now = self.clock.monotonic();
+        let stall = |stream: Arc<OpenStream>| match *stream.backlog.lock() {
+            Backlog { chunks: 0, .. } => Duration::ZERO,
+            Backlog { last_progress, .. } => now.saturating_sub(last_progress),
+        };
         let streams = self.streams.lock();
-        let backlogs =
-            streams.iter().filter_map(Weak::upgrade).map(|stream| *stream.backlog.lock());
-        let waiting = backlogs.filter(|backlog| backlog.chunks > 0);
-        waiting.map(|backlog| now.saturating_sub(backlog.last_progress)).max().unwrap_or_default()
+        let stalls = || streams.iter().filter_map(Weak::upgrade).map(stall);
+        Stalls {
+            shortest: stalls().min().unwrap_or_default(),
+            longest: stalls().max().unwrap_or_default(),
+        }
     }
+}
+
+/// How long the open streams have had bytes to send and have sent none; zero when no stream is open.
+pub(super) struct Stalls {
+    pub(super) shortest: Duration,
+    pub(super) longest: Duration,
 }
 
 /// A stream whose request is running or whose reply is not yet sent.
 pub(super) struct OpenStream {
     watch: Arc<StreamWatch>,
     backlog: Mutex<Backlog>,
+    _permit: Option<OwnedSemaphorePermit>,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -161,14 +177,18 @@ mod tests {
         let watch = StreamWatch::new(clock.clone());
         let after_a_minute = || {
             clock.advance(MINUTE);
-            (watch.idle_for(), watch.longest_stall())
+            (watch.idle_for(), watch.stalls().longest)
         };
         assert_eq!(after_a_minute(), (MINUTE, Duration::ZERO));
-        let stream = watch.open();
+        let stream = watch.open(None);
         assert_eq!(after_a_minute(), (Duration::ZERO, Duration::ZERO));
         let mut last = WatchedChunk::new(Bytes::from_static(b"reply"), stream);
         assert_eq!(after_a_minute(), (Duration::ZERO, MINUTE));
         assert_eq!(after_a_minute(), (Duration::ZERO, 2 * MINUTE));
+        assert_eq!(watch.stalls().shortest, 2 * MINUTE);
+        let running = watch.open(None);
+        assert_eq!(watch.stalls().shortest, Duration::ZERO, "it keeps the connection alive");
+        drop(running);
         last.advance(1);
         assert_eq!(after_a_minute(), (Duration::ZERO, MINUTE));
         drop(last);

@@ -98,6 +98,8 @@ async fn listen(api: Api, change: impl FnOnce(&mut PipelineConfig)) -> SocketAdd
     let minute = Duration::from_secs(60);
     let limits = Limits {
         max_connections: 16,
+        queues_excess: false,
+        max_age: None,
         max_head_bytes: 64 << 10,
         max_headers: crate::HYPER_MAX_HEADERS,
         header_timeout: minute,

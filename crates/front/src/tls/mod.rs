@@ -43,13 +43,20 @@ pub struct TlsOptions {
     pub self_signed_names: Vec<String>,
     /// The directory for the keys and certificates that this process makes. The process's umask must keep new files private.
     pub directory: PathBuf,
-    /// Whether ALPN offers HTTP/2.
-    pub offers_http2: bool,
+}
+
+/// Which version of HTTP a client gets when it offers both. A client that offers one gets that one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PreferredHttp {
+    /// HTTP/1.1.
+    Http1,
+    /// HTTP/2.
+    Http2,
 }
 
 /// TLS for all listeners of a process.
 pub struct Tls {
-    config: Arc<ServerConfig>,
+    config: ServerConfig,
     reload: Option<FileReload>,
     self_signed: Option<SelfSigned>,
     acme: Option<Acme>,
@@ -73,9 +80,9 @@ impl Tls {
         disk: Arc<dyn Disk>,
         clock: Arc<dyn Clock>,
     ) -> Result<Self, TlsError> {
-        let TlsOptions { files, acme, self_signed_names: names, directory, offers_http2 } = options;
+        let TlsOptions { files, acme, self_signed_names: names, directory } = options;
         let resolver = Arc::new(Resolver::default());
-        let config = server_config(resolver.clone(), offers_http2, acme.is_some())?;
+        let config = base_config(resolver.clone())?;
         let shared = Shared { resolver, files: SmallFiles::new(disk, clock.clone()), clock };
         let mut tls = Self { config, reload: None, self_signed: None, acme: None };
         if !files.is_empty() {
@@ -91,8 +98,15 @@ impl Tls {
     }
 
     /// The configuration for a [`Listener`](crate::Listener).
-    pub fn server_config(&self) -> Arc<ServerConfig> {
-        self.config.clone()
+    pub fn server_config(&self, preferred: PreferredHttp) -> Arc<ServerConfig> {
+        let protocols = match preferred {
+            PreferredHttp::Http1 => ["http/1.1", "h2", "http/1.0"],
+            PreferredHttp::Http2 => ["h2", "http/1.1", "http/1.0"],
+        };
+        let mut config = self.config.clone();
+        config.alpn_protocols = protocols.map(Vec::from).to_vec();
+        config.alpn_protocols.extend(self.acme.is_some().then(|| ACME_PROTOCOL.to_vec()));
+        Arc::new(config)
     }
 
     /// The file that clients must trust to accept the self-signed certificate, if there is one.
@@ -121,24 +135,11 @@ impl Tls {
     }
 }
 
-fn server_config(
-    resolver: Arc<Resolver>,
-    offers_http2: bool,
-    has_acme: bool,
-) -> Result<Arc<ServerConfig>, TlsError> {
+fn base_config(resolver: Arc<Resolver>) -> Result<ServerConfig, TlsError> {
     let mut config = ServerConfig::builder_with_provider(Arc::new(default_provider()))
         .with_protocol_versions(&[&TLS13, &TLS12])?
         .with_no_client_auth()
         .with_cert_resolver(resolver);
     config.ticketer = Ticketer::new()?;
-    // In the order of preference.
-    let protocols: [(&[u8], bool); 4] = [
-        (b"h2", offers_http2),
-        (b"http/1.1", true),
-        (b"http/1.0", true),
-        (ACME_PROTOCOL, has_acme),
-    ];
-    let offered = protocols.into_iter().filter(|(_, is_offered)| *is_offered);
-    config.alpn_protocols = offered.map(|(name, _)| name.to_vec()).collect();
-    Ok(Arc::new(config))
+    Ok(config)
 }

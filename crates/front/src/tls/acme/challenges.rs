@@ -26,6 +26,8 @@ const TOKEN_PATH: &str = "/.well-known/acme-challenge/";
 
 const LIMITS: Limits = Limits {
     max_connections: 64,
+    queues_excess: false,
+    max_age: None,
     max_head_bytes: 8 * 1024,
     max_headers: HYPER_MAX_HEADERS,
     header_timeout: Duration::from_secs(5),

@@ -26,11 +26,13 @@ use tokio_rustls::client::TlsStream;
 
 use super::self_signed_options;
 use crate::listener::{HYPER_MAX_HEADERS, Limits, Listener, Peer, serve};
-use crate::tls::Tls;
 use crate::tls::files::SmallFiles;
+use crate::tls::{PreferredHttp, Tls};
 
 const LIMITS: Limits = Limits {
     max_connections: 2,
+    queues_excess: false,
+    max_age: None,
     max_head_bytes: 16 * 1024,
     max_headers: HYPER_MAX_HEADERS,
     header_timeout: Duration::from_secs(600),
@@ -55,6 +57,10 @@ fn echo(request: &Request<Incoming>, peer: Peer) -> Response<Full<Bytes>> {
 
 impl Server {
     async fn start() -> Self {
+        Self::with_limits(LIMITS).await
+    }
+
+    async fn with_limits(limits: Limits) -> Self {
         // The client checks the certificate against the real time.
         let (disk, real) = (Arc::new(SimDisk::new(1 << 24, 1)), Arc::new(RealClock::new()));
         let tls = Tls::load(self_signed_options(&["127.0.0.1"]), disk.clone(), real.clone()).await;
@@ -64,13 +70,17 @@ impl Server {
         let ca = SmallFiles::new(disk, real).read(&ca_file).await.expect("written");
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(&ca).expect("PEM")).expect("a root");
-        let listener = Listener::bind(([127, 0, 0, 1], 0).into(), Some(tls.server_config())).await;
+        let listener = Listener::bind(
+            ([127, 0, 0, 1], 0).into(),
+            Some(tls.server_config(PreferredHttp::Http1)),
+        )
+        .await;
         let listener = listener.expect("a port");
         let address = listener.local_addr().expect("an address");
         let (clock, (stop, stopped)) = (Arc::new(SimClock::default()), oneshot::channel::<()>());
         let answer = |request, peer| ready(echo(&request, peer));
         let stopped = async { stopped.await.unwrap_or_default() };
-        let task = tokio::spawn(serve(listener, LIMITS, clock.clone(), b"", answer, stopped));
+        let task = tokio::spawn(serve(listener, limits, clock.clone(), b"", answer, stopped));
         Self { address, clock, roots, stop: Some(stop), task }
     }
 
@@ -181,4 +191,30 @@ async fn a_drain_finishes_http2_replies_and_drops_handshakes() {
     assert_eq!(text_until_closed(silent).await, "");
     assert!(unread.into_body().collect().await.expect("the rest").to_bytes().ends_with(b"true"));
     server.task.await.expect("the drain ends while the clock stands still");
+}
+
+#[tokio::test]
+async fn open_streams_are_limited_over_all_connections() {
+    let server = Server::start().await;
+    let ((mut first, _one), (mut second, _other)) = (server.http2().await, server.http2().await);
+    let read_later = first.send_request(request(Method::GET)).await.expect("a head");
+    let _unread = first.send_request(request(Method::GET)).await.expect("a head");
+    assert_eq!(second.send_request(request(Method::GET)).await.expect("a head").status(), 503);
+    read_later.into_body().collect().await.expect("a body");
+    assert_eq!(second.send_request(request(Method::GET)).await.expect("a head").status(), 200);
+}
+
+#[tokio::test]
+async fn a_queued_client_gets_its_turn_when_a_connection_is_old() {
+    let age = Duration::from_secs(20);
+    let limits = Limits { max_connections: 1, queues_excess: true, max_age: Some(age), ..LIMITS };
+    let server = Server::with_limits(limits).await;
+    let mut first = server.tls("http/1.1").await.expect("a handshake");
+    first.write_all(b"GET / HTTP/1.1\r\nhost: s3.test\r\n\r\n").await.expect("sent");
+    first.read_u8().await.expect("a reply");
+    let mut queued = server.tcp().await;
+    queued.write_all(b"GET / HTTP/1.1\r\n\r\n").await.expect("sent");
+    server.clock.advance(age);
+    assert!(text_until_closed(first).await.ends_with("true"));
+    assert!(text_until_closed(queued).await.starts_with("HTTP/1.1 400 "));
 }

@@ -13,6 +13,5 @@ fn self_signed_options(names: &[&str]) -> TlsOptions {
         acme: None,
         self_signed_names: names.iter().map(|name| (*name).to_owned()).collect(),
         directory: PathBuf::from("/meta/tls"),
-        offers_http2: true,
     }
 }
