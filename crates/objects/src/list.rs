@@ -44,11 +44,18 @@ impl Engine {
     async fn list(&self, bucket: BucketRef, request: ListRequest) -> Result<ListPage, Failure> {
         let home = Home::of(bucket.id);
         let mut walk = Walk::new(&request.prefix, request.delimiter.as_deref(), request.max);
-        let all = object::range(home, &request.prefix);
-        let range = walk.first(request.after.as_deref()).and_then(|first| match first {
-            Begin::At => Some(all),
-            Begin::Behind(text) => all.starting_at(object::raw_key(home, cut(text)).successor()),
-            Begin::BehindAll(prefix) => all.starting_at(object::range(home, prefix).end().clone()),
+        let range = walk.first(request.after.as_deref()).and_then(|first| {
+            // Only now: `first` refuses a prefix that is too long for a key.
+            let all = object::range(home, &request.prefix);
+            match first {
+                Begin::At => Some(all),
+                Begin::Behind(text) => {
+                    all.starting_at(object::raw_key(home, cut(text)).successor())
+                }
+                Begin::BehindAll(prefix) => {
+                    all.starting_at(object::range(home, prefix).end().clone())
+                }
+            }
         });
         let objects = self.visit_page(home, range, &mut walk).await?;
         Ok(ListPage { objects, next: walk.next(), prefixes: walk.prefixes })
