@@ -43,7 +43,7 @@ pub fn server_binary() -> &'static Path {
 }
 
 /// Crates that are no part of the server.
-const TOOLS: [&str; 5] = ["conformance", "servers", "sim", "soak", "xtask"];
+const TOOLS: [&str; 6] = ["conformance", "kv-testing", "servers", "sim", "soak", "xtask"];
 
 /// Whether the binary is newer than every source of ours that it can be made of. Cargo could say it, but only after it has built all dependencies a
 /// second time: a package alone, or one without its tests, wants other features of them than the workspace.

@@ -20,7 +20,8 @@ use serde::Deserialize;
 const LANES: usize = 3;
 
 /// The longest programs, longest first: they begin first, so that none of them is left alone at the end.
-const LONGEST: [&str; 4] = ["conformance", "kv", "objects", "sim"];
+const LONGEST: [&str; 7] =
+    ["conformance", "kv-raft", "objects", "sim", "kv-local", "kv-etcd", "kv-postgres"];
 
 /// What is tested.
 #[derive(Args, Clone)]
