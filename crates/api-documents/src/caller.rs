@@ -57,7 +57,7 @@ impl Shared {
             }
         };
         let (body, held) =
-            decode_gzip(&head.headers, received, BODY_MAX_BYTES, &self.memory).await?;
+            decode_gzip(&head.headers, received, BODY_MAX_BYTES, &self.decoding).await?;
         Ok((caller, body, held))
     }
 

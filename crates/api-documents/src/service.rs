@@ -35,6 +35,8 @@ pub struct TablesFace(Arc<Shared>);
 pub(crate) struct Shared {
     pub(crate) config: TablesConfig,
     pub(crate) memory: Budget,
+    /// For bodies decoded from gzip.
+    pub(crate) decoding: Budget,
     pub(crate) verifier: Verifier,
     unfinished: Arc<Semaphore>,
 }
@@ -62,9 +64,10 @@ impl TablesFace {
     /// Over that configuration.
     pub fn new(config: TablesConfig) -> Self {
         let memory = Budget::new(MEMORY_BYTES, config.runtime.clock.clone(), MEMORY_WAIT);
+        let decoding = Budget::new(MEMORY_BYTES / 4, config.runtime.clock.clone(), MEMORY_WAIT);
         let unfinished = Arc::new(Semaphore::new(ASYNC_MAX));
         let verifier = Verifier::new(config.credentials.clone());
-        Self(Arc::new(Shared { config, memory, unfinished, verifier }))
+        Self(Arc::new(Shared { config, memory, decoding, unfinished, verifier }))
     }
 
     async fn run(

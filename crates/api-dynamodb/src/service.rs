@@ -42,6 +42,8 @@ pub struct Service {
     config: Arc<Config>,
     /// Memory for bodies while they arrive: the id of an access key is enough to send one.
     arriving: Budget,
+    /// For bodies decoded from gzip.
+    decoding: Budget,
     /// Memory for parsed requests and for replies.
     memory: Budget,
     memory_bytes: usize,
@@ -83,14 +85,15 @@ impl Service {
     /// Over that configuration.
     pub fn new(config: Config) -> Self {
         let limits = &config.limits;
-        // The longest body must fit both encoded and decoded.
-        let arriving = (limits.memory_bytes / ARRIVING).max(2 * (limits.body_max_bytes + KIB));
+        let longest = limits.body_max_bytes + KIB;
+        let arriving = (limits.memory_bytes / ARRIVING).max(longest);
         let memory_bytes = limits.memory_bytes;
         let budget =
             |bytes| Budget::new(bytes, config.runtime.clock.clone(), limits.admission_wait);
-        let (arriving, memory) = (budget(arriving), budget(memory_bytes));
+        let (arriving, decoding, memory) =
+            (budget(arriving), budget(2 * longest), budget(memory_bytes));
         let verifier = Verifier::new(config.credentials.clone());
-        Self { arriving, memory, memory_bytes, verifier, config: Arc::new(config) }
+        Self { arriving, decoding, memory, memory_bytes, verifier, config: Arc::new(config) }
     }
 
     /// Returns the body of the reply. `held` receives the memory for it, or for the error.
@@ -112,7 +115,7 @@ impl Service {
         }
         exchange.admit(Some(principal.account)).await.map_err(|busy| no_body(busy.into()))?;
         let max_bytes = self.config.limits.body_max_bytes;
-        let decoded = decode_gzip(&head.headers, received, max_bytes, &self.arriving).await;
+        let decoded = decode_gzip(&head.headers, received, max_bytes, &self.decoding).await;
         let (body, arrived) = decoded.map_err(no_body)?;
         let wanted = made_of(&body) + ops::reply_bytes(operation);
         // A request that needs more than the budget takes all of it.

@@ -5,7 +5,7 @@ use types::{BucketName, ObjectKey};
 
 use crate::address::{clip, parse_bucket, parse_key};
 use crate::error::{ApiError, ApiResult};
-use crate::request_checks::only_header;
+use crate::headers::only_header;
 use crate::version;
 
 const NAME: &str = "x-amz-copy-source";

@@ -2,7 +2,7 @@
 //! ignores is ignored here (a malformed `Range` or date), what it refuses is refused.
 
 use base64::Engine as _;
-use http::{HeaderMap, HeaderValue, header};
+use http::{HeaderMap, HeaderName, HeaderValue, header};
 use objects::{
     ChecksumAlgorithm, ChecksumKind, ChecksumValue, DeclaredChecksum, DeclaredDigests,
     DeclaredValue, EtagCondition, ObjectHeaders, ReadConditions, Selection, WriteConditions,
@@ -13,7 +13,27 @@ use crate::address::clip;
 use crate::body::RequestBody;
 use crate::dates::parse_http_date;
 use crate::error::{ApiError, ApiResult, Code};
-use crate::request_checks::only_header;
+
+/// The header from which clients learn the region of a bucket.
+pub(crate) const BUCKET_REGION: HeaderName = HeaderName::from_static("x-amz-bucket-region");
+
+/// The text of a header that may stand once.
+pub(crate) fn only_header<'h>(headers: &'h HeaderMap, name: &str) -> ApiResult<Option<&'h str>> {
+    let mut values = headers.get_all(name).iter();
+    match (values.next(), values.next()) {
+        (None, _) => Ok(None),
+        (Some(value), None) => match std::str::from_utf8(value.as_bytes()) {
+            Ok(text) => Ok(Some(text.trim())),
+            Err(_) => Err(invalid_header(name)),
+        },
+        (Some(_), Some(_)) => Err(invalid_header(name)),
+    }
+}
+
+pub(crate) fn invalid_header(name: &str) -> ApiError {
+    ApiError::with(Code::InvalidRequest, "A header is repeated or is not valid UTF-8")
+        .detail("Header", name)
+}
 
 /// What a checksum algorithm is called.
 struct ChecksumNames {

@@ -13,16 +13,17 @@ use http_body_util::BodyExt as _;
 use objects::Shortage;
 use tokio::sync::Semaphore;
 
-use crate::address::{Domains, Target};
+use crate::address::{Domains, Target, clip};
 use crate::body::Broken;
 use crate::call::{Call, Shared, TREE_MAX_BYTES};
 use crate::config::S3Config;
 use crate::error::{ApiError, ApiResult, Code};
+use crate::headers::BUCKET_REGION;
 use crate::health::{Health, metadata_check};
 use crate::misdirected;
 use crate::pages::Pages;
 use crate::reply::{Reply, ReplyBody};
-use crate::request_checks::{self, BUCKET_REGION, Policy};
+use crate::request_checks::{self, Policy};
 use crate::telemetry::describe;
 
 const SERVER: HeaderValue = HeaderValue::from_static("Undercroft");
@@ -147,7 +148,7 @@ impl Service {
                 reply.set(BUCKET_REGION, &self.policy.region);
             }
         } else if error.code() != Code::NotModified {
-            let resource = target.map_or_else(|_| path.to_owned(), |target| target.resource());
+            let resource = target.map_or_else(|_| clip(path), |target| target.resource());
             reply.set_xml(error.to_xml(&resource, request_id, &self.host_id));
         }
         for (name, value) in error.headers() {

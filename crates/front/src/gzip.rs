@@ -12,7 +12,8 @@ use crate::bodies::{BodyError, Budget, Share};
 const STEP_BYTES: usize = 16 << 10;
 
 /// Decodes a body from [`crate::receive`] if `headers` declare gzip; any other body passes unchanged. Call it after authentication: a signature
-/// covers the encoded bytes, and decoding costs more than sending.
+/// covers the encoded bytes, and decoding costs more than sending. `budget` must not be the one that holds the encoded body, or concurrent
+/// requests would wait for each other's memory.
 ///
 /// # Errors
 /// [`BodyError::TooLong`] when the decoded body exceeds `max_bytes`, [`BodyError::Gzip`] or [`BodyError::Busy`].

@@ -96,6 +96,10 @@ impl Banner<'_> {
             self.write_commands(out, &s3)?;
         }
         writeln!(out)?;
+        self.write_warnings(out)
+    }
+
+    fn write_warnings(&self, out: &mut String) -> std::fmt::Result {
         if self.has_others {
             let note =
                 "`undercroft status` says how the cluster is, and how many drives may be lost.";

@@ -274,8 +274,7 @@ async fn serve_engine(
     if let Err(error) = engine.drop_ended_holds().await {
         tracing::warn!(%error, "holds on collection that have ended stay listed");
     }
-    let metrics = start.metrics.clone();
-    let throttle = engine.throttle().clone();
+    let (metrics, throttle) = (start.metrics.clone(), engine.throttle().clone());
     let (tables, table_workers) = tables::engine(cluster, runtime, &secrets, throttle);
     let listeners =
         early.bind_rest(config, start.has_role(Role::Gateway), tables.is_some()).await?;
@@ -325,12 +324,7 @@ async fn serve_engine(
         version: VERSION,
     };
     let (clients, admin) = listeners.serve(s3_config, of_tables, face, &workers, &stopped);
-    match ControlSocket::open(&config.meta, control.store.disk.clone()) {
-        Ok(socket) => drop(tokio::spawn(socket.serve(control, until(stopped)))),
-        Err(error) => {
-            tracing::warn!(%error, "no control socket: `undercroft meta` works when this is stopped")
-        }
-    }
+    serve_control_socket(config, control, stopped);
     let signals = Signals::listen().context("signals cannot be received")?;
     say(&banner);
     let served = until_asked(signals, engine.fenced(), clients, admin, stop, start).await;
@@ -338,7 +332,20 @@ async fn serve_engine(
     served
 }
 
-/// Has the accounts of the configuration recorded, and opens what is sealed of others.
+fn serve_control_socket(
+    config: &ServerConfig,
+    control: Arc<Control>,
+    stopped: watch::Receiver<bool>,
+) {
+    match ControlSocket::open(&config.meta, control.store.disk.clone()) {
+        Ok(socket) => drop(tokio::spawn(socket.serve(control, until(stopped)))),
+        Err(error) => {
+            tracing::warn!(%error, "no control socket: `undercroft meta` works when this is stopped")
+        }
+    }
+}
+
+/// Records the accounts of the configuration, and opens the sealed keys of the other accounts.
 async fn secrets(
     config: &ServerConfig,
     start: &Start<'_>,

@@ -9,11 +9,12 @@ use super::object_reply::{checksum_elements, checksum_text};
 use crate::address::{Domains, Target};
 use crate::call::Call;
 use crate::error::{ApiError, ApiResult, Code};
-use crate::headers::{checksum_element, checksum_header, checksum_kind, write_conditions};
+use crate::headers::{
+    checksum_element, checksum_header, checksum_kind, only_header, write_conditions,
+};
 use crate::mapping;
 use crate::query::encode_url;
 use crate::reply::Reply;
-use crate::request_checks::only_header;
 use crate::xml::{Element, Malformed, Writer};
 
 /// Room for 10,000 parts, each with an ETag and a SHA-512.

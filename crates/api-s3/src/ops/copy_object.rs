@@ -9,12 +9,11 @@ use crate::call::Call;
 use crate::dates::iso8601;
 use crate::error::{ApiError, ApiResult, Code};
 use crate::headers::{
-    checksum_element, checksum_kind_name, named_algorithm, object_headers, read_conditions,
-    storage_class, website_redirect, write_conditions,
+    checksum_element, checksum_kind_name, named_algorithm, object_headers, only_header,
+    read_conditions, storage_class, website_redirect, write_conditions,
 };
 use crate::mapping;
 use crate::reply::Reply;
-use crate::request_checks::only_header;
 use crate::xml::Writer;
 
 pub(super) async fn run(call: Call) -> ApiResult<Reply> {

@@ -8,10 +8,9 @@ use super::object_reply::{Overrides, described};
 use crate::call::Call;
 use crate::dates::parse_http_date;
 use crate::error::{ApiError, ApiResult, Code};
-use crate::headers::{parse_range, read_conditions};
+use crate::headers::{only_header, parse_range, read_conditions};
 use crate::mapping;
 use crate::reply::{Reply, ReplyBody};
-use crate::request_checks::only_header;
 
 pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     let (wanted, overrides) = (Wanted::read(&call)?, Overrides::read(&call.query)?);

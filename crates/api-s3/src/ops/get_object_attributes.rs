@@ -10,10 +10,9 @@ use crate::address::clip;
 use crate::call::Call;
 use crate::dates::http_date;
 use crate::error::{ApiError, ApiResult, Code};
-use crate::headers::{checksum_element, read_conditions};
+use crate::headers::{checksum_element, only_header, read_conditions};
 use crate::mapping;
 use crate::reply::Reply;
-use crate::request_checks::only_header;
 use crate::xml::Writer;
 
 const ATTRIBUTES: &str = "x-amz-object-attributes";

@@ -5,8 +5,8 @@ use tenancy::action::ListBucket;
 
 use crate::call::Call;
 use crate::error::ApiResult;
+use crate::headers::BUCKET_REGION;
 use crate::reply::Reply;
-use crate::request_checks::BUCKET_REGION;
 
 pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     let region = &call.shared.config.region;

@@ -7,10 +7,9 @@ use super::copy_object::document;
 use crate::address::clip;
 use crate::call::Call;
 use crate::error::{ApiError, ApiResult};
-use crate::headers::read_conditions;
+use crate::headers::{only_header, read_conditions};
 use crate::mapping;
 use crate::reply::Reply;
-use crate::request_checks::only_header;
 
 pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     let request = PartCopyRequest {

@@ -7,10 +7,11 @@ use http::HeaderMap;
 use http::request::Parts;
 use types::UnixMillis;
 
-use super::{Admitted, BUCKET_REGION, invalid_header, version_2};
+use super::{Admitted, version_2};
 use crate::address::clip;
 use crate::dates::{amz_date, iso8601};
 use crate::error::{ApiError, ApiResult, Code};
+use crate::headers::{BUCKET_REGION, invalid_header};
 use crate::query::Query;
 
 /// Reads the claim of a request, and checks that it covers the headers and is valid at `now`.

@@ -17,6 +17,7 @@ use tenancy::RequestContext;
 
 use crate::address::{Domains, Host, Target};
 use crate::error::{ApiError, ApiResult, Code};
+use crate::headers::only_header;
 use crate::ops::Operation;
 use crate::query::Query;
 use crate::route::route;
@@ -24,9 +25,6 @@ use crate::{misdirected, parameters};
 
 pub(crate) use authentication::verify;
 pub(crate) use payload::{Payload, Trailer, framed_otherwise};
-
-/// The header from which clients learn the region of a bucket.
-pub(crate) const BUCKET_REGION: HeaderName = HeaderName::from_static("x-amz-bucket-region");
 
 /// The settings that the checks apply.
 #[derive(Clone, Debug)]
@@ -228,24 +226,6 @@ fn adopt_parameters(
         }
     }
     Ok(())
-}
-
-/// The text of a header that may stand once.
-pub(crate) fn only_header<'h>(headers: &'h HeaderMap, name: &str) -> ApiResult<Option<&'h str>> {
-    let mut values = headers.get_all(name).iter();
-    match (values.next(), values.next()) {
-        (None, _) => Ok(None),
-        (Some(value), None) => match std::str::from_utf8(value.as_bytes()) {
-            Ok(text) => Ok(Some(text.trim())),
-            Err(_) => Err(invalid_header(name)),
-        },
-        (Some(_), Some(_)) => Err(invalid_header(name)),
-    }
-}
-
-fn invalid_header(name: &str) -> ApiError {
-    ApiError::with(Code::InvalidRequest, "A header is repeated or is not valid UTF-8")
-        .detail("Header", name)
 }
 
 #[cfg(test)]

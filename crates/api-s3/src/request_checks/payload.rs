@@ -5,9 +5,9 @@ use http::request::Parts;
 use http::{HeaderMap, Method, Version, header};
 use objects::ChecksumAlgorithm;
 
-use super::only_header;
 use crate::error::{ApiError, ApiResult, Code};
 use crate::headers::checksum_algorithm_of;
+use crate::headers::only_header;
 
 /// How a body is protected.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -73,17 +73,18 @@ pub struct IncomingBody {
     /// `None` after the end or an error.
     inner: Option<UnsyncBoxBody<Bytes, BrokenBody>>,
     expects_continue: bool,
+    is_http2: bool,
     meter: Arc<Meter>,
     waiting_since: Option<Duration>,
 }
 
 impl IncomingBody {
-    pub(super) fn new<B>(body: B, expects_continue: bool, meter: Arc<Meter>) -> Self
+    pub(super) fn new<B>(body: B, expects_continue: bool, is_http2: bool, meter: Arc<Meter>) -> Self
     where
         B: Body<Data = Bytes> + Send + 'static,
     {
         let inner = (!body.is_end_stream()).then(|| body.map_err(|_| BrokenBody).boxed_unsync());
-        Self { inner, expects_continue, meter, waiting_since: None }
+        Self { inner, expects_continue, is_http2, meter, waiting_since: None }
     }
 
     fn stop_waiting(&mut self) {
@@ -105,10 +106,14 @@ impl Body for IncomingBody {
         let this = &mut *self;
         let Some(inner) = &mut this.inner else { return Poll::Ready(None) };
         this.meter.was_polled.store(true, Ordering::Relaxed);
-        let Poll::Ready(frame) = Pin::new(inner).poll_frame(cx) else {
+        let Poll::Ready(mut frame) = Pin::new(&mut *inner).poll_frame(cx) else {
             this.waiting_since.get_or_insert_with(|| this.meter.clock.monotonic());
             return Poll::Pending;
         };
+        // hyper reports a stream that the client has reset with NO_ERROR as a body that has ended.
+        if frame.is_none() && this.is_http2 && !inner.is_end_stream() {
+            frame = Some(Err(BrokenBody));
+        }
         this.stop_waiting();
         match &frame {
             Some(Ok(frame)) => {
@@ -191,6 +196,18 @@ mod tests {
             clock.advance(Duration::from_secs(1));
             has_ended
         })
+    }
+
+    #[test]
+    fn an_http2_body_that_stops_before_the_end_of_its_stream_is_broken() {
+        let collected = |is_http2| {
+            let meter = Arc::new(Meter::new(Api::Documents, Arc::new(SimClock::default())));
+            let frames = futures::stream::empty::<Result<Frame<Bytes>, BrokenBody>>();
+            let body = IncomingBody::new(StreamBody::new(frames), false, is_http2, meter);
+            body.collect().now_or_never().map(|collected| collected.map(drop))
+        };
+        assert_eq!(collected(true), Some(Err(BrokenBody)));
+        assert_eq!(collected(false), Some(Ok(())));
     }
 
     #[test]

@@ -21,6 +21,7 @@ const DURATION: &str = "undercroft_api_request_duration_seconds";
 const BYTES_IN: &str = "undercroft_api_bytes_in_total";
 const BYTES_OUT: &str = "undercroft_api_bytes_out_total";
 const IN_FLIGHT: &str = "undercroft_api_requests_in_flight";
+const SLOW: &str = "undercroft_api_slow_requests_total";
 const HTTP_REQUESTS: &str = "undercroft_http_requests_total";
 const HTTP_DURATION: &str = "undercroft_http_request_duration_seconds";
 const HTTP_BYTES_IN: &str = "undercroft_http_bytes_in_total";
@@ -93,7 +94,10 @@ impl FaceMetrics {
     }
 
     pub(super) fn count_slow(&self, operation: &'static str) {
-        counter!(HTTP_SLOW, "operation" => operation).increment(1);
+        counter!(SLOW, "face" => self.api.label(), "operation" => operation).increment(1);
+        if self.api == Api::S3 {
+            counter!(HTTP_SLOW, "operation" => operation).increment(1);
+        }
     }
 }
 
@@ -168,5 +172,6 @@ fn describe() {
     describe_counter!(HTTP_BYTES_IN, Unit::Bytes, "Bytes of S3 request bodies read.");
     describe_counter!(HTTP_BYTES_OUT, Unit::Bytes, "Bytes of S3 reply bodies sent.");
     describe_gauge!(HTTP_IN_FLIGHT, "S3 requests under way.");
-    describe_counter!(HTTP_SLOW, "Requests that took the server too long, by operation.");
+    describe_counter!(SLOW, "Requests that took the server too long, by face and operation.");
+    describe_counter!(HTTP_SLOW, "S3 requests that took the server too long, by operation.");
 }

@@ -151,12 +151,12 @@ impl Pipeline {
         let info = RequestInfo { id: self.request_ids.next(), client, is_secure };
         let mut exchange = Exchange::begin(instruments.clone(), info, &head, face.is_probe(&head));
 
-        let expects_continue =
-            head.version < Version::HTTP_2 && head.headers.contains_key(header::EXPECT);
+        let is_http2 = head.version >= Version::HTTP_2;
+        let expects_continue = !is_http2 && head.headers.contains_key(header::EXPECT);
         let is_cross_origin =
             instruments.api.allows_any_origin() && head.headers.contains_key(header::ORIGIN);
         let is_head = head.method == Method::HEAD;
-        let body = IncomingBody::new(body, expects_continue, exchange.meter().clone());
+        let body = IncomingBody::new(body, expects_continue, is_http2, exchange.meter().clone());
         let mut response = if is_cross_origin && let Some(reply) = cors::preflight(&head) {
             exchange.set_operation("Preflight");
             reply
