@@ -27,9 +27,9 @@ struct Cli {
 enum Task {
     /// Read-only: formatting, clippy with warnings denied, tidy.
     Verify,
-    /// Mutating: formats everything and applies what clippy can apply by itself.
+    /// Mutating: formats everything, applies clippy's fixes and lowers the ratchet.
     Fix,
-    /// Crate edges, library fences, sizes, module docs, banned text.
+    /// Crate edges, library fences, sizes, import circles, language, module docs, banned text.
     Tidy,
     /// Installs the clients that the tests drive: Debian packages and a Python environment. Idempotent.
     Setup,
@@ -62,7 +62,8 @@ fn run(task: Task) -> anyhow::Result<()> {
         Task::Fix => {
             let clippy = ["clippy", "--workspace", "--all-targets", "--release", "--fix"];
             cargo(&root, &[&clippy[..], &["--allow-dirty", "--allow-staged"]].concat())?;
-            cargo(&root, &["fmt", "--all"])
+            cargo(&root, &["fmt", "--all"])?;
+            tidy::lower_ratchet(&root)
         }
         Task::Tidy => run_tidy(&root),
         Task::Setup => setup::run(&root),

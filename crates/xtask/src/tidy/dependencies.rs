@@ -8,7 +8,7 @@ use super::workspace::Workspace;
 
 const PAGE: &str = "docs/dependencies.md";
 /// Crates that are nothing but tests, or there for tests alone.
-const TEST_CRATES: [&str; 3] = ["conformance", "servers", "soak"];
+const TEST_CRATES: [&str; 4] = ["conformance", "kv-testing", "servers", "soak"];
 
 /// Who may use a library.
 #[derive(Debug, PartialEq, Eq)]

@@ -1,75 +1,67 @@
-//! Which crate may know which: the table of `ARCHITECTURE.md`, enforced.
+//! Which crate may know which: the map of `ARCHITECTURE.md`, enforced.
 
 use super::Violation;
 use super::workspace::Workspace;
 
-/// Name, level, and what a crate may depend on. Bottom-up, the list is the architecture. Crates of one level
-/// never import each other, but for `runtime`, which speaks in the vocabulary of `types`.
-const CRATES: &[(&str, u32, &[&str])] = &[
-    ("types", 0, &[]),
-    ("runtime", 0, &["types"]),
-    ("servers", 0, &[]),
-    ("soak", 0, &[]),
-    ("otlp", 1, &["types", "runtime"]),
-    ("keys", 1, &["types", "runtime"]),
-    ("connections", 1, &["runtime"]),
-    ("erasure", 1, &["types", "runtime"]),
-    ("placement", 1, &["types", "runtime"]),
-    ("shards", 1, &["types", "runtime"]),
-    ("net", 2, &["types", "runtime", "shards"]),
-    ("kv", 2, &["types", "runtime"]),
-    ("tenancy", 3, &["types", "runtime", "keys", "kv"]),
-    ("objects", 4, &["types", "runtime", "erasure", "placement", "net", "kv", "tenancy"]),
-    ("fleet", 4, &["types", "runtime", "placement", "net", "kv", "tenancy"]),
-    ("tables", 4, &["types", "runtime", "keys", "kv", "tenancy"]),
-    ("sigv4", 4, &["types", "tenancy"]),
-    ("api-s3", 5, &["types", "runtime", "connections", "tenancy", "objects", "sigv4"]),
-    ("api-dynamodb", 5, &["types", "runtime", "connections", "tenancy", "tables", "sigv4"]),
-    ("api-http", 5, &["types", "runtime", "connections", "tenancy", "tables", "sigv4"]),
-    ("bench", 5, &["types", "runtime"]),
-    ("undercroft", 6, PRODUCT),
-    ("sim", 7, PRODUCT),
-    ("xtask", 7, &[]),
+/// Name, level, and the crates that it may depend on. Bottom-up, the list is the architecture. Crates of one level
+/// never import each other, except that `runtime` uses `types`.
+const CRATES: &[(&str, u32, &str)] = &[
+    ("types", 0, ""),
+    ("runtime", 0, "types"),
+    ("servers", 0, ""),
+    ("soak", 0, ""),
+    ("otlp", 1, "types runtime"),
+    ("keys", 1, "types runtime"),
+    ("erasure", 1, "types runtime"),
+    ("placement", 1, "types runtime"),
+    ("shards", 1, "types runtime"),
+    ("kv", 1, "types runtime"),
+    ("net", 2, "types runtime shards"),
+    ("kv-fjall", 2, "types runtime kv"),
+    ("kv-postgres", 2, "types runtime kv"),
+    ("kv-etcd", 2, "types runtime kv"),
+    ("kv-local", 3, "types runtime kv kv-fjall"),
+    ("kv-raft", 3, "types runtime kv kv-fjall"),
+    ("kv-testing", 4, "types runtime kv"),
+    ("tenancy", 4, "types runtime keys kv"),
+    ("objects", 5, "types runtime erasure placement net kv tenancy"),
+    ("membership", 5, "types runtime placement net kv tenancy"),
+    ("tables", 5, "types runtime keys kv tenancy"),
+    ("front", 5, "types runtime tenancy"),
+    (
+        "host",
+        6,
+        "types runtime keys erasure placement shards net kv kv-local kv-raft kv-postgres \
+         kv-etcd tenancy objects membership",
+    ),
+    (
+        "control",
+        7,
+        "types runtime keys erasure placement shards net kv tenancy objects membership \
+         tables host",
+    ),
+    ("api-s3", 8, "types runtime front tenancy objects"),
+    ("api-dynamodb", 8, "types runtime front tenancy tables"),
+    ("api-documents", 8, "types runtime front tenancy tables membership control"),
+    ("api-admin", 8, "types runtime front membership control"),
+    ("bench", 8, "types runtime"),
+    (
+        "undercroft",
+        9,
+        "types runtime otlp keys erasure shards net kv tenancy objects membership tables \
+         front host control api-s3 api-dynamodb api-documents api-admin bench",
+    ),
+    ("sim", 9, "types runtime erasure placement shards net kv tenancy objects"),
+    ("xtask", 9, ""),
     (
         "conformance",
-        8,
-        &[
-            "types",
-            "soak",
-            "runtime",
-            "shards",
-            "kv",
-            "objects",
-            "tables",
-            "api-s3",
-            "api-dynamodb",
-            "sim",
-        ],
+        10,
+        "types runtime soak shards kv kv-raft objects tables api-s3 api-dynamodb sim",
     ),
 ];
 
-/// Everything below the binary.
-const PRODUCT: &[&str] = &[
-    "types",
-    "runtime",
-    "otlp",
-    "keys",
-    "connections",
-    "erasure",
-    "placement",
-    "shards",
-    "net",
-    "kv",
-    "tenancy",
-    "objects",
-    "fleet",
-    "tables",
-    "sigv4",
-    "api-s3",
-    "api-dynamodb",
-    "api-http",
-    "bench",
-];
+/// The suite that every engine runs in its own tests; its tests run the engines in turn.
+const KV_SUITE: &str = "kv-testing";
 
 /// Normal dependencies stay within the table; those of tests, within the levels below.
 pub(super) fn check(workspace: &Workspace) -> Vec<Violation> {
@@ -83,8 +75,8 @@ pub(super) fn check(workspace: &Workspace) -> Vec<Violation> {
         };
         for dependency in package.dependencies.iter().filter(|d| d.is_ours()) {
             let below = find(&dependency.name).is_some_and(|(_, other, _)| other < level);
-            let fine =
-                allowed.contains(&dependency.name.as_str()) || (dependency.is_dev() && below);
+            let for_tests = dependency.is_dev() && (below || dependency.name == KV_SUITE);
+            let fine = for_tests || allowed.split_whitespace().any(|name| name == dependency.name);
             if !fine {
                 let message = format!("`{}` may not know `{}`", package.name, dependency.name);
                 violations.push(Violation::new(manifest.clone(), 0, message));
@@ -94,7 +86,7 @@ pub(super) fn check(workspace: &Workspace) -> Vec<Violation> {
     violations
 }
 
-fn find(name: &str) -> Option<&'static (&'static str, u32, &'static [&'static str])> {
+fn find(name: &str) -> Option<&'static (&'static str, u32, &'static str)> {
     CRATES.iter().find(|(known, _, _)| *known == name)
 }
 
@@ -105,9 +97,9 @@ mod tests {
     #[test]
     fn the_table_has_no_edge_upwards() {
         for (name, level, allowed) in CRATES {
-            for other in *allowed {
+            for other in allowed.split_whitespace() {
                 let (_, other_level, _) = find(other).expect("every edge ends in the table");
-                let vocabulary = (*name, *other) == ("runtime", "types");
+                let vocabulary = (*name, other) == ("runtime", "types");
                 assert!(other_level < level || vocabulary, "{name} -> {other}");
             }
         }

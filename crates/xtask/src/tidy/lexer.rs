@@ -1,12 +1,16 @@
 //! Just enough of Rust's syntax to measure functions: comments and literals are blanked out, then braces
 //! are counted. It is not a parser, and what macros make is not seen.
 
-/// What was measured in one file.
+/// The production code of one file.
 pub(super) struct Source {
     /// Lines that are not inside a `#[cfg(test)]` module.
     pub(super) production_lines: usize,
     /// Functions outside of such modules, closures and nested functions counted into their owner's lines.
     pub(super) functions: Vec<Function>,
+    /// The production lines, with comments and literals blanked out.
+    pub(super) code: String,
+    /// The production lines that are comments, unindented; an empty line for each other one.
+    pub(super) comments: String,
 }
 
 /// A function with a body.
@@ -28,7 +32,17 @@ pub(super) fn scan(text: &str) -> Source {
     let total = text.lines().count();
     let mut functions = functions(&code);
     functions.retain(|function| outside(&function.line));
-    Source { production_lines: (1..=total).filter(outside).count(), functions }
+    let production = |text| {
+        let lines = (1..).zip(str::lines(text)).filter(|(number, _)| outside(number));
+        lines.map(|(_, line)| line.trim_start())
+    };
+    let comments = production(text).map(|line| if line.starts_with("//") { line } else { "" });
+    Source {
+        production_lines: (1..=total).filter(outside).count(),
+        functions,
+        comments: comments.collect::<Vec<_>>().join("\n"),
+        code: production(&code).collect::<Vec<_>>().join("\n"),
+    }
 }
 
 /// The same text with comments, strings and character literals overwritten by spaces, lines kept.

@@ -1,17 +1,23 @@
 //! Rules about the source that no compiler checks. Each file here is one rule; a rule is a function from
-//! the workspace to violations, and knows nothing of the others.
+//! the workspace to violations, or to figures for the [`ratchet`], and knows nothing of the others.
 
 mod banned;
+mod circles;
 mod dependencies;
+mod doc_paths;
 mod edges;
+mod language;
 mod lexer;
 mod manifests;
 mod module_docs;
+mod ratchet;
 mod sizes;
 mod workspace;
 
 use std::fmt;
 use std::path::Path;
+
+use anyhow::Context as _;
 
 use workspace::Workspace;
 
@@ -49,15 +55,38 @@ pub(crate) fn check(root: &Path) -> anyhow::Result<Vec<Violation>> {
     let workspace = Workspace::load(root)?;
     let rules: [fn(&Workspace) -> Vec<Violation>; 6] = [
         edges::check,
+        doc_paths::check,
         dependencies::check,
         manifests::check,
-        sizes::check,
         module_docs::check,
         banned::check,
     ];
     let mut violations: Vec<_> = rules.iter().flat_map(|rule| rule(&workspace)).collect();
+    violations.extend(ratchet::check(ratchet_text(&workspace), &figures(&workspace)));
     violations.sort();
     Ok(violations)
+}
+
+/// Lowers the lines of the ratchet file to today's figures.
+///
+/// # Errors
+/// When the workspace cannot be read or the file cannot be written.
+pub(crate) fn lower_ratchet(root: &Path) -> anyhow::Result<()> {
+    let workspace = Workspace::load(root)?;
+    let text = ratchet::lowered(ratchet_text(&workspace), &figures(&workspace));
+    std::fs::write(root.join(ratchet::FILE), text).context(ratchet::FILE)
+}
+
+fn ratchet_text(workspace: &Workspace) -> &str {
+    workspace.file(ratchet::FILE).map_or("", |file| &file.text)
+}
+
+fn figures(workspace: &Workspace) -> Vec<ratchet::Figure> {
+    let files = workspace.production_files();
+    [sizes::measure, circles::measure, language::measure]
+        .iter()
+        .flat_map(|rule| rule(&files))
+        .collect()
 }
 
 #[cfg(test)]

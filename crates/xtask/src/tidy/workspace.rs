@@ -6,6 +6,8 @@ use std::process::Command;
 use anyhow::{Context, bail};
 use serde::Deserialize;
 
+use super::lexer::{self, Source};
+
 /// Everything the rules look at.
 pub(super) struct Workspace {
     /// The crates.
@@ -73,6 +75,22 @@ impl SourceFile {
     }
 }
 
+/// A Rust file of a crate that is no test, scanned.
+pub(super) struct ProductionFile<'a> {
+    /// Path from the workspace's root.
+    pub(super) path: &'a str,
+    /// The crate's name.
+    pub(super) package: &'a str,
+    pub(super) source: Source,
+}
+
+impl<'a> ProductionFile<'a> {
+    /// Scans the `text` of the file at `path`.
+    pub(super) fn new(path: &'a str, text: &str) -> Self {
+        Self { path, package: path.split('/').nth(1).unwrap_or(path), source: lexer::scan(text) }
+    }
+}
+
 #[derive(Deserialize)]
 struct Metadata {
     packages: Vec<Package>,
@@ -97,13 +115,21 @@ impl Workspace {
         Ok(Self { packages: metadata.packages, files })
     }
 
+    /// Scans the production code of all crates.
+    pub(super) fn production_files(&self) -> Vec<ProductionFile<'_>> {
+        let files = self.files.iter().filter(|file| file.path.starts_with("crates/"));
+        let files = files.filter(|file| file.is_rust() && !file.is_test());
+        files.map(|file| ProductionFile::new(&file.path, &file.text)).collect()
+    }
+
     /// The file at `path`, if there is one.
     pub(super) fn file(&self, path: &str) -> Option<&SourceFile> {
         self.files.iter().find(|file| file.path == path)
     }
 }
 
-const SKIPPED: [&str; 6] = [".git", ".venv", "target", "undercroft-data", "corpus", "artifacts"];
+const SKIPPED: [&str; 7] =
+    [".git", ".servers", ".venv", "target", "undercroft-data", "corpus", "artifacts"];
 const TEXT: [&str; 8] = [".rs", ".toml", ".md", ".sh", ".py", ".txt", "Makefile", ".ci/run"];
 
 fn collect(root: &Path, folder: &Path, files: &mut Vec<SourceFile>) -> anyhow::Result<()> {
