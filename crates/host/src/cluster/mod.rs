@@ -1,6 +1,10 @@
-//! Opens a cluster, or this machine's part of one: takes the locks, reads what belongs to it, admits new drives, and tells
-//! in plain words what is missing. Nothing that exists is ever formatted.
-//! Not here: what happens to drives while the process runs (see [`crate::watch`]).
+//! Opens this machine's part of a cluster: takes the locks, reads its records, admits new drives, and reports what is missing. It never formats
+//! existing data, and refuses a start with drives but no metadata, which would make a second cluster next to unreachable shards.
+//!
+//! A first start makes the cluster's record durable, then writes the cluster's id to each drive, then names the drives in the layout. A crash in
+//! between leaves drives of this cluster that the layout does not name; the next start admits them.
+//!
+//! Not here: supervising drives while the process runs ([`crate::watch`]).
 
 mod maker;
 mod mounts;

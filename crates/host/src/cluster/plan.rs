@@ -1,4 +1,8 @@
 //! Decides, from the layout and from what was seen, which drives to open and which to admit. Pure.
+//!
+//! An empty directory where the layout had a drive is a missing drive: a disk that failed to mount looks the same, and formatting it would
+//! silently reduce redundancy. Only a place that never was a drive can become one. A drive is known by the identity file in its root, wherever
+//! it is mounted.
 
 use std::collections::HashMap;
 use std::path::{Path, PathBuf};

@@ -1,6 +1,5 @@
-//! Looks after the cluster's keyring: gets what is missing here from other machines, replaces its keys when an operator asks, and takes out of the
-//! file what nothing needs any more. Which steps that has, and why they are safe, is told where the record of them is: `tenancy`,
-//! `keychain/keyring.rs`.
+//! Maintains the keyring: fetches missing keys from other machines, replaces keys on an operator's request, and removes keys that are no longer
+//! needed. `tenancy/src/keychain/keyring.rs` explains the steps and why they are safe.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

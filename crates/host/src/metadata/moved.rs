@@ -1,6 +1,9 @@
-//! `moved.json` in the directory of a local store: the records that were in it are in a store of somebody else's since.
-//! The marker says so as well, and is in one place only; without this, whoever loses that place could start on records
-//! that are old.
+//! `moved.json` in the directory of a local store: the records have moved from it to an outside store.
+//!
+//! A store that was left still opens. The marker says which store counts, but exists in one place only; an operator who loses it could start on stale
+//! records and acknowledge writes there. So each store that was left names its successor and is refused. For the same reason only one move runs
+//! at a time, neither store is used while it is uncertain which one a start would choose, and no store is set aside before its replacement is
+//! known to be possible.
 
 use std::path::{Path, PathBuf};
 

@@ -1,5 +1,5 @@
-//! This machine as a node of a cluster of several: who it is, how others reach it and it reaches them, what it answers, and
-//! how it follows what becomes of the cluster. Without `--node-url`, and where none was ever given, there is none of this.
+//! This machine as one node of several: its identity, its connections to the other nodes, the services that it offers them, and the worker that
+//! applies the cluster's changes. A machine that never had a `--node-url` has no [`Node`].
 
 mod directory;
 mod files;
