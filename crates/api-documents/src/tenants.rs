@@ -24,6 +24,9 @@ impl Shared {
         tenant: Option<&str>,
     ) -> Result<Response, Problem> {
         let tenants = &self.config.tenants;
+        if matches!(caller, Caller::Operator) {
+            tracing::info!(%method, ?tenant, "operator request");
+        }
         let reply = match (caller, method, tenant) {
             (Caller::Operator, &Method::GET, None) => json!(tenants.list().await?),
             (Caller::Operator, &Method::GET, Some(tenant)) => json!(tenants.show(tenant).await?),

@@ -77,10 +77,8 @@ impl Shown for View {
         self.revision
     }
 
+    /// Always reads the files: a replica's success here is the evidence against another replica's disk.
     fn get(&self, key: &Key) -> Result<Option<Versioned>, KvError> {
-        if let Some(found) = self.cached(key) {
-            return Ok(found);
-        }
         let found = self.stored(key)?.map(|stored| decode_value(&stored)).transpose()?;
         if let Some((cache, batch)) = &self.cache {
             cache.fill(*batch, key.as_bytes(), found.clone());

@@ -20,8 +20,16 @@ use serde::Deserialize;
 const LANES: usize = 3;
 
 /// The longest programs, longest first: they begin first, so that none of them is left alone at the end.
-const LONGEST: [&str; 7] =
-    ["conformance", "kv-raft", "objects", "sim", "kv-local", "kv-etcd", "kv-postgres"];
+const LONGEST: [&str; 8] = [
+    "conformance",
+    "kv-raft",
+    "objects",
+    "sim",
+    "kv-local",
+    "kv-testing",
+    "kv-etcd",
+    "kv-postgres",
+];
 
 /// What is tested.
 #[derive(Args, Clone)]

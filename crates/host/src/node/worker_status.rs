@@ -48,13 +48,15 @@ pub struct WorkerStatus {
 pub enum WorkerActivity {
     /// A step is running or about to begin.
     Running,
-    /// It has no work.
-    #[default]
-    Idle,
     /// Its last step failed and will be retried.
     Failed,
     /// An operator has paused it.
     Paused,
+    /// It has no work.
+    // Also an activity of a later release, which must not make a peer's whole status unreadable.
+    #[default]
+    #[serde(other)]
+    Idle,
 }
 
 /// A worker's position in a round.

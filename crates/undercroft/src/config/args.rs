@@ -79,7 +79,7 @@ pub(crate) struct ServerArgs {
         default_value = "127.0.0.1:9001"
     )]
     pub(crate) admin_listen: SocketAddr,
-    /// The region that clients must sign for. [default: that of --config, or us-east-1]
+    /// The region that S3 clients must sign for. [default: that of --config, or us-east-1]
     #[arg(long, value_name = "NAME", env = "UNDERCROFT_REGION")]
     pub(crate) region: Option<String>,
     /// A domain under which buckets are host names (BUCKET.DOMAIN). Repeatable, or with commas. Name every one that clients
