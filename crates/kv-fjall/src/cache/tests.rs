@@ -60,35 +60,40 @@ fn value(revision: u64) -> Option<Versioned> {
     Some(Versioned { value: Bytes::from_static(b"v"), revision: Revision(revision) })
 }
 
+/// Reads as the engines do: the cache first, then the files.
+fn read(view: &crate::View, key: &Key) -> Option<Versioned> {
+    view.cached(key).unwrap_or_else(|| view.get(key).expect("reads"))
+}
+
 #[test]
 fn a_result_stays_until_its_key_changes() {
     let (store, a, b) = (Store::open(), key("/a"), key("/b"));
     let first = store.write(1, &a, true);
     assert_eq!(first.cached(&a), None);
-    assert_eq!(first.get(&a).expect("reads"), value(1));
-    assert_eq!(first.get(&b).expect("reads"), None);
+    assert_eq!(read(&first, &a), value(1));
+    assert_eq!(read(&first, &b), None);
     assert_eq!((first.cached(&a), first.cached(&b)), (Some(value(1)), Some(None)));
     let second = store.write(2, &b, true);
     assert_eq!((second.cached(&a), second.cached(&b)), (Some(value(1)), None));
     let third = store.write(3, &a, false);
-    assert_eq!(third.get(&a).expect("reads"), None);
+    assert_eq!(read(&third, &a), None);
 }
 
 #[test]
 fn a_read_that_a_commit_overtakes_is_not_stored() {
     let (store, a) = (Store::open(), key("/a"));
     let (old, new) = (store.write(1, &a, true), store.write(2, &a, true));
-    assert_eq!(old.get(&a).expect("reads"), value(1));
+    assert_eq!(read(&old, &a), value(1));
     assert_eq!(new.cached(&a), None);
-    assert_eq!(new.get(&a).expect("reads"), value(2));
+    assert_eq!(read(&new, &a), value(2));
 }
 
 #[test]
 fn an_old_view_neither_sees_nor_replaces_a_newer_result() {
     let (store, a) = (Store::open(), key("/a"));
     let (old, new) = (store.write(1, &a, true), store.write(2, &a, false));
-    assert_eq!(new.get(&a).expect("reads"), None);
-    assert_eq!(old.get(&a).expect("reads"), value(1));
+    assert_eq!(read(&new, &a), None);
+    assert_eq!(read(&old, &a), value(1));
     assert_eq!(new.cached(&a), Some(None));
 }
 
@@ -99,7 +104,7 @@ fn point_reads_agree_with_scans_while_a_writer_runs() {
     let newest = RwLock::new(store.write(1, &a, true));
     let read = || loop {
         let view = newest.read().clone();
-        let found = view.get(&a).expect("reads");
+        let found = read(&view, &a);
         let page = view.scan(&KeyRange::prefix(&a), 1, Direction::Forward).expect("scans");
         assert_eq!(found.map(|found| found.revision), page.entries.first().map(|e| e.revision));
         if view.revision() == Revision(WRITES) {
