@@ -10,7 +10,7 @@ use bytes::Bytes;
 use kv::{Direction, Guard, Write, decode_counter};
 use kv_testing::linear;
 use runtime::SimClock;
-use runtime::disk::{Entry, File, Lock, Space};
+use runtime::disk::{Interposed, Interposer, Space};
 use types::ErrorKind;
 
 use super::*;
@@ -310,39 +310,9 @@ struct SmallDisk {
     available: AtomicU64,
 }
 
-impl Disk for SmallDisk {
-    fn create(&self, path: &Path) -> std::io::Result<Box<dyn File>> {
-        RealDisk.create(path)
-    }
-    fn open(&self, path: &Path, writable: bool) -> std::io::Result<Box<dyn File>> {
-        RealDisk.open(path, writable)
-    }
-    fn rename(&self, from: &Path, to: &Path) -> std::io::Result<()> {
-        RealDisk.rename(from, to)
-    }
-    fn remove(&self, path: &Path) -> std::io::Result<()> {
-        RealDisk.remove(path)
-    }
-    fn create_dir_all(&self, path: &Path) -> std::io::Result<()> {
-        RealDisk.create_dir_all(path)
-    }
-    fn remove_dir(&self, path: &Path) -> std::io::Result<()> {
-        RealDisk.remove_dir(path)
-    }
-    fn list(&self, path: &Path) -> std::io::Result<Vec<Entry>> {
-        RealDisk.list(path)
-    }
-    fn sync_dir(&self, path: &Path) -> std::io::Result<()> {
-        RealDisk.sync_dir(path)
-    }
-    fn space(&self, _: &Path) -> std::io::Result<Space> {
+impl Interposer for SmallDisk {
+    fn space(&self, _: &dyn Disk, _: &Path) -> std::io::Result<Space> {
         Ok(Space { total: 1 << 40, available: self.available.load(Ordering::Relaxed) })
-    }
-    fn lock(&self, path: &Path) -> std::io::Result<Box<dyn Lock>> {
-        RealDisk.lock(path)
-    }
-    fn exists(&self, path: &Path) -> std::io::Result<bool> {
-        RealDisk.exists(path)
     }
 }
 
@@ -351,7 +321,8 @@ async fn a_nearly_full_disk_takes_only_what_removes_something() {
     let dir = tempfile::tempdir().expect("a directory");
     let disk = Arc::new(SmallDisk { available: AtomicU64::new(1 << 40) });
     let options = LsmOptions { reserve_bytes: 4000, ..LsmOptions::default() };
-    let store = Lsm::open_on(disk.clone(), dir.path(), Runtime::real(), options).expect("opens");
+    let small = Interposed::new(RealDisk, disk.clone());
+    let store = Lsm::open_on(small, dir.path(), Runtime::real(), options).expect("opens");
     store.open_session(SESSION, "", UnixMillis(0)).await.expect("a session");
     let mut delete = Batch::default();
     delete.write(Write::Delete(key("/a"))).write(Write::Add(key("/counter"), 1));

@@ -2,8 +2,8 @@
 
 #![allow(clippy::disallowed_methods, reason = "tests damage directories on purpose")]
 
-use std::collections::BTreeSet;
-use std::io::{self, ErrorKind, IoSlice};
+use std::collections::{BTreeSet, HashSet};
+use std::io::{self, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -11,7 +11,7 @@ use kv::KvError;
 use openraft::storage::RaftStateMachine as _;
 use parking_lot::Mutex;
 use runtime::Runtime;
-use runtime::disk::{Disk, Entry, File, Lock, RealDisk, Space};
+use runtime::disk::{Call, Interposed, Interposer, RealDisk};
 
 use super::super::{Machine, MemoryPlace, SnapshotData};
 use super::workload::Model;
@@ -30,21 +30,30 @@ struct Fault {
 struct Plan {
     fault: Option<Fault>,
     /// What the fault has hit.
-    hit: Option<&'static str>,
+    hit: Option<Call>,
 }
 
-/// The real disk, of which one call fails.
-#[derive(Clone, Default)]
-struct Faulty(Arc<Mutex<Plan>>);
+/// Makes one call fail, of those that change or list the directory.
+#[derive(Default)]
+struct Faulty(Mutex<Plan>);
 
-impl Faulty {
-    fn call<T>(&self, name: &'static str, work: impl FnOnce() -> io::Result<T>) -> io::Result<T> {
+impl Interposer for Faulty {
+    fn intercept<T>(
+        &self,
+        call: Call,
+        _: &Path,
+        work: impl FnOnce() -> io::Result<T>,
+    ) -> io::Result<T> {
+        use Call::{IsAt, Len, Lock, Punch, Read, SetLen, Space};
+        if matches!(call, IsAt | Len | Lock | Punch | Read | SetLen | Space) {
+            return work();
+        }
         let fails = {
             let mut plan = self.0.lock();
             match &mut plan.fault {
                 Some(Fault { after: 0, done }) => {
                     let done = *done;
-                    *plan = Plan { fault: None, hit: Some(name) };
+                    *plan = Plan { fault: None, hit: Some(call) };
                     Some(done)
                 }
                 Some(fault) => {
@@ -64,86 +73,14 @@ impl Faulty {
             }
         }
     }
-
-    fn file(&self, file: io::Result<Box<dyn File>>) -> io::Result<Box<dyn File>> {
-        file.map(|inner| Box::new(FaultyFile { inner, disk: self.clone() }) as Box<dyn File>)
-    }
-}
-
-impl Disk for Faulty {
-    fn create(&self, path: &Path) -> io::Result<Box<dyn File>> {
-        self.file(self.call("create", || RealDisk.create(path)))
-    }
-    fn open(&self, path: &Path, writable: bool) -> io::Result<Box<dyn File>> {
-        self.file(self.call("open", || RealDisk.open(path, writable)))
-    }
-    fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-        self.call("rename", || RealDisk.rename(from, to))
-    }
-    fn remove(&self, path: &Path) -> io::Result<()> {
-        self.call("remove", || RealDisk.remove(path))
-    }
-    fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-        self.call("make a directory", || RealDisk.create_dir_all(path))
-    }
-    fn remove_dir(&self, path: &Path) -> io::Result<()> {
-        self.call("remove a directory", || RealDisk.remove_dir(path))
-    }
-    fn list(&self, path: &Path) -> io::Result<Vec<Entry>> {
-        self.call("list", || RealDisk.list(path))
-    }
-    fn sync_dir(&self, path: &Path) -> io::Result<()> {
-        self.call("sync a directory", || RealDisk.sync_dir(path))
-    }
-    fn space(&self, path: &Path) -> io::Result<Space> {
-        RealDisk.space(path)
-    }
-    fn lock(&self, path: &Path) -> io::Result<Box<dyn Lock>> {
-        RealDisk.lock(path)
-    }
-    fn exists(&self, path: &Path) -> io::Result<bool> {
-        self.call("exists", || RealDisk.exists(path))
-    }
-}
-
-struct FaultyFile {
-    inner: Box<dyn File>,
-    disk: Faulty,
-}
-
-impl File for FaultyFile {
-    fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        self.inner.read_at(buffer, offset)
-    }
-    fn write_at(&self, buffers: &[IoSlice<'_>], offset: u64) -> io::Result<()> {
-        self.disk.call("write", || self.inner.write_at(buffers, offset))
-    }
-    fn sync(&self) -> io::Result<()> {
-        self.disk.call("sync", || self.inner.sync())
-    }
-    fn set_direct(&self, on: bool) -> io::Result<bool> {
-        self.inner.set_direct(on)
-    }
-    fn len(&self) -> io::Result<u64> {
-        self.inner.len()
-    }
-    fn is_at(&self, path: &Path) -> io::Result<bool> {
-        self.inner.is_at(path)
-    }
-    fn set_len(&self, len: u64) -> io::Result<()> {
-        self.inner.set_len(len)
-    }
-    fn punch_hole(&self, offset: u64, len: u64) -> io::Result<()> {
-        self.inner.punch_hole(offset, len)
-    }
 }
 
 /// Has a machine with 50 entries take a snapshot of 200; what the fault has hit, and how far the next open is.
-async fn install(model: &Model, sender: &Machine, fault: Fault) -> (Option<&'static str>, u64) {
+async fn install(model: &Model, sender: &Machine, fault: Fault) -> (Option<Call>, u64) {
     let dir = tempfile::tempdir().expect("a directory");
-    let disk = Faulty::default();
-    let opened =
-        Machine::open_fjall(Arc::new(disk.clone()), dir.path(), &Runtime::simulated(1), options());
+    let disk = Arc::new(Faulty::default());
+    let faulty = Interposed::new(RealDisk, disk.clone());
+    let opened = Machine::open_fjall(faulty, dir.path(), &Runtime::simulated(1), options());
     let mut machine = opened.expect("opens");
     machine.apply_group(model.entries(1..=50)).expect("applies");
     machine.handle().persist().expect("persists");
@@ -177,22 +114,22 @@ async fn a_call_that_fails_while_a_snapshot_is_installed_leaves_one_whole_machin
     let model = Model::new();
     let sender = in_memory(&MemoryPlace::default());
     sender.apply_group(model.entries(1..=200)).expect("applies");
-    let mut seen = BTreeSet::new();
+    let mut seen = HashSet::new();
     for done in [false, true] {
         for after in 0.. {
             let (hit, index) = install(&model, &sender, Fault { after, done }).await;
             let Some(hit) = hit else { break };
-            assert!(index == 50 || index == 200, "{hit}: it ends with {index}");
+            assert!(index == 50 || index == 200, "{hit:?}: it ends with {index}");
             seen.insert((hit, index));
         }
     }
     for expected in [
-        ("create", 50),
-        ("write", 50),
-        ("sync", 50),
-        ("rename", 50),
-        ("rename", 200),
-        ("sync a directory", 200),
+        (Call::Create, 50),
+        (Call::Write, 50),
+        (Call::Sync, 50),
+        (Call::Rename, 50),
+        (Call::Rename, 200),
+        (Call::SyncDir, 200),
     ] {
         assert!(seen.contains(&expected), "{expected:?} is none of {seen:?}");
     }
