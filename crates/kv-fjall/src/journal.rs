@@ -351,7 +351,7 @@ pub fn prepare(disk: &dyn Disk, dir: &Path, tail: Tail, keyspaces: usize) -> Res
 mod tests {
     use fjall::{Database, KeyspaceCreateOptions, PersistMode};
     use proptest::prelude::*;
-    use runtime::disk::RealDisk;
+    use runtime::disk::{Call, Interposed, Interposer, RealDisk};
 
     use super::*;
 
@@ -391,50 +391,26 @@ mod tests {
     }
 
     impl Vanishing {
-        fn new(dir: &Path, has_next: bool) -> Self {
-            Self { dir: dir.to_owned(), has_next, opened: false.into() }
+        fn disk(dir: &Path, has_next: bool) -> std::sync::Arc<Interposed<Self>> {
+            let by = Self { dir: dir.to_owned(), has_next, opened: false.into() };
+            Interposed::new(RealDisk, by.into())
         }
     }
 
-    impl Disk for Vanishing {
-        fn open(&self, path: &Path, writable: bool) -> io::Result<Box<dyn File>> {
-            if self.opened.swap(true, std::sync::atomic::Ordering::Relaxed) {
-                return RealDisk.open(path, writable);
+    impl Interposer for Vanishing {
+        fn intercept<T>(
+            &self,
+            call: Call,
+            path: &Path,
+            inner: impl FnOnce() -> io::Result<T>,
+        ) -> io::Result<T> {
+            if call != Call::Open || self.opened.swap(true, std::sync::atomic::Ordering::Relaxed) {
+                return inner();
             }
             if self.has_next {
                 std::fs::rename(path, self.dir.join("8.jnl"))?;
             }
             Err(io::ErrorKind::NotFound.into())
-        }
-        fn list(&self, path: &Path) -> io::Result<Vec<runtime::disk::Entry>> {
-            RealDisk.list(path)
-        }
-        fn create(&self, path: &Path) -> io::Result<Box<dyn File>> {
-            RealDisk.create(path)
-        }
-        fn rename(&self, from: &Path, to: &Path) -> io::Result<()> {
-            RealDisk.rename(from, to)
-        }
-        fn remove(&self, path: &Path) -> io::Result<()> {
-            RealDisk.remove(path)
-        }
-        fn create_dir_all(&self, path: &Path) -> io::Result<()> {
-            RealDisk.create_dir_all(path)
-        }
-        fn remove_dir(&self, path: &Path) -> io::Result<()> {
-            RealDisk.remove_dir(path)
-        }
-        fn sync_dir(&self, path: &Path) -> io::Result<()> {
-            RealDisk.sync_dir(path)
-        }
-        fn space(&self, path: &Path) -> io::Result<runtime::disk::Space> {
-            RealDisk.space(path)
-        }
-        fn lock(&self, path: &Path) -> io::Result<Box<dyn runtime::disk::Lock>> {
-            RealDisk.lock(path)
-        }
-        fn exists(&self, path: &Path) -> io::Result<bool> {
-            RealDisk.exists(path)
         }
     }
 
@@ -491,8 +467,9 @@ mod tests {
     fn a_journal_that_vanishes_between_two_looks_has_a_successor() {
         let dir = tempfile::tempdir().expect("a directory");
         std::fs::write(dir.path().join("7.jnl"), b"").expect("writes");
-        sync_newest(&Vanishing::new(dir.path(), true), dir.path()).expect("the next one is there");
-        let refused = sync_newest(&Vanishing::new(dir.path(), false), dir.path());
+        sync_newest(&*Vanishing::disk(dir.path(), true), dir.path())
+            .expect("the next one is there");
+        let refused = sync_newest(&*Vanishing::disk(dir.path(), false), dir.path());
         assert_eq!(refused.map_err(|e| e.kind()), Err(io::ErrorKind::NotFound));
     }
 

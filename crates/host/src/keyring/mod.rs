@@ -1,10 +1,6 @@
 //! The cluster's keyring on this machine: `keyring.json`. The first machine makes it; the others fetch it from their peers and serve everything
 //! but sealed data meanwhile. `rotation.rs` fetches it and replaces its keys.
-//!
-//! The keyring is a file because the records are in every backup, on every replica and in any outside database, so the key that opens them cannot
-//! be among them. The record `/keyring` only names the keys that the file must have, which prevents a second keyring. The file has copies on the
-//! drives: losing all tables with one directory is worse than exposing them to a thief of drives, who has the objects anyway. `--keyring` turns
-//! the copies off.
+//! `tenancy/src/keychain/keyring.rs` says why the keyring is a file.
 
 mod rotation;
 
