@@ -24,7 +24,7 @@
 //! answer is lost, is proposed again within the deadline: outcomes are told apart by batch id. What may have been
 //! proposed and has no answer then is [`Outcome::Unknown`]; what surely was not is [`KvError::Unavailable`].
 //!
-//! **Reads** ask the leader for its commit index, which it gives only after a majority has confirmed in a round that
+//! A leader that is cut off does not know it. So **reads** ask the leader for its commit index, which it gives only after a majority has confirmed in a round that
 //! started later that it still leads; nothing is written to a log for it. Then they are answered by a replica of this
 //! process that has applied that index. So nothing stale is ever served, and without a majority nothing at all.
 //!
