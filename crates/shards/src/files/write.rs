@@ -1,7 +1,8 @@
 //! Writing a large shard: a queue that is bounded in frames, emptied by the write threads.
 //!
 //! Writes go past the page cache: copying into it costs more processor time than all the rest of a write, it
-//! pushes out what is being read, and the sync at the end would find everything still to do.
+//! pushes out what is being read, and the sync at the end would find everything still to do. In return, the first read after a
+//! write comes from the disk.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
