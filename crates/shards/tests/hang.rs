@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::common::*;
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
-use runtime::disk::{Call, Interposed, Interposer, SimDisk};
+use runtime::disk::{Call, Disk as _, Interposed, Interposer, SimDisk};
 use runtime::{Runtime, SimClock, SimEntropy};
 use shards::{DriveState, Frame, OpenError, ShardError, ShardHeader, Store};
 
