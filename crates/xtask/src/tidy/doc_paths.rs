@@ -5,10 +5,7 @@ use super::workspace::Workspace;
 
 /// Checks the paths in every Markdown file that begin with a crate's `src/`, `tests/` or `examples/`.
 pub(super) fn check(workspace: &Workspace) -> Vec<Violation> {
-    let exists = |path: &str| {
-        let (path, folder) = (format!("crates/{path}"), format!("crates/{path}/"));
-        workspace.files.iter().any(|file| file.path == path || file.path.starts_with(&folder))
-    };
+    let exists = |path: &str| workspace.root.join("crates").join(path).exists();
     let mut violations = Vec::new();
     for page in workspace.files.iter().filter(|file| file.path.ends_with(".md")) {
         for (index, line) in page.text.lines().enumerate() {
@@ -21,7 +18,7 @@ pub(super) fn check(workspace: &Workspace) -> Vec<Violation> {
     violations
 }
 
-/// The paths below `crates/` in a line, with `{a,b}` expanded. Only folders and Rust files count.
+/// The paths below `crates/` in a line, with `{a,b}` expanded.
 fn source_paths(line: &str) -> Vec<String> {
     let quoted = line.split('`').skip(1).step_by(2).filter(|text| !text.contains([' ', '*']));
     let paths = quoted.map(|text| text.trim_start_matches("crates/").trim_end_matches('/'));
@@ -31,16 +28,14 @@ fn source_paths(line: &str) -> Vec<String> {
         [before, names, after] => names.split(',').map(|n| format!("{before}{n}{after}")).collect(),
         _ => vec![path.to_owned()],
     };
-    let expanded = paths.filter(is_source).flat_map(expand);
-    expanded.filter(|path| path.ends_with(".rs") || !path.contains('.')).collect()
+    paths.filter(is_source).flat_map(expand).collect()
 }
 
 #[cfg(test)]
 mod tests {
     #[test]
     fn paths_are_found_and_expanded() {
-        let line =
-            "`crates/a/src/b/`, a/src/no.rs, `c/tests/{d,e}.rs`, `/v1/nodes`, `c/tests/f.bin`";
+        let line = "`crates/a/src/b/`, a/src/no.rs, `c/tests/{d,e}.rs`, `/v1/nodes`";
         assert_eq!(super::source_paths(line), ["a/src/b", "c/tests/d.rs", "c/tests/e.rs"]);
     }
 }

@@ -1,6 +1,6 @@
 //! The workspace as the rules see it: manifests from `cargo metadata`, and the text of every file of ours.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, bail};
@@ -10,6 +10,8 @@ use super::lexer::{self, Source};
 
 /// Everything the rules look at.
 pub(super) struct Workspace {
+    /// Its folder.
+    pub(super) root: PathBuf,
     /// The crates.
     pub(super) packages: Vec<Package>,
     /// All text files of ours.
@@ -112,7 +114,7 @@ impl Workspace {
         let mut files = Vec::new();
         collect(root, root, &mut files)?;
         files.sort_by(|a, b| a.path.cmp(&b.path));
-        Ok(Self { packages: metadata.packages, files })
+        Ok(Self { root: root.to_owned(), packages: metadata.packages, files })
     }
 
     /// Scans the production code of all crates.
