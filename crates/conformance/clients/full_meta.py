@@ -16,6 +16,7 @@ from common import HOST, ROOT, boto, request
 from sigv4 import UNSIGNED, Response, Wire
 
 BUCKET, CLIENTS, BYTES = "small", 8, 8000
+REFILLS_MAX = 3
 
 
 def body(number: int) -> bytes:
@@ -60,12 +61,18 @@ def fill() -> list[int]:
             return sorted(written)
 
 
-def refused(written: list[int]) -> None:
-    with Wire(HOST, timeout_s=120) as wire:
-        for number in (written[0], written[-1] + 10 * CLIENTS):
-            answer = put(wire, number)
-            assert is_full(answer), answer
-    check(written[:20])
+def refused(written: list[int]) -> list[int]:
+    """A late merge can give room back at any time. Then the store is filled again, and must refuse both kinds of write."""
+    for _ in range(REFILLS_MAX):
+        new = max(written) + 1
+        with Wire(HOST, timeout_s=120) as wire:
+            answers = [put(wire, written[0]), put(wire, new)]
+        assert all(answer.status == 200 or is_full(answer) for answer in answers), answers
+        if all(map(is_full, answers)):
+            check(written[:20])
+            return sorted(written)
+        written += ([new] if answers[1].status == 200 else []) + fill_once(new + 1)
+    raise AssertionError(f"a full store takes an overwrite or a new object: {answers}")
 
 
 def check(written: list[int]) -> None:
