@@ -87,7 +87,7 @@ impl Peers for Doors {
 enum Loss {
     Nothing,
     Question,
-    /// It is carried out, and nobody hears of it.
+    /// The store executes the request, and the network drops the reply.
     Answer,
 }
 

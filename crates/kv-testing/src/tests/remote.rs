@@ -113,7 +113,7 @@ impl Peers for Silent {
     }
 }
 
-/// A caller that hears "unavailable" takes its batch for void. So nobody may hear that of a batch that was ever said.
+/// "Unavailable" promises that a batch had no effect, so the client never returns it for a batch that it has sent.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_may_have_arrived_is_unknown_for_ever() {
     let options =

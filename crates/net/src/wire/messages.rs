@@ -29,7 +29,7 @@ pub(crate) struct Preamble {
     pub(crate) drive: u64,
 }
 
-/// What is asked of a drive: the methods of [`ShardTransport`](crate::ShardTransport).
+/// A request to a drive: one variant for each method of [`ShardTransport`](crate::ShardTransport).
 #[derive(Clone, PartialEq, prost::Oneof)]
 pub(crate) enum Operation {
     #[prost(message, tag = "3")]

@@ -163,7 +163,7 @@ pub(crate) struct ServerArgs {
     /// Pretends to be of a release that speaks this version, so that upgrades can be tried. For tests.
     #[arg(long, value_name = "N", hide = true, default_value_t = membership::version::SPEAKS)]
     pub(crate) speaks: u32,
-    /// What is told of single requests.
+    /// Options for traces and the slow log.
     #[command(flatten)]
     pub(crate) traces: TraceArgs,
     /// Logs for people or for machines, on standard error.
