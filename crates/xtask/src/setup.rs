@@ -1,4 +1,5 @@
-//! Installs what the tests drive: S3 clients, an ACME CA, and the servers that metadata engines use. Does nothing when all is there.
+//! Installs what the tests drive: S3 clients, an ACME CA, the servers that metadata engines use, and the tools that build and
+//! inspect packages. Does nothing when all is there.
 //!
 //! Debian packages for the clients that are programs and for PostgreSQL, a Python environment in `.venv` with the
 //! versions pinned in `crates/conformance/requirements.txt` for those that are Python. Of etcd only the program is
@@ -13,14 +14,24 @@ use std::process::{Command, Stdio};
 
 use anyhow::{Context, bail};
 
-/// Programs whose Debian package has the same name, each with an argument that makes it succeed at once.
-const PROGRAMS: [(&str, &str); 6] = [
-    ("curl", "--version"),
-    ("openssl", "version"),
-    ("pebble", "-help"),
-    ("rclone", "version"),
-    ("restic", "version"),
-    ("shellcheck", "--version"),
+/// Debian packages, each with one of its programs and an argument that makes the program succeed at once.
+const PROGRAMS: [(&str, &str, &str); 10] = [
+    ("curl", "curl", "--version"),
+    ("openssl", "openssl", "version"),
+    ("pebble", "pebble", "-help"),
+    ("rclone", "rclone", "version"),
+    ("restic", "restic", "version"),
+    ("rpm", "rpmbuild", "--version"),
+    ("shellcheck", "shellcheck", "--version"),
+    ("skopeo", "skopeo", "--version"),
+    // Without `systemd-sysv`, this package neither becomes the init system nor starts a service.
+    ("systemd", "systemd-analyze", "--version"),
+    ("umoci", "umoci", "--version"),
+];
+/// Debian packages whose data goes into the image, each with a path that it installs.
+const DATA: [(&str, &str); 2] = [
+    ("ca-certificates", "/usr/share/ca-certificates/mozilla"),
+    ("tzdata", "/usr/share/zoneinfo/UTC"),
 ];
 const REQUIREMENTS: &str = "crates/conformance/requirements.txt";
 const POSTGRESQL: &str = "postgresql";
@@ -40,9 +51,11 @@ const STAMP: &str = "installed.txt";
 pub(crate) fn run(root: &Path) -> anyhow::Result<()> {
     let mut packages: Vec<&str> = PROGRAMS
         .iter()
-        .filter(|(program, argument)| !runs(program, &[argument]))
-        .map(|(program, _)| *program)
+        .filter(|(_, program, argument)| !runs(program, &[argument]))
+        .map(|(package, _, _)| *package)
         .collect();
+    let absent = DATA.iter().filter(|(_, path)| !Path::new(path).exists());
+    packages.extend(absent.map(|(package, _)| *package));
     if !runs("python3", &["-c", "import venv, ensurepip"]) {
         packages.push("python3-venv");
     }
