@@ -2,7 +2,7 @@
 //!
 //! [`cluster`] opens the drives and the store that [`metadata`] chooses; [`watch`] supervises the drives while the server runs. [`node`] connects the
 //! machine to its peers and applies the cluster's changes to it. [`secrets`] and [`keyring`] keep the private files, and [`clock`] decides whether
-//! the machine's time can be trusted.
+//! the machine's time can be trusted. [`limits`] reads how much memory and how many cores the process may use.
 //!
 //! Not here: the command line, HTTP, and what operators request (crate `control`).
 
@@ -10,9 +10,11 @@ pub mod clock;
 pub mod cluster;
 pub mod keyring;
 pub mod latest;
+pub mod limits;
 pub mod metadata;
 pub mod node;
 pub mod places;
 pub mod records;
 pub mod secrets;
+mod system_files;
 pub mod watch;

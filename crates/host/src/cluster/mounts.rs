@@ -2,17 +2,16 @@
 //! mounted is no place for a new drive, for that would fill the file system above it.
 
 use std::collections::BTreeMap;
-use std::io;
 use std::path::{Path, PathBuf};
 
 use runtime::disk::Disk;
+
+use crate::system_files::{read, unescaped};
 
 /// What administrators list.
 const TABLE: &str = "/etc/fstab";
 /// What this process sees mounted.
 const MOUNTED: &str = "/proc/self/mountinfo";
-/// Longer is neither.
-const MAX_BYTES: usize = 4 << 20;
 /// Longest chain of dangling symbolic links that is followed.
 const LINKS_MAX: u8 = 8;
 
@@ -37,19 +36,6 @@ pub(super) fn shared<'a>(
         }
     }
     by_device.into_values().filter(|drives| drives.len() > 1).collect()
-}
-
-/// Files of `/proc` do not say how long they are.
-fn read(disk: &dyn Disk, path: &Path) -> io::Result<String> {
-    let file = disk.open(path, false)?;
-    let (mut text, mut buffer) = (Vec::new(), vec![0; 64 << 10]);
-    while text.len() < MAX_BYTES {
-        match file.read_at(&mut buffer, text.len() as u64)? {
-            0 => break,
-            read => text.extend(buffer.iter().take(read)),
-        }
-    }
-    Ok(String::from_utf8_lossy(&text).into_owned())
 }
 
 fn missing_mount(listed: &str, mounted: &str, path: &Path) -> Option<PathBuf> {
@@ -79,26 +65,6 @@ fn resolved(path: &Path, links: u8) -> PathBuf {
         Ok(target) if links > 0 => resolved(&parent.join(target), links - 1),
         _ => parent.join(name),
     }
-}
-
-/// Both files write spaces and the like as `\040`.
-fn unescaped(field: &str) -> PathBuf {
-    let mut parts = field.split('\\');
-    let mut text = parts.next().unwrap_or_default().to_owned();
-    for part in parts {
-        let code = part.get(..3).and_then(|digits| u8::from_str_radix(digits, 8).ok());
-        match code {
-            Some(code) => {
-                text.push(char::from(code));
-                text.push_str(part.get(3..).unwrap_or_default());
-            }
-            None => {
-                text.push('\\');
-                text.push_str(part);
-            }
-        }
-    }
-    PathBuf::from(text)
 }
 
 #[cfg(test)]
