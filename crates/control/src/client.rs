@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::UnixStream;
+use tokio::net::unix::UCred;
 
 use crate::operation::{Operation, Progress};
 use crate::protocol::{Line, SOCKET, encode, short_path};
@@ -41,15 +42,9 @@ pub async fn call<O: Operation>(
     request: &O,
     progress: &Progress,
 ) -> Result<Option<O::Reply>, ClientError> {
-    let stream = match connect(meta).await {
-        Ok(stream) => stream,
-        Err(error)
-            if matches!(error.kind(), ErrorKind::NotFound | ErrorKind::ConnectionRefused) =>
-        {
-            return Ok(None);
-        }
-        Err(error) => return Err(ClientError::Connect(meta.join(SOCKET), error)),
-    };
+    let stream = connect_if_running(meta).await;
+    let stream = stream.map_err(|error| ClientError::Connect(meta.join(SOCKET), error))?;
+    let Some(stream) = stream else { return Ok(None) };
     let (input, mut output) = stream.into_split();
     let arguments = serde_json::to_value(request).map_err(ClientError::Request)?;
     let message = format!("{}\n", encode(O::NAME, arguments));
@@ -65,6 +60,21 @@ pub async fn call<O: Operation>(
         }
     }
     Err(ClientError::Ended)
+}
+
+/// The process and the user of the server whose metadata directory is `meta`, even of a frozen one. Returns `None` if no server runs there.
+///
+/// # Errors
+/// When the socket refuses this process.
+pub async fn server_credentials(meta: &Path) -> io::Result<Option<UCred>> {
+    connect_if_running(meta).await?.map(|stream| stream.peer_cred()).transpose()
+}
+
+async fn connect_if_running(meta: &Path) -> io::Result<Option<UnixStream>> {
+    connect(meta).await.map(Some).or_else(|error| match error.kind() {
+        ErrorKind::NotFound | ErrorKind::ConnectionRefused => Ok(None),
+        _ => Err(error),
+    })
 }
 
 pub(crate) async fn connect(meta: &Path) -> io::Result<UnixStream> {

@@ -39,7 +39,11 @@ pub fn open(disk: &dyn Disk, meta: &Path) -> Arc<ProvenClock> {
     Arc::new(ProvenClock::new(Arc::new(RealClock::new()), last))
 }
 
-fn remembered(disk: &dyn Disk, meta: &Path) -> anyhow::Result<Option<UnixMillis>> {
+/// The last certain time that the server recorded in `meta`.
+///
+/// # Errors
+/// When the file cannot be read or is damaged.
+pub fn remembered(disk: &dyn Disk, meta: &Path) -> anyhow::Result<Option<UnixMillis>> {
     let Some(text) = read_file(disk, &meta.join(FILE))? else { return Ok(None) };
     let stored: Stored =
         serde_json::from_slice(&text).with_context(|| format!("{FILE} is damaged"))?;

@@ -36,6 +36,7 @@ use types::{AccountId, DriveId, NodeId, SessionId};
 
 pub(crate) use maker::Maker;
 pub use maker::on_thread;
+pub use mounts::{MountEntry, mount_of};
 pub use offline::{
     AtRest, SNAPSHOT_LIFE, drive_dirs, metadata_at_rest, metadata_found, metadata_set_aside,
 };

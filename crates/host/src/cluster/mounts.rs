@@ -15,6 +15,35 @@ const MOUNTED: &str = "/proc/self/mountinfo";
 /// Longest chain of dangling symbolic links that is followed.
 const LINKS_MAX: u8 = 8;
 
+/// A mounted file system.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct MountEntry {
+    /// The directory at which it is mounted.
+    pub point: PathBuf,
+    /// Its type, such as `ext4` or `fuse.sshfs`.
+    pub kind: String,
+    /// The options of the mount and of the file system.
+    pub options: Vec<String>,
+}
+
+/// The file system that holds the absolute `path`, or would hold it; `None` where the system does not say.
+pub fn mount_of(disk: &dyn Disk, path: &Path) -> Option<MountEntry> {
+    innermost_mount(&read(disk, Path::new(MOUNTED)).ok()?, &resolved(path, LINKS_MAX))
+}
+
+/// Of two mounts at one point, the later one hides the earlier one.
+fn innermost_mount(mounted: &str, path: &Path) -> Option<MountEntry> {
+    let parse = |line: &str| {
+        let (mount, file_system) = line.split_once(" - ")?;
+        let (mut mount, mut file_system) = (mount.split(' '), file_system.split(' '));
+        let (point, kind) = (unescaped(mount.nth(4)?), file_system.next()?.to_owned());
+        let options = mount.next()?.split(',').chain(file_system.nth(1)?.split(','));
+        Some(MountEntry { point, kind, options: options.map(str::to_owned).collect() })
+    };
+    let above = mounted.lines().filter_map(parse).filter(|mount| path.starts_with(&mount.point));
+    above.max_by_key(|mount| mount.point.as_os_str().len())
+}
+
 /// The mount point at or above `path` that is listed and where nothing is mounted; `None` also where the system does not
 /// say.
 pub(super) fn unmounted(disk: &dyn Disk, path: &Path) -> Option<PathBuf> {
@@ -85,6 +114,15 @@ mod tests {
         let disk = Some(PathBuf::from("/mnt/my disk"));
         assert_eq!(missing("/mnt/my disk"), disk);
         assert_eq!(missing("/mnt/my disk/drive"), disk);
+    }
+
+    #[test]
+    fn a_path_is_on_the_innermost_and_latest_mount() {
+        let mounted = format!("{MOUNTED}41 40 0:5 / /mnt/a ro,noatime shared:1 - nfs4 b:/c hard\n");
+        let mount = |path: &str| innermost_mount(&mounted, Path::new(path)).expect("a mount");
+        assert_eq!(mount("/mnt/ab").point, Path::new("/"));
+        let MountEntry { kind, options, .. } = mount("/mnt/a/drive");
+        assert_eq!((&*kind, &*options.join(",")), ("nfs4", "ro,noatime,hard"));
     }
 
     #[test]

@@ -18,7 +18,8 @@ use crate::metadata::{read_file, write_file};
 
 /// Its name: whoever has it is a node.
 pub const FACTS: &str = "node.json";
-const CERTIFICATE: &str = "node.pem";
+/// The name of the file with the node's certificate and private key.
+pub const CERTIFICATE: &str = "node.pem";
 const VERSION: u32 = 1;
 
 /// `node.json`: who it is, and where the others were last.

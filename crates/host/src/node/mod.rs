@@ -38,7 +38,7 @@ use files::Facts;
 use joining::Door;
 use serving::{ForRecords, ForReplicas, Services};
 
-pub use files::{FACTS, NodeFiles, Reach, everything};
+pub use files::{CERTIFICATE, FACTS, NodeFiles, Reach, everything};
 pub use joining::{Invitations, become_node};
 pub use session_reaper::DeadSessionReaper;
 pub(crate) use status::times_of_others;

@@ -10,7 +10,8 @@ use tenancy::Secret;
 
 use crate::metadata::{read_file, write_file};
 
-const FILE: &str = "admin.token";
+/// The name of the file in the metadata directory.
+pub const FILE: &str = "admin.token";
 
 /// The token that was `given`, or that which is kept in `meta`; made there if there is none.
 ///
