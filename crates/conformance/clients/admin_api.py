@@ -186,6 +186,9 @@ def main() -> None:
     access(api)
     api.call("GET /v1/clock")
     assert api.call("POST /v1/clock/confirm")["is_believed"]
+    assert api.call("POST /v1/log/level", body={"filter": "net=warn"}) == {"filter": "info,net=warn", "configured": "info"}
+    api.call("POST /v1/log/level", body={"filter": "loud"}, expect=400)
+    assert api.call("GET /v1/log/level")["filter"] == "info,net=warn"
     classes(api)
     tenants_and_keys(api)
     nodes_and_tokens(api)

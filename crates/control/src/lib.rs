@@ -16,6 +16,7 @@ mod handles;
 pub mod health;
 pub mod keys;
 mod layout;
+pub mod logs;
 pub mod metadata;
 pub mod nodes;
 mod operation;

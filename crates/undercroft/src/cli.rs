@@ -6,6 +6,7 @@ use crate::bench_s3::BenchS3Args;
 use crate::bench_tables::BenchTablesArgs;
 use crate::check::CheckArgs;
 use crate::config::{DevArgs, InitArgs, ServeArgs};
+use crate::logs::LogCommand;
 use crate::meta::MetaCommand;
 use crate::operator::{
     ClassCommand, ClockCommand, DriveCommand, JoinArgs, KeyCommand, NodeCommand, StatusArgs,
@@ -73,6 +74,9 @@ pub(crate) enum Command {
     /// Shows whether the clock of this machine is believed, or confirms it. Asks a running server.
     #[command(subcommand)]
     Clock(ClockCommand),
+    /// Shows or changes how much the server logs. Asks a running server.
+    #[command(subcommand)]
+    Log(LogCommand),
     /// Verifies every file and record of a stopped store, and says what is damaged and what repairs it.
     Check(CheckArgs),
     /// Looks after metadata: its state, backups, verification, moving it elsewhere. The store may be running.

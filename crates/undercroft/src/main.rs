@@ -8,7 +8,7 @@ mod check;
 mod cli;
 mod config;
 mod listeners;
-mod logging;
+mod logs;
 mod meta;
 mod operator;
 mod output;
@@ -28,6 +28,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use clap::Parser as _;
+use systemd::ServiceNotifier;
 
 use cli::{BenchCommand, Cli, Command};
 use config::{ServerArgs, ServerConfig};
@@ -44,7 +45,9 @@ fn main() -> ExitCode {
         Ok(cli) => cli,
         Err(error) => return check::usage(&error),
     };
-    match run(cli.command) {
+    let result = run(cli.command);
+    logging::flush();
+    match result {
         Ok(code) => code,
         Err(error) => {
             eprintln!("undercroft: {error:#}");
@@ -69,21 +72,21 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Dev(args) => {
             let traces = start_log(&args.server)?;
             let config = ServerConfig::dev(args)?;
-            run_server(server::run(config, traces))?;
+            run_server(|service| server::run(config, traces, service))?;
         }
         Command::Serve(args) => {
             let traces = start_log(&args.server)?;
             if args.machine.is_all() {
-                run_server(together::run(args, traces))?;
+                run_server(|service| together::run(args, traces, service))?;
             } else {
                 let config = ServerConfig::serve(args)?;
-                run_server(server::run(config, traces))?;
+                run_server(|service| server::run(config, traces, service))?;
             }
         }
         Command::Init(args) => {
             let traces = start_log(&args.server)?;
             let config = ServerConfig::init(args)?;
-            run_server(server::run(config, traces))?;
+            run_server(|service| server::run(config, traces, service))?;
         }
         Command::Check(args) => return Ok(check::run(args)),
         Command::Meta(command) => return meta::run(command),
@@ -94,6 +97,7 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Class(command) => command.run()?,
         Command::Upgrade(command) => command.run()?,
         Command::Clock(command) => command.run()?,
+        Command::Log(command) => command.run()?,
         Command::Token(command) => command.run()?,
         Command::Node(command) => command.run()?,
         Command::Drive(command) => command.run()?,
@@ -109,11 +113,14 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
 }
 
 fn start_log(args: &ServerArgs) -> anyhow::Result<Option<otlp::Exporter>> {
-    traces::start_log(&args.traces, args.log_format, args.log_level)
+    traces::start_log(&args.traces, &args.log.options())
 }
 
 /// Runs a server to its end, and abandons calls that still hang on a disk: no acknowledged write depends on them.
-fn run_server(server: impl Future<Output = anyhow::Result<()>>) -> anyhow::Result<()> {
+fn run_server<F>(server: impl FnOnce(ServiceNotifier) -> F) -> anyhow::Result<()>
+where
+    F: Future<Output = anyhow::Result<()>>,
+{
     // At least four workers: encoding a stripe occupies one for a moment.
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -122,8 +129,9 @@ fn run_server(server: impl Future<Output = anyhow::Result<()>>) -> anyhow::Resul
         .enable_all()
         .build()
         .context("the system gives no threads")?;
-    let served = runtime.block_on(server);
+    let service = ServiceNotifier::new(|name| std::env::var_os(name));
+    runtime.spawn(service.clone().keep_alive(runtime::Runtime::real().clock));
+    let served = runtime.block_on(server(service));
     runtime.shutdown_timeout(END_PATIENCE);
-    logging::finish();
     served
 }

@@ -36,6 +36,7 @@ use objects::{Engine, EngineConfig, UpkeepOptions};
 use otlp::Exporter;
 use runtime::disk::{Disk, RealDisk};
 use runtime::{ProvenClock, Runtime, Throttle, Worker, Workers};
+use systemd::ServiceNotifier;
 use tenancy::{Credentials, Gate};
 use tokio::sync::watch;
 use tokio::task::{JoinError, JoinHandle, JoinSet};
@@ -68,7 +69,11 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 ///
 /// # Errors
 /// When it may not or cannot start; the message is for a person.
-pub(crate) async fn run(mut config: ServerConfig, traces: Option<Exporter>) -> anyhow::Result<()> {
+pub(crate) async fn run(
+    mut config: ServerConfig,
+    traces: Option<Exporter>,
+    service: ServiceNotifier,
+) -> anyhow::Result<()> {
     process::prepare();
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     let clock = clock::open(&*disk, &config.meta);
@@ -92,6 +97,7 @@ pub(crate) async fn run(mut config: ServerConfig, traces: Option<Exporter>) -> a
     let marker = config.meta.join(MARKER);
     let is_marked = disk.exists(&marker);
     let is_marked = is_marked.with_context(|| format!("cannot look for {}", marker.display()))?;
+    service.status("Starting: opening the drives and the metadata");
     let mut cluster = opener.open().await?;
     let first = cluster.kv.clone();
     let front = Switch::new(first.clone(), runtime.clock.clone(), CHANGES_WAIT);
@@ -107,6 +113,7 @@ pub(crate) async fn run(mut config: ServerConfig, traces: Option<Exporter>) -> a
         clock: &clock,
         node: node.as_ref(),
         metrics: &metrics,
+        service: &service,
     };
     let traces = traces.map(|traces| export(traces, &cluster));
     let served = serve(&mut config, &start, &*disk, is_marked, early).await;
@@ -157,6 +164,7 @@ struct Start<'a> {
     /// This machine, where it is one of several.
     node: Option<&'a Arc<Node>>,
     metrics: &'a MetricsHandle,
+    service: &'a ServiceNotifier,
 }
 
 impl Start<'_> {
@@ -326,7 +334,7 @@ async fn serve_engine(
     let (clients, admin) = listeners.serve(s3_config, of_tables, face, &workers, &stopped);
     serve_control_socket(config, control, stopped);
     let signals = Signals::listen().context("signals cannot be received")?;
-    say(&banner);
+    announce(start.service, &banner);
     let served = until_asked(signals, engine.fenced(), clients, admin, stop, start).await;
     workers.stop();
     served
@@ -566,6 +574,10 @@ async fn until_asked(
             bail!("the admin listener ended by itself");
         }
     };
+    match is_cut_off {
+        true => start.service.status("Cut off from the other machines: starting again"),
+        false => start.service.stopping(),
+    }
     start.cluster.hand_over().await;
     // Nobody listens only when both have ended already.
     let _ = stop.send(true);
@@ -659,8 +671,17 @@ fn metadata_line(config: &ServerConfig, cluster: &Cluster) -> (String, Option<St
 const ONE_REPLICA: &str =
     "metadata has one replica: if its drive is lost, so is every object. See --metadata-replicas.";
 
+/// Tells systemd and the operator that the listeners serve.
+fn announce(service: &ServiceNotifier, banner: &str) {
+    service.status("Serving");
+    service.ready();
+    say(banner);
+}
+
 /// A closed standard output is no reason not to serve.
 fn say(text: &str) {
+    // On a terminal, the log lines of the start come first.
+    runtime::off_the_runtime(logging::flush);
     let mut out = std::io::stdout().lock();
     let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());
 }

@@ -42,11 +42,16 @@ impl Signals {
                 _ = self.interrupt.recv() => {}
                 () = clock.sleep(SHUTDOWN_TIMEOUT) => {
                     tracing::error!("the shutdown takes too long, perhaps because a disk hangs: exiting now. All acknowledged writes are kept");
-                    std::process::exit(1);
+                    exit(1);
                 }
             }
             tracing::warn!("ending at once, as asked");
-            std::process::exit(IMPATIENT);
+            exit(IMPATIENT);
         });
     }
+}
+
+fn exit(code: i32) -> ! {
+    logging::flush();
+    std::process::exit(code)
 }

@@ -14,6 +14,7 @@ use membership::nodes::Role;
 use otlp::Exporter;
 use runtime::disk::{Disk, RealDisk};
 use runtime::{Clock as _, RealClock};
+use systemd::ServiceNotifier;
 use tokio::task::JoinSet;
 
 use crate::config::{Machine, Purpose, ServeArgs, ServerConfig};
@@ -26,7 +27,11 @@ const LOOK: Duration = Duration::from_millis(100);
 ///
 /// # Errors
 /// When the file is not usable, or one of the machines cannot start or ends.
-pub(crate) async fn run(args: ServeArgs, mut traces: Option<Exporter>) -> anyhow::Result<()> {
+pub(crate) async fn run(
+    args: ServeArgs,
+    mut traces: Option<Exporter>,
+    service: ServiceNotifier,
+) -> anyhow::Result<()> {
     let machines = args.machine.machines()?;
     let has_role = |machine: &Machine, role| {
         machine.reach.as_ref().is_some_and(|reach| reach.roles.contains(&role))
@@ -43,6 +48,7 @@ pub(crate) async fn run(args: ServeArgs, mut traces: Option<Exporter>) -> anyhow
         config.metrics = Some(metrics.clone());
         configs.push(config);
     }
+    service.expect_servers(configs.len());
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     let is_member = |config: &ServerConfig| disk.exists(&config.meta.join(FACTS)).unwrap_or(false);
     let (mut members, mut others): (Vec<_>, Vec<_>) = configs.into_iter().partition(is_member);
@@ -55,13 +61,15 @@ pub(crate) async fn run(args: ServeArgs, mut traces: Option<Exporter>) -> anyhow
     }
     let known = members.first().map(|first| first.meta.clone()).unwrap_or_default();
     let mut running = JoinSet::new();
-    members.into_iter().for_each(|member| drop(running.spawn(server::run(member, traces.take()))));
+    for member in members {
+        running.spawn(server::run(member, traces.take(), service.clone()));
+    }
     for other in others {
         tokio::select! {
             joined = join(&disk, &known, &other) => joined?,
             ended = running.join_next() => return told(ended),
         }
-        running.spawn(server::run(other, None));
+        running.spawn(server::run(other, None, service.clone()));
     }
     // All hear the same signals; whoever ends by itself takes the others along.
     let mut served = told(running.join_next().await);

@@ -1,14 +1,14 @@
-//! Options about single requests: the access log, the slow log, traces, and the proxies that name their clients.
+//! Options about single requests: the slow log, traces, and the proxies that name their clients.
 
 use std::time::Duration;
 
 use clap::Args;
 use front::IpRange;
 use host::cluster::Cluster;
+use logging::LogOptions;
 use otlp::{Endpoint, EndpointError, Exporter, Exporting, Service};
 use runtime::Runtime;
 
-use crate::logging::{self, AccessLog, LogFormat, LogLevel};
 use crate::values::time;
 
 /// The variable by which all programs of a machine are told of its collector.
@@ -40,9 +40,6 @@ pub(crate) struct TraceArgs {
         value_parser = time
     )]
     pub(crate) slow_request: Duration,
-    /// Where the line for each request goes: stderr, stdout, off, or the path of a file. Rename the file to rotate it.
-    #[arg(long, value_name = "WHERE", env = "UNDERCROFT_ACCESS_LOG", default_value = "stderr")]
-    access_log: AccessLog,
     /// The address or CIDR range of a proxy whose X-Forwarded-For and X-Forwarded-Proto name the client and its scheme.
     /// Repeatable, or with commas. The server ignores these headers from all other peers.
     #[arg(
@@ -68,16 +65,12 @@ impl TraceArgs {
 /// Starts the log, and returns the exporter of traces if they are configured.
 ///
 /// # Errors
-/// When the access log cannot be opened.
-pub(crate) fn start_log(
-    args: &TraceArgs,
-    format: LogFormat,
-    level: LogLevel,
-) -> anyhow::Result<Option<Exporter>> {
+/// When a log cannot be opened.
+pub(crate) fn start_log(args: &TraceArgs, log: &LogOptions) -> anyhow::Result<Option<Exporter>> {
     let endpoint = args.endpoint();
     let traces = |endpoint| otlp::traces(endpoint, args.trace_sample, Runtime::real());
     let (spans, exporter) = endpoint.clone().ok().flatten().map(traces).unzip();
-    logging::start(format, level, &args.access_log, spans)?;
+    logging::start(log, spans)?;
     if let Err(error) = endpoint {
         // It was said to all programs: no reason for one not to start.
         tracing::warn!("no traces are sent, {STANDARD_VARIABLE} is of no use here: {error}");

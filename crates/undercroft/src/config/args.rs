@@ -9,7 +9,7 @@ use shards::StoreOptions;
 use tenancy::Secret;
 
 use super::machine::MachineArgs;
-use crate::logging::{LogFormat, LogLevel};
+use crate::logs::LogArgs;
 use crate::tls::TlsArgs;
 use crate::traces::TraceArgs;
 use crate::values::{secret, time};
@@ -166,12 +166,9 @@ pub(crate) struct ServerArgs {
     /// Options for traces and the slow log.
     #[command(flatten)]
     pub(crate) traces: TraceArgs,
-    /// Logs for people or for machines, on standard error.
-    #[arg(long, value_name = "FORMAT", env = "UNDERCROFT_LOG_FORMAT", default_value = "human")]
-    pub(crate) log_format: LogFormat,
-    /// The least important messages that are logged.
-    #[arg(long, value_name = "LEVEL", env = "UNDERCROFT_LOG_LEVEL", default_value = "info")]
-    pub(crate) log_level: LogLevel,
+    /// Options of the log.
+    #[command(flatten)]
+    pub(crate) log: LogArgs,
     /// Certificates for HTTPS.
     #[command(flatten)]
     pub(crate) tls: TlsArgs,

@@ -32,7 +32,7 @@ pub(crate) struct CallArgs {
 
 impl CallArgs {
     /// Sends `request` and prints the reply.
-    fn run(self, request: impl Operation<Reply: Render>) -> anyhow::Result<()> {
+    pub(crate) fn run(self, request: impl Operation<Reply: Render>) -> anyhow::Result<()> {
         self.run_for_reply(request).map(drop)
     }
 

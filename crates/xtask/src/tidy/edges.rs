@@ -11,11 +11,13 @@ const CRATES: &[(&str, u32, &str)] = &[
     ("servers", 0, ""),
     ("soak", 0, ""),
     ("otlp", 1, "types runtime"),
+    ("systemd", 1, "types runtime"),
     ("keys", 1, "types runtime"),
     ("erasure", 1, "types runtime"),
     ("placement", 1, "types runtime"),
     ("shards", 1, "types runtime"),
     ("kv", 1, "types runtime"),
+    ("logging", 2, "runtime otlp"),
     ("net", 2, "types runtime shards"),
     ("kv-fjall", 2, "types runtime kv"),
     ("kv-postgres", 2, "types runtime kv"),
@@ -38,7 +40,7 @@ const CRATES: &[(&str, u32, &str)] = &[
         "control",
         7,
         "types runtime keys erasure placement shards net kv tenancy objects membership \
-         tables host",
+         tables host logging",
     ),
     ("api-s3", 8, "types runtime front tenancy objects"),
     ("api-dynamodb", 8, "types runtime front tenancy tables"),
@@ -48,7 +50,7 @@ const CRATES: &[(&str, u32, &str)] = &[
     (
         "undercroft",
         9,
-        "types runtime otlp keys erasure shards net kv tenancy objects membership tables \
+        "types runtime otlp logging systemd keys erasure shards net kv tenancy objects membership tables \
          front host control api-s3 api-dynamodb api-documents api-admin bench",
     ),
     ("sim", 9, "types runtime erasure placement shards net kv tenancy objects"),

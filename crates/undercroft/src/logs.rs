@@ -1,0 +1,125 @@
+//! The flags of the log, and `undercroft log`.
+
+use std::fmt::{self, Write as _};
+
+use bench::ByteSize;
+use clap::{Args, Subcommand, ValueEnum};
+use control::logs::{GetLogLevel, LogLevel, SetLogLevel};
+use logging::{AccessLog, FileRotation, LogDestination, LogFilter, LogFormat, LogOptions};
+
+use crate::operator::CallArgs;
+use crate::output::Render;
+
+const FILE_DEFAULT_BYTES: u64 = 100 << 20;
+/// A smaller size is a number whose unit is missing.
+const FILE_MIN_BYTES: u64 = 4 << 10;
+
+/// Options of the log.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct LogArgs {
+    /// Logs for people or for machines.
+    #[arg(
+        long,
+        value_name = "FORMAT",
+        env = "UNDERCROFT_LOG_FORMAT",
+        default_value = "human",
+        ignore_case = true
+    )]
+    log_format: FormatName,
+    /// The least important messages that are logged: off, error, warn, info, debug or trace, and MODULE=LEVEL for single
+    /// modules, as in info,kv_raft=debug. `undercroft log level` changes it on a running server.
+    #[arg(long, value_name = "FILTER", env = "UNDERCROFT_LOG_LEVEL", default_value = "info")]
+    log_level: LogFilter,
+    /// The destination of the log: stderr, stdout, journald, or the path of a file.
+    #[arg(long, value_name = "WHERE", env = "UNDERCROFT_LOG_TO", default_value = "stderr")]
+    log_to: LogDestination,
+    /// The destination of the line for each request: stderr, stdout, journald, off, or the path of a file. [default: that of
+    /// --log-to]
+    #[arg(long, value_name = "WHERE", env = "UNDERCROFT_ACCESS_LOG")]
+    access_log: Option<AccessLog>,
+    /// The size at which a log file becomes FILE.1 and a new one begins, such as 20MiB; 0 is never. [default: 100MiB for the
+    /// file of --log-to, never for that of --access-log]
+    #[arg(long, value_name = "SIZE", env = "UNDERCROFT_LOG_FILE_SIZE", value_parser = file_size)]
+    log_file_size: Option<u64>,
+    /// The number of rotated files that are kept of each log.
+    #[arg(
+        long,
+        value_name = "N",
+        env = "UNDERCROFT_LOG_FILES_KEPT",
+        default_value = "5",
+        value_parser = clap::value_parser!(u16).range(..=1000)
+    )]
+    log_files_kept: u16,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum FormatName {
+    /// One readable line for each event; also called text.
+    #[value(alias = "text")]
+    Human,
+    /// One JSON object for each event.
+    Json,
+}
+
+impl LogArgs {
+    pub(crate) fn options(&self) -> LogOptions {
+        let rotation = |max_bytes| {
+            (max_bytes > 0).then_some(FileRotation { max_bytes, keep: self.log_files_kept })
+        };
+        LogOptions {
+            format: match self.log_format {
+                FormatName::Human => LogFormat::Text,
+                FormatName::Json => LogFormat::Json,
+            },
+            filter: self.log_level.clone(),
+            destination: self.log_to.clone(),
+            rotation: rotation(self.log_file_size.unwrap_or(FILE_DEFAULT_BYTES)),
+            access: self.access_log.clone(),
+            access_rotation: self.log_file_size.and_then(rotation),
+            access_targets: &front::ACCESS_LOG_TARGETS,
+        }
+    }
+}
+
+fn file_size(text: &str) -> Result<u64, &'static str> {
+    let bytes = text.parse().ok().map(|ByteSize(bytes)| bytes);
+    let bytes = bytes.filter(|bytes| !(1..FILE_MIN_BYTES).contains(bytes));
+    bytes.ok_or("give a size of at least 4KiB with its unit, such as 20MiB, or 0")
+}
+
+/// `log`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum LogCommand {
+    /// Shows the log filter of this machine's server, or replaces it until the server restarts.
+    Level {
+        /// The new filter, as for --log-level: info,kv_raft=debug.
+        filter: Option<LogFilter>,
+        #[command(flatten)]
+        call: CallArgs,
+    },
+}
+
+impl LogCommand {
+    /// Sends the request to the running server and prints its reply.
+    ///
+    /// # Errors
+    /// When the server refuses, or none is running.
+    pub(crate) fn run(self) -> anyhow::Result<()> {
+        let Self::Level { filter, call } = self;
+        match filter {
+            Some(filter) => call.run(SetLogLevel { filter: filter.to_string() }),
+            None => call.run(GetLogLevel),
+        }
+    }
+}
+
+impl Render for LogLevel {
+    fn render(&self, out: &mut String) -> fmt::Result {
+        match self.filter == self.configured {
+            true => writeln!(out, "{}", self.filter),
+            false => {
+                writeln!(out, "{} (until a restart; configured: {})", self.filter, self.configured)
+            }
+        }
+    }
+}
