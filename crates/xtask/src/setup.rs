@@ -2,9 +2,9 @@
 //! inspect packages. Does nothing when all is there.
 //!
 //! Debian packages for the clients that are programs and for PostgreSQL, a Python environment in `.venv` with the
-//! versions pinned in `crates/conformance/requirements.txt` for those that are Python. Of etcd only the program is
-//! needed: its package is unpacked into `.servers` and not installed. Which mirrors are asked is the machine's
-//! configuration, never ours.
+//! versions pinned in `crates/conformance/requirements.txt` for those that are Python. Of etcd and promtool only the
+//! programs are needed: their packages are unpacked into `.servers` and not installed. Debian has no helm, so that comes
+//! from conda-forge. The machine's configuration chooses the mirrors.
 //!
 //! No server is started or left to be started by the system: the tests start their own, on ports and in directories
 //! that go away.
@@ -35,10 +35,11 @@ const DATA: [(&str, &str); 2] = [
 ];
 const REQUIREMENTS: &str = "crates/conformance/requirements.txt";
 const POSTGRESQL: &str = "postgresql";
-const ETCD: &str = "etcd-server";
-/// Packages that are unpacked here, and the program of etcd in it. Crate `servers` looks there too.
+/// Programs that are unpacked, each with the packages that may have it: Debian 13 moved promtool into a package of its own.
+const UNPACKED: [(&str, &[&str]); 2] =
+    [("etcd", &["etcd-server"]), ("promtool", &["promtool", "prometheus"])];
+/// Packages are unpacked here. Crates `servers` and `conformance` look there too.
 const SERVERS: &str = ".servers";
-const ETCD_PROGRAM: &str = ".servers/usr/bin/etcd";
 /// Asked by the scripts of Debian's packages whether they may start what they installed.
 const POLICY: &str = "/usr/sbin/policy-rc.d";
 /// In `.venv`: the requirements that were installed into it.
@@ -65,10 +66,25 @@ pub(crate) fn run(root: &Path) -> anyhow::Result<()> {
     if !has_postgresql() {
         install_postgresql()?;
     }
-    if !runs("etcd", &["--version"]) {
-        unpack_etcd(root)?;
+    for (program, packages) in UNPACKED {
+        unpack(root, program, packages)?;
     }
-    python_environment(root)
+    python_environment(root)?;
+    install_helm(root)
+}
+
+fn install_helm(root: &Path) -> anyhow::Result<()> {
+    let prefix = root.join(SERVERS).join("helm");
+    if runs("helm", &["version"]) || runs(&prefix.join("bin/helm").to_string_lossy(), &["version"])
+    {
+        return Ok(());
+    }
+    if !runs("micromamba", &["--version"]) {
+        bail!("the tests need helm: put it on the PATH, or install micromamba and run this again");
+    }
+    let create = ["create", "--yes", "--quiet", "--override-channels", "--channel", "conda-forge"];
+    let wanted = ["--prefix", &prefix.to_string_lossy(), "kubernetes-helm"];
+    execute("micromamba", &[&create[..], &wanted].concat())
 }
 
 /// Debian has it where no search path leads.
@@ -98,22 +114,26 @@ fn install_postgresql() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Needs nobody's rights, but for lists of packages that are too old.
-fn unpack_etcd(root: &Path) -> anyhow::Result<()> {
-    let program = root.join(ETCD_PROGRAM);
-    if runs(&program.to_string_lossy(), &["--version"]) {
+/// Unpacks the first of `packages` that exists, unless `program` is there. Needs root only to refresh stale package lists.
+fn unpack(root: &Path, program: &str, packages: &[&str]) -> anyhow::Result<()> {
+    let unpacked = root.join(SERVERS).join("usr/bin").join(program);
+    if runs(program, &["--version"]) || runs(&unpacked.to_string_lossy(), &["--version"]) {
         return Ok(());
     }
     if !runs("dpkg-deb", &["--version"]) {
-        bail!("the tests need etcd 3.4 or newer; this is no Debian, so please install it by hand");
+        bail!("the tests need a recent {program}; this is no Debian, so please install it by hand");
     }
     let dir = root.join(SERVERS);
     let dir_text = dir.to_string_lossy();
     std::fs::create_dir_all(&dir).with_context(|| dir_text.to_string())?;
-    let download = || execute("env", &["-C", &dir_text, "apt-get", "download", "--quiet", ETCD]);
-    if download().is_err() {
-        run_as(as_root(ETCD)?, &["apt-get", "update", "--quiet"])?;
-        download()?;
+    let download =
+        |package| execute("env", &["-C", &dir_text, "apt-get", "download", "--quiet", package]);
+    let downloads = || packages.iter().any(|package| download(*package).is_ok());
+    if !downloads() {
+        run_as(as_root(program)?, &["apt-get", "update", "--quiet"])?;
+        if !downloads() {
+            bail!("the tests need {program}, and its package cannot be downloaded");
+        }
     }
     for entry in std::fs::read_dir(&dir).with_context(|| dir_text.to_string())? {
         let path = entry?.path();
