@@ -19,6 +19,8 @@ pub struct S3Config {
     pub credentials: Credentials,
     /// The region that requests must be signed for, and that buckets report.
     pub region: String,
+    /// Whether requests may be signed for any region, and new buckets may name any.
+    pub any_region: bool,
     /// Base domains of virtual-host style (`BUCKET.DOMAIN`), without a port. Path style is always understood.
     /// `["localhost"]` is a good value when none is configured.
     pub domains: Vec<String>,

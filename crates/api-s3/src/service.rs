@@ -69,6 +69,7 @@ impl Service {
         config.runtime.entropy.fill(&mut host_id);
         let policy = Policy {
             region: config.region.clone(),
+            any_region: config.any_region,
             domains: Domains::new(&config.domains),
             version_2: config.signature_version_2,
         };

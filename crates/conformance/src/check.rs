@@ -24,7 +24,8 @@ pub struct Checked {
 pub fn check(scratch: &Scratch, args: &[String]) -> Checked {
     let mut command = Command::new(server_binary());
     command.args(["check", "--json"]).args(args).current_dir(scratch.path()).env_clear();
-    let output = command.output().expect("the binary can be started");
+    let output =
+        command.env("UNDERCROFT_SETTINGS", "").output().expect("the binary can be started");
     let said = String::from_utf8_lossy(&output.stderr).into_owned();
     let report = serde_json::from_slice(&output.stdout).unwrap_or_else(|error| {
         let stdout = String::from_utf8_lossy(&output.stdout);

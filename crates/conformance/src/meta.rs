@@ -40,7 +40,7 @@ pub(crate) fn run_undercroft(wrapper: &[String], scratch: &Scratch, args: &[&str
     let mut words = wrapper.iter().chain([&binary]);
     let mut command = Command::new(words.next().expect("there is a binary"));
     command.args(words).args(args).current_dir(scratch.path()).env_clear();
-    command.env("PATH", crate::disks::paths());
+    command.env("PATH", crate::disks::paths()).env("UNDERCROFT_SETTINGS", "");
     let output = command.output().expect("the binary can be started");
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     MetaOutput { status: output.status, stdout: text(&output.stdout), stderr: text(&output.stderr) }

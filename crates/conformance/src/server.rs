@@ -50,14 +50,19 @@ impl Launch {
         Self::subcommand(scratch, "serve").arg("--config").arg(file)
     }
 
-    fn subcommand(scratch: &Scratch, name: &str) -> Self {
-        let launch = Self {
+    /// `undercroft` in the folder of `scratch`, without arguments or variables.
+    pub fn bare(scratch: &Scratch) -> Self {
+        Self {
             wrapper: Vec::new(),
-            args: vec![name.to_owned()],
+            args: Vec::new(),
             environment: Vec::new(),
             working_dir: scratch.path().to_owned(),
-        };
-        launch
+        }
+    }
+
+    fn subcommand(scratch: &Scratch, name: &str) -> Self {
+        Self::bare(scratch)
+            .arg(name)
             .arg("--s3-listen=127.0.0.1:0")
             .arg("--tables-listen=127.0.0.1:0")
             .arg("--admin-listen=127.0.0.1:0")
@@ -175,6 +180,7 @@ impl Launch {
         let mut words = self.wrapper.iter().chain([&binary]).chain(&self.args);
         let mut command = Command::new(words.next().expect("there is a binary"));
         command.args(words).current_dir(&self.working_dir).env_clear().stdin(Stdio::null());
+        command.env("UNDERCROFT_SETTINGS", "");
         command.env("HOME", &self.working_dir).env("RUST_BACKTRACE", "1");
         command.envs(self.environment.iter().map(|(name, value)| (name, value)));
         command

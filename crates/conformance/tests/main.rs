@@ -23,6 +23,7 @@ mod network;
 mod outside;
 mod reencode;
 mod request_pipeline;
+mod settings;
 mod survival;
 mod systemd;
 mod tables;

@@ -62,6 +62,18 @@ pub async fn call<O: Operation>(
     Err(ClientError::Ended)
 }
 
+/// Whether a server runs on the metadata directory `meta`. A socket that this user may not open counts as one.
+pub fn is_listening(meta: &Path) -> bool {
+    use std::os::unix::net::UnixStream;
+    let connected = UnixStream::connect(meta.join(SOCKET)).or_else(|error| match error.kind() {
+        ErrorKind::InvalidInput => {
+            short_path(meta).and_then(|(_open, path)| UnixStream::connect(path))
+        }
+        _ => Err(error),
+    });
+    connected.map_or_else(|error| error.kind() == ErrorKind::PermissionDenied, |_| true)
+}
+
 /// The process and the user of the server whose metadata directory is `meta`, even of a frozen one. Returns `None` if no server runs there.
 ///
 /// # Errors

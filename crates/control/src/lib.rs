@@ -22,6 +22,7 @@ pub mod nodes;
 mod operation;
 mod place;
 mod protocol;
+pub mod registry;
 pub mod rotations;
 pub mod socket;
 pub mod status;

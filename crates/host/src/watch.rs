@@ -227,7 +227,7 @@ impl Watched {
         let may_refill = heals || shared.orders.may_refill(self.id);
         let is_attached = shared.carrier.store_of(self.id).is_some();
         let expected = (shared.maker.cluster(), self.id);
-        let lacks = |found: &Found| vacancy(&self.path, found, shared.is_dev);
+        let lacks = |found: &Found| vacancy(self.id, &self.path, found, shared.is_dev);
         let was_doubtful = std::mem::take(&mut self.is_doubtful);
         match judge(expected, is_attached, &sight, may_refill, lacks) {
             Verdict::Fine => {

@@ -173,7 +173,7 @@ impl Banner<'_> {
     fn credentials_line(&self) -> String {
         let file = self.credentials.display();
         match self.origin {
-            KeyOrigin::Environment => format!("{} from the environment", self.key.id),
+            KeyOrigin::Environment => format!("{} from the settings", self.key.id),
             KeyOrigin::File => file.to_string(),
             KeyOrigin::Generated => format!("{file} (made just now)"),
         }
@@ -185,7 +185,7 @@ impl Banner<'_> {
             writeln!(out, "  export AWS_SECRET_ACCESS_KEY={}", self.key.secret.expose())?;
         } else {
             let place = match self.origin {
-                KeyOrigin::Environment => "as in the environment".to_owned(),
+                KeyOrigin::Environment => "as in the settings".to_owned(),
                 KeyOrigin::File | KeyOrigin::Generated => {
                     format!("from {}", self.credentials.display())
                 }

@@ -1,11 +1,14 @@
 //! The subcommands and their help. Each command's flags are in the module that uses them.
 
-use clap::{Parser, Subcommand};
+use clap::builder::Resettable;
+use clap::{CommandFactory as _, Parser, Subcommand};
+use settings::Shell;
 
 use crate::bench_s3::BenchS3Args;
 use crate::bench_tables::BenchTablesArgs;
 use crate::check::CheckArgs;
-use crate::config::{DevArgs, InitArgs, ServeArgs};
+use crate::config::{ConfigCommand, DevArgs, InitArgs, ServeArgs, ServerArgs};
+use crate::health::HealthArgs;
 use crate::logs::LogCommand;
 use crate::meta::MetaCommand;
 use crate::operator::{
@@ -27,8 +30,9 @@ Examples:
   undercroft dev                                       a whole cluster under ./undercroft-data
   undercroft serve --data /mnt/a --data /mnt/b         for keeps, on two disks
   undercroft serve --data /mnt/a --node-url grpc://10.0.0.1:7400   and other machines may join:
-  undercroft token create --data /mnt/a                there, and on the new machine
+  undercroft token create                              there, and on the new machine
   undercroft join --token TOKEN --data /mnt/a --node-url grpc://10.0.0.2:7400
+  undercroft config show                               each setting, and its origin
   undercroft check --dir ./undercroft-data             is everything whole? (stop it first)
   undercroft meta backup --dir ./undercroft-data FILE  everything that tells what the drives hold
   undercroft bench s3 --endpoint http://127.0.0.1:9000 --op put --size 4KiB
@@ -50,6 +54,8 @@ pub(crate) enum Command {
     Join(JoinArgs),
     /// Says how the cluster is, and how far repair and rebalancing are. Asks a running server.
     Status(StatusArgs),
+    /// Exits with 0 if the server on this machine is ready for clients. Needs no keys.
+    Health(HealthArgs),
     /// Makes, lists and revokes the tokens by which machines join.
     #[command(subcommand)]
     Token(TokenCommand),
@@ -85,6 +91,37 @@ pub(crate) enum Command {
     /// Measures an S3 or DynamoDB endpoint, ours or another's.
     #[command(subcommand)]
     Bench(BenchCommand),
+    /// Shows the settings, or prints a template for the settings file.
+    #[command(subcommand)]
+    Config(ConfigCommand),
+    /// Prints the completions for a shell.
+    Completions {
+        /// The shell.
+        shell: Shell,
+    },
+    /// Prints the manual page, in roff.
+    Manual,
+}
+
+impl Command {
+    /// The options of a command that runs a server.
+    pub(crate) fn server_args(&mut self) -> Option<&mut ServerArgs> {
+        match self {
+            Self::Dev(DevArgs { server, .. })
+            | Self::Serve(ServeArgs { server, .. })
+            | Self::Init(InitArgs { server, .. }) => Some(server),
+            _ => None,
+        }
+    }
+}
+
+/// The whole command line. `server` is here for the help only: `invocation` rewrites it as `serve`.
+pub(crate) fn command() -> clap::Command {
+    let needs_no_drives =
+        |show: clap::Command| show.mut_args(|arg| arg.required_unless_present(Resettable::Reset));
+    Cli::command()
+        .subcommand(container::server_command().display_order(1))
+        .mut_subcommand("config", |config| config.mut_subcommand("show", needs_no_drives))
 }
 
 /// What can be measured.
@@ -98,13 +135,11 @@ pub(crate) enum BenchCommand {
 
 #[cfg(test)]
 mod tests {
-    use clap::CommandFactory as _;
-
     use super::*;
 
     #[test]
     fn the_command_line_is_consistent_and_every_flag_is_explained() {
-        let mut command = Cli::command();
+        let mut command = command();
         command.build();
         command.clone().debug_assert();
         check(&command);

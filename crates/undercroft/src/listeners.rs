@@ -11,6 +11,7 @@ use front::{Listener, PipelineConfig};
 use futures::future::BoxFuture;
 use runtime::disk::Disk;
 use runtime::{Runtime, Worker, Workers};
+use tokio::net::TcpSocket;
 use tokio::sync::watch;
 use tokio::task::{JoinError, JoinHandle, JoinSet};
 
@@ -28,8 +29,7 @@ pub(crate) struct EarlyListeners {
 }
 
 impl EarlyListeners {
-    /// Reads the certificates and binds the admin listener. A failure to bind is reported by [`Self::bind_rest`], so that a
-    /// more telling error, such as a second process on the same drives, comes first.
+    /// Reads the certificates and binds the admin listener. [`Self::check_ports`] reports a failure to bind.
     ///
     /// # Errors
     /// When the options of TLS contradict each other, or a certificate is unusable.
@@ -49,6 +49,42 @@ impl EarlyListeners {
         }
         early.admin = early.start_admin(config, admin).await.ok();
         Ok(early)
+    }
+
+    /// Fails if an address is unusable, before the start makes any drive. If a server already runs on this store, opening the store
+    /// gives the more telling error.
+    ///
+    /// # Errors
+    /// With the address and its flag.
+    pub(crate) fn check_ports(
+        &self,
+        config: &ServerConfig,
+        is_gateway: bool,
+    ) -> anyhow::Result<()> {
+        // An outside store may serve no tables.
+        let tables =
+            config.tables_listen.filter(|wanted| wanted.is_asked && config.wishes.url.is_none());
+        for (purpose, flag, address) in [
+            ("S3", "--s3-listen", config.s3_listen.filter(|_| is_gateway)),
+            (
+                "tables",
+                "--tables-listen",
+                tables.filter(|_| is_gateway).map(|wanted| wanted.address),
+            ),
+            (
+                "administration",
+                "--admin-listen",
+                config.admin_listen.filter(|_| self.admin.is_none()),
+            ),
+        ] {
+            if let Some(address) = address
+                && let Err(error) = try_bind(address)
+                && !runtime::off_the_runtime(|| control::client::is_listening(&config.meta))
+            {
+                return Err(error).with_context(|| cannot_listen(purpose, flag, address));
+            }
+        }
+        Ok(())
     }
 
     async fn listen(&self, address: SocketAddr, http: PreferredHttp) -> std::io::Result<Listener> {
@@ -177,6 +213,13 @@ impl Listeners {
         };
         (clients, admin)
     }
+}
+
+/// Binds without listening, so that no client takes the port for open.
+fn try_bind(address: SocketAddr) -> std::io::Result<()> {
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_reuseaddr(true)?;
+    socket.bind(address)
 }
 
 fn cannot_listen(purpose: &str, flag: &str, address: SocketAddr) -> String {

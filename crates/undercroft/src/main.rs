@@ -4,15 +4,19 @@ mod banner;
 mod bench_s3;
 mod bench_tables;
 mod bench_trust;
+mod buckets;
 mod check;
 mod cli;
 mod config;
+mod health;
+mod invocation;
 mod listeners;
 mod logs;
 mod meta;
 mod operator;
 mod output;
 mod process;
+mod running;
 mod server;
 mod signals;
 mod store;
@@ -27,11 +31,12 @@ use std::process::{self as system, ExitCode};
 use std::time::Duration;
 
 use anyhow::Context;
-use clap::Parser as _;
+use settings::ResolvedSettings;
 use systemd::ServiceNotifier;
 
-use cli::{BenchCommand, Cli, Command};
+use cli::{BenchCommand, Command};
 use config::{ServerArgs, ServerConfig};
+use invocation::Invocation;
 use server::CutOff;
 
 /// How long tasks that are left may take when a server has ended.
@@ -41,11 +46,12 @@ const END_PATIENCE: Duration = Duration::from_secs(1);
 static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> ExitCode {
-    let cli = match Cli::try_parse() {
-        Ok(cli) => cli,
+    let (command, resolved) = match invocation::read() {
+        Ok(Invocation::Own(own)) => *own,
+        Ok(Invocation::Curl(probe)) => return health::as_curl(probe),
         Err(error) => return check::usage(&error),
     };
-    let result = run(cli.command);
+    let result = run(command, &resolved);
     logging::flush();
     match result {
         Ok(code) => code,
@@ -67,15 +73,21 @@ fn start_again() -> std::io::Error {
     }
 }
 
-fn run(command: Command) -> anyhow::Result<ExitCode> {
+fn run(mut command: Command, resolved: &ResolvedSettings) -> anyhow::Result<ExitCode> {
+    let traces = command.server_args().map(|args| start_log(args)).transpose()?;
+    for warning in &resolved.warnings {
+        match traces {
+            Some(_) => tracing::warn!("{warning}"),
+            None => eprintln!("undercroft: warning: {warning}"),
+        }
+    }
+    let traces = traces.flatten();
     match command {
         Command::Dev(args) => {
-            let traces = start_log(&args.server)?;
             let config = ServerConfig::dev(args)?;
             run_server(|service| server::run(config, traces, service))?;
         }
         Command::Serve(args) => {
-            let traces = start_log(&args.server)?;
             if args.machine.is_all() {
                 run_server(|service| together::run(args, traces, service))?;
             } else {
@@ -84,7 +96,6 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
             }
         }
         Command::Init(args) => {
-            let traces = start_log(&args.server)?;
             let config = ServerConfig::init(args)?;
             run_server(|service| server::run(config, traces, service))?;
         }
@@ -92,6 +103,10 @@ fn run(command: Command) -> anyhow::Result<ExitCode> {
         Command::Meta(command) => return meta::run(command),
         Command::Join(args) => operator::join(args)?,
         Command::Status(args) => return args.run(),
+        Command::Health(args) => args.run(resolved)?,
+        Command::Config(command) => command.run(resolved)?,
+        Command::Completions { shell } => output::write(&invocation::catalog().completions(shell))?,
+        Command::Manual => output::write(&invocation::catalog().manual()?)?,
         Command::Tenant(command) => command.run()?,
         Command::Key(command) => command.run()?,
         Command::Class(command) => command.run()?,

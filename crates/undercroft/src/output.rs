@@ -38,7 +38,15 @@ pub(crate) fn print(reply: &impl Render, as_json: bool) -> anyhow::Result<()> {
         true => text = serde_json::to_string_pretty(reply)? + "\n",
         false => reply.render(&mut text)?,
     }
-    std::io::stdout().write_all(text.as_bytes()).context("standard output cannot be written")
+    write(text.as_bytes())
+}
+
+/// Writes `bytes` on standard output.
+///
+/// # Errors
+/// When standard output is closed.
+pub(crate) fn write(bytes: &[u8]) -> anyhow::Result<()> {
+    std::io::stdout().write_all(bytes).context("standard output cannot be written")
 }
 
 /// Prints a line of progress on standard error.

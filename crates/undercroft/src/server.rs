@@ -45,10 +45,10 @@ use types::{BatchId, SessionId};
 use crate::banner::Banner;
 use crate::config::{Purpose, ServerConfig};
 use crate::listeners::{EarlyListeners, Listeners, until};
-use crate::process;
 use crate::signals::Signals;
 use crate::tables::{self, Faces};
 use crate::traces::export;
+use crate::{buckets, process, running};
 
 /// Bytes that all bodies under way may hold in memory together. Requests beyond wait, then are told to slow
 /// down.
@@ -84,6 +84,10 @@ pub(crate) async fn run(
     let home = NodeFiles::new(disk.clone(), &config.meta);
     let node = Node::open(home, config.reach.take(), config.named, runtime.clone()).await?;
     check_identity(&config, node.as_deref())?;
+    early.check_ports(
+        &config,
+        node.as_ref().is_none_or(|node| node.roles().contains(&Role::Gateway)),
+    )?;
     let opener = Opener {
         mode: &config.mode,
         meta: &config.meta,
@@ -282,6 +286,8 @@ async fn serve_engine(
     if let Err(error) = engine.drop_ended_holds().await {
         tracing::warn!(%error, "holds on collection that have ended stay listed");
     }
+    let gate = Gate::new(cluster.kv.clone());
+    buckets::make(&config.buckets, &keys.first, gate, &engine, runtime.clock.now()).await?;
     let (metrics, throttle) = (start.metrics.clone(), engine.throttle().clone());
     let (tables, table_workers) = tables::engine(cluster, runtime, &secrets, throttle);
     let listeners =
@@ -331,6 +337,7 @@ async fn serve_engine(
         token,
         version: VERSION,
     };
+    let _registered = running::register(&config.meta, &listeners);
     let (clients, admin) = listeners.serve(s3_config, of_tables, face, &workers, &stopped);
     serve_control_socket(config, control, stopped);
     let signals = Signals::listen().context("signals cannot be received")?;
@@ -533,6 +540,7 @@ fn s3_config(
         gate: Gate::new(cluster.kv.clone()),
         credentials,
         region: config.region.clone(),
+        any_region: config.any_region,
         domains: config.domains.clone(),
         signature_version_2: config.signature_version_2,
         health,

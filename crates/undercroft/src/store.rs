@@ -3,33 +3,47 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use anyhow::{Context as _, bail};
 use clap::Args;
 use control::StorePlace;
+use control::client::is_listening;
 use host::metadata::{MetadataUrl, Wishes};
 use host::places::Mode;
 use runtime::Runtime;
 use runtime::disk::RealDisk;
 use tenancy::Secret;
+use types::NodeId;
 
-use crate::config::serve_places;
+use crate::config::{Machine, machines_of, serve_places};
+use crate::running;
+
+const HOW_TO_NAME: &str =
+    "name the store with --data, --meta, --dir or --config, or in the settings file";
 
 /// Options that say which store is meant.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct StoreArgs {
     /// A drive of `serve`. Repeat it for each drive: one that is left out counts as missing.
-    #[arg(
-        long = "data",
-        value_name = "DIR",
-        required_unless_present_any = ["dir", "meta"],
-        conflicts_with = "dir"
-    )]
+    #[arg(long = "data", value_name = "DIR", env = "UNDERCROFT_DATA", conflicts_with = "dir")]
     pub(crate) data: Vec<PathBuf>,
     /// The metadata directory, where it was given to `serve`. [default: meta inside the --data directory that has one]
-    #[arg(long, value_name = "DIR", conflicts_with = "dir")]
+    #[arg(long, value_name = "DIR", env = "UNDERCROFT_META", conflicts_with = "dir")]
     pub(crate) meta: Option<PathBuf>,
     /// The directory of `dev`, with all drives and the metadata.
     #[arg(long, value_name = "DIR")]
     pub(crate) dir: Option<PathBuf>,
+    /// The cluster file, as for `serve`.
+    #[arg(long, value_name = "FILE", env = "UNDERCROFT_CONFIG", conflicts_with_all = ["data", "dir"])]
+    config: Option<PathBuf>,
+    /// The id of this machine in the file of --config. [default: the machine that runs here]
+    #[arg(
+        long,
+        value_name = "ID",
+        env = "UNDERCROFT_NODE",
+        requires = "config",
+        value_parser = crate::values::node_id
+    )]
+    node: Option<NodeId>,
     /// Where metadata is when it is in a PostgreSQL or etcd cluster of yours; as for `serve`.
     #[arg(
         long,
@@ -41,12 +55,61 @@ pub(crate) struct StoreArgs {
     pub(crate) metadata: Option<Secret>,
 }
 
+/// The subject of a request.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum RequestScope {
+    /// Every machine of a cluster gives the same answer.
+    #[default]
+    Cluster,
+    /// The request concerns the machine that receives it.
+    Machine,
+}
+
 impl StoreArgs {
-    /// With absolute paths.
+    /// The store that the settings name, else that of the only server that runs on this machine.
     ///
     /// # Errors
-    /// When a path or the URL is not usable.
-    pub(crate) fn resolve(self) -> anyhow::Result<StorePlace> {
+    /// When there is no such store, or several.
+    pub(crate) fn resolve_running(mut self, scope: RequestScope) -> anyhow::Result<StorePlace> {
+        if let Some(config) = self.config.as_ref().filter(|_| self.node.is_none()) {
+            let mut machines = machines_of(config, None, self.meta.as_deref())?;
+            machines.retain(|machine| is_listening(&machine.meta));
+            if scope == RequestScope::Cluster {
+                machines.truncate(1);
+            }
+            let ids = machines.iter().filter_map(|machine| machine.id).collect();
+            self.node = running::only(ids, |id: &NodeId| format!("--node {}", id.get()))?;
+        } else if !self.is_named() {
+            let found = running::only(running::metadata_dirs(), |meta| {
+                format!("--meta {}", meta.display())
+            })?;
+            self.meta =
+                Some(found.with_context(|| format!("found no running server: {HOW_TO_NAME}"))?);
+        }
+        self.resolve()
+    }
+
+    fn is_named(&self) -> bool {
+        !self.data.is_empty()
+            || [&self.meta, &self.dir, &self.config].iter().any(|path| path.is_some())
+    }
+
+    /// The store that the settings name, with absolute paths.
+    ///
+    /// # Errors
+    /// When they name none, or a path or the URL is not usable.
+    pub(crate) fn resolve(mut self) -> anyhow::Result<StorePlace> {
+        if !self.is_named() {
+            bail!(HOW_TO_NAME);
+        }
+        if let Some(config) = &self.config {
+            let machines = machines_of(config, self.node, self.meta.as_deref())?;
+            let Ok([Machine { data, meta, cluster, .. }]) = <[_; 1]>::try_from(machines) else {
+                bail!("{} has several machines: choose one with --node", config.display());
+            };
+            (self.data, self.meta) = (data, Some(meta));
+            self.metadata = self.metadata.or(cluster.metadata);
+        }
         let url = self.metadata.as_ref().map(|url| MetadataUrl::parse(url.expose())).transpose()?;
         let (mode, meta) = match self.dir {
             Some(dir) => {

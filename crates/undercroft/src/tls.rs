@@ -56,7 +56,8 @@ pub(crate) struct TlsArgs {
         long,
         value_name = "ADDR:PORT",
         env = "UNDERCROFT_ACME_HTTP_LISTEN",
-        requires = "acme_domain"
+        requires = "acme_domain",
+        value_parser = settings::listen_address
     )]
     acme_http_listen: Option<SocketAddr>,
 }

@@ -16,7 +16,7 @@ const KEYS: [(&str, &str); 2] =
 
 fn undercroft() -> Command {
     let mut command = Command::new(env!("CARGO_BIN_EXE_undercroft"));
-    command.env_clear().envs(KEYS);
+    command.env_clear().env("UNDERCROFT_SETTINGS", "").envs(KEYS);
     command
 }
 

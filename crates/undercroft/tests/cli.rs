@@ -7,7 +7,8 @@ const SECRET: &str = "a-secret-of-enough-length";
 
 fn undercroft(arguments: &[&str], variables: &[(&str, &str)]) -> Output {
     let mut command = Command::new(env!("CARGO_BIN_EXE_undercroft"));
-    command.args(arguments).env_clear().envs(variables.iter().copied());
+    command.args(arguments).env_clear().env("UNDERCROFT_SETTINGS", "");
+    command.envs(variables.iter().copied());
     command.output().expect("the program starts")
 }
 
@@ -53,6 +54,37 @@ fn help_and_version() {
     }
     assert_eq!(undercroft(&["dev", "--no-such-flag"], &[]).status.code(), Some(2));
     assert_eq!(undercroft(&["serve"], &[]).status.code(), Some(2));
+}
+
+#[test]
+fn the_page_of_settings_has_the_table_of_the_code() {
+    let table = text(&undercroft(&["config", "table"], &[]).stdout);
+    assert!(
+        table.contains("| `s3-listen` |")
+            && include_str!("../../../docs/settings.md").ends_with(&table),
+        "regenerate the table:\n  sed -i '/^| setting | value |/,$d' docs/settings.md && \
+         undercroft config table >> docs/settings.md"
+    );
+}
+
+#[test]
+fn the_template_the_manual_and_the_completions_know_the_flags() {
+    for (arguments, words) in [
+        (
+            &["config", "template"][..],
+            &["\n#data = [\"DIR\"]\n", "\n#s3-listen = \"127.0.0.1:9000\"\n"],
+        ),
+        (&["manual"], &[".SH \"UNDERCROFT DRIVE REPLACE\"", "UNDERCROFT_S3_LISTEN"]),
+        (&["completions", "bash"], &["--console-address", "--settings"]),
+        (&["completions", "zsh"], &["--console-address", "--settings"]),
+        (&["completions", "fish"], &["-l console-address", "-l settings"]),
+    ] {
+        let output = text(&undercroft(arguments, &[("UNDERCROFT_ADMIN_TOKEN", SECRET)]).stdout);
+        assert!(
+            words.iter().all(|word| output.contains(word)) && !output.contains(SECRET),
+            "{output}"
+        );
+    }
 }
 
 #[test]

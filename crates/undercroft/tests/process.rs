@@ -25,6 +25,8 @@ impl Server {
             .arg(dir)
             .args(["--s3-listen", "127.0.0.1:0", "--admin-listen", "127.0.0.1:0"])
             .args(["--tables-listen", "127.0.0.1:0"])
+            .env("UNDERCROFT_SETTINGS", "")
+            .env_remove("XDG_RUNTIME_DIR")
             .env_remove("UNDERCROFT_ACCESS_KEY_ID")
             .env_remove("UNDERCROFT_SECRET_ACCESS_KEY")
             .stdout(Stdio::piped())

@@ -15,7 +15,8 @@ pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
     let document =
         call.document("CreateBucketConfiguration", DOCUMENT_MAX_BYTES, |_, _| Ok(())).await?;
     if let Some(configuration) = document {
-        check_configuration(&configuration, &call.shared.config.region)?;
+        let config = &call.shared.config;
+        check_configuration(&configuration, (!config.any_region).then_some(&config.region))?;
     }
     let name = call.bucket()?.clone();
     let location = format!("/{name}");
@@ -26,7 +27,8 @@ pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
     Ok(reply)
 }
 
-fn check_configuration(configuration: &Element, region: &str) -> ApiResult<()> {
+/// Without `region`, any location is accepted.
+fn check_configuration(configuration: &Element, region: Option<&str>) -> ApiResult<()> {
     for child in &configuration.children {
         match child.name.as_str() {
             "LocationConstraint" => {}
@@ -46,7 +48,7 @@ fn check_configuration(configuration: &Element, region: &str) -> ApiResult<()> {
         Some("EU") => "eu-west-1",
         Some(asked) => asked,
     };
-    if asked == region {
+    if region.is_none_or(|region| region == asked) {
         return Ok(());
     }
     let asked = address::clip(asked);
@@ -70,7 +72,7 @@ mod tests {
                 format!("<CreateBucketConfiguration>{inner}</CreateBucketConfiguration>");
             let element =
                 Element::parse(document.as_bytes(), "CreateBucketConfiguration").expect("XML");
-            check_configuration(&element, "eu-west-1").map_err(|e| e.code())
+            check_configuration(&element, Some("eu-west-1")).map_err(|e| e.code())
         };
         assert_eq!(check(""), Ok(()));
         assert_eq!(check("<LocationConstraint/>"), Ok(()));

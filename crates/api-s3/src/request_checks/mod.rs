@@ -31,6 +31,8 @@ pub(crate) use payload::{Payload, Trailer, framed_otherwise};
 pub(crate) struct Policy {
     /// The region of this server.
     pub(crate) region: String,
+    /// Whether a signature may name another region.
+    pub(crate) any_region: bool,
     /// Base domains of virtual-host style.
     pub(crate) domains: Domains,
     /// Whether URLs that are signed with Version 2 are served.
@@ -100,7 +102,9 @@ pub(crate) fn check(
         misdirected::explain_unrouted(error, &parts.method, &target, &query, &headers, &host)
     })?;
     misdirected::check_itself(operation, &query, &headers, &host)?;
-    check_region(&claim, &policy.region, operation)?;
+    if !policy.any_region {
+        check_region(&claim, &policy.region, operation)?;
+    }
     if claim.means() == Means::QueryOfVersion2 {
         version_2::check_parameters(&target, operation, &query)?;
     }

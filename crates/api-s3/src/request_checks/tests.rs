@@ -105,7 +105,7 @@ fn check_at(parts: &Parts, now: UnixMillis) -> ApiResult<Admitted> {
     check(
         parts,
         RequestContext::at(now),
-        &Policy { region: "us-east-1".to_owned(), domains, version_2: true },
+        &Policy { region: "us-east-1".to_owned(), any_region: false, domains, version_2: true },
     )
 }
 
@@ -208,7 +208,8 @@ fn version_2_is_refused_clearly() {
     let query = "/abc/k?AWSAccessKeyId=KEY&Expires=1369353601&Signature=x";
     let parts = Sketch::new(Means::Header, "GET", query).bare_parts();
     let domains = Domains::new(&[]);
-    let policy = Policy { region: "us-east-1".to_owned(), domains, version_2: false };
+    let policy =
+        Policy { region: "us-east-1".to_owned(), any_region: false, domains, version_2: false };
     let error = check(&parts, RequestContext::at(NOW), &policy).expect_err("refused");
     assert_eq!(error.code(), Code::InvalidRequest);
     let mixed = Sketch::new(Means::Header, "GET", query);

@@ -101,6 +101,7 @@ impl Server {
             gate: Gate::new(kv),
             credentials: credentials(),
             region: REGION.to_owned(),
+            any_region: false,
             domains: vec!["localhost".to_owned()],
             signature_version_2: true,
             health: Arc::new(|| Box::pin(async { true })),

@@ -597,8 +597,8 @@ pub fn refilled(id: DriveId, path: &Path) -> String {
 
 /// What is at the place of a drive instead of it, and what a person can do; without a full stop. With `is_dev`
 /// empty places fill themselves.
-pub(crate) fn vacancy(path: &Path, found: &Found, is_dev: bool) -> String {
-    plan::vacancy(path, found, if is_dev { Refill::All } else { Refill::Only(&[]) })
+pub(crate) fn vacancy(drive: DriveId, path: &Path, found: &Found, is_dev: bool) -> String {
+    plan::vacancy(drive, path, found, if is_dev { Refill::All } else { Refill::Only(&[]) })
 }
 
 /// For error messages: `cannot make DIR`.

@@ -108,7 +108,7 @@ pub(super) fn plan(
             }
             (found, Some(drive)) => {
                 looked_for.push(drive.id);
-                let why = vacancy(&slot.path, &found, refill);
+                let why = vacancy(drive.id, &slot.path, &found, refill);
                 plan.missing.push(Missing { drive: drive.id, path: Some(slot.path), why });
             }
         }
@@ -161,7 +161,7 @@ fn check_accepted(path: &Path, seen: &[Seen], gone: &HashMap<&str, &Drive>) -> R
 }
 
 /// What is at the place of a drive instead of the drive, and what a person can do; without a full stop.
-pub(super) fn vacancy(path: &Path, found: &Found, refill: Refill<'_>) -> String {
+pub(super) fn vacancy(drive: DriveId, path: &Path, found: &Found, refill: Refill<'_>) -> String {
     let path = path.display();
     match found {
         Found::Unreadable(why) => format!("{path} cannot be read ({why})"),
@@ -174,7 +174,8 @@ pub(super) fn vacancy(path: &Path, found: &Found, refill: Refill<'_>) -> String 
         Found::Empty if matches!(refill, Refill::All) => format!("{path} is empty"),
         Found::Empty => format!(
             "{path} is empty, or its file system is not mounted. It was left alone; if its disk was lost, and a \
-             new one is there, start with --accept-empty {path} to have it refilled"
+             new one is there, run `undercroft drive replace {drive}` or start with --accept-empty {path} to \
+             have it refilled"
         ),
     }
 }
@@ -252,6 +253,7 @@ mod tests {
         let plan = plan(&layout, CLUSTER, places, NONE).expect("degraded");
         let [missing] = &plan.missing[..] else { panic!("{plan:?}") };
         assert!(missing.why.contains("--accept-empty /mnt/b "), "{missing:?}");
+        assert!(missing.why.contains(&format!("drive replace {}`", missing.drive)), "{missing:?}");
     }
 
     #[test]

@@ -1,4 +1,4 @@
-//! Access keys: from the environment, from a private file, or made once at random. Never a default.
+//! Access keys: from the settings, from a private file, or made once at random. Never a default.
 
 use std::path::{Path, PathBuf};
 
@@ -14,8 +14,8 @@ use super::private_file::{PrivateFile, without_content};
 const ID_VARIABLE: &str = "UNDERCROFT_ACCESS_KEY_ID";
 const SECRET_VARIABLE: &str = "UNDERCROFT_SECRET_ACCESS_KEY";
 
-/// Shortest secret that is accepted.
-const SECRET_MIN_CHARS: usize = 16;
+/// The usual shortest secret.
+pub const SECRET_MIN_CHARS: usize = 16;
 
 /// A pair without an account: the root account's.
 pub struct KeyPair {
@@ -28,7 +28,7 @@ pub struct KeyPair {
 /// Where the first key came from, for the banner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum KeyOrigin {
-    /// The environment.
+    /// The settings: usually the environment.
     Environment,
     /// The file, as it was.
     File,
@@ -62,36 +62,13 @@ struct KeyEntry {
     secret_access_key: String,
 }
 
-/// The pair in the environment, if there is one.
+/// Validates a secret access key.
 ///
 /// # Errors
-/// When only one of the two is set, or one is not usable.
-#[allow(clippy::disallowed_methods, reason = "this is the binary's configuration")]
-pub fn environment_pair() -> anyhow::Result<Option<KeyPair>> {
-    let read = |name: &str| match std::env::var(name) {
-        Ok(value) => Ok(Some(value)),
-        Err(std::env::VarError::NotPresent) => Ok(None),
-        Err(std::env::VarError::NotUnicode(_)) => bail!("{name} is not text"),
-    };
-    pair(read(ID_VARIABLE)?, read(SECRET_VARIABLE)?)
-}
-
-fn pair(id: Option<String>, secret: Option<String>) -> anyhow::Result<Option<KeyPair>> {
-    match (id, secret) {
-        (None, None) => Ok(None),
-        (Some(id), Some(secret)) => {
-            let id =
-                AccessKeyId::new(&id).with_context(|| format!("{ID_VARIABLE} is not usable"))?;
-            check_secret(&secret).with_context(|| format!("{SECRET_VARIABLE} is not usable"))?;
-            Ok(Some(KeyPair { id, secret: Secret::new(secret) }))
-        }
-        _ => bail!("set both of {ID_VARIABLE} and {SECRET_VARIABLE}, or neither"),
-    }
-}
-
-fn check_secret(secret: &str) -> anyhow::Result<()> {
-    if secret.chars().count() < SECRET_MIN_CHARS {
-        bail!("a secret access key needs at least {SECRET_MIN_CHARS} characters");
+/// When it is shorter than `min_chars`, or has other than visible ASCII characters.
+pub fn check_secret(secret: &str, min_chars: usize) -> anyhow::Result<()> {
+    if secret.chars().count() < min_chars {
+        bail!("a secret access key needs at least {min_chars} characters");
     }
     if !secret.bytes().all(|b| b.is_ascii_graphic()) {
         bail!("a secret access key is made of visible ASCII characters");
@@ -182,7 +159,7 @@ fn parse(text: &str) -> anyhow::Result<Vec<AccessKey>> {
     for (index, entry) in file.keys.into_iter().enumerate() {
         let place = || format!("key number {}", index + 1);
         let id = AccessKeyId::new(&entry.access_key_id).with_context(place)?;
-        check_secret(&entry.secret_access_key).with_context(place)?;
+        check_secret(&entry.secret_access_key, SECRET_MIN_CHARS).with_context(place)?;
         if !ids.insert(id.clone()) {
             bail!("{id} stands there twice");
         }
@@ -226,6 +203,10 @@ mod tests {
 
     fn root() -> AccountId {
         AccountId::new(7).expect("small enough")
+    }
+
+    fn given() -> Option<KeyPair> {
+        Some(KeyPair { id: AccessKeyId::new("ROOT").expect("valid"), secret: Secret::new(SECRET) })
     }
 
     fn load_from(path: &Path, pair: Option<KeyPair>) -> anyhow::Result<Keys> {
@@ -295,7 +276,6 @@ mod tests {
         std::fs::remove_file(&path).expect("removed");
         let refused = load_with(&path, &[], false, None).err().expect("refused").to_string();
         assert!(refused.contains("no new keys were made") && !path.exists(), "{refused}");
-        let given = || pair(Some("ROOT".to_owned()), Some(SECRET.to_owned())).expect("usable");
         load_with(&path, &copies, false, given()).expect("the environment's");
         assert!(!path.exists(), "who gives a pair may have removed the file for good");
         // Others have keys in it, too.
@@ -310,7 +290,6 @@ mod tests {
     fn the_environment_adds_to_the_file_and_makes_none() {
         let dir = tempfile::tempdir().expect("a directory");
         let path = dir.path().join("credentials.json");
-        let given = || pair(Some("ROOT".to_owned()), Some(SECRET.to_owned())).expect("usable");
         let keys = load_from(&path, given()).expect("no file is needed");
         assert_eq!((keys.origin, path.exists()), (KeyOrigin::Environment, false));
         let entry = |id: &str, account: &str| {
@@ -327,13 +306,10 @@ mod tests {
     }
 
     #[test]
-    fn half_a_pair_and_weak_secrets_are_refused() {
-        let text = |s: &str| Some(s.to_owned());
-        assert!(pair(text("ROOT"), None).is_err());
-        assert!(pair(None, text(SECRET)).is_err());
-        assert!(pair(text("ROOT"), text("short")).is_err());
-        assert!(pair(text("RO OT"), text(SECRET)).is_err());
-        assert!(pair(None, None).expect("neither").is_none());
+    fn weak_secrets_are_refused() {
+        assert!(check_secret(SECRET, SECRET_MIN_CHARS).is_ok());
+        assert!(check_secret("short", SECRET_MIN_CHARS).is_err());
+        assert!(check_secret("a secret with spaces", SECRET_MIN_CHARS).is_err());
     }
 
     #[test]

@@ -4,7 +4,9 @@ pub mod admin_token;
 mod credentials;
 mod private_file;
 
-pub use credentials::{COPY, KeyOrigin, KeyPair, KeyPlaces, Keys, environment_pair, load};
+pub use credentials::{
+    COPY, KeyOrigin, KeyPair, KeyPlaces, Keys, SECRET_MIN_CHARS, check_secret, load,
+};
 pub(crate) use private_file::PrivateFile;
 
 /// Name of the file of access keys.

@@ -18,7 +18,7 @@
 //! roles = ["data", "metadata"]     # without it, all
 //! ```
 //!
-//! Every mistake names its line. Not here: reading the file, and whether its nodes and drives are there.
+//! Keys may be in any case. Every mistake names its line. Not here: reading the file, and whether its nodes and drives are there.
 
 mod section;
 #[cfg(test)]
@@ -34,7 +34,7 @@ use toml::de::{DeTable, DeValue};
 use types::{NodeId, limits};
 
 use crate::nodes::{Role, is_label};
-use section::{At, Schema, Section, Wrong, integer, list, table, text};
+use section::{At, Schema, Section, Wrong, integer, list, nearest, table, text};
 
 /// What the file says.
 #[derive(Clone, Debug)]
@@ -100,7 +100,7 @@ pub enum Mistake {
     #[error("this cannot be read: {0}")]
     Syntax(String),
     /// A key that nobody reads: probably a typing error.
-    #[error("`{key}` is not known in {place}; known are {}", known.join(", "))]
+    #[error("`{key}` is not known in {place}; the nearest is `{}`, and known are {}", nearest(key, known), known.join(", "))]
     UnknownKey {
         /// As it was written.
         key: String,
@@ -109,6 +109,9 @@ pub enum Mistake {
         /// What may stand there.
         known: &'static [&'static str],
     },
+    /// A key in two spellings.
+    #[error("`{0}` is set twice")]
+    RepeatedKey(&'static str),
     /// A key that has to be there.
     #[error("{place} needs `{key}`")]
     Missing {

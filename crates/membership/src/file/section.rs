@@ -38,7 +38,8 @@ pub(super) struct Section<'a> {
 impl<'a> Section<'a> {
     pub(super) fn new(table: At<&'a DeTable<'a>>, schema: &Schema) -> Result<Self, Wrong> {
         let Schema { place, known } = *schema;
-        let unknown = table.value.keys().filter(|key| !known.contains(&key.get_ref().as_ref()));
+        let is_known = |key: &str| known.iter().any(|known| known.eq_ignore_ascii_case(key));
+        let unknown = table.value.keys().filter(|key| !is_known(key.get_ref()));
         match unknown.min_by_key(|key| key.span().start) {
             None => Ok(Self { place, table }),
             Some(key) => {
@@ -55,8 +56,13 @@ impl<'a> Section<'a> {
         wanted: &'static str,
         read: impl FnOnce(&'a DeValue<'a>) -> Option<T>,
     ) -> Result<Option<At<T>>, Wrong> {
-        let Some(value) = self.table.value.get(key) else { return Ok(None) };
+        let entries = self.table.value.iter();
+        let mut found = entries.filter(|(own, _)| own.get_ref().eq_ignore_ascii_case(key));
+        let Some((_, value)) = found.next() else { return Ok(None) };
         let offset = value.span().start;
+        if found.next().is_some() {
+            return Err(At { value: Mistake::RepeatedKey(key), offset });
+        }
         match read(value.get_ref()) {
             Some(value) => Ok(Some(At { value, offset })),
             None => Err(At { value: Mistake::Value { key, wanted }, offset }),
@@ -77,6 +83,12 @@ impl<'a> Section<'a> {
     pub(super) fn lacks(&self, key: &'static str) -> Wrong {
         self.table.with(Mistake::Missing { key, place: self.place })
     }
+}
+
+/// The key with the fewest edits to `wrong`.
+pub(super) fn nearest(wrong: &str, known: &[&'static str]) -> &'static str {
+    let edits = |key: &&str| strsim::damerau_levenshtein(&wrong.to_lowercase(), key);
+    known.iter().copied().min_by_key(edits).unwrap_or_default()
 }
 
 pub(super) fn text(value: &DeValue<'_>) -> Option<String> {

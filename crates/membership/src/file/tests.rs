@@ -65,7 +65,7 @@ fn each_mistake_has_one_clear_line() {
         (
             "region = ",
             "regoin = ",
-            "line 1: `regoin` is not known in the file; known are rs, nodes, metadata, region",
+            "line 1: `regoin` is not known in the file; the nearest is `region`, and known are rs, nodes, metadata, region",
         ),
         (
             "postgres://",
@@ -82,6 +82,8 @@ fn each_mistake_has_one_clear_line() {
             "data = 32",
             "line 5: data and parity are 33 shards, and a blob has at most 32",
         ),
+        ("port = 9991", "Port = 0", "line 11: `port` must be a number from 1 to 65535"),
+        ("port = 9991", "PORT = 9991\nport = 9991", "line 11: `port` is set twice"),
         ("parity = 1\n", "", "line 4: [rs] needs `parity`"),
         ("id = 2", "id = 1", "line 17: id 1 belongs to another node, or stands there twice"),
         (

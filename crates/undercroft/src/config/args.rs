@@ -5,10 +5,14 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use settings::listen_address;
 use shards::StoreOptions;
 use tenancy::Secret;
 
+use super::DEV_DIR;
+use super::keys::KeyArgs;
 use super::machine::MachineArgs;
+use crate::buckets::BucketList;
 use crate::logs::LogArgs;
 use crate::tls::TlsArgs;
 use crate::traces::TraceArgs;
@@ -18,7 +22,7 @@ use crate::values::{secret, time};
 #[derive(Debug, Args)]
 pub(crate) struct DevArgs {
     /// Where everything is kept: drives in node-1, node-2 …, metadata in meta, keys in credentials.json.
-    #[arg(long, value_name = "DIR", default_value = "./undercroft-data")]
+    #[arg(long, value_name = "DIR", default_value = DEV_DIR)]
     pub(crate) dir: PathBuf,
     /// How many data nodes to start. More than before adds nodes; fewer takes none away. [default: 5, or
     /// as many as there are already]
@@ -56,7 +60,7 @@ pub(crate) struct InitArgs {
     pub(crate) server: ServerArgs,
 }
 
-/// Options of everything that serves. A flag goes before its environment variable, that before the default.
+/// Options of everything that serves. Each flag with a variable is also a key of the settings file.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ServerArgs {
     /// Address of the S3 endpoint; port 0 picks a free one.
@@ -64,24 +68,38 @@ pub(crate) struct ServerArgs {
         long,
         value_name = "ADDR:PORT",
         env = "UNDERCROFT_S3_LISTEN",
-        default_value = "127.0.0.1:9000"
+        default_value = "127.0.0.1:9000",
+        value_parser = listen_address
     )]
     pub(crate) s3_listen: SocketAddr,
     /// Address of the endpoint for tables: DynamoDB's API, and plain JSON documents under ids; port 0 picks a free one.
     /// [default: 127.0.0.1:8000, if it is free]
-    #[arg(long, value_name = "ADDR:PORT", env = "UNDERCROFT_TABLES_LISTEN")]
+    #[arg(long, value_name = "ADDR:PORT", env = "UNDERCROFT_TABLES_LISTEN", value_parser = listen_address)]
     pub(crate) tables_listen: Option<SocketAddr>,
     /// Address of health, metrics and the operators' API. Health and metrics ask for no credentials: keep it private.
     #[arg(
         long,
         value_name = "ADDR:PORT",
         env = "UNDERCROFT_ADMIN_LISTEN",
-        default_value = "127.0.0.1:9001"
+        default_value = "127.0.0.1:9001",
+        value_parser = listen_address
     )]
     pub(crate) admin_listen: SocketAddr,
     /// The region that S3 clients must sign for. [default: that of --config, or us-east-1]
     #[arg(long, value_name = "NAME", env = "UNDERCROFT_REGION")]
     pub(crate) region: Option<String>,
+    /// Accepts S3 requests that are signed for any region. `server` does so unless a region is set.
+    #[arg(long, env = "UNDERCROFT_ANY_REGION")]
+    pub(crate) any_region: bool,
+    /// Buckets that each start makes if they are missing, for the account of the first key. Repeatable, or with commas.
+    #[arg(long, value_name = "NAME", env = "UNDERCROFT_BUCKETS")]
+    pub(crate) buckets: Vec<BucketList>,
+    /// The root account's key.
+    #[command(flatten)]
+    pub(crate) keys: KeyArgs,
+    /// Whether the command was `server`, which follows MinIO's rules.
+    #[arg(skip)]
+    pub(crate) is_minio_form: bool,
     /// A domain under which buckets are host names (BUCKET.DOMAIN). Repeatable, or with commas. Name every one that clients
     /// use. Path style needs its host here only if the host begins with the name of a bucket.
     #[arg(
@@ -95,7 +113,7 @@ pub(crate) struct ServerArgs {
     /// Refuses presigned URLs of Signature Version 2. boto3 and aws-cli 1 make them by default.
     #[arg(long, env = "UNDERCROFT_REFUSE_SIGNATURE_V2")]
     pub(crate) refuse_signature_v2: bool,
-    /// File of access keys. Without it a new cluster makes one with a random key, if the environment gives none.
+    /// File of access keys. Without it a new cluster makes one with a random key, unless --access-key-id is set.
     /// [default: credentials.json in --dir, or in the metadata directory, with a copy on each drive]
     #[arg(long, value_name = "FILE", env = "UNDERCROFT_CREDENTIALS")]
     pub(crate) credentials: Option<PathBuf>,

@@ -23,21 +23,27 @@ pub(crate) struct MachineArgs {
     /// A drive: a directory on a file system of its own. Repeat it for each drive. A new empty directory
     /// joins the cluster; one that held a drive and is empty now counts as a missing drive (see
     /// --accept-empty).
-    #[arg(long = "data", value_name = "DIR", required_unless_present_any = ["meta", "config"])]
+    #[arg(long = "data", value_name = "DIR", env = "UNDERCROFT_DATA", required_unless_present_any = ["meta", "config"])]
     data: Vec<PathBuf>,
     /// Where metadata is kept, best on the safest and fastest disk. A machine without drives keeps there what it knows of
     /// its cluster. [default: meta inside the --data directory that has one, else inside the first]
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", env = "UNDERCROFT_META")]
     meta: Option<PathBuf>,
     /// How other machines reach this one.
     #[command(flatten)]
     reach: ReachArgs,
     /// A file that says which machines the cluster has, with their drives and addresses (see docs/cluster.md), in place of
     /// --data and --node-url.
-    #[arg(long, value_name = "FILE", conflicts_with_all = ["data", "node_url"])]
+    #[arg(long, value_name = "FILE", env = "UNDERCROFT_CONFIG", conflicts_with_all = ["data", "node_url"])]
     config: Option<PathBuf>,
-    /// Which machine of the file this is: its id there.
-    #[arg(long, value_name = "ID", requires = "config", value_parser = crate::values::node_id)]
+    /// The id of this machine in the file of --config.
+    #[arg(
+        long,
+        value_name = "ID",
+        env = "UNDERCROFT_NODE",
+        requires = "config",
+        value_parser = crate::values::node_id
+    )]
     node: Option<NodeId>,
 }
 
@@ -49,7 +55,13 @@ struct ReachArgs {
     #[arg(long, value_name = "URL", env = "UNDERCROFT_NODE_URL")]
     node_url: Option<NodeAddress>,
     /// Where to listen for them. [default: the address in --node-url, or its port everywhere if that is a name]
-    #[arg(long, value_name = "ADDR:PORT", env = "UNDERCROFT_NODE_LISTEN", requires = "node_url")]
+    #[arg(
+        long,
+        value_name = "ADDR:PORT",
+        env = "UNDERCROFT_NODE_LISTEN",
+        requires = "node_url",
+        value_parser = settings::listen_address
+    )]
     node_listen: Option<SocketAddr>,
     /// What fails together with this machine, such as its rack: data and metadata are spread over zones.
     #[arg(
@@ -124,16 +136,7 @@ impl MachineArgs {
             return Ok(Machine { data, meta, reach, id: None, cluster: OfCluster::default() });
         };
         let file = read(config)?;
-        let ids = file.nodes.iter().map(|node| node.id.get().to_string()).collect::<Vec<_>>();
-        let found = file.nodes.iter().find(|node| Some(node.id) == self.node);
-        let node = found.with_context(|| {
-            format!(
-                "say with --node which machine of {} this is: {}",
-                config.display(),
-                ids.join(", ")
-            )
-        })?;
-        of_file(&file, node, self.meta.as_deref())
+        of_file(&file, find(&file, config, self.node)?, self.meta.as_deref())
     }
 
     /// All machines of the file.
@@ -163,10 +166,38 @@ impl MachineArgs {
     }
 }
 
+/// The machine `node` of the file `config`; without `node`, all machines that have a directory.
+///
+/// # Errors
+/// When the file is not usable, or does not have `node`.
+pub(crate) fn machines_of(
+    config: &Path,
+    node: Option<NodeId>,
+    meta: Option<&Path>,
+) -> anyhow::Result<Vec<Machine>> {
+    let file = read(config)?;
+    if node.is_some() || meta.is_some() {
+        return Ok(vec![of_file(&file, find(&file, config, node)?, meta)?]);
+    }
+    let nodes = file.nodes.iter().filter(|node| !node.drives.is_empty());
+    nodes.map(|node| of_file(&file, node, None)).collect()
+}
+
+fn find<'a>(
+    file: &'a ClusterFile,
+    config: &Path,
+    id: Option<NodeId>,
+) -> anyhow::Result<&'a FileNode> {
+    file.nodes.iter().find(|node| Some(node.id) == id).with_context(|| {
+        let ids = file.nodes.iter().map(|node| node.id.get().to_string()).collect::<Vec<_>>();
+        format!("say with --node which machine of {} this is: {}", config.display(), ids.join(", "))
+    })
+}
+
 fn read(config: &Path) -> anyhow::Result<ClusterFile> {
     let (path, shown) = (absolute(config)?, config.display());
     let bytes = read_file(&RealDisk, &path)?.with_context(|| format!("{shown} is not there"))?;
-    let text = String::from_utf8(bytes).ok().with_context(|| format!("{shown} is no text"))?;
+    let text = settings::toml_text(&bytes).with_context(|| format!("{shown} is not usable"))?;
     let dir = path.parent().unwrap_or(Path::new("/"));
     ClusterFile::parse(&text, dir).with_context(|| format!("{shown} is not usable"))
 }
@@ -238,5 +269,16 @@ mod tests {
         assert!(refused(Some(9)).ends_with("1, 2, 3"));
         assert!(refused(None).contains("--node"));
         assert!(args(&path, None).is_all());
+    }
+
+    #[test]
+    fn a_file_that_was_pasted_from_a_page_is_read() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("cluster.toml");
+        let text = "\u{feff}```toml\r\n[[Nodes]]\r\nid\u{a0}= 1\r\nHost = “a”\r\nport\t= 1\r\npath = ‘/b’\r\n```";
+        std::fs::write(&path, text).expect("written");
+        let machine = args(&path, Some(1)).machine().expect("usable");
+        assert_eq!(machine.data, [Path::new("/b")]);
+        assert_eq!(machine.reach.expect("an address").url.to_string(), "grpc://a:1");
     }
 }

@@ -1,6 +1,8 @@
-//! From a parsed command line to what a server needs to know. Reads the environment; nothing else does.
+//! From a parsed command line to what a server needs to know.
 
 mod args;
+mod command;
+mod keys;
 mod machine;
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
@@ -14,14 +16,19 @@ use host::metadata::MetadataUrl;
 use host::metadata::{MARKER, SINGLE, Wishes};
 use host::node::{FACTS, Named, Reach};
 use host::places::{META_INSIDE, Mode};
-use host::secrets::{KEYS, KeyPair, environment_pair};
+use host::secrets::{KEYS, KeyPair};
 use tenancy::Secret;
+use types::BucketName;
 
 pub(crate) use args::{DevArgs, InitArgs, ServeArgs, ServerArgs};
-pub(crate) use machine::{Machine, MachineArgs, OfCluster};
+pub(crate) use command::ConfigCommand;
+pub(crate) use machine::{Machine, MachineArgs, OfCluster, machines_of};
 
 use crate::tls::TlsArgs;
 use args::KeepFree;
+
+/// The default directory of `dev`.
+pub(crate) const DEV_DIR: &str = "./undercroft-data";
 
 /// What a start is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -67,7 +74,7 @@ pub(crate) struct ServerConfig {
     pub(crate) credentials: PathBuf,
     /// Whether that is one of the operator's own, which is copied nowhere.
     pub(crate) has_own_credentials: bool,
-    /// The pair that the environment gives.
+    /// The pair that the settings give.
     pub(crate) pair: Option<KeyPair>,
     /// See [`ServerArgs::s3_listen`]; `None` where another machine of this process has it.
     pub(crate) s3_listen: Option<SocketAddr>,
@@ -83,6 +90,10 @@ pub(crate) struct ServerConfig {
     pub(crate) rid_service: String,
     /// See [`ServerArgs::region`].
     pub(crate) region: String,
+    /// See [`ServerArgs::any_region`].
+    pub(crate) any_region: bool,
+    /// See [`ServerArgs::buckets`].
+    pub(crate) buckets: Vec<BucketName>,
     /// See [`ServerArgs::domains`].
     pub(crate) domains: Vec<String>,
     /// Whether presigned URLs of Signature Version 2 are served.
@@ -105,7 +116,7 @@ impl ServerConfig {
     /// Of `undercroft dev`.
     ///
     /// # Errors
-    /// When the environment's key pair is not usable.
+    /// When the key pair is not usable.
     pub(crate) fn dev(args: DevArgs) -> anyhow::Result<Self> {
         let meta = args.dir.join("meta");
         let home = args.dir.clone();
@@ -116,7 +127,7 @@ impl ServerConfig {
     /// Of `undercroft serve`.
     ///
     /// # Errors
-    /// When a path cannot be made absolute, or the environment's key pair is not usable.
+    /// When a path cannot be made absolute, or the key pair is not usable.
     pub(crate) fn serve(args: ServeArgs) -> anyhow::Result<Self> {
         let accept_empty =
             args.accept_empty.iter().map(|path| absolute(path)).collect::<anyhow::Result<_>>()?;
@@ -139,7 +150,7 @@ impl ServerConfig {
     /// Of a machine that serves.
     ///
     /// # Errors
-    /// When the environment's key pair or the metadata's URL is not usable.
+    /// When the key pair or the metadata's URL is not usable.
     pub(crate) fn of(
         machine: Machine,
         accept_empty: Vec<PathBuf>,
@@ -151,6 +162,9 @@ impl ServerConfig {
             server.metadata = server.metadata.or(metadata);
         }
         server.region = server.region.or(region);
+        if server.is_minio_form {
+            container::check_volumes(&data)?;
+        }
         let (mode, home) = (Mode::Serve { data, accept_empty }, meta.clone());
         let mut config = Self::new(mode, meta, &home, server)?;
         config.purpose = if id.is_some() { Purpose::Member } else { Purpose::Serve };
@@ -183,7 +197,7 @@ impl ServerConfig {
             metrics: None,
             has_own_credentials: server.credentials.is_some(),
             credentials: server.credentials.unwrap_or_else(|| home.join(KEYS)),
-            pair: environment_pair()?,
+            pair: server.keys.pair(server.is_minio_form)?,
             s3_listen: Some(server.s3_listen),
             tables_listen: Some(Wanted {
                 address: server.tables_listen.unwrap_or(TABLES),
@@ -193,6 +207,8 @@ impl ServerConfig {
             has_own_keyring: server.keyring.is_some(),
             keyring: server.keyring.unwrap_or(keyring),
             rid_service: server.rid_service,
+            any_region: server.any_region || (server.is_minio_form && server.region.is_none()),
+            buckets: server.buckets.into_iter().flat_map(|list| list.0).collect(),
             region: server.region.unwrap_or_else(|| REGION.to_owned()),
             domains: server.domains,
             signature_version_2: !server.refuse_signature_v2,

@@ -15,7 +15,7 @@ use tenancy::Secret;
 
 use crate::check::{self, CheckArgs};
 use crate::output::{WithText, print, progress};
-use crate::store::StoreArgs;
+use crate::store::{RequestScope, StoreArgs};
 
 /// The reason that `reconcile --hold-back` records.
 const SET_BACK: &str = "metadata that was set back to an older state (reconcile --hold-back)";
@@ -163,7 +163,7 @@ pub(crate) fn run(command: MetaCommand) -> anyhow::Result<ExitCode> {
 }
 
 async fn status(args: PlainArgs) -> anyhow::Result<ExitCode> {
-    let survey = metadata::survey(&args.store.resolve()?).await?;
+    let survey = metadata::survey(&args.store.resolve_running(RequestScope::Cluster)?).await?;
     print(&survey, args.json)?;
     Ok(if survey.status.available { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
@@ -172,7 +172,9 @@ async fn backup(BackupArgs { file, retain, plain }: BackupArgs) -> anyhow::Resul
     let file = std::path::absolute(&file)
         .with_context(|| format!("{} is no usable path", file.display()))?;
     let request = Backup { file: file.clone(), retain_s: retain.as_secs() };
-    let summary = metadata::backup(&plain.store.resolve()?, request, &progress).await?;
+    let summary =
+        metadata::backup(&plain.store.resolve_running(RequestScope::Cluster)?, request, &progress)
+            .await?;
     print(&WithText { text: text::backup(&file, &summary), reply: &summary }, plain.json)
 }
 
@@ -201,7 +203,7 @@ async fn restore(args: RestoreArgs) -> anyhow::Result<()> {
 /// The exit code is that of `undercroft check`.
 fn verify(executor: &tokio::runtime::Runtime, args: VerifyArgs) -> anyhow::Result<ExitCode> {
     let VerifyArgs { plain: PlainArgs { store, json }, keyring } = args;
-    let meta = store.clone().resolve()?.meta;
+    let meta = store.clone().resolve_running(RequestScope::Cluster)?.meta;
     let Some(verified) = executor.block_on(client::call(&meta, &Verify, &progress))? else {
         // The check of a stopped store reads every frame, too.
         return Ok(check::run(CheckArgs { store, keyring, json }));
@@ -232,7 +234,7 @@ async fn reconcile(
 }
 
 async fn holds(HoldsArgs { remove, plain }: HoldsArgs) -> anyhow::Result<()> {
-    let place = plain.store.resolve()?;
+    let place = plain.store.resolve_running(RequestScope::Cluster)?;
     match remove {
         Some(id) => print(&metadata::remove_hold(&place, RemoveHold { id }).await?, plain.json),
         None => print(&metadata::list_holds(&place).await?, plain.json),

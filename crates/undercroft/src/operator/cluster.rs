@@ -231,12 +231,14 @@ impl DriveCommand {
             Self::Add { new, call } => {
                 let path = std::path::absolute(&new);
                 let path = path.with_context(|| format!("{} is no usable path", new.display()))?;
-                call.run(drives::AddDrive { path })
+                call.on_one_machine().run(drives::AddDrive { path })
             }
             Self::Enable(OneDrive { id, call }) => call.run(drives::EnableDrive { id }),
             Self::Drain(OneDrive { id, call }) => call.run(drives::DrainDrive { id }),
             Self::Disable(OneDrive { id, call }) => call.run(drives::DisableDrive { id }),
-            Self::Replace(OneDrive { id, call }) => call.run(drives::ReplaceDrive { id }),
+            Self::Replace(OneDrive { id, call }) => {
+                call.on_one_machine().run(drives::ReplaceDrive { id })
+            }
             Self::Remove { drive, forced } => {
                 drive.call.run(drives::RemoveDrive { id: drive.id, forced })
             }
@@ -281,8 +283,8 @@ impl ClockCommand {
     /// When the server refuses, or none is running.
     pub(crate) fn run(self) -> anyhow::Result<()> {
         match self {
-            Self::Status(call) => call.run(clock::GetClock),
-            Self::Confirm(call) => call.run(clock::ConfirmClock),
+            Self::Status(call) => call.on_one_machine().run(clock::GetClock),
+            Self::Confirm(call) => call.on_one_machine().run(clock::ConfirmClock),
         }
     }
 }

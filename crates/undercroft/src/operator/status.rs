@@ -70,7 +70,7 @@ fn round(worker: &WorkerStatus) -> Option<String> {
 }
 
 /// A size such as `1.5 GiB`.
-fn bytes(count: u64) -> String {
+pub(super) fn bytes(count: u64) -> String {
     const UNITS: [&str; 6] = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
     if count < 1024 {
         return format!("{count} B");

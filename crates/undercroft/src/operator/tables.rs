@@ -12,7 +12,10 @@ use control::tenants::TenantInfo;
 use control::tokens::{NewToken, RevokedToken, TokenInfo};
 use control::upgrade::{NodeVersion, UpgradeStatus};
 use serde::Serialize;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
 
+use super::status::bytes;
 use crate::output::{Render, cell};
 
 /// A reply that is one row of a table.
@@ -26,10 +29,26 @@ macro_rules! columns {
     ($reply:ty: $($field:ident),+) => {
         impl Row for $reply {
             fn cells(&self) -> Vec<(&'static str, String)> {
-                vec![$((stringify!($field), cell(&self.$field))),+]
+                vec![$(readable(stringify!($field), cell(&self.$field))),+]
             }
         }
     };
+}
+
+/// Shows a field in bytes as a size, and one in Unix milliseconds as a date. The heading loses the unit.
+fn readable(field: &'static str, cell: String) -> (&'static str, String) {
+    let number = cell.parse::<u64>().ok();
+    let date = |ms: u64| {
+        OffsetDateTime::from_unix_timestamp((ms / 1000).try_into().ok()?)
+            .ok()?
+            .format(&Rfc3339)
+            .ok()
+    };
+    match (field.strip_suffix("_bytes"), field.strip_suffix("_ms")) {
+        (Some(heading), _) => (heading, number.map_or(cell, bytes)),
+        (_, Some(heading)) => (heading, number.and_then(date).unwrap_or(cell)),
+        _ => (field, cell),
+    }
 }
 
 columns!(NodeInfo: id, state, zone, roles, urls);
@@ -161,6 +180,17 @@ mod tests {
     }
 
     columns!(Sample: id, is_up, urls);
+
+    #[test]
+    fn sizes_and_times_are_readable() {
+        let column = |field, cell: &str| readable(field, cell.to_owned());
+        assert_eq!(column("used_bytes", "1536"), ("used", "1.5 KiB".to_owned()));
+        assert_eq!(
+            column("began_at_ms", "86400999"),
+            ("began_at", "1970-01-02T00:00:00Z".to_owned())
+        );
+        assert_eq!(column("began_at_ms", "-"), ("began_at", "-".to_owned()));
+    }
 
     #[test]
     fn lists_are_aligned_tables() {

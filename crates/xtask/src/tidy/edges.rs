@@ -10,6 +10,8 @@ const CRATES: &[(&str, u32, &str)] = &[
     ("runtime", 0, "types"),
     ("servers", 0, ""),
     ("soak", 0, ""),
+    ("settings", 0, ""),
+    ("container", 1, "settings"),
     ("otlp", 1, "types runtime"),
     ("systemd", 1, "types runtime"),
     ("keys", 1, "types runtime"),
@@ -51,7 +53,7 @@ const CRATES: &[(&str, u32, &str)] = &[
         "undercroft",
         9,
         "types runtime otlp logging systemd keys erasure shards net kv tenancy objects membership tables \
-         front host control api-s3 api-dynamodb api-documents api-admin bench",
+         front host control api-s3 api-dynamodb api-documents api-admin bench settings container",
     ),
     ("sim", 9, "types runtime erasure placement shards net kv tenancy objects"),
     ("xtask", 9, ""),

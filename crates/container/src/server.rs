@@ -1,0 +1,196 @@
+//! `server DIR...`, MinIO's command line, rewritten as one of `serve`.
+
+use std::ffi::{OsStr, OsString};
+use std::path::PathBuf;
+
+use clap::parser::ValueSource;
+use clap::{Arg, ArgMatches, Args, Command, FromArgMatches as _};
+use settings::{EnvironmentVariables, SettingsCatalog, listen_address, refusal};
+
+use crate::ellipsis::expand;
+use crate::variables::{self, ADDRESS, CONSOLE_ADDRESS, VOLUMES};
+
+/// The usual ports of our other listeners, which MinIO's flags may claim.
+const OTHER_LISTENERS: [(&str, u16); 2] = [("admin-listen", 9001), ("tables-listen", 8000)];
+
+/// Serves directories with MinIO's flags and variables, for containers. It also takes every flag of `serve`.
+#[derive(Debug, Args)]
+struct MinioArgs {
+    /// The drives; /data{1...4} stands for four. [default: MINIO_VOLUMES, else the setting `data`]
+    #[arg(value_name = "DIR")]
+    dirs: Vec<String>,
+    /// The address for S3, as --s3-listen. [default: MINIO_ADDRESS]
+    #[arg(long, value_name = "ADDR:PORT")]
+    address: Option<String>,
+    /// The address for health, metrics and the operators' API, as --admin-listen. [default: MINIO_CONSOLE_ADDRESS]
+    #[arg(long, value_name = "ADDR:PORT")]
+    console_address: Option<String>,
+    /// Serves HTTPS with public.crt and private.key in this directory.
+    #[arg(long, short = 'S', value_name = "DIR")]
+    certs_dir: Option<PathBuf>,
+    /// Logs only warnings and errors.
+    #[arg(long)]
+    quiet: bool,
+    /// Logs in JSON.
+    #[arg(long)]
+    json: bool,
+    /// Has no effect: the log never contains secrets.
+    #[arg(long)]
+    anonymous: bool,
+}
+
+/// The subcommand `server` with MinIO's flags, for the help.
+pub fn server_command() -> Command {
+    MinioArgs::augment_args(Command::new("server"))
+}
+
+/// Rewrites the `args` of `server` for `serve`, and sets our variables in `environment` from MinIO's. Returns the new arguments, and
+/// warnings.
+///
+/// # Errors
+/// A usage error, or the help.
+pub fn as_serve(
+    args: Vec<OsString>,
+    serve: &Command,
+    environment: &mut EnvironmentVariables,
+) -> Result<(Vec<OsString>, Vec<String>), clap::Error> {
+    let own = serve.get_arguments().map(|arg| SettingsCatalog::optional(arg.clone()).hide(true));
+    let command = server_command().bin_name("undercroft server").args(own);
+    let matches = command.try_get_matches_from(args)?;
+    let minio = MinioArgs::from_arg_matches(&matches)?;
+    let mut warnings = variables::apply(environment)?;
+    let mut flags: Vec<_> = serve.get_arguments().flat_map(|arg| given(arg, &matches)).collect();
+    let translated = minio.flags(environment, &mut warnings)?;
+    // Our own flag wins over MinIO's, but drives add up.
+    let is_open = |name: &str| name == "data" || flags.iter().all(|(own, _)| *own != name);
+    let translated: Vec<_> = translated.into_iter().filter(|(name, _)| is_open(name)).collect();
+    flags.extend(translated.into_iter().map(|(name, value)| (name, Some(value))));
+    let flags = flags.into_iter().map(|(name, value)| {
+        let mut flag = OsString::from(format!("--{name}"));
+        flag.extend(value.iter().flat_map(|value| [OsStr::new("="), value]));
+        flag
+    });
+    Ok((["undercroft".into(), "serve".into()].into_iter().chain(flags).collect(), warnings))
+}
+
+/// Each use of `arg` on the command line, with its value unless it is a switch.
+fn given<'a>(arg: &'a Arg, matches: &ArgMatches) -> Vec<(&'a str, Option<OsString>)> {
+    let id = arg.get_id().as_str();
+    let is_given = matches.value_source(id) == Some(ValueSource::CommandLine);
+    let Some(long) = arg.get_long().filter(|_| is_given) else { return Vec::new() };
+    let values = matches.get_raw(id).into_iter().flatten();
+    values.map(|value| (long, arg.get_action().takes_values().then(|| value.into()))).collect()
+}
+
+impl MinioArgs {
+    /// The flags of `serve` with the same meaning.
+    fn flags(
+        self,
+        environment: &EnvironmentVariables,
+        warnings: &mut Vec<String>,
+    ) -> Result<Vec<(&'static str, OsString)>, clap::Error> {
+        let variable =
+            |name| environment.get(name).map(|value| value.to_string_lossy().into_owned());
+        let mut dirs = self.dirs;
+        if dirs.is_empty() {
+            dirs.extend(
+                variable(VOLUMES).unwrap_or_default().split_whitespace().map(str::to_owned),
+            );
+        }
+        let mut flags = Vec::new();
+        for dir in &dirs {
+            flags.extend(drives(dir)?.into_iter().map(|dir| ("data", dir.into())));
+        }
+        let mut ports = Vec::new();
+        for (name, flag, text, fallback) in [
+            ("s3-listen", "--address", self.address, ADDRESS),
+            ("admin-listen", "--console-address", self.console_address, CONSOLE_ADDRESS),
+        ] {
+            let place = if text.is_some() { flag } else { fallback };
+            let Some(text) = text.or_else(|| variable(fallback)) else { continue };
+            // A compose file's list form passes the quotes of `":9001"` on.
+            let address = listen_address(text.trim_matches(['"', '\'']))
+                .map_err(|why| refusal(format!("invalid value {text:?} for {place}: {why}")))?;
+            ports.push(address.port());
+            flags.push((name, address.to_string().into()));
+        }
+        for (name, port) in OTHER_LISTENERS {
+            let variable = format!("UNDERCROFT_{}", name.to_uppercase().replace('-', "_"));
+            let set =
+                environment.get(&variable).and_then(|text| listen_address(text.to_str()?).ok());
+            let port = set.map_or(port, |address| address.port());
+            if port != 0 && ports.contains(&port) && flags.iter().all(|(own, _)| *own != name) {
+                flags.push((name, "127.0.0.1:0".into()));
+            }
+        }
+        match self.certs_dir {
+            Some(dir) if dir.join("public.crt").try_exists().unwrap_or(true) => {
+                flags.push(("tls-cert", dir.join("public.crt").into()));
+                flags.push(("tls-key", dir.join("private.key").into()));
+            }
+            Some(dir) => warnings
+                .push(format!("--certs-dir has no effect: {} has no public.crt", dir.display())),
+            None => {}
+        }
+        flags.extend(self.quiet.then(|| ("log-level", "warn".into())));
+        flags.extend(self.json.then(|| ("log-format", "json".into())));
+        Ok(flags)
+    }
+}
+
+fn drives(dir: &str) -> Result<Vec<String>, clap::Error> {
+    if dir.contains("://") {
+        return Err(refusal(
+            "a URL names a drive of a distributed MinIO, and `server` takes only directories of this machine. \
+             For tests, run one server on local directories, as in `server /data`. For a cluster, start the first \
+             machine with --node-url and let the others join (docs/cluster.md)",
+        ));
+    }
+    expand(dir).map_err(|why| refusal(format!("invalid directory {dir:?}: {why}")))
+}
+
+#[cfg(test)]
+mod tests {
+    use clap::ArgAction;
+
+    use super::*;
+    use crate::words;
+
+    fn rewritten(line: &str, variables: &[(&str, &str)]) -> Result<String, String> {
+        let serve = Command::new("serve")
+            .arg(Arg::new("data").long("data").required(true).action(ArgAction::Append))
+            .arg(Arg::new("level").long("log-level").default_value("info"))
+            .arg(Arg::new("tls").long("tls").action(ArgAction::SetTrue));
+        let mut environment = variables.iter().copied().collect();
+        let rewritten = as_serve(words(&format!("minio {line}")), &serve, &mut environment);
+        let (args, _) = rewritten.map_err(|error| error.to_string())?;
+        Ok(args[2..].join(OsStr::new(" ")).to_string_lossy().into_owned())
+    }
+
+    #[test]
+    fn flags_of_minio_become_ours() {
+        for (line, flags) in [
+            ("/d{1...2} --json", "--data=/d1 --data=/d2 --log-format=json"),
+            ("--console-address \":9090\" /d", "--data=/d --admin-listen=0.0.0.0:9090"),
+            ("/d --address :9001", "--data=/d --s3-listen=0.0.0.0:9001 --admin-listen=127.0.0.1:0"),
+            ("--tls /d --quiet --log-level debug", "--log-level=debug --tls --data=/d"),
+        ] {
+            assert_eq!(rewritten(line, &[]).as_deref(), Ok(flags));
+        }
+        let flags = rewritten("", &[(VOLUMES, "/a /b"), (ADDRESS, "localhost:1")]);
+        assert_eq!(flags.as_deref(), Ok("--data=/a --data=/b --s3-listen=127.0.0.1:1"));
+    }
+
+    #[test]
+    fn refusals_say_what_to_do() {
+        for (line, advice) in [
+            ("http://minio{1...4}/data", "let the others join"),
+            ("/d{1..4}", "three dots"),
+            ("/d --address 9000", "for --address: give an address"),
+            ("/d --adress :1", "--address"),
+        ] {
+            let error = rewritten(line, &[]).expect_err(line);
+            assert!(error.contains(advice), "{error}");
+        }
+    }
+}

@@ -1,0 +1,56 @@
+//! The buckets that a start makes.
+
+use std::str::FromStr;
+
+use anyhow::Context as _;
+use objects::{CreateBucketError, Engine};
+use tenancy::action::CreateBucket;
+use tenancy::{AccessKey, Gate, Principal, RequestContext};
+use types::{BucketName, UnixMillis};
+
+/// Names separated by commas, semicolons or white space; possibly none.
+#[derive(Clone, Debug)]
+pub(crate) struct BucketList(pub(crate) Vec<BucketName>);
+
+impl FromStr for BucketList {
+    type Err = String;
+
+    fn from_str(text: &str) -> Result<Self, String> {
+        let names = text.split([',', ';']).flat_map(str::split_whitespace).map(|name| {
+            BucketName::new(name).map_err(|_| {
+                format!("{name:?} is no bucket name: give 3 to 63 small letters, digits, dots and hyphens")
+            })
+        });
+        names.collect::<Result<_, _>>().map(Self)
+    }
+}
+
+/// Makes each missing bucket as a request signed with `key` would.
+///
+/// # Errors
+/// When the gate refuses, or the metadata store fails.
+pub(crate) async fn make(
+    names: &[BucketName],
+    key: &AccessKey,
+    gate: Gate,
+    engine: &Engine,
+    now: UnixMillis,
+) -> anyhow::Result<()> {
+    let caller = Principal { account: key.account, access_key: key.id.clone() };
+    for bucket in names {
+        let failed = || {
+            format!("cannot make the bucket {bucket} of the setting `buckets`; nothing was started")
+        };
+        let proof =
+            gate.authorize::<CreateBucket>(&caller, bucket.clone(), &RequestContext::at(now)).await;
+        match engine.create_bucket(proof.with_context(failed)?).await {
+            Ok(_) => tracing::info!(%bucket, "made a bucket"),
+            Err(CreateBucketError::OwnedByYou) => {}
+            Err(CreateBucketError::Taken) => {
+                tracing::warn!(%bucket, "the bucket belongs to another tenant")
+            }
+            Err(CreateBucketError::Failure(error)) => return Err(error).with_context(failed),
+        }
+    }
+    Ok(())
+}

@@ -1,0 +1,82 @@
+//! `undercroft config`, `completions` and `manual`: print the settings and their documentation.
+
+use std::fmt::{self, Write as _};
+use std::path::Path;
+
+use clap::{Args, Subcommand};
+use serde::Serialize;
+use settings::ResolvedSettings;
+
+use super::ServeArgs;
+use crate::invocation::catalog;
+use crate::output::{self, Render};
+
+/// `config`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum ConfigCommand {
+    /// Prints each setting as `serve` would use it with the same flags, and its origin. Hides secrets.
+    Show(Box<ShowArgs>),
+    /// Prints a settings file in which every setting is commented out.
+    Template,
+    /// Prints the table of docs/settings.md.
+    #[command(hide = true)]
+    Table,
+}
+
+/// `config show`.
+#[derive(Debug, Args)]
+pub(crate) struct ShowArgs {
+    /// Prints one JSON document.
+    #[arg(long)]
+    json: bool,
+    #[command(flatten)]
+    serve: ServeArgs,
+}
+
+impl ConfigCommand {
+    /// Prints on standard output.
+    ///
+    /// # Errors
+    /// When standard output is closed.
+    pub(crate) fn run(self, resolved: &ResolvedSettings) -> anyhow::Result<()> {
+        match self {
+            Self::Show(args) => output::print(&ShownSettings::new(resolved), args.json),
+            Self::Template => output::write(catalog().template().as_bytes()),
+            Self::Table => output::write(catalog().table().as_bytes()),
+        }
+    }
+}
+
+#[derive(Serialize)]
+struct ShownSettings<'a> {
+    file: Option<&'a Path>,
+    settings: Vec<ShownSetting<'a>>,
+}
+
+#[derive(Serialize)]
+struct ShownSetting<'a> {
+    name: &'a str,
+    value: Option<&'a str>,
+    origin: String,
+}
+
+impl<'a> ShownSettings<'a> {
+    fn new(resolved: &'a ResolvedSettings) -> Self {
+        let settings = resolved.values.iter().map(|setting| ShownSetting {
+            name: &setting.name,
+            value: setting.text.as_deref(),
+            origin: setting.origin.to_string(),
+        });
+        Self { file: resolved.file.as_deref(), settings: settings.collect() }
+    }
+}
+
+impl Render for ShownSettings<'_> {
+    fn render(&self, out: &mut String) -> fmt::Result {
+        let file = self.file.map_or("none".into(), Path::to_string_lossy);
+        writeln!(out, "Settings file: {file}\n\n{:20}  {:24}  ORIGIN", "SETTING", "VALUE")?;
+        self.settings.iter().try_for_each(|ShownSetting { name, value, origin }| {
+            writeln!(out, "{name:20}  {:24}  {origin}", value.unwrap_or("-"))
+        })
+    }
+}

@@ -1,0 +1,75 @@
+//! Reads the command line, the environment and the settings file, and returns the command to run.
+
+use std::path::Path;
+
+use clap::FromArgMatches as _;
+use container::{HealthProbe, ProgramCall};
+use settings::{EnvironmentVariables, LayerRules, ResolvedSettings, SettingsCatalog};
+
+use crate::cli::{self, Cli, Command};
+
+/// The settings that describe one store, rather than the machine. The environment's other variables apply to any store, as they
+/// predate `UNDERCROFT_DATA`.
+const STORE_VARIABLES: [&str; 2] = ["meta", "node"];
+const STORE_KEYS: [&str; 11] = [
+    "meta",
+    "node",
+    "metadata",
+    "metadata-replicas",
+    "credentials",
+    "keyring",
+    "node-url",
+    "node-listen",
+    "zone",
+    "role",
+    "join",
+];
+
+/// The request of one run of the program.
+pub(crate) enum Invocation {
+    /// One of our commands, with its settings.
+    Own(Box<(Command, ResolvedSettings)>),
+    /// A health check under the name `curl`.
+    Curl(HealthProbe),
+}
+
+/// The command line, with its settings.
+pub(crate) fn catalog() -> SettingsCatalog {
+    SettingsCatalog::new(cli::command(), "serve")
+}
+
+/// Reads this process's invocation.
+///
+/// # Errors
+/// A usage error, the help or the version.
+pub(crate) fn read() -> Result<Invocation, clap::Error> {
+    let mut environment: EnvironmentVariables = std::env::vars_os().collect();
+    let catalog = catalog();
+    let (args, mut warnings, is_minio) =
+        match container::program_call(std::env::args_os().collect())? {
+            ProgramCall::Curl(probe) => return Ok(Invocation::Curl(probe)),
+            ProgramCall::Own(args) => (args, Vec::new(), false),
+            ProgramCall::Server(args) => {
+                let (args, warnings) =
+                    container::as_serve(args, catalog.main_command(), &mut environment)?;
+                (args, warnings, true)
+            }
+        };
+    let rules = LayerRules {
+        system_dir: Path::new("/etc"),
+        named_file_only: &["dev"],
+        store_names: &["data", "dir", "config"],
+        store_variables: &STORE_VARIABLES,
+        store_keys: &STORE_KEYS,
+    };
+    let mut resolved = catalog.resolve(args, &environment, &rules)?;
+    let mut command = Cli::from_arg_matches(&resolved.matches)?.command;
+    if let Some(server) = command.server_args() {
+        server.keys.locate(&resolved);
+        server.is_minio_form = is_minio;
+        warnings.extend(container::unused_keys(&environment).filter(|_| !is_minio));
+        warnings.extend(server.keys.minio_warning().filter(|_| is_minio));
+    }
+    resolved.warnings.append(&mut warnings);
+    Ok(Invocation::Own(Box::new((command, resolved))))
+}

@@ -1,0 +1,70 @@
+//! Registers a server in the user's runtime directory, and finds the servers that run on this machine.
+
+use std::path::{Path, PathBuf};
+
+use anyhow::bail;
+use control::client::is_listening;
+use control::registry::{RegistryEntry, RunningServer, ServerRegistry};
+
+use crate::config::DEV_DIR;
+use crate::listeners::Listeners;
+
+/// Registers this process, if the user has a runtime directory and the process has an admin listener.
+pub(crate) fn register(meta: &Path, listeners: &Listeners) -> Option<RegistryEntry> {
+    let server = RunningServer {
+        meta: std::path::absolute(meta).ok()?,
+        admin: listeners.admin_address()?,
+        is_tls: listeners.tls.is_some(),
+        admin_variable: admin_variable(),
+    };
+    let registry = registry()?;
+    let entry = runtime::off_the_runtime(|| registry.register(&server));
+    entry
+        .inspect_err(
+            |error| tracing::info!(%error, "commands cannot find this server by XDG_RUNTIME_DIR"),
+        )
+        .ok()
+}
+
+/// The servers that this user has registered.
+pub(crate) fn servers() -> Vec<RunningServer> {
+    registry().map(|registry| registry.list()).unwrap_or_default()
+}
+
+/// The metadata directories of the registered servers, and of a `dev` that runs in the working directory.
+pub(crate) fn metadata_dirs() -> Vec<PathBuf> {
+    let dirs = servers().into_iter().map(|server| server.meta);
+    let dirs = dirs.chain([Path::new(DEV_DIR).join("meta")]).filter(|dir| is_listening(dir));
+    let mut dirs: Vec<_> = dirs.filter_map(|dir| dir.canonicalize().ok()).collect();
+    dirs.sort();
+    dirs.dedup();
+    dirs
+}
+
+/// The single candidate, if there is any.
+///
+/// # Errors
+/// With the `flag` that selects each, if there are several.
+pub(crate) fn only<T>(
+    mut candidates: Vec<T>,
+    flag: impl Fn(&T) -> String,
+) -> anyhow::Result<Option<T>> {
+    if candidates.len() > 1 {
+        let flags: Vec<_> = candidates.iter().map(flag).collect();
+        bail!(
+            "several servers are running on this machine; choose one with\n  {}",
+            flags.join("\n  ")
+        );
+    }
+    Ok(candidates.pop())
+}
+
+/// See [`RunningServer::admin_variable`].
+pub(crate) fn admin_variable() -> Option<String> {
+    std::env::var_os("UNDERCROFT_ADMIN_LISTEN")?.into_string().ok()
+}
+
+fn registry() -> Option<ServerRegistry> {
+    let dir = PathBuf::from(std::env::var_os("XDG_RUNTIME_DIR")?);
+    dir.is_absolute().then(|| ServerRegistry::new(&dir))
+}
