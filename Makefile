@@ -1,6 +1,18 @@
-# The two commands a person needs, and a third for long nights. Everything is built in the release profile, so that dependencies are compiled once.
+# `run`, `test` and `soak` share the release profile, so that dependencies are compiled once. `build` and `install` use the dist profile.
 
-.PHONY: run test soak
+.PHONY: run test soak build install uninstall
+
+PREFIX ?= /usr/local
+CARGO_TARGET_DIR ?= target
+BUILT := $(CARGO_TARGET_DIR)/dist/undercroft
+# The program that `install` installs; name another one to skip the build.
+BINARY ?= $(BUILT)
+
+PROGRAM = $(DESTDIR)$(PREFIX)/bin/undercroft
+MANUAL = $(DESTDIR)$(PREFIX)/share/man/man1/undercroft.1
+FOR_BASH = $(DESTDIR)$(PREFIX)/share/bash-completion/completions/undercroft
+FOR_ZSH = $(DESTDIR)$(PREFIX)/share/zsh/site-functions/_undercroft
+FOR_FISH = $(DESTDIR)$(PREFIX)/share/fish/vendor_completions.d/undercroft.fish
 
 # Builds and starts a whole cluster in one process: data under ./undercroft-data, S3 on 127.0.0.1:9000.
 run:
@@ -15,3 +27,23 @@ test:
 soak:
 	cargo xtask setup
 	cargo xtask test --soak
+
+build: $(BUILT)
+
+# Make compares the times itself, so `make build && sudo make install` never runs cargo as root.
+$(BUILT): Cargo.toml Cargo.lock $(wildcard crates/*/Cargo.toml) $(shell find crates/*/src -type f)
+	cargo build --profile dist --locked -p undercroft --target-dir "$(CARGO_TARGET_DIR)"
+	touch "$@"
+
+# $(call generate,ARGUMENTS,FILE) installs what the program prints, and fails when the program fails.
+generate = text=$$("$(PROGRAM)" $(1)) && printf '%s\n' "$$text" | install -D -m 644 /dev/stdin "$(2)"
+
+install: $(BINARY)
+	install -D -s -m 755 "$(BINARY)" "$(PROGRAM)"
+	$(call generate,manual,$(MANUAL))
+	$(call generate,completions bash,$(FOR_BASH))
+	$(call generate,completions zsh,$(FOR_ZSH))
+	$(call generate,completions fish,$(FOR_FISH))
+
+uninstall:
+	rm -f "$(PROGRAM)" "$(MANUAL)" "$(FOR_BASH)" "$(FOR_ZSH)" "$(FOR_FISH)"

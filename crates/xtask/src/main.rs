@@ -1,10 +1,11 @@
-//! Development tasks: `cargo xtask verify | fix | tidy | setup | test | measure`.
+//! Development tasks: `cargo xtask verify | fix | tidy | setup | test | measure | package`.
 //!
 //! A tool for the people who work on Undercroft; nothing of it is in the product, so the rule that only
 //! `runtime` touches files and the environment does not bind it.
 #![allow(clippy::disallowed_methods, reason = "a development tool, not part of the product")]
 
 mod measure;
+mod package;
 mod setup;
 mod test;
 mod tidy;
@@ -37,6 +38,8 @@ enum Task {
     Test(test::TestArgs),
     /// Measures the release binary and prints the table of docs/performance.md.
     Measure(measure::MeasureArgs),
+    /// Builds the tarball, the .deb, the .rpm, the image and the chart into target/package.
+    Package(package::PackageArgs),
 }
 
 fn main() -> ExitCode {
@@ -69,6 +72,7 @@ fn run(task: Task) -> anyhow::Result<()> {
         Task::Setup => setup::run(&root),
         Task::Test(args) => test::run(&root, &args),
         Task::Measure(args) => measure::run(&root, &args),
+        Task::Package(args) => package::run(&root, &args),
     }
 }
 
