@@ -21,7 +21,8 @@ pub(super) fn build_static(build: &ReleaseBuild) -> anyhow::Result<PathBuf> {
     cargo.args(["rustc", "--profile", "dist", "--locked", "-p", "undercroft"]);
     cargo.args(["--bin", "undercroft", "--target", target.trim(), "--target-dir"]).arg(&target_dir);
     cargo.args(["--", "-C", "target-feature=+crt-static"]);
-    cargo.args(["-C", "link-args=-fPIE packaging/resolver.c -lc"]);
+    // A plain `-lc` would find the shared library here, and the program would crash before `main`.
+    cargo.args(["-C", "link-args=-fPIE packaging/resolver.c -l:libc.a"]);
     cargo.env("CARGO_ENCODED_RUSTFLAGS", remapped_paths(root)?.join("\x1f"));
     // Debug information has the paths of C files, and would enter the build id before `strip` removes it.
     cargo.env("CARGO_PROFILE_DIST_DEBUG", "false").env("CARGO_PROFILE_DIST_STRIP", "debuginfo");
