@@ -28,7 +28,7 @@ KEY_NAMES = [
     ("MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD"),
     ("MINIO_ACCESS_KEY", "MINIO_SECRET_KEY"),
 ]
-SERVICE_KEYS = {"image", "command", "entrypoint", "environment", "healthcheck", "ports", "volumes"}
+SERVICE_KEYS = {"image", "command", "entrypoint", "environment", "healthcheck", "ports", "read_only", "volumes"}
 
 
 def run(*command: str | Path) -> str:
@@ -59,17 +59,17 @@ class Container:
         assert kind == "CMD", f"{name}: the image has no shell"
         self.port = service["ports"][0].rsplit(":", 1)[-1]
         self.volumes = set(image["Volumes"]) | {entry.split(":")[1] for entry in service.get("volumes", [])}
-        self.mount()
+        self.mount("ro" if service.get("read_only") else "rw")
 
-    def mount(self) -> None:
-        """Builds a read-only root in which only the volumes are writable."""
+    def mount(self, mode: str) -> None:
+        """Builds the root, with `mode`, and its volumes."""
         run("cp", "-al", "bundle/rootfs", self.root)
         (self.root / "etc/hosts").write_text("127.0.0.1 localhost\n::1 localhost\n")
         for folder in ["/proc", "/dev", *self.volumes]:
             (self.root / folder[1:]).mkdir(exist_ok=True)
         for device in ["dev/null", "dev/urandom"]:
             (self.root / device).touch()
-        run("mount", "--bind", "-o", "ro", self.root, self.root)
+        run("mount", "--bind", "-o", mode, self.root, self.root)
         run("mount", "-t", "proc", "proc", self.root / "proc")
         for device in ["dev/null", "dev/urandom"]:
             run("mount", "--bind", f"/{device}", self.root / device)
@@ -135,13 +135,13 @@ def check_files(root: Path) -> None:
 
 
 def check_defaults(image: dict[str, Any]) -> None:
-    """Two keys and a bucket's name suffice, and the volume keeps an object over a restart."""
+    """Two keys and a bucket's name suffice, even with a read-only root, and the volume keeps an object over a restart."""
     environment = {
         "UNDERCROFT_ACCESS_KEY_ID": "image-key",
         "UNDERCROFT_SECRET_ACCESS_KEY": "image-secret",
         "UNDERCROFT_BUCKETS": "first",
     }
-    container = Container("defaults", image, {"environment": environment, "ports": ["9000"]})
+    container = Container("defaults", image, {"environment": environment, "ports": ["9000"], "read_only": True})
     assert container.uid != 0
     container.start()
     container.ask("PUT", "/first/object", BODY)

@@ -129,6 +129,8 @@ fn configuration(build: &ReleaseBuild, layer_sha256: &str) -> anyhow::Result<Val
             "WorkingDir": "/",
             "Env": [
                 "PATH=/usr/bin",
+                // The server registers here, so `health` and `status` find it whatever its flags are.
+                "XDG_RUNTIME_DIR=/tmp",
                 "UNDERCROFT_S3_LISTEN=0.0.0.0:9000",
                 "UNDERCROFT_TABLES_LISTEN=0.0.0.0:8000",
                 "UNDERCROFT_ADMIN_LISTEN=0.0.0.0:9001",

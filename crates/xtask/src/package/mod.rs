@@ -30,6 +30,7 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 const SUMMARY: &str = "Store for S3 objects and DynamoDB tables on your own disks";
 const DESCRIPTION: &str =
     "Undercroft erasure-codes objects over drives and replicates its metadata.";
+const CHART: &str = "deploy/helm/undercroft";
 const CHECKSUMS: &str = "SHA256SUMS";
 
 /// Options of `cargo xtask package`.
@@ -114,9 +115,11 @@ pub(crate) fn run(root: &Path, args: &PackageArgs) -> anyhow::Result<()> {
         tarball(&build, &payload)?,
         deb::build(&build, &payload)?,
         rpm::build(&build, &payload)?,
-        chart(&build)?,
     ];
     artefacts.extend(image::build(&build, &payload)?);
+    if root.join(CHART).exists() {
+        artefacts.push(chart(&build)?);
+    }
     publish(artefacts, &out)?;
     Ok(std::fs::remove_dir_all(&build.staging)?)
 }
@@ -141,7 +144,7 @@ fn tarball(build: &ReleaseBuild, payload: &Payload) -> anyhow::Result<PathBuf> {
 /// The Helm chart, in the layout that `helm package` writes.
 fn chart(build: &ReleaseBuild) -> anyhow::Result<PathBuf> {
     let tree = build.tree("chart")?;
-    tree.copy("undercroft", &build.repository.join("deploy/helm/undercroft"))?;
+    tree.copy("undercroft", &build.repository.join(CHART))?;
     tree.copy("undercroft/LICENSE", &build.repository.join("LICENSE"))?;
     let artefact = build.staging.join(format!("undercroft-{VERSION}.tgz"));
     build.gzip(&tree.archive()?, &artefact)?;

@@ -10,13 +10,13 @@ use super::{ReleaseBuild, binary, licences, sbom, tools};
 
 /// The settings file of the .deb and the .rpm.
 pub(super) const SETTINGS: &str = "etc/undercroft/undercroft.toml";
-/// The only setting that the packages make. It precedes the template, in which every option is a comment.
-const DATA_SETTING: &str = "\
-# The drives. Choose them before the first start; the user \"undercroft\" must own them.
-# All users can read this file: put keys and passwords into undercroft.env, with mode 600.
+/// The template's line for the drives, and the only setting that the packages make in its place.
+const DATA_TEMPLATE: &str = "\n#data = [\"DIR\"]\n";
+const DATA_SETTING: &str = "
+# Choose the drives before the first start. The user \"undercroft\" must own them.
 data = [\"/var/lib/undercroft\"]
-
 ";
+const SECRETS_NOTE: &str = "# All users can read this file: put keys and passwords into undercroft.env, with mode 600.\n\n";
 
 /// The shared files, ready to be copied into a tree.
 pub(super) struct Payload {
@@ -93,6 +93,9 @@ impl Payload {
         let unit = build.source("undercroft.service");
         tree.copy("usr/lib/systemd/system/undercroft.service", &unit)?;
         tree.copy("usr/lib/sysusers.d/undercroft.conf", &build.source("sysusers.conf"))?;
-        tree.write(SETTINGS, &(DATA_SETTING.to_owned() + &self.printed(&["config", "template"])?))
+        let template = self.printed(&["config", "template"])?;
+        let (before, after) =
+            template.split_once(DATA_TEMPLATE).context("the template has no line for `data`")?;
+        tree.write(SETTINGS, &[SECRETS_NOTE, before, DATA_SETTING, after].concat())
     }
 }
