@@ -15,8 +15,9 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, bail};
 
 /// Debian packages, each with one of its programs and an argument that makes the program succeed at once.
-const PROGRAMS: [(&str, &str, &str); 10] = [
+const PROGRAMS: [(&str, &str, &str); 11] = [
     ("curl", "curl", "--version"),
+    ("iproute2", "ip", "-V"),
     ("openssl", "openssl", "version"),
     ("pebble", "pebble", "-help"),
     ("rclone", "rclone", "version"),
