@@ -72,6 +72,10 @@ impl HealthProbe {
         let reply = String::from_utf8_lossy(&reply);
         match reply.lines().next().and_then(|line| line.strip_prefix("HTTP/1.1 ")) {
             Some(status) if status.starts_with("200") => Ok(()),
+            // A TLS listener answers plain HTTP with this status.
+            Some(status) if status.starts_with("400") && !self.is_tls => {
+                Err(ProbeError::Protocol(address, "plain HTTP"))
+            }
             Some(status) => {
                 let body = reply.split_once("\r\n\r\n").map_or("", |(_, body)| body);
                 let words = status.split(' ').chain(body.split_whitespace());

@@ -215,7 +215,8 @@ fn with_origins(
     values: &[SettingValue],
 ) -> clap::Error {
     let text = error.to_string();
-    let words: Vec<_> = text.split(|c: char| !c.is_alphanumeric() && c != '-').collect();
+    let message = text.trim_start_matches("error: ").split("\n\nUsage:").next().unwrap_or_default();
+    let words: Vec<_> = message.split(|c: char| !c.is_alphanumeric() && c != '-').collect();
     let mut notes = String::new();
     for (setting, value) in settings.iter().zip(values) {
         let is_lower = matches!(value.origin, ValueOrigin::File(..) | ValueOrigin::Variable(_));
@@ -223,10 +224,5 @@ fn with_origins(
             notes += &format!("\n  {} is set by {}", setting.flag, value.origin);
         }
     }
-    let message = text.trim_start_matches("error: ").split("\n\nUsage:").next();
-    if notes.is_empty() {
-        error
-    } else {
-        refusal(format!("{}\n{notes}", message.unwrap_or_default()))
-    }
+    if notes.is_empty() { error } else { refusal(format!("{message}\n{notes}")) }
 }

@@ -107,8 +107,8 @@ impl LogCommand {
     pub(crate) fn run(self) -> anyhow::Result<()> {
         let Self::Level { filter, call } = self;
         match filter {
-            Some(filter) => call.run(SetLogLevel { filter: filter.to_string() }),
-            None => call.run(GetLogLevel),
+            Some(filter) => call.on_one_machine().run(SetLogLevel { filter: filter.to_string() }),
+            None => call.on_one_machine().run(GetLogLevel),
         }
     }
 }

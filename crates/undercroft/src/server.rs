@@ -282,12 +282,7 @@ async fn serve_engine(
     early: EarlyListeners,
 ) -> anyhow::Result<()> {
     let Start { cluster, runtime, node, .. } = *start;
-    let secrets = secrets(config, start, &keys.credentials, engine.clone()).await?;
-    if let Err(error) = engine.drop_ended_holds().await {
-        tracing::warn!(%error, "holds on collection that have ended stay listed");
-    }
-    let gate = Gate::new(cluster.kv.clone());
-    buckets::make(&config.buckets, &keys.first, gate, &engine, runtime.clock.now()).await?;
+    let secrets = prepare_records(config, start, &keys, &engine).await?;
     let (metrics, throttle) = (start.metrics.clone(), engine.throttle().clone());
     let (tables, table_workers) = tables::engine(cluster, runtime, &secrets, throttle);
     let listeners =
@@ -358,6 +353,22 @@ fn serve_control_socket(
             tracing::warn!(%error, "no control socket: `undercroft meta` works when this is stopped")
         }
     }
+}
+
+/// Brings the records up to date with this start: accounts, holds and the buckets of the settings.
+async fn prepare_records(
+    config: &ServerConfig,
+    start: &Start<'_>,
+    keys: &Keys,
+    engine: &Engine,
+) -> anyhow::Result<Secrets> {
+    let secrets = secrets(config, start, &keys.credentials, engine.clone()).await?;
+    if let Err(error) = engine.drop_ended_holds().await {
+        tracing::warn!(%error, "holds on collection that have ended stay listed");
+    }
+    let (gate, now) = (Gate::new(start.cluster.kv.clone()), start.runtime.clock.now());
+    buckets::make(&config.buckets, &keys.first, gate, engine, now).await?;
+    Ok(secrets)
 }
 
 /// Records the accounts of the configuration, and opens the sealed keys of the other accounts.

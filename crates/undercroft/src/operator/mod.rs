@@ -34,7 +34,7 @@ pub(crate) struct CallArgs {
 
 impl CallArgs {
     /// For a request that concerns the machine that receives it.
-    fn on_one_machine(self) -> Self {
+    pub(crate) fn on_one_machine(self) -> Self {
         Self { scope: RequestScope::Machine, ..self }
     }
 
