@@ -5,6 +5,7 @@ mod boto3;
 mod clients;
 mod clocks;
 mod cluster;
+mod doctor;
 mod drive_loss;
 mod durability_kill;
 mod failing_disks;

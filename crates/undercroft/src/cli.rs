@@ -8,6 +8,7 @@ use crate::bench_s3::BenchS3Args;
 use crate::bench_tables::BenchTablesArgs;
 use crate::check::CheckArgs;
 use crate::config::{ConfigCommand, DevArgs, InitArgs, ServeArgs, ServerArgs};
+use crate::examine::DoctorArgs;
 use crate::health::HealthArgs;
 use crate::logs::LogCommand;
 use crate::meta::MetaCommand;
@@ -83,6 +84,9 @@ pub(crate) enum Command {
     /// Shows or changes how much the server logs. Asks a running server.
     #[command(subcommand)]
     Log(LogCommand),
+    /// Examines this machine's disks, limits, clock, ports and peers, and says what is wrong and what to do. Takes the options of
+    /// `serve`.
+    Doctor(DoctorArgs),
     /// Verifies every file and record of a stopped store, and says what is damaged and what repairs it.
     Check(CheckArgs),
     /// Looks after metadata: its state, backups, verification, moving it elsewhere. The store may be running.

@@ -70,6 +70,9 @@ pub(crate) fn read() -> Result<Invocation, clap::Error> {
         warnings.extend(container::unused_keys(&environment).filter(|_| !is_minio));
         warnings.extend(server.keys.minio_warning().filter(|_| is_minio));
     }
+    if let Command::Doctor(doctor) = &mut command {
+        doctor.serve.server.keys.locate(&resolved);
+    }
     resolved.warnings.append(&mut warnings);
     Ok(Invocation::Own(Box::new((command, resolved))))
 }

@@ -8,6 +8,7 @@ mod buckets;
 mod check;
 mod cli;
 mod config;
+mod examine;
 mod health;
 mod invocation;
 mod listeners;
@@ -100,6 +101,7 @@ fn run(mut command: Command, resolved: &ResolvedSettings) -> anyhow::Result<Exit
             run_server(|service| server::run(config, traces, service))?;
         }
         Command::Check(args) => return Ok(check::run(args)),
+        Command::Doctor(args) => return args.run(),
         Command::Meta(command) => return meta::run(command),
         Command::Join(args) => operator::join(args)?,
         Command::Status(args) => return args.run(),

@@ -151,6 +151,20 @@ impl MachineArgs {
         file.nodes.iter().map(|node| of_file(&file, node, None)).collect()
     }
 
+    /// The drives, as they were given.
+    pub(crate) fn data(&self) -> &[PathBuf] {
+        &self.data
+    }
+
+    /// The addresses of all machines of the file; none without a file.
+    ///
+    /// # Errors
+    /// When the file is not usable.
+    pub(crate) fn node_urls(&self) -> anyhow::Result<Vec<NodeAddress>> {
+        let file = self.config.as_deref().map(read).transpose()?;
+        Ok(file.iter().flat_map(|file| &file.nodes).map(|node| reach_of(node).url).collect())
+    }
+
     /// The same options again, for a person to type.
     pub(crate) fn as_given(&self) -> String {
         let mut text: String =
@@ -213,19 +227,22 @@ fn of_file(file: &ClusterFile, node: &FileNode, meta: Option<&Path>) -> anyhow::
             node.id.get()
         ),
     };
-    // Everywhere is a place to listen and none to go to; whoever writes it has all machines in one.
+    let cluster =
+        OfCluster { metadata: file.metadata.clone(), region: file.region.clone(), rs: file.rs };
+    Ok(Machine { data, meta, reach: Some(reach_of(node)), id: Some(node.id), cluster })
+}
+
+fn reach_of(node: &FileNode) -> Reach {
+    // An unspecified address is one to listen at, not to connect to: such a file has all machines on one host.
     let ip: Option<IpAddr> = node.host.parse().ok();
     let everywhere = ip.filter(IpAddr::is_unspecified);
     let host = everywhere.map_or_else(|| node.host.clone(), |_| "127.0.0.1".to_owned());
-    let reach = Reach {
+    Reach {
         url: NodeAddress { transport: Transport::Grpc, host, port: node.port },
         listen: everywhere.map(|ip| SocketAddr::new(ip, node.port)),
         zone: node.zone.clone(),
         roles: node.roles.clone(),
-    };
-    let cluster =
-        OfCluster { metadata: file.metadata.clone(), region: file.region.clone(), rs: file.rs };
-    Ok(Machine { data, meta, reach: Some(reach), id: Some(node.id), cluster })
+    }
 }
 
 #[cfg(test)]

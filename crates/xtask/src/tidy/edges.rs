@@ -44,6 +44,7 @@ const CRATES: &[(&str, u32, &str)] = &[
         "types runtime keys erasure placement shards net kv tenancy objects membership \
          tables host logging",
     ),
+    ("doctor", 8, "types runtime shards net membership front host control"),
     ("api-s3", 8, "types runtime front tenancy objects"),
     ("api-dynamodb", 8, "types runtime front tenancy tables"),
     ("api-documents", 8, "types runtime front tenancy tables membership control"),
@@ -53,7 +54,7 @@ const CRATES: &[(&str, u32, &str)] = &[
         "undercroft",
         9,
         "types runtime otlp logging systemd keys erasure shards net kv tenancy objects membership tables \
-         front host control api-s3 api-dynamodb api-documents api-admin bench settings container",
+         front host control doctor api-s3 api-dynamodb api-documents api-admin bench settings container",
     ),
     ("sim", 9, "types runtime erasure placement shards net kv tenancy objects"),
     ("xtask", 9, ""),

@@ -1,0 +1,115 @@
+//! `undercroft doctor`: examines a machine on which a server runs or is to run, and says what is wrong and what to do.
+//!
+//! Each module covers one subject in two halves: it gathers facts, and a pure function judges them. Gathering writes nothing. Every call that
+//! may hang runs on a thread of its own under a time limit, and a missing answer is a finding.
+//!
+//! Not here: verifying stored data (`control::check`), and judging a cluster's health (`control::health`), whose problems the report repeats.
+
+mod certificates;
+mod clock;
+mod directories;
+mod file_systems;
+mod limits;
+mod peers;
+mod ports;
+mod private_files;
+mod probe;
+mod report;
+mod server;
+
+use std::path::PathBuf;
+use std::time::Duration;
+
+use front::tls::PemFiles;
+use futures::future::join_all;
+use host::node::Reach;
+use host::places::Mode;
+use net::NodeAddress;
+use shards::StoreOptions;
+
+pub use ports::ListenerPort;
+use probe::TimeLimit;
+pub use report::{DoctorFinding, DoctorReport, FindingLevel, FindingTopic};
+
+/// The parts of a server's configuration that the doctor examines.
+#[derive(Clone, Debug)]
+pub struct MachineSetup {
+    /// The drives.
+    pub mode: Mode,
+    /// The metadata directory.
+    pub meta: PathBuf,
+    /// The room that stays free on each drive.
+    pub stores: StoreOptions,
+    /// The listeners for clients and operators.
+    pub ports: Vec<ListenerPort>,
+    /// The address for other nodes, if the configuration names one.
+    pub reach: Option<Reach>,
+    /// The nodes that the configuration names.
+    pub peers: Vec<NodeAddress>,
+    /// The file of access keys and the keyring.
+    pub key_files: Vec<PathBuf>,
+    /// The operator's TLS certificates.
+    pub certificates: Vec<PemFiles>,
+}
+
+/// Examines the machines that `resolve` returns, and waits at most `limit` for each answer.
+///
+/// Resolving looks into the drives, so it may hang or fail. The doctor then reports that and examines the directories in `named`.
+pub async fn examine(
+    resolve: impl FnOnce() -> Result<Vec<MachineSetup>, String> + Send + 'static,
+    named: Vec<PathBuf>,
+    limit: Duration,
+) -> DoctorReport {
+    let limit = TimeLimit(limit);
+    let unresolved = match limit.blocking(resolve).await {
+        Some(Ok(machines)) => {
+            let local: Vec<_> = machines.iter().filter_map(|setup| setup.reach.as_ref()).collect();
+            let findings =
+                join_all(machines.iter().map(|setup| examine_machine(setup, &local, limit)));
+            return DoctorReport::new(findings.await.concat());
+        }
+        Some(Err(error)) => FindingTopic::Settings.error(error, "correct that, and run this again"),
+        None => FindingTopic::Settings.error(
+            "a disk hangs, so the metadata directory cannot be found and most checks are left out",
+            "repair the disk, or name the metadata directory with --meta",
+        ),
+    };
+    let directories = directories::gather(named, None, limit).await;
+    let mut findings = directories::judge(&directories, false, &StoreOptions::default());
+    findings.push(unresolved);
+    DoctorReport::new(findings)
+}
+
+/// `local` has the addresses of all machines in the same process.
+async fn examine_machine(
+    setup: &MachineSetup,
+    local: &[&Reach],
+    limit: TimeLimit,
+) -> Vec<DoctorFinding> {
+    let (server, node, drives) = tokio::join!(
+        server::gather(&setup.meta, limit),
+        peers::recorded(&setup.meta, limit),
+        directories::drives_of(&setup.mode, limit),
+    );
+    let reach = setup.reach.as_ref().or(node.reach.as_ref());
+    let (directories, private_files, clock, limits, ports, peers, certificates) = tokio::join!(
+        directories::gather(drives.clone(), Some(&setup.meta), limit),
+        private_files::gather(setup, &drives, limit),
+        clock::gather(&setup.meta, limit),
+        limits::gather(server.process(), limit),
+        ports::gather(&setup.ports, reach, &server, limit),
+        peers::gather(&setup.peers, local, &node, &server, limit),
+        certificates::gather(&setup.certificates, limit),
+    );
+    let is_dev = matches!(setup.mode, Mode::Dev { .. });
+    let mut findings = server::judge(&server);
+    findings.extend(directories::judge(&directories, is_dev, &setup.stores));
+    findings.extend(private_files::judge(&private_files));
+    findings.push(clock::judge(&clock, !peers.is_empty()));
+    findings.extend(limits.iter().flat_map(limits::judge));
+    findings.extend(ports.iter().map(ports::judge));
+    findings.extend(node.damage);
+    findings.extend(peers.iter().map(peers::judge));
+    findings.extend(certificates.iter().map(|facts| certificates::judge(facts, clock.now)));
+    findings
+}

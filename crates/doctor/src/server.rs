@@ -1,0 +1,119 @@
+//! The running server: its process, and the problems that it reports.
+
+use std::path::Path;
+
+use control::client;
+use control::health::Status;
+use control::nodes::ListedNode;
+use control::status::GetStatus;
+
+use crate::probe::TimeLimit;
+use crate::report::DoctorFinding;
+use crate::report::FindingTopic::Server;
+
+pub(crate) enum ServerFacts {
+    Stopped,
+    /// The control socket cannot be reached, for this reason.
+    Unknown(String),
+    Running {
+        /// `None` when the server is in another namespace of processes.
+        process: Option<u32>,
+        answer: Result<ServerAnswer, String>,
+    },
+}
+
+pub(crate) struct ServerAnswer {
+    status: Status,
+    problems: Vec<String>,
+    pub(crate) nodes: Vec<ListedNode>,
+}
+
+impl ServerFacts {
+    pub(crate) fn process(&self) -> Option<u32> {
+        match self {
+            Self::Running { process, .. } => *process,
+            Self::Stopped | Self::Unknown(_) => None,
+        }
+    }
+}
+
+/// Connecting looks up a path, which may hang, so the client gets a thread and a runtime of its own.
+pub(crate) async fn gather(meta: &Path, limit: TimeLimit) -> ServerFacts {
+    let meta = meta.to_owned();
+    let asked = TimeLimit(limit.0 + limit.0 / 4).blocking(move || {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        let runtime = runtime.map_err(|error| error.to_string())?;
+        runtime.block_on(ask(&meta, limit))
+    });
+    let facts = asked.await.unwrap_or_else(|| Err("the metadata directory hangs".to_owned()));
+    facts.unwrap_or_else(ServerFacts::Unknown)
+}
+
+async fn ask(meta: &Path, limit: TimeLimit) -> Result<ServerFacts, String> {
+    let peer = client::server_credentials(meta).await;
+    let peer =
+        peer.map_err(|error| format!("the control socket in {}: {error}", meta.display()))?;
+    let Some(peer) = peer else { return Ok(ServerFacts::Stopped) };
+    let answer = match limit.wait(client::call(meta, &GetStatus, &|_| {})).await {
+        Some(Ok(Some(reply))) => {
+            let (status, problems) = (reply.health.status, reply.health.problems);
+            Ok(ServerAnswer { status, problems, nodes: reply.nodes })
+        }
+        Some(Ok(None)) => return Ok(ServerFacts::Stopped),
+        Some(Err(error)) => Err(error.to_string()),
+        None => Err("it does not answer in time".to_owned()),
+    };
+    let process = peer.pid().and_then(|id| u32::try_from(id).ok()).filter(|id| *id > 0);
+    Ok(ServerFacts::Running { process, answer })
+}
+
+pub(crate) fn judge(facts: &ServerFacts) -> Vec<DoctorFinding> {
+    let name =
+        facts.process().map_or("the server".to_owned(), |id| format!("the server (process {id})"));
+    let answer = match facts {
+        ServerFacts::Stopped => return vec![Server.ok("no server is serving these drives now")],
+        ServerFacts::Unknown(reason) => {
+            let message = format!("it is unknown whether a server runs: {reason}");
+            return vec![
+                Server.warning(
+                    message,
+                    "run this as the server's user, and see the findings on disks",
+                ),
+            ];
+        }
+        ServerFacts::Running { answer: Err(reason), .. } => {
+            let message = format!("{name} gives no status: {reason}");
+            return vec![Server.error(message, "read its log, and restart it if it is frozen")];
+        }
+        ServerFacts::Running { answer: Ok(answer), .. } => answer,
+    };
+    let advice = "`undercroft status` shows the details and the progress of repair";
+    let problem = |problem: &String| match answer.status {
+        Status::Unhealthy => Server.error(problem, advice),
+        Status::Healthy | Status::Degraded => Server.warning(problem, advice),
+    };
+    let running = Server.ok(format!("{name} runs and answers"));
+    std::iter::once(running).chain(answer.problems.iter().map(problem)).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::FindingLevel as Level;
+
+    #[test]
+    fn the_servers_problems_weigh_as_its_status_does() {
+        let running = |answer| judge(&ServerFacts::Running { process: Some(7), answer });
+        for (status, level) in
+            [(Status::Degraded, Level::Warning), (Status::Unhealthy, Level::Error)]
+        {
+            let problems = vec!["a drive is away".to_owned()];
+            let findings = running(Ok(ServerAnswer { status, problems, nodes: Vec::new() }));
+            findings[0].assert_is(Level::Ok, "process 7");
+            findings[1].assert_is(level, "a drive is away");
+        }
+        running(Err("late".into()))[0].assert_is(Level::Error, "restart it");
+        judge(&ServerFacts::Stopped)[0].assert_is(Level::Ok, "no server");
+        judge(&ServerFacts::Unknown("denied".into()))[0].assert_is(Level::Warning, "denied");
+    }
+}

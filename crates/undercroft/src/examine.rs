@@ -1,0 +1,102 @@
+//! `undercroft doctor`: its flags and its exit codes. The checks are in the crate `doctor`.
+
+use std::fmt::{self, Write as _};
+use std::path::PathBuf;
+use std::process::ExitCode;
+use std::time::Duration;
+
+use clap::Args;
+use doctor::{DoctorReport, ListenerPort, MachineSetup};
+use net::NodeAddress;
+
+use crate::config::{DevArgs, ServeArgs, ServerConfig};
+use crate::output::{self, Render};
+use crate::process;
+
+const EXIT_CODES: &str = "\
+Exit codes:
+  0  nothing is wrong
+  1  errors: the server cannot start, refuses work or may lose data
+  2  the command line is wrong
+  3  warnings only
+
+The server may be running or stopped. Nothing is changed on its drives.";
+
+/// `doctor`: the options of `serve` or `dev`.
+#[derive(Debug, Args)]
+#[command(after_help = EXIT_CODES, mut_arg("data", |data| data.required_unless_present("dir")))]
+pub(crate) struct DoctorArgs {
+    /// Prints one JSON document.
+    #[arg(long)]
+    json: bool,
+    /// The time after which a disk, the server or another node counts as not answering.
+    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = crate::values::time)]
+    timeout: Duration,
+    /// The directory of `dev`, in place of --data.
+    #[arg(long, value_name = "DIR", conflicts_with_all = ["data", "meta", "config"])]
+    dir: Option<PathBuf>,
+    /// The number of data nodes, as for `dev`.
+    #[arg(long, value_name = "N", requires = "dir", value_parser = clap::value_parser!(u16).range(1..=64))]
+    nodes: Option<u16>,
+    #[command(flatten)]
+    pub(crate) serve: ServeArgs,
+}
+
+impl DoctorArgs {
+    /// Examines the machine, prints the report and returns one of [`EXIT_CODES`].
+    ///
+    /// # Errors
+    /// When the report cannot be printed.
+    pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
+        let (as_json, limit, named) = (self.json, self.timeout, self.serve.machine.data().to_vec());
+        let resolve = move || self.machines().map_err(|error| format!("{error:#}"));
+        let report = process::single_thread()?.block_on(doctor::examine(resolve, named, limit));
+        output::print(&report, as_json)?;
+        Ok(report.exit_code().into())
+    }
+
+    fn machines(self) -> anyhow::Result<Vec<MachineSetup>> {
+        let ServeArgs { machine, server, .. } = self.serve;
+        if let Some(dir) = self.dir {
+            let config = ServerConfig::dev(DevArgs { dir, nodes: self.nodes, server })?;
+            return Ok(vec![setup(config, Vec::new())?]);
+        }
+        let all = if machine.is_all() { machine.machines()? } else { vec![machine.machine()?] };
+        let peers = machine.node_urls()?;
+        let configs = all.into_iter().map(|one| ServerConfig::of(one, Vec::new(), server.clone()));
+        configs.map(|config| setup(config?, peers.clone())).collect()
+    }
+}
+
+fn setup(config: ServerConfig, peers: Vec<NodeAddress>) -> anyhow::Result<MachineSetup> {
+    let port = |flag, address, is_required, is_for_clients| ListenerPort {
+        flag,
+        address,
+        is_required,
+        is_for_clients,
+    };
+    let ports = [
+        config.s3_listen.map(|address| port("--s3-listen", address, true, true)),
+        config
+            .tables_listen
+            .map(|wanted| port("--tables-listen", wanted.address, wanted.is_asked, true)),
+        config.admin_listen.map(|address| port("--admin-listen", address, true, false)),
+    ];
+    let tls = config.tls.options(&config.meta, Default::default())?;
+    Ok(MachineSetup {
+        mode: config.mode,
+        meta: config.meta,
+        stores: config.keep_free.options(),
+        ports: ports.into_iter().flatten().collect(),
+        reach: config.reach,
+        peers,
+        key_files: vec![config.credentials, config.keyring],
+        certificates: tls.map(|tls| tls.files).unwrap_or_default(),
+    })
+}
+
+impl Render for DoctorReport {
+    fn render(&self, out: &mut String) -> fmt::Result {
+        write!(out, "{self}")
+    }
+}
