@@ -106,6 +106,7 @@ impl LogCommand {
     /// When the server refuses, or none is running.
     pub(crate) fn run(self) -> anyhow::Result<()> {
         let Self::Level { filter, call } = self;
+        let call = call.on_one_machine();
         match filter {
             Some(filter) => call.on_one_machine().run(SetLogLevel { filter: filter.to_string() }),
             None => call.on_one_machine().run(GetLogLevel),
