@@ -10,7 +10,7 @@ fn started(launch: Launch) -> Server {
 }
 
 fn request(server: &Server, path: &str) {
-    assert_eq!(get(server.s3(), path).expect("an answer").status, 403);
+    assert_eq!(get(server.admin(), path).expect("an answer").status, 404);
 }
 
 #[test]
@@ -27,10 +27,13 @@ fn the_filter_changes_at_run_time() {
             undercroft(&scratch, &[&["log", "level", "--dir", "data"], filter].concat())
         };
         request(&server, "/first-quiet");
-        assert_eq!(level(&["WARN, api-s3=info", "--json"]).json()["filter"], "warn,api_s3=info");
+        assert_eq!(
+            level(&["WARN, api-admin=info", "--json"]).json()["filter"],
+            "warn,api_admin=info"
+        );
         request(&server, "/first-loud");
         assert!(level(&["loud"]).stderr.contains("\"loud\" is no level"));
-        assert_eq!(level(&[]).stdout, "warn,api_s3=info (until a restart; configured: warn)\n");
+        assert_eq!(level(&[]).stdout, "warn,api_admin=info (until a restart; configured: warn)\n");
         level(&["warn"]).succeeded();
         request(&server, "/second-quiet");
         level(&["warn,api_admin=debug"]).succeeded();
@@ -52,6 +55,7 @@ fn a_log_file_rotates_and_its_hanging_disk_stops_no_request() {
     (0..100).for_each(|number| request(&server, &format!("/request-{number}")));
     // This request logs a message instead of an access line.
     undercroft(&scratch, &["log", "level", "--dir", "data"]).succeeded();
+    assert_eq!(get(server.s3(), "/").expect("an answer").status, 403);
     disk.wake();
     let read = |name: &str| std::fs::read_to_string(logs.join(name)).unwrap_or_default();
     await_that(|| (read("log.1") + &read("log")).contains("control socket succeeded"));
