@@ -80,6 +80,22 @@ pub fn join_link(
     authority: Fingerprint,
     clock: Arc<dyn Clock>,
 ) -> Result<Arc<dyn Link>, IdentityError> {
+    link_for_joining(address, Some(authority), clock)
+}
+
+/// Like [`join_link`], but to any server that answers at `address`. The caller must authenticate the replies itself, and send no secret.
+pub fn unverified_join_link(
+    address: NodeAddress,
+    clock: Arc<dyn Clock>,
+) -> Result<Arc<dyn Link>, IdentityError> {
+    link_for_joining(address, None, clock)
+}
+
+fn link_for_joining(
+    address: NodeAddress,
+    authority: Option<Fingerprint>,
+    clock: Arc<dyn Clock>,
+) -> Result<Arc<dyn Link>, IdentityError> {
     let name = ServerName::try_from(tls::JOIN_NAME).map_err(identity::unusable)?;
     let config = tls::joiner(authority, clock.clone())?;
     Ok(Arc::new(grpc::GrpcLink::new(address, name, service::JOIN, config, clock)?))

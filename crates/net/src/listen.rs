@@ -12,13 +12,16 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use types::NodeId;
 
-use crate::limits::ADMISSION_EVERY;
-use crate::serve::Server;
+use crate::identity::Authority;
+use crate::limits::{ADMISSION_EVERY, ServeLimits};
+use crate::serve::{Join, Server};
 use crate::tls::Tls;
 use crate::{grpc, quic};
 
 /// Ports that are tried when any will do: one that is free for TCP may be taken for UDP.
 const TRIES: usize = 16;
+/// No client checks it.
+const THROWAWAY_LIFE: Duration = Duration::from_secs(86_400);
 
 /// Accepts connections of other nodes. Dropping it ends them all, and the calls on them.
 pub struct Listener {
@@ -51,6 +54,30 @@ impl Listener {
         let closing = watch::Sender::new(false);
         let serving = Serving { clock: clock.clone(), server, closing: closing.subscribe() };
         let accepting = accept(tcp, udp, tls.clone(), serving);
+        Ok(Self { address, clock, closing, accepting })
+    }
+
+    /// Listens for a host that is no node yet: on TCP, for `join` alone, with a throwaway certificate that only
+    /// [`crate::unverified_join_link`] accepts.
+    pub async fn for_joining(
+        address: SocketAddr,
+        clock: Arc<dyn Clock>,
+        join: Arc<dyn Join>,
+    ) -> io::Result<Self> {
+        let tls = Authority::create("none")
+            .and_then(|authority| authority.issue(NodeId::new(1), THROWAWAY_LIFE, clock.now()))
+            .and_then(|identity| identity.tls(clock.clone()))
+            .map_err(io::Error::other)?;
+        let server = Server::new(ServeLimits::default(), Arc::new(|_| false)).with_join(join);
+        let tcp = TcpListener::bind(address).await?;
+        let (address, closing) = (tcp.local_addr()?, watch::Sender::new(false));
+        let serving = Serving {
+            clock: clock.clone(),
+            server: Arc::new(server),
+            closing: closing.subscribe(),
+        };
+        let mut accepting = JoinSet::new();
+        accepting.spawn(grpc::accept(tcp, tls, serving));
         Ok(Self { address, clock, closing, accepting })
     }
 
@@ -116,7 +143,7 @@ mod tests {
     use super::*;
     use crate::link::{Call, Link, LinkError, Refusal};
     use crate::tls::{JOIN_NAME, joiner};
-    use crate::{Answer, Authority, Join, NodeAddress, ServeLimits, Service, Transport};
+    use crate::{Answer, NodeAddress, Service, Transport};
 
     #[derive(Default)]
     struct Counts(AtomicUsize);
@@ -158,7 +185,8 @@ mod tests {
 
         let to = |transport| NodeAddress { transport, host: "127.0.0.1".to_owned(), port };
         let name = ServerName::try_from(JOIN_NAME).expect("a name");
-        let config = joiner(authority.fingerprint().expect("one"), clock.clone()).expect("usable");
+        let config =
+            joiner(Some(authority.fingerprint().expect("one")), clock.clone()).expect("usable");
         let (grpc, quic) = (to(Transport::Grpc), to(Transport::Quic));
         let service = Service::Cluster.name();
         let link = |name, service| {

@@ -87,9 +87,10 @@ impl fmt::Debug for Tls {
     }
 }
 
-/// What a host without a certificate speaks with nodes of the cluster whose authority has this fingerprint.
+/// What a host without a certificate speaks with nodes of the cluster whose authority has this fingerprint. Without a
+/// fingerprint it accepts any certificate.
 pub(crate) fn joiner(
-    authority: Fingerprint,
+    authority: Option<Fingerprint>,
     clock: Arc<dyn Clock>,
 ) -> Result<ClientConfig, IdentityError> {
     let provider = Arc::new(aws_lc_rs::default_provider());
@@ -138,10 +139,10 @@ impl ResolvesClientCert for Own {
 /// Whoever joins by a wrong fingerprint hears it.
 const ANOTHER_CLUSTER: &str = "the fingerprint is of another cluster than the node";
 
-/// Believes every node whose certificate was issued by the authority with this fingerprint.
+/// Believes every node whose certificate was issued by the authority with this fingerprint; without one, every server.
 #[derive(Debug)]
 struct AnyNode {
-    authority: Fingerprint,
+    authority: Option<Fingerprint>,
     provider: Arc<CryptoProvider>,
 }
 
@@ -154,7 +155,8 @@ impl ServerCertVerifier for AnyNode {
         _: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        let authority = others.iter().find(|other| Fingerprint::of(other) == self.authority);
+        let Some(expected) = self.authority else { return Ok(ServerCertVerified::assertion()) };
+        let authority = others.iter().find(|other| Fingerprint::of(other) == expected);
         let authority = authority.ok_or_else(|| Error::General(ANOTHER_CLUSTER.to_owned()))?;
         let mut roots = RootCertStore::empty();
         roots.add(authority.clone().into_owned())?;

@@ -15,6 +15,7 @@ use control::{Control, Membership, MetadataStore};
 use erasure::Geometry;
 use host::clock::{self, ClockCheck};
 use host::cluster::{CLOSE_DEADLINE, Cluster, Opener};
+use host::forming::ClusterForming;
 use host::keyring::{self, Alone, KeyringPlaces, KeyringRotation, OtherMachines, Secrets};
 use host::latest::Latest;
 use host::metadata::{MARKER, Store, Whereabouts, replica_dir, single_dir};
@@ -81,6 +82,7 @@ pub(crate) async fn run(
     // The recorder comes first: a listener's pipeline keeps handles of its metrics.
     let metrics = config.metrics.take().map_or_else(|| MetricsHandle::install(VERSION), Ok)?;
     let early = EarlyListeners::bind(&config, disk.clone(), &runtime).await?;
+    form_cluster(&config, &disk, &runtime).await?;
     let home = NodeFiles::new(disk.clone(), &config.meta);
     let node = Node::open(home, config.reach.take(), config.named, runtime.clone()).await?;
     check_identity(&config, node.as_deref())?;
@@ -133,6 +135,19 @@ pub(crate) async fn run(
         front.close(CLOSE_DEADLINE).await.context("closing the metadata store")?;
     }
     served.and(closed)
+}
+
+/// With `--join`, waits until this machine is a node or may found the cluster. The admin listener answers `/livez` meanwhile.
+async fn form_cluster(
+    config: &ServerConfig,
+    disk: &Arc<dyn Disk>,
+    runtime: &Runtime,
+) -> anyhow::Result<()> {
+    let (Mode::Serve { data, .. }, Some(reach)) = (&config.mode, &config.reach) else {
+        return Ok(());
+    };
+    let (urls, secret) = (&config.join, config.join_secret.as_ref());
+    ClusterForming { urls, secret, reach, data, meta: &config.meta, disk, runtime }.run().await
 }
 
 /// Refuses a start as another machine than this is, and one that would make a cluster beside the one that it is to belong to.
@@ -467,6 +482,7 @@ async fn take_part(
             Store::Single(_) => bail!("{STILL_SINGLE}"),
         },
         keys: (!config.has_own_credentials).then(|| config.credentials.clone()),
+        join_secret: config.join_secret.clone(),
         teller,
     };
     let (node, id) = (followed.node.clone(), followed.id);

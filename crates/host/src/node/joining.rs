@@ -1,5 +1,6 @@
 //! How a host becomes a node: it shows a join token, and hears who it is, where the others are, and which keys clients use. One
-//! message of JSON each way, over a connection on which nothing else can be said.
+//! message of JSON each way, over a connection on which nothing else can be said. A host with the join secret gets its token here first
+//! ([`crate::forming`]).
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
@@ -7,13 +8,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::Context as _;
+use bytes::Bytes;
 use kv_raft::HistoryId;
 use membership::Records;
 use membership::authority::{self, AuthorityError};
 use membership::nodes::{NodeFacts, Role};
+use membership::secret::{JoinSecret, PeerStanding, SecretReply, SecretRequest};
 use membership::tokens::{JoinRequest, Signer, Token, Tokens};
 use net::{
-    Authority, Call, Fingerprint, Identity, IdentityError, Join, LinkError, Message, NodeAddress,
+    Authority, Call, Fingerprint, Identity, IdentityError, Join, Link, LinkError, Message,
+    NodeAddress,
 };
 use runtime::disk::Disk;
 use runtime::{Clock, RealClock};
@@ -25,6 +29,10 @@ use types::{ClusterId, NodeId, UnixMillis};
 use super::files::{Facts, NodeFiles, Reach, everything};
 use crate::metadata::{Engine, Marker, read_file, write_file};
 use crate::secrets::KEYS;
+
+/// Validity and label of the tokens that the join secret buys.
+const SECRET_TOKEN_VALIDITY: Duration = Duration::from_secs(300);
+const SECRET_TOKEN_LABEL: &str = "join-secret";
 
 /// What a host asks.
 #[derive(Serialize, Deserialize)]
@@ -136,10 +144,33 @@ pub(super) struct Door {
     pub(super) own: (NodeId, NodeAddress),
     /// The file of access keys, if new nodes get it.
     pub(super) keys: Option<PathBuf>,
+    pub(super) secret: Option<JoinSecret>,
     pub(super) disk: Arc<dyn Disk>,
 }
 
 impl Door {
+    async fn answer_secret(&self, request: SecretRequest) -> anyhow::Result<SecretReply> {
+        let Some(secret) = &self.secret else { return Ok(SecretReply::NoSecret) };
+        match request {
+            SecretRequest::Hello { nonce, proof } if secret.verifies_hello(&nonce, &proof) => {
+                let fingerprint = self.invitations.tokens().await?.fingerprint();
+                return Ok(secret.standing(&nonce, PeerStanding::Member { fingerprint }));
+            }
+            SecretRequest::Hello { .. } => {}
+            SecretRequest::Token { proof } => {
+                let tokens = self.invitations.tokens().await?;
+                if secret.verifies_token_request(&tokens.fingerprint(), &proof) {
+                    let own = std::slice::from_ref(&self.own.1);
+                    let token =
+                        tokens.create(SECRET_TOKEN_VALIDITY, SECRET_TOKEN_LABEL, own).await?;
+                    return Ok(SecretReply::Token(token.to_text().to_string()));
+                }
+            }
+        }
+        tracing::warn!("a host with another --join-secret was refused");
+        Ok(SecretReply::WrongSecret)
+    }
+
     async fn answer(&self, message: &[u8]) -> Result<Welcome, String> {
         let knock: Knock = serde_json::from_slice(message).map_err(|_| {
             "the cluster does not understand this host: use the same release".to_owned()
@@ -170,6 +201,12 @@ impl Door {
         let mut peers: BTreeMap<NodeId, String> = joined.peers.iter().filter_map(url).collect();
         peers.insert(self.own.0, self.own.1.to_string());
         tracing::info!(node = %joined.node.id, "a node has joined");
+        for (former, url) in peers.iter().filter(|(_, url)| **url == knock.url) {
+            tracing::warn!(
+                "an empty machine has joined at {url}, the address of node {former}. If that node's drives are lost, \
+                 remove it: undercroft node remove {former} --forced"
+            );
+        }
         Ok(Welcome {
             node: joined.node.id,
             cluster: self.cluster.clone(),
@@ -186,6 +223,13 @@ impl Join for Door {
     async fn join(&self, mut call: Box<dyn Call>) {
         // Whoever says nothing, or goes before the answer, is no node.
         let Ok(Some(message)) = call.receive().await else { return };
+        if let Ok(request) = serde_json::from_slice(&message) {
+            let reply = self.answer_secret(request).await.unwrap_or_else(|error| {
+                tracing::warn!(%error, "a host with --join cannot be admitted yet");
+                SecretReply::Unavailable
+            });
+            return reply_to(call, &reply).await;
+        }
         let heard = match self.answer(&message).await {
             Ok(welcome) => Heard::Welcome(welcome),
             Err(why) => {
@@ -193,12 +237,23 @@ impl Join for Door {
                 Heard::Refused(why)
             }
         };
-        let Ok(text) = serde_json::to_vec(&heard) else { return };
-        let _ = call.send(Message { pieces: vec![text.into()] }).await;
-        call.finish();
-        // Until it has been read.
-        let _ = call.receive().await;
+        reply_to(call, &heard).await;
     }
+}
+
+/// Sends the only reply of a call, and waits until the host has read it.
+pub(crate) async fn reply_to(mut call: Box<dyn Call>, reply: &(impl Serialize + Sync)) {
+    let Ok(text) = serde_json::to_vec(reply) else { return };
+    let _ = call.send(Message { pieces: vec![text.into()] }).await;
+    call.finish();
+    let _ = call.receive().await;
+}
+
+/// Sends one request and returns its reply.
+pub(crate) async fn exchange(link: &dyn Link, request: Vec<u8>) -> Result<Bytes, LinkError> {
+    let mut call = link.open().await?;
+    call.send(Message { pieces: vec![request.into()] }).await?;
+    call.receive().await?.ok_or_else(|| LinkError::Cut("it hung up".to_owned()))
 }
 
 /// Makes this machine, whose metadata directory is `meta`, a node of the cluster that the token is for. Gives its id.
@@ -265,13 +320,7 @@ async fn knock(
     let (mut silent, mut refused) = ("the token names none".to_owned(), None);
     for address in &token.addresses {
         let link = net::join_link(address.clone(), Fingerprint(token.fingerprint), clock.clone())?;
-        let exchange = async {
-            let mut call = link.open().await?;
-            call.send(Message { pieces: vec![text.clone().into()] }).await?;
-            let heard = call.receive().await?;
-            heard.ok_or_else(|| LinkError::Cut("it hung up".to_owned()))
-        };
-        match exchange.await {
+        match exchange(&*link, text.clone()).await {
             Ok(heard) => match serde_json::from_slice(&heard) {
                 Ok(Heard::Welcome(welcome)) => return Ok(welcome),
                 // That uses nothing up, and another one may be better off: this one may lack the keyring yet.

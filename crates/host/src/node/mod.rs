@@ -22,6 +22,7 @@ use kv::line::Peers;
 use kv::remote::{Client, RemoteOptions};
 use kv_raft::{HistoryId, Nearest, Raft};
 use membership::nodes::{self, NodeError, NodeFacts, NodeState, Role};
+use membership::secret::JoinSecret;
 use membership::tokens::CERTIFICATE_LIFE;
 use membership::{Records, authority};
 use net::{
@@ -40,6 +41,7 @@ use serving::{ForRecords, ForReplicas, Services};
 
 pub use files::{CERTIFICATE, FACTS, NodeFiles, Reach, everything};
 pub use joining::{Invitations, become_node};
+pub(crate) use joining::{exchange, reply_to};
 pub use session_reaper::DeadSessionReaper;
 pub(crate) use status::times_of_others;
 pub use status::{NodeStatus, Others, PeerDamage, StatusServer, damage_of_others};
@@ -72,6 +74,8 @@ pub struct Part<'a> {
     pub history: Option<HistoryId>,
     /// The file of access keys, which new nodes get; none where an operator hands out one of his own.
     pub keys: Option<PathBuf>,
+    /// Machines that prove this secret get a join token.
+    pub join_secret: Option<JoinSecret>,
     /// Tells others how this node is.
     pub teller: StatusServer,
 }
@@ -185,7 +189,8 @@ impl Node {
     /// # Errors
     /// When that cannot be recorded, or it cannot listen.
     pub async fn begin(&self, part: Part<'_>) -> anyhow::Result<Arc<Invitations>> {
-        let Part { id, cluster, records, keychain, drives, history, keys, teller } = part;
+        let Part { id, cluster, records, keychain, drives, history, keys, join_secret, teller } =
+            part;
         let clock = self.runtime.clock.clone();
         if self.id().is_none() {
             let authority = authority::ensure(records, &keychain, cluster).await;
@@ -217,6 +222,7 @@ impl Node {
             history,
             own: (id, self.reach.url.clone()),
             keys,
+            secret: join_secret,
             disk: self.home.disk().clone(),
         }));
         Ok(invitations)

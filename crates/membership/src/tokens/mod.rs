@@ -197,6 +197,11 @@ impl<S: Signer> Tokens<S> {
         Self { records, cluster, authority }
     }
 
+    /// SHA-256 of the certificate of the cluster's authority.
+    pub fn fingerprint(&self) -> [u8; 32] {
+        self.authority.fingerprint()
+    }
+
     /// Makes a token that can be used once within `validity`. Of `addresses`, those of nodes that are alive, it names the
     /// first four. Its secret is shown now or never.
     ///

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args;
+use net::NodeAddress;
 use settings::listen_address;
 use shards::StoreOptions;
 use tenancy::Secret;
@@ -44,6 +45,20 @@ pub(crate) struct ServeArgs {
     /// one start; repeat it for each lost drive.
     #[arg(long, value_name = "DIR")]
     pub(crate) accept_empty: Vec<PathBuf>,
+    /// The --node-url of every machine, in the same order on each. An empty machine joins their cluster; the first one founds
+    /// it when all are empty. Repeatable, or with commas.
+    #[arg(long, value_name = "URL", env = "UNDERCROFT_JOIN", value_delimiter = ',')]
+    pub(crate) join: Vec<NodeAddress>,
+    /// The secret that admits machines with --join: at least 32 random characters, the same on each. Give it in the
+    /// environment rather than here.
+    #[arg(
+        long,
+        value_name = "SECRET",
+        env = "UNDERCROFT_JOIN_SECRET",
+        hide_env_values = true,
+        value_parser = secret
+    )]
+    pub(crate) join_secret: Option<Secret>,
     /// What both servers share.
     #[command(flatten)]
     pub(crate) server: ServerArgs,

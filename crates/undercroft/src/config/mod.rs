@@ -17,6 +17,8 @@ use host::metadata::{MARKER, SINGLE, Wishes};
 use host::node::{FACTS, Named, Reach};
 use host::places::{META_INSIDE, Mode};
 use host::secrets::{KEYS, KeyPair};
+use membership::secret::JoinSecret;
+use net::NodeAddress;
 use tenancy::Secret;
 use types::BucketName;
 
@@ -62,6 +64,10 @@ pub(crate) struct ServerConfig {
     pub(crate) wishes: Wishes,
     /// How other machines reach this one, if that was said for this start.
     pub(crate) reach: Option<Reach>,
+    /// See [`ServeArgs::join`].
+    pub(crate) join: Vec<NodeAddress>,
+    /// See [`ServeArgs::join_secret`].
+    pub(crate) join_secret: Option<JoinSecret>,
     /// What people said of this machine.
     pub(crate) named: Named,
     /// How data is cut, if the file says so.
@@ -131,7 +137,14 @@ impl ServerConfig {
     pub(crate) fn serve(args: ServeArgs) -> anyhow::Result<Self> {
         let accept_empty =
             args.accept_empty.iter().map(|path| absolute(path)).collect::<anyhow::Result<_>>()?;
-        Self::of(args.machine.machine()?, accept_empty, args.server)
+        let config = Self::of(args.machine.machine()?, accept_empty, args.server)?;
+        if !args.join.is_empty() && (config.reach.is_none() || config.named.id.is_some()) {
+            bail!(
+                "--join needs --node-url, the address at which the other machines reach this one"
+            );
+        }
+        let secret = args.join_secret.map_or(Ok(None), |text| JoinSecret::parse(text.expose()))?;
+        Ok(Self { join: args.join, join_secret: secret, ..config })
     }
 
     /// Of `undercroft init`.
@@ -191,6 +204,8 @@ impl ServerConfig {
                 replace_after: Some(server.repair_after),
             },
             reach: None,
+            join: Vec::new(),
+            join_secret: None,
             named: Named { id: None, speaks: server.speaks },
             geometry: None,
             admin_token: server.admin_token,

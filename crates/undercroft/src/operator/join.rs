@@ -1,13 +1,11 @@
 //! `undercroft join`: this machine becomes a node of a cluster that runs elsewhere.
 
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use anyhow::{Context as _, bail};
+use anyhow::Context as _;
 use clap::Args;
-use host::cluster::{Found, look_at};
-use host::metadata::{replica_dir, single_dir};
-use host::node::{NodeFiles, become_node};
+use host::forming::check_empty;
+use host::node::become_node;
 use membership::tokens::Token;
 use runtime::disk::{Disk, RealDisk};
 use tenancy::Secret;
@@ -44,33 +42,12 @@ pub(crate) fn join(args: JoinArgs) -> anyhow::Result<()> {
     let reach = machine.reach.context("say how the others reach this machine: --node-url")?;
     let (data, meta) = (machine.data, machine.meta);
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
-    check_fresh(&disk, &data, &meta)?;
+    check_empty(&disk, &data, &meta)?;
     let executor = process::single_thread()?;
     let node = executor.block_on(become_node(&disk, &meta, &token, &reach, machine.id))?;
     println!(
         "This machine is node {node} of cluster {} now. Start it: undercroft serve{start}",
         token.cluster
     );
-    Ok(())
-}
-
-fn check_fresh(disk: &Arc<dyn Disk>, data: &[PathBuf], meta: &Path) -> anyhow::Result<()> {
-    if let Some((facts, _)) = NodeFiles::new(disk.clone(), meta).read()? {
-        bail!("this machine is node {} of cluster {} already", facts.node, facts.cluster);
-    }
-    let replicas = data.iter().map(|dir| replica_dir(dir));
-    let stores = replicas.chain([single_dir(meta)]).map(|dir| disk.exists(&dir));
-    // A marker alone is what an attempt to join has left.
-    if stores.collect::<std::io::Result<Vec<bool>>>()?.contains(&true) {
-        bail!(
-            "{} has the metadata of a cluster of its own: a machine joins with nothing",
-            meta.display()
-        );
-    }
-    for dir in data {
-        if look_at(disk, dir) != Found::Empty {
-            bail!("{} is not empty: a machine joins with empty drives", dir.display());
-        }
-    }
     Ok(())
 }
