@@ -39,7 +39,13 @@ impl MetricsHandle {
     /// Brings the gauges of `report` up to date and renders everything.
     pub(crate) fn render(&self, report: &Report) -> String {
         record(report);
-        self.prometheus.render()
+        // A recorder keeps each series until the process ends, and a removed drive would stay `away`. So drives get a new one each time.
+        let drives = PrometheusBuilder::new().build_recorder();
+        ::metrics::with_local_recorder(&drives, || {
+            describe();
+            record_drives(report);
+        });
+        self.prometheus.render() + &drives.handle().render()
     }
 
     /// The worker that keeps histograms from growing between scrapes.
@@ -116,8 +122,8 @@ fn describe() {
     describe_gauge!("undercroft_worker_rate", "Units per second over the last minute");
 }
 
-fn record(report: &Report) {
-    use ::metrics::{counter, gauge};
+fn record_drives(report: &Report) {
+    use ::metrics::gauge;
     for node in &report.nodes {
         for drive in &node.drives {
             let labels = [("node", node.name.clone()), ("drive", drive.id.to_string())];
@@ -136,6 +142,18 @@ fn record(report: &Report) {
             }
         }
     }
+    for member in &report.metadata.members {
+        let labels = [("drive", member.drive.clone())];
+        let up = f64::from(u8::from(member.is_up));
+        gauge!("undercroft_metadata_replica_up", &labels).set(up);
+        if let Some(lag) = member.lag {
+            gauge!("undercroft_metadata_replica_lag_entries", &labels).set(lag as f64);
+        }
+    }
+}
+
+fn record(report: &Report) {
+    use ::metrics::{counter, gauge};
     let assessment = health::assess(report);
     let health = match assessment.status {
         health::Status::Healthy => 2.0,
@@ -151,14 +169,6 @@ fn record(report: &Report) {
     gauge!("undercroft_metadata_disk_bytes").set(report.metadata.disk_bytes as f64);
     let available = f64::from(u8::from(report.metadata.available));
     gauge!("undercroft_metadata_available").set(available);
-    for member in &report.metadata.members {
-        let labels = [("drive", member.drive.clone())];
-        let up = f64::from(u8::from(member.is_up));
-        gauge!("undercroft_metadata_replica_up", &labels).set(up);
-        if let Some(lag) = member.lag {
-            gauge!("undercroft_metadata_replica_lag_entries", &labels).set(lag as f64);
-        }
-    }
     if let Some(objects) = report.objects {
         gauge!("undercroft_objects_total").set(objects as f64);
     }
@@ -262,5 +272,8 @@ mod tests {
         let usage =
             "undercroft_node_disk_usage_bytes{node=\"node-1\",drive=\"0000000000000001\"} 10";
         assert!(text.contains(usage), "{text}");
+        let emptied =
+            ::metrics::with_local_recorder(&recorder, || handle.render(&Report::default()));
+        assert!(!emptied.contains("drive="), "removed drives stay in\n{emptied}");
     }
 }
