@@ -1,0 +1,74 @@
+# Required: the name of a Secret with the keys access-key-id, secret-access-key and join-secret, and optionally admin-token.
+existingSecret: ""
+
+image:
+  repository: undercroft
+  # Default: the chart's appVersion.
+  tag: ""
+  pullPolicy: IfNotPresent
+imagePullSecrets: []
+
+# 1, or at least 3: two pods tolerate no loss. Drain a pod before you lower this.
+replicas: 4
+
+# Kubernetes forbids changes of a StatefulSet's claims: docs/containers.md has the steps for adding drives.
+drives:
+  # Volumes for each pod.
+  count: 1
+  size: 100Gi
+  # Default: the cluster's default class.
+  storageClass: ""
+  # With 3 or 4 pods of more than 2 drives, one pod holds more shards of an object than the default geometry may lose.
+  # Set this to confirm that you will run `undercroft class set STANDARD` before you store data.
+  customGeometry: false
+
+# Settings by their names in docs/settings.md, such as {region: eu-central-1, domain: [s3.example.com]}.
+settings: {}
+# Further variables, such as UNDERCROFT_METADATA from a Secret.
+extraEnv: []
+
+tls:
+  # A Secret of type kubernetes.io/tls. It turns on HTTPS for S3, tables and the admin listener.
+  existingSecret: ""
+
+service:
+  type: ClusterIP
+  annotations: {}
+
+serviceMonitor:
+  enabled: false
+  interval: 30s
+  # Labels by which your Prometheus selects ServiceMonitors.
+  labels: {}
+  # Required with TLS, because Prometheus scrapes pods by address: at least serverName, and ca for a private CA.
+  tlsConfig: {}
+
+resources:
+  requests:
+    cpu: 500m
+    memory: 1Gi
+  limits:
+    memory: 1Gi
+
+# `preferred` lets pods share a machine, whose loss may then stop the cluster.
+antiAffinity: required
+topologyKey: kubernetes.io/hostname
+nodeSelector: {}
+tolerations: []
+priorityClassName: ""
+podAnnotations: {}
+podLabels: {}
+
+podSecurityContext:
+  runAsNonRoot: true
+  runAsUser: 65532
+  runAsGroup: 65532
+  fsGroup: 65532
+  # The default policy would open the key files to the group at each mount, and the server refuses such files.
+  fsGroupChangePolicy: OnRootMismatch
+  seccompProfile:
+    type: RuntimeDefault
+
+clusterDomain: cluster.local
+# "[::]" where pods have IPv6 addresses.
+listenAddress: 0.0.0.0

@@ -1,0 +1,187 @@
+# Four nodes with a drive each; they need the Secret "undercroft" (docs/containers.md). Rendered from the chart:
+# helm template undercroft deploy/helm/undercroft --set existingSecret=undercroft
+---
+apiVersion: policy/v1
+kind: PodDisruptionBudget
+metadata:
+  name: undercroft
+  labels:
+    app.kubernetes.io/name: undercroft
+    app.kubernetes.io/instance: "undercroft"
+spec:
+  maxUnavailable: 1
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: undercroft
+      app.kubernetes.io/instance: "undercroft"
+
+---
+# For clients. It leaves out the admin port, which serves health and metrics without credentials.
+apiVersion: v1
+kind: Service
+metadata:
+  name: undercroft
+  labels:
+    app.kubernetes.io/name: undercroft
+    app.kubernetes.io/instance: "undercroft"
+spec:
+  type: ClusterIP
+  selector:
+    app.kubernetes.io/name: undercroft
+    app.kubernetes.io/instance: "undercroft"
+  ports:
+    - {name: s3, port: 9000, targetPort: s3}
+    - {name: tables, port: 8000, targetPort: tables}
+---
+# Gives each pod its name.
+apiVersion: v1
+kind: Service
+metadata:
+  name: undercroft-nodes
+  labels:
+    app.kubernetes.io/name: undercroft
+    app.kubernetes.io/instance: "undercroft"
+    app.kubernetes.io/component: nodes
+spec:
+  clusterIP: None
+  # Pods must find each other before any of them can be ready.
+  publishNotReadyAddresses: true
+  selector:
+    app.kubernetes.io/name: undercroft
+    app.kubernetes.io/instance: "undercroft"
+  ports:
+    - {name: nodes, port: 7400, targetPort: nodes}
+    - {name: admin, port: 9001, targetPort: admin}
+
+---
+apiVersion: apps/v1
+kind: StatefulSet
+metadata:
+  name: undercroft
+  labels:
+    app.kubernetes.io/name: undercroft
+    app.kubernetes.io/instance: "undercroft"
+spec:
+  replicas: 4
+  serviceName: undercroft-nodes
+  # A pod is ready only with a majority of the metadata, so no pod may wait for the readiness of another.
+  podManagementPolicy: Parallel
+  # Time for a restarted pod to catch up before an update stops the next one.
+  minReadySeconds: 30
+  selector:
+    matchLabels:
+      app.kubernetes.io/name: undercroft
+      app.kubernetes.io/instance: "undercroft"
+  template:
+    metadata:
+      labels:
+        app.kubernetes.io/name: undercroft
+        app.kubernetes.io/instance: "undercroft"
+    spec:
+      # The variables of a Service named undercroft would look like settings.
+      enableServiceLinks: false
+      automountServiceAccountToken: false
+      terminationGracePeriodSeconds: 45
+      securityContext:
+        fsGroup: 65532
+        fsGroupChangePolicy: OnRootMismatch
+        runAsGroup: 65532
+        runAsNonRoot: true
+        runAsUser: 65532
+        seccompProfile:
+          type: RuntimeDefault
+      affinity:
+        podAntiAffinity:
+          requiredDuringSchedulingIgnoredDuringExecution:
+            - labelSelector:
+                matchLabels:
+                  app.kubernetes.io/instance: undercroft
+                  app.kubernetes.io/name: undercroft
+              topologyKey: kubernetes.io/hostname
+      containers:
+        - name: undercroft
+          image: "undercroft:0.1.0"
+          imagePullPolicy: IfNotPresent
+          args: [serve]
+          env:
+            - name: POD_NAME
+              valueFrom: {fieldRef: {fieldPath: metadata.name}}
+            - name: POD_NAMESPACE
+              valueFrom: {fieldRef: {fieldPath: metadata.namespace}}
+            - name: UNDERCROFT_DATA
+              value: /data
+            - name: UNDERCROFT_NODE_URL
+              value: grpc://$(POD_NAME).undercroft-nodes.$(POD_NAMESPACE).svc.cluster.local:7400
+            - name: UNDERCROFT_JOIN
+              value: grpc://undercroft-0.undercroft-nodes.$(POD_NAMESPACE).svc.cluster.local:7400,grpc://undercroft-1.undercroft-nodes.$(POD_NAMESPACE).svc.cluster.local:7400,grpc://undercroft-2.undercroft-nodes.$(POD_NAMESPACE).svc.cluster.local:7400,grpc://undercroft-3.undercroft-nodes.$(POD_NAMESPACE).svc.cluster.local:7400
+            - name: UNDERCROFT_ADMIN_LISTEN
+              value: "0.0.0.0:9001"
+            - name: UNDERCROFT_NODE_LISTEN
+              value: "0.0.0.0:7400"
+            - name: UNDERCROFT_S3_LISTEN
+              value: "0.0.0.0:9000"
+            - name: UNDERCROFT_TABLES_LISTEN
+              value: "0.0.0.0:8000"
+            - name: UNDERCROFT_ACCESS_KEY_ID
+              valueFrom: {secretKeyRef: {name: "undercroft", key: access-key-id, optional: false}}
+            - name: UNDERCROFT_ADMIN_TOKEN
+              valueFrom: {secretKeyRef: {name: "undercroft", key: admin-token, optional: true}}
+            - name: UNDERCROFT_JOIN_SECRET
+              valueFrom: {secretKeyRef: {name: "undercroft", key: join-secret, optional: true}}
+            - name: UNDERCROFT_SECRET_ACCESS_KEY
+              valueFrom: {secretKeyRef: {name: "undercroft", key: secret-access-key, optional: false}}
+          ports:
+            - {name: s3, containerPort: 9000}
+            - {name: tables, containerPort: 8000}
+            - {name: admin, containerPort: 9001}
+            - {name: nodes, containerPort: 7400}
+          # /livez answers while the pod waits for the others, so the wait causes no restart.
+          startupProbe:
+            httpGet:
+              path: /livez
+              port: admin
+              scheme: HTTP
+            timeoutSeconds: 5
+            periodSeconds: 2
+            failureThreshold: 60
+          livenessProbe:
+            httpGet:
+              path: /livez
+              port: admin
+              scheme: HTTP
+            timeoutSeconds: 5
+            periodSeconds: 10
+            failureThreshold: 6
+          readinessProbe:
+            httpGet:
+              path: /readyz
+              port: admin
+              scheme: HTTP
+            timeoutSeconds: 5
+            periodSeconds: 5
+            failureThreshold: 3
+          # The Service stops routing to the pod before the server stops accepting.
+          lifecycle:
+            preStop:
+              sleep: {seconds: 5}
+          resources:
+            limits:
+              memory: 1Gi
+            requests:
+              cpu: 500m
+              memory: 1Gi
+          securityContext:
+            allowPrivilegeEscalation: false
+            readOnlyRootFilesystem: true
+            capabilities:
+              drop: [ALL]
+          volumeMounts:
+            - {name: data, mountPath: /data}
+  volumeClaimTemplates:
+    - metadata:
+        name: data
+      spec:
+        accessModes: [ReadWriteOnce]
+        resources:
+          requests:
+            storage: 100Gi

@@ -1,0 +1,117 @@
+# Alerts for Undercroft; docs/monitoring.md explains each one.
+#
+# Every node reports the whole cluster, so the rules aggregate over the instances of a job. Give each cluster a job of its own, with
+# "undercroft" in its name.
+groups:
+  - name: undercroft
+    rules:
+      - alert: UndercroftNodeDown
+        expr: up{job=~".*undercroft.*"} == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} serves no metrics."
+          description: Read its log. It is stopped, unreachable, or waits for the other nodes.
+      - alert: UndercroftClusterDown
+        expr: max by (namespace, job) (up{job=~".*undercroft.*"}) == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "No node of {{ $labels.job }} serves metrics."
+          description: Start the nodes. Each waits for a majority of the metadata replicas.
+      - alert: UndercroftUnhealthy
+        expr: min by (namespace, job) (undercroft_health) == 0
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "A node of {{ $labels.job }} cannot serve all objects."
+          description: Run undercroft status, and bring back the drives or nodes that it names.
+      - alert: UndercroftDegraded
+        expr: min by (namespace, job) (undercroft_health) == 1
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has been degraded for 30 minutes."
+          description: Run undercroft status for the list of problems.
+      - alert: UndercroftMetadataUnavailable
+        expr: undercroft_metadata_available == 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} cannot reach the metadata."
+          description: Run undercroft meta status, and bring back a majority of the replicas.
+      - alert: UndercroftMetadataReplicaDown
+        expr: min by (namespace, job, drive) (undercroft_metadata_replica_up) == 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The metadata replica on drive {{ $labels.drive }} does not answer."
+          description: Stop no other node until undercroft meta status shows every replica.
+      - alert: UndercroftObjectsUnrecoverable
+        expr: max by (namespace, job) (undercroft_objects_unrecoverable) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} blobs have too few shards to be read."
+          description: Bring back the missing drives. The log of the repairing node names the objects.
+      - alert: UndercroftNoRedundancyLeft
+        expr: >-
+          max by (namespace, job) (undercroft_drives_may_be_lost) == 0
+          and count by (namespace, job) (count by (namespace, job, drive) (undercroft_node_shards)) > 2
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "The loss of one more drive of {{ $labels.job }} would lose data."
+          description: Bring back or replace the missing drives, and stop no other node.
+      - alert: UndercroftRepairStalled
+        expr: >-
+          max by (namespace, job) (undercroft_objects_under_replicated) > 0
+          unless sum by (namespace, job) (increase(undercroft_repaired_blobs_total[30m])) > 0
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $value }} blobs lack shards, and repair makes no progress."
+          description: Check that the worker repair is not paused, and that enough drives have room.
+      - alert: UndercroftDriveFailed
+        expr: max by (namespace, job, node, drive, state) (undercroft_drive_state{state=~"away|suspect"}) == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Drive {{ $labels.drive }} of {{ $labels.node }} is {{ $labels.state }}."
+          description: Run undercroft drive list for the cause.
+      - alert: UndercroftDriveFull
+        expr: max by (namespace, job, node, drive) (undercroft_drive_state{state="full"}) == 1
+        for: 5m
+        labels: {severity: critical}
+        annotations:
+          summary: "Drive {{ $labels.drive }} of {{ $labels.node }} takes no new data."
+          description: Add drives, grow the volume, or delete objects.
+      - alert: UndercroftDriveFillingUp
+        expr: min by (namespace, job, node, drive) (undercroft_node_disk_available_bytes / (undercroft_node_disk_capacity_bytes > 0)) < 0.15
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Drive {{ $labels.drive }} of {{ $labels.node }} has {{ $value | humanizePercentage }} free."
+          description: Add drives, grow the volume, or delete objects.
+      - alert: UndercroftCorruptionFound
+        expr: sum by (namespace, job) (increase(undercroft_scrub_corrupt_total[1h])) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "Scrub found damaged shards in {{ $labels.job }}."
+          description: Repair rebuilds them. Find the drive in the log, and check its disk.
+      - alert: UndercroftWorkerFailing
+        expr: avg_over_time(undercroft_worker_state{state="failed"}[10m]) > 0.5
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "Worker {{ $labels.worker }} of {{ $labels.instance }} keeps failing."
+          description: GET /workers on its admin listener has the last error.
+      - alert: UndercroftServerErrors
+        expr: >-
+          sum by (namespace, job, face) (rate(undercroft_api_requests_total{face!="admin",status=~"5..",status!="501"}[5m]))
+          / sum by (namespace, job, face) (rate(undercroft_api_requests_total{face!="admin"}[5m])) > 0.05
+        for: 10m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the requests to {{ $labels.face }} fail."
+          description: The access log has the error codes. 503 SlowDown means too many requests at once.
