@@ -5,6 +5,7 @@ mod boto3;
 mod clients;
 mod clocks;
 mod cluster;
+mod deploy;
 mod doctor;
 mod drive_loss;
 mod durability_kill;
