@@ -158,8 +158,6 @@ class Chart(unittest.TestCase):
         containers = compose_containers("one-node.yaml") + compose_containers("four-nodes.yaml", "proxy.yaml") + chart_containers(EVERY_VALUE)
         used = {name for container in containers for name in container.env if name.startswith("UNDERCROFT_")}
         known = set(re.findall(r"UNDERCROFT_\w+", output(BINARY, "serve", "--help")))
-        # These are no flags; `Clusters` uses the keys.
-        known |= {"UNDERCROFT_ACCESS_KEY_ID", "UNDERCROFT_SECRET_ACCESS_KEY"}
         self.assertEqual((used | set(re.findall(r"UNDERCROFT_[A-Z0-9]\w+", files))) - known, set())
 
 
