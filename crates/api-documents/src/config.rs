@@ -22,6 +22,8 @@ pub struct TablesConfig {
     pub region: String,
     /// The service in resource ids: `rid:SERVICE:tenant:region:table:name`.
     pub rid_service: String,
+    /// Memory for bodies and replies, in bytes; the face takes at least 16 MiB.
+    pub memory_bytes: usize,
     /// Clock.
     pub runtime: Runtime,
     /// Of the program.

@@ -21,8 +21,9 @@ use crate::reply::{Response, reply, reply_html, reply_json};
 use crate::request::{Given, Place, decode, table_name};
 use crate::{document, routes};
 
-/// Memory for bodies, and how long a request waits for its share.
-const MEMORY_BYTES: usize = 128 << 20;
+/// Holds the longest page as text, and a quarter of it the longest decoded body.
+const MEMORY_MIN_BYTES: usize = 16 << 20;
+/// A request waits this long for its share of memory.
 const MEMORY_WAIT: Duration = Duration::from_secs(10);
 /// Most writes that are answered before they are durable. Further ones are answered afterwards.
 const ASYNC_MAX: usize = 1024;
@@ -63,8 +64,9 @@ impl Face for TablesFace {
 impl TablesFace {
     /// Over that configuration.
     pub fn new(config: TablesConfig) -> Self {
-        let memory = Budget::new(MEMORY_BYTES, config.runtime.clock.clone(), MEMORY_WAIT);
-        let decoding = Budget::new(MEMORY_BYTES / 4, config.runtime.clock.clone(), MEMORY_WAIT);
+        let bytes = config.memory_bytes.max(MEMORY_MIN_BYTES);
+        let memory = Budget::new(bytes, config.runtime.clock.clone(), MEMORY_WAIT);
+        let decoding = Budget::new(bytes / 4, config.runtime.clock.clone(), MEMORY_WAIT);
         let unfinished = Arc::new(Semaphore::new(ASYNC_MAX));
         let verifier = Verifier::new(config.credentials.clone());
         Self(Arc::new(Shared { config, memory, decoding, unfinished, verifier }))

@@ -75,6 +75,7 @@ impl Bench {
             operator_token: OperatorToken::new(Secret::new(OPERATOR)).expect("long enough"),
             region: "here".to_owned(),
             rid_service: "store".to_owned(),
+            memory_bytes: 128 << 20,
             runtime,
             version: "1",
         });

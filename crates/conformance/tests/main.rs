@@ -19,6 +19,7 @@ mod logs;
 mod loss_and_rot;
 mod machines;
 mod many_machines;
+mod memory;
 mod metadata;
 mod migration;
 mod network;

@@ -1,6 +1,7 @@
 //! The limits of open files and of memory.
 
 use host::limits::MachineLimits;
+use host::memory::{MIN_BYTES, USUAL_BYTES};
 use runtime::disk::RealDisk;
 use rustix::process::{Resource, getrlimit};
 
@@ -10,7 +11,6 @@ use crate::report::{DoctorFinding, size};
 
 /// With fewer open files the server lowers its number of connections, which is a quarter of the limit.
 const OPEN_FILES_WANTED: u64 = 8192;
-const USUAL_BYTES: u64 = 512_000_000;
 
 pub(crate) struct LimitFacts {
     /// The limit of the running server, or else the one to which a server could raise its own; `None` for no limit.
@@ -54,7 +54,9 @@ fn judge_memory(machine: &MachineLimits) -> DoctorFinding {
     let origin =
         if machine.cgroup_bytes.is_some() { "the cgroup allows" } else { "the machine has" };
     let fact = format!("{origin} {} of memory", size(limit));
-    if limit < USUAL_BYTES {
+    if limit < MIN_BYTES {
+        Memory.error(fact, "a server does not start with less than 256 MB; 512 MB suit most loads")
+    } else if limit < USUAL_BYTES {
         Memory.warning(fact, "give the server 512 MB, which suit most loads")
     } else {
         Memory.ok(fact)
@@ -88,6 +90,7 @@ mod tests {
             (None, Level::Ok, "the machine has 8.0 GiB"),
             (Some(512), Level::Ok, "the cgroup allows 512 MiB"),
             (Some(300), Level::Warning, "512 MB"),
+            (Some(128), Level::Error, "256 MB"),
         ] {
             judge(&facts(None, cgroup_mib))[1].assert_is(level, words);
         }

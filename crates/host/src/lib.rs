@@ -2,8 +2,8 @@
 //!
 //! [`cluster`] opens the drives and the store that [`metadata`] chooses; [`watch`] supervises the drives while the server runs. [`node`] connects the
 //! machine to its peers and applies the cluster's changes to it. [`secrets`] and [`keyring`] keep the private files, and [`clock`] decides whether
-//! the machine's time can be trusted. [`limits`] reads how much memory and how many cores the process may use.
-//! [`forming`] joins or founds a cluster unattended.
+//! the machine's time can be trusted. [`limits`] reads how much memory and how many cores the process may use, and [`memory`]
+//! divides that memory. [`forming`] joins or founds a cluster unattended.
 //!
 //! Not here: the command line, HTTP, and what operators request (crate `control`).
 
@@ -13,6 +13,7 @@ pub mod forming;
 pub mod keyring;
 pub mod latest;
 pub mod limits;
+pub mod memory;
 pub mod metadata;
 pub mod node;
 pub mod places;

@@ -1,7 +1,10 @@
-//! What a server asks of the operating system for its own process: that its files are nobody else's business, and
-//! that clients cannot take the file descriptors that its drives need.
+//! What a server asks of the operating system for its own process: that its files stay private, and clients cannot take the
+//! file descriptors and the memory that its drives need.
 
 use anyhow::Context as _;
+use host::limits::MachineLimits;
+use host::memory::MemoryBudget;
+use runtime::disk::RealDisk;
 use rustix::fs::Mode;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, umask};
 
@@ -9,6 +12,15 @@ use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, umask};
 const CONNECTIONS_MAX: usize = 2048;
 /// Descriptors that are enough for everything.
 const DESCRIPTORS_ENOUGH: u64 = 16 * 1024;
+
+/// jemalloc's options, which `_RJEM_MALLOC_CONF` overrides. Free pages serve only their own arena, so the default of four arenas a
+/// core and ten seconds until their release holds memory that grows with the machine, whatever the budget.
+#[allow(
+    unsafe_code,
+    reason = "jemalloc reads its options from this symbol, a pointer to a C string"
+)]
+#[unsafe(export_name = "_rjem_malloc_conf")]
+static ALLOCATOR_OPTIONS: &[u8; 30] = b"narenas:8,dirty_decay_ms:1000\0";
 
 /// Makes new files readable by this user only (objects lie in them as they were sent), and raises the limit of
 /// open files as far as is useful and allowed. Once, before anything is made.
@@ -22,11 +34,34 @@ pub(crate) fn prepare() {
             tracing::warn!(%error, "the limit of open files stays as it is");
         }
     }
-    let connections = connections_max();
+    let connections = share(getrlimit(Resource::Nofile).current);
     if connections < CONNECTIONS_MAX {
         tracing::warn!(
             connections,
             "few open files are allowed (ulimit -n), so few connections are"
+        );
+    }
+}
+
+/// Logs the memory budget and exports it as a gauge. The metrics recorder must be installed.
+pub(crate) fn report_memory(budget: &MemoryBudget) {
+    const GAUGE: &str = "undercroft_memory_budget_bytes";
+    let (bytes, limits) = (budget.total_bytes(), MachineLimits::read(&RealDisk));
+    metrics::describe_gauge!(GAUGE, "Memory that caches, buffers and connections are sized for");
+    metrics::gauge!(GAUGE).set(bytes as f64);
+    tracing::info!(
+        mib = bytes >> 20,
+        from = %budget.source(),
+        metadata_mib = budget.metadata().bytes() >> 20,
+        bodies_mib = budget.body_bytes() >> 20,
+        connections = connections_max(budget),
+        cores = limits.cores,
+        "memory budget"
+    );
+    if let Some(limit) = limits.memory_bytes().filter(|limit| *limit < bytes) {
+        tracing::warn!(
+            limit_mib = limit >> 20,
+            "--memory exceeds the memory that this process may use: the kernel may kill it under load"
         );
     }
 }
@@ -46,9 +81,9 @@ pub(crate) fn single_thread() -> anyhow::Result<tokio::runtime::Runtime> {
 }
 
 /// Connections that each of the two listeners for clients may have open at once: together at most half of the descriptors, the others are the
-/// drives' and the metadata's.
-pub(crate) fn connections_max() -> usize {
-    share(getrlimit(Resource::Nofile).current)
+/// drives' and the metadata's. A small memory budget lowers the number.
+pub(crate) fn connections_max(memory: &MemoryBudget) -> usize {
+    share(getrlimit(Resource::Nofile).current).min(memory.connections())
 }
 
 fn share(descriptors: Option<u64>) -> usize {

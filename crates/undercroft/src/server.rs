@@ -51,10 +51,6 @@ use crate::tables::{self, Faces};
 use crate::traces::export;
 use crate::{buckets, process, running};
 
-/// Bytes that all bodies under way may hold in memory together. Requests beyond wait, then are told to slow
-/// down.
-const BODY_MEMORY_BYTES: usize = 192 << 20;
-
 /// Part of the time that background work may take while clients are served.
 const BACKGROUND_SHARE: f64 = 0.2;
 
@@ -81,6 +77,7 @@ pub(crate) async fn run(
     let runtime = Runtime { clock: clock.clone(), ..Runtime::real() };
     // The recorder comes first: a listener's pipeline keeps handles of its metrics.
     let metrics = config.metrics.take().map_or_else(|| MetricsHandle::install(VERSION), Ok)?;
+    process::report_memory(&config.memory);
     let early = EarlyListeners::bind(&config, disk.clone(), &runtime).await?;
     form_cluster(&config, &disk, &runtime).await?;
     let home = NodeFiles::new(disk.clone(), &config.meta);
@@ -281,7 +278,7 @@ async fn start_engine(
         label: cluster
             .owner()
             .label(&format!("undercroft {command}, process {}", std::process::id())),
-        memory_budget_bytes: BODY_MEMORY_BYTES,
+        memory_budget_bytes: config.memory.body_bytes(),
         throttle: Arc::new(Throttle::new(runtime.clock.clone(), BACKGROUND_SHARE)),
         upkeep: UpkeepOptions { scrub_pass: config.scrub_pass, out_after: config.repair_after },
     };
@@ -484,6 +481,7 @@ async fn take_part(
         keys: (!config.has_own_credentials).then(|| config.credentials.clone()),
         join_secret: config.join_secret.clone(),
         teller,
+        memory_bytes: config.memory.peer_bytes(),
     };
     let (node, id) = (followed.node.clone(), followed.id);
     let invitations = node.begin(part).await?;
@@ -491,8 +489,7 @@ async fn take_part(
         Lease::new(kv.clone(), clock, writer, "upkeep", &owner.label("upkeep"), UPKEEP_TERM);
     let lease = lease.context("the lease has no name")?;
     let lease = start.has_role(Role::Control).then_some(lease);
-    let silent = DeadSessionReaper::new(node.clone(), kv.clone(), config.repair_after);
-    workers.push(Box::new(silent));
+    workers.push(Box::new(DeadSessionReaper::new(node.clone(), kv.clone(), config.repair_after)));
     let mut workers = shared(workers, lease, &duty);
     let (engine, sweeps) = (engine.clone(), sweeps.clone());
     let follower = SyncWorker::new(followed, engine, kv, records.clone(), keychain, sweeps);
@@ -574,7 +571,9 @@ fn s3_config(
         trusted_proxies: config.trusted_proxies.clone(),
         runtime: runtime.clone(),
         limits: S3Limits {
-            max_connections: process::connections_max(),
+            max_connections: process::connections_max(&config.memory),
+            xml_memory_bytes: config.memory.listing_bytes(),
+            page_memory_bytes: config.memory.listing_bytes(),
             slow_request: config.slow_request,
             ..S3Limits::default()
         },

@@ -72,7 +72,10 @@ pub(crate) async fn bind(
 }
 
 /// The two faces of tables, behind one pipeline.
-pub(crate) struct Faces(Pipeline);
+pub(crate) struct Faces {
+    pipeline: Pipeline,
+    max_connections: usize,
+}
 
 impl Faces {
     /// Over this engine, for those who may use S3, too.
@@ -90,7 +93,7 @@ impl Faces {
             credentials: credentials.clone(),
             region: config.region.clone(),
             runtime: runtime.clone(),
-            limits: Limits::default(),
+            limits: Limits { memory_bytes: config.memory.dynamodb_bytes(), ..Limits::default() },
         });
         let plain = TablesFace::new(TablesConfig {
             engine,
@@ -100,24 +103,26 @@ impl Faces {
             operator_token,
             region: config.region.clone(),
             rid_service: config.rid_service.clone(),
+            memory_bytes: config.memory.document_bytes(),
             runtime: runtime.clone(),
             version: env!("CARGO_PKG_VERSION"),
         });
+        let max_connections = process::connections_max(&config.memory);
         let pipeline = PipelineConfig {
             // The faces' memory budgets are the tighter limit. This one bounds the streams of HTTP/2.
-            max_in_flight: process::connections_max(),
+            max_in_flight: max_connections,
             throttle: Some(s3.engine.throttle().clone()),
             slow_request: config.slow_request,
             trusted_proxies: config.trusted_proxies.clone(),
             ..PipelineConfig::new(runtime.clone())
         };
-        Self(Pipeline::new(plain, pipeline).with_face(dynamodb))
+        Self { pipeline: Pipeline::new(plain, pipeline).with_face(dynamodb), max_connections }
     }
 
     /// Serves until `stopped`, then lets requests end.
     pub(crate) async fn serve(self, listener: Listener, stopped: BoxFuture<'static, ()>) {
         let limits = front::Limits {
-            max_connections: process::connections_max(),
+            max_connections: self.max_connections,
             queues_excess: false,
             max_age: None,
             max_head_bytes: 64 * 1024,
@@ -126,7 +131,7 @@ impl Faces {
             write_idle: Duration::from_secs(60),
             drain: Duration::from_secs(8),
         };
-        self.0.serve(listener, limits, TOO_MANY, stopped).await;
+        self.pipeline.serve(listener, limits, TOO_MANY, stopped).await;
     }
 }
 

@@ -39,12 +39,14 @@ pub(crate) async fn run(
     // Clients and operators have one address, and one gateway is behind it.
     let front = machines.iter().position(|machine| has_role(machine, Role::Gateway)).unwrap_or(0);
     let metrics = MetricsHandle::install(env!("CARGO_PKG_VERSION"))?;
-    let mut configs = Vec::with_capacity(machines.len());
+    let count = machines.len();
+    let mut configs = Vec::with_capacity(count);
     for (at, machine) in machines.into_iter().enumerate() {
         let mut config = ServerConfig::of(machine, args.accept_empty.clone(), args.server.clone())?;
         if at != front {
             (config.s3_listen, config.tables_listen, config.admin_listen) = (None, None, None);
         }
+        config.share_memory(count);
         config.metrics = Some(metrics.clone());
         configs.push(config);
     }

@@ -66,7 +66,7 @@ pub async fn metadata_at_rest(
     let survey = Survey::new(disk, meta, &at)?;
     let store = match survey.choose(wishes, None).map_err(Refusal::Unclear)? {
         Which::Single { .. } if survey.single().is_some() => {
-            let options = LsmOptions { snapshot_life: SNAPSHOT_LIFE, ..LsmOptions::default() };
+            let options = LsmOptions { snapshot_life: SNAPSHOT_LIFE, ..wishes.memory.single() };
             let store = Lsm::open(&single_dir(meta), runtime.clone(), options);
             Store::Single(store.map_err(|error| Refusal::metadata(meta, error))?)
         }
@@ -81,7 +81,8 @@ pub async fn metadata_at_rest(
                 let node = seen.identity().map_or(NodeId::new(0), |identity| identity.node);
                 Some(raft_place(disk, drive, node, path))
             };
-            let places = with_replica(&survey, &seen).filter_map(place).collect();
+            let places: Vec<_> = with_replica(&survey, &seen).filter_map(place).collect();
+            let replicas = places.len();
             let options = RaftOptions {
                 history: survey.history(),
                 heals: false,
@@ -90,7 +91,7 @@ pub async fn metadata_at_rest(
                 snapshot_life: SNAPSHOT_LIFE,
                 ..RaftOptions::new(cluster, places, metadata::REPLICAS_MAX)
             };
-            let raft = Raft::open(options, runtime.clone()).await;
+            let raft = Raft::open(wishes.memory.replicas(replicas, options), runtime.clone()).await;
             Store::Replicas(raft.map_err(|error| Refusal::metadata(meta, error))?)
         }
         Which::Outside { formerly } => {

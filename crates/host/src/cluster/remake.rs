@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
-use kv_local::{Lsm, LsmOptions};
+use kv_local::Lsm;
 use kv_raft::{HistoryId, Raft, RaftOptions};
 use placement::{Drive, Layout};
 use runtime::Runtime;
@@ -19,6 +19,7 @@ use super::refusal::Refusal;
 use super::store::raft_place;
 use super::survey::{self, Seen};
 use super::{CLOSE_DEADLINE, cannot};
+use crate::memory::MetadataMemory;
 use crate::metadata::Wishes;
 use crate::metadata::{self, Engine, Marker, Store, Survey, outside, replica_dir, single_dir};
 use crate::places::Mode;
@@ -208,11 +209,12 @@ impl<'a> Remake<'a> {
         if wanted == 1 {
             self.disk.create_dir_all(self.meta).with_context(|| cannot("make", self.meta))?;
             let single = single_dir(self.meta);
-            let store = Lsm::open(&single, runtime.clone(), LsmOptions::default());
+            let store = Lsm::open(&single, runtime.clone(), MetadataMemory::default().single());
             let store = store.map_err(|error| Refusal::metadata(self.meta, error))?;
             return Ok(Store::Single(store));
         }
-        let options = RaftOptions::new(cluster, places, wanted);
+        let options =
+            MetadataMemory::default().replicas(wanted, RaftOptions::new(cluster, places, wanted));
         let store = Raft::create(options, runtime.clone()).await;
         Ok(Store::Replicas(store.map_err(|error| Refusal::metadata(self.meta, error))?))
     }

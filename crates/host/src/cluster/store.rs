@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use anyhow::Context as _;
 use kv::{Kv, KvError};
-use kv_local::{Lsm, LsmOptions};
+use kv_local::Lsm;
 use kv_raft::{Raft, RaftOptions};
 use placement::Layout;
 use runtime::disk::Disk;
@@ -99,7 +99,7 @@ impl Opener<'_> {
     fn open_single(&self) -> anyhow::Result<Store> {
         self.disk.create_dir_all(self.meta).with_context(|| cannot("make", self.meta))?;
         let dir = single_dir(self.meta);
-        let store = Lsm::open(&dir, self.runtime.clone(), LsmOptions::default())
+        let store = Lsm::open(&dir, self.runtime.clone(), self.wishes.memory.single())
             .map_err(|error| Refusal::metadata(self.meta, error))?;
         Ok(Store::Single(store))
     }
@@ -121,7 +121,8 @@ impl Opener<'_> {
     async fn create_replicas(&self, names: &Names, seen: &[Seen]) -> anyhow::Result<Store> {
         let places: Vec<_> = seen.iter().map(|seen| self.place(names, seen)).collect();
         let wanted = metadata::wanted(places.len(), self.wishes.replicas);
-        let options = self.options(&names.cluster, places, wanted.map_err(Refusal::Unclear)?);
+        let wanted = wanted.map_err(Refusal::Unclear)?;
+        let options = self.options(&names.cluster, places, wanted, seen.len());
         let made = Raft::create(options, self.runtime.clone()).await;
         Ok(Store::Replicas(made.map_err(|error| Refusal::metadata(self.meta, error))?))
     }
@@ -138,7 +139,7 @@ impl Opener<'_> {
         // (`keep`).
         let places = with_replica(survey, seen).map(|seen| self.place(names, seen)).collect();
         let history = survey.history();
-        let options = self.options(&names.cluster, places, metadata::REPLICAS_MAX);
+        let options = self.options(&names.cluster, places, metadata::REPLICAS_MAX, seen.len());
         // No voter is given up before the layout is known, and with it which drives are only away.
         let options = RaftOptions { history, supervises: false, ..options };
         let opened = Raft::open(options, self.runtime.clone()).await;
@@ -180,10 +181,22 @@ impl Opener<'_> {
         raft_place(&self.disk, drive, node, path)
     }
 
-    fn options(&self, cluster: &str, places: Vec<kv_raft::Place>, wanted: usize) -> RaftOptions {
+    /// `drives` counts all drives of this machine, also those that have no replica yet.
+    fn options(
+        &self,
+        cluster: &str,
+        places: Vec<kv_raft::Place>,
+        wanted: usize,
+        drives: usize,
+    ) -> RaftOptions {
+        // Replicas spread over machines, so this one keeps those that it has or gets its part of all.
+        let machines = self.node.as_ref().map_or(1, |node| node.known_machines());
+        let part = self.wishes.replicas.unwrap_or(metadata::REPLICAS_MAX).div_ceil(machines);
+        let replicas_here = part.min(drives).max(places.len().min(wanted));
         let heals = matches!(self.mode, Mode::Dev { .. });
         let peers = self.node.as_ref().map(|node| node.peers());
-        let usual = RaftOptions::new(cluster, places, wanted);
+        let usual =
+            self.wishes.memory.replicas(replicas_here, RaftOptions::new(cluster, places, wanted));
         let replace_after = self.wishes.replace_after.unwrap_or(usual.replace_after);
         RaftOptions { heals, peers, replace_after, ..usual }
     }
@@ -261,7 +274,8 @@ impl Opener<'_> {
             cluster.notes.push(note);
             return Ok(cluster);
         }
-        let options = self.options(&cluster.record.id, places, first);
+        let drives = places.len();
+        let options = self.options(&cluster.record.id, places, first, drives);
         match self.convert(&single, options, &former, &mut |_| Ok(())).await {
             Ok(raft) => {
                 single.close(CLOSE_DEADLINE).await.context("closing the former metadata store")?;

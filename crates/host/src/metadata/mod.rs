@@ -23,6 +23,8 @@ use kv_local::Lsm;
 use kv_raft::Raft;
 use types::SessionId;
 
+use crate::memory::MetadataMemory;
+
 pub use choice::wanted;
 pub(crate) use choice::{REPLICAS_MAX, Unclear, odd_at_most, other_engine};
 pub use convert::copy_at_rest;
@@ -49,6 +51,8 @@ pub struct Wishes {
     pub url: Option<MetadataUrl>,
     /// How long a replica may be away before there is another one for it, if that was said.
     pub replace_after: Option<Duration>,
+    /// The share of the memory budget that the local stores divide.
+    pub memory: MetadataMemory,
 }
 
 /// An open store.

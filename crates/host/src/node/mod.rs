@@ -78,6 +78,8 @@ pub struct Part<'a> {
     pub join_secret: Option<JoinSecret>,
     /// Tells others how this node is.
     pub teller: StatusServer,
+    /// Memory for the shards that other machines read and write, in bytes.
+    pub memory_bytes: usize,
 }
 
 /// What people said of a machine that a start cannot find out.
@@ -145,6 +147,12 @@ impl Node {
         self.facts().as_ref().map(|facts| facts.node)
     }
 
+    /// The number of machines that it knows of, itself included.
+    pub(crate) fn known_machines(&self) -> usize {
+        let others = |facts: &Facts| facts.peers.keys().filter(|id| **id != facts.node).count();
+        1 + self.facts().as_ref().map_or(0, others)
+    }
+
     /// The id that it is to have, if people gave it one.
     pub fn named(&self) -> Option<NodeId> {
         self.named.id
@@ -189,8 +197,18 @@ impl Node {
     /// # Errors
     /// When that cannot be recorded, or it cannot listen.
     pub async fn begin(&self, part: Part<'_>) -> anyhow::Result<Arc<Invitations>> {
-        let Part { id, cluster, records, keychain, drives, history, keys, join_secret, teller } =
-            part;
+        let Part {
+            id,
+            cluster,
+            records,
+            keychain,
+            drives,
+            history,
+            keys,
+            join_secret,
+            teller,
+            memory_bytes,
+        } = part;
         let clock = self.runtime.clock.clone();
         if self.id().is_none() {
             let authority = authority::ensure(records, &keychain, cluster).await;
@@ -213,7 +231,8 @@ impl Node {
             nodes::enable(records, id).await.context("this node cannot be recorded")?;
         }
         let invitations = Arc::new(Invitations::new(records.clone(), keychain, cluster));
-        let shards = ShardServer::new(drives, clock, ServeLimits::default());
+        let limits = ServeLimits { bytes_under_way: memory_bytes, ..ServeLimits::default() };
+        let shards = ShardServer::new(drives, clock, limits);
         self.services.shards.set(Arc::new(shards));
         self.services.cluster.set(Arc::new(teller) as Arc<dyn Answer>);
         self.services.join.set(Arc::new(Door {

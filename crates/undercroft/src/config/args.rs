@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use bench::ByteSize;
 use clap::Args;
 use net::NodeAddress;
 use settings::listen_address;
@@ -193,6 +194,10 @@ pub(crate) struct ServerArgs {
         value_parser = KeepFree::parse
     )]
     pub(crate) keep_free: KeepFree,
+    /// The memory that caches, buffers and connections are sized for, such as 512MiB or 8GiB; at least 256MB. Only this option
+    /// makes the metadata caches larger than for 512MB. [default: the cgroup's limit, or the machine's memory]
+    #[arg(long, value_name = "SIZE", env = "UNDERCROFT_MEMORY")]
+    pub(crate) memory: Option<ByteSize>,
     /// Pretends to be of a release that speaks this version, so that upgrades can be tried. For tests.
     #[arg(long, value_name = "N", hide = true, default_value_t = membership::version::SPEAKS)]
     pub(crate) speaks: u32,

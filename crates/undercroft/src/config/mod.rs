@@ -12,6 +12,8 @@ use std::time::Duration;
 use anyhow::{Context, bail};
 use api_admin::MetricsHandle;
 use erasure::Geometry;
+use host::limits::MachineLimits;
+use host::memory::MemoryBudget;
 use host::metadata::MetadataUrl;
 use host::metadata::{MARKER, SINGLE, Wishes};
 use host::node::{FACTS, Named, Reach};
@@ -19,6 +21,7 @@ use host::places::{META_INSIDE, Mode};
 use host::secrets::{KEYS, KeyPair};
 use membership::secret::JoinSecret;
 use net::NodeAddress;
+use runtime::disk::RealDisk;
 use tenancy::Secret;
 use types::BucketName;
 
@@ -110,6 +113,8 @@ pub(crate) struct ServerConfig {
     pub(crate) repair_after: Duration,
     /// See [`ServerArgs::keep_free`].
     pub(crate) keep_free: KeepFree,
+    /// See [`ServerArgs::memory`].
+    pub(crate) memory: MemoryBudget,
     /// See [`crate::traces::TraceArgs::slow_request`].
     pub(crate) slow_request: Duration,
     /// See [`crate::traces::TraceArgs::trusted_proxies`].
@@ -186,6 +191,12 @@ impl ServerConfig {
         Ok(config)
     }
 
+    /// Divides the memory budget among the `machines` of this process.
+    pub(crate) fn share_memory(&mut self, machines: usize) {
+        self.memory = self.memory.shared_by(machines);
+        self.wishes.memory = self.memory.metadata();
+    }
+
     /// Whether this machine has any.
     pub(crate) fn has_drives(&self) -> bool {
         !matches!(&self.mode, Mode::Serve { data, .. } if data.is_empty())
@@ -194,6 +205,8 @@ impl ServerConfig {
     fn new(mode: Mode, meta: PathBuf, home: &Path, server: ServerArgs) -> anyhow::Result<Self> {
         let url = server.metadata.as_ref().map(|url| MetadataUrl::parse(url.expose()));
         let (url, keyring) = (url.transpose()?, keyring_at(&mode, &meta));
+        let limits = MachineLimits::read(&RealDisk);
+        let memory = MemoryBudget::new(server.memory.map(|size| size.0), &limits)?;
         Ok(Self {
             mode,
             purpose: Purpose::Serve,
@@ -202,6 +215,7 @@ impl ServerConfig {
                 replicas: server.metadata_replicas,
                 url,
                 replace_after: Some(server.repair_after),
+                memory: memory.metadata(),
             },
             reach: None,
             join: Vec::new(),
@@ -230,6 +244,7 @@ impl ServerConfig {
             scrub_pass: server.scrub_pass,
             repair_after: server.repair_after,
             keep_free: server.keep_free,
+            memory,
             slow_request: server.traces.slow_request,
             trusted_proxies: server.traces.trusted_proxies.into_iter().collect(),
             tls: server.tls,

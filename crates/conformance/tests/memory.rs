@@ -1,0 +1,37 @@
+//! The memory budget: the server reports it, stays within it, and refuses one that is too small.
+
+use conformance::{Launch, ROOT, Scratch, get, metric, undercroft};
+
+const BUDGET_MIB: u64 = 384;
+
+/// Large items fill the memtables and the block caches of all five replicas in few requests.
+#[test]
+fn five_replicas_stay_within_the_budget() {
+    let scratch = Scratch::new();
+    let launch = Launch::dev(&scratch).arg(format!("--memory={BUDGET_MIB}MiB"));
+    let server = launch.start().expect("it starts");
+    server.await_log("memory budget");
+    let metrics = get(server.admin(), "/metrics").expect("metrics").text();
+    let gauge = metric(&metrics, "undercroft_memory_budget_bytes", &[]);
+    assert_eq!(gauge, Some((BUDGET_MIB << 20) as f64));
+
+    let items = format!("--items={}", if soak::is_on() { 40_000 } else { 4000 });
+    let id = format!("--access-key-id={}", ROOT.access_key_id);
+    let secret = format!("--secret-access-key={}", ROOT.secret_access_key);
+    let bench = ["bench", "tables", "--endpoint", server.tables(), &id, &secret, "--keep"];
+    let load = ["--op=get", "--size=16KiB", &items, "--concurrency=4", "--duration=500ms"];
+    undercroft(&scratch, &[&bench[..], &load].concat()).succeeded();
+    let peak = server.peak_memory_mib();
+    println!("peak: {peak} MiB");
+    assert!(peak < BUDGET_MIB, "the server took {peak} MiB");
+    server.stop();
+}
+
+#[test]
+fn a_budget_that_is_too_small_is_refused_before_anything_is_made() {
+    let scratch = Scratch::new();
+    let refused = Launch::dev(&scratch).env("UNDERCROFT_MEMORY", "64MiB").start();
+    let said = refused.expect_err("it does not start").said;
+    assert!(said.contains("--memory is 67 MB") && said.contains("at least 256 MB"), "{said}");
+    assert!(!scratch.data().join("meta").exists());
+}

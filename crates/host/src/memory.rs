@@ -1,0 +1,273 @@
+//! One memory budget for the process, and its division among the consumers.
+//!
+//! The binary makes a [`MemoryBudget`] at the start and passes each share down as a plain option. There are two kinds of share:
+//!
+//! * Metadata caches and memtables fill under any lasting load. They get a part of at most [`USUAL_BYTES`], unless the operator
+//!   states a larger budget: a large machine has other tenants, and its page cache holds the same blocks.
+//! * Requests hold memory only while they run, and wait when their share is used up. These shares follow the whole budget, up to
+//!   a size at which memory no longer limits throughput.
+//!
+//! The budget sizes the consumers; nothing counts allocations. The part that no share names is for code, stacks, connections,
+//! the drives' buffers and the allocator's free pages.
+
+use std::fmt;
+
+use kv_local::LsmOptions;
+use kv_raft::RaftOptions;
+
+use crate::limits::MachineLimits;
+use crate::metadata::REPLICAS_MAX;
+
+const MIB: u64 = 1 << 20;
+
+/// The smallest budget with which a server starts: 256 MB.
+pub const MIN_BYTES: u64 = 256_000_000;
+/// The budget for which metadata is sized by default, and the whole budget where the system states no limit: 512 MB.
+pub const USUAL_BYTES: u64 = 512_000_000;
+
+/// Metadata gets two thirds of the budget above this size, which requests and the program need under load, and at most 45 %.
+const WORKING_BYTES: u64 = 170_000_000;
+/// A larger memtable lengthens a start and saves little.
+const MEMTABLE_MAX_BYTES: u64 = 32 * MIB;
+const STORE_MIN_BYTES: u64 = 8 * MIB;
+/// A listener accepts one connection for each of these in the budget.
+const BYTES_PER_CONNECTION: u64 = 512 << 10;
+
+/// The origin of a budget.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BudgetSource {
+    /// `--memory`.
+    Setting,
+    /// The limit of the process's cgroup.
+    Cgroup,
+    /// The machine's memory.
+    Machine,
+    /// The system states no limit.
+    Default,
+}
+
+impl fmt::Display for BudgetSource {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self {
+            Self::Setting => "--memory",
+            Self::Cgroup => "the cgroup's limit",
+            Self::Machine => "the machine's memory",
+            Self::Default => "the default",
+        })
+    }
+}
+
+/// The budget is below [`MIN_BYTES`].
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+#[error(
+    "{origin} is {} MB ({bytes} bytes), and a server needs at least {min} MB; nothing was changed. {}",
+    .bytes / 1_000_000,
+    match .origin {
+        BudgetSource::Setting => "Give a larger size with its unit, such as --memory 512MiB",
+        _ => "Give it more memory; 512 MB suit most loads",
+    },
+    min = MIN_BYTES / 1_000_000
+)]
+pub struct BudgetTooSmall {
+    bytes: u64,
+    origin: BudgetSource,
+}
+
+/// The memory that a server plans with.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MemoryBudget {
+    total_bytes: u64,
+    source: BudgetSource,
+    /// Machines that run in this process.
+    machines: u64,
+}
+
+impl MemoryBudget {
+    /// The budget that the operator has set, or else the one that `limits` allow.
+    ///
+    /// # Errors
+    /// [`BudgetTooSmall`].
+    pub fn new(setting: Option<u64>, limits: &MachineLimits) -> Result<Self, BudgetTooSmall> {
+        let (total_bytes, source) = match (setting, limits.cgroup_bytes, limits.machine_bytes) {
+            (Some(bytes), ..) => (bytes, BudgetSource::Setting),
+            (None, Some(bytes), _) => (bytes, BudgetSource::Cgroup),
+            (None, None, Some(bytes)) => (bytes, BudgetSource::Machine),
+            (None, None, None) => (USUAL_BYTES, BudgetSource::Default),
+        };
+        if total_bytes < MIN_BYTES {
+            return Err(BudgetTooSmall { bytes: total_bytes, origin: source });
+        }
+        Ok(Self { total_bytes, source, machines: 1 })
+    }
+
+    /// The view of one of several machines in this process. Only one of them serves clients, so those shares stay whole.
+    pub fn shared_by(self, machines: usize) -> Self {
+        Self { machines: machines.max(1) as u64, ..self }
+    }
+
+    /// The budget of the whole process.
+    pub fn total_bytes(&self) -> u64 {
+        self.total_bytes
+    }
+
+    /// The origin of the total.
+    pub fn source(&self) -> BudgetSource {
+        self.source
+    }
+
+    /// The share of all metadata stores of this machine.
+    pub fn metadata(&self) -> MetadataMemory {
+        let planned = match self.source {
+            BudgetSource::Setting => self.total_bytes,
+            _ => self.total_bytes.min(USUAL_BYTES),
+        };
+        let machines_with_replicas = self.machines.min(REPLICAS_MAX as u64);
+        MetadataMemory(MetadataMemory::of(planned).0 / machines_with_replicas)
+    }
+
+    /// The share of object bodies, in requests and in repairs.
+    pub fn body_bytes(&self) -> usize {
+        self.share(15, 192 * MIB)
+    }
+
+    /// The share of shards that other machines read and write.
+    pub fn peer_bytes(&self) -> usize {
+        self.share(4, 128 * MIB) / self.machines as usize
+    }
+
+    /// The share of S3 listings, and again that of S3's XML documents.
+    pub fn listing_bytes(&self) -> usize {
+        self.share(3, 64 * MIB)
+    }
+
+    /// The share of DynamoDB requests and replies.
+    pub fn dynamodb_bytes(&self) -> usize {
+        self.share(12, 512 * MIB)
+    }
+
+    /// The share of JSON documents.
+    pub fn document_bytes(&self) -> usize {
+        self.share(3, 128 * MIB)
+    }
+
+    /// Connections that each listener for clients can afford.
+    pub fn connections(&self) -> usize {
+        usize::try_from(self.total_bytes / BYTES_PER_CONNECTION).unwrap_or(usize::MAX)
+    }
+
+    fn share(&self, percent: u64, max_bytes: u64) -> usize {
+        (self.total_bytes / 100 * percent).min(max_bytes) as usize
+    }
+}
+
+/// Bytes for the caches and memtables of all metadata stores of one machine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MetadataMemory(u64);
+
+impl Default for MetadataMemory {
+    fn default() -> Self {
+        Self::of(USUAL_BYTES)
+    }
+}
+
+impl MetadataMemory {
+    fn of(budget_bytes: u64) -> Self {
+        Self((budget_bytes.saturating_sub(WORKING_BYTES) / 3 * 2).min(budget_bytes / 100 * 45))
+    }
+
+    /// Its size.
+    pub fn bytes(self) -> u64 {
+        self.0
+    }
+
+    /// The options of a single store.
+    pub(crate) fn single(self) -> LsmOptions {
+        let (cache_bytes, memtable_bytes) = self.each_of(1);
+        LsmOptions { cache_bytes, memtable_bytes, ..LsmOptions::default() }
+    }
+
+    /// `options` with the sizes for `replicas` replicas on this machine.
+    pub(crate) fn replicas(self, replicas: usize, options: RaftOptions) -> RaftOptions {
+        let (cache_bytes, memtable_bytes) = self.each_of(replicas);
+        RaftOptions { cache_bytes, memtable_bytes, ..options }
+    }
+
+    /// The block cache and the memtable of each of `stores` stores. A store holds about four memtables: one fills, two wait for
+    /// their flush, and the library frees a flushed one late. A third of the rest is for cached point reads.
+    fn each_of(self, stores: usize) -> (u64, u64) {
+        let each = (self.0 / stores.max(1) as u64).max(STORE_MIN_BYTES);
+        let memtable_bytes = (each / 8).min(MEMTABLE_MAX_BYTES);
+        ((each - 4 * memtable_bytes) / 3 * 2, memtable_bytes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    const GIB: u64 = 1 << 30;
+
+    fn budget(setting: Option<u64>, cgroup: Option<u64>) -> Result<MemoryBudget, BudgetTooSmall> {
+        let limits =
+            MachineLimits { machine_bytes: Some(64 * GIB), cgroup_bytes: cgroup, cores: 2 };
+        MemoryBudget::new(setting, &limits)
+    }
+
+    fn request_bytes(budget: &MemoryBudget) -> u64 {
+        let s3 = budget.body_bytes() + 2 * budget.listing_bytes();
+        (s3 + budget.peer_bytes() + budget.dynamodb_bytes() + budget.document_bytes()) as u64
+    }
+
+    #[test]
+    fn the_setting_precedes_the_cgroup_and_that_the_machine() {
+        let found = |setting, cgroup| {
+            let budget = budget(setting, cgroup).expect("large enough");
+            (budget.total_bytes(), budget.source())
+        };
+        assert_eq!(found(Some(2 * GIB), Some(GIB)), (2 * GIB, BudgetSource::Setting));
+        assert_eq!(found(None, Some(GIB)), (GIB, BudgetSource::Cgroup));
+        assert_eq!(found(None, None), (64 * GIB, BudgetSource::Machine));
+        let unknown = MachineLimits { machine_bytes: None, cgroup_bytes: None, cores: 1 };
+        assert_eq!(MemoryBudget::new(None, &unknown).map(|b| b.total_bytes()), Ok(USUAL_BYTES));
+    }
+
+    #[test]
+    fn a_small_budget_is_refused_with_its_origin() {
+        let said = budget(None, Some(128 * MIB)).expect_err("too small").to_string();
+        assert!(said.starts_with("the cgroup's limit is 134 MB"), "{said}");
+        assert!(said.contains("at least 256 MB"), "{said}");
+        let said = budget(Some(512), None).expect_err("too small").to_string();
+        assert!(said.contains("(512 bytes)") && said.contains("--memory 512MiB"), "{said}");
+        assert!(budget(Some(MIN_BYTES), Some(128 * MIB)).is_ok());
+    }
+
+    #[test]
+    fn the_shares_leave_room_for_the_rest() {
+        for total in [MIN_BYTES, USUAL_BYTES, GIB, 2 * GIB, 4 * GIB, 64 * GIB, u64::MAX] {
+            let budget = budget(Some(total), None).expect("large enough");
+            let shares = request_bytes(&budget) + budget.metadata().bytes();
+            assert!(shares <= total / 100 * 85, "{shares} of {total}");
+        }
+    }
+
+    #[test]
+    fn only_the_setting_enlarges_caches() {
+        let metadata = |setting, cgroup| budget(setting, cgroup).expect("large enough").metadata();
+        let usual = MetadataMemory::default();
+        assert_eq!((metadata(None, None), metadata(None, Some(8 * GIB))), (usual, usual));
+        assert!(metadata(None, Some(MIN_BYTES)).bytes() < usual.bytes() / 3);
+        assert!(metadata(Some(10 * USUAL_BYTES), None).bytes() > usual.bytes() * 10);
+    }
+
+    #[test]
+    fn replicas_and_machines_divide_one_share() {
+        let whole = budget(None, None).expect("large enough");
+        for (machines, replicas_each) in [(1, 1), (1, 3), (1, 5), (3, 1), (5, 1), (9, 1)] {
+            let (cache, memtable) = whole.shared_by(machines).metadata().each_of(replicas_each);
+            let replicas = (machines * replicas_each).min(REPLICAS_MAX) as u64;
+            let (used, share) = (replicas * (cache + cache / 2 + 4 * memtable), whole.metadata().0);
+            assert!(used <= share && used > share - MIB, "{machines} x {replicas_each}: {used}");
+            assert!(memtable <= MEMTABLE_MAX_BYTES);
+        }
+    }
+}
