@@ -10,6 +10,9 @@ use tokio::sync::oneshot;
 
 use super::transport::ReadIndex;
 
+/// Bounds the delay of a round while reads keep arriving.
+const GATHER_YIELDS_MAX: usize = 3;
+
 #[derive(Default)]
 struct State {
     waiting: Vec<oneshot::Sender<ReadIndex>>,
@@ -45,6 +48,7 @@ impl Rounds {
         Fut: Future<Output = ReadIndex>,
     {
         loop {
+            self.gather().await;
             let joined = {
                 let mut state = self.0.lock();
                 if state.waiting.is_empty() {
@@ -60,6 +64,17 @@ impl Rounds {
             }
         }
     }
+
+    /// Lets other tasks run while that adds reads to the next round. A round costs as much as several reads.
+    async fn gather(&self) {
+        for _ in 0..GATHER_YIELDS_MAX {
+            let before = self.0.lock().waiting.len();
+            tokio::task::yield_now().await;
+            if self.0.lock().waiting.len() == before {
+                return;
+            }
+        }
+    }
 }
 
 #[cfg(test)]
@@ -67,6 +82,21 @@ mod tests {
     use std::sync::atomic::{AtomicU64, Ordering};
 
     use super::*;
+
+    #[tokio::test]
+    async fn reads_that_are_about_to_ask_share_a_round() {
+        let (rounds, started) = (Arc::new(Rounds::default()), Arc::new(AtomicU64::new(0)));
+        let read = async |yields| {
+            for _ in 0..yields {
+                tokio::task::yield_now().await;
+            }
+            let started = started.clone();
+            let number = move || started.fetch_add(1, Ordering::SeqCst);
+            rounds.join(move || std::future::ready(ReadIndex::At(number()))).await
+        };
+        let answers = futures::join!(read(0), read(1));
+        assert!(matches!(answers, (ReadIndex::At(0), ReadIndex::At(0))));
+    }
 
     #[tokio::test]
     async fn a_read_joins_only_a_round_that_starts_after_it() {
