@@ -38,12 +38,10 @@ async fn what_was_acknowledged_survives_a_restart() {
     assert!(matches!(store.commit(id(7), put("/7", b"y")).await, Ok(Outcome::Committed(_))));
     assert!(matches!(watcher.next().await, Ok(ControlFlow::Break(()))));
 
-    let clock = Runtime::real().clock;
-    let begun = clock.monotonic();
+    // A restart must not wait for an election timeout: this one is longer than the deadline.
+    let options = RaftOptions { election: Duration::from_secs(600), ..options };
     let store = Raft::open(options, Runtime::real()).await.expect("opens");
     assert_eq!(store.revision().await.expect("answers"), last);
-    let took = clock.monotonic() - begun;
-    assert!(took < Duration::from_secs(5), "nobody waits for an election timeout: {took:?}");
     assert_eq!(value(&store, "/100").await.as_deref(), Some(&b"x"[..]));
     let first = store.commit(id(100), put("/100", b"y")).await.expect("answers");
     assert_eq!(first, Outcome::Committed(last), "a repeated batch has its first outcome");

@@ -39,7 +39,7 @@ async fn is_found(victim: impl Fn(ReplicaId, &[ReplicaId]) -> ReplicaId) {
     let victim = victim(leads, &all);
     let number = bed.number(victim.drive);
     tamper(&bed, number, b"wrong");
-    until("it is removed", async || !ids(&store).await.contains(&victim.to_string())).await;
+    expelled(&store, victim).await;
     agree(&store, 3).await;
     assert!(
         identity::set_aside_from(bed.place(number)).contains(&victim.incarnation),

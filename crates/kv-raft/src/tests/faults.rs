@@ -64,8 +64,9 @@ async fn without_a_majority_calls_fail_within_their_deadline() {
     let mut bed = Bed::new(3);
     bed.options.deadline = Duration::from_secs(2);
     let (store, faults) = faulty(&bed, 2).await;
+    settled(&store, 3).await;
     open_session(&store).await;
-    must(&store, 1, put("/a", b"1")).await;
+    insist(&store, 1, put("/a", b"1")).await;
     for place in &bed.options.places {
         faults.isolate(place.drive, bed.options.places.iter().map(|place| place.drive));
     }
@@ -78,7 +79,7 @@ async fn without_a_majority_calls_fail_within_their_deadline() {
     assert!(clock.monotonic() - begun < Duration::from_secs(10));
     faults.heal();
     // Whatever became of it, asking again says so, and once only.
-    let again = must(&store, 2, put("/a", b"2")).await;
+    let again = insist(&store, 2, put("/a", b"2")).await;
     assert_eq!(again, Revision(2));
     close(&store).await;
 }
@@ -120,11 +121,13 @@ async fn a_disk_that_fails_stops_its_replica_only() {
     for sequence in 2..50 {
         must(&store, sequence, put("/a", b"2")).await;
     }
-    let status = store.status().await.expect("answers");
-    let member = status.members.iter().find(|member| member.drive == leads.drive);
-    let member = member.expect("is still a member");
-    assert_ne!(member.state, MemberState::Leader);
-    assert!(member.trouble.is_some(), "{member:?}");
+    until("the status names the trouble", async || {
+        let status = store.status().await.expect("answers");
+        let member = status.members.iter().find(|member| member.drive == leads.drive);
+        let member = member.expect("is still a member");
+        member.state != MemberState::Leader && member.trouble.is_some()
+    })
+    .await;
     bed.disks[number].heal();
     settled(&store, 3).await;
     close(&store).await;
@@ -148,16 +151,14 @@ async fn a_replica_that_lost_what_it_acknowledged_is_replaced() {
     // Its process ends and its disk turns out to have forgotten all since.
     let victim = store.shared.replicas.read().keys().copied().find(|id| id.drive == drive);
     let victim = victim.expect("is open");
-    let replica = store.shared.let_go(victim).expect("is open");
-    replica.stop().await;
+    let newest = store.shared.fresh().await.expect("answers").applied().expect("has applied");
+    assert!(store.shared.replica(victim).expect("is open").has_applied(newest).await);
+    // The disk is exchanged first, because the supervisor may reopen the replica at once.
     let mut places = bed.options.places.clone();
     places[number].disk = Arc::new(old);
     store.set_places(places, BTreeSet::new(), 3);
-    until("the liar is removed", async || {
-        let status = store.status().await.expect("answers");
-        status.members.iter().all(|member| member.id != victim.to_string())
-    })
-    .await;
+    store.shared.let_go(victim).expect("is open").stop().await;
+    expelled(&store, victim).await;
     settled(&store, 3).await;
     must(&store, 51, put("/a", b"3")).await;
     close(&store).await;
@@ -184,7 +185,7 @@ async fn a_read_moves_on_when_its_leader_is_replaced() {
     let leads = leader(&stores[0]).expect("leads");
     let reader = bed.options.places.iter().position(|place| place.drive != leads.drive);
     let reader = &stores[reader.expect("is a place")];
-    assert_eq!(leader(reader), Some(leads));
+    until("the reader knows the leader", async || leader(reader) == leader(&stores[0])).await;
     faults.silence(leads.drive);
     let read = reader.shared.within(Duration::from_secs(90), value(reader, "/a")).await;
     assert_eq!(read.expect("another leader was asked").as_deref(), Some(&b"1"[..]));

@@ -71,11 +71,7 @@ fn add(text: &str) -> Batch {
 
 /// Waits until the replica at a place is another one, which votes.
 async fn replaced(bed: &Bed, store: &Raft, number: usize, was: ReplicaId) {
-    until("the replica is made anew", async || {
-        let status = store.status().await.expect("answers");
-        status.members.iter().all(|member| member.id != was.to_string())
-    })
-    .await;
+    expelled(store, was).await;
     settled(store, bed.disks.len()).await;
     assert_ne!(id_at(bed, number), was);
 }
@@ -281,11 +277,7 @@ async fn a_lost_replica_that_cannot_be_set_aside_does_not_come_back() {
     bed.disks[number].inject(fault);
     store.shared.setup.fence.report(was, "the test says so".to_owned());
     store.shared.bell.notify_one();
-    until("it is no member any more", async || {
-        let status = store.status().await.expect("answers");
-        status.members.iter().all(|member| member.id != was.to_string())
-    })
-    .await;
+    expelled(&store, was).await;
     assert_eq!(id_at(&bed, number), was, "its directory is still there");
     bed.disks[number].heal();
     settled(&store, 3).await;

@@ -118,8 +118,7 @@ async fn a_new_replica_catches_up_with_one_snapshot_while_much_is_written() {
     bed.records(number).tamper(key("/imported/000007").as_bytes(), stored);
     let compared = store.compare_now().await.expect("compares");
     assert_eq!(compared.differed.len(), 1);
-    let was = compared.differed[0].to_string();
-    until("another one has taken its place", async || !ids(&store).await.contains(&was)).await;
+    expelled(&store, compared.differed[0]).await;
     settled(&store, 3).await;
     assert_eq!(arrived.load(Ordering::SeqCst) - before, 1, "the first snapshot was enough");
     end.send_replace(true);

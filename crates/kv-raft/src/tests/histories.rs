@@ -263,8 +263,7 @@ async fn beside_a_lagging_peer(harm: Harm, seed: u64) {
     settled(&store, 3).await;
     let summary = clients.end().await;
     assert!(summary.committed > 100, "{summary:?}");
-    let status = store.status().await.expect("answers");
-    assert!(status.members.iter().all(|member| member.id != id.to_string()), "{status:?}");
+    expelled(&store, id).await;
     close(&store).await;
 }
 

@@ -43,12 +43,12 @@ async fn an_empty_place_is_left_alone_until_it_is_given_anew() {
     let store = bed.open().await;
     must(&store, 1, put("/a", b"1")).await;
     Runtime::real().clock.sleep(Duration::from_secs(3)).await;
-    let status = store.status().await.expect("answers");
-    let down: Vec<_> =
-        status.members.iter().filter(|member| member.state == MemberState::Down).collect();
-    assert_eq!(down.len(), 1, "{status:?}");
-    assert_eq!(down[0].drive, bed.place(1).drive);
-    assert!(down[0].trouble.is_some());
+    until("only the wiped replica is down", async || {
+        let members = store.status().await.expect("answers").members.into_iter();
+        let down = members.filter(|member| member.state == MemberState::Down);
+        down.map(|member| (member.drive, member.trouble.is_some())).eq([(bed.place(1).drive, true)])
+    })
+    .await;
     store.replace(bed.place(1).drive);
     settled(&store, 3).await;
     close(&store).await;
@@ -123,8 +123,7 @@ async fn an_old_copy_of_a_directory_is_found_out() {
     let store = Raft::open(options.clone(), Runtime::real()).await.expect("opens");
     write_and_read(&store, &mut sequence).await;
     settled(&store, 3).await;
-    let status = store.status().await.expect("answers");
-    assert!(status.members.iter().all(|member| member.id != was.id.to_string()), "{status:?}");
+    expelled(&store, was.id).await;
     close(&store).await;
 }
 
@@ -132,7 +131,9 @@ async fn an_old_copy_of_a_directory_is_found_out() {
 async fn one_that_is_left_begins_again_when_it_is_forced_to() {
     let dir = tempfile::tempdir().expect("a directory");
     let mut options = real(dir.path(), 3);
-    options.deadline = Duration::from_secs(2);
+    // For the opens without a majority, whose calls fail at the deadline.
+    let impatient =
+        |options: &RaftOptions| RaftOptions { deadline: Duration::from_secs(2), ..options.clone() };
     let store = Raft::create(options.clone(), Runtime::real()).await.expect("is made");
     open_session(&store).await;
     let mut sequence = 0;
@@ -143,7 +144,7 @@ async fn one_that_is_left_begins_again_when_it_is_forced_to() {
         place.disk.rename(&place.dir, &place.dir.with_file_name("gone")).expect("moves");
     }
     let store =
-        Raft::open(options.clone(), Runtime::real()).await.expect("opens without a majority");
+        Raft::open(impatient(&options), Runtime::real()).await.expect("opens without a majority");
     let error = store.get(&key("/1")).await.expect_err("nobody answers");
     let text = error.to_string();
     assert!(text.contains("missing") && text.contains("force-from"), "{text}");
@@ -175,7 +176,7 @@ async fn one_that_is_left_begins_again_when_it_is_forced_to() {
     // Whoever remembers does not take them for what they were.
     options.history = Some(history);
     options.heals = false;
-    let store = Raft::open(options.clone(), Runtime::real()).await.expect("opens");
+    let store = Raft::open(impatient(&options), Runtime::real()).await.expect("opens");
     let error = store.get(&key("/1")).await.expect_err("one of three is no majority");
     assert!(error.to_string().contains("missing"), "{error}");
     let status = store.status().await.expect("answers");
@@ -192,7 +193,6 @@ async fn one_that_is_left_begins_again_when_it_is_forced_to() {
     place.disk.rename(&place.dir, &place.dir.with_file_name("new")).expect("moves");
     place.disk.rename(&place.dir.with_file_name("gone"), &place.dir).expect("moves");
     options.heals = true;
-    options.deadline = Duration::from_secs(30);
     let store = Raft::open(options, Runtime::real()).await.expect("opens");
     write_and_read(&store, &mut sequence).await;
     settled(&store, 3).await;

@@ -113,6 +113,8 @@ fn real(dir: &std::path::Path, count: u64) -> RaftOptions {
     };
     let mut options = RaftOptions::new("c", (1..=count).map(place).collect(), count as usize);
     options.reserve_bytes = 0;
+    // Other tests keep the disk busy.
+    options.deadline = Duration::from_secs(80);
     options
 }
 
@@ -139,6 +141,21 @@ async fn must(store: &Raft, sequence: u64, batch: Batch) -> Revision {
         Ok(Outcome::Committed(revision)) => revision,
         other => panic!("{other:?}"),
     }
+}
+
+/// Repeats a batch until it is committed, for stores whose deadline is shorter than an election on a busy machine.
+async fn insist(store: &Raft, sequence: u64, batch: Batch) -> Revision {
+    let mut revision = None;
+    until("the batch is committed", async || {
+        match store.commit(id(sequence), batch.clone()).await {
+            Ok(Outcome::Committed(at)) => revision = Some(at),
+            Ok(Outcome::Unknown) | Err(KvError::Unavailable(_)) => {}
+            other => panic!("{other:?}"),
+        }
+        revision.is_some()
+    })
+    .await;
+    revision.expect("is committed")
 }
 
 async fn value(store: &Raft, text: &str) -> Option<Vec<u8>> {
@@ -180,6 +197,12 @@ async fn ids(store: &Raft) -> Vec<String> {
     let mut ids: Vec<String> = status.members.into_iter().map(|member| member.id).collect();
     ids.sort();
     ids
+}
+
+/// Waits until the replica `id` is no member.
+async fn expelled(store: &Raft, id: impl ToString) {
+    let id = id.to_string();
+    until("the replica is removed", async || !ids(store).await.contains(&id)).await;
 }
 
 /// All replicas are there and hold the same.

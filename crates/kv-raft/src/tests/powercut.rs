@@ -220,6 +220,7 @@ async fn write(
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn what_was_acknowledged_is_there_once_after_each_cut_of_all() {
     let mut cluster = Cluster::new(3, 21).await;
+    cluster.healed().await;
     let counter = Key::control("/count").expect("a key");
     let (mut sure, mut unsure) = (0, 0);
     for round in 0..4 {
@@ -234,6 +235,7 @@ async fn what_was_acknowledged_is_there_once_after_each_cut_of_all() {
         cluster.clock.sleep(Duration::from_millis(150 + cluster.below(400))).await;
         cluster.cut_all().await;
         stop.send_replace(true);
+        cluster.healed().await;
         for writer in writers {
             for (key, outcome) in writer.await.expect("ended") {
                 let found = cluster.door.get(&key).await.expect("answered").is_some();

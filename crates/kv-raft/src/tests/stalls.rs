@@ -13,6 +13,13 @@ fn patient() -> Bed {
     bed
 }
 
+/// The same for tests in which a busy machine must not change the leader.
+fn steady() -> Bed {
+    let mut bed = patient();
+    bed.options.election = Duration::from_secs(3);
+    bed
+}
+
 fn is_stalled(store: &Raft, id: ReplicaId) -> bool {
     store.shared.replica(id).is_some_and(|replica| replica.is_stalled())
 }
@@ -63,7 +70,7 @@ async fn a_leader_whose_syncs_hang_is_relieved_and_comes_back() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_follower_whose_disk_hangs_is_waited_for() {
-    let bed = patient();
+    let bed = steady();
     let store = bed.create().await;
     settled(&store, 3).await;
     let before = ids(&store).await;
@@ -95,9 +102,7 @@ async fn a_follower_whose_disk_hangs_is_waited_for() {
 /// Nothing is written, and so no log says that the disk hangs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn reads_go_round_a_leader_whose_records_hang() {
-    let mut bed = patient();
-    // A busy machine must not change the leader.
-    bed.options.election = Duration::from_secs(3);
+    let bed = steady();
     let store = bed.create().await;
     open_session(&store).await;
     must(&store, 1, put("/a", b"1")).await;
@@ -124,7 +129,7 @@ async fn reads_go_round_a_leader_whose_records_hang() {
 /// All are on one disk, say: no other leader would do better.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn when_all_disks_hang_nothing_is_changed() {
-    let bed = patient();
+    let bed = steady();
     let store = bed.create().await;
     open_session(&store).await;
     must(&store, 1, put("/a", b"1")).await;
