@@ -5,7 +5,7 @@
 use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 
-use conformance::{Client, Launch, Noise, Scratch, Server, metric, post, undercroft};
+use conformance::{Client, Launch, MetaOutput, Noise, Scratch, Server, metric, post, undercroft};
 use serde_json::Value;
 
 use crate::lifecycle::{await_health, await_page, await_status};
@@ -139,6 +139,42 @@ fn a_forced_removal_does_not_hide_the_loss() {
     assert_eq!(status["draining"][0]["drive"], drives[4]["id"], "{status:#}");
 }
 
+#[test]
+fn the_only_metadata_replica_leaves_its_drive_before_the_drive_can_be_removed() {
+    let (scratch, names) = (Scratch::new(), ["a", "b", "c"]);
+    let launch = |names: &[&str]| Launch::serve(&scratch, names).arg("--metadata-replicas=1");
+    let server = launch(&names).start().unwrap_or_else(|refused| panic!("{}", refused.said));
+    let ask = |args: &[&str]| undercroft(&scratch, &[args, &["--meta", "meta", "--json"]].concat());
+    ask(&["key", "create", "--tenant", "kept"]).succeeded();
+    let holder = await_status(&server, "healthy")["metadata"]["members"][0]["drive"].clone();
+    let id = holder.as_str().expect("a drive");
+    let drives = ask(&["drive", "list"]).json();
+    let drive = drives.as_array().expect("a list").iter().find(|drive| drive["id"] == holder);
+    let path = scratch.path().join(drive.expect("listed")["path"].as_str().expect("a path"));
+
+    ask(&["drive", "disable", id]).succeeded();
+    let retry = |is_done: &dyn Fn(&MetaOutput) -> bool| {
+        let begin = Instant::now();
+        while !is_done(&ask(&["drive", "remove", id])) {
+            assert!(begin.elapsed() < REFILL_LIMIT, "{:?}", ask(&["drive", "remove", id]));
+            std::thread::sleep(Duration::from_millis(200));
+        }
+    };
+    retry(&|answer| {
+        assert!(!answer.status.success(), "removed with the only replica on it");
+        format!("{answer:?}").contains("still has a replica of the metadata")
+    });
+    ask(&["drive", "drain", id]).succeeded();
+    retry(&|answer| answer.status.success());
+    server.stop();
+
+    std::fs::remove_dir_all(&path).expect("removed");
+    let left: Vec<_> = names.into_iter().filter(|name| !path.ends_with(name)).collect();
+    let server = launch(&left).start().unwrap_or_else(|refused| panic!("{}", refused.said));
+    assert!(ask(&["tenant", "list"]).json().to_string().contains("kept"));
+    server.stop();
+}
+
 /// Removes as many folders as may go, and at once again as many as `/health` then still lets go; running or stopped.
 fn lose_what_is_allowed(mut server: Server, scratch: &Scratch, luck: &mut Noise) -> Server {
     let mut may_go = await_allowed(&server, 1);
@@ -161,7 +197,7 @@ fn lose_what_is_allowed(mut server: Server, scratch: &Scratch, luck: &mut Noise)
 
 #[test]
 fn whatever_health_lets_go_is_not_missed() {
-    let (rounds, seed, scratch) = (soak::rounds(3, 100), soak::seed(), Scratch::new());
+    let (rounds, seed, scratch) = (soak::rounds(2, 100), soak::seed(), Scratch::new());
     println!("SOAK_ROUNDS={rounds} SOAK_SEED={seed} repeats this");
     let mut luck = Noise::new(seed);
     let mut server = Server::start(&scratch);

@@ -1,6 +1,7 @@
 //! Changes of drive roles in the layout, and the checks that protect data from them. The operations on nodes and on drives share both.
 
 use host::records::{RecordError, change_layout};
+use kv::MemberState;
 use net::DriveState;
 use objects::Failure;
 use placement::{DriveRole, Layout, LayoutError};
@@ -29,6 +30,12 @@ pub enum LayoutChangeError {
         /// Their size.
         bytes: u64,
     },
+    /// A metadata replica on the drive still votes.
+    #[error(
+        "drive {0} still has a replica of the metadata: drain it first and wait until `undercroft status` says that \
+         nothing is left"
+    )]
+    HasReplica(DriveId),
     /// Redundancy is reduced for the given reason, and some objects depend on the drive.
     #[error(
         "{0}: without this one objects would be lost that can be saved. Wait until `undercroft status` says that a drive \
@@ -46,7 +53,9 @@ pub enum LayoutChangeError {
 impl OperationError for LayoutChangeError {
     fn kind(&self) -> ErrorKind {
         match self {
-            Self::InUse(_) | Self::NotEmpty { .. } | Self::Needed(_) => ErrorKind::Conflict,
+            Self::InUse(_) | Self::NotEmpty { .. } | Self::HasReplica(_) | Self::Needed(_) => {
+                ErrorKind::Conflict
+            }
             Self::Uncounted(error) => error.kind(),
             Self::Record(error) => error.kind(),
         }
@@ -80,11 +89,14 @@ pub(crate) async fn publish(
 ) -> Result<(), LayoutChangeError> {
     let (kv, runtime) = (control.kv.clone(), control.runtime.clone());
     let published = change_layout(kv, runtime, control.owner, change).await?;
+    if control.membership.is_none() {
+        control.drives.follow(&published.layout);
+    }
     control.engine.set_layout(published.layout, published.geometry);
     Ok(())
 }
 
-/// Refuses to remove drives that hold data, unless `forced`. Even then it refuses while waiting for repair would save objects.
+/// Refuses to remove drives that hold data or metadata, unless `forced`. Even then it refuses while waiting for repair would save objects.
 pub(crate) async fn check_removal(
     control: &Control,
     drives: &[DriveId],
@@ -121,6 +133,11 @@ async fn check_empty(control: &Control, drive: DriveId) -> Result<(), LayoutChan
     if engine.is_needed(drive).await? {
         let left = engine.remaining(drive).await?;
         return Err(LayoutChangeError::NotEmpty { drive, shards: left.copies, bytes: left.bytes });
+    }
+    let members = control.kv.status().await.map_err(Failure::from)?.members;
+    let mut here = members.iter().filter(|member| member.drive == drive);
+    if here.any(|member| !matches!(member.state, MemberState::Learner | MemberState::Down)) {
+        return Err(LayoutChangeError::HasReplica(drive));
     }
     Ok(())
 }

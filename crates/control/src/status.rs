@@ -10,7 +10,7 @@ use types::DriveId;
 
 use crate::drives::{self, DriveInfo};
 use crate::handles::{Control, Membership};
-use crate::health::{HealthSummary, PATIENCE};
+use crate::health::{HealthSummary, PATIENCE, Report};
 use crate::nodes::{self, ListedNode};
 use crate::operation::{Operation, Progress};
 
@@ -48,6 +48,9 @@ pub struct DrainProgress {
     pub left_bytes: Option<u64>,
     /// The remaining time at the current rate; `null` while no data moves.
     pub time_left_ms: Option<u64>,
+    /// Whether a metadata replica on the drive has yet to move.
+    #[serde(default)]
+    pub has_replica: bool,
 }
 
 impl Operation for GetStatus {
@@ -68,7 +71,7 @@ impl Operation for GetStatus {
             health: HealthSummary::new(&report, control.version),
             nodes,
             drives: drives::listed(control, &report),
-            draining: draining(control, &on_duty),
+            draining: draining(control, &on_duty, &report),
             work: on_duty.workers,
         })
     }
@@ -84,15 +87,17 @@ async fn last_known_nodes(control: &Control) -> Vec<Node> {
 }
 
 /// Only the node that moves the data knows how much is left.
-fn draining(control: &Control, on_duty: &NodeStatus) -> Vec<DrainProgress> {
+fn draining(control: &Control, on_duty: &NodeStatus, report: &Report) -> Vec<DrainProgress> {
     let mover = on_duty.workers.iter().find(|worker| worker.name == REBALANCE);
     let mover = mover.filter(|worker| worker.state == WorkerActivity::Running);
     let rate = mover.map(|worker| worker.rate_per_second).filter(|rate| *rate > 0.0);
-    let progress = |drive| {
+    let progress = |drive: DriveId| {
         let left_bytes = on_duty.draining.get(&drive).copied();
         let time_left_ms =
             left_bytes.zip(rate).map(|(left, rate)| (left as f64 / rate * 1000.0) as u64);
-        DrainProgress { drive, left_bytes, time_left_ms }
+        let mut voters = report.metadata.members.iter().filter(|one| one.is_voter && one.is_up);
+        let has_replica = voters.any(|voter| voter.drive == drive.to_string());
+        DrainProgress { drive, left_bytes, time_left_ms, has_replica }
     };
     control.engine.draining().into_keys().map(progress).collect()
 }

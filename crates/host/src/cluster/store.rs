@@ -239,6 +239,10 @@ impl Opener<'_> {
             drives,
         );
         new.iter().for_each(|drive| raft.replace(*drive));
+        // With peers, `ClusterSync` names the sites, because it knows their roles.
+        if self.node.is_none() {
+            keeper.follow(&cluster.layout);
+        }
         cluster.keeper = Some(Arc::new(keeper));
         Ok(())
     }

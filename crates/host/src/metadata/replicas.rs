@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use kv::{Kv as _, MemberState, MemberStatus};
 use kv_raft::{Place, Raft, Site};
+use placement::{Drive, DriveRole, Layout};
 use runtime::Clock;
 use runtime::disk::Disk;
 use types::{DriveId, NodeId};
@@ -26,6 +27,12 @@ const REPLICA: &str = "replica";
 /// The directory of the replica on the drive at `drive`.
 pub fn replica_dir(drive: &Path) -> PathBuf {
     drive.join(META_INSIDE).join(REPLICA)
+}
+
+/// The drive as a site for a replica, unless it is leaving the cluster.
+pub(crate) fn site_of(drive: &Drive) -> Option<Site> {
+    let stays = !matches!(drive.state, DriveRole::Draining | DriveRole::Out);
+    stays.then(|| Site { drive: drive.id, node: drive.node, zone: drive.zone.clone() })
 }
 
 /// See the module.
@@ -63,6 +70,11 @@ impl Keeper {
         self.wanted.store(wanted, Ordering::Relaxed);
         self.raft.set_sites(sites);
         self.tell();
+    }
+
+    /// Moves replicas off the drives that are leaving `layout` or have left it. For a machine without peers.
+    pub(crate) fn follow(&self, layout: &Layout) {
+        self.raft.set_sites(layout.drives.iter().filter_map(site_of).collect());
     }
 
     /// The place of this drive, which is made anew, is to have a replica again.

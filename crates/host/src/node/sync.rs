@@ -8,20 +8,19 @@ use std::time::Duration;
 
 use erasure::Geometry;
 use kv::Kv;
-use kv_raft::Site;
 use membership::Records;
 use membership::authority::{self, AuthorityError};
 use membership::nodes::{self, Node as Recorded, Role};
 use membership::tokens::CERTIFICATE_LIFE;
 use net::{Deadlines, RemoteTransport, RouteTable, Routes, Service, ShardTransport};
 use objects::{ClassError, Engine};
-use placement::{DriveRole, Layout};
+use placement::Layout;
 use runtime::{Progress, Worker};
 use tenancy::Keychain;
 use types::{ClusterId, NodeId, Revision, StorageClass, UnixMillis};
 
 use super::Node;
-use crate::metadata::{Keeper, wanted};
+use crate::metadata::{Keeper, site_of, wanted};
 use crate::records::read_layout;
 
 /// How often it looks.
@@ -65,20 +64,15 @@ impl ClusterSync {
         let nodes = nodes.into_iter().filter_map(carrier).collect();
         self.routes.replace(RouteTable { drives, nodes });
         let Some(keeper) = &self.keeper else { return };
-        let site = |drive: &placement::Drive| Site {
-            drive: drive.id,
-            node: drive.node,
-            zone: drive.zone.clone(),
-        };
         let own = self.node.roles();
         let takes_replicas = |drive: &&placement::Drive| {
             let node = known.iter().find(|node| node.id == drive.node);
             let roles =
                 if drive.node == self.id { own } else { node.map_or(own, |n| &n.facts.roles) };
-            let stays = !matches!(drive.state, DriveRole::Draining | DriveRole::Out);
-            stays && roles.contains(&Role::Metadata)
+            roles.contains(&Role::Metadata)
         };
-        let sites: Vec<Site> = layout.drives.iter().filter(takes_replicas).map(site).collect();
+        let sites: Vec<_> =
+            layout.drives.iter().filter(takes_replicas).filter_map(site_of).collect();
         // What was asked for may be too much for as many drives as there are now.
         let count = wanted(sites.len(), self.replicas).or_else(|_| wanted(sites.len(), None));
         keeper.spread(sites, count.unwrap_or(1));

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use placement::{Drive, DriveRole};
+use placement::{Drive, DriveRole, Layout};
 use shards::OpenError;
 use types::{DriveId, ErrorKind, NodeId};
 
@@ -118,7 +118,14 @@ impl DriveOrders {
         true
     }
 
-    /// Whether that was asked for.
+    /// Moves the metadata replicas of a machine without peers off the drives that leave `layout`.
+    pub fn follow(&self, layout: &Layout) {
+        if let Some(keeper) = &self.keeper {
+            keeper.follow(layout);
+        }
+    }
+
+    /// Whether a refill was asked for.
     pub(super) fn may_refill(&self, drive: DriveId) -> bool {
         self.asked().refill.contains(&drive)
     }

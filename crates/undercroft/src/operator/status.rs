@@ -46,6 +46,7 @@ fn metadata(metadata: &MetadataHealth) -> String {
 fn drain(drain: &DrainProgress) -> String {
     let left = match (drain.left_bytes, drain.time_left_ms) {
         (None, _) => "what is left is being counted".to_owned(),
+        (Some(0), _) if drain.has_replica => "its metadata replica has yet to move".to_owned(),
         (Some(0), _) => "nothing is left; take it out with `drive remove`".to_owned(),
         (Some(left), Some(ms)) => format!("{} left, {}", bytes(left), time(ms / 1000)),
         (Some(left), None) => format!("{} left, and nothing is moving now", bytes(left)),
@@ -112,6 +113,7 @@ mod tests {
             "draining": [
                 { "drive": id(1) }, { "drive": id(2), "left_bytes": 0 },
                 { "drive": id(3), "left_bytes": 2048, "time_left_ms": 7_000_000 }, { "drive": id(4), "left_bytes": 2048 },
+                { "drive": id(5), "left_bytes": 0, "has_replica": true },
             ],
             "work": [work("rebalance", "idle", 4 << 30), work("repair", "running", 1 << 30), json!({ "name": "collect" })],
         })
@@ -131,6 +133,7 @@ mod tests {
              Drive 0000000000000002 is being emptied: nothing is left; take it out with `drive remove`\n\
              Drive 0000000000000003 is being emptied: 2.0 KiB left, 116 min\n\
              Drive 0000000000000004 is being emptied: 2.0 KiB left, and nothing is moving now\n\
+             Drive 0000000000000005 is being emptied: its metadata replica has yet to move\n\
              rebalance: idle, 4.0 GiB in its last round\nrepair: 25 % of 4.0 GiB, 2 min left\n"
         );
         assert_eq!([1023, 1024, u64::MAX].map(bytes), ["1023 B", "1.0 KiB", "15.9 EiB"]);
