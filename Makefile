@@ -20,12 +20,10 @@ run:
 
 # Installs what the tests need (once), then runs all of them.
 test:
-	cargo xtask setup
 	cargo xtask test $(TEST_FLAGS)
 
 # The same with every long search in full, from random seeds; prints the seed of what it finds.
 soak:
-	cargo xtask setup
 	cargo xtask test --soak
 
 build: $(BUILT)

@@ -210,7 +210,7 @@ class Reader(Hand):
     def work(self) -> None:
         while self.run.goes_on():
             self.chance.choice([self.read_base, self.read_base, self.read_changing])()
-            time.sleep(self.chance.random() * 0.02)
+            time.sleep(self.chance.random() * 0.1)
 
 
 def guarded(hand: Writer | Reader) -> None:

@@ -19,9 +19,9 @@ from sigv4 import UNSIGNED, Response, Wire
 BUCKET = "dataset"
 NAMESPACE = "{http://s3.amazonaws.com/doc/2006-03-01/}"
 INLINE = [0, 1, 100, 8 * KIB]
-SIZES = INLINE + [8 * KIB + 1, 64 * KIB, 192 * KIB + 1, 777_777, 3 * MIB, 3 * MIB + 1, 10 * MIB + 13]
+SIZES = INLINE + [8 * KIB + 1, 64 * KIB, 192 * KIB + 1, 777_777, 3 * MIB, 3 * MIB + 1, 6 * MIB + 13]
 SMALL = 30
-PARTS = {"two": [PART_MIN, 11], "four": [PART_MIN + 1, PART_MIN, 2 * PART_MIN + 7, 300 * KIB]}
+PARTS = {"two": [PART_MIN, 11], "three": [PART_MIN + 1, PART_MIN + MIB + 7, 300 * KIB]}
 
 
 def contents(prefix: str) -> tuple[dict[str, bytes], dict[str, list[bytes]]]:

@@ -8,7 +8,8 @@
 The journal has a line when an operation begins and one when it was acknowledged. A value may be there afterwards
 if nothing that began after it was acknowledged has been acknowledged itself; anything else is a lost or a
 resurrected write. STATE carries what was found from one round to the next: digest, length and ETag of each key.
-With UC_SAY_503 in the environment, answers that say "come again" are reported, too.
+With UC_SAY_503 in the environment, answers that say "come again" are reported, too. With UC_PAUSE_S, each thread
+pauses that long between operations.
 """
 
 import base64
@@ -31,6 +32,7 @@ BUCKET = "load"
 ABSENT = "absent"
 THREADS = 6
 SAY_503 = "UC_SAY_503" in os.environ
+PAUSE_S = float(os.environ.get("UC_PAUSE_S", "0"))
 NAMESPACE = "{http://s3.amazonaws.com/doc/2006-03-01/}"
 
 
@@ -96,7 +98,7 @@ class Writer:
         kind = self.chance.random()
         if kind < 0.55:
             size = self.chance.randrange(0, 8 * KIB + 2)
-        elif kind < 0.85:
+        elif kind < 0.92:
             size = self.chance.randrange(8 * KIB, 400 * KIB)
         else:
             size = self.chance.randrange(MIB, 4 * MIB)
@@ -182,6 +184,7 @@ class Writer:
         try:
             while True:
                 self.chance.choice(operations)()
+                time.sleep(PAUSE_S)
         except Gone:
             pass
 

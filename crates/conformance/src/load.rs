@@ -33,7 +33,8 @@ impl Load {
         let (journal, said) = (path("journal"), path("said"));
         let state = scratch.path().join("load-state.json");
         let script = Client::script("load.py", server, scratch).arg("run").arg(journal.display());
-        let child = script.env("UC_SAY_503", "1").spawn_to(&said);
+        // The pause leaves processor time to the servers while a test waits for their timeouts.
+        let child = script.env("UC_SAY_503", "1").env("UC_PAUSE_S", "0.05").spawn_to(&said);
         Self { child, journal, said, state }
     }
 

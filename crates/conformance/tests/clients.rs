@@ -77,11 +77,12 @@ fn aws_cli() {
 }
 
 #[test]
-fn aws_cli_one_gibibyte_by_parts() {
+fn aws_cli_moves_more_than_the_server_holds_in_memory() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch);
     let (there, back) = (scratch.path().join("there"), scratch.path().join("back"));
-    write_noise(&there, 1 << 30, 77);
+    let mib = soak::size(384, 1024);
+    write_noise(&there, mib << 20, 77);
     aws(&server, &scratch, &["s3", "mb", "s3://big"]).succeed();
     aws(&server, &scratch, &["s3", "cp", "--only-show-errors", &text(&there), "s3://big/g"])
         .succeed();
@@ -89,7 +90,7 @@ fn aws_cli_one_gibibyte_by_parts() {
         .succeed();
     assert_same_file(&there, &back);
     let peak = server.peak_memory_mib();
-    assert!(peak < 512, "the server took {peak} MiB");
+    assert!(peak < mib.min(512), "the server took {peak} MiB");
     server.stop();
 }
 

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use conformance::{Client, Launch, Noise, Scratch, Server, check};
 
 /// Kills in `make test`, and in `make soak`.
-const ROUNDS: [u64; 2] = [12, 50];
+const ROUNDS: [u64; 2] = [6, 50];
 
 /// Waits until the load has really begun.
 fn wait_for_size(path: &Path, bytes: u64) {

@@ -4,7 +4,8 @@
 use conformance::Noise;
 use conformance::fuzz::{TARGETS, target};
 
-const ROUNDS: u64 = 30_000;
+/// Inputs in `make test`, and in `make soak`.
+const ROUNDS: [u64; 2] = [6_000, 30_000];
 
 fn smoke(name: &str) {
     let target = target(name).expect("a target of this name");
@@ -17,7 +18,7 @@ fn smoke(name: &str) {
         name.bytes().fold(17, |hash: u64, byte| hash.wrapping_mul(31) ^ u64::from(byte)),
     );
     (target.run)(&[]);
-    for _ in 0..ROUNDS {
+    for _ in 0..soak::size(ROUNDS[0], ROUNDS[1]) {
         let len = noise.below(300) as usize;
         let mut input = noise.bytes(len);
         if noise.below(4) > 0 {

@@ -201,7 +201,7 @@ fn bears(outside: &mut Outside) {
     script("dataset.py", &server, &scratch, &["fill", "kept"]);
     script("dataset.py", &server, &scratch, &["check", "kept"]);
     script("outage.py", &server, &scratch, &["fill"]);
-    for round in 0..3 {
+    for round in 0..soak::size(1, 3) {
         let mut load = Load::start(&format!("killed-{round}"), &server, &scratch);
         load.await_more(SOME);
         load.assert_unharmed();

@@ -131,10 +131,11 @@ fn damaged_shards_give_no_wrong_byte() {
 }
 
 #[test]
-fn a_gibibyte_streams_through_little_memory() {
+fn a_large_object_streams_through_little_memory() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch);
-    let found = script("stream.py", &server, &scratch, &["1024", "512"]);
+    let found =
+        script("stream.py", &server, &scratch, &soak::size(["320", "320"], ["1024", "512"]));
     println!("{found}");
     server.stop();
 }

@@ -66,12 +66,13 @@ async fn run(after: u64, error: io::ErrorKind, close: bool) -> bool {
 }
 
 async fn run_all(error: io::ErrorKind) {
-    let mut after = 0;
-    while run(after, error, true).await {
+    for after in soak::cases(4) {
+        if !run(after, error, true).await {
+            assert!(after > 80, "only {after} calls");
+            break;
+        }
         run(after, error, false).await;
-        after += 1;
     }
-    assert!(after > 80, "only {after} calls");
 }
 
 #[tokio::test]

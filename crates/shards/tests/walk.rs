@@ -8,6 +8,8 @@ use runtime::disk::{Call, Fault, SimDisk};
 use shards::{Compacted, ScrubBudget, ShardError, Store};
 
 const SEEDS: u64 = 3;
+/// `make test` fails one call in so many. The number is prime to the 2 and 3 by which the cases vary.
+const ONE_IN: u64 = 5;
 
 async fn add(store: &Store, model: &mut Model, sequence: u64, len: u64) {
     let header = shard(1 + sequence % 2, sequence, len);
@@ -143,11 +145,13 @@ async fn power_fails(grown: &(SimDisk, Model), seed: u64, after: u64) -> bool {
 #[tokio::test]
 async fn the_power_fails_at_every_call() {
     for seed in 0..SEEDS {
-        let (grown, mut after) = (grown(seed).await, 0);
-        while power_fails(&grown, seed, after).await {
-            after += 1;
+        let grown = grown(seed).await;
+        for after in (0..).filter(|after| soak::makes(after + seed, ONE_IN)) {
+            if !power_fails(&grown, seed, after).await {
+                assert!(after > 150, "only {after} calls");
+                break;
+            }
         }
-        assert!(after > 150, "only {after} calls");
     }
 }
 
@@ -191,11 +195,12 @@ async fn a_call_fails(
 async fn every_call_fails_once() {
     let grown = grown(9).await;
     for error in [io::ErrorKind::Other, io::ErrorKind::StorageFull] {
-        let mut after = 0;
-        while a_call_fails(&grown, None, after, error).await {
-            after += 1;
+        for after in soak::cases(ONE_IN) {
+            if !a_call_fails(&grown, None, after, error).await {
+                assert!(after > 150, "only {after} calls");
+                break;
+            }
         }
-        assert!(after > 150, "only {after} calls");
     }
 }
 

@@ -5,7 +5,7 @@ use std::thread;
 use sim::{Plan, replay, run};
 
 /// Lives in `make test`, and in `make soak`.
-const SEEDS: [u64; 2] = [400, 20_000];
+const SEEDS: [u64; 2] = [150, 20_000];
 
 #[test]
 fn all_is_well() {

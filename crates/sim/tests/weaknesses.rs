@@ -6,11 +6,11 @@ const SEEDS: u64 = 400;
 
 fn is_noticed(weakness: Weakness, checks: &[&'static str]) {
     // Each by itself: whoever looks first would hide the others.
-    let notices = |check: &&'static str| {
-        let plan = Plan { weakness, only: Some(*check), ..Plan::default() };
-        (0..SEEDS).any(|seed| run(seed, plan).failure.is_some())
+    let notices = |seed| {
+        let plan = |check| Plan { weakness, only: Some(check), ..Plan::default() };
+        checks.iter().any(|check| run(seed, plan(*check)).failure.is_some())
     };
-    assert!(checks.iter().any(notices), "no seed notices {weakness:?}");
+    assert!((0..SEEDS).any(notices), "no seed notices {weakness:?}");
 }
 
 #[test]

@@ -36,10 +36,19 @@ pub fn seed() -> u64 {
     variable("SOAK_SEED").unwrap_or(FIXED_SEED)
 }
 
+/// The size of a search or a load: `share` in `make test`, `all` in `make soak`.
+pub fn size<T>(share: T, all: T) -> T {
+    if is_on() { all } else { share }
+}
+
 /// Rounds of a test that makes `share` of them in `make test`, and `all` in `make soak`.
 pub fn rounds(share: u64, all: u64) -> u64 {
-    let usual = if is_on() { all } else { share };
-    variable("SOAK_ROUNDS").unwrap_or(usual)
+    variable("SOAK_ROUNDS").unwrap_or(size(share, all))
+}
+
+/// The numbers of the cases that [`makes`] accepts, without end.
+pub fn cases(one_in: u64) -> impl Iterator<Item = u64> {
+    (0..).filter(move |case| makes(*case, one_in))
 }
 
 /// Whether a search over numbered cases makes this one: each in a soak, else one in `one_in`, at equal distances.

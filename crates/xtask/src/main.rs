@@ -34,7 +34,7 @@ enum Task {
     Tidy,
     /// Installs the clients that the tests drive: Debian packages and a Python environment. Idempotent.
     Setup,
-    /// Builds every test program and runs some of them side by side.
+    /// Runs `setup`, builds every test program and runs some of them side by side.
     Test(test::TestArgs),
     /// Measures the release binary and prints the table of docs/performance.md.
     Measure(measure::MeasureArgs),

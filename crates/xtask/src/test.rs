@@ -19,16 +19,20 @@ use serde::Deserialize;
 /// Programs that run at a time.
 const LANES: usize = 3;
 
+/// Tests that the longest program runs at a time, at least: they mostly wait for processes.
+const CONFORMANCE_THREADS: usize = 3;
+
 /// The longest programs, longest first: they begin first, so that none of them is left alone at the end.
-const LONGEST: [&str; 8] = [
+const LONGEST: [&str; 9] = [
     "conformance",
     "kv-raft",
+    "kv-postgres",
+    "kv-etcd",
     "objects",
+    "kv-testing",
+    "shards",
     "sim",
     "kv-local",
-    "kv-testing",
-    "kv-etcd",
-    "kv-postgres",
 ];
 
 /// What is tested.
@@ -91,9 +95,15 @@ impl Program {
     }
 }
 
-/// Builds, then runs.
+/// Installs what the tests need while it builds them, then runs them.
 pub(crate) fn run(root: &Path, args: &TestArgs) -> anyhow::Result<()> {
-    let mut programs = build(root)?;
+    let (installed, built) = std::thread::scope(|scope| {
+        let installing = scope.spawn(|| crate::setup::run(root));
+        let built = build(root);
+        (installing.join(), built)
+    });
+    installed.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+    let mut programs = built?;
     programs.sort_by(|a, b| a.rank().cmp(&b.rank()).then_with(|| a.name.cmp(&b.name)));
     let seed = args.soak.then(|| args.seed.unwrap_or_else(random_seed));
     if let Some(seed) = seed {
@@ -106,15 +116,14 @@ pub(crate) fn run(root: &Path, args: &TestArgs) -> anyhow::Result<()> {
     std::thread::scope(|scope| {
         scope.spawn(|| {
             if args.verify && !verify(root) {
-                lock(&failed).push("verify".to_owned());
+                lock(&failed).push(Failure { name: "verify".to_owned(), panics: String::new() });
             }
         });
         for _ in 0..LANES {
             scope.spawn(|| {
                 while let Some(program) = next(&waiting) {
-                    if !execute(&program, args.filter.as_deref(), seed) {
-                        lock(&failed).push(program.name);
-                    }
+                    let failure = execute(program, args.filter.as_deref(), seed);
+                    lock(&failed).extend(failure);
                 }
             });
         }
@@ -124,10 +133,30 @@ pub(crate) fn run(root: &Path, args: &TestArgs) -> anyhow::Result<()> {
     if failed.is_empty() {
         return Ok(());
     }
+    failed.iter().for_each(|failure| eprint!("{}", failure.panics));
     if let Some(seed) = seed {
         eprintln!("repeat it with: cargo xtask test --soak --seed {seed}");
     }
-    bail!("tests failed in {}", failed.join(", "))
+    let names: Vec<_> = failed.into_iter().map(|failure| failure.name).collect();
+    bail!("tests failed in {}", names.join(", "))
+}
+
+/// A program that failed.
+struct Failure {
+    name: String,
+    /// Repeated at the end of the run, because the servers' logs bury them.
+    panics: String,
+}
+
+/// The first lines of each panic in the output of a test program.
+fn panics(output: &str) -> String {
+    const LINES: usize = 4;
+    const CHARACTERS: usize = 400;
+    let lines: Vec<_> = output.lines().collect();
+    let starts = (0..lines.len()).filter(|at| lines[*at].contains(" panicked at "));
+    let panic = |at: usize| lines[at..].iter().take(LINES).take_while(|line| !line.is_empty());
+    let cut = |line: &&str| line.chars().take(CHARACTERS).chain(['\n']).collect::<String>();
+    starts.flat_map(panic).map(cut).collect()
 }
 
 /// Runs `verify` at the lowest priority; whether it passed.
@@ -167,21 +196,25 @@ fn build(root: &Path) -> anyhow::Result<Vec<Program>> {
     Ok(programs.filter_map(Program::from_message).collect())
 }
 
-/// Runs one program and prints its output; whether all its tests passed.
-fn execute(program: &Program, filter: Option<&str>, seed: Option<u64>) -> bool {
+/// Runs one program and prints its output.
+fn execute(program: Program, filter: Option<&str>, seed: Option<u64>) -> Option<Failure> {
     let started = Instant::now();
     let mut command = Command::new(&program.executable);
     command.args(filter).current_dir(&program.dir).env("CARGO_MANIFEST_DIR", &program.dir);
+    if program.rank() == 0 && std::env::var_os("RUST_TEST_THREADS").is_none() {
+        let cores = std::thread::available_parallelism().map_or(1, usize::from);
+        command.env("RUST_TEST_THREADS", cores.max(CONFORMANCE_THREADS).to_string());
+    }
     if let Some(seed) = seed {
         command.env("SOAK_SEED", seed.to_string());
     }
-    let (passed, output) = match output_of(program, command) {
+    let (passed, output) = match output_of(&program, command) {
         Ok(ended) => ended,
         Err(error) => (false, format!("{} does not run: {error}\n", program.executable.display())),
     };
     let seconds = started.elapsed().as_secs();
     print!("==> {} took {seconds} s\n{output}", program.name);
-    passed
+    (!passed).then(|| Failure { name: program.name, panics: panics(&output) })
 }
 
 /// Standard output and standard error in the order in which they were written. They go to a file, for a pipe would stay open as long as
@@ -194,4 +227,16 @@ fn output_of(program: &Program, mut command: Command) -> std::io::Result<(bool, 
     let output = String::from_utf8_lossy(&std::fs::read(&path)?).into_owned();
     std::fs::remove_file(&path)?;
     Ok((status.success(), output))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_summary_has_each_panic_and_no_log() {
+        let panic = "thread 'a::b' panicked at a.rs:1:1:\nleft != right\n";
+        assert_eq!(panics(&format!("a log line\n{panic}\nanother\n{panic}")), panic.repeat(2));
+        assert_eq!(panics("test a::b ... ok\n"), "");
+    }
 }

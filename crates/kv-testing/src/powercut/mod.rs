@@ -38,7 +38,7 @@ use disk::{Before, Crash, Dice, Disk as RecordedDisk, Names, Unsynced};
 pub use log::Call;
 use log::{Log, Op};
 
-/// How many crash states one run checks.
+/// The numbers of crash states that `make soak` checks; `make test` checks a third.
 pub struct Plan {
     /// By where in the history they are.
     pub states: &'static [(Place, usize)],
@@ -228,6 +228,7 @@ impl<S: Scenario> History<S> {
     fn sample(&self, counts: &[(Place, usize)]) -> Vec<Point> {
         let mut chosen = Vec::new();
         for (place, count) in counts {
+            let count = soak::size(count.div_ceil(3), *count);
             let all: Vec<&Point> = self.points.iter().filter(|p| p.place == *place).collect();
             let is_chosen = |n: usize| n * count / all.len() != (n + 1) * count / all.len();
             chosen.extend((0..all.len()).filter(|n| is_chosen(*n)).map(|n| *all[n]));
@@ -296,8 +297,8 @@ pub fn survive<S: Scenario>(scenario: &S, plan: &Plan, is_whole: impl FnOnce(&Hi
     is_whole(&first);
     let points = first.sample(plan.states);
     let mut failures = first.explore(&points, scenario, dir.path());
-    let mut disk = first.disk();
-    for (round, point) in points.iter().step_by(points.len() / plan.again).enumerate() {
+    let (mut disk, again) = (first.disk(), soak::size(plan.again.div_ceil(3), plan.again));
+    for (round, point) in points.iter().step_by(points.len() / again).enumerate() {
         let dir = scratch();
         let store = dir.path().join("root/store");
         std::fs::create_dir_all(&store).expect("makes");

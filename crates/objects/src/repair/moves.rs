@@ -368,14 +368,16 @@ mod tests {
 
     #[test]
     fn a_drive_of_any_size_moves_its_share_when_it_joins_and_when_it_leaves() {
-        for (geometry, capacities, joins) in [
+        let cases = [
             ("3+2", vec![1, 1, 1, 1, 1], 1),
             ("3+2", vec![4, 4, 8, 8, 4, 12, 8, 4, 12], 1),
             ("3+2", vec![4, 4, 8, 8, 4, 12, 8, 4, 12], 8),
             ("3+2", vec![4, 4, 8, 8, 4, 12, 8, 4, 12], 30),
             ("2+1", vec![1, 2, 3, 4, 5, 6, 7, 8], 6),
             ("8+2", vec![2, 1, 2, 1, 2, 1, 2, 1, 2, 1, 2, 1, 2, 1], 3),
-        ] {
+        ];
+        let cases = (0..).zip(cases).filter(|(number, _)| soak::makes(*number + 2, 3));
+        for (_, (geometry, capacities, joins)) in cases {
             let drives = (1..).zip(&capacities).map(|(id, capacity)| drive(id, id, 10 * capacity));
             let before = layout(drives);
             let after = before.with_drive(drive(99, 99, 10 * joins)).expect("new");

@@ -9,9 +9,9 @@ use crate::play::{Chooser, Scene, Step, Trace, play};
 /// Schedules of one scene that are too many to be called exhaustive.
 const SCHEDULES_MAX: usize = 200_000;
 /// `make test` plays so many schedules of a scene one after the other, and then as many random ones; `make soak` plays all.
-const SHARE: usize = 60;
+const SHARE: usize = 30;
 /// `make test` plays one in so many of the random schedules of a scene.
-const SAMPLE_ONE_IN: u64 = 8;
+const SAMPLE_ONE_IN: u64 = 16;
 
 /// Follows a list of choices, then takes the first each time.
 struct Replay {

@@ -26,7 +26,7 @@ const CRATES: &[(&str, u32, &str)] = &[
     ("kv-etcd", 2, "types runtime kv"),
     ("kv-local", 3, "types runtime kv kv-fjall"),
     ("kv-raft", 3, "types runtime kv kv-fjall"),
-    ("kv-testing", 4, "types runtime kv"),
+    ("kv-testing", 4, "types runtime soak kv"),
     ("tenancy", 4, "types runtime keys kv"),
     ("objects", 5, "types runtime erasure placement net kv tenancy"),
     ("membership", 5, "types runtime placement net kv tenancy"),

@@ -38,7 +38,7 @@ async fn a_failing_drive_is_replaced_while_its_bytes_are_at_hand() {
             bench.write(b"so that the states are known").await.expect("healthy drives");
             (0..7).take(2).for_each(|number| bench.drives.set(drive(number), faults.clone()));
             // Two of seven fail: of a blob that met them, both shards go elsewhere or are missing.
-            for _ in 0..8 {
+            for _ in 0..soak::size(3, 8) {
                 let blob = bench.write(&bytes).await.expect("five drives are left");
                 let whole = blob.missing.is_empty();
                 assert!(whole || !in_time(step, len), "{step} {len}");
