@@ -79,6 +79,11 @@ fn eight_machines_bear_losses_and_changes_and_clients_notice_none() {
     fleet.servers[5].wake();
     go_on("it goes on");
 
+    // Writes during the freeze may lack a shard. Like an operator, wait until two losses are safe again.
+    fleet.machines[0].await_settled(5, 8);
+    for server in fronts.iter().chain(&fleet.servers[..1]) {
+        await_health(server, |health| health["drives_may_be_lost_now"] == 2);
+    }
     fleet.servers[2].kill9();
     fleet.servers[3].kill9();
     go_on("two machines were killed");
