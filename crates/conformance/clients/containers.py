@@ -138,7 +138,7 @@ def check_defaults(image: dict[str, Any]) -> None:
     """Two keys and a bucket's name suffice, even with a read-only root, and the volume keeps an object over a restart."""
     environment = {
         "UNDERCROFT_ACCESS_KEY_ID": "image-key",
-        "UNDERCROFT_SECRET_ACCESS_KEY": "image-secret",
+        "UNDERCROFT_SECRET_ACCESS_KEY": "the-secret-of-the-image",
         "UNDERCROFT_BUCKETS": "first",
     }
     container = Container("defaults", image, {"environment": environment, "ports": ["9000"], "read_only": True})

@@ -143,7 +143,11 @@ fn a_start_that_cannot_work_makes_nothing() {
     std::fs::set_permissions(closed, std::fs::Permissions::from_mode(0o555)).expect("set");
     // In a user namespace of its own, even root obeys the mode.
     let line = format!("--user {} server closed {FREE_PORTS}", server_binary().display());
-    assert_refused(&run_as(Path::new("unshare"), &scratch, &line, &[]), &["cannot write", "chown"]);
+    let unshare = |line: &str| run_as(Path::new("unshare"), &scratch, line, &[]);
+    match unshare("--user true").status.success() {
+        true => assert_refused(&unshare(&line), &["cannot write", "chown"]),
+        false => println!("skipped: this system forbids user namespaces"),
+    }
 
     let keys = [("MINIO_ROOT_USER", "minio"), ("MINIO_ROOT_PASSWORD", "short")];
     let short = run_as(server_binary(), &scratch, &format!("server new {FREE_PORTS}"), &keys);

@@ -13,6 +13,9 @@ use crate::variables::{self, ADDRESS, CONSOLE_ADDRESS, VOLUMES};
 /// The usual ports of our other listeners, which MinIO's flags may claim.
 const OTHER_LISTENERS: [(&str, u16); 2] = [("admin-listen", 9001), ("tables-listen", 8000)];
 
+/// The drive in the image's default command.
+const IMAGE_DATA: &str = "/data";
+
 /// Serves directories with MinIO's flags and variables, for containers. It also takes every flag of `serve`.
 #[derive(Debug, Args)]
 struct MinioArgs {
@@ -92,10 +95,16 @@ impl MinioArgs {
         let variable =
             |name| environment.get(name).map(|value| value.to_string_lossy().into_owned());
         let mut dirs = self.dirs;
-        if dirs.is_empty() {
+        let is_default = dirs.is_empty();
+        if is_default {
             dirs.extend(
                 variable(VOLUMES).unwrap_or_default().split_whitespace().map(str::to_owned),
             );
+        }
+        // The image's default command must not put the store into an anonymous volume while the variable names another place.
+        let is_set = |text: String| !text.is_empty();
+        if (is_default || dirs == [IMAGE_DATA]) && variable("UNDERCROFT_DATA").is_some_and(is_set) {
+            dirs.clear();
         }
         let mut flags = Vec::new();
         for dir in &dirs {
@@ -179,6 +188,14 @@ mod tests {
         }
         let flags = rewritten("", &[(VOLUMES, "/a /b"), (ADDRESS, "localhost:1")]);
         assert_eq!(flags.as_deref(), Ok("--data=/a --data=/b --s3-listen=127.0.0.1:1"));
+    }
+
+    #[test]
+    fn our_variable_overrides_the_default_drive_of_the_image() {
+        let variables = [("UNDERCROFT_DATA", "/mnt/a"), (VOLUMES, "/b")];
+        for (line, flags) in [("/data", ""), ("", ""), ("/export", "--data=/export")] {
+            assert_eq!(rewritten(line, &variables).as_deref(), Ok(flags));
+        }
     }
 
     #[test]

@@ -34,14 +34,14 @@ impl LogFile {
     }
 
     fn rotate(&mut self, keep: u16) -> io::Result<()> {
-        let name = |number: u16| match number {
-            0 => self.path.clone(),
-            _ => self.path.with_added_extension(number.to_string()),
-        };
-        allow_absent(fs::remove_file(name(keep)))?;
-        for number in (0..keep).rev() {
+        let name = |number: u16| self.path.with_added_extension(number.to_string());
+        // The live file moves first: if it cannot, as when it is a bind mount, its predecessors must stay.
+        let full = self.path.with_added_extension("full");
+        fs::rename(&self.path, &full)?;
+        for number in (1..keep).rev() {
             allow_absent(fs::rename(name(number), name(number + 1)))?;
         }
+        if keep == 0 { fs::remove_file(full) } else { fs::rename(full, name(1)) }?;
         self.file = append_to(&self.path)?;
         Ok(())
     }
@@ -59,8 +59,9 @@ impl Write for LogFile {
             return self.file.write(lines);
         };
         let fitting = whole_lines(lines, rotation.max_bytes.saturating_sub(size));
-        if fitting.is_none() && size > 0 {
-            self.rotate(rotation.keep)?;
+        if fitting.is_none() && size > 0 && self.rotate(rotation.keep).is_err() {
+            // A file that cannot be renamed grows beyond its limit, which is better than losing the lines.
+            return self.file.write(lines);
         }
         let first = || lines.split_inclusive(|byte| *byte == b'\n').next();
         self.file.write(fitting.or_else(first).unwrap_or(lines))
@@ -118,6 +119,15 @@ mod tests {
     fn a_line_beyond_the_limit_gets_a_file_of_its_own() {
         let files = files_after(4, 5, &["1\ntoo long\n2\n"]);
         assert_eq!(files, ["a.log.1: too long|", "a.log.2: 1|", "a.log: 2|"]);
+    }
+
+    #[test]
+    fn a_file_that_cannot_be_renamed_keeps_taking_lines() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (path, rotation) = (dir.path().join("a"), Some(FileRotation { max_bytes: 2, keep: 1 }));
+        fs::create_dir(dir.path().join("a.full")).expect("an obstacle");
+        LogFile::open(&path, rotation).expect("opens").write_all(b"1\n2\n3\n").expect("written");
+        assert_eq!(fs::read(path).expect("readable"), b"1\n2\n3\n");
     }
 
     #[test]

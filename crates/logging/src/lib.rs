@@ -92,7 +92,7 @@ pub fn level_control() -> Option<&'static LevelControl> {
     LOGGER.get().map(|(_, control)| control)
 }
 
-/// Waits until the queued lines are written, but at most a second for each destination.
+/// Waits until the queued lines are written, but at most a second each for the log and the access log.
 pub fn flush() {
     if let Some((routes, _)) = LOGGER.get() {
         routes.drain(FLUSH_LIMIT);

@@ -24,6 +24,8 @@ pub struct LayerRules<'a> {
     pub named_file_only: &'a [&'a str],
     /// Alternative ways to name the store, as settings or flags. Only the highest layer that has one of them counts.
     pub store_names: &'a [&'a str],
+    /// A detail whose flag, if it stands alone, names a store too: the metadata directory.
+    pub store_anchor: &'a str,
     /// Settings that belong to the store that the environment names. They do not apply to another store.
     pub store_variables: &'a [&'a str],
     /// The same for the file.
@@ -56,7 +58,7 @@ impl SettingsCatalog {
                 configured,
             });
         }
-        let flags = flag_layer(command, matches, &self.prefix);
+        let flags = flag_layer(command, matches, &self.prefix, rules.store_names);
         let mut warnings = environment.near_misses(self);
         let mut variables =
             environment.layer(self, |name| settings.iter().any(|s| s.name == name))?;
@@ -67,7 +69,12 @@ impl SettingsCatalog {
             warnings.extend(file::exposed_secret(self, path, &keys));
         }
         let configured: BTreeSet<_> = variables.keys().chain(keys.keys()).cloned().collect();
-        let store = StoreChoice { command, settings: &settings, names: rules.store_names };
+        let store = StoreChoice {
+            command,
+            settings: &settings,
+            names: rules.store_names,
+            anchor: rules.store_anchor,
+        };
         warnings.extend(store.prune(&[&flags], &mut variables, rules.store_variables));
         warnings.extend(store.prune(&[&flags, &variables], &mut keys, rules.store_keys));
         let (mut values, mut added) = (Vec::new(), Vec::new());
@@ -125,37 +132,57 @@ struct StoreChoice<'a> {
     command: &'a Command,
     settings: &'a [SettingSpec],
     names: &'a [&'a str],
+    anchor: &'a str,
 }
 
 impl StoreChoice<'_> {
     /// If a `higher` layer names the store, removes the names in `lower`, and those of its `details` that belong to another store.
-    /// Two layers mean the same store if they share a path. Returns a warning for each removed detail that would have applied.
+    /// Two layers mean the same store if they share a path. Returns a warning for each removed setting of another store.
     fn prune(&self, higher: &[&Layer], lower: &mut Layer, details: &[&str]) -> Vec<String> {
         let named = |layer: &Layer| {
             let mut names = self.names.iter();
             names.find_map(|name| Some((*name, layer.get(*name)?.clone())))
         };
-        let Some((name, chosen)) = higher.iter().find_map(|layer| named(layer)) else {
+        let own = named(lower);
+        let by_anchor = || self.foreign_anchor(higher.first()?, lower, &own.as_ref()?.1);
+        let Some((name, chosen)) = higher.iter().find_map(|layer| named(layer)).or_else(by_anchor)
+        else {
             return Vec::new();
         };
         let absolute = |path: &OsString| std::path::absolute(path).ok();
         let is_chosen = |path| chosen.items.iter().any(|own| absolute(own) == absolute(path));
-        let own = named(lower);
         let is_other = own.as_ref().is_some_and(|(_, own)| !own.items.iter().any(is_chosen));
         lower.retain(|key, _| !self.names.contains(&key.as_str()));
-        let mut warnings = Vec::new();
+        let warning = |name: &str, origin: &ValueOrigin| {
+            let chosen = &chosen.origin;
+            format!("`{name}` ({origin}) does not apply, because the {chosen} names another store")
+        };
+        let dropped = own.as_ref().filter(|_| is_other);
+        let mut warnings = Vec::from_iter(dropped.map(|(name, own)| warning(name, &own.origin)));
         for setting in self.settings.iter().filter(|s| details.contains(&s.name.as_str())) {
             if (is_other || self.conflicts(name, &setting.arg))
                 && let Some(GivenValue { origin, .. }) = lower.remove(&setting.name)
                 && higher.iter().all(|layer| !layer.contains_key(&setting.name))
             {
-                let (detail, chosen) = (&setting.name, &chosen.origin);
-                warnings.push(format!(
-                    "`{detail}` ({origin}) does not apply, because the {chosen} names another store"
-                ));
+                warnings.push(warning(&setting.name, &origin));
             }
         }
         warnings
+    }
+
+    /// The anchor among `flags`, unless it is that of `lower` or lies in one of the paths that name its store.
+    fn foreign_anchor(
+        &self,
+        flags: &Layer,
+        lower: &Layer,
+        store: &GivenValue,
+    ) -> Option<(&str, GivenValue)> {
+        let anchor = flags.get(self.anchor)?;
+        let path = std::path::absolute(anchor.items.first()?).ok()?;
+        let known =
+            store.items.iter().chain(lower.get(self.anchor).into_iter().flat_map(|own| &own.items));
+        let mut known = known.filter_map(|known| std::path::absolute(known).ok());
+        (!known.any(|known| path.starts_with(known))).then(|| (self.anchor, anchor.clone()))
     }
 
     fn conflicts(&self, long: &str, arg: &Arg) -> bool {
@@ -179,11 +206,13 @@ fn subcommand<'a>(command: &'a Command, matches: &'a ArgMatches) -> (&'a Command
     inner.map_or((command, matches), |(command, matches)| subcommand(command, matches))
 }
 
-/// The flags on the command line. A flag that is no setting goes by its own name.
-fn flag_layer(command: &Command, matches: &ArgMatches, prefix: &str) -> Layer {
+/// The flags on the command line, and the default of a flag that names the store. A flag that is no setting goes by its own name.
+fn flag_layer(command: &Command, matches: &ArgMatches, prefix: &str, stores: &[&str]) -> Layer {
     let given = |arg: &Arg| {
         let (id, long) = (arg.get_id().as_str(), arg.get_long()?);
-        matches.value_source(id).filter(|source| *source == ValueSource::CommandLine)?;
+        matches
+            .value_source(id)
+            .filter(|source| *source == ValueSource::CommandLine || stores.contains(&long))?;
         let name =
             SettingSpec::of(arg, prefix).map_or_else(|| long.to_owned(), |setting| setting.name);
         let items = matches.get_raw(id)?.map(OsString::from).collect();

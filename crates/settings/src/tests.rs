@@ -61,6 +61,7 @@ impl Machine {
             system_dir: self.0.path(),
             named_file_only: &["dev"],
             store_names: &["data", "dir"],
+            store_anchor: "meta",
             store_variables: &["meta"],
             store_keys: &["meta", "token"],
         };
@@ -142,6 +143,11 @@ fn settings_of_one_store_do_not_apply_to_another() {
         (options.meta, options.data.len(), resolved.warnings.len()),
         (Some("/m".into()), 2, 0)
     );
+    for own in ["/m", "/a/meta"] {
+        assert_eq!(machine.options(&format!("serve --meta {own}"), &[]).0.data.len(), 2);
+    }
+    let refused = machine.resolve("serve --meta /other", &[]).map(drop).expect_err("no drives");
+    assert!(refused.contains("--data"), "{refused}");
     let machine = Machine::with("meta = '/m'");
     assert_eq!(machine.options("serve --data /a", &[]).0.meta, Some("/m".into()));
     assert_eq!(machine.options("serve --dir /a", &[]).0.meta, None);

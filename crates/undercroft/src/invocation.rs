@@ -11,7 +11,7 @@ use crate::cli::{self, Cli, Command};
 /// The settings that describe one store, rather than the machine. The environment's other variables apply to any store, as they
 /// predate `UNDERCROFT_DATA`.
 const STORE_VARIABLES: [&str; 2] = ["meta", "node"];
-const STORE_KEYS: [&str; 11] = [
+const STORE_KEYS: [&str; 13] = [
     "meta",
     "node",
     "metadata",
@@ -23,6 +23,8 @@ const STORE_KEYS: [&str; 11] = [
     "zone",
     "role",
     "join",
+    "join-secret",
+    "join-token",
 ];
 
 /// The request of one run of the program.
@@ -59,6 +61,7 @@ pub(crate) fn read() -> Result<Invocation, clap::Error> {
         system_dir: Path::new("/etc"),
         named_file_only: &["dev"],
         store_names: &["data", "dir", "config"],
+        store_anchor: "meta",
         store_variables: &STORE_VARIABLES,
         store_keys: &STORE_KEYS,
     };

@@ -56,6 +56,7 @@ fn main() -> ExitCode {
     logging::flush();
     match result {
         Ok(code) => code,
+        Err(error) if let Some(usage) = error.downcast_ref() => check::usage(usage),
         Err(error) => {
             eprintln!("undercroft: {error:#}");
             if error.is::<CutOff>() {

@@ -1,10 +1,13 @@
 //! Registers a server in the user's runtime directory, and finds the servers that run on this machine.
 
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
 use anyhow::bail;
 use control::client::is_listening;
 use control::registry::{RegistryEntry, RunningServer, ServerRegistry};
+use rustix::process::geteuid;
+use settings::refusal;
 
 use crate::config::DEV_DIR;
 use crate::listeners::Listeners;
@@ -34,7 +37,10 @@ pub(crate) fn servers() -> Vec<RunningServer> {
 /// The metadata directories of the registered servers, and of a `dev` that runs in the working directory.
 pub(crate) fn metadata_dirs() -> Vec<PathBuf> {
     let dirs = servers().into_iter().map(|server| server.meta);
-    let dirs = dirs.chain([Path::new(DEV_DIR).join("meta")]).filter(|dir| is_listening(dir));
+    // Another user's directory, as in /tmp, could lead a command to that user's socket.
+    let is_own = |dir: &PathBuf| dir.metadata().is_ok_and(|dir| dir.uid() == geteuid().as_raw());
+    let dev = Some(Path::new(DEV_DIR).join("meta")).filter(is_own);
+    let dirs = dirs.chain(dev).filter(|dir| is_listening(dir));
     let mut dirs: Vec<_> = dirs.filter_map(|dir| dir.canonicalize().ok()).collect();
     dirs.sort();
     dirs.dedup();
@@ -51,10 +57,10 @@ pub(crate) fn only<T>(
 ) -> anyhow::Result<Option<T>> {
     if candidates.len() > 1 {
         let flags: Vec<_> = candidates.iter().map(flag).collect();
-        bail!(
+        bail!(refusal(format!(
             "several servers are running on this machine; choose one with\n  {}",
             flags.join("\n  ")
-        );
+        )));
     }
     Ok(candidates.pop())
 }

@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use anyhow::{Context as _, bail};
+use anyhow::bail;
 use clap::Args;
 use control::StorePlace;
 use control::client::is_listening;
@@ -11,6 +11,7 @@ use host::metadata::{MetadataUrl, Wishes};
 use host::places::Mode;
 use runtime::Runtime;
 use runtime::disk::RealDisk;
+use settings::refusal;
 use tenancy::Secret;
 use types::NodeId;
 
@@ -83,8 +84,8 @@ impl StoreArgs {
             let found = running::only(running::metadata_dirs(), |meta| {
                 format!("--meta {}", meta.display())
             })?;
-            self.meta =
-                Some(found.with_context(|| format!("found no running server: {HOW_TO_NAME}"))?);
+            let none = || refusal(format!("found no running server: {HOW_TO_NAME}"));
+            self.meta = Some(found.ok_or_else(none)?);
         }
         self.resolve()
     }
@@ -100,7 +101,7 @@ impl StoreArgs {
     /// When they name none, or a path or the URL is not usable.
     pub(crate) fn resolve(mut self) -> anyhow::Result<StorePlace> {
         if !self.is_named() {
-            bail!(HOW_TO_NAME);
+            bail!(refusal(HOW_TO_NAME.to_owned()));
         }
         if let Some(config) = &self.config {
             let machines = machines_of(config, self.node, self.meta.as_deref())?;

@@ -73,12 +73,31 @@ fn missing_mount(listed: &str, mounted: &str, path: &Path) -> Option<PathBuf> {
         let points = lines.filter_map(|line| line.split_whitespace().nth(column));
         points.filter(|point| point.starts_with('/')).map(unescaped).collect()
     };
-    let mounted = points(mounted, 4);
+    let real: Vec<_> = mounted.lines().filter(|line| !is_self_bind(line, mounted)).collect();
+    let mounted = points(&real.join("\n"), 4);
     let path = resolved(path, LINKS_MAX);
     // Mounted entries are not resolved: an unrelated file system may hang.
     let others = points(listed, 1).into_iter().filter(|point| !mounted.contains(point));
     let mut others = others.map(|point| resolved(&point, LINKS_MAX));
     others.find(|point| path.starts_with(point) && !mounted.contains(point))
+}
+
+/// Whether a line of `mounted` binds a directory of the root file system onto itself, as systemd's `ReadWritePaths` does with a bare
+/// mount point. A Btrfs subvolume looks the same, but names itself in its options.
+fn is_self_bind(line: &str, mounted: &str) -> bool {
+    fn fields(line: &str) -> Option<(&str, &str, &str)> {
+        let mut fields = line.split(' ').skip(2);
+        Some((fields.next()?, fields.next()?, fields.next()?))
+    }
+    let top = mounted.lines().filter_map(fields).rfind(|(_, _, point)| *point == "/");
+    let (Some((device, source, point)), Some((top_device, top_source, _))) = (fields(line), top)
+    else {
+        return false;
+    };
+    let is_subvolume =
+        line.split([' ', ',']).any(|word| word.strip_prefix("subvol=") == Some(source));
+    let is_same_directory = source.strip_prefix(top_source.trim_end_matches('/')) == Some(point);
+    point != "/" && device == top_device && is_same_directory && !is_subvolume
 }
 
 /// `path` without symbolic links, as the kernel names mount points. Neither it nor a link's target needs to exist.
@@ -114,6 +133,17 @@ mod tests {
         let disk = Some(PathBuf::from("/mnt/my disk"));
         assert_eq!(missing("/mnt/my disk"), disk);
         assert_eq!(missing("/mnt/my disk/drive"), disk);
+    }
+
+    #[test]
+    fn a_mount_point_that_is_bound_onto_itself_is_not_mounted() {
+        let is_missing = |line: &str| {
+            let mounted = format!("21 1 8:1 / / rw - ext4 /dev/sda1 rw\n{line}\n");
+            missing_mount(LISTED, &mounted, Path::new("/mnt/a/drive")).is_some()
+        };
+        assert!(is_missing("40 21 8:1 /mnt/a /mnt/a rw - ext4 /dev/sda1 rw"));
+        assert!(!is_missing("40 21 8:1 /srv/b /mnt/a rw - ext4 /dev/sda1 rw"));
+        assert!(!is_missing("40 21 8:1 /mnt/a /mnt/a rw - btrfs /dev/sda1 rw,subvol=/mnt/a"));
     }
 
     #[test]

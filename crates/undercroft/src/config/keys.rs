@@ -49,7 +49,7 @@ impl KeyArgs {
     ///
     /// # Errors
     /// When one half is missing or unusable.
-    pub(crate) fn pair(self, is_minio_form: bool) -> anyhow::Result<Option<KeyPair>> {
+    pub(crate) fn pair(self) -> anyhow::Result<Option<KeyPair>> {
         let [of_id, of_secret] = self.origins;
         let (id, secret) = match (self.access_key_id, self.secret_access_key) {
             (None, None) => return Ok(None),
@@ -62,7 +62,8 @@ impl KeyArgs {
         let id = AccessKeyId::new(id.expose()).with_context(|| {
             format!("{of_id}: `access-key-id` needs 3 to 128 letters, digits, - and _")
         })?;
-        let min_chars = if is_minio_form { MINIO_SECRET_MIN_CHARS } else { SECRET_MIN_CHARS };
+        let is_minios = of_secret.contains("variable MINIO_");
+        let min_chars = if is_minios { MINIO_SECRET_MIN_CHARS } else { SECRET_MIN_CHARS };
         check_secret(secret.expose(), min_chars)
             .with_context(|| format!("{of_secret}: `secret-access-key` is not usable"))?;
         Ok(Some(KeyPair { id, secret }))

@@ -226,7 +226,7 @@ impl ServerConfig {
             metrics: None,
             has_own_credentials: server.credentials.is_some(),
             credentials: server.credentials.unwrap_or_else(|| home.join(KEYS)),
-            pair: server.keys.pair(server.is_minio_form)?,
+            pair: server.keys.pair()?,
             s3_listen: Some(server.s3_listen),
             tables_listen: Some(Wanted {
                 address: server.tables_listen.unwrap_or(TABLES),
