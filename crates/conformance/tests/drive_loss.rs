@@ -5,7 +5,7 @@
 use std::io::ErrorKind;
 use std::time::{Duration, Instant};
 
-use conformance::{Client, Launch, MetaOutput, Noise, Scratch, Server, metric, post, undercroft};
+use conformance::{Client, Launch, Noise, Scratch, Server, metric, post, undercroft};
 use serde_json::Value;
 
 use crate::lifecycle::{await_health, await_page, await_status};
@@ -140,38 +140,45 @@ fn a_forced_removal_does_not_hide_the_loss() {
 }
 
 #[test]
-fn the_only_metadata_replica_leaves_its_drive_before_the_drive_can_be_removed() {
-    let (scratch, names) = (Scratch::new(), ["a", "b", "c"]);
-    let launch = |names: &[&str]| Launch::serve(&scratch, names).arg("--metadata-replicas=1");
-    let server = launch(&names).start().unwrap_or_else(|refused| panic!("{}", refused.said));
+fn metadata_replicas_leave_their_drives_before_these_can_be_removed() {
+    let (scratch, mut names) = (Scratch::new(), vec!["a", "b", "c", "d", "e"]);
+    let start = |names: &[&str]| {
+        let launch = Launch::serve(&scratch, names).arg("--metadata-replicas=3");
+        launch.start().unwrap_or_else(|refused| panic!("{}", refused.said))
+    };
+    let server = start(&names);
     let ask = |args: &[&str]| undercroft(&scratch, &[args, &["--meta", "meta", "--json"]].concat());
-    ask(&["key", "create", "--tenant", "kept"]).succeeded();
-    let holder = await_status(&server, "healthy")["metadata"]["members"][0]["drive"].clone();
-    let id = holder.as_str().expect("a drive");
-    let drives = ask(&["drive", "list"]).json();
-    let drive = drives.as_array().expect("a list").iter().find(|drive| drive["id"] == holder);
-    let path = scratch.path().join(drive.expect("listed")["path"].as_str().expect("a path"));
-
-    ask(&["drive", "disable", id]).succeeded();
-    let retry = |is_done: &dyn Fn(&MetaOutput) -> bool| {
+    let await_removal = |id: &str| {
         let begin = Instant::now();
-        while !is_done(&ask(&["drive", "remove", id])) {
-            assert!(begin.elapsed() < REFILL_LIMIT, "{:?}", ask(&["drive", "remove", id]));
+        loop {
+            let answer = ask(&["drive", "remove", id]);
+            if answer.status.success() {
+                return;
+            }
+            assert!(begin.elapsed() < REFILL_LIMIT, "{answer:?}\n{}", server.log());
             std::thread::sleep(Duration::from_millis(200));
         }
     };
-    retry(&|answer| {
-        assert!(!answer.status.success(), "removed with the only replica on it");
-        format!("{answer:?}").contains("still has a replica of the metadata")
-    });
-    ask(&["drive", "drain", id]).succeeded();
-    retry(&|answer| answer.status.success());
-    server.stop();
+    ask(&["key", "create", "--tenant", "kept"]).succeeded();
+    let members = await_status(&server, "healthy")["metadata"]["members"].clone();
+    let drives = ask(&["drive", "list"]).json();
 
-    std::fs::remove_dir_all(&path).expect("removed");
-    let left: Vec<_> = names.into_iter().filter(|name| !path.ends_with(name)).collect();
-    let server = launch(&left).start().unwrap_or_else(|refused| panic!("{}", refused.said));
+    // Two of the three replicas: a majority.
+    for member in members.as_array().expect("a list").iter().take(2) {
+        let id = member["drive"].as_str().expect("an id");
+        ask(&["drive", "disable", id]).succeeded();
+        ask(&["drive", "remove", id]).refused("still has a replica of the metadata");
+        ask(&["drive", "drain", id]).succeeded();
+        await_removal(id);
+        let drive = drives.as_array().expect("a list").iter().find(|drive| drive["id"] == id);
+        let path = scratch.path().join(drive.expect("listed")["path"].as_str().expect("a path"));
+        std::fs::rename(&path, path.with_extension("pulled")).expect("moved");
+        names.retain(|name| !path.ends_with(name));
+    }
+    server.stop();
+    let server = start(&names);
     assert!(ask(&["tenant", "list"]).json().to_string().contains("kept"));
+    await_status(&server, "healthy");
     server.stop();
 }
 

@@ -117,9 +117,7 @@ pub(crate) fn run(root: &Path, args: &PackageArgs) -> anyhow::Result<()> {
         rpm::build(&build, &payload)?,
     ];
     artefacts.extend(image::build(&build, &payload)?);
-    if root.join(CHART).exists() {
-        artefacts.push(chart(&build)?);
-    }
+    artefacts.push(chart(&build)?);
     publish(artefacts, &out)?;
     Ok(std::fs::remove_dir_all(&build.staging)?)
 }

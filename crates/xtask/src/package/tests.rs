@@ -97,8 +97,7 @@ const STOP: &str = "systemctl disable --now undercroft.service\n";
 #[test]
 fn packaging_again_elsewhere_gives_the_same_checksums() {
     let shell = ScratchShell::new("again");
-    let count = 5 + usize::from(crate::workspace_root().join(CHART).exists());
-    assert_eq!(shell.run("cd \"$OUT\"; sha256sum --check SHA256SUMS").lines().count(), count);
+    assert_eq!(shell.run("cd \"$OUT\"; sha256sum --check SHA256SUMS").lines().count(), 6);
     package(&shell.0);
     let checksums = |folder: &Path| tools::read(&folder.join(CHECKSUMS)).expect("is written");
     assert_eq!(checksums(&shell.0), checksums(&ARTEFACTS));
