@@ -6,6 +6,7 @@ use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 
 use clap::builder::Resettable;
+use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command};
 
@@ -245,7 +246,9 @@ fn with_origins(
 ) -> clap::Error {
     let text = error.to_string();
     let message = text.trim_start_matches("error: ").split("\n\nUsage:").next().unwrap_or_default();
-    let words: Vec<_> = message.split(|c: char| !c.is_alphanumeric() && c != '-').collect();
+    // Only the usage line names the flag that requires a missing one.
+    let named = if error.kind() == ErrorKind::MissingRequiredArgument { &text } else { message };
+    let words: Vec<_> = named.split(|c: char| !c.is_alphanumeric() && c != '-').collect();
     let mut notes = String::new();
     for (setting, value) in settings.iter().zip(values) {
         let is_lower = matches!(value.origin, ValueOrigin::File(..) | ValueOrigin::Variable(_));

@@ -56,8 +56,10 @@ fn main() -> ExitCode {
     logging::flush();
     match result {
         Ok(code) => code,
-        Err(error) if let Some(usage) = error.downcast_ref() => check::usage(usage),
         Err(error) => {
+            if let Some(usage) = error.downcast_ref() {
+                return check::usage(usage);
+            }
             eprintln!("undercroft: {error:#}");
             if error.is::<CutOff>() {
                 eprintln!("undercroft: it could not start again: {}", start_again());
