@@ -6,7 +6,7 @@ use std::sync::LazyLock;
 
 use serde_json::Value;
 
-use super::{CHART, CHECKSUMS, PackageArgs, VERSION, tools};
+use super::{CHECKSUMS, PackageArgs, VERSION, tools};
 
 const EPOCH: u64 = 1_700_000_000;
 
