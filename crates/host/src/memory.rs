@@ -20,7 +20,7 @@ use crate::metadata::REPLICAS_MAX;
 
 const MIB: u64 = 1 << 20;
 
-/// The smallest budget with which a server starts: 256 MB.
+/// The smallest budget: 256 MB.
 pub const MIN_BYTES: u64 = 256_000_000;
 /// The budget for which metadata is sized by default, and the whole budget where the system states no limit: 512 MB.
 pub const USUAL_BYTES: u64 = 512_000_000;
@@ -57,20 +57,16 @@ impl fmt::Display for BudgetSource {
     }
 }
 
-/// The budget is below [`MIN_BYTES`].
+/// The setting is below [`MIN_BYTES`].
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{origin} is {} MB ({bytes} bytes), and a server needs at least {min} MB; nothing was changed. {}",
+    "--memory is {} MB ({bytes} bytes), and a server needs at least {min} MB; nothing was changed. Give a larger size with its \
+     unit, such as --memory 512MiB",
     .bytes / 1_000_000,
-    match .origin {
-        BudgetSource::Setting => "Give a larger size with its unit, such as --memory 512MiB",
-        _ => "Give it more memory; 512 MB suit most loads",
-    },
     min = MIN_BYTES / 1_000_000
 )]
 pub struct BudgetTooSmall {
     bytes: u64,
-    origin: BudgetSource,
 }
 
 /// The memory that a server plans with.
@@ -83,7 +79,8 @@ pub struct MemoryBudget {
 }
 
 impl MemoryBudget {
-    /// The budget that the operator has set, or else the one that `limits` allow.
+    /// The budget that the operator has set, or else the one that `limits` allow. A limit below [`MIN_BYTES`] gives that budget:
+    /// a lightly used server fits into less.
     ///
     /// # Errors
     /// [`BudgetTooSmall`].
@@ -94,10 +91,10 @@ impl MemoryBudget {
             (None, None, Some(bytes)) => (bytes, BudgetSource::Machine),
             (None, None, None) => (USUAL_BYTES, BudgetSource::Default),
         };
-        if total_bytes < MIN_BYTES {
-            return Err(BudgetTooSmall { bytes: total_bytes, origin: source });
+        if let Some(bytes) = setting.filter(|bytes| *bytes < MIN_BYTES) {
+            return Err(BudgetTooSmall { bytes });
         }
-        Ok(Self { total_bytes, source, machines: 1 })
+        Ok(Self { total_bytes: total_bytes.max(MIN_BYTES), source, machines: 1 })
     }
 
     /// The view of one of several machines in this process. Only one of them serves clients, so those shares stay whole.
@@ -232,10 +229,8 @@ mod tests {
     }
 
     #[test]
-    fn a_small_budget_is_refused_with_its_origin() {
-        let said = budget(None, Some(128 * MIB)).expect_err("too small").to_string();
-        assert!(said.starts_with("the cgroup's limit is 134 MB"), "{said}");
-        assert!(said.contains("at least 256 MB"), "{said}");
+    fn a_small_setting_is_refused_and_a_small_limit_is_not() {
+        assert_eq!(budget(None, Some(128 * MIB)).map(|least| least.total_bytes()), Ok(MIN_BYTES));
         let said = budget(Some(512), None).expect_err("too small").to_string();
         assert!(said.contains("(512 bytes)") && said.contains("--memory 512MiB"), "{said}");
         assert!(budget(Some(MIN_BYTES), Some(128 * MIB)).is_ok());

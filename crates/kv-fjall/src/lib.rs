@@ -51,8 +51,8 @@ const OPEN_BYTES: u64 = 1 << 20;
 /// Memtables of fewer bytes replay faster than they flush.
 const FLUSH_MIN_BYTES: u64 = 4 << 20;
 
-/// The cache of point reads is this many times smaller than that of blocks: 32 MiB in all for five default replicas.
-const POINT_CACHE_DIVISOR: u64 = 5;
+/// The cache of point reads is this many times smaller than that of blocks. It fills only in a replica that serves reads.
+const POINT_CACHE_DIVISOR: u64 = 2;
 
 /// Bytes as the library gives them: a clone is cheap.
 pub type Slice = fjall::Slice;
@@ -120,7 +120,7 @@ fn check_closed(disk: &dyn Disk, dir: &Path) -> Result<(), KvError> {
 
 /// How a database is opened.
 pub struct Settings<'a> {
-    /// Memory for cached blocks, in bytes. Cached point reads take a fifth as much in addition.
+    /// Memory for cached blocks, in bytes. Cached point reads take half as much in addition.
     pub cache_bytes: u64,
     /// Threads that write tables out and merge them.
     pub threads: usize,

@@ -71,7 +71,7 @@ const COMMIT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How an [`Lsm`] is opened.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LsmOptions {
-    /// Memory for cached blocks, in bytes. Cached point reads take a fifth as much in addition.
+    /// Memory for cached blocks, in bytes. Cached point reads take half as much in addition.
     pub cache_bytes: u64,
     /// Size at which a memtable is written out, in bytes; at most four of them are in memory at once.
     pub memtable_bytes: u64,

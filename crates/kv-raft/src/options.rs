@@ -85,7 +85,7 @@ pub struct RaftOptions {
     pub heartbeat: Duration,
     /// A follower that hears nothing for this long asks for votes; the real time is up to twice this.
     pub election: Duration,
-    /// Memory for cached blocks of each replica, in bytes. Cached point reads take a fifth as much in addition.
+    /// Memory for cached blocks of each replica, in bytes. Cached point reads take half as much in addition.
     pub cache_bytes: u64,
     /// Size at which a replica's memtable is written out, in bytes.
     pub memtable_bytes: u64,

@@ -61,7 +61,7 @@ pub(crate) fn report_memory(budget: &MemoryBudget) {
     if let Some(limit) = limits.memory_bytes().filter(|limit| *limit < bytes) {
         tracing::warn!(
             limit_mib = limit >> 20,
-            "--memory exceeds the memory that this process may use: the kernel may kill it under load"
+            "the budget exceeds the memory that this process may use: the kernel may kill it under load"
         );
     }
 }
