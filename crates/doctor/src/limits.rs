@@ -55,7 +55,10 @@ fn judge_memory(machine: &MachineLimits) -> DoctorFinding {
         if machine.cgroup_bytes.is_some() { "the cgroup allows" } else { "the machine has" };
     let fact = format!("{origin} {} of memory", size(limit));
     if limit < MIN_BYTES {
-        Memory.error(fact, "with less than 256 MB the kernel may kill the server; 512 MB suit most loads")
+        Memory.error(
+            fact,
+            "with less than 256 MB the kernel may kill the server; 512 MB suit most loads",
+        )
     } else if limit < USUAL_BYTES {
         Memory.warning(fact, "give the server 512 MB, which suit most loads")
     } else {
