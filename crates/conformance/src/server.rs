@@ -60,7 +60,8 @@ impl Launch {
         }
     }
 
-    fn subcommand(scratch: &Scratch, name: &str) -> Self {
+    /// A command that serves, on free ports and with the root key.
+    pub fn subcommand(scratch: &Scratch, name: &str) -> Self {
         Self::bare(scratch)
             .arg(name)
             .arg("--s3-listen=127.0.0.1:0")

@@ -182,6 +182,21 @@ fn metadata_replicas_leave_their_drives_before_these_can_be_removed() {
     server.stop();
 }
 
+#[test]
+fn the_drive_with_the_only_metadata_store_cannot_be_removed() {
+    let scratch = Scratch::new();
+    let launch = Launch::subcommand(&scratch, "serve").arg("--data=a").arg("--data=b");
+    let server = launch.start().unwrap_or_else(|refused| panic!("{}", refused.said));
+    let ask = |args: &[&str]| undercroft(&scratch, &[args, &["--data", "a", "--json"]].concat());
+    let drives = ask(&["drive", "list"]).json();
+    let is_first = |drive: &&Value| drive["path"].as_str().is_some_and(|path| path.ends_with("/a"));
+    let first = drives.as_array().expect("a list").iter().find(is_first).expect("listed");
+    let id = first["id"].as_str().expect("an id");
+    ask(&["drive", "drain", id]).succeeded();
+    ask(&["drive", "remove", id]).refused("the only copy of the metadata");
+    server.stop();
+}
+
 /// Removes as many folders as may go, and at once again as many as `/health` then still lets go; running or stopped.
 fn lose_what_is_allowed(mut server: Server, scratch: &Scratch, luck: &mut Noise) -> Server {
     let mut may_go = await_allowed(&server, 1);

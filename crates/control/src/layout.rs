@@ -1,7 +1,9 @@
 //! Changes of drive roles in the layout, and the checks that protect data from them. The operations on nodes and on drives share both.
 
+use std::path::PathBuf;
+
 use host::records::{RecordError, change_layout};
-use kv::MemberState;
+use kv::{KvStatus, MemberState};
 use net::DriveState;
 use objects::Failure;
 use placement::{DriveRole, Layout, LayoutError};
@@ -36,6 +38,18 @@ pub enum LayoutChangeError {
          nothing is left"
     )]
     HasReplica(DriveId),
+    /// The metadata's single store is in a directory of the drive.
+    #[error(
+        "drive {drive} holds the only copy of the metadata, in {dir}: stop the server, move that directory to a disk that \
+         stays, start with --meta and its new path, and remove the drive then",
+        dir = .dir.display()
+    )]
+    HasStore {
+        /// The drive.
+        drive: DriveId,
+        /// The metadata directory.
+        dir: PathBuf,
+    },
     /// Redundancy is reduced for the given reason, and some objects depend on the drive.
     #[error(
         "{0}: without this one objects would be lost that can be saved. Wait until `undercroft status` says that a drive \
@@ -53,9 +67,11 @@ pub enum LayoutChangeError {
 impl OperationError for LayoutChangeError {
     fn kind(&self) -> ErrorKind {
         match self {
-            Self::InUse(_) | Self::NotEmpty { .. } | Self::HasReplica(_) | Self::Needed(_) => {
-                ErrorKind::Conflict
-            }
+            Self::InUse(_)
+            | Self::NotEmpty { .. }
+            | Self::HasReplica(_)
+            | Self::HasStore { .. }
+            | Self::Needed(_) => ErrorKind::Conflict,
             Self::Uncounted(error) => error.kind(),
             Self::Record(error) => error.kind(),
         }
@@ -134,7 +150,16 @@ async fn check_empty(control: &Control, drive: DriveId) -> Result<(), LayoutChan
         let left = engine.remaining(drive).await?;
         return Err(LayoutChangeError::NotEmpty { drive, shards: left.copies, bytes: left.bytes });
     }
-    let members = control.kv.status().await.map_err(Failure::from)?.members;
+    check_no_metadata(control, drive).await
+}
+
+async fn check_no_metadata(control: &Control, drive: DriveId) -> Result<(), LayoutChangeError> {
+    let KvStatus { engine, members, .. } = control.kv.status().await.map_err(Failure::from)?;
+    let (layout, dir) = (control.engine.layout(), &control.store.dir);
+    if engine == "lsm" && layout.drive(drive).is_some_and(|drive| dir.starts_with(&drive.path_hint))
+    {
+        return Err(LayoutChangeError::HasStore { drive, dir: dir.clone() });
+    }
     let mut here = members.iter().filter(|member| member.drive == drive);
     if here.any(|member| !matches!(member.state, MemberState::Learner | MemberState::Down)) {
         return Err(LayoutChangeError::HasReplica(drive));

@@ -75,6 +75,11 @@ impl Keeper {
     /// Moves replicas off the drives that are leaving `layout` or have left it. For a machine without peers.
     pub(crate) fn follow(&self, layout: &Layout) {
         self.raft.set_sites(layout.drives.iter().filter_map(site_of).collect());
+        // A lost drive that has left the layout never returns, so its replica must not keep its vote.
+        let mut places = self.places.lock().unwrap_or_else(PoisonError::into_inner);
+        places.retain(|drive, place| place.is_some() || layout.drive(*drive).is_some());
+        drop(places);
+        self.tell();
     }
 
     /// The place of this drive, which is made anew, is to have a replica again.
