@@ -4,6 +4,7 @@ import json
 import os
 import re
 import shutil
+import signal
 import tempfile
 import tomllib
 import unittest
@@ -15,6 +16,7 @@ from deploy_harness import (
     BINARY,
     CHART,
     DEPLOY,
+    PATIENCE_S,
     ROOT,
     SECRETS,
     ProcessCase,
@@ -197,6 +199,18 @@ class Clusters(ProcessCase):
         (node.root / "data").mkdir(parents=True, exist_ok=True)
         (node.root / "data/photo").touch()
         self.assertIn("joins with empty drives", run(*node.command(), env=node.env).stderr)
+
+    def test_sigterm_ends_process_1_while_it_waits_for_its_peers(self) -> None:
+        node = self.prepare(compose_containers("four-nodes.yaml"))[1]
+        as_process_1 = ("/usr/bin/unshare", "--map-root-user", "--pid", "--fork", "--kill-child")
+        if run(*as_process_1, "/bin/true").returncode != 0:
+            self.skipTest("this machine allows no process namespaces")
+        node.start(*as_process_1)
+        self.until_logged(node, "waiting for the cluster")
+        assert node.child
+        os.kill(int(Path(f"/proc/{node.child.pid}/task/{node.child.pid}/children").read_text()), signal.SIGTERM)
+        node.child.wait(PATIENCE_S)
+        self.assertIn("SIGTERM: ending during the start", node.log())
 
     def test_four_compose_nodes_form_one_cluster_and_never_a_second(self) -> None:
         first, second, third, fourth = self.prepare(compose_containers("four-nodes.yaml", "proxy.yaml"))

@@ -159,11 +159,11 @@ class Process:
     def command(self) -> list[str]:
         return [BINARY, *(self.localize(word, {}) for word in self.container.args)]
 
-    def start(self, **changes: str) -> None:
+    def start(self, *launcher: str, **changes: str) -> None:
         for mount in self.container.mounts:
             Path(f"{self.root}{mount}").mkdir(parents=True, exist_ok=True)
         with open(self.root / "log", "wb") as log:
-            self.child = subprocess.Popen(self.command(), env=self.env | changes, stdout=log, stderr=log)
+            self.child = subprocess.Popen([*launcher, *self.command()], env=self.env | changes, stdout=log, stderr=log)
 
     def kill(self) -> None:
         if self.child:

@@ -40,13 +40,13 @@ use runtime::{ProvenClock, Runtime, Throttle, Worker, Workers};
 use systemd::ServiceNotifier;
 use tenancy::{Credentials, Gate};
 use tokio::sync::watch;
-use tokio::task::{JoinError, JoinHandle, JoinSet};
+use tokio::task::{AbortHandle, JoinError, JoinHandle, JoinSet};
 use types::{BatchId, SessionId};
 
 use crate::banner::Banner;
 use crate::config::{Purpose, ServerConfig};
 use crate::listeners::{EarlyListeners, Listeners, until};
-use crate::signals::Signals;
+use crate::signals::{self, Signals};
 use crate::tables::{self, Faces};
 use crate::traces::export;
 use crate::{buckets, process, running};
@@ -60,6 +60,8 @@ const STILL_SINGLE: &str = "the metadata is still in a single store, which other
 /// How long the node that looks after the cluster's data may be silent before another one does.
 const UPKEEP_TERM: Duration = Duration::from_secs(10);
 
+const NO_SIGNALS: &str = "signals cannot be received";
+
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
 /// Serves until a signal asks to end; or makes a cluster, and ends. `traces` sends what is told of requests.
@@ -72,6 +74,7 @@ pub(crate) async fn run(
     service: ServiceNotifier,
 ) -> anyhow::Result<()> {
     process::prepare();
+    let guard = signals::guard_start().context(NO_SIGNALS)?;
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     let clock = clock::open(&*disk, &config.meta);
     let runtime = Runtime { clock: clock.clone(), ..Runtime::real() };
@@ -117,6 +120,7 @@ pub(crate) async fn run(
         node: node.as_ref(),
         metrics: &metrics,
         service: &service,
+        guard: guard.as_ref(),
     };
     let traces = traces.map(|traces| export(traces, &cluster));
     let served = serve(&mut config, &start, &*disk, is_marked, early).await;
@@ -181,6 +185,8 @@ struct Start<'a> {
     node: Option<&'a Arc<Node>>,
     metrics: &'a MetricsHandle,
     service: &'a ServiceNotifier,
+    /// See [`signals::guard_start`].
+    guard: Option<&'a AbortHandle>,
 }
 
 impl Start<'_> {
@@ -347,7 +353,8 @@ async fn serve_engine(
     let _registered = running::register(&config.meta, &listeners);
     let (clients, admin) = listeners.serve(s3_config, of_tables, face, &workers, &stopped);
     serve_control_socket(config, control, stopped);
-    let signals = Signals::listen().context("signals cannot be received")?;
+    let signals = Signals::listen().context(NO_SIGNALS)?;
+    start.guard.inspect(|guard| guard.abort());
     announce(start.service, &banner);
     let served = until_asked(signals, engine.fenced(), clients, admin, stop, start).await;
     workers.stop();

@@ -5,8 +5,9 @@ use std::time::Duration;
 
 use runtime::Clock;
 use tokio::signal::unix::{Signal, SignalKind, signal};
+use tokio::task::AbortHandle;
 
-/// Exit code after a second signal: that of a process ended by SIGINT.
+/// Exit code when a signal ends the process at once: that of a process ended by SIGINT.
 const IMPATIENT: i32 = 130;
 /// Time from the first signal until the process exits, whatever still hangs.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(30);
@@ -31,15 +32,11 @@ impl Signals {
     /// Waits for the first SIGTERM or SIGINT. From then on, a second one ends the process at once; everything that
     /// was acknowledged is durable by then anyway.
     pub(crate) async fn asked_to_end(mut self, clock: Arc<dyn Clock>) {
-        let name = tokio::select! {
-            _ = self.terminate.recv() => "SIGTERM",
-            _ = self.interrupt.recv() => "SIGINT",
-        };
+        let name = self.next().await;
         tracing::info!("{name}: finishing what is under way (once more to end at once)");
         tokio::spawn(async move {
             tokio::select! {
-                _ = self.terminate.recv() => {}
-                _ = self.interrupt.recv() => {}
+                _ = self.next() => {}
                 () = clock.sleep(SHUTDOWN_TIMEOUT) => {
                     tracing::error!("the shutdown takes too long, perhaps because a disk hangs: exiting now. All acknowledged writes are kept");
                     exit(1);
@@ -49,6 +46,30 @@ impl Signals {
             exit(IMPATIENT);
         });
     }
+
+    async fn next(&mut self) -> &'static str {
+        tokio::select! {
+            _ = self.terminate.recv() => "SIGTERM",
+            _ = self.interrupt.recv() => "SIGINT",
+        }
+    }
+}
+
+/// Lets a signal end the first process of a container during its start, until the caller aborts the handle. The kernel ends any
+/// other process, but drops the signals that process 1 does not handle.
+///
+/// # Errors
+/// When the handlers cannot be installed.
+pub(crate) fn guard_start() -> std::io::Result<Option<AbortHandle>> {
+    if std::process::id() != 1 {
+        return Ok(None);
+    }
+    let mut signals = Signals::listen()?;
+    let task = tokio::spawn(async move {
+        tracing::info!("{}: ending during the start", signals.next().await);
+        exit(IMPATIENT);
+    });
+    Ok(Some(task.abort_handle()))
 }
 
 fn exit(code: i32) -> ! {
