@@ -1,4 +1,4 @@
-# `run`, `test` and `soak` share the release profile, so that dependencies are compiled once. `build` and `install` use the dist profile.
+# `test` and `soak` use the profile quick, `run` the profile release, `build` and `install` the profile dist.
 
 .PHONY: run test soak build install uninstall
 

@@ -52,19 +52,19 @@ fn main() -> ExitCode {
     }
 }
 
+/// Clippy takes the profile of the tests, whose build scripts and macros are already compiled.
+const CLIPPY: [&str; 4] = ["clippy", "--workspace", "--all-targets", "--profile=quick"];
+
 fn run(task: Task) -> anyhow::Result<()> {
     let root = workspace_root();
     match task {
         Task::Verify => {
             cargo(&root, &["fmt", "--all", "--check"])?;
-            let clippy =
-                ["clippy", "--workspace", "--all-targets", "--release", "--", "-D", "warnings"];
-            cargo(&root, &clippy)?;
+            cargo(&root, &[&CLIPPY[..], &["--", "-D", "warnings"]].concat())?;
             run_tidy(&root)
         }
         Task::Fix => {
-            let clippy = ["clippy", "--workspace", "--all-targets", "--release", "--fix"];
-            cargo(&root, &[&clippy[..], &["--allow-dirty", "--allow-staged"]].concat())?;
+            cargo(&root, &[&CLIPPY[..], &["--fix", "--allow-dirty", "--allow-staged"]].concat())?;
             cargo(&root, &["fmt", "--all"])?;
             tidy::lower_ratchet(&root)
         }

@@ -185,7 +185,15 @@ fn random_seed() -> u64 {
 fn build(root: &Path) -> anyhow::Result<Vec<Program>> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
-    command.args(["test", "--workspace", "--release", "--lib", "--bins", "--tests", "--no-run"]);
+    command.args([
+        "test",
+        "--workspace",
+        "--profile=quick",
+        "--lib",
+        "--bins",
+        "--tests",
+        "--no-run",
+    ]);
     command.args(["--message-format", "json-render-diagnostics"]).current_dir(root);
     let output = command.stderr(Stdio::inherit()).output().context("cargo does not run")?;
     if !output.status.success() {
