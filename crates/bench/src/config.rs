@@ -9,6 +9,9 @@ use serde::Serialize;
 
 use crate::{BenchError, Endpoint};
 
+/// S3's limit on the parts of one upload.
+const PARTS_MAX: u64 = 10_000;
+
 /// One measurement of one S3 endpoint.
 #[derive(Clone, Debug)]
 pub struct S3BenchConfig {
@@ -18,8 +21,13 @@ pub struct S3BenchConfig {
     pub bucket: String,
     /// What to do.
     pub op: Operation,
-    /// Size of every object. At most [`S3BenchConfig::SIZE_MAX`].
+    /// Size of every object. At most [`S3BenchConfig::SIZE_MAX`], unless it is uploaded in parts.
     pub size: ByteSize,
+    /// Uploads objects in parts of this size, prepared ones too. `put` then counts each part as a
+    /// request, whose latency includes creating or completing the upload.
+    pub part_size: Option<ByteSize>,
+    /// Each GET reads one range of this size, at a random multiple of it.
+    pub range_size: Option<ByteSize>,
     /// Connections, each with one request at a time; at least 1.
     pub concurrency: usize,
     /// How long new requests are begun. Those under way are finished and counted.
@@ -58,9 +66,7 @@ impl S3BenchConfig {
         if self.objects == 0 {
             return Err(BenchError::OutOfRange("the number of objects must be at least 1"));
         }
-        if self.size > Self::SIZE_MAX {
-            return Err(BenchError::OutOfRange("an object of one PUT has at most 5 GiB"));
-        }
+        self.check_sizes().map_err(BenchError::OutOfRange)?;
         if self.prefix.as_ref().is_some_and(|prefix| prefix.len() > 900) {
             return Err(BenchError::OutOfRange("a prefix has at most 900 bytes"));
         }
@@ -78,6 +84,26 @@ impl S3BenchConfig {
             return Err(BenchError::OutOfRange("objects to delete must be prepared afresh"));
         }
         Ok(())
+    }
+
+    fn check_sizes(&self) -> Result<(), &'static str> {
+        match self.part_size {
+            None if self.size > Self::SIZE_MAX => Err("an object of one PUT has at most 5 GiB"),
+            None => Ok(()),
+            Some(_) if self.op == Operation::Mixed => Err("mixed takes no part size"),
+            Some(part) if part.0 == 0 || part > Self::SIZE_MAX => Err("a part has 1 byte to 5 GiB"),
+            Some(part) if self.size.0.div_ceil(part.0) > PARTS_MAX => {
+                Err("an object has at most 10,000 parts")
+            }
+            Some(_) => Ok(()),
+        }?;
+        match self.range_size {
+            Some(_) if self.op != Operation::Get => Err("only get takes a range size"),
+            Some(range) if range.0 == 0 || range > self.size => {
+                Err("a range has at least 1 byte and at most the size of an object")
+            }
+            _ => Ok(()),
+        }
     }
 }
 

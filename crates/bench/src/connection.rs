@@ -5,10 +5,11 @@ use std::sync::Arc;
 use bytes::{Bytes, BytesMut};
 use http::{HeaderValue, Method, Request, Response, header};
 use http_body_util::BodyExt as _;
-use hyper::body::Incoming;
+use hyper::body::{Body as _, Incoming};
 use hyper::client::conn::http1::SendRequest;
 use runtime::Clock;
 
+use crate::discard::DiscardSwitch;
 use crate::payload::Payload;
 use crate::sign::{EMPTY_SHA256, Signer, UNSIGNED_PAYLOAD, Unsigned, stamp};
 use crate::{Credentials, Endpoint, Failure, xml};
@@ -17,6 +18,7 @@ use crate::{Credentials, Endpoint, Failure, xml};
 const REPLY_MAX_BYTES: usize = 16 << 20;
 
 /// A request, before it is signed.
+#[derive(Default)]
 pub(crate) struct Call {
     pub(crate) method: Method,
     /// Percent-encoded.
@@ -24,6 +26,8 @@ pub(crate) struct Call {
     /// Percent-encoded, in the order of the names.
     pub(crate) query: String,
     pub(crate) body: Payload,
+    /// The value of the `Range` header.
+    pub(crate) range: Option<String>,
     /// What DynamoDB is to do.
     pub(crate) target: Option<String>,
 }
@@ -43,6 +47,7 @@ pub(crate) struct Reply {
     pub(crate) len: u64,
     /// The body, when it was to be kept.
     pub(crate) bytes: Bytes,
+    pub(crate) etag: Option<HeaderValue>,
 }
 
 /// A connection to the endpoint, made when it is first needed and again after it broke.
@@ -53,6 +58,7 @@ pub(crate) struct Connection {
     sign_payload: bool,
     clock: Arc<dyn Clock>,
     sender: Option<SendRequest<Payload>>,
+    discard: DiscardSwitch,
     /// The second that `stamp` was made for.
     stamped_s: Option<u64>,
     stamp: String,
@@ -73,6 +79,7 @@ impl Connection {
             sign_payload,
             clock,
             sender: None,
+            discard: DiscardSwitch::default(),
             stamped_s: None,
             stamp: String::new(),
         }
@@ -91,7 +98,7 @@ impl Connection {
 
     /// Connects now.
     pub(crate) async fn connect(&mut self) -> std::io::Result<()> {
-        self.sender = Some(self.endpoint.connect().await?);
+        self.sender = Some(self.endpoint.connect(self.discard.clone()).await?);
         Ok(())
     }
 
@@ -110,7 +117,9 @@ impl Connection {
         };
         let status = response.status();
         let take = if status.is_success() { take } else { Take::Bytes };
-        let reply = match read(response.into_body(), take).await {
+        // A chunked body has its framing between its bytes.
+        self.discard.set(take == Take::Length && response.body().size_hint().exact().is_some());
+        let reply = match read(response, take).await {
             Ok(reply) => reply,
             Err(failure) => {
                 self.sender = None;
@@ -130,6 +139,7 @@ impl Connection {
 
     async fn send(&mut self, call: &Call) -> Result<Response<Incoming>, Failure> {
         let request = self.sign(call).ok_or(Failure::Broken)?;
+        self.discard.set(false);
         if self.sender.is_none() {
             self.connect().await.map_err(|_| Failure::Connect)?;
         }
@@ -154,11 +164,9 @@ impl Connection {
             (_, false) => UNSIGNED_PAYLOAD.to_owned(),
         };
         let token = self.signer.session_token().map(str::to_owned);
-        let mut headers = vec![
-            ("host", self.authority.as_str()),
-            ("x-amz-content-sha256", hash.as_str()),
-            ("x-amz-date", self.stamp.as_str()),
-        ];
+        let mut headers = vec![("host", self.authority.as_str())];
+        headers.extend(call.range.as_deref().map(|range| ("range", range)));
+        headers.extend([("x-amz-content-sha256", hash.as_str()), ("x-amz-date", &self.stamp)]);
         headers.extend(token.as_deref().map(|token| ("x-amz-security-token", token)));
         headers.extend(call.target.as_deref().map(|target| ("x-amz-target", target)));
         let unsigned = Unsigned {
@@ -177,7 +185,7 @@ impl Connection {
         for (name, value) in headers {
             request = request.header(name, value);
         }
-        if call.method == Method::PUT && call.body.len() == 0 {
+        if matches!(call.method, Method::PUT | Method::POST) && call.body.len() == 0 {
             // hyper leaves this out when there is no body, and S3 refuses an object of undeclared length.
             request = request.header(header::CONTENT_LENGTH, 0);
         }
@@ -192,7 +200,8 @@ fn json_code(text: &str) -> Option<String> {
     refusal["__type"].as_str()?.rsplit('#').next().map(str::to_owned)
 }
 
-async fn read(mut body: Incoming, take: Take) -> Result<Reply, Failure> {
+async fn read(response: Response<Incoming>, take: Take) -> Result<Reply, Failure> {
+    let (mut head, mut body) = response.into_parts();
     let (mut len, mut kept) = (0, BytesMut::new());
     while let Some(frame) = body.frame().await {
         let frame = frame.map_err(|_| Failure::Broken)?;
@@ -205,5 +214,5 @@ async fn read(mut body: Incoming, take: Take) -> Result<Reply, Failure> {
             kept.extend_from_slice(data);
         }
     }
-    Ok(Reply { len, bytes: kept.freeze() })
+    Ok(Reply { len, bytes: kept.freeze(), etag: head.headers.remove(header::ETAG) })
 }

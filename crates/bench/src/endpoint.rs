@@ -15,6 +15,7 @@ use tokio::io::{AsyncRead, AsyncWrite, BufReader};
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 
+use crate::discard::{DiscardSwitch, DiscardingStream};
 use crate::payload::Payload;
 
 /// rustls asks for 4 KiB at a time; this buffer saves the system calls.
@@ -78,12 +79,12 @@ impl Endpoint {
         }
     }
 
-    /// Opens an HTTP/1.1 connection.
-    pub(crate) async fn connect(&self) -> io::Result<SendRequest<Payload>> {
+    /// Opens an HTTP/1.1 connection. `switch` has no effect under TLS, which must read every byte.
+    pub(crate) async fn connect(&self, switch: DiscardSwitch) -> io::Result<SendRequest<Payload>> {
         let stream = TcpStream::connect((self.host(), self.port)).await?;
         stream.set_nodelay(true)?;
         if !self.is_https {
-            return speak_http(stream).await;
+            return speak_http(DiscardingStream::new(stream, switch)).await;
         }
         let config = self.tls.clone().ok_or_else(|| io::Error::other(InvalidEndpoint::NoRoots))?;
         let name = ServerName::try_from(self.host().to_owned()).map_err(io::Error::other)?;

@@ -77,6 +77,8 @@ pub enum Failure {
     WrongLength,
     /// A listing that does not hold what was stored, or cannot be read.
     WrongListing,
+    /// A successful reply to a request of a multipart upload lacks its id, ETag or result.
+    WrongUploadReply,
     /// Not finished when the time for stragglers was over.
     Unfinished,
 }
@@ -90,6 +92,7 @@ impl fmt::Display for Failure {
             Self::Status { status, code } => write!(f, "{status} {code}"),
             Self::WrongLength => f.write_str("wrong length"),
             Self::WrongListing => f.write_str("wrong listing"),
+            Self::WrongUploadReply => f.write_str("wrong reply to an upload"),
             Self::Unfinished => f.write_str("unfinished"),
         }
     }

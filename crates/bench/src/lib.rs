@@ -7,9 +7,11 @@
 
 mod config;
 mod connection;
+mod discard;
 mod endpoint;
 mod error;
 mod load;
+mod multipart;
 mod payload;
 mod process;
 mod progress;

@@ -9,10 +9,11 @@ use runtime::Runtime;
 use tokio::sync::watch;
 
 use crate::connection::Connection;
+use crate::multipart::PartQueue;
 use crate::payload::Source;
 use crate::report::Tallies;
 use crate::store::Store;
-use crate::{Failure, Operation, S3BenchConfig};
+use crate::{ByteSize, Failure, Operation, S3BenchConfig};
 
 /// A worker waits this long after a failed request, so that a server in trouble is not stormed.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(10);
@@ -24,6 +25,8 @@ pub(crate) struct Shared {
     pub(crate) config: S3BenchConfig,
     pub(crate) runtime: Runtime,
     pub(crate) source: Source,
+    /// Set when the measured PUTs are parts.
+    pub(crate) parts: Option<PartQueue>,
     /// What all keys begin with.
     pub(crate) prefix: String,
     /// Requests done and failed in this phase, for the progress bar.
@@ -126,6 +129,16 @@ impl Worker {
                 break;
             }
         }
+        if let Some(parts) = &self.shared.parts {
+            let outcome = tokio::select! {
+                biased;
+                outcome = parts.close(&mut self.store) => outcome,
+                _ = runtime::until(&mut give_up, |&is_over| is_over) => Err(Failure::Unfinished),
+            };
+            if let Err(failure) = outcome {
+                self.tallies.failure(Operation::Put, failure);
+            }
+        }
         if !self.tallies.failures.is_empty() {
             // A failed delete may have left its object.
             self.put.start = 0;
@@ -137,7 +150,7 @@ impl Worker {
     fn next(&mut self) -> Option<Step> {
         let objects = self.shared.config.objects;
         Some(match self.shared.config.op {
-            Operation::Put => self.put_next(),
+            Operation::Put => Step::Put,
             Operation::Get => Step::Get(self.random.below(objects)),
             Operation::List => Step::List,
             Operation::Delete => {
@@ -149,7 +162,7 @@ impl Worker {
             }
             Operation::Mixed => match self.random.below(10) {
                 0..7 => Step::Get(self.random.below(objects)),
-                7..9 => self.put_next(),
+                7..9 => Step::Put,
                 _ if self.put.is_empty() => Step::List,
                 _ => {
                     self.put.start += 1;
@@ -159,22 +172,29 @@ impl Worker {
         })
     }
 
-    fn put_next(&mut self) -> Step {
-        self.put.end += 1;
-        Step::Put(self.shared.put_key(self.number, self.put.end - 1))
-    }
-
     /// Returns the bytes of bodies that were moved.
     async fn perform(&mut self, step: Step) -> Result<u64, Failure> {
         let size = self.shared.config.size.0;
         match step {
-            Step::Put(key) => {
-                let body = self.shared.source.payload(self.random.next(), size);
-                self.store.put(&key, body).await.map(|()| size)
+            Step::Put => {
+                let offset = self.random.next();
+                let mut new_key = || {
+                    self.put.end += 1;
+                    self.shared.put_key(self.number, self.put.end - 1)
+                };
+                if let Some(parts) = &self.shared.parts {
+                    return Box::pin(parts.send_next(&mut self.store, offset, new_key)).await;
+                }
+                let body = self.shared.source.payload(offset, size);
+                self.store.put(&new_key(), body).await.map(|()| size)
             }
             Step::Get(index) => {
                 let key = self.shared.prepared_key(index);
-                self.store.get(&key, size).await.map(|()| size)
+                let Some(ByteSize(len)) = self.shared.config.range_size else {
+                    return self.store.get(&key, size).await.map(|()| size);
+                };
+                let start = self.random.below(size / len) * len;
+                self.store.get_range(&key, start..start + len).await.map(|()| len)
             }
             Step::Delete(key) => self.store.delete(&key).await.map(|()| 0),
             Step::List => self.list().await,
@@ -199,7 +219,7 @@ impl Worker {
 
 /// One request.
 enum Step {
-    Put(String),
+    Put,
     Get(u64),
     Delete(String),
     List,
@@ -208,7 +228,7 @@ enum Step {
 impl Step {
     fn operation(&self) -> Operation {
         match self {
-            Self::Put(_) => Operation::Put,
+            Self::Put => Operation::Put,
             Self::Get(_) => Operation::Get,
             Self::Delete(_) => Operation::Delete,
             Self::List => Operation::List,

@@ -8,7 +8,7 @@ use hdrhistogram::Histogram;
 use serde::Serialize;
 
 use crate::error::Failure;
-use crate::{Endpoint, Operation};
+use crate::{ByteSize, Endpoint, Operation};
 
 /// The result of one measurement. Requests are those that succeeded; latencies are theirs, from
 /// signing to the last byte of the reply.
@@ -24,6 +24,12 @@ pub struct Report {
     pub op: Operation,
     /// Size of every object in bytes.
     pub size_bytes: u64,
+    /// Size of the parts in bytes, when objects were uploaded in parts.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub part_size_bytes: Option<u64>,
+    /// Size of the ranges in bytes, when GETs read ranges.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub range_size_bytes: Option<u64>,
     /// Connections.
     pub concurrency: usize,
     /// Objects that were prepared.
@@ -199,12 +205,14 @@ impl Tallies {
 
 impl fmt::Display for Report {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let size = crate::ByteSize(self.size_bytes);
-        writeln!(
-            f,
-            "{} {size} on {} connections to {}, {:.1} s",
-            self.op, self.concurrency, self.endpoint, self.seconds
-        )?;
+        write!(f, "{} {}", self.op, ByteSize(self.size_bytes))?;
+        match (self.range_size_bytes, self.part_size_bytes) {
+            (Some(range), _) => write!(f, " in ranges of {}", ByteSize(range))?,
+            (None, Some(part)) => write!(f, " in parts of {}", ByteSize(part))?,
+            (None, None) => {}
+        }
+        let Self { concurrency, endpoint, seconds, .. } = self;
+        writeln!(f, " on {concurrency} connections to {endpoint}, {seconds:.1} s")?;
         write_head(f, &self.total)?;
         for (op, measured) in &self.by_operation {
             line(f, &op.to_string(), measured)?;
@@ -275,6 +283,8 @@ mod tests {
             prefix: "p/".into(),
             op: Operation::Mixed,
             size_bytes: 1_000_000,
+            part_size_bytes: None,
+            range_size_bytes: None,
             concurrency: 3,
             objects: 7,
             seconds: 10.0,

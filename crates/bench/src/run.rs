@@ -12,10 +12,12 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use crate::load::{Outcome, Shared, SplitMix, Worker};
+use crate::multipart::PartQueue;
 use crate::payload::Source;
 use crate::process::Watch;
 use crate::report::{Measured, ServerUse, Tallies};
 use crate::sign::hex;
+use crate::store::Store;
 use crate::{BenchError, Failure, Operation, Progress, Report, S3BenchConfig};
 
 /// How often progress is shown and memory is sampled.
@@ -49,8 +51,10 @@ pub async fn run_s3(
         runtime.entropy.fill(&mut id);
         format!("bench-{}/", hex(id))
     });
+    let source = Source::new(runtime.entropy.as_ref());
     let shared = Arc::new(Shared {
-        source: Source::new(runtime.entropy.as_ref()),
+        parts: config.part_size.map(|part| PartQueue::new(source.clone(), config.size.0, part.0)),
+        source,
         runtime: runtime.clone(),
         prefix,
         done: AtomicU64::new(0),
@@ -153,6 +157,8 @@ fn report(shared: &Shared, tallies: &Tallies, seconds: f64) -> Report {
         prefix: shared.prefix.clone(),
         op: *op,
         size_bytes: size.0,
+        part_size_bytes: shared.config.part_size.map(|size| size.0),
+        range_size_bytes: shared.config.range_size.map(|size| size.0),
         concurrency: *concurrency,
         objects: if *op == Operation::Put { 0 } else { *objects },
         seconds,
@@ -286,11 +292,7 @@ impl EachState {
             let mut tries = 1;
             let failure = loop {
                 let outcome = match self.task.kind {
-                    Kind::Put => {
-                        let offset = SplitMix(index).next();
-                        let body = shared.source.payload(offset, shared.config.size.0);
-                        store.put(&key, body).await
-                    }
+                    Kind::Put => put_whole(shared, &mut store, &key, SplitMix(index).next()).await,
                     Kind::Delete => store.delete(&key).await,
                 };
                 match outcome {
@@ -307,6 +309,23 @@ impl EachState {
                 self.next.store(self.len, Ordering::Relaxed);
             }
         }
+    }
+}
+
+/// Stores one object, cut from the source at `offset`.
+async fn put_whole(
+    shared: &Shared,
+    store: &mut Store,
+    key: &str,
+    offset: u64,
+) -> Result<(), Failure> {
+    let size = shared.config.size.0;
+    match shared.config.part_size {
+        Some(part) => {
+            let parts = PartQueue::new(shared.source.clone(), size, part.0);
+            Box::pin(parts.send_object(store, key, offset)).await
+        }
+        None => store.put(key, shared.source.payload(offset, size)).await,
     }
 }
 

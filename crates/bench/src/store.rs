@@ -1,5 +1,7 @@
 //! The S3 operations that a measurement is made of, on one connection.
 
+use std::ops::Range;
+
 use http::Method;
 
 use crate::connection::{Call, Connection, Take};
@@ -26,6 +28,13 @@ pub(crate) struct Page {
     pub(crate) next: Option<String>,
     /// Length of the reply in bytes.
     pub(crate) len: u64,
+}
+
+/// The key and id of a multipart upload.
+pub(crate) struct UploadName {
+    key: String,
+    /// `uploadId=…`, percent-encoded.
+    query: String,
 }
 
 impl Store {
@@ -75,6 +84,60 @@ impl Store {
         if got == len { Ok(()) } else { Err(Failure::WrongLength) }
     }
 
+    /// Reads a range that is not empty and lies within the object.
+    pub(crate) async fn get_range(&mut self, key: &str, range: Range<u64>) -> Result<(), Failure> {
+        let header = format!("bytes={}-{}", range.start, range.end - 1);
+        let call = Call { range: Some(header), ..self.object_call(Method::GET, key) };
+        let got = self.connection.call(&call, Take::Length).await?.len;
+        if got == range.end - range.start { Ok(()) } else { Err(Failure::WrongLength) }
+    }
+
+    pub(crate) async fn create_upload(&mut self, key: String) -> Result<UploadName, Failure> {
+        let call = Call { query: "uploads=".to_owned(), ..self.object_call(Method::POST, &key) };
+        let reply = self.connection.call(&call, Take::Bytes).await?;
+        let id = xml::text_of(&String::from_utf8_lossy(&reply.bytes), "UploadId");
+        let id = id.ok_or(Failure::WrongUploadReply)?;
+        Ok(UploadName { key, query: format!("uploadId={}", encode(&id, false)) })
+    }
+
+    /// Returns the ETag of the part. Numbers begin at 1.
+    pub(crate) async fn put_part(
+        &mut self,
+        upload: &UploadName,
+        number: usize,
+        body: Payload,
+    ) -> Result<String, Failure> {
+        let query = format!("partNumber={number}&{}", upload.query);
+        let call = Call { query, body, ..self.object_call(Method::PUT, &upload.key) };
+        let etag = self.connection.call(&call, Take::Length).await?.etag;
+        etag.and_then(|etag| etag.to_str().ok().map(str::to_owned)).ok_or(Failure::WrongUploadReply)
+    }
+
+    pub(crate) async fn complete_upload(
+        &mut self,
+        upload: &UploadName,
+        etags: &[String],
+    ) -> Result<(), Failure> {
+        let part = |(etag, number): (&String, u64)| {
+            format!("<Part><PartNumber>{number}</PartNumber><ETag>{etag}</ETag></Part>")
+        };
+        let parts: String = etags.iter().zip(1..).map(part).collect();
+        let body = format!("<CompleteMultipartUpload>{parts}</CompleteMultipartUpload>");
+        let (query, body) = (upload.query.clone(), Payload::text(body));
+        let call = Call { query, body, ..self.object_call(Method::POST, &upload.key) };
+        let reply = self.connection.call(&call, Take::Bytes).await?;
+        // S3 may send the status 200 first and an error in the body.
+        let text = String::from_utf8_lossy(&reply.bytes);
+        let is_complete = text.contains("<CompleteMultipartUploadResult");
+        if is_complete { Ok(()) } else { Err(Failure::WrongUploadReply) }
+    }
+
+    pub(crate) async fn abort_upload(&mut self, upload: &UploadName) -> Result<(), Failure> {
+        let query = upload.query.clone();
+        let call = Call { query, ..self.object_call(Method::DELETE, &upload.key) };
+        self.connection.call(&call, Take::Length).await.map(drop)
+    }
+
     pub(crate) async fn delete(&mut self, key: &str) -> Result<(), Failure> {
         self.on_object(Method::DELETE, key, Payload::empty()).await.map(drop)
     }
@@ -88,7 +151,7 @@ impl Store {
             encode(prefix, false)
         );
         let path = self.bucket_path.clone();
-        let call = Call { method: Method::GET, path, query, body: Payload::empty(), target: None };
+        let call = Call { method: Method::GET, path, query, ..Call::default() };
         let reply = self.connection.call(&call, Take::Bytes).await?;
         let text = str::from_utf8(&reply.bytes).map_err(|_| Failure::WrongListing)?;
         let next = match xml::text_of(text, "IsTruncated").as_deref() {
@@ -104,7 +167,7 @@ impl Store {
 
     async fn on_bucket(&mut self, method: Method, body: Payload) -> Result<(), Failure> {
         let path = self.bucket_path.clone();
-        let call = Call { method, path, query: String::new(), body, target: None };
+        let call = Call { method, path, body, ..Call::default() };
         self.connection.call(&call, Take::Length).await.map(drop)
     }
 
@@ -114,8 +177,12 @@ impl Store {
         key: &str,
         body: Payload,
     ) -> Result<u64, Failure> {
-        let path = format!("{}/{}", self.bucket_path, encode(key, true));
-        let call = Call { method, path, query: String::new(), body, target: None };
+        let call = Call { body, ..self.object_call(method, key) };
         self.connection.call(&call, Take::Length).await.map(|reply| reply.len)
+    }
+
+    fn object_call(&self, method: Method, key: &str) -> Call {
+        let path = format!("{}/{}", self.bucket_path, encode(key, true));
+        Call { method, path, ..Call::default() }
     }
 }

@@ -290,9 +290,9 @@ async fn ask(connection: &mut Connection, what: &str, body: String) -> Result<u6
     let call = Call {
         method: Method::POST,
         path: "/".to_owned(),
-        query: String::new(),
         body: Payload::text(body),
         target: Some(format!("DynamoDB_20120810.{what}")),
+        ..Call::default()
     };
     connection.call(&call, Take::Length).await.map(|reply| reply.len)
 }

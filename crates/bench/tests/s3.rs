@@ -17,6 +17,8 @@ fn config(stub: &Stub, op: Operation) -> S3BenchConfig {
         bucket: "bench-bucket".to_owned(),
         op,
         size: ByteSize(5000),
+        part_size: None,
+        range_size: None,
         concurrency: 3,
         duration: Duration::from_millis(100),
         credentials: Credentials {
@@ -72,6 +74,48 @@ async fn gets_read_prepared_objects_to_the_end() {
     assert_eq!(stub.count("PUT object"), 20);
     assert_eq!(report.total.requests, stub.count("GET object"));
     assert_eq!(report.total.bytes, 3_000_000 * report.total.requests);
+    assert!(stub.is_empty());
+}
+
+#[tokio::test]
+async fn connections_share_the_parts_of_an_upload() {
+    let stub = Stub::start().await;
+    let parts = S3BenchConfig { part_size: Some(ByteSize(1200)), ..config(&stub, Operation::Put) };
+    let report = run(parts).await.expect("a report");
+    assert_eq!(report.errors_by_kind, [].into());
+    assert_eq!((report.total.requests, 0), (stub.count("PUT part"), stub.count("PUT object")));
+    // An object has five parts, and only the last object may have fewer.
+    assert_eq!(stub.count("completed"), report.total.requests.div_ceil(5));
+    assert_eq!(stub.count("completed bytes"), report.total.bytes);
+    assert!(report.to_string().starts_with("put 5000B in parts of 1200B on 3 connections"));
+    assert!(stub.is_empty());
+}
+
+#[tokio::test]
+async fn failed_uploads_are_counted_and_aborted() {
+    for (fault, kind) in
+        [(Fault::SlowDown, "503 SlowDown"), (Fault::LateError, "wrong reply to an upload")]
+    {
+        let stub = Stub::start().await;
+        stub.set_fault(fault);
+        let part_size = Some(ByteSize(1200));
+        let report = run(S3BenchConfig { part_size, ..config(&stub, Operation::Put) }).await;
+        let report = report.expect("a report");
+        assert_eq!(report.errors_by_kind.get(kind), Some(&report.total.errors), "{kind}");
+        assert!(stub.count("aborted") > 0 && stub.is_empty(), "{kind}");
+    }
+}
+
+#[tokio::test]
+async fn ranges_lie_within_objects_that_were_uploaded_in_parts() {
+    let stub = Stub::start().await;
+    let (part_size, range_size) = (Some(ByteSize(2000)), Some(ByteSize(1500)));
+    let ranges = S3BenchConfig { part_size, range_size, ..config(&stub, Operation::Get) };
+    let report = run(ranges).await.expect("a report");
+    assert_eq!(report.errors_by_kind, [].into());
+    assert_eq!((stub.count("PUT part"), stub.count("completed bytes")), (20 * 3, 20 * 5000));
+    assert_eq!(report.total.requests, stub.count("GET range"));
+    assert_eq!(report.total.bytes, 1500 * report.total.requests);
     assert!(stub.is_empty());
 }
 
@@ -211,6 +255,12 @@ async fn settings_out_of_range_are_refused() {
         S3BenchConfig { concurrency: 0, ..good.clone() },
         S3BenchConfig { objects: 0, ..good.clone() },
         S3BenchConfig { size: ByteSize((5 << 30) + 1), ..good.clone() },
+        S3BenchConfig { part_size: Some(ByteSize(0)), ..good.clone() },
+        S3BenchConfig { part_size: Some(ByteSize(1)), size: ByteSize(10_001), ..good.clone() },
+        S3BenchConfig { part_size: Some(ByteSize(1)), op: Operation::Mixed, ..good.clone() },
+        S3BenchConfig { range_size: Some(ByteSize(0)), ..good.clone() },
+        S3BenchConfig { range_size: Some(ByteSize(5001)), ..good.clone() },
+        S3BenchConfig { range_size: Some(ByteSize(1)), op: Operation::Put, ..good.clone() },
         S3BenchConfig { prepared: true, ..good.clone() },
         S3BenchConfig { region: "a<b".to_owned(), ..good.clone() },
         S3BenchConfig { bucket: String::new(), ..good },

@@ -26,6 +26,13 @@ pub(crate) struct BenchS3Args {
     /// Size of each object: 4096, 4KiB, 64MiB, 1GB …
     #[arg(long, value_name = "SIZE", default_value = "4KiB")]
     size: ByteSize,
+    /// Upload objects in parts of this size, such as 8MiB. The connections of put share the parts of one object,
+    /// and each part counts as a request.
+    #[arg(long, value_name = "SIZE")]
+    part_size: Option<ByteSize>,
+    /// With get: read one range of this size from a random place instead of the whole object.
+    #[arg(long, value_name = "SIZE")]
+    range_size: Option<ByteSize>,
     /// Connections, each with one request at a time.
     #[arg(long, value_name = "N", default_value_t = 32)]
     concurrency: usize,
@@ -80,6 +87,8 @@ impl BenchS3Args {
             bucket: self.bucket,
             op: self.op,
             size: self.size,
+            part_size: self.part_size,
+            range_size: self.range_size,
             concurrency: self.concurrency,
             duration: self.duration.0,
             credentials: Credentials {

@@ -23,7 +23,7 @@ pub(crate) const SECRET: &str = "the/secret+of=tests";
 pub(crate) enum Fault {
     #[default]
     None,
-    /// Answers PUTs of objects with 503.
+    /// Answers PUTs of objects and parts with 503.
     SlowDown,
     /// Sends one byte less than an object has.
     ShortBodies,
@@ -31,6 +31,8 @@ pub(crate) enum Fault {
     HangUp,
     /// Leaves a key out of listings.
     HideKeys,
+    /// Answers CompleteMultipartUpload with 200 and an error in the body.
+    LateError,
     /// Refuses objects beyond this number.
     FullAfter(usize),
 }
@@ -40,6 +42,8 @@ struct State {
     buckets: BTreeSet<String>,
     /// Lengths by path.
     objects: BTreeMap<String, usize>,
+    /// Lengths of parts by path and number.
+    uploads: BTreeMap<String, BTreeMap<usize, usize>>,
     counts: BTreeMap<String, u64>,
     fault: Fault,
 }
@@ -78,7 +82,7 @@ impl Stub {
 
     pub(crate) fn is_empty(&self) -> bool {
         let state = lock(&self.state);
-        state.objects.is_empty() && state.buckets.is_empty()
+        state.objects.is_empty() && state.buckets.is_empty() && state.uploads.is_empty()
     }
 }
 
@@ -121,7 +125,11 @@ async fn answer(request: Request<Incoming>, state: Arc<Mutex<State>>) -> Result<
         Some((bucket, _)) if !state.buckets.contains(bucket) => {
             Ok(error(StatusCode::NOT_FOUND, "NoSuchBucket"))
         }
-        Some(_) => state.object(&head.method, path, body.len()),
+        Some(_) => match (head.uri.query(), head.headers.get("range")) {
+            (Some(query), _) => Ok(state.upload(&head.method, path, query, &body)),
+            (None, Some(range)) => Ok(state.range(path, range.to_str().expect("text"))),
+            (None, None) => state.object(&head.method, path, body.len()),
+        },
     }
 }
 
@@ -181,6 +189,58 @@ impl State {
             _ => return Ok(error(StatusCode::NOT_IMPLEMENTED, "NotImplemented")),
         }
         Ok(reply(StatusCode::OK, Bytes::new()))
+    }
+
+    fn range(&mut self, path: &str, range: &str) -> Reply {
+        self.bump("GET range", 1);
+        let ends = range.strip_prefix("bytes=").and_then(|ends| ends.split_once('-'));
+        let (first, last) = ends.expect("a range");
+        let [first, last] = [first, last].map(|end| end.parse::<usize>().expect("a number"));
+        let end = self.objects[path].min(last + 1);
+        reply(StatusCode::PARTIAL_CONTENT, vec![7; end - first].into())
+    }
+
+    fn upload(&mut self, method: &Method, path: &str, query: &str, body: &[u8]) -> Reply {
+        if query == "uploads=" {
+            self.uploads.insert(path.to_owned(), BTreeMap::new());
+            return reply(StatusCode::OK, "<R><UploadId>a+b&amp;c</UploadId></R>".into());
+        }
+        let rest = query.strip_suffix("uploadId=a%2Bb%26c");
+        let (Some(rest), Some(parts)) = (rest, self.uploads.get_mut(path)) else {
+            return error(StatusCode::NOT_FOUND, "NoSuchUpload");
+        };
+        match (method.clone(), self.fault) {
+            (Method::PUT, Fault::SlowDown) => error(StatusCode::SERVICE_UNAVAILABLE, "SlowDown"),
+            (Method::PUT, _) => {
+                let number = rest.trim_start_matches("partNumber=").trim_end_matches('&');
+                parts.insert(number.parse().expect("a number"), body.len());
+                self.bump("PUT part", 1);
+                let mut reply = reply(StatusCode::OK, Bytes::new());
+                reply.headers_mut().insert("etag", format!("e{number}").parse().expect("a value"));
+                reply
+            }
+            (Method::POST, Fault::LateError) => error(StatusCode::OK, "InternalError"),
+            (Method::POST, _) => {
+                let part =
+                    |n| format!("<Part><PartNumber>{n}</PartNumber><ETag>e{n}</ETag></Part>");
+                let list: String = parts.keys().map(part).collect();
+                let whole = format!("<CompleteMultipartUpload>{list}</CompleteMultipartUpload>");
+                if body != whole.as_bytes() {
+                    return error(StatusCode::BAD_REQUEST, "InvalidPart");
+                }
+                let len = parts.values().sum();
+                self.uploads.remove(path);
+                self.objects.insert(path.to_owned(), len);
+                self.bump("completed", 1);
+                self.bump("completed bytes", len as u64);
+                reply(StatusCode::OK, "<CompleteMultipartUploadResult/>".into())
+            }
+            _ => {
+                self.uploads.remove(path);
+                self.bump("aborted", 1);
+                reply(StatusCode::NO_CONTENT, Bytes::new())
+            }
+        }
     }
 
     fn list(&mut self, bucket: &str, query: &str) -> Reply {
