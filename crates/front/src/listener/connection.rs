@@ -22,10 +22,18 @@ use super::stalled::IdleIo;
 use super::transport::Transport;
 use super::{BoxError, HYPER_MAX_HEADERS, Limits, http2};
 
+/// Bytes that an HTTP/1.1 connection reads or writes in one call, and may keep in memory in each direction.
+const BUFFER_BYTES: usize = 64 << 10;
+/// The same with large buffers, which move large bodies in fewer calls and still fit the processor's cache.
+const LARGE_BUFFER_BYTES: usize = 256 << 10;
+/// Only one in this many of the allowed connections gets large buffers, so they add less than a fifth to the memory of all.
+const CONNECTIONS_PER_LARGE: usize = 16;
+
 /// What all connections of a listener share.
 pub(super) struct ConnectionServer {
     tls: Option<Arc<ServerConfig>>,
-    http1: http1::Builder,
+    /// One permit for each HTTP/1.1 connection that may have large buffers.
+    large_buffers: Semaphore,
     /// One permit for each HTTP/2 request that may be open.
     streams: Arc<Semaphore>,
     limits: Limits,
@@ -41,18 +49,9 @@ impl ConnectionServer {
         clock: Arc<dyn Clock>,
         draining: watch::Receiver<()>,
     ) -> Self {
-        let mut http1 = http1::Builder::new();
-        http1
-            .timer(TokioTimer::new())
-            .header_read_timeout(limits.header_timeout)
-            .max_header_size(limits.max_head_bytes)
-            // Not `pipeline_flush`: it makes hyper copy every byte of a reply into one buffer.
-            .max_buf_size(limits.max_head_bytes.max(64 * 1024));
-        if limits.max_headers != HYPER_MAX_HEADERS {
-            http1.max_headers(limits.max_headers);
-        }
+        let large_buffers = Semaphore::new(limits.max_connections / CONNECTIONS_PER_LARGE);
         let streams = Arc::new(Semaphore::new(limits.max_connections));
-        Self { tls, http1, streams, limits, clock, draining }
+        Self { tls, large_buffers, streams, limits, clock, draining }
     }
 
     /// Serves `stream` until the client closes it, a limit ends it, or it is drained.
@@ -93,7 +92,9 @@ impl ConnectionServer {
             let answered = answer(request);
             async move { Ok::<_, Infallible>(answered.await) }
         });
-        let mut connection = pin!(self.http1.serve_connection(TokioIo::new(transport), service));
+        let large = self.large_buffers.try_acquire();
+        let builder = self.http1(if large.is_ok() { LARGE_BUFFER_BYTES } else { BUFFER_BYTES });
+        let mut connection = pin!(builder.serve_connection(TokioIo::new(transport), service));
         tokio::select! {
             biased;
             ended = connection.as_mut() => return Ok(ended?),
@@ -101,6 +102,20 @@ impl ConnectionServer {
         }
         connection.as_mut().graceful_shutdown();
         Ok(connection.await?)
+    }
+
+    fn http1(&self, buffer_bytes: usize) -> http1::Builder {
+        let mut builder = http1::Builder::new();
+        builder
+            .timer(TokioTimer::new())
+            .header_read_timeout(self.limits.header_timeout)
+            .max_header_size(self.limits.max_head_bytes)
+            // Not `pipeline_flush`: it makes hyper copy every byte of a reply into one buffer.
+            .max_buf_size(self.limits.max_head_bytes.max(buffer_bytes));
+        if self.limits.max_headers != HYPER_MAX_HEADERS {
+            builder.max_headers(self.limits.max_headers);
+        }
+        builder
     }
 
     async fn serve_http2(
