@@ -1,6 +1,6 @@
 //! Gathers the report of a running server within a second. A part that does not answer in time appears in its last known state.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
@@ -13,9 +13,9 @@ use host::records::{read_layout, read_parity};
 use kv::{Kv, KvStatus};
 use net::{DriveState, DriveStatus};
 use objects::Engine;
-use placement::{Drive, Layout};
+use placement::Drive;
 use runtime::{Clock, Workers};
-use types::{DriveId, NodeId};
+use types::DriveId;
 
 use super::report::{
     DriveReport, HealthSource, MemberReport, MetadataReport, NodeReport, RedundancyReport,
@@ -34,7 +34,6 @@ pub struct ServerHealth {
     workers: Arc<Workers>,
     kv: Arc<dyn Kv>,
     places: Arc<Places>,
-    names: BTreeMap<NodeId, String>,
     whereabouts: Whereabouts,
     /// Where there are replicas.
     keeper: Option<Arc<Keeper>>,
@@ -79,7 +78,6 @@ impl ServerHealth {
             clock,
             kv: cluster.kv.clone(),
             places: cluster.places.clone(),
-            names: node_names(&cluster.layout),
             whereabouts,
             keeper: cluster.keeper.clone(),
             shared_disks: cluster.shared_disks.clone(),
@@ -146,6 +144,7 @@ impl ServerHealth {
         }
     }
 
+    /// Numbers the nodes in the order of the current layout, so that every machine reports the same names.
     fn nodes(&self, drives: &[Seen]) -> Vec<NodeReport> {
         let mut nodes: Vec<NodeReport> = Vec::new();
         for seen @ (drive, ..) in drives {
@@ -153,7 +152,7 @@ impl ServerHealth {
             match nodes.iter_mut().find(|node| node.id == drive.node) {
                 Some(node) => node.drives.push(report),
                 None => {
-                    let name = self.names.get(&drive.node).cloned().unwrap_or_default();
+                    let name = format!("node-{}", nodes.len() + 1);
                     nodes.push(NodeReport { id: drive.node, name, drives: vec![report] });
                 }
             }
@@ -279,14 +278,4 @@ fn metadata(whereabouts: &Whereabouts) -> MetadataReport {
         is_in_a_drive: location.is_in_a_drive,
         ..MetadataReport::default()
     }
-}
-
-/// `node-1`, `node-2` … in the order in which they came to the cluster.
-fn node_names(layout: &Layout) -> BTreeMap<NodeId, String> {
-    let mut names = BTreeMap::new();
-    for drive in &layout.drives {
-        let number = names.len() + 1;
-        names.entry(drive.node).or_insert_with(|| format!("node-{number}"));
-    }
-    names
 }
