@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use futures::future::join_all;
 use host::cluster::{Found, drive_dirs, look_at};
+use host::metadata::Marker;
 use host::places::Mode;
 use runtime::disk::{Disk, RealDisk};
 use rustix::fs::Access;
@@ -27,11 +28,15 @@ pub(crate) struct DirectoryFacts {
 struct DirectoryState {
     /// `None` for the metadata directory.
     content: Option<Found>,
+    /// The cluster that the drive or the metadata directory belongs to.
+    cluster: Option<String>,
     exists: bool,
     /// The reason why this user cannot write to the directory or, if it is absent, to its nearest ancestor.
     unwritable: Option<String>,
     /// The owner's id, unless it is this user or root.
     other_owner: Option<u32>,
+    /// Root owns the directory or its nearest ancestor, and this user is root.
+    is_root_only: bool,
     file_system: FileSystemFacts,
 }
 
@@ -75,11 +80,19 @@ fn inspect(path: &Path, is_drive: bool) -> io::Result<DirectoryState> {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     let (exists, user) = (nearest == path, rustix::process::geteuid().as_raw());
     let access = rustix::fs::access(nearest, Access::WRITE_OK | Access::EXEC_OK);
+    let content = is_drive.then(|| look_at(&disk, &path));
+    let cluster = match &content {
+        Some(Found::Drive(identity)) => Some(identity.cluster.clone()),
+        Some(_) => None,
+        None => Marker::read(&*disk, &path).ok().flatten().map(|marker| marker.cluster),
+    };
     Ok(DirectoryState {
-        content: is_drive.then(|| look_at(&disk, &path)),
+        content,
+        cluster: cluster.filter(|id| !id.is_empty()),
         exists,
         unwritable: access.err().map(|error| error.to_string()),
         other_owner: Some(metadata.uid()).filter(|owner| exists && ![user, 0].contains(owner)),
+        is_root_only: user == 0 && metadata.uid() == 0,
         file_system: file_systems::gather(nearest, metadata.dev())?,
     })
 }
@@ -89,9 +102,16 @@ pub(crate) fn judge(
     is_dev: bool,
     stores: &StoreOptions,
 ) -> Vec<DoctorFinding> {
-    let has_data = answered(all).any(|(_, state)| matches!(state.content, Some(Found::Drive(_))));
+    let has_data = answered(all).any(|(_, state)| state.cluster.is_some());
     let mut findings: Vec<_> = all.iter().map(|facts| judge_one(facts, has_data)).collect();
+    findings.extend(mixed_clusters(all));
     findings.extend(shared_disks(all, is_dev));
+    if !is_dev && answered(all).any(|(_, state)| state.is_root_only) {
+        findings.push(Disks.note(
+            "root owns a directory, and these checks ran as root, which may write anywhere",
+            "if the server runs as another user, run this as that user (sudo -u)",
+        ));
+    }
     for (_, state) in answered(all) {
         // The free space changes between two looks, so the first directory speaks for its file system.
         let mut same = answered(all).map(|(_, other)| &other.file_system);
@@ -115,7 +135,7 @@ fn answered(all: &[DirectoryFacts]) -> impl Iterator<Item = (&Path, &DirectorySt
     all.iter().filter_map(|facts| Some((&*facts.path, facts.state.as_ref()?.as_ref().ok()?)))
 }
 
-/// `has_data` says whether any directory of this machine holds a drive.
+/// `has_data` says whether any directory of this machine belongs to a cluster.
 fn judge_one(facts: &DirectoryFacts, has_data: bool) -> DoctorFinding {
     let path = facts.path.display();
     let unusable = |reason: String| {
@@ -143,7 +163,7 @@ fn judge_one(facts: &DirectoryFacts, has_data: bool) -> DoctorFinding {
             "name an empty directory with --data, for example a new one inside of it",
         ),
         (Some(Found::Empty), _) if has_data => Disks.warning(
-            format!("{path} {vacant}, while other drives are in use"),
+            format!("{path} {vacant}, though this machine belongs to a cluster"),
             "mount its disk; if a new disk replaces a lost one, run `undercroft drive replace ID`; a new drive needs only a start",
         ),
         (Some(Found::Empty), _) => Disks.ok(format!("{path} {vacant}; the first start makes it a drive")),
@@ -154,6 +174,17 @@ fn judge_one(facts: &DirectoryFacts, has_data: bool) -> DoctorFinding {
         ),
         (None, _) => Disks.ok(format!("the metadata directory {path} can be written")),
     }
+}
+
+fn mixed_clusters(all: &[DirectoryFacts]) -> Option<DoctorFinding> {
+    let mut known = answered(all).filter_map(|(path, state)| Some((path, state.cluster.as_ref()?)));
+    let (first, cluster) = known.next()?;
+    let (second, other) = known.find(|(_, other)| *other != cluster)?;
+    let (first, second) = (first.display(), second.display());
+    Some(Disks.error(
+        format!("{first} belongs to cluster {cluster}, and {second} to cluster {other}"),
+        "check the mounts, and name only the directories of one cluster",
+    ))
 }
 
 fn shared_disks(all: &[DirectoryFacts], is_dev: bool) -> Vec<DoctorFinding> {
@@ -196,9 +227,11 @@ mod tests {
         let file_system = FileSystemFacts::sound();
         let mut state = DirectoryState {
             content,
+            cluster: None,
             exists: true,
             unwritable: None,
             other_owner: None,
+            is_root_only: false,
             file_system,
         };
         change(&mut state);
@@ -251,6 +284,18 @@ mod tests {
         let all = [facts(Some(drive()), |state| state.other_owner = Some(990))];
         let findings = judge(&all, false, &StoreOptions::default());
         findings.last().expect("a finding").assert_is(Level::Note, "sudo -u '#990'");
+        let all = [facts(Some(drive()), |state| state.is_root_only = true)];
+        judge(&all, false, &StoreOptions::default())[1].assert_is(Level::Note, "ran as root");
+    }
+
+    #[test]
+    fn the_metadata_directory_names_the_cluster_of_the_drives() {
+        let of = |id: &str, content| facts(content, |state| state.cluster = Some(id.into()));
+        let unmounted = [facts(Some(Found::Empty), |_| {}), of("a", None)];
+        judge(&unmounted, false, &StoreOptions::default())[0].assert_is(Level::Warning, "mount");
+        assert_eq!(mixed_clusters(&[of("a", Some(drive())), of("a", None)]), None);
+        let mixed = mixed_clusters(&[of("b", Some(drive())), of("a", None)]);
+        mixed.expect("a finding").assert_is(Level::Error, "cluster b, and /d to cluster a");
     }
 
     #[test]

@@ -40,6 +40,8 @@ pub struct MachineSetup {
     pub meta: PathBuf,
     /// The room that stays free on each drive.
     pub stores: StoreOptions,
+    /// The server's memory budget.
+    pub budget_bytes: u64,
     /// The listeners for clients and operators.
     pub ports: Vec<ListenerPort>,
     /// The address for other nodes, if the configuration names one.
@@ -106,7 +108,7 @@ async fn examine_machine(
     findings.extend(directories::judge(&directories, is_dev, &setup.stores));
     findings.extend(private_files::judge(&private_files));
     findings.push(clock::judge(&clock, !peers.is_empty()));
-    findings.extend(limits.iter().flat_map(limits::judge));
+    findings.extend(limits.iter().flat_map(|facts| limits::judge(facts, setup.budget_bytes)));
     findings.extend(ports.iter().map(ports::judge));
     findings.extend(node.damage);
     findings.extend(peers.iter().map(peers::judge));

@@ -34,7 +34,7 @@ fn soft_open_files(table: &str) -> Option<u64> {
     row.split_whitespace().next()?.parse().ok()
 }
 
-pub(crate) fn judge(facts: &LimitFacts) -> [DoctorFinding; 2] {
+pub(crate) fn judge(facts: &LimitFacts, budget_bytes: u64) -> [DoctorFinding; 2] {
     let open_files = match facts.open_files {
         None => Limits.ok("the number of open files has no limit"),
         Some(files @ OPEN_FILES_WANTED..) => Limits.ok(format!("{files} files may be open")),
@@ -43,10 +43,10 @@ pub(crate) fn judge(facts: &LimitFacts) -> [DoctorFinding; 2] {
             "raise the limit to 16384: LimitNOFILE in a systemd unit, --ulimit nofile for a container, or ulimit -n",
         ),
     };
-    [open_files, judge_memory(&facts.machine)]
+    [open_files, judge_memory(&facts.machine, budget_bytes)]
 }
 
-fn judge_memory(machine: &MachineLimits) -> DoctorFinding {
+fn judge_memory(machine: &MachineLimits, budget_bytes: u64) -> DoctorFinding {
     let Some(limit) = machine.memory_bytes() else {
         return Memory
             .note("the system states no size of memory", "make sure that the server gets 512 MB");
@@ -58,6 +58,11 @@ fn judge_memory(machine: &MachineLimits) -> DoctorFinding {
         Memory.error(
             fact,
             "with less than 256 MB the kernel may kill the server; 512 MB suit most loads",
+        )
+    } else if limit < budget_bytes {
+        Memory.warning(
+            format!("{fact}, and --memory is {}", size(budget_bytes)),
+            "lower --memory, or the kernel may kill the server under load",
         )
     } else if limit < USUAL_BYTES {
         Memory.warning(fact, "give the server 512 MB, which suit most loads")
@@ -82,9 +87,10 @@ mod tests {
     #[test]
     fn few_open_files_cost_connections() {
         let table = "Max processes  9  9  processes\nMax open files   1024   4096   files\n";
-        judge(&facts(soft_open_files(table), None))[0].assert_is(Level::Warning, "256 connections");
-        judge(&facts(Some(8192), None))[0].assert_is(Level::Ok, "8192");
-        judge(&facts(None, None))[0].assert_is(Level::Ok, "no limit");
+        judge(&facts(soft_open_files(table), None), 0)[0]
+            .assert_is(Level::Warning, "256 connections");
+        judge(&facts(Some(8192), None), 0)[0].assert_is(Level::Ok, "8192");
+        judge(&facts(None, None), 0)[0].assert_is(Level::Ok, "no limit");
     }
 
     #[test]
@@ -95,7 +101,8 @@ mod tests {
             (Some(300), Level::Warning, "512 MB"),
             (Some(128), Level::Error, "256 MB"),
         ] {
-            judge(&facts(None, cgroup_mib))[1].assert_is(level, words);
+            judge(&facts(None, cgroup_mib), MIN_BYTES)[1].assert_is(level, words);
         }
+        judge(&facts(None, Some(1024)), 2 << 30)[1].assert_is(Level::Warning, "lower --memory");
     }
 }

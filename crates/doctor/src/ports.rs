@@ -121,7 +121,9 @@ pub(crate) fn judge(PortFacts { port, state }: &PortFacts) -> DoctorFinding {
         }
         PortState::HeldByOther => (
             "is in use by another program, or by a server that is still starting".to_owned(),
-            format!("{find}; stop it, or change {flag}"),
+            format!(
+                "{find}; if it is this server, its log says what it waits for; otherwise stop it, or change {flag}"
+            ),
         ),
         PortState::Refused(ErrorKind::PermissionDenied) => (
             "needs a privilege that this user lacks".to_owned(),

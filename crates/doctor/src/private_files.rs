@@ -88,8 +88,14 @@ fn judge_one(file: &PrivateFileFacts) -> Option<DoctorFinding> {
         }
     };
     let message = format!("{path} holds secrets and is open to other users (mode {mode:03o})");
-    let advice =
-        format!("run `chmod 600 {path}`, and replace the secrets if others may have read them");
+    let remedy = match file.kind {
+        // The server may read this file only because all users may.
+        SecretKind::Shared => {
+            format!("give it to the server's user or group, run `chmod 640 {path}`")
+        }
+        SecretKind::Checked | SecretKind::Own => format!("run `chmod 600 {path}`"),
+    };
+    let advice = format!("{remedy}, and replace the secrets if others may have read them");
     match file.kind {
         SecretKind::Checked => (mode & 0o077 != 0)
             .then(|| Secrets.error(format!("{message}: a start is refused"), advice)),
@@ -110,7 +116,7 @@ mod tests {
             (SecretKind::Checked, Ok(0o640), Level::Error, "chmod 600 /k"),
             (SecretKind::Own, Ok(0o640), Level::Warning, "mode 640"),
             (SecretKind::Shared, Ok(0o640), Level::Ok, "private"),
-            (SecretKind::Shared, Ok(0o644), Level::Warning, "mode 644"),
+            (SecretKind::Shared, Ok(0o644), Level::Warning, "or group, run `chmod 640 /k`"),
             (SecretKind::Own, Err("denied".to_owned()), Level::Error, "denied"),
         ] {
             judge(&[PrivateFileFacts { path: "/k".into(), kind, mode }])[0].assert_is(level, words);

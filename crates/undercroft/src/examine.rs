@@ -56,14 +56,17 @@ impl DoctorArgs {
     }
 
     fn machines(self) -> anyhow::Result<Vec<MachineSetup>> {
-        let ServeArgs { machine, server, .. } = self.serve;
         if let Some(dir) = self.dir {
-            let config = ServerConfig::dev(DevArgs { dir, nodes: self.nodes, server })?;
-            return Ok(vec![setup(config, Vec::new())?]);
+            let dev = DevArgs { dir, nodes: self.nodes, server: self.serve.server };
+            return Ok(vec![setup(ServerConfig::dev(dev)?, Vec::new())?]);
         }
-        let all = if machine.is_all() { machine.machines()? } else { vec![machine.machine()?] };
-        let peers = machine.node_urls()?;
-        let configs = all.into_iter().map(|one| ServerConfig::of(one, Vec::new(), server.clone()));
+        let peers = [self.serve.machine.node_urls()?, self.serve.join.clone()].concat();
+        if !self.serve.machine.is_all() {
+            return Ok(vec![setup(ServerConfig::serve(self.serve)?, peers)?]);
+        }
+        let ServeArgs { machine, server, .. } = self.serve;
+        let all = machine.machines()?.into_iter();
+        let configs = all.map(|one| ServerConfig::of(one, Vec::new(), server.clone()));
         configs.map(|config| setup(config?, peers.clone())).collect()
     }
 }
@@ -87,6 +90,7 @@ fn setup(config: ServerConfig, peers: Vec<NodeAddress>) -> anyhow::Result<Machin
         mode: config.mode,
         meta: config.meta,
         stores: config.keep_free.options(),
+        budget_bytes: config.memory.total_bytes(),
         ports: ports.into_iter().flatten().collect(),
         reach: config.reach,
         peers,
