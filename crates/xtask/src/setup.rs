@@ -35,6 +35,8 @@ const DATA: [(&str, &str); 2] = [
     ("tzdata", "/usr/share/zoneinfo/UTC"),
 ];
 const REQUIREMENTS: &str = "crates/conformance/requirements.txt";
+/// Any release of this major version; the next one may change flags and output.
+const HELM: &str = "kubernetes-helm=4";
 const POSTGRESQL: &str = "postgresql";
 /// Programs that are unpacked, each with the packages that may have it: Debian 13 moved promtool into a package of its own.
 const UNPACKED: [(&str, &[&str]); 2] =
@@ -84,7 +86,7 @@ fn install_helm(root: &Path) -> anyhow::Result<()> {
         bail!("the tests need helm: put it on the PATH, or install micromamba and run this again");
     }
     let create = ["create", "--yes", "--quiet", "--override-channels", "--channel", "conda-forge"];
-    let wanted = ["--prefix", &prefix.to_string_lossy(), "kubernetes-helm"];
+    let wanted = ["--prefix", &prefix.to_string_lossy(), HELM];
     execute("micromamba", &[&create[..], &wanted].concat())
 }
 
