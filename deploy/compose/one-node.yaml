@@ -8,6 +8,8 @@ services:
     environment:
       UNDERCROFT_ACCESS_KEY_ID: ${UNDERCROFT_ACCESS_KEY_ID:?choose an access key id}
       UNDERCROFT_SECRET_ACCESS_KEY: ${UNDERCROFT_SECRET_ACCESS_KEY:?make one with openssl rand -hex 20}
+      # Names the store for `docker compose exec undercroft undercroft status` and `doctor`.
+      UNDERCROFT_DATA: /data
       UNDERCROFT_BUCKETS: ${UNDERCROFT_BUCKETS:-data}
     ports:
       - 127.0.0.1:9000:9000 # S3

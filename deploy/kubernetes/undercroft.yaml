@@ -66,8 +66,10 @@ spec:
   serviceName: undercroft-nodes
   # A pod is ready only with a majority of the metadata, so no pod may wait for the readiness of another.
   podManagementPolicy: Parallel
-  # Time for a restarted pod to catch up before an update stops the next one.
-  minReadySeconds: 30
+  updateStrategy:
+    type: RollingUpdate
+    rollingUpdate:
+      partition: 0
   selector:
     matchLabels:
       app.kubernetes.io/name: undercroft
@@ -158,6 +160,8 @@ spec:
               port: admin
               scheme: HTTP
             timeoutSeconds: 5
+            # Time for repair before the next pod stops. Evictions ignore minReadySeconds, and so do parallel updates in older Kubernetes.
+            initialDelaySeconds: 30
             periodSeconds: 5
             failureThreshold: 3
           # The Service stops routing to the pod before the server stops accepting.

@@ -77,6 +77,17 @@ tests:
           - {labels: '{alertname="UndercroftObjectsUnrecoverable"}', value: 1}
           - {labels: '{alertname="UndercroftServerErrors"}', value: 1}
 
+  - name: service discovery drops every pod
+    interval: 1m
+    input_series:
+      - {series: 'up{job="undercroft-nodes",namespace="a",instance="a"}', values: 1x5 stale}
+      - {series: 'up{job="undercroft-nodes",namespace="b",instance="b"}', values: 1x70}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 65m
+        exp_samples:
+          - {labels: '{alertname="UndercroftClusterDown"}', value: 1}
+
   - name: a full and rotting drive
     interval: 1m
     input_series:

@@ -13,7 +13,10 @@ groups:
           summary: "{{ $labels.instance }} serves no metrics."
           description: Read its log. It is stopped, unreachable, or waits for the other nodes.
       - alert: UndercroftClusterDown
-        expr: max by (namespace, job) (up{job=~".*undercroft.*"}) == 0
+        # Service discovery drops a pod without an address, so a stopped cluster may have no `up` at all.
+        expr: >-
+          group by (namespace, job) (last_over_time(up{job=~".*undercroft.*"}[1d]))
+          unless max by (namespace, job) (up) == 1
         for: 2m
         labels: {severity: critical}
         annotations:

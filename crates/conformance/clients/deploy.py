@@ -23,6 +23,7 @@ from deploy_harness import (
     chart_containers,
     compose_containers,
     helm_template,
+    kubernetes_api,
     of_kind,
     output,
     render,
@@ -34,6 +35,8 @@ RULES = DEPLOY / "prometheus/alerts.yaml"
 CONTENT = os.urandom(1 << 20)
 EVERY_VALUE = {
     "replicas": 5,
+    "drainedTo": 5,
+    "updatePartition": 2,
     "image": {"repository": "example.com/undercroft", "tag": "1"},
     "imagePullSecrets": [{"name": "pull"}],
     "drives": {"count": 3, "size": "1Ti", "storageClass": "local"},
@@ -122,6 +125,9 @@ class Chart(unittest.TestCase):
         for probe, path in {"startupProbe": "/livez", "livenessProbe": "/livez", "readinessProbe": "/readyz"}.items():
             self.assertEqual(container[probe]["httpGet"], {"path": path, "port": "admin", "scheme": scheme.upper()})
 
+        # Updates and evictions both wait for readiness.
+        self.assertEqual(container["readinessProbe"].get("initialDelaySeconds"), 30 if stateful["replicas"] > 1 else None)
+
         # Kubernetes' restricted profile.
         self.assertIs(pod["enableServiceLinks"], False)
         self.assertEqual((pod["securityContext"]["runAsNonRoot"], pod["securityContext"]["seccompProfile"]), (True, {"type": "RuntimeDefault"}))
@@ -142,11 +148,19 @@ class Chart(unittest.TestCase):
             ({"drives": {"count": 3}}, "does not tolerate the loss of a pod"),
             ({"replica": 3}, "replica"),
             ({"settings": {"join-secret": "x"}}, "belongs in existingSecret"),
+            ({"settings": {"tls-self-signed": True}}, "the probes would fail"),
             ({"tls": {"existingSecret": "tls"}, "serviceMonitor": {"enabled": True}}, "serverName"),
         ]:
             done = helm_template(values)
             self.assertNotEqual(done.returncode, 0, values)
             self.assertIn(reason, done.stderr)
+
+    def test_an_upgrade_removes_no_pod_that_is_not_drained(self) -> None:
+        with kubernetes_api(replicas=6) as flags:
+            self.assertIn("lower replicas from 6 to 4", helm_template({"drainedTo": 5}, flags=flags).stderr)
+            for values in ({"replicas": 6}, {"replicas": 5, "drainedTo": 5}):
+                done = helm_template(values, flags=flags)
+                self.assertEqual(done.returncode, 0, done.stderr)
 
     def test_the_plain_manifests_are_the_chart_with_its_defaults(self) -> None:
         plain = list(yaml.safe_load_all((DEPLOY / "kubernetes/undercroft.yaml").read_text()))
@@ -188,6 +202,7 @@ class Clusters(ProcessCase):
         node.start()
         self.until("readiness", lambda: node.get("/readyz")[0] == 200)
         node.s3().put_object(Bucket="data", Key="k", Body=CONTENT)
+        self.until("the status", lambda: node.operate("status").returncode == 0)
 
     def test_a_machine_that_cannot_join_says_why(self) -> None:
         node = self.prepare(compose_containers("four-nodes.yaml"))[1]
@@ -196,6 +211,8 @@ class Clusters(ProcessCase):
             self.assertEqual(done.returncode, 1)
             self.assertIn(reason, done.stderr)
             self.assertNotIn("hunter2", done.stderr)
+        self.assertIn("at least 32", run(BINARY, "doctor", env=node.env | {"UNDERCROFT_JOIN_SECRET": "hunter2"}).stdout)
+        self.assertIn(node.env["UNDERCROFT_JOIN"].split(",")[0], node.operate("doctor").stdout)
         (node.root / "data").mkdir(parents=True, exist_ok=True)
         (node.root / "data/photo").touch()
         self.assertIn("joins with empty drives", run(*node.command(), env=node.env).stderr)
@@ -223,6 +240,7 @@ class Clusters(ProcessCase):
         fourth.kill()
         fourth.start()
         self.until_healthy("3+1", replicas=3, may_be_lost=1)
+        self.assertEqual([node["name"] for node in first.health()["nodes"]], ["node-1", "node-2", "node-3", "node-4"])
         second.s3().create_bucket(Bucket="kept")
         third.s3().put_object(Bucket="kept", Key="k", Body=CONTENT)
         [lost] = re.findall(r"reached by other nodes.*?node=(\w+)", first.log())

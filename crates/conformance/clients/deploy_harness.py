@@ -9,11 +9,14 @@ import socket
 import ssl
 import subprocess
 import tempfile
+import threading
 import time
 import unittest
 import urllib.request
-from collections.abc import Callable
+from collections.abc import Callable, Iterator
+from contextlib import contextmanager
 from dataclasses import dataclass, field
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 from typing import Any
 
@@ -53,9 +56,40 @@ def tool(name: str) -> str:
     return found
 
 
-def helm_template(values: dict[str, Any], release: str = "undercroft") -> subprocess.CompletedProcess[str]:
+def helm_template(values: dict[str, Any], release: str = "undercroft", flags: tuple[str, ...] = ()) -> subprocess.CompletedProcess[str]:
     text = json.dumps({"existingSecret": "undercroft"} | values)
-    return run(tool("helm"), "template", release, CHART, "--kube-version", "1.30.0", "--values", "-", input=text)
+    return run(tool("helm"), "template", release, CHART, "--kube-version", "1.30.0", "--values", "-", *flags, input=text)
+
+
+@contextmanager
+def kubernetes_api(replicas: int) -> Iterator[tuple[str, ...]]:
+    """Mocks an API server that has the chart's StatefulSet, and yields the flags that make helm use it."""
+    kinds = {"v1": "Service", "apps/v1": "StatefulSet", "policy/v1": "PodDisruptionBudget"}
+    groups = [{"name": name, "versions": [{"groupVersion": f"{name}/v1", "version": "v1"}]} for name in ("apps", "policy")]
+    pages: dict[str, Any] = {
+        "/version": {"major": "1", "minor": "30", "gitVersion": "v1.30.0"},
+        "/api": {"kind": "APIVersions", "versions": ["v1"]},
+        "/apis": {"kind": "APIGroupList", "groups": groups},
+        "/apis/apps/v1/namespaces/default/statefulsets/undercroft": {"apiVersion": "apps/v1", "kind": "StatefulSet", "spec": {"replicas": replicas}},
+    }
+    for version, kind in kinds.items():
+        resource = {"name": f"{kind.lower()}s", "kind": kind, "namespaced": True}
+        pages["/api/v1" if version == "v1" else f"/apis/{version}"] = {"kind": "APIResourceList", "groupVersion": version, "resources": [resource]}
+
+    class Handler(BaseHTTPRequestHandler):
+        def do_GET(self) -> None:
+            page = pages.get(self.path.split("?")[0])
+            self.send_response_only(200 if page else 404)
+            self.send_header("Content-Type", "application/json")
+            self.end_headers()
+            self.wfile.write(json.dumps(page or {}).encode())
+
+    with HTTPServer(("127.0.0.1", 0), Handler) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        try:
+            yield "--dry-run=server", "--disable-openapi-validation", "--take-ownership", "--kubeconfig", os.devnull, "--kube-apiserver", f"http://127.0.0.1:{server.server_port}"
+        finally:
+            server.shutdown()
 
 
 def render(values: dict[str, Any], release: str = "undercroft") -> list[dict[str, Any]]:

@@ -8,8 +8,12 @@ image:
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
-# 1, or at least 3: two pods tolerate no loss. Drain a pod before you lower this.
+# 1, or at least 3: two pods tolerate no loss.
 replicas: 4
+# To lower replicas, drain and remove the last pods' nodes, then set this to the new number too.
+drainedTo: 0
+# An update replaces only the pods from this number on. Lower it step by step to wait for repair after each pod.
+updatePartition: 0
 
 # Kubernetes forbids changes of a StatefulSet's claims: docs/containers.md has the steps for adding drives.
 drives:

@@ -43,6 +43,10 @@ timeoutSeconds: 5
 {{- if eq $pods 2 -}}
 {{- fail "two pods have no majority once one is lost: set replicas to 1, or to at least 3" -}}
 {{- end -}}
+{{- $running := lookup "apps/v1" "StatefulSet" .Release.Namespace (include "undercroft.name" .) | dig "spec" "replicas" 0 | int -}}
+{{- if and (lt $pods $running) (ne $pods (int .Values.drainedTo)) -}}
+{{- fail (printf "this would lower replicas from %d to %d and take their data offline: set replicas=%d, or drain and remove those nodes first and set drainedTo=%d" $running $pods $running $pods) -}}
+{{- end -}}
 {{- if and (has $pods (list 3 4)) (gt (int .Values.drives.count) 2) (not .Values.drives.customGeometry) -}}
 {{- fail "with 3 or 4 pods of more than 2 drives, the default geometry does not tolerate the loss of a pod: use 5 pods or fewer drives, or set drives.customGeometry and run `undercroft class set STANDARD 6+3` before you store data" -}}
 {{- end -}}
@@ -53,8 +57,11 @@ timeoutSeconds: 5
 {{- if has $name (list "data" "join" "node-url" "node-listen" "s3-listen" "tables-listen" "admin-listen" "tls-cert" "tls-key") -}}
 {{- fail (printf "remove settings.%s: the chart derives it from other values" $name) -}}
 {{- end -}}
-{{- if has $name (list "access-key-id" "secret-access-key" "join-secret" "admin-token" "metadata") -}}
+{{- if has $name (list "access-key-id" "secret-access-key" "join-secret" "join-token" "admin-token" "metadata") -}}
 {{- fail (printf "remove settings.%s: a secret belongs in existingSecret, or in extraEnv with a secretKeyRef" $name) -}}
+{{- end -}}
+{{- if has $name (list "tls-self-signed" "acme-domain") -}}
+{{- fail (printf "remove settings.%s: the probes would fail, because they use HTTPS only with tls.existingSecret" $name) -}}
 {{- end -}}
 {{- if eq $name "metadata-replicas" -}}
 {{- fail "remove settings.metadata-replicas: the first pod founds the cluster alone, and the replicas then follow the number of drives" -}}

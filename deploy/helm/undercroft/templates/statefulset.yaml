@@ -12,8 +12,10 @@ spec:
   serviceName: {{ include "undercroft.name" . }}-nodes
   # A pod is ready only with a majority of the metadata, so no pod may wait for the readiness of another.
   podManagementPolicy: Parallel
-  # Time for a restarted pod to catch up before an update stops the next one.
-  minReadySeconds: 30
+  updateStrategy:
+    type: RollingUpdate
+    rollingUpdate:
+      partition: {{ int .Values.updatePartition }}
   selector:
     matchLabels:
       {{- include "undercroft.labels" . | nindent 6 }}
@@ -109,6 +111,10 @@ spec:
             failureThreshold: 6
           readinessProbe:
             {{- include "undercroft.probe" (dict "path" "/readyz" "tls" $tls) | nindent 12 }}
+            {{- if gt (int .Values.replicas) 1 }}
+            # Time for repair before the next pod stops. Evictions ignore minReadySeconds, and so do parallel updates in older Kubernetes.
+            initialDelaySeconds: 30
+            {{- end }}
             periodSeconds: 5
             failureThreshold: 3
           # The Service stops routing to the pod before the server stops accepting.
@@ -132,6 +138,8 @@ spec:
         - name: tls
           secret:
             secretName: {{ quote $tls }}
+            # 0440: the server reads the key through fsGroup.
+            defaultMode: 288
             {{- end }}
   volumeClaimTemplates:
     {{- range $drives }}
