@@ -112,13 +112,6 @@ pub trait File: Send + Sync + 'static {
     /// Reads up to `buffer.len()` bytes at `offset`; 0 at the end.
     fn read_at(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize>;
 
-    /// Reads up to `buffer.len()` bytes at `offset` if that needs no waiting for a device, else `WouldBlock`.
-    /// A caller must be ready to be told `WouldBlock` every time.
-    fn read_at_now(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        let _ = (buffer, offset);
-        Err(io::ErrorKind::WouldBlock.into())
-    }
-
     /// Writes all buffers, one behind the other, at `offset`.
     fn write_at(&self, buffers: &[io::IoSlice<'_>], offset: u64) -> io::Result<()>;
 
@@ -149,17 +142,17 @@ pub trait File: Send + Sync + 'static {
     fn punch_hole(&self, offset: u64, len: u64) -> io::Result<()>;
 
     /// The `len` bytes at `offset` in a buffer of their own, which is not filled with zeroes first where that
-    /// can be avoided. With `wait` false it fails with `WouldBlock` rather than wait for a device.
+    /// can be avoided. With `wait` false it fails with `WouldBlock` rather than wait for a device, and may do so every time.
+    /// Recent Linux kernels then still start to read ahead, which can block on a hanging disk: ask only for bytes that are likely cached.
     ///
     /// # Errors
     /// `UnexpectedEof` when the file ends before.
     fn read_vec(&self, len: usize, offset: u64, wait: bool) -> io::Result<Vec<u8>> {
-        let mut buffer = vec![0; len];
-        if wait {
-            self.read_exact_at(&mut buffer, offset)?;
-        } else if self.read_at_now(&mut buffer, offset)? < len {
+        if !wait {
             return Err(io::ErrorKind::WouldBlock.into());
         }
+        let mut buffer = vec![0; len];
+        self.read_exact_at(&mut buffer, offset)?;
         Ok(buffer)
     }
 

@@ -181,28 +181,9 @@ impl File for RealFile {
         self.0.read_at(buffer, offset)
     }
 
-    #[cfg(target_os = "linux")]
-    fn read_at_now(&self, buffer: &mut [u8], offset: u64) -> io::Result<usize> {
-        let mut buffers = [io::IoSliceMut::new(buffer)];
-        let flags = rustix::io::ReadWriteFlags::NOWAIT;
-        match rustix::io::preadv2(&self.0, &mut buffers, offset, flags) {
-            Ok(n) => Ok(n),
-            // A file system that cannot say: ask again with waiting.
-            Err(rustix::io::Errno::OPNOTSUPP | rustix::io::Errno::AGAIN) => {
-                Err(io::ErrorKind::WouldBlock.into())
-            }
-            Err(error) => Err(error.into()),
-        }
-    }
-
     fn read_vec(&self, len: usize, offset: u64, wait: bool) -> io::Result<Vec<u8>> {
         if !wait {
-            let mut buffer = vec![0; len];
-            // Short counts come from the end of the cached range as well as from the end of the file.
-            return match self.read_at_now(&mut buffer, offset)? {
-                n if n == len => Ok(buffer),
-                _ => Err(io::ErrorKind::WouldBlock.into()),
-            };
+            return read_cached(&self.0, len, offset).ok_or(io::ErrorKind::WouldBlock.into());
         }
         let mut buffer = Vec::with_capacity(len);
         while buffer.len() < len {
@@ -275,6 +256,32 @@ impl File for RealFile {
             Err(io::ErrorKind::Unsupported.into())
         }
     }
+}
+
+/// The `len` bytes at `offset`, if the page cache has them all. After any failure the caller reads again with waiting, and that
+/// read reports the cause.
+#[cfg(target_os = "linux")]
+#[allow(unsafe_code, reason = "rustix wraps this call only for buffers that were filled before")]
+fn read_cached(file: &fs::File, len: usize, offset: u64) -> Option<Vec<u8>> {
+    use std::os::fd::AsRawFd as _;
+
+    let offset = libc::off_t::try_from(offset).ok()?;
+    let mut buffer = Vec::<u8>::with_capacity(len);
+    let target = libc::iovec { iov_base: buffer.as_mut_ptr().cast(), iov_len: len };
+    // SAFETY: the file is open, and the one `iovec` names `len` bytes of capacity that `buffer` owns throughout the call.
+    let read =
+        unsafe { libc::preadv2(file.as_raw_fd(), &raw const target, 1, offset, libc::RWF_NOWAIT) };
+    if usize::try_from(read) != Ok(len) {
+        return None;
+    }
+    // SAFETY: the kernel has written all `len` bytes.
+    unsafe { buffer.set_len(len) };
+    Some(buffer)
+}
+
+#[cfg(not(target_os = "linux"))]
+fn read_cached(_: &fs::File, _: usize, _: u64) -> Option<Vec<u8>> {
+    None
 }
 
 /// Writes all of at most [`IOV_MAX`] buffers; the offset behind them.
