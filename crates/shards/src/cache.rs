@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::io;
+use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -9,7 +10,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use parking_lot::Mutex;
 use runtime::disk::File;
 
+use crate::history::ReadHistory;
 use crate::{ShardHeader, ShardId};
+
+/// Most frames of a segment that are read without waiting.
+const SEGMENT_INLINE_FRAMES: u64 = 4;
 
 /// A file that is open for reading.
 pub(crate) struct OpenFile {
@@ -17,6 +22,38 @@ pub(crate) struct OpenFile {
     pub(crate) path: PathBuf,
     /// The verified header, when it is a shard's own file.
     pub(crate) header: Option<ShardHeader>,
+    /// Only a shard's own file has one.
+    history: Option<ReadHistory>,
+}
+
+impl OpenFile {
+    pub(crate) fn new(file: Box<dyn File>, path: PathBuf, header: Option<ShardHeader>) -> Self {
+        Self { file, path, header, history: header.map(|_| ReadHistory::default()) }
+    }
+
+    /// Reads the `len` bytes at `offset`, which are `frames` of a shard. Without `wait` it tries only what is likely cached: a few
+    /// frames of a segment, which was written through the page cache, or frames of a shard's own file that were read before.
+    pub(crate) fn read_frames(
+        &self,
+        frames: Range<u64>,
+        (len, offset): (usize, u64),
+        wait: bool,
+    ) -> Result<Vec<u8>, ReadFailure> {
+        let is_likely_cached = || match &self.history {
+            Some(history) => history.contains(frames.clone()),
+            None => frames.end - frames.start <= SEGMENT_INLINE_FRAMES,
+        };
+        if !wait && !is_likely_cached() {
+            return Err(ReadFailure::WouldBlock);
+        }
+        let read = self.file.read_vec(len, offset, wait);
+        match (&self.history, &read) {
+            (Some(history), Ok(_)) if wait => history.insert(frames),
+            (Some(history), Err(_)) => history.clear(),
+            _ => {}
+        }
+        Ok(read?)
+    }
 }
 
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
@@ -131,5 +168,42 @@ impl From<io::Error> for ReadFailure {
             io::ErrorKind::UnexpectedEof => Self::Short,
             _ => Self::Failed(error),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use runtime::disk::{Disk as _, RealDisk};
+    use types::{BlobId, CopyId, SessionId};
+
+    use super::*;
+
+    #[test]
+    fn a_shard_file_is_read_without_waiting_only_where_it_was_read_before() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let path = dir.path().join("shard");
+        let file = RealDisk.create(&path).expect("made");
+        file.write_at(&[io::IoSlice::new(b"abcd")], 0).expect("written");
+        // Some file systems refuse every read that must not wait.
+        let cached = file.read_vec(2, 0, false).ok();
+        let blob = BlobId { session: SessionId::new(1), sequence: 1 };
+        let id = ShardId { blob, index: 0, copy: CopyId::new(1) };
+        let header = ShardHeader {
+            id,
+            data_shards: 1,
+            parity_shards: 0,
+            blob_len: 4,
+            payload_len: 4,
+            home: 0,
+        };
+        let open = OpenFile::new(file, path, Some(header));
+        let read = |frame, wait| open.read_frames(frame..frame + 1, (2, 2 * frame), wait).ok();
+        assert_eq!(read(0, false), None);
+        assert_eq!(read(0, true), Some(b"ab".to_vec()));
+        assert_eq!((read(1, false), read(0, false)), (None, cached));
+        // One miss ends the attempts.
+        assert_eq!(read(1, true), Some(b"cd".to_vec()));
+        open.file.set_len(2).expect("cut");
+        assert_eq!((read(1, false), read(0, false)), (None, None));
     }
 }

@@ -147,7 +147,7 @@ impl Files {
             Err(ReadFailure::Short | ReadFailure::WouldBlock) => None,
         };
         match header {
-            Some(header) => Ok(OpenFile { file, path, header: Some(header) }),
+            Some(header) => Ok(OpenFile::new(file, path, Some(header))),
             None => {
                 tracing::warn!(path = %path.display(), "the header of a shard's file is damaged");
                 Err(ShardError::Corrupt { id: *id, frame: None })

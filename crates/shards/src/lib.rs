@@ -13,6 +13,7 @@ mod drive;
 mod error;
 mod files;
 pub mod frame;
+mod history;
 mod identity;
 mod pool;
 mod quarantine;

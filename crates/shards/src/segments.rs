@@ -257,7 +257,7 @@ impl Segments {
             }
             let path = segment_path(&self.drive.dir, segment.number());
             match self.drive.disk.open(&path, false) {
-                Ok(file) => Ok(OpenFile { file, path, header: None }),
+                Ok(file) => Ok(OpenFile::new(file, path, None)),
                 Err(_) if segment.live() == 0 => Err(Trouble::Gone),
                 Err(error) if error.kind() == io::ErrorKind::NotFound => Err(Trouble::Missing),
                 Err(error) => Err(self.drive.read_failed(&path, 0, &error).into()),

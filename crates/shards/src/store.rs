@@ -27,8 +27,8 @@ use crate::{
     ShardError, ShardHeader, ShardId, identity, scrub,
 };
 
-/// Reads of at most this many frames are tried at once, on the caller's thread, from the page cache.
-const INLINE_FRAMES: u64 = 4;
+/// Most frames that the caller's own thread copies from the page cache: 2 MiB.
+const INLINE_FRAMES: u64 = 32;
 
 /// Frames that one read returns at most: 16 MiB.
 const READ_FRAMES_MAX: u64 = 256;
@@ -651,7 +651,7 @@ impl Core {
         let end = (last * STRIDE).min(place.header.stored_len());
         let start = first * STRIDE;
         let (len, offset) = ((end - start) as usize, place.frames_offset.saturating_add(start));
-        let bytes = match place.file.file.read_vec(len, offset, wait).map_err(ReadFailure::from) {
+        let bytes = match place.file.read_frames(first..last, (len, offset), wait) {
             Ok(bytes) => Bytes::from(bytes),
             Err(ReadFailure::WouldBlock) => return Err(Trouble::WouldBlock),
             Err(ReadFailure::Short) => {
