@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use erasure::{BlobShape, Codec};
-use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
+use futures::{FutureExt as _, StreamExt as _};
 use net::{Frame, ShardError, ShardId};
 use tracing::field::display;
 use tracing::{Instrument as _, Span, debug, error, warn};
@@ -37,6 +37,7 @@ pub(super) struct Fetcher {
     relocate: Option<Relocate>,
     /// The true copies could not be looked up: what is missing may just be elsewhere, or the blob deleted.
     unsure: bool,
+    has_waited: bool,
 }
 
 /// What a read knows of one shard.
@@ -61,6 +62,8 @@ struct Reply {
     ask: Ask,
     place: ShardCopy,
     took: Duration,
+    /// Set unless the drive answered within the call.
+    has_waited: bool,
     frames: Result<Vec<Frame>, ShardError>,
 }
 
@@ -81,7 +84,17 @@ impl Fetcher {
                 shard.place = Some(copy);
             }
         }
-        Self { store, id: blob.id, shape, codec, shards, on_damage, relocate, unsure: false }
+        Self {
+            store,
+            id: blob.id,
+            shape,
+            codec,
+            shards,
+            on_damage,
+            relocate,
+            unsure: false,
+            has_waited: false,
+        }
     }
 
     pub(super) fn id(&self) -> BlobId {
@@ -90,6 +103,11 @@ impl Fetcher {
 
     pub(super) fn shape(&self) -> BlobShape {
         self.shape
+    }
+
+    /// Whether any read so far had to wait for a disk, a thread or the network.
+    pub(super) fn has_waited(&self) -> bool {
+        self.has_waited
     }
 
     /// The bytes of `range` that lie in `stripes`, verified, in order.
@@ -180,18 +198,22 @@ impl Fetcher {
         let id = self.shard_id(place);
         running.push(Box::pin(async move {
             let (first, count) = (base + ask.stripes.start as u64, ask.stripes.len() as u32);
-            let read = carrier.read(place.drive, id, first, count);
-            let frames = read.instrument(span.clone()).await;
+            let mut read = carrier.read(place.drive, id, first, count).instrument(span.clone());
+            let (frames, has_waited) = match (&mut read).now_or_never() {
+                Some(frames) => (frames, false),
+                None => (read.await, true),
+            };
             if let Err(error) = &frames {
                 span.record("error", display(error));
             }
             let took = clock.monotonic().saturating_sub(since);
-            Reply { ask, place, took, frames }
+            Reply { ask, place, took, has_waited, frames }
         }));
     }
 
     async fn take_in(&mut self, reply: Reply, base: u64, grid: &mut Grid) {
-        let Reply { ask, place, took, frames } = reply;
+        let Reply { ask, place, took, has_waited, frames } = reply;
+        self.has_waited |= has_waited;
         match frames {
             Ok(frames) => {
                 self.store.latency.answered(place.drive, took);

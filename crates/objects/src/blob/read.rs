@@ -1,5 +1,8 @@
-//! Reading: windows of stripes, each fetched whole and verified before any of it is given out, the next one
-//! under way while the last one is consumed.
+//! Reads a range of a blob in windows of stripes. A window is fetched whole and verified before any of it is given out.
+//!
+//! While the drives answer from memory, the consumer's own task fetches small windows just in time, so the bytes stay in the
+//! processor's cache between reading, verifying and sending. Once a read has waited, windows are large, and a task fetches the
+//! next one while the last one is consumed.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -9,8 +12,8 @@ use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use erasure::BlobShape;
-use futures::Stream;
-use tokio::task::JoinHandle;
+use futures::{FutureExt as _, Stream};
+use tokio::task::{JoinHandle, coop};
 use tracing::Instrument as _;
 use types::limits::FRAME_BYTES;
 
@@ -23,8 +26,10 @@ use crate::spans;
 
 /// About how many bytes the first window has: a reader waits for all of it.
 const FIRST_BYTES: usize = 1 << 20;
-/// About how many bytes later windows have; twice as many are held.
-const WINDOW_BYTES: usize = 4 << 20;
+/// About how many bytes later windows have while no read has waited.
+const CACHED_BYTES: usize = 512 << 10;
+/// About how many bytes they have afterwards; twice as many are held.
+const AHEAD_BYTES: usize = 4 << 20;
 
 /// A range of a blob, window by window.
 struct Reader {
@@ -40,10 +45,19 @@ struct Reader {
     base: Option<Arc<Held>>,
 }
 
-/// A part of the blob in memory.
-struct Window {
-    pieces: VecDeque<Bytes>,
-    _credit: Option<Held>,
+/// Verified pieces of the blob, in order.
+type Window = VecDeque<Bytes>;
+
+/// A piece that keeps its window paid for: a connection holds pieces, and so their buffers, until its client takes them.
+struct PaidPiece {
+    bytes: Bytes,
+    _credit: Arc<Held>,
+}
+
+impl AsRef<[u8]> for PaidPiece {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
+    }
 }
 
 impl Reader {
@@ -75,9 +89,15 @@ impl Reader {
     /// The next stripes to fetch and what pays for them. While something is still `unread`, only what can be
     /// paid for beyond the base. `None`: not now.
     fn plan(&mut self, unread: bool) -> Option<(Range<u64>, Option<Held>)> {
-        let about = if self.windows == 0 { FIRST_BYTES } else { WINDOW_BYTES };
-        let most = (about / self.stripe_bytes()).max(1) as u64;
-        let count = most.min(self.end - self.next);
+        let about = match (self.windows, self.fetcher.has_waited()) {
+            (0, _) => FIRST_BYTES,
+            (_, false) if unread => return None,
+            (_, false) => CACHED_BYTES,
+            (_, true) => AHEAD_BYTES,
+        };
+        let (usual, left) = ((about / self.stripe_bytes()).max(1) as u64, self.end - self.next);
+        // A range that is not aligned touches one more stripe, which is not worth a window of its own.
+        let count = if left <= usual + 1 { left } else { usual };
         let credit = match (count, unread) {
             (0, _) => return None,
             (1, false) => None,
@@ -99,7 +119,9 @@ impl Reader {
         let pieces = self.fetcher.fetch(stripes.clone(), &self.range).await?;
         self.next = stripes.end;
         self.windows += 1;
-        Ok(Window { pieces, _credit: credit })
+        let Some(credit) = credit.map(Arc::new) else { return Ok(pieces) };
+        let paid = |bytes| Bytes::from_owner(PaidPiece { bytes, _credit: credit.clone() });
+        Ok(pieces.into_iter().map(paid).collect())
     }
 }
 
@@ -111,13 +133,13 @@ pub(super) async fn open(
     (on_damage, relocate): (OnDamage, Option<Relocate>),
 ) -> Result<OutputStream, ReadError> {
     let mut reader = Box::new(Reader::new(store, blob, range, on_damage, relocate));
-    let mut window = None;
+    let mut window = Window::new();
     if reader.next < reader.end {
         let base = reader.store.budget.acquire(reader.base_bytes());
         let base = base.instrument(spans::memory()).await;
         reader.base = Some(base.map(Arc::new).map_err(|_| ReadError::Busy)?);
         if let Some((stripes, credit)) = reader.plan(false) {
-            window = Some(reader.fetch(stripes, credit).await?);
+            window = reader.fetch(stripes, credit).await?;
         }
     }
     Ok(Box::pin(Output { window, ahead: Ahead::Idle(reader) }))
@@ -140,23 +162,26 @@ pub(super) fn lazy(
 ) -> OutputStream {
     let mut reader = Box::new(Reader::new(store, blob, range, on_damage, relocate));
     reader.base = Some(base);
-    Box::pin(Output { window: None, ahead: Ahead::Idle(reader) })
+    Box::pin(Output { window: Window::new(), ahead: Ahead::Idle(reader) })
 }
 
 /// The stream: the window being consumed, and the one behind it.
 struct Output {
-    window: Option<Window>,
+    window: Window,
     ahead: Ahead,
 }
 
 enum Ahead {
     Idle(Box<Reader>),
+    Fetched(Fetched),
     Fetching(Task),
     Over,
 }
 
+type Fetched = (Box<Reader>, Result<Window, ReadError>);
+
 /// A window on its way; dropping it stops it.
-struct Task(JoinHandle<(Box<Reader>, Result<Window, ReadError>)>);
+struct Task(JoinHandle<Fetched>);
 
 impl Drop for Task {
     fn drop(&mut self) {
@@ -164,22 +189,19 @@ impl Drop for Task {
     }
 }
 
-impl Output {
-    fn fetch_ahead(&mut self) {
-        let unread = self.window.is_some();
-        self.ahead = match std::mem::replace(&mut self.ahead, Ahead::Over) {
-            Ahead::Idle(mut reader) => match reader.plan(unread) {
-                Some((stripes, credit)) => {
-                    let fetch = async move {
-                        let window = reader.fetch(stripes, credit).await;
-                        (reader, window)
-                    };
-                    Ahead::Fetching(Task(tokio::spawn(fetch.in_current_span())))
-                }
-                None => Ahead::Idle(reader),
-            },
-            other => other,
-        };
+impl Ahead {
+    /// Begins the next window, if the reader plans one. While the last one is `unread`, or if the drives do not answer at
+    /// once, a task fetches it: the deadlines of shard reads must not depend on the consumer's polls.
+    fn begin(mut reader: Box<Reader>, unread: bool) -> Self {
+        let Some((stripes, credit)) = reader.plan(unread) else { return Self::Idle(reader) };
+        let mut fetch = Box::pin(async move {
+            let window = reader.fetch(stripes, credit).await;
+            (reader, window)
+        });
+        if !unread && let Some(fetched) = fetch.as_mut().now_or_never() {
+            return Self::Fetched(fetched);
+        }
+        Self::Fetching(Task(tokio::spawn(fetch.in_current_span())))
     }
 }
 
@@ -188,32 +210,33 @@ impl Stream for Output {
 
     fn poll_next(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
         let this = self.get_mut();
+        // A cached blob never waits: without this, a fast client would keep other tasks off the thread.
+        let turn = ready!(coop::poll_proceed(cx));
         loop {
-            this.window.take_if(|window| window.pieces.is_empty());
-            this.fetch_ahead();
-            if let Some(piece) = this.window.as_mut().and_then(|window| window.pieces.pop_front()) {
+            let ahead = match std::mem::replace(&mut this.ahead, Ahead::Over) {
+                Ahead::Idle(reader) => Ahead::begin(reader, !this.window.is_empty()),
+                ahead => ahead,
+            };
+            if let Some(piece) = this.window.pop_front() {
+                this.ahead = ahead;
+                turn.made_progress();
                 return Poll::Ready(Some(Ok(piece)));
             }
-            let Ahead::Fetching(task) = &mut this.ahead else {
-                this.ahead = Ahead::Over;
-                return Poll::Ready(None);
+            let (reader, window) = match ahead {
+                Ahead::Idle(_) | Ahead::Over => return Poll::Ready(None),
+                Ahead::Fetched(fetched) => fetched,
+                Ahead::Fetching(mut task) => match task.0.poll_unpin(cx) {
+                    Poll::Ready(Ok(fetched)) => fetched,
+                    // The runtime is shutting down, or a panic that the hook has reported.
+                    Poll::Ready(Err(_)) => return Poll::Ready(Some(Err(ReadError::Unavailable))),
+                    Poll::Pending => {
+                        this.ahead = Ahead::Fetching(task);
+                        return Poll::Pending;
+                    }
+                },
             };
-            let fetched = ready!(Pin::new(&mut task.0).poll(cx));
-            match fetched {
-                Ok((reader, Ok(window))) => {
-                    this.window = Some(window);
-                    this.ahead = Ahead::Idle(reader);
-                }
-                Ok((_, Err(error))) => {
-                    this.ahead = Ahead::Over;
-                    return Poll::Ready(Some(Err(error)));
-                }
-                // The runtime is shutting down, or a panic that the hook has reported.
-                Err(_) => {
-                    this.ahead = Ahead::Over;
-                    return Poll::Ready(Some(Err(ReadError::Unavailable)));
-                }
-            }
+            this.window = window?;
+            this.ahead = Ahead::Idle(reader);
         }
     }
 }

@@ -27,6 +27,8 @@ pub(super) struct Faults {
     pub(super) fail_at_commit: bool,
     pub(super) hang_at_write: Option<usize>,
     pub(super) hang_at_commit: bool,
+    /// Answers a read in a later poll, as a disk or another machine does.
+    pub(super) wait_at_read: bool,
     pub(super) hang_at_read: bool,
     pub(super) fail_at_read: bool,
     /// Reported by `status` when not up.
@@ -178,6 +180,9 @@ impl ShardTransport for TestDrives {
     ) -> Result<Vec<Frame>, ShardError> {
         self.asked.lock().push(Asked { index: id.index, first, count });
         let faults = self.faults(drive)?;
+        if faults.wait_at_read {
+            tokio::task::yield_now().await;
+        }
         if faults.hang_at_read {
             std::future::pending::<()>().await;
         }

@@ -94,13 +94,37 @@ async fn a_healthy_read_asks_each_data_shard_for_what_the_range_touches_and_no_p
 }
 
 #[tokio::test]
-async fn a_long_read_goes_in_few_large_reads() {
+async fn drives_that_wait_get_few_large_reads_ahead_of_the_consumer() {
     let bench = Bench::new("3+2", 5);
     let bytes = pattern(20 << 20);
     let blob = bench.write(&bytes).await.expect("healthy drives");
+    let waits = super::drives::Faults { wait_at_read: true, ..Default::default() };
+    bench.drives.set(blob.copies[1].drive, waits);
     assert_same(&bench.read_all(&blob).await.expect("healthy drives"), &bytes);
     let asked = bench.drives.asked();
     assert!(asked.len() <= 3 * 7, "{}", asked.len());
+    let mut stream = bench.open(&blob, 0..blob.len).await.expect("healthy drives");
+    stream.try_next().await.expect("healthy drives");
+    tokio::task::yield_now().await;
+    assert_eq!(bench.drives.asked().len(), 2 * 3, "the first window and the next");
+}
+
+#[tokio::test]
+async fn drives_that_answer_at_once_get_small_reads_just_in_time() {
+    let bench = Bench::new("4+2", 6);
+    let bytes = pattern(3 << 20);
+    let blob = bench.write(&bytes).await.expect("healthy drives");
+    let mut stream = bench.open(&blob, 0..blob.len).await.expect("healthy drives");
+    let first = stream.try_next().await.expect("healthy drives").expect("a piece");
+    tokio::task::yield_now().await;
+    assert_eq!(bench.drives.asked().len(), 4, "only the first window");
+    assert_same(&collect(stream).await.expect("healthy drives"), &bytes[first.len()..]);
+    let counts: Vec<u32> = bench.drives.asked().iter().map(|asked| asked.count).collect();
+    assert_eq!(counts, [2; 4 * 4]);
+    // A piece that a connection still holds keeps its window paid for.
+    let available = bench.store.budget().available();
+    drop(first);
+    assert_eq!(bench.store.budget().available() - available, 1 << 20);
 }
 
 #[tokio::test]
