@@ -69,9 +69,9 @@ impl Engine {
         Ok(Index::Manifest(Arc::new(Manifest::decode(&found.value)?)))
     }
 
-    /// A cursor on the part that holds byte `offset`, or on one shortly before it.
-    async fn parts_from(&self, set: PartSet, offset: u64) -> Result<Cursor, Failure> {
-        let index = self.index_of(set).await?;
+    /// A cursor over the parts that hold `range`. It may begin shortly before the first.
+    async fn parts_in(&self, set: PartSet, range: &Range<u64>) -> Result<Cursor, Failure> {
+        let (index, offset) = (self.index_of(set).await?, range.start);
         let (next, begins) = match &index {
             Index::Uniform(len) => {
                 let before = (offset / *len).min(u64::from(set.count.saturating_sub(1)));
@@ -82,8 +82,12 @@ impl Engine {
                 manifest.checkpoint_at(offset).ok_or(Failure::Damaged("manifest"))?
             }
         };
-        let engine = self.clone();
-        Ok(Cursor { engine, set, index, next, begins, page: VecDeque::new(), done: false })
+        let is_one = matches!(index, Index::Uniform(len) if range.end - begins <= len);
+        let mut cursor = Cursor::new(self, set, index, (next, begins));
+        if is_one {
+            cursor.fetch_last().await?;
+        }
+        Ok(cursor)
     }
 
     /// Part `number` of a set.
@@ -101,9 +105,10 @@ impl Engine {
                 manifest.checkpoint_of(number).ok_or(Failure::Damaged("manifest"))?
             }
         };
-        let engine = self.clone();
-        let mut cursor =
-            Cursor { engine, set, index, next, begins, page: VecDeque::new(), done: false };
+        let mut cursor = Cursor::new(self, set, index, (next, begins));
+        if next == number {
+            cursor.fetch_last().await?;
+        }
         while let Some(located) = cursor.next().await? {
             if located.number == number {
                 return Ok(located);
@@ -119,10 +124,8 @@ impl Engine {
         page: PartsAfter,
     ) -> Result<(Vec<PartInfo>, bool), Failure> {
         let index = self.index_of(set).await?;
-        let (engine, next) = (self.clone(), page.after.saturating_add(1));
         // Where parts begin does not matter here.
-        let mut cursor =
-            Cursor { engine, set, index, next, begins: 0, page: VecDeque::new(), done: false };
+        let mut cursor = Cursor::new(self, set, index, (page.after.saturating_add(1), 0));
         let mut parts = Vec::new();
         while let Some(Located { number, part, .. }) = cursor.next().await? {
             if parts.len() == page.max {
@@ -142,7 +145,7 @@ impl Engine {
         if range.is_empty() {
             return Ok(Box::pin(stream::empty()));
         }
-        let mut cursor = self.parts_from(set, range.start).await?;
+        let mut cursor = self.parts_in(set, &range).await?;
         let first = loop {
             let located = cursor.next().await?.ok_or(Failure::Damaged("part"))?;
             if located.range().end > range.start {
@@ -249,6 +252,18 @@ fn as_read_error(failure: &Failure) -> ReadError {
 }
 
 impl Cursor {
+    fn new(engine: &Engine, set: PartSet, index: Index, (next, begins): (u16, u64)) -> Self {
+        Self {
+            engine: engine.clone(),
+            set,
+            index,
+            next,
+            begins,
+            page: VecDeque::new(),
+            done: false,
+        }
+    }
+
     /// The next part of the set.
     pub(crate) async fn next(&mut self) -> Result<Option<Located>, Failure> {
         loop {
@@ -272,6 +287,16 @@ impl Cursor {
             Index::Uniform(_) => number >= 1 && u32::from(number) <= self.set.count,
             Index::Manifest(manifest) => manifest.contains(number),
         }
+    }
+
+    /// Looks up the next part alone, and ends the cursor behind it. A point read is cached; a scan is not.
+    async fn fetch_last(&mut self) -> Result<(), Failure> {
+        let key = part::key(Home::of(self.set.home), self.set.upload, self.next);
+        let found = self.engine.inner.kv.get(&key).instrument(spans::metadata_read()).await?;
+        let found = found.ok_or(Failure::Damaged("part"))?;
+        self.page.push_back((self.next, Part::decode(&found.value)?));
+        self.done = true;
+        Ok(())
     }
 
     async fn fetch(&mut self) -> Result<(), Failure> {
