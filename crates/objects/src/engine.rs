@@ -22,6 +22,7 @@ use crate::commit::Gates;
 use crate::damage::{self, DamageQueue};
 use crate::error::Failure;
 use crate::margin::least;
+use crate::new_keys::NewKeyRuns;
 use crate::read_horizon::{self, OpenReads};
 use crate::repair;
 use crate::scrub;
@@ -119,6 +120,7 @@ pub(crate) struct Inner {
     pub(crate) reads: Arc<OpenReads>,
     pub(crate) damage: DamageQueue,
     pub(crate) gates: Gates,
+    pub(crate) new_keys: NewKeyRuns,
     pub(crate) figures: Figures,
     pub(crate) throttle: Arc<Throttle>,
     pub(crate) options: UpkeepOptions,
@@ -160,6 +162,7 @@ impl Engine {
             reads,
             damage: DamageQueue::default(),
             gates: Gates::default(),
+            new_keys: NewKeyRuns::default(),
             figures: Figures::default(),
             throttle: config.throttle,
             options: config.upkeep,

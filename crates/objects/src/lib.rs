@@ -25,6 +25,7 @@ mod list;
 mod margin;
 mod model;
 mod multipart;
+mod new_keys;
 mod parts;
 mod put;
 mod read_horizon;

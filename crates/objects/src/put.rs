@@ -3,7 +3,7 @@
 use kv::Attempt;
 use tenancy::Authorized;
 use tenancy::action::PutObject;
-use types::{StorageClass, limits};
+use types::{Revision, StorageClass, limits};
 
 use std::sync::atomic::Ordering;
 
@@ -38,22 +38,27 @@ impl Engine {
         let Chosen { class, asked } = self.choose_class(place.home, class).await?;
         if !conditions.is_empty() && len > limits::INLINE_MAX_BYTES as u64 {
             // The commit decides; this spares the client from sending what cannot be stored.
-            self.check_conditions(place, &conditions).await?;
+            self.read_for_put(place, &conditions).await?;
         }
         let taken = self.take_body(place.home, asked, len, body, digests, None).await?;
         let object = self.object_of(place, class, headers, &taken);
         self.commit_put(place, object, &conditions, taken).await
     }
 
-    async fn check_conditions(
+    /// Reads the bucket's revision and the current object, and checks `conditions` against that object.
+    async fn read_for_put(
         &self,
         place: Place<'_>,
         conditions: &WriteConditions,
-    ) -> Result<(), PutError> {
+    ) -> Result<(Revision, Option<Current>), PutError> {
         let [bucket, current] = self.look([place.bucket_key(), place.current_key()]).await?;
-        bucket.ok_or(Failure::NoSuchBucket)?;
+        let bucket = bucket.ok_or(Failure::NoSuchBucket)?;
         let current = Current::from_look_up(current)?;
-        Ok(conditions.check(current.map(|c| c.object.etag))?)
+        if current.is_some() {
+            self.inner.new_keys.end(place.home.bucket());
+        }
+        conditions.check(current.as_ref().map(|c| c.object.etag))?;
+        Ok((bucket.revision, current))
     }
 
     async fn commit_put(
@@ -63,21 +68,30 @@ impl Engine {
         conditions: &WriteConditions,
         mut taken: Taken,
     ) -> Result<WriteResult, PutError> {
+        let (runtime, new_keys) = (&self.inner.runtime, &self.inner.new_keys);
+        let bucket = place.home.bucket();
         let committer = &Committer::new(self, place.current_key());
-        let state = (object, &mut taken.bytes);
-        kv::transact_with(&self.inner.runtime, state, |(mut object, body)| async move {
-            let [bucket, current] = self.look([place.bucket_key(), place.current_key()]).await?;
-            let bucket = bucket.ok_or(Failure::NoSuchBucket)?;
-            let old = Current::from_look_up(current)?;
-            conditions.check(old.as_ref().map(|c| c.object.etag))?;
+        // Only a read may refuse a request, so a condition that needs an object gets no prediction.
+        let predicted = new_keys.predict(bucket, runtime.clock.monotonic());
+        let predicted = predicted.filter(|_| conditions.check(None).is_ok());
+        let state = (object, &mut taken.bytes, predicted);
+        kv::transact_with(runtime, state, |(mut object, body, predicted)| async move {
+            let (revision, old) = match predicted {
+                Some(revision) => (revision, None),
+                None => self.read_for_put(place, conditions).await?,
+            };
             object.last_modified = self.now();
             let mut ledger = Ledger::new(object.last_modified);
-            ledger.bucket_unchanged(place.home, bucket.revision);
+            ledger.bucket_unchanged(place.home, revision);
             ledger.replace(place, old.as_ref(), &object, body.inline());
-            Ok(match committer.commit_body(ledger, body).await?.is_committed() {
-                true => Attempt::Done(object.into_result()),
-                false => Attempt::Retry((object, body)),
-            })
+            if !committer.commit_body(ledger, body).await?.is_committed() {
+                new_keys.end(bucket);
+                return Ok(Attempt::Retry((object, body, None)));
+            }
+            if old.is_none() {
+                new_keys.extend(bucket, revision, runtime.clock.monotonic());
+            }
+            Ok(Attempt::Done(object.into_result()))
         })
         .await
     }

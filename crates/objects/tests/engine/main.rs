@@ -15,6 +15,7 @@ mod fsck;
 mod hooked;
 mod listing;
 mod multipart;
+mod new_keys;
 mod objects;
 mod races;
 mod rebalance;
