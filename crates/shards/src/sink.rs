@@ -7,7 +7,7 @@ use types::limits;
 
 use crate::drive::Reservation;
 use crate::files::{LargeFile, QUEUE_FRAMES, Step};
-use crate::segments::{Put, Request, Waiting};
+use crate::segments::{Put, Waiting};
 use crate::store::{Core, QUEUE_KIB};
 use crate::{Frame, ShardError, ShardHeader};
 
@@ -84,7 +84,7 @@ impl ShardSink {
                 let place = permit.split(1).ok_or_else(away)?;
                 let put = Put { header: self.header, frames, room, permit, reply };
                 let (waiting, recall) = Waiting::new(put, place);
-                self.core.queue.send(Request::Put(waiting)).map_err(|_| away())?;
+                self.core.queue.put(waiting).await;
                 let answered = answer.await.unwrap_or_else(|_| Err(away()));
                 drop(recall);
                 return answered;

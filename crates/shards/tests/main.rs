@@ -8,6 +8,7 @@ mod compact;
 mod damage;
 mod faults;
 mod formats;
+mod groups;
 mod hang;
 mod loss;
 mod power_cut;

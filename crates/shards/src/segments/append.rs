@@ -29,8 +29,8 @@ const HOLE_BYTES: u64 = 4096;
 
 /// What the thread is asked for.
 pub(crate) enum Request {
-    /// Writes a shard, if its caller has not taken it back.
-    Put(Waiting),
+    /// Writes the shards that their callers have not taken back.
+    Put(Vec<Waiting>),
     /// Deletes a shard that is in a segment; whether it was there.
     Delete { id: ShardId, reply: oneshot::Sender<Result<bool, ShardError>> },
     /// Compaction is about to copy these into `target`, behind `tail`: from now on their deletes count for the copies,
@@ -69,7 +69,8 @@ pub(crate) struct Put {
 
 /// A shard in the queue: empty once the thread or the caller has taken it.
 pub(crate) struct Waiting {
-    slot: Arc<Mutex<Option<Put>>>,
+    /// Dropping a request that was never served ends its caller's wait.
+    slot: Recall,
     stored_len: u64,
     /// Bounds what is queued, empty or not.
     _place: OwnedSemaphorePermit,
@@ -84,7 +85,12 @@ impl Waiting {
     pub(crate) fn new(put: Put, place: OwnedSemaphorePermit) -> (Self, Recall) {
         let stored_len = put.header.stored_len();
         let slot = Arc::new(Mutex::new(Some(put)));
-        (Self { slot: slot.clone(), stored_len, _place: place }, Recall(slot))
+        (Self { slot: Recall(slot.clone()), stored_len, _place: place }, Recall(slot))
+    }
+
+    /// Bytes of the records of these shards.
+    pub(super) fn bytes(shards: &[Self]) -> u64 {
+        shards.iter().map(|waiting| waiting.stored_len + RECORD_HEADER_BYTES as u64).sum()
     }
 }
 
@@ -155,11 +161,12 @@ impl Appender {
         let mut last = None;
         for request in group {
             match request {
-                Request::Put(waiting) => {
-                    let Some(put) = waiting.slot.lock().take() else { continue };
-                    match self.check(&put.header, &puts) {
-                        Ok(()) => puts.push(put),
-                        Err(error) => answer(put.reply, Err(error)),
+                Request::Put(shards) => {
+                    for put in shards.iter().filter_map(|waiting| waiting.slot.0.lock().take()) {
+                        match self.check(&put.header, &puts) {
+                            Ok(()) => puts.push(put),
+                            Err(error) => answer(put.reply, Err(error)),
+                        }
                     }
                 }
                 Request::Delete { id, reply } => match self.segments.find_all(&id) {
@@ -461,7 +468,7 @@ impl Appender {
 impl Request {
     fn bytes(&self) -> u64 {
         match self {
-            Self::Put(waiting) => waiting.stored_len,
+            Self::Put(shards) => Waiting::bytes(shards),
             Self::Adopt { moves, deletes, .. } => {
                 ((moves.len() + deletes.len()) * RECORD_HEADER_BYTES) as u64
             }
