@@ -10,6 +10,8 @@ use crate::{Geometry, Matrix, gf};
 /// Outputs are worked on in pieces of this size, so that they stay in the processor's cache while
 /// every input is added to them. Measured: 8 to 32 KiB are alike, smaller is slower.
 const PIECE_BYTES: usize = 16 * 1024;
+/// A vector load or store that crosses a multiple of this costs twice.
+const CACHE_LINE_BYTES: usize = 64;
 
 /// An encoder and decoder for one geometry and matrix. Cheap to clone and to share between threads;
 /// it works on the calling thread alone.
@@ -203,8 +205,12 @@ fn multiply<'a>(
     outputs: &mut [&mut [u8]],
 ) {
     let len = outputs.first().map_or(0, |output| output.len());
-    for start in (0..len).step_by(PIECE_BYTES) {
-        let piece = start..len.min(start + PIECE_BYTES);
+    // A short first piece aligns the others: the frames of a stripe share their offset from a cache line.
+    let address = outputs.first().map_or(0, |output| output.as_ptr().addr());
+    let skew = address % CACHE_LINE_BYTES;
+    let head = if len > PIECE_BYTES { (CACHE_LINE_BYTES - skew) % CACHE_LINE_BYTES } else { 0 };
+    let pieces = (head..len).step_by(PIECE_BYTES).map(|start| start..len.min(start + PIECE_BYTES));
+    for piece in (head > 0).then_some(0..head).into_iter().chain(pieces) {
         for (row, output) in rows.clone().zip(outputs.iter_mut()) {
             let output = &mut output[piece.clone()];
             for (column, (&factor, input)) in row.iter().zip(inputs).enumerate() {
@@ -269,6 +275,20 @@ mod tests {
             (state >> 56) as u8
         };
         (0..len).map(|_| next()).collect()
+    }
+
+    #[test]
+    fn parity_is_the_same_at_every_address() {
+        let codec = Codec::new(Geometry::new(2, 1).expect("small"), Matrix::Cauchy);
+        let len = PIECE_BYTES + 10;
+        let data = [bytes(len, 3), bytes(len, 5)];
+        let expected = reference_parity(&data, 1, Matrix::Cauchy);
+        for start in 0..CACHE_LINE_BYTES {
+            let mut memory = vec![0xee; len + CACHE_LINE_BYTES];
+            let parity = &mut memory[start..start + len];
+            codec.encode(&[&data[0], &data[1]], &mut [&mut *parity]).expect("well-formed");
+            assert!(*parity == expected[0], "at {start}");
+        }
     }
 
     /// The committed vectors: data byte `p` of shard `j` is `31 p + 17 j + 7` modulo 256, 20 bytes
