@@ -73,7 +73,8 @@ pub(crate) struct RequestBody {
     wire: Wire,
     framing: Framing,
     ready: VecDeque<Bytes>,
-    held: Option<Bytes>,
+    /// Declared bytes that the reader has not got yet.
+    unread: u64,
     state: State,
     idle: Idle,
     len: u64,
@@ -84,8 +85,8 @@ pub(crate) struct RequestBody {
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum State {
     Reading,
-    Verified,
-    Over,
+    /// Verified, or refused and emptied.
+    Ended,
 }
 
 enum Framing {
@@ -132,8 +133,8 @@ impl RequestBody {
                 }
             }
         };
-        let (ready, held, state) = (VecDeque::new(), None, State::Reading);
-        Self { wire, framing, ready, held, state, idle, len, trailer, trailer_algorithm }
+        let (ready, unread, state) = (VecDeque::new(), len, State::Reading);
+        Self { wire, framing, ready, unread, state, idle, len, trailer, trailer_algorithm }
     }
 
     /// Length of the decoded body in bytes.
@@ -170,18 +171,14 @@ impl RequestBody {
 
     fn poll_piece(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, Fault>>> {
         loop {
-            while let Some(piece) = self.ready.pop_front() {
-                if let Some(earlier) = self.held.replace(piece) {
-                    return Poll::Ready(Some(Ok(earlier)));
-                }
-            }
-            match self.state {
-                State::Reading => {}
-                State::Verified => {
-                    self.state = State::Over;
-                    return Poll::Ready(self.held.take().map(Ok));
-                }
-                State::Over => return Poll::Ready(None),
+            // Only the last piece waits: the connection reuses its buffer if the reader has dropped all pieces of it.
+            let is_last = |piece: &Bytes| piece.len() as u64 >= self.unread;
+            if self.state == State::Ended || self.ready.front().is_some_and(|piece| !is_last(piece))
+            {
+                let piece = self.ready.pop_front();
+                let len = piece.as_ref().map_or(0, |piece| piece.len() as u64);
+                self.unread = self.unread.saturating_sub(len);
+                return Poll::Ready(piece.map(Ok));
             }
             let step = match Pin::new(&mut self.wire).poll_frame(cx) {
                 Poll::Pending => {
@@ -197,12 +194,11 @@ impl RequestBody {
                     }
                 }
                 Poll::Ready(Some(Err(Broken))) => Err(Fault::Incomplete),
-                Poll::Ready(None) => self.framing.finish().map(|()| self.state = State::Verified),
+                Poll::Ready(None) => self.framing.finish().map(|()| self.state = State::Ended),
             };
             if let Err(fault) = step {
-                self.state = State::Over;
+                self.state = State::Ended;
                 self.ready.clear();
-                self.held = None;
                 return Poll::Ready(Some(Err(fault)));
             }
         }

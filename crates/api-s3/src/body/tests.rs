@@ -343,6 +343,7 @@ async fn silence_is_noticed() {
     let idle = Idle::new(clock.clone(), Duration::from_secs(60));
     let body = RequestBody::new(wire, Payload::Unsigned, 3, || Some(signer(SEED)), idle);
     let mut stream = body.into_stream().await.expect("not empty");
+    assert_eq!(stream.next().await, Some(Ok(Bytes::from_static(b"ab"))));
     let reader = tokio::spawn(async move { stream.next().await });
     tokio::task::yield_now().await;
     clock.advance(Duration::from_secs(59));
@@ -420,5 +421,17 @@ async fn framing_that_cannot_be_taken_off_is_refused() {
         for piece in [1, 2, 7, 1000] {
             assert_eq!(read(plain, piece).await, Ok(plain.as_bytes().to_vec()), "{plain}");
         }
+    }
+}
+
+#[tokio::test]
+async fn only_the_last_piece_waits_for_the_end_of_the_body() {
+    for sent in [&["ab"][..], &["ab", "cd"]] {
+        let frames = sent.iter().map(|piece| Ok(Frame::data(Bytes::from(*piece))));
+        let frames = futures::stream::iter(frames.collect::<Vec<Result<_, Broken>>>());
+        let wire = StreamBody::new(frames.chain(futures::stream::pending())).boxed_unsync();
+        let mut body = RequestBody::new(wire, Payload::Unsigned, 4, || None, idle());
+        assert_eq!(futures::poll!(body.next()), Poll::Ready(Some(Ok(Bytes::from("ab")))));
+        assert!(futures::poll!(body.next()).is_pending());
     }
 }
