@@ -6,7 +6,8 @@
 
 mod commits;
 mod dirs;
-mod staging;
+mod early_sync;
+mod gather;
 mod write;
 
 use std::collections::BTreeMap;
@@ -28,7 +29,8 @@ use crate::drive::Drive;
 use crate::{OpenError, Presence, ShardError, ShardHeader, ShardId};
 use commits::Commits;
 use dirs::{DirSync, Dirs};
-use staging::Stagings;
+use early_sync::EarlySync;
+use gather::Stagings;
 
 /// Blobs of one session whose shards share a directory: 2 to the power of this.
 pub(crate) const SEQUENCE_BITS: u32 = 12;
@@ -69,6 +71,7 @@ pub(crate) struct Files {
     census: Mutex<Census>,
     syncs: DirSync,
     stagings: Stagings,
+    early_sync: EarlySync,
 }
 
 /// Counting of what is there, directory by directory, after the store has opened.
@@ -111,6 +114,7 @@ impl Files {
             census: Mutex::default(),
             syncs: DirSync::default(),
             stagings: Stagings::default(),
+            early_sync: EarlySync::default(),
         })
     }
 

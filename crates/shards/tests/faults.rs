@@ -195,3 +195,27 @@ async fn direct_writes_that_are_refused_are_made_otherwise() {
     }
     assert!(refused >= 3, "refused {refused} times");
 }
+
+/// Without threads the drive is idle after each write, so it syncs a long shard before the commit.
+#[tokio::test]
+async fn an_early_sync_that_fails_is_not_forgotten_by_the_commit() {
+    let (header, disk) = (shard(1, 1, 5 << 20), sim_drive(64 << 20, 1));
+    let options = shards::StoreOptions { read_threads: 0, write_threads: 0, ..options() };
+    let store = open_with(&disk, 1, options).expect("opened");
+    put(&store, &header).await.expect("committed");
+    let failing = shard(1, 2, 5 << 20);
+    let mut sink = store.create(failing).expect("created");
+    fail(&disk, Call::Sync, io::ErrorKind::Other);
+    let mut outcome = Ok(());
+    for chunk in frames(&failing).chunks(8) {
+        outcome = sink.write(chunk.to_vec()).await;
+    }
+    assert!(matches!(outcome, Err(ShardError::Io { .. })), "{outcome:?}");
+    assert_eq!(sink.commit().await, outcome);
+    assert_eq!(store.status().state, DriveState::Suspect);
+    drop(store);
+    disk.crash(1);
+    let store = open(&disk, 2).expect("opened after a power cut");
+    assert_whole(&store, &header).await;
+    assert_eq!(store.header(failing.id).await, Err(ShardError::NotFound(failing.id)));
+}

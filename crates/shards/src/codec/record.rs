@@ -73,6 +73,13 @@ fn record_len(header: &ShardHeader) -> Option<u64> {
 }
 
 impl ShardHeader {
+    /// Offset in bytes of frame `number` in a shard's own file. A drive writes a payload without copying it if its address equals
+    /// this offset modulo [`runtime::disk::DIRECT_ALIGN_BYTES`].
+    pub const fn frame_offset(number: u64) -> u64 {
+        let stride = (limits::FRAME_BYTES + CHECKSUM_BYTES) as u64;
+        number.saturating_mul(stride).saturating_add(RECORD_HEADER_BYTES as u64)
+    }
+
     /// Bytes of all its frames with their checksums. Headers that exist have lengths far below overflow.
     pub(crate) fn stored_len(&self) -> u64 {
         self.payload_len.saturating_add(self.frames().saturating_mul(CHECKSUM_BYTES as u64))

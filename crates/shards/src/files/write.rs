@@ -13,8 +13,8 @@ use parking_lot::Mutex;
 use runtime::disk::File;
 use tokio::sync::{Semaphore, oneshot};
 
-use super::{Files, encode_header};
-use crate::codec::RECORD_HEADER_BYTES;
+use super::gather::WRITE_FRAMES;
+use super::{Files, encode_header, file_bytes};
 use crate::drive::Reservation;
 use crate::{Frame, ShardError, ShardHeader};
 
@@ -50,9 +50,9 @@ enum Ending {
 struct Output {
     path: PathBuf,
     file: Box<dyn File>,
-    /// Bytes of the file so far, those in `rest` included.
-    end: u64,
-    /// What did not fill a block yet; less than one.
+    /// Bytes in the file: whole blocks.
+    written: u64,
+    /// The bytes that follow them: less than a block.
     rest: Vec<u8>,
 }
 
@@ -105,27 +105,22 @@ impl LargeFile {
         !std::mem::replace(&mut queue.is_scheduled, true)
     }
 
-    /// Writes what is queued, or ends the file. May wait.
+    /// Makes one write of the oldest queued frames, or ends the file. May wait.
     pub(crate) fn serve(&self) -> Step {
-        let (frames, ending) = {
-            let mut queue = self.queue.lock();
-            let frames = std::mem::take(&mut queue.frames);
-            let ending = if frames.is_empty() { queue.ending.take() } else { None };
-            if frames.is_empty() && ending.is_none() {
-                queue.is_scheduled = false;
-                return Step::Idle;
-            }
-            (frames, ending)
-        };
-        let failure = self.queue.lock().failure.clone();
-        let mut output = self.output.lock();
+        let mut queue = self.queue.lock();
+        let count = queue.frames.len().min(WRITE_FRAMES);
+        let frames: Vec<Frame> = queue.frames.drain(..count).collect();
+        let ending = if frames.is_empty() { queue.ending.take() } else { None };
+        let failure = queue.failure.clone();
+        drop(queue);
+        let (step, mut output) = (self.files.early_sync.begin_step(), self.output.lock());
         match ending {
-            None if failure.is_none() => {
+            None if frames.is_empty() => {}
+            None => {
                 if let Err(error) = self.write(&mut output, &frames) {
                     self.fail(error);
                 }
             }
-            None => {}
             Some(Ending::Abandon) => self.discard(&mut output),
             Some(Ending::Commit(reply)) => {
                 let outcome = match failure {
@@ -137,10 +132,39 @@ impl LargeFile {
                 let _ = reply.send(outcome);
             }
         }
-        self.room.add_permits(frames.len());
-        Step::More
+        drop(frames);
+        self.room.add_permits(count);
+        if let Some(open) = output.as_ref()
+            && step.is_sync_due()
+            && self.awaits_frames(open)
+            && let Err(error) = self.sync(open)
+        {
+            self.fail(error);
+        }
+        drop(output);
+        let mut queue = self.queue.lock();
+        queue.is_scheduled = !queue.frames.is_empty() || queue.ending.is_some();
+        if queue.is_scheduled { Step::More } else { Step::Idle }
     }
 
+    /// Whether the file has written all that it got, and expects more.
+    fn awaits_frames(&self, output: &Output) -> bool {
+        let queue = self.queue.lock();
+        let is_idle = queue.frames.is_empty() && queue.ending.is_none() && queue.failure.is_none();
+        is_idle && !self.is_complete(output)
+    }
+
+    fn is_complete(&self, output: &Output) -> bool {
+        output.written + output.rest.len() as u64 == file_bytes(self.header.stored_len())
+    }
+
+    fn sync(&self, output: &Output) -> Result<(), ShardError> {
+        self.files.early_sync.begin_sync();
+        let synced = output.file.sync();
+        synced.map_err(|error| self.files.drive.write_failed("sync", &output.path, &error))
+    }
+
+    /// Drops the queued frames; [`Self::push`] refuses all later ones.
     fn fail(&self, error: ShardError) {
         let mut queue = self.queue.lock();
         self.room.add_permits(queue.frames.len());
@@ -148,47 +172,25 @@ impl LargeFile {
         queue.failure = Some(error);
     }
 
-    fn write(
-        &self,
-        output: &mut Option<Output>,
-        frames: &VecDeque<Frame>,
-    ) -> Result<(), ShardError> {
-        let drive = &self.files.drive;
+    fn write(&self, output: &mut Option<Output>, frames: &[Frame]) -> Result<(), ShardError> {
         let output = match output {
             Some(output) => output,
             None => output.insert(self.create()?),
         };
-        let mut staging = self.files.stagings.take();
-        staging.push(&std::mem::take(&mut output.rest));
-        let mut at = output.end - staging.bytes().len() as u64;
-        let header = encode_header(&self.header);
-        let header: &[u8] = if output.end == 0 { &header } else { &[] };
-        let mut put = |mut bytes: &[u8]| {
-            output.end += bytes.len() as u64;
-            while !bytes.is_empty() {
-                bytes = bytes.get(staging.push(bytes)..).unwrap_or_default();
-                if staging.is_full() {
-                    write_direct(output.file.as_ref(), staging.bytes(), at)?;
-                    at += staging.bytes().len() as u64;
-                    staging.clear();
-                }
-            }
-            Ok(())
-        };
-        let written = put(header).and_then(|()| {
-            frames.iter().try_for_each(|frame| {
-                put(&frame.payload)?;
-                put(&frame.checksum.to_le_bytes())
-            })
-        });
-        let (blocks, rest) = staging.bytes().split_at(staging.whole_blocks());
-        let written = written.and_then(|()| match blocks {
-            [] => Ok(()),
-            blocks => write_direct(output.file.as_ref(), blocks, at),
-        });
-        output.rest = rest.to_vec();
-        self.files.stagings.give_back(staging);
-        written.map_err(|error| drive.write_failed("write", &output.path, &error))
+        let mut gather = self.files.stagings.gather();
+        gather.copy(&output.rest);
+        for frame in frames {
+            gather.push(&frame.payload);
+            gather.copy(&frame.checksum.to_le_bytes());
+        }
+        let (blocks, rest) = gather.blocks_and_rest();
+        write_direct(output.file.as_ref(), &blocks, output.written)
+            .map_err(|error| self.files.drive.write_failed("write", &output.path, &error))?;
+        let bytes = blocks.iter().map(|slice| slice.len() as u64).sum();
+        output.written += bytes;
+        self.files.early_sync.wrote(bytes);
+        rest.clone_into(&mut output.rest);
+        Ok(())
     }
 
     fn create(&self) -> Result<Output, ShardError> {
@@ -198,7 +200,7 @@ impl LargeFile {
                 // Where it cannot be done the same writes go through the page cache.
                 file.set_direct(true)
                     .map_err(|error| drive.write_failed("set up", &path, &error))?;
-                Ok(Output { path, file, end: 0, rest: Vec::new() })
+                Ok(Output { path, file, written: 0, rest: encode_header(&self.header).to_vec() })
             }
             Err(error) => Err(drive.write_failed("create", &path, &error)),
         }
@@ -208,9 +210,9 @@ impl LargeFile {
     fn finish(&self, output: &mut Option<Output>) -> Result<(), ShardError> {
         let drive = &self.files.drive;
         let Some(open) = output.as_ref() else { return Err(ShardError::Misuse(self.header.id)) };
-        debug_assert_eq!(open.end, self.header.stored_len() + RECORD_HEADER_BYTES as u64);
+        debug_assert!(self.is_complete(open));
         write_end(open).map_err(|error| drive.write_failed("write", &open.path, &error))?;
-        open.file.sync().map_err(|error| drive.write_failed("sync", &open.path, &error))?;
+        self.sync(open)?;
         self.reservation.spent();
         self.files.publish(&open.path, &self.header)?;
         // The name is not in `temp/` any more.
@@ -228,12 +230,15 @@ impl LargeFile {
 }
 
 /// Writes whole blocks past the page cache, or through it where the file system wants another alignment.
-fn write_direct(file: &dyn File, blocks: &[u8], at: u64) -> io::Result<()> {
-    match file.write_at(&[IoSlice::new(blocks)], at) {
+fn write_direct(file: &dyn File, blocks: &[IoSlice<'_>], at: u64) -> io::Result<()> {
+    if blocks.is_empty() {
+        return Ok(());
+    }
+    match file.write_at(blocks, at) {
         // Refused before anything was written: this is no failure of the disk.
         Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
             file.set_direct(false)?;
-            file.write_at(&[IoSlice::new(blocks)], at)
+            file.write_at(blocks, at)
         }
         outcome => outcome,
     }
@@ -245,5 +250,5 @@ fn write_end(output: &Output) -> io::Result<()> {
         return Ok(());
     }
     output.file.set_direct(false)?;
-    output.file.write_at(&[IoSlice::new(&output.rest)], output.end - output.rest.len() as u64)
+    output.file.write_at(&[IoSlice::new(&output.rest)], output.written)
 }
