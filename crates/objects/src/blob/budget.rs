@@ -1,24 +1,20 @@
-//! One byte budget for all bodies under way in this process, and the pool of stripe buffers that it pays for.
+//! One byte budget for all bodies under way in this process.
 //!
 //! A request is refused before its body is read, or it will be served to its end: what it holds for its whole
 //! life is enough to go on with, a stripe at a time. More than that is taken only while there is plenty.
 
-use std::collections::HashMap;
-use std::ops::{Deref, DerefMut};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
-use parking_lot::Mutex;
 use runtime::Clock;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+
+use super::slabs::{SLAB_BYTES, Slab, SlabPool};
 
 /// How long a request waits for its share before it is refused.
 const WAIT: Duration = Duration::from_secs(5);
 /// The grain of the budget.
 const UNIT_BYTES: usize = 1024;
-/// Most bytes of idle buffers that are kept for the next write.
-const POOL_BYTES: usize = 24 << 20;
 
 /// The process has no room left for this request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,6 +25,7 @@ pub(crate) struct Busy;
 pub(crate) struct Budget {
     units: Arc<Semaphore>,
     total: usize,
+    slabs: Arc<SlabPool>,
     clock: Arc<dyn Clock>,
 }
 
@@ -41,11 +38,20 @@ impl Budget {
     /// At least one unit.
     pub(crate) fn new(bytes: usize, clock: Arc<dyn Clock>) -> Self {
         let total = (bytes / UNIT_BYTES).clamp(1, Semaphore::MAX_PERMITS.min(u32::MAX as usize));
-        Self { units: Arc::new(Semaphore::new(total)), total, clock }
+        Self {
+            units: Arc::new(Semaphore::new(total)),
+            total,
+            slabs: SlabPool::new(clock.clone()),
+            clock,
+        }
     }
 
-    /// Bytes nobody holds.
-    #[cfg(test)]
+    /// Bytes that [`Self::try_extra`] gives at most.
+    pub(crate) fn extra_bytes(&self) -> usize {
+        self.total / 2 * UNIT_BYTES
+    }
+
+    /// Bytes that no request holds.
     pub(crate) fn available(&self) -> usize {
         self.units.available_permits() * UNIT_BYTES
     }
@@ -56,6 +62,8 @@ impl Budget {
         tokio::select! {
             biased;
             permit = self.units.clone().acquire_many_owned(self.units_of(bytes)) => {
+                // Slabs fill at most half of the budget, so only this call can take the room of idle ones.
+                self.slabs.trim(self.available());
                 permit.map(|permit| Held { _permit: permit }).map_err(|_| Busy)
             }
             () = self.clock.sleep(WAIT) => Err(Busy),
@@ -99,98 +107,13 @@ impl Budget {
         Some(Held { _permit: permit })
     }
 
+    /// Takes a slab under the rule of [`Self::try_extra`].
+    pub(super) fn try_slab(&self) -> Option<Slab<Held>> {
+        self.slabs.take(self.try_extra(SLAB_BYTES)?)
+    }
+
     fn units_of(&self, bytes: usize) -> u32 {
         bytes.div_ceil(UNIT_BYTES).min(self.total) as u32
-    }
-}
-
-/// Idle buffers by size, so that a stream of stripes does not fault fresh pages in for each.
-#[derive(Default)]
-pub(crate) struct Pool {
-    idle: Mutex<Idle>,
-}
-
-#[derive(Default)]
-struct Idle {
-    by_len: HashMap<usize, Vec<Vec<u8>>>,
-    bytes: usize,
-    /// Bytes in use, and the most there ever were.
-    used: usize,
-    peak: usize,
-}
-
-/// Whatever pays for a buffer.
-pub(crate) type Credit = Box<dyn Send + Sync>;
-
-/// A buffer of fixed length with undefined (but initialised) content.
-pub(crate) struct Buffer {
-    bytes: Vec<u8>,
-    pool: Arc<Pool>,
-    _credit: Option<Credit>,
-}
-
-impl Pool {
-    /// A buffer of exactly `len` bytes; `credit` is dropped with it.
-    pub(crate) fn take(self: &Arc<Self>, len: usize, credit: Option<Credit>) -> Buffer {
-        let mut idle = self.idle.lock();
-        let found = idle.by_len.get_mut(&len).and_then(Vec::pop);
-        if found.is_some() {
-            idle.bytes -= len;
-        }
-        idle.used += len;
-        idle.peak = idle.peak.max(idle.used);
-        drop(idle);
-        let bytes = found.unwrap_or_else(|| vec![0; len]);
-        Buffer { bytes, pool: self.clone(), _credit: credit }
-    }
-
-    /// Bytes in use now, and the most there ever were.
-    #[cfg(test)]
-    pub(crate) fn used_and_peak(&self) -> (usize, usize) {
-        let idle = self.idle.lock();
-        (idle.used, idle.peak)
-    }
-
-    fn give_back(&self, bytes: Vec<u8>) {
-        let mut idle = self.idle.lock();
-        idle.used -= bytes.len();
-        if !bytes.is_empty() && idle.bytes + bytes.len() <= POOL_BYTES {
-            idle.bytes += bytes.len();
-            idle.by_len.entry(bytes.len()).or_default().push(bytes);
-        }
-    }
-}
-
-impl Buffer {
-    /// Shares it, read-only; it goes back to the pool with the last slice of it.
-    pub(crate) fn freeze(self) -> Bytes {
-        Bytes::from_owner(self)
-    }
-}
-
-impl AsRef<[u8]> for Buffer {
-    fn as_ref(&self) -> &[u8] {
-        &self.bytes
-    }
-}
-
-impl Deref for Buffer {
-    type Target = [u8];
-
-    fn deref(&self) -> &[u8] {
-        &self.bytes
-    }
-}
-
-impl DerefMut for Buffer {
-    fn deref_mut(&mut self) -> &mut [u8] {
-        &mut self.bytes
-    }
-}
-
-impl Drop for Buffer {
-    fn drop(&mut self) {
-        self.pool.give_back(std::mem::take(&mut self.bytes));
     }
 }
 
@@ -225,6 +148,18 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn idle_slabs_yield_to_requests() {
+        let budget = Budget::new(9 * SLAB_BYTES, Arc::new(SimClock::default()));
+        let slabs: Vec<_> = std::iter::from_fn(|| budget.try_slab()).collect();
+        assert_eq!((slabs.len(), budget.available()), (4, 5 * SLAB_BYTES));
+        drop(slabs);
+        let _held = budget.acquire(5 * SLAB_BYTES).await.expect("there is room");
+        assert_eq!(budget.slabs.idle_bytes(), 4 * SLAB_BYTES);
+        let _more = budget.acquire(2 * SLAB_BYTES + 1).await.expect("there is room");
+        assert_eq!(budget.slabs.idle_bytes(), SLAB_BYTES);
+    }
+
+    #[tokio::test]
     async fn work_that_begins_together_leaves_room_for_clients() {
         let budget = Budget::new(10 * 1024, Arc::new(SimClock::default()));
         let pieces = [2 * 1024; 4];
@@ -235,22 +170,5 @@ mod tests {
         let held = budget.acquire_some(&[1024, 1 << 40, 1024]).await;
         assert_eq!(held.len(), 1);
         assert!(budget.acquire_some(&[]).await.is_empty());
-    }
-
-    #[test]
-    fn buffers_are_used_again_and_idle_ones_are_bounded() {
-        let pool = Arc::new(Pool::default());
-        let mut buffer = pool.take(100, None);
-        buffer[0] = 7;
-        let bytes = buffer.freeze();
-        let slice = bytes.slice(0..1);
-        drop(bytes);
-        assert_eq!(pool.idle.lock().bytes, 0);
-        drop(slice);
-        assert_eq!(pool.idle.lock().bytes, 100);
-        assert_eq!(pool.take(100, None)[0], 7);
-        let many: Vec<_> = (0..30).map(|_| pool.take(1 << 20, None)).collect();
-        drop(many);
-        assert!(pool.idle.lock().bytes <= POOL_BYTES);
     }
 }

@@ -1,24 +1,35 @@
-//! Cuts a body into stripes: one copy out of the body into pooled buffers, one pass of the digests over them,
-//! and the parity beside.
+//! Cuts a body into stripes. Each byte is copied once, into a pooled buffer from which the digests read and local drives write.
+//! Parity and frame checksums are computed while the stripe is in the processor's cache.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 use erasure::{BlobShape, Codec};
 use futures::StreamExt;
-use net::{Frame, ShardId};
+use net::{Frame, ShardHeader, ShardId, frame};
 use runtime::Clock;
+use runtime::disk::DIRECT_ALIGN_BYTES;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use types::limits::{FRAME_BYTES, SHARD_FILE_MIN_BYTES};
 
-use super::budget::{Budget, Busy, Credit, Held, Pool};
+use super::Inner;
+use super::budget::{Budget, Busy, Held};
+use super::buffers::Credit;
+use super::slabs::SLAB_BYTES;
 use crate::digest::Hasher;
 use crate::error::BodyError;
 use crate::model::BodyStream;
 
-/// About how many bytes of a body travel to the drives at once.
-const BATCH_BYTES: usize = 1 << 20;
+/// Bytes of a body in its first batch, and in every batch while many bodies share the budget. A batch ends with a whole buffer.
+const BATCH_MIN_BYTES: u64 = 1 << 20;
+/// Batches grow to this many stripes: each drive then writes 1 MiB at once.
+const BATCH_MAX_STRIPES: u64 = 16;
+/// Bytes by which each frame of a file lies further behind a block boundary than the one before.
+const PHASE_STEP_BYTES: usize =
+    (ShardHeader::frame_offset(1) - ShardHeader::frame_offset(0)) as usize % DIRECT_ALIGN_BYTES;
+const _: () = assert!(FRAME_BYTES.is_multiple_of(DIRECT_ALIGN_BYTES));
 /// Stripes that a write may hold in any case: one being filled, one at the drives, one about to be.
 const BASE_STRIPES: u64 = 3;
 /// After this long without a free buffer a drive must be sitting on them all; one more is made, so that the
@@ -29,24 +40,23 @@ const STARVED: Duration = Duration::from_secs(10);
 #[derive(Clone)]
 pub(super) struct Batch {
     first: u64,
-    /// One entry for each stripe: the frames of all shards by index, side by side.
-    stripes: Vec<Stripe>,
-}
-
-#[derive(Clone)]
-struct Stripe {
-    frame_len: usize,
-    bytes: Bytes,
+    /// The copies for which the frames are sealed, by index.
+    ids: Arc<[ShardId]>,
+    /// For each stripe, the frames of all shards by index.
+    stripes: Arc<[Vec<Frame>]>,
 }
 
 impl Batch {
-    /// The frames of one shard, sealed for one copy of it.
+    /// The frames of one shard, sealed for the copy `id`.
     pub(super) fn frames(&self, id: &ShardId) -> Vec<Frame> {
-        let frames = (self.first..).zip(&self.stripes).map(|(number, stripe)| {
-            let start = usize::from(id.index) * stripe.frame_len;
-            Frame::seal(id, number, stripe.bytes.slice(start..start + stripe.frame_len))
-        });
-        frames.collect()
+        let index = usize::from(id.index);
+        let frames = self.stripes.iter().map(|stripe| stripe[index].clone());
+        if self.ids[index] == *id {
+            return frames.collect();
+        }
+        // This copy replaces one whose drive failed.
+        let numbered = (self.first..).zip(frames);
+        numbered.map(|(number, frame)| Frame::seal(id, number, frame.payload)).collect()
     }
 }
 
@@ -58,6 +68,8 @@ pub(super) struct Allowance {
     base: Arc<Held>,
     /// Whether `base` pays for all stripes that there are.
     whole: bool,
+    shape: BlobShape,
+    /// Memory that a full stripe takes.
     stripe_bytes: usize,
 }
 
@@ -68,14 +80,16 @@ impl Allowance {
         let small = shape.shard_len() <= SHARD_FILE_MIN_BYTES + FRAME_BYTES as u64;
         let stripes = if small { shape.stripes() } else { BASE_STRIPES } as usize;
         let total = shape.geometry.total();
-        let stripe_bytes = total * FRAME_BYTES;
+        let slack = slack_bytes(shape);
+        let stripe_bytes = total * FRAME_BYTES + slack;
         let whole = total.saturating_mul(usize::try_from(shape.shard_len()).unwrap_or(usize::MAX));
-        let bytes = (stripes * stripe_bytes).min(whole);
+        let bytes = (stripes * stripe_bytes).min(whole.saturating_add(stripes * slack));
         Ok(Self {
             budget: budget.clone(),
             stripes: Arc::new(Semaphore::new(stripes)),
             base: Arc::new(budget.acquire(bytes).await?),
             whole: small,
+            shape,
             stripe_bytes,
         })
     }
@@ -106,15 +120,25 @@ impl Allowance {
     }
 }
 
+/// Whether each shard gets a file of its own, which its drive writes past the page cache.
+fn has_files(shape: BlobShape) -> bool {
+    shape.shard_len() >= SHARD_FILE_MIN_BYTES
+}
+
+/// Bytes that a buffer needs before its first stripe, to put that in phase with the files.
+fn slack_bytes(shape: BlobShape) -> usize {
+    if has_files(shape) { DIRECT_ALIGN_BYTES } else { 0 }
+}
+
 /// A body on its way into stripes.
 pub(super) struct Cutter<'a> {
+    store: &'a Inner,
     body: &'a mut BodyStream,
     digests: &'a mut Hasher,
     shape: BlobShape,
     codec: Codec,
-    pool: Arc<Pool>,
+    ids: Arc<[ShardId]>,
     allowance: Allowance,
-    clock: Arc<dyn Clock>,
     /// What the body gave and no stripe took yet.
     rest: Bytes,
     /// The next stripe to cut.
@@ -122,16 +146,17 @@ pub(super) struct Cutter<'a> {
 }
 
 impl<'a> Cutter<'a> {
+    /// Cuts the blob that `allowance` was taken for, and seals its frames for `ids`, the copies by index.
     pub(super) fn new(
-        body: &'a mut BodyStream,
-        digests: &'a mut Hasher,
+        store: &'a Inner,
+        (body, digests): (&'a mut BodyStream, &'a mut Hasher),
         codec: Codec,
-        len: u64,
-        (pool, allowance, clock): (Arc<Pool>, Allowance, Arc<dyn Clock>),
+        ids: Vec<ShardId>,
+        allowance: Allowance,
     ) -> Self {
-        let shape = BlobShape { geometry: codec.geometry(), len };
-        let rest = Bytes::new();
-        Self { body, digests, shape, codec, pool, allowance, clock, rest, next: 0 }
+        store.cutters.fetch_add(1, Ordering::Relaxed);
+        let (shape, ids, rest) = (allowance.shape, ids.into(), Bytes::new());
+        Self { store, body, digests, shape, codec, ids, allowance, rest, next: 0 }
     }
 
     /// The next stripes: as many as make a good batch and memory allows. `None` behind the last one, when
@@ -142,45 +167,109 @@ impl<'a> Cutter<'a> {
             self.expect_end().await?;
             return Ok(None);
         }
-        let most = (BATCH_BYTES as u64).div_ceil(self.shape.stripe_bytes()).min(left) as usize;
+        let most = self.batch_stripes().min(left) as usize;
         let mut stripes = Vec::with_capacity(most);
         while stripes.len() < most {
+            if let Some(count) = self.slab_stripes()
+                && let Some(slab) = self.store.budget.try_slab()
+            {
+                self.cut(slab, count, &mut stripes).await?;
+                continue;
+            }
             let credit = match self.allowance.try_stripe(stripes.is_empty()) {
                 Some(credit) => Some(credit),
                 None if !stripes.is_empty() => break,
                 None => {
                     // The digests must not be what holds the buffers that we wait for.
                     self.digests.settle().await;
-                    self.allowance.stripe(self.clock.as_ref()).await
+                    self.allowance.stripe(self.store.runtime.clock.as_ref()).await
                 }
             };
-            stripes.push(self.stripe(credit).await?);
+            let len = self.shape.geometry.total() * self.shape.frame_len(self.next);
+            let buffer = self.store.pool.take(len + slack_bytes(self.shape), credit);
+            self.cut(buffer, 1, &mut stripes).await?;
         }
-        Ok(Some(Batch { first, stripes }))
+        Ok(Some(Batch { first, ids: self.ids.clone(), stripes: stripes.into() }))
     }
 
-    async fn stripe(&mut self, credit: Option<Credit>) -> Result<Stripe, BodyError> {
-        let geometry = self.shape.geometry;
-        let frame_len = self.shape.frame_len(self.next);
-        let data_len = geometry.data() * frame_len;
-        let range = self.shape.stripe_range(self.next);
-        let body_len = (range.end - range.start) as usize;
-        let mut buffer = self.pool.take(geometry.total() * frame_len, credit);
-        self.fill(&mut buffer[..body_len]).await?;
-        buffer[body_len..data_len].fill(0);
-        let (data, parity) = buffer.split_at_mut(data_len);
+    /// Stripes that the next batch should have. Larger batches save thread hops and disk requests, so they double until two of them
+    /// fill this body's share of the spare memory.
+    fn batch_stripes(&self) -> u64 {
+        let least = BATCH_MIN_BYTES.div_ceil(self.shape.stripe_bytes());
+        if !has_files(self.shape) {
+            return least;
+        }
+        let share = self.store.budget.extra_bytes() / self.store.cutters.load(Ordering::Relaxed);
+        let affordable = (share / (2 * self.allowance.stripe_bytes)) as u64;
+        self.next.min(affordable).min(BATCH_MAX_STRIPES).max(least)
+    }
+
+    /// The number of next stripes that fit into a slab, if they fill more than half of it.
+    fn slab_stripes(&self) -> Option<u64> {
+        let stripe_bytes = (self.shape.geometry.total() * FRAME_BYTES) as u64;
+        let room = (SLAB_BYTES - DIRECT_ALIGN_BYTES) as u64;
+        let count = room / (stripe_bytes + PHASE_STEP_BYTES as u64);
+        let count = count.min(self.shape.stripes() - self.next);
+        (has_files(self.shape) && 2 * count * stripe_bytes > SLAB_BYTES as u64).then_some(count)
+    }
+
+    /// Cuts the next `count` stripes into `buffer`, and appends their frames to `stripes`.
+    async fn cut(
+        &mut self,
+        mut buffer: impl AsRef<[u8]> + AsMut<[u8]> + Send + 'static,
+        count: u64,
+        stripes: &mut Vec<Vec<Frame>>,
+    ) -> Result<(), BodyError> {
+        let (mut filled, mut end) = (Vec::new(), 0);
+        for number in self.next..self.next + count {
+            let start = end + self.padding(&buffer.as_ref()[end..], number);
+            end = start + self.shape.geometry.total() * self.shape.frame_len(number);
+            let checksums = self.stripe(&mut buffer.as_mut()[start..end], number).await?;
+            filled.push((start..end, checksums));
+        }
+        let bytes = Bytes::from_owner(buffer);
+        for (range, checksums) in filled {
+            let (stripe, frame_len) = (bytes.slice(range), self.shape.frame_len(self.next));
+            let payloads = stripe.chunks(frame_len).map(|frame| stripe.slice_ref(frame));
+            let frames = payloads.zip(checksums);
+            stripes.push(frames.map(|(payload, checksum)| Frame { payload, checksum }).collect());
+            self.digests.update(stripe.slice(..self.body_len(self.next))).await;
+            self.next += 1;
+        }
+        Ok(())
+    }
+
+    /// Bytes of `room` to skip so that the address of stripe `number` equals its offset in the files modulo the block size. Full
+    /// frames are whole blocks, so each of them is then written without a copy.
+    fn padding(&self, room: &[u8], number: u64) -> usize {
+        let offset = ShardHeader::frame_offset(number) as usize;
+        let padding = offset.wrapping_sub(room.as_ptr().addr()) % DIRECT_ALIGN_BYTES;
+        if has_files(self.shape) { padding } else { 0 }
+    }
+
+    fn body_len(&self, stripe: u64) -> usize {
+        let range = self.shape.stripe_range(stripe);
+        (range.end - range.start) as usize
+    }
+
+    /// Fills `stripe` with the data and parity of stripe `number`; returns the checksums of its frames.
+    async fn stripe(&mut self, stripe: &mut [u8], number: u64) -> Result<Vec<u64>, BodyError> {
+        let (frame_len, body_len) = (self.shape.frame_len(number), self.body_len(number));
+        let (data, parity) = stripe.split_at_mut(self.shape.geometry.data() * frame_len);
+        self.fill(&mut data[..body_len]).await?;
+        data[body_len..].fill(0);
         let data: Vec<&[u8]> = data.chunks(frame_len).collect();
         let mut parity: Vec<&mut [u8]> = parity.chunks_mut(frame_len).collect();
         self.codec.encode(&data, &mut parity).expect("the stripe is cut by the codec's geometry");
-        let bytes = buffer.freeze();
-        self.digests.update(bytes.slice(..body_len)).await;
-        self.next += 1;
-        Ok(Stripe { frame_len, bytes })
+        let frames = self.ids.iter().zip(stripe.chunks(frame_len));
+        Ok(frames.map(|(id, payload)| frame::checksum(id, number, payload)).collect())
     }
 
     async fn fill(&mut self, mut room: &mut [u8]) -> Result<(), BodyError> {
         while !room.is_empty() {
             if self.rest.is_empty() {
+                // An empty slice would keep the connection from reusing its buffer.
+                self.rest = Bytes::new();
                 self.rest = self.body.next().await.ok_or(BodyError::Incomplete)??;
                 continue;
             }
@@ -199,5 +288,11 @@ impl<'a> Cutter<'a> {
             }
         }
         Err(BodyError::TooLong)
+    }
+}
+
+impl Drop for Cutter<'_> {
+    fn drop(&mut self) {
+        self.store.cutters.fetch_sub(1, Ordering::Relaxed);
     }
 }

@@ -5,6 +5,7 @@
 //! A blob whose caller never commits it is garbage that a collector can prove to be so.
 
 mod budget;
+mod buffers;
 mod cutter;
 mod drives;
 mod fetch;
@@ -12,13 +13,14 @@ mod latency;
 mod plan;
 mod read;
 mod rebuild;
+mod slabs;
 mod void;
 mod writers;
 
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use erasure::{BlobShape, Codec, Geometry, Matrix};
@@ -42,7 +44,7 @@ use crate::digest::Hasher;
 use crate::error::{BodyError, ReadError, StoreError};
 use crate::model::{BodyStream, OutputStream};
 use crate::spans;
-use budget::Pool;
+use buffers::BufferPool;
 use cutter::{Allowance, Cutter};
 use drives::Drives;
 use latency::Latency;
@@ -124,7 +126,9 @@ struct Inner {
     session: SessionId,
     sequence: AtomicU64,
     budget: Budget,
-    pool: Arc<Pool>,
+    pool: Arc<BufferPool>,
+    /// Bodies that are being cut.
+    cutters: AtomicUsize,
     latency: Latency,
     void: Arc<VoidQueue>,
     codecs: Mutex<HashMap<(Geometry, Matrix), Codec>>,
@@ -153,6 +157,7 @@ impl BlobStore {
             session,
             sequence: AtomicU64::new(1),
             pool: Arc::default(),
+            cutters: AtomicUsize::new(0),
             latency: Latency::new(),
             void: Arc::default(),
             codecs: Mutex::default(),
@@ -223,12 +228,12 @@ impl BlobStore {
         let (mut writers, allowance) = inner.begin(what, failed).await?;
         let (geometry, matrix) = (writers.geometry(), Matrix::default());
         let codec = inner.codec(geometry, matrix);
-        let means = (inner.pool.clone(), allowance, inner.runtime.clock.clone());
-        let mut cutter = Cutter::new(body, digests, codec, len, means);
+        let mut cutter = Cutter::new(inner, (body, digests), codec, writers.ids(), allowance);
         let mut next = cutter.batch().await?;
         while let Some(batch) = next {
             let cut = cutter.batch().map_err(StoreError::from);
-            (next, ()) = futures::try_join!(cut, writers.feed(batch))?;
+            // The drives get a batch before the next one is cut.
+            ((), next) = futures::try_join!(writers.feed(batch), cut)?;
         }
         drop(cutter);
         let Written { copies, missing, failed } = writers.commit().await?;

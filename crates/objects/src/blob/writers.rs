@@ -36,7 +36,7 @@ pub(super) struct What {
 }
 
 /// All shards of one blob being written. A drive that fails is replaced by the next one for as long as every byte
-/// of its shard is at hand, which is while the first batch is under way (about 1 MiB of the blob; memory for more
+/// of its shard is at hand, which is while the first batch is under way (1 to 2 MiB of the blob; memory for more
 /// would be taken from other requests). A shard that is lost later is left out: as long as a write quorum is left
 /// the write goes on, and repair fills the shard in. With fewer it goes on, too, while the blob can be read and there are
 /// drives for a smaller geometry: its caller writes it again in that one. What was made, or may have been made, by writers
@@ -162,6 +162,13 @@ impl<'a> Writers<'a> {
     /// How the blob is cut.
     pub(super) fn geometry(&self) -> Geometry {
         self.choice.geometry
+    }
+
+    /// The ids of the shards' current copies, by index.
+    pub(super) fn ids(&self) -> Vec<ShardId> {
+        let mut ids: Vec<ShardId> = self.shards.iter().map(|shard| shard.id).collect();
+        ids.sort_unstable();
+        ids
     }
 
     fn new_shard(&self, index: u8, drive: DriveId) -> Shard {

@@ -16,7 +16,7 @@ fn steps() -> Vec<(&'static str, Faults)> {
         ("create", Faults { fail_at_create: true, ..none() }),
         ("write 0", Faults { fail_at_write: Some(0), ..none() }),
         ("write 1", Faults { fail_at_write: Some(1), ..none() }),
-        ("write 3", Faults { fail_at_write: Some(3), ..none() }),
+        ("write 2", Faults { fail_at_write: Some(2), ..none() }),
         ("commit", Faults { fail_at_commit: true, ..none() }),
     ]
 }
@@ -24,7 +24,7 @@ fn steps() -> Vec<(&'static str, Faults)> {
 /// Whether a failure at this step comes while everything is still at hand.
 fn in_time(step: &str, len: usize) -> bool {
     match step {
-        "write 1" | "write 3" | "commit" => len <= 200_000,
+        "write 1" | "write 2" | "commit" => len <= 200_000,
         _ => true,
     }
 }
@@ -60,7 +60,7 @@ async fn without_a_spare_one_failure_is_recorded_as_missing() {
             bench.drives.set(drive(3), faults);
             let blob = bench.write(&bytes).await.expect("four of five are enough");
             assert_eq!(blob.geometry, geometry("3+2"));
-            let fails = len > 200_000 || step != "write 3" && step != "write 1";
+            let fails = len > 200_000 || step != "write 2" && step != "write 1";
             let fails = fails && (len > 0 || !step.starts_with("write"));
             assert_eq!(blob.missing.len(), usize::from(fails), "{step} {len}");
             assert_eq!(blob.copies.len() + blob.missing.len(), 5);
@@ -261,4 +261,35 @@ async fn a_discarded_blob_is_gone() {
     bench.store.discard(&blob).await;
     assert_eq!(bench.drives.shards(), 5);
     assert!(bench.read_all(&kept).await.is_ok());
+}
+
+#[tokio::test]
+async fn batches_grow_with_memory_and_frames_lie_in_phase_with_their_files() {
+    let bytes = pattern(9_000_000);
+    // With huge pages, and with too little memory for one.
+    for (budget_bytes, expected) in [(256 << 20, vec![5, 5, 10, 15]), (3 << 20, vec![1; 35])] {
+        let bench = Bench::with_budget("4+2", 6, budget_bytes);
+        let inner = &*bench.store.inner;
+        let what = What { blob: bench.store.next_id(), asked: None, len: 9_000_000, home: HOME };
+        let (writers, allowance) = inner.begin(what, HashSet::new()).await.expect("healthy drives");
+        let (ids, codec) = (writers.ids(), inner.codec(writers.geometry(), Matrix::default()));
+        let (mut body, mut hasher) = (body(&bytes, 50_021), Hasher::new(false, None));
+        let mut cutter =
+            Cutter::new(inner, (&mut body, &mut hasher), codec, ids.clone(), allowance);
+        let (mut sizes, mut first) = (Vec::new(), 0);
+        while let Some(batch) = cutter.batch().await.expect("a whole body") {
+            for id in &ids {
+                for (number, frame) in (first..).zip(batch.frames(id)) {
+                    assert!(frame.verifies(id, number));
+                    let offset = net::ShardHeader::frame_offset(number) as usize;
+                    let skew = frame.payload.as_ptr().addr().wrapping_sub(offset);
+                    let is_in_phase = skew.is_multiple_of(runtime::disk::DIRECT_ALIGN_BYTES);
+                    assert!(is_in_phase || frame.payload.len() < FRAME_BYTES, "frame {number}");
+                }
+            }
+            sizes.push(batch.frames(&ids[0]).len() as u64);
+            first = sizes.iter().sum();
+        }
+        assert_eq!(sizes, expected);
+    }
 }
