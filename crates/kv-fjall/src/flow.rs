@@ -1,4 +1,4 @@
-//! Keeps what is written and not yet in tables within bounds, and does so in the one thread that writes.
+//! Writes batches, and keeps what is not yet in tables within bounds. The one thread that writes does both.
 //!
 //! The library on its own asks its workers to take a memtable away with each batch that comes while it is full. The
 //! mailbox for that is bounded, and the worker that takes the memtable away puts a message into the same mailbox and
@@ -16,6 +16,7 @@ use kv::KvError;
 use parking_lot::{Condvar, Mutex};
 use runtime::off_the_runtime;
 
+use super::Slice;
 use super::room::Room;
 
 /// Beyond a memtable of ours, where the library would take it away itself: never reached, for a batch is smaller, and
@@ -35,11 +36,22 @@ const PAUSE: Duration = Duration::from_millis(2);
 /// How long nothing may get on: a merge of many tables on a slow disk takes its time.
 const PATIENCE: Duration = Duration::from_secs(300);
 
+/// One key of a batch.
+pub(super) struct Change {
+    /// The index of its keyspace.
+    pub(super) space: usize,
+    pub(super) key: Slice,
+    /// `None` removes the key.
+    pub(super) value: Option<Slice>,
+}
+
 /// See the module.
 pub(super) struct Flow {
     database: Database,
     /// Keyspaces, and the size at which the memtable of each is taken away.
     spaces: Vec<(Keyspace, u64)>,
+    /// Keeps a rotation out of a batch that bypasses the journal, whose lock does that for the others.
+    whole_batch: Mutex<()>,
     journals_max: usize,
     patience: Duration,
     pub(super) room: Arc<Room>,
@@ -55,7 +67,42 @@ struct Progress {
 
 impl Flow {
     pub(super) fn new(database: Database, spaces: Vec<(Keyspace, u64)>, room: Arc<Room>) -> Self {
-        Self { database, spaces, journals_max: JOURNALS_MAX, patience: PATIENCE, room }
+        let whole_batch = Mutex::new(());
+        Self { database, spaces, whole_batch, journals_max: JOURNALS_MAX, patience: PATIENCE, room }
+    }
+
+    /// Writes a batch to the journal, syncs that, and then puts the batch into the memtables.
+    pub(super) fn write_journaled(&self, changes: Vec<Change>) -> Result<(), fjall::Error> {
+        let mut batch = self.database.batch().durability(Some(PersistMode::SyncData));
+        for Change { space, key, value } in changes {
+            let (space, _) = &self.spaces[space];
+            match value {
+                Some(value) => batch.insert(space, key, value),
+                None => batch.remove(space, key),
+            }
+        }
+        batch.commit()
+    }
+
+    /// Puts a batch into the memtables only. The library has no such call, so this takes the steps of its commit.
+    pub(super) fn write_memtables(&self, changes: Vec<Change>) -> Result<(), fjall::Error> {
+        self.check_workers()?;
+        let (_whole, supervisor) = (self.whole_batch.lock(), &self.database.supervisor);
+        let seqno = supervisor.seqno.next();
+        for Change { space, key, value } in changes {
+            let (space, _) = &self.spaces[space];
+            match value {
+                Some(value) => space.tree.insert(key, value, seqno),
+                None => space.tree.remove(key, seqno),
+            };
+        }
+        supervisor.snapshot_tracker.publish(seqno);
+        Ok(())
+    }
+
+    /// Fails when a worker has failed. The library tells that only through a call that writes.
+    fn check_workers(&self) -> Result<(), fjall::Error> {
+        self.database.persist(PersistMode::Buffer)
     }
 
     /// Waits until a batch may be written.
@@ -74,12 +121,17 @@ impl Flow {
     /// # Errors
     /// As [`Self::wait`].
     pub(super) fn write_out(&self) -> Result<(), KvError> {
+        let mut newest = Vec::with_capacity(self.spaces.len());
         for (space, _) in &self.spaces {
+            newest.push((&space.tree, space.tree.get_highest_memtable_seqno()));
             self.rotate_one(space)?;
         }
-        // What is written meanwhile is not waited for.
-        let sealed = || self.spaces.iter().any(|(space, _)| space.tree.sealed_memtable_count() > 0);
-        self.wait_for_workers(|| !sealed())
+        // Memtables are flushed in order, so later ones need not be waited for.
+        self.wait_for_workers(|| {
+            newest.iter().all(|(tree, seqno)| {
+                tree.sealed_memtable_count() == 0 || tree.get_highest_persisted_seqno() >= *seqno
+            })
+        })
     }
 
     /// Takes away what is full. Only for the thread that writes, behind each batch.
@@ -105,6 +157,7 @@ impl Flow {
     }
 
     fn rotate_one(&self, space: &Keyspace) -> Result<bool, KvError> {
+        let _whole = self.whole_batch.lock();
         let rotated = space.rotate_memtable();
         rotated.map_err(|e| self.room.failure("cannot take a memtable away", e))
     }
@@ -129,8 +182,7 @@ impl Flow {
         let (lock, never) = (Mutex::new(()), Condvar::new());
         let (mut seen, mut idle) = (self.progress(), Duration::ZERO);
         while !is_done() {
-            // What it gives to the system is of no matter here: it says whether a worker has failed.
-            self.database.persist(PersistMode::Buffer).map_err(|e| {
+            self.check_workers().map_err(|e| {
                 self.room.failure("a table cannot be written out or merged, see the log for why", e)
             })?;
             never.wait_for(&mut lock.lock(), PAUSE);
@@ -156,8 +208,7 @@ mod tests {
     use runtime::disk::RealDisk;
     use runtime::{Thread, spawn_thread};
 
-    use super::super::journal::Tail;
-    use super::super::{Library, Settings, Space};
+    use super::super::{Durability, Library, Settings, Space};
     use super::*;
 
     const MEMTABLE_BYTES: u64 = 16 << 10;
@@ -166,11 +217,15 @@ mod tests {
     const BATCH_BYTES: u64 = 1 << 10;
 
     fn open(dir: &Path, names: &[&str]) -> (Library, Vec<Space>) {
+        open_with(dir, names, Durability::OnPersist)
+    }
+
+    fn open_with(dir: &Path, names: &[&str], durability: Durability) -> (Library, Vec<Space>) {
         let keyspaces: Vec<_> = names.iter().map(|name| (*name, MEMTABLE_BYTES)).collect();
         let settings = Settings {
             cache_bytes: 1 << 20,
             threads: 1,
-            tail: Tail::Unsynced,
+            durability,
             keyspaces: &keyspaces,
             table_bytes: super::super::TABLE_BYTES,
         };
@@ -213,6 +268,28 @@ mod tests {
             pause();
         }
         panic!("{what} has not come");
+    }
+
+    #[test]
+    fn persisted_batches_survive_over_an_older_journal() {
+        let dir = tempfile::tempdir().expect("a directory");
+        let (library, spaces) = open_with(dir.path(), &["state"], Durability::EachBatch);
+        (0..3).try_for_each(|number| write(&library, &spaces[0], number)).expect("writes");
+        drop((spaces, library));
+        for round in 1..=2u8 {
+            let (library, spaces) = open(dir.path(), &["state"]);
+            let mut batch = library.batch();
+            batch.remove(&spaces[0], &0u64.to_be_bytes());
+            batch.insert(&spaces[0], &1u64.to_be_bytes(), [round]);
+            batch.commit().expect("writes");
+            library.persist().expect("flushes");
+            write(&library, &spaces[0], 3).expect("writes");
+            drop((spaces, library));
+            let (_library, spaces) = open(dir.path(), &["state"]);
+            let found =
+                [0u64, 1, 2, 3].map(|key| spaces[0].get(&key.to_be_bytes()).expect("reads"));
+            assert_eq!(found, [None, Some(vec![round]), Some(vec![2; VALUE_BYTES]), None]);
+        }
     }
 
     #[test]

@@ -6,9 +6,9 @@
 //! synced before the next one begins, so only the last one can be torn: it is cut off. A whole batch
 //! behind a broken one is damage, and the store is not opened.
 //!
-//! Where batches are not synced one by one ([`Tail::Unsynced`]), the last journal may break off anywhere behind its
-//! last sync, with whole batches behind the break: pages are written in any order. There the first broken batch ends
-//! the journal; whoever uses the store knows what was synced, and refuses a store that lacks it.
+//! A store with [`Durability::OnPersist`] writes no journal, but an earlier program may have left an unsynced one. That may
+//! break off anywhere behind its last sync, with whole batches behind the break: pages are written in any order. There the
+//! first broken batch ends the journal; the store's owner knows what was synced, and refuses a store that lacks it.
 //!
 //! What was read is also written back in place and synced: a failed sync may have left pages that read
 //! well from the cache and are not on the disk, and everything served after this start rests on them.
@@ -24,6 +24,7 @@ use kv::KvError;
 use runtime::disk::{Disk, File};
 use twox_hash::XxHash3_64;
 
+use super::Durability;
 use super::layout::{self, Stage};
 use super::record::damaged;
 
@@ -42,15 +43,6 @@ const BLANK: [u8; 4096] = [0; 4096];
 pub(super) const VERSION_FILE: &str = "version";
 /// Where the library keeps a directory for each keyspace.
 pub(crate) const KEYSPACES_DIR: &str = "keyspaces";
-
-/// How a journal may end.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Tail {
-    /// Each batch was synced before the next one began.
-    Synced,
-    /// Batches are synced now and then, many at once.
-    Unsynced,
-}
 
 /// Whether all of it is zero; most of a journal is.
 fn is_blank(bytes: &[u8]) -> bool {
@@ -259,25 +251,6 @@ fn mend_creation(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
     disk.sync_dir(dir)
 }
 
-/// Syncs what has reached the file of the newest journal, while the library writes on. Blocks.
-pub fn sync_newest(disk: &dyn Disk, dir: &Path) -> io::Result<()> {
-    loop {
-        let found = journals(disk, dir)?;
-        let Some((newest, path)) = found.last() else { return Ok(()) };
-        match disk.open(path, false) {
-            Ok(file) => return file.sync(),
-            // The library has begun another one since, and has removed this one.
-            Err(e) if e.kind() == io::ErrorKind::NotFound => {
-                let now = journals(disk, dir)?.last().map(|(number, _)| *number);
-                if now <= Some(*newest) {
-                    return Err(e);
-                }
-            }
-            Err(e) => return Err(e),
-        }
-    }
-}
-
 /// A journal that was looked at.
 struct Inspected {
     path: PathBuf,
@@ -289,7 +262,7 @@ struct Inspected {
 fn inspect_all(
     disk: &dyn Disk,
     found: &[(u64, PathBuf)],
-    tail: Tail,
+    durability: Durability,
 ) -> Result<Vec<Inspected>, KvError> {
     let mut inspected: Vec<Inspected> = Vec::new();
     let mut later_batches = false;
@@ -298,7 +271,7 @@ fn inspect_all(
         let findings = inspect(&*file).map_err(unchecked)?;
         // A journal is synced whole before anything is written to its successor.
         let is_last = !later_batches;
-        let damaged_here = findings.damaged && !(is_last && tail == Tail::Unsynced);
+        let damaged_here = findings.damaged && !(is_last && durability == Durability::OnPersist);
         if damaged_here || (findings.torn && later_batches) {
             return Err(damaged(&format!(
                 "the journal {} has an unreadable batch at byte {} and valid data behind it",
@@ -322,9 +295,14 @@ fn unchecked(error: io::Error) -> KvError {
 /// # Errors
 /// [`KvError::Corrupt`], and nothing was changed, when a whole batch stands behind a broken one or something is
 /// missing (`layout.rs`); [`KvError::Unavailable`] when the disk fails.
-pub fn prepare(disk: &dyn Disk, dir: &Path, tail: Tail, keyspaces: usize) -> Result<(), KvError> {
+pub(super) fn prepare(
+    disk: &dyn Disk,
+    dir: &Path,
+    durability: Durability,
+    keyspaces: usize,
+) -> Result<(), KvError> {
     let found = journals(disk, dir).map_err(unchecked)?;
-    let inspected = inspect_all(disk, &found, tail)?;
+    let inspected = inspect_all(disk, &found, durability)?;
     let seen = layout::Journals {
         newest: found.last().map(|(number, _)| *number),
         have_batches: inspected.iter().any(|journal| journal.findings.valid_len > 0),
@@ -351,7 +329,7 @@ pub fn prepare(disk: &dyn Disk, dir: &Path, tail: Tail, keyspaces: usize) -> Res
 mod tests {
     use fjall::{Database, KeyspaceCreateOptions, PersistMode};
     use proptest::prelude::*;
-    use runtime::disk::{Call, Interposed, Interposer, RealDisk};
+    use runtime::disk::RealDisk;
 
     use super::*;
 
@@ -382,38 +360,6 @@ mod tests {
         (bytes[..at + 10_000].to_vec(), ends)
     }
 
-    /// A disk on which the newest journal is gone when it is opened for the first time.
-    struct Vanishing {
-        dir: PathBuf,
-        /// Whether there is another one then.
-        has_next: bool,
-        opened: std::sync::atomic::AtomicBool,
-    }
-
-    impl Vanishing {
-        fn disk(dir: &Path, has_next: bool) -> std::sync::Arc<Interposed<Self>> {
-            let by = Self { dir: dir.to_owned(), has_next, opened: false.into() };
-            Interposed::new(RealDisk, by.into())
-        }
-    }
-
-    impl Interposer for Vanishing {
-        fn intercept<T>(
-            &self,
-            call: Call,
-            path: &Path,
-            inner: impl FnOnce() -> io::Result<T>,
-        ) -> io::Result<T> {
-            if call != Call::Open || self.opened.swap(true, std::sync::atomic::Ordering::Relaxed) {
-                return inner();
-            }
-            if self.has_next {
-                std::fs::rename(path, self.dir.join("8.jnl"))?;
-            }
-            Err(io::ErrorKind::NotFound.into())
-        }
-    }
-
     fn count(dir: &Path) -> usize {
         let database = Database::builder(dir).open().expect("opens");
         let keyspace = database.keyspace("k", KeyspaceCreateOptions::default).expect("opens");
@@ -439,7 +385,7 @@ mod tests {
         ];
         for (what, content, expected) in torn {
             std::fs::write(&journal, content).expect("writes");
-            prepare(&RealDisk, dir.path(), Tail::Synced, 1).expect(what);
+            prepare(&RealDisk, dir.path(), Durability::EachBatch, 1).expect(what);
             assert_eq!(count(dir.path()), expected, "{what}");
         }
     }
@@ -459,18 +405,18 @@ mod tests {
             }
             batch.commit().expect("commits");
         }
-        prepare(&RealDisk, dir.path(), Tail::Synced, 1).expect("is whole");
+        prepare(&RealDisk, dir.path(), Durability::EachBatch, 1).expect("is whole");
         assert_eq!(count(dir.path()), 66);
     }
 
     #[test]
-    fn a_journal_that_vanishes_between_two_looks_has_a_successor() {
+    fn an_unsynced_journal_ends_with_its_first_broken_batch() {
         let dir = tempfile::tempdir().expect("a directory");
-        std::fs::write(dir.path().join("7.jnl"), b"").expect("writes");
-        sync_newest(&*Vanishing::disk(dir.path(), true), dir.path())
-            .expect("the next one is there");
-        let refused = sync_newest(&*Vanishing::disk(dir.path(), false), dir.path());
-        assert_eq!(refused.map_err(|e| e.kind()), Err(io::ErrorKind::NotFound));
+        let (mut bytes, ends) = written(dir.path());
+        bytes[ends[0] + 100..ends[0] + 4000].fill(0);
+        std::fs::write(dir.path().join("0.jnl"), bytes).expect("writes");
+        prepare(&RealDisk, dir.path(), Durability::OnPersist, 1).expect("cuts it off");
+        assert_eq!(count(dir.path()), 4);
     }
 
     #[test]
@@ -481,7 +427,7 @@ mod tests {
             let mut bytes = bytes.clone();
             bytes[at] ^= 0x10;
             std::fs::write(dir.path().join("0.jnl"), &bytes).expect("writes");
-            let refused = prepare(&RealDisk, dir.path(), Tail::Synced, 1);
+            let refused = prepare(&RealDisk, dir.path(), Durability::EachBatch, 1);
             assert!(matches!(refused, Err(KvError::Corrupt(_))), "byte {at}: {refused:?}");
         }
     }
@@ -494,11 +440,11 @@ mod tests {
         std::fs::write(dir.path().join("0.jnl"), torn).expect("writes");
         std::fs::write(dir.path().join("1.jnl"), &bytes[ends[1]..]).expect("writes");
         assert!(matches!(
-            prepare(&RealDisk, dir.path(), Tail::Synced, 1),
+            prepare(&RealDisk, dir.path(), Durability::EachBatch, 1),
             Err(KvError::Corrupt(_))
         ));
         std::fs::write(dir.path().join("1.jnl"), [0; 5000]).expect("writes");
-        prepare(&RealDisk, dir.path(), Tail::Synced, 1)
+        prepare(&RealDisk, dir.path(), Durability::EachBatch, 1)
             .expect("the end of the last write was torn");
         assert_eq!(count(dir.path()), 4);
     }
@@ -512,7 +458,7 @@ mod tests {
             if let Some(version) = version {
                 std::fs::write(dir.path().join(VERSION_FILE), version).expect("writes");
             }
-            prepare(&RealDisk, dir.path(), Tail::Synced, 1).expect("mends");
+            prepare(&RealDisk, dir.path(), Durability::EachBatch, 1).expect("mends");
             assert_eq!(count(dir.path()), 0);
         }
     }

@@ -9,7 +9,7 @@
 
 mod cache;
 mod flow;
-pub mod journal;
+mod journal;
 mod layout;
 pub mod reader;
 pub mod reads;
@@ -23,15 +23,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use fjall::compaction::Leveled;
-use fjall::{Database, Keyspace, KeyspaceCreateOptions, OwnedWriteBatch, PersistMode};
+use fjall::{Database, Keyspace, KeyspaceCreateOptions};
 use kv::KvError;
 use parking_lot::{Condvar, Mutex};
 use runtime::disk::Disk;
 use types::Revision;
 
 use cache::{KeyHash, PointCache};
-use flow::Flow;
-use journal::Tail;
+use flow::{Change, Flow};
 use record::damaged;
 use room::Room;
 
@@ -53,6 +52,9 @@ const FLUSH_MIN_BYTES: u64 = 4 << 20;
 
 /// The cache of point reads is this many times smaller than that of blocks. It fills only in a replica that serves reads.
 const POINT_CACHE_DIVISOR: u64 = 2;
+
+/// The index of the keyspace whose point reads are cached.
+const CACHED_SPACE: usize = 0;
 
 /// Bytes as the library gives them: a clone is cheap.
 pub type Slice = fjall::Slice;
@@ -118,14 +120,24 @@ fn check_closed(disk: &dyn Disk, dir: &Path) -> Result<(), KvError> {
     Err(KvError::Unavailable(format!("{} is still being closed", dir.display())))
 }
 
+/// The moment at which a batch becomes durable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Durability {
+    /// Its commit writes and syncs the journal.
+    EachBatch,
+    /// Its memtable becomes a table, at the latest in [`Library::persist`]. For an owner with a log of its own: there is no
+    /// journal, so a crash or a close keeps of each keyspace a prefix of the batches.
+    OnPersist,
+}
+
 /// How a database is opened.
 pub struct Settings<'a> {
     /// Memory for cached blocks, in bytes. Cached point reads take half as much in addition.
     pub cache_bytes: u64,
     /// Threads that write tables out and merge them.
     pub threads: usize,
-    /// Whether each batch is synced before the next one begins.
-    pub tail: Tail,
+    /// When batches become durable.
+    pub durability: Durability,
     /// Keyspaces, by name, and at which size the memtable of each is written out, in bytes. Point reads of the first one
     /// are cached.
     pub keyspaces: &'a [(&'a str, u64)],
@@ -141,7 +153,7 @@ pub const TABLE_BYTES: u64 = 16 << 20;
 #[derive(Clone)]
 pub struct Library {
     database: Database,
-    tail: Tail,
+    durability: Durability,
     flow: Arc<Flow>,
     room: Arc<Room>,
     cache: Arc<PointCache>,
@@ -162,7 +174,8 @@ impl Drop for KeepOpen {
 #[derive(Clone)]
 pub struct Space {
     keyspace: Keyspace,
-    is_cached: bool,
+    /// Its position in [`Settings::keyspaces`].
+    index: usize,
 }
 
 impl Library {
@@ -175,7 +188,7 @@ impl Library {
     ) -> Result<(Self, Vec<Space>), KvError> {
         disk.create_dir_all(dir).map_err(|e| io_failure("make", dir, &e))?;
         check_closed(&**disk, dir)?;
-        journal::prepare(&**disk, dir, settings.tail, settings.keyspaces.len())?;
+        journal::prepare(&**disk, dir, settings.durability, settings.keyspaces.len())?;
         // The library asserts in places where files are not as they should be.
         let open = std::panic::AssertUnwindSafe(|| Self::open_files(disk, dir, settings));
         let opened = std::panic::catch_unwind(open);
@@ -214,38 +227,35 @@ impl Library {
         };
         let opened = settings.keyspaces.iter().map(open).collect::<Result<Vec<_>, _>>()?;
         let spaces = (opened.iter().enumerate())
-            .map(|(index, (keyspace, _))| Space {
-                keyspace: keyspace.clone(),
-                is_cached: index == 0,
-            })
+            .map(|(index, (keyspace, _))| Space { keyspace: keyspace.clone(), index })
             .collect();
         let cache =
             Arc::new(PointCache::new((settings.cache_bytes / POINT_CACHE_DIVISOR) as usize));
-        let room = Room::new(database.clone(), opened.clone(), disk.clone(), dir.to_owned());
+        let durability = settings.durability;
+        let room =
+            Room::new(database.clone(), opened.clone(), durability, disk.clone(), dir.to_owned());
         let room = Arc::new(room);
         let flow = Arc::new(Flow::new(database.clone(), opened, room.clone()));
         let keep_open = Arc::new(KeepOpen(Some(database.clone())));
-        Ok((Self { database, tail: settings.tail, flow, room, cache, keep_open }, spaces))
+        Ok((Self { database, durability, flow, room, cache, keep_open }, spaces))
     }
 
     /// A batch, to be filled and committed by the one writing thread.
     pub fn batch(&self) -> Batch {
-        let durability = match self.tail {
-            Tail::Synced => Some(PersistMode::SyncData),
-            Tail::Unsynced => None,
-        };
         Batch {
-            inner: self.database.batch().durability(durability),
+            changes: Vec::new(),
+            durability: self.durability,
             flow: self.flow.clone(),
             cache: self.cache.clone(),
-            changed: Vec::new(),
         }
     }
 
-    /// Syncs all that was committed. A failed sync is never retried: the library takes no more batches.
+    /// Flushes the memtables, which makes all earlier batches durable. Blocks; the writing thread may go on.
+    ///
+    /// # Errors
+    /// When a worker has failed: the library takes no more batches.
     pub fn persist(&self) -> Result<(), KvError> {
-        let synced = self.database.persist(PersistMode::SyncData);
-        synced.map_err(|e| self.room.failure("cannot sync", e))
+        self.flow.write_out()
     }
 
     /// Flushes large memtables, so that the next open need not rebuild them from the journal. Blocks.
@@ -253,7 +263,7 @@ impl Library {
         if self.database.write_buffer_size() < FLUSH_MIN_BYTES {
             return Ok(());
         }
-        self.flow.write_out()
+        self.persist()
     }
 
     /// See [`Room::spare_bytes`].
@@ -282,6 +292,10 @@ impl Library {
 }
 
 impl Space {
+    fn is_cached(&self) -> bool {
+        self.index == CACHED_SPACE
+    }
+
     /// One of its values, the newest.
     pub fn get(&self, key: &[u8]) -> Result<Option<Vec<u8>>, KvError> {
         let found = self.keyspace.get(key).map_err(|e| failure("cannot read", e))?;
@@ -306,40 +320,44 @@ impl Space {
 
 /// Writes that go into the library together.
 pub struct Batch {
-    inner: OwnedWriteBatch,
+    changes: Vec<Change>,
+    durability: Durability,
     flow: Arc<Flow>,
     cache: Arc<PointCache>,
-    changed: Vec<KeyHash>,
 }
 
 impl Batch {
     /// Puts a value.
     pub fn insert(&mut self, space: &Space, key: &[u8], value: impl AsRef<[u8]>) {
-        self.changed.extend(space.is_cached.then(|| KeyHash::of(key)));
-        self.inner.insert(&space.keyspace, key, value.as_ref());
+        let value = Some(value.as_ref().into());
+        self.changes.push(Change { space: space.index, key: key.into(), value });
     }
 
     /// Removes a key.
     pub fn remove(&mut self, space: &Space, key: &[u8]) {
-        self.changed.extend(space.is_cached.then(|| KeyHash::of(key)));
-        self.inner.remove(&space.keyspace, key);
+        self.changes.push(Change { space: space.index, key: key.into(), value: None });
     }
 
     /// How many keys it changes.
     pub fn change_count(&self) -> usize {
-        self.inner.len()
+        self.changes.len()
     }
 
-    /// Writes all of it to the journal, syncs that where every batch is synced, and only then lets it be seen. Waits
-    /// first while too much is not in tables yet.
+    /// Makes all changes visible at once; with [`Durability::EachBatch`], only after syncing them. Waits first while too
+    /// much is not in tables yet.
     ///
     /// # Errors
-    /// Whatever happened: nobody can say whether the batch will be there after the next open.
+    /// After any error the batch may or may not be there at the next open.
     pub fn commit(self) -> Result<(), KvError> {
         self.flow.wait()?;
-        let written = self.inner.commit();
+        let cached = self.changes.iter().filter(|change| change.space == CACHED_SPACE);
+        let changed: Vec<KeyHash> = cached.map(|change| KeyHash::of(&change.key)).collect();
+        let written = match self.durability {
+            Durability::EachBatch => self.flow.write_journaled(self.changes),
+            Durability::OnPersist => self.flow.write_memtables(self.changes),
+        };
         // Also after a failure: the batch may be visible all the same.
-        self.cache.commit(&self.changed);
+        self.cache.commit(&changed);
         written.map_err(|e| self.flow.room.failure("cannot write", e))?;
         self.flow.rotate()
     }

@@ -18,7 +18,7 @@ use fjall::{AbstractTree as _, Database, Keyspace};
 use kv::KvError;
 use runtime::disk::Disk;
 
-use super::failure;
+use super::{Durability, failure};
 
 /// Memtables whose tables one merge of the first level may take.
 const MERGED_MEMTABLES: u64 = 8;
@@ -37,6 +37,7 @@ pub(super) struct Room {
     database: Database,
     /// Keyspaces, and the size at which the memtable of each is written out, in bytes.
     spaces: Vec<(Keyspace, u64)>,
+    durability: Durability,
     disk: Arc<dyn Disk>,
     dir: PathBuf,
     /// What merges and deletes may need, in bytes, as of the last [`Self::measure`].
@@ -78,10 +79,11 @@ impl Room {
     pub(super) fn new(
         database: Database,
         spaces: Vec<(Keyspace, u64)>,
+        durability: Durability,
         disk: Arc<dyn Disk>,
         dir: PathBuf,
     ) -> Self {
-        let room = Self { database, spaces, disk, dir, merges: AtomicU64::new(0) };
+        let room = Self { database, spaces, durability, disk, dir, merges: AtomicU64::new(0) };
         room.measure();
         room
     }
@@ -98,7 +100,19 @@ impl Room {
     /// Bytes that are to stay free, so that everything in memory can be written out, and merged, and deletes go on
     /// meanwhile. Never much more than twice what is stored.
     pub(super) fn spare_bytes(&self) -> u64 {
-        self.database.write_buffer_size() + self.merges.load(Ordering::Relaxed)
+        self.unflushed_bytes() + self.merges.load(Ordering::Relaxed)
+    }
+
+    /// The library counts only what has passed its journal. Without that, a sealed memtable counts as a full one.
+    fn unflushed_bytes(&self) -> u64 {
+        let estimate = |(space, memtable_bytes): &(Keyspace, u64)| {
+            let sealed = space.tree.sealed_memtable_count() as u64;
+            space.tree.active_memtable().size() + sealed * memtable_bytes
+        };
+        match self.durability {
+            Durability::EachBatch => self.database.write_buffer_size(),
+            Durability::OnPersist => self.spaces.iter().map(estimate).sum(),
+        }
     }
 
     /// What the caller must do about an error of a write. The library says of everything behind the first failure of

@@ -35,7 +35,7 @@ impl View {
     /// What is there now.
     pub(super) fn new(library: &Library, space: &Space, revision: Revision) -> Self {
         Self {
-            cache: space.is_cached.then(|| (library.cache.clone(), library.cache.last_batch())),
+            cache: space.is_cached().then(|| (library.cache.clone(), library.cache.last_batch())),
             snapshot: library.database.snapshot(),
             data: space.keyspace.clone(),
             revision,

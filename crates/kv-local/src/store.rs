@@ -5,13 +5,12 @@ use std::sync::Arc;
 
 use kv::engine::{Decided, Memo, SessionRecord, SessionTable};
 use kv::{Event, KvError, Versioned};
-use kv_fjall::journal::Tail;
 use kv_fjall::record::{
     FORMAT, FORMAT_KEY, IMPORT_KEY, OUTCOME_KEYS, REVISION_KEY, SESSION_KEYS, damaged,
     decode_outcome, decode_session, encode_outcome, encode_session, encode_value, outcome_key,
     session_key,
 };
-use kv_fjall::{Batch, Library, Settings, Space, View};
+use kv_fjall::{Batch, Durability, Library, Settings, Space, View};
 use runtime::disk::Disk;
 use types::Revision;
 
@@ -49,7 +48,7 @@ impl Store {
             cache_bytes: options.cache_bytes,
             // Of two, the first would spin while the second merges tables.
             threads: 1,
-            tail: Tail::Synced,
+            durability: Durability::EachBatch,
             keyspaces: &keyspaces,
             table_bytes: options.table_bytes,
         };

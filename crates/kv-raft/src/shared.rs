@@ -202,6 +202,7 @@ impl Shared {
     /// is on this one.
     async fn stop_or_leave(&self, replica: Arc<Replica>) {
         if !replica.is_stalled()
+            && replica.failure().is_none()
             && let Some(Err(error)) = self.within(FLUSH_TIMEOUT, replica.machine.flush()).await
         {
             tracing::warn!(replica = %replica.id, %error, "cannot flush; the next start replays more");

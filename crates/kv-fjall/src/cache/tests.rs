@@ -12,11 +12,10 @@ use runtime::disk::{Disk, RealDisk};
 use types::Revision;
 
 use super::*;
-use crate::journal::Tail;
 use crate::reader::{Shown as _, Snapshots};
 use crate::reads::ReadPool;
 use crate::record::encode_value;
-use crate::{Library, Settings, Space, TABLE_BYTES, View};
+use crate::{Durability, Library, Settings, Space, TABLE_BYTES, View};
 
 struct Store {
     space: Space,
@@ -30,7 +29,7 @@ impl Store {
         let settings = Settings {
             cache_bytes: 1 << 20,
             threads: 1,
-            tail: Tail::Unsynced,
+            durability: Durability::OnPersist,
             keyspaces: &[("data", 1 << 20)],
             table_bytes: TABLE_BYTES,
         };

@@ -110,7 +110,7 @@ impl Machine {
                 self.flush(gathered).await?;
                 let fill = move |shared: &Shared| shared.fill(log_id, filling, responder);
                 self.on_thread(fill).await?;
-                self.shared.count(1, bytes as u64);
+                self.shared.since_snapshot.add(1, bytes as u64);
                 return Ok(());
             }
         }
@@ -129,7 +129,7 @@ impl Machine {
         }
         let (entries, bytes) = (gathered.entries.len() as u64, gathered.bytes as u64);
         self.on_thread(move |shared| shared.answer(gathered)).await?;
-        self.shared.count(entries, bytes);
+        self.shared.since_snapshot.add(entries, bytes);
         Ok(())
     }
 
@@ -304,22 +304,6 @@ impl Shared {
         }
         self.show(state);
         Ok(answer)
-    }
-
-    /// Notes what was applied, and begins to persist beside what goes on when there is enough that is not.
-    fn count(self: &Arc<Self>, entries: u64, bytes: u64) {
-        self.since_snapshot.add(entries, bytes);
-        let unpersisted = self.unpersisted_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes;
-        if unpersisted < self.options.persist_bytes || self.persisting.swap(true, Ordering::Relaxed)
-        {
-            return;
-        }
-        let shared = self.clone();
-        tokio::spawn(async move {
-            // A failure stops the replica, and the next entry says so.
-            let _ = off_the_runtime(|| shared.persist());
-            shared.persisting.store(false, Ordering::Relaxed);
-        });
     }
 
     /// Replaces everything by a snapshot that has arrived.

@@ -7,10 +7,9 @@
 //! two slots of 4 KiB written in turn, each `UCPF`, version (4 bytes: 1), number of the write (8), log index plus one
 //! (8, 0: none), and the xxh3-64 of these 24 bytes (8); the valid one with the higher number counts.
 //!
-//! The library syncs a journal before it writes a memtable out and before it begins another journal, and a memtable
-//! never ends in the middle of a batch; a whole batch behind a broken one in the last journal is left over from pages
-//! that reached the disk in another order, and is cut off (`kv-fjall/src/journal.rs`). What is lacking then is found here,
-//! by comparison with `persisted`.
+//! Batches bypass the library's journal, because the raft log has them already. They become durable when their memtable
+//! becomes a table; memtables are flushed in order and never end in the middle of a batch. A comparison with `persisted`
+//! finds a machine that lacks what was durable.
 
 use std::io::{self, IoSlice};
 use std::path::{Path, PathBuf};
@@ -20,10 +19,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use bytes::Bytes;
 use kv::engine::Base as _;
 use kv::{Direction, Key, KeyRange, KvError, Page, Versioned};
-use kv_fjall::journal::{self, Tail};
 use kv_fjall::reader::{Cursor, Show, Shown};
 use kv_fjall::record::damaged;
-use kv_fjall::{Library, Settings, Space, View};
+use kv_fjall::{Durability, Library, Settings, Space, View};
 use parking_lot::Mutex;
 use runtime::disk::{Disk, File};
 use serde::{Deserialize, Serialize};
@@ -185,7 +183,7 @@ impl DiskPlace {
         let settings = Settings {
             cache_bytes: self.settings.cache_bytes,
             threads: self.settings.threads,
-            tail: Tail::Unsynced,
+            durability: Durability::OnPersist,
             keyspaces: &[("state", self.settings.memtable_bytes)],
             table_bytes: self.settings.table_bytes,
         };
@@ -370,9 +368,6 @@ impl MachineStore for DiskStore {
 
     fn persist(&self, applied: &Applied) -> Result<(), KvError> {
         let mut mark = self.mark.lock();
-        // The library keeps writers out while it syncs: what takes long is done before.
-        let dir = self.files.dir.join(LIBRARY);
-        journal::sync_newest(&*self.files.disk, &dir).map_err(|e| failed("sync", &dir, &e))?;
         self.library.persist()?;
         if mark.write == 0 || mark.floor < applied.index() {
             mark.set(applied.index()).map_err(|e| failed("mark as synced", &self.files.dir, &e))?;
@@ -393,7 +388,7 @@ impl MachineStore for DiskStore {
     }
 
     fn flush(&self) -> Result<(), KvError> {
-        self.library.flush()
+        self.library.persist()
     }
 
     fn number(&self) -> u64 {

@@ -6,9 +6,9 @@
 //! of *evaluation* (a limit, a counter that is none) is an answer, and the same everywhere; an error of *reading or
 //! writing* stops this replica ([`MachineHandle::failure`]) and is never an answer.
 //!
-//! **Not synced when applied.** The log is what makes an entry durable. The machine is written without syncs and, when
-//! the power fails, comes back as some prefix of what it had applied (`disk.rs`); the log has the rest. Now and then,
-//! and before each snapshot, it is persisted; the log is purged only below that.
+//! **Not synced when applied.** The log is what makes an entry durable. The machine is written in memory and, after a crash,
+//! comes back as some prefix of what it had applied (`disk.rs`); the log has the rest. It is persisted before each snapshot,
+//! and the log is purged only below that.
 //!
 //! **Snapshots cost nothing to take**: one is a view, and persisted when the log is to be purged by it. They travel as
 //! chunks (`stream.rs`), are written into a store of their own as they come ([`MachineHandle::receive`]), and replace
@@ -37,7 +37,7 @@ mod tests;
 
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use kv::KvError;
 use kv::engine::{History, SessionTable};
@@ -78,10 +78,6 @@ pub(super) const fn log_kept_entries(snapshot_entries: u64) -> u64 {
 }
 /// The usual [`MachineOptions::held_bytes`].
 pub(super) const HELD_BYTES: u64 = 1 << 30;
-const _: () = assert!(PERSIST_BYTES <= SNAPSHOT_EVERY_BYTES);
-/// Bytes of entries after which the machine is persisted between snapshots: bounds what is read back and applied again
-/// after a power cut, and what the system holds back unwritten.
-const PERSIST_BYTES: u64 = 32 << 20;
 /// Newest ended sessions whose outcomes are kept when another one ends.
 const ENDED_WINDOWS_KEPT: usize = 2;
 
@@ -98,8 +94,6 @@ pub(super) struct MachineOptions {
     pub(super) threads: usize,
     /// Size of the tables of a machine that is made now, in bytes.
     pub(super) table_bytes: u64,
-    /// Bytes of entries after which the machine is persisted.
-    pub(super) persist_bytes: u64,
     /// Entries since the last snapshot after which another one is due.
     pub(super) snapshot_entries: u64,
     /// Least bytes of entries that the log keeps for a follower that is being sent a snapshot: see `sending.rs`.
@@ -115,7 +109,6 @@ impl MachineOptions {
             memtable_bytes: 16 << 20,
             threads: 1,
             table_bytes: kv_fjall::TABLE_BYTES,
-            persist_bytes: PERSIST_BYTES,
             snapshot_entries: SNAPSHOT_EVERY_ENTRIES,
             held_bytes: HELD_BYTES,
         }
@@ -185,9 +178,6 @@ struct Shared {
     persisted: Mutex<Persisted>,
     /// The same, for figures.
     durable: Mutex<Option<u64>>,
-    /// Bytes of entries since the last persist, about.
-    unpersisted_bytes: AtomicU64,
-    persisting: AtomicBool,
     since_snapshot: Backlog,
     wanted: pins::Wanted,
     /// Shared with all who are being sent a snapshot.
@@ -310,8 +300,6 @@ impl Machine {
             applied: watch::channel(applied).0,
             persisted: Mutex::default(),
             durable: Mutex::default(),
-            unpersisted_bytes: AtomicU64::new(0),
-            persisting: AtomicBool::new(false),
             since_snapshot,
             wanted: pins::Wanted::default(),
             sending: sending::Hold::default(),
@@ -422,7 +410,6 @@ impl Shared {
         let (store, point, view) = {
             let state = self.state.lock();
             let state = state.as_ref().ok_or_else(kv::engine::closed)?;
-            self.unpersisted_bytes.store(0, Ordering::Relaxed);
             (state.store.clone(), state.point(), state.view())
         };
         let now = Persisted { store: store.number(), index: point.applied.index() };

@@ -19,7 +19,7 @@ pub(super) type Changes = Vec<(Vec<u8>, Option<Vec<u8>>)>;
 /// The promise that all rests on: whenever the process or the power ends, the next open finds exactly what some number
 /// of batches, from the first on, come to; at least all that a [`Self::persist`] which has returned had behind it.
 pub(super) trait MachineStore: Send + Sync + 'static {
-    /// Makes changes, in memory or in the system's cache. Only one caller at a time.
+    /// Makes changes in memory. Only one caller at a time.
     ///
     /// # Errors
     /// When nobody can say what of it is there: the store takes no more.
@@ -58,7 +58,7 @@ pub(super) trait MachineStore: Send + Sync + 'static {
         Ok(())
     }
 
-    /// Shortens the next open. Durability does not depend on it. Blocks.
+    /// Spares the next open a replay of the log. Durability does not depend on it. Blocks.
     fn flush(&self) -> Result<(), KvError> {
         Ok(())
     }

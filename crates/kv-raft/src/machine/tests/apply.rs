@@ -195,7 +195,8 @@ proptest! {
         let half = entries.len() / 2;
         let machine = on_disk(dir.path());
         let mut told = apply(&machine, &entries[..half], &dice);
-        drop(machine);
+machine.handle().persist().expect("persists");
+drop(machine);
         let machine = on_disk(dir.path());
         told.extend(apply(&machine, &entries[half..], &dice));
         prop_assert_eq!(told, expected);
@@ -214,6 +215,7 @@ fn a_long_log_comes_to_the_same_on_a_disk() {
         machine.apply_group(model.entries(next..=next + stretch)).expect("applies");
         next += stretch + 1;
         assert_eq!(model.check(&machine), Ok(next - 1));
+        machine.handle().persist().expect("persists");
         drop(machine);
         machine = on_disk(dir.path());
         assert_eq!(model.check(&machine), Ok(next - 1));
@@ -304,21 +306,6 @@ async fn readers_wait_for_an_entry_and_watchers_see_it() {
         ErrorKind::Unavailable
     );
     assert_eq!(handle.get(&key(1)).expect_err("closed").kind(), ErrorKind::Unavailable);
-}
-
-#[tokio::test]
-async fn enough_entries_are_persisted_by_themselves() {
-    let runtime = Runtime::simulated(1);
-    let few = super::super::MachineOptions { persist_bytes: 1000, ..options() };
-    let mut machine = Machine::memory(&MemoryPlace::default(), &runtime, few).expect("opens");
-    let model = Model::new();
-    for index in 1..=40 {
-        let entry = model.entry(index);
-        machine.apply(stream::iter([Ok((entry, None))])).await.expect("applies");
-        tokio::task::yield_now().await;
-    }
-    let status = machine.handle().status();
-    assert!(status.persisted > Some(30) && status.syncs > 3, "{status:?}");
 }
 
 /// A store whose disk fails when told.

@@ -5,7 +5,7 @@
 #![allow(clippy::disallowed_methods, reason = "tests look at directories")]
 
 use std::io::Write as _;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -34,7 +34,7 @@ async fn recorded_process() {
 /// What the process was told.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Ack {
-    /// Applied up to this entry, in memory or in the system's cache.
+    /// Applied up to this entry, in memory.
     Applied(u64),
     /// Durable up to this entry.
     Persisted(u64),
@@ -56,7 +56,6 @@ impl Ack {
 struct Process {
     model: Model,
     acks: Arc<std::fs::File>,
-    files: PathBuf,
 }
 
 impl Process {
@@ -68,7 +67,6 @@ impl Process {
     async fn apply(&self, machine: &Machine, first: u64, enough: impl Fn(u64) -> bool) -> u64 {
         let mut next = first;
         while !enough(next) {
-            assert!(next < first + 4000, "the library does not get on");
             // Of several in one call only the last value of a key is written.
             let last = if BIG.contains(&next) { next } else { next + next % 5 };
             machine.apply_group(self.model.entries(next..=last)).expect("applies");
@@ -106,10 +104,6 @@ impl Process {
         machine.install_snapshot(&meta, data).await.expect("is installed");
         self.ack(Ack::Persisted(*INSTALLED.end()));
     }
-
-    fn journal(&self, number: u64) -> PathBuf {
-        self.files.join(format!("{number}.jnl"))
-    }
 }
 
 fn open(dir: &Path) -> Result<Machine, String> {
@@ -122,9 +116,7 @@ async fn run(root: &Path) {
     let store = root.join("store");
     let is_new = !store.exists();
     let acks = std::fs::File::create_new(root.join("acks")).expect("makes");
-    // The second machine is the one that the snapshot has become.
-    let files = store.join("machine-2/fjall");
-    let process = Process { model: Model::new(), acks: Arc::new(acks), files };
+    let process = Process { model: Model::new(), acks: Arc::new(acks) };
     let mut machine = open(&store).expect("opens");
     let there = machine.handle().applied().index().unwrap_or(0);
     // What was read once must stay.
@@ -137,13 +129,11 @@ async fn run(root: &Path) {
     process.install(&mut machine).await;
     let next = INSTALLED.end() + 1;
     let next = process.apply(&machine, next, |next| next >= BIG.start - 100).await;
+    machine.handle().persist().expect("syncs");
+    process.ack(Ack::Persisted(next - 1));
     drop(machine);
     let machine = open(&store).expect("opens");
-    process.ack(Ack::Persisted(next - 1));
-    let next = process.apply(&machine, next, |next| next >= BIG.end).await;
-    let next = process.apply(&machine, next, |_| process.journal(1).exists()).await;
-    let next = process.apply(&machine, next, |_| !process.journal(0).exists()).await;
-    process.apply(&machine, next, |now| now > next + 100).await;
+    process.apply(&machine, next, |next| next >= BIG.end + 100).await;
 }
 
 struct Replica(Model);
@@ -162,8 +152,8 @@ impl Scenario for Replica {
         }
     }
 
-    fn fills(ack: Ack) -> bool {
-        matches!(ack, Ack::Applied(index) if BIG.contains(&index))
+    fn fills(_: Ack) -> bool {
+        false
     }
 
     fn check(&self, dir: &Path, acks: &[Ack], twice: bool) -> Result<(), String> {
@@ -204,10 +194,8 @@ impl Scenario for Replica {
 fn power_cuts_leave_a_prefix() {
     let plan = Plan {
         states: &[
-            (Place::Files, 150),
+            (Place::Files, 190),
             (Place::Commits, 60),
-            (Place::Filling, 10),
-            (Place::Rotation, 30),
             (Place::Naming, 24),
             (Place::Named, 60),
         ],
@@ -215,8 +203,6 @@ fn power_cuts_leave_a_prefix() {
         states_again: &[(Place::Files, 8), (Place::Commits, 6)],
     };
     powercut::survive(&Replica(Model::new()), &plan, |history| {
-        assert!(history.count(Call::Open, "/1.jnl") > 0, "no journal was rotated");
-        assert!(history.count(Call::Unlink, "machine-2/fjall/0.jnl") > 0, "none was dropped");
         assert!(history.count(Call::Rename, "/store/current") == 2, "a machine was replaced");
         assert!(history.count(Call::RemoveDir, "machine-1") > 0, "the old machine was removed");
         assert!(history.count(Call::Rename, "/current") > 30, "few flushes");

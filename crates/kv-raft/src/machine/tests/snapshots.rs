@@ -61,6 +61,7 @@ async fn a_snapshot_makes_any_machine_what_its_sender_is() {
     assert_eq!(middle.handle().status().persisted, Some(903));
     // What was installed goes on, is opened again, and can be sent on.
     middle.apply_group(model.entries(904..=910)).expect("applies");
+    middle.handle().persist().expect("persists");
     drop(middle);
     let middle = on_disk(dir.path());
     assert_eq!(model.check(&middle), Ok(910));
@@ -220,13 +221,15 @@ fn a_machine_that_lost_what_was_durable_is_refused() {
     let dir = tempfile::tempdir().expect("a directory");
     let machine = on_disk(dir.path());
     machine.apply_group(model.entries(1..=3)).expect("applies");
-    machine.apply_group(model.entries(4..=5)).expect("applies");
     machine.handle().persist().expect("persists");
     drop(machine);
-    let journal = dir.path().join("machine-1/fjall/0.jnl");
-    let bytes = std::fs::read(&journal).expect("reads");
-    let used = bytes.iter().rposition(|byte| *byte != 0).expect("is written");
-    std::fs::write(&journal, &bytes[..used - 9]).expect("writes");
+    // A second machine gets further, and lends its mark to the first.
+    let further = tempfile::tempdir().expect("a directory");
+    let machine = on_disk(further.path());
+    machine.apply_group(model.entries(1..=5)).expect("applies");
+    machine.handle().persist().expect("persists");
+    let mark = "machine-1/persisted";
+    std::fs::copy(further.path().join(mark), dir.path().join(mark)).expect("copies");
     let runtime = runtime::Runtime::simulated(1);
     let disk = std::sync::Arc::new(runtime::disk::RealDisk);
     let Err(KvError::Corrupt(why)) = Machine::open_fjall(disk, dir.path(), &runtime, options())

@@ -18,8 +18,8 @@ use crate::types::{Entry, Membership};
 
 /// Entries between two sessions.
 const TERM: u64 = 60;
-/// Entries that fill the library's journal.
-pub(super) const BIG: std::ops::Range<u64> = 900..985;
+/// Entries that are larger than a memtable.
+pub(super) const BIG: std::ops::Range<u64> = 900..906;
 const BIG_BYTES: usize = 460_000;
 
 /// The log.
