@@ -9,6 +9,7 @@
 //! | `log/`, `machine/` | what a replica keeps: entries and votes; what the entries have come to |
 //! | `replica.rs` | one replica: these two under the consensus library |
 //! | `transport.rs`, `network.rs`, `fence.rs` | what replicas ask each other; who lost what it had acknowledged |
+//! | `pacing.rs` | followers in the leader's process apply in larger batches |
 //! | `remote/` | the same between processes |
 //! | `shared.rs`, `proposer.rs`, `import.rs` | calls: commits, filling |
 //! | `rounds.rs`, `reads.rs`, `watching.rs` | calls: reads and watches |
@@ -25,7 +26,8 @@
 //! proposed and has no answer then is [`Outcome::Unknown`]; what surely was not is [`KvError::Unavailable`].
 //!
 //! A leader that is cut off does not know it. So **reads** ask the leader for its commit index, which it gives only after a majority has confirmed in a round that
-//! started later that it still leads; nothing is written to a log for it. Then they are answered by a replica of this
+//! started later that it still leads; nothing is written to a log for it. If all voters are in its process, it reads their
+//! votes instead of sending messages. Reads are then answered by a replica of this
 //! process that has applied that index. So nothing stale is ever served, and without a majority nothing at all.
 //!
 //! **A replica that lost what it promised never votes again.** Its incarnation is removed by the others, and a fresh
@@ -53,6 +55,7 @@ mod nearest;
 mod network;
 mod offline;
 mod options;
+mod pacing;
 mod proposal;
 mod proposer;
 mod reads;

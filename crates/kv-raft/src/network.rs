@@ -2,11 +2,15 @@
 
 use std::future::Future;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use futures::Stream;
+use futures::future::BoxFuture;
+use futures::stream::{BoxStream, StreamExt as _};
 use openraft::errors::{RPCError, ReplicationClosed, StreamingError, Unreachable};
-use openraft::network::RPCOption;
-use openraft::raft::SnapshotResponse;
+use openraft::network::{RPCOption, stream_append_sequential};
+use openraft::raft::{SnapshotResponse, StreamAppendResult};
 use openraft::type_config::alias::SnapshotOf;
 use openraft::{RaftNetworkFactory, RaftNetworkV2};
 use runtime::Clock;
@@ -14,6 +18,7 @@ use runtime::Clock;
 use super::fence::{Fence, Known};
 use super::ids::{ReplicaId, ReplicaNode};
 use super::machine::SnapshotData;
+use super::pacing::{self, CommitPacer};
 use super::snapshots;
 use super::transport::{
     AppendAnswer, AppendRequest, Ask, Told, TransferAnswer, TransferRequest, Transport, Unreached,
@@ -39,6 +44,8 @@ pub(super) struct Network {
     pub(super) transport: Arc<dyn Transport>,
     pub(super) fence: Arc<Fence>,
     pub(super) clock: Arc<dyn Clock>,
+    /// The highest commit index that this replica has sent to another one.
+    pub(super) announced: Arc<AtomicU64>,
 }
 
 /// A connection of one replica to another.
@@ -49,6 +56,8 @@ pub(super) struct Connection {
     transport: Arc<dyn Transport>,
     fence: Arc<Fence>,
     clock: Arc<dyn Clock>,
+    announced: Arc<AtomicU64>,
+    pacer: CommitPacer,
 }
 
 impl RaftNetworkFactory<TypeConfig> for Network {
@@ -62,11 +71,17 @@ impl RaftNetworkFactory<TypeConfig> for Network {
             transport: self.transport.clone(),
             fence: self.fence.clone(),
             clock: self.clock.clone(),
+            announced: self.announced.clone(),
+            pacer: CommitPacer::default(),
         }
     }
 }
 
 impl Connection {
+    fn is_to_neighbour(&self) -> bool {
+        self.transport.neighbour(self.to).is_some()
+    }
+
     async fn ask(&self, ask: Ask) -> Result<Told, Failed> {
         self.check()?;
         Ok(self.transport.ask(Some(self.from), (self.to, &self.node), ask).await?)
@@ -100,14 +115,34 @@ impl Connection {
 impl RaftNetworkV2<TypeConfig> for Connection {
     type SnapshotData = SnapshotData;
 
+    fn stream_append<'s, S>(
+        &'s mut self,
+        requests: S,
+        option: RPCOption,
+    ) -> BoxFuture<'s, Result<BoxStream<'s, Result<StreamAppendResult<TypeConfig>, Failed>>, Failed>>
+    where
+        S: Stream<Item = AppendRequest> + Send + Unpin + 'static,
+    {
+        let requests = match self.is_to_neighbour() {
+            true => pacing::coalesce(requests, self.clock.clone()).boxed(),
+            false => requests.boxed(),
+        };
+        stream_append_sequential(self, requests, option)
+    }
+
     async fn append_entries(
         &mut self,
-        request: AppendRequest,
+        mut request: AppendRequest,
         _option: RPCOption,
     ) -> Result<AppendAnswer, Failed> {
         let (vote, prev) = (request.vote, request.prev_log_id);
         let committed = request.leader_commit.map(|commit| commit.index);
         let last = request.entries.last().map(|entry| entry.log_id).or(prev);
+        if self.is_to_neighbour() {
+            self.pacer.pace(&mut request, self.clock.monotonic());
+        }
+        let announced = request.leader_commit.map_or(0, |commit| commit.index);
+        self.announced.fetch_max(announced, Ordering::SeqCst);
         let known = self.fence.known(self.to);
         let told = tokio::select! {
             biased;
@@ -221,6 +256,7 @@ mod tests {
             transport: Arc::new(Silent),
             fence: Arc::new(Fence::new(Peers::new())),
             clock: clock.clone(),
+            announced: Arc::default(),
         };
         let mut connection = network.new_client(id(2), &ReplicaNode::default()).await;
         let vote = Vote::new_committed(1, id(1));

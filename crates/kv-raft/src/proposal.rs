@@ -41,6 +41,7 @@ impl Proposal {
         out.0.put_u8(VERSION);
         match self {
             Self::Group(demands) => {
+                out.0.reserve(demands.iter().map(Demand::waiting_bytes).sum());
                 out.0.put_u8(1);
                 out.all(demands, Out::demand);
             }

@@ -33,7 +33,7 @@ use super::snapshots;
 use super::transport::{
     Answering, Ask, Chunks, Proposed, ReadIndex, SnapshotMeta, Told, Transport, Unreached,
 };
-use super::types::{LogId, Payload, TypeConfig, Vote};
+use super::types::{LeaderId, LogId, Payload, TypeConfig, Vote};
 
 /// The consensus library.
 pub(super) type Library = openraft::Raft<TypeConfig, Machine>;
@@ -89,6 +89,9 @@ pub(super) struct Replica {
     pub(super) log: Arc<Log>,
     fence: Arc<Fence>,
     rounds: Arc<Rounds>,
+    transport: Arc<dyn Transport>,
+    /// See [`Network::announced`].
+    announced: Arc<AtomicU64>,
     election: Duration,
     clock: Arc<dyn Clock>,
     /// What its directory took up when it was last measured.
@@ -317,11 +320,13 @@ impl Replica {
         let (lock, (log, machine)) = opened?;
         let log = Arc::new(log);
         let handle = machine.handle();
+        let announced = Arc::<AtomicU64>::default();
         let network = Network {
             from: id,
             transport: setup.transport.clone(),
             fence: setup.fence.clone(),
             clock: setup.runtime.clock.clone(),
+            announced: announced.clone(),
         };
         let store = LogStore::new(log.clone());
         let library =
@@ -346,6 +351,8 @@ impl Replica {
             log,
             fence: setup.fence.clone(),
             rounds: Arc::default(),
+            transport: setup.transport.clone(),
+            announced,
             election: setup.options.election,
             clock: setup.runtime.clock.clone(),
             disk_bytes: Mutex::new(None),
@@ -433,6 +440,8 @@ impl Replica {
             let index = |id: &Option<LogId>| id.as_ref().map(|id| id.index);
             (index(&metrics.snapshot), index(&metrics.purged))
         };
+        // The library's first snapshot includes the entries that the start has replayed, which are not persisted.
+        let snapshot = snapshot.min(self.machine.status().persisted);
         // Both return at once, and fail only when it has stopped.
         if self.machine.backlog_bytes() >= SHORTEN_BYTES {
             let _ = self.library.trigger().snapshot().await;
@@ -544,6 +553,9 @@ impl Replica {
         if !self.is_leader() {
             return ReadIndex::NotHere("it is not the leader".to_owned());
         }
+        if let Some(index) = self.read_index_among_neighbours() {
+            return ReadIndex::At(index);
+        }
         let (library, patience) = (self.library.clone(), self.election);
         let round = move || {
             let library = library.clone();
@@ -556,6 +568,21 @@ impl Replica {
             }
         };
         self.rounds.join(round).await
+    }
+
+    /// The read index without a round of messages, if all voters are in this process and still follow this replica.
+    ///
+    /// Their votes prove that no later leader exists. This one has applied an entry of its own term, and so all of earlier
+    /// terms; any later entry that a replica shows, it has applied or announced itself.
+    pub(super) fn read_index_among_neighbours(&self) -> Option<u64> {
+        let applied = self.machine.applied().log_id.filter(|id| id.leader_id.node_id == self.id)?;
+        let membership = self.library.server_metrics().borrow_watched().membership_config.clone();
+        let follows = |id| {
+            self.transport.neighbour(id).is_some_and(|voter| voter.follows(&applied.leader_id))
+                && !self.fence.is_lost(id)
+        };
+        let is_confirmed = membership.voter_ids().all(follows);
+        is_confirmed.then(|| applied.index.max(self.announced.load(Ordering::SeqCst)))
     }
 
     /// The hashes of what it holds as of the entry `index`, which is yet to come.
@@ -664,6 +691,11 @@ impl Answering for Replica {
             Ask::ReadIndex => Told::ReadIndex(self.read_index().await),
             Ask::Hash(at) => Told::Hashes(self.hash_at(at).await.map_err(unreached)?),
         })
+    }
+
+    fn follows(&self, leader: &LeaderId) -> bool {
+        let vote = self.log.usable_vote().map(|vote| (vote.term, vote.leader));
+        vote == Some((leader.term, leader.node_id.to_bytes())) && self.machine.failure().is_none()
     }
 
     async fn take_snapshot(

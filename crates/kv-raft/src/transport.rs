@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 
 use super::ids::{ReplicaId, ReplicaNode};
 use super::machine::RangeHash;
-use super::types::{Payload, TypeConfig, Vote};
+use super::types::{LeaderId, Payload, TypeConfig, Vote};
 
 pub(crate) type AppendRequest = openraft::raft::AppendEntriesRequest<TypeConfig>;
 pub(crate) type AppendAnswer = openraft::raft::AppendEntriesResponse<TypeConfig>;
@@ -101,6 +101,11 @@ pub(crate) trait Transport: Send + Sync + 'static {
         head: (Vote, SnapshotMeta),
         chunks: Chunks,
     ) -> Result<Vote, Unreached>;
+
+    /// The replica, if it is in this process and can be reached without a message.
+    fn neighbour(&self, _id: ReplicaId) -> Option<Arc<dyn Answering>> {
+        None
+    }
 }
 
 /// A replica that can be asked.
@@ -108,6 +113,9 @@ pub(crate) trait Transport: Send + Sync + 'static {
 pub(crate) trait Answering: Send + Sync + 'static {
     /// Answers.
     async fn answer(&self, from: Option<ReplicaId>, ask: Ask) -> Result<Told, Unreached>;
+
+    /// Whether it runs and its newest vote is for this leader. A vote shows here before any candidate counts it.
+    fn follows(&self, leader: &LeaderId) -> bool;
 
     /// Takes a snapshot in.
     async fn take_snapshot(
@@ -141,8 +149,7 @@ impl LocalTransport {
 
     /// A replica of this process.
     pub(crate) fn find(&self, id: ReplicaId) -> Result<Arc<dyn Answering>, Unreached> {
-        let found = self.replicas.read().get(&id).and_then(Weak::upgrade);
-        found.ok_or_else(|| Unreached(format!("the replica {id} is not open")))
+        self.neighbour(id).ok_or_else(|| Unreached(format!("the replica {id} is not open")))
     }
 }
 
@@ -165,5 +172,9 @@ impl Transport for LocalTransport {
         chunks: Chunks,
     ) -> Result<Vote, Unreached> {
         self.find(to)?.take_snapshot(head, chunks).await
+    }
+
+    fn neighbour(&self, id: ReplicaId) -> Option<Arc<dyn Answering>> {
+        self.replicas.read().get(&id).and_then(Weak::upgrade)
     }
 }

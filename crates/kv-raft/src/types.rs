@@ -40,6 +40,8 @@ pub(crate) struct Answers(pub(crate) Vec<Result<Done, KvError>>);
 
 /// A log id: term, leader, index.
 pub(crate) type LogId = openraft::type_config::alias::LogIdOf<TypeConfig>;
+/// A term and its leader.
+pub(crate) type LeaderId = openraft::type_config::alias::LeaderIdOf<TypeConfig>;
 /// A log entry.
 pub(crate) type Entry = openraft::type_config::alias::EntryOf<TypeConfig>;
 /// A vote.

@@ -224,6 +224,12 @@ impl Log {
         State { committed, ..state }
     }
 
+    /// The newest vote, durable or not; `None` also when the log has failed or closed.
+    pub(crate) fn usable_vote(&self) -> Option<Vote> {
+        let inner = self.shared.inner.lock();
+        inner.state.vote.filter(|_| inner.usable().is_ok())
+    }
+
     /// Adds entries, each one behind the last. They can be read at once; `done` is called when they are durable.
     ///
     /// # Errors

@@ -19,7 +19,7 @@ use twox_hash::XxHash3_64;
 use super::{Done, Entry, EntryId, Log, LogError, Stamp, Vote};
 use crate::ids::ReplicaId;
 use crate::membership;
-use crate::types::{self, Payload, TypeConfig};
+use crate::types::{self, LeaderId, Payload, TypeConfig};
 
 /// How much is read for one message to a follower.
 const MESSAGE_BYTES: u64 = 4 << 20;
@@ -30,8 +30,6 @@ const BLANK: u8 = 0;
 const NORMAL: u8 = 1;
 /// The kind of entries that hold a membership.
 pub(crate) const MEMBERSHIP: u8 = 2;
-
-type LeaderId = openraft::type_config::alias::LeaderIdOf<TypeConfig>;
 
 /// A log in the library's hands. Clones are the same log.
 #[derive(Clone)]

@@ -17,7 +17,9 @@ use types::NodeId;
 
 use super::census::Report;
 use super::ids::{HistoryId, ReplicaId, ReplicaNode};
-use super::transport::{Ask, Chunks, LocalTransport, SnapshotMeta, Told, Transport, Unreached};
+use super::transport::{
+    Answering, Ask, Chunks, LocalTransport, SnapshotMeta, Told, Transport, Unreached,
+};
 use super::types::Vote;
 use message::{Answer, Asked, Question, What};
 
@@ -75,6 +77,10 @@ pub(super) async fn tell(
 
 #[async_trait::async_trait]
 impl Transport for Remote {
+    fn neighbour(&self, id: ReplicaId) -> Option<Arc<dyn Answering>> {
+        self.local.neighbour(id)
+    }
+
     async fn ask(
         &self,
         from: Option<ReplicaId>,

@@ -26,6 +26,10 @@ struct Taker {
 
 #[async_trait::async_trait]
 impl Answering for Taker {
+    fn follows(&self, _: &crate::types::LeaderId) -> bool {
+        false
+    }
+
     async fn answer(&self, from: Option<ReplicaId>, ask: Ask) -> Result<Told, Unreached> {
         assert!(matches!((from, ask), (None, Ask::ReadIndex)));
         Ok(Told::ReadIndex(ReadIndex::At(5)))

@@ -46,6 +46,33 @@ async fn a_deposed_leader_answers_no_read_and_the_others_go_on() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_leader_among_neighbours_answers_no_read_after_a_later_vote() {
+    let bed = Bed::new(3);
+    let store = bed.create().await;
+    open_session(&store).await;
+    must(&store, 1, put("/a", b"1")).await;
+    settled(&store, 3).await;
+    let replicas = store.shared.open_replicas();
+    let confirmed = || replicas.iter().position(|one| one.read_index_among_neighbours().is_some());
+    let mut leads = None;
+    until("the leader needs no round", async || {
+        leads = confirmed();
+        leads.is_some()
+    })
+    .await;
+    let (leader, others): (Vec<_>, Vec<_>) =
+        replicas.iter().enumerate().partition(|(number, _)| Some(*number) == leads);
+    // The followers vote in a later term, which the leader has not learned.
+    for (_, follower) in others {
+        let mut vote = follower.log.state().vote.expect("has voted");
+        vote.term += 1;
+        follower.log.save_vote(vote, Box::new(drop)).expect("is taken");
+    }
+    assert_eq!(leader[0].1.read_index_among_neighbours(), None);
+    close(&store).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn what_waited_beyond_its_deadline_is_not_begun() {
     let bed = Bed::new(3);
     let store = bed.create().await;
