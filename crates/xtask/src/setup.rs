@@ -82,11 +82,16 @@ fn install_helm(root: &Path) -> anyhow::Result<()> {
     {
         return Ok(());
     }
+    conda_install(&prefix, HELM).context("the tests need helm, which is not on the PATH")
+}
+
+/// Installs a package of conda-forge into `prefix`.
+pub(crate) fn conda_install(prefix: &Path, package: &str) -> anyhow::Result<()> {
     if !runs("micromamba", &["--version"]) {
-        bail!("the tests need helm: put it on the PATH, or install micromamba and run this again");
+        bail!("{package} comes from conda-forge: install micromamba and run this again");
     }
     let create = ["create", "--yes", "--quiet", "--override-channels", "--channel", "conda-forge"];
-    let wanted = ["--prefix", &prefix.to_string_lossy(), HELM];
+    let wanted = ["--prefix", &prefix.to_string_lossy(), package];
     execute("micromamba", &[&create[..], &wanted].concat())
 }
 

@@ -9,7 +9,9 @@ use std::time::{Duration, Instant};
 use anyhow::{Context as _, bail};
 use serde_json::Value;
 
-use super::{Subject, bench};
+use super::load::{self, BenchReport};
+use super::servers::RunningServer;
+use super::table::median;
 
 /// Pairs of windows for each row.
 const PAIRS: usize = 3;
@@ -37,7 +39,7 @@ const FILL: &[&[&str]] = &[
 /// Fills the store, then measures scrub, then loses folders and measures repair.
 pub(super) fn measure(
     binary: &Path,
-    subject: &Subject,
+    subject: &RunningServer,
     dir: &Path,
     duration: &str,
 ) -> anyhow::Result<()> {
@@ -70,7 +72,7 @@ pub(super) fn measure(
     compare(binary, subject, "repair", duration, |_| Ok(Value::Null))
 }
 
-fn scrub_alone(subject: &Subject) -> anyhow::Result<f64> {
+fn scrub_alone(subject: &RunningServer) -> anyhow::Result<f64> {
     post(subject, "/workers/scrub/run")?;
     let before = done(subject, "scrub")?;
     let began = Instant::now();
@@ -81,7 +83,7 @@ fn scrub_alone(subject: &Subject) -> anyhow::Result<f64> {
 }
 
 /// Removes a folder, and waits until it is there again and its loss has been written down.
-fn lose(subject: &Subject, folder: &Path) -> anyhow::Result<()> {
+fn lose(subject: &RunningServer, folder: &Path) -> anyhow::Result<()> {
     std::fs::remove_dir_all(folder)?;
     std::thread::sleep(Duration::from_secs(5));
     post(subject, "/workers/sweep/run")?;
@@ -91,7 +93,7 @@ fn lose(subject: &Subject, folder: &Path) -> anyhow::Result<()> {
     Ok(())
 }
 
-fn await_repair(subject: &Subject) -> anyhow::Result<()> {
+fn await_repair(subject: &RunningServer) -> anyhow::Result<()> {
     let began = Instant::now();
     while gauge(subject, "under_replicated")? > 0.0 {
         if began.elapsed() > REPAIRED_MAX {
@@ -105,10 +107,10 @@ fn await_repair(subject: &Subject) -> anyhow::Result<()> {
 /// Alternates windows with `worker` paused and at work; `begin` gives it something to do.
 fn compare(
     binary: &Path,
-    subject: &Subject,
+    subject: &RunningServer,
     worker: &str,
     duration: &str,
-    begin: impl Fn(&Subject) -> anyhow::Result<Value>,
+    begin: impl Fn(&RunningServer) -> anyhow::Result<Value>,
 ) -> anyhow::Result<()> {
     for (name, flags) in LOADS {
         make_room(subject)?;
@@ -145,7 +147,7 @@ fn compare(
 }
 
 /// Lets what was deleted be collected, which is part of no window.
-fn make_room(subject: &Subject) -> anyhow::Result<()> {
+fn make_room(subject: &RunningServer) -> anyhow::Result<()> {
     post(subject, "/workers/collect/resume")?;
     let mut before = -1.0;
     loop {
@@ -159,13 +161,12 @@ fn make_room(subject: &Subject) -> anyhow::Result<()> {
     post(subject, "/workers/collect/pause").map(drop)
 }
 
-fn median(mut figures: Vec<f64>) -> f64 {
-    figures.sort_by(f64::total_cmp);
-    figures.get(figures.len() / 2).copied().unwrap_or(f64::NAN)
+fn bench(binary: &Path, subject: &RunningServer, flags: &[&str]) -> anyhow::Result<BenchReport> {
+    load::bench(binary, subject, &[&["s3"], flags].concat())
 }
 
 /// Units that a worker has done since the start.
-fn done(subject: &Subject, worker: &str) -> anyhow::Result<f64> {
+fn done(subject: &RunningServer, worker: &str) -> anyhow::Result<f64> {
     let all = ask(subject, "GET", "/workers")?;
     let workers = all["workers"].as_array().context("no list of workers")?;
     let found = workers.iter().find(|one| one["name"] == worker);
@@ -173,16 +174,16 @@ fn done(subject: &Subject, worker: &str) -> anyhow::Result<f64> {
 }
 
 /// A number of `/health`.
-fn gauge(subject: &Subject, field: &str) -> anyhow::Result<f64> {
+fn gauge(subject: &RunningServer, field: &str) -> anyhow::Result<f64> {
     let health = ask(subject, "GET", "/health")?;
     health[field].as_f64().with_context(|| format!("no {field} in /health"))
 }
 
-fn post(subject: &Subject, path: &str) -> anyhow::Result<Value> {
+fn post(subject: &RunningServer, path: &str) -> anyhow::Result<Value> {
     ask(subject, "POST", path)
 }
 
-fn ask(subject: &Subject, method: &str, path: &str) -> anyhow::Result<Value> {
+fn ask(subject: &RunningServer, method: &str, path: &str) -> anyhow::Result<Value> {
     let address = subject.admin.trim_start_matches("http://").trim_end_matches('/');
     let mut stream = TcpStream::connect(address)?;
     write!(

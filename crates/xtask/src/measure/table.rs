@@ -1,0 +1,199 @@
+//! Turns reports into the Markdown table, and describes the machine and the peers below it.
+
+use std::path::Path;
+use std::process::Command;
+
+use super::MeasureArgs;
+use super::load::BenchReport;
+use super::process::output;
+use super::rows::{RateUnit, ServerSetup, TableRow};
+use super::servers::{ServerProgram, ShardGeometry};
+
+/// The runs of one server in one row.
+pub(super) enum TableCell {
+    Absent,
+    Failed,
+    Measured(Vec<BenchReport>),
+}
+
+impl TableCell {
+    /// Adds a run; `None` is a run that gave no report.
+    pub(super) fn add(&mut self, report: Option<BenchReport>) {
+        match (&mut *self, report) {
+            (Self::Absent, Some(report)) => *self = Self::Measured(vec![report]),
+            (Self::Measured(reports), Some(report)) => reports.push(report),
+            (Self::Failed, _) | (_, None) => *self = Self::Failed,
+        }
+    }
+
+    /// The medians of the rate and of the processor time.
+    fn medians(&self, unit: RateUnit) -> Option<[f64; 2]> {
+        let Self::Measured(reports) = self else { return None };
+        Some(
+            [rate, cpu].map(|figure| median(reports.iter().map(|one| figure(unit, one)).collect())),
+        )
+    }
+
+    fn text(&self, unit: RateUnit) -> String {
+        let (Self::Measured(reports), Some([rate, cpu])) = (self, self.medians(unit)) else {
+            return if matches!(self, Self::Failed) { "failed" } else { "" }.to_owned();
+        };
+        let peak_bytes = reports.iter().map(|report| report.server.rss_peak_bytes).max();
+        let cpu = match unit {
+            RateUnit::Bytes => format!("{cpu:.2} s/GiB"),
+            RateUnit::Requests | RateUnit::Keys => format!("{cpu:.3} ms"),
+        };
+        let (rate, peak_mb) = (with_unit(unit, rate), peak_bytes.unwrap_or(0) / 1_000_000);
+        match reports.iter().map(|report| report.total.errors).sum() {
+            0u64 => format!("**{rate}**, {cpu}, {peak_mb} MB"),
+            errors => format!("**{rate}**, {cpu}, {peak_mb} MB, {errors} errors"),
+        }
+    }
+}
+
+fn rate(unit: RateUnit, report: &BenchReport) -> f64 {
+    match unit {
+        RateUnit::Bytes => report.total.mb_per_second,
+        RateUnit::Requests => report.total.requests_per_second,
+        RateUnit::Keys => report.keys_listed.unwrap_or(0) as f64 / report.seconds,
+    }
+}
+
+fn cpu(unit: RateUnit, report: &BenchReport) -> f64 {
+    match unit {
+        RateUnit::Bytes => report.server.cpu_seconds_per_gib.unwrap_or(f64::NAN),
+        RateUnit::Requests | RateUnit::Keys => report.server.cpu_ms_per_request,
+    }
+}
+
+/// The rate of one run, with its unit.
+pub(super) fn rate_text(unit: RateUnit, report: &BenchReport) -> String {
+    with_unit(unit, rate(unit, report))
+}
+
+fn with_unit(unit: RateUnit, rate: f64) -> String {
+    let mut digits = format!("{rate:.0}");
+    for place in (1..digits.len()).rev().skip(2).step_by(3) {
+        digits.insert(place, ',');
+    }
+    digits
+        + match unit {
+            RateUnit::Bytes => " MB/s",
+            RateUnit::Requests => "/s",
+            RateUnit::Keys => " keys/s",
+        }
+}
+
+/// The middle figure, or the mean of the middle two.
+pub(super) fn median(mut figures: Vec<f64>) -> f64 {
+    figures.sort_by(f64::total_cmp);
+    let at = |index: usize| figures.get(index).copied().unwrap_or(f64::NAN);
+    f64::midpoint(at(figures.len().saturating_sub(1) / 2), at(figures.len() / 2))
+}
+
+/// The first two lines of the table.
+pub(super) fn head(programs: &[ServerProgram]) -> String {
+    let mut titles = vec!["request", "drives"];
+    titles.extend(programs.iter().map(ServerProgram::title));
+    if programs.iter().any(ServerProgram::is_minio) {
+        titles.extend(["rate ÷ MinIO", "CPU ÷ MinIO"]);
+    }
+    format!("| {} |\n{}|", titles.join(" | "), "|---".repeat(titles.len()))
+}
+
+/// One line of the table; `cells` has one cell for each program.
+pub(super) fn line(
+    row: &TableRow,
+    geometry: ShardGeometry,
+    programs: &[ServerProgram],
+    cells: &[TableCell],
+    remark: &str,
+) -> String {
+    let tls = if row.setup == ServerSetup::Tls { ", TLS" } else { "" };
+    let mut texts = vec![
+        format!("{}{remark}", row.title),
+        format!("{}+{}{tls}", geometry.data, geometry.parity),
+    ];
+    texts.extend(cells.iter().map(|cell| cell.text(row.load.unit)));
+    if let Some(minio) = programs.iter().position(ServerProgram::is_minio) {
+        texts.extend(ratios(row.load.unit, &cells[0], &cells[minio]));
+    }
+    format!("| {} |", texts.join(" | "))
+}
+
+fn ratios(unit: RateUnit, ours: &TableCell, theirs: &TableCell) -> [String; 2] {
+    match (ours.medians(unit), theirs.medians(unit)) {
+        (Some(ours), Some(theirs)) => [0, 1].map(|at| format!("{:.2}", ours[at] / theirs[at])),
+        _ => Default::default(),
+    }
+}
+
+/// The list below the table.
+pub(super) fn notes(programs: &[ServerProgram], args: &MeasureArgs, dir: &Path) -> String {
+    let MeasureArgs { rounds, duration, .. } = args;
+    let mut notes = vec![
+        format!("* Machine: {}. All drives and the load generator share it.", machine(dir)),
+        format!(
+            "* A cell has the rate and the server's processor time, for a GiB or a request, as \
+             medians of {rounds} runs of {duration}, and the server's peak resident memory."
+        ),
+    ];
+    for program in programs {
+        if let ServerProgram::Peer(peer) = program {
+            notes.push(format!("* {} {} {}", program.title(), peer.version, peer.kind.note()));
+        }
+    }
+    notes.join("\n")
+}
+
+fn machine(dir: &Path) -> String {
+    let field = |file: &str, name: &str| {
+        let text = std::fs::read_to_string(file).ok()?;
+        let line = text.lines().find(|line| line.starts_with(name))?;
+        Some(line.split_once(':')?.1.trim().to_owned())
+    };
+    let processor = field("/proc/cpuinfo", "model name");
+    let cores = std::thread::available_parallelism().map(|cores| format!("{cores} cores"));
+    let memory_kib = field("/proc/meminfo", "MemTotal")
+        .and_then(|text| text.trim_end_matches(" kB").parse::<f64>().ok());
+    let memory = memory_kib.map(|kib| format!("{:.0} GiB", kib / f64::from(1 << 20)));
+    let existing = dir.ancestors().find(|path| path.exists()).unwrap_or(dir);
+    let listed = output(Command::new("df").arg("--output=fstype").arg(existing)).ok();
+    let file_system = listed.and_then(|text| Some(format!("one {} disk", text.lines().nth(1)?)));
+    let release = std::fs::read_to_string("/proc/sys/kernel/osrelease");
+    let kernel = release.map(|release| format!("Linux {}", release.trim()));
+    let facts = [processor, cores.ok(), memory, file_system, kernel.ok()];
+    facts.into_iter().flatten().collect::<Vec<_>>().join(", ")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn cell(runs: &[(f64, f64, u64)]) -> TableCell {
+        let mut cell = TableCell::Absent;
+        for &(rate, cpu, errors) in runs {
+            let mut report = BenchReport::default();
+            (report.total.mb_per_second, report.total.errors) = (rate, errors);
+            report.server.cpu_seconds_per_gib = Some(cpu);
+            report.server.rss_peak_bytes = rate as u64 * 10_000;
+            cell.add(Some(report));
+        }
+        cell
+    }
+
+    #[test]
+    fn cells_show_medians_peaks_and_failures() {
+        let unit = RateUnit::Bytes;
+        let ours = cell(&[(9000.0, 0.1, 0), (1000.0, 0.5, 0), (1500.0, 0.9, 0)]);
+        assert_eq!(ours.text(unit), "**1,500 MB/s**, 0.50 s/GiB, 90 MB");
+        let mut theirs = cell(&[(400.0, 1.0, 2), (600.0, 3.0, 1)]);
+        assert_eq!(theirs.text(unit), "**500 MB/s**, 2.00 s/GiB, 6 MB, 3 errors");
+        assert_eq!(ratios(unit, &ours, &theirs), ["3.00", "0.25"]);
+        theirs.add(None);
+        theirs.add(Some(BenchReport::default()));
+        assert_eq!([theirs.text(unit), cell(&[]).text(unit)], ["failed", ""]);
+        assert_eq!(ratios(unit, &ours, &theirs), ["", ""]);
+        assert_eq!(with_unit(RateUnit::Keys, 1_234_567.0), "1,234,567 keys/s");
+    }
+}
