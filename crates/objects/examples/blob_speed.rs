@@ -24,7 +24,7 @@ use std::time::Instant;
 
 use blob::{BlobStore, StoredBlob};
 use bytes::Bytes;
-use digest::Hasher;
+use digest::{Hasher, Md5Pool};
 use futures::{StreamExt, TryStreamExt};
 use net::LocalTransport;
 use placement::{Drive, DriveRole, Layout};
@@ -65,10 +65,11 @@ async fn measure(dir: &Path, arguments: &Arguments) {
     let Arguments { geometry, streams, len, blobs } = *arguments;
     let (store, carrier) = open(dir, geometry);
     println!("{geometry}, {streams} streams, {blobs} blobs of {} MiB", len >> 20);
+    let pool = Md5Pool::new(Runtime::real().clock);
     for (what, md5) in [("write", false), ("write with MD5", true)] {
         let written = Meter::start();
         let stored: Vec<StoredBlob> = futures::stream::iter(0..blobs)
-            .map(|_| write(store.clone(), len, md5))
+            .map(|_| write(store.clone(), pool.clone(), len, md5))
             .buffer_unordered(streams)
             .collect()
             .await;
@@ -127,14 +128,14 @@ fn open(dir: &Path, geometry: erasure::Geometry) -> (BlobStore, Arc<LocalTranspo
     (store, carrier)
 }
 
-async fn write(store: BlobStore, len: usize, md5: bool) -> StoredBlob {
+async fn write(store: BlobStore, pool: Md5Pool, len: usize, md5: bool) -> StoredBlob {
     let task = tokio::spawn(async move {
         let piece = Bytes::from(
             (0..128u32 << 10).map(|i| (i.wrapping_mul(i) >> 7) as u8).collect::<Vec<_>>(),
         );
         let pieces = (0..len / piece.len()).map(move |_| Ok(piece.clone()));
         let mut body: model::BodyStream = Box::pin(futures::stream::iter(pieces));
-        let mut hasher = Hasher::new(md5, None);
+        let mut hasher = Hasher::pooled(&pool, len as u64, md5, None);
         let home = BucketId::new(1);
         let stored = store.write(home, None, len as u64, &mut body, &mut hasher).await;
         let stored = stored.expect("room");

@@ -142,7 +142,7 @@ impl Engine {
         algorithm: Option<ChecksumAlgorithm>,
     ) -> Result<Taken, TakeError> {
         let algorithm = declared.checksum.as_ref().map(|c| c.algorithm).or(algorithm);
-        let mut hasher = Hasher::new(true, algorithm);
+        let mut hasher = Hasher::pooled(&self.inner.md5, len, true, algorithm);
         let bytes = if len <= limits::INLINE_MAX_BYTES as u64 {
             let budget = self.inner.blobs.budget();
             let held = budget.acquire(len as usize).await.map_err(|Busy| StoreError::Busy)?;

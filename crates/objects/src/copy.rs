@@ -203,7 +203,7 @@ impl Engine {
         let (object, beside) = (&source.current.object, source.beside.clone());
         let opened = self.open_body(object, beside, 0..object.len, source.began).await?;
         let Some(mut body) = opened else { return Ok(None) };
-        let mut hasher = Hasher::new(false, Some(algorithm));
+        let mut hasher = Hasher::pooled(&self.inner.md5, object.len, false, Some(algorithm));
         while let Some(bytes) = body.next().await {
             hasher.update(bytes?).await;
         }

@@ -20,6 +20,7 @@ use crate::classes::Classes;
 use crate::collect::{self, Collector, Compactor};
 use crate::commit::Gates;
 use crate::damage::{self, DamageQueue};
+use crate::digest::Md5Pool;
 use crate::error::Failure;
 use crate::margin::least;
 use crate::new_keys::NewKeyRuns;
@@ -116,6 +117,7 @@ pub struct Engine {
 pub(crate) struct Inner {
     pub(crate) kv: Arc<dyn Kv>,
     pub(crate) blobs: BlobStore,
+    pub(crate) md5: Md5Pool,
     pub(crate) runtime: Runtime,
     pub(crate) reads: Arc<OpenReads>,
     pub(crate) damage: DamageQueue,
@@ -158,6 +160,7 @@ impl Engine {
         let inner = Inner {
             kv,
             blobs,
+            md5: Md5Pool::new(runtime.clock.clone()),
             runtime,
             reads,
             damage: DamageQueue::default(),

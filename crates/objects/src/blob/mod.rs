@@ -244,6 +244,8 @@ impl BlobStore {
         // Also when this future is dropped.
         let copies = blob.copies.iter().map(|copy| copy.void(id)).collect();
         let mut left = Left { queue: inner.void.clone(), copies };
+        // The second write needs the memory that the digests may still hold.
+        digests.settle().await;
         let narrower = self.write_narrower(&blob, home, failed).await;
         left.copies.clear();
         self.discard(&blob).await;

@@ -1,6 +1,6 @@
 //! Digests of a multipart object from those of its parts.
 
-use md5::{Digest as _, Md5};
+use md5_lanes::Md5State;
 
 use super::quick::{crc_of, crc_value};
 use super::{ChecksumAlgorithm, ChecksumValue};
@@ -41,10 +41,8 @@ pub(crate) fn composite(
 /// The ETag of a multipart object, without quotes: the hex MD5 of the parts' MD5s, `-` and their number.
 pub(crate) fn multipart_etag(parts: &[[u8; 16]]) -> String {
     use std::fmt::Write as _;
-    let mut md5 = Md5::new();
-    parts.iter().for_each(|part| md5.update(part));
     let mut etag = String::with_capacity(38);
-    for byte in md5.finalize() {
+    for byte in Md5State::digest(parts.as_flattened()) {
         let _ = write!(etag, "{byte:02x}");
     }
     let _ = write!(etag, "-{}", parts.len());
@@ -107,7 +105,7 @@ mod tests {
             let raw = [value(b"a").as_bytes(), value(b"b").as_bytes()].concat();
             assert_eq!(composite(algorithm, &[value(b"a"), value(b"b")]), Some(value(&raw)));
         }
-        let empty: [u8; 16] = Md5::digest(b"").into();
+        let empty = Md5State::digest(b"");
         assert_eq!(multipart_etag(&[empty]), "59adb24ef3cdbe0297f05b395827453f-1");
     }
 }

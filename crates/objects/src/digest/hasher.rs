@@ -1,23 +1,17 @@
 //! The hasher that a body runs through once: MD5 and one checksum at the same time.
 //!
-//! CRCs and XXH run at tens of GB/s and are computed where the bytes are. MD5 and SHA run at about one, so once a body
-//! has shown itself to be large they move to tokio's blocking threads, in batches: the state goes there with
-//! a batch and comes back, so a slow client holds no thread. A bounded number of bytes waits for it.
+//! CRCs and XXH run at tens of GB/s and are computed where the bytes are. MD5 and SHA run at about one, so they move to other
+//! threads: MD5 to an [`Md5Pool`], SHA through a [`ShaStream`].
 
-use aws_lc_rs::digest::{Context, SHA1_FOR_LEGACY_USE_ONLY, SHA256, SHA512};
 use bytes::Bytes;
-use md5::{Digest as _, Md5};
-use tokio::task::JoinHandle;
+use md5_lanes::Md5State;
+use tokio::runtime::{Handle, RuntimeFlavor};
+use types::limits::INLINE_MAX_BYTES;
 
+use super::md5_pool::{Md5Pool, Md5Stream};
 use super::quick::Quick;
+use super::sha::{ShaStream, sha_of};
 use super::{ChecksumAlgorithm, ChecksumValue};
-
-/// The first bytes of every body are hashed in place: for a small one a hand-over costs more than it gains.
-const INLINE_BYTES: usize = 256 * 1024;
-/// The least that is worth a hand-over.
-const BATCH_BYTES: usize = 256 * 1024;
-/// Most bytes that wait for a thread; as many again may be with it.
-const QUEUE_BYTES: usize = 1024 * 1024;
 
 /// What a [`Hasher`] computed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -30,8 +24,14 @@ pub(crate) struct Digests {
 
 /// Digests over a run of bytes.
 pub(crate) struct Hasher {
-    md5: Option<Lane<Md5>>,
+    md5: Md5Mode,
     checksum: Checksum,
+}
+
+enum Md5Mode {
+    None,
+    InPlace(Md5State),
+    Pooled(Md5Stream),
 }
 
 enum Checksum {
@@ -39,22 +39,41 @@ enum Checksum {
     /// The MD5 beside it.
     Md5,
     Quick(Quick),
-    Sha(ChecksumAlgorithm, Lane<Context>),
+    Sha(ChecksumAlgorithm, ShaStream),
 }
 
 impl Hasher {
-    /// Computes MD5 if `md5`, and `checksum` if there is one.
+    /// Computes MD5 if `md5`, and `checksum` if there is one. MD5 runs on the caller's thread; see [`Self::pooled`].
     pub(crate) fn new(md5: bool, checksum: Option<ChecksumAlgorithm>) -> Self {
         let checksum = match checksum {
             None => Checksum::None,
             Some(ChecksumAlgorithm::Md5) => Checksum::Md5,
             Some(algorithm) => match Quick::new(algorithm) {
                 Some(quick) => Checksum::Quick(quick),
-                None => Checksum::Sha(algorithm, Lane::new(sha_of(algorithm))),
+                None => Checksum::Sha(algorithm, ShaStream::new(algorithm)),
             },
         };
         let md5 = md5 || matches!(checksum, Checksum::Md5);
-        Self { md5: md5.then(|| Lane::new(Md5::new())), checksum }
+        let md5 = if md5 { Md5Mode::InPlace(Md5State::default()) } else { Md5Mode::None };
+        Self { md5, checksum }
+    }
+
+    /// Like [`Self::new`], with the MD5 of a body of `len_bytes` in `pool`. An inline body is too short to gain from that, and a
+    /// runtime of one thread (simulations) must not depend on other threads.
+    pub(crate) fn pooled(
+        pool: &Md5Pool,
+        len_bytes: u64,
+        md5: bool,
+        checksum: Option<ChecksumAlgorithm>,
+    ) -> Self {
+        let mut hasher = Self::new(md5, checksum);
+        if matches!(hasher.md5, Md5Mode::InPlace(_))
+            && len_bytes > INLINE_MAX_BYTES as u64
+            && Handle::try_current().is_ok_and(|h| h.runtime_flavor() == RuntimeFlavor::MultiThread)
+        {
+            hasher.md5 = Md5Mode::Pooled(pool.open(len_bytes));
+        }
+        hasher
     }
 
     /// Takes the next bytes. Waits while a slow digest is too far behind; a few MiB may stay
@@ -63,35 +82,38 @@ impl Hasher {
         match &mut self.checksum {
             Checksum::None | Checksum::Md5 => {}
             Checksum::Quick(quick) => quick.update(&bytes),
-            Checksum::Sha(_, lane) => lane.update(bytes.clone()).await,
+            Checksum::Sha(_, sha) => sha.update(bytes.clone()).await,
         }
-        if let Some(lane) = &mut self.md5 {
-            lane.update(bytes).await;
+        match &mut self.md5 {
+            Md5Mode::None => {}
+            Md5Mode::InPlace(state) => state.update(&bytes),
+            Md5Mode::Pooled(stream) => stream.update(bytes).await,
         }
     }
 
     /// Waits until none of the bytes taken so far are referenced any more.
     pub(crate) async fn settle(&mut self) {
-        if let Checksum::Sha(_, lane) = &mut self.checksum {
-            lane.settle().await;
+        if let Checksum::Sha(_, sha) = &mut self.checksum {
+            sha.settle().await;
         }
-        if let Some(lane) = &mut self.md5 {
-            lane.settle().await;
+        if let Md5Mode::Pooled(stream) = &mut self.md5 {
+            stream.settle().await;
         }
     }
 
     /// Waits for the last bytes to be hashed and gives the digests of all that were taken.
     pub(crate) async fn finish(self) -> Digests {
-        let md5: Option<[u8; 16]> = match self.md5 {
-            Some(lane) => Some(lane.finish().await.finalize().into()),
-            None => None,
+        let md5 = match self.md5 {
+            Md5Mode::None => None,
+            Md5Mode::InPlace(state) => Some(state.finish()),
+            Md5Mode::Pooled(stream) => Some(stream.finish().await),
         };
         let checksum = match self.checksum {
             Checksum::None => None,
             Checksum::Md5 => md5.and_then(|md5| ChecksumValue::new(ChecksumAlgorithm::Md5, &md5)),
             Checksum::Quick(quick) => Some(quick.finish()),
-            Checksum::Sha(algorithm, lane) => {
-                ChecksumValue::new(algorithm, lane.finish().await.finish().as_ref())
+            Checksum::Sha(algorithm, sha) => {
+                ChecksumValue::new(algorithm, sha.finish().await.as_ref())
             }
         };
         Digests { md5, checksum }
@@ -105,116 +127,20 @@ pub(super) fn checksum_of(algorithm: ChecksumAlgorithm, bytes: &[u8]) -> Checksu
         return quick.finish();
     }
     let bytes = match algorithm {
-        ChecksumAlgorithm::Md5 => Md5::digest(bytes).to_vec(),
+        ChecksumAlgorithm::Md5 => Md5State::digest(bytes).to_vec(),
         _ => {
             let mut state = sha_of(algorithm);
-            state.absorb(bytes);
+            state.update(bytes);
             state.finish().as_ref().to_vec()
         }
     };
     ChecksumValue { algorithm, bytes }
 }
 
-fn sha_of(algorithm: ChecksumAlgorithm) -> Context {
-    match algorithm {
-        ChecksumAlgorithm::Sha1 => Context::new(&SHA1_FOR_LEGACY_USE_ONLY),
-        ChecksumAlgorithm::Sha512 => Context::new(&SHA512),
-        _ => Context::new(&SHA256),
-    }
-}
-
-/// The state of a slow digest.
-trait State: Clone + Send + 'static {
-    fn absorb(&mut self, bytes: &[u8]);
-}
-
-impl State for Md5 {
-    fn absorb(&mut self, bytes: &[u8]) {
-        Self::update(self, bytes);
-    }
-}
-
-impl State for Context {
-    fn absorb(&mut self, bytes: &[u8]) {
-        self.update(bytes);
-    }
-}
-
-/// A slow digest and the bytes on their way into it.
-struct Lane<S> {
-    /// Of all bytes before `away` and `queue`.
-    state: S,
-    seen: usize,
-    away: Option<Batch<S>>,
-    queue: Vec<Bytes>,
-    queued: usize,
-}
-
-/// Bytes being hashed elsewhere, on a copy of the state.
-struct Batch<S> {
-    bytes: Vec<Bytes>,
-    task: JoinHandle<S>,
-}
-
-impl<S: State> Lane<S> {
-    fn new(state: S) -> Self {
-        Self { state, seen: 0, away: None, queue: Vec::new(), queued: 0 }
-    }
-
-    async fn update(&mut self, bytes: Bytes) {
-        self.seen = self.seen.saturating_add(bytes.len());
-        if self.seen <= INLINE_BYTES {
-            self.state.absorb(&bytes);
-            return;
-        }
-        self.queued += bytes.len();
-        self.queue.push(bytes);
-        let done = self.away.as_ref().is_none_or(|batch| batch.task.is_finished());
-        if self.queued >= QUEUE_BYTES || (self.queued >= BATCH_BYTES && done) {
-            self.bring_back().await;
-            self.send_away();
-        }
-    }
-
-    async fn bring_back(&mut self) {
-        let Some(Batch { bytes, task }) = &mut self.away else { return };
-        match task.await {
-            Ok(state) => self.state = state,
-            // The blocking threads are shutting down. Our copy of the state is as it was before.
-            Err(_) => bytes.iter().for_each(|bytes| self.state.absorb(bytes)),
-        }
-        self.away = None;
-    }
-
-    fn send_away(&mut self) {
-        let bytes = std::mem::take(&mut self.queue);
-        self.queued = 0;
-        let (mut state, batch) = (self.state.clone(), bytes.clone());
-        let task = tokio::task::spawn_blocking(move || {
-            batch.iter().for_each(|bytes| state.absorb(bytes));
-            state
-        });
-        self.away = Some(Batch { bytes, task });
-    }
-
-    async fn settle(&mut self) {
-        self.bring_back().await;
-        if self.queued >= BATCH_BYTES {
-            self.send_away();
-            self.bring_back().await;
-        }
-        self.queue.drain(..).for_each(|bytes| self.state.absorb(&bytes));
-        self.queued = 0;
-    }
-
-    async fn finish(mut self) -> S {
-        self.settle().await;
-        self.state
-    }
-}
-
 #[cfg(test)]
 mod tests {
+    use md5::{Digest as _, Md5};
+
     use super::*;
 
     fn hex(bytes: &[u8]) -> String {
@@ -256,10 +182,11 @@ mod tests {
         assert_eq!(of(b"", Crc32).await.1, "00000000");
     }
 
-    #[tokio::test]
+    #[tokio::test(flavor = "multi_thread", worker_threads = 1)]
     async fn a_long_body_hashed_elsewhere_has_the_digests_of_its_bytes() {
         let body: Vec<u8> =
             (0..5_000_003_u32).map(|i| (i.wrapping_mul(2_654_435_761) >> 13) as u8).collect();
+        let pool = Md5Pool::new(runtime::Runtime::real().clock);
         for (algorithm, piece) in [
             (ChecksumAlgorithm::Sha256, 7_919),
             (ChecksumAlgorithm::Sha1, 300_000),
@@ -271,7 +198,7 @@ mod tests {
             (ChecksumAlgorithm::XxHash3, 7_919),
             (ChecksumAlgorithm::XxHash128, 7_919),
         ] {
-            let mut hasher = Hasher::new(true, Some(algorithm));
+            let mut hasher = Hasher::pooled(&pool, body.len() as u64, true, Some(algorithm));
             for piece in body.chunks(piece) {
                 hasher.update(Bytes::copy_from_slice(piece)).await;
             }

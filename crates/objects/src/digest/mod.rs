@@ -2,10 +2,14 @@
 
 mod combine;
 mod hasher;
+mod md5_pool;
+mod md5_queue;
 mod quick;
+mod sha;
 
 pub(crate) use combine::{combine, composite, multipart_etag};
 pub(crate) use hasher::{Digests, Hasher};
+pub(crate) use md5_pool::Md5Pool;
 
 /// A checksum algorithm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

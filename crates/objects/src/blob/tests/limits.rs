@@ -30,6 +30,22 @@ async fn many_large_writes_stay_within_the_budget_and_all_end() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn bytes_that_rest_for_md5_starve_no_write() {
+    let bench = Bench::with_budget("3+2", 5, 6 * MIB);
+    let pool = crate::digest::Md5Pool::new(bench.clock.clone());
+    let _stalled = Hasher::pooled(&pool, u64::MAX, true, None);
+    let bytes = pattern(4 * MIB);
+    join_all([4 * MIB, 4 * MIB - 77, 3 * MIB + 1, MIB, 70_000].map(async |len| {
+        let mut hasher = Hasher::pooled(&pool, len as u64, true, None);
+        let mut body = body(&bytes[..len], 100_003);
+        let written = bench.store.write(HOME, None, len as u64, &mut body, &mut hasher).await;
+        written.expect("its turn came");
+        assert_eq!(hasher.finish().await.md5, Some(md5_lanes::Md5State::digest(&bytes[..len])));
+    }))
+    .await;
+}
+
 #[tokio::test]
 async fn small_blobs_pay_for_all_of_their_shards() {
     let bench = Bench::with_budget("3+2", 5, 6 * MIB);
