@@ -46,9 +46,10 @@ impl Budget {
         }
     }
 
-    /// Bytes that [`Self::try_extra`] gives at most.
-    pub(crate) fn extra_bytes(&self) -> usize {
-        self.total / 2 * UNIT_BYTES
+    /// Slabs are taken only while less than this is in use. It is below half of the budget, so that slow uploads that sit on slabs
+    /// leave extras for reads and repairs.
+    pub(super) fn slab_share_bytes(&self) -> usize {
+        self.total * UNIT_BYTES / 8 * 3
     }
 
     /// Bytes that no request holds.
@@ -107,8 +108,12 @@ impl Budget {
         Some(Held { _permit: permit })
     }
 
-    /// Takes a slab under the rule of [`Self::try_extra`].
+    /// Takes a slab within [`Self::slab_share_bytes`].
     pub(super) fn try_slab(&self) -> Option<Slab<Held>> {
+        let used_bytes = self.total * UNIT_BYTES - self.available();
+        if used_bytes + SLAB_BYTES > self.slab_share_bytes() {
+            return None;
+        }
         self.slabs.take(self.try_extra(SLAB_BYTES)?)
     }
 
@@ -149,13 +154,14 @@ mod tests {
 
     #[tokio::test]
     async fn idle_slabs_yield_to_requests() {
-        let budget = Budget::new(9 * SLAB_BYTES, Arc::new(SimClock::default()));
+        let budget = Budget::new(8 * SLAB_BYTES, Arc::new(SimClock::default()));
         let slabs: Vec<_> = std::iter::from_fn(|| budget.try_slab()).collect();
-        assert_eq!((slabs.len(), budget.available()), (4, 5 * SLAB_BYTES));
+        assert_eq!((slabs.len(), budget.available()), (3, 5 * SLAB_BYTES));
+        assert!(budget.try_extra(SLAB_BYTES).is_some(), "slabs leave extras for others");
         drop(slabs);
         let _held = budget.acquire(5 * SLAB_BYTES).await.expect("there is room");
-        assert_eq!(budget.slabs.idle_bytes(), 4 * SLAB_BYTES);
-        let _more = budget.acquire(2 * SLAB_BYTES + 1).await.expect("there is room");
+        assert_eq!(budget.slabs.idle_bytes(), 3 * SLAB_BYTES);
+        let _more = budget.acquire(SLAB_BYTES + 1).await.expect("there is room");
         assert_eq!(budget.slabs.idle_bytes(), SLAB_BYTES);
     }
 

@@ -77,7 +77,7 @@ impl Allowance {
     /// Takes the memory that a blob needs at least. Small shards stay in memory until they are committed, so
     /// blobs of those need all of theirs.
     pub(super) async fn acquire(budget: &Budget, shape: BlobShape) -> Result<Self, Busy> {
-        let small = shape.shard_len() <= SHARD_FILE_MIN_BYTES + FRAME_BYTES as u64;
+        let small = !has_files(shape);
         let stripes = if small { shape.stripes() } else { BASE_STRIPES } as usize;
         let total = shape.geometry.total();
         let slack = slack_bytes(shape);
@@ -199,7 +199,8 @@ impl<'a> Cutter<'a> {
         if !has_files(self.shape) {
             return least;
         }
-        let share = self.store.budget.extra_bytes() / self.store.cutters.load(Ordering::Relaxed);
+        let share =
+            self.store.budget.slab_share_bytes() / self.store.cutters.load(Ordering::Relaxed);
         let affordable = (share / (2 * self.allowance.stripe_bytes)) as u64;
         self.next.min(affordable).min(BATCH_MAX_STRIPES).max(least)
     }

@@ -14,8 +14,8 @@ use runtime::Clock;
 
 /// The size of a huge page on x86-64, and on arm64 with pages of 4 KiB.
 pub(super) const SLAB_BYTES: usize = 2 << 20;
-/// A slab that stays idle for one such period is unmapped.
-const SWEEP_PERIOD: Duration = Duration::from_secs(2);
+/// A slab that stays idle for one such period is unmapped. A new one may cost a compaction of memory, so short pauses keep it.
+const SWEEP_PERIOD: Duration = Duration::from_secs(10);
 
 /// The idle slabs of a process.
 pub(super) struct SlabPool {
