@@ -246,6 +246,11 @@ class Clusters(ProcessCase):
         [lost] = re.findall(r"reached by other nodes.*?node=(\w+)", first.log())
         [lost_drive] = (drive["id"] for node in second.health()["nodes"] if node["id"] == lost for drive in node["drives"])
 
+        # The first node keeps a drive and loses its identity.
+        first.kill()
+        (first.root / "data/meta/node.json").unlink()
+        self.assertIn("replace the machine with all its volumes", run(*first.command(), env=first.env).stderr)
+
         # The first node loses its volume while all are stopped.
         for process in self.processes:
             process.kill()

@@ -73,6 +73,13 @@ impl ClusterForming<'_> {
             return Ok(());
         }
         if let Err(error) = check_empty(self.disk, self.data, self.meta) {
+            if let Some(member) = self.any_member().await {
+                return Err(error.context(format!(
+                    "{member} belongs to a cluster, and {} does not say that this machine does. Nothing was changed. \
+                     If that volume is missing, mount it again; if it is lost, replace the machine with all its volumes",
+                    self.meta.display()
+                )));
+            }
             // The founder may bring a store, or resume a first start that was cut short.
             return if *founder == self.reach.url { Ok(()) } else { Err(error) };
         }
@@ -99,6 +106,14 @@ impl ClusterForming<'_> {
 
     fn peers(&self) -> impl Iterator<Item = &NodeAddress> {
         self.urls.iter().filter(|url| **url != self.reach.url)
+    }
+
+    /// A listed machine that proves to be a member of a cluster.
+    async fn any_member(&self) -> Option<&NodeAddress> {
+        let secret = self.secret?;
+        let standings = join_all(self.peers().map(|url| self.greet(secret, url))).await;
+        let mut answers = self.peers().zip(standings);
+        answers.find(|(_, it)| matches!(it, Ok(PeerStanding::Member { .. }))).map(|(url, _)| url)
     }
 
     /// A machine that joins and cannot keep its certificate would leave a dead node in the records at each restart.
