@@ -199,6 +199,10 @@ impl Library {
         // The library makes a directory for each keyspace and does not sync the one that names it.
         disk.sync_dir(&dir.join(journal::KEYSPACES_DIR))
             .map_err(|e| io_failure("sync", dir, &e))?;
+        // A killed process may have left a flush that is renamed and not synced. From here on the owner counts it as durable.
+        for Space { keyspace, .. } in &opened.1 {
+            disk.sync_dir(keyspace.path()).map_err(|e| io_failure("sync", dir, &e))?;
+        }
         Ok(opened)
     }
 

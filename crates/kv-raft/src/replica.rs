@@ -443,10 +443,12 @@ impl Replica {
         // The library's first snapshot includes the entries that the start has replayed, which are not persisted.
         let snapshot = snapshot.min(self.machine.status().persisted);
         // Both return at once, and fail only when it has stopped.
+        // The purge comes first: a snapshot needs room for a table.
+        if let Some(upto) = snapshot.filter(|_| snapshot > purged) {
+            let _ = self.library.trigger().purge_log(upto).await;
+        }
         if self.machine.backlog_bytes() >= SHORTEN_BYTES {
             let _ = self.library.trigger().snapshot().await;
-        } else if let Some(upto) = snapshot.filter(|_| snapshot > purged) {
-            let _ = self.library.trigger().purge_log(upto).await;
         }
     }
 

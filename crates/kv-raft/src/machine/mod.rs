@@ -176,7 +176,7 @@ struct Shared {
     applied: watch::Sender<Applied>,
     /// What is known to be durable; locked while it is made so.
     persisted: Mutex<Persisted>,
-    /// The same, for figures.
+    /// The same index, for readers that must not wait.
     durable: Mutex<Option<u64>>,
     since_snapshot: Backlog,
     wanted: pins::Wanted,

@@ -173,13 +173,12 @@ impl Shared {
         Ok(self.snapshot_of(point, view, Some(hold)))
     }
 
-    /// What is applied now, if any of this store was persisted since it is open.
+    /// The applied state, if this machine has persisted since its start. Waits for no persist: the caller also applies entries.
     fn view_once_persisted(&self) -> Result<Option<Seen>, KvError> {
-        let persisted = self.persisted.lock();
+        let was_persisted = self.durable.lock().is_some();
         self.check()?;
         let state = self.state.lock();
         let state = state.as_ref().ok_or_else(closed)?;
-        let was_persisted = persisted.store == state.store.number();
         Ok(was_persisted.then(|| (state.point(), state.view())))
     }
 

@@ -195,8 +195,8 @@ proptest! {
         let half = entries.len() / 2;
         let machine = on_disk(dir.path());
         let mut told = apply(&machine, &entries[..half], &dice);
-machine.handle().persist().expect("persists");
-drop(machine);
+        machine.handle().persist().expect("persists");
+        drop(machine);
         let machine = on_disk(dir.path());
         told.extend(apply(&machine, &entries[half..], &dice));
         prop_assert_eq!(told, expected);
