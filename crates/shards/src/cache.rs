@@ -6,6 +6,7 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use runtime::disk::File;
@@ -32,15 +33,16 @@ impl OpenFile {
     }
 
     /// Reads the `len` bytes at `offset`, which are `frames` of a shard. Without `wait` it tries only what is likely cached: a few
-    /// frames of a segment, which was written through the page cache, or frames of a shard's own file that were read before.
+    /// frames of a segment, which was written through the page cache, or frames of a shard's own file that were read recently.
     pub(crate) fn read_frames(
         &self,
         frames: Range<u64>,
         (len, offset): (usize, u64),
         wait: bool,
+        now: Duration,
     ) -> Result<Vec<u8>, ReadFailure> {
         let is_likely_cached = || match &self.history {
-            Some(history) => history.contains(frames.clone()),
+            Some(history) => history.contains(frames.clone(), now),
             None => frames.end - frames.start <= SEGMENT_INLINE_FRAMES,
         };
         if !wait && !is_likely_cached() {
@@ -48,7 +50,7 @@ impl OpenFile {
         }
         let read = self.file.read_vec(len, offset, wait);
         match (&self.history, &read) {
-            (Some(history), Ok(_)) if wait => history.insert(frames),
+            (Some(history), Ok(_)) if wait => history.insert(frames, now),
             (Some(history), Err(_)) => history.clear(),
             _ => {}
         }
@@ -197,7 +199,9 @@ mod tests {
             home: 0,
         };
         let open = OpenFile::new(file, path, Some(header));
-        let read = |frame, wait| open.read_frames(frame..frame + 1, (2, 2 * frame), wait).ok();
+        let read = |frame, wait| {
+            open.read_frames(frame..frame + 1, (2, 2 * frame), wait, Duration::ZERO).ok()
+        };
         assert_eq!(read(0, false), None);
         assert_eq!(read(0, true), Some(b"ab".to_vec()));
         assert_eq!((read(1, false), read(0, false)), (None, cached));

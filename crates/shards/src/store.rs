@@ -651,7 +651,8 @@ impl Core {
         let end = (last * STRIDE).min(place.header.stored_len());
         let start = first * STRIDE;
         let (len, offset) = ((end - start) as usize, place.frames_offset.saturating_add(start));
-        let bytes = match place.file.read_frames(first..last, (len, offset), wait) {
+        let now = self.drive.runtime.clock.monotonic();
+        let bytes = match place.file.read_frames(first..last, (len, offset), wait, now) {
             Ok(bytes) => Bytes::from(bytes),
             Err(ReadFailure::WouldBlock) => return Err(Trouble::WouldBlock),
             Err(ReadFailure::Short) => {

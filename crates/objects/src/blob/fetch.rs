@@ -216,6 +216,10 @@ impl Fetcher {
         self.has_waited |= has_waited;
         match frames {
             Ok(frames) => {
+                // Reads from the page cache would make every read of a disk seem late.
+                if has_waited {
+                    self.store.latency.record(took);
+                }
                 self.store.latency.answered(place.drive, took);
                 self.verify(frames, &ask, place, base, grid);
             }

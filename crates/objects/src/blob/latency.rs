@@ -46,9 +46,8 @@ impl Latency {
         self.late.lock().insert(drive, now + LAST_FOR);
     }
 
-    /// This drive answered in `took`.
+    /// This drive answered in `took`; in time, that ends its lateness.
     pub(super) fn answered(&self, drive: DriveId, took: Duration) {
-        self.record(took);
         let mut late = self.late.lock();
         if !late.is_empty() && took < self.late_after() {
             late.remove(&drive);
