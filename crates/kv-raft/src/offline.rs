@@ -37,8 +37,8 @@ pub(super) async fn force_from(
         let options = MachineOptions::new(cluster);
         let (disk, dir) = (place.disk.clone(), &place.dir);
         let machine = Machine::open_fjall(disk.clone(), dir, &runtime, options)?;
-        let revision = machine.handle().revision()?;
-        // Durable, for the log may have to go on behind it.
+        // Durable, for the log may have to go on behind it. An import may look unfinished here while the log has its end;
+        // the next open replays the log and decides.
         let applied = machine.handle().persist()?;
         drop(machine);
         let (log_dir, options) = (dir.join("log"), LogOptions::default());
@@ -46,7 +46,7 @@ pub(super) async fn force_from(
         let log = Log::open(disk, &runtime, &log_dir, stamp, options).map_err(unavailable)?;
         let forced = begin(&log, &place, &identity, &applied, &runtime);
         log.close_blocking();
-        forced.map(|history| (history, revision))
+        forced.map(|history| (history, applied.revision))
     })
 }
 

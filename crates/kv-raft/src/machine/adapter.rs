@@ -290,8 +290,6 @@ impl Shared {
             Filling::Imported { revision, sessions } => {
                 table = Some(state::put_sessions(&mut changes, sessions));
                 (applied.importing, applied.revision) = (false, revision);
-                // Makes a snapshot due: `force_from` reads only the tables, and refuses them while they say "importing".
-                self.since_snapshot.add(self.options.snapshot_entries, 0);
                 Ok(Done::Unit)
             }
         };
