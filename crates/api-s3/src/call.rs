@@ -6,9 +6,9 @@ use front::Idle;
 use front::signature::Verified;
 use futures::StreamExt;
 use http::{HeaderMap, header};
-use objects::{BodyError, ChecksumAlgorithm, ChecksumValue};
+use objects::{BodyError, ChecksumAlgorithm, ChecksumValue, VersionName, VersionProof};
 use parking_lot::Mutex;
-use tenancy::action::Action;
+use tenancy::action::{Action, VersionedAction};
 use tenancy::{Authorized, BucketRef, ObjectRef, Principal, RequestContext, Resource};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tracing::Instrument as _;
@@ -18,6 +18,7 @@ use crate::address::{Target, clip};
 use crate::body::{RequestBody, Wire};
 use crate::config::S3Config;
 use crate::error::{ApiError, ApiResult, Code};
+use crate::features::version;
 use crate::headers::{content_md5, expected_owner, is_chunked};
 use crate::pages::Pages;
 use crate::query::Query;
@@ -184,13 +185,36 @@ impl Call {
         Ok(answers.into_iter().map(|answer| answer.map_err(mapping::refusal)).collect())
     }
 
-    /// That the caller may read the source of a copy.
-    pub(crate) async fn may_source<A>(&self) -> ApiResult<Authorized<A>>
-    where
-        A: Action<Resource = ObjectRef>,
-    {
-        let source = copy_source::read(&self.headers)?;
-        self.authorize::<A>(source, self.expecting("x-amz-source-expected-bucket-owner")?).await
+    /// That the caller may do `A` to the version that `?versionId` names, or else to the current one.
+    pub(crate) async fn may_version<A: VersionedAction>(&self) -> ApiResult<VersionProof<A>> {
+        let name = self
+            .query
+            .get("versionId")
+            .map(|text| version::parse("versionId", text))
+            .transpose()?;
+        let object = (self.bucket()?.clone(), self.key()?.clone());
+        self.authorize_version(object, name, self.expecting(EXPECTED_OWNER)?).await
+    }
+
+    /// That the caller may do `A` to the source of a copy.
+    pub(crate) async fn may_source<A: VersionedAction>(&self) -> ApiResult<VersionProof<A>> {
+        let (object, name) = copy_source::read(&self.headers)?;
+        self.authorize_version(object, name, self.expecting("x-amz-source-expected-bucket-owner")?)
+            .await
+    }
+
+    async fn authorize_version<A: VersionedAction>(
+        &self,
+        object: (BucketName, ObjectKey),
+        name: Option<VersionName>,
+        context: RequestContext,
+    ) -> ApiResult<VersionProof<A>> {
+        Ok(match name {
+            None => VersionProof::Current(self.authorize::<A>(object, context).await?),
+            Some(name) => {
+                VersionProof::Named(self.authorize::<A::OnVersion>(object, context).await?, name)
+            }
+        })
     }
 
     /// The request's context, with the owner that `header` expects.

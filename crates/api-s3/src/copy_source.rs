@@ -1,23 +1,27 @@
 //! `x-amz-copy-source`: which object a copy reads. Decoded once, into the names that are then authorised.
 
 use http::HeaderMap;
+use objects::VersionName;
 use types::{BucketName, ObjectKey};
 
 use crate::address::{clip, parse_bucket, parse_key};
 use crate::error::{ApiError, ApiResult};
+use crate::features::version;
 use crate::headers::only_header;
-use crate::version;
 
 const NAME: &str = "x-amz-copy-source";
 
+/// The object and the version that a copy reads.
+type CopySource = ((BucketName, ObjectKey), Option<VersionName>);
+
 /// The source that a request names.
-pub(crate) fn read(headers: &HeaderMap) -> ApiResult<(BucketName, ObjectKey)> {
+pub(crate) fn read(headers: &HeaderMap) -> ApiResult<CopySource> {
     parse(only_header(headers, NAME)?.unwrap_or_default())
 }
 
-/// `[/]bucket/key[?versionId=null]`, URL-encoded. The version is split off before decoding, so that a key may hold
+/// `[/]bucket/key[?versionId=ID]`, URL-encoded. The version is split off before decoding, so that a key may hold
 /// an encoded `?`; `..` and `//` are parts of the key like any other.
-fn parse(text: &str) -> ApiResult<(BucketName, ObjectKey)> {
+fn parse(text: &str) -> ApiResult<CopySource> {
     let (path, version) = match text.rsplit_once("?versionId=") {
         Some((path, version)) => (path, Some(version)),
         None => (text, None),
@@ -35,8 +39,7 @@ fn parse(text: &str) -> ApiResult<(BucketName, ObjectKey)> {
         .filter(|(_, key)| !key.is_empty())
         .ok_or_else(|| invalid("Invalid copy source object key"))?;
     let source = (parse_bucket(bucket)?, parse_key(key)?);
-    version.map_or(Ok(()), |version| version::check(NAME, version))?;
-    Ok(source)
+    Ok((source, version.map(|version| version::parse(NAME, version)).transpose()?))
 }
 
 #[cfg(test)]
@@ -46,7 +49,7 @@ mod tests {
 
     fn ask(text: &str) -> Result<String, Code> {
         match parse(text) {
-            Ok((bucket, key)) => Ok(format!("{bucket}|{key}")),
+            Ok(((bucket, key), _)) => Ok(format!("{bucket}|{key}")),
             Err(error) => Err(error.code()),
         }
     }

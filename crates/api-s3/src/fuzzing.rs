@@ -22,7 +22,7 @@ pub fn target(
 pub fn copy_source(value: &[u8]) -> Option<(BucketName, ObjectKey)> {
     let mut headers = HeaderMap::new();
     headers.insert("x-amz-copy-source", HeaderValue::from_bytes(value).ok()?);
-    crate::copy_source::read(&headers).ok()
+    crate::copy_source::read(&headers).ok().map(|(object, _)| object)
 }
 
 /// The pairs of a query string, if it is one.

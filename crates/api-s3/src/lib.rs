@@ -18,10 +18,12 @@
 mod address;
 mod body;
 mod call;
+mod changes;
 mod config;
 mod copy_source;
 mod dates;
 mod error;
+mod features;
 pub mod fuzzing;
 mod headers;
 mod health;
@@ -38,7 +40,6 @@ mod route;
 mod server;
 mod service;
 mod telemetry;
-mod version;
 mod xml;
 
 pub use config::{S3Config, S3Limits};

@@ -10,6 +10,7 @@ use types::{ErrorKind, limits};
 
 use crate::dates::http_date;
 use crate::error::{ApiError, Code};
+use crate::features::{encryption, lock, restore, version};
 use crate::headers::no_such_class;
 use crate::request_checks::framed_otherwise;
 
@@ -66,6 +67,15 @@ pub(crate) fn failure(error: Failure) -> ApiError {
         }
         Failure::Read(error) => read(&error),
         Failure::Store(error) => store(error),
+        Failure::NotFinalized(feature) => ApiError::with(
+            Code::InvalidRequest,
+            format!(
+                "This cluster cannot store {feature} yet. Its operator must upgrade all machines and run `undercroft upgrade finalize`."
+            ),
+        ),
+        Failure::Lock(error) => lock::error(error),
+        Failure::Seal(error) => encryption::error(error),
+        Failure::Archive(error) => restore::error(error),
     }
 }
 
@@ -126,6 +136,10 @@ pub(crate) fn delete_bucket(error: DeleteBucketError) -> ApiError {
 pub(crate) fn get(error: GetError, range: Option<&str>) -> ApiError {
     match error {
         GetError::NoSuchKey => Code::NoSuchKey.into(),
+        GetError::NoSuchVersion(name) => version::missing(name),
+        GetError::DeleteMarker { version, last_modified, was_named } => {
+            version::met_marker(version, last_modified, was_named)
+        }
         GetError::NotModified { etag, last_modified } => ApiError::new(Code::NotModified)
             .header(header::ETAG, format!("\"{etag}\""))
             .header(header::LAST_MODIFIED, http_date(last_modified)),
@@ -229,7 +243,13 @@ pub(crate) fn copy(error: CopyError) -> ApiError {
 
 fn source(error: GetError) -> ApiError {
     match error {
-        GetError::NoSuchKey => Code::NoSuchKey.into(),
+        GetError::NoSuchKey | GetError::DeleteMarker { was_named: false, .. } => {
+            Code::NoSuchKey.into()
+        }
+        GetError::DeleteMarker { was_named: true, .. } => ApiError::with(
+            Code::InvalidRequest,
+            "The source of a copy request may not specifically refer to a delete marker by version id.",
+        ),
         GetError::NotModified { .. } | GetError::PreconditionFailed => {
             Code::PreconditionFailed.into()
         }
@@ -237,7 +257,9 @@ fn source(error: GetError) -> ApiError {
             Code::InvalidArgument,
             format!("Range specified is not valid for source object of size: {len}"),
         ),
-        error @ (GetError::NoSuchPart { .. } | GetError::Failure(_)) => get(error, None),
+        error @ (GetError::NoSuchVersion(_)
+        | GetError::NoSuchPart { .. }
+        | GetError::Failure(_)) => get(error, None),
     }
 }
 

@@ -8,9 +8,9 @@ use crate::error::{ApiError, ApiResult, Code};
 use crate::headers::checksum_algorithm_of;
 use crate::ops::Operation;
 use crate::query::Query;
-use crate::route::read_of;
+use crate::route::selected_by;
 
-/// Query parameters that name a sub-resource or an operation that is not built, GETs of [`read_of`] aside, or belong to
+/// Query parameters that name a sub-resource or an operation that is not built, those of [`selected_by`] aside, or belong to
 /// one alone.
 const SUBRESOURCES: &[&str] = &[
     "abac",
@@ -80,7 +80,6 @@ const HEADERS: &[(&str, Allowed)] = &[
     ("x-amz-object-ownership", Allowed::Values(&["bucketownerenforced"])),
     ("x-amz-rename-source", Allowed::Never),
     ("x-amz-request-route", Allowed::Never),
-    ("x-amz-tagging", Allowed::Values(&[""])),
     ("x-amz-tagging-directive", Allowed::Values(&["copy", "replace"])),
     ("x-amz-write-offset-bytes", Allowed::Never),
     ("x-minio-extract", Allowed::Values(&["", "false"])),
@@ -88,14 +87,7 @@ const HEADERS: &[(&str, Allowed)] = &[
 ];
 
 /// Prefixes of headers of which each asks for a feature that is not built.
-const HEADER_PREFIXES: &[&str] = &[
-    "x-amz-copy-source-server-side-encryption",
-    "x-amz-grant-",
-    "x-amz-if-match-",
-    "x-amz-object-lock-",
-    "x-amz-server-side-encryption",
-    "x-minio-source-",
-];
+const HEADER_PREFIXES: &[&str] = &["x-amz-grant-", "x-amz-if-match-", "x-minio-source-"];
 
 /// Checksum headers that carry no value. Any other that is not of a known algorithm would be an integrity check that is
 /// not made.
@@ -104,7 +96,7 @@ const CHECKSUM_HEADERS: &[&str] =
 
 /// Refuses a query that names something that is not built.
 pub(crate) fn check_query(method: &Method, target: &Target, query: &Query) -> ApiResult<()> {
-    let built = |name| *method == Method::GET && read_of(target, name, query).is_some();
+    let built = |name| selected_by(method, target, name, query).is_some();
     match query.iter().find(|(name, _)| SUBRESOURCES.contains(name) && !built(name)) {
         Some((name, _)) => Err(ApiError::unbuilt(&format!("?{name}"))),
         None => Ok(()),
@@ -187,11 +179,6 @@ mod tests {
         for (name, value) in [
             ("x-amz-acl", "public-read"),
             ("x-amz-grant-read", "id=1"),
-            ("x-amz-server-side-encryption", "AES256"),
-            ("x-amz-server-side-encryption-customer-algorithm", "AES256"),
-            ("x-amz-copy-source-server-side-encryption-customer-key", "k"),
-            ("x-amz-tagging", "a=b"),
-            ("x-amz-object-lock-mode", "GOVERNANCE"),
             ("x-amz-bucket-object-lock-enabled", "true"),
             ("x-amz-if-match-size", "1"),
             ("x-amz-write-offset-bytes", "1"),
@@ -211,10 +198,10 @@ mod tests {
         let bucket = Target::resolve("h", "/abc", &Domains::new(&[])).expect("a path");
         for name in SUBRESOURCES {
             let query = Query::parse(Some(name)).expect("a query");
-            let check = |method| check_query(&method, &bucket, &query).map_err(|e| e.code());
-            assert_eq!(check(Method::PUT), Err(Code::NotImplemented), "{name}");
-            if read_of(&bucket, name, &query).is_none() {
-                assert_eq!(check(Method::GET), Err(Code::NotImplemented), "{name}");
+            for method in [Method::GET, Method::PUT, Method::DELETE] {
+                let refusal = check_query(&method, &bucket, &query).err().map(|e| e.code());
+                let is_built = selected_by(&method, &bucket, name, &query).is_some();
+                assert_eq!(refusal, (!is_built).then_some(Code::NotImplemented), "{method} {name}");
             }
         }
         let query = Query::parse(Some("prefix=acl&uploads&versioning")).expect("a query");

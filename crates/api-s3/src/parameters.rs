@@ -6,6 +6,7 @@
 
 use http::Method;
 
+use crate::changes;
 use crate::error::{ApiError, ApiResult, Code};
 use crate::ops::Operation;
 use crate::query::Query;
@@ -65,7 +66,7 @@ pub(crate) fn of(operation: Operation) -> &'static [&'static str] {
             "upload-id-marker",
             "uploads",
         ],
-        _ => of_read(operation),
+        _ => changes::parameters_of(operation).unwrap_or_else(|| of_read(operation)),
     }
 }
 

@@ -5,9 +5,10 @@ use http::{HeaderMap, Method, header};
 
 use crate::address::Target;
 use crate::error::{ApiError, ApiResult, Code};
+use crate::features::version;
 use crate::ops::Operation;
 use crate::query::Query;
-use crate::{not_implemented, parameters, version};
+use crate::{changes, not_implemented, parameters};
 
 /// Sub-resources that are built, and the operations that they belong to.
 const SUBRESOURCES: &[(&str, &[Operation])] = &[
@@ -50,7 +51,7 @@ pub(crate) fn route(
     headers: &HeaderMap,
 ) -> ApiResult<Operation> {
     not_implemented::check_query(method, target, query)?;
-    let operation = match (target, read(method, target, query)?) {
+    let operation = match (target, select(method, target, query)?) {
         (_, Some(operation)) => operation,
         (Target::Service, None) => service(method)?,
         (Target::Bucket(_), None) => bucket(method, query)?,
@@ -78,12 +79,9 @@ pub(crate) fn route(
     Ok(operation)
 }
 
-/// The operation that a GET asks for with a sub-resource of [`read_of`].
-fn read(method: &Method, target: &Target, query: &Query) -> ApiResult<Option<Operation>> {
-    if *method != Method::GET {
-        return Ok(None);
-    }
-    let mut found = query.iter().filter_map(|(name, _)| read_of(target, name, query));
+/// The operation that a request asks for with a sub-resource of [`selected_by`].
+fn select(method: &Method, target: &Target, query: &Query) -> ApiResult<Option<Operation>> {
+    let mut found = query.iter().filter_map(|(name, _)| selected_by(method, target, name, query));
     let first = found.next();
     match found.find(|other| Some(*other) != first) {
         Some(_) => Err(not_allowed(method)),
@@ -91,8 +89,21 @@ fn read(method: &Method, target: &Target, query: &Query) -> ApiResult<Option<Ope
     }
 }
 
+/// The operation that `method` on sub-resource `name` is, if that is built.
+pub(crate) fn selected_by(
+    method: &Method,
+    target: &Target,
+    name: &str,
+    query: &Query,
+) -> Option<Operation> {
+    match *method {
+        Method::GET => read_of(target, name, query),
+        _ => changes::change_of(method, target, name),
+    }
+}
+
 /// The operation that GET of sub-resource `name` is, where that has an operation of its own which is built.
-pub(crate) fn read_of(target: &Target, name: &str, query: &Query) -> Option<Operation> {
+fn read_of(target: &Target, name: &str, query: &Query) -> Option<Operation> {
     match target {
         Target::Service => None,
         Target::Bucket(_) => read_of_bucket(name, query.has("id")),
@@ -203,28 +214,17 @@ fn object(method: &Method, query: &Query, headers: &HeaderMap) -> ApiResult<Oper
     }
 }
 
-/// No bucket has versions: the only version there can be is `null`.
+/// Refuses a version id that is malformed, or that the operation does not take.
 fn check_version(operation: Operation, query: &Query) -> ApiResult<()> {
     let Some(version) = query.get("versionId") else { return Ok(()) };
-    let accepted = [
-        Operation::DeleteObject,
-        Operation::GetObject,
-        Operation::GetObjectAcl,
-        Operation::GetObjectAttributes,
-        Operation::GetObjectLegalHold,
-        Operation::GetObjectRetention,
-        Operation::GetObjectTagging,
-        Operation::HeadObject,
-    ]
-    .contains(&operation);
-    if !accepted {
+    if !parameters::of(operation).contains(&"versionId") {
         return Err(ApiError::argument(
             "versionId",
             crate::address::clip(version),
             "This operation does not accept a version-id.",
         ));
     }
-    version::check("versionId", version)
+    version::parse("versionId", version).map(drop)
 }
 
 fn not_allowed(method: &Method) -> ApiError {

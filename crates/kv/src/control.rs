@@ -51,6 +51,8 @@ kinds! {
     AUTHORITY: "/authority", Json;
     /// The directory of buckets, by name.
     BUCKET: "/buckets/*", Json;
+    /// The wrapped keys that wrap the data keys of a bucket.
+    BUCKET_KEYS: "/bucket-keys/*", Json;
     /// A storage class.
     CLASS: "/classes/*", Json;
     /// What a cluster is.
@@ -71,14 +73,24 @@ kinds! {
     LEASE_BEAT: "/leases/*/beat", Empty;
     /// The process that has a lease.
     LEASE_HOLDER: "/leases/*/holder", Json;
+    /// The progress of the lifecycle rules of a bucket.
+    LIFECYCLE_SCAN: "/lifecycle-scans/*", Json;
     /// Where the records of this store were moved to.
     MOVED: "/moved", Json;
+    /// A key that a tenant names in requests for encryption.
+    NAMED_KEY: "/tenants/*/named-keys/*", Json;
     /// A machine.
     NODE: "/nodes/*", Json;
     /// How far blobs are moved to where the layout wants them.
     REBALANCE: "/rebalance", Json;
+    /// A restore of an archived version that has work left.
+    RESTORE: "/restores/*", Json;
+    /// The time against which retentions end.
+    RETENTION_CLOCK: "/retention-clock", Json;
     /// How far the scrub of a drive is.
     SCRUB: "/scrub/*", Json;
+    /// The progress of the sealing of old objects.
+    SEALING_SCAN: "/sealing", Json;
     /// The last wish for a sweep.
     SWEEP: "/sweep", Json;
     /// A table.

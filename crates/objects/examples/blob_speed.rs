@@ -10,10 +10,6 @@
 mod blob;
 #[path = "../src/digest/mod.rs"]
 mod digest;
-#[path = "../src/error.rs"]
-mod error;
-#[path = "../src/model.rs"]
-mod model;
 #[path = "../src/spans.rs"]
 mod spans;
 
@@ -27,6 +23,8 @@ use bytes::Bytes;
 use digest::{Hasher, Md5Pool};
 use futures::{StreamExt, TryStreamExt};
 use net::LocalTransport;
+use objects as error;
+use objects as model;
 use placement::{Drive, DriveRole, Layout};
 use runtime::Runtime;
 use runtime::disk::RealDisk;

@@ -70,6 +70,7 @@ async fn measure(world: &World, count: usize, len: usize) {
                 digests: DeclaredDigests::default(),
                 conditions: WriteConditions::default(),
                 body: Box::pin(stream::iter(pieces)),
+                options: objects::WriteOptions::default(),
             };
             world.engine.put_object(world.on(name).await, request).await.expect("a put");
         })
@@ -79,7 +80,7 @@ async fn measure(world: &World, count: usize, len: usize) {
     for some in names.chunks(1000) {
         let proofs = stream::iter(some).then(|name| world.on(name)).collect().await;
         for deleted in world.engine.delete_objects(proofs).await {
-            assert!(deleted.expect("a delete"));
+            assert_eq!(deleted.expect("a delete"), objects::DeleteOutcome::Removed);
         }
     }
     report("delete", count, len, began);

@@ -193,6 +193,7 @@ impl World {
             digests: DeclaredDigests::default(),
             conditions: WriteConditions::default(),
             body: Box::pin(futures::stream::iter(pieces)),
+            options: objects::WriteOptions::default(),
         };
         self.engine.put_object(proof, request).await.expect("a put");
         len

@@ -28,7 +28,7 @@ use crate::engine::Engine;
 use crate::error::{CreateBucketError, DeleteBucketError, Failure};
 use crate::ledger::Ledger;
 use crate::model::BucketInfo;
-use crate::schema::bucket::Bucket;
+use crate::schema::bucket::{Bucket, BucketFlags};
 use crate::schema::counter::{self, Counter};
 use crate::schema::{Home, Record as _, bucket, object};
 
@@ -65,7 +65,8 @@ impl Engine {
         let (home, created_at) = (Home::of(id), self.now());
         let entry = BucketEntry { v: 1, id, owner: wanted.owner, created_at_ms: created_at };
         let (name, class) = (wanted.name.clone(), StorageClass::STANDARD);
-        let record = Bucket { name, owner: wanted.owner, created_at, class };
+        let record =
+            Bucket { name, owner: wanted.owner, created_at, class, flags: BucketFlags::default() };
         let committer = Committer::new(self, bucket::key(home));
         kv::transact(&self.inner.runtime, || async {
             let found = directory::find(self.inner.kv.as_ref(), &wanted.name).await;
@@ -132,7 +133,8 @@ impl Engine {
 
     /// The revisions of a bucket's record and counters.
     async fn see_bucket(&self, home: Home) -> Result<SeenBucket, Failure> {
-        let [objects, bytes] = Counter::ALL.map(|which| counter::key(home, which));
+        let [objects, bytes] =
+            [Counter::Objects, Counter::Bytes].map(|which| counter::key(home, which));
         let [bucket, objects, bytes] = self.look([bucket::key(home), objects, bytes]).await?;
         let bucket = bucket.ok_or(Failure::NoSuchBucket)?;
         let revision = |found: Option<kv::Versioned>| found.map(|found| found.revision);

@@ -2,9 +2,11 @@
 
 use types::UnixMillis;
 
+use crate::delete::DeleteConditions;
 use crate::error::{CompleteError, GetError, PutError};
 use crate::model::{EtagCondition, ReadConditions, WriteConditions};
 use crate::schema::Etag;
+use crate::schema::version::Version;
 
 /// Why a write may not be done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -64,6 +66,19 @@ impl WriteConditions {
             (Some(unwanted), Some(etag)) if unwanted.covers(etag) => Err(Unmet::Failed),
             _ => Ok(()),
         }
+    }
+}
+
+impl DeleteConditions {
+    /// A delete marker meets no condition.
+    pub(crate) fn hold_for(&self, version: &Version) -> bool {
+        version.object().is_some_and(|object| {
+            self.if_match.as_ref().is_none_or(|wanted| wanted.covers(object.etag))
+                && self.len.is_none_or(|len| len == object.len)
+                && self
+                    .last_modified
+                    .is_none_or(|time| time.seconds() == object.last_modified.seconds())
+        })
     }
 }
 

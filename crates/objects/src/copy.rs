@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use futures::StreamExt as _;
-use kv::{Attempt, Guard, Versioned};
+use kv::{Attempt, Guard};
 use parking_lot::Mutex;
 use tenancy::Authorized;
 use tenancy::action::{GetObject, PutObject};
@@ -16,22 +16,32 @@ use crate::commit::{Committer, Verdict};
 use crate::digest::{ChecksumAlgorithm, ChecksumKind, ChecksumValue, Hasher};
 use crate::engine::Engine;
 use crate::error::{CopyError, Failure, GetError, PutError};
-use crate::get::{inline_bytes, present};
-use crate::ledger::{Current, Ledger, Place, target_of};
+use crate::get::inline_bytes;
+use crate::ledger::{Ledger, Place, target_of};
 use crate::model::{
     CopyHeaders, CopyRequest, DeclaredDigests, ObjectHeaders, ReadConditions, StoredChecksum,
     WriteResult,
 };
 use crate::multipart::as_body;
+use crate::proof::VersionProof;
 use crate::schema::object::{Body, Object};
 use crate::schema::reference::Target;
-use crate::schema::{Home, blob, manifest};
+use crate::schema::version::VersionName;
+use crate::schema::{blob, manifest};
+use crate::versions::{Displaced, StoredObject};
 
 /// A source, as one look-up found it.
-struct Source {
-    current: Current,
-    beside: Option<Versioned>,
-    began: Revision,
+pub(crate) struct Source {
+    pub(crate) stored: StoredObject,
+    pub(crate) began: Revision,
+}
+
+impl Source {
+    /// Its version, for the reply.
+    pub(crate) fn shown_name(&self) -> Option<VersionName> {
+        let StoredObject { bucket, object, .. } = &self.stored;
+        bucket.shown_name(object.lineage.name(object.version))
+    }
 }
 
 /// A checksum computed over a version's bytes.
@@ -53,82 +63,104 @@ impl Engine {
     /// [`CopyError`].
     pub async fn copy_object(
         &self,
-        source: Authorized<GetObject>,
+        source: impl Into<VersionProof<GetObject>>,
         target: Authorized<PutObject>,
         request: CopyRequest,
     ) -> Result<WriteResult, CopyError> {
-        let (source, target) = (source.into_resource(), target.into_resource());
-        let from = Place { home: Home::of(source.bucket.id), key: source.key.as_str() };
-        let to = Place { home: Home::of(target.bucket.id), key: target.key.as_str() };
+        let ((source, name), target) = (source.into().into_parts(), target.into_resource());
+        let (from, to) = (Place::of(&source), Place::of(&target));
+        self.check_options(&request.options).await?;
         let (chosen, request) =
             (&self.choose_class(to.home, request.class.clone()).await?, &request);
         let committer = &Committer::new(self, to.current_key());
         // A checksum or a rewritten body serves later attempts too, as long as the source keeps its version.
         let state: (&mut Option<Computed>, &mut Option<Rewritten>) = (&mut None, &mut None);
-        kv::transact_with(&self.inner.runtime, state, |(computed, rewritten)| async move {
-            let began = self.inner.reads.begin();
-            let keys = [
-                from.bucket_key(),
-                from.current_key(),
-                from.body_key(),
-                to.bucket_key(),
-                to.current_key(),
-            ];
-            let [from_bucket, current, beside, to_bucket, old] = self.look(keys).await?;
-            let current = present(from_bucket.as_ref(), current).map_err(CopyError::Source)?;
-            check_source(&request.source_conditions, &current)?;
-            let to_bucket = to_bucket.ok_or(Failure::NoSuchBucket)?;
-            let old = Current::from_look_up(old)?;
-            let etag = old.as_ref().map(|c| c.object.etag);
-            request.conditions.check(etag).map_err(PutError::from)?;
-            let source = Source { current, beside, began };
-            let onto_itself = from.current_key() == to.current_key();
-            refuse(request, &chosen.class, &source.current.object, onto_itself)?;
-            let is_ready = self.rewrite(to, &source, request, chosen, rewritten).await?;
-            let object = match &*rewritten {
-                _ if !is_ready => None,
-                Some(Rewritten { taken, .. }) => {
-                    let headers = headers_of(&source.current.object, request);
-                    Some(self.object_of(to, chosen.class.clone(), headers, taken))
+        let attempts =
+            kv::transact_with(&self.inner.runtime, state, |(computed, rewritten)| async move {
+                let source = self.find_source(from, name, &request.source_conditions).await?;
+                let key = self.read_key(to).await?;
+                request.conditions.check(key.etag()).map_err(PutError::from)?;
+                let onto_itself = name.is_none() && from.current_key() == to.current_key();
+                refuse(request, &chosen.class, &source.stored.object, onto_itself)?;
+                let lock = self.lock_for_write(&key.bucket, request.options.lock, true).await?;
+                let is_ready = self.rewrite(to, &source, request, chosen, rewritten).await?;
+                let object = match &*rewritten {
+                    _ if !is_ready => None,
+                    Some(Rewritten { taken, .. }) => {
+                        let headers = headers_of(&source.stored.object, request);
+                        Some(self.object_of(to, chosen.class.clone(), headers, taken))
+                    }
+                    None => self.sharing(&source, request, &chosen.class, computed).await?,
+                };
+                let (Some(mut object), Some(displaced)) =
+                    (object, self.read_displaced(to, key).await?)
+                else {
+                    return Ok(Attempt::Retry((computed, rewritten)));
+                };
+                let stored = &source.stored;
+                object.tags = request.options.tags.as_ref().unwrap_or(&stored.object.tags).clone();
+                object.lock = lock;
+                let mut ledger = Ledger::new(object.last_modified);
+                ledger.guard(Guard::Revision(
+                    from.object_key(&stored.object, stored.is_head),
+                    stored.revision,
+                ));
+                let taken = rewritten.as_mut().map(|rewritten| &mut rewritten.taken.bytes);
+                let verdict = Self::commit_copy(
+                    committer,
+                    ledger,
+                    (to, &displaced),
+                    &mut object,
+                    stored,
+                    taken,
+                );
+                if !verdict.await?.is_committed() {
+                    return Ok(Attempt::Retry((computed, rewritten)));
                 }
-                None => self.sharing(&source, request, &chosen.class, computed).await?,
-            };
-            let Some(object) = object else { return Ok(Attempt::Retry((computed, rewritten))) };
-            let mut ledger = Ledger::new(object.last_modified);
-            ledger.bucket_unchanged(to.home, to_bucket.revision);
-            if !onto_itself {
-                ledger.guard(Guard::Revision(from.current_key(), source.current.revision));
-            }
-            let taken = rewritten.as_mut().map(|rewritten| &mut rewritten.taken.bytes);
-            let place = (to, old.as_ref());
-            let verdict = Self::commit_copy(committer, ledger, place, &object, source, taken);
-            Ok(match verdict.await?.is_committed() {
-                true => Attempt::Done(object.into_result()),
-                false => Attempt::Retry((computed, rewritten)),
+                let result = self.result_of(to, &displaced.key.bucket, object).await;
+                Ok(Attempt::Done(WriteResult { source_version: source.shown_name(), ..result }))
+            });
+        Box::pin(attempts).await
+    }
+
+    /// Finds the source of a copy. A condition that would answer "not modified" to a reader is a failed precondition here.
+    pub(crate) async fn find_source(
+        &self,
+        from: Place<'_>,
+        name: Option<VersionName>,
+        conditions: &ReadConditions,
+    ) -> Result<Source, CopyError> {
+        let began = self.inner.reads.begin();
+        let stored = self.find_object_with_body(from, name).await.map_err(CopyError::Source)?;
+        conditions.check(stored.object.etag, stored.object.last_modified).map_err(|error| {
+            CopyError::Source(match error {
+                GetError::NotModified { .. } => GetError::PreconditionFailed,
+                other => other,
             })
-        })
-        .await
+        })?;
+        self.check_readable(&stored.object)?;
+        Ok(Source { stored, began })
     }
 
     /// Commits a copy: of the rewritten body in `taken`, or else of the body that it shares with its source.
     async fn commit_copy(
         committer: &Committer<'_>,
         mut ledger: Ledger,
-        (to, old): (Place<'_>, Option<&Current>),
-        object: &Object,
-        source: Source,
+        (to, displaced): (Place<'_>, &Displaced),
+        object: &mut Object,
+        source: &StoredObject,
         taken: Option<&mut TakenBytes>,
     ) -> Result<Verdict, Failure> {
         if let Some(body) = taken {
-            ledger.replace(to, old, object, body.inline());
+            ledger.push(to, displaced, object, body.inline())?;
             return committer.commit_body(ledger, body).await;
         }
         guard_target(&mut ledger, object);
         let bytes = match object.body {
-            Body::Inline => inline_bytes(&source.current.object, source.beside)?,
+            Body::Inline => inline_bytes(&source.object, source.beside.clone())?,
             _ => bytes::Bytes::new(),
         };
-        ledger.replace(to, old, object, &bytes);
+        ledger.push(to, displaced, object, &bytes)?;
         committer.commit(ledger.finish()).await
     }
 
@@ -142,7 +174,7 @@ impl Engine {
         chosen: &Chosen,
         rewritten: &mut Option<Rewritten>,
     ) -> Result<bool, CopyError> {
-        let object = &source.current.object;
+        let object = &source.stored.object;
         if object.class == chosen.class || object.body == Body::Inline {
             *rewritten = None;
             return Ok(true);
@@ -151,7 +183,8 @@ impl Engine {
             return Ok(true);
         }
         let unreadable = |failure| CopyError::Source(GetError::Failure(failure));
-        let opened = self.open_body(object, source.beside.clone(), 0..object.len, source.began);
+        let opened =
+            self.open_body(object, source.stored.beside.clone(), 0..object.len, source.began);
         let Some(bytes) = opened.await.map_err(unreadable)? else { return Ok(false) };
         let failed = Arc::new(Mutex::new(None));
         let (body, digests) = (as_body(bytes, failed.clone()), DeclaredDigests::default());
@@ -173,7 +206,7 @@ impl Engine {
         request: &CopyRequest,
         computed: &mut Option<Computed>,
     ) -> Result<Option<Option<StoredChecksum>>, CopyError> {
-        let object = &source.current.object;
+        let object = &source.stored.object;
         let algorithm = match request.checksum {
             Some(wanted) if algorithm_of(object) != Some(wanted) => wanted,
             _ => return Ok(Some(object.checksum.clone())),
@@ -200,7 +233,7 @@ impl Engine {
         source: &Source,
         algorithm: ChecksumAlgorithm,
     ) -> Result<Option<ChecksumValue>, Failure> {
-        let (object, beside) = (&source.current.object, source.beside.clone());
+        let (object, beside) = (&source.stored.object, source.stored.beside.clone());
         let opened = self.open_body(object, beside, 0..object.len, source.began).await?;
         let Some(mut body) = opened else { return Ok(None) };
         let mut hasher = Hasher::pooled(&self.inner.md5, object.len, false, Some(algorithm));
@@ -222,16 +255,15 @@ impl Engine {
         let Some(checksum) = self.checksum_of(source, request, computed).await? else {
             return Ok(None);
         };
-        let source = &source.current.object;
+        let source = &source.stored.object;
         Ok(Some(Object {
-            len: source.len,
-            etag: source.etag,
             last_modified: self.now(),
             checksum,
             version: self.new_version(),
             class: class.clone(),
             headers: headers_of(source, request),
-            body: source.body.clone(),
+            restore: None,
+            ..source.clone()
         }))
     }
 }
@@ -243,20 +275,6 @@ fn headers_of(source: &Object, request: &CopyRequest) -> ObjectHeaders {
         CopyHeaders::KeepAndRedirect(location) => Some(location.clone()),
     };
     ObjectHeaders { website_redirect, ..source.headers.clone() }
-}
-
-/// Conditions on a source: one that would answer "not modified" to a reader is a failed precondition here.
-pub(crate) fn check_source(
-    conditions: &ReadConditions,
-    current: &Current,
-) -> Result<(), CopyError> {
-    let object = &current.object;
-    conditions.check(object.etag, object.last_modified).map_err(|error| {
-        CopyError::Source(match error {
-            GetError::NotModified { .. } => GetError::PreconditionFailed,
-            other => other,
-        })
-    })
 }
 
 fn algorithm_of(object: &Object) -> Option<ChecksumAlgorithm> {

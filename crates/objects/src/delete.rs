@@ -1,161 +1,276 @@
-//! DeleteObject and DeleteObjects: metadata only. What the objects pointed to is filed for collection.
+//! DeleteObject and DeleteObjects: metadata only. A delete adds a marker or removes a version, whose bytes are filed for collection.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap};
 
 use futures::StreamExt as _;
-use tenancy::Authorized;
-use tenancy::action::DeleteObject;
+use kv::Attempt;
+use tenancy::action::{BypassGovernanceRetention, DeleteObject};
+use tenancy::{Authorized, ObjectRef};
 use tracing::Instrument as _;
-use types::{BucketId, limits};
+use types::{BucketId, UnixMillis, limits};
 
-use crate::commit::{Committer, Verdict};
+use crate::bucket_settings::BucketState;
+use crate::commit::Committer;
 use crate::engine::Engine;
 use crate::error::Failure;
-use crate::ledger::{Current, Ledger, Place};
+use crate::ledger::{Ledger, Place};
+use crate::lock::LockWaiver;
+use crate::model::EtagCondition;
+use crate::proof::VersionProof;
+use crate::schema::bucket::Versioning;
+use crate::schema::version::{DeleteMarker, Lineage, Version, VersionName};
 use crate::schema::{Home, bucket, object};
 use crate::spans;
+use crate::versions::{KeyState, StoredVersion};
 
-/// Keys in one batch: each takes at most a guard, two deletes and a garbage record, and all share two counters.
-const KEYS_PER_BATCH: usize = (limits::SMALL_BATCH_MAX_OPS - 2) / 4;
+/// Keys in one batch: each takes at most a guard, two deletes and a garbage record, and all share the bucket's guard and two counters.
+const KEYS_PER_BATCH: usize = (limits::SMALL_BATCH_MAX_OPS - 3) / 4;
 /// Batches under way at once for one request.
 const BATCHES_AT_ONCE: usize = 8;
+/// Keys that one request deletes at once, each by batches of its own.
+const KEYS_AT_ONCE: usize = 32;
 /// Conflicts after which the keys of a batch go each its own way.
 const BATCH_ATTEMPTS_MAX: u32 = 4;
 
-impl Engine {
-    /// Removes an object; whether there was one.
-    ///
-    /// # Errors
-    /// [`Failure`]; after [`Failure::Unknown`] the object may be gone.
-    pub async fn delete_object(&self, proof: Authorized<DeleteObject>) -> Result<bool, Failure> {
-        let target = proof.into_resource();
-        let home = Home::of(target.bucket.id);
-        self.delete_one(Place { home, key: target.key.as_str() }).await
+/// The delete of a key or of one version.
+pub struct DeleteRequest {
+    /// The key, or the version.
+    pub proof: VersionProof<DeleteObject>,
+    /// Must hold at the commit.
+    pub conditions: DeleteConditions,
+    /// Lifts a retention in governance mode, if it is a proof for the same object.
+    pub bypass: Option<Authorized<BypassGovernanceRetention>>,
+}
+
+/// Conditions on the version that a delete names, or else on the current one.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct DeleteConditions {
+    /// Its ETag.
+    pub if_match: Option<EtagCondition>,
+    /// Its length in bytes.
+    pub len: Option<u64>,
+    /// Its time, in whole seconds.
+    pub last_modified: Option<UnixMillis>,
+}
+
+/// The effect of a delete.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DeleteOutcome {
+    /// There was nothing to delete.
+    Absent,
+    /// A condition does not hold; nothing has changed.
+    Mismatch,
+    /// An object is gone for good.
+    Removed,
+    /// A delete marker is gone for good.
+    MarkerRemoved,
+    /// The key has a new delete marker of this name.
+    Marked(VersionName),
+}
+
+impl From<Authorized<DeleteObject>> for DeleteRequest {
+    fn from(proof: Authorized<DeleteObject>) -> Self {
+        Self { proof: proof.into(), conditions: DeleteConditions::default(), bypass: None }
+    }
+}
+
+/// A request whose proofs are spent.
+struct DeleteOrder {
+    target: ObjectRef,
+    name: Option<VersionName>,
+    conditions: DeleteConditions,
+    bypasses_governance: bool,
+}
+
+impl DeleteOrder {
+    fn new(request: DeleteRequest) -> Self {
+        let (target, name) = request.proof.into_parts();
+        let bypasses_governance = request.bypass.is_some_and(|proof| *proof.resource() == target);
+        Self { target, name, conditions: request.conditions, bypasses_governance }
     }
 
-    /// Removes several objects; the results are in the order of the proofs. Of a key that is named twice, the
-    /// second finds nothing.
+    fn is_plain(&self) -> bool {
+        self.name.is_none() && self.conditions == DeleteConditions::default()
+    }
+}
+
+impl Engine {
+    /// Deletes a key, or removes one version.
+    ///
+    /// # Errors
+    /// [`Failure`]; after [`Failure::Unknown`] the delete may have happened.
+    pub async fn delete_object(
+        &self,
+        request: impl Into<DeleteRequest>,
+    ) -> Result<DeleteOutcome, Failure> {
+        self.delete_one(&DeleteOrder::new(request.into())).await
+    }
+
+    /// Runs several deletes, and gives their results in order. Deletes of one key run in order.
     pub async fn delete_objects(
         &self,
-        proofs: Vec<Authorized<DeleteObject>>,
-    ) -> Vec<Result<bool, Failure>> {
-        let targets: Vec<_> = proofs.into_iter().map(Authorized::into_resource).collect();
-        let mut seen = HashSet::new();
-        let mut by_bucket: BTreeMap<BucketId, Vec<usize>> = BTreeMap::new();
-        for (at, target) in targets.iter().enumerate() {
-            if seen.insert((target.bucket.id, &target.key)) {
-                by_bucket.entry(target.bucket.id).or_default().push(at);
+        requests: Vec<impl Into<DeleteRequest>>,
+    ) -> Vec<Result<DeleteOutcome, Failure>> {
+        let orders: Vec<_> =
+            requests.into_iter().map(|request| DeleteOrder::new(request.into())).collect();
+        let mut by_key: BTreeMap<_, Vec<_>> = BTreeMap::new();
+        for (at, order) in orders.iter().enumerate() {
+            by_key
+                .entry((order.target.bucket.id, order.target.key.as_str()))
+                .or_default()
+                .push((at, order));
+        }
+        let mut plain: BTreeMap<BucketId, Vec<_>> = BTreeMap::new();
+        for (&(bucket, key), same_key) in &by_key {
+            if let [(at, order)] = same_key[..]
+                && order.is_plain()
+            {
+                plain.entry(bucket).or_default().push((at, key));
             }
         }
         let mut batches = Vec::new();
-        for (bucket, all) in by_bucket {
-            for some in all.chunks(KEYS_PER_BATCH) {
-                let keys: Vec<(usize, String)> = some
-                    .iter()
-                    .filter_map(|&at| Some((at, targets.get(at)?.key.as_str().to_owned())))
-                    .collect();
-                batches.push((Home::of(bucket), keys));
+        for (bucket, keys) in &plain {
+            for some in keys.chunks(KEYS_PER_BATCH) {
+                batches.push(self.delete_batch(Home::of(*bucket), some));
             }
         }
-        let run = |(home, keys)| self.clone().delete_batch(home, keys);
-        let done: Vec<_> = futures::stream::iter(batches)
-            .map(run)
-            .buffer_unordered(BATCHES_AT_ONCE)
-            .collect()
-            .await;
-        let mut results: HashMap<usize, Result<bool, Failure>> =
-            done.into_iter().flatten().collect();
-        (0..targets.len()).map(|at| results.remove(&at).unwrap_or(Ok(false))).collect()
+        let done: Vec<_> =
+            futures::stream::iter(batches).buffer_unordered(BATCHES_AT_ONCE).collect().await;
+        let mut results: HashMap<_, _> = done.into_iter().flatten().collect();
+        let mut others = Vec::new();
+        for same_key in by_key.values() {
+            if !same_key.iter().any(|(at, _)| results.contains_key(at)) {
+                others.push(self.delete_in_order(same_key));
+            }
+        }
+        let done: Vec<_> =
+            futures::stream::iter(others).buffer_unordered(KEYS_AT_ONCE).collect().await;
+        results.extend(done.into_iter().flatten());
+        (0..orders.len()).map(|at| results.remove(&at).unwrap_or(Err(Failure::Contended))).collect()
     }
 
-    async fn delete_one(&self, place: Place<'_>) -> Result<bool, Failure> {
-        let committer = Committer::new(self, place.current_key());
-        kv::transact(&self.inner.runtime, || async {
-            let [bucket, current] = self.look([place.bucket_key(), place.current_key()]).await?;
-            bucket.ok_or(Failure::NoSuchBucket)?;
-            let Some(old) = Current::from_look_up(current)? else { return Ok(Some(false)) };
-            let mut ledger = Ledger::new(self.now());
-            ledger.remove(place, &old);
-            Ok(committer.commit(ledger.finish()).await?.is_committed().then_some(true))
-        })
-        .await
-    }
-
-    /// Removes distinct keys of one bucket, at most [`KEYS_PER_BATCH`], together if it can.
-    async fn delete_batch(
-        self,
-        home: Home,
-        keys: Vec<(usize, String)>,
-    ) -> Vec<(usize, Result<bool, Failure>)> {
-        let mut results = Vec::with_capacity(keys.len());
-        match self.delete_together(home, &keys).await {
-            Ok(Some(there)) => {
-                results.extend(keys.iter().zip(there).map(|((at, _), there)| (*at, Ok(there))));
-            }
-            // Each key meets its own conflict, or its own failure.
-            Ok(None) | Err(Failure::Damaged(_)) => {
-                for (at, key) in &keys {
-                    results.push((*at, self.delete_one(Place { home, key }).await));
-                }
-            }
-            Err(failure) => {
-                results.extend(keys.iter().map(|(at, _)| (*at, Err(same(&failure)))));
-            }
+    async fn delete_in_order(
+        &self,
+        orders: &[(usize, &DeleteOrder)],
+    ) -> Vec<(usize, Result<DeleteOutcome, Failure>)> {
+        let mut results = Vec::with_capacity(orders.len());
+        for (at, order) in orders {
+            results.push((*at, self.delete_one(order).await));
         }
         results
     }
 
-    /// Which of the keys were there; `None` after too many conflicts.
+    async fn delete_one(&self, order: &DeleteOrder) -> Result<DeleteOutcome, Failure> {
+        let place = Place::of(&order.target);
+        let committer = &Committer::new(self, place.current_key());
+        kv::transact_with(&self.inner.runtime, (), |()| async move {
+            let (key, found) = self.find_version(place, order.name).await?;
+            let adds_marker =
+                order.name.is_none() && key.bucket.flags.versioning != Versioning::Off;
+            if order.conditions != DeleteConditions::default() {
+                match &found {
+                    None => return Ok(Attempt::Done(DeleteOutcome::Absent)),
+                    Some(found) if order.conditions.hold_for(&found.version) => {}
+                    Some(_) => return Ok(Attempt::Done(DeleteOutcome::Mismatch)),
+                }
+            }
+            let planned = match found {
+                _ if adds_marker => self.plan_marker(place, key).await?,
+                Some(found) => Some(
+                    self.plan_removal(place, &key.bucket, &found, order.bypasses_governance)
+                        .await?,
+                ),
+                None => return Ok(Attempt::Done(DeleteOutcome::Absent)),
+            };
+            let Some((ledger, outcome)) = planned else { return Ok(Attempt::Retry(())) };
+            let is_committed = committer.commit(ledger.finish()).await?.is_committed();
+            Ok(if is_committed { Attempt::Done(outcome) } else { Attempt::Retry(()) })
+        })
+        .await
+    }
+
+    /// The batch that gives a key of a versioned bucket a delete marker. `None`: the head has changed.
+    pub(crate) async fn plan_marker(
+        &self,
+        place: Place<'_>,
+        key: KeyState,
+    ) -> Result<Option<(Ledger, DeleteOutcome)>, Failure> {
+        let Some(displaced) = self.read_displaced(place, key).await? else { return Ok(None) };
+        let (version, last_modified) = (self.new_version(), self.now());
+        let marker = DeleteMarker { version, last_modified, lineage: Lineage::default() };
+        let mut ledger = Ledger::new(last_modified);
+        let name = ledger.push_marker(place, &displaced, marker)?;
+        Ok(Some((ledger, DeleteOutcome::Marked(name))))
+    }
+
+    /// The batch that removes a version for good. It guards the revisions of `bucket` and `version`.
+    pub(crate) async fn plan_removal(
+        &self,
+        place: Place<'_>,
+        bucket: &BucketState,
+        version: &StoredVersion,
+        bypasses_governance: bool,
+    ) -> Result<(Ledger, DeleteOutcome), Failure> {
+        let (waiver, outcome) = match &version.version {
+            Version::Object(object) => {
+                (self.lock_waiver(&object.lock, bypasses_governance).await?, DeleteOutcome::Removed)
+            }
+            Version::Marker(_) => (LockWaiver::default(), DeleteOutcome::MarkerRemoved),
+        };
+        let mut ledger = Ledger::new(self.now());
+        ledger.bucket_unchanged(place.home, bucket.revision);
+        let successor =
+            if version.is_head { self.read_successor(place, version).await? } else { None };
+        ledger.remove(place, version, successor, waiver)?;
+        Ok((ledger, outcome))
+    }
+
+    /// Removes distinct keys of an unversioned bucket in one batch. Gives no results if each key must go its own way.
+    async fn delete_batch(
+        &self,
+        home: Home,
+        keys: &[(usize, &str)],
+    ) -> Vec<(usize, Result<DeleteOutcome, Failure>)> {
+        let places = keys.iter().map(|(at, _)| *at);
+        match self.delete_together(home, keys).await {
+            Ok(Some(outcomes)) => places.zip(outcomes.into_iter().map(Ok)).collect(),
+            Ok(None) | Err(Failure::Damaged(_) | Failure::Lock(_)) => Vec::new(),
+            Err(failure) => places.map(|at| (at, Err(failure.duplicate()))).collect(),
+        }
+    }
+
+    /// `None` in a versioned bucket, and after too many conflicts.
     async fn delete_together(
         &self,
         home: Home,
-        keys: &[(usize, String)],
-    ) -> Result<Option<Vec<bool>>, Failure> {
+        keys: &[(usize, &str)],
+    ) -> Result<Option<Vec<DeleteOutcome>>, Failure> {
         for _ in 0..BATCH_ATTEMPTS_MAX {
             let mut wanted = vec![bucket::key(home)];
             wanted.extend(keys.iter().map(|(_, key)| object::key(home, key)));
             let found = self.inner.kv.multi_get(&wanted).instrument(spans::metadata_read());
             let mut found = found.await?.into_iter();
-            found.next().flatten().ok_or(Failure::NoSuchBucket)?;
+            let bucket = BucketState::from_look_up(home, found.next().flatten())?;
+            if bucket.flags.versioning != Versioning::Off {
+                return Ok(None);
+            }
             let mut ledger = Ledger::new(self.now());
-            let mut there = Vec::with_capacity(keys.len());
+            ledger.bucket_unchanged(home, bucket.revision);
+            let mut outcomes = Vec::with_capacity(keys.len());
             for ((_, key), found) in keys.iter().zip(found) {
-                let old = Current::from_look_up(found)?;
-                there.push(old.is_some());
-                if let Some(old) = old {
-                    ledger.remove(Place { home, key }, &old);
-                }
+                let Some(head) = StoredVersion::from_look_up(found, true)? else {
+                    outcomes.push(DeleteOutcome::Absent);
+                    continue;
+                };
+                ledger.remove(Place { home, key }, &head, None, LockWaiver::default())?;
+                outcomes.push(DeleteOutcome::Removed);
             }
-            if !there.contains(&true) {
-                return Ok(Some(there));
-            }
-            if let Verdict::Committed(_) = self.commit_once(ledger.finish()).await? {
-                return Ok(Some(there));
+            if !outcomes.contains(&DeleteOutcome::Removed)
+                || self.commit_once(ledger.finish()).await?.is_committed()
+            {
+                return Ok(Some(outcomes));
             }
         }
         Ok(None)
-    }
-}
-
-/// The failure of a batch, for each of its keys.
-fn same(failure: &Failure) -> Failure {
-    use kv::KvError;
-    match failure {
-        Failure::NoSuchBucket => Failure::NoSuchBucket,
-        Failure::NoSuchClass(name) => Failure::NoSuchClass(name.clone()),
-        Failure::Unknown => Failure::Unknown,
-        Failure::Fenced => Failure::Fenced,
-        Failure::Contended => Failure::Contended,
-        Failure::Damaged(what) => Failure::Damaged(what),
-        Failure::Read(error) => Failure::Read(error.clone()),
-        Failure::Store(error) => Failure::Store(error.clone()),
-        Failure::Kv(error) => Failure::Kv(match error {
-            KvError::Unavailable(text) => KvError::Unavailable(text.clone()),
-            KvError::Full(text) => KvError::Full(text.clone()),
-            KvError::Corrupt(text) => KvError::Corrupt(text.clone()),
-            KvError::TooLarge(error) => KvError::TooLarge(*error),
-            KvError::Compacted(revision) => KvError::Compacted(*revision),
-            KvError::SnapshotExpired => KvError::SnapshotExpired,
-        }),
     }
 }

@@ -22,6 +22,8 @@ use crate::commit::Gates;
 use crate::damage::{self, DamageQueue};
 use crate::digest::Md5Pool;
 use crate::error::Failure;
+use crate::expiry::ExpiryState;
+use crate::formats::SeenFormat;
 use crate::margin::least;
 use crate::new_keys::NewKeyRuns;
 use crate::read_horizon::{self, OpenReads};
@@ -131,6 +133,8 @@ pub(crate) struct Inner {
     pub(crate) collect: collect::Shared,
     pub(crate) carrier: Arc<dyn ShardTransport>,
     pub(crate) classes: Classes,
+    pub(crate) format: SeenFormat,
+    pub(crate) expiry: ExpiryState,
     region: String,
     session: SessionId,
     /// Whether somebody has ended it.
@@ -174,6 +178,8 @@ impl Engine {
             collect: collect::Shared::default(),
             carrier,
             classes: Classes::default(),
+            format: SeenFormat::default(),
+            expiry: ExpiryState::default(),
             region,
             session,
             is_fenced: watch::Sender::new(false),
@@ -181,6 +187,7 @@ impl Engine {
         };
         let engine = Self { inner: Arc::new(inner) };
         engine.class_table(Duration::ZERO).await?;
+        engine.has_format_2().await?;
         engine.look_for_settled_refills().await?;
         Ok(engine)
     }

@@ -4,6 +4,11 @@ use erasure::Geometry;
 use kv::KvError;
 use types::{BucketName, ErrorKind, StorageClass};
 
+use crate::archive::ArchiveError;
+use crate::lock::LockError;
+use crate::schema::version::VersionName;
+use crate::sealing::SealError;
+
 /// Why a body could not be read from the client.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BodyError {
@@ -81,14 +86,55 @@ pub enum Failure {
     /// Bytes could not be stored.
     #[error(transparent)]
     Store(#[from] StoreError),
+    /// The feature needs format 2, which some program of the cluster may not read yet.
+    #[error("{0} needs format 2: upgrade all machines, then run `undercroft upgrade finalize`")]
+    NotFinalized(&'static str),
+    /// Object lock refuses.
+    #[error(transparent)]
+    Lock(#[from] LockError),
+    /// Bytes could not be sealed or opened.
+    #[error(transparent)]
+    Seal(#[from] SealError),
+    /// The version is archived, or is not.
+    #[error(transparent)]
+    Archive(#[from] ArchiveError),
 }
 
 impl Failure {
+    /// The same failure, for each key of a batch.
+    pub(crate) fn duplicate(&self) -> Self {
+        match self {
+            Self::NoSuchBucket => Self::NoSuchBucket,
+            Self::NoSuchClass(name) => Self::NoSuchClass(name.clone()),
+            Self::Unknown => Self::Unknown,
+            Self::Fenced => Self::Fenced,
+            Self::Contended => Self::Contended,
+            Self::Damaged(what) => Self::Damaged(what),
+            Self::Read(error) => Self::Read(error.clone()),
+            Self::Store(error) => Self::Store(error.clone()),
+            Self::NotFinalized(feature) => Self::NotFinalized(feature),
+            Self::Lock(error) => Self::Lock(error.clone()),
+            Self::Seal(error) => Self::Seal(error.clone()),
+            Self::Archive(error) => Self::Archive(error.clone()),
+            Self::Kv(error) => Self::Kv(match error {
+                KvError::Unavailable(text) => KvError::Unavailable(text.clone()),
+                KvError::Full(text) => KvError::Full(text.clone()),
+                KvError::Corrupt(text) => KvError::Corrupt(text.clone()),
+                KvError::TooLarge(error) => KvError::TooLarge(*error),
+                KvError::Compacted(revision) => KvError::Compacted(*revision),
+                KvError::SnapshotExpired => KvError::SnapshotExpired,
+            }),
+        }
+    }
+
     /// What the caller must do.
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::NoSuchBucket => ErrorKind::NotFound,
-            Self::NoSuchClass(_) => ErrorKind::Invalid,
+            Self::NoSuchClass(_) | Self::NotFinalized(_) => ErrorKind::Invalid,
+            Self::Lock(error) => error.kind(),
+            Self::Seal(error) => error.kind(),
+            Self::Archive(error) => error.kind(),
             Self::Kv(error) => error.kind(),
             Self::Unknown => ErrorKind::Unknown,
             Self::Fenced | Self::Contended => ErrorKind::Unavailable,
@@ -161,6 +207,19 @@ pub enum GetError {
     /// No such object.
     #[error("the key does not exist")]
     NoSuchKey,
+    /// The key has no version of this name.
+    #[error("the version does not exist")]
+    NoSuchVersion(VersionName),
+    /// The version is a delete marker.
+    #[error("the version is a delete marker")]
+    DeleteMarker {
+        /// Its name.
+        version: VersionName,
+        /// The time of the delete.
+        last_modified: types::UnixMillis,
+        /// Whether the request named it; otherwise it is the current version.
+        was_named: bool,
+    },
     /// 304.
     #[error("not modified")]
     NotModified {
@@ -327,6 +386,7 @@ from_contended!(
     CreateBucketError,
     DeleteBucketError,
     ClassError,
+    GetError,
     PutError,
     UploadError,
     CompleteError,

@@ -4,24 +4,25 @@ use std::ops::Range;
 
 use bytes::Bytes;
 use kv::Versioned;
-use tenancy::action::{Action, GetObject};
-use tenancy::{Authorized, ObjectRef};
-use types::Revision;
+use tenancy::action::{GetObject, VersionedAction};
+use types::{AccountId, Revision};
 
 use crate::digest::ChecksumKind;
 use crate::engine::Engine;
 use crate::error::{Failure, GetError};
-use crate::ledger::{Current, Place};
+use crate::ledger::Place;
 use crate::model::{
     GetRequest, GetResult, ObjectAttributes, ObjectInfo, OutputStream, PartsAfter, ReadConditions,
     Selection, StoredChecksum,
 };
 use crate::parts::{one, slice};
+use crate::proof::VersionProof;
 use crate::schema::Home;
 use crate::schema::body;
 use crate::schema::object::{Body, Object};
 use crate::selection::{self, Selected};
 use crate::stream::Open;
+use crate::versions::StoredObject;
 
 /// How often a read looks again because it came too late for the oldest-read report. Reports are seconds apart.
 pub(crate) const LOOKS_MAX: u32 = 16;
@@ -33,24 +34,26 @@ impl Engine {
     /// [`GetError`].
     pub async fn get_object(
         &self,
-        proof: Authorized<GetObject>,
+        proof: impl Into<VersionProof<GetObject>>,
         request: GetRequest,
     ) -> Result<GetResult, GetError> {
-        let source = proof.into_resource();
-        let place = Place { home: Home::of(source.bucket.id), key: source.key.as_str() };
+        let (source, name) = proof.into().into_parts();
+        let place = Place::of(&source);
         for _ in 0..LOOKS_MAX {
             let began = self.inner.reads.begin();
-            let look =
-                self.look([place.bucket_key(), place.current_key(), place.body_key()]).await?;
-            let [bucket, current, beside] = look;
-            let current = present(bucket.as_ref(), current)?;
-            request.conditions.check(current.object.etag, current.object.last_modified)?;
-            let selected = self.select(&current.object, request.selection, began).await?;
+            let mut found = self.find_object_with_body(place, name).await?;
+            request.conditions.check(found.object.etag, found.object.last_modified)?;
+            self.check_readable(&found.object)?;
+            let selected = self.select(&found.object, request.selection, began).await?;
             let Some((selected, checksum)) = selected else { continue };
+            let beside = found.beside.take();
             let opened =
-                self.open_body(&current.object, beside, selected.range.clone(), began).await?;
+                self.open_body(&found.object, beside, selected.range.clone(), began).await?;
             if let Some(body) = opened {
-                return Ok(GetResult { info: info(current.object, selected, checksum), body });
+                return Ok(GetResult {
+                    info: self.info(place, found, selected, checksum).await,
+                    body,
+                });
             }
         }
         Err(Failure::Contended.into())
@@ -62,36 +65,33 @@ impl Engine {
     /// [`GetError`].
     pub async fn head_object(
         &self,
-        proof: Authorized<GetObject>,
+        proof: impl Into<VersionProof<GetObject>>,
         request: GetRequest,
     ) -> Result<ObjectInfo, GetError> {
-        let source = proof.into_resource();
-        let place = Place { home: Home::of(source.bucket.id), key: source.key.as_str() };
+        let (source, name) = proof.into().into_parts();
+        let place = Place::of(&source);
         for _ in 0..LOOKS_MAX {
             let began = self.inner.reads.begin();
-            let [bucket, current] = self.look([place.bucket_key(), place.current_key()]).await?;
-            let current = present(bucket.as_ref(), current)?;
-            request.conditions.check(current.object.etag, current.object.last_modified)?;
-            let selected = self.select(&current.object, request.selection, began).await?;
+            let found = self.find_object(place, name).await?;
+            request.conditions.check(found.object.etag, found.object.last_modified)?;
+            let selected = self.select(&found.object, request.selection, began).await?;
             if let Some((selected, checksum)) = selected {
-                return Ok(info(current.object, selected, checksum));
+                return Ok(self.info(place, found, selected, checksum).await);
             }
         }
         Err(Failure::Contended.into())
     }
 
-    /// Whether the object exists, for an action `A` that needs nothing else of it.
+    /// The owner of an object that exists, for an action `A` that needs nothing else of it.
     ///
     /// # Errors
     /// [`GetError::NoSuchKey`] when it does not.
-    pub async fn object_exists<A>(&self, proof: Authorized<A>) -> Result<(), GetError>
-    where
-        A: Action<Resource = ObjectRef>,
-    {
-        let source = proof.into_resource();
-        let place = Place { home: Home::of(source.bucket.id), key: source.key.as_str() };
-        let [bucket, current] = self.look([place.bucket_key(), place.current_key()]).await?;
-        present(bucket.as_ref(), current).map(|_| ())
+    pub async fn object_owner<A: VersionedAction>(
+        &self,
+        proof: VersionProof<A>,
+    ) -> Result<AccountId, GetError> {
+        let (source, name) = proof.into_parts();
+        Ok(self.find_object(Place::of(&source), name).await?.bucket.owner)
     }
 
     /// An object's facts, and if `page` is there a page of its parts. An object that was not uploaded in parts has none.
@@ -100,16 +100,16 @@ impl Engine {
     /// [`GetError`].
     pub async fn object_attributes(
         &self,
-        proof: Authorized<GetObject>,
+        proof: impl Into<VersionProof<GetObject>>,
         conditions: ReadConditions,
         page: Option<PartsAfter>,
     ) -> Result<ObjectAttributes, GetError> {
-        let source = proof.into_resource();
-        let place = Place { home: Home::of(source.bucket.id), key: source.key.as_str() };
+        let (source, name) = proof.into().into_parts();
+        let place = Place::of(&source);
         for _ in 0..LOOKS_MAX {
             let began = self.inner.reads.begin();
-            let [bucket, current] = self.look([place.bucket_key(), place.current_key()]).await?;
-            let Current { object, .. } = present(bucket.as_ref(), current)?;
+            let found = self.find_object(place, name).await?;
+            let object = &found.object;
             conditions.check(object.etag, object.last_modified)?;
             let (parts, more_parts) = match (&object.body, page) {
                 (Body::Parts(set), Some(page)) => {
@@ -119,13 +119,37 @@ impl Engine {
                 _ => (Vec::new(), false),
             };
             let (selected, checksum) = (Selected::whole(object.len), object.checksum.clone());
-            return Ok(ObjectAttributes {
-                info: info(object, selected, checksum),
-                parts,
-                more_parts,
-            });
+            let info = self.info(place, found, selected, checksum).await;
+            return Ok(ObjectAttributes { info, parts, more_parts });
         }
         Err(Failure::Contended.into())
+    }
+
+    async fn info(
+        &self,
+        place: Place<'_>,
+        found: StoredObject,
+        selected: Selected,
+        checksum: Option<StoredChecksum>,
+    ) -> ObjectInfo {
+        let StoredObject { bucket, object, is_head, .. } = found;
+        ObjectInfo {
+            expiry: if is_head { self.expiry_of(&bucket, place.key, &object).await } else { None },
+            version: bucket.shown_name(object.lineage.name(object.version)),
+            encryption: None,
+            len: object.len,
+            etag: object.etag.to_text(),
+            last_modified: object.last_modified,
+            parts: Some(object.etag.parts).filter(|&parts| parts > 0),
+            class: object.class,
+            headers: object.headers,
+            checksum,
+            range: selected.range,
+            partial: selected.partial,
+            tag_count: object.tags.len(),
+            lock: object.lock,
+            restore: object.restore,
+        }
     }
 
     /// The bytes that a selection means, and the checksum to tell with them. `None` when the read must look again:
@@ -189,29 +213,4 @@ pub(crate) fn inline_bytes(object: &Object, beside: Option<Versioned>) -> Result
         None => Bytes::new(),
     };
     if bytes.len() as u64 == object.len { Ok(bytes) } else { Err(Failure::Damaged("body")) }
-}
-
-/// The object that a look-up found.
-pub(crate) fn present(
-    bucket: Option<&Versioned>,
-    current: Option<Versioned>,
-) -> Result<Current, GetError> {
-    if bucket.is_none() {
-        return Err(Failure::NoSuchBucket.into());
-    }
-    Current::from_look_up(current)?.ok_or(GetError::NoSuchKey)
-}
-
-fn info(object: Object, selected: Selected, checksum: Option<StoredChecksum>) -> ObjectInfo {
-    ObjectInfo {
-        len: object.len,
-        etag: object.etag.to_text(),
-        last_modified: object.last_modified,
-        parts: Some(object.etag.parts).filter(|&parts| parts > 0),
-        class: object.class,
-        headers: object.headers,
-        checksum,
-        range: selected.range,
-        partial: selected.partial,
-    }
 }

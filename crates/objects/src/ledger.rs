@@ -5,17 +5,23 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use erasure::Geometry;
-use kv::{Batch, Guard, Key, Versioned, Write};
-use types::{BlobId, BucketId, Revision, UnixMillis};
+use kv::{Batch, Guard, Key, Write};
+use tenancy::ObjectRef;
+use types::{BlobId, Revision, UnixMillis, VersionId};
 
 use crate::blob::StoredBlob;
 use crate::error::Failure;
+use crate::lock::LockWaiver;
+use crate::schema::bucket::Versioning;
+use crate::schema::counter::Counter;
 use crate::schema::garbage::{self, Candidate, Garbage};
 use crate::schema::object::{Body, Object};
 use crate::schema::reference::{Owner, Reference, Target};
 use crate::schema::repair::{Reason, Repair};
+use crate::schema::version::{self, DeleteMarker, Lineage, Version, VersionName, VersionNaming};
 use crate::schema::{BlobLocation, CopyPlace, Home, Record as _};
 use crate::schema::{blob, body, bucket, counter, object, reference, repair};
+use crate::versions::{Displaced, KeyState, StoredVersion};
 
 /// Where an object is or will be.
 #[derive(Clone, Copy)]
@@ -24,7 +30,11 @@ pub(crate) struct Place<'a> {
     pub(crate) key: &'a str,
 }
 
-impl Place<'_> {
+impl<'a> Place<'a> {
+    pub(crate) fn of(object: &'a ObjectRef) -> Self {
+        Self { home: Home::of(object.bucket.id), key: object.key.as_str() }
+    }
+
     pub(crate) fn bucket_key(self) -> Key {
         bucket::key(self.home)
     }
@@ -33,27 +43,44 @@ impl Place<'_> {
         object::key(self.home, self.key)
     }
 
-    pub(crate) fn body_key(self) -> Key {
-        body::current_key(self.home, self.key)
+    /// The keys of the bucket, the current object and the current marker.
+    pub(crate) fn head_keys(self) -> [Key; 3] {
+        [self.bucket_key(), self.current_key(), self.marker_key()]
+    }
+
+    fn marker_key(self) -> Key {
+        version::marker_key(self.home, self.key)
+    }
+
+    pub(crate) fn noncurrent_key(self, id: VersionId) -> Key {
+        version::noncurrent_key(self.home, self.key, id)
+    }
+
+    /// The key of an object's record.
+    pub(crate) fn object_key(self, object: &Object, is_head: bool) -> Key {
+        if is_head { self.current_key() } else { self.noncurrent_key(object.version) }
+    }
+
+    fn version_key(self, version: &Version, is_head: bool) -> Key {
+        match version {
+            Version::Object(object) => self.object_key(object, is_head),
+            Version::Marker(_) if is_head => self.marker_key(),
+            Version::Marker(marker) => self.noncurrent_key(marker.version),
+        }
+    }
+
+    /// The key of an object's inline body.
+    pub(crate) fn body_key(self, object: &Object) -> Key {
+        match object.lineage.naming {
+            VersionNaming::Unversioned => body::current_key(self.home, self.key),
+            VersionNaming::Null | VersionNaming::Id => {
+                version::body_key(self.home, self.key, object.version)
+            }
+        }
     }
 
     fn reference(self) -> Bytes {
         Reference { bucket: self.home.bucket(), key: self.key.to_owned() }.encode()
-    }
-}
-
-/// An object as it was read.
-#[derive(Clone, Debug)]
-pub(crate) struct Current {
-    pub(crate) object: Object,
-    pub(crate) revision: Revision,
-}
-
-impl Current {
-    /// From a look-up.
-    pub(crate) fn from_look_up(found: Option<Versioned>) -> Result<Option<Self>, Failure> {
-        let Some(found) = found else { return Ok(None) };
-        Ok(Some(Self { object: Object::decode(&found.value)?, revision: found.revision }))
     }
 }
 
@@ -69,8 +96,8 @@ pub(crate) fn target_of(body: &Body) -> Option<(Home, Target)> {
 /// A batch in the making.
 pub(crate) struct Ledger {
     batch: Batch,
-    /// Change of the number of objects and of their bytes, by bucket.
-    counts: BTreeMap<BucketId, (i64, i64)>,
+    /// The change of each counter.
+    counts: BTreeMap<(Home, Counter), i64>,
     /// A batch may file one candidate only once.
     filed: BTreeSet<Candidate>,
     now: UnixMillis,
@@ -100,7 +127,7 @@ impl Ledger {
 
     /// Gives the bucket's counter of bytes a new revision: the witness that an upload began (see [`crate::buckets`]).
     pub(crate) fn touch_bytes(&mut self, home: Home) {
-        self.batch.write(Write::Add(counter::key(home, counter::Counter::Bytes), 0));
+        self.batch.write(Write::Add(counter::key(home, Counter::Bytes), 0));
     }
 
     /// The bucket is still the one that was read.
@@ -108,50 +135,207 @@ impl Ledger {
         self.guard(Guard::Revision(bucket::key(home), read));
     }
 
-    /// Puts `new` in the place of `old`. `bytes` are its body, if that is inline.
-    pub(crate) fn replace(
+    /// Makes `new` the head of its key, and gives it its id and lineage. `bytes` are its stored body, if that is inline. Guards the bucket.
+    pub(crate) fn push(
         &mut self,
         place: Place<'_>,
-        old: Option<&Current>,
-        new: &Object,
+        displaced: &Displaced,
+        new: &mut Object,
         bytes: &[u8],
-    ) {
-        self.batch.unchanged(place.current_key(), old.map(|c| c.revision));
-        self.put(place.current_key(), new.encode());
-        if bytes.is_empty() {
-            self.delete_inline(place, old);
+    ) -> Result<(), Failure> {
+        (new.version, new.lineage) = self.displace(place, displaced, new.version, false)?;
+        self.overwrite(place.current_key(), new.encode());
+        self.attach(place, new, bytes);
+        self.count_object(place.home, new, true, 1);
+        Ok(())
+    }
+
+    /// Makes a delete marker the head of its key, and gives its name. Guards the bucket.
+    pub(crate) fn push_marker(
+        &mut self,
+        place: Place<'_>,
+        displaced: &Displaced,
+        marker: DeleteMarker,
+    ) -> Result<VersionName, Failure> {
+        let (id, lineage) = self.displace(place, displaced, marker.version, true)?;
+        self.enter(place, &Version::Marker(marker).placed(id, lineage), true);
+        Ok(lineage.name(id))
+    }
+
+    /// Clears the head's place. Gives the id and lineage of the next head, whose random bits are those of `random`.
+    fn displace(
+        &mut self,
+        place: Place<'_>,
+        displaced: &Displaced,
+        random: VersionId,
+        for_marker: bool,
+    ) -> Result<(VersionId, Lineage), Failure> {
+        let KeyState { bucket, head } = &displaced.key;
+        self.bucket_unchanged(place.home, bucket.revision);
+        let naming = match bucket.flags.versioning {
+            Versioning::Off if for_marker => return Err(Failure::Damaged("delete marker")),
+            Versioning::Off => VersionNaming::Unversioned,
+            Versioning::Suspended => VersionNaming::Null,
+            Versioning::Enabled => VersionNaming::Id,
+        };
+        let (mut time, mut null_version) = (self.now, None);
+        match head {
+            None => {
+                self.guard(Guard::Absent(place.current_key()));
+                if naming != VersionNaming::Unversioned {
+                    self.guard(Guard::Absent(place.marker_key()));
+                }
+            }
+            Some(head) => {
+                let (is_null, lineage) =
+                    (head.version.name() == VersionName::Null, head.version.lineage());
+                let id = match lineage.naming {
+                    VersionNaming::Unversioned => {
+                        version::ordered_id(head.version.last_modified(), head.version.id())
+                    }
+                    VersionNaming::Null | VersionNaming::Id => head.version.id(),
+                };
+                time = time.max(UnixMillis(version::time_of(id).0.saturating_add(1)));
+                if is_null && naming != VersionNaming::Id {
+                    self.destroy(place, head, LockWaiver::default())?;
+                } else {
+                    self.demote(place, head, id, &displaced.moving_body);
+                }
+                if naming == VersionNaming::Id {
+                    null_version = if is_null { Some(id) } else { lineage.null_version };
+                }
+            }
+        }
+        if let Some(null) = &displaced.null {
+            self.destroy(place, null, LockWaiver::default())?;
+        }
+        let id = if naming == VersionNaming::Unversioned {
+            random
         } else {
-            self.put(place.body_key(), body::seal(body::Context::Version(new.version), bytes));
-        }
-        if let Some((home, target)) = target_of(&new.body) {
-            let owner = Owner::Version(new.version);
-            self.put(reference::key(home, target, owner), place.reference());
-        }
-        self.release_old(old);
-        let (old_count, old_len) = old.map_or((0, 0), |c| (1, c.object.len));
-        self.count(place.home, 1 - old_count, new.len as i64 - old_len as i64);
+            version::ordered_id(time, random)
+        };
+        Ok((id, Lineage { naming, null_version, noncurrent_since: None }))
     }
 
-    /// Removes `old`.
-    pub(crate) fn remove(&mut self, place: Place<'_>, old: &Current) {
-        self.guard(Guard::Revision(place.current_key(), old.revision));
-        self.delete(place.current_key());
-        self.delete_inline(place, Some(old));
-        self.release_old(Some(old));
-        self.count(place.home, -1, -(old.object.len as i64));
+    /// Makes the head noncurrent under `id`. An unversioned object changes its id here, so its reference and its inline body move.
+    fn demote(
+        &mut self,
+        place: Place<'_>,
+        head: &StoredVersion,
+        id: VersionId,
+        moving_body: &[u8],
+    ) {
+        self.leave(place, head);
+        let naming = if head.version.name() == VersionName::Null {
+            VersionNaming::Null
+        } else {
+            VersionNaming::Id
+        };
+        let lineage = Lineage { naming, null_version: None, noncurrent_since: Some(self.now) };
+        let demoted = head.version.clone().placed(id, lineage);
+        if let (Some(old), Some(new)) = (head.version.object(), demoted.object())
+            && old.lineage.naming == VersionNaming::Unversioned
+        {
+            self.detach(place, old);
+            self.attach(place, new, moving_body);
+        }
+        self.enter(place, &demoted, false);
     }
 
-    fn delete_inline(&mut self, place: Place<'_>, old: Option<&Current>) {
-        if old.is_some_and(|c| c.object.body == Body::Inline && c.object.len > 0) {
-            self.delete(place.body_key());
+    /// Removes a version for good, unless its lock keeps it. The `successor` of a head takes its place. The caller guards the bucket.
+    pub(crate) fn remove(
+        &mut self,
+        place: Place<'_>,
+        old: &StoredVersion,
+        successor: Option<StoredVersion>,
+        waiver: LockWaiver,
+    ) -> Result<(), Failure> {
+        self.destroy(place, old, waiver)?;
+        if let Some(successor) = successor {
+            self.leave(place, &successor);
+            let id = successor.version.id();
+            let null_version = old.version.lineage().null_version.filter(|null| *null != id);
+            let lineage =
+                Lineage { null_version, noncurrent_since: None, ..successor.version.lineage() };
+            self.enter(place, &successor.version.placed(id, lineage), true);
+        }
+        Ok(())
+    }
+
+    /// Rewrites the record of an object that was read at `revision`. Its id and length stay; the caller keeps its references right.
+    pub(crate) fn update(
+        &mut self,
+        place: Place<'_>,
+        object: &Object,
+        revision: Revision,
+        is_head: bool,
+    ) {
+        let key = place.object_key(object, is_head);
+        self.guard(Guard::Revision(key.clone(), revision));
+        self.put(key, object.encode());
+    }
+
+    /// The only place where a version ceases to exist.
+    fn destroy(
+        &mut self,
+        place: Place<'_>,
+        old: &StoredVersion,
+        waiver: LockWaiver,
+    ) -> Result<(), Failure> {
+        if let Some(object) = old.version.object() {
+            object.lock.check_removal(waiver)?;
+            self.detach(place, object);
+        }
+        self.leave(place, old);
+        Ok(())
+    }
+
+    /// Writes a version's record and counts it.
+    fn enter(&mut self, place: Place<'_>, version: &Version, is_head: bool) {
+        self.overwrite(place.version_key(version, is_head), version.encode());
+        self.count_version(place.home, version, is_head, 1);
+    }
+
+    /// Guards and deletes a version's record, and uncounts it.
+    fn leave(&mut self, place: Place<'_>, old: &StoredVersion) {
+        let key = place.version_key(&old.version, old.is_head);
+        self.guard(Guard::Revision(key.clone(), old.revision));
+        self.delete(key);
+        self.count_version(place.home, &old.version, old.is_head, -1);
+    }
+
+    /// Writes an object's inline body or its reference.
+    pub(crate) fn attach(&mut self, place: Place<'_>, object: &Object, bytes: &[u8]) {
+        if !bytes.is_empty() {
+            self.overwrite(
+                place.body_key(object),
+                body::seal(body::Context::Version(object.version), bytes),
+            );
+        }
+        if let Some((home, target)) = target_of(&object.body) {
+            self.overwrite(
+                reference::key(home, target, Owner::Version(object.version)),
+                place.reference(),
+            );
         }
     }
 
-    fn release_old(&mut self, old: Option<&Current>) {
-        let Some(old) = old else { return };
-        if let Some((home, target)) = target_of(&old.object.body) {
-            self.release(home, target, Owner::Version(old.object.version));
+    /// Deletes an object's inline body, or releases its reference.
+    pub(crate) fn detach(&mut self, place: Place<'_>, object: &Object) {
+        if object.has_inline_record() {
+            self.delete(place.body_key(object));
         }
+        if let Some((home, target)) = target_of(&object.body) {
+            self.release(home, target, Owner::Version(object.version));
+        }
+    }
+
+    /// Puts a key in place of an earlier delete of it: a batch writes each key once.
+    fn overwrite(&mut self, key: Key, value: Bytes) {
+        self.batch
+            .writes
+            .retain(|write| !matches!(write, Write::Delete(deleted) if *deleted == key));
+        self.put(key, value);
     }
 
     /// Takes a reference away, and files what it was to.
@@ -201,19 +385,30 @@ impl Ledger {
         self.put(repair::key(home, margin, stored.id), task.encode());
     }
 
-    fn count(&mut self, home: Home, objects: i64, bytes: i64) {
-        let counts = self.counts.entry(home.bucket()).or_default();
-        *counts = (counts.0 + objects, counts.1 + bytes);
+    fn count_version(&mut self, home: Home, version: &Version, is_head: bool, sign: i64) {
+        match version {
+            Version::Object(object) => self.count_object(home, object, is_head, sign),
+            Version::Marker(_) => self.count(home, Counter::Markers, sign),
+        }
+    }
+
+    fn count_object(&mut self, home: Home, object: &Object, is_head: bool, sign: i64) {
+        let (objects, bytes) = match is_head {
+            true => (Counter::Objects, Counter::Bytes),
+            false => (Counter::Noncurrent, Counter::NoncurrentBytes),
+        };
+        self.count(home, objects, sign);
+        self.count(home, bytes, sign * object.len as i64);
+    }
+
+    fn count(&mut self, home: Home, which: Counter, delta: i64) {
+        *self.counts.entry((home, which)).or_default() += delta;
     }
 
     /// The batch.
     pub(crate) fn finish(mut self) -> Batch {
-        for (bucket, (objects, bytes)) in self.counts {
-            let home = Home::of(bucket);
-            let deltas = [(counter::Counter::Objects, objects), (counter::Counter::Bytes, bytes)];
-            for (which, delta) in deltas.into_iter().filter(|(_, delta)| *delta != 0) {
-                self.batch.write(Write::Add(counter::key(home, which), delta));
-            }
+        for ((home, which), delta) in self.counts.into_iter().filter(|(_, delta)| *delta != 0) {
+            self.batch.write(Write::Add(counter::key(home, which), delta));
         }
         self.batch
     }

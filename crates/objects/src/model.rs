@@ -11,6 +11,11 @@ use types::{AccountId, BucketId, BucketName, PartNumber, StorageClass, UnixMilli
 
 use crate::digest::{ChecksumAlgorithm, ChecksumKind, ChecksumValue};
 use crate::error::{BodyError, ReadError};
+use crate::expiry::ExpiryDate;
+use crate::schema::lock::ObjectLock;
+use crate::schema::restore::Restore;
+use crate::schema::version::VersionName;
+use crate::sealing::{CustomerKey, EncryptionInfo, EncryptionRequest};
 
 /// Bytes on their way in, in order; at most a few hundred KiB each.
 pub type BodyStream = Pin<Box<dyn Stream<Item = Result<Bytes, BodyError>> + Send>>;
@@ -37,6 +42,20 @@ pub struct ObjectHeaders {
     pub website_redirect: Option<String>,
     /// User metadata: names without `x-amz-meta-`, in lower case.
     pub user: BTreeMap<String, String>,
+}
+
+/// The tags of an object or a bucket, by key.
+pub type Tags = BTreeMap<String, String>;
+
+/// The tags, lock and encryption that a write asks for.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct WriteOptions {
+    /// `None`: a copy keeps the tags of its source, any other write has none.
+    pub tags: Option<Tags>,
+    /// Without a retention the bucket's default holds.
+    pub lock: ObjectLock,
+    /// The encryption.
+    pub encryption: EncryptionRequest,
 }
 
 /// `If-Match` and `If-None-Match` of a write, against the current object.
@@ -124,6 +143,8 @@ pub struct PutRequest {
     pub conditions: WriteConditions,
     /// The body.
     pub body: BodyStream,
+    /// Its tags, lock and encryption.
+    pub options: WriteOptions,
 }
 
 /// What a write made.
@@ -137,6 +158,14 @@ pub struct WriteResult {
     pub last_modified: UnixMillis,
     /// Length of the object or part in bytes.
     pub len: u64,
+    /// Its version; `None` in a bucket that never had versioning.
+    pub version: Option<VersionName>,
+    /// Its encryption.
+    pub encryption: Option<EncryptionInfo>,
+    /// Its expiry by a lifecycle rule.
+    pub expiry: Option<ExpiryDate>,
+    /// The version that a copy has read.
+    pub source_version: Option<VersionName>,
 }
 
 /// What a reader wants of an object.
@@ -162,6 +191,8 @@ pub struct GetRequest {
     pub selection: Selection,
     /// Under which conditions.
     pub conditions: ReadConditions,
+    /// The key of an object that was written with one.
+    pub customer_key: Option<CustomerKey>,
 }
 
 /// An object's facts.
@@ -185,6 +216,18 @@ pub struct ObjectInfo {
     pub range: Range<u64>,
     /// Whether the selection was less than whole (the face answers 206).
     pub partial: bool,
+    /// Its version; `None` in a bucket that never had versioning.
+    pub version: Option<VersionName>,
+    /// Its encryption.
+    pub encryption: Option<EncryptionInfo>,
+    /// Its expiry by a lifecycle rule.
+    pub expiry: Option<ExpiryDate>,
+    /// The number of its tags.
+    pub tag_count: usize,
+    /// Its retention and legal hold.
+    pub lock: ObjectLock,
+    /// Its restore, if it is archived.
+    pub restore: Option<Restore>,
 }
 
 /// Which parts of an object to list.
@@ -289,6 +332,8 @@ pub struct NewUpload {
     pub class: Option<StorageClass>,
     /// Which checksum the parts will carry, and what the object's will be made of.
     pub checksum: Option<(ChecksumAlgorithm, ChecksumKind)>,
+    /// Its tags, lock and encryption.
+    pub options: WriteOptions,
 }
 
 /// UploadPart.
@@ -303,6 +348,8 @@ pub struct PartRequest {
     pub digests: DeclaredDigests,
     /// The body.
     pub body: BodyStream,
+    /// The key of an object that was written with one.
+    pub customer_key: Option<CustomerKey>,
 }
 
 /// A part as the client names it when completing.
@@ -329,6 +376,8 @@ pub struct CompleteRequest {
     pub declared_len: Option<u64>,
     /// To hold at the commit.
     pub conditions: WriteConditions,
+    /// The key of an object that was written with one.
+    pub customer_key: Option<CustomerKey>,
 }
 
 /// A part, as ListParts shows it.
@@ -424,6 +473,10 @@ pub struct CopyRequest {
     pub conditions: WriteConditions,
     /// A checksum algorithm to compute, if it is not the one that the source has.
     pub checksum: Option<ChecksumAlgorithm>,
+    /// Its tags, lock and encryption.
+    pub options: WriteOptions,
+    /// The key of a source that was written with one.
+    pub source_key: Option<CustomerKey>,
 }
 
 /// UploadPartCopy. The source is a proof of its own.
@@ -437,4 +490,8 @@ pub struct PartCopyRequest {
     pub range: Option<(u64, u64)>,
     /// Conditions on the source.
     pub source_conditions: ReadConditions,
+    /// The key of an object that was written with one.
+    pub customer_key: Option<CustomerKey>,
+    /// The key of a source that was written with one.
+    pub source_key: Option<CustomerKey>,
 }

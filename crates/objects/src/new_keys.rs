@@ -7,7 +7,9 @@
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use types::{BucketId, Revision};
+use types::BucketId;
+
+use crate::bucket_settings::BucketState;
 
 /// New keys in a row that start the prediction. A refused commit costs more than a read, so buckets with frequent overwrites must
 /// not reach it.
@@ -22,15 +24,14 @@ pub(crate) struct NewKeyRuns(Vec<Mutex<Option<Run>>>);
 
 #[derive(Clone, Copy)]
 struct Run {
-    bucket: BucketId,
-    revision: Revision,
+    bucket: BucketState,
     keys: u32,
     last_commit: Duration,
 }
 
 impl Run {
     fn continues(&self, bucket: BucketId, now: Duration) -> bool {
-        self.bucket == bucket && now.saturating_sub(self.last_commit) <= PAUSE_MAX
+        self.bucket.home.bucket() == bucket && now.saturating_sub(self.last_commit) <= PAUSE_MAX
     }
 }
 
@@ -42,16 +43,17 @@ impl Default for NewKeyRuns {
 
 impl NewKeyRuns {
     /// The last known revision of the bucket's record, if the next key is probably new.
-    pub(crate) fn predict(&self, bucket: BucketId, now: Duration) -> Option<Revision> {
+    pub(crate) fn predict(&self, bucket: BucketId, now: Duration) -> Option<BucketState> {
         let run = (*self.slot(bucket).lock())?;
-        (run.continues(bucket, now) && run.keys >= RUN_MIN).then_some(run.revision)
+        (run.continues(bucket, now) && run.keys >= RUN_MIN).then_some(run.bucket)
     }
 
     /// Counts a new key whose commit found the bucket's record at `revision`.
-    pub(crate) fn extend(&self, bucket: BucketId, revision: Revision, now: Duration) {
+    pub(crate) fn extend(&self, state: BucketState, now: Duration) {
+        let bucket = state.home.bucket();
         let mut slot = self.slot(bucket).lock();
         let before = slot.filter(|run| run.continues(bucket, now)).map_or(0, |run| run.keys);
-        *slot = Some(Run { bucket, revision, keys: before.saturating_add(1), last_commit: now });
+        *slot = Some(Run { bucket: state, keys: before.saturating_add(1), last_commit: now });
     }
 
     /// Ends the bucket's run: a key existed, or a commit conflicted.

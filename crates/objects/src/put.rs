@@ -3,21 +3,40 @@
 use kv::Attempt;
 use tenancy::Authorized;
 use tenancy::action::PutObject;
-use types::{Revision, StorageClass, limits};
+use types::{StorageClass, limits};
 
 use std::sync::atomic::Ordering;
 
 use crate::blob::StoredBlob;
 use crate::body::Taken;
+use crate::bucket_settings::BucketState;
 use crate::classes::Chosen;
 use crate::commit::Committer;
 use crate::digest::ChecksumKind;
 use crate::engine::Engine;
 use crate::error::{Failure, PutError};
-use crate::ledger::{Current, Ledger, Place, degraded};
-use crate::model::{ObjectHeaders, PutRequest, StoredChecksum, WriteConditions, WriteResult};
+use crate::ledger::{Ledger, Place, degraded};
+use crate::model::{
+    ObjectHeaders, PutRequest, StoredChecksum, Tags, WriteConditions, WriteOptions, WriteResult,
+};
+use crate::schema::lock::ObjectLock;
 use crate::schema::object::{Body, Object};
-use crate::schema::{BlobLocation, Etag, Home};
+use crate::schema::version::Lineage;
+use crate::schema::{BlobLocation, Etag};
+use crate::versions::{Displaced, KeyState};
+
+/// The parts of a request that the bucket or the current object may refuse.
+struct PutTerms {
+    conditions: WriteConditions,
+    lock: ObjectLock,
+    has_digest: bool,
+}
+
+impl PutTerms {
+    fn are_plain(&self) -> bool {
+        self.conditions.is_empty() && self.lock == ObjectLock::default()
+    }
+}
 
 impl Engine {
     /// Stores an object in place of the current one. When this returns, the object is durable.
@@ -33,67 +52,109 @@ impl Engine {
             return Err(PutError::TooLarge);
         }
         let target = proof.into_resource();
-        let place = Place { home: Home::of(target.bucket.id), key: target.key.as_str() };
-        let PutRequest { len, headers, class, digests, conditions, body } = request;
+        let place = Place::of(&target);
+        let PutRequest { len, headers, class, digests, conditions, body, options } = request;
+        self.check_options(&options).await?;
         let Chosen { class, asked } = self.choose_class(place.home, class).await?;
-        if !conditions.is_empty() && len > limits::INLINE_MAX_BYTES as u64 {
+        let has_digest = digests.md5.is_some() || digests.checksum.is_some();
+        let terms = PutTerms { conditions, lock: options.lock, has_digest };
+        if !terms.are_plain() && len > limits::INLINE_MAX_BYTES as u64 {
             // The commit decides; this spares the client from sending what cannot be stored.
-            self.read_for_put(place, &conditions).await?;
+            self.read_for_put(place, &terms).await?;
         }
         let taken = self.take_body(place.home, asked, len, body, digests, None).await?;
-        let object = self.object_of(place, class, headers, &taken);
-        self.commit_put(place, object, &conditions, taken).await
+        let object = Object {
+            tags: options.tags.unwrap_or_default(),
+            ..self.object_of(place, class, headers, &taken)
+        };
+        Box::pin(self.commit_put(place, object, &terms, taken)).await
     }
 
-    /// Reads the bucket's revision and the current object, and checks `conditions` against that object.
+    /// Refuses options that the cluster cannot store yet.
+    pub(crate) async fn check_options(&self, options: &WriteOptions) -> Result<(), Failure> {
+        if options.tags.as_ref().is_some_and(|tags| !tags.is_empty()) {
+            self.require_format_2("tagging").await?;
+        }
+        Ok(())
+    }
+
+    /// Reads the key, checks `terms` against it, and gives the lock of the new version.
     async fn read_for_put(
         &self,
         place: Place<'_>,
-        conditions: &WriteConditions,
-    ) -> Result<(Revision, Option<Current>), PutError> {
-        let [bucket, current] = self.look([place.bucket_key(), place.current_key()]).await?;
-        let bucket = bucket.ok_or(Failure::NoSuchBucket)?;
-        let current = Current::from_look_up(current)?;
-        if current.is_some() {
+        terms: &PutTerms,
+    ) -> Result<(KeyState, ObjectLock), PutError> {
+        let key = self.read_key(place).await?;
+        if key.head.is_some() {
             self.inner.new_keys.end(place.home.bucket());
         }
-        conditions.check(current.as_ref().map(|c| c.object.etag))?;
-        Ok((bucket.revision, current))
+        terms.conditions.check(key.etag())?;
+        let lock = self.lock_for_write(&key.bucket, terms.lock, terms.has_digest).await?;
+        Ok((key, lock))
     }
 
     async fn commit_put(
         &self,
         place: Place<'_>,
         object: Object,
-        conditions: &WriteConditions,
+        terms: &PutTerms,
         mut taken: Taken,
     ) -> Result<WriteResult, PutError> {
         let (runtime, new_keys) = (&self.inner.runtime, &self.inner.new_keys);
-        let bucket = place.home.bucket();
         let committer = &Committer::new(self, place.current_key());
-        // Only a read may refuse a request, so a condition that needs an object gets no prediction.
-        let predicted = new_keys.predict(bucket, runtime.clock.monotonic());
-        let predicted = predicted.filter(|_| conditions.check(None).is_ok());
+        // Only a read may refuse a request, so locks and a condition that needs an object get no prediction.
+        let predicted =
+            new_keys.predict(place.home.bucket(), runtime.clock.monotonic()).filter(|bucket| {
+                !bucket.flags.has_lock
+                    && terms.lock == ObjectLock::default()
+                    && terms.conditions.check(None).is_ok()
+            });
         let state = (object, &mut taken.bytes, predicted);
         kv::transact_with(runtime, state, |(mut object, body, predicted)| async move {
-            let (revision, old) = match predicted {
-                Some(revision) => (revision, None),
-                None => self.read_for_put(place, conditions).await?,
+            let displaced = match predicted {
+                Some(bucket) => Some(Displaced::nothing(bucket)),
+                None => {
+                    let (key, lock) = self.read_for_put(place, terms).await?;
+                    object.lock = lock;
+                    self.read_displaced(place, key).await?
+                }
+            };
+            let Some(displaced) = displaced else {
+                return Ok(Attempt::Retry((object, body, None)));
             };
             object.last_modified = self.now();
             let mut ledger = Ledger::new(object.last_modified);
-            ledger.bucket_unchanged(place.home, revision);
-            ledger.replace(place, old.as_ref(), &object, body.inline());
+            ledger.push(place, &displaced, &mut object, body.inline())?;
             if !committer.commit_body(ledger, body).await?.is_committed() {
-                new_keys.end(bucket);
+                new_keys.end(place.home.bucket());
                 return Ok(Attempt::Retry((object, body, None)));
             }
-            if old.is_none() {
-                new_keys.extend(bucket, revision, runtime.clock.monotonic());
+            let KeyState { bucket, head } = displaced.key;
+            if head.is_none() {
+                new_keys.extend(bucket, runtime.clock.monotonic());
             }
-            Ok(Attempt::Done(object.into_result()))
+            Ok(Attempt::Done(self.result_of(place, &bucket, object).await))
         })
         .await
+    }
+
+    /// The reply to the write of `object`.
+    pub(crate) async fn result_of(
+        &self,
+        place: Place<'_>,
+        bucket: &BucketState,
+        object: Object,
+    ) -> WriteResult {
+        WriteResult {
+            expiry: self.expiry_of(bucket, place.key, &object).await,
+            version: bucket.shown_name(object.lineage.name(object.version)),
+            source_version: None,
+            encryption: None,
+            etag: object.etag.to_text(),
+            checksum: object.checksum,
+            last_modified: object.last_modified,
+            len: object.len,
+        }
     }
 
     /// The object that a body becomes that was just taken.
@@ -121,6 +182,11 @@ impl Engine {
             class,
             headers,
             body,
+            lineage: Lineage::default(),
+            tags: Tags::new(),
+            lock: ObjectLock::default(),
+            seal: None,
+            restore: None,
         }
     }
 
@@ -132,18 +198,6 @@ impl Engine {
             self.inner.figures.degraded_writes.fetch_add(1, Ordering::Relaxed);
             self.inner.figures.repair_tasks.fetch_add(1, Ordering::Relaxed);
             self.inner.upkeep.repair_filed.notify_one();
-        }
-    }
-}
-
-impl Object {
-    /// What the writer is told.
-    pub(crate) fn into_result(self) -> WriteResult {
-        WriteResult {
-            etag: self.etag.to_text(),
-            checksum: self.checksum,
-            last_modified: self.last_modified,
-            len: self.len,
         }
     }
 }

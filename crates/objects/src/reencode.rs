@@ -24,7 +24,7 @@ use crate::commit::Verdict;
 use crate::digest::Hasher;
 use crate::engine::Engine;
 use crate::error::{BodyError, Failure, ReadError};
-use crate::ledger::{Current, Ledger, Place};
+use crate::ledger::{Ledger, Place};
 use crate::model::{BodyStream, OutputStream};
 use crate::repair::{TURN, replace_tasks};
 use crate::schema::blob::{self, Blob};
@@ -33,7 +33,9 @@ use crate::schema::manifest::{self, Manifest};
 use crate::schema::object::Body;
 use crate::schema::part::{self, Part};
 use crate::schema::reference::{self, Owner, Reference, Target};
+use crate::schema::version::Version;
 use crate::schema::{BlobLocation, Home, Record as _, upload};
+use crate::versions::StoredVersion;
 
 /// Owners looked up at once.
 const PAGE_OWNERS: usize = 64;
@@ -283,13 +285,14 @@ impl Engine {
             Owner::Version(version) => {
                 let place = Place { home: Home::of(reference.bucket), key: &reference.key };
                 let found = self.inner.kv.get(&place.current_key()).await?;
-                match Current::from_look_up(found)? {
-                    Some(Current { mut object, revision }) if object.version == version => {
+                match StoredVersion::from_look_up(found, true)? {
+                    Some(StoredVersion {
+                        version: Version::Object(mut object), revision, ..
+                    }) if object.version == version => {
                         let is_it =
                             matches!(&object.body, Body::Blob { blob, .. } if blob.id == old);
                         object.body = Body::Blob { home: home.bucket(), blob: new.clone() };
-                        ledger.guard(Guard::Revision(place.current_key(), revision));
-                        ledger.put(place.current_key(), object.encode());
+                        ledger.update(place, &object, revision, true);
                         is_it
                     }
                     _ => false,

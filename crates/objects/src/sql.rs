@@ -61,6 +61,9 @@ fn row(key: &[u8], value: &[u8]) -> Result<Option<Row>, String> {
             let counted = match which {
                 Counter::Objects => "objects",
                 Counter::Bytes => "bytes",
+                Counter::Noncurrent => "noncurrent",
+                Counter::NoncurrentBytes => "noncurrent_bytes",
+                Counter::Markers => "markers",
             };
             Ok(Some(Row::Usage { bucket: bucket.to_string(), counted: counted.to_owned(), value }))
         }
@@ -99,6 +102,7 @@ mod tests {
             owner: AccountId::new(42).expect("an account"),
             created_at: UnixMillis(1_700_000_000_123),
             class: types::StorageClass::STANDARD,
+            flags: Default::default(),
         };
         let found = SqlRows.row(&bucket::key(home), &record.encode()).expect("decodes");
         let Some(Row::Bucket { name, created_at, .. }) = found else { panic!("{found:?}") };

@@ -25,12 +25,14 @@ pub struct UpkeepOptions {
     pub scrub_pass: Duration,
     /// How long a drive may be away before its copies are made again elsewhere.
     pub out_after: Duration,
+    /// The length of a day in lifecycle rules and restores. Only tests shorten it.
+    pub day: Duration,
 }
 
 impl Default for UpkeepOptions {
     fn default() -> Self {
         const DAY: Duration = Duration::from_secs(24 * 3600);
-        Self { scrub_pass: 14 * DAY, out_after: Duration::from_secs(600) }
+        Self { scrub_pass: 14 * DAY, out_after: Duration::from_secs(600), day: DAY }
     }
 }
 

@@ -181,7 +181,8 @@ impl Client {
         let began = history.begin();
         let request = async move {
             let proof = way.object(key).await?;
-            way.engine.delete_object(proof).await.map_err(no)
+            Ok(way.engine.delete_object(proof).await.map_err(no)?
+                == objects::DeleteOutcome::Removed)
         };
         match self.send(gateway, format!("delete {key}"), request).await {
             Ok(was_there) => history.done(key, began, What::Delete(Some(was_there))),
@@ -357,6 +358,7 @@ impl Way {
     async fn put(&self, key: &str, content: Content, is_new: bool) -> Result<bool, No> {
         let if_none_match = is_new.then_some(EtagCondition::Any);
         let request = PutRequest {
+            options: objects::WriteOptions::default(),
             len: content.0,
             headers: ObjectHeaders::default(),
             class: None,
@@ -375,6 +377,8 @@ impl Way {
     /// What was copied; `None` when there was nothing.
     async fn copy(&self, from: &str, to: &str) -> Result<Option<Content>, No> {
         let request = CopyRequest {
+            options: objects::WriteOptions::default(),
+            source_key: None,
             headers: CopyHeaders::Keep,
             class: None,
             source_conditions: ReadConditions::default(),
@@ -404,6 +408,7 @@ impl Way {
         let mut etags = Vec::new();
         for (number, content) in (1..).zip([Some(content), rest].into_iter().flatten()) {
             let request = PartRequest {
+                customer_key: None,
                 upload,
                 number: PartNumber::new(number).expect("a number"),
                 len: content.0,

@@ -14,6 +14,35 @@ pub trait Action: Send + Sync + 'static {
     const NAME: &'static str;
 }
 
+/// An action on an object that a request may direct at a named version.
+pub trait VersionedAction: Action<Resource = ObjectRef> {
+    /// The action that such a request needs.
+    type OnVersion: Action<Resource = ObjectRef>;
+}
+
+macro_rules! on_versions {
+    ($($name:ident => $on_version:ident;)*) => {$(
+        impl VersionedAction for $name {
+            type OnVersion = $on_version;
+        }
+    )*};
+}
+
+on_versions! {
+    GetObject => GetObjectVersion;
+    GetObjectAcl => GetObjectVersionAcl;
+    GetObjectAttributes => GetObjectVersionAttributes;
+    GetObjectTagging => GetObjectVersionTagging;
+    PutObjectTagging => PutObjectVersionTagging;
+    DeleteObjectTagging => DeleteObjectVersionTagging;
+    DeleteObject => DeleteObjectVersion;
+    GetObjectRetention => GetObjectRetention;
+    PutObjectRetention => PutObjectRetention;
+    GetObjectLegalHold => GetObjectLegalHold;
+    PutObjectLegalHold => PutObjectLegalHold;
+    RestoreObject => RestoreObject;
+}
+
 macro_rules! actions {
     ($($(#[$doc:meta])* $name:ident: $resource:ty = $text:literal;)*) => {$(
         $(#[$doc])*
@@ -106,6 +135,58 @@ actions! {
     AbortMultipartUpload: ObjectRef = "s3:AbortMultipartUpload";
     /// List an upload's parts.
     ListMultipartUploadParts: ObjectRef = "s3:ListMultipartUploadParts";
+    /// Enable or suspend versioning.
+    PutBucketVersioning: BucketRef = "s3:PutBucketVersioning";
+    /// Enable object lock, or change the default retention.
+    PutBucketObjectLockConfiguration: BucketRef = "s3:PutBucketObjectLockConfiguration";
+    /// Replace or remove the bucket's tags.
+    PutBucketTagging: BucketRef = "s3:PutBucketTagging";
+    /// Replace or remove the lifecycle rules.
+    PutLifecycleConfiguration: BucketRef = "s3:PutLifecycleConfiguration";
+    /// Replace or remove the default encryption.
+    PutEncryptionConfiguration: BucketRef = "s3:PutEncryptionConfiguration";
+    /// Set the payer of requests.
+    PutBucketRequestPayment: BucketRef = "s3:PutBucketRequestPayment";
+    /// Set transfer acceleration.
+    PutAccelerateConfiguration: BucketRef = "s3:PutAccelerateConfiguration";
+    /// Replace or remove an analytics configuration.
+    PutAnalyticsConfiguration: BucketRef = "s3:PutAnalyticsConfiguration";
+    /// Replace or remove a metrics configuration.
+    PutMetricsConfiguration: BucketRef = "s3:PutMetricsConfiguration";
+    /// Replace or remove a configuration of tiering.
+    PutIntelligentTieringConfiguration: BucketRef = "s3:PutIntelligentTieringConfiguration";
+    /// Read the bucket's tags through S3 Control.
+    S3ListTagsForResource: BucketRef = "s3:ListTagsForResource";
+    /// Add tags to the bucket through S3 Control.
+    S3TagResource: BucketRef = "s3:TagResource";
+    /// Remove tags from the bucket through S3 Control.
+    S3UntagResource: BucketRef = "s3:UntagResource";
+    /// Read a named version.
+    GetObjectVersion: ObjectRef = "s3:GetObjectVersion";
+    /// Read the access control list of a named version.
+    GetObjectVersionAcl: ObjectRef = "s3:GetObjectVersionAcl";
+    /// Read the parts and checksum of a named version.
+    GetObjectVersionAttributes: ObjectRef = "s3:GetObjectVersionAttributes";
+    /// Read the tags of a named version.
+    GetObjectVersionTagging: ObjectRef = "s3:GetObjectVersionTagging";
+    /// Replace the object's tags.
+    PutObjectTagging: ObjectRef = "s3:PutObjectTagging";
+    /// Replace the tags of a named version.
+    PutObjectVersionTagging: ObjectRef = "s3:PutObjectVersionTagging";
+    /// Remove the object's tags.
+    DeleteObjectTagging: ObjectRef = "s3:DeleteObjectTagging";
+    /// Remove the tags of a named version.
+    DeleteObjectVersionTagging: ObjectRef = "s3:DeleteObjectVersionTagging";
+    /// Remove a named version for good.
+    DeleteObjectVersion: ObjectRef = "s3:DeleteObjectVersion";
+    /// Set the retention of a version.
+    PutObjectRetention: ObjectRef = "s3:PutObjectRetention";
+    /// Set or lift the legal hold of a version.
+    PutObjectLegalHold: ObjectRef = "s3:PutObjectLegalHold";
+    /// Shorten or ignore a retention in governance mode.
+    BypassGovernanceRetention: ObjectRef = "s3:BypassGovernanceRetention";
+    /// Make an archived version readable.
+    RestoreObject: ObjectRef = "s3:RestoreObject";
     /// List the caller's own tables.
     ListTables: AccountId = "dynamodb:ListTables";
     /// Make a table.

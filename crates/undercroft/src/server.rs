@@ -286,7 +286,11 @@ async fn start_engine(
             .label(&format!("undercroft {command}, process {}", std::process::id())),
         memory_budget_bytes: config.memory.body_bytes(),
         throttle: Arc::new(Throttle::new(runtime.clock.clone(), BACKGROUND_SHARE)),
-        upkeep: UpkeepOptions { scrub_pass: config.scrub_pass, out_after: config.repair_after },
+        upkeep: UpkeepOptions {
+            scrub_pass: config.scrub_pass,
+            out_after: config.repair_after,
+            ..UpkeepOptions::default()
+        },
     };
     Engine::start(engine).await.context("the object engine does not start")
 }

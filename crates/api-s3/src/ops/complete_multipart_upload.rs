@@ -12,10 +12,10 @@ use crate::error::{ApiError, ApiResult, Code};
 use crate::headers::{
     checksum_element, checksum_header, checksum_kind, only_header, write_conditions,
 };
-use crate::mapping;
 use crate::query::encode_url;
 use crate::reply::Reply;
 use crate::xml::{Element, Malformed, Writer};
+use crate::{features, mapping};
 
 /// Room for 10,000 parts, each with an ETag and a SHA-512.
 const DOCUMENT_MAX_BYTES: usize = 4 << 20;
@@ -31,6 +31,7 @@ pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
         checksum_kind: checksum_kind(&call.headers)?,
         declared_len: declared_len(&call.headers)?,
         conditions: write_conditions(&call.headers)?,
+        customer_key: features::encryption::customer_key(&call)?,
         parts,
     };
     let result = call.engine().complete_upload(proof, upload, request).await;
@@ -47,7 +48,9 @@ pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
         checksum_elements(&mut xml, checksum, &checksum_text(checksum));
     }
     xml.close("CompleteMultipartUploadResult");
-    Ok(Reply::xml(xml.finish()))
+    let mut reply = Reply::xml(xml.finish());
+    features::describe_write(&mut reply, &result);
+    Ok(reply)
 }
 
 /// Where the client can get the object: at the address that it used itself.

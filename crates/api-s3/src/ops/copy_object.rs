@@ -12,9 +12,9 @@ use crate::headers::{
     checksum_element, checksum_kind_name, named_algorithm, object_headers, only_header,
     read_conditions, storage_class, website_redirect, write_conditions,
 };
-use crate::mapping;
 use crate::reply::Reply;
 use crate::xml::Writer;
+use crate::{features, mapping};
 
 pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     let request = CopyRequest {
@@ -23,11 +23,13 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
         source_conditions: read_conditions(&call.headers, "x-amz-copy-source-")?,
         conditions: write_conditions(&call.headers)?,
         checksum: named_algorithm(&call.headers, "x-amz-checksum-algorithm")?,
+        options: features::copy_options(&call).await?,
+        source_key: features::encryption::source_key(&call)?,
     };
     let target = call.may_object::<PutObject>().await?;
     let source = call.may_source::<GetObject>().await?;
     let result = call.engine().copy_object(source, target, request).await;
-    Ok(Reply::xml(document("CopyObjectResult", &result.map_err(mapping::copy)?)))
+    Ok(copied("CopyObjectResult", &result.map_err(mapping::copy)?))
 }
 
 fn copied_headers(call: &Call) -> ApiResult<CopyHeaders> {
@@ -44,8 +46,8 @@ fn copied_headers(call: &Call) -> ApiResult<CopyHeaders> {
     }
 }
 
-/// What a copy made.
-pub(super) fn document(root: &str, result: &WriteResult) -> Vec<u8> {
+/// The reply to a copy.
+pub(super) fn copied(root: &str, result: &WriteResult) -> Reply {
     let mut xml = Writer::new();
     xml.open_root(root);
     xml.text("LastModified", &iso8601(result.last_modified));
@@ -58,5 +60,7 @@ pub(super) fn document(root: &str, result: &WriteResult) -> Vec<u8> {
         }
     }
     xml.close(root);
-    xml.finish()
+    let mut reply = Reply::xml(xml.finish());
+    features::describe_write(&mut reply, result);
+    reply
 }

@@ -10,14 +10,15 @@ use crate::headers::{
     checksum_kind, checksum_kind_name, checksum_name, named_algorithm, object_headers,
     storage_class,
 };
-use crate::mapping;
 use crate::reply::Reply;
 use crate::xml::Writer;
+use crate::{features, mapping};
 
 pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     let checksum = checksum(&call.headers)?;
     let (headers, class) = (object_headers(&call.headers)?, storage_class(&call.headers)?);
-    let request = NewUpload { headers, class, checksum };
+    let request =
+        NewUpload { headers, class, checksum, options: features::write_options(&call).await? };
     let proof = call.may_object::<PutObject>().await?;
     let upload = call.engine().create_upload(proof, request).await.map_err(mapping::upload)?;
     let mut xml = Writer::new();

@@ -8,16 +8,17 @@ use super::object_reply::{Overrides, described};
 use crate::call::Call;
 use crate::dates::parse_http_date;
 use crate::error::{ApiError, ApiResult, Code};
+use crate::features::encryption;
 use crate::headers::{only_header, parse_range, read_conditions};
 use crate::mapping;
 use crate::reply::{Reply, ReplyBody};
 
 pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     let (wanted, overrides) = (Wanted::read(&call)?, Overrides::read(&call.query)?);
-    let proof = call.may_object::<GetObject>().await?;
+    let proof = call.may_version::<GetObject>().await?;
     let mut result = call.engine().get_object(proof, wanted.request.clone()).await;
     if let (Err(GetError::PreconditionFailed), Some(whole)) = (&result, &wanted.otherwise) {
-        let proof = call.may_object::<GetObject>().await?;
+        let proof = call.may_version::<GetObject>().await?;
         result = call.engine().get_object(proof, whole.clone()).await;
     }
     let result = result.map_err(|error| mapping::get(error, range_text(&call.headers)))?;
@@ -50,7 +51,8 @@ impl Wanted {
             (None, Some(selection)) => selection,
             (None, None) => Selection::Whole,
         };
-        let request = GetRequest { selection, conditions };
+        let request =
+            GetRequest { selection, conditions, customer_key: encryption::customer_key(call)? };
         Ok(Self::with_if_range(request, only_header(&call.headers, header::IF_RANGE.as_str())?))
     }
 

@@ -22,8 +22,8 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     let conditions = read_conditions(&call.headers, "")?;
     let page = wanted.parts.then(|| page(&call.headers));
     // As on AWS, the caller needs both permissions.
-    call.may_object::<action::GetObjectAttributes>().await?;
-    let proof = call.may_object::<action::GetObject>().await?;
+    call.may_version::<action::GetObjectAttributes>().await?;
+    let proof = call.may_version::<action::GetObject>().await?;
     let found = call.engine().object_attributes(proof, conditions, page).await;
     let found = found.map_err(|error| mapping::get(error, None))?;
     let mut reply = Reply::xml(document(&wanted, page, &found));

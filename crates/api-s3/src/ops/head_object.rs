@@ -12,10 +12,10 @@ use crate::reply::Reply;
 
 pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     let (wanted, overrides) = (Wanted::read(&call)?, Overrides::read(&call.query)?);
-    let proof = call.may_object::<GetObject>().await?;
+    let proof = call.may_version::<GetObject>().await?;
     let mut result = call.engine().head_object(proof, wanted.request.clone()).await;
     if let (Err(GetError::PreconditionFailed), Some(whole)) = (&result, &wanted.otherwise) {
-        let proof = call.may_object::<GetObject>().await?;
+        let proof = call.may_version::<GetObject>().await?;
         result = call.engine().head_object(proof, whole.clone()).await;
     }
     let info = result.map_err(|error| mapping::get(error, range_text(&call.headers)))?;

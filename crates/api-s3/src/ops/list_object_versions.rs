@@ -6,9 +6,9 @@ use tenancy::action::ListBucketVersions;
 use super::listing::{Listing, attributes, parse_position};
 use crate::call::Call;
 use crate::error::{ApiError, ApiResult};
+use crate::features::version;
 use crate::query::Query;
 use crate::reply::Reply;
-use crate::version;
 use crate::xml::Writer;
 
 pub(super) async fn run(call: Call) -> ApiResult<Reply> {

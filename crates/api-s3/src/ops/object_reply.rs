@@ -9,6 +9,7 @@ use crate::address::clip;
 use crate::call::Call;
 use crate::dates::http_date;
 use crate::error::{ApiError, ApiResult};
+use crate::features;
 use crate::headers::{
     checksum_element, checksum_header, checksum_kind_name, latin1_value, metadata_value,
 };
@@ -23,6 +24,7 @@ pub(super) fn written(result: &WriteResult) -> Reply {
     if let Some(checksum) = &result.checksum {
         set_checksum(&mut reply, checksum);
     }
+    features::describe_write(&mut reply, result);
     reply
 }
 
@@ -57,6 +59,7 @@ pub(super) fn described(call: &Call, info: &ObjectInfo, overrides: Overrides) ->
     let mut reply = Reply::empty(StatusCode::OK);
     let len = info.range.end.saturating_sub(info.range.start);
     set_stored(&mut reply, &info.headers);
+    features::describe_object(&mut reply, info);
     for (name, value) in overrides.0 {
         reply.headers.insert(name, value);
     }

@@ -8,8 +8,8 @@ use super::object_reply::written;
 use crate::call::Call;
 use crate::error::ApiResult;
 use crate::headers::{declared_digests, object_headers, storage_class, write_conditions};
-use crate::mapping;
 use crate::reply::Reply;
+use crate::{features, mapping};
 
 pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
     let body = call.take_body()?;
@@ -18,9 +18,10 @@ pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
     let digests = declared_digests(&call.headers, &body)?;
     let conditions = write_conditions(&call.headers)?;
     let proof = call.may_object::<PutObject>().await?;
+    let options = features::write_options(&call).await?;
     let len = body.len();
     let body = body.into_stream().await.map_err(mapping::body)?;
-    let request = PutRequest { len, headers, class, digests, conditions, body };
+    let request = PutRequest { len, headers, class, digests, conditions, body, options };
     let result = call.engine().put_object(proof, request).await.map_err(mapping::put)?;
     Ok(written(&result))
 }

@@ -3,10 +3,11 @@
 use objects::PartCopyRequest;
 use tenancy::action::{GetObject, PutObject};
 
-use super::copy_object::document;
+use super::copy_object::copied;
 use crate::address::clip;
 use crate::call::Call;
 use crate::error::{ApiError, ApiResult};
+use crate::features::encryption;
 use crate::headers::{only_header, read_conditions};
 use crate::mapping;
 use crate::reply::Reply;
@@ -20,11 +21,13 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
             None => None,
         },
         source_conditions: read_conditions(&call.headers, "x-amz-copy-source-")?,
+        customer_key: encryption::customer_key(&call)?,
+        source_key: encryption::source_key(&call)?,
     };
     let target = call.may_object::<PutObject>().await?;
     let source = call.may_source::<GetObject>().await?;
     let result = call.engine().copy_part(source, target, request).await;
-    Ok(Reply::xml(document("CopyPartResult", &result.map_err(mapping::copy)?)))
+    Ok(copied("CopyPartResult", &result.map_err(mapping::copy)?))
 }
 
 /// `bytes=first-last`. Here nothing is optional and nothing is ignored.

@@ -2,6 +2,7 @@
 //! reaches the store behind the directory of buckets.
 
 use super::support::*;
+use crate::changes::{CHANGES, TargetKind};
 use crate::ops::Operation;
 
 const UPLOAD: &str = "uploadId=00000000000000000000000000000001";
@@ -86,8 +87,18 @@ fn request_for_setting(operation: Operation) -> Request {
         Operation::GetObjectAttributes => {
             read("/k?attributes=").header("x-amz-object-attributes", "ETag")
         }
-        _ => panic!("{} has no request", operation.name()),
+        _ => request_for_change(operation),
     }
+}
+
+/// The same for changes of a sub-resource. The body is empty: the gate must refuse before an operation reads it.
+fn request_for_change(operation: Operation) -> Request {
+    let route = CHANGES.iter().find(|route| route.0 == operation);
+    let (_, method, kind, parameters) =
+        route.unwrap_or_else(|| panic!("{} has no request", operation.name()));
+    let key = if *kind == TargetKind::Object { "/k" } else { "" };
+    let id = if parameters.contains(&"id") { "&id=a" } else { "" };
+    Request::new(method, &format!("/theirs{key}?{}={id}", parameters[0]))
 }
 
 pub(super) fn crc32(bytes: &[u8]) -> String {

@@ -226,7 +226,9 @@ impl<'a> Checker<'a> {
             Kind::Counter => self.counter(entry, here.token),
             Kind::Current => self.object(entry, here).await?,
             Kind::CurrentBody => self.object_body(entry).await?,
-            Kind::Noncurrent => *self.unknown.entry(kind.byte()).or_default() += 1,
+            Kind::Noncurrent | Kind::Marker | Kind::VersionBody | Kind::Setting => {
+                *self.unknown.entry(kind.byte()).or_default() += 1
+            }
             Kind::Upload => self.upload(entry, here).await?,
             Kind::Pulse => self.pulse(entry, here),
             Kind::Part => self.part(entry, here).await?,

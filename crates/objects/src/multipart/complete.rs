@@ -13,14 +13,16 @@ use crate::commit::Committer;
 use crate::digest::{self, ChecksumAlgorithm, ChecksumKind, ChecksumValue};
 use crate::engine::Engine;
 use crate::error::{CompleteError, Failure};
-use crate::ledger::{Current, Ledger, Place};
+use crate::ledger::{Ledger, Place};
 use crate::model::{CompleteRequest, CompletedPart, StoredChecksum, WriteResult};
 use crate::schema::garbage::Candidate;
 use crate::schema::manifest::{self, Manifest};
 use crate::schema::object::{Body, Object, PartSet};
 use crate::schema::part::{self, Part};
 use crate::schema::upload::Upload;
+use crate::schema::version::Lineage;
 use crate::schema::{Etag, Record as _, Undecodable, pulse};
+use crate::versions::KeyState;
 
 impl Engine {
     /// Makes an object of an upload's parts. Repeating it after it has succeeded succeeds again, as long as the
@@ -42,13 +44,17 @@ impl Engine {
             let reader = self.inner.kv.snapshot().await.map_err(Failure::from)?;
             let found = Found::look(reader.as_ref(), &place, target).await?;
             let Some((upload, upload_revision)) = found.upload else {
-                return made_before(found.current, &place, &request).map(Some);
+                let object = made_before(&found.key, &place, &request)?;
+                return Ok(Some(self.result_of(target, &found.key.bucket, object).await));
             };
-            request.conditions.check(found.current.as_ref().map(|c| c.object.etag))?;
+            request.conditions.check(found.key.etag())?;
             let listed = Listed::read(reader.as_ref(), &place, &request).await?;
-            let object = self.object_from(&place, &upload, &request, &listed)?;
+            let mut object = self.object_from(&place, &upload, &request, &listed)?;
+            object.lock = self.lock_for_write(&found.key.bucket, upload.lock, true).await?;
+            let Some(displaced) = self.read_displaced(target, found.key).await? else {
+                return Ok(None);
+            };
             let mut ledger = Ledger::new(object.last_modified);
-            ledger.bucket_unchanged(place.home, found.bucket);
             ledger.guard(Guard::Revision(place.record_key(), upload_revision));
             let pulse_key = pulse::key(place.home, place.id);
             ledger.guard(match found.pulse {
@@ -62,12 +68,11 @@ impl Engine {
             if listed.left_out > 0 {
                 ledger.file(place.home, Candidate::Remainder(place.id));
             }
-            ledger.replace(target, found.current.as_ref(), &object, &[]);
-            Ok(committer
-                .commit(ledger.finish())
-                .await?
-                .is_committed()
-                .then(|| object.into_result()))
+            ledger.push(target, &displaced, &mut object, &[])?;
+            if !committer.commit(ledger.finish()).await?.is_committed() {
+                return Ok(None);
+            }
+            Ok(Some(self.result_of(target, &displaced.key.bucket, object).await))
         })
         .await
     }
@@ -100,16 +105,20 @@ impl Engine {
                 count: listed.parts.len() as u32,
                 uniform_len: listed.uniform_len(),
             }),
+            lineage: Lineage::default(),
+            tags: upload.tags.clone(),
+            lock: upload.lock,
+            seal: upload.seal.clone(),
+            restore: None,
         })
     }
 }
 
 /// The records that completing depends on, but for the parts.
 struct Found {
-    bucket: types::Revision,
+    key: KeyState,
     upload: Option<(Upload, types::Revision)>,
     pulse: Option<types::Revision>,
-    current: Option<Current>,
 }
 
 impl Found {
@@ -118,27 +127,22 @@ impl Found {
         place: &UploadPlace,
         target: Place<'_>,
     ) -> Result<Self, Failure> {
-        let keys = [
-            target.bucket_key(),
-            place.record_key(),
-            pulse::key(place.home, place.id),
-            target.current_key(),
-        ];
-        let found: [Option<Versioned>; 4] = reader
+        let [bucket, current, marker] = target.head_keys();
+        let keys = [bucket, current, marker, place.record_key(), pulse::key(place.home, place.id)];
+        let found: [Option<Versioned>; 5] = reader
             .multi_get(&keys)
             .await?
             .try_into()
             .map_err(|_| Failure::Damaged("answer of the metadata store"))?;
-        let [bucket, upload, pulse, current] = found;
+        let [bucket, current, marker, upload, pulse] = found;
         let upload = match upload {
             Some(found) => Some((Upload::decode(&found.value)?, found.revision)),
             None => None,
         };
         Ok(Self {
-            bucket: bucket.ok_or(Failure::NoSuchBucket)?.revision,
+            key: KeyState::from_look_up(target, [bucket, current, marker])?,
             upload,
             pulse: pulse.map(|found| found.revision),
-            current: Current::from_look_up(current)?,
         })
     }
 }
@@ -242,18 +246,18 @@ fn check_order(parts: &[CompletedPart]) -> Result<(), CompleteError> {
 
 /// The answer when the upload is gone: success if the current object is what this request made.
 fn made_before(
-    current: Option<Current>,
+    key: &KeyState,
     place: &UploadPlace,
     request: &CompleteRequest,
-) -> Result<WriteResult, CompleteError> {
+) -> Result<Object, CompleteError> {
     let md5s = request.parts.iter().map(|part| Etag::parse(&part.etag).map(|etag| etag.md5));
     let etag = md5s.collect::<Option<Vec<_>>>().and_then(|md5s| etag_of(md5s.into_iter()));
-    let object = current.map(|c| c.object).filter(|object| {
+    let object = key.object().filter(|object| {
         let ours = matches!(&object.body, Body::Parts(set)
             if set.upload == place.id && set.home == place.home.bucket());
         ours && Some(object.etag) == etag
     });
-    object.map(Object::into_result).ok_or(CompleteError::NoSuchUpload)
+    object.cloned().ok_or(CompleteError::NoSuchUpload)
 }
 
 fn etag_of(md5s: impl Iterator<Item = [u8; 16]>) -> Option<Etag> {

@@ -11,13 +11,14 @@ use tenancy::action::{GetObject, PutObject};
 use types::limits;
 
 use super::UploadPlace;
-use crate::copy::check_source;
+use crate::copy::Source;
 use crate::engine::Engine;
 use crate::error::{BodyError, CopyError, Failure, GetError, ReadError, StoreError, UploadError};
-use crate::get::{LOOKS_MAX, present};
+use crate::get::LOOKS_MAX;
 use crate::ledger::Place;
 use crate::model::{BodyStream, DeclaredDigests, OutputStream, PartCopyRequest, WriteResult};
-use crate::schema::Home;
+use crate::proof::VersionProof;
+use crate::schema::version::VersionName;
 
 impl Engine {
     /// Stores a part from bytes of an object.
@@ -26,15 +27,15 @@ impl Engine {
     /// [`CopyError`]; a range beyond the source's end is [`GetError::RangeNotSatisfiable`].
     pub async fn copy_part(
         &self,
-        source: Authorized<GetObject>,
+        source: impl Into<VersionProof<GetObject>>,
         target: Authorized<PutObject>,
         request: PartCopyRequest,
     ) -> Result<WriteResult, CopyError> {
         let place = UploadPlace::of(target.into_resource(), request.upload);
         self.find_upload(&place).await?;
-        let source = source.into_resource();
-        let from = Place { home: Home::of(source.bucket.id), key: source.key.as_str() };
-        let (len, bytes) = self.open_source(from, &request).await?;
+        let (source, name) = source.into().into_parts();
+        let (len, bytes, source_version) =
+            self.open_source(Place::of(&source), name, &request).await?;
         let failed = Arc::new(Mutex::new(None));
         let body = as_body(bytes, failed.clone());
         let digests = DeclaredDigests::default();
@@ -43,30 +44,29 @@ impl Engine {
             (Err(UploadError::Failure(Failure::Store(StoreError::Body(_)))), Some(error)) => {
                 Err(CopyError::Source(GetError::Failure(Failure::Read(error))))
             }
-            (stored, _) => Ok(stored?),
+            (stored, _) => Ok(WriteResult { source_version, ..stored? }),
         }
     }
 
     async fn open_source(
         &self,
         from: Place<'_>,
+        name: Option<VersionName>,
         request: &PartCopyRequest,
-    ) -> Result<(u64, OutputStream), CopyError> {
+    ) -> Result<(u64, OutputStream, Option<VersionName>), CopyError> {
         for _ in 0..LOOKS_MAX {
-            let began = self.inner.reads.begin();
-            let keys = [from.bucket_key(), from.current_key(), from.body_key()];
-            let [bucket, current, beside] = self.look(keys).await?;
-            let current = present(bucket.as_ref(), current).map_err(CopyError::Source)?;
-            check_source(&request.source_conditions, &current)?;
-            let range = range_of(request.range, current.object.len)?;
+            let source = self.find_source(from, name, &request.source_conditions).await?;
+            let version = source.shown_name();
+            let Source { stored, began } = source;
+            let range = range_of(request.range, stored.object.len)?;
             let len = range.end - range.start;
             if len > limits::PUT_MAX_BYTES {
                 return Err(UploadError::TooLarge.into());
             }
-            let opened = self.open_body(&current.object, beside, range, began).await;
+            let opened = self.open_body(&stored.object, stored.beside, range, began).await;
             let opened = opened.map_err(|f| CopyError::Source(GetError::Failure(f)))?;
             if let Some(bytes) = opened {
-                return Ok((len, bytes));
+                return Ok((len, bytes, version));
             }
         }
         Err(Failure::Contended.into())

@@ -29,7 +29,7 @@ impl Engine {
         proof: Authorized<PutObject>,
         request: PartRequest,
     ) -> Result<WriteResult, UploadError> {
-        let PartRequest { upload, number, len, digests, body } = request;
+        let PartRequest { upload, number, len, digests, body, customer_key: _ } = request;
         let place = UploadPlace::of(proof.into_resource(), upload);
         self.store_part(&place, number, len, digests, body).await
     }
@@ -67,6 +67,7 @@ impl Engine {
             last_modified: self.now(),
             checksum: taken.checksum.clone(),
             blob: taken.bytes.blob().map(BlobLocation::of),
+            seal_id: None,
         };
         let committer = &Committer::new(self, key.clone());
         let state = (record, &mut taken.bytes);
@@ -141,5 +142,9 @@ fn result_of(part: Part) -> WriteResult {
         }),
         last_modified: part.last_modified,
         len: part.len,
+        version: None,
+        source_version: None,
+        encryption: None,
+        expiry: None,
     }
 }

@@ -9,6 +9,8 @@ use types::{AccountId, BucketId, BucketName, StorageClass, UnixMillis};
 
 use super::codec::{self, Record, Undecodable};
 use super::key::{self, Home};
+use super::lock::{self, DefaultRetention};
+use super::setting::SettingSet;
 use super::{Kind, class};
 
 /// A bucket.
@@ -22,6 +24,33 @@ pub struct Bucket {
     pub created_at: UnixMillis,
     /// The storage class of its objects whose requests name none.
     pub class: StorageClass,
+    /// The settings that writes depend on.
+    pub flags: BucketFlags,
+}
+
+/// The settings in a bucket's own record. Any but the default makes it a record of format 2.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct BucketFlags {
+    /// Whether the bucket keeps versions.
+    pub versioning: Versioning,
+    /// Whether versions can be locked. It is never turned off.
+    pub has_lock: bool,
+    /// The retention of new versions whose requests name none.
+    pub default_retention: Option<DefaultRetention>,
+    /// The settings that have records of their own.
+    pub settings: SettingSet,
+}
+
+/// The state of a bucket's versioning. It never returns to `Off`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Versioning {
+    /// A write replaces the object.
+    #[default]
+    Off = 0,
+    /// A write adds a version.
+    Enabled = 1,
+    /// A write replaces the null version and keeps the others.
+    Suspended = 2,
 }
 
 /// The record's key.
@@ -44,6 +73,14 @@ struct Wire {
     created_at_ms: u64,
     #[prost(string, tag = "4")]
     class: String,
+    #[prost(uint32, tag = "5")]
+    versioning: u32,
+    #[prost(bool, tag = "6")]
+    has_lock: bool,
+    #[prost(message, optional, tag = "7")]
+    default_retention: Option<lock::DefaultWire>,
+    #[prost(uint64, tag = "8")]
+    settings: u64,
 }
 
 impl Record for Bucket {
@@ -55,13 +92,29 @@ impl Record for Bucket {
             owner: self.owner.get(),
             created_at_ms: self.created_at.0,
             class: class::to_text(&self.class),
+            versioning: self.flags.versioning as u32,
+            has_lock: self.flags.has_lock,
+            default_retention: self.flags.default_retention.map(DefaultRetention::to_wire),
+            settings: self.flags.settings.0,
         };
-        codec::seal(1, &wire)
+        codec::seal(if self.flags == BucketFlags::default() { 1 } else { 2 }, &wire)
     }
 
     fn decode(value: &[u8]) -> Result<Self, Undecodable> {
-        let wire: Wire = codec::open(Self::NAME, 1, value)?;
+        let wire: Wire = codec::open_1_or_2(Self::NAME, value)?;
+        let states = [Versioning::Off, Versioning::Enabled, Versioning::Suspended];
+        let flags = BucketFlags {
+            versioning: *states.get(wire.versioning as usize).ok_or(Undecodable(Self::NAME))?,
+            has_lock: wire.has_lock,
+            default_retention: codec::optional(
+                Self::NAME,
+                wire.default_retention.as_ref(),
+                DefaultRetention::from_wire,
+            )?,
+            settings: SettingSet(wire.settings),
+        };
         Ok(Self {
+            flags,
             name: BucketName::new(&wire.name).map_err(|_| Undecodable(Self::NAME))?,
             owner: AccountId::new(wire.owner).ok_or(Undecodable(Self::NAME))?,
             created_at: UnixMillis(wire.created_at_ms),
@@ -84,6 +137,7 @@ mod tests {
             owner: AccountId::new(42).expect("an account"),
             created_at: UnixMillis(1_700_000_000_123),
             class: StorageClass::STANDARD,
+            flags: BucketFlags::default(),
         };
         golden(&record, "010a0670686f746f73102a18fbd095ffbc31");
         let class = StorageClass::new("COLD").expect("a name");
@@ -104,7 +158,7 @@ mod tests {
         ) {
             if let Ok(name) = BucketName::new(&name) {
                 let owner = AccountId::new(owner).expect("an account");
-                round_trips(&Bucket { name, owner, created_at: UnixMillis(ms), class });
+                round_trips(&Bucket { name, owner, created_at: UnixMillis(ms), class, flags: BucketFlags::default() });
             }
         }
 

@@ -51,6 +51,23 @@ pub(crate) fn open<M: prost::Message + Default>(
     }
 }
 
+/// Reads a record that has two formats. Format 2 adds fields that a program of format 1 must not drop, so a record has it only if it has one of them.
+pub(crate) fn open_1_or_2<M: prost::Message + Default>(
+    name: &'static str,
+    value: &[u8],
+) -> Result<M, Undecodable> {
+    open(name, if value.first() == Some(&2) { 2 } else { 1 }, value)
+}
+
+/// Reads an optional field; a field that is there and does not decode is an error.
+pub(super) fn optional<W, T>(
+    name: &'static str,
+    wire: Option<W>,
+    read: impl FnOnce(W) -> Option<T>,
+) -> Result<Option<T>, Undecodable> {
+    wire.map(|wire| read(wire).ok_or(Undecodable(name))).transpose()
+}
+
 /// Splits 128 bits into the two fixed-width fields that messages carry them in: no allocation.
 pub(crate) fn halves(value: u128) -> (u64, u64) {
     ((value >> 64) as u64, value as u64)

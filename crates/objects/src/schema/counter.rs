@@ -16,11 +16,18 @@ pub enum Counter {
     Objects = 0,
     /// Their lengths in bytes, all together.
     Bytes = 1,
+    /// Noncurrent objects.
+    Noncurrent = 2,
+    /// Their lengths in bytes, all together.
+    NoncurrentBytes = 3,
+    /// Delete markers, current and noncurrent.
+    Markers = 4,
 }
 
 impl Counter {
     /// All of them.
-    pub const ALL: [Self; 2] = [Self::Objects, Self::Bytes];
+    pub const ALL: [Self; 5] =
+        [Self::Objects, Self::Bytes, Self::Noncurrent, Self::NoncurrentBytes, Self::Markers];
 }
 
 /// The counter's key.

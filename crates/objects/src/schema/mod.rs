@@ -21,6 +21,7 @@ mod headers;
 pub mod hold;
 mod key;
 pub(crate) mod location;
+pub mod lock;
 pub mod manifest;
 pub mod object;
 pub mod part;
@@ -28,8 +29,12 @@ pub mod pulse;
 pub mod rebalance;
 pub mod reference;
 pub mod repair;
+pub mod restore;
 pub mod scrub;
+pub mod seal;
+pub mod setting;
 pub mod upload;
+pub mod version;
 
 pub use codec::{Record, Undecodable};
 pub use etag::Etag;
@@ -48,12 +53,18 @@ pub enum Kind {
     Bucket = 0x01,
     /// A counter of a bucket: `bucket id (8), which (1)`. See [`counter`].
     Counter = 0x02,
+    /// A setting of a bucket: `bucket id (8), which (1)`. See [`setting`].
+    Setting = 0x03,
     /// The current object of a key: `bucket id (8), key (raw)`. See [`object`].
     Current = 0x10,
     /// The body of a small current object: as [`Kind::Current`]. See [`body`].
     CurrentBody = 0x11,
-    /// Reserved for noncurrent versions and delete markers.
+    /// A noncurrent object or delete marker: `bucket id (8), key (escaped), inverted version id (16)`. See [`version`].
     Noncurrent = 0x12,
+    /// The current delete marker of a key: as [`Kind::Current`]. See [`version`].
+    Marker = 0x13,
+    /// The body of a small version in a versioned bucket: as [`Kind::Noncurrent`]. See [`body`].
+    VersionBody = 0x14,
     /// An upload in progress: `bucket id (8), key (escaped), upload id (16)`. See [`upload`].
     Upload = 0x20,
     /// Changes whenever a part of an upload does: `upload id (16)`. See [`pulse`].
@@ -77,12 +88,15 @@ pub enum Kind {
 
 impl Kind {
     /// All kinds, in the order of their bytes.
-    pub const ALL: [Self; 14] = [
+    pub const ALL: [Self; 17] = [
         Self::Bucket,
         Self::Counter,
+        Self::Setting,
         Self::Current,
         Self::CurrentBody,
         Self::Noncurrent,
+        Self::Marker,
+        Self::VersionBody,
         Self::Upload,
         Self::Pulse,
         Self::Part,

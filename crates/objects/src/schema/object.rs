@@ -1,4 +1,4 @@
-//! The current object of a key: what a listing shows, and a pointer to its bytes. Typically under 512 bytes.
+//! An object: what a listing shows, and a pointer to its bytes. Typically under 512 bytes. Noncurrent versions and delete markers have the same message.
 //!
 //! Key: [`Kind::Current`], `bucket id (8), key (raw)`.
 
@@ -8,9 +8,13 @@ use types::{BucketId, StorageClass, UnixMillis, UploadId, VersionId};
 
 use super::codec::{self, Record, Undecodable, halves, whole};
 use super::key::{self, Home};
+use super::lock::{self, ObjectLock};
+use super::restore::{self, Restore};
+use super::seal::{self, Seal};
+use super::version::{DeleteMarker, Lineage, Version, VersionNaming};
 use super::{BlobLocation, Etag, Kind, checksum, class, headers, location};
 use crate::digest::{ChecksumAlgorithm, ChecksumKind};
-use crate::model::{ObjectHeaders, StoredChecksum};
+use crate::model::{ObjectHeaders, StoredChecksum, Tags};
 
 /// A version of an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -31,6 +35,16 @@ pub struct Object {
     pub headers: ObjectHeaders,
     /// Where its bytes are.
     pub body: Body,
+    /// Its place among the versions of its key.
+    pub lineage: Lineage,
+    /// Its tags.
+    pub tags: Tags,
+    /// Its retention and legal hold.
+    pub lock: ObjectLock,
+    /// Its encryption; `None` for plain bytes.
+    pub seal: Option<Seal>,
+    /// Its restore, if it is archived.
+    pub restore: Option<Restore>,
 }
 
 /// Where an object's bytes are.
@@ -128,12 +142,32 @@ struct Wire {
     version_low: u64,
     #[prost(message, optional, tag = "11")]
     headers: Option<headers::Wire>,
-    #[prost(oneof = "WireBody", tags = "12, 13, 14")]
+    #[prost(oneof = "WireBody", tags = "12, 13, 14, 17")]
     body: Option<WireBody>,
     #[prost(string, tag = "15")]
     class: String,
     #[prost(message, optional, tag = "16")]
     later_checksum: Option<checksum::Later>,
+    #[prost(message, optional, tag = "18")]
+    lineage: Option<WireLineage>,
+    #[prost(btree_map = "string, string", tag = "19")]
+    tags: Tags,
+    #[prost(message, optional, tag = "20")]
+    lock: Option<lock::LockWire>,
+    #[prost(message, optional, tag = "21")]
+    seal: Option<seal::Wire>,
+    #[prost(message, optional, tag = "22")]
+    restore: Option<restore::Wire>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct WireLineage {
+    #[prost(bool, tag = "1")]
+    is_null: bool,
+    #[prost(bytes = "vec", tag = "2")]
+    null_version: Vec<u8>,
+    #[prost(uint64, optional, tag = "3")]
+    noncurrent_since_ms: Option<u64>,
 }
 
 #[derive(Clone, PartialEq, prost::Oneof)]
@@ -144,6 +178,8 @@ enum WireBody {
     Blob(WireBlob),
     #[prost(message, tag = "14")]
     Parts(WireParts),
+    #[prost(message, tag = "17")]
+    Marker(WireInline),
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -192,8 +228,6 @@ struct WireSummary {
     later_checksum: Option<checksum::Later>,
 }
 
-const VERSION: u8 = 1;
-
 impl Record for Object {
     const NAME: &'static str = "object";
 
@@ -216,12 +250,27 @@ impl Record for Object {
             body: Some(body_to_wire(&self.body)),
             class: class::to_text(&self.class),
             later_checksum: checksum.later,
+            lineage: lineage_to_wire(self.lineage),
+            tags: self.tags.clone(),
+            lock: self.lock.to_wire(),
+            seal: self.seal.as_ref().map(Seal::to_wire),
+            restore: self.restore.as_ref().map(Restore::to_wire),
         };
-        codec::seal(VERSION, &wire)
+        let is_format_1 = wire.lineage.is_none()
+            && wire.tags.is_empty()
+            && wire.lock.is_none()
+            && wire.seal.is_none()
+            && wire.restore.is_none();
+        codec::seal(if is_format_1 { 1 } else { 2 }, &wire)
     }
 
     fn decode(value: &[u8]) -> Result<Self, Undecodable> {
-        let wire: Wire = codec::open(Self::NAME, VERSION, value)?;
+        Self::from_wire(codec::open_1_or_2(Self::NAME, value)?)
+    }
+}
+
+impl Object {
+    fn from_wire(wire: Wire) -> Result<Self, Undecodable> {
         let wrong = Undecodable(Self::NAME);
         let checksum = checksum::Fields {
             code: wire.checksum_code,
@@ -238,8 +287,60 @@ impl Record for Object {
             class: class::from_text(&wire.class).ok_or(wrong)?,
             headers: headers::from_wire(wire.headers),
             body: wire.body.and_then(body_from_wire).ok_or(wrong)?,
+            lineage: lineage_from_wire(wire.lineage).ok_or(wrong)?,
+            tags: wire.tags,
+            lock: ObjectLock::from_wire(wire.lock).ok_or(wrong)?,
+            seal: codec::optional(Self::NAME, wire.seal, Seal::from_wire)?,
+            restore: codec::optional(Self::NAME, wire.restore, Restore::from_wire)?,
         })
     }
+}
+
+pub(super) fn encode_marker(marker: &DeleteMarker) -> Bytes {
+    let (version_high, version_low) = halves(marker.version.get());
+    let wire = Wire {
+        last_modified_ms: marker.last_modified.0,
+        version_high,
+        version_low,
+        body: Some(WireBody::Marker(WireInline {})),
+        lineage: lineage_to_wire(marker.lineage),
+        ..Wire::default()
+    };
+    codec::seal(2, &wire)
+}
+
+pub(super) fn decode_version(value: &[u8]) -> Result<Version, Undecodable> {
+    let wire: Wire = codec::open_1_or_2(Object::NAME, value)?;
+    if !matches!(wire.body, Some(WireBody::Marker(_))) {
+        return Object::from_wire(wire).map(Version::Object);
+    }
+    Ok(Version::Marker(DeleteMarker {
+        version: VersionId::new(whole(wire.version_high, wire.version_low)),
+        last_modified: UnixMillis(wire.last_modified_ms),
+        lineage: lineage_from_wire(wire.lineage).ok_or(Undecodable(Object::NAME))?,
+    }))
+}
+
+fn lineage_to_wire(lineage: Lineage) -> Option<WireLineage> {
+    (lineage.naming != VersionNaming::Unversioned).then(|| WireLineage {
+        is_null: lineage.naming == VersionNaming::Null,
+        null_version: lineage.null_version.map_or_else(Vec::new, |id| id.to_bytes().to_vec()),
+        noncurrent_since_ms: lineage.noncurrent_since.map(|since| since.0),
+    })
+}
+
+fn lineage_from_wire(wire: Option<WireLineage>) -> Option<Lineage> {
+    let Some(wire) = wire else { return Some(Lineage::default()) };
+    let null_version = match wire.null_version.as_slice() {
+        [] => None,
+        id => Some(VersionId::from_slice(id)?),
+    };
+    let naming = if wire.is_null { VersionNaming::Null } else { VersionNaming::Id };
+    Some(Lineage {
+        naming,
+        null_version,
+        noncurrent_since: wire.noncurrent_since_ms.map(UnixMillis),
+    })
 }
 
 impl Summary {
@@ -248,7 +349,7 @@ impl Summary {
     /// # Errors
     /// As [`Object::decode`], except that the rest of the record is not looked at.
     pub fn decode(value: &[u8]) -> Result<Self, Undecodable> {
-        let wire: WireSummary = codec::open(Object::NAME, VERSION, value)?;
+        let wire: WireSummary = codec::open_1_or_2(Object::NAME, value)?;
         let wrong = Undecodable(Object::NAME);
         let code = wire.later_checksum.map_or(wire.checksum_code, |checksum| checksum.code);
         Ok(Self {
@@ -282,6 +383,7 @@ fn body_to_wire(body: &Body) -> WireBody {
 
 fn body_from_wire(wire: WireBody) -> Option<Body> {
     Some(match wire {
+        WireBody::Marker(_) => return None,
         WireBody::Inline(WireInline {}) => Body::Inline,
         WireBody::Blob(WireBlob { home, blob }) => {
             Body::Blob { home: BucketId::new(home), blob: BlobLocation::from_wire(blob.as_ref()?)? }
@@ -319,6 +421,11 @@ mod tests {
             class: StorageClass::STANDARD,
             headers,
             body,
+            lineage: Lineage::default(),
+            tags: Tags::new(),
+            lock: ObjectLock::default(),
+            seal: None,
+            restore: None,
         }
     }
 
@@ -387,7 +494,7 @@ mod tests {
             let (len, md5, parts, ms, version) = numbers;
             let record = Object {
                 len, etag: Etag { md5: md5.to_be_bytes(), parts }, last_modified: UnixMillis(ms),
-                checksum, version: VersionId::new(version), class, headers, body,
+                checksum, version: VersionId::new(version), class, headers, body, ..sample(Body::Inline)
             };
             round_trips(&record);
             let summary = Summary::decode(&record.encode()).expect("decodes");
@@ -403,7 +510,7 @@ mod tests {
             let mut value = value;
             let _ = (Object::decode(&value), Summary::decode(&value), parse_key(&value));
             if let Some(first) = value.first_mut() {
-                *first = VERSION;
+                *first = 2;
             }
             let _ = (Object::decode(&value), Summary::decode(&value));
         }

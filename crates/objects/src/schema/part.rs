@@ -25,6 +25,8 @@ pub struct Part {
     pub checksum: Option<ChecksumValue>,
     /// Its blob, at the same home; `None` when its bytes lie beside it (or there are none).
     pub blob: Option<BlobLocation>,
+    /// Selects its frame key under the data key of its upload; `None` for plain bytes.
+    pub seal_id: Option<u128>,
 }
 
 impl Part {
@@ -69,6 +71,8 @@ struct Wire {
     blob: Option<location::Wire>,
     #[prost(message, optional, tag = "8")]
     later_checksum: Option<checksum::Later>,
+    #[prost(bytes = "vec", optional, tag = "9")]
+    seal_id: Option<Vec<u8>>,
 }
 
 impl Record for Part {
@@ -86,12 +90,13 @@ impl Record for Part {
             checksum_value: checksum.value,
             blob: self.blob.as_ref().map(BlobLocation::to_wire),
             later_checksum: checksum.later,
+            seal_id: self.seal_id.map(|id| id.to_be_bytes().to_vec()),
         };
-        codec::seal(1, &wire)
+        codec::seal(if self.seal_id.is_none() { 1 } else { 2 }, &wire)
     }
 
     fn decode(value: &[u8]) -> Result<Self, Undecodable> {
-        let wire: Wire = codec::open(Self::NAME, 1, value)?;
+        let wire: Wire = codec::open_1_or_2(Self::NAME, value)?;
         let wrong = Undecodable(Self::NAME);
         let blob = match &wire.blob {
             Some(blob) => Some(BlobLocation::from_wire(blob).ok_or(wrong)?),
@@ -110,6 +115,9 @@ impl Record for Part {
             last_modified: UnixMillis(wire.last_modified_ms),
             checksum: checksum.map(|checksum| checksum.value),
             blob,
+            seal_id: codec::optional(Self::NAME, wire.seal_id, |id| {
+                id.try_into().ok().map(u128::from_be_bytes)
+            })?,
         })
     }
 }
@@ -132,6 +140,7 @@ mod tests {
             last_modified: UnixMillis(1_700_000_000_123),
             checksum: ChecksumValue::new(ChecksumAlgorithm::Crc32c, &[1, 2, 3, 4]),
             blob: None,
+            seal_id: None,
         };
         golden(
             &record,
@@ -153,7 +162,7 @@ mod tests {
         ) {
             let (len, md5, ms) = numbers;
             let md5 = md5.to_be_bytes();
-            round_trips(&Part { len, md5, last_modified: UnixMillis(ms), checksum, blob });
+            round_trips(&Part { len, md5, last_modified: UnixMillis(ms), checksum, blob, seal_id: None });
         }
 
         #[test]

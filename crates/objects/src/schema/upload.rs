@@ -9,9 +9,11 @@ use types::{AccountId, BucketId, StorageClass, UnixMillis, UploadId};
 
 use super::codec::{self, Record, Undecodable};
 use super::key::{self, Home};
+use super::lock::{self, ObjectLock};
+use super::seal::{self, Seal};
 use super::{Kind, checksum, class, headers, location};
 use crate::digest::{ChecksumAlgorithm, ChecksumKind};
-use crate::model::ObjectHeaders;
+use crate::model::{ObjectHeaders, Tags};
 
 /// An upload.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -28,6 +30,12 @@ pub struct Upload {
     pub class: StorageClass,
     /// What that asked for when the upload began, for all its parts: see [`super::BlobLocation::asked`].
     pub asked: Option<Geometry>,
+    /// Tags of the object to be.
+    pub tags: Tags,
+    /// The lock that its request asked for.
+    pub lock: ObjectLock,
+    /// The data key of all its parts; `None` for plain bytes.
+    pub seal: Option<Seal>,
 }
 
 /// The record's key.
@@ -101,6 +109,12 @@ struct Wire {
     /// In place of `checksum_code`, see [`checksum`].
     #[prost(uint32, tag = "8")]
     later_checksum_code: u32,
+    #[prost(btree_map = "string, string", tag = "9")]
+    tags: Tags,
+    #[prost(message, optional, tag = "10")]
+    lock: Option<lock::LockWire>,
+    #[prost(message, optional, tag = "11")]
+    seal: Option<seal::Wire>,
 }
 
 impl Record for Upload {
@@ -119,12 +133,16 @@ impl Record for Upload {
             asked_data,
             asked_parity,
             later_checksum_code,
+            tags: self.tags.clone(),
+            lock: self.lock.to_wire(),
+            seal: self.seal.as_ref().map(Seal::to_wire),
         };
-        codec::seal(1, &wire)
+        let is_format_1 = wire.tags.is_empty() && wire.lock.is_none() && wire.seal.is_none();
+        codec::seal(if is_format_1 { 1 } else { 2 }, &wire)
     }
 
     fn decode(value: &[u8]) -> Result<Self, Undecodable> {
-        let wire: Wire = codec::open(Self::NAME, 1, value)?;
+        let wire: Wire = codec::open_1_or_2(Self::NAME, value)?;
         let wrong = Undecodable(Self::NAME);
         let checksum_code = match wire.later_checksum_code {
             0 => wire.checksum_code,
@@ -137,6 +155,9 @@ impl Record for Upload {
             checksum: checksum::from_code(checksum_code).map_err(|()| wrong)?,
             class: class::from_text(&wire.class).ok_or(wrong)?,
             asked: location::asked_from_numbers(wire.asked_data, wire.asked_parity).ok_or(wrong)?,
+            tags: wire.tags,
+            lock: ObjectLock::from_wire(wire.lock).ok_or(wrong)?,
+            seal: codec::optional(Self::NAME, wire.seal, Seal::from_wire)?,
         })
     }
 }
@@ -158,6 +179,9 @@ mod tests {
             checksum: Some((ChecksumAlgorithm::Crc64Nvme, ChecksumKind::FullObject)),
             class: StorageClass::STANDARD,
             asked: None,
+            tags: Tags::new(),
+            lock: ObjectLock::default(),
+            seal: None,
         };
         golden(&record, "0108fbd095ffbc31102a180322042a026e6f");
         let class = StorageClass::new("COLD").expect("a name");
@@ -203,8 +227,7 @@ mod tests {
                 headers,
                 checksum: checksum::from_code(code).expect("a code"),
                 class,
-                asked: Geometry::new(asked.0, asked.1),
-            });
+                asked: Geometry::new(asked.0, asked.1), tags: Tags::new(), lock: ObjectLock::default(), seal: None });
         }
 
         #[test]

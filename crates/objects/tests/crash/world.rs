@@ -227,12 +227,13 @@ impl World {
             digests: DeclaredDigests::default(),
             conditions: WriteConditions::default(),
             body: content.stream(),
+            options: objects::WriteOptions::default(),
         };
         self.engine.put_object(self.on(name).await, request).await.map(|_| ())
     }
 
     pub async fn delete(&self, name: &str) -> Result<bool, Failure> {
-        self.engine.delete_object(self.on(name).await).await
+        Ok(self.engine.delete_object(self.on(name).await).await? == objects::DeleteOutcome::Removed)
     }
 
     pub async fn copy(&self, from: &str, to: &str) -> Result<(), CopyError> {
@@ -242,6 +243,8 @@ impl World {
             source_conditions: ReadConditions::default(),
             conditions: WriteConditions::default(),
             checksum: None,
+            options: objects::WriteOptions::default(),
+            source_key: None,
         };
         let (from, to) = (self.on(from).await, self.on(to).await);
         self.engine.copy_object(from, to, request).await.map(|_| ())
@@ -264,6 +267,7 @@ impl World {
             len: content.len as u64,
             digests: DeclaredDigests::default(),
             body: content.stream(),
+            customer_key: None,
         };
         self.engine.put_part(self.on(name).await, request).await.map(|_| ())
     }

@@ -94,6 +94,7 @@ async fn uploads_end_with_their_bucket_but_not_before() {
         len: 4,
         digests: Default::default(),
         body: body(b"late"),
+        customer_key: None,
     };
     let part = world.engine.put_part(late, request).await;
     assert!(matches!(part, Err(UploadError::NoSuchUpload)), "{part:?}");

@@ -116,7 +116,14 @@ async fn many_go_at_once() {
         .then(async |n| world.on(&format!("{n}")).await)
         .collect::<Vec<_>>()
         .await;
-    assert!(world.engine.delete_objects(proofs).await.iter().all(|r| matches!(r, Ok(true))));
+    assert!(
+        world
+            .engine
+            .delete_objects(proofs)
+            .await
+            .iter()
+            .all(|r| matches!(r, Ok(objects::DeleteOutcome::Removed)))
+    );
     all_is_clean(&world).await;
     assert_eq!(shards(&world).await, 0);
 }

@@ -11,6 +11,8 @@ pub fn plain() -> CopyRequest {
         source_conditions: ReadConditions::default(),
         conditions: WriteConditions::default(),
         checksum: None,
+        options: objects::WriteOptions::default(),
+        source_key: None,
     }
 }
 

@@ -49,7 +49,7 @@ async fn a_thousand_at_once() {
     let results = world.engine.delete_objects(proofs).await;
     assert_eq!(results.len(), keys.len());
     for (n, result) in results.into_iter().enumerate() {
-        let there = result.expect("a delete");
+        let there = result.expect("a delete") == objects::DeleteOutcome::Removed;
         let expected = n < 340 && (n >= 300 || n % 3 != 0);
         assert_eq!(there, expected, "{}", keys[n]);
     }
@@ -77,7 +77,7 @@ async fn racing_batches_delete_each_key_once() {
     let mut there = 0;
     for batch in futures::future::join_all(batches).await {
         for result in batch.expect("no panic") {
-            there += usize::from(result.expect("a delete"));
+            there += usize::from(result.expect("a delete") == objects::DeleteOutcome::Removed);
         }
     }
     assert_eq!(there, keys.len());
@@ -88,7 +88,7 @@ async fn racing_batches_delete_each_key_once() {
 #[tokio::test(flavor = "multi_thread")]
 async fn nothing_is_deleted_of_nothing() {
     let world = World::new().await;
-    assert!(world.engine.delete_objects(Vec::new()).await.is_empty());
+    assert!(world.engine.delete_objects(Vec::<objects::DeleteRequest>::new()).await.is_empty());
     let proof = world.on("a").await;
     world.engine.delete_bucket(world.on_bucket("first").await).await.expect("removed");
     let results = world.engine.delete_objects(vec![proof]).await;

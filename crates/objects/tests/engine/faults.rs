@@ -99,7 +99,9 @@ async fn lost_replies_double_nothing() {
         let (a, b) = (world.on("a").await, world.on("b").await);
         world.engine.delete_objects(vec![a, b]).await
     };
-    assert!(results.into_iter().all(|result| matches!(result, Ok(true))));
+    assert!(
+        results.into_iter().all(|result| matches!(result, Ok(objects::DeleteOutcome::Removed)))
+    );
     assert_eq!(world.check().await.objects, 0);
     world.engine.delete_bucket(world.on_bucket("first").await).await.expect("removed");
     crate::collect::ends_clean(&world).await;
@@ -140,7 +142,7 @@ async fn a_refused_commit_leaves_nothing() {
     let result = world.try_put("a", request(&bytes(LARGE, 1))).await;
     assert!(matches!(result, Err(PutError::Failure(Failure::Kv(KvError::Unavailable(_))))));
     let deleted = world.engine.delete_objects(vec![world.on("a").await]).await;
-    assert!(matches!(deleted[..], [Ok(false)]));
+    assert!(matches!(deleted[..], [Ok(objects::DeleteOutcome::Absent)]));
     store.set(Mood::Good);
     assert_eq!(world.get("a").await, None);
     crate::objects::no_shards_are_left(&world).await;

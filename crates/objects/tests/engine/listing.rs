@@ -69,6 +69,11 @@ async fn fill(world: &World, bucket: BucketInfo, keys: &BTreeSet<String>) {
                 class: StorageClass::STANDARD,
                 headers: ObjectHeaders::default(),
                 body: Body::Inline,
+                lineage: Default::default(),
+                tags: Default::default(),
+                lock: Default::default(),
+                seal: None,
+                restore: None,
             };
             batch.put(object::key(home, key), record.encode());
         }

@@ -260,8 +260,14 @@ async fn checksums_of_the_whole_are_made_of_the_parts() {
     let other = digests(ChecksumAlgorithm::Sha1);
     let checksum = Some((ChecksumAlgorithm::Crc32, ChecksumKind::FullObject));
     let upload = world.begin_with("a", NewUpload { checksum, ..Default::default() }).await;
-    let request =
-        PartRequest { upload, number: part_number(1), len: 1, digests: other, body: body(b"x") };
+    let request = PartRequest {
+        upload,
+        number: part_number(1),
+        len: 1,
+        digests: other,
+        body: body(b"x"),
+        customer_key: None,
+    };
     let refused = world.engine.put_part(world.on("a").await, request).await;
     assert!(matches!(refused, Err(UploadError::ChecksumAlgorithm)));
     crate::collect::ends_clean(&world).await;
@@ -277,7 +283,14 @@ async fn parts_are_copied_from_objects() {
     let copy = async |from: &str, number, range, source_conditions| {
         let (source, target) = (world.on(from).await, world.on("a").await);
         let number = part_number(number);
-        let request = PartCopyRequest { upload, number, range, source_conditions };
+        let request = PartCopyRequest {
+            upload,
+            number,
+            range,
+            source_conditions,
+            customer_key: None,
+            source_key: None,
+        };
         world.engine.copy_part(source, target, request).await
     };
     let free = ReadConditions::default;
@@ -327,6 +340,7 @@ async fn ten_thousand_parts_are_one_commit() {
                 last_modified: UnixMillis(1),
                 checksum: None,
                 blob: None,
+                seal_id: None,
             };
             batch.put(part::key(home, upload, number), record.encode());
         }

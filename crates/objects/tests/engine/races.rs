@@ -157,6 +157,7 @@ async fn parts_meet_completing_and_aborting() {
                 len: content.len() as u64,
                 digests: DeclaredDigests::default(),
                 body: body(&content),
+                customer_key: None,
             };
             parts.push(tokio::spawn(async move { engine.put_part(proof, request).await }));
         }

@@ -246,6 +246,7 @@ impl World {
 
     pub async fn delete(&self, key: &str) -> bool {
         self.engine.delete_object(self.on(key).await).await.expect("a delete")
+            == objects::DeleteOutcome::Removed
     }
 
     pub async fn list(&self, request: ListRequest) -> ListPage {
@@ -284,6 +285,7 @@ impl World {
             len: bytes.len() as u64,
             digests: DeclaredDigests::default(),
             body: body(bytes),
+            customer_key: None,
         };
         self.engine.put_part(self.on(key).await, request).await
     }
@@ -406,6 +408,7 @@ pub fn request(bytes: &[u8]) -> PutRequest {
         digests: DeclaredDigests::default(),
         conditions: WriteConditions::default(),
         body: body(bytes),
+        options: objects::WriteOptions::default(),
     }
 }
 

@@ -177,7 +177,9 @@ impl World {
             Op::Delete(name) => {
                 let proof = self.on(name).await.expect("allowed");
                 Box::pin(async move {
-                    engine.delete_object(proof).await.map_or_else(told_failure, Told::Deleted)
+                    engine.delete_object(proof).await.map_or_else(told_failure, |outcome| {
+                        Told::Deleted(outcome == objects::DeleteOutcome::Removed)
+                    })
                 })
             }
             Op::Copy(from, to) => {
@@ -207,6 +209,7 @@ impl World {
                     len: content.len as u64,
                     digests: DeclaredDigests::default(),
                     body: content.stream(),
+                    customer_key: None,
                 };
                 Box::pin(
                     async move { told_upload(engine.put_part(proof, request).await.map(|_| ())) },
@@ -408,6 +411,7 @@ fn put(content: Content, is_new: bool) -> PutRequest {
         digests: DeclaredDigests::default(),
         conditions: WriteConditions { if_match: None, if_none_match },
         body: content.stream(),
+        options: objects::WriteOptions::default(),
     }
 }
 
@@ -418,6 +422,8 @@ fn plain() -> CopyRequest {
         source_conditions: ReadConditions::default(),
         conditions: WriteConditions::default(),
         checksum: None,
+        options: objects::WriteOptions::default(),
+        source_key: None,
     }
 }
 

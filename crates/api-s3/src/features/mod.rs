@@ -1,0 +1,52 @@
+//! The headers of features that several operations share. Each module reads its request headers, writes its reply headers and maps its errors.
+
+pub(crate) mod encryption;
+pub(crate) mod expiration;
+pub(crate) mod lock;
+pub(crate) mod restore;
+pub(crate) mod tags;
+pub(crate) mod version;
+
+use objects::{ObjectInfo, WriteOptions, WriteResult};
+
+use crate::call::Call;
+use crate::error::ApiResult;
+use crate::reply::Reply;
+
+/// The options of PutObject and CreateMultipartUpload. Tags and locks need permissions of their own.
+pub(crate) async fn write_options(call: &Call) -> ApiResult<WriteOptions> {
+    let encryption = encryption::requested(call)?;
+    Ok(WriteOptions {
+        tags: tags::of_write(call).await?,
+        lock: lock::requested(call).await?,
+        encryption,
+    })
+}
+
+/// The options of CopyObject.
+pub(crate) async fn copy_options(call: &Call) -> ApiResult<WriteOptions> {
+    let encryption = encryption::requested(call)?;
+    Ok(WriteOptions {
+        tags: tags::of_copy(call).await?,
+        lock: lock::requested(call).await?,
+        encryption,
+    })
+}
+
+/// Sets the headers that describe a write.
+pub(crate) fn describe_write(reply: &mut Reply, result: &WriteResult) {
+    version::describe(reply, version::HEADER, result.version);
+    version::describe(reply, "x-amz-copy-source-version-id", result.source_version);
+    encryption::describe(reply, result.encryption.as_ref());
+    expiration::describe(reply, result.expiry.as_ref());
+}
+
+/// Sets the headers that describe an object to GET and HEAD.
+pub(crate) fn describe_object(reply: &mut Reply, info: &ObjectInfo) {
+    version::describe(reply, version::HEADER, info.version);
+    encryption::describe(reply, info.encryption.as_ref());
+    expiration::describe(reply, info.expiry.as_ref());
+    tags::describe(reply, info.tag_count);
+    lock::describe(reply, &info.lock);
+    restore::describe(reply, info.restore.as_ref());
+}

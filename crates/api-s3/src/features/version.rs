@@ -1,0 +1,71 @@
+//! Version ids on the wire: `null`, or 32 hexadecimal digits.
+
+use http::header::{self, HeaderName};
+use objects::VersionName;
+use types::{UnixMillis, VersionId};
+
+use crate::address::clip;
+use crate::dates::http_date;
+use crate::error::{ApiError, ApiResult, Code};
+use crate::reply::Reply;
+
+/// The id of a version that was written without versioning.
+pub(crate) const NULL: &str = "null";
+pub(crate) const HEADER: &str = "x-amz-version-id";
+pub(crate) const MARKER_HEADER: &str = "x-amz-delete-marker";
+
+/// The version that `text`, the value of `name`, names.
+///
+/// # Errors
+/// `NoSuchVersion` for an id that only AWS could have made, `InvalidArgument` for anything else.
+pub(crate) fn parse(name: &'static str, text: &str) -> ApiResult<VersionName> {
+    match text {
+        NULL => Ok(VersionName::Null),
+        "" => Err(ApiError::argument(name, "", "Version id cannot be the empty string")),
+        text if is_id(text) => match text.parse::<VersionId>() {
+            Ok(id) => Ok(VersionName::Id(id)),
+            Err(_) => Err(ApiError::new(Code::NoSuchVersion).detail("VersionId", text)),
+        },
+        text => Err(ApiError::argument(name, clip(text), "Invalid version id specified")),
+    }
+}
+
+/// Whether AWS could have made this id.
+fn is_id(text: &str) -> bool {
+    text.len() == 32 && text.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'.' || b == b'_')
+}
+
+pub(crate) fn text(version: VersionName) -> String {
+    match version {
+        VersionName::Null => NULL.to_owned(),
+        VersionName::Id(id) => id.to_string(),
+    }
+}
+
+pub(crate) fn describe(reply: &mut Reply, header: &'static str, version: Option<VersionName>) {
+    if let Some(version) = version {
+        reply.set_amz(header, &text(version));
+    }
+}
+
+pub(crate) fn missing(version: VersionName) -> ApiError {
+    ApiError::new(Code::NoSuchVersion).detail("VersionId", text(version))
+}
+
+/// A read has met a delete marker: 404 for the current version, 405 for one that the request named.
+pub(crate) fn met_marker(
+    version: VersionName,
+    last_modified: UnixMillis,
+    was_named: bool,
+) -> ApiError {
+    let error = match was_named {
+        true => ApiError::new(Code::MethodNotAllowed)
+            .detail("ResourceType", "DeleteMarker")
+            .header(header::ALLOW, "DELETE")
+            .header(header::LAST_MODIFIED, http_date(last_modified)),
+        false => ApiError::new(Code::NoSuchKey),
+    };
+    error
+        .header(HeaderName::from_static(MARKER_HEADER), "true")
+        .header(HeaderName::from_static(HEADER), text(version))
+}

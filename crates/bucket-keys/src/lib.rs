@@ -1,0 +1,1 @@
+//! The keys that wrap the data keys of objects.

@@ -1,0 +1,64 @@
+//! The gate of format 2: versions, locks, tags, settings and seals are stored only once every program of the cluster reads them.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use kv::control;
+use parking_lot::Mutex;
+use serde::Deserialize;
+
+use crate::engine::Engine;
+use crate::error::Failure;
+
+/// A process that has seen format 1 reads the record again after this time.
+const RECHECK: Duration = Duration::from_secs(2);
+
+/// The format that this process has seen. It never falls.
+#[derive(Default)]
+pub(crate) struct SeenFormat {
+    is_2: AtomicBool,
+    /// The last read that found format 1, on the monotonic clock.
+    read_at: Mutex<Option<Duration>>,
+}
+
+/// The field of `/version` that matters here; `membership` owns the record.
+#[derive(Deserialize)]
+struct ClusterVersion {
+    uses: u32,
+}
+
+impl Engine {
+    /// Refuses `feature` unless the cluster uses format 2.
+    ///
+    /// # Errors
+    /// [`Failure::NotFinalized`], or the store's error.
+    pub async fn require_format_2(&self, feature: &'static str) -> Result<(), Failure> {
+        let is_2 = self.inner.format.is_2.load(Ordering::Relaxed) || self.read_format().await?;
+        if is_2 { Ok(()) } else { Err(Failure::NotFinalized(feature)) }
+    }
+
+    /// Whether the cluster uses format 2. A "no" may be two seconds old.
+    pub(crate) async fn has_format_2(&self) -> Result<bool, Failure> {
+        let seen = &self.inner.format;
+        if seen.is_2.load(Ordering::Relaxed) {
+            return Ok(true);
+        }
+        let (now, read_at) = (self.inner.runtime.clock.monotonic(), *seen.read_at.lock());
+        if read_at.is_some_and(|at| now.saturating_sub(at) < RECHECK) {
+            return Ok(false);
+        }
+        self.read_format().await
+    }
+
+    async fn read_format(&self) -> Result<bool, Failure> {
+        let (seen, began) = (&self.inner.format, self.inner.runtime.clock.monotonic());
+        let key = control::VERSION.key(&[]).map_err(kv::KvError::from)?;
+        let uses = match self.inner.kv.get(&key).await? {
+            Some(found) => control::decode::<ClusterVersion>(&key, &found.value)?.uses,
+            None => 1,
+        };
+        seen.is_2.fetch_or(uses >= 2, Ordering::Relaxed);
+        *seen.read_at.lock() = Some(began);
+        Ok(uses >= 2)
+    }
+}
