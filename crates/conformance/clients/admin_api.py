@@ -145,6 +145,17 @@ def tenants_and_keys(api: Api) -> None:
     api.call("GET /v1/tenants/{id}", "acme", expect=404)
 
 
+def kms_keys(api: Api) -> None:
+    key = api.call("POST /v1/kms/keys/{id}", "app", {"tenant": "other"})
+    assert api.call("GET /v1/kms/keys", query={"tenant": "other"}) == [key] and key["is_enabled"]
+    assert api.call("GET /v1/kms/keys") == []
+    api.call("POST /v1/kms/keys/{id}", "a+b", expect=400)
+    api.call("POST /v1/kms/keys/{id}/disable", "app", expect=404)
+    assert not api.call("POST /v1/kms/keys/{id}/disable", "app", {"tenant": "other"})["is_enabled"]
+    assert api.call("POST /v1/kms/keys/{id}/enable", "app", {"tenant": "other"}) == key
+    assert api.call("POST /v1/kms/rewrap")["wrapped_by"] == "keyring"
+
+
 def rotations(api: Api) -> None:
     for wrong in [None, {"tenant": "other", "keyring": True}, {"keyring": False}]:
         api.call("POST /v1/rotations", body=wrong, expect=400)
@@ -191,6 +202,7 @@ def main() -> None:
     assert api.call("GET /v1/log/level")["filter"] == "info,net=warn"
     classes(api)
     tenants_and_keys(api)
+    kms_keys(api)
     nodes_and_tokens(api)
     drives(api, sys.argv[1])
     rotations(api)

@@ -3,7 +3,7 @@
 use crate::operation::Entry;
 use crate::operation::Method::{Delete, Get, Post};
 use crate::{
-    classes, clock, drives, keys, logs, metadata, nodes, rotations, status, tenants, tokens,
+    classes, clock, drives, keys, kms, logs, metadata, nodes, rotations, status, tenants, tokens,
     upgrade,
 };
 
@@ -40,6 +40,11 @@ pub static OPERATIONS: &[Entry] = &[
     Entry::routed::<keys::DisableKey>(Post, "/v1/keys/{id}/disable"),
     Entry::routed::<keys::EnableKey>(Post, "/v1/keys/{id}/enable"),
     Entry::routed::<keys::RemoveKey>(Delete, "/v1/keys/{id}"),
+    Entry::routed::<kms::ListKmsKeys>(Get, "/v1/kms/keys"),
+    Entry::routed::<kms::CreateKmsKey>(Post, "/v1/kms/keys/{id}"),
+    Entry::routed::<kms::DisableKmsKey>(Post, "/v1/kms/keys/{id}/disable"),
+    Entry::routed::<kms::EnableKmsKey>(Post, "/v1/kms/keys/{id}/enable"),
+    Entry::routed::<kms::RewrapBucketKeys>(Post, "/v1/kms/rewrap"),
     Entry::routed::<rotations::ListRotations>(Get, "/v1/rotations"),
     Entry::routed::<rotations::Rotate>(Post, "/v1/rotations"),
     Entry::routed::<clock::GetClock>(Get, "/v1/clock"),
@@ -161,6 +166,19 @@ mod tests {
             }
         }
 
+        fn kms(&mut self) {
+            let (x, key) = (|| "x".to_owned(), || json!({ "name": "x", "tenant": null }));
+            self.fleet(
+                kms::ListKmsKeys { tenant: Some(x()) },
+                "kms_keys",
+                json!({ "tenant": "x" }),
+            );
+            self.fleet(kms::CreateKmsKey { name: x(), tenant: None }, "create_kms_key", key());
+            self.fleet(kms::DisableKmsKey { name: x(), tenant: None }, "disable_kms_key", key());
+            self.fleet(kms::EnableKmsKey { name: x(), tenant: None }, "enable_kms_key", key());
+            self.fleet(kms::RewrapBucketKeys, "rewrap_bucket_keys", Value::Null);
+        }
+
         fn metadata(&mut self) {
             let x = || "x".to_owned();
             self.message(metadata::GetMetadataStatus, json!({ "do": "status" }));
@@ -185,6 +203,7 @@ mod tests {
         let mut golden = Golden::default();
         golden.nodes_and_drives();
         golden.classes_and_tenants();
+        golden.kms();
         golden.metadata();
         assert_eq!(golden.covered, OPERATIONS.iter().map(|entry| entry.name).collect());
         assert_eq!(golden.covered.len(), OPERATIONS.len(), "two operations share a name");

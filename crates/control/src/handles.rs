@@ -17,7 +17,7 @@ use membership::{Records, nodes};
 use objects::Engine;
 use runtime::Runtime;
 use runtime::disk::Disk;
-use types::NodeId;
+use types::{AccountId, NodeId};
 
 use crate::health::{HealthSource, PATIENCE};
 
@@ -31,6 +31,8 @@ pub struct Control {
     pub engine: Engine,
     /// The owner of this process's writer sessions.
     pub owner: SessionOwner,
+    /// The tenant of an operation that names none.
+    pub root_account: AccountId,
     /// Batch ids of this process.
     pub writer: BatchIds,
     /// Reports on drives, metadata and redundancy.

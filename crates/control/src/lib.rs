@@ -15,6 +15,7 @@ pub mod drives;
 mod handles;
 pub mod health;
 pub mod keys;
+pub mod kms;
 mod layout;
 pub mod logs;
 pub mod metadata;

@@ -253,6 +253,7 @@ async fn open(dir: &Path) -> World {
         label: "measurement".to_owned(),
         memory_budget_bytes: 192 << 20,
         throttle: Arc::new(Throttle::new(runtime.clock, 0.2)),
+        keys: objects::KeySources::seeded(1),
         upkeep: UpkeepOptions::default(),
     };
     let engine = Engine::start(config).await.expect("an engine");

@@ -118,6 +118,7 @@ impl Engine {
             let mut batch = ledger.finish();
             directory::release(&mut batch, &place.name, place.owner, place.directory_revision)
                 .map_err(Failure::from)?;
+            bucket_keys::release(&mut batch, place.id).map_err(Failure::from)?;
             match committer.commit(batch).await? {
                 Verdict::Committed(_) => Ok(Attempt::Done(())),
                 Verdict::Conflict(OBJECTS_GUARD) => Err(DeleteBucketError::NotEmpty),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use bucket_keys::{BucketKeys, KeySources};
 use erasure::{BlobShape, Geometry};
 use futures::StreamExt as _;
 use kv::{Key, Kv, SessionInfo};
@@ -54,6 +55,8 @@ pub struct EngineConfig {
     pub throttle: Arc<Throttle>,
     /// How the background workers behave.
     pub upkeep: UpkeepOptions,
+    /// The keys that wrap the keys of buckets.
+    pub keys: KeySources,
 }
 
 /// Figures of one engine for metrics; counted since its start unless said otherwise.
@@ -133,13 +136,14 @@ pub(crate) struct Inner {
     pub(crate) collect: collect::Shared,
     pub(crate) carrier: Arc<dyn ShardTransport>,
     pub(crate) classes: Classes,
+    pub(crate) keys: BucketKeys,
     pub(crate) format: SeenFormat,
     pub(crate) expiry: ExpiryState,
     region: String,
     session: SessionId,
     /// Whether somebody has ended it.
     is_fenced: watch::Sender<bool>,
-    sequence: AtomicU64,
+    sequence: Arc<AtomicU64>,
 }
 
 impl Engine {
@@ -161,6 +165,11 @@ impl Engine {
             config.memory_budget_bytes,
         );
         let void = blobs.void().clone();
+        let sequence = Arc::new(AtomicU64::new(1));
+        let next = sequence.clone();
+        let ids = move || BatchId { session, sequence: next.fetch_add(1, Ordering::Relaxed) };
+        let keys =
+            BucketKeys::open(kv.clone(), runtime.clone(), Arc::new(ids), config.keys).await?;
         let inner = Inner {
             kv,
             blobs,
@@ -178,12 +187,13 @@ impl Engine {
             collect: collect::Shared::default(),
             carrier,
             classes: Classes::default(),
+            keys,
             format: SeenFormat::default(),
             expiry: ExpiryState::default(),
             region,
             session,
             is_fenced: watch::Sender::new(false),
-            sequence: AtomicU64::new(1),
+            sequence,
         };
         let engine = Self { inner: Arc::new(inner) };
         engine.class_table(Duration::ZERO).await?;
@@ -252,6 +262,11 @@ impl Engine {
     /// The layout and the geometry that count now: an operation takes them once, and keeps them to its end.
     pub(crate) fn topology(&self) -> Arc<Topology> {
         self.inner.blobs.topology()
+    }
+
+    /// The keys of the buckets.
+    pub fn bucket_keys(&self) -> &BucketKeys {
+        &self.inner.keys
     }
 
     /// The writer session.

@@ -52,6 +52,7 @@ mod versions;
 
 pub use archive::ArchiveError;
 pub use audit::{Audit, Strays, Tally};
+pub use bucket_keys::KeySources;
 pub use collect::{Orphan, OrphanJudge};
 pub use delete::{DeleteConditions, DeleteOutcome, DeleteRequest};
 pub use digest::{ChecksumAlgorithm, ChecksumKind, ChecksumValue};

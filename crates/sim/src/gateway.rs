@@ -142,6 +142,7 @@ impl Gateway {
             label: self.label(),
             memory_budget_bytes: MEMORY_BYTES,
             throttle: Arc::new(Throttle::new(clock, 0.5)),
+            keys: objects::KeySources::seeded(1),
             upkeep: UpkeepOptions {
                 scrub_pass: Duration::from_secs(60),
                 out_after: OUT_AFTER,

@@ -109,7 +109,7 @@ impl Banner<'_> {
         if let Some(keyring) = self.missing_keyring {
             writeln!(
                 out,
-                "WARNING: {} is missing, the keys that tables are sealed under: they cannot be read until it is here.\n\
+                "WARNING: {} is missing, the keys that objects and tables are sealed under: they cannot be read or written until it is here.\n\
                  Bring it back, or a copy of it.",
                 keyring.display()
             )?;

@@ -10,6 +10,7 @@ use crate::check::CheckArgs;
 use crate::config::{ConfigCommand, DevArgs, InitArgs, ServeArgs, ServerArgs};
 use crate::examine::DoctorArgs;
 use crate::health::HealthArgs;
+use crate::kms::KmsCommand;
 use crate::logs::LogCommand;
 use crate::meta::MetaCommand;
 use crate::operator::{
@@ -72,6 +73,9 @@ pub(crate) enum Command {
     /// Makes, lists, disables and removes access keys. Asks a running server.
     #[command(subcommand)]
     Key(KeyCommand),
+    /// Creates, lists, disables and enables the keys of SSE-KMS. Asks a running server.
+    #[command(subcommand)]
+    Kms(KmsCommand),
     /// Storage classes: how the objects of each are cut, and which buckets use them. Asks a running server.
     #[command(subcommand)]
     Class(ClassCommand),

@@ -11,13 +11,15 @@ use crate::cli::{self, Cli, Command};
 /// The settings that describe one store, rather than the machine. The environment's other variables apply to any store, as they
 /// predate `UNDERCROFT_DATA`.
 const STORE_VARIABLES: [&str; 2] = ["meta", "node"];
-const STORE_KEYS: [&str; 13] = [
+const STORE_KEYS: [&str; 15] = [
     "meta",
     "node",
     "metadata",
     "metadata-replicas",
     "credentials",
     "keyring",
+    "vault-address",
+    "vault-token-file",
     "node-url",
     "node-listen",
     "zone",

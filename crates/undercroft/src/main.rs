@@ -11,6 +11,7 @@ mod config;
 mod examine;
 mod health;
 mod invocation;
+mod kms;
 mod listeners;
 mod logs;
 mod meta;
@@ -114,6 +115,7 @@ fn run(mut command: Command, resolved: &ResolvedSettings) -> anyhow::Result<Exit
         Command::Manual => output::write(&invocation::catalog().manual()?)?,
         Command::Tenant(command) => command.run()?,
         Command::Key(command) => command.run()?,
+        Command::Kms(command) => command.run()?,
         Command::Class(command) => command.run()?,
         Command::Upgrade(command) => command.run()?,
         Command::Clock(command) => command.run()?,

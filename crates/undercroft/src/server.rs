@@ -16,7 +16,7 @@ use erasure::Geometry;
 use host::clock::{self, ClockCheck};
 use host::cluster::{CLOSE_DEADLINE, Cluster, Opener};
 use host::forming::ClusterForming;
-use host::keyring::{self, Alone, KeyringPlaces, KeyringRotation, OtherMachines, Secrets};
+use host::keyring::{Alone, KeyringFiles, KeyringRotation, OtherMachines, Secrets};
 use host::latest::Latest;
 use host::metadata::{MARKER, Store, Whereabouts, replica_dir, single_dir};
 use host::node::{ClusterSync, Sweeps, SyncWorker};
@@ -194,6 +194,18 @@ impl Start<'_> {
     fn has_role(&self, role: Role) -> bool {
         self.node.is_none_or(|node| node.roles().contains(&role))
     }
+
+    fn health_source(
+        &self,
+        engine: &Engine,
+        whereabouts: &Whereabouts,
+        workers: &Arc<Workers>,
+        secrets: &Secrets,
+    ) -> Arc<dyn HealthSource> {
+        let (engine, whereabouts, workers) = (engine.clone(), whereabouts.clone(), workers.clone());
+        let keyring = secrets.files.clone();
+        Arc::new(ServerHealth::new(self.cluster, engine, whereabouts, workers, self.node, keyring))
+    }
 }
 
 async fn serve(
@@ -286,6 +298,7 @@ async fn start_engine(
             .label(&format!("undercroft {command}, process {}", std::process::id())),
         memory_budget_bytes: config.memory.body_bytes(),
         throttle: Arc::new(Throttle::new(runtime.clock.clone(), BACKGROUND_SHARE)),
+        keys: config.kms.sources()?,
         upkeep: UpkeepOptions {
             scrub_pass: config.scrub_pass,
             out_after: config.repair_after,
@@ -303,7 +316,7 @@ async fn serve_engine(
     engine: Engine,
     early: EarlyListeners,
 ) -> anyhow::Result<()> {
-    let Start { cluster, runtime, node, .. } = *start;
+    let Start { cluster, runtime, .. } = *start;
     let secrets = prepare_records(config, start, &keys, &engine).await?;
     let (metrics, throttle) = (start.metrics.clone(), engine.throttle().clone());
     let (tables, table_workers) = tables::engine(cluster, runtime, &secrets, throttle);
@@ -311,9 +324,7 @@ async fn serve_engine(
         early.bind_rest(config, start.has_role(Role::Gateway), tables.is_some()).await?;
     let workers = Arc::new(Workers::new(runtime.clock.clone()));
     let whereabouts = Whereabouts::new(cluster.metadata_location(&config.meta));
-    let status =
-        ServerHealth::new(cluster, engine.clone(), whereabouts.clone(), workers.clone(), node);
-    let source: Arc<dyn HealthSource> = Arc::new(status);
+    let source = start.health_source(&engine, &whereabouts, &workers, &secrets);
     let geometry = geometry_of_new(config, &engine).await;
     let banner = banner(config, cluster, &keys, &listeners, (&engine, geometry), &secrets);
     let sweeps = Sweeps::new(engine.clone());
@@ -391,6 +402,7 @@ async fn prepare_records(
     }
     let (gate, now) = (Gate::new(start.cluster.kv.clone()), start.runtime.clock.now());
     buckets::make(&config.buckets, &keys.first, gate, engine, now).await?;
+    config.kms.create_keys(engine, keys.first.account).await?;
     Ok(secrets)
 }
 
@@ -407,13 +419,10 @@ async fn secrets(
         let made = tenancy::account::ensure(&*cluster.kv, id, account, now).await;
         made.context("the accounts cannot be recorded")?;
     }
-    let places = KeyringPlaces {
-        path: config.keyring.clone(),
-        copies: if config.has_own_keyring { Vec::new() } else { copies(cluster, keyring::COPY) },
-        disk: cluster.maker.disk().clone(),
-    };
+    let (path, bucket_keys) = (config.keyring.clone(), engine.bucket_keys().clone());
+    let files = KeyringFiles::new(path, config.has_own_keyring, cluster, bucket_keys);
     let writer: BatchIds = Arc::new(move || engine.next_batch_id());
-    Secrets::open(cluster.kv.clone(), runtime, writer, credentials.clone(), places).await
+    Secrets::open(cluster.kv.clone(), runtime, writer, credentials.clone(), files).await
 }
 
 /// What `undercroft init` says at its end.
@@ -452,17 +461,17 @@ async fn take_part(
     let duty = UpkeepLease::new(clock.clone());
     let (writer, keychain) = (offers.secrets.writer.clone(), offers.secrets.keychain.clone());
     let records = Records::new(kv.clone(), runtime.clone(), writer.clone());
-    let others = others(followed.as_ref(), &records);
+    let (others, files) = (others(followed.as_ref(), &records), offers.secrets.files.clone());
     let keyring =
         KeyringRotation::new(offers.secrets, records.clone(), kv.clone(), runtime.clone(), others);
     let (keyring, known) = (Arc::new(keyring), records.clone());
-    let teller =
-        StatusServer::new(offers.workers, duty.clone(), engine.clone(), keychain.clone(), known);
+    let teller = StatusServer::new(offers.workers, duty.clone(), engine.clone(), files, known);
     let mut control = Control {
         kv: kv.clone(),
         runtime: runtime.clone(),
         engine: engine.clone(),
         owner,
+        root_account: cluster.root_account(),
         writer: writer.clone(),
         health: offers.source,
         node_status: teller.clone(),
@@ -496,6 +505,7 @@ async fn take_part(
     };
     let (node, id) = (followed.node.clone(), followed.id);
     let invitations = node.begin(part).await?;
+    keyring.fetch_if_missing().await;
     let lease =
         Lease::new(kv.clone(), clock, writer, "upkeep", &owner.label("upkeep"), UPKEEP_TERM);
     let lease = lease.context("the lease has no name")?;

@@ -93,6 +93,7 @@ impl Server {
             label: "test".to_owned(),
             memory_budget_bytes: 256 << 20,
             throttle: Arc::new(runtime::Throttle::new(runtime.clock.clone(), 1.0)),
+            keys: objects::KeySources::seeded(1),
             upkeep: objects::UpkeepOptions::default(),
         });
         let engine = engine.await.expect("started");

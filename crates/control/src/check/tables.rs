@@ -1,15 +1,15 @@
-//! Tables, for the document: their records are checked by `tables::check`.
+//! The checks that need the keyring: tables (`tables::check`) and the keys of buckets.
 
 use std::path::Path;
-use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
-use host::keyring::{COPY, KeyringPlaces};
+use bucket_keys::KeyFault;
+use host::keyring::{self, COPY};
 use host::places::META_INSIDE;
 use keys::Keyring;
 use kv::Reader;
 use runtime::Runtime;
-use runtime::disk::Disk;
+use tables::check::ProblemKind;
 
 use super::KeyringFile;
 use super::document::{Document, Problem, severity};
@@ -21,24 +21,21 @@ use super::document::{Document, Problem, severity};
 pub(super) fn keyrings<'a>(
     file: KeyringFile<'_>,
     drives: impl Iterator<Item = &'a Path>,
-    disk: &Arc<dyn Disk>,
 ) -> anyhow::Result<Vec<Keyring>> {
-    let disk = disk.clone();
     let named = match file {
         KeyringFile::Named(named) => named,
         KeyringFile::Default(path) => {
-            let copies = drives.map(|drive| drive.join(META_INSIDE).join(COPY)).collect();
-            return Ok(KeyringPlaces { path: path.to_owned(), copies, disk }.usable());
+            let copies: Vec<_> = drives.map(|drive| drive.join(META_INSIDE).join(COPY)).collect();
+            return Ok(keyring::usable(path, &copies));
         }
     };
-    let places = KeyringPlaces { path: named.to_owned(), copies: Vec::new(), disk };
-    match places.read().context("the keyring cannot be used")? {
+    match keyring::read(named).context("the keyring cannot be used")? {
         Some(keyring) => Ok(vec![keyring]),
         None => bail!("there is no keyring at {}", named.display()),
     }
 }
 
-/// Checks all tables.
+/// Checks all tables, and the keys of all buckets.
 ///
 /// # Errors
 /// When the records cannot be read to their end.
@@ -51,7 +48,25 @@ pub(super) async fn check(
     let mut report = |problem| document.problems.push(of_table(problem));
     let counts = tables::check::check(reader, keyrings, runtime, &mut report).await?;
     document.count_tables(&counts);
-    Ok(())
+    let mut report = |fault| document.problems.push(of_table(of_bucket_keys(fault)));
+    Ok(bucket_keys::verify(reader, keyrings, &mut report).await?)
+}
+
+/// The keys of a bucket have the problems and remedies of a tenant's keys.
+fn of_bucket_keys(fault: KeyFault) -> tables::check::Problem {
+    let (kind, message) = match fault {
+        KeyFault::KeyringMissing(bucket) => (
+            ProblemKind::KeyringMissing,
+            format!(
+                "no keyring opens the keys of bucket {bucket}: its sealed objects cannot be read"
+            ),
+        ),
+        KeyFault::Damaged(key) => {
+            let record = key.as_bytes().escape_ascii();
+            (ProblemKind::KeysLost, format!("the bucket keys in {record} are damaged"))
+        }
+    };
+    tables::check::Problem { kind, table: None, message }
 }
 
 fn of_table(problem: tables::check::Problem) -> Problem {

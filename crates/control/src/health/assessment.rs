@@ -24,8 +24,8 @@ pub enum Status {
 pub struct Assessment {
     /// The judgement.
     pub status: Status,
-    /// How many more drives may be lost before data of some object cannot be read, or the metadata with its records:
-    /// the smaller of both.
+    /// How many more drives may be lost before data of some object cannot be read, or the metadata or the keyring is lost:
+    /// the smallest of the three.
     pub drives_may_be_lost_now: u32,
     /// One sentence for each thing that is not as it should be.
     pub problems: Vec<String>,
@@ -67,7 +67,11 @@ pub fn assess(report: &Report) -> Assessment {
     let (worker_problems, mut notes) = workers(&report.workers);
     notes.extend(report.notes.iter().cloned());
     problems.extend(worker_problems);
-    let unreadable = is_beyond_parity || unrecoverable > 0;
+    let of_records = data_and_metadata_bear(report, lost);
+    let of_keyring = report.keyring.drives_may_be_lost(&report.nodes).unwrap_or(u32::MAX);
+    problems.extend(report.keyring.problem(of_keyring < of_records));
+    notes.extend(report.keyring.note());
+    let unreadable = is_beyond_parity || unrecoverable > 0 || report.keyring.blocks_objects;
     let broken = unreadable || up == 0 || !report.metadata.available;
     let status = match (broken, problems.is_empty()) {
         (true, _) => Status::Unhealthy,
@@ -75,11 +79,17 @@ pub fn assess(report: &Report) -> Assessment {
         (false, true) => Status::Healthy,
     };
     let metadata_warning = metadata_warning(report);
-    let silent = drives().filter(|drive| drive.is_silent && !drive.is_lost()).count() as u32;
+    let drives_may_be_lost_now = of_records.min(of_keyring);
+    Assessment { status, drives_may_be_lost_now, problems, notes, metadata_warning }
+}
+
+/// The drives that may be lost after the `lost` ones, as far as data and metadata go.
+fn data_and_metadata_bear(report: &Report, lost: u32) -> u32 {
+    let drives = report.nodes.iter().flat_map(|node| &node.drives);
+    let silent = drives.filter(|drive| drive.is_silent && !drive.is_lost()).count() as u32;
     let of_data = report.redundancy.bearable().saturating_sub(lost + silent);
     let of_metadata = report.metadata.drives_may_be_lost().map(|left| left.saturating_sub(silent));
-    let drives_may_be_lost_now = of_metadata.map_or(of_data, |bearable| bearable.min(of_data));
-    Assessment { status, drives_may_be_lost_now, problems, notes, metadata_warning }
+    of_metadata.map_or(of_data, |bearable| bearable.min(of_data))
 }
 
 /// While this one rests, nothing that was lost is made again.
@@ -106,7 +116,7 @@ const BEYOND_PARITY: &str = "more drives are away or being refilled than the par
 /// What this process can do for clients now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Readiness {
-    /// It answers requests: the metadata does. A balancer should send them elsewhere when it does not.
+    /// It answers requests: the metadata answers, and it has the keyring that objects need. Otherwise a balancer should avoid it.
     pub serves: bool,
     /// It takes new objects, too.
     pub takes_writes: bool,
@@ -116,7 +126,7 @@ pub struct Readiness {
 /// another process could not read them either.
 pub fn readiness(report: &Report) -> Readiness {
     let mut drives = report.nodes.iter().flat_map(|node| &node.drives);
-    let serves = report.metadata.available;
+    let serves = report.metadata.available && !report.keyring.blocks_objects;
     let takes_writes = serves && drives.any(|drive| drive.state == DriveState::Up);
     Readiness { serves, takes_writes }
 }
@@ -206,6 +216,30 @@ mod tests {
         }
     }
 
+    #[test]
+    fn the_copies_of_the_keyring_limit_the_drives_that_may_be_lost() {
+        let mut report = report(&[DriveState::Up; 5], 2);
+        for (holders, may_be_lost) in [(0, 0), (1, 0), (2, 1), (3, 2), (5, 2)] {
+            report.keyring.drives = Some((1..=holders).map(DriveId::new).collect());
+            let judged = assess(&report);
+            assert_eq!(judged.drives_may_be_lost_now, may_be_lost);
+            assert_eq!(judged.status == Status::Healthy, may_be_lost == 2, "{judged:?}");
+        }
+        report.keyring.drives = Some(vec![DriveId::new(1), DriveId::new(2)]);
+        report.nodes[0].drives[0].state = DriveState::Away;
+        assert_eq!(assess(&report).drives_may_be_lost_now, 0);
+    }
+
+    #[test]
+    fn a_missing_keyring_is_a_problem_and_stops_service_once_objects_are_sealed() {
+        let mut report = report(&[DriveState::Up; 5], 2);
+        report.keyring.is_missing = true;
+        assert!(assess(&report).problems[0].contains("the keyring is missing"));
+        assert!(assess(&report).status == Status::Degraded && readiness(&report).serves);
+        report.keyring.blocks_objects = true;
+        assert!(assess(&report).status == Status::Unhealthy && !readiness(&report).serves);
+    }
+
     fn report(states: &[DriveState], parity: u32) -> Report {
         let node = |(index, state): (usize, &DriveState)| NodeReport {
             id: NodeId::new(index as u64 + 1),
@@ -241,6 +275,7 @@ mod tests {
                 drives_may_be_lost: parity,
                 ..RedundancyReport::default()
             },
+            keyring: Default::default(),
             notes: Vec::new(),
             workers: WorkerReports::new(),
             objects: Some(4),

@@ -1,22 +1,24 @@
 //! Gathers the report of a running server within a second. A part that does not answer in time appears in its last known state.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use futures::future::join_all;
 use host::cluster::{Cluster, Places};
+use host::keyring::{KeyringFiles, KeyringHolders};
 use host::latest::Latest;
 use host::metadata::{Keeper, Whereabouts};
 use host::node::{Node, PeerDamage, damage_of_others};
 use host::records::{read_layout, read_parity};
 use kv::{Kv, KvStatus};
 use net::{DriveState, DriveStatus};
-use objects::Engine;
+use objects::{Engine, Failure};
 use placement::Drive;
 use runtime::{Clock, Workers};
-use types::DriveId;
+use types::{DriveId, NodeId};
 
+use super::keyring::{KeyringReport, holding_drives};
 use super::report::{
     DriveReport, HealthSource, MemberReport, MetadataReport, NodeReport, RedundancyReport,
     ReplicaState, Report,
@@ -52,6 +54,9 @@ pub struct ServerHealth {
     node: Weak<Node>,
     /// The least parity of any geometry that was in use before this start: it holds until the records have answered.
     former_parity: usize,
+    keyring: Arc<KeyringFiles>,
+    /// The last answer of each other node about its copies of the keyring.
+    keyring_holders: Mutex<BTreeMap<NodeId, Option<KeyringHolders>>>,
 }
 
 /// A drive, how it is, and whether it has said so just now.
@@ -65,6 +70,7 @@ impl ServerHealth {
         whereabouts: Whereabouts,
         workers: Arc<Workers>,
         node: Option<&Arc<Node>>,
+        keyring: Arc<KeyringFiles>,
     ) -> Self {
         let clock = cluster.maker.runtime().clock.clone();
         Self {
@@ -82,6 +88,8 @@ impl ServerHealth {
             keeper: cluster.keeper.clone(),
             shared_disks: cluster.shared_disks.clone(),
             former_parity: cluster.record.parity(),
+            keyring,
+            keyring_holders: Mutex::default(),
         }
     }
 
@@ -119,6 +127,29 @@ impl ServerHealth {
         let (damage, stored) =
             tokio::join!(damage_of_others(&node, PATIENCE), self.epoch.try_ask(PATIENCE, stored));
         (damage, stored.value() > Some(epoch))
+    }
+
+    /// Whether this process lacks the keyring while the cluster seals objects.
+    async fn is_sealing_blocked(&self) -> bool {
+        if self.keyring.keychain().keyring().is_some() {
+            return false;
+        }
+        let format = self.engine.require_format_2("sealing");
+        let format = runtime::timeout(&*self.clock, PATIENCE, format).await;
+        !matches!(format, Some(Err(Failure::NotFinalized(_))))
+    }
+
+    fn keyring(&self, nodes: &[NodeReport], peers: &PeerDamage, is_blocked: bool) -> KeyringReport {
+        let mut others = self.keyring_holders.lock().unwrap_or_else(PoisonError::into_inner);
+        others.extend(peers.keyring_holders.clone());
+        let is_missing = self.keyring.keychain().keyring().is_none();
+        KeyringReport {
+            path: self.keyring.path().display().to_string(),
+            is_missing,
+            blocks_objects: is_missing && is_blocked,
+            is_own: self.keyring.is_own(),
+            drives: holding_drives(self.keyring.holders(), &others, nodes),
+        }
     }
 
     fn drive(&self, (drive, status, is_now): &Seen) -> DriveReport {
@@ -199,8 +230,13 @@ impl ServerHealth {
 impl HealthSource for ServerHealth {
     async fn report(&self) -> Report {
         let others = self.ask_others(self.engine.layout().epoch);
-        let (drives, (mut metadata, commits, syncs), parity, (damage, is_layout_stale)) =
-            tokio::join!(self.look_at_drives(), self.metadata(), self.bearable(), others);
+        let (drives, (mut metadata, commits, syncs), parity, (damage, is_layout_stale), is_blocked) = tokio::join!(
+            self.look_at_drives(),
+            self.metadata(),
+            self.bearable(),
+            others,
+            self.is_sealing_blocked()
+        );
         let nodes = self.nodes(&drives);
         without_lost_drives(&mut metadata, &nodes);
         let figures = self.engine.metrics_snapshot();
@@ -208,6 +244,7 @@ impl HealthSource for ServerHealth {
         let margin =
             figures.smallest_margin.flatten().into_iter().chain(damage.smallest_margin).min();
         Report {
+            keyring: self.keyring(&nodes, &damage, is_blocked),
             nodes,
             metadata,
             redundancy: RedundancyReport {

@@ -2,12 +2,14 @@
 
 mod assessment;
 mod gather;
+mod keyring;
 mod reply;
 mod report;
 
 pub use assessment::{Assessment, Readiness, Status, assess, readiness};
 pub(crate) use gather::PATIENCE;
 pub use gather::ServerHealth;
+pub use keyring::KeyringReport;
 pub use net::DriveState;
 pub use reply::{DriveHealth, Health, HealthSummary, MetadataHealth, NodeHealth, Replica};
 pub use report::{

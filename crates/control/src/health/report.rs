@@ -9,6 +9,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use types::{DriveId, NodeId};
 
+use super::keyring::KeyringReport;
+
 /// Produces a report for each request. It never fails: it reports a part that does not answer as away or unavailable.
 #[async_trait::async_trait]
 pub trait HealthSource: Send + Sync + 'static {
@@ -28,6 +30,8 @@ pub struct Report {
     pub metadata: MetadataReport,
     /// What the data can bear.
     pub redundancy: RedundancyReport,
+    /// The keyring and its copies.
+    pub keyring: KeyringReport,
     /// Sentences that are good to know and no problem.
     pub notes: Vec<String>,
     /// The background workers.

@@ -1,4 +1,4 @@
-//! Maintains the keyring: fetches missing keys from other machines, replaces keys on an operator's request, and removes keys that are no longer
+//! Maintains the keyring: fetches missing keys from other machines, checks the copies, replaces keys on an operator's request, and removes keys that are no longer
 //! needed. `tenancy/src/keychain/keyring.rs` explains the steps and why they are safe.
 
 use std::collections::BTreeMap;
@@ -16,7 +16,7 @@ use tenancy::{Keychain, Stage};
 use tokio::sync::Mutex;
 use types::{NodeId, Revision};
 
-use super::{KeyringPlaces, RenewError, Secrets};
+use super::{KeyringFiles, RenewError, Secrets};
 
 /// How often it looks.
 const LOOK: Duration = Duration::from_secs(2);
@@ -62,7 +62,7 @@ pub enum KeyringProgress {
 
 /// See the module.
 pub struct KeyringRotation {
-    places: KeyringPlaces,
+    files: Arc<KeyringFiles>,
     /// The keys of the tenants' data.
     pub keychain: Keychain,
     /// Those that were made while the cluster ran.
@@ -87,9 +87,9 @@ impl KeyringRotation {
         runtime: Runtime,
         others: Box<dyn OtherMachines>,
     ) -> Self {
-        let Secrets { keychain, access_keys, places, .. } = secrets;
+        let Secrets { keychain, access_keys, files, .. } = secrets;
         let (turn, spare_kept) = (Mutex::default(), SPARE_KEPT);
-        Self { places, keychain, access_keys, records, kv, runtime, others, turn, spare_kept }
+        Self { files, keychain, access_keys, records, kv, runtime, others, turn, spare_kept }
     }
 
     /// Its loops: the first one is for every machine, and the second for one of them at a time.
@@ -104,7 +104,7 @@ impl KeyringRotation {
     /// [`RenewError`].
     pub async fn renew(&self) -> Result<(), RenewError> {
         let _turn = self.turn.lock().await;
-        self.places.renew(&self.keychain, &*self.runtime.entropy).await
+        self.files.renew().await
     }
 
     /// The progress of the keyring's rotation; `None` without one.
@@ -133,17 +133,28 @@ impl KeyringRotation {
         Ok(serving)
     }
 
-    /// Brings the keyring of this machine up to date.
+    /// Asks the other machines for a missing keyring at once, so that a new machine has it before it serves.
+    pub async fn fetch_if_missing(&self) {
+        if self.keychain.keyring().is_none()
+            && let Err(error) = self.look().await
+        {
+            tracing::warn!("the keyring is still missing: {error:#}");
+        }
+    }
+
+    /// Brings the keyring of this machine and its copies up to date.
     async fn look(&self) -> anyhow::Result<()> {
         let _turn = self.turn.lock().await;
-        let (places, keychain) = (&self.places, &self.keychain);
+        let (files, keychain) = (&self.files, &self.keychain);
+        // First, because it needs no metadata.
+        files.spread().await;
         if !keychain.is_current().await? {
-            // Somebody may have put it there by hand.
-            let here = places.read().ok().flatten();
+            // An operator may have put it there, or a drive with a copy may have returned.
+            let here = if keychain.keyring().is_none() { files.usable() } else { files.in_file() };
             let of_others = self.others.keyrings().await.into_values();
             let of_others = of_others.filter_map(|text| Keyring::parse(&text).ok());
             for keyring in here.into_iter().chain(of_others) {
-                if places.keep(keychain, keyring).await? && keychain.is_current().await? {
+                if files.keep(keyring).await? && keychain.is_current().await? {
                     break;
                 }
             }
@@ -152,7 +163,7 @@ impl KeyringRotation {
         let is_due = self.runtime.clock.certain().0 >= since.0 + self.spare_kept.as_millis() as u64;
         if let Some(keyring) = keychain.keyring().filter(|_| !spare.is_empty() && is_due)
             && !self.is_backup_kept(revision).await?
-            && places.keep(keychain, keyring.without(&spare)).await?
+            && files.keep(keyring.without(&spare)).await?
         {
             tracing::info!("keys that nothing is sealed under any more are gone from the keyring");
         }
@@ -198,7 +209,8 @@ impl KeyringRotation {
                 let access_keys = self.access_keys.seal_anew(&sealer).await?;
                 let authority =
                     authority::seal_anew(&self.records, &self.keychain, &sealer).await?;
-                if tenants + access_keys == 0 && !authority {
+                let buckets = self.files.bucket_keys().rewrap_former(&sealer).await?;
+                if tenants + access_keys + buckets == 0 && !authority {
                     self.keychain.release_former(&sealer).await?;
                     tracing::info!("nothing is sealed under the old keys of the keyring any more");
                 }
@@ -224,7 +236,7 @@ impl Worker for Keeping {
     }
 
     fn about(&self) -> &'static str {
-        "Asks the other machines for the keys that tables are sealed under, as long as they are not here, and removes those that nothing needs any more."
+        "Fetches a missing keyring from the other machines, keeps a copy of it on each drive, and removes keys that nothing needs any more."
     }
 
     fn is_local(&self) -> bool {
@@ -268,15 +280,18 @@ mod tests {
     use std::sync::Mutex as Lock;
     use std::sync::atomic::{AtomicU64, Ordering};
 
+    use bucket_keys::{BucketKeys, KeyChoice, KeySources};
     use kv::lease::BatchIds;
     use kv::memory::Memory;
     use kv::{Batch, commit_known};
     use runtime::disk::RealDisk;
-    use tenancy::Credentials;
     use tenancy::account::{self, Tenant};
-    use types::{BatchId, ClusterId, SessionId, UnixMillis};
+    use tenancy::directory::{self, BucketEntry};
+    use tenancy::{BucketRef, Credentials};
+    use types::{AccountId, BatchId, BucketId, BucketName, ClusterId, SessionId, UnixMillis};
 
     use super::*;
+    use crate::keyring::tests::TestDrives;
 
     const ALL: [NodeId; 3] = [NodeId::new(1), NodeId::new(2), NodeId::new(3)];
 
@@ -328,7 +343,7 @@ mod tests {
         }
 
         fn copy(&self, node: NodeId) -> PathBuf {
-            self.dir.path().join(node.to_string()).join("drive/copy.json")
+            self.dir.path().join(node.to_string()).join("drive/meta").join(crate::keyring::COPY)
         }
 
         async fn start(&self, node: NodeId) -> Machine {
@@ -338,14 +353,14 @@ mod tests {
             let next = move || sequence.fetch_add(1, Ordering::Relaxed);
             let writer: BatchIds = Arc::new(move || BatchId { session, sequence: next() });
             let (kv, runtime): (Arc<dyn Kv>, _) = (self.kv.clone(), Runtime::real());
-            let places = KeyringPlaces {
-                path: self.file(node),
-                copies: vec![self.copy(node)],
-                disk: Arc::new(RealDisk),
-            };
+            let (drives, sources) = (TestDrives::default(), KeySources::default());
+            drives.open(&self.dir.path().join(node.to_string()).join("drive"));
+            let keys = BucketKeys::open(kv.clone(), runtime.clone(), writer.clone(), sources).await;
+            let (path, keys, disk) = (self.file(node), keys.expect("it opens"), Arc::new(RealDisk));
+            let files = KeyringFiles::on(path, false, drives.list(), keys, disk, runtime.clone());
             let credentials = Credentials::default();
             let (of, known) = (writer.clone(), credentials.clone());
-            let secrets = Secrets::open(kv.clone(), &runtime, of, known, places).await;
+            let secrets = Secrets::open(kv.clone(), &runtime, of, known, files).await;
             let secrets = secrets.expect("it opens");
             let (running, keychain) = (self.running.clone(), secrets.keychain.clone());
             running.lock().expect("nobody has panicked").insert(node, keychain);
@@ -382,6 +397,18 @@ mod tests {
             self.custodian.keychain.stage().await.expect("answers")
         }
 
+        /// Creates a bucket, and wraps a data key for it.
+        async fn wrap(&self, owner: AccountId, data_key: &[u8; 32]) -> (BucketId, Vec<u8>) {
+            let (name, id) = (BucketName::new("bucket").expect("a name"), BucketId::new(1));
+            let (mut batch, created_at) = (Batch::default(), UnixMillis(0));
+            let entry = BucketEntry { v: 1, id, owner, created_at_ms: created_at };
+            directory::claim(&mut batch, &name, &entry).expect("a batch");
+            commit_known(&*self.custodian.kv, (self.writer)(), batch).await.expect("answers");
+            let bucket = BucketRef { name, id, owner, created_at, directory_revision: Revision(0) };
+            let keys = self.custodian.files.bucket_keys();
+            (id, keys.wrap(&bucket, KeyChoice::Managed, data_key).await.expect("wrapped"))
+        }
+
         /// Replaces what hangs on old keys, as if there were no tables.
         async fn seal_all(&self) {
             let keychain = &self.custodian.keychain;
@@ -413,6 +440,7 @@ mod tests {
         let authority = authority::ensure(records, keychain, ClusterId::new(1)).await;
         let authority = authority.expect("made").fingerprint().expect("a certificate");
 
+        let (bucket, wrapped) = one.wrap(acme.id, &[7; 32]).await;
         let old = bed.text(second);
 
         // One machine is off. Two operators ask at once, and the later one's keys count.
@@ -465,7 +493,9 @@ mod tests {
         two.custodian.look().await.expect("it asks");
         two.custodian.access_keys.load().await.expect("they are read");
         for machine in [&one, &two, &three] {
-            let KeyringRotation { records, keychain, access_keys, .. } = &machine.custodian;
+            let KeyringRotation { records, keychain, access_keys, files, .. } = &machine.custodian;
+            let data_key = files.bucket_keys().unwrap(bucket, &wrapped).await;
+            assert_eq!(*data_key.expect("it opens"), [7; 32]);
             access_keys.load().await.expect("they are read");
             let found = machine.credentials.find(made.key.id.as_str()).expect("it opens");
             assert_eq!(found.secret.expose(), made.key.secret.expose());

@@ -14,14 +14,13 @@ use objects::Engine;
 use runtime::{Clock, Workers};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use tenancy::Keychain;
 use types::{DriveId, NodeId, UnixMillis};
 
 use super::Node;
 use super::directory::Directory;
 use super::upkeep_lease::UpkeepLease;
 use super::worker_status::WorkerStatus;
-use crate::keyring::OtherMachines;
+use crate::keyring::{KeyringFiles, KeyringHolders, OtherMachines};
 
 /// How long a keyring is waited for.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -59,6 +58,9 @@ pub struct NodeStatus {
     /// Blobs that its repair worker found unreadable; absent in the first release.
     #[serde(default)]
     unrecoverable: Option<u64>,
+    /// The places that hold its keyring; absent in releases that seal no objects.
+    #[serde(default)]
+    keyring_holders: Option<KeyringHolders>,
 }
 
 /// The damage that other nodes report.
@@ -68,6 +70,8 @@ pub struct PeerDamage {
     pub smallest_margin: Option<u8>,
     /// Unreadable blobs, if one of these nodes holds the upkeep lease.
     pub unrecoverable: Option<u64>,
+    /// The places that hold the keyring, for each node that answered; `None` from an older release.
+    pub keyring_holders: BTreeMap<NodeId, Option<KeyringHolders>>,
 }
 
 /// Collects the damage from the nodes that answer within `patience`.
@@ -77,6 +81,7 @@ pub async fn damage_of_others(node: &Node, patience: Duration) -> PeerDamage {
     PeerDamage {
         smallest_margin: answers.values().filter_map(|status| status.smallest_margin).min(),
         unrecoverable: on_duty.and_then(|status| status.unrecoverable),
+        keyring_holders: answers.into_iter().map(|(id, it)| (id, it.keyring_holders)).collect(),
     }
 }
 
@@ -86,20 +91,20 @@ pub struct StatusServer {
     workers: Arc<Workers>,
     duty: UpkeepLease,
     engine: Engine,
-    keychain: Keychain,
+    keyring: Arc<KeyringFiles>,
     records: Records,
 }
 
 impl StatusServer {
-    /// Reports the `workers`, whether this node has the `duty`, and the keyring of the `keychain`.
+    /// Reports the `workers`, whether this node has the `duty`, and the `keyring`.
     pub fn new(
         workers: Arc<Workers>,
         duty: UpkeepLease,
         engine: Engine,
-        keychain: Keychain,
+        keyring: Arc<KeyringFiles>,
         records: Records,
     ) -> Self {
-        Self { workers, duty, engine, keychain, records }
+        Self { workers, duty, engine, keyring, records }
     }
 
     /// The current status of this node.
@@ -114,6 +119,7 @@ impl StatusServer {
             now_ms: Some(self.duty.clock.now()),
             smallest_margin: figures.smallest_margin.flatten(),
             unrecoverable: Some(figures.unrecoverable),
+            keyring_holders: Some(self.keyring.holders()),
         }
     }
 }
@@ -128,7 +134,7 @@ impl Answer for StatusServer {
                 // A certificate is not enough: whoever had the authority's key could make one for a node that there is not.
                 let is_known = nodes::get(&self.records, peer).await;
                 let is_known = is_known.is_ok_and(|node| node.state.is_trusted());
-                let keyring = self.keychain.keyring().filter(|_| is_known);
+                let keyring = self.keyring.keychain().keyring().filter(|_| is_known);
                 let keyring = keyring.map(|keyring| keyring.to_text().to_string());
                 serde_json::to_vec(&KeyringText { keyring })
             }

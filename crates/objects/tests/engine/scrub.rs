@@ -110,6 +110,7 @@ impl Scrubber {
             label: "scrubber".to_owned(),
             memory_budget_bytes: 1 << 20,
             throttle: Arc::new(Throttle::new(clock.clone(), 0.2)),
+            keys: objects::KeySources::seeded(1),
             upkeep: UpkeepOptions::default(),
         };
         let engine = Engine::start(config).await.expect("the engine starts");

@@ -371,6 +371,7 @@ fn config(kv: &Arc<dyn Kv>, carrier: &Arc<LocalTransport>, layout: &Layout) -> E
         label: "test".to_owned(),
         memory_budget_bytes: 256 << 20,
         throttle: Arc::new(runtime::Throttle::new(Runtime::real().clock, 1.0)),
+        keys: objects::KeySources::seeded(1),
         upkeep: UpkeepOptions::default(),
     }
 }

@@ -141,6 +141,7 @@ impl World {
             label: "test".to_owned(),
             memory_budget_bytes: MEMORY_BYTES,
             throttle: Arc::new(Throttle::new(self.clock.clone(), 1.0)),
+            keys: objects::KeySources::seeded(1),
             upkeep: UpkeepOptions { scrub_pass: Duration::from_secs(60), ..Default::default() },
         };
         Engine::start(config).await.expect("the engine starts")

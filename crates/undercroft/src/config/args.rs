@@ -15,6 +15,7 @@ use super::DEV_DIR;
 use super::keys::KeyArgs;
 use super::machine::MachineArgs;
 use crate::buckets::BucketList;
+use crate::kms::KmsArgs;
 use crate::logs::LogArgs;
 use crate::tls::TlsArgs;
 use crate::traces::TraceArgs;
@@ -133,10 +134,13 @@ pub(crate) struct ServerArgs {
     /// [default: credentials.json in --dir, or in the metadata directory, with a copy on each drive]
     #[arg(long, value_name = "FILE", env = "UNDERCROFT_CREDENTIALS")]
     pub(crate) credentials: Option<PathBuf>,
-    /// File of the keys that tables and secrets are sealed under: losing it loses every table. The first start makes it,
+    /// File of the keys that objects, tables and secrets are sealed under: losing it loses all data. The first start makes it,
     /// and the other machines of a cluster get it. [default: keyring.json in the metadata directory, with a copy on each drive]
     #[arg(long, value_name = "FILE", env = "UNDERCROFT_KEYRING")]
     pub(crate) keyring: Option<PathBuf>,
+    /// Named keys and Vault.
+    #[command(flatten)]
+    pub(crate) kms: KmsArgs,
     /// The service that resource ids of tables name: rid:SERVICE:tenant:region:table:name.
     #[arg(long, value_name = "NAME", env = "UNDERCROFT_RID_SERVICE", default_value = "undercroft")]
     pub(crate) rid_service: String,

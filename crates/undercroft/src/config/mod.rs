@@ -29,6 +29,7 @@ pub(crate) use args::{DevArgs, InitArgs, ServeArgs, ServerArgs};
 pub(crate) use command::ConfigCommand;
 pub(crate) use machine::{Machine, MachineArgs, OfCluster, machines_of};
 
+use crate::kms::KmsArgs;
 use crate::tls::TlsArgs;
 use args::KeepFree;
 
@@ -95,6 +96,8 @@ pub(crate) struct ServerConfig {
     pub(crate) keyring: PathBuf,
     /// Whether that is one of the operator's own, which is copied nowhere.
     pub(crate) has_own_keyring: bool,
+    /// See [`ServerArgs::kms`].
+    pub(crate) kms: KmsArgs,
     /// See [`ServerArgs::rid_service`].
     pub(crate) rid_service: String,
     /// See [`ServerArgs::region`].
@@ -235,6 +238,7 @@ impl ServerConfig {
             admin_listen: Some(server.admin_listen),
             has_own_keyring: server.keyring.is_some(),
             keyring: server.keyring.unwrap_or(keyring),
+            kms: server.kms,
             rid_service: server.rid_service,
             any_region: server.any_region || (server.is_minio_form && server.region.is_none()),
             buckets: server.buckets.into_iter().flat_map(|list| list.0).collect(),

@@ -19,7 +19,8 @@ pub(super) fn backup(file: &Path, summary: &BackupSummary) -> String {
         format!("Shards that it names are kept for {retain_s} s (hold {hold}; see undercroft meta holds).\n")
     });
     format!(
-        "{file}: {records} records as of revision {revision}, {bytes} bytes, verified.\n{}",
+        "{file}: {records} records as of revision {revision}, {bytes} bytes, verified.\n{}\
+         The keyring is not in the backup, and no object can be read without it: keep a copy of keyring.json elsewhere.\n",
         hold.unwrap_or_default()
     )
 }
@@ -121,7 +122,7 @@ impl Render for Restored {
         )?;
         self.put_aside.iter().try_for_each(|path| writeln!(out, "Put aside: {path}"))?;
         out.write_str(
-            "Next: start the store and run `undercroft meta verify`. Shards of what was written after the backup are kept \
+            "Next: start the store, bring your copy of keyring.json if `undercroft status` misses it, and run `undercroft meta verify`. Shards of what was written after the backup are kept \
              until `undercroft meta reconcile` has shown them and you have agreed.\n",
         )
     }

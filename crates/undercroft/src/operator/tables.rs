@@ -6,6 +6,7 @@ use control::classes::{BucketClass, ClassInfo};
 use control::clock::ClockStatus;
 use control::drives::{ChangedDrive, DriveInfo, NewDrive};
 use control::keys::{KeyInfo, NewKey};
+use control::kms::{KmsKeyInfo, RewrappedKeys};
 use control::nodes::{ChangedNode, ListedNode, NodeInfo, NodeWithDrives};
 use control::rotations::RotationInfo;
 use control::tenants::TenantInfo;
@@ -63,6 +64,8 @@ columns!(ClassInfo: name, geometry, follows_drives);
 columns!(BucketClass: bucket, class);
 columns!(TenantInfo: tenant, name, created_at_ms);
 columns!(KeyInfo: id, tenant, label, is_disabled, created_at_ms);
+columns!(KmsKeyInfo: name, tenant, is_enabled, created_at_ms);
+columns!(RewrappedKeys: bucket_keys, wrapped_by);
 columns!(RotationInfo: of, state, began_at_ms);
 columns!(ClockStatus: now_ms, certain_ms, is_believed);
 
@@ -86,6 +89,7 @@ macro_rules! single_rows {
 }
 
 single_rows!(NodeInfo, RevokedToken, BucketClass, TenantInfo, ClockStatus);
+single_rows!(KmsKeyInfo, RewrappedKeys);
 
 impl<R: Row> Render for Vec<R> {
     fn render(&self, out: &mut String) -> fmt::Result {

@@ -92,8 +92,8 @@ pub(crate) struct ScopeArgs {
     /// Those of all tenants' tables.
     #[arg(long)]
     all_tenants: bool,
-    /// Those in keyring.json, and with them those of all tenants. Copy the file again when `key rotations` lists nothing any more, and keep the former
-    /// copy for as long as you keep backups from before.
+    /// Those in keyring.json, and with them those of all tenants. Your copy of the file stops opening objects and tables: copy the file again
+    /// at once, and keep the former copy for as long as you keep backups from before.
     #[arg(long)]
     keyring: bool,
 }

@@ -36,6 +36,7 @@ const CRATES: &[(&str, u32, &str)] = &[
         6,
         "types runtime keys md5-lanes erasure placement lifecycle net kv tenancy bucket-keys",
     ),
+    ("vault", 6, "runtime bucket-keys"),
     ("membership", 6, "types runtime placement net kv tenancy"),
     ("tables", 6, "types runtime keys kv tenancy"),
     ("front", 6, "types runtime tenancy"),
@@ -43,12 +44,12 @@ const CRATES: &[(&str, u32, &str)] = &[
         "host",
         7,
         "types runtime keys erasure placement shards net kv kv-local kv-raft kv-postgres \
-         kv-etcd tenancy objects membership",
+         kv-etcd tenancy bucket-keys objects membership",
     ),
     (
         "control",
         8,
-        "types runtime keys erasure placement shards net kv tenancy objects membership \
+        "types runtime keys erasure placement shards net kv tenancy bucket-keys objects membership \
          tables host logging",
     ),
     ("doctor", 9, "types runtime shards net membership front host control"),
@@ -61,7 +62,7 @@ const CRATES: &[(&str, u32, &str)] = &[
         "undercroft",
         10,
         "types runtime otlp logging systemd keys erasure shards net kv tenancy objects membership tables \
-         front host control doctor api-s3 api-dynamodb api-documents api-admin bench settings container",
+         bucket-keys vault front host control doctor api-s3 api-dynamodb api-documents api-admin bench settings container",
     ),
     ("sim", 10, "types runtime erasure placement shards net kv tenancy objects"),
     ("xtask", 10, ""),

@@ -1,0 +1,167 @@
+//! Keeps the keyring of a running server and its files in step. A keyring is durable before the process uses it.
+
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+
+use bucket_keys::BucketKeys;
+use keys::Keyring;
+use runtime::Runtime;
+use runtime::disk::Disk;
+use tenancy::{Keychain, RotationError, Stage};
+use types::ErrorKind;
+
+use super::copies::{self, DriveList, KeyringCopies, KeyringHolders};
+use super::places;
+use crate::cluster::Cluster;
+
+/// The keyring's file on this machine, and its copies.
+pub struct KeyringFiles {
+    path: PathBuf,
+    copies: KeyringCopies,
+    bucket_keys: BucketKeys,
+    disk: Arc<dyn Disk>,
+    runtime: Runtime,
+}
+
+/// A rotation of the keyring did not start.
+#[derive(Debug, thiserror::Error)]
+pub enum RenewError {
+    /// The cluster's records refuse it.
+    #[error(transparent)]
+    Rotation(#[from] RotationError),
+    /// The keyring's file could not be written.
+    #[error(transparent)]
+    File(anyhow::Error),
+}
+
+impl RenewError {
+    /// Tells the caller what to do.
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Rotation(error) => error.kind(),
+            Self::File(_) => ErrorKind::Unavailable,
+        }
+    }
+}
+
+impl KeyringFiles {
+    /// For the file at `path`. It gets no copies on the drives of `cluster` if it `is_own`: the operator named it.
+    pub fn new(path: PathBuf, is_own: bool, cluster: &Cluster, bucket_keys: BucketKeys) -> Self {
+        let (disk, runtime) = (cluster.maker.disk().clone(), cluster.maker.runtime().clone());
+        Self::on(path, is_own, copies::drives_of(cluster), bucket_keys, disk, runtime)
+    }
+
+    pub(super) fn on(
+        path: PathBuf,
+        is_own: bool,
+        drives: DriveList,
+        bucket_keys: BucketKeys,
+        disk: Arc<dyn Disk>,
+        runtime: Runtime,
+    ) -> Self {
+        let own_file = is_own.then(|| path.clone());
+        let copies = KeyringCopies::new(own_file, drives, disk.clone(), runtime.clock.clone());
+        Self { path, copies, bucket_keys, disk, runtime }
+    }
+
+    /// The file's path.
+    pub fn path(&self) -> &Path {
+        &self.path
+    }
+
+    /// Whether the operator named the file, so that the drives have no copies.
+    pub fn is_own(&self) -> bool {
+        self.copies.has_own_file()
+    }
+
+    /// The keychain that these files feed.
+    pub fn keychain(&self) -> &Keychain {
+        self.bucket_keys.keychain()
+    }
+
+    pub(super) fn bucket_keys(&self) -> &BucketKeys {
+        &self.bucket_keys
+    }
+
+    /// The places that hold this process's keyring; none while it is missing. Does not block.
+    pub fn holders(&self) -> KeyringHolders {
+        self.keychain().keyring().map(|keyring| self.copies.holders(&keyring)).unwrap_or_default()
+    }
+
+    /// Gives the keychain the cluster's keyring, if this machine has it. Creates one only for a cluster that never had one.
+    ///
+    /// # Errors
+    /// When the file cannot be used or written, or the metadata store does not answer.
+    pub(super) async fn open(&self) -> anyhow::Result<()> {
+        if self.keychain().has_keyring().await? {
+            // A copy or another machine may replace a damaged file.
+            if let Err(error) = places::read(&self.path) {
+                tracing::error!("the keyring cannot be used: {error:#}");
+            }
+            for keyring in self.usable() {
+                if self.keep(keyring).await? {
+                    break;
+                }
+            }
+            return Ok(());
+        }
+        places::read(&self.path)?;
+        let keyring = match self.usable().into_iter().next() {
+            Some(found) => found,
+            // Only damage takes the record of the keyring away and leaves keys that it wraps.
+            None if self.bucket_keys.has_keys().await? => return Ok(()),
+            None => Keyring::random(&*self.runtime.entropy),
+        };
+        self.adopt(keyring).await.map(drop)
+    }
+
+    /// The keyrings in the file and its copies.
+    pub(super) fn usable(&self) -> Vec<Keyring> {
+        places::usable(&self.path, &self.copies.paths())
+    }
+
+    /// The keyring in the file, if it is usable. Touches no copy.
+    pub(super) fn in_file(&self) -> Vec<Keyring> {
+        places::usable(&self.path, &[])
+    }
+
+    /// Stores and uses `keyring` if it is the cluster's, and returns whether it is.
+    pub(super) async fn keep(&self, keyring: Keyring) -> anyhow::Result<bool> {
+        Ok(self.keychain().wants(&keyring).await? && self.adopt(keyring).await?)
+    }
+
+    async fn adopt(&self, keyring: Keyring) -> anyhow::Result<bool> {
+        if !matches!(places::read(&self.path), Ok(Some(kept)) if kept.to_text() == keyring.to_text())
+        {
+            places::write(&self.path, &keyring, &*self.disk)?;
+            tracing::info!("wrote the keyring to {}", self.path.display());
+        }
+        let is_adopted = self.keychain().adopt(keyring).await?;
+        self.spread().await;
+        Ok(is_adopted)
+    }
+
+    /// Brings the copies up to date.
+    pub(super) async fn spread(&self) {
+        if let Some(keyring) = self.keychain().keyring() {
+            self.copies.spread(&keyring).await;
+        }
+    }
+
+    /// Creates new keys, stores them, and announces them as the next ones.
+    ///
+    /// # Errors
+    /// When another rotation is under way, or the file cannot be written. Nothing has changed then.
+    pub(super) async fn renew(&self) -> Result<(), RenewError> {
+        let keychain = self.keychain();
+        let keyring = keychain.keyring().ok_or(RotationError::NoKeyring)?;
+        if keychain.stage().await.map_err(RotationError::from)? == Stage::Sealing {
+            return Err(RotationError::UnderWay.into());
+        }
+        let renewed = keyring.renewed(&*self.runtime.entropy);
+        places::write(&self.path, &renewed, &*self.disk).map_err(RenewError::File)?;
+        keychain.announce(renewed).await?;
+        self.spread().await;
+        Ok(())
+    }
+}

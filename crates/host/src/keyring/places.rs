@@ -1,0 +1,49 @@
+//! Reads and writes the files that hold a keyring.
+
+use std::path::{Path, PathBuf};
+
+use keys::{Keyring, Purpose};
+use runtime::disk::Disk;
+
+use crate::secrets::PrivateFile;
+
+/// The name of a copy, in the metadata directory of a drive.
+pub const COPY: &str = "keyring.copy.json";
+
+/// The keyring in the file at `path`, if the file exists.
+///
+/// # Errors
+/// When it cannot be used.
+pub fn read(path: &Path) -> anyhow::Result<Option<Keyring>> {
+    private_file(path, &[]).read()
+}
+
+/// The usable keyrings in the file at `path` and in its `copies`: the file's first, then the newest copy.
+pub fn usable(path: &Path, copies: &[PathBuf]) -> Vec<Keyring> {
+    let file = private_file(path, copies);
+    file.read().ok().flatten().into_iter().chain(file.copies_newest_first()).collect()
+}
+
+/// Writes the file durably. A keyring that would lose its newest keys by this is first saved under another name: it may belong to
+/// another cluster, or to the metadata from before a restore.
+pub(super) fn write(path: &Path, keyring: &Keyring, disk: &dyn Disk) -> anyhow::Result<()> {
+    if let Ok(Some(found)) = read(path)
+        && !has_newest_keys(keyring, &found)
+    {
+        let id = found.newest(Purpose::Cluster).id();
+        let aside = path.with_file_name(format!("keyring.put-aside-{id}.json"));
+        private_file(&aside, &[]).write(&found.to_text(), disk)?;
+        tracing::warn!("{} held other keys; they are in {} now", path.display(), aside.display());
+    }
+    private_file(path, &[]).write(&keyring.to_text(), disk)
+}
+
+/// Whether `keyring` contains the newest keys of `other`.
+pub(super) fn has_newest_keys(keyring: &Keyring, other: &Keyring) -> bool {
+    let has = |purpose| keyring.find(other.newest(purpose).id()).is_some();
+    has(Purpose::Cluster) && has(Purpose::Control)
+}
+
+fn private_file<'a>(path: &'a Path, copies: &'a [PathBuf]) -> PrivateFile<'a, Keyring> {
+    PrivateFile { path, copies, what: "a keyring", parse: |text| Ok(Keyring::parse(text)?) }
+}

@@ -1,0 +1,128 @@
+//! The settings for Vault and for named keys, and `undercroft kms`.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use anyhow::{Context as _, bail};
+use bucket_keys::{KeyName, KeySources};
+use clap::{Args, Subcommand};
+use control::kms::{self, KmsError};
+use objects::{Engine, Failure};
+use runtime::disk::RealDisk;
+use types::AccountId;
+use vault::{VaultAddress, VaultOptions, VaultTransit};
+
+use crate::operator::CallArgs;
+
+/// Options for the keys of objects.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct KmsArgs {
+    /// Keys for SSE-KMS that each start creates if they are missing, for the account of the first key. Repeatable, or with commas.
+    #[arg(long, value_name = "NAME", env = "UNDERCROFT_KMS_KEYS", value_delimiter = ',')]
+    kms_keys: Vec<KeyName>,
+    /// A Vault server whose transit engine wraps new bucket keys in place of the keyring: https://HOST:PORT, or http:// on loopback.
+    #[arg(long, value_name = "URL", env = "UNDERCROFT_VAULT_ADDRESS")]
+    vault_address: Option<VaultAddress>,
+    /// The file with Vault's token. Each request reads it again.
+    #[arg(long, value_name = "FILE", env = "UNDERCROFT_VAULT_TOKEN_FILE")]
+    vault_token_file: Option<PathBuf>,
+    /// The path of the transit engine, after its namespace if it has one.
+    #[arg(long, value_name = "PATH", env = "UNDERCROFT_VAULT_MOUNT", default_value = "transit")]
+    vault_mount: String,
+    /// The name of the transit key.
+    #[arg(long, value_name = "NAME", env = "UNDERCROFT_VAULT_KEY", default_value = "undercroft")]
+    vault_key: String,
+    /// A PEM file with the certificates that Vault is verified against.
+    #[arg(long, value_name = "FILE", env = "UNDERCROFT_VAULT_CA_FILE", default_value = SYSTEM_ROOTS)]
+    vault_ca_file: PathBuf,
+    /// Uses Vault only for the bucket keys that it already wraps; the keyring wraps new ones.
+    #[arg(long, env = "UNDERCROFT_VAULT_DECRYPT_ONLY")]
+    vault_decrypt_only: bool,
+}
+
+const SYSTEM_ROOTS: &str = "/etc/ssl/certs/ca-certificates.crt";
+
+impl KmsArgs {
+    /// The key service of these settings. The keyring comes later, from its file.
+    pub(crate) fn sources(&self) -> anyhow::Result<KeySources> {
+        let (address, token_file) =
+            match (self.vault_address.clone(), self.vault_token_file.clone()) {
+                (Some(address), Some(token_file)) => (address, token_file),
+                (None, None) => return Ok(KeySources::default()),
+                _ => bail!("set both `vault-address` and `vault-token-file`, or neither"),
+            };
+        let (mount, key) = (self.vault_mount.clone(), self.vault_key.clone());
+        let (ca_file, is_decrypt_only) = (self.vault_ca_file.clone(), self.vault_decrypt_only);
+        let options = VaultOptions { address, token_file, ca_file, mount, key, is_decrypt_only };
+        let transit = VaultTransit::new(options, Arc::new(RealDisk))?;
+        Ok(KeySources { keyring: None, service: Some(Arc::new(transit)) })
+    }
+
+    /// Creates the keys of the setting `kms-keys`.
+    pub(crate) async fn create_keys(
+        &self,
+        engine: &Engine,
+        tenant: AccountId,
+    ) -> anyhow::Result<()> {
+        for name in &self.kms_keys {
+            match kms::create(engine, tenant, &name.to_string()).await {
+                // The server must run for `upgrade finalize`.
+                Err(KmsError::Engine(error @ Failure::NotFinalized(_))) => {
+                    tracing::warn!("{error}")
+                }
+                created => {
+                    drop(created.with_context(|| format!("cannot create the KMS key {name}"))?)
+                }
+            }
+        }
+        Ok(())
+    }
+}
+
+/// `kms`.
+#[derive(Debug, Subcommand)]
+pub(crate) enum KmsCommand {
+    /// Creates a key. A key that exists stays as it is.
+    Create(KmsKeyArgs),
+    /// Lists a tenant's keys.
+    List {
+        /// The tenant's name or account number. [default: the root account]
+        #[arg(long, value_name = "TENANT")]
+        tenant: Option<String>,
+        #[command(flatten)]
+        call: CallArgs,
+    },
+    /// Refuses reads and writes of the objects under a key, on every machine within 10 seconds.
+    Disable(KmsKeyArgs),
+    /// Enables a key again.
+    Enable(KmsKeyArgs),
+    /// Wraps all bucket keys as the server wraps new ones: under the newest version of Vault's key, or under the keyring.
+    Rewrap(CallArgs),
+}
+
+/// One key of a tenant.
+#[derive(Debug, Args)]
+pub(crate) struct KmsKeyArgs {
+    /// The name that clients send as the key id.
+    name: String,
+    /// The tenant's name or account number. [default: the root account]
+    #[arg(long, value_name = "TENANT")]
+    tenant: Option<String>,
+    #[command(flatten)]
+    call: CallArgs,
+}
+
+impl KmsCommand {
+    /// Sends the request to the running server and prints its reply.
+    pub(crate) fn run(self) -> anyhow::Result<()> {
+        match self {
+            Self::Create(it) => it.call.run(kms::CreateKmsKey { name: it.name, tenant: it.tenant }),
+            Self::List { tenant, call } => call.run(kms::ListKmsKeys { tenant }),
+            Self::Disable(it) => {
+                it.call.run(kms::DisableKmsKey { name: it.name, tenant: it.tenant })
+            }
+            Self::Enable(it) => it.call.run(kms::EnableKmsKey { name: it.name, tenant: it.tenant }),
+            Self::Rewrap(call) => call.run(kms::RewrapBucketKeys),
+        }
+    }
+}

@@ -1,0 +1,36 @@
+//! A client of the transit engine of HashiCorp Vault and compatible servers, as a [`bucket_keys::KeyService`].
+//!
+//! Calls are rare, so each opens a connection of its own and reads the token file again: an agent may have renewed the token.
+//!
+//! Not here: caching and deadlines (crate `bucket-keys`), logging in to Vault and renewing tokens.
+
+mod address;
+mod connection;
+#[cfg(test)]
+mod tests;
+mod transit;
+
+pub use address::VaultAddress;
+pub use transit::{VaultOptions, VaultTransit};
+
+/// The settings for Vault cannot be used. No message quotes a value, which may be a misplaced secret.
+#[derive(Debug, thiserror::Error)]
+pub enum SettingsError {
+    /// The address is malformed.
+    #[error("expected a URL such as https://vault.example.com:8200, without user, path and query")]
+    Address,
+    /// The address would send keys and the token over the network in plain.
+    #[error("http:// is accepted only for a loopback address; use https://")]
+    NotHttps,
+    /// The mount or the key's name is malformed.
+    #[error(
+        "`vault-mount` and `vault-key` consist of letters, digits, `-`, `_` and `.`; only the mount may contain `/`"
+    )]
+    Name,
+    /// The file of trusted certificates cannot be used.
+    #[error("`vault-ca-file` cannot be used: {0}")]
+    CaFile(std::io::Error),
+    /// The token's file cannot be used.
+    #[error("`vault-token-file` cannot be used: {0}")]
+    TokenFile(std::io::Error),
+}
