@@ -94,20 +94,20 @@ fn a_file_is_enough_to_start_a_cluster() {
 #[test]
 fn machines_of_two_releases_serve_together_until_the_upgrade_is_ended() {
     let clients = Scratch::new();
+    let older = |machine: &Machine| machine.launch.clone().arg("--speaks").arg("1");
     let first = Machine::first(Place::Here);
-    let mut servers = vec![first.start()];
+    let mut servers = vec![started(&older(&first))];
     let second = first.invite(Place::Here);
     let third = first.invite(Place::Here);
-    servers.extend([second.start(), third.start()]);
+    servers.extend([started(&older(&second)), started(&older(&third))]);
     first.await_settled(3, 3);
     let mut load = Load::start("upgrade", &servers[2], &clients);
     load.await_more(50);
 
-    let newer = |machine: &Machine| started(&machine.launch.clone().arg("--speaks").arg("2"));
     for (at, machine) in [&first, &second].into_iter().enumerate() {
         // The first one leads the metadata.
         servers.remove(at).stop();
-        servers.insert(at, newer(machine));
+        servers.insert(at, machine.start());
         first.await_settled(3, 3);
         load.await_more(50);
     }
@@ -118,14 +118,14 @@ fn machines_of_two_releases_serve_together_until_the_upgrade_is_ended() {
     load.assert_at_most_unavailable();
     servers[2].kill9();
     load.end();
-    servers[2] = newer(&third);
+    servers[2] = third.start();
     println!("{}", load.check(&servers[2], &clients));
     assert_eq!(first.ask(&["upgrade", "finalize"])["cluster"], 2);
 
     // Whoever does not understand what is used now stays out.
     servers[1].kill9();
-    let said = second.launch.start().expect_err("too old").said;
+    let said = older(&second).start().expect_err("too old").said;
     assert!(said.contains("use a newer one"), "{said}");
-    servers[1] = newer(&second);
+    servers[1] = second.start();
     first.await_settled(3, 3);
 }

@@ -57,6 +57,8 @@ pub struct Control {
 pub struct MetadataStore {
     /// The cluster's id.
     pub cluster: String,
+    /// The newest version of formats and messages that the program supports.
+    pub speaks: u32,
     /// Exchanges the store behind [`Control::kv`].
     pub switch: Arc<Switch>,
     /// The location that reports show.

@@ -13,6 +13,7 @@ use crate::handles::{Control, Membership};
 use crate::health::{HealthSummary, PATIENCE, Report};
 use crate::nodes::{self, ListedNode};
 use crate::operation::{Operation, Progress};
+use crate::upgrade;
 
 /// The worker that empties draining drives.
 const REBALANCE: &str = "rebalance";
@@ -59,16 +60,19 @@ impl Operation for GetStatus {
     type Error = Infallible;
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
-        let (report, statuses, recorded) = tokio::join!(
+        let (report, statuses, recorded, pending_upgrade) = tokio::join!(
             control.health.report(),
             control.node_statuses(),
-            last_known_nodes(control)
+            last_known_nodes(control),
+            upgrade::pending_note(control)
         );
+        let mut health = HealthSummary::new(&report, control.version);
+        health.notes.extend(pending_upgrade);
         let nodes = nodes::listed(recorded, &statuses);
         let on_duty = statuses.into_values().find(|status| status.has_duty);
         let on_duty = on_duty.unwrap_or_else(|| control.node_status.status());
         Ok(ClusterStatus {
-            health: HealthSummary::new(&report, control.version),
+            health,
             nodes,
             drives: drives::listed(control, &report),
             draining: draining(control, &on_duty, &report),

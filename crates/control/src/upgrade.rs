@@ -1,13 +1,18 @@
 //! Operations that complete a rolling upgrade.
 
+use std::collections::BTreeSet;
+
+use host::metadata::SessionOwner;
+use host::records::{RecordError, lock_out_format_1};
 use kv::KvError;
-use membership::nodes;
 use membership::version::{self, UpgradeError};
+use membership::{Records, nodes};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use types::{ErrorKind, NodeId};
 
-use crate::handles::{Control, NoCluster};
+use crate::handles::Control;
+use crate::health::PATIENCE;
 use crate::operation::{Operation, OperationError, Progress};
 
 /// Shows which version of formats and messages each node supports, and which one the cluster uses.
@@ -25,8 +30,12 @@ pub struct UpgradeStatus {
     pub cluster: u32,
     /// The newest version that every node supports.
     pub possible: u32,
-    /// The nodes that are neither banned nor removed.
+    /// The nodes that are neither banned nor removed; empty on a server without peers.
     pub nodes: Vec<NodeVersion>,
+    /// Other servers that have a writer session in an outside metadata store and are not among `nodes`. Their version is
+    /// unknown: stop or upgrade them before finalizing.
+    #[serde(default)]
+    pub unseen_gateways: usize,
 }
 
 /// The version that one node supports.
@@ -44,9 +53,9 @@ pub struct NodeVersion {
 /// An operation on the cluster's version failed.
 #[derive(Debug, thiserror::Error)]
 pub enum VersionError {
-    /// The server has no peers.
+    /// The cluster's record could not be read.
     #[error(transparent)]
-    NoCluster(#[from] NoCluster),
+    Record(#[from] RecordError),
     /// The upgrade was not finalized.
     #[error(transparent)]
     Upgrade(#[from] UpgradeError),
@@ -58,7 +67,7 @@ pub enum VersionError {
 impl OperationError for VersionError {
     fn kind(&self) -> ErrorKind {
         match self {
-            Self::NoCluster(_) => ErrorKind::Invalid,
+            Self::Record(error) => error.kind(),
             Self::Upgrade(error) => error.kind(),
             Self::Store(error) => error.kind(),
         }
@@ -71,16 +80,18 @@ impl Operation for GetUpgrade {
     type Error = VersionError;
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
-        let records = &control.membership()?.records;
-        let (cluster, nodes) = (version::used(records).await?, nodes::list(records).await?);
-        let possible = version::common(&nodes);
+        let cluster = version::used(&*control.kv).await?;
+        let nodes = nodes::list(&records(control)).await?;
+        let possible = version::common(&nodes, control.store.speaks);
         let members = nodes.into_iter().filter(|node| node.state.is_trusted());
         let members = members.map(|node| NodeVersion {
             id: node.id,
             name: node.facts.name,
             speaks: node.facts.speaks,
         });
-        Ok(UpgradeStatus { cluster, possible, nodes: members.collect() })
+        let nodes: Vec<_> = members.collect();
+        let unseen_gateways = unseen_gateways(control, &nodes).await?;
+        Ok(UpgradeStatus { cluster, possible, nodes, unseen_gateways })
     }
 }
 
@@ -90,7 +101,39 @@ impl Operation for FinalizeUpgrade {
     type Error = VersionError;
 
     async fn run(self, control: &Control, progress: &Progress) -> Result<Self::Reply, Self::Error> {
-        version::finalize(&control.membership()?.records).await?;
+        let lock_out = lock_out_format_1(&*control.kv).await?;
+        version::finalize(&records(control), control.store.speaks, &lock_out).await?;
         GetUpgrade.run(control, progress).await
     }
+}
+
+/// The note of `status` while the cluster uses an older format than this program supports. `None` too if the metadata
+/// does not answer in time.
+pub(crate) async fn pending_note(control: &Control) -> Option<String> {
+    let used = runtime::timeout(&*control.runtime.clock, PATIENCE, version::used(&*control.kv));
+    let (used, speaks) = (used.await?.ok()?, control.store.speaks);
+    (used < speaks).then(|| {
+        format!(
+            "the cluster uses format {used}, so the features of format {speaks} are off. Once every machine runs this \
+             release, run `undercroft upgrade finalize`; it cannot be undone"
+        )
+    })
+}
+
+fn records(control: &Control) -> Records {
+    Records::new(control.kv.clone(), control.runtime.clone(), control.writer.clone())
+}
+
+/// Only an outside store can be reached without being a member.
+async fn unseen_gateways(control: &Control, members: &[NodeVersion]) -> Result<usize, KvError> {
+    if !control.store.whereabouts.now().is_outside {
+        return Ok(0);
+    }
+    let sessions = control.kv.sessions().await?;
+    let owners = sessions.iter().filter(|session| session.ended.is_none()).map(SessionOwner::of);
+    let unseen = owners.filter(|owner| *owner != control.owner).filter_map(|owner| match owner {
+        SessionOwner::Node(id) => members.iter().all(|member| member.id != id).then_some(id),
+        SessionOwner::FirstStart | SessionOwner::Other => None,
+    });
+    Ok(unseen.collect::<BTreeSet<_>>().len())
 }

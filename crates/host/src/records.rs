@@ -6,6 +6,7 @@ use anyhow::Context as _;
 use erasure::Geometry;
 use kv::control::{self, ControlKind};
 use kv::{Attempt, Batch, InvalidKey, Key, Kv, KvError, Outcome};
+use membership::version;
 use placement::{Layout, LayoutError};
 use runtime::Runtime;
 use serde::de::DeserializeOwned;
@@ -13,6 +14,10 @@ use serde::{Deserialize, Serialize};
 use types::{AccountId, BatchId, ErrorKind, Revision, SessionId, UnixMillis};
 
 use crate::metadata::SessionOwner;
+
+/// The version of `/cluster` once the cluster uses format 2 or later. Programs of format 1 do not read `/version` when they
+/// run without peers, but they refuse this.
+const CLUSTER_V2: u32 = 2;
 
 /// A control record could not be read or changed.
 #[derive(Debug, thiserror::Error)]
@@ -26,6 +31,19 @@ pub enum RecordError {
     /// A newer release wrote the record at this path in this version.
     #[error("record {0} has version {1}, which this program is too old for")]
     Newer(String, u32),
+    /// A newer release has finalized an upgrade.
+    #[error(
+        "the cluster uses version {used} of its formats and messages, and this program speaks {speaks}: use a newer one"
+    )]
+    NewerFormat {
+        /// The version that the cluster uses.
+        used: u32,
+        /// The newest version that this program supports.
+        speaks: u32,
+    },
+    /// The cluster's record does not decode.
+    #[error("the cluster's record is damaged")]
+    DamagedCluster(#[source] serde_json::Error),
     /// The layout does not decode.
     #[error("the layout's record is damaged")]
     DamagedLayout(#[source] serde_json::Error),
@@ -60,9 +78,9 @@ impl RecordError {
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Store(_, error) | Self::Codec(error) => error.kind(),
-            Self::DamagedLayout(_) | Self::Missing => ErrorKind::Corrupt,
+            Self::DamagedCluster(_) | Self::DamagedLayout(_) | Self::Missing => ErrorKind::Corrupt,
             Self::Layout(error) => error.kind(),
-            Self::Newer(..) => ErrorKind::NotImplemented,
+            Self::Newer(..) | Self::NewerFormat { .. } => ErrorKind::NotImplemented,
             Self::Contended | Self::Fenced => ErrorKind::Unavailable,
             Self::OutcomeUnknown => ErrorKind::Unknown,
             Self::Key(_) => ErrorKind::Internal,
@@ -77,7 +95,7 @@ impl RecordError {
 /// What is recorded about a cluster.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ClusterRecord {
-    /// Version of this record's format: 1.
+    /// Version of this record: 1, or 2 with the same fields once the cluster has left format 1.
     pub v: u32,
     /// A random 128-bit number in hex; every drive repeats it.
     pub id: String,
@@ -173,16 +191,21 @@ impl Control {
         Ok(found.map(|(moved, _)| moved.to))
     }
 
-    /// Makes the record of a new cluster with this id. It is durable before any drive bears the cluster's id.
+    /// Makes the record of a new cluster with this id, and in the same batch the record that it `uses` this format. Both
+    /// are durable before any drive bears the cluster's id.
     ///
     /// # Errors
     /// When it cannot be written.
-    pub(crate) async fn create_record(&mut self, id: String) -> anyhow::Result<ClusterRecord> {
+    pub(crate) async fn create_record(
+        &mut self,
+        id: String,
+        uses: u32,
+    ) -> anyhow::Result<ClusterRecord> {
         let entropy = self.runtime.entropy.clone();
         // Twelve digits, the first not 0, so that spreadsheets keep them all.
         let account = 100_000_000_000 + entropy.nonzero_u64() % 900_000_000_000;
         let record = ClusterRecord {
-            v: 1,
+            v: if uses > version::FIRST { CLUSTER_V2 } else { 1 },
             id,
             created_at_ms: self.runtime.clock.now(),
             root_account: AccountId::new(account).context("twelve digits are an account")?,
@@ -190,6 +213,7 @@ impl Control {
         };
         let mut batch = Batch::default();
         control::put(&mut batch, key(control::CLUSTER)?, None, &record)?;
+        version::create(&mut batch, uses, record.created_at_ms)?;
         let committed = self.commit(batch).await?;
         self.record_revision = Some(committed.context("another start made the cluster's record")?);
         Ok(record)
@@ -327,6 +351,24 @@ pub async fn read_parity(kv: &dyn Kv) -> Result<Option<usize>, RecordError> {
     Ok(read_record(kv).await?.map(|(record, _)| record.parity()))
 }
 
+/// The batch that makes programs of format 1 refuse this store. `upgrade finalize` commits it with the new version.
+///
+/// # Errors
+/// When the cluster's record cannot be read or understood.
+pub async fn lock_out_format_1(kv: &dyn Kv) -> Result<Batch, RecordError> {
+    let (record, revision) = read_record(kv).await?.ok_or(RecordError::Missing)?;
+    let (mut batch, record) = (Batch::default(), ClusterRecord { v: CLUSTER_V2, ..record });
+    control::put(&mut batch, key(control::CLUSTER)?, Some(revision), &record)
+        .map_err(RecordError::Codec)?;
+    Ok(batch)
+}
+
+/// Refuses a store whose format is newer than the one that this program `speaks`.
+pub(crate) async fn check_format(kv: &dyn Kv, speaks: u32) -> Result<(), RecordError> {
+    let used = version::used(kv).await.map_err(RecordError::during("reading the version"))?;
+    if used > speaks { Err(RecordError::NewerFormat { used, speaks }) } else { Ok(()) }
+}
+
 async fn read_record(kv: &dyn Kv) -> Result<Option<(ClusterRecord, Revision)>, RecordError> {
     read(kv, control::CLUSTER, "reading the cluster's record").await
 }
@@ -341,10 +383,13 @@ async fn read<T: DeserializeOwned>(
     let Some(found) = kv.get(&key).await.map_err(RecordError::during(step))? else {
         return Ok(None);
     };
-    if let Some(v) = control::newer_version(&found.value) {
-        return Err(RecordError::Newer(key.as_bytes().escape_ascii().to_string(), v));
-    }
-    let record = control::decode(&key, &found.value).map_err(RecordError::Codec)?;
+    let record = match control::newer_version(&found.value) {
+        None => control::decode(&key, &found.value).map_err(RecordError::Codec)?,
+        Some(CLUSTER_V2) if kind == control::CLUSTER => {
+            serde_json::from_slice(&found.value).map_err(RecordError::DamagedCluster)?
+        }
+        Some(v) => return Err(RecordError::Newer(key.as_bytes().escape_ascii().to_string(), v)),
+    };
     Ok(Some((record, found.revision)))
 }
 

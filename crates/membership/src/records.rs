@@ -23,6 +23,10 @@ impl Records {
         Self { kv, runtime, writer }
     }
 
+    pub(crate) fn kv(&self) -> &dyn Kv {
+        &*self.kv
+    }
+
     pub(crate) fn runtime(&self) -> &Runtime {
         &self.runtime
     }

@@ -1,14 +1,16 @@
 //! Which version of formats and messages the cluster uses, at `/version`.
 //!
-//! During an upgrade, nodes of two releases serve side by side. The newer one understands everything of the older one, and
-//! writes and says nothing that only itself understands before people say that all nodes are upgraded ([`finalize`]). From
-//! then on there is no way back, and no older node may join.
+//! During an upgrade, nodes of two releases serve side by side. The newer one writes and sends only what the older one
+//! understands, until an operator calls [`finalize`]. That cannot be undone, and it locks older programs out: they would
+//! drop the parts of records that they do not know. A new cluster starts at the version of its first node.
 //!
-//! An older program is refused because a node that understands half of the records does more harm than one that does not
-//! start.
+//! | version | adds |
+//! |---|---|
+//! | 1 | the first release; a store without the record uses it |
+//! | 2 | versions, locks, tags, settings of buckets, sealed objects |
 
 use kv::control::{self, ControlKind};
-use kv::{Batch, KvError};
+use kv::{Batch, Kv, KvError};
 use serde::{Deserialize, Serialize};
 use types::{ErrorKind, NodeId, Revision, UnixMillis};
 
@@ -16,9 +18,9 @@ use crate::nodes::{self, Node, NodeState};
 use crate::records::{self, Records};
 
 /// The newest version that this release speaks. It rises with each release that writes or says something new.
-pub const SPEAKS: u32 = 1;
-/// What a cluster uses of which nobody has said more.
-const FIRST: u32 = 1;
+pub const SPEAKS: u32 = 2;
+/// The version of a store without the record.
+pub const FIRST: u32 = 1;
 const KIND: ControlKind = control::VERSION;
 
 #[derive(Serialize, Deserialize)]
@@ -70,9 +72,9 @@ impl UpgradeError {
     }
 }
 
-/// The version that the cluster uses, and when that was recorded.
-pub(crate) async fn recorded(records: &Records) -> Result<(u32, Option<Revision>), KvError> {
-    let found = records.find::<Stored>(&records::key(KIND)?).await?;
+/// The version that the cluster uses, and the revision of its record.
+async fn recorded(kv: &dyn Kv) -> Result<(u32, Option<Revision>), KvError> {
+    let found = control::read::<Stored>(kv, &records::key(KIND)?).await?;
     Ok(found.map_or((FIRST, None), |(stored, revision)| (stored.uses, Some(revision))))
 }
 
@@ -80,25 +82,36 @@ pub(crate) async fn recorded(records: &Records) -> Result<(u32, Option<Revision>
 ///
 /// # Errors
 /// Those of the store.
-pub async fn used(records: &Records) -> Result<u32, KvError> {
-    Ok(recorded(records).await?.0)
+pub async fn used(kv: &dyn Kv) -> Result<u32, KvError> {
+    Ok(recorded(kv).await?.0)
 }
 
-/// The newest version that each of these nodes speaks; banned and removed ones do not count.
-pub fn common(nodes: &[Node]) -> u32 {
-    members(nodes).map(|node| node.facts.speaks).min().unwrap_or(FIRST)
+/// The newest version that this process, which supports `speaks`, and all these nodes support. Banned and removed nodes
+/// do not count.
+pub fn common(nodes: &[Node], speaks: u32) -> u32 {
+    members(nodes).map(|node| node.facts.speaks).fold(speaks, u32::min)
 }
 
-/// Lets the cluster use the newest version that any node speaks. Gives that.
+/// Adds the version of a new cluster to the batch that creates the cluster.
+///
+/// # Errors
+/// As [`control::put`].
+pub fn create(batch: &mut Batch, uses: u32, now: UnixMillis) -> Result<(), KvError> {
+    let stored = Stored { v: control::FORMAT_VERSION, uses, since_ms: now };
+    control::put(batch, records::key(KIND)?, None, &stored)
+}
+
+/// Switches the cluster to the newest version that a node or this process (`speaks`) supports, and returns that version.
+/// The batch `along` is committed together with the switch, and only then.
 ///
 /// # Errors
 /// [`UpgradeError::Behind`] while a node speaks an older one, and those of the store.
-pub async fn finalize(records: &Records) -> Result<u32, UpgradeError> {
+pub async fn finalize(records: &Records, speaks: u32, along: &Batch) -> Result<u32, UpgradeError> {
     kv::transact(records.runtime(), || async {
-        let (used, revision) = recorded(records).await?;
+        let (used, revision) = recorded(records.kv()).await?;
         let found = records.all::<Node>(control::NODE).await?;
         let nodes: Vec<Node> = found.iter().map(|(node, _)| node.clone()).collect();
-        let newest = members(&nodes).map(|node| node.facts.speaks).max().unwrap_or(used);
+        let newest = members(&nodes).map(|node| node.facts.speaks).fold(speaks, u32::max);
         if let Some(node) = members(&nodes).find(|node| node.facts.speaks < newest) {
             let (id, name) = (node.id, node.facts.name.clone());
             return Err(UpgradeError::Behind { node: id, name, speaks: node.facts.speaks, newest });
@@ -106,14 +119,13 @@ pub async fn finalize(records: &Records) -> Result<u32, UpgradeError> {
         if newest <= used {
             return Ok(Some(used));
         }
-        // A node that joins or starts meanwhile relies on this record.
-        let stored = Stored { v: control::FORMAT_VERSION, uses: newest, since_ms: records.now() };
-        let mut batch = Batch::default();
-        batch.unchanged(records::key(KIND)?, revision);
+        let mut batch = along.clone();
         for (node, revision) in found.iter().filter(|(node, _)| is_member(node)) {
             batch.unchanged(nodes::key(node.id)?, Some(*revision));
         }
-        batch.put(records::key(KIND)?, control::encode(&stored)?);
+        // A node that joins or starts meanwhile relies on this record.
+        let stored = Stored { v: control::FORMAT_VERSION, uses: newest, since_ms: records.now() };
+        control::put(&mut batch, records::key(KIND)?, revision, &stored)?;
         Ok(records.commit(batch).await?.then_some(newest))
     })
     .await
@@ -121,7 +133,7 @@ pub async fn finalize(records: &Records) -> Result<u32, UpgradeError> {
 
 /// Adds to `batch` that the cluster goes on using what it uses now, and gives that.
 pub(crate) async fn rely_on(records: &Records, batch: &mut Batch) -> Result<u32, KvError> {
-    let (used, revision) = recorded(records).await?;
+    let (used, revision) = recorded(records.kv()).await?;
     batch.unchanged(records::key(KIND)?, revision);
     Ok(used)
 }
@@ -143,25 +155,25 @@ mod tests {
     #[tokio::test]
     async fn a_cluster_uses_what_all_its_nodes_speak() {
         let bed = Bed::new().await;
-        let records = &bed.records;
+        let (records, along) = (&bed.records, Batch::default());
         let speaking = |id, speaks| nodes::NodeFacts { speaks, ..facts(NodeId::new(id)) };
         for id in [1, 2] {
             nodes::register(records, NodeId::new(id), speaking(id, 1)).await.expect("joins");
             nodes::enable(records, NodeId::new(id)).await.expect("serves");
         }
-        assert_eq!(finalize(records).await.expect("nothing to do"), 1);
+        assert_eq!(finalize(records, 1, &along).await.expect("nothing to do"), 1);
         nodes::describe(records, NodeId::new(1), speaking(1, 2)).await.expect("upgraded");
-        let refused = finalize(records).await.expect_err("one is behind").to_string();
+        let refused = finalize(records, 2, &along).await.expect_err("one is behind").to_string();
         assert!(
             refused.starts_with("node 0000000000000002 (`host-2`) speaks version 1"),
             "{refused}"
         );
-        assert_eq!(used(records).await.expect("reads"), 1);
+        assert_eq!(used(records.kv()).await.expect("reads"), 1);
 
         nodes::describe(records, NodeId::new(2), speaking(2, 2)).await.expect("upgraded");
-        assert_eq!(common(&nodes::list(records).await.expect("lists")), 2);
-        assert_eq!(finalize(records).await.expect("all are upgraded"), 2);
-        assert_eq!(used(records).await.expect("reads"), 2);
+        assert_eq!(common(&nodes::list(records).await.expect("lists"), 2), 2);
+        assert_eq!(finalize(records, 2, &along).await.expect("all are upgraded"), 2);
+        assert_eq!(used(records.kv()).await.expect("reads"), 2);
 
         // There is no way back, and no way in for an older one.
         let late = nodes::register(records, NodeId::new(3), speaking(3, 1)).await;

@@ -98,6 +98,7 @@ pub(crate) async fn run(
         disk: disk.clone(),
         node: node.clone(),
         stores: config.keep_free.options(),
+        speaks: config.named.speaks,
     };
     // Before it is written anew.
     let marker = config.meta.join(MARKER);
@@ -538,6 +539,7 @@ fn metadata_store(
     let Start { cluster, front, .. } = *start;
     MetadataStore {
         cluster: cluster.record.id.clone(),
+        speaks: config.named.speaks,
         switch: front.clone(),
         whereabouts,
         dir: config.meta.clone(),

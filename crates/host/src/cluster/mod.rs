@@ -48,7 +48,7 @@ pub use survey::{Found, look_at};
 use crate::metadata::{self, Keeper, Location, SessionOwner, Unclear, Wishes, end_sessions_of};
 use crate::node::Node;
 use crate::places::Mode;
-use crate::records::{ClusterRecord, Control, Published};
+use crate::records::{ClusterRecord, Control, Published, check_format};
 use names::Names;
 use plan::{Join, Missing, Plan, Refill};
 use remade::Remade;
@@ -103,6 +103,8 @@ pub struct Opener<'a> {
     pub node: Option<Arc<Node>>,
     /// How its drives are used.
     pub stores: StoreOptions,
+    /// The newest format that this program supports. A new cluster uses it.
+    pub speaks: u32,
 }
 
 /// How long closing the metadata store, or a drive, may take.
@@ -148,7 +150,7 @@ impl Opener<'_> {
             None => {
                 // Without a record there must be no drive either: it would belong to lost metadata.
                 self.look_for_orphans()?;
-                (control.create_record(names.cluster.clone()).await?, true)
+                (control.create_record(names.cluster.clone(), self.speaks).await?, true)
             }
         };
         let slots = survey::slots(&*self.disk, self.mode, stored_layout.as_ref())?;
@@ -321,12 +323,13 @@ impl Opener<'_> {
         self.node_id().or_else(|| self.node.as_ref()?.named())
     }
 
-    /// This machine's id, if it is one of several. Waits for the records then.
+    /// This machine's id, if it is one of several; it waits for the records then. Refuses records of a newer format.
     async fn check_node(&self, kv: &dyn Kv) -> anyhow::Result<Option<NodeId>> {
         let known = self.node_id();
         if self.node.is_some() {
             self.wait_for(kv).await?;
         }
+        check_format(kv, self.speaks).await?;
         if known.is_none() && has_nodes(kv).await? {
             return Err(Refusal::NoNode { meta: self.meta.to_owned() }.into());
         }

@@ -20,7 +20,7 @@ use crate::metadata::{
     self, Engine, SessionOwner, Store, Survey, Unclear, Which, Wishes, outside, single_dir,
 };
 use crate::places::Mode;
-use crate::records::{ClusterRecord, Control, RecordError};
+use crate::records::{ClusterRecord, Control, RecordError, check_format};
 
 /// The metadata of a cluster that is not running.
 pub struct AtRest {
@@ -158,6 +158,7 @@ async fn control_records(
     store: &Store,
     runtime: Runtime,
 ) -> Result<(Option<ClusterRecord>, Option<Layout>), RecordError> {
+    check_format(&*store.kv(), membership::version::SPEAKS).await?;
     let mut control = Control::new(store.kv(), runtime, SessionOwner::FirstStart);
     Ok((control.record().await?, control.layout().await?))
 }

@@ -3,6 +3,7 @@
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 
+use membership::version;
 use runtime::disk::{Call, Interposed, Interposer, RealDisk};
 use shards::Identity;
 use tempfile::TempDir;
@@ -13,11 +14,16 @@ use crate::records::commit_alone;
 struct Place {
     root: TempDir,
     replicas: Option<usize>,
+    speaks: u32,
 }
 
 impl Place {
     fn new() -> Self {
-        Self { root: tempfile::tempdir().expect("a directory"), replicas: None }
+        Self {
+            root: tempfile::tempdir().expect("a directory"),
+            replicas: None,
+            speaks: version::SPEAKS,
+        }
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -53,6 +59,7 @@ impl Place {
             disk,
             node: None,
             stores: shards::StoreOptions::default(),
+            speaks: self.speaks,
         }
         .open()
         .await
@@ -81,6 +88,23 @@ async fn a_cluster_is_made_once_and_found_again() {
     assert!(!again.is_new && again.notes.is_empty());
     assert_eq!((&again.record, &again.layout), (&record, &layout));
     close(again).await;
+}
+
+#[tokio::test]
+async fn a_cluster_keeps_the_format_of_its_first_start() {
+    for first in [version::FIRST, version::SPEAKS] {
+        let mut place = Place::new();
+        for speaks in [first, version::SPEAKS] {
+            place.speaks = speaks;
+            let cluster = place.serve(&["a"]).await.expect("starts");
+            assert_eq!(version::used(&*cluster.kv).await.expect("reads"), first);
+            assert_eq!(cluster.record.v, first.min(2));
+            close(cluster).await;
+        }
+        place.speaks = first - 1;
+        let refused = place.serve(&["a"]).await.err().expect("too old");
+        assert!(refused.to_string().contains("use a newer one"), "{refused}");
+    }
 }
 
 #[tokio::test]
@@ -227,6 +251,7 @@ async fn metadata_may_be_inside_a_drive() {
             disk,
             node: None,
             stores: shards::StoreOptions::default(),
+            speaks: version::SPEAKS,
         };
         let cluster = opener.open().await.expect("a start");
         assert_eq!((cluster.missing(), cluster.layout.drives.len()), (0, 2));
@@ -342,6 +367,7 @@ async fn a_move_to_replicas_that_stops_at_any_step_is_done_again() {
             disk,
             node: None,
             stores: shards::StoreOptions::default(),
+            speaks: version::SPEAKS,
         };
         let mut reached = |step| match step == stop {
             true => Err(anyhow::anyhow!("stopped")),

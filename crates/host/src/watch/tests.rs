@@ -42,6 +42,7 @@ impl Place {
             disk,
             node: None,
             stores: shards::StoreOptions::default(),
+            speaks: membership::version::SPEAKS,
         };
         let cluster = opener.open().await.expect("a first start");
         let sweeps = Arc::new(AtomicUsize::new(0));

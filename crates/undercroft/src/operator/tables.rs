@@ -108,7 +108,16 @@ impl Render for NodeWithDrives {
 impl Render for UpgradeStatus {
     fn render(&self, out: &mut String) -> fmt::Result {
         table([self], out)?;
-        writeln!(out)?;
+        if self.unseen_gateways > 0 {
+            let count = self.unseen_gateways;
+            writeln!(
+                out,
+                "\nGateways of unknown version on the metadata store: {count}. Stop or upgrade them."
+            )?;
+        }
+        if !self.nodes.is_empty() {
+            writeln!(out)?;
+        }
         table(&self.nodes, out)
     }
 }
