@@ -271,7 +271,9 @@ impl Engine {
         let figures = &self.inner.figures;
         figures.under_replicated.store(counted.repairs, Ordering::Relaxed);
         margins.counted(counted.smallest_margin);
-        figures.objects.store(counted.objects, Ordering::Relaxed);
+        for (figure, sum) in figures.counters.iter().zip(counted.counters) {
+            figure.store(sum, Ordering::Relaxed);
+        }
         Ok(())
     }
 }
@@ -282,7 +284,8 @@ struct Counted {
     repairs: u64,
     /// Of these tasks.
     smallest_margin: Option<u8>,
-    objects: u64,
+    /// Each [`Counter`], summed over all buckets.
+    counters: [u64; Counter::ALL.len()],
     /// Tokens that have repair tasks.
     tokens: BTreeSet<u32>,
 }
@@ -298,9 +301,9 @@ async fn count(kv: &dyn kv::Kv) -> Result<Counted, kv::KvError> {
             let smallest = counted.smallest_margin.map_or(margin, |known| known.min(margin));
             counted.smallest_margin = Some(smallest);
             counted.tokens.extend(scan::place_of(key).map(|(token, _)| token));
-        } else if counter::parse_key(key).is_some_and(|(_, which)| which == Counter::Objects) {
+        } else if let Some((_, which)) = counter::parse_key(key) {
             let value = kv::decode_counter(value).unwrap_or(0);
-            counted.objects += u64::try_from(value).unwrap_or(0);
+            counted.counters[which as usize] += u64::try_from(value).unwrap_or(0);
         }
         ControlFlow::Continue(())
     };

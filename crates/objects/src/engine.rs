@@ -29,6 +29,7 @@ use crate::margin::least;
 use crate::new_keys::NewKeyRuns;
 use crate::read_horizon::{self, OpenReads};
 use crate::repair;
+use crate::schema::counter::Counter;
 use crate::scrub;
 use crate::spans;
 use crate::upkeep::{self, UpkeepOptions};
@@ -64,6 +65,12 @@ pub struct EngineConfig {
 pub struct EngineMetrics {
     /// Current objects, in the whole store, by the last census.
     pub objects: u64,
+    /// Noncurrent objects, by the same census.
+    pub noncurrent: u64,
+    /// Their lengths in bytes.
+    pub noncurrent_bytes: u64,
+    /// Delete markers, by the same census.
+    pub markers: u64,
     /// Repair tasks that wait now, in the whole store, by the last census; at least 1 when one was filed since.
     pub under_replicated: u64,
     /// How many more drives the most endangered blob bears of those that wait for repair. The outer `None` until the
@@ -101,7 +108,7 @@ pub struct Shortage {
 /// The counters behind [`EngineMetrics`].
 #[derive(Default)]
 pub(crate) struct Figures {
-    pub(crate) objects: AtomicU64,
+    pub(crate) counters: [AtomicU64; Counter::ALL.len()],
     pub(crate) under_replicated: AtomicU64,
     pub(crate) repair_tasks: AtomicU64,
     pub(crate) degraded_reads: AtomicU64,
@@ -363,8 +370,12 @@ impl Engine {
         let waits = waits.max(removal.map_or(0, |loss| loss.blobs));
         let smallest_margin =
             smallest_margin.zip(removal).map(|(filed, loss)| least(filed, loss.margin));
+        let counter = |which: Counter| figures.counters[which as usize].load(Ordering::Relaxed);
         EngineMetrics {
-            objects: figures.objects.load(Ordering::Relaxed),
+            objects: counter(Counter::Objects),
+            noncurrent: counter(Counter::Noncurrent),
+            noncurrent_bytes: counter(Counter::NoncurrentBytes),
+            markers: counter(Counter::Markers),
             under_replicated: figures.under_replicated.load(Ordering::Relaxed).max(waits),
             smallest_margin,
             repair_tasks: figures.repair_tasks.load(Ordering::Relaxed),

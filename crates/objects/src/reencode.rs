@@ -1,10 +1,13 @@
 //! Encoding blobs again that were written with a smaller geometry than was wanted, because too few drives were up; or
 //! with a larger one than there is room for, now that a drive is to leave.
 //!
-//! A blob's geometry never changes: its bytes are written as a new blob, and then its owners (objects, and parts of
+//! A blob's geometry never changes: its bytes are written as a new blob, and then its owners (versions, and parts of
 //! uploads) are switched over to that one, each by a guarded batch of its own in which nothing else about it
 //! changes. The old blob loses its references one by one, and is garbage with the last. A stop in between leaves
 //! two blobs with fewer owners each.
+//!
+//! Bytes move as they are stored, so a sealed blob needs no key. An unversioned object gets a new reference when it
+//! becomes noncurrent; if the walk misses that reference, the last batch finds it and the blob keeps its repair task.
 //!
 //! Not here: when that is done (`repair`).
 
@@ -16,7 +19,7 @@ use kv::{Cursor, Direction, Guard};
 use net::DriveState;
 use placement::DriveRole;
 use runtime::Urgency;
-use types::{BlobId, DriveId, UploadId};
+use types::{BlobId, DriveId, UploadId, VersionId};
 
 use crate::blob::StoredBlob;
 use crate::body::Pending;
@@ -284,16 +287,15 @@ impl Engine {
         let is_owner = match owner {
             Owner::Version(version) => {
                 let place = Place { home: Home::of(reference.bucket), key: &reference.key };
-                let found = self.inner.kv.get(&place.current_key()).await?;
-                match StoredVersion::from_look_up(found, true)? {
+                match self.read_by_id(place, version).await? {
                     Some(StoredVersion {
-                        version: Version::Object(mut object), revision, ..
-                    }) if object.version == version => {
-                        let is_it =
-                            matches!(&object.body, Body::Blob { blob, .. } if blob.id == old);
+                        version: Version::Object(mut object),
+                        revision,
+                        is_head,
+                    }) if matches!(&object.body, Body::Blob { blob, .. } if blob.id == old) => {
                         object.body = Body::Blob { home: home.bucket(), blob: new.clone() };
-                        ledger.update(place, &object, revision, true);
-                        is_it
+                        ledger.update(place, &object, revision, is_head);
+                        true
                     }
                     _ => false,
                 }
@@ -311,6 +313,20 @@ impl Engine {
             ledger.release(home, Target::Blob(old), owner);
         }
         Ok(Some(ledger))
+    }
+
+    /// The current object or the noncurrent version of this id, in one read.
+    pub(crate) async fn read_by_id(
+        &self,
+        place: Place<'_>,
+        id: VersionId,
+    ) -> Result<Option<StoredVersion>, Failure> {
+        let [current, noncurrent] =
+            self.look([place.current_key(), place.noncurrent_key(id)]).await?;
+        if noncurrent.is_some() {
+            return StoredVersion::from_look_up(noncurrent, false);
+        }
+        Ok(StoredVersion::from_look_up(current, true)?.filter(|head| head.version.id() == id))
     }
 
     /// Whether the part has the blob, and will not be collected: its upload is going on, or its set includes it.

@@ -6,6 +6,7 @@ use objects::schema::{
     object, object::Object, object::Summary, part, part::Part, pulse, pulse::Pulse, reference,
     reference::Reference, repair, repair::Repair, upload, upload::Upload,
 };
+use objects::schema::{Kind, setting, version, version::Version};
 use types::{BucketId, UploadId, VersionId};
 
 use super::draw::Draw;
@@ -13,6 +14,7 @@ use super::draw::Draw;
 /// Any bytes under every record's decoder: none panics, and what one accepts survives being written again.
 pub(super) fn records(data: &[u8]) {
     one::<Object>(data);
+    one::<Version>(data);
     one::<Blob>(data);
     one::<Bucket>(data);
     one::<Upload>(data);
@@ -60,6 +62,8 @@ pub(super) fn keys(data: &[u8]) {
     let _ = (manifest::parse_key(data), reference::parse_key(data), garbage::parse_key(data));
     let _ =
         (repair::parse_key(data), hold::parse_key(data), objects::schema::blob::parse_key(data));
+    let _ = (setting::parse_key(data), version::parse_marker_key(data));
+    let _ = [Kind::Noncurrent, Kind::VersionBody].map(|kind| version::parse_key(data, kind));
     let _ = (kv::decode_text(data), Etag::parse(&String::from_utf8_lossy(data)));
 
     let mut draw = Draw(data);
@@ -79,10 +83,22 @@ pub(super) fn keys(data: &[u8]) {
         let order = upload_key.cmp(&upload::key(home, &two, id));
         assert_eq!(order, one.as_bytes().cmp(two.as_bytes()), "uploads are in another order");
     }
+    version_keys(home, [&one, &two], [draw.u128(), draw.u128()].map(VersionId::new));
     let mut escaped = Vec::new();
     kv::encode_text(&one, &mut escaped);
     escaped.extend_from_slice(two.as_bytes());
     assert_eq!(kv::decode_text(&escaped), Some((one, two.as_bytes())));
+}
+
+/// Noncurrent versions are ordered by key, then the newest first.
+fn version_keys(home: Home, [one, two]: [&str; 2], [first, second]: [VersionId; 2]) {
+    let key = version::noncurrent_key(home, one, first);
+    let parsed = version::parse_key(key.as_bytes(), Kind::Noncurrent);
+    assert_eq!(parsed, Some((home.bucket(), one.to_owned(), first)));
+    let order = key.cmp(&version::noncurrent_key(home, two, second));
+    assert_eq!(order, one.cmp(two).then(second.cmp(&first)), "versions are in another order");
+    let marker = version::marker_key(home, one);
+    assert_eq!(version::parse_marker_key(marker.as_bytes()), Some((home.bucket(), one)));
 }
 
 /// The golden bytes of the schema's own tests.
@@ -98,6 +114,9 @@ pub(super) fn seeds() -> Vec<Vec<u8>> {
         ),
         format!("{OBJECT}72220907000000000000001100000000000000001905000000000000002003288080c002"),
         format!("010a49092211000000000000100718022001280130a08d063a33{COPIES}10fbe882b6bc31"),
+        // A delete marker, and a null version with a tag and a legal hold.
+        "0228fbe882b6bc315199000000000000008a0100920100".to_owned(),
+        format!("02{}620092010208019a01060a0161120162a201021801", OBJECT.trim_start_matches("01")),
         "010a0670686f746f73102a18fbe882b6bc31".to_owned(),
         "0109070000000000000010fbe882b6bc31".to_owned(),
         "0108fbe882b6bc3110c00218032204010201012a020100".to_owned(),
@@ -117,6 +136,8 @@ pub(super) fn key_seeds() -> Vec<Vec<u8>> {
         object::key(home, "a/b"),
         upload::key(home, "a\0b", UploadId::new(9)),
         part::key(home, UploadId::new(9), 10_000),
+        version::noncurrent_key(home, "a\0b", VersionId::new(9)),
+        version::marker_key(home, "a/b"),
         bucket::key(home),
     ];
     keys.iter().map(|key| key.as_bytes().to_vec()).collect()

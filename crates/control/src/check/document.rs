@@ -83,6 +83,8 @@ pub(super) struct Problem {
     pub(super) path: Option<String>,
     /// `bucket/key`; no bucket's name has a slash.
     pub(super) object: Option<String>,
+    /// The version id of `object`, in a bucket with versioning.
+    pub(super) version: Option<String>,
     /// `account/name`
     pub(super) table: Option<String>,
     pub(super) blob: Option<String>,
@@ -142,6 +144,9 @@ pub(super) struct Total {
     pub(super) buckets: u64,
     pub(super) objects: u64,
     pub(super) object_bytes: u64,
+    pub(super) noncurrent_versions: u64,
+    pub(super) noncurrent_bytes: u64,
+    pub(super) delete_markers: u64,
     pub(super) lost_objects: u64,
     pub(super) blobs: u64,
     pub(super) degraded_blobs: u64,
@@ -205,6 +210,9 @@ impl Document {
             buckets: counts.buckets,
             objects: counts.objects,
             object_bytes: counts.object_bytes,
+            noncurrent_versions: counts.noncurrent,
+            noncurrent_bytes: counts.noncurrent_bytes,
+            delete_markers: counts.markers,
             lost_objects: counts.lost_objects,
             blobs: counts.blobs,
             degraded_blobs: counts.degraded_blobs,
@@ -300,6 +308,7 @@ impl Document {
             drive,
             path: Some(path.to_owned()),
             object: None,
+            version: None,
             table: None,
             blob: None,
             margin: None,

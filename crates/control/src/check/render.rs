@@ -48,6 +48,11 @@ fn write(document: &Document, out: &mut String) -> std::fmt::Result {
             counts.blobs,
             counts.uploads
         )?;
+        if counts.noncurrent_versions + counts.delete_markers > 0 {
+            let (versions, markers) = (counts.noncurrent_versions, counts.delete_markers);
+            let bytes = size(counts.noncurrent_bytes);
+            writeln!(out, "Versions: {versions} noncurrent ({bytes}), {markers} delete markers")?;
+        }
         if counts.tables > 0 {
             let (tables, items) = (counts.tables, counts.items);
             writeln!(out, "Tables: {tables}, with {items} items ({})", size(counts.item_bytes))?;
@@ -94,7 +99,8 @@ fn problems(document: &Document, out: &mut String) -> std::fmt::Result {
 fn one(problem: &Problem, out: &mut String) -> std::fmt::Result {
     write!(out, "  ")?;
     if let Some(object) = problem.object.as_ref().or(problem.table.as_ref()) {
-        write!(out, "{}: ", printable(object))?;
+        let version = problem.version.as_ref().map(|id| format!(" (version {id})"));
+        write!(out, "{}{}: ", printable(object), version.unwrap_or_default())?;
     }
     write!(out, "{}", printable(&problem.message))?;
     for lost in &problem.lost {
@@ -122,7 +128,8 @@ fn conclusion(document: &Document, out: &mut String) -> std::fmt::Result {
         Verdict::Lost => writeln!(
             out,
             "\nBytes of {} of {} objects are lost, or items of tables are, or records are wrong: see above.",
-            counts.lost_objects, counts.objects
+            counts.lost_objects,
+            counts.objects + counts.noncurrent_versions
         ),
         Verdict::Unchecked => {
             let error = document.error.as_deref().unwrap_or("the check did not end");

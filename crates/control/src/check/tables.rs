@@ -77,6 +77,7 @@ fn of_table(problem: tables::check::Problem) -> Problem {
         drive: None,
         path: None,
         object: None,
+        version: None,
         table: problem.table.map(|table| format!("{}/{}", table.owner, table.name)),
         blob: None,
         margin: None,

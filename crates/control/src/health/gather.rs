@@ -276,7 +276,12 @@ impl HealthSource for ServerHealth {
                 ("undercroft_metadata_commits_total", commits),
                 ("undercroft_metadata_syncs_total", syncs),
             ],
-            gauges: vec![("undercroft_open_reads", figures.open_reads)],
+            gauges: vec![
+                ("undercroft_open_reads", figures.open_reads),
+                ("undercroft_noncurrent_versions", figures.noncurrent),
+                ("undercroft_noncurrent_bytes", figures.noncurrent_bytes),
+                ("undercroft_delete_markers", figures.markers),
+            ],
         }
     }
 }

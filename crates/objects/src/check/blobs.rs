@@ -14,7 +14,6 @@ use super::{Around, Checker, Found, Problem, ProblemKind, keys};
 use crate::ledger::target_of;
 use crate::schema::blob::{self, Blob};
 use crate::schema::garbage::{self, Candidate, Garbage};
-use crate::schema::object::Object;
 use crate::schema::part::Part;
 use crate::schema::reference::{self, Owner, Reference, Target};
 use crate::schema::repair::{self, Repair};
@@ -179,19 +178,14 @@ impl<'a> Checker<'a> {
         };
         let is_true = match owner {
             Owner::Version(version) => {
-                let key = keys::object(record.bucket, &record.key);
-                let found = match &key {
-                    Some(key) => self.get::<Object>(key).await?,
-                    None => Found::Absent,
-                };
-                match found {
+                match self.object_by_id(record.bucket, &record.key, version).await? {
                     Found::Absent => false,
                     Found::Bad => true,
                     Found::Good(object) => {
                         let points = target_of(&object.body);
                         let here =
                             |(home, to): (Home, Target)| home.token() == here.token && to == target;
-                        object.version == version && points.is_some_and(here)
+                        points.is_some_and(here)
                     }
                 }
             }

@@ -4,6 +4,7 @@
 use kv::{Key, KeyRange};
 use types::{BlobId, BucketId, Token, UploadId, limits};
 
+use crate::ledger::Place;
 use crate::schema::reference::{self, Owner, Target};
 use crate::schema::{Home, Kind, blob, body, kind_range, manifest, object, part};
 
@@ -62,9 +63,11 @@ pub(super) fn references_to(token: Token, what: u8) -> KeyRange {
     prefix.map_or(all, |prefix| KeyRange::prefix(&prefix))
 }
 
-/// Key of an object that a record names; `None` when nothing can have that name.
-pub(super) fn object(bucket: BucketId, key: &str) -> Option<Key> {
-    (key.len() <= limits::OBJECT_KEY_MAX_BYTES).then(|| object::key(Home::of(bucket), key))
+/// The place of an object that a record names; `None` if the bucket is not under `token` or the key is too long.
+pub(super) fn place(token: Token, bucket: BucketId, key: &str) -> Option<Place<'_>> {
+    let home = Home::of(bucket);
+    (home.token() == token && key.len() <= limits::OBJECT_KEY_MAX_BYTES)
+        .then_some(Place { home, key })
 }
 
 /// Whose bytes an object's body is.

@@ -7,6 +7,7 @@
 //! here, and nothing repaired.
 
 mod blobs;
+mod buckets;
 mod control;
 mod copies;
 mod keys;
@@ -15,6 +16,7 @@ mod objects;
 mod owners;
 mod parts;
 mod problem;
+mod versions;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 
@@ -29,7 +31,9 @@ pub use types::Severity;
 
 use crate::schema::garbage::{self, Candidate};
 use crate::schema::manifest::Manifest;
-use crate::schema::{Home, Kind, Record, TABLES_FROM, bucket, counter, kind_range};
+use crate::schema::{Kind, Record, TABLES_FROM, kind_range};
+use buckets::BucketTally;
+use versions::VersionChain;
 
 /// What there is.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -40,6 +44,12 @@ pub struct Counts {
     pub objects: u64,
     /// Their lengths in bytes.
     pub object_bytes: u64,
+    /// Noncurrent objects.
+    pub noncurrent: u64,
+    /// Their lengths in bytes.
+    pub noncurrent_bytes: u64,
+    /// Delete markers, current and noncurrent.
+    pub markers: u64,
     /// Blob records.
     pub blobs: u64,
     /// Of them, those with an object or part that needs them and fewer shards than their geometry has, on drives
@@ -71,7 +81,7 @@ pub struct Counts {
     pub bytes_named: u64,
     /// Bytes of frames of live copies that no record names.
     pub bytes_unnamed: u64,
-    /// Objects of which bytes are lost.
+    /// Objects, current and noncurrent, of which bytes are lost.
     pub lost_objects: u64,
 }
 
@@ -112,7 +122,7 @@ struct Checker<'a> {
     copies: Option<&'a mut Copies>,
     report: &'a mut (dyn FnMut(Problem) + Send),
     counts: Counts,
-    buckets: BTreeMap<BucketId, BucketState>,
+    buckets: BTreeMap<BucketId, BucketTally>,
     /// Names from the directory.
     names: HashMap<BucketId, String>,
     /// Copies that are named on drives that could not be looked at.
@@ -121,16 +131,6 @@ struct Checker<'a> {
     lost: HashSet<VersionId>,
     /// Records of unknown kinds.
     unknown: BTreeMap<u8, u64>,
-}
-
-/// What is known of a bucket.
-#[derive(Default)]
-struct BucketState {
-    is_there: bool,
-    stored: [i64; 2],
-    counted: [i64; 2],
-    /// An object of it does not decode, so that nobody can say what its bytes should be.
-    uncertain: bool,
 }
 
 /// What is kept while the records of one token are visited.
@@ -143,6 +143,7 @@ struct Around<'a> {
     references: [Cursor<'a>; 2],
     /// The manifest that was looked up last.
     manifest: Option<(UploadId, Option<Manifest>)>,
+    chain: Option<VersionChain>,
 }
 
 /// The outcome of a look-up.
@@ -166,9 +167,13 @@ impl<'a> Checker<'a> {
         })
     }
 
+    /// The bucket's name, or its id if the directory does not have it.
+    fn bucket_name(&self, bucket: BucketId) -> String {
+        self.names.get(&bucket).cloned().unwrap_or_else(|| bucket.to_string())
+    }
+
     fn subject(&self, bucket: BucketId, key: &str) -> Subject {
-        let name = self.names.get(&bucket).cloned().unwrap_or_else(|| bucket.to_string());
-        Subject { bucket: name, key: key.to_owned() }
+        Subject { bucket: self.bucket_name(bucket), key: key.to_owned(), version: None }
     }
 
     /// All records under tokens.
@@ -212,7 +217,7 @@ impl<'a> Checker<'a> {
         let references =
             [0, 1].map(|what| Cursor::new(self.reader, keys::references_to(token, what)));
         let (uploads, manifest) = (HashMap::new(), None);
-        Ok(Around { token, garbage, uploads, references, manifest })
+        Ok(Around { token, garbage, uploads, references, manifest, chain: None })
     }
 
     async fn record(
@@ -222,13 +227,14 @@ impl<'a> Checker<'a> {
         here: &mut Around<'a>,
     ) -> Result<(), KvError> {
         match kind {
-            Kind::Bucket => self.bucket(entry, here.token),
+            Kind::Bucket => self.bucket(entry, here.token).await?,
             Kind::Counter => self.counter(entry, here.token),
-            Kind::Current => self.object(entry, here).await?,
-            Kind::CurrentBody => self.object_body(entry).await?,
-            Kind::Noncurrent | Kind::Marker | Kind::VersionBody | Kind::Setting => {
-                *self.unknown.entry(kind.byte()).or_default() += 1
-            }
+            Kind::Setting => self.setting(entry, here.token),
+            Kind::Current => self.current(entry, here).await?,
+            Kind::CurrentBody => self.current_body(entry).await?,
+            Kind::Noncurrent => self.noncurrent(entry, here).await?,
+            Kind::Marker => self.marker(entry, here).await?,
+            Kind::VersionBody => self.version_body(entry).await?,
             Kind::Upload => self.upload(entry, here).await?,
             Kind::Pulse => self.pulse(entry, here),
             Kind::Part => self.part(entry, here).await?,
@@ -256,50 +262,6 @@ impl<'a> Checker<'a> {
         self.problem(ProblemKind::Undecodable, object, message);
     }
 
-    fn bucket(&mut self, entry: &Entry, token: Token) {
-        self.counts.buckets += 1;
-        let id = bucket::parse_key(entry.key.as_bytes());
-        let Some(id) = id.filter(|id| Home::of(*id).token() == token) else {
-            return self.key_problem(entry);
-        };
-        self.buckets.entry(id).or_default().is_there = true;
-        match bucket::Bucket::decode(&entry.value) {
-            Err(_) => self.undecodable("bucket", None, entry),
-            Ok(record) if self.names.get(&id).is_none_or(|name| *name != record.name.as_str()) => {
-                let message = format!(
-                    "Bucket {} ({id}) is not what the directory of names has under its name.",
-                    record.name
-                );
-                self.problem(ProblemKind::Directory, None, message);
-            }
-            Ok(_) => {}
-        }
-    }
-
-    fn counter(&mut self, entry: &Entry, token: Token) {
-        let parsed = counter::parse_key(entry.key.as_bytes());
-        let Some((id, which)) = parsed.filter(|(id, _)| Home::of(*id).token() == token) else {
-            return self.key_problem(entry);
-        };
-        match kv::decode_counter(&entry.value) {
-            None => self.undecodable("counter", None, entry),
-            Some(count) => {
-                if let Some(stored) = self.bucket_state(id).stored.get_mut(which as usize) {
-                    *stored = count;
-                }
-            }
-        }
-    }
-
-    /// A bucket that something names.
-    fn bucket_state(&mut self, id: BucketId) -> &mut BucketState {
-        if !self.buckets.contains_key(&id) {
-            let message = format!("There is no bucket {id}, but there are records of it.");
-            self.problem(ProblemKind::Bucket, None, message);
-        }
-        self.buckets.entry(id).or_default()
-    }
-
     /// What can be said only at the end.
     fn finish(&mut self, sessions: HashSet<SessionId>) {
         for (byte, count) in std::mem::take(&mut self.unknown) {
@@ -308,19 +270,7 @@ impl<'a> Checker<'a> {
             );
             self.problem(ProblemKind::UnknownRecord, None, message);
         }
-        for (id, state) in std::mem::take(&mut self.buckets) {
-            let name = self.subject(id, "").bucket;
-            let counted = state.stored.into_iter().zip(state.counted);
-            for ((stored, counted), what) in counted.zip(["objects", "bytes"]) {
-                let is_known = state.is_there && !(state.uncertain && what == "bytes");
-                if stored != counted && is_known {
-                    let message = format!(
-                        "The counter of {what} of bucket {name} says {stored}, and there are {counted}."
-                    );
-                    self.problem(ProblemKind::Counter, None, message);
-                }
-            }
-        }
+        self.compare_counters();
         for (drive, count) in std::mem::take(&mut self.away) {
             let message = format!(
                 "Drive {drive} could not be looked at. Records name {count} copies on it, which were not checked."

@@ -1,38 +1,31 @@
-//! Objects and their bodies.
+//! The bodies of objects, current and noncurrent.
 
 use bytes::Bytes;
 use kv::{Entry, KvError};
 use types::{BucketId, VersionId};
 
-use super::{Around, Checker, Found, Lost, Problem, ProblemKind, Subject, keys};
+use super::{Checker, Found, Lost, Problem, ProblemKind, Subject, keys};
+use crate::ledger::Place;
 use crate::schema::body::{self, Context};
 use crate::schema::manifest::{CHECKPOINT_PARTS, Manifest};
 use crate::schema::object::{self, Body, Object, PartSet};
 use crate::schema::reference::{self, Owner, Reference, Target};
-use crate::schema::{BlobLocation, Home, Record as _, blob, manifest};
+use crate::schema::version::{self, VersionNaming};
+use crate::schema::{BlobLocation, Home, Kind, blob, manifest};
 
-impl<'a> Checker<'a> {
-    pub(super) async fn object(&mut self, entry: &Entry, here: &Around<'a>) -> Result<(), KvError> {
-        self.counts.objects += 1;
-        let parsed = object::parse_key(entry.key.as_bytes());
-        let Some((bucket, key)) = parsed.filter(|(id, _)| Home::of(*id).token() == here.token)
-        else {
-            self.key_problem(entry);
-            return Ok(());
-        };
-        let subject = self.subject(bucket, key);
-        let state = self.bucket_state(bucket);
-        state.counted[0] += 1;
-        let Ok(record) = Object::decode(&entry.value) else {
-            state.uncertain = true;
-            self.undecodable("object", Some(subject), entry);
-            return Ok(());
-        };
-        state.counted[1] = state.counted[1].saturating_add_unsigned(record.len);
-        self.counts.object_bytes += record.len;
+impl Checker<'_> {
+    /// Checks the records that hold an object's bytes or point to them.
+    pub(super) async fn object(
+        &mut self,
+        place: Place<'_>,
+        record: &Object,
+    ) -> Result<(), KvError> {
+        let subject = self
+            .subject(place.home.bucket(), place.key)
+            .with_version(record.lineage, record.version);
         let owner = Owner::Version(record.version);
         match &record.body {
-            Body::Inline => self.inline(&record, Home::of(bucket), key, subject).await,
+            Body::Inline => self.inline(record, place, subject).await,
             Body::Blob { home, blob } => {
                 let home = Home::of(*home);
                 self.referenced(home, Target::Blob(blob.id), owner, &subject).await?;
@@ -41,7 +34,7 @@ impl<'a> Checker<'a> {
             Body::Parts(set) => {
                 let home = Home::of(set.home);
                 self.referenced(home, Target::PartSet(set.upload), owner, &subject).await?;
-                self.made_of(set, &record, subject).await
+                self.made_of(set, record, subject).await
             }
         }
     }
@@ -50,14 +43,13 @@ impl<'a> Checker<'a> {
     async fn inline(
         &mut self,
         record: &Object,
-        home: Home,
-        key: &str,
+        place: Place<'_>,
         subject: Subject,
     ) -> Result<(), KvError> {
         if record.len == 0 {
             return Ok(());
         }
-        let found = self.reader.get(&body::current_key(home, key)).await?.map(|found| found.value);
+        let found = self.reader.get(&place.body_key(record)).await?.map(|found| found.value);
         let context = Context::Version(record.version);
         if let Some(message) = body_problem(found, context, record.len) {
             self.lost_whole(subject, record.version, record.len, message);
@@ -134,26 +126,48 @@ impl<'a> Checker<'a> {
         Ok(())
     }
 
-    pub(super) async fn object_body(&mut self, entry: &Entry) -> Result<(), KvError> {
+    pub(super) async fn current_body(&mut self, entry: &Entry) -> Result<(), KvError> {
         let Some((bucket, key)) = keys::object_of_body(entry.key.as_bytes()) else {
             self.key_problem(entry);
             return Ok(());
         };
-        let is_used = match self.get::<Object>(&object::key(Home::of(bucket), &key)).await? {
-            Found::Absent => false,
-            Found::Bad => true,
-            Found::Good(object) => object.body == Body::Inline && object.len > 0,
-        };
-        if !is_used {
-            self.stray(bucket, &key);
-        }
+        let owner = self.get::<Object>(&object::key(Home::of(bucket), &key)).await?;
+        self.report_if_stray(bucket, &key, owner, false);
         Ok(())
     }
 
-    fn stray(&mut self, bucket: BucketId, key: &str) {
-        let subject = self.subject(bucket, key);
-        let message = "Bytes are stored beside an object that is not there or does not use them.";
-        self.problem(ProblemKind::BodyStray, Some(subject), message);
+    pub(super) async fn version_body(&mut self, entry: &Entry) -> Result<(), KvError> {
+        let Some((bucket, key, id)) = version::parse_key(entry.key.as_bytes(), Kind::VersionBody)
+        else {
+            self.key_problem(entry);
+            return Ok(());
+        };
+        let owner = self.object_by_id(bucket, &key, id).await?;
+        self.report_if_stray(bucket, &key, owner, true);
+        Ok(())
+    }
+
+    /// Reports an inline body that `owner` does not use. `is_versioned`: the body lies under a version id.
+    fn report_if_stray(
+        &mut self,
+        bucket: BucketId,
+        key: &str,
+        owner: Found<Object>,
+        is_versioned: bool,
+    ) {
+        let is_used = match owner {
+            Found::Absent => false,
+            Found::Bad => true,
+            Found::Good(object) => {
+                object.has_inline_record()
+                    && is_versioned == (object.lineage.naming != VersionNaming::Unversioned)
+            }
+        };
+        if !is_used {
+            let message =
+                "Bytes are stored beside an object that is not there or does not use them.";
+            self.problem(ProblemKind::BodyStray, Some(self.subject(bucket, key)), message);
+        }
     }
 }
 

@@ -40,12 +40,15 @@ impl<'a> Checker<'a> {
             let place = Reference::decode(&entry.value).ok();
             let (Some(owner), Some(place)) = (owner, place) else { continue };
             match owner {
-                Owner::Version(version) => found.push(Owned {
-                    subject: self.subject(place.bucket, &place.key),
-                    version: Some(version),
-                    part: None,
-                    offset: 0,
-                }),
+                Owner::Version(version) => {
+                    let mut subject = self.subject(place.bucket, &place.key);
+                    if let Found::Good(object) =
+                        self.object_by_id(place.bucket, &place.key, version).await?
+                    {
+                        subject = subject.with_version(object.lineage, version);
+                    }
+                    found.push(Owned { subject, version: Some(version), part: None, offset: 0 });
+                }
                 Owner::Part(upload, number) => {
                     found.extend(Box::pin(self.part_owners(upload, number, here)).await?);
                 }

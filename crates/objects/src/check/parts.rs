@@ -28,7 +28,7 @@ impl<'a> Checker<'a> {
             return Ok(());
         };
         let subject = self.subject(bucket, &key);
-        self.bucket_state(bucket);
+        self.tally(bucket);
         if Upload::decode(&entry.value).is_err() {
             self.undecodable("upload", Some(subject.clone()), entry);
         }

@@ -3,7 +3,9 @@
 use std::borrow::Cow;
 use std::ops::Range;
 
-use types::{BlobId, DriveId, Severity};
+use types::{BlobId, DriveId, Severity, VersionId};
+
+use crate::schema::version::{Lineage, VersionNaming};
 
 /// What is wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -50,11 +52,19 @@ pub enum ProblemKind {
     NotFiled,
     /// What belongs to an upload that is not there.
     UploadStray,
+    /// A key has two heads, or noncurrent versions without a head.
+    VersionHead,
+    /// A version's record contradicts its place among the versions of its key.
+    VersionOrder,
+    /// A key has two null versions, or its head does not name the right one.
+    VersionNull,
+    /// A bucket's record contradicts itself or the records of its settings.
+    Setting,
 }
 
 impl ProblemKind {
     /// All kinds.
-    pub const ALL: [Self; 21] = [
+    pub const ALL: [Self; 25] = [
         Self::UnknownRecord,
         Self::CopyMissing,
         Self::CopyDamaged,
@@ -76,6 +86,10 @@ impl ProblemKind {
         Self::Manifest,
         Self::NotFiled,
         Self::UploadStray,
+        Self::VersionHead,
+        Self::VersionOrder,
+        Self::VersionNull,
+        Self::Setting,
     ];
 
     /// Its name for programs.
@@ -102,6 +116,10 @@ impl ProblemKind {
             Self::Manifest => "manifest_wrong",
             Self::NotFiled => "garbage_not_filed",
             Self::UploadStray => "upload_stray",
+            Self::VersionHead => "version_head",
+            Self::VersionOrder => "version_order",
+            Self::VersionNull => "version_null",
+            Self::Setting => "setting_wrong",
         }
     }
 
@@ -155,6 +173,10 @@ impl ProblemKind {
             Self::BodyStray => "No object is affected: the bytes take room in the metadata.",
             Self::Manifest => "Download the object if it can be read and upload it again.",
             Self::UploadStray => "No object is affected: the record takes room in the metadata.",
+            Self::VersionHead | Self::VersionOrder | Self::VersionNull => {
+                "Download the versions of this key that can be read, and restore the metadata from a backup."
+            }
+            Self::Setting => "No object is affected: put this setting of the bucket again.",
         }
     }
 }
@@ -175,6 +197,20 @@ pub struct Subject {
     pub bucket: String,
     /// The object's key.
     pub key: String,
+    /// The version id as clients name it; `None` for an object without versioning, and for a key as a whole.
+    pub version: Option<String>,
+}
+
+impl Subject {
+    /// One version of this key.
+    pub(super) fn with_version(self, lineage: Lineage, id: VersionId) -> Self {
+        let version = match lineage.naming {
+            VersionNaming::Unversioned => None,
+            VersionNaming::Null => Some("null".to_owned()),
+            VersionNaming::Id => Some(id.to_string()),
+        };
+        Self { version, ..self }
+    }
 }
 
 /// One problem.

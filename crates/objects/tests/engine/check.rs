@@ -18,6 +18,8 @@ use types::{
 use crate::copies::plain;
 use crate::support::*;
 
+mod versions;
+
 /// One of everything: in `first`, `inline`, `blob`, `multi` (of parts 1 to 3, the last one inline, 4 left out), an
 /// upload to `open`; in `second`, `copy` of `blob`.
 struct Store {
@@ -189,7 +191,7 @@ async fn every_record_that_does_not_decode_is_named() {
     let store = Store::new().await;
     for kind in Of::ALL {
         // A body does not decode: it verifies or it does not.
-        if matches!(kind, Of::CurrentBody | Of::PartBody | Of::Noncurrent | Of::Repair) {
+        if matches!(kind, Of::CurrentBody | Of::PartBody | Of::VersionBody | Of::Repair) {
             continue;
         }
         for key in store.keys(kind).await {

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use kv::{Key, KeyRange, Kv, Step};
 use objects::check::Problem;
 use objects::schema::garbage::Candidate;
+use objects::schema::version::Version;
 use objects::schema::*;
 use types::{BlobId, Token};
 
@@ -13,6 +14,9 @@ use types::{BlobId, Token};
 pub struct Census {
     pub objects: usize,
     pub bytes: u64,
+    pub noncurrent: usize,
+    pub noncurrent_bytes: u64,
+    pub markers: usize,
     pub blobs: usize,
     pub references: usize,
     pub uploads: usize,
@@ -35,6 +39,9 @@ pub async fn check(store: &dyn Kv) -> Census {
     let mut census = Census {
         objects: counts.objects as usize,
         bytes: counts.object_bytes,
+        noncurrent: counts.noncurrent as usize,
+        noncurrent_bytes: counts.noncurrent_bytes,
+        markers: counts.markers as usize,
         blobs: counts.blobs as usize,
         references: counts.references as usize,
         uploads: counts.uploads as usize,
@@ -55,8 +62,29 @@ pub async fn check(store: &dyn Kv) -> Census {
         }
         Step::Next
     };
-    let first = |token| Key::data(Token(token), &[]).expect("a key");
-    let range = KeyRange::new(first(0), first(u32::MAX).prefix_end()).expect("a range");
-    reader.visit(&range, &mut visit).await.expect("a visit");
+    reader.visit(&all_data(), &mut visit).await.expect("a visit");
     census
+}
+
+/// The versions of a key that only one bucket has, the newest first.
+pub async fn versions_of(store: &dyn Kv, name: &str) -> Vec<Version> {
+    let mut versions = Vec::new();
+    let mut visit = |key: &[u8], value: &[u8], _| {
+        let head = object::parse_key(key).or_else(|| version::parse_marker_key(key));
+        if head.is_some_and(|(_, text)| text == name) {
+            versions.insert(0, Version::decode(value).expect("a version"));
+        } else if version::parse_key(key, Kind::Noncurrent).is_some_and(|(_, text, _)| text == name)
+        {
+            versions.push(Version::decode(value).expect("a version"));
+        }
+        Step::Next
+    };
+    let reader = store.snapshot().await.expect("a snapshot");
+    reader.visit(&all_data(), &mut visit).await.expect("a visit");
+    versions
+}
+
+fn all_data() -> KeyRange {
+    let first = |token| Key::data(Token(token), &[]).expect("a key");
+    KeyRange::new(first(0), first(u32::MAX).prefix_end()).expect("a range")
 }
