@@ -168,6 +168,9 @@ def rotations(api: Api) -> None:
 def drives(api: Api, directory: str) -> None:
     drive = api.call("POST /v1/drives", body={"path": directory})["id"]
     assert drive in [d["id"] for d in api.call("GET /v1/drives")]
+    assert api.call("POST /v1/drives/{id}/tier", drive, {"tier": "cold"})["tier"] == "cold"
+    assert [d["id"] for d in api.call("GET /v1/drives") if d["tier"] == "cold"] == [drive]
+    api.call("POST /v1/drives/{id}/tier", drive, {"tier": "icy"}, expect=400)
     api.call("POST /v1/drives/{id}/replace", drive)
     api.call("POST /v1/drives/{id}/remove", drive, expect=409)
     for order, role in [("disable", "disabled"), ("enable", "active"), ("drain", "draining")]:

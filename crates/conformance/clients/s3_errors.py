@@ -59,7 +59,7 @@ class NotBuilt(Case):
             cases += [(method, "", name) for method in ("GET", "PUT", "DELETE") if method != "GET" or name in self.READS]
         for name in self.OBJECT:
             cases += [(method, "/k", name) for method in ("GET", "PUT", "DELETE") if method != "GET" or name in self.READS]
-        cases += [("POST", "/k", name) for name in ("restore", "select")]
+        cases += [("POST", "/k", "select")]
         # There is no such operation in S3 at all.
         nonsense = {("DELETE", n) for n in "acl accelerate logging notification versioning versions session".split()}
         nonsense |= {("DELETE", n) for n in "requestPayment policyStatus attributes torrent object-lock".split()}

@@ -405,10 +405,10 @@ class Headers(Case):
         for name in ("OUTPOSTS", "NOBODY_MADE_IT"):
             with self.refused(400, "InvalidStorageClass"):
                 self.put("s", b"x", StorageClass=name)
-        # AWS's own need no operator. What it calls archived is not, and clients would not read it under that name.
-        for name, expected in [("REDUCED_REDUNDANCY",) * 2, ("STANDARD_IA",) * 2, ("GLACIER", None)]:
+        # AWS's own need no operator.
+        for name in ("REDUCED_REDUNDANCY", "STANDARD_IA", "GLACIER_IR"):
             self.put("s", b"x", StorageClass=name)
-            self.assertEqual(self.get("s").get("StorageClass"), expected)
+            self.assertEqual(self.get("s").get("StorageClass"), name)
         self.put("s", b"x", StorageClass="STANDARD")
         self.assertNotIn("StorageClass", self.get("s"))
         with self.refused(400, "InvalidRequest"):

@@ -37,6 +37,11 @@ fn objects() {
 }
 
 #[test]
+fn archives() {
+    script("s3_tiers.py", 2);
+}
+
+#[test]
 fn listings() {
     script("s3_list.py", 18);
 }

@@ -22,6 +22,7 @@ pub static OPERATIONS: &[Entry] = &[
     Entry::routed::<drives::EnableDrive>(Post, "/v1/drives/{id}/enable"),
     Entry::routed::<drives::DrainDrive>(Post, "/v1/drives/{id}/drain"),
     Entry::routed::<drives::DisableDrive>(Post, "/v1/drives/{id}/disable"),
+    Entry::routed::<drives::SetDriveTier>(Post, "/v1/drives/{id}/tier"),
     Entry::routed::<drives::RemoveDrive>(Post, "/v1/drives/{id}/remove"),
     Entry::routed::<drives::ReplaceDrive>(Post, "/v1/drives/{id}/replace"),
     Entry::routed::<tokens::ListTokens>(Get, "/v1/tokens"),
@@ -112,13 +113,15 @@ mod tests {
             let id = DriveId::new(10);
             self.fleet(drives::ListDrives, "drives", Value::Null);
             self.fleet(
-                drives::AddDrive { path: "/a".into() },
+                drives::AddDrive { path: "/a".into(), tier: None },
                 "add_drive",
                 json!({ "path": "/a" }),
             );
             self.fleet(drives::EnableDrive { id }, "drive", order("enable".into()));
             self.fleet(drives::DrainDrive { id }, "drive", order("drain".into()));
             self.fleet(drives::DisableDrive { id }, "drive", order("disable".into()));
+            let request = drives::SetDriveTier { id, tier: placement::DriveTier::Cold };
+            self.fleet(request, "set_drive_tier", json!({ "id": hex, "tier": "cold" }));
             self.fleet(drives::RemoveDrive { id, forced: false }, "drive", remove(false));
             self.fleet(drives::ReplaceDrive { id }, "replace_drive", json!({ "id": hex }));
             let (id, label) = (JoinTokenId::new(10), "x".to_owned());
@@ -139,7 +142,11 @@ mod tests {
             let (x, y) = (|| "x".to_owned(), || "y".to_owned());
             self.fleet(classes::ListClasses, "classes", Value::Null);
             let arguments = json!({ "name": "x", "geometry": "y" });
-            self.fleet(classes::SetClass { name: x(), geometry: y() }, "set_class", arguments);
+            self.fleet(
+                classes::SetClass { name: x(), geometry: y(), tier: None },
+                "set_class",
+                arguments,
+            );
             self.fleet(classes::RemoveClass { name: x() }, "remove_class", json!({ "name": "x" }));
             let request = classes::SetBucketClass { bucket: x(), class: y() };
             self.fleet(request, "set_bucket_class", json!({ "bucket": "x", "class": "y" }));

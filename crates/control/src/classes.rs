@@ -2,6 +2,7 @@
 
 use erasure::InvalidGeometry;
 use objects::{ClassError, Failure};
+use placement::DriveTier;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use types::{BucketName, ErrorKind, InvalidName, StorageClass};
@@ -9,17 +10,21 @@ use types::{BucketName, ErrorKind, InvalidName, StorageClass};
 use crate::handles::Control;
 use crate::operation::{Operation, OperationError, Progress};
 
-/// Lists the storage classes and their geometries.
+/// Lists the storage classes and their geometries and tiers.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ListClasses;
 
-/// Creates a storage class, or changes the geometry of its new objects.
+/// Creates a storage class, or changes the geometry and the tier of its new objects.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct SetClass {
     /// The class's name, as requests give it in `x-amz-storage-class`.
     pub name: String,
     /// Data and parity shards, such as `4+2`.
     pub geometry: String,
+    /// The drives for its objects: `hot`, `warm` or `cold`. Without it the class keeps its tier.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
+    pub tier: Option<DriveTier>,
 }
 
 /// Removes a storage class; its objects are unchanged. Refused while a bucket uses the class.
@@ -47,6 +52,10 @@ pub struct ClassInfo {
     pub geometry: String,
     /// Whether the geometry follows the number of drives.
     pub follows_drives: bool,
+    /// The drives for its new objects: `hot`, `warm` or `cold`.
+    #[serde(default)]
+    #[schemars(with = "String")]
+    pub tier: DriveTier,
 }
 
 /// A bucket's default storage class.
@@ -106,7 +115,7 @@ impl Operation for SetClass {
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
         let (name, geometry) = (StorageClass::new(&self.name)?, self.geometry.parse()?);
-        control.engine.set_storage_class(&name, geometry).await?;
+        control.engine.set_storage_class(&name, geometry, self.tier).await?;
         list(control).await
     }
 }
@@ -147,6 +156,7 @@ async fn list(control: &Control) -> Result<Vec<ClassInfo>, ClassesError> {
         name: class.name.to_string(),
         geometry: class.geometry.to_string(),
         follows_drives: class.follows_drives,
+        tier: class.tier,
     });
     Ok(classes.collect())
 }

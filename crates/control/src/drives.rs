@@ -5,6 +5,8 @@ use std::path::PathBuf;
 
 use host::watch::NewDriveError;
 use membership::nodes::{self, NodeError, Role};
+use objects::Failure;
+pub use placement::DriveTier;
 use placement::{Drive, DriveRole};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -24,6 +26,21 @@ pub struct ListDrives;
 pub struct AddDrive {
     /// The directory's absolute path.
     pub path: PathBuf,
+    /// Its tier: `hot` (the default), `warm` or `cold`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(with = "Option<String>")]
+    pub tier: Option<DriveTier>,
+}
+
+/// Assigns a drive to a tier. Rebalancing then moves each object's shards to the tier of its storage class.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct SetDriveTier {
+    /// The drive's id.
+    #[schemars(with = "String")]
+    pub id: DriveId,
+    /// `hot`, `warm` or `cold`.
+    #[schemars(with = "String")]
+    pub tier: DriveTier,
 }
 
 /// Lets a drive take new data.
@@ -80,6 +97,10 @@ pub struct DriveInfo {
     pub node: NodeId,
     /// The failure domain; may be empty.
     pub zone: String,
+    /// `hot`, `warm` or `cold`.
+    #[serde(default)]
+    #[schemars(with = "String")]
+    pub tier: DriveTier,
     /// Its role in the layout: `active`, `draining`, `disabled`, `metadata` or `out`.
     #[schemars(with = "String")]
     pub wanted: DriveRole,
@@ -102,6 +123,20 @@ pub struct ChangedDrive {
     /// Its new role in the layout; `null` after its removal.
     #[schemars(with = "Option<String>")]
     pub wanted: Option<DriveRole>,
+    /// A warning for the operator.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub note: Option<String>,
+}
+
+/// A drive after a change of its tier.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct TieredDrive {
+    /// The drive's id.
+    #[schemars(with = "String")]
+    pub id: DriveId,
+    /// Its new tier.
+    #[schemars(with = "String")]
+    pub tier: DriveTier,
     /// A warning for the operator.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
@@ -146,6 +181,9 @@ pub enum DrivesError {
     /// The layout was not changed.
     #[error(transparent)]
     Layout(#[from] LayoutChangeError),
+    /// The cluster's format has no tiers yet, or could not be read.
+    #[error(transparent)]
+    Format(#[from] Failure),
 }
 
 impl OperationError for DrivesError {
@@ -156,6 +194,7 @@ impl OperationError for DrivesError {
             Self::Directory(error) => error.kind(),
             Self::Node(error) => error.kind(),
             Self::Layout(error) => error.kind(),
+            Self::Format(error) => error.kind(),
         }
     }
 }
@@ -179,7 +218,8 @@ impl Operation for AddDrive {
         let member = control.membership.as_ref();
         let first = || control.engine.layout().drives.first().map(|drive| drive.node);
         let node = member.map(|member| member.id).or_else(first).ok_or(DrivesError::NoNodeId)?;
-        let mut drive = control.drives.make(&self.path, node).await?;
+        let tier = allowed_tier(control, self.tier.unwrap_or_default()).await?;
+        let mut drive = Drive { tier, ..control.drives.make(&self.path, node).await? };
         if let Some(member) = member {
             member.node.zone().clone_into(&mut drive.zone);
         }
@@ -195,6 +235,19 @@ impl Operation for AddDrive {
             "Give --data {path} with each start from now on: without it the drive counts as missing."
         );
         Ok(NewDrive { id: drive.id, node, wanted: drive.state, path, note })
+    }
+}
+
+impl Operation for SetDriveTier {
+    const NAME: &'static str = "set_drive_tier";
+    type Reply = TieredDrive;
+    type Error = DrivesError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        let (id, tier) = (find(control, self.id)?.id, allowed_tier(control, self.tier).await?);
+        layout::publish(control, |stored| stored.with_change(id, |drive| drive.tier = tier))
+            .await?;
+        Ok(TieredDrive { id, tier, note: small_tiers_warning(control) })
     }
 }
 
@@ -266,6 +319,7 @@ pub(crate) fn listed(control: &Control, report: &Report) -> Vec<DriveInfo> {
             id: drive.id,
             node: drive.node,
             zone: drive.zone,
+            tier: drive.tier,
             wanted: drive.state,
             state: report.map_or(DriveCondition::Away, DriveReport::condition),
             capacity_bytes: drive.capacity_bytes,
@@ -278,6 +332,31 @@ pub(crate) fn listed(control: &Control, report: &Report) -> Vec<DriveInfo> {
 
 fn find(control: &Control, id: DriveId) -> Result<Drive, DrivesError> {
     control.engine.layout().drive(id).cloned().ok_or(DrivesError::Unknown(id))
+}
+
+/// Refuses a tier that older releases would ignore while the cluster may still run them.
+async fn allowed_tier(control: &Control, tier: DriveTier) -> Result<DriveTier, Failure> {
+    if tier != DriveTier::Hot {
+        control.engine.require_format_2("tiers of drives").await?;
+    }
+    Ok(tier)
+}
+
+/// Names the tiers that cannot hold a whole object of the standard geometry.
+fn small_tiers_warning(control: &Control) -> Option<String> {
+    let (layout, geometry) = (control.engine.layout(), control.engine.standard_geometry());
+    let small = DriveTier::ALL.into_iter().filter_map(|tier| {
+        let drives = layout.active().filter(|drive| drive.tier == tier).count();
+        (1..geometry.total()).contains(&drives).then(|| format!("{tier} has {drives}"))
+    });
+    let small = small.collect::<Vec<_>>().join(", ");
+    (!small.is_empty()).then(|| {
+        format!(
+            "An object of {geometry} takes {} drives, and {small}: other tiers fill in. Add drives, or choose a narrower \
+             geometry with `undercroft class set`.",
+            geometry.total()
+        )
+    })
 }
 
 async fn assign_role(

@@ -18,14 +18,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 
-use blob::{BlobStore, StoredBlob};
+use blob::{BlobSpec, BlobStore, StoredBlob};
 use bytes::Bytes;
 use digest::{Hasher, Md5Pool};
 use futures::{StreamExt, TryStreamExt};
 use net::LocalTransport;
 use objects as error;
 use objects as model;
-use placement::{Drive, DriveRole, Layout};
+use placement::{Drive, DriveRole, DriveTier, Layout};
 use runtime::Runtime;
 use runtime::disk::RealDisk;
 use shards::{Identity, Store, StoreOptions};
@@ -113,7 +113,7 @@ fn open(dir: &Path, geometry: erasure::Geometry) -> (BlobStore, Arc<LocalTranspo
             id,
             node,
             zone: String::new(),
-            tier: String::new(),
+            tier: DriveTier::Hot,
             capacity_bytes: 1 << 40,
             state: DriveRole::Active,
             path_hint: String::new(),
@@ -135,7 +135,8 @@ async fn write(store: BlobStore, pool: Md5Pool, len: usize, md5: bool) -> Stored
         let mut body: model::BodyStream = Box::pin(futures::stream::iter(pieces));
         let mut hasher = Hasher::pooled(&pool, len as u64, md5, None);
         let home = BucketId::new(1);
-        let stored = store.write(home, None, len as u64, &mut body, &mut hasher).await;
+        let stored =
+            store.write(home, BlobSpec::default(), len as u64, &mut body, &mut hasher).await;
         let stored = stored.expect("room");
         hasher.finish().await;
         stored

@@ -19,7 +19,7 @@ use objects::{
     DeclaredDigests, Engine, EngineConfig, ObjectHeaders, PutRequest, UpkeepOptions,
     WriteConditions,
 };
-use placement::{Drive, DriveRole, Layout};
+use placement::{Drive, DriveRole, DriveTier, Layout};
 use runtime::disk::RealDisk;
 use runtime::{Progress, Runtime, Throttle};
 use shards::{Identity, Store, StoreOptions};
@@ -129,7 +129,7 @@ async fn open(dir: &Path) -> World {
             id,
             node,
             zone: String::new(),
-            tier: String::new(),
+            tier: DriveTier::Hot,
             capacity_bytes: 1 << 40,
             state: DriveRole::Active,
             path_hint: String::new(),

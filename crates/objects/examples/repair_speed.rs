@@ -17,7 +17,7 @@ use futures::StreamExt as _;
 use kv_local::{Lsm, LsmOptions};
 use net::LocalTransport;
 use objects::*;
-use placement::{Drive, DriveRole, Layout};
+use placement::{Drive, DriveRole, DriveTier, Layout};
 use runtime::disk::RealDisk;
 use runtime::{Progress, Runtime, Throttle, Worker};
 use shards::{Identity, Store, StoreOptions};
@@ -236,7 +236,7 @@ async fn open(dir: &Path) -> World {
             id,
             node: NodeId::new(number),
             zone: String::new(),
-            tier: String::new(),
+            tier: DriveTier::Hot,
             capacity_bytes: 1 << 40,
             state: DriveRole::Active,
             path_hint: String::new(),

@@ -4,11 +4,10 @@
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
-use erasure::Geometry;
 use futures::StreamExt as _;
 use types::limits;
 
-use crate::blob::{BlobStore, Busy, Held, StoredBlob};
+use crate::blob::{BlobSpec, BlobStore, Busy, Held, StoredBlob};
 use crate::digest::{ChecksumAlgorithm, ChecksumValue, Digests, Hasher};
 use crate::engine::Engine;
 use crate::error::{BodyError, DigestMismatch, Failure, PutError, StoreError, UploadError};
@@ -135,7 +134,7 @@ impl Engine {
     pub(crate) async fn take_body(
         &self,
         home: Home,
-        asked: Option<Geometry>,
+        asked: BlobSpec,
         len: u64,
         body: BodyStream,
         declared: DeclaredDigests,

@@ -1,4 +1,4 @@
-//! Storage classes: names that operators give to geometries, and that buckets and requests choose from.
+//! Storage classes: names that operators give to geometries and tiers, and that buckets and requests choose from.
 //!
 //! What its class asks for is written down with every blob and every upload, and holds there to the end, whatever becomes
 //! of the class. So only new objects look a class up, and may do so in what was read a moment ago: a change holds in all
@@ -18,6 +18,7 @@ use std::time::Duration;
 use erasure::Geometry;
 use kv::{Batch, Key, KvError, Step, Versioned};
 use parking_lot::Mutex;
+use placement::DriveTier;
 use tenancy::directory;
 use types::{BucketId, BucketName, StorageClass};
 
@@ -28,27 +29,34 @@ use crate::model::ClassInfo;
 use crate::scan;
 use crate::schema::bucket::{self, Bucket};
 use crate::schema::class::{self, Class};
-use crate::schema::{Home, Kind, Record as _, Undecodable};
+use crate::schema::{BlobSpec, Home, Kind, Record as _, Undecodable};
 
 /// How long what was read of classes and buckets is used again.
 const FRESH: Duration = Duration::from_secs(2);
 /// Buckets whose classes are remembered.
 const BUCKETS_MAX: usize = 4096;
 
-/// AWS's storage classes, which clients name without asking an operator. Until one has made such a class, its objects are
-/// cut like those of `STANDARD` and keep its name.
-const FOREIGN: [&str; 5] =
-    ["GLACIER_IR", "INTELLIGENT_TIERING", "ONEZONE_IA", "REDUCED_REDUNDANCY", "STANDARD_IA"];
-/// Those of AWS whose objects can be read only after a restore. Clients look at the name: aws-cli would not download what
-/// is of such a class, though nothing has to be restored here. So the objects are of `STANDARD`.
-const FOREIGN_ARCHIVES: [&str; 2] = ["DEEP_ARCHIVE", "GLACIER"];
+/// AWS's storage classes, which clients name without asking an operator, and their tiers. Until an operator makes such a
+/// class, its objects have the geometry of `STANDARD`.
+const FOREIGN: [(&str, DriveTier); 7] = [
+    ("DEEP_ARCHIVE", DriveTier::Cold),
+    ("GLACIER", DriveTier::Cold),
+    ("GLACIER_IR", DriveTier::Cold),
+    ("INTELLIGENT_TIERING", DriveTier::Hot),
+    ("ONEZONE_IA", DriveTier::Warm),
+    ("REDUCED_REDUNDANCY", DriveTier::Hot),
+    ("STANDARD_IA", DriveTier::Warm),
+];
+/// The classes whose objects need a restore. Where they cannot be archives, their objects are stored as `STANDARD`, because
+/// clients judge by the name and would not download them.
+const ARCHIVES: [&str; 2] = ["DEEP_ARCHIVE", "GLACIER"];
 
 /// What a new object is stored as.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Chosen {
     pub(crate) class: StorageClass,
     /// See [`crate::schema::BlobLocation::asked`].
-    pub(crate) asked: Option<Geometry>,
+    pub(crate) asked: BlobSpec,
 }
 
 /// All classes that have a record.
@@ -69,11 +77,17 @@ impl Engine {
     pub async fn storage_classes(&self) -> Result<Vec<ClassInfo>, Failure> {
         let usual = self.topology().geometry;
         let table = self.class_table(Duration::ZERO).await?;
-        let mut all =
-            vec![ClassInfo { name: StorageClass::STANDARD, geometry: usual, follows_drives: true }];
+        let mut all = vec![ClassInfo {
+            name: StorageClass::STANDARD,
+            geometry: usual,
+            follows_drives: true,
+            tier: DriveTier::Hot,
+        }];
         for (name, class) in &*table {
-            let Some(geometry) = class.as_ref().map_err(|error| *error)?.geometry else { continue };
-            let info = ClassInfo { name: name.clone(), geometry, follows_drives: false };
+            let class = class.as_ref().map_err(|error| *error)?;
+            let Some(geometry) = class.geometry else { continue };
+            let tier = self.spec_of(name, Some(class)).await?.tier;
+            let info = ClassInfo { name: name.clone(), geometry, follows_drives: false, tier };
             match all.first_mut().filter(|first| first.name == *name) {
                 Some(standard) => *standard = info,
                 None => all.push(info),
@@ -82,15 +96,20 @@ impl Engine {
         Ok(all)
     }
 
-    /// Makes a storage class, or changes how its objects are cut from now on. Those that there are keep their geometry.
+    /// Makes a storage class, or changes the geometry of its new objects, and their tier if one is given. Existing objects stay as they are.
     ///
     /// # Errors
-    /// [`ClassError::TooFewDrives`] when there are fewer drives than shards.
+    /// [`ClassError::TooFewDrives`] when there are fewer drives than shards; [`Failure::NotFinalized`] for a tier before format 2.
     pub async fn set_storage_class(
         &self,
         name: &StorageClass,
         geometry: Geometry,
+        tier: Option<DriveTier>,
     ) -> Result<(), ClassError> {
+        if tier.is_some() {
+            self.require_format_2("the tier of a storage class").await?;
+        }
+        let is_archive = ARCHIVES.contains(&name.as_str()) && self.is_finalized().await?;
         let drives = self.topology().layout.room(|_| true);
         if geometry.total() > drives {
             return Err(ClassError::TooFewDrives { name: name.clone(), geometry, drives });
@@ -100,7 +119,8 @@ impl Engine {
         kv::transact(&self.inner.runtime, || async {
             let [found] = self.look([key.clone()]).await?;
             let mut class = decode(found.as_ref())?;
-            class.geometry = Some(geometry);
+            (class.geometry, class.tier) = (Some(geometry), tier.or(class.tier));
+            class.is_archive |= is_archive && found.is_none();
             if !class.geometries.contains(&geometry) {
                 class.geometries.push(geometry);
             }
@@ -131,7 +151,7 @@ impl Engine {
             {
                 return Err(ClassError::InUse { name: name.clone(), bucket });
             }
-            let class = Class { geometry: None, ..class };
+            let class = Class { geometry: None, tier: None, ..class };
             Ok(self.put_class(&committer, &key, found, &class).await?.then_some(()))
         })
         .await
@@ -189,8 +209,39 @@ impl Engine {
         let table = self.inner.classes.table.lock();
         let table = table.iter().map(|(_, table)| table);
         let standard = table.filter_map(|table| table.get(&StorageClass::STANDARD)).next();
-        let asked = standard.and_then(|class| class.as_ref().ok()?.geometry);
-        self.topology().wanted(asked)
+        let geometry = standard.and_then(|class| class.as_ref().ok()?.geometry);
+        self.topology().wanted(BlobSpec { geometry, ..BlobSpec::default() })
+    }
+
+    /// Whether the objects of this class need a restore. Reads nothing.
+    pub(crate) fn is_archive(&self, class: &StorageClass) -> bool {
+        ARCHIVES.contains(&class.as_str()) && {
+            let table = self.inner.classes.table.lock();
+            let record = table.as_ref().and_then(|(_, table)| table.get(class)?.as_ref().ok());
+            record.is_none_or(|record| record.is_archive)
+        }
+    }
+
+    /// The geometry and the tier of a class with this record. Before format 2 every class is hot.
+    async fn spec_of(
+        &self,
+        class: &StorageClass,
+        record: Option<&Class>,
+    ) -> Result<BlobSpec, Failure> {
+        let tier = record.and_then(|record| record.tier).or_else(|| foreign_tier(class));
+        let tier = match tier {
+            Some(tier) if self.has_format_2().await? => tier,
+            _ => DriveTier::Hot,
+        };
+        Ok(BlobSpec { geometry: record.and_then(|record| record.geometry), tier })
+    }
+
+    /// As [`Self::has_format_2`], but never stale.
+    async fn is_finalized(&self) -> Result<bool, Failure> {
+        match self.require_format_2("an archive").await {
+            Err(Failure::NotFinalized(_)) => Ok(false),
+            other => other.map(|()| true),
+        }
     }
 
     /// What a new object in the bucket is stored as, whose request has `named` a class or none.
@@ -211,16 +262,22 @@ impl Engine {
                 None if table.is_empty() => StorageClass::STANDARD,
                 None => self.class_of_bucket(home, age).await?,
             };
-            let asked = geometry_of(&table, &class)?;
-            if asked.is_some() || class == StorageClass::STANDARD {
-                return Ok(Chosen { class, asked });
+            let record = record_of(&table, &class)?;
+            let is_made = record.is_some_and(|record| record.geometry.is_some());
+            if !is_made && class != StorageClass::STANDARD && foreign_tier(&class).is_none() {
+                continue;
             }
-            let is_archive = FOREIGN_ARCHIVES.contains(&class.as_str());
-            if is_archive || FOREIGN.contains(&class.as_str()) {
-                let asked = geometry_of(&table, &StorageClass::STANDARD)?;
-                let class = if is_archive { StorageClass::STANDARD } else { class };
-                return Ok(Chosen { class, asked });
+            let standard = record_of(&table, &StorageClass::STANDARD)?;
+            if !is_made
+                && ARCHIVES.contains(&class.as_str())
+                && !(record.is_none_or(|record| record.is_archive) && self.is_finalized().await?)
+            {
+                let asked = self.spec_of(&StorageClass::STANDARD, standard).await?;
+                return Ok(Chosen { class: StorageClass::STANDARD, asked });
             }
+            let mut asked = self.spec_of(&class, record).await?;
+            asked.geometry = asked.geometry.or(standard.and_then(|standard| standard.geometry));
+            return Ok(Chosen { class, asked });
         }
         // A bucket's class is always there: it was changed, and the former one removed, between the two looks.
         Err(named.map_or(Failure::Contended, Failure::NoSuchClass))
@@ -299,10 +356,12 @@ impl Engine {
     }
 }
 
-/// What an operator has chosen for a class; `None` when no operator has.
-fn geometry_of(table: &Table, class: &StorageClass) -> Result<Option<Geometry>, Undecodable> {
-    let found = table.get(class).map(|found| found.as_ref().map_err(|error| *error)).transpose()?;
-    Ok(found.and_then(|class| class.geometry))
+fn record_of<'a>(table: &'a Table, class: &StorageClass) -> Result<Option<&'a Class>, Undecodable> {
+    table.get(class).map(|found| found.as_ref().map_err(|error| *error)).transpose()
+}
+
+fn foreign_tier(class: &StorageClass) -> Option<DriveTier> {
+    FOREIGN.iter().find(|(name, _)| *name == class.as_str()).map(|(_, tier)| *tier)
 }
 
 fn decode(found: Option<&Versioned>) -> Result<Class, Failure> {

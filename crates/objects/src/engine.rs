@@ -16,6 +16,7 @@ use tokio::sync::watch;
 use tracing::Instrument as _;
 use types::{BatchId, DriveId, SessionId, UnixMillis, UploadId, VersionId};
 
+use crate::archive::RestoreWorker;
 use crate::blob::{BlobStore, Topology};
 use crate::classes::Classes;
 use crate::collect::{self, Collector, Compactor};
@@ -310,6 +311,7 @@ impl Engine {
             Box::new(scrub::Sweep::new(self.clone())),
             Box::new(Collector::new(self.clone())),
             Box::new(Compactor::new(self.clone())),
+            Box::new(RestoreWorker::new(self.clone())),
         ]
     }
 

@@ -47,10 +47,11 @@ mod selection;
 mod spans;
 pub mod sql;
 mod stream;
+mod transition;
 mod upkeep;
 mod versions;
 
-pub use archive::ArchiveError;
+pub use archive::{ArchiveError, RestoreResult};
 pub use audit::{Audit, Strays, Tally};
 pub use bucket_keys::KeySources;
 pub use collect::{Orphan, OrphanJudge};

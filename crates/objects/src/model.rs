@@ -280,6 +280,8 @@ pub struct ClassInfo {
     pub geometry: Geometry,
     /// Whether nobody has chosen that, so that it follows the number of drives: only ever true of `STANDARD`.
     pub follows_drives: bool,
+    /// The tier of its new objects.
+    pub tier: placement::DriveTier,
 }
 
 /// A page of a listing of objects (V1 and V2 are the face's business).

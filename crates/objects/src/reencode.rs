@@ -13,7 +13,6 @@
 
 use std::ops::ControlFlow;
 
-use erasure::Geometry;
 use futures::{SinkExt as _, StreamExt as _};
 use kv::{Cursor, Direction, Guard};
 use net::DriveState;
@@ -21,7 +20,7 @@ use placement::DriveRole;
 use runtime::Urgency;
 use types::{BlobId, DriveId, UploadId, VersionId};
 
-use crate::blob::StoredBlob;
+use crate::blob::{BlobSpec, StoredBlob};
 use crate::body::Pending;
 use crate::commit::Verdict;
 use crate::digest::Hasher;
@@ -67,7 +66,7 @@ impl Engine {
     /// Whether enough drives are up for what a blob should have been, of which this was `asked`.
     pub(crate) fn may_reencode(
         &self,
-        asked: Option<Geometry>,
+        asked: BlobSpec,
         is_up: impl Fn(DriveId) -> Option<DriveState>,
     ) -> bool {
         let topology = self.topology();
@@ -88,7 +87,7 @@ impl Engine {
             return Ok(false);
         }
         let began = self.inner.runtime.clock.monotonic();
-        let new = match self.write_again(home, &location).await {
+        let new = match self.write_again(home, &location, home, location.asked).await {
             Ok(new) => new,
             Err(failure @ (Failure::Read(_) | Failure::Store(_))) => {
                 tracing::info!(blob = %id, %failure, "a blob could not be encoded again now");
@@ -120,8 +119,14 @@ impl Engine {
         Ok(self.commit_once(ledger.finish()).await?.is_committed())
     }
 
-    /// Writes the bytes of a blob as a new one.
-    async fn write_again(&self, home: Home, old: &BlobLocation) -> Result<StoredBlob, Failure> {
+    /// Writes the stored bytes of a blob at `home` as a new blob at `to`, in throttled turns.
+    pub(crate) async fn write_again(
+        &self,
+        home: Home,
+        old: &BlobLocation,
+        to: Home,
+        asked: BlobSpec,
+    ) -> Result<StoredBlob, Failure> {
         let blobs = &self.inner.blobs;
         blobs.forget_drives();
         let (on_damage, relocate) = self.callbacks(home);
@@ -131,7 +136,7 @@ impl Engine {
             let mut body: BodyStream = Box::pin(receive);
             // With the body the channel ends, so that nobody goes on reading for nothing.
             let mut hasher = Hasher::new(false, None);
-            blobs.write(home.bucket(), old.asked, old.len, &mut body, &mut hasher).await
+            blobs.write(to.bucket(), asked, old.len, &mut body, &mut hasher).await
         };
         let (read, written) = futures::join!(self.pump(stream, send), write);
         match (read, written) {

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use serde::{Deserialize, Serialize};
 use types::{BlobId, DriveId, ErrorKind, NodeId};
 
-use crate::rank;
+use crate::{DriveTier, rank};
 
 /// The drives of a cluster at one epoch, and how they are chosen from.
 ///
@@ -35,9 +35,9 @@ pub struct Drive {
     /// A larger failure domain (rack, room); empty when nobody named one.
     #[serde(default)]
     pub zone: String,
-    /// A class of drives; empty for the one class that there is unless somebody names more.
-    #[serde(default)]
-    pub tier: String,
+    /// Placement prefers it for the blobs of this tier.
+    #[serde(default, with = "crate::tier::stored")]
+    pub tier: DriveTier,
     /// Size in bytes: its share of the data is in proportion. Zero counts as one.
     pub capacity_bytes: u64,
     /// Whether it takes new copies.
@@ -70,7 +70,7 @@ pub struct Override {
     pub group: u32,
     /// The drive to spare.
     pub from: DriveId,
-    /// The drive to use in its place, unless that one is already used or cannot take copies.
+    /// The drive to use in its place, unless that one is already used, cannot take copies or is of another tier.
     pub to: DriveId,
 }
 
@@ -160,6 +160,11 @@ impl Layout {
         self.drives.iter().filter(|drive| drive.state == DriveRole::Active)
     }
 
+    /// Whether its drives belong to more than one tier.
+    pub fn has_tiers(&self) -> bool {
+        self.drives.iter().zip(self.drives.iter().skip(1)).any(|(a, b)| a.tier != b.tier)
+    }
+
     /// The nodes that drives of this layout are attached to, in order, each once.
     pub fn nodes(&self) -> Vec<NodeId> {
         let mut nodes: Vec<NodeId> = self.drives.iter().map(|drive| drive.node).collect();
@@ -216,12 +221,19 @@ impl Layout {
     /// Where the copies of a new blob go: up to `count` distinct active drives that are `up`, best
     /// first; fewer when there are not so many.
     ///
-    /// No two on one node, then in one zone, while that can be. To replace drives that failed, ask
+    /// No two on one node, then in one zone, while that can be. Within that rule it chooses
+    /// drives of `tier`, and the nearest tiers fill in. To replace drives that failed, ask
     /// again with the same `count` and an `up` that leaves them out: the others stay chosen. A
     /// layout with one drive more or less changes little more than that drive's share of the
     /// answers. Both are said of the answer as a set: positions may shift.
-    pub fn place(&self, blob: BlobId, count: usize, up: impl Fn(DriveId) -> bool) -> Vec<DriveId> {
-        self.place_group(self.group_of(blob), count, up)
+    pub fn place(
+        &self,
+        blob: BlobId,
+        count: usize,
+        tier: DriveTier,
+        up: impl Fn(DriveId) -> bool,
+    ) -> Vec<DriveId> {
+        self.place_group(self.group_of(blob), count, tier, up)
     }
 
     /// As [`Self::place`], for a whole placement group.
@@ -229,9 +241,10 @@ impl Layout {
         &self,
         group: u32,
         count: usize,
+        tier: DriveTier,
         up: impl Fn(DriveId) -> bool,
     ) -> Vec<DriveId> {
-        rank::place_group(self, group, count, up)
+        rank::place_group(self, group, count, tier, up)
     }
 
     /// Whether `count` copies can be placed on distinct drives while these drives are `up`.

@@ -7,5 +7,7 @@
 
 mod layout;
 mod rank;
+mod tier;
 
 pub use layout::{Drive, DriveRole, Layout, LayoutError, Override};
+pub use tier::{DriveTier, UnknownTier};

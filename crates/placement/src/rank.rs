@@ -7,6 +7,9 @@
 //! when several are drawn without putting back (order sampling), where rates in proportion to
 //! capacity would overfill the small ones. What is left is -8 to +2 % of the fair share in small
 //! clusters, for moving some 5 to 15 % more than the least when capacities differ.
+//!
+//! Each tier ranks its own drives, and the nearest tier's drives come first. Spreading over nodes
+//! and zones overrules that order, so tiers never put more copies into one failure domain.
 
 use std::cmp::Ordering;
 use std::collections::BTreeMap;
@@ -14,7 +17,7 @@ use std::collections::BTreeMap;
 use twox_hash::XxHash3_64;
 use types::{BlobId, DriveId, NodeId};
 
-use crate::{Drive, Layout};
+use crate::{Drive, DriveTier, Layout};
 
 /// Binary digits after the point of a fair share.
 const SHARE_BITS: u32 = 48;
@@ -38,22 +41,29 @@ pub(crate) fn place_group(
     layout: &Layout,
     group: u32,
     count: usize,
+    tier: DriveTier,
     up: impl Fn(DriveId) -> bool,
 ) -> Vec<DriveId> {
-    let drives: Vec<&Drive> = layout.active().collect();
-    let count = count.min(drives.len());
-    let rates = rates(&drives, count);
-    let mut candidates: Vec<Candidate<'_>> = drives
-        .iter()
-        .zip(rates)
-        .filter(|(drive, _)| up(drive.id))
-        .map(|(&drive, rate)| Candidate { drive, wait: wait(group, drive.id), rate })
-        .collect();
-    candidates.sort_by(Candidate::order);
+    let mut candidates = Vec::new();
+    let mut unplaced = count;
+    for tier in tier.nearest_first() {
+        let drives: Vec<&Drive> = layout.active().filter(|drive| drive.tier == tier).collect();
+        // A tier with no copies left to it still needs rates: it fills in for offline drives.
+        let rates = rates(&drives, unplaced.max(1).min(drives.len()));
+        unplaced = unplaced.saturating_sub(drives.len());
+        let first = candidates.len();
+        let usable = drives.into_iter().zip(rates).filter(|(drive, _)| up(drive.id));
+        candidates.extend(usable.map(|(drive, rate)| Candidate {
+            drive,
+            wait: wait(group, drive.id),
+            rate,
+        }));
+        candidates[first..].sort_by(Candidate::order);
+    }
     let mut chosen = spread(&candidates, count);
+    let tier_of = |id| candidates.iter().find(|c| c.drive.id == id).map(|c| c.drive.tier);
     for change in layout.overrides.iter().filter(|change| change.group == group) {
-        let usable = candidates.iter().any(|candidate| candidate.drive.id == change.to);
-        if usable && !chosen.contains(&change.to) {
+        if tier_of(change.to) == tier_of(change.from) && !chosen.contains(&change.to) {
             chosen.iter_mut().filter(|id| **id == change.from).for_each(|id| *id = change.to);
         }
     }

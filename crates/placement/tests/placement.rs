@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use placement::{Drive, DriveRole, Layout, LayoutError, Override};
+use placement::DriveTier::{Cold, Hot, Warm};
+use placement::{Drive, DriveRole, DriveTier, Layout, LayoutError, Override};
 use proptest::prelude::*;
 use types::{BlobId, DriveId, NodeId, SessionId};
 
@@ -13,7 +14,7 @@ fn drive(id: u64, node: u64, zone: &str, capacity_gib: u64) -> Drive {
         id: DriveId::new(id),
         node: NodeId::new(node),
         zone: zone.to_owned(),
-        tier: String::new(),
+        tier: Hot,
         capacity_bytes: capacity_gib * GIB,
         state: DriveRole::Active,
         path_hint: format!("/data/{id}"),
@@ -30,7 +31,7 @@ fn all_up(_: DriveId) -> bool {
 }
 
 fn sets(layout: &Layout, count: usize) -> Vec<BTreeSet<DriveId>> {
-    let place = |group| layout.place_group(group, count, all_up).into_iter().collect();
+    let place = |group| layout.place_group(group, count, Hot, all_up).into_iter().collect();
     (0..layout.groups).map(place).collect()
 }
 
@@ -49,7 +50,7 @@ fn moved(before: &[BTreeSet<DriveId>], after: &[BTreeSet<DriveId>]) -> usize {
 fn golden_placement() {
     let layout = layout((1..=7).map(|id| drive(id, id, "", 100 * (1 + id % 3))), 1024);
     let ids = |group| -> Vec<u64> {
-        layout.place_group(group, 5, all_up).into_iter().map(DriveId::get).collect()
+        layout.place_group(group, 5, Hot, all_up).into_iter().map(DriveId::get).collect()
     };
     let groups: Vec<Vec<u64>> = (0..4).map(ids).collect();
     assert_eq!(groups, GOLDEN, "a change here moves every blob of every cluster");
@@ -142,7 +143,7 @@ fn nodes_then_zones_are_kept_apart_while_they_can_be() {
     let layout = layout(drives, 512);
     for (count, per_node, per_zone) in [(3, 1, 1), (5, 1, 2), (9, 1, 3), (12, 2, 4), (18, 2, 6)] {
         for group in 0..layout.groups {
-            let chosen = layout.place_group(group, count, all_up);
+            let chosen = layout.place_group(group, count, Hot, all_up);
             let (mut nodes, mut in_zones) = (BTreeMap::new(), BTreeMap::new());
             for id in &chosen {
                 let drive = layout.drive(*id).expect("in the layout");
@@ -166,29 +167,29 @@ fn only_active_drives_that_are_up_are_chosen() {
     let up = |id: DriveId| id.get() != 3;
     for group in 0..64 {
         let chosen: BTreeSet<u64> =
-            layout.place_group(group, 5, up).into_iter().map(DriveId::get).collect();
+            layout.place_group(group, 5, Hot, up).into_iter().map(DriveId::get).collect();
         assert_eq!(chosen, BTreeSet::from([4, 5, 6]));
     }
     assert!(layout.fits(3, up) && !layout.fits(4, up) && layout.fits(4, all_up));
-    assert!(Layout::empty().place_group(0, 3, all_up).is_empty());
-    assert!(layout.place_group(0, 0, all_up).is_empty());
+    assert!(Layout::empty().place_group(0, 3, Hot, all_up).is_empty());
+    assert!(layout.place_group(0, 0, Hot, all_up).is_empty());
 }
 
 #[test]
 fn an_override_spares_a_drive_in_its_group_only() {
     let mut layout = layout((1..=8).map(|id| drive(id, id, "", 100)), 16);
-    let before = layout.place_group(3, 4, all_up);
-    let other = layout.place_group(4, 4, all_up);
+    let before = layout.place_group(3, 4, Hot, all_up);
+    let other = layout.place_group(4, 4, Hot, all_up);
     let spare = layout.drives.iter().map(|d| d.id).find(|id| !before.contains(id)).expect("eight");
     layout.overrides.push(Override { group: 3, from: before[1], to: spare });
     let mut expected = before.clone();
     expected[1] = spare;
-    assert_eq!(layout.place_group(3, 4, all_up), expected);
-    assert_eq!(layout.place_group(4, 4, all_up), other);
+    assert_eq!(layout.place_group(3, 4, Hot, all_up), expected);
+    assert_eq!(layout.place_group(4, 4, Hot, all_up), other);
     // A target that is down or already chosen changes nothing.
-    assert_eq!(layout.place_group(3, 4, |id| id != spare), before);
+    assert_eq!(layout.place_group(3, 4, Hot, |id| id != spare), before);
     layout.overrides = vec![Override { group: 3, from: before[1], to: before[0] }];
-    assert_eq!(layout.place_group(3, 4, all_up), before);
+    assert_eq!(layout.place_group(3, 4, Hot, all_up), before);
 }
 
 #[test]
@@ -199,7 +200,7 @@ fn extreme_capacities_do_not_overflow() {
     });
     let layout = layout(drives, 32);
     for count in [1, 2, 19, 20, 21, 32, 40, usize::MAX] {
-        let chosen = layout.place_group(7, count, all_up);
+        let chosen = layout.place_group(7, count, Hot, all_up);
         let distinct: BTreeSet<_> = chosen.iter().collect();
         assert_eq!((chosen.len(), distinct.len()), (count.min(40), count.min(40)));
     }
@@ -249,6 +250,31 @@ fn changes_of_a_layout_are_checked() {
     assert_eq!(one.nodes(), [NodeId::new(1)]);
 }
 
+#[test]
+fn the_nearest_tiers_fill_in() {
+    let tiers = [Hot, Hot, Hot, Hot, Warm, Warm, Cold, Cold, Cold];
+    let layout =
+        layout((1..).zip(tiers).map(|(id, tier)| Drive { tier, ..drive(id, id, "", 100) }), 16);
+    let stored = serde_json::to_string(&layout).expect("JSON");
+    assert_eq!(serde_json::from_str::<Layout>(&stored).expect("the same"), layout);
+    for (tier, offline, expected) in [
+        (Hot, 0, [Hot, Hot, Hot]),
+        (Warm, 0, [Warm, Warm, Cold]),
+        (Cold, 0, [Cold, Cold, Cold]),
+        (Cold, 9, [Cold, Cold, Warm]),
+    ] {
+        for group in 0..layout.groups {
+            let chosen = layout.place_group(group, 3, tier, |id| id.get() != offline);
+            let tier_of = |id| layout.drive(id).expect("a drive").tier;
+            assert_eq!(chosen.into_iter().map(tier_of).collect::<Vec<_>>(), expected, "{tier}");
+        }
+    }
+}
+
+fn any_tier() -> impl Strategy<Value = DriveTier> {
+    proptest::sample::select(DriveTier::ALL.to_vec())
+}
+
 fn any_drives() -> impl Strategy<Value = Vec<Drive>> {
     let one = (0u64..8, prop_oneof![Just(0), 1u64..5000]);
     proptest::collection::vec(one, 1..24).prop_map(|drives| {
@@ -263,12 +289,38 @@ fn any_drives() -> impl Strategy<Value = Vec<Drive>> {
 
 proptest! {
     #[test]
+    fn the_tier_changes_nothing_where_all_drives_are_alike(
+        drives in any_drives(), count in 0usize..12, group in 0u32..64, tier in any_tier()
+    ) {
+        let layout = layout(drives, 64);
+        prop_assert_eq!(
+            layout.place_group(group, count, tier, all_up),
+            layout.place_group(group, count, Hot, all_up)
+        );
+    }
+
+    #[test]
+    fn tiers_put_no_more_copies_on_one_node(
+        drives in any_drives(), tiers in proptest::collection::vec(any_tier(), 24),
+        count in 0usize..12, tier in any_tier()
+    ) {
+        let tiered = drives.iter().zip(tiers).map(|(drive, tier)| Drive { tier, ..drive.clone() });
+        let exposure = |layout: Layout| {
+            let chosen = layout.place_group(0, count, tier, all_up);
+            let nodes: Vec<_> = chosen.iter().filter_map(|&id| layout.drive(id)).map(|d| d.node).collect();
+            let most = nodes.iter().map(|a| nodes.iter().filter(|b| a == *b).count()).max();
+            (chosen.len(), most)
+        };
+        prop_assert_eq!(exposure(layout(tiered, 64)), exposure(layout(drives, 64)));
+    }
+
+    #[test]
     fn choices_are_distinct_and_as_many_as_there_can_be(
         drives in any_drives(), count in 0usize..30, group in 0u32..64, down in any::<u32>()
     ) {
         let layout = layout(drives, 64);
         let up = |id: DriveId| down >> (id.get() % 32) & 1 == 0;
-        let chosen = layout.place_group(group, count, up);
+        let chosen = layout.place_group(group, count, Hot, up);
         let distinct: BTreeSet<_> = chosen.iter().copied().collect();
         prop_assert_eq!(distinct.len(), chosen.len());
         prop_assert_eq!(chosen.len(), count.min(layout.room(up)));
@@ -286,7 +338,7 @@ proptest! {
         reversed.reverse();
         let (one, other) = (layout(drives, 64), layout(reversed, 64));
         prop_assert_eq!(
-            one.place_group(group, count, all_up), other.place_group(group, count, all_up)
+            one.place_group(group, count, Hot, all_up), other.place_group(group, count, Hot, all_up)
         );
     }
 
@@ -295,9 +347,9 @@ proptest! {
         drives in any_drives(), count in 1usize..12, group in 0u32..64, which in any::<usize>()
     ) {
         let layout = layout(drives, 64);
-        let before = layout.place_group(group, count, all_up);
+        let before = layout.place_group(group, count, Hot, all_up);
         let lost = before[which % before.len()];
-        let after = layout.place_group(group, count, |id| id != lost);
+        let after = layout.place_group(group, count, Hot, |id| id != lost);
         let kept = before.iter().filter(|id| after.contains(id)).count();
         prop_assert!(kept + 1 >= before.len(), "{:?} {:?}", before, after);
     }

@@ -10,7 +10,7 @@ use kv::Kv as _;
 use kv::memory::Memory;
 use net::ShardId;
 use parking_lot::Mutex;
-use placement::{Drive, DriveRole, Layout};
+use placement::{Drive, DriveRole, DriveTier, Layout};
 use types::limits::INLINE_MAX_BYTES;
 use types::{DriveId, NodeId, UnixMillis};
 
@@ -243,7 +243,7 @@ fn entry(id: DriveId, node: NodeId) -> Drive {
         id,
         node,
         zone: String::new(),
-        tier: String::new(),
+        tier: DriveTier::Hot,
         capacity_bytes: 1 << 40,
         state: DriveRole::Active,
         path_hint: String::new(),

@@ -575,7 +575,7 @@ async fn storage_classes() {
     assert_eq!(got.ok(200).header("x-amz-storage-class"), "STANDARD_IA");
     let cold = types::StorageClass::new("COLD").expect("a name");
     let geometry = Geometry::new(1, 1).expect("a geometry");
-    server.engine.set_storage_class(&cold, geometry).await.expect("made");
+    server.engine.set_storage_class(&cold, geometry, None).await.expect("made");
     as_class("PUT", "/bucket/a", "COLD", b"cold").await.ok(200);
     as_class("PUT", "/bucket/b", "STANDARD", b"warm").await.ok(200);
     let copy = Request::new("PUT", "/bucket/b")

@@ -14,7 +14,7 @@ use kv::{Batch, Key, Kv, KvError, Outcome};
 use net::LocalTransport;
 use objects::{Engine, EngineConfig};
 use parking_lot::Mutex;
-use placement::{Drive, DriveRole, Layout};
+use placement::{Drive, DriveRole, DriveTier, Layout};
 use runtime::Runtime;
 use runtime::disk::RealDisk;
 use shards::{Identity, Store, StoreOptions};
@@ -73,7 +73,7 @@ impl Server {
                 id: drive,
                 node,
                 zone: String::new(),
-                tier: String::new(),
+                tier: DriveTier::Hot,
                 capacity_bytes: 1 << 40,
                 state: DriveRole::Active,
                 path_hint: String::new(),

@@ -28,7 +28,7 @@ use erasure::Geometry;
 use kv::{Direction, KeyRange, Kv, KvError};
 use membership::nodes::Role;
 use net::LocalTransport;
-use placement::{Drive, DriveRole, Layout, LayoutError};
+use placement::{Drive, DriveRole, DriveTier, Layout, LayoutError};
 use runtime::Runtime;
 use runtime::disk::Disk;
 use shards::{OpenError, Store, StoreOptions};
@@ -263,7 +263,7 @@ impl Opener<'_> {
                 id: identity.drive,
                 node: identity.node,
                 zone: self.zone(),
-                tier: String::new(),
+                tier: DriveTier::Hot,
                 capacity_bytes: space.total,
                 state: self.drive_role(),
                 path_hint: slot.hint,

@@ -209,7 +209,7 @@ mod tests {
             id: DriveId::new(*id),
             node: NodeId::new(1),
             zone: String::new(),
-            tier: String::new(),
+            tier: placement::DriveTier::Hot,
             capacity_bytes: 1,
             state: DriveRole::Active,
             path_hint: (*hint).to_owned(),

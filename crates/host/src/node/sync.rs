@@ -155,7 +155,7 @@ impl SyncWorker {
         if !classes.iter().any(|class| class.follows_drives) {
             return Ok(());
         }
-        match self.engine.set_storage_class(&StorageClass::STANDARD, geometry).await {
+        match self.engine.set_storage_class(&StorageClass::STANDARD, geometry, None).await {
             // It is asked again when a drive comes.
             Err(ClassError::TooFewDrives { .. }) => Ok(()),
             set => set,

@@ -5,7 +5,7 @@ use std::collections::HashSet;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use placement::{Drive, DriveRole, Layout};
+use placement::{Drive, DriveRole, DriveTier, Layout};
 use shards::OpenError;
 use types::{DriveId, ErrorKind, NodeId};
 
@@ -167,7 +167,7 @@ fn make(maker: &Maker, path: &Path, node: NodeId) -> Result<Drive, NewDriveError
         id,
         node,
         zone: String::new(),
-        tier: String::new(),
+        tier: DriveTier::Hot,
         capacity_bytes: space.total,
         state: DriveRole::Active,
         path_hint: path.display().to_string(),

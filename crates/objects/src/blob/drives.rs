@@ -8,7 +8,7 @@ use erasure::Geometry;
 use futures::future::join_all;
 use net::{DriveState, ShardTransport};
 use parking_lot::{Mutex, RwLock};
-use placement::Layout;
+use placement::{DriveTier, Layout};
 use runtime::Clock;
 use types::{BlobId, DriveId};
 
@@ -23,6 +23,15 @@ const STRAGGLER_FOR: Duration = Duration::from_secs(10);
 /// How long an answer about the drives' states is used again.
 const FRESH: Duration = Duration::from_secs(1);
 
+/// A storage class's demands on a blob. The blob keeps them, whatever becomes of the class.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct BlobSpec {
+    /// The geometry; `None` follows the number of drives.
+    pub geometry: Option<Geometry>,
+    /// The tier whose drives placement prefers.
+    pub tier: DriveTier,
+}
+
 /// A layout, and how new blobs are cut for it.
 pub(crate) struct Topology {
     pub(crate) layout: Layout,
@@ -31,17 +40,17 @@ pub(crate) struct Topology {
 
 impl Topology {
     /// How a blob is cut of which this was `asked`, while so many drives take shards. `None`: it cannot be stored.
-    fn fitting(&self, asked: Option<Geometry>, drives: usize) -> Option<Geometry> {
-        match asked {
+    fn fitting(&self, asked: BlobSpec, drives: usize) -> Option<Geometry> {
+        match asked.geometry {
             Some(asked) => asked.narrowed(drives),
             None => self.geometry.fitting(drives),
         }
     }
 
     /// How it is cut while all drives are there.
-    pub(crate) fn wanted(&self, asked: Option<Geometry>) -> Geometry {
+    pub(crate) fn wanted(&self, asked: BlobSpec) -> Geometry {
         // Drives may have left since it was asked.
-        let narrowed = asked.and_then(|asked| asked.narrowed(self.layout.room(|_| true)));
+        let narrowed = asked.geometry.and_then(|asked| asked.narrowed(self.layout.room(|_| true)));
         narrowed.unwrap_or(self.geometry)
     }
 }
@@ -73,6 +82,7 @@ pub(super) struct Choice {
     /// One drive for each shard, by index.
     pub(super) drives: Vec<DriveId>,
     blob: BlobId,
+    tier: DriveTier,
     topology: Arc<Topology>,
     up: Arc<HashSet<DriveId>>,
 }
@@ -111,7 +121,7 @@ impl Drives {
     pub(super) async fn choose(
         &self,
         blob: BlobId,
-        asked: Option<Geometry>,
+        asked: BlobSpec,
         failed: &HashSet<DriveId>,
     ) -> Result<Choice, StoreError> {
         let known = self.known().await;
@@ -122,8 +132,15 @@ impl Drives {
             let would_fit = topology.fitting(asked, room + known.full).is_some();
             return Err(if would_fit { StoreError::Full } else { StoreError::TooFewDrives });
         };
-        let drives = layout.place(blob, geometry.total(), usable);
-        Ok(Choice { geometry, drives, blob, topology: known.topology, up: known.up })
+        let drives = layout.place(blob, geometry.total(), asked.tier, usable);
+        Ok(Choice {
+            geometry,
+            drives,
+            blob,
+            tier: asked.tier,
+            topology: known.topology,
+            up: known.up,
+        })
     }
 
     /// The next best drive for a shard of a blob whose drive failed: neither `failed` nor `used`.
@@ -135,7 +152,7 @@ impl Drives {
     ) -> Option<DriveId> {
         let usable = |drive| choice.up.contains(&drive) && !failed.contains(&drive);
         let layout = &choice.topology.layout;
-        let order = layout.place(choice.blob, choice.geometry.total(), usable);
+        let order = layout.place(choice.blob, choice.geometry.total(), choice.tier, usable);
         order.into_iter().find(|drive| !used.contains(drive))
     }
 
@@ -143,7 +160,7 @@ impl Drives {
     pub(super) fn can_narrow(
         &self,
         choice: &Choice,
-        asked: Option<Geometry>,
+        asked: BlobSpec,
         failed: &HashSet<DriveId>,
     ) -> bool {
         let usable = |drive| choice.up.contains(&drive) && !failed.contains(&drive);

@@ -36,6 +36,7 @@ use types::limits::FRAME_BYTES;
 use types::{BlobId, BucketId, CopyId, DriveId, SessionId};
 
 pub(crate) use budget::{Budget, Busy, Held};
+pub use drives::BlobSpec;
 pub(crate) use drives::Topology;
 pub(crate) use rebuild::{Made, Rebuild};
 pub(crate) use void::{VoidCopy, VoidQueue};
@@ -71,8 +72,8 @@ pub(crate) struct StoredBlob {
     pub(crate) id: BlobId,
     /// How it is cut.
     pub(crate) geometry: Geometry,
-    /// How it was asked to be cut, by name of its storage class; `None`: as follows from the number of drives.
-    pub(crate) asked: Option<Geometry>,
+    /// The geometry and the tier that its storage class asked for.
+    pub(crate) asked: BlobSpec,
     /// How its parity is computed.
     pub(crate) matrix: Matrix,
     /// Length in bytes.
@@ -187,7 +188,7 @@ impl BlobStore {
 
     /// What a blob should have of which this was `asked`. One that has fewer shards, because drives were away, is to be
     /// encoded again.
-    pub(crate) fn wanted(&self, asked: Option<Geometry>) -> Geometry {
+    pub(crate) fn wanted(&self, asked: BlobSpec) -> Geometry {
         self.topology().wanted(asked)
     }
 
@@ -207,7 +208,7 @@ impl BlobStore {
     pub(crate) async fn write(
         &self,
         home: BucketId,
-        asked: Option<Geometry>,
+        asked: BlobSpec,
         len: u64,
         body: &mut BodyStream,
         digests: &mut Hasher,

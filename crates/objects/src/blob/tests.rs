@@ -16,7 +16,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
-use placement::{Drive, DriveRole};
+use placement::{Drive, DriveRole, DriveTier};
 use runtime::{Runtime, SimClock, SimEntropy};
 use types::NodeId;
 
@@ -49,7 +49,7 @@ fn layout(drives: usize) -> Layout {
         id: drive(number),
         node: NodeId::new(number as u64 + 1),
         zone: String::new(),
-        tier: String::new(),
+        tier: DriveTier::Hot,
         capacity_bytes: 1 << 40,
         state: DriveRole::Active,
         path_hint: String::new(),
@@ -83,6 +83,7 @@ impl Bench {
         bytes: &[u8],
     ) -> Result<StoredBlob, StoreError> {
         let (mut body, mut hasher) = (body(bytes, 50_021), Hasher::new(false, None));
+        let asked = BlobSpec { geometry: asked, ..BlobSpec::default() };
         self.store.write(HOME, asked, bytes.len() as u64, &mut body, &mut hasher).await
     }
 

@@ -14,7 +14,7 @@ use types::{BlobId, BucketId, CopyId, DriveId};
 
 use super::cutter::Batch;
 use super::drives::Choice;
-use super::{Inner, ShardCopy, VoidCopy};
+use super::{BlobSpec, Inner, ShardCopy, VoidCopy};
 use crate::error::StoreError;
 use crate::spans::ShardWrite;
 
@@ -28,7 +28,7 @@ const QUORUM_MAX: Duration = Duration::from_secs(20);
 pub(super) struct What {
     pub(super) blob: BlobId,
     /// See [`super::StoredBlob::asked`].
-    pub(super) asked: Option<Geometry>,
+    pub(super) asked: BlobSpec,
     /// Length in bytes.
     pub(super) len: u64,
     /// The bucket under which its record will be.

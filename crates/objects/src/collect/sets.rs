@@ -60,7 +60,7 @@ impl Engine {
                         Guard::EmptyRange(references),
                         Guard::Revision(manifest_key.clone(), found.revision),
                     ],
-                    writes: vec![Write::Delete(manifest_key)],
+                    writes: vec![Write::Delete(manifest_key.clone())],
                 }
             };
             let gone = filed.record.unreferenced && item.guards.len() == 2;
@@ -70,7 +70,8 @@ impl Engine {
             }
         }
         // Without a manifest: nothing refers to it, and nobody can have it open.
-        self.remove_parts(filed, id, &Which::All, None).await
+        // The guard is for a draft (see `transition`), which may still get its manifest.
+        self.remove_parts(filed, id, &Which::All, Guard::Absent(manifest_key)).await
     }
 
     async fn collect_remainder(&self, filed: &Filed, id: UploadId) -> Result<u64, Failure> {
@@ -81,7 +82,7 @@ impl Engine {
             Some(found) => {
                 let manifest = Manifest::decode(&found.value)?;
                 let guard = Guard::Revision(key, found.revision);
-                self.remove_parts(filed, id, &Which::LeftOut(manifest), Some(guard)).await
+                self.remove_parts(filed, id, &Which::LeftOut(manifest), guard).await
             }
         }
     }
@@ -92,14 +93,14 @@ impl Engine {
         filed: &Filed,
         id: UploadId,
         which: &Which,
-        guard: Option<Guard>,
+        guard: Guard,
     ) -> Result<u64, Failure> {
         let home = filed.home();
         let mut rest = Some(part::range(home, id));
         let mut did = 0;
         loop {
             let _turn = self.inner.throttle.turn(Urgency::Upkeep).await;
-            let mut item = Item { guards: guard.iter().cloned().collect(), writes: Vec::new() };
+            let mut item = Item { guards: vec![guard.clone()], writes: Vec::new() };
             let last = match rest.take() {
                 Some(range) => {
                     rest = self.take_page(filed, id, which, &range, &mut item).await?;

@@ -2,9 +2,10 @@
 //! too much or too little each drive has.
 //!
 //! Placement is a rule for new copies. Following it to the letter whenever the layout changes would also move copies
-//! between drives that have what they should. So a copy moves for one of three reasons only: its drive is being
-//! emptied; the blob's copies are less well spread over nodes and zones than they can be; or the other drive lacks what
-//! placement wants there, by more than this one does. Whatever the size of a drive that joins or leaves, little more than
+//! between drives that have what they should. So a copy moves for one of four reasons only: its drive is being
+//! emptied; the blob's copies are less well spread over nodes and zones than they can be; the other drive is of a tier nearer
+//! to the blob's; or the other drive lacks what placement wants there, by more than this one does.
+//! Whatever the size of a drive that joins or leaves, little more than
 //! its share moves then. A shard keeps its index, whatever the order of the drives.
 //!
 //! Not here: copies that are lost, also those on drives that are out (`plan`), and doing it (`rebalance`).
@@ -13,7 +14,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
-use placement::{Drive, DriveRole, Layout};
+use placement::{Drive, DriveRole, DriveTier, Layout};
 use types::DriveId;
 
 use crate::blob::Topology;
@@ -32,8 +33,8 @@ pub(super) struct Balance {
     drives: HashMap<DriveId, Drive>,
     /// Drives whose copies count as lost: nothing is wanted there.
     out: Arc<HashSet<DriveId>>,
-    /// By placement group and number of copies.
-    answers: HashMap<(u32, usize), Arc<[DriveId]>>,
+    /// By placement group, number of copies and tier.
+    answers: HashMap<(u32, usize, DriveTier), Arc<[DriveId]>>,
     loads: HashMap<DriveId, Load>,
 }
 
@@ -116,17 +117,18 @@ impl Balance {
     /// as done: see [`Self::undo`].
     pub(super) fn moves(&mut self, blob: &BlobLocation, takes: impl Fn(DriveId) -> bool) -> Moves {
         let (wanted, bytes) = (self.wanted(blob), blob.shard_bytes() as i64);
-        let best = self.exposure(&wanted);
         let mut drives: Vec<DriveId> = blob.copies.iter().map(|copy| copy.drive).collect();
         let mut moves = Moves::default();
-        while let Some(step) = self.next_step(&drives, &wanted, best, bytes, &takes) {
+        while let Some(step) = self.next_step(blob, &drives, &wanted, &takes) {
             let Some(copy) = blob.copies.get(step.at) else { break };
             self.shift(copy.drive, step.to, bytes);
             moves.shards.push((copy.index, step.to));
             drives[step.at] = step.to;
         }
         let leaving = drives.iter().filter(|drive| self.is_draining(**drive)).count();
-        let waits = |to: &&DriveId| !drives.contains(to) && self.lacks(**to) && !takes(**to);
+        let farthest = drives.iter().map(|drive| self.distance(blob, *drive)).max().unwrap_or(0);
+        let is_due = |to: DriveId| self.lacks(to) || self.distance(blob, to) < farthest;
+        let waits = |to: &&DriveId| !drives.contains(to) && is_due(**to) && !takes(**to);
         let is_short = self.is_short(blob);
         moves.stuck = leaving + wanted.iter().filter(waits).count() + usize::from(is_short);
         let has_room = || self.topology.layout.room(&takes) > blob.geometry.total();
@@ -140,7 +142,7 @@ impl Balance {
     /// write everything again there.
     pub(super) fn is_short(&self, blob: &BlobLocation) -> bool {
         let wanted = self.topology.wanted(blob.asked);
-        match blob.asked {
+        match blob.asked.geometry {
             Some(_) => blob.geometry.total() < wanted.total(),
             None => blob.geometry.parity() == 0 && wanted.parity() > 0,
         }
@@ -158,12 +160,12 @@ impl Balance {
     /// The most useful move that is justified.
     fn next_step(
         &self,
+        blob: &BlobLocation,
         drives: &[DriveId],
         wanted: &[DriveId],
-        best: Exposure,
-        bytes: i64,
         takes: &impl Fn(DriveId) -> bool,
     ) -> Option<Step> {
+        let (best, bytes) = (self.exposure(wanted), blob.shard_bytes() as i64);
         let is_free = |drive: &DriveId| !drives.contains(drive) && takes(*drive);
         let free: Vec<DriveId> = wanted.iter().copied().filter(is_free).collect();
         let leaving = drives.iter().any(|drive| self.is_draining(*drive));
@@ -183,24 +185,26 @@ impl Balance {
                 let after = drives.iter().map(|drive| if drive == from { to } else { *drive });
                 let exposure = self.exposure(&after.collect::<Vec<_>>()).beyond(best);
                 let gain = self.surplus_of(*from) - self.surplus_of(to);
-                let balances = exposure <= now && self.lacks(to) && gain > bytes;
-                if leaves || exposure < now || balances {
-                    steps.push(Step { at, to, leaves, exposure, gain });
+                let farther = self.distance(blob, to) - self.distance(blob, *from);
+                let balances = farther == 0 && self.lacks(to) && gain > bytes;
+                if leaves || exposure < now || (exposure == now && (farther < 0 || balances)) {
+                    steps.push(Step { at, to, leaves, exposure, farther, gain });
                 }
             }
         }
-        steps
-            .into_iter()
-            .min_by_key(|step| (Reverse(step.leaves), step.exposure, Reverse(step.gain), step.to))
+        steps.into_iter().min_by_key(|step| {
+            (Reverse(step.leaves), step.exposure, step.farther, Reverse(step.gain), step.to)
+        })
     }
 
     fn wanted(&mut self, blob: &BlobLocation) -> Arc<[DriveId]> {
         let layout = &self.layout;
-        let question = (layout.group_of(blob.id), blob.geometry.total());
+        let question @ (group, count, tier) =
+            (layout.group_of(blob.id), blob.geometry.total(), blob.asked.tier);
         if let Some(answer) = self.answers.get(&question) {
             return answer.clone();
         }
-        let answer = layout.place_group(question.0, question.1, |drive| !self.out.contains(&drive));
+        let answer = layout.place_group(group, count, tier, |drive| !self.out.contains(&drive));
         if self.answers.len() >= ANSWERS_MAX {
             self.answers.clear();
         }
@@ -217,6 +221,11 @@ impl Balance {
             node: most(|one, other| one.node == other.node),
             zone: most(|one, other| one.zone == other.zone),
         }
+    }
+
+    /// How far the drive's tier is from the blob's, 0 to 2.
+    fn distance(&self, blob: &BlobLocation, drive: DriveId) -> i64 {
+        self.drives.get(&drive).map_or(0, |drive| blob.asked.tier.distance(drive.tier) as i64)
     }
 
     fn is_draining(&self, drive: DriveId) -> bool {
@@ -245,6 +254,8 @@ struct Step {
     /// Its drive is being emptied.
     leaves: bool,
     exposure: Exposure,
+    /// The change in the distance from the blob's tier; negative when the copy comes nearer.
+    farther: i64,
     /// By how many bytes the one drive has more than the other, each compared with what placement wants there.
     gain: i64,
 }
@@ -274,7 +285,7 @@ mod tests {
     use types::{BlobId, CopyId, NodeId, SessionId};
 
     use super::*;
-    use crate::schema::CopyPlace;
+    use crate::schema::{BlobSpec, CopyPlace};
 
     const BLOBS: u64 = 20_000;
 
@@ -283,7 +294,7 @@ mod tests {
             id: DriveId::new(id),
             node: NodeId::new(node),
             zone: String::new(),
-            tier: String::new(),
+            tier: DriveTier::Hot,
             capacity_bytes: capacity << 30,
             state: DriveRole::Active,
             path_hint: String::new(),
@@ -300,11 +311,18 @@ mod tests {
         let geometry: Geometry = geometry.parse().expect("a geometry");
         let blob = |sequence| {
             let id = BlobId { session: SessionId::new(9), sequence };
-            let drives = layout.place(id, geometry.total(), |_| true);
+            let drives = layout.place(id, geometry.total(), DriveTier::Hot, |_| true);
             let place = |(index, drive)| CopyPlace { index, drive, copy: CopyId::new(sequence) };
             let copies = (0..).zip(drives).map(place).collect();
             let len = 20_000 + 40_000 * (sequence % 5);
-            BlobLocation { id, geometry, asked: None, matrix: Matrix::default(), len, copies }
+            BlobLocation {
+                id,
+                geometry,
+                asked: BlobSpec::default(),
+                matrix: Matrix::default(),
+                len,
+                copies,
+            }
         };
         (0..BLOBS).map(blob).collect()
     }
@@ -420,6 +438,21 @@ mod tests {
     }
 
     #[test]
+    fn copies_leave_drives_that_change_their_tier() {
+        // Three nodes with two drives each; one drive of each becomes cold.
+        let mut layout = layout((0..6).map(|id| drive(id, id / 2, 10)));
+        let mut blobs = blobs(&layout, "2+1");
+        blobs.truncate(300);
+        blobs.iter_mut().step_by(3).for_each(|blob| blob.asked.tier = DriveTier::Cold);
+        layout.drives.iter_mut().step_by(2).for_each(|drive| drive.tier = DriveTier::Cold);
+        rebalance(&mut blobs, &layout);
+        for blob in &blobs {
+            let tier_of = |copy: &CopyPlace| layout.drive(copy.drive).expect("a drive").tier;
+            assert!(blob.copies.iter().all(|copy| tier_of(copy) == blob.asked.tier), "{blob:?}");
+        }
+    }
+
+    #[test]
     fn what_cannot_leave_is_told() {
         let all = layout((1..=5).map(|id| drive(id, id, 10)));
         let leaving = |drive: &mut Drive| drive.state = DriveRole::Draining;
@@ -471,7 +504,7 @@ mod tests {
         for (was, asked, is_recut) in
             [("1+2", "2+2", true), ("2+2", "2+2", false), ("2+2", "8+2", false)]
         {
-            let asked = Some(asked.parse().expect("a geometry"));
+            let asked = BlobSpec { geometry: asked.parse().ok(), ..BlobSpec::default() };
             let blob = BlobLocation { asked, ..blobs(&layout, was)[0].clone() };
             assert_eq!(balance.is_in_place(&blob), !is_recut, "{was} {asked:?}");
             assert_eq!(balance.moves(&blob, |_| true).is_recut, is_recut, "{was} {asked:?}");

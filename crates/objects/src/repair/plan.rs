@@ -67,12 +67,14 @@ impl Drives<'_> {
         self.out.contains(&drive) || self.layout.drive(drive).is_none()
     }
 
-    /// Drives that take new copies of this blob: where placement would put them, then all others.
+    /// Drives that take new copies of this blob: where placement would put them, then all others, the nearest tier first.
     fn in_order(&self, blob: &BlobLocation) -> Vec<DriveId> {
-        let takes = |drive| self.takes(drive);
-        let mut order = self.layout.place(blob.id, blob.geometry.total(), takes);
-        let all = self.layout.place(blob.id, self.layout.drives.len(), takes);
-        let others: Vec<DriveId> = all.into_iter().filter(|drive| !order.contains(drive)).collect();
+        let (takes, tier) = (|drive| self.takes(drive), blob.asked.tier);
+        let mut order = self.layout.place(blob.id, blob.geometry.total(), tier, takes);
+        let all = self.layout.place(blob.id, self.layout.drives.len(), tier, takes);
+        let mut others: Vec<DriveId> =
+            all.into_iter().filter(|drive| !order.contains(drive)).collect();
+        others.sort_by_cached_key(|id| self.layout.drive(*id).map(|d| tier.distance(d.tier)));
         order.extend(others);
         order
     }
@@ -166,13 +168,14 @@ mod tests {
     use types::{BlobId, SessionId};
 
     use super::*;
+    use crate::blob::BlobSpec;
 
     fn layout(drives: u64, drives_per_node: u64) -> Layout {
         let drive = |number| Drive {
             id: DriveId::new(number),
             node: NodeId::new(number / drives_per_node),
             zone: String::new(),
-            tier: String::new(),
+            tier: placement::DriveTier::Hot,
             capacity_bytes: 1 << 40,
             state: DriveRole::Active,
             path_hint: String::new(),
@@ -184,7 +187,7 @@ mod tests {
         BlobLocation {
             id: BlobId { session: SessionId::new(1), sequence },
             geometry: geometry.parse::<Geometry>().expect("a geometry"),
-            asked: None,
+            asked: BlobSpec::default(),
             matrix: Matrix::default(),
             len: 1000,
             copies: Vec::new(),

@@ -202,7 +202,9 @@ impl Rebalancer {
         let by_repair = upkeep.rebalance_asked.notified().now_or_never().is_some();
         // What waited for that drive can move now. Whether anything did is looked up below.
         let has_returned = upkeep.drive_returned.notified().now_or_never().is_some();
-        let (is_asked, topology) = (is_asked || by_repair, engine.topology());
+        let topology = engine.topology();
+        // While the drive was offline, other tiers may have filled in for it.
+        let is_asked = is_asked || by_repair || (has_returned && topology.layout.has_tiers());
         let epoch = topology.layout.epoch;
         let is_resting = self.over.is_some_and(|(over, again)| over == epoch && now < again);
         if is_resting && !is_asked && !has_returned {

@@ -58,12 +58,13 @@ impl Record for Blob {
 
 #[cfg(test)]
 mod tests {
+    use placement::DriveTier;
     use proptest::prelude::*;
     use types::{BucketId, SessionId};
 
     use super::*;
     use crate::schema::codec::testing::{golden, round_trips};
-    use crate::schema::location;
+    use crate::schema::{BlobSpec, location};
 
     #[test]
     fn golden_bytes() {
@@ -76,13 +77,19 @@ mod tests {
             "010a4a092211000000000000100718022001280130a08d063a330000000000000000d000000000000000c0\
              0100000000000000d100000000000000c10200000000000000d200000000000000c210fbd095ffbc31",
         );
-        let asked = erasure::Geometry::new(8, 2);
+        let asked = BlobSpec { geometry: erasure::Geometry::new(8, 2), tier: DriveTier::Hot };
         let location = BlobLocation { asked, ..record.location };
         let narrow = Blob { location, ..record };
         golden(
             &narrow,
             "010a4e092211000000000000100718022001280130a08d063a330000000000000000d000000000000000c0\
              0100000000000000d100000000000000c10200000000000000d200000000000000c24008480210fbd095ffbc31",
+        );
+        let asked = BlobSpec { geometry: None, tier: DriveTier::Cold };
+        golden(
+            &Blob { location: BlobLocation { asked, ..narrow.location }, ..narrow },
+            "010a4c092211000000000000100718022001280130a08d063a330000000000000000d000000000000000c0\
+             0100000000000000d100000000000000c10200000000000000d200000000000000c2500210fbd095ffbc31",
         );
         let id = BlobId { session: SessionId::new(3), sequence: 4 };
         assert_eq!(parse_key(key(Home::of(BucketId::new(7)), id).as_bytes()), Some(id));

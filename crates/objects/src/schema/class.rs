@@ -5,6 +5,7 @@
 use bytes::Bytes;
 use erasure::Geometry;
 use kv::{Key, KeyRange, control};
+use placement::DriveTier;
 use serde::{Deserialize, Serialize};
 use types::StorageClass;
 
@@ -17,6 +18,10 @@ pub struct Class {
     pub geometry: Option<Geometry>,
     /// Every geometry that it has ever asked for: objects keep theirs.
     pub geometries: Vec<Geometry>,
+    /// The tier that an operator chose; `None` follows the class's name.
+    pub tier: Option<DriveTier>,
+    /// Whether its objects need a restore. Fixed with the record's first write, so that objects from before format 2 stay readable.
+    pub is_archive: bool,
 }
 
 const CLASSES: &str = "/classes/";
@@ -53,6 +58,10 @@ struct Wire {
     v: u32,
     geometry: Option<String>,
     geometries: Vec<String>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    tier: Option<DriveTier>,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_archive: bool,
 }
 
 impl Record for Class {
@@ -63,6 +72,8 @@ impl Record for Class {
             v: control::FORMAT_VERSION,
             geometry: self.geometry.map(|geometry| geometry.to_string()),
             geometries: self.geometries.iter().map(Geometry::to_string).collect(),
+            tier: self.tier,
+            is_archive: self.is_archive,
         };
         to_json(&wire)
     }
@@ -74,6 +85,8 @@ impl Record for Class {
         Ok(Self {
             geometry: wire.geometry.as_ref().map(parse).transpose()?,
             geometries: wire.geometries.iter().map(parse).collect::<Result<_, _>>()?,
+            tier: wire.tier,
+            is_archive: wire.is_archive,
         })
     }
 }
@@ -100,9 +113,12 @@ mod tests {
         let class = Class {
             geometry: Some(geometry("8+2")),
             geometries: vec![geometry("4+2"), geometry("8+2")],
+            ..Class::default()
         };
         let removed = Class { geometry: None, ..class.clone() };
+        let archive = Class { tier: Some(DriveTier::Warm), is_archive: true, ..Class::default() };
         for (class, text) in [
+            (archive, r#"{"v":1,"geometry":null,"geometries":[],"tier":"warm","is_archive":true}"#),
             (class, r#"{"v":1,"geometry":"8+2","geometries":["4+2","8+2"]}"#),
             (removed, r#"{"v":1,"geometry":null,"geometries":["4+2","8+2"]}"#),
         ] {

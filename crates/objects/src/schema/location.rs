@@ -1,9 +1,10 @@
 //! Where a blob's shards are: in blob records as the truth, in objects and parts as a hint.
 
 use erasure::{BlobShape, Geometry, Matrix};
+use placement::DriveTier;
 use types::{BlobId, CopyId, DriveId, SessionId};
 
-use crate::blob::{ShardCopy, StoredBlob};
+use crate::blob::{BlobSpec, ShardCopy, StoredBlob};
 
 /// One physical copy of one shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -23,9 +24,9 @@ pub struct BlobLocation {
     pub id: BlobId,
     /// How it is cut.
     pub geometry: Geometry,
-    /// How its storage class asked for it to be cut: what it is encoded as again when it is cut otherwise because drives were
-    /// away. `None`: as follows from the number of drives.
-    pub asked: Option<Geometry>,
+    /// The geometry and the tier that its storage class asked for. Repair and rebalancing bring it there when offline drives
+    /// forced something else.
+    pub asked: BlobSpec,
     /// How its parity is computed.
     pub matrix: Matrix,
     /// Length in bytes.
@@ -83,19 +84,25 @@ pub(crate) struct Wire {
     asked_data: u32,
     #[prost(uint32, tag = "9")]
     asked_parity: u32,
+    #[prost(uint32, tag = "10")]
+    asked_tier: u32,
 }
 
-/// Data and parity, both 0 for `None`, which takes no room.
-pub(crate) fn asked_to_numbers(asked: Option<Geometry>) -> (u32, u32) {
-    asked.map_or((0, 0), |asked| (asked.data() as u32, asked.parity() as u32))
+/// Data shards, parity shards and tier (0 hot, 1 warm, 2 cold). The default is all 0, which takes no room.
+pub(crate) fn asked_to_numbers(asked: BlobSpec) -> (u32, u32, u32) {
+    let (data, parity) = asked.geometry.map_or((0, 0), |g| (g.data() as u32, g.parity() as u32));
+    let tier = match asked.tier {
+        DriveTier::Hot => 0,
+        DriveTier::Warm => 1,
+        DriveTier::Cold => 2,
+    };
+    (data, parity, tier)
 }
 
-/// Undoes [`asked_to_numbers`]; `None` when the numbers are no geometry.
-pub(crate) fn asked_from_numbers(data: u32, parity: u32) -> Option<Option<Geometry>> {
-    match (data, parity) {
-        (0, 0) => Some(None),
-        (data, parity) => Some(Some(geometry(data, parity)?)),
-    }
+/// Undoes [`asked_to_numbers`]; `None` when the numbers are no geometry or no tier.
+pub(crate) fn asked_from_numbers(data: u32, parity: u32, tier: u32) -> Option<BlobSpec> {
+    let geometry = if (data, parity) == (0, 0) { None } else { Some(geometry(data, parity)?) };
+    Some(BlobSpec { geometry, tier: *DriveTier::ALL.get(tier as usize)? })
 }
 
 fn geometry(data: u32, parity: u32) -> Option<Geometry> {
@@ -104,7 +111,7 @@ fn geometry(data: u32, parity: u32) -> Option<Geometry> {
 
 impl BlobLocation {
     pub(crate) fn to_wire(&self) -> Wire {
-        let (asked_data, asked_parity) = asked_to_numbers(self.asked);
+        let (asked_data, asked_parity, asked_tier) = asked_to_numbers(self.asked);
         Wire {
             session: self.id.session.get(),
             sequence: self.id.sequence,
@@ -115,13 +122,14 @@ impl BlobLocation {
             copies: pack(&self.copies),
             asked_data,
             asked_parity,
+            asked_tier,
         }
     }
 
     /// `None` when the numbers make no sense together.
     pub(crate) fn from_wire(wire: &Wire) -> Option<Self> {
         let geometry = geometry(wire.data, wire.parity)?;
-        let asked = asked_from_numbers(wire.asked_data, wire.asked_parity)?;
+        let asked = asked_from_numbers(wire.asked_data, wire.asked_parity, wire.asked_tier)?;
         let matrix = Matrix::from_number(u8::try_from(wire.matrix).ok()?).ok()?;
         let copies = unpack(&wire.copies)?;
         if copies.iter().any(|place| usize::from(place.index) >= geometry.total()) {
@@ -185,22 +193,30 @@ pub(crate) mod testing {
         BlobLocation {
             id: BlobId { session: SessionId::new(0x1122), sequence: 7 },
             geometry: Geometry::new(2, 1).expect("a geometry"),
-            asked: None,
+            asked: BlobSpec::default(),
             matrix: Matrix::Cauchy,
             len: 100_000,
             copies: (0..3).map(place).collect(),
         }
     }
 
+    pub(crate) fn specs() -> impl Strategy<Value = BlobSpec> {
+        let tiers = prop::sample::select(DriveTier::ALL.to_vec());
+        (0_u8..=20, 0_u8..=12, tiers).prop_map(|(data, parity, tier)| BlobSpec {
+            geometry: Geometry::new(data, parity),
+            tier,
+        })
+    }
+
     pub(crate) fn locations() -> impl Strategy<Value = BlobLocation> {
         let numbers = (1_u8..=20, 0_u8..=12, any::<bool>());
         let copies = prop::collection::vec((any::<u8>(), any::<u64>(), any::<u64>()), 0..16);
-        let asked = (0_u8..=20, 0_u8..=12);
-        (any::<u64>(), any::<u64>(), numbers, asked, any::<u64>(), copies).prop_map(
+
+        (any::<u64>(), any::<u64>(), numbers, specs(), any::<u64>(), copies).prop_map(
             |(session, sequence, (data, parity, cauchy), asked, len, copies)| BlobLocation {
                 id: BlobId { session: SessionId::new(session), sequence },
                 geometry: Geometry::new(data, parity).expect("a geometry"),
-                asked: Geometry::new(asked.0, asked.1),
+                asked,
                 matrix: if cauchy { Matrix::Cauchy } else { Matrix::Vandermonde },
                 len,
                 copies: copies
@@ -231,6 +247,7 @@ pub(crate) mod testing {
             Wire { parity: 31, ..good.clone() },
             Wire { matrix: 9, ..good.clone() },
             Wire { asked_parity: 1, ..good.clone() },
+            Wire { asked_tier: 3, ..good.clone() },
             Wire { asked_data: 300, ..good.clone() },
             Wire { copies: vec![0; 16], ..good.clone() },
             Wire { copies: vec![3; 17], ..good.clone() },

@@ -254,7 +254,7 @@ impl Record for Object {
             tags: self.tags.clone(),
             lock: self.lock.to_wire(),
             seal: self.seal.as_ref().map(Seal::to_wire),
-            restore: self.restore.as_ref().map(Restore::to_wire),
+            restore: self.restore.map(Restore::to_wire),
         };
         let is_format_1 = wire.lineage.is_none()
             && wire.tags.is_empty()

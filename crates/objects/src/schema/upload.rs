@@ -3,7 +3,6 @@
 //! Key: [`Kind::Upload`], `bucket id (8), key (escaped), upload id (16)`: uploads are listed by key.
 
 use bytes::Bytes;
-use erasure::Geometry;
 use kv::{Key, KeyRange};
 use types::{AccountId, BucketId, StorageClass, UnixMillis, UploadId};
 
@@ -11,7 +10,7 @@ use super::codec::{self, Record, Undecodable};
 use super::key::{self, Home};
 use super::lock::{self, ObjectLock};
 use super::seal::{self, Seal};
-use super::{Kind, checksum, class, headers, location};
+use super::{BlobSpec, Kind, checksum, class, headers, location};
 use crate::digest::{ChecksumAlgorithm, ChecksumKind};
 use crate::model::{ObjectHeaders, Tags};
 
@@ -29,7 +28,7 @@ pub struct Upload {
     /// The storage class of the object to be.
     pub class: StorageClass,
     /// What that asked for when the upload began, for all its parts: see [`super::BlobLocation::asked`].
-    pub asked: Option<Geometry>,
+    pub asked: BlobSpec,
     /// Tags of the object to be.
     pub tags: Tags,
     /// The lock that its request asked for.
@@ -106,6 +105,8 @@ struct Wire {
     asked_data: u32,
     #[prost(uint32, tag = "7")]
     asked_parity: u32,
+    #[prost(uint32, tag = "12")]
+    asked_tier: u32,
     /// In place of `checksum_code`, see [`checksum`].
     #[prost(uint32, tag = "8")]
     later_checksum_code: u32,
@@ -121,7 +122,7 @@ impl Record for Upload {
     const NAME: &'static str = "upload";
 
     fn encode(&self) -> Bytes {
-        let (asked_data, asked_parity) = location::asked_to_numbers(self.asked);
+        let (asked_data, asked_parity, asked_tier) = location::asked_to_numbers(self.asked);
         let (checksum_code, later_checksum_code) =
             checksum::split_code(self.checksum.map_or(0, |(a, k)| checksum::code(a, k)));
         let wire = Wire {
@@ -132,6 +133,7 @@ impl Record for Upload {
             class: class::to_text(&self.class),
             asked_data,
             asked_parity,
+            asked_tier,
             later_checksum_code,
             tags: self.tags.clone(),
             lock: self.lock.to_wire(),
@@ -154,7 +156,12 @@ impl Record for Upload {
             headers: headers::from_wire(wire.headers),
             checksum: checksum::from_code(checksum_code).map_err(|()| wrong)?,
             class: class::from_text(&wire.class).ok_or(wrong)?,
-            asked: location::asked_from_numbers(wire.asked_data, wire.asked_parity).ok_or(wrong)?,
+            asked: location::asked_from_numbers(
+                wire.asked_data,
+                wire.asked_parity,
+                wire.asked_tier,
+            )
+            .ok_or(wrong)?,
             tags: wire.tags,
             lock: ObjectLock::from_wire(wire.lock).ok_or(wrong)?,
             seal: codec::optional(Self::NAME, wire.seal, Seal::from_wire)?,
@@ -178,14 +185,15 @@ mod tests {
             headers: ObjectHeaders { cache_control: Some("no".to_owned()), ..Default::default() },
             checksum: Some((ChecksumAlgorithm::Crc64Nvme, ChecksumKind::FullObject)),
             class: StorageClass::STANDARD,
-            asked: None,
+            asked: BlobSpec::default(),
             tags: Tags::new(),
             lock: ObjectLock::default(),
             seal: None,
         };
         golden(&record, "0108fbd095ffbc31102a180322042a026e6f");
         let class = StorageClass::new("COLD").expect("a name");
-        let cold = Upload { class, asked: Geometry::new(8, 2), ..record };
+        let asked = BlobSpec { geometry: erasure::Geometry::new(8, 2), ..record.asked };
+        let cold = Upload { class, asked, ..record };
         golden(&cold, "0108fbd095ffbc31102a180322042a026e6f2a04434f4c4430083802");
     }
 
@@ -219,7 +227,7 @@ mod tests {
             code in 0_u32..11,
             headers in headers::testing::headers(),
             class in class::testing::names(),
-            asked in (0_u8..=20, 0_u8..=12),
+            asked in location::testing::specs(),
         ) {
             round_trips(&Upload {
                 initiated: UnixMillis(ms),
@@ -227,7 +235,7 @@ mod tests {
                 headers,
                 checksum: checksum::from_code(code).expect("a code"),
                 class,
-                asked: Geometry::new(asked.0, asked.1), tags: Tags::new(), lock: ObjectLock::default(), seal: None });
+                asked, tags: Tags::new(), lock: ObjectLock::default(), seal: None });
         }
 
         #[test]

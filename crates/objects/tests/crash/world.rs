@@ -13,7 +13,7 @@ use kv::memory::Memory;
 use net::{LocalTransport, ShardId, ShardTransport as _};
 use objects::schema::{Kind, Record as _, blob, kind_of};
 use objects::*;
-use placement::{Drive, DriveRole, Layout};
+use placement::{Drive, DriveRole, DriveTier, Layout};
 use runtime::disk::{self, Disk, Fault, SimDisk, SkipSyncs};
 use runtime::{Progress, RealEntropy, Runtime, Throttle, Worker};
 use shards::{DRIVE_VERSION, Identity, Store, StoreOptions};
@@ -175,7 +175,7 @@ fn layout() -> Layout {
         id,
         node: NodeId::new(id.get()),
         zone: String::new(),
-        tier: String::new(),
+        tier: DriveTier::Hot,
         capacity_bytes: 1 << 40,
         state: DriveRole::Active,
         path_hint: String::new(),

@@ -29,7 +29,7 @@ fn of(name: &str, bytes: &[u8]) -> PutRequest {
 async fn world() -> World {
     let world = World::new().await;
     for (name, cut) in [("SAFE", "2+2"), ("THRIFTY", "4+1")] {
-        world.engine.set_storage_class(&class(name), geometry(cut)).await.expect("made");
+        world.engine.set_storage_class(&class(name), geometry(cut), None).await.expect("made");
     }
     world
 }
@@ -90,7 +90,7 @@ async fn classes_of_aws_are_cut_like_standard_until_an_operator_makes_them() {
         assert_eq!(world.get(name).await, Some(large.clone()));
     }
     assert_eq!(geometries(&world).await, ["3+2"; 4]);
-    world.engine.set_storage_class(&class("GLACIER"), geometry("2+2")).await.expect("made");
+    world.engine.set_storage_class(&class("GLACIER"), geometry("2+2"), None).await.expect("made");
     world.try_put("GLACIER", of("GLACIER", &large)).await.expect("a put");
     assert_eq!(world.head("GLACIER").await.class, class("GLACIER"));
     assert!(geometries(&world).await.contains(&"2+2".to_owned()));
@@ -106,7 +106,7 @@ async fn other_processes_hear_of_changes() {
     let other = world.engine_with(|config| config.runtime.clock = clock.clone()).await;
     let put = async |request| other.put_object(world.on("a").await, request).await.expect("a put");
     put(request(b"x")).await;
-    world.engine.set_storage_class(&class("SAFE"), geometry("2+2")).await.expect("made");
+    world.engine.set_storage_class(&class("SAFE"), geometry("2+2"), None).await.expect("made");
     // A class that is asked for by name is looked up when it is not known.
     put(of("SAFE", b"x")).await;
     give_bucket(&world.engine, "SAFE").await.expect("a class");
@@ -125,7 +125,7 @@ async fn other_processes_hear_of_changes() {
 async fn operators_are_told_what_cannot_be() {
     let world = world().await;
     let engine = &world.engine;
-    let refused = engine.set_storage_class(&class("WIDE"), geometry("4+2")).await;
+    let refused = engine.set_storage_class(&class("WIDE"), geometry("4+2"), None).await;
     assert_eq!(
         refused.expect_err("five drives").to_string(),
         "storage class WIDE cannot be 4+2: that takes 6 drives, and there are 5"
@@ -162,8 +162,8 @@ async fn a_class_that_changes_or_goes_leaves_its_objects_alone() {
     world.try_put("old", of("SAFE", &content)).await.expect("a put");
     let safe = NewUpload { class: Some(class("SAFE")), ..NewUpload::default() };
     let upload = world.begin_with("parts", safe).await;
-    engine.set_storage_class(&class("SAFE"), geometry("1+3")).await.expect("changed");
-    engine.set_storage_class(&standard, geometry("2+1")).await.expect("changed");
+    engine.set_storage_class(&class("SAFE"), geometry("1+3"), None).await.expect("changed");
+    engine.set_storage_class(&standard, geometry("2+1"), None).await.expect("changed");
     world.try_put("new", of("SAFE", &content)).await.expect("a put");
     world.put("usual", &content).await;
     let all = |classes: Vec<ClassInfo>| {
@@ -303,7 +303,7 @@ async fn no_bucket_is_left_with_a_class_that_is_no_more() {
     let world = world().await;
     let other = world.second_engine().await;
     for _ in 0..50 {
-        world.engine.set_storage_class(&class("SAFE"), geometry("2+2")).await.expect("made");
+        world.engine.set_storage_class(&class("SAFE"), geometry("2+2"), None).await.expect("made");
         let name = class("SAFE");
         let (given, removed) =
             futures::join!(give_bucket(&other, "SAFE"), world.engine.remove_storage_class(&name));

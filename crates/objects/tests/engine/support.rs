@@ -13,7 +13,7 @@ use kv::Kv;
 use kv_local::{Lsm, LsmOptions};
 use net::{LocalTransport, ShardTransport as _};
 use objects::*;
-use placement::{Drive, DriveRole, Layout};
+use placement::{Drive, DriveRole, DriveTier, Layout};
 use runtime::Runtime;
 use runtime::disk::RealDisk;
 use shards::{Identity, Store, StoreOptions};
@@ -84,7 +84,7 @@ impl World {
                 id,
                 node: NodeId::new(number),
                 zone: String::new(),
-                tier: String::new(),
+                tier: DriveTier::Hot,
                 capacity_bytes: 1 << 40,
                 state: DriveRole::Active,
                 path_hint: String::new(),

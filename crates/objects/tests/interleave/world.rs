@@ -14,7 +14,7 @@ use futures::future::BoxFuture;
 use kv::Kv;
 use kv::memory::Memory;
 use objects::*;
-use placement::{Drive, DriveRole, Layout};
+use placement::{Drive, DriveRole, DriveTier, Layout};
 use runtime::{Clock as _, Progress, Runtime, SimEntropy, Throttle, Worker};
 use tenancy::action::Action;
 use tenancy::{Authorized, BucketRef, Gate, ObjectRef, Principal, Refusal, RequestContext};
@@ -56,7 +56,7 @@ fn layout() -> Layout {
         id: DriveId::new(id),
         node: NodeId::new(id),
         zone: String::new(),
-        tier: String::new(),
+        tier: DriveTier::Hot,
         capacity_bytes: 1 << 40,
         state: DriveRole::Active,
         path_hint: String::new(),

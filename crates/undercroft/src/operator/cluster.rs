@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
+use control::drives::DriveTier;
 use control::health::Status;
 use control::{classes, clock, drives, nodes, status, tokens, upgrade};
 use types::{DriveId, JoinTokenId, NodeId};
@@ -89,6 +90,9 @@ pub(crate) enum DriveCommand {
         /// The directory, on a file system of its own.
         #[arg(value_name = "DIR")]
         new: PathBuf,
+        /// Its tier: hot (the default), warm or cold.
+        #[arg(long)]
+        tier: Option<DriveTier>,
         #[command(flatten)]
         call: CallArgs,
     },
@@ -98,6 +102,13 @@ pub(crate) enum DriveCommand {
     Drain(OneDrive),
     /// Sends nothing new to a drive, and leaves what it has where it is, also while it is away: it is being worked on.
     Disable(OneDrive),
+    /// Assigns a drive to a tier. Objects move to the drives of their storage class's tier.
+    Tier {
+        #[command(flatten)]
+        drive: OneDrive,
+        /// hot, warm or cold.
+        tier: DriveTier,
+    },
     /// Recreates a lost drive of this machine on the new and empty disk that is mounted in its place. Repair refills it.
     Replace(OneDrive),
     /// Takes a drive out of the cluster. Refused while it has data; leave its --data out of the next start.
@@ -131,6 +142,9 @@ pub(crate) enum ClassCommand {
         /// Data and parity shards: 4+2 bears the loss of any two drives.
         #[arg(value_name = "K+M")]
         geometry: String,
+        /// The drives for its objects: hot, warm or cold. Without it the class keeps its tier.
+        #[arg(long)]
+        tier: Option<DriveTier>,
         #[command(flatten)]
         call: CallArgs,
     },
@@ -228,14 +242,17 @@ impl DriveCommand {
     pub(crate) fn run(self) -> anyhow::Result<()> {
         match self {
             Self::List(call) => call.run(drives::ListDrives),
-            Self::Add { new, call } => {
+            Self::Add { new, tier, call } => {
                 let path = std::path::absolute(&new);
                 let path = path.with_context(|| format!("{} is no usable path", new.display()))?;
-                call.on_one_machine().run(drives::AddDrive { path })
+                call.on_one_machine().run(drives::AddDrive { path, tier })
             }
             Self::Enable(OneDrive { id, call }) => call.run(drives::EnableDrive { id }),
             Self::Drain(OneDrive { id, call }) => call.run(drives::DrainDrive { id }),
             Self::Disable(OneDrive { id, call }) => call.run(drives::DisableDrive { id }),
+            Self::Tier { drive, tier } => {
+                drive.call.run(drives::SetDriveTier { id: drive.id, tier })
+            }
             Self::Replace(OneDrive { id, call }) => {
                 call.on_one_machine().run(drives::ReplaceDrive { id })
             }
@@ -254,7 +271,9 @@ impl ClassCommand {
     pub(crate) fn run(self) -> anyhow::Result<()> {
         match self {
             Self::List(call) => call.run(classes::ListClasses),
-            Self::Set { name, geometry, call } => call.run(classes::SetClass { name, geometry }),
+            Self::Set { name, geometry, tier, call } => {
+                call.run(classes::SetClass { name, geometry, tier })
+            }
             Self::Remove { name, call } => call.run(classes::RemoveClass { name }),
             Self::Use { name, bucket, call } => {
                 call.run(classes::SetBucketClass { bucket, class: name })

@@ -4,7 +4,7 @@ use std::fmt::{self, Write as _};
 
 use control::classes::{BucketClass, ClassInfo};
 use control::clock::ClockStatus;
-use control::drives::{ChangedDrive, DriveInfo, NewDrive};
+use control::drives::{ChangedDrive, DriveInfo, NewDrive, TieredDrive};
 use control::keys::{KeyInfo, NewKey};
 use control::kms::{KmsKeyInfo, RewrappedKeys};
 use control::nodes::{ChangedNode, ListedNode, NodeInfo, NodeWithDrives};
@@ -55,12 +55,13 @@ fn readable(field: &'static str, cell: String) -> (&'static str, String) {
 columns!(NodeInfo: id, state, zone, roles, urls);
 columns!(NodeVersion: id, name, speaks);
 columns!(UpgradeStatus: cluster, possible);
-columns!(DriveInfo: id, node, wanted, state, used_bytes, capacity_bytes, path);
+columns!(DriveInfo: id, node, wanted, state, used_bytes, capacity_bytes, path, tier);
+columns!(TieredDrive: id, tier);
 columns!(ChangedDrive: id, wanted);
 columns!(NewDrive: id, node, wanted, path);
 columns!(TokenInfo: id, label, expires_at_ms, used_by);
 columns!(RevokedToken: revoked);
-columns!(ClassInfo: name, geometry, follows_drives);
+columns!(ClassInfo: name, geometry, follows_drives, tier);
 columns!(BucketClass: bucket, class);
 columns!(TenantInfo: tenant, name, created_at_ms);
 columns!(KeyInfo: id, tenant, label, is_disabled, created_at_ms);
@@ -129,6 +130,12 @@ impl Render for ChangedNode {
 }
 
 impl Render for ChangedDrive {
+    fn render(&self, out: &mut String) -> fmt::Result {
+        row_with_note(self, self.note.as_deref(), out)
+    }
+}
+
+impl Render for TieredDrive {
     fn render(&self, out: &mut String) -> fmt::Result {
         row_with_note(self, self.note.as_deref(), out)
     }

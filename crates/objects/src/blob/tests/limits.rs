@@ -14,8 +14,10 @@ async fn many_large_writes_stay_within_the_budget_and_all_end() {
         let written = join_all((0..12).map(|_| async {
             let mut hasher = Hasher::new(true, Some(crate::digest::ChecksumAlgorithm::Sha256));
             let mut body = body(&bytes, 100_003);
-            let written =
-                bench.store.write(HOME, None, bytes.len() as u64, &mut body, &mut hasher).await;
+            let written = bench
+                .store
+                .write(HOME, BlobSpec::default(), bytes.len() as u64, &mut body, &mut hasher)
+                .await;
             hasher.finish().await;
             written
         }));
@@ -39,7 +41,8 @@ async fn bytes_that_rest_for_md5_starve_no_write() {
     join_all([4 * MIB, 4 * MIB - 77, 3 * MIB + 1, MIB, 70_000].map(async |len| {
         let mut hasher = Hasher::pooled(&pool, len as u64, true, None);
         let mut body = body(&bytes[..len], 100_003);
-        let written = bench.store.write(HOME, None, len as u64, &mut body, &mut hasher).await;
+        let written =
+            bench.store.write(HOME, BlobSpec::default(), len as u64, &mut body, &mut hasher).await;
         written.expect("its turn came");
         assert_eq!(hasher.finish().await.md5, Some(md5_lanes::Md5State::digest(&bytes[..len])));
     }))
@@ -61,7 +64,9 @@ async fn without_memory_a_write_is_refused_before_its_body_is_read() {
     let held = bench.store.budget().acquire(6 * MIB).await.expect("all is free");
     let mut body: BodyStream = Box::pin(futures::stream::poll_fn(|_| panic!("nobody reads this")));
     let mut hasher = Hasher::new(false, None);
-    let written = bench.in_time(bench.store.write(HOME, None, 10, &mut body, &mut hasher)).await;
+    let written = bench
+        .in_time(bench.store.write(HOME, BlobSpec::default(), 10, &mut body, &mut hasher))
+        .await;
     assert_eq!(written, Err(StoreError::Busy));
     assert_eq!(bench.drives.open_writers(), 0);
     drop(held);

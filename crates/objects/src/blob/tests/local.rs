@@ -44,7 +44,8 @@ async fn blobs_of_all_sizes_survive_the_loss_of_two_drives_of_five() {
         let bytes = pattern(len);
         let mut hasher = Hasher::new(true, None);
         let mut body = body(&bytes, 65_000);
-        let written = store.write(HOME, None, len as u64, &mut body, &mut hasher).await;
+        let written =
+            store.write(HOME, BlobSpec::default(), len as u64, &mut body, &mut hasher).await;
         hasher.finish().await;
         let blob = written.expect("healthy drives");
         assert!(blob.missing.is_empty());

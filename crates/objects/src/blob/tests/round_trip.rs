@@ -66,7 +66,13 @@ async fn the_digests_are_of_the_body() {
         let mut alone = Hasher::new(true, algorithm);
         bench
             .store
-            .write(HOME, None, len as u64, &mut body(&bytes, 70_001), &mut through_store)
+            .write(
+                HOME,
+                BlobSpec::default(),
+                len as u64,
+                &mut body(&bytes, 70_001),
+                &mut through_store,
+            )
             .await
             .expect("healthy drives");
         alone.update(Bytes::from(bytes)).await;

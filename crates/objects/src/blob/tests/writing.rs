@@ -162,10 +162,12 @@ async fn a_geometry_that_was_asked_for_keeps_its_parity_while_drives_are_down() 
         }
         let (asked, bytes) = (Some(geometry(asked)), pattern(100_000));
         let written = bench.write_as(asked, &bytes).await;
-        let cut = written.as_ref().map(|blob| (blob.asked, blob.geometry)).map_err(Clone::clone);
+        let cut =
+            written.as_ref().map(|blob| (blob.asked.geometry, blob.geometry)).map_err(Clone::clone);
         let expected = fits.map(|fits| (asked, geometry(fits))).ok_or(StoreError::TooFewDrives);
         assert_eq!(cut, expected, "{asked:?} {down}");
-        assert_eq!(bench.store.wanted(asked), asked.expect("some"), "all drives may come back");
+        let spec = BlobSpec { geometry: asked, ..BlobSpec::default() };
+        assert_eq!(bench.store.wanted(spec), asked.expect("some"), "all drives may come back");
         if let Ok(blob) = written {
             assert_same(&bench.read_all(&blob).await.expect("all are there"), &bytes);
         }
@@ -209,7 +211,10 @@ async fn a_body_of_another_length_than_declared_leaves_nothing() {
             let bench = Bench::new("3+2", 5);
             let mut hasher = Hasher::new(true, None);
             let mut body = body(&bytes[..have], 64_000);
-            let written = bench.store.write(HOME, None, declared, &mut body, &mut hasher).await;
+            let written = bench
+                .store
+                .write(HOME, BlobSpec::default(), declared, &mut body, &mut hasher)
+                .await;
             let expected = match (have as u64).cmp(&declared) {
                 std::cmp::Ordering::Less => BodyError::Incomplete,
                 std::cmp::Ordering::Greater => BodyError::TooLong,
@@ -230,7 +235,10 @@ async fn an_error_of_the_body_is_passed_on_even_behind_its_last_byte() {
         let pieces = vec![Ok(bytes), Ok(Bytes::new()), Err(refused.clone())];
         let mut body: BodyStream = Box::pin(futures::stream::iter(pieces));
         let mut hasher = Hasher::new(false, None);
-        let written = bench.store.write(HOME, None, before as u64, &mut body, &mut hasher).await;
+        let written = bench
+            .store
+            .write(HOME, BlobSpec::default(), before as u64, &mut body, &mut hasher)
+            .await;
         assert_eq!(written, Err(StoreError::Body(refused.clone())));
         assert_eq!((bench.drives.shards(), bench.drives.open_writers()), (0, 0));
     }
@@ -242,7 +250,8 @@ async fn a_client_that_vanishes_leaves_nothing_open() {
     let pieces = futures::stream::iter(vec![Ok(Bytes::from(pattern(2_500_000)))]);
     let mut body: BodyStream = Box::pin(pieces.chain(futures::stream::pending()));
     let mut hasher = Hasher::new(false, None);
-    let mut write = Box::pin(bench.store.write(HOME, None, 5_000_000, &mut body, &mut hasher));
+    let mut write =
+        Box::pin(bench.store.write(HOME, BlobSpec::default(), 5_000_000, &mut body, &mut hasher));
     for _ in 0..200 {
         assert!(futures::poll!(&mut write).is_pending());
         tokio::task::yield_now().await;
@@ -270,7 +279,12 @@ async fn batches_grow_with_memory_and_frames_lie_in_phase_with_their_files() {
     for (budget_bytes, expected) in [(256 << 20, vec![5, 5, 10, 15]), (3 << 20, vec![1; 35])] {
         let bench = Bench::with_budget("4+2", 6, budget_bytes);
         let inner = &*bench.store.inner;
-        let what = What { blob: bench.store.next_id(), asked: None, len: 9_000_000, home: HOME };
+        let what = What {
+            blob: bench.store.next_id(),
+            asked: BlobSpec::default(),
+            len: 9_000_000,
+            home: HOME,
+        };
         let (writers, allowance) = inner.begin(what, HashSet::new()).await.expect("healthy drives");
         let (ids, codec) = (writers.ids(), inner.codec(writers.geometry(), Matrix::default()));
         let (mut body, mut hasher) = (body(&bytes, 50_021), Hasher::new(false, None));

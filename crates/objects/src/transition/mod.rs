@@ -1,0 +1,163 @@
+//! Transitions: one version changes its storage class, and its stored bytes move to the class's tier and geometry.
+//!
+//! A move copies the stored bytes into new blobs, so sealed bytes need no key. It never changes a blob or a part set that
+//! another version shares. Each batch guards the version and its bucket as they were read, and the last one changes the
+//! version. The guard also proves that the old bytes were referenced while they were read.
+//!
+//! Not here: which versions are due ([`crate::expiry`]), and restores ([`crate::archive`]), which use the same moves.
+
+mod draft;
+mod parts;
+
+use placement::DriveTier;
+use runtime::Urgency;
+use types::StorageClass;
+
+pub(crate) use draft::PartSetDraft;
+
+use crate::body::{Pending, TakenBytes};
+use crate::classes::Chosen;
+use crate::commit::Committer;
+use crate::engine::Engine;
+use crate::error::Failure;
+use crate::ledger::{Ledger, Place};
+use crate::schema::object::{Body, Object};
+use crate::schema::{BlobLocation, BlobSpec, Home};
+use crate::versions::StoredObject;
+
+/// The place to which a body moves.
+#[derive(Clone, Copy)]
+pub(crate) enum BodyDestination {
+    /// The tier and the geometry of a class.
+    Class(BlobSpec),
+    /// A tier; each blob keeps its geometry.
+    Tier(DriveTier),
+    /// No bytes move.
+    Unchanged,
+}
+
+/// The move of one version's body.
+pub(crate) struct BodyMove<'a> {
+    pub(crate) engine: &'a Engine,
+    pub(crate) place: Place<'a>,
+    pub(crate) stored: &'a StoredObject,
+    pub(crate) to: BodyDestination,
+}
+
+/// A body that is ready for the version's batch.
+enum MovedBody<'a> {
+    /// The version's record keeps its pointer.
+    InPlace,
+    Blob(TakenBytes),
+    Parts(PartSetDraft<'a>),
+}
+
+impl Engine {
+    /// Gives a version another storage class, unless it or its bucket has changed since it was read. Whether it did.
+    /// Takes its own turns of the throttle.
+    #[allow(dead_code, reason = "the lifecycle worker calls it")]
+    pub(crate) async fn transition(
+        &self,
+        place: Place<'_>,
+        stored: &StoredObject,
+        class: &StorageClass,
+    ) -> Result<bool, Failure> {
+        self.require_format_2("a transition").await?;
+        let Chosen { class, asked } = self.choose_class(place.home, Some(class.clone())).await?;
+        // The end of the restore moves the bytes to the class that the version has by then.
+        let restore = stored.object.restore.filter(|_| self.is_archive(&class));
+        let to = if restore.is_some() {
+            BodyDestination::Unchanged
+        } else {
+            BodyDestination::Class(asked)
+        };
+        let finish =
+            |object: &mut Object, _: &mut Ledger| (object.class, object.restore) = (class, restore);
+        BodyMove { engine: self, place, stored, to }.run(finish).await
+    }
+}
+
+impl BodyMove<'_> {
+    /// Moves the bytes, lets `finish` change the version and add to its batch, and commits. `false`: the version or its
+    /// bucket has changed.
+    pub(crate) async fn run(
+        self,
+        finish: impl FnOnce(&mut Object, &mut Ledger),
+    ) -> Result<bool, Failure> {
+        let Self { engine, place, stored, .. } = self;
+        let Some(mut moved) = self.move_body().await? else { return Ok(false) };
+        let _turn = engine.inner.throttle.turn(Urgency::Upkeep).await;
+        let (mut ledger, mut object) = (Ledger::new(engine.now()), stored.object.clone());
+        let body = match &moved {
+            MovedBody::InPlace => None,
+            MovedBody::Blob(bytes) => bytes
+                .blob()
+                .map(|blob| Body::Blob { home: place.home.bucket(), blob: BlobLocation::of(blob) }),
+            MovedBody::Parts(draft) => Some(Body::Parts(draft.finish(&mut ledger))),
+        };
+        if let Some(body) = body {
+            ledger.detach(place, &object);
+            object.body = body;
+            ledger.attach(place, &object, &[]);
+        }
+        finish(&mut object, &mut ledger);
+        ledger.bucket_unchanged(place.home, stored.bucket.revision);
+        ledger.update(place, &object, stored.revision, stored.is_head);
+        let committer = Committer::new(engine, place.current_key());
+        let verdict = match &mut moved {
+            MovedBody::Blob(bytes) => committer.commit_body(ledger, bytes).await?,
+            MovedBody::InPlace | MovedBody::Parts(_) => committer.commit(ledger.finish()).await?,
+        };
+        Ok(verdict.is_committed())
+    }
+
+    /// `None` after a conflict.
+    async fn move_body(&self) -> Result<Option<MovedBody<'_>>, Failure> {
+        match &self.stored.object.body {
+            Body::Blob { home, blob } if self.must_move(blob) => {
+                let bytes = self.copy_blob(Home::of(*home), blob, self.place.home).await?;
+                Ok(Some(MovedBody::Blob(bytes)))
+            }
+            Body::Parts(set) => self.move_parts(*set).await,
+            Body::Blob { .. } | Body::Inline => Ok(Some(MovedBody::InPlace)),
+        }
+    }
+
+    fn spec_for(&self, blob: &BlobLocation) -> BlobSpec {
+        match self.to {
+            BodyDestination::Class(spec) => spec,
+            BodyDestination::Tier(tier) => BlobSpec { tier, ..blob.asked },
+            BodyDestination::Unchanged => blob.asked,
+        }
+    }
+
+    fn must_move(&self, blob: &BlobLocation) -> bool {
+        let (spec, topology) = (self.spec_for(blob), self.engine.topology());
+        spec.tier != blob.asked.tier || topology.wanted(spec) != topology.wanted(blob.asked)
+    }
+
+    /// Copies a blob whose records are at `from` into a new one for `to`.
+    async fn copy_blob(
+        &self,
+        from: Home,
+        blob: &BlobLocation,
+        to: Home,
+    ) -> Result<TakenBytes, Failure> {
+        let inner = &self.engine.inner;
+        let began = inner.runtime.clock.monotonic();
+        let new = self.engine.write_again(from, blob, to, self.spec_for(blob)).await?;
+        Ok(TakenBytes::Blob(Pending::new(new, inner.blobs.clone(), to, began)))
+    }
+
+    /// A batch that commits only while the version and its bucket are as they were read.
+    fn guarded_ledger(&self) -> Ledger {
+        let Self { engine, place, stored, .. } = *self;
+        let mut ledger = Ledger::new(engine.now());
+        ledger.bucket_unchanged(place.home, stored.bucket.revision);
+        ledger.guard_unchanged(
+            place.object_key(&stored.object, stored.is_head),
+            Some(stored.revision),
+        );
+        ledger
+    }
+}
