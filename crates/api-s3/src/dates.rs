@@ -88,6 +88,38 @@ pub(crate) fn iso8601(at: UnixMillis) -> String {
     )
 }
 
+/// `1994-11-06T08:49:37.123Z`.
+pub(crate) fn iso8601_millis(at: UnixMillis) -> String {
+    format!("{}{:03}Z", iso8601(at).trim_end_matches("000Z"), at.0 % 1000)
+}
+
+/// A date and time of RFC 3339, to the millisecond. Without a zone it is UTC.
+pub(crate) fn parse_iso8601(text: &str) -> Option<UnixMillis> {
+    let (date, time) = text.split_once('T')?;
+    let (time, zone) = time.split_at(time.find(['Z', '+', '-']).unwrap_or(time.len()));
+    let (time, fraction) = time.split_once('.').unwrap_or((time, "0"));
+    let [year, month, day] = date.splitn(3, '-').map(digits).collect::<Option<Vec<_>>>()?[..]
+    else {
+        return None;
+    };
+    let (hour, minute, second) = time_of_day(time)?;
+    let is_fraction = !fraction.is_empty() && fraction.bytes().all(|b| b.is_ascii_digit());
+    let millis = digits(&format!("{fraction:0<3.3}")).filter(|_| is_fraction)?;
+    let local = seconds_of(year, month, day, hour, minute, second)?;
+    let offset = |text: &str| {
+        let (hours, minutes) = text.split_once(':')?;
+        let (hours, minutes) = (digits(hours)?, digits(minutes)?);
+        (hours < 24 && minutes < 60).then_some(hours * 3600 + minutes * 60)
+    };
+    let seconds = match zone.split_at_checked(1) {
+        None | Some(("Z", "")) => local,
+        Some(("+", text)) => local.checked_sub(offset(text)?)?,
+        Some(("-", text)) => local + offset(text)?,
+        Some(_) => return None,
+    };
+    (civil(seconds).year <= 9999).then_some(UnixMillis(seconds * 1000 + millis))
+}
+
 /// `19941106T084937Z`.
 pub(crate) fn amz_date(at: UnixMillis) -> String {
     let c = civil(at.seconds());
@@ -159,6 +191,30 @@ fn digits(text: &str) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn iso8601_is_read_with_fractions_and_zones() {
+        let read = |text: &str| parse_iso8601(text).map(iso8601_millis);
+        for (text, expected) in [
+            ("2030-01-02T03:04:05Z", "2030-01-02T03:04:05.000Z"),
+            ("2030-01-02T03:04:00.5", "2030-01-02T03:04:00.500Z"),
+            ("2030-01-02T03:04:05.012345678+03:30", "2030-01-01T23:34:05.012Z"),
+            ("2030-01-02T03:04:05-01:00", "2030-01-02T04:04:05.000Z"),
+        ] {
+            assert_eq!(read(text).as_deref(), Some(expected));
+        }
+        for time in [
+            "",
+            "00:00Z",
+            "00:00:00.Z",
+            "00:00:00.123xZ",
+            "00:00:00Zé",
+            "00:00:00+1",
+            "23:59:59-01:00",
+        ] {
+            assert_eq!(read(&format!("9999-12-31T{time}")), None, "{time}");
+        }
+    }
 
     #[test]
     fn known_moments() {

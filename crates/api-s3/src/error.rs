@@ -92,6 +92,7 @@ codes! {
     NoSuchKey = 404 "NoSuchKey" "The specified key does not exist.";
     NoSuchLifecycleConfiguration = 404 "NoSuchLifecycleConfiguration" "The lifecycle configuration does not exist";
     NoSuchObjectLockConfiguration = 404 "NoSuchObjectLockConfiguration" "The specified object does not have a ObjectLock configuration";
+    NoSuchResource = 404 "NoSuchResource" "The specified resource does not exist.";
     NoSuchTagSet = 404 "NoSuchTagSet" "The TagSet does not exist";
     NoSuchUpload = 404 "NoSuchUpload" "The specified upload does not exist. The upload ID may be invalid, or the upload may have been aborted or completed.";
     NoSuchVersion = 404 "NoSuchVersion" "The specified version does not exist.";
@@ -206,6 +207,19 @@ impl ApiError {
         xml.text("RequestId", request_id);
         xml.text("HostId", host_id);
         xml.close("Error");
+        xml.finish()
+    }
+
+    /// The XML document in the form of S3 Control.
+    pub(crate) fn to_control_xml(&self, request_id: &str, host_id: &str) -> Vec<u8> {
+        let mut xml = Writer::new();
+        xml.markup("<ErrorResponse><Error>");
+        xml.text("Code", self.code.as_str());
+        xml.text("Message", &self.message);
+        xml.close("Error");
+        xml.text("RequestId", request_id);
+        xml.text("HostId", host_id);
+        xml.close("ErrorResponse");
         xml.finish()
     }
 }

@@ -37,9 +37,11 @@ mod query;
 mod reply;
 mod request_checks;
 mod route;
+mod s3_control;
 mod server;
 mod service;
 mod telemetry;
+mod veeam;
 mod xml;
 
 pub use config::{S3Config, S3Limits};

@@ -74,13 +74,11 @@ enum Allowed {
 const HEADERS: &[(&str, Allowed)] = &[
     ("x-amz-acl", Allowed::Values(&["private", "bucket-owner-full-control"])),
     ("x-amz-bucket-namespace", Allowed::Values(&["global"])),
-    ("x-amz-bucket-object-lock-enabled", Allowed::Values(&["false"])),
     ("x-amz-meta-snowball-auto-extract", Allowed::Values(&["", "false"])),
     ("x-amz-mfa", Allowed::Never),
     ("x-amz-object-ownership", Allowed::Values(&["bucketownerenforced"])),
     ("x-amz-rename-source", Allowed::Never),
     ("x-amz-request-route", Allowed::Never),
-    ("x-amz-tagging-directive", Allowed::Values(&["copy", "replace"])),
     ("x-amz-write-offset-bytes", Allowed::Never),
     ("x-minio-extract", Allowed::Values(&["", "false"])),
     ("x-minio-force-delete", Allowed::Values(&["", "false"])),
@@ -179,7 +177,6 @@ mod tests {
         for (name, value) in [
             ("x-amz-acl", "public-read"),
             ("x-amz-grant-read", "id=1"),
-            ("x-amz-bucket-object-lock-enabled", "true"),
             ("x-amz-if-match-size", "1"),
             ("x-amz-write-offset-bytes", "1"),
             ("x-amz-meta-snowball-auto-extract", "true"),

@@ -349,7 +349,7 @@ mod tests {
             ("GET", "/abc?versions&uploads", &[], "MethodNotAllowed"),
             ("GET", "/abc/k?tagging&partNumber=1", &[], "MethodNotAllowed"),
             ("GET", "/abc?tagging&versionId=null", &[], "InvalidArgument"),
-            ("PUT", "/abc/k?tagging", &[], "NotImplemented"),
+            ("PUT", "/abc/k?acl", &[], "NotImplemented"),
             ("GET", "/abc/k?torrent", &[], "NotImplemented"),
             ("GET", "/abc/k?acl&torrent", &[], "NotImplemented"),
             ("HEAD", "/abc/k?attributes", &[], "NotImplemented"),

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use base64::Engine as _;
 use front::signature::Verifier;
 use front::{Api, Exchange, Face, IncomingBody};
+use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http::header::{self, HeaderName, HeaderValue};
 use http::request::Parts;
@@ -24,7 +25,9 @@ use crate::misdirected;
 use crate::pages::Pages;
 use crate::reply::{Reply, ReplyBody};
 use crate::request_checks::{self, Policy};
+use crate::s3_control;
 use crate::telemetry::describe;
+use crate::veeam::VeeamDocument;
 
 const SERVER: HeaderValue = HeaderValue::from_static("Undercroft");
 const HOST_ID: HeaderName = HeaderName::from_static("x-amz-id-2");
@@ -113,7 +116,11 @@ impl Service {
         let operation = admitted.operation;
         let call = Call::new(self.shared.clone(), admitted, verified, wire);
         let place = self.shared.pages.place_for(operation).await?;
-        let mut reply = match operation.run(call).await {
+        let answer = match VeeamDocument::read_by(operation, &call) {
+            Some(document) => document.answer(operation, call).boxed(),
+            None => operation.run(call),
+        };
+        let mut reply = match answer.await {
             Err(error) if error.code() == Code::StorageFull => {
                 return Err(self.say_what_is_missing(parts, error).await);
             }
@@ -148,6 +155,8 @@ impl Service {
             if reply.status == StatusCode::FORBIDDEN && matches!(target, Ok(Target::Bucket(_))) {
                 reply.set(BUCKET_REGION, &self.policy.region);
             }
+        } else if s3_control::is_request(parts) {
+            reply.set_xml(error.to_control_xml(request_id, &self.host_id));
         } else if error.code() != Code::NotModified {
             let resource = target.map_or_else(|_| clip(path), |target| target.resource());
             reply.set_xml(error.to_xml(&resource, request_id, &self.host_id));

@@ -47,6 +47,11 @@ fn listings() {
 }
 
 #[test]
+fn locks_and_tags() {
+    script("s3_lock.py", 12);
+}
+
+#[test]
 fn multipart() {
     script("s3_multipart.py", 25);
 }

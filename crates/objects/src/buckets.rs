@@ -1,4 +1,4 @@
-//! Buckets: made, removed, listed.
+//! Removes and lists buckets.
 //!
 //! # Why a bucket is empty when it is removed
 //!
@@ -17,20 +17,19 @@
 //! upload can slip in between the look and the commit; so uploads are looked for once more behind the commit, when no
 //! other can begin.
 
-use kv::{Attempt, Guard, Step};
+use kv::{Attempt, Step};
 use tenancy::Authorized;
-use tenancy::action::{CreateBucket, DeleteBucket, ListAllMyBuckets};
+use tenancy::action::{DeleteBucket, ListAllMyBuckets};
 use tenancy::directory::{self, BucketEntry};
-use types::{BucketId, Revision, StorageClass, limits};
+use types::{Revision, limits};
 
 use crate::commit::{Committer, Verdict};
 use crate::engine::Engine;
-use crate::error::{CreateBucketError, DeleteBucketError, Failure};
+use crate::error::{DeleteBucketError, Failure};
 use crate::ledger::Ledger;
 use crate::model::BucketInfo;
-use crate::schema::bucket::{Bucket, BucketFlags};
 use crate::schema::counter::{self, Counter};
-use crate::schema::{Home, Record as _, bucket, object};
+use crate::schema::{Home, bucket, object};
 
 /// Where [`SeenBucket::guard_objects`] puts the guard that no object has come, in an empty ledger.
 pub(crate) const OBJECTS_GUARD: usize = 1;
@@ -52,45 +51,6 @@ impl SeenBucket {
 }
 
 impl Engine {
-    /// Makes a bucket.
-    ///
-    /// # Errors
-    /// When the name is taken, by the caller or by somebody else.
-    pub async fn create_bucket(
-        &self,
-        proof: Authorized<CreateBucket>,
-    ) -> Result<BucketInfo, CreateBucketError> {
-        let wanted = proof.into_resource();
-        let id = BucketId::new(self.inner.runtime.entropy.nonzero_u64());
-        let (home, created_at) = (Home::of(id), self.now());
-        let entry = BucketEntry { v: 1, id, owner: wanted.owner, created_at_ms: created_at };
-        let (name, class) = (wanted.name.clone(), StorageClass::STANDARD);
-        let record =
-            Bucket { name, owner: wanted.owner, created_at, class, flags: BucketFlags::default() };
-        let committer = Committer::new(self, bucket::key(home));
-        kv::transact(&self.inner.runtime, || async {
-            let found = directory::find(self.inner.kv.as_ref(), &wanted.name).await;
-            if let Some((taken, _)) = found.map_err(Failure::from)? {
-                return Err(match taken.owner == wanted.owner {
-                    true => CreateBucketError::OwnedByYou,
-                    false => CreateBucketError::Taken,
-                });
-            }
-            let mut batch = kv::Batch::default();
-            directory::claim(&mut batch, &wanted.name, &entry).map_err(Failure::from)?;
-            batch.guard(Guard::Absent(bucket::key(home)));
-            batch.put(bucket::key(home), record.encode());
-            let is_committed = committer.commit(batch).await?.is_committed();
-            Ok(is_committed.then(|| BucketInfo {
-                name: wanted.name.clone(),
-                id,
-                owner: wanted.owner,
-                created_at,
-            }))
-        })
-        .await
-    }
-
     /// Removes a bucket without objects; uploads in progress end with it, as on AWS.
     ///
     /// # Errors

@@ -30,6 +30,7 @@ use crate::margin::least;
 use crate::new_keys::NewKeyRuns;
 use crate::read_horizon::{self, OpenReads};
 use crate::repair;
+use crate::retention_clock::{ClockRecorder, RetentionClock};
 use crate::schema::counter::Counter;
 use crate::scrub;
 use crate::spans;
@@ -135,6 +136,7 @@ pub(crate) struct Inner {
     pub(crate) reads: Arc<OpenReads>,
     pub(crate) damage: DamageQueue,
     pub(crate) gates: Gates,
+    pub(crate) retention_clock: RetentionClock,
     pub(crate) new_keys: NewKeyRuns,
     pub(crate) figures: Figures,
     pub(crate) throttle: Arc<Throttle>,
@@ -186,6 +188,7 @@ impl Engine {
             reads,
             damage: DamageQueue::default(),
             gates: Gates::default(),
+            retention_clock: RetentionClock::default(),
             new_keys: NewKeyRuns::default(),
             figures: Figures::default(),
             throttle: config.throttle,
@@ -305,6 +308,7 @@ impl Engine {
             Box::new(read_horizon::Reporter::new(self.clone())),
             Box::new(damage::Filer::new(self.clone())),
             Box::new(damage::Census::new(self.clone())),
+            Box::new(ClockRecorder(self.clone())),
             Box::new(repair::Repairer::new(self.clone())),
             Box::new(repair::Rebalancer::new(self.clone())),
             Box::new(scrub::Scrub::new(self.clone())),

@@ -1,11 +1,29 @@
-//! Object lock: decides which versions may be removed, and which lock a new version gets.
+//! Object lock: decides which versions may be removed, which lock a new version gets, and how a lock may change.
+//!
+//! A retention ends when the wall clock has passed its date and [`crate::retention_clock`] its deadline. The ledger asks
+//! [`ObjectLock::check_removal`] before it destroys any version.
 
+use tenancy::Authorized;
+use tenancy::action::{
+    BypassGovernanceRetention, GetBucketObjectLockConfiguration, GetObjectLegalHold,
+    GetObjectRetention, PutBucketObjectLockConfiguration, PutObjectLegalHold, PutObjectRetention,
+    VersionedAction,
+};
 use types::{ErrorKind, UnixMillis};
 
 use crate::bucket_settings::BucketState;
 use crate::engine::Engine;
-use crate::error::Failure;
-use crate::schema::lock::{ObjectLock, RetentionMode};
+use crate::error::{Failure, GetError};
+use crate::ledger::Place;
+use crate::proof::VersionProof;
+use crate::schema::Home;
+use crate::schema::bucket::Versioning;
+use crate::schema::lock::{DefaultRetention, ObjectLock, Retention, RetentionMode};
+
+/// A retention forgives downtime of up to this part of its length.
+const ALLOWANCE_DIVISOR: u64 = 100;
+/// No retention forgives more downtime.
+const ALLOWANCE_MAX_MS: u64 = 3_600_000;
 
 /// A lock refuses an operation.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -13,64 +31,244 @@ pub enum LockError {
     /// A retention or a legal hold keeps the version.
     #[error("the version is protected by object lock")]
     Protected,
+    /// The date of the retention has passed, but the cluster has not been running for its length.
+    #[error("the retention ends after {missing_s} more seconds of running time")]
+    NotElapsed {
+        /// Seconds that the cluster must still run.
+        missing_s: u64,
+    },
     /// The bucket has no object lock.
     #[error("the bucket has no object lock configuration")]
     NotEnabled,
+    /// Object lock needs enabled versioning.
+    #[error("the bucket's versioning is not enabled")]
+    NotVersioned,
+    /// A body that is to be locked came without a digest.
+    #[error("a locked version needs a digest of its body")]
+    MissingDigest,
 }
 
 impl LockError {
     pub(crate) fn kind(&self) -> ErrorKind {
         match self {
-            Self::Protected => ErrorKind::Denied,
-            Self::NotEnabled => ErrorKind::Invalid,
+            Self::Protected | Self::NotElapsed { .. } => ErrorKind::Denied,
+            Self::NotEnabled | Self::MissingDigest => ErrorKind::Invalid,
+            Self::NotVersioned => ErrorKind::Conflict,
         }
     }
+}
+
+/// One moment on the wall clock and on the retention clock.
+#[derive(Clone, Copy, Debug, Default)]
+struct LockTime {
+    wall: UnixMillis,
+    running_ms: u64,
 }
 
 /// The facts that can lift a retention. The default lifts none.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct LockWaiver {
-    /// A time that has certainly passed.
-    passed: UnixMillis,
+    now: LockTime,
     bypasses_governance: bool,
+}
+
+impl Retention {
+    /// The retention with the deadline that it gets when it is set at `now`.
+    fn starting(self, now: LockTime) -> Self {
+        let length_ms = self.until.0.saturating_sub(now.wall.0);
+        let allowance_ms = (length_ms / ALLOWANCE_DIVISOR).min(ALLOWANCE_MAX_MS);
+        Self { deadline_ms: now.running_ms.saturating_add(length_ms - allowance_ms), ..self }
+    }
+
+    fn is_bypassed(self, bypasses_governance: bool) -> bool {
+        self.mode == RetentionMode::Governance && bypasses_governance
+    }
+
+    fn check_lifted(self, waiver: LockWaiver) -> Result<(), LockError> {
+        match self.deadline_ms.saturating_sub(waiver.now.running_ms) {
+            _ if self.is_bypassed(waiver.bypasses_governance) => Ok(()),
+            _ if self.until > waiver.now.wall => Err(LockError::Protected),
+            0 => Ok(()),
+            missing_ms => Err(LockError::NotElapsed { missing_s: missing_ms.div_ceil(1000) }),
+        }
+    }
 }
 
 impl ObjectLock {
     /// Refuses the removal of a version that is still protected.
     pub(crate) fn check_removal(&self, waiver: LockWaiver) -> Result<(), LockError> {
-        let is_retained = self.retention.is_some_and(|retention| {
-            let is_bypassed =
-                retention.mode == RetentionMode::Governance && waiver.bypasses_governance;
-            retention.until > waiver.passed && !is_bypassed
-        });
-        if is_retained || self.legal_hold == Some(true) {
-            Err(LockError::Protected)
-        } else {
-            Ok(())
+        if self.legal_hold == Some(true) {
+            return Err(LockError::Protected);
         }
+        self.retention.map_or(Ok(()), |retention| retention.check_lifted(waiver))
+    }
+
+    /// Replaces the retention. One that still holds can only be extended, and keeps its deadline if that is later.
+    fn retain(&mut self, new: Option<Retention>, waiver: LockWaiver) -> Result<(), LockError> {
+        let mut new = new.map(|new| new.starting(waiver.now));
+        if let Some(old) = self.retention
+            && let Err(refusal) = old.check_lifted(waiver)
+        {
+            let extension =
+                new.as_mut().filter(|new| new.mode == old.mode && new.until >= old.until);
+            let extension = extension.ok_or(refusal)?;
+            extension.deadline_ms = extension.deadline_ms.max(old.deadline_ms);
+        }
+        self.retention = new;
+        Ok(())
+    }
+}
+
+impl BucketState {
+    fn require_lock(&self) -> Result<(), Failure> {
+        if self.flags.has_lock { Ok(()) } else { Err(LockError::NotEnabled.into()) }
     }
 }
 
 impl Engine {
-    /// The waiver for the removal of a version with this lock.
-    pub(crate) async fn lock_waiver(
-        &self,
-        _lock: &ObjectLock,
-        bypasses_governance: bool,
-    ) -> Result<LockWaiver, Failure> {
-        Ok(LockWaiver { passed: self.now(), bypasses_governance })
+    async fn lock_time(&self) -> Result<LockTime, Failure> {
+        let running_ms = self.running_ms().await?;
+        Ok(LockTime { wall: self.now(), running_ms })
     }
 
-    /// The lock of a new version or upload. `has_digest`: the client declared a digest of the body, or sent no body.
+    /// The waiver for the removal of a version with this lock. Reads the retention clock only if it decides.
+    pub(crate) async fn lock_waiver(
+        &self,
+        lock: &ObjectLock,
+        bypasses_governance: bool,
+    ) -> Result<LockWaiver, Failure> {
+        let may_have_ended = lock.retention.is_some_and(|retention| {
+            retention.until <= self.now() && !retention.is_bypassed(bypasses_governance)
+        });
+        let now = if may_have_ended { self.lock_time().await? } else { LockTime::default() };
+        Ok(LockWaiver { now, bypasses_governance })
+    }
+
+    /// The lock of a new version. `has_digest`: the client declared a digest of the body, or sent no body.
     pub(crate) async fn lock_for_write(
         &self,
         bucket: &BucketState,
         asked: ObjectLock,
-        _has_digest: bool,
+        has_digest: bool,
     ) -> Result<ObjectLock, Failure> {
-        if asked != ObjectLock::default() && !bucket.flags.has_lock {
-            return Err(LockError::NotEnabled.into());
+        if asked != ObjectLock::default() {
+            bucket.require_lock()?;
         }
-        Ok(asked)
+        let default = bucket.flags.default_retention;
+        let is_retained = asked.retention.is_some() || default.is_some();
+        if !has_digest && (is_retained || asked.legal_hold == Some(true)) {
+            return Err(LockError::MissingDigest.into());
+        }
+        if !is_retained {
+            return Ok(asked);
+        }
+        let now = self.lock_time().await?;
+        let retention = asked.retention.or(default.map(|default| default.counted_from(now.wall)));
+        Ok(ObjectLock { retention: retention.map(|retention| retention.starting(now)), ..asked })
+    }
+
+    /// Turns object lock on, and replaces the default retention.
+    ///
+    /// # Errors
+    /// [`LockError::NotVersioned`], [`Failure::NotFinalized`], or the store's error.
+    pub async fn put_lock_configuration(
+        &self,
+        proof: Authorized<PutBucketObjectLockConfiguration>,
+        default: Option<DefaultRetention>,
+    ) -> Result<(), Failure> {
+        self.require_format_2("object lock").await?;
+        let home = Home::of(proof.into_resource().id);
+        self.update_bucket(home, |flags| {
+            if flags.versioning != Versioning::Enabled {
+                return Err(Failure::from(LockError::NotVersioned));
+            }
+            (flags.has_lock, flags.default_retention) = (true, default);
+            Ok(())
+        })
+        .await
+    }
+
+    /// The bucket's default retention.
+    ///
+    /// # Errors
+    /// [`LockError::NotEnabled`], or the store's error.
+    pub async fn lock_configuration(
+        &self,
+        proof: Authorized<GetBucketObjectLockConfiguration>,
+    ) -> Result<Option<DefaultRetention>, Failure> {
+        let bucket = self.read_bucket(Home::of(proof.into_resource().id)).await?;
+        bucket.require_lock().map(|()| bucket.flags.default_retention)
+    }
+
+    /// Sets or removes the retention of a version. `bypass` counts if it is a proof for the same object.
+    ///
+    /// # Errors
+    /// [`Failure::Lock`] when the change would weaken a retention that holds, or the bucket has no lock.
+    pub async fn put_retention(
+        &self,
+        proof: impl Into<VersionProof<PutObjectRetention>>,
+        retention: Option<Retention>,
+        bypass: Option<Authorized<BypassGovernanceRetention>>,
+    ) -> Result<(), GetError> {
+        let (target, name) = proof.into().into_parts();
+        let place = Place::of(&target);
+        self.read_bucket(place.home).await?.require_lock()?;
+        let bypasses_governance = bypass.is_some_and(|proof| *proof.resource() == target);
+        let waiver = LockWaiver { now: self.lock_time().await?, bypasses_governance };
+        let changed = self.update_object(place, name, |_, object| {
+            object.lock.retain(retention, waiver).map_err(|error| GetError::Failure(error.into()))
+        });
+        changed.await.map(drop)
+    }
+
+    /// Sets or lifts the legal hold of a version.
+    ///
+    /// # Errors
+    /// [`LockError::NotEnabled`], or those of a read of the version.
+    pub async fn put_legal_hold(
+        &self,
+        proof: impl Into<VersionProof<PutObjectLegalHold>>,
+        is_on: bool,
+    ) -> Result<(), GetError> {
+        let (target, name) = proof.into().into_parts();
+        let place = Place::of(&target);
+        self.read_bucket(place.home).await?.require_lock()?;
+        let changed = self.update_object(place, name, |_, object| {
+            object.lock.legal_hold = Some(is_on);
+            Ok::<(), GetError>(())
+        });
+        changed.await.map(drop)
+    }
+
+    /// The retention of a version.
+    ///
+    /// # Errors
+    /// As [`Self::put_legal_hold`].
+    pub async fn retention(
+        &self,
+        proof: impl Into<VersionProof<GetObjectRetention>>,
+    ) -> Result<Option<Retention>, GetError> {
+        Ok(self.read_lock(proof.into()).await?.retention)
+    }
+
+    /// The legal hold of a version; `None` if it was never set.
+    ///
+    /// # Errors
+    /// As [`Self::put_legal_hold`].
+    pub async fn legal_hold(
+        &self,
+        proof: impl Into<VersionProof<GetObjectLegalHold>>,
+    ) -> Result<Option<bool>, GetError> {
+        Ok(self.read_lock(proof.into()).await?.legal_hold)
+    }
+
+    async fn read_lock<A: VersionedAction>(
+        &self,
+        proof: VersionProof<A>,
+    ) -> Result<ObjectLock, GetError> {
+        let (target, name) = proof.into_parts();
+        let place = Place::of(&target);
+        self.read_bucket(place.home).await?.require_lock()?;
+        Ok(self.find_object(place, name).await?.object.lock)
     }
 }

@@ -7,10 +7,12 @@ pub(crate) mod restore;
 pub(crate) mod tags;
 pub(crate) mod version;
 
+use futures::FutureExt as _;
 use objects::{ObjectInfo, WriteOptions, WriteResult};
+use tenancy::action::{GetObjectLegalHold, GetObjectRetention, GetObjectTagging, VersionedAction};
 
 use crate::call::Call;
-use crate::error::ApiResult;
+use crate::error::{ApiResult, Code};
 use crate::reply::Reply;
 
 /// The options of PutObject and CreateMultipartUpload. Tags and locks need permissions of their own.
@@ -39,6 +41,27 @@ pub(crate) fn describe_write(reply: &mut Reply, result: &WriteResult) {
     version::describe(reply, "x-amz-copy-source-version-id", result.source_version);
     encryption::describe(reply, result.encryption.as_ref());
     expiration::describe(reply, result.expiry.as_ref());
+}
+
+/// Removes the lock and the tag count from `info`, as far as the caller may not read them.
+pub(crate) async fn hide_forbidden(call: &Call, info: &mut ObjectInfo) -> ApiResult<()> {
+    if info.lock.retention.is_some() && !is_allowed::<GetObjectRetention>(call).await? {
+        info.lock.retention = None;
+    }
+    if info.lock.legal_hold.is_some() && !is_allowed::<GetObjectLegalHold>(call).await? {
+        info.lock.legal_hold = None;
+    }
+    if info.tag_count > 0 && !is_allowed::<GetObjectTagging>(call).await? {
+        info.tag_count = 0;
+    }
+    Ok(())
+}
+
+async fn is_allowed<A: VersionedAction>(call: &Call) -> ApiResult<bool> {
+    match call.may_version::<A>().boxed().await {
+        Err(error) if error.code() == Code::AccessDenied => Ok(false),
+        answer => answer.map(|_| true),
+    }
 }
 
 /// Sets the headers that describe an object to GET and HEAD.

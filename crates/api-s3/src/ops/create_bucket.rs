@@ -1,38 +1,54 @@
 //! CreateBucket.
 
-use http::{StatusCode, header};
+use http::{HeaderMap, StatusCode, header};
+use objects::{BUCKET_TAGS_MAX, BucketSetup, Tags};
 use tenancy::action::CreateBucket;
 
+use super::strict_document::fields;
 use crate::call::Call;
 use crate::error::{ApiError, ApiResult, Code};
+use crate::features::tags::{self, DOCUMENT_MAX_BYTES};
+use crate::headers::only_header;
 use crate::reply::Reply;
 use crate::xml::{Element, Malformed};
 use crate::{address, mapping};
 
-const DOCUMENT_MAX_BYTES: usize = 64 * 1024;
+const LOCK_HEADER: &str = "x-amz-bucket-object-lock-enabled";
 
 pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
     let document =
         call.document("CreateBucketConfiguration", DOCUMENT_MAX_BYTES, |_, _| Ok(())).await?;
+    let mut setup = BucketSetup { has_lock: asks_for_lock(&call.headers)?, tags: Tags::new() };
     if let Some(configuration) = document {
         let config = &call.shared.config;
         check_configuration(&configuration, (!config.any_region).then_some(&config.region))?;
+        if let [_, Some(set)] = fields(&configuration, ["LocationConstraint", "Tags"])? {
+            setup.tags = tags::from_element(set, BUCKET_TAGS_MAX)?;
+        }
     }
     let name = call.bucket()?.clone();
     let location = format!("/{name}");
     let proof = call.may::<CreateBucket>(name).await?;
-    call.engine().create_bucket(proof).await.map_err(mapping::create_bucket)?;
+    call.engine().create_bucket_with(proof, setup).await.map_err(mapping::create_bucket)?;
     let mut reply = Reply::empty(StatusCode::OK);
     reply.set(header::LOCATION, &location);
     Ok(reply)
+}
+
+fn asks_for_lock(headers: &HeaderMap) -> ApiResult<bool> {
+    let text = only_header(headers, LOCK_HEADER)?.unwrap_or("false");
+    let invalid = |_| {
+        ApiError::argument(LOCK_HEADER, address::clip(text), "The value must be true or false.")
+    };
+    text.to_ascii_lowercase().parse().map_err(invalid)
 }
 
 /// Without `region`, any location is accepted.
 fn check_configuration(configuration: &Element, region: Option<&str>) -> ApiResult<()> {
     for child in &configuration.children {
         match child.name.as_str() {
-            "LocationConstraint" => {}
-            "Bucket" | "Location" | "Tags" => {
+            "LocationConstraint" | "Tags" => {}
+            "Bucket" | "Location" => {
                 return Err(ApiError::unbuilt(&format!(
                     "CreateBucketConfiguration/{}",
                     child.name
@@ -82,7 +98,7 @@ mod tests {
             check("<LocationConstraint>us-east-2</LocationConstraint>"),
             Err(Code::IllegalLocationConstraint)
         );
-        assert_eq!(check("<Tags/>"), Err(Code::NotImplemented));
+        assert_eq!(check("<Location/>"), Err(Code::NotImplemented));
         assert_eq!(check("<Else/>"), Err(Code::MalformedXml));
     }
 }

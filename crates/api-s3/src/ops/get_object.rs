@@ -21,7 +21,8 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
         let proof = call.may_version::<GetObject>().await?;
         result = call.engine().get_object(proof, whole.clone()).await;
     }
-    let result = result.map_err(|error| mapping::get(error, range_text(&call.headers)))?;
+    let mut result = result.map_err(|error| mapping::get(error, range_text(&call.headers)))?;
+    crate::features::hide_forbidden(&call, &mut result.info).await?;
     let mut reply = described(&call, &result.info, overrides);
     let len = result.info.range.end.saturating_sub(result.info.range.start);
     reply.body = ReplyBody::stream(result.body, len);

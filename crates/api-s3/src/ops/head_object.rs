@@ -18,6 +18,7 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
         let proof = call.may_version::<GetObject>().await?;
         result = call.engine().head_object(proof, whole.clone()).await;
     }
-    let info = result.map_err(|error| mapping::get(error, range_text(&call.headers)))?;
+    let mut info = result.map_err(|error| mapping::get(error, range_text(&call.headers)))?;
+    crate::features::hide_forbidden(&call, &mut info).await?;
     Ok(described(&call, &info, overrides))
 }

@@ -1,46 +1,77 @@
-//! Operations on tagging.
+//! The operations on the tags of objects and buckets.
 
+use http::StatusCode;
+use objects::{BUCKET_TAGS_MAX, Tags, VersionName};
 use tenancy::action;
 
+use super::strict_document::{self, fields};
 use crate::call::Call;
-use crate::error::{ApiError, ApiResult};
+use crate::error::{ApiError, ApiResult, Code};
+use crate::features::tags::{self, DOCUMENT_MAX_BYTES, OBJECT_TAGS_MAX};
+use crate::features::version;
+use crate::mapping;
 use crate::reply::Reply;
+use crate::xml::Writer;
 
 pub(super) async fn get_bucket_tagging(call: Call) -> ApiResult<Reply> {
-    call.may_bucket::<action::GetBucketTagging>().await?;
-    super::unset_settings::answer(
-        &call,
-        super::unset_settings::Answer::Missing(crate::error::Code::NoSuchTagSet),
-    )
+    let proof = call.may_bucket::<action::GetBucketTagging>().await?;
+    let tags = call.engine().bucket_tags(proof).await.map_err(mapping::failure)?;
+    if tags.is_empty() {
+        return Err(ApiError::new(Code::NoSuchTagSet).detail("BucketName", call.bucket()?.as_str()));
+    }
+    Ok(tagging(&tags))
 }
 
-pub(super) async fn get_object_tagging(call: Call) -> ApiResult<Reply> {
-    call.engine()
-        .object_owner(call.may_version::<action::GetObjectTagging>().await?)
-        .await
-        .map_err(|error| crate::mapping::get(error, None))?;
-    super::unset_settings::answer(
-        &call,
-        super::unset_settings::Answer::Found("Tagging", "<TagSet></TagSet>"),
-    )
-}
-
-pub(super) async fn put_bucket_tagging(call: Call) -> ApiResult<Reply> {
-    call.may_bucket::<action::PutBucketTagging>().await?;
-    Err(ApiError::unbuilt("?tagging"))
+pub(super) async fn put_bucket_tagging(mut call: Call) -> ApiResult<Reply> {
+    let proof = call.may_bucket::<action::PutBucketTagging>().await?;
+    let tags = read_tagging(&mut call, BUCKET_TAGS_MAX).await?;
+    call.engine().put_bucket_tags(proof, tags).await.map_err(mapping::failure)?;
+    Ok(Reply::empty(StatusCode::NO_CONTENT))
 }
 
 pub(super) async fn delete_bucket_tagging(call: Call) -> ApiResult<Reply> {
-    call.may_bucket::<action::PutBucketTagging>().await?;
-    Err(ApiError::unbuilt("?tagging"))
+    let proof = call.may_bucket::<action::PutBucketTagging>().await?;
+    call.engine().put_bucket_tags(proof, Tags::new()).await.map_err(mapping::failure)?;
+    Ok(Reply::empty(StatusCode::NO_CONTENT))
 }
 
-pub(super) async fn put_object_tagging(call: Call) -> ApiResult<Reply> {
-    call.may_version::<action::PutObjectTagging>().await?;
-    Err(ApiError::unbuilt("?tagging"))
+pub(super) async fn get_object_tagging(call: Call) -> ApiResult<Reply> {
+    let proof = call.may_version::<action::GetObjectTagging>().await?;
+    let found = call.engine().object_tags(proof).await;
+    let (tags, name) = found.map_err(|error| mapping::get(error, None))?;
+    Ok(about_version(tagging(&tags), name))
+}
+
+pub(super) async fn put_object_tagging(mut call: Call) -> ApiResult<Reply> {
+    let proof = call.may_version::<action::PutObjectTagging>().await?;
+    let tags = read_tagging(&mut call, OBJECT_TAGS_MAX).await?;
+    let changed = call.engine().put_object_tags(proof, tags).await;
+    let name = changed.map_err(|error| mapping::get(error, None))?;
+    Ok(about_version(Reply::empty(StatusCode::OK), name))
 }
 
 pub(super) async fn delete_object_tagging(call: Call) -> ApiResult<Reply> {
-    call.may_version::<action::DeleteObjectTagging>().await?;
-    Err(ApiError::unbuilt("?tagging"))
+    let proof = call.may_version::<action::DeleteObjectTagging>().await?;
+    let changed = call.engine().delete_object_tags(proof).await;
+    let name = changed.map_err(|error| mapping::get(error, None))?;
+    Ok(about_version(Reply::empty(StatusCode::NO_CONTENT), name))
+}
+
+async fn read_tagging(call: &mut Call, max: usize) -> ApiResult<Tags> {
+    let document = strict_document::read(call, "Tagging", DOCUMENT_MAX_BYTES).await?;
+    let [set] = fields(&document, ["TagSet"])?;
+    tags::from_element(set.ok_or(Code::MalformedXml)?, max)
+}
+
+fn tagging(tags: &Tags) -> Reply {
+    let mut xml = Writer::new();
+    xml.open_root("Tagging");
+    tags::write(&mut xml, "TagSet", tags);
+    xml.close("Tagging");
+    Reply::xml(xml.finish())
+}
+
+fn about_version(mut reply: Reply, name: Option<VersionName>) -> Reply {
+    version::describe(&mut reply, version::HEADER, name);
+    reply
 }

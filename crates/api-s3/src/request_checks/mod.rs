@@ -21,7 +21,7 @@ use crate::headers::only_header;
 use crate::ops::Operation;
 use crate::query::Query;
 use crate::route::route;
-use crate::{misdirected, parameters};
+use crate::{misdirected, parameters, s3_control};
 
 pub(crate) use authentication::verify;
 pub(crate) use payload::{Payload, Trailer, framed_otherwise};
@@ -73,8 +73,13 @@ pub(crate) fn check(
     policy: &Policy,
 ) -> ApiResult<Admitted> {
     let name = only_header(&parts.headers, header::HOST.as_str())?.unwrap_or_default();
-    let host = Host::new(name, &policy.domains);
-    let target = Target::resolve(name, parts.uri.path(), &policy.domains)?;
+    let (host, target, control) = match s3_control::route(parts)? {
+        Some((target, operation)) => (Host::default(), target, Some(operation)),
+        None => {
+            let target = Target::resolve(name, parts.uri.path(), &policy.domains)?;
+            (Host::new(name, &policy.domains), target, None)
+        }
+    };
     let query = Query::parse(parts.uri.query())?;
     refuse_forms(parts)?;
     check_values(&parts.headers)?;
@@ -97,7 +102,7 @@ pub(crate) fn check(
             }
         }
     }
-    let operation = route(&parts.method, &target, &query, &headers);
+    let operation = control.map_or_else(|| route(&parts.method, &target, &query, &headers), Ok);
     let operation = operation.map_err(|error| {
         misdirected::explain_unrouted(error, &parts.method, &target, &query, &headers, &host)
     })?;

@@ -45,8 +45,16 @@ fn request_for(operation: Operation) -> Request {
         Operation::AbortMultipartUpload => Request::new("DELETE", &format!("/theirs/k?{UPLOAD}")),
         Operation::ListParts => Request::new("GET", &format!("/theirs/k?{UPLOAD}")),
         Operation::ListMultipartUploads => Request::new("GET", "/theirs?uploads="),
+        Operation::ListTagsForResource => request_for_resource("GET"),
+        Operation::TagResource => request_for_resource("POST"),
+        Operation::UntagResource => request_for_resource("DELETE"),
         _ => request_for_setting(operation),
     }
+}
+
+fn request_for_resource(method: &'static str) -> Request {
+    Request::new(method, "/v20180820/tags/arn%3Aaws%3As3%3A%3A%3Atheirs")
+        .header("x-amz-account-id", "000000000001")
 }
 
 /// The same for reads by a sub-resource.

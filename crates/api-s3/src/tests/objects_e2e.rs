@@ -613,11 +613,9 @@ async fn what_is_not_built_says_so() {
         ("PUT", "/bucket?acl="),
         ("PUT", "/bucket?policy="),
         ("PUT", "/bucket?versioning="),
-        ("PUT", "/bucket/k?tagging="),
         ("PUT", "/bucket?lifecycle="),
         ("PUT", "/bucket?cors="),
         ("GET", "/bucket/k?torrent="),
-        ("PUT", "/bucket/k?retention="),
     ] {
         server.ask(method, path, b"").await.refused(501, "NotImplemented");
     }

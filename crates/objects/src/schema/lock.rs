@@ -18,6 +18,15 @@ pub struct Retention {
     pub mode: RetentionMode,
     /// Its end.
     pub until: UnixMillis,
+    /// The count that the retention clock must reach, too. The engine sets it.
+    pub deadline_ms: u64,
+}
+
+impl Retention {
+    /// A retention as a request names it.
+    pub const fn new(mode: RetentionMode, until: UnixMillis) -> Self {
+        Self { mode, until, deadline_ms: 0 }
+    }
 }
 
 /// Decides whether a permission can lift a retention.
@@ -55,6 +64,8 @@ pub(super) struct LockWire {
     until_ms: u64,
     #[prost(bool, optional, tag = "3")]
     legal_hold: Option<bool>,
+    #[prost(uint64, tag = "4")]
+    deadline_ms: u64,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -75,23 +86,20 @@ impl RetentionMode {
 
 impl ObjectLock {
     pub(super) fn to_wire(self) -> Option<LockWire> {
-        let (mode, until_ms) = self.retention.map_or((0, 0), |r| (r.mode as u32, r.until.0));
-        (self != Self::default()).then_some(LockWire {
-            mode,
-            until_ms,
-            legal_hold: self.legal_hold,
-        })
+        let fields = |r: Retention| (r.mode as u32, r.until.0, r.deadline_ms);
+        let (mode, until_ms, deadline_ms) = self.retention.map(fields).unwrap_or_default();
+        let wire = LockWire { mode, until_ms, legal_hold: self.legal_hold, deadline_ms };
+        (self != Self::default()).then_some(wire)
     }
 
     pub(super) fn from_wire(wire: Option<LockWire>) -> Option<Self> {
-        let Some(LockWire { mode, until_ms, legal_hold }) = wire else {
-            return Some(Self::default());
-        };
-        let retention = match (mode, until_ms) {
-            (0, 0) => None,
+        let LockWire { mode, until_ms, legal_hold, deadline_ms } = wire.unwrap_or_default();
+        let retention = match (mode, until_ms, deadline_ms) {
+            (0, 0, 0) => None,
             _ => Some(Retention {
                 mode: RetentionMode::from_code(mode)?,
                 until: UnixMillis(until_ms),
+                deadline_ms,
             }),
         };
         Some(Self { retention, legal_hold })
@@ -99,6 +107,16 @@ impl ObjectLock {
 }
 
 impl DefaultRetention {
+    /// The retention of a version that is written at `now`. A year has 365 days, as on AWS.
+    pub(crate) fn counted_from(self, now: UnixMillis) -> Retention {
+        const DAY_MS: u64 = 24 * 3600 * 1000;
+        let days = match self.period {
+            RetentionPeriod::Days(days) => u64::from(days),
+            RetentionPeriod::Years(years) => 365 * u64::from(years),
+        };
+        Retention::new(self.mode, UnixMillis(now.0.saturating_add(days.saturating_mul(DAY_MS))))
+    }
+
     pub(super) fn to_wire(self) -> DefaultWire {
         let (days, years) = match self.period {
             RetentionPeriod::Days(days) => (days, 0),
@@ -114,5 +132,25 @@ impl DefaultRetention {
             _ => return None,
         };
         Some(Self { mode: RetentionMode::from_code(wire.mode)?, period })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use prost::Message as _;
+
+    use super::*;
+
+    #[test]
+    fn golden_bytes_and_an_unknown_mode() {
+        let retention =
+            Retention { mode: RetentionMode::Compliance, until: UnixMillis(5), deadline_ms: 7 };
+        let lock = ObjectLock { retention: Some(retention), legal_hold: Some(false) };
+        let wire = lock.to_wire().expect("a lock");
+        assert_eq!(wire.encode_to_vec(), [0x08, 2, 0x10, 5, 0x18, 0, 0x20, 7]);
+        assert_eq!(ObjectLock::from_wire(Some(wire.clone())), Some(lock));
+        for mode in [0, 3] {
+            assert_eq!(ObjectLock::from_wire(Some(LockWire { mode, ..wire.clone() })), None);
+        }
     }
 }

@@ -11,6 +11,7 @@
 pub mod blob;
 pub mod body;
 pub mod bucket;
+pub mod bucket_tags;
 mod checksum;
 pub mod class;
 mod codec;

@@ -14,6 +14,7 @@ mod faults;
 mod fsck;
 mod hooked;
 mod listing;
+mod locks;
 mod multipart;
 mod new_keys;
 mod objects;

@@ -1,0 +1,85 @@
+//! CreateBucket: one batch claims the name and writes the bucket with its lock and tags.
+
+use kv::Guard;
+use tenancy::Authorized;
+use tenancy::action::CreateBucket;
+use tenancy::directory::{self, BucketEntry};
+use types::{BucketId, StorageClass};
+
+use crate::commit::Committer;
+use crate::engine::Engine;
+use crate::error::{CreateBucketError, Failure};
+use crate::model::{BucketInfo, Tags};
+use crate::schema::bucket::{self, Bucket, BucketFlags, Versioning};
+use crate::schema::bucket_tags::BucketTags;
+use crate::schema::setting::{self, BucketSetting};
+use crate::schema::{Home, Record as _};
+
+/// The settings that a bucket has from its start.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct BucketSetup {
+    /// Turns object lock and versioning on.
+    pub has_lock: bool,
+    /// Its tags.
+    pub tags: Tags,
+}
+
+impl Engine {
+    /// Makes a bucket without settings.
+    ///
+    /// # Errors
+    /// As [`Self::create_bucket_with`].
+    pub async fn create_bucket(
+        &self,
+        proof: Authorized<CreateBucket>,
+    ) -> Result<BucketInfo, CreateBucketError> {
+        self.create_bucket_with(proof, BucketSetup::default()).await
+    }
+
+    /// Makes a bucket.
+    ///
+    /// # Errors
+    /// When the name is taken, by the caller or by another account; [`Failure::NotFinalized`].
+    pub async fn create_bucket_with(
+        &self,
+        proof: Authorized<CreateBucket>,
+        setup: BucketSetup,
+    ) -> Result<BucketInfo, CreateBucketError> {
+        let (mut flags, tags) = (BucketFlags::default(), BucketTags::unless_empty(setup.tags));
+        if setup.has_lock {
+            self.require_format_2("object lock").await?;
+            (flags.has_lock, flags.versioning) = (true, Versioning::Enabled);
+        }
+        if tags.is_some() {
+            self.require_format_2("tagging").await?;
+            flags.settings.set(BucketSetting::Tags, true);
+        }
+        let wanted = proof.into_resource();
+        let (name, owner) = (&wanted.name, wanted.owner);
+        let id = BucketId::new(self.inner.runtime.entropy.nonzero_u64());
+        let (home, created_at) = (Home::of(id), self.now());
+        let entry = BucketEntry { v: 1, id, owner, created_at_ms: created_at };
+        let record =
+            Bucket { name: name.clone(), owner, created_at, class: StorageClass::STANDARD, flags };
+        let committer = Committer::new(self, bucket::key(home));
+        kv::transact(&self.inner.runtime, || async {
+            let found = directory::find(self.inner.kv.as_ref(), name).await;
+            if let Some((taken, _)) = found.map_err(Failure::from)? {
+                return Err(match taken.owner == owner {
+                    true => CreateBucketError::OwnedByYou,
+                    false => CreateBucketError::Taken,
+                });
+            }
+            let mut batch = kv::Batch::default();
+            directory::claim(&mut batch, name, &entry).map_err(Failure::from)?;
+            batch.guard(Guard::Absent(bucket::key(home)));
+            batch.put(bucket::key(home), record.encode());
+            if let Some(tags) = &tags {
+                batch.put(setting::key(home, BucketSetting::Tags), tags.encode());
+            }
+            let is_committed = committer.commit(batch).await?.is_committed();
+            Ok(is_committed.then(|| BucketInfo { name: name.clone(), id, owner, created_at }))
+        })
+        .await
+    }
+}
