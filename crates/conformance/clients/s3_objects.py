@@ -384,8 +384,7 @@ class Headers(Case):
 
     def test_what_is_not_built_is_never_a_wrong_success(self) -> None:
         for header, value in [
-            ("x-amz-server-side-encryption", "AES256"),
-            ("x-amz-server-side-encryption", "aws:kms"),
+            ("x-amz-server-side-encryption", "aws:kms:dsse"),
             ("x-amz-server-side-encryption-customer-algorithm", "AES256"),
             ("x-amz-acl", "public-read"),
             ("x-amz-grant-read", "id=1"),

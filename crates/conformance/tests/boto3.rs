@@ -9,9 +9,10 @@ fn script(name: &str, at_least: u32) {
 /// Runs a script; it must have run at least so many tests, none failed, none skipped.
 fn script_with_domain(name: &str, at_least: u32, domain: Option<&str>) {
     let scratch = Scratch::with_other_account();
+    let launch = Launch::dev(&scratch).arg("--kms-keys=one");
     let started = match domain {
-        Some(domain) => Launch::dev(&scratch).arg(format!("--domain={domain}")).start(),
-        None => Launch::dev(&scratch).start(),
+        Some(domain) => launch.arg(format!("--domain={domain}")).start(),
+        None => launch.start(),
     };
     let mut server =
         started.unwrap_or_else(|refused| panic!("{}\n{}", refused.status, refused.said));
@@ -64,6 +65,11 @@ fn checksums() {
 #[test]
 fn authentication() {
     script("s3_auth.py", 30);
+}
+
+#[test]
+fn encryption() {
+    script("s3_encryption.py", 6);
 }
 
 #[test]

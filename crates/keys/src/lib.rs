@@ -8,12 +8,15 @@
 //!
 //! Ciphers: AES-256-GCM-SIV (RFC 8452), which bears that a nonce comes twice; HKDF-SHA-256 (RFC 5869); HMAC-SHA-256.
 
+mod customer;
+pub mod frames;
 pub mod hex;
 mod keyring;
 mod part;
 mod tenant;
 mod token;
 
+pub use customer::CustomerKey;
 pub use keyring::{Keyring, KeyringError, Purpose};
 pub use part::{KeyId, NoKeyId, Part, sealing_key};
 pub use tenant::{Generation, TenantKeys, generation_of};

@@ -13,8 +13,18 @@ use crate::engine::Engine;
 use crate::error::{BodyError, DigestMismatch, Failure, PutError, StoreError, UploadError};
 use crate::model::{BodyStream, DeclaredDigests, DeclaredValue};
 use crate::schema::Home;
+use crate::sealing::{BodyKey, seal_inline};
 
-/// A body that was read to its end and verified.
+/// The place, the geometry and the key of a new body.
+#[derive(Clone, Copy)]
+pub(crate) struct BodyTarget<'a> {
+    pub(crate) home: Home,
+    pub(crate) asked: BlobSpec,
+    /// `None` stores the plaintext.
+    pub(crate) key: Option<&'a BodyKey>,
+}
+
+/// A body that was read to its end and verified. The length and the digests are those of the plaintext.
 pub(crate) struct Taken {
     pub(crate) bytes: TakenBytes,
     pub(crate) len: u64,
@@ -24,7 +34,7 @@ pub(crate) struct Taken {
 
 /// Where a taken body is.
 pub(crate) enum TakenBytes {
-    /// In memory: at most `types::limits::INLINE_MAX_BYTES`, and what pays for them.
+    /// In memory: the stored form of at most `types::limits::INLINE_MAX_BYTES`, and what pays for them.
     Inline { bytes: Bytes, _held: Held },
     /// On drives.
     Blob(Pending),
@@ -129,27 +139,37 @@ impl Drop for Pending {
 }
 
 impl Engine {
-    /// Reads exactly `len` bytes of `body` to its end, stores them durably (under `home`, cut as was `asked`) unless they are
+    /// Reads exactly `len` bytes of `body` to its end, stores them durably at `target` unless they are
     /// few, and verifies what was declared. `algorithm` is the checksum to compute when none was declared.
     pub(crate) async fn take_body(
         &self,
-        home: Home,
-        asked: BlobSpec,
+        target: BodyTarget<'_>,
         len: u64,
         body: BodyStream,
         declared: DeclaredDigests,
         algorithm: Option<ChecksumAlgorithm>,
     ) -> Result<Taken, TakeError> {
+        let BodyTarget { home, asked, key } = target;
         let algorithm = declared.checksum.as_ref().map(|c| c.algorithm).or(algorithm);
         let mut hasher = Hasher::pooled(&self.inner.md5, len, true, algorithm);
         let bytes = if len <= limits::INLINE_MAX_BYTES as u64 {
             let budget = self.inner.blobs.budget();
             let held = budget.acquire(len as usize).await.map_err(|Busy| StoreError::Busy)?;
-            TakenBytes::Inline { bytes: collect(len, body, &mut hasher).await?, _held: held }
+            let bytes = seal_inline(key, collect(len, body, &mut hasher).await?);
+            TakenBytes::Inline { bytes, _held: held }
         } else {
             let mut body: BodyStream = Box::pin(body.fuse());
             let (blobs, began) = (&self.inner.blobs, self.inner.runtime.clock.monotonic());
-            let blob = blobs.write(home.bucket(), asked, len, &mut body, &mut hasher).await?;
+            let cipher = key.map(|key| key.cipher(len));
+            let blob = blobs.write_sealed(
+                home.bucket(),
+                asked,
+                len,
+                &mut body,
+                &mut hasher,
+                cipher.as_ref(),
+            );
+            let blob = blob.await?;
             let pending = Pending::new(blob, blobs.clone(), home, began);
             expect_end(&mut body).await?;
             TakenBytes::Blob(pending)

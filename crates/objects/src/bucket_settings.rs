@@ -52,6 +52,11 @@ impl<T> Default for SettingCache<T> {
 }
 
 impl<T: SettingRecord> SettingCache<T> {
+    /// The value that this process read last. It may be stale.
+    pub(crate) fn last(&self, bucket: BucketId) -> Option<Arc<T>> {
+        self.0.lock().get(&bucket).map(|(_, value)| value.clone())
+    }
+
     /// The setting as of `bucket` or later. Reads nothing if the bucket has none, or the cache has it.
     pub(crate) async fn get(
         &self,

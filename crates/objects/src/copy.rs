@@ -1,16 +1,18 @@
 //! CopyObject: the copy shares the source's blob or part set, so no bytes move, whatever the size. Small bodies,
-//! which lie beside their object, are copied. Only a copy of another storage class is written anew.
+//! which lie beside their object, are copied. The copy wraps the same data key under its own key. It rewrites the bytes
+//! only if the source is plaintext or has another storage class.
 
+use std::ops::Range;
 use std::sync::Arc;
 
 use futures::StreamExt as _;
 use kv::{Attempt, Guard};
 use parking_lot::Mutex;
-use tenancy::Authorized;
 use tenancy::action::{GetObject, PutObject};
+use tenancy::{Authorized, ObjectRef};
 use types::{Revision, StorageClass, VersionId, limits};
 
-use crate::body::{Taken, TakenBytes};
+use crate::body::{BodyTarget, Taken, TakenBytes};
 use crate::classes::Chosen;
 use crate::commit::{Committer, Verdict};
 use crate::digest::{ChecksumAlgorithm, ChecksumKind, ChecksumValue, Hasher};
@@ -19,8 +21,8 @@ use crate::error::{CopyError, Failure, GetError, PutError};
 use crate::get::inline_bytes;
 use crate::ledger::{Ledger, Place, target_of};
 use crate::model::{
-    CopyHeaders, CopyRequest, DeclaredDigests, ObjectHeaders, ReadConditions, StoredChecksum,
-    WriteResult,
+    CopyHeaders, CopyRequest, DeclaredDigests, ObjectHeaders, OutputStream, ReadConditions,
+    StoredChecksum, WriteResult,
 };
 use crate::multipart::as_body;
 use crate::proof::VersionProof;
@@ -28,12 +30,14 @@ use crate::schema::object::{Body, Object};
 use crate::schema::reference::Target;
 use crate::schema::version::VersionName;
 use crate::schema::{blob, manifest};
+use crate::sealing::{self, BodyKey, CustomerKey, EncryptionRequest};
 use crate::versions::{Displaced, StoredObject};
 
 /// A source, as one look-up found it.
 pub(crate) struct Source {
     pub(crate) stored: StoredObject,
-    pub(crate) began: Revision,
+    key: Option<BodyKey>,
+    began: Revision,
 }
 
 impl Source {
@@ -41,6 +45,17 @@ impl Source {
     pub(crate) fn shown_name(&self) -> Option<VersionName> {
         let StoredObject { bucket, object, .. } = &self.stored;
         bucket.shown_name(object.lineage.name(object.version))
+    }
+
+    /// The plaintext of `range`; `None` when the source must be read again.
+    pub(crate) async fn open(
+        &self,
+        engine: &Engine,
+        range: Range<u64>,
+    ) -> Result<Option<OutputStream>, CopyError> {
+        let StoredObject { object, beside, .. } = &self.stored;
+        let opened = engine.open_body(object, self.key.as_ref(), beside.clone(), range, self.began);
+        opened.await.map_err(unreadable)
     }
 }
 
@@ -50,14 +65,26 @@ struct Computed {
     value: ChecksumValue,
 }
 
-/// A version's bytes, written anew as another storage class asks.
+/// A version's bytes, written again for the copy.
 struct Rewritten {
     version: VersionId,
     taken: Taken,
+    key: Option<BodyKey>,
+}
+
+/// One CopyObject. A checksum or a rewritten body serves later attempts too, as long as the source keeps its version.
+struct CopyJob<'a> {
+    from: Place<'a>,
+    name: Option<VersionName>,
+    target: &'a ObjectRef,
+    request: &'a CopyRequest,
+    chosen: Chosen,
+    computed: Option<Computed>,
+    rewritten: Option<Rewritten>,
 }
 
 impl Engine {
-    /// Copies an object. Unless its storage class changes no bytes move, and the ETag stays what it was.
+    /// Copies an object. A copy that shares the bytes of its source keeps the ETag.
     ///
     /// # Errors
     /// [`CopyError`].
@@ -68,59 +95,69 @@ impl Engine {
         request: CopyRequest,
     ) -> Result<WriteResult, CopyError> {
         let ((source, name), target) = (source.into().into_parts(), target.into_resource());
-        let (from, to) = (Place::of(&source), Place::of(&target));
         self.check_options(&request.options).await?;
-        let (chosen, request) =
-            (&self.choose_class(to.home, request.class.clone()).await?, &request);
+        let to = Place::of(&target);
+        let chosen = self.choose_class(to.home, request.class.clone()).await?;
         let committer = &Committer::new(self, to.current_key());
-        // A checksum or a rewritten body serves later attempts too, as long as the source keeps its version.
-        let state: (&mut Option<Computed>, &mut Option<Rewritten>) = (&mut None, &mut None);
-        let attempts =
-            kv::transact_with(&self.inner.runtime, state, |(computed, rewritten)| async move {
-                let source = self.find_source(from, name, &request.source_conditions).await?;
-                let key = self.read_key(to).await?;
-                request.conditions.check(key.etag()).map_err(PutError::from)?;
-                let onto_itself = name.is_none() && from.current_key() == to.current_key();
-                refuse(request, &chosen.class, &source.stored.object, onto_itself)?;
-                let lock = self.lock_for_write(&key.bucket, request.options.lock, true).await?;
-                let is_ready = self.rewrite(to, &source, request, chosen, rewritten).await?;
-                let object = match &*rewritten {
-                    _ if !is_ready => None,
-                    Some(Rewritten { taken, .. }) => {
-                        let headers = headers_of(&source.stored.object, request);
-                        Some(self.object_of(to, chosen.class.clone(), headers, taken))
-                    }
-                    None => self.sharing(&source, request, &chosen.class, computed).await?,
-                };
-                let (Some(mut object), Some(displaced)) =
-                    (object, self.read_displaced(to, key).await?)
-                else {
-                    return Ok(Attempt::Retry((computed, rewritten)));
-                };
-                let stored = &source.stored;
-                object.tags = request.options.tags.as_ref().unwrap_or(&stored.object.tags).clone();
-                object.lock = lock;
-                let mut ledger = Ledger::new(object.last_modified);
-                ledger.guard(Guard::Revision(
-                    from.object_key(&stored.object, stored.is_head),
-                    stored.revision,
-                ));
-                let taken = rewritten.as_mut().map(|rewritten| &mut rewritten.taken.bytes);
-                let verdict = Self::commit_copy(
-                    committer,
-                    ledger,
-                    (to, &displaced),
-                    &mut object,
-                    stored,
-                    taken,
-                );
-                if !verdict.await?.is_committed() {
-                    return Ok(Attempt::Retry((computed, rewritten)));
-                }
-                let result = self.result_of(to, &displaced.key.bucket, object).await;
-                Ok(Attempt::Done(WriteResult { source_version: source.shown_name(), ..result }))
-            });
-        Box::pin(attempts).await
+        let (from, target, request) = (Place::of(&source), &target, &request);
+        let job =
+            &mut CopyJob { from, name, target, request, chosen, computed: None, rewritten: None };
+        kv::transact_with(&self.inner.runtime, job, |job| async move {
+            Ok(match Box::pin(self.try_copy(job, committer)).await? {
+                Some(result) => Attempt::Done(result),
+                None => Attempt::Retry(job),
+            })
+        })
+        .await
+    }
+
+    /// One attempt; `None` when a record that it read has changed.
+    async fn try_copy(
+        &self,
+        job: &mut CopyJob<'_>,
+        committer: &Committer<'_>,
+    ) -> Result<Option<WriteResult>, CopyError> {
+        let (from, to, request) = (job.from, Place::of(job.target), job.request);
+        let (conditions, encryption) = (&request.source_conditions, &request.options.encryption);
+        let source =
+            self.find_source(from, job.name, conditions, request.source_key.as_ref()).await?;
+        let (stored, key) = (&source.stored, self.read_key(to).await?);
+        request.conditions.check(key.etag()).map_err(PutError::from)?;
+        let may_be_idle = job.name.is_none()
+            && from.current_key() == to.current_key()
+            && *encryption == EncryptionRequest::BucketDefault
+            && self.has_default_encryption(&key.bucket, stored.object.seal.as_ref()).await?;
+        refuse(request, &job.chosen.class, &stored.object, may_be_idle)?;
+        let lock = self.lock_for_write(&key.bucket, request.options.lock, true).await?;
+        if !self.rewrite(job, &source).await? {
+            return Ok(None);
+        }
+        let class = &job.chosen.class;
+        let (object, body_key) = match &job.rewritten {
+            Some(Rewritten { taken, key, .. }) => {
+                let headers = headers_of(&stored.object, request);
+                (Some(self.object_of(to, class.clone(), headers, taken)), key)
+            }
+            None => (self.sharing(&source, request, class, &mut job.computed).await?, &source.key),
+        };
+        let seal =
+            self.seal_for(&job.target.bucket, &key.bucket, encryption, body_key.as_ref()).await?;
+        let (Some(object), Some(displaced)) = (object, self.read_displaced(to, key).await?) else {
+            return Ok(None);
+        };
+        let tags = request.options.tags.as_ref().unwrap_or(&stored.object.tags).clone();
+        let mut object = Object { tags, lock, seal, ..object };
+        let mut ledger = Ledger::new(object.last_modified);
+        let source_key = from.object_key(&stored.object, stored.is_head);
+        ledger.guard(Guard::Revision(source_key, stored.revision));
+        let taken = job.rewritten.as_mut().map(|rewritten| &mut rewritten.taken.bytes);
+        let verdict =
+            Self::commit_copy(committer, ledger, (to, &displaced), &mut object, stored, taken);
+        if !verdict.await?.is_committed() {
+            return Ok(None);
+        }
+        let result = self.result_of(to, &displaced.key.bucket, object).await;
+        Ok(Some(WriteResult { source_version: source.shown_name(), ..result }))
     }
 
     /// Finds the source of a copy. A condition that would answer "not modified" to a reader is a failed precondition here.
@@ -129,9 +166,12 @@ impl Engine {
         from: Place<'_>,
         name: Option<VersionName>,
         conditions: &ReadConditions,
+        customer: Option<&CustomerKey>,
     ) -> Result<Source, CopyError> {
         let began = self.inner.reads.begin();
         let stored = self.find_object_with_body(from, name).await.map_err(CopyError::Source)?;
+        let key = self.unwrap_key(from.home.bucket(), stored.object.seal.as_ref(), customer);
+        let key = key.await.map_err(unreadable)?;
         conditions.check(stored.object.etag, stored.object.last_modified).map_err(|error| {
             CopyError::Source(match error {
                 GetError::NotModified { .. } => GetError::PreconditionFailed,
@@ -139,7 +179,7 @@ impl Engine {
             })
         })?;
         self.check_readable(&stored.object)?;
-        Ok(Source { stored, began })
+        Ok(Source { stored, key, began })
     }
 
     /// Commits a copy: of the rewritten body in `taken`, or else of the body that it shares with its source.
@@ -164,38 +204,43 @@ impl Engine {
         committer.commit(ledger.finish()).await
     }
 
-    /// Sees to it that the source's bytes are `rewritten` if the copy's storage class is another one, and that nothing is if
-    /// not. Small bodies are the same in all classes. Whether that is so; else the source must be read again.
-    async fn rewrite(
-        &self,
-        to: Place<'_>,
-        source: &Source,
-        request: &CopyRequest,
-        chosen: &Chosen,
-        rewritten: &mut Option<Rewritten>,
-    ) -> Result<bool, CopyError> {
-        let object = &source.stored.object;
-        if object.class == chosen.class || object.body == Body::Inline {
-            *rewritten = None;
+    /// Fills `job.rewritten` exactly if the copy cannot share the source's bytes. `false`: the source must be read again.
+    async fn rewrite(&self, job: &mut CopyJob<'_>, source: &Source) -> Result<bool, CopyError> {
+        let (object, request) = (&source.stored.object, job.request);
+        if object.seal.is_some() {
+            // Corrects a stale view of the format, which would store the copy as plaintext.
+            self.require_format_2(sealing::FEATURE).await?;
+        }
+        let key = self.new_body_key(&request.options.encryption).await?;
+        // Inline bodies are the same in all classes. Restored bytes stay on their tier for some days only.
+        let moves = object.class != job.chosen.class || object.restore.is_some();
+        let gets_sealed = key.is_some() && object.seal.is_none();
+        if !gets_sealed && (!moves || object.body == Body::Inline) {
+            job.rewritten = None;
             return Ok(true);
         }
-        if rewritten.as_ref().is_some_and(|known| known.version == object.version) {
+        let is_current = |known: &Rewritten| {
+            known.version == object.version && known.key.is_some() == key.is_some()
+        };
+        if job.rewritten.as_ref().is_some_and(is_current) {
             return Ok(true);
         }
-        let unreadable = |failure| CopyError::Source(GetError::Failure(failure));
-        let opened =
-            self.open_body(object, source.stored.beside.clone(), 0..object.len, source.began);
-        let Some(bytes) = opened.await.map_err(unreadable)? else { return Ok(false) };
+        self.probe_seal(&job.target.bucket, &request.options.encryption, key.as_ref()).await?;
+        let Some(bytes) = source.open(self, 0..object.len).await? else { return Ok(false) };
         let failed = Arc::new(Mutex::new(None));
         let (body, digests) = (as_body(bytes, failed.clone()), DeclaredDigests::default());
         let algorithm = request.checksum.or_else(|| algorithm_of(object));
-        let (home, asked) = (to.home, chosen.asked);
-        let taken = self.take_body(home, asked, object.len, body, digests, algorithm).await;
+        let to = BodyTarget {
+            home: Place::of(job.target).home,
+            asked: job.chosen.asked,
+            key: key.as_ref(),
+        };
+        let taken = self.take_body(to, object.len, body, digests, algorithm).await;
         if let Some(error) = failed.lock().take() {
             return Err(unreadable(Failure::Read(error)));
         }
         let taken = taken.map_err(PutError::from)?;
-        *rewritten = Some(Rewritten { version: object.version, taken });
+        job.rewritten = Some(Rewritten { version: object.version, taken, key });
         Ok(true)
     }
 
@@ -212,11 +257,9 @@ impl Engine {
             _ => return Ok(Some(object.checksum.clone())),
         };
         if computed.as_ref().is_none_or(|c| c.version != object.version) {
-            let value = self
-                .compute_checksum(source, algorithm)
-                .await
-                .map_err(|failure| CopyError::Source(GetError::Failure(failure)))?;
-            let Some(value) = value else { return Ok(None) };
+            let Some(value) = self.compute_checksum(source, algorithm).await? else {
+                return Ok(None);
+            };
             *computed = Some(Computed { version: object.version, value });
         }
         let stored = |c: &Computed| StoredChecksum {
@@ -232,13 +275,12 @@ impl Engine {
         &self,
         source: &Source,
         algorithm: ChecksumAlgorithm,
-    ) -> Result<Option<ChecksumValue>, Failure> {
-        let (object, beside) = (&source.stored.object, source.stored.beside.clone());
-        let opened = self.open_body(object, beside, 0..object.len, source.began).await?;
-        let Some(mut body) = opened else { return Ok(None) };
+    ) -> Result<Option<ChecksumValue>, CopyError> {
+        let object = &source.stored.object;
+        let Some(mut body) = source.open(self, 0..object.len).await? else { return Ok(None) };
         let mut hasher = Hasher::pooled(&self.inner.md5, object.len, false, Some(algorithm));
         while let Some(bytes) = body.next().await {
-            hasher.update(bytes?).await;
+            hasher.update(bytes.map_err(|error| unreadable(error.into()))?).await;
         }
         let value = hasher.finish().await.checksum;
         Ok(Some(value.ok_or(Failure::Damaged("checksum"))?))
@@ -268,6 +310,10 @@ impl Engine {
     }
 }
 
+fn unreadable(failure: Failure) -> CopyError {
+    CopyError::Source(GetError::Failure(failure))
+}
+
 fn headers_of(source: &Object, request: &CopyRequest) -> ObjectHeaders {
     let website_redirect = match &request.headers {
         CopyHeaders::Replace(headers) => return headers.clone(),
@@ -281,18 +327,19 @@ fn algorithm_of(object: &Object) -> Option<ChecksumAlgorithm> {
     object.checksum.as_ref().map(|c| c.value.algorithm())
 }
 
+/// `may_be_idle`: the copy goes onto its source and keeps the encryption.
 fn refuse(
     request: &CopyRequest,
     class: &StorageClass,
     source: &Object,
-    onto_itself: bool,
+    may_be_idle: bool,
 ) -> Result<(), CopyError> {
     if source.len > limits::PUT_MAX_BYTES {
         return Err(CopyError::Target(PutError::TooLarge));
     }
     let other_checksum = request.checksum.is_some_and(|c| algorithm_of(source) != Some(c));
     let is_same = request.headers == CopyHeaders::Keep && *class == source.class;
-    if onto_itself && is_same && !other_checksum {
+    if may_be_idle && is_same && !other_checksum {
         return Err(CopyError::Nothing);
     }
     Ok(())

@@ -18,6 +18,7 @@ use types::{BatchId, DriveId, SessionId, UnixMillis, UploadId, VersionId};
 
 use crate::archive::RestoreWorker;
 use crate::blob::{BlobStore, Topology};
+use crate::bucket_settings::SettingCache;
 use crate::classes::Classes;
 use crate::collect::{self, Collector, Compactor};
 use crate::commit::Gates;
@@ -32,6 +33,7 @@ use crate::read_horizon::{self, OpenReads};
 use crate::repair;
 use crate::retention_clock::{ClockRecorder, RetentionClock};
 use crate::schema::counter::Counter;
+use crate::schema::seal::BucketEncryption;
 use crate::scrub;
 use crate::spans;
 use crate::upkeep::{self, UpkeepOptions};
@@ -146,6 +148,7 @@ pub(crate) struct Inner {
     pub(crate) collect: collect::Shared,
     pub(crate) carrier: Arc<dyn ShardTransport>,
     pub(crate) classes: Classes,
+    pub(crate) encryption: SettingCache<BucketEncryption>,
     pub(crate) keys: BucketKeys,
     pub(crate) format: SeenFormat,
     pub(crate) expiry: ExpiryState,
@@ -198,6 +201,7 @@ impl Engine {
             collect: collect::Shared::default(),
             carrier,
             classes: Classes::default(),
+            encryption: SettingCache::default(),
             keys,
             format: SeenFormat::default(),
             expiry: ExpiryState::default(),

@@ -20,6 +20,7 @@ use crate::proof::VersionProof;
 use crate::schema::Home;
 use crate::schema::body;
 use crate::schema::object::{Body, Object};
+use crate::sealing::{BodyKey, CustomerKey, check_customer_key, open_inline};
 use crate::selection::{self, Selected};
 use crate::stream::Open;
 use crate::versions::StoredObject;
@@ -42,13 +43,14 @@ impl Engine {
         for _ in 0..LOOKS_MAX {
             let began = self.inner.reads.begin();
             let mut found = self.find_object_with_body(place, name).await?;
+            let (seal, customer) = (found.object.seal.as_ref(), request.customer_key.as_ref());
+            let key = self.unwrap_key(source.bucket.id, seal, customer).await?;
             request.conditions.check(found.object.etag, found.object.last_modified)?;
             self.check_readable(&found.object)?;
             let selected = self.select(&found.object, request.selection, began).await?;
             let Some((selected, checksum)) = selected else { continue };
-            let beside = found.beside.take();
-            let opened =
-                self.open_body(&found.object, beside, selected.range.clone(), began).await?;
+            let (beside, range) = (found.beside.take(), selected.range.clone());
+            let opened = self.open_body(&found.object, key.as_ref(), beside, range, began).await?;
             if let Some(body) = opened {
                 return Ok(GetResult {
                     info: self.info(place, found, selected, checksum).await,
@@ -73,6 +75,7 @@ impl Engine {
         for _ in 0..LOOKS_MAX {
             let began = self.inner.reads.begin();
             let found = self.find_object(place, name).await?;
+            check_customer_key(found.object.seal.as_ref(), request.customer_key.as_ref())?;
             request.conditions.check(found.object.etag, found.object.last_modified)?;
             let selected = self.select(&found.object, request.selection, began).await?;
             if let Some((selected, checksum)) = selected {
@@ -103,6 +106,7 @@ impl Engine {
         proof: impl Into<VersionProof<GetObject>>,
         conditions: ReadConditions,
         page: Option<PartsAfter>,
+        customer_key: Option<&CustomerKey>,
     ) -> Result<ObjectAttributes, GetError> {
         let (source, name) = proof.into().into_parts();
         let place = Place::of(&source);
@@ -110,6 +114,7 @@ impl Engine {
             let began = self.inner.reads.begin();
             let found = self.find_object(place, name).await?;
             let object = &found.object;
+            check_customer_key(object.seal.as_ref(), customer_key)?;
             conditions.check(object.etag, object.last_modified)?;
             let (parts, more_parts) = match (&object.body, page) {
                 (Body::Parts(set), Some(page)) => {
@@ -136,7 +141,7 @@ impl Engine {
         ObjectInfo {
             expiry: if is_head { self.expiry_of(&bucket, place.key, &object).await } else { None },
             version: bucket.shown_name(object.lineage.name(object.version)),
-            encryption: None,
+            encryption: object.seal.map(|seal| seal.encryption),
             len: object.len,
             etag: object.etag.to_text(),
             last_modified: object.last_modified,
@@ -182,23 +187,27 @@ impl Engine {
         Ok(Some((Selected { range, partial }, checksum)))
     }
 
-    /// The bytes of `range`; `beside` is what lies beside the object. `None` when the read must look again: it
+    /// The plaintext of `range`; `key` is the object's key and `beside` its inline body. `None` when the read must look again: it
     /// began before `began` was too old to be registered.
     pub(crate) async fn open_body(
         &self,
         object: &Object,
+        key: Option<&BodyKey>,
         beside: Option<Versioned>,
         range: Range<u64>,
         began: Revision,
     ) -> Result<Option<OutputStream>, Failure> {
+        assert_eq!(key.is_some(), object.seal.is_some(), "exactly a sealed object has a key");
         if let Body::Inline = object.body {
-            return Ok(Some(one(slice(&inline_bytes(object, beside)?, &range))));
+            let plain = open_inline(key, inline_bytes(object, beside)?)?;
+            return Ok(Some(one(slice(&plain, &range))));
         }
         let Some(read) = self.inner.reads.open(began) else { return Ok(None) };
         let stream = match &object.body {
-            Body::Parts(set) => self.open_parts(*set, range).await?,
+            Body::Parts(set) => self.open_parts(*set, key, range).await?,
             Body::Blob { home, blob } if !range.is_empty() => {
-                self.open_blob(Home::of(*home), blob, range).await?
+                let cipher = key.map(|key| key.cipher(object.len));
+                self.open_plaintext((Home::of(*home), blob), cipher, range, None).await?
             }
             Body::Blob { .. } | Body::Inline => one(Bytes::new()),
         };
@@ -206,11 +215,15 @@ impl Engine {
     }
 }
 
-/// The body of an inline object.
+/// The stored bytes of an inline object.
 pub(crate) fn inline_bytes(object: &Object, beside: Option<Versioned>) -> Result<Bytes, Failure> {
     let bytes = match beside {
         Some(found) => body::open(body::Context::Version(object.version), &found.value)?,
         None => Bytes::new(),
     };
-    if bytes.len() as u64 == object.len { Ok(bytes) } else { Err(Failure::Damaged("body")) }
+    if bytes.len() as u64 == object.stored_len() {
+        Ok(bytes)
+    } else {
+        Err(Failure::Damaged("body"))
+    }
 }

@@ -14,8 +14,9 @@ use crate::error::{BodyError, ReadError};
 use crate::expiry::ExpiryDate;
 use crate::schema::lock::ObjectLock;
 use crate::schema::restore::Restore;
+use crate::schema::seal::EncryptionInfo;
 use crate::schema::version::VersionName;
-use crate::sealing::{CustomerKey, EncryptionInfo, EncryptionRequest};
+use crate::sealing::{CustomerKey, EncryptionRequest};
 
 /// Bytes on their way in, in order; at most a few hundred KiB each.
 pub type BodyStream = Pin<Box<dyn Stream<Item = Result<Bytes, BodyError>> + Send>>;
@@ -336,6 +337,15 @@ pub struct NewUpload {
     pub checksum: Option<(ChecksumAlgorithm, ChecksumKind)>,
     /// Its tags, lock and encryption.
     pub options: WriteOptions,
+}
+
+/// An upload that has just begun.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct CreatedUpload {
+    /// Its id.
+    pub id: UploadId,
+    /// The encryption of the object to be.
+    pub encryption: Option<EncryptionInfo>,
 }
 
 /// UploadPart.

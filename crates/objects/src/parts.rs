@@ -18,6 +18,7 @@ use crate::schema::manifest::{self, Manifest};
 use crate::schema::object::PartSet;
 use crate::schema::part::{self, Part};
 use crate::schema::{Home, Record as _, body};
+use crate::sealing::{BodyKey, open_inline};
 use crate::spans;
 use crate::stream::Shared;
 
@@ -140,6 +141,7 @@ impl Engine {
     pub(crate) async fn open_parts(
         &self,
         set: PartSet,
+        key: Option<&BodyKey>,
         range: Range<u64>,
     ) -> Result<OutputStream, Failure> {
         if range.is_empty() {
@@ -159,8 +161,9 @@ impl Engine {
             true => Some(self.inner.blobs.base(range.end - range.start, cut).await?),
             false => None,
         };
-        let read = self.read_part(set, &first, &range, None).await?;
-        let rest = Rest { engine: self.clone(), cursor, set, at: first.range().end, range, base };
+        let read = self.read_part(set, key, &first, &range, None).await?;
+        let (key, at) = (key.map(|key| key.with_id(key.seal_id)), first.range().end);
+        let rest = Rest { engine: self.clone(), cursor, set, key, at, range, base };
         let rest = stream::try_unfold(rest, Rest::next).try_flatten();
         Ok(Box::pin(Shared::new(read.chain(rest))))
     }
@@ -169,6 +172,7 @@ impl Engine {
     async fn read_part(
         &self,
         set: PartSet,
+        key: Option<&BodyKey>,
         located: &Located,
         range: &Range<u64>,
         base: Option<Arc<Held>>,
@@ -180,21 +184,23 @@ impl Engine {
             return Ok(Box::pin(stream::empty()));
         }
         let home = Home::of(set.home);
-        match (&located.part.blob, base) {
-            (Some(blob), None) => self.open_blob(home, blob, wanted).await,
-            (Some(blob), Some(base)) => Ok(self.read_blob(home, blob, wanted, base)),
-            (None, _) => {
-                let key = body::part_key(home, set.upload, located.number);
-                let found = self.inner.kv.get(&key).instrument(spans::metadata_read()).await?;
-                let found = found.ok_or(Failure::Damaged("body"))?;
-                let context = body::Context::Part(set.upload, located.number);
-                let bytes = body::open(context, &found.value)?;
-                if bytes.len() as u64 != located.part.len {
-                    return Err(Failure::Damaged("body"));
-                }
-                Ok(one(slice(&bytes, &wanted)))
-            }
+        let key = match (key, located.part.seal_id) {
+            (Some(key), Some(seal_id)) => Some(key.with_id(seal_id)),
+            (None, None) => None,
+            _ => return Err(Failure::Damaged("seal of a part")),
+        };
+        if let Some(blob) = &located.part.blob {
+            let cipher = key.map(|key| key.cipher(located.part.len));
+            return self.open_plaintext((home, blob), cipher, wanted, base).await;
         }
+        let record = body::part_key(home, set.upload, located.number);
+        let found = self.inner.kv.get(&record).instrument(spans::metadata_read()).await?;
+        let found = found.ok_or(Failure::Damaged("body"))?;
+        let stored = body::open(body::Context::Part(set.upload, located.number), &found.value)?;
+        if stored.len() as u64 != located.part.stored_len() {
+            return Err(Failure::Damaged("body"));
+        }
+        Ok(one(slice(&open_inline(key.as_ref(), stored)?, &wanted)))
     }
 }
 
@@ -214,6 +220,7 @@ struct Rest {
     engine: Engine,
     cursor: Cursor,
     set: PartSet,
+    key: Option<BodyKey>,
     at: u64,
     range: Range<u64>,
     /// Pays for all of it; `None` when there is nothing.
@@ -238,7 +245,9 @@ impl Rest {
             return Err(Failure::Damaged("part"));
         }
         self.at = located.range().end;
-        self.engine.read_part(self.set, &located, &self.range, self.base.clone()).await
+        self.engine
+            .read_part(self.set, self.key.as_ref(), &located, &self.range, self.base.clone())
+            .await
     }
 }
 

@@ -1,14 +1,14 @@
 //! PutObject.
 
 use kv::Attempt;
-use tenancy::Authorized;
 use tenancy::action::PutObject;
+use tenancy::{Authorized, BucketRef};
 use types::{StorageClass, limits};
 
 use std::sync::atomic::Ordering;
 
 use crate::blob::StoredBlob;
-use crate::body::Taken;
+use crate::body::{BodyTarget, Taken};
 use crate::bucket_settings::BucketState;
 use crate::classes::Chosen;
 use crate::commit::Committer;
@@ -23,16 +23,20 @@ use crate::schema::lock::ObjectLock;
 use crate::schema::object::{Body, Object};
 use crate::schema::version::Lineage;
 use crate::schema::{BlobLocation, Etag};
+use crate::sealing::{BodyKey, EncryptionRequest};
 use crate::versions::{Displaced, KeyState};
 
 /// The parts of a request that the bucket or the current object may refuse.
-struct PutTerms {
+struct PutTerms<'a> {
     conditions: WriteConditions,
     lock: ObjectLock,
     has_digest: bool,
+    bucket: &'a BucketRef,
+    encryption: EncryptionRequest,
+    key: Option<BodyKey>,
 }
 
-impl PutTerms {
+impl PutTerms<'_> {
     fn are_plain(&self) -> bool {
         self.conditions.is_empty() && self.lock == ObjectLock::default()
     }
@@ -57,14 +61,21 @@ impl Engine {
         self.check_options(&options).await?;
         let Chosen { class, asked } = self.choose_class(place.home, class).await?;
         let has_digest = digests.md5.is_some() || digests.checksum.is_some();
-        let terms = PutTerms { conditions, lock: options.lock, has_digest };
-        if !terms.are_plain() && len > limits::INLINE_MAX_BYTES as u64 {
+        let WriteOptions { tags, lock, encryption } = options;
+        let (bucket, key) = (&target.bucket, self.new_body_key(&encryption).await?);
+        let terms = PutTerms { conditions, lock, has_digest, bucket, encryption, key };
+        let key = terms.key.as_ref();
+        if len > limits::INLINE_MAX_BYTES as u64 {
             // The commit decides; this spares the client from sending what cannot be stored.
-            self.read_for_put(place, &terms).await?;
+            if !terms.are_plain() {
+                self.read_for_put(place, &terms).await?;
+            }
+            self.probe_seal(bucket, &terms.encryption, key).await?;
         }
-        let taken = self.take_body(place.home, asked, len, body, digests, None).await?;
+        let to = BodyTarget { home: place.home, asked, key };
+        let taken = self.take_body(to, len, body, digests, None).await?;
         let object = Object {
-            tags: options.tags.unwrap_or_default(),
+            tags: tags.unwrap_or_default(),
             ..self.object_of(place, class, headers, &taken)
         };
         Box::pin(self.commit_put(place, object, &terms, taken)).await
@@ -82,7 +93,7 @@ impl Engine {
     async fn read_for_put(
         &self,
         place: Place<'_>,
-        terms: &PutTerms,
+        terms: &PutTerms<'_>,
     ) -> Result<(KeyState, ObjectLock), PutError> {
         let key = self.read_key(place).await?;
         if key.head.is_some() {
@@ -97,7 +108,7 @@ impl Engine {
         &self,
         place: Place<'_>,
         object: Object,
-        terms: &PutTerms,
+        terms: &PutTerms<'_>,
         mut taken: Taken,
     ) -> Result<WriteResult, PutError> {
         let (runtime, new_keys) = (&self.inner.runtime, &self.inner.new_keys);
@@ -121,6 +132,11 @@ impl Engine {
             };
             let Some(displaced) = displaced else {
                 return Ok(Attempt::Retry((object, body, None)));
+            };
+            let (state, key) = (&displaced.key.bucket, terms.key.as_ref());
+            object.seal = match self.seal_for(terms.bucket, state, &terms.encryption, key).await {
+                Err(_) if predicted.is_some() => return Ok(Attempt::Retry((object, body, None))),
+                seal => seal?,
             };
             object.last_modified = self.now();
             let mut ledger = Ledger::new(object.last_modified);
@@ -149,7 +165,7 @@ impl Engine {
             expiry: self.expiry_of(bucket, place.key, &object).await,
             version: bucket.shown_name(object.lineage.name(object.version)),
             source_version: None,
-            encryption: None,
+            encryption: object.seal.map(|seal| seal.encryption),
             etag: object.etag.to_text(),
             checksum: object.checksum,
             last_modified: object.last_modified,

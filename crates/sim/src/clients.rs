@@ -404,7 +404,7 @@ impl Way {
     ) -> Result<(types::UploadId, String), No> {
         let proof = self.object(key).await?;
         let created = self.engine.create_upload(proof, NewUpload::default()).await;
-        let upload = created.map_err(|error| upload_no(key, error))?;
+        let upload = created.map_err(|error| upload_no(key, error))?.id;
         let mut etags = Vec::new();
         for (number, content) in (1..).zip([Some(content), rest].into_iter().flatten()) {
             let request = PartRequest {

@@ -36,10 +36,10 @@ pub(crate) async fn copy_options(call: &Call) -> ApiResult<WriteOptions> {
 }
 
 /// Sets the headers that describe a write.
-pub(crate) fn describe_write(reply: &mut Reply, result: &WriteResult) {
+pub(crate) fn describe_write(call: &Call, reply: &mut Reply, result: &WriteResult) {
     version::describe(reply, version::HEADER, result.version);
     version::describe(reply, "x-amz-copy-source-version-id", result.source_version);
-    encryption::describe(reply, result.encryption.as_ref());
+    encryption::describe(call, reply, result.encryption.as_ref());
     expiration::describe(reply, result.expiry.as_ref());
 }
 
@@ -65,9 +65,9 @@ async fn is_allowed<A: VersionedAction>(call: &Call) -> ApiResult<bool> {
 }
 
 /// Sets the headers that describe an object to GET and HEAD.
-pub(crate) fn describe_object(reply: &mut Reply, info: &ObjectInfo) {
+pub(crate) fn describe_object(call: &Call, reply: &mut Reply, info: &ObjectInfo) {
     version::describe(reply, version::HEADER, info.version);
-    encryption::describe(reply, info.encryption.as_ref());
+    encryption::describe(call, reply, info.encryption.as_ref());
     expiration::describe(reply, info.expiry.as_ref());
     tags::describe(reply, info.tag_count);
     lock::describe(reply, &info.lock);

@@ -49,7 +49,7 @@ pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
     }
     xml.close("CompleteMultipartUploadResult");
     let mut reply = Reply::xml(xml.finish());
-    features::describe_write(&mut reply, &result);
+    features::describe_write(&call, &mut reply, &result);
     Ok(reply)
 }
 

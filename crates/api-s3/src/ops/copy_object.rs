@@ -29,7 +29,7 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     let target = call.may_object::<PutObject>().await?;
     let source = call.may_source::<GetObject>().await?;
     let result = call.engine().copy_object(source, target, request).await;
-    Ok(copied("CopyObjectResult", &result.map_err(mapping::copy)?))
+    Ok(copied(&call, "CopyObjectResult", &result.map_err(mapping::copy)?))
 }
 
 fn copied_headers(call: &Call) -> ApiResult<CopyHeaders> {
@@ -47,7 +47,7 @@ fn copied_headers(call: &Call) -> ApiResult<CopyHeaders> {
 }
 
 /// The reply to a copy.
-pub(super) fn copied(root: &str, result: &WriteResult) -> Reply {
+pub(super) fn copied(call: &Call, root: &str, result: &WriteResult) -> Reply {
     let mut xml = Writer::new();
     xml.open_root(root);
     xml.text("LastModified", &iso8601(result.last_modified));
@@ -61,6 +61,6 @@ pub(super) fn copied(root: &str, result: &WriteResult) -> Reply {
     }
     xml.close(root);
     let mut reply = Reply::xml(xml.finish());
-    features::describe_write(&mut reply, result);
+    features::describe_write(call, &mut reply, result);
     reply
 }

@@ -25,9 +25,10 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     xml.open_root("InitiateMultipartUploadResult");
     xml.text("Bucket", call.bucket()?.as_str());
     xml.text("Key", call.key()?.as_str());
-    xml.text("UploadId", &upload.to_string());
+    xml.text("UploadId", &upload.id.to_string());
     xml.close("InitiateMultipartUploadResult");
     let mut reply = Reply::xml(xml.finish());
+    features::encryption::describe(&call, &mut reply, upload.encryption.as_ref());
     if let Some((algorithm, kind)) = checksum {
         reply.set_amz("x-amz-checksum-algorithm", checksum_name(algorithm));
         reply.set_amz("x-amz-checksum-type", checksum_kind_name(kind));

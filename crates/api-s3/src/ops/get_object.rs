@@ -53,7 +53,7 @@ impl Wanted {
             (None, None) => Selection::Whole,
         };
         let request =
-            GetRequest { selection, conditions, customer_key: encryption::customer_key(call)? };
+            GetRequest { selection, conditions, customer_key: encryption::reader_key(call)? };
         Ok(Self::with_if_range(request, only_header(&call.headers, header::IF_RANGE.as_str())?))
     }
 

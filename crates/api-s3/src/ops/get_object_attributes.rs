@@ -10,6 +10,7 @@ use crate::address::clip;
 use crate::call::Call;
 use crate::dates::http_date;
 use crate::error::{ApiError, ApiResult, Code};
+use crate::features::encryption;
 use crate::headers::{checksum_element, only_header, read_conditions};
 use crate::mapping;
 use crate::reply::Reply;
@@ -24,7 +25,8 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     // As on AWS, the caller needs both permissions.
     call.may_version::<action::GetObjectAttributes>().await?;
     let proof = call.may_version::<action::GetObject>().await?;
-    let found = call.engine().object_attributes(proof, conditions, page).await;
+    let key = encryption::reader_key(&call)?;
+    let found = call.engine().object_attributes(proof, conditions, page, key.as_ref()).await;
     let found = found.map_err(|error| mapping::get(error, None))?;
     let mut reply = Reply::xml(document(&wanted, page, &found));
     reply.set(header::LAST_MODIFIED, &http_date(found.info.last_modified));

@@ -18,13 +18,13 @@ use crate::reply::Reply;
 use crate::xml::Writer;
 
 /// 200 for what a write made.
-pub(super) fn written(result: &WriteResult) -> Reply {
+pub(super) fn written(call: &Call, result: &WriteResult) -> Reply {
     let mut reply = Reply::empty(StatusCode::OK);
     reply.set(header::ETAG, &quoted(&result.etag));
     if let Some(checksum) = &result.checksum {
         set_checksum(&mut reply, checksum);
     }
-    features::describe_write(&mut reply, result);
+    features::describe_write(call, &mut reply, result);
     reply
 }
 
@@ -59,7 +59,7 @@ pub(super) fn described(call: &Call, info: &ObjectInfo, overrides: Overrides) ->
     let mut reply = Reply::empty(StatusCode::OK);
     let len = info.range.end.saturating_sub(info.range.start);
     set_stored(&mut reply, &info.headers);
-    features::describe_object(&mut reply, info);
+    features::describe_object(call, &mut reply, info);
     for (name, value) in overrides.0 {
         reply.headers.insert(name, value);
     }

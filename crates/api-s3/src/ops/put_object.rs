@@ -23,5 +23,5 @@ pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
     let body = body.into_stream().await.map_err(mapping::body)?;
     let request = PutRequest { len, headers, class, digests, conditions, body, options };
     let result = call.engine().put_object(proof, request).await.map_err(mapping::put)?;
-    Ok(written(&result))
+    Ok(written(&call, &result))
 }

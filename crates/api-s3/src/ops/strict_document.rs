@@ -1,4 +1,4 @@
-//! Reads the documents of tags and locks. An element that is not expected is an error, so that no request is half understood.
+//! Reads the documents of tags, locks and encryption. An element that is not expected is an error, so that no request is half understood.
 
 use http::HeaderMap;
 

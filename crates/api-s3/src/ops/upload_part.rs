@@ -22,7 +22,7 @@ pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
     let body = body.into_stream().await.map_err(mapping::body)?;
     let request = PartRequest { upload, number, len, digests, body, customer_key };
     let result = call.engine().put_part(proof, request).await.map_err(mapping::upload)?;
-    let mut reply = written(&result);
+    let mut reply = written(&call, &result);
     // AWS gives the type of an object's checksum, not of a part's.
     reply.headers.remove("x-amz-checksum-type");
     Ok(reply)

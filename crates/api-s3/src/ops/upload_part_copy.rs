@@ -27,7 +27,7 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     let target = call.may_object::<PutObject>().await?;
     let source = call.may_source::<GetObject>().await?;
     let result = call.engine().copy_part(source, target, request).await;
-    Ok(copied("CopyPartResult", &result.map_err(mapping::copy)?))
+    Ok(copied(&call, "CopyPartResult", &result.map_err(mapping::copy)?))
 }
 
 /// `bytes=first-last`. Here nothing is optional and nothing is ignored.

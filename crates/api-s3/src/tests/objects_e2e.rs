@@ -186,7 +186,7 @@ async fn bad_bodies() {
     put(&[("x-amz-checksum-sha512", "AAAA")]).await.refused(400, "InvalidRequest");
     put(&[("x-amz-checksum-xxhash64", "AAAAAAAAAAA=")]).await.refused(400, "BadDigest");
     put(&[("x-amz-checksum-blake3", "AAAA")]).await.refused(501, "NotImplemented");
-    put(&[("x-amz-server-side-encryption", "AES256")]).await.refused(501, "NotImplemented");
+    put(&[("x-amz-server-side-encryption", "aws:kms:dsse")]).await.refused(501, "NotImplemented");
     put(&[("x-amz-expected-bucket-owner", "000000000002")]).await.refused(403, "AccessDenied");
     put(&[("x-amz-meta-k", &"v".repeat(2049))]).await.refused(400, "MetadataTooLarge");
     let long = format!("/bucket/{}", "k".repeat(1025));

@@ -1,5 +1,5 @@
 //! Cuts a body into stripes. Each byte is copied once, into a pooled buffer from which the digests read and local drives write.
-//! Parity and frame checksums are computed while the stripe is in the processor's cache.
+//! Parity and frame checksums are computed while the stripe is in the processor's cache. A sealed body passes `sealer.rs` first.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::{Buf, Bytes};
 use erasure::{BlobShape, Codec};
 use futures::StreamExt;
+use keys::frames::FrameCipher;
 use net::{Frame, ShardHeader, ShardId, frame};
 use runtime::Clock;
 use runtime::disk::DIRECT_ALIGN_BYTES;
@@ -17,6 +18,7 @@ use types::limits::{FRAME_BYTES, SHARD_FILE_MIN_BYTES};
 use super::Inner;
 use super::budget::{Budget, Busy, Held};
 use super::buffers::Credit;
+use super::sealer::{self, StripeSealer};
 use super::slabs::SLAB_BYTES;
 use crate::digest::Hasher;
 use crate::error::BodyError;
@@ -76,7 +78,11 @@ pub(super) struct Allowance {
 impl Allowance {
     /// Takes the memory that a blob needs at least. Small shards stay in memory until they are committed, so
     /// blobs of those need all of theirs.
-    pub(super) async fn acquire(budget: &Budget, shape: BlobShape) -> Result<Self, Busy> {
+    pub(super) async fn acquire(
+        budget: &Budget,
+        shape: BlobShape,
+        is_sealed: bool,
+    ) -> Result<Self, Busy> {
         let small = !has_files(shape);
         let stripes = if small { shape.stripes() } else { BASE_STRIPES } as usize;
         let total = shape.geometry.total();
@@ -84,6 +90,7 @@ impl Allowance {
         let stripe_bytes = total * FRAME_BYTES + slack;
         let whole = total.saturating_mul(usize::try_from(shape.shard_len()).unwrap_or(usize::MAX));
         let bytes = (stripes * stripe_bytes).min(whole.saturating_add(stripes * slack));
+        let bytes = bytes + if is_sealed { sealer::base_bytes(shape) } else { 0 };
         Ok(Self {
             budget: budget.clone(),
             stripes: Arc::new(Semaphore::new(stripes)),
@@ -133,14 +140,12 @@ fn slack_bytes(shape: BlobShape) -> usize {
 /// A body on its way into stripes.
 pub(super) struct Cutter<'a> {
     store: &'a Inner,
-    body: &'a mut BodyStream,
-    digests: &'a mut Hasher,
+    input: BodyInput<'a>,
+    sealer: Option<StripeSealer<'a>>,
     shape: BlobShape,
     codec: Codec,
     ids: Arc<[ShardId]>,
     allowance: Allowance,
-    /// What the body gave and no stripe took yet.
-    rest: Bytes,
     /// The next stripe to cut.
     next: u64,
 }
@@ -149,14 +154,15 @@ impl<'a> Cutter<'a> {
     /// Cuts the blob that `allowance` was taken for, and seals its frames for `ids`, the copies by index.
     pub(super) fn new(
         store: &'a Inner,
-        (body, digests): (&'a mut BodyStream, &'a mut Hasher),
+        input: BodyInput<'a>,
         codec: Codec,
         ids: Vec<ShardId>,
         allowance: Allowance,
     ) -> Self {
         store.cutters.fetch_add(1, Ordering::Relaxed);
-        let (shape, ids, rest) = (allowance.shape, ids.into(), Bytes::new());
-        Self { store, body, digests, shape, codec, ids, allowance, rest, next: 0 }
+        let (shape, ids) = (allowance.shape, ids.into());
+        let sealer = input.cipher.map(|it| StripeSealer::new(it, shape, allowance.base.clone()));
+        Self { store, input, sealer, shape, codec, ids, allowance, next: 0 }
     }
 
     /// The next stripes: as many as make a good batch and memory allows. `None` behind the last one, when
@@ -164,7 +170,7 @@ impl<'a> Cutter<'a> {
     pub(super) async fn batch(&mut self) -> Result<Option<Batch>, BodyError> {
         let (first, left) = (self.next, self.shape.stripes() - self.next);
         if left == 0 {
-            self.expect_end().await?;
+            self.input.expect_end().await?;
             return Ok(None);
         }
         let most = self.batch_stripes().min(left) as usize;
@@ -181,7 +187,7 @@ impl<'a> Cutter<'a> {
                 None if !stripes.is_empty() => break,
                 None => {
                     // The digests must not be what holds the buffers that we wait for.
-                    self.digests.settle().await;
+                    self.input.digests.settle().await;
                     self.allowance.stripe(self.store.runtime.clock.as_ref()).await
                 }
             };
@@ -234,7 +240,9 @@ impl<'a> Cutter<'a> {
             let payloads = stripe.chunks(frame_len).map(|frame| stripe.slice_ref(frame));
             let frames = payloads.zip(checksums);
             stripes.push(frames.map(|(payload, checksum)| Frame { payload, checksum }).collect());
-            self.digests.update(stripe.slice(..self.body_len(self.next))).await;
+            if self.sealer.is_none() {
+                self.input.digests.update(stripe.slice(..self.body_len(self.next))).await;
+            }
             self.next += 1;
         }
         Ok(())
@@ -257,7 +265,11 @@ impl<'a> Cutter<'a> {
     async fn stripe(&mut self, stripe: &mut [u8], number: u64) -> Result<Vec<u64>, BodyError> {
         let (frame_len, body_len) = (self.shape.frame_len(number), self.body_len(number));
         let (data, parity) = stripe.split_at_mut(self.shape.geometry.data() * frame_len);
-        self.fill(&mut data[..body_len]).await?;
+        let room = &mut data[..body_len];
+        match &self.sealer {
+            Some(sealer) => sealer.fill(self.store, &mut self.input, number, room).await?,
+            None => self.input.fill(room).await?,
+        }
         data[body_len..].fill(0);
         let data: Vec<&[u8]> = data.chunks(frame_len).collect();
         let mut parity: Vec<&mut [u8]> = parity.chunks_mut(frame_len).collect();
@@ -265,8 +277,28 @@ impl<'a> Cutter<'a> {
         let frames = self.ids.iter().zip(stripe.chunks(frame_len));
         Ok(frames.map(|(id, payload)| frame::checksum(id, number, payload)).collect())
     }
+}
 
-    async fn fill(&mut self, mut room: &mut [u8]) -> Result<(), BodyError> {
+/// The bytes that a write takes, and the digests and the cipher that they pass.
+pub(super) struct BodyInput<'a> {
+    body: &'a mut BodyStream,
+    pub(super) digests: &'a mut Hasher,
+    pub(super) cipher: Option<&'a FrameCipher>,
+    /// The unread end of the body's last piece.
+    rest: Bytes,
+}
+
+impl<'a> BodyInput<'a> {
+    pub(super) fn new(
+        body: &'a mut BodyStream,
+        digests: &'a mut Hasher,
+        cipher: Option<&'a FrameCipher>,
+    ) -> Self {
+        Self { body, digests, cipher, rest: Bytes::new() }
+    }
+
+    /// Copies the next bytes of the body into all of `room`.
+    pub(super) async fn fill(&mut self, mut room: &mut [u8]) -> Result<(), BodyError> {
         while !room.is_empty() {
             if self.rest.is_empty() {
                 // An empty slice would keep the connection from reusing its buffer.

@@ -10,9 +10,11 @@ mod cutter;
 mod drives;
 mod fetch;
 mod latency;
+mod opener;
 mod plan;
 mod read;
 mod rebuild;
+mod sealer;
 mod slabs;
 mod void;
 mod writers;
@@ -27,6 +29,7 @@ use erasure::{BlobShape, Codec, Geometry, Matrix};
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt as _, TryFutureExt};
+use keys::frames::FrameCipher;
 use net::{ShardId, ShardTransport};
 use parking_lot::Mutex;
 use placement::Layout;
@@ -46,7 +49,7 @@ use crate::error::{BodyError, ReadError, StoreError};
 use crate::model::{BodyStream, OutputStream};
 use crate::spans;
 use buffers::BufferPool;
-use cutter::{Allowance, Cutter};
+use cutter::{Allowance, BodyInput, Cutter};
 use drives::Drives;
 use latency::Latency;
 use writers::{What, Writers, Written};
@@ -213,8 +216,22 @@ impl BlobStore {
         body: &mut BodyStream,
         digests: &mut Hasher,
     ) -> Result<StoredBlob, StoreError> {
+        self.write_sealed(home, asked, len, body, digests, None).await
+    }
+
+    /// As [`Self::write`], and seals the bytes if there is a `cipher`. `len` and `digests` are those of the plaintext.
+    pub(crate) async fn write_sealed(
+        &self,
+        home: BucketId,
+        asked: BlobSpec,
+        len: u64,
+        body: &mut BodyStream,
+        digests: &mut Hasher,
+        cipher: Option<&FrameCipher>,
+    ) -> Result<StoredBlob, StoreError> {
+        let len = cipher.map_or(len, FrameCipher::sealed_len);
         let what = What { blob: self.next_id(), asked, len, home };
-        self.write_on(what, HashSet::new(), body, digests).await
+        self.write_on(what, HashSet::new(), body, digests, cipher).await
     }
 
     /// Writes a blob on drives that did not fail it before.
@@ -224,12 +241,14 @@ impl BlobStore {
         failed: HashSet<DriveId>,
         body: &mut BodyStream,
         digests: &mut Hasher,
+        cipher: Option<&FrameCipher>,
     ) -> Result<StoredBlob, StoreError> {
         let (inner, What { blob: id, asked, len, home }) = (&*self.inner, what);
-        let (mut writers, allowance) = inner.begin(what, failed).await?;
+        let (mut writers, allowance) = inner.begin(what, failed, cipher.is_some()).await?;
         let (geometry, matrix) = (writers.geometry(), Matrix::default());
         let codec = inner.codec(geometry, matrix);
-        let mut cutter = Cutter::new(inner, (body, digests), codec, writers.ids(), allowance);
+        let input = BodyInput::new(body, digests, cipher);
+        let mut cutter = Cutter::new(inner, input, codec, writers.ids(), allowance);
         let mut next = cutter.batch().await?;
         while let Some(batch) = next {
             let cut = cutter.batch().map_err(StoreError::from);
@@ -274,7 +293,7 @@ impl BlobStore {
                 Box::pin(read.map(|piece| piece.map_err(|_| BodyError::Incomplete)));
             let what = What { blob: self.next_id(), asked: short.asked, len: short.len, home };
             let mut digests = Hasher::new(false, None);
-            let written = self.write_on(what, failed, &mut body, &mut digests);
+            let written = self.write_on(what, failed, &mut body, &mut digests, None);
             // The client sent all of it: that it cannot be read back is the drives' doing.
             written.await.map_err(|error| match error {
                 StoreError::Body(_) => StoreError::TooFewDrives,
@@ -352,6 +371,7 @@ impl Inner {
         &self,
         what: What,
         mut failed: HashSet<DriveId>,
+        is_sealed: bool,
     ) -> Result<(Writers<'_>, Allowance), StoreError> {
         let mut last = None;
         loop {
@@ -361,8 +381,8 @@ impl Inner {
                 Err(error) => return Err(last.unwrap_or(error)),
             };
             let shape = BlobShape { geometry: choice.geometry, len: what.len };
-            let allowance =
-                Allowance::acquire(&self.budget, shape).instrument(spans::memory()).await;
+            let allowance = Allowance::acquire(&self.budget, shape, is_sealed);
+            let allowance = allowance.instrument(spans::memory()).await;
             let allowance = allowance.map_err(|Busy| StoreError::Busy)?;
             let before = failed.len();
             match Writers::open(self, what, choice, &mut failed).await {

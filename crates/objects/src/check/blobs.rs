@@ -99,7 +99,10 @@ impl<'a> Checker<'a> {
             (self.report)(Problem { object, margin, message, remedy, ..problem });
         }
         if margin < 0 {
-            let lost = margin::lost(shape, &survey.shards);
+            let mut lost = margin::lost(shape, &survey.shards);
+            if let Some(len) = owners.iter().find_map(|owner| owner.plain_len) {
+                lost.iter_mut().for_each(|range| *range = ::keys::frames::plain_range(range, len));
+            }
             let message = format!(
                 "Of the {} shards that any byte of blob {} needs, {} too few are whole.",
                 shape.geometry.data(),

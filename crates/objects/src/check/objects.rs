@@ -29,7 +29,7 @@ impl Checker<'_> {
             Body::Blob { home, blob } => {
                 let home = Home::of(*home);
                 self.referenced(home, Target::Blob(blob.id), owner, &subject).await?;
-                self.points_to(home, blob, record.len, &subject).await
+                self.points_to(home, blob, record.stored_len(), &subject).await
             }
             Body::Parts(set) => {
                 let home = Home::of(set.home);
@@ -51,7 +51,7 @@ impl Checker<'_> {
         }
         let found = self.reader.get(&place.body_key(record)).await?.map(|found| found.value);
         let context = Context::Version(record.version);
-        if let Some(message) = body_problem(found, context, record.len) {
+        if let Some(message) = body_problem(found, context, record.stored_len()) {
             self.lost_whole(subject, record.version, record.len, message);
         }
         Ok(())

@@ -24,6 +24,8 @@ pub(super) struct Owned {
     part: Option<u16>,
     /// Where in the object the part begins.
     offset: u64,
+    /// The plaintext length of the object or part, if its blob is sealed.
+    pub(super) plain_len: Option<u64>,
 }
 
 impl<'a> Checker<'a> {
@@ -41,13 +43,21 @@ impl<'a> Checker<'a> {
             let (Some(owner), Some(place)) = (owner, place) else { continue };
             match owner {
                 Owner::Version(version) => {
-                    let mut subject = self.subject(place.bucket, &place.key);
+                    let (mut subject, mut plain_len) =
+                        (self.subject(place.bucket, &place.key), None);
                     if let Found::Good(object) =
                         self.object_by_id(place.bucket, &place.key, version).await?
                     {
                         subject = subject.with_version(object.lineage, version);
+                        plain_len = object.seal.is_some().then_some(object.len);
                     }
-                    found.push(Owned { subject, version: Some(version), part: None, offset: 0 });
+                    found.push(Owned {
+                        subject,
+                        version: Some(version),
+                        part: None,
+                        offset: 0,
+                        plain_len,
+                    });
                 }
                 Owner::Part(upload, number) => {
                     found.extend(Box::pin(self.part_owners(upload, number, here)).await?);
@@ -67,9 +77,19 @@ impl<'a> Checker<'a> {
         number: u16,
         here: &Around<'a>,
     ) -> Result<Vec<Owned>, KvError> {
+        let plain_len = match self.get::<Part>(&keys::part(here.token, upload, number)).await? {
+            Found::Good(part) => part.seal_id.map(|_| part.len),
+            _ => None,
+        };
         if let Some(subject) = here.uploads.get(&upload) {
             let subject = subject.clone();
-            return Ok(vec![Owned { subject, version: None, part: Some(number), offset: 0 }]);
+            return Ok(vec![Owned {
+                subject,
+                version: None,
+                part: Some(number),
+                offset: 0,
+                plain_len,
+            }]);
         }
         let manifest: Found<Manifest> = self.get(&keys::manifest(here.token, upload)).await?;
         let Found::Good(manifest) = manifest else { return Ok(Vec::new()) };
@@ -79,7 +99,7 @@ impl<'a> Checker<'a> {
         let offset = self.part_offset(upload, number, &manifest, here).await?;
         let mut owners = self.owners(Target::PartSet(upload), here).await?;
         for owner in &mut owners {
-            (owner.part, owner.offset) = (Some(number), offset);
+            (owner.part, owner.offset, owner.plain_len) = (Some(number), offset, plain_len);
         }
         Ok(owners)
     }

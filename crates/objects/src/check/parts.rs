@@ -78,7 +78,8 @@ impl<'a> Checker<'a> {
                 let key = keys::reference(here.token, Target::Blob(hint.id), owner);
                 let reference = self.get::<Reference>(&key).await?;
                 let found = self.get::<blob::Blob>(&keys::blob(here.token, hint.id)).await?;
-                let mut wrong: Vec<_> = disagreement(found, hint, record.len).into_iter().collect();
+                let mut wrong: Vec<_> =
+                    disagreement(found, hint, record.stored_len()).into_iter().collect();
                 if let Found::Absent = reference {
                     let message =
                         format!("There is no reference to blob {} of part {number}.", hint.id);
@@ -94,7 +95,7 @@ impl<'a> Checker<'a> {
                 let key = keys::part_body(here.token, upload, number);
                 let found = self.reader.get(&key).await?.map(|found| found.value);
                 let context = Context::Part(upload, number);
-                if let Some(message) = body_problem(found, context, record.len) {
+                if let Some(message) = body_problem(found, context, record.stored_len()) {
                     let owners = self.part_owners(upload, number, here).await?;
                     let model = Problem::new(ProblemKind::ObjectLost, message);
                     self.tell_lost(&owners, std::slice::from_ref(&(0..record.len)), &model);

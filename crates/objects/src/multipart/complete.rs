@@ -22,6 +22,7 @@ use crate::schema::part::{self, Part};
 use crate::schema::upload::Upload;
 use crate::schema::version::Lineage;
 use crate::schema::{Etag, Record as _, Undecodable, pulse};
+use crate::sealing::check_customer_key;
 use crate::versions::KeyState;
 
 impl Engine {
@@ -45,11 +46,14 @@ impl Engine {
             let found = Found::look(reader.as_ref(), &place, target).await?;
             let Some((upload, upload_revision)) = found.upload else {
                 let object = made_before(&found.key, &place, &request)?;
+                check_key(&object, &request, false)?;
                 return Ok(Some(self.result_of(target, &found.key.bucket, object).await));
             };
             request.conditions.check(found.key.etag())?;
             let listed = Listed::read(reader.as_ref(), &place, &request).await?;
             let mut object = self.object_from(&place, &upload, &request, &listed)?;
+            let has_checksums = listed.parts.iter().any(|(_, part)| part.checksum.is_some());
+            check_key(&object, &request, has_checksums)?;
             object.lock = self.lock_for_write(&found.key.bucket, upload.lock, true).await?;
             let Some(displaced) = self.read_displaced(target, found.key).await? else {
                 return Ok(None);
@@ -231,6 +235,14 @@ fn read_part(
         return Err(CompleteError::InvalidPart { number });
     }
     Ok(Some((number, part)))
+}
+
+/// Verifies the request's customer key. As on AWS only an upload with checksums needs one; older clients send neither.
+fn check_key(object: &Object, request: &CompleteRequest, is_needed: bool) -> Result<(), Failure> {
+    if is_needed || request.customer_key.is_some() {
+        check_customer_key(object.seal.as_ref(), request.customer_key.as_ref())?;
+    }
+    Ok(())
 }
 
 fn check_order(parts: &[CompletedPart]) -> Result<(), CompleteError> {

@@ -11,7 +11,6 @@ use tenancy::action::{GetObject, PutObject};
 use types::limits;
 
 use super::UploadPlace;
-use crate::copy::Source;
 use crate::engine::Engine;
 use crate::error::{BodyError, CopyError, Failure, GetError, ReadError, StoreError, UploadError};
 use crate::get::LOOKS_MAX;
@@ -32,14 +31,14 @@ impl Engine {
         request: PartCopyRequest,
     ) -> Result<WriteResult, CopyError> {
         let place = UploadPlace::of(target.into_resource(), request.upload);
-        self.find_upload(&place).await?;
+        let target = self.part_target(place, request.customer_key.as_ref()).await?;
         let (source, name) = source.into().into_parts();
         let (len, bytes, source_version) =
             self.open_source(Place::of(&source), name, &request).await?;
         let failed = Arc::new(Mutex::new(None));
         let body = as_body(bytes, failed.clone());
         let digests = DeclaredDigests::default();
-        let stored = self.store_part(&place, request.number, len, digests, body).await;
+        let stored = self.store_part(target, request.number, len, digests, body).await;
         match (stored, failed.lock().take()) {
             (Err(UploadError::Failure(Failure::Store(StoreError::Body(_)))), Some(error)) => {
                 Err(CopyError::Source(GetError::Failure(Failure::Read(error))))
@@ -55,18 +54,15 @@ impl Engine {
         request: &PartCopyRequest,
     ) -> Result<(u64, OutputStream, Option<VersionName>), CopyError> {
         for _ in 0..LOOKS_MAX {
-            let source = self.find_source(from, name, &request.source_conditions).await?;
-            let version = source.shown_name();
-            let Source { stored, began } = source;
-            let range = range_of(request.range, stored.object.len)?;
+            let (conditions, key) = (&request.source_conditions, request.source_key.as_ref());
+            let source = self.find_source(from, name, conditions, key).await?;
+            let range = range_of(request.range, source.stored.object.len)?;
             let len = range.end - range.start;
             if len > limits::PUT_MAX_BYTES {
                 return Err(UploadError::TooLarge.into());
             }
-            let opened = self.open_body(&stored.object, stored.beside, range, began).await;
-            let opened = opened.map_err(|f| CopyError::Source(GetError::Failure(f)))?;
-            if let Some(bytes) = opened {
-                return Ok((len, bytes, version));
+            if let Some(bytes) = source.open(self, range).await? {
+                return Ok((len, bytes, source.shown_name()));
             }
         }
         Err(Failure::Contended.into())

@@ -3,7 +3,6 @@
 use kv::Guard;
 use tenancy::Authorized;
 use tenancy::action::PutObject;
-use types::UploadId;
 
 use super::UploadPlace;
 use crate::classes::Chosen;
@@ -11,12 +10,12 @@ use crate::commit::Committer;
 use crate::engine::Engine;
 use crate::error::UploadError;
 use crate::ledger::Ledger;
-use crate::model::NewUpload;
+use crate::model::{CreatedUpload, NewUpload, WriteOptions};
 use crate::schema::Record as _;
 use crate::schema::upload::Upload;
 
 impl Engine {
-    /// Begins an upload.
+    /// Begins an upload. All its parts get one data key.
     ///
     /// # Errors
     /// [`UploadError::Failure`] only.
@@ -24,13 +23,15 @@ impl Engine {
         &self,
         proof: Authorized<PutObject>,
         request: NewUpload,
-    ) -> Result<UploadId, UploadError> {
+    ) -> Result<CreatedUpload, UploadError> {
         let initiator = proof.principal().account;
         let id = self.new_upload();
-        let place = UploadPlace::of(proof.into_resource(), id);
+        let target = proof.into_resource();
+        let (bucket, place) = (target.bucket.clone(), UploadPlace::of(target, id));
         let NewUpload { headers, class, checksum, options } = request;
         self.check_options(&options).await?;
-        let (tags, lock) = (options.tags.unwrap_or_default(), options.lock);
+        let WriteOptions { tags, lock, encryption } = options;
+        let key = self.new_body_key(&encryption).await?;
         let Chosen { class, asked } = self.choose_class(place.home, class).await?;
         let initiated = self.now();
         let record = Upload {
@@ -40,7 +41,7 @@ impl Engine {
             checksum,
             class,
             asked,
-            tags,
+            tags: tags.unwrap_or_default(),
             lock,
             seal: None,
         };
@@ -48,12 +49,15 @@ impl Engine {
         kv::transact(&self.inner.runtime, || async {
             let found = self.read_bucket(place.home).await?;
             self.lock_for_write(&found, lock, true).await?;
+            let seal = self.seal_for(&bucket, &found, &encryption, key.as_ref()).await?;
+            let created =
+                CreatedUpload { id, encryption: seal.as_ref().map(|seal| seal.encryption.clone()) };
             let mut ledger = Ledger::new(record.initiated);
             ledger.bucket_unchanged(place.home, found.revision);
             ledger.guard(Guard::Absent(place.record_key()));
-            ledger.put(place.record_key(), record.encode());
+            ledger.put(place.record_key(), Upload { seal, ..record.clone() }.encode());
             ledger.touch_bytes(place.home);
-            Ok(committer.commit(ledger.finish()).await?.is_committed().then_some(id))
+            Ok(committer.commit(ledger.finish()).await?.is_committed().then_some(created))
         })
         .await
     }

@@ -6,7 +6,7 @@ use tenancy::action::PutObject;
 use types::{PartNumber, limits};
 
 use super::UploadPlace;
-use crate::body::Taken;
+use crate::body::{BodyTarget, Taken};
 use crate::commit::Committer;
 use crate::digest::{ChecksumAlgorithm, ChecksumKind};
 use crate::engine::Engine;
@@ -18,6 +18,14 @@ use crate::schema::pulse::{self, Pulse};
 use crate::schema::reference::{self, Owner, Reference, Target};
 use crate::schema::upload::Upload;
 use crate::schema::{BlobLocation, Record as _, body};
+use crate::sealing::{BodyKey, CustomerKey};
+
+/// An upload that takes one part, and the key for that part.
+pub(super) struct PartTarget {
+    place: UploadPlace,
+    upload: Upload,
+    key: Option<BodyKey>,
+}
 
 impl Engine {
     /// Stores a part in place of any of the same number. When this returns, the part is durable.
@@ -29,15 +37,28 @@ impl Engine {
         proof: Authorized<PutObject>,
         request: PartRequest,
     ) -> Result<WriteResult, UploadError> {
-        let PartRequest { upload, number, len, digests, body, customer_key: _ } = request;
+        let PartRequest { upload, number, len, digests, body, customer_key } = request;
         let place = UploadPlace::of(proof.into_resource(), upload);
-        self.store_part(&place, number, len, digests, body).await
+        let target = self.part_target(place, customer_key.as_ref()).await?;
+        self.store_part(target, number, len, digests, body).await
+    }
+
+    /// Finds the upload and unwraps its key. Each call draws a new seal id, because a client may upload a part again.
+    pub(super) async fn part_target(
+        &self,
+        place: UploadPlace,
+        customer: Option<&CustomerKey>,
+    ) -> Result<PartTarget, UploadError> {
+        let (upload, _) = self.find_upload(&place).await?;
+        let key = self.unwrap_key(place.home.bucket(), upload.seal.as_ref(), customer).await?;
+        let key = key.map(|key| key.for_part(self.inner.runtime.entropy.as_ref()));
+        Ok(PartTarget { place, upload, key })
     }
 
     /// Stores exactly `len` bytes of `body` as a part.
     pub(super) async fn store_part(
         &self,
-        place: &UploadPlace,
+        target: PartTarget,
         number: PartNumber,
         len: u64,
         declared: DeclaredDigests,
@@ -46,11 +67,12 @@ impl Engine {
         if len > limits::PUT_MAX_BYTES {
             return Err(UploadError::TooLarge);
         }
-        let (upload, _) = self.find_upload(place).await?;
+        let PartTarget { place, upload, key } = target;
         let algorithm = algorithm_for(&upload, &declared)?;
-        let home = place.home;
-        let taken = self.take_body(home, upload.asked, len, body, declared, algorithm).await?;
-        self.commit_part(place, number, taken).await
+        let to = BodyTarget { home: place.home, asked: upload.asked, key: key.as_ref() };
+        let taken = self.take_body(to, len, body, declared, algorithm).await?;
+        let result = self.commit_part(&place, number, taken, key.map(|key| key.seal_id)).await?;
+        Ok(WriteResult { encryption: upload.seal.map(|seal| seal.encryption), ..result })
     }
 
     async fn commit_part(
@@ -58,6 +80,7 @@ impl Engine {
         place: &UploadPlace,
         number: PartNumber,
         mut taken: Taken,
+        seal_id: Option<u128>,
     ) -> Result<WriteResult, UploadError> {
         let number = number.get();
         let key = &part::key(place.home, place.id, number);
@@ -67,7 +90,7 @@ impl Engine {
             last_modified: self.now(),
             checksum: taken.checksum.clone(),
             blob: taken.bytes.blob().map(BlobLocation::of),
-            seal_id: None,
+            seal_id,
         };
         let committer = &Committer::new(self, key.clone());
         let state = (record, &mut taken.bytes);

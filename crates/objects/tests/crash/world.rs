@@ -253,7 +253,7 @@ impl World {
 
     pub async fn begin(&self, name: &str) -> UploadId {
         let upload = self.engine.create_upload(self.on(name).await, NewUpload::default()).await;
-        upload.expect("an upload")
+        upload.expect("an upload").id
     }
 
     pub async fn part(

@@ -24,5 +24,6 @@ mod reencode;
 mod refills;
 mod repair;
 mod scrub;
+mod sealing;
 mod support;
 mod uploads;

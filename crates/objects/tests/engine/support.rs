@@ -259,7 +259,7 @@ impl World {
     }
 
     pub async fn begin_with(&self, key: &str, new: NewUpload) -> UploadId {
-        self.engine.create_upload(self.on(key).await, new).await.expect("an upload")
+        self.engine.create_upload(self.on(key).await, new).await.expect("an upload").id
     }
 
     pub async fn part(

@@ -104,7 +104,7 @@ impl World {
         world.engines[0].create_bucket(proof).await.expect("a bucket");
         let proof = world.on(MADE).await.expect("a bucket");
         let upload = world.engines[0].create_upload(proof, NewUpload::default()).await;
-        world.upload = upload.expect("an upload");
+        world.upload = upload.expect("an upload").id;
         world
     }
 

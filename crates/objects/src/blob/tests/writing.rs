@@ -285,11 +285,17 @@ async fn batches_grow_with_memory_and_frames_lie_in_phase_with_their_files() {
             len: 9_000_000,
             home: HOME,
         };
-        let (writers, allowance) = inner.begin(what, HashSet::new()).await.expect("healthy drives");
+        let (writers, allowance) =
+            inner.begin(what, HashSet::new(), false).await.expect("healthy drives");
         let (ids, codec) = (writers.ids(), inner.codec(writers.geometry(), Matrix::default()));
         let (mut body, mut hasher) = (body(&bytes, 50_021), Hasher::new(false, None));
-        let mut cutter =
-            Cutter::new(inner, (&mut body, &mut hasher), codec, ids.clone(), allowance);
+        let mut cutter = Cutter::new(
+            inner,
+            BodyInput::new(&mut body, &mut hasher, None),
+            codec,
+            ids.clone(),
+            allowance,
+        );
         let (mut sizes, mut first) = (Vec::new(), 0);
         while let Some(batch) = cutter.batch().await.expect("a whole body") {
             for id in &ids {

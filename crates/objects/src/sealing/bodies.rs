@@ -1,0 +1,83 @@
+//! Applies the key of a body to its bytes, inline or in a blob.
+
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::{StreamExt as _, stream};
+use keys::frames::{self, FrameCipher, PLAIN_FRAME_BYTES, TAG_BYTES};
+use types::limits::INLINE_MAX_BYTES;
+
+use super::BodyKey;
+use crate::blob::Held;
+use crate::engine::Engine;
+use crate::error::Failure;
+use crate::model::OutputStream;
+use crate::schema::object::Object;
+use crate::schema::part::Part;
+use crate::schema::{BlobLocation, Home};
+
+const _: () = assert!(INLINE_MAX_BYTES <= PLAIN_FRAME_BYTES, "an inline body is one frame");
+
+impl BodyKey {
+    /// The cipher for a body of `len` plaintext bytes.
+    pub(crate) fn cipher(&self, len: u64) -> FrameCipher {
+        FrameCipher::new(&self.data_key, self.seal_id.to_be_bytes(), len)
+    }
+}
+
+impl Object {
+    /// The length of its blob or inline body in bytes.
+    pub fn stored_len(&self) -> u64 {
+        if self.seal.is_some() { frames::sealed_len(self.len) } else { self.len }
+    }
+}
+
+impl Part {
+    /// The length of its blob or inline body in bytes.
+    pub fn stored_len(&self) -> u64 {
+        if self.seal_id.is_some() { frames::sealed_len(self.len) } else { self.len }
+    }
+}
+
+/// The stored form of an inline body.
+pub(crate) fn seal_inline(key: Option<&BodyKey>, plain: Bytes) -> Bytes {
+    let Some(key) = key.filter(|_| !plain.is_empty()) else { return plain };
+    let mut sealed = vec![0; plain.len() + TAG_BYTES];
+    key.cipher(plain.len() as u64).seal(0, &plain, &mut sealed);
+    sealed.into()
+}
+
+/// The plaintext of an inline body.
+pub(crate) fn open_inline(key: Option<&BodyKey>, stored: Bytes) -> Result<Bytes, Failure> {
+    let Some(key) = key.filter(|_| !stored.is_empty()) else { return Ok(stored) };
+    let mut plain = vec![0; stored.len().saturating_sub(TAG_BYTES)];
+    let opened = key.cipher(plain.len() as u64).open(0, &stored, &mut plain);
+    opened.map(|()| plain.into()).map_err(|_| Failure::Damaged("sealed body"))
+}
+
+impl Engine {
+    /// Reads `range`, which is not empty, of the plaintext in a blob. The first bytes are verified when this returns, unless `base`
+    /// pays for a read that begins with the first poll.
+    pub(crate) async fn open_plaintext(
+        &self,
+        (home, blob): (Home, &BlobLocation),
+        cipher: Option<FrameCipher>,
+        range: Range<u64>,
+        base: Option<Arc<Held>>,
+    ) -> Result<OutputStream, Failure> {
+        let stored = cipher.as_ref().map_or(range.clone(), |cipher| cipher.sealed_range(&range));
+        let is_lazy = base.is_some();
+        let stored = match base {
+            Some(base) => self.read_blob(home, blob, stored, base),
+            None => self.open_blob(home, blob, stored).await?,
+        };
+        let Some(cipher) = cipher else { return Ok(stored) };
+        let mut plain = self.inner.blobs.unseal(blob.id, stored, cipher, range);
+        if is_lazy {
+            return Ok(plain);
+        }
+        let first = plain.next().await.transpose()?;
+        Ok(Box::pin(stream::iter(first.map(Ok)).chain(plain)))
+    }
+}
