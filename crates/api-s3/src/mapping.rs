@@ -135,7 +135,7 @@ pub(crate) fn delete_bucket(error: DeleteBucketError) -> ApiError {
 /// GetObject and HeadObject.
 pub(crate) fn get(error: GetError, range: Option<&str>) -> ApiError {
     match error {
-        GetError::NoSuchKey => Code::NoSuchKey.into(),
+        GetError::NoSuchKey => version::missing_key(),
         GetError::NoSuchVersion(name) => version::missing(name),
         GetError::DeleteMarker { version, last_modified, was_named } => {
             version::met_marker(version, last_modified, was_named)

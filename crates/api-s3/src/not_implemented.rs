@@ -5,6 +5,7 @@ use http::{HeaderMap, Method};
 
 use crate::address::Target;
 use crate::error::{ApiError, ApiResult, Code};
+use crate::features::version::{IF_SIZE_HEADER, IF_TIME_HEADER};
 use crate::headers::checksum_algorithm_of;
 use crate::ops::Operation;
 use crate::query::Query;
@@ -107,7 +108,12 @@ pub(crate) fn check_headers(operation: Operation, headers: &HeaderMap) -> ApiRes
         let name = name.as_str();
         // MinIO's clients send it with every removal of a bucket by force. One that is not empty stays, and the answer says so.
         let is_harmless = operation == Operation::DeleteBucket && name == "x-minio-force-delete";
-        if !(name.starts_with("x-amz-") || name.starts_with("x-minio-")) || is_harmless {
+        let is_condition = operation == Operation::DeleteObject
+            && [IF_SIZE_HEADER, IF_TIME_HEADER].contains(&name);
+        if !(name.starts_with("x-amz-") || name.starts_with("x-minio-"))
+            || is_harmless
+            || is_condition
+        {
             continue;
         }
         let text = value.to_str().unwrap_or("?");

@@ -1,7 +1,7 @@
 //! From method, target and query to an operation. Pure. A sub-resource in a place where S3 has none is
 //! refused: a request is never taken for another one because a part of it was not understood.
 
-use http::{HeaderMap, Method, header};
+use http::{HeaderMap, Method};
 
 use crate::address::Target;
 use crate::error::{ApiError, ApiResult, Code};
@@ -70,9 +70,6 @@ pub(crate) fn route(
             "",
             "This operation does not accept x-amz-copy-source.",
         ));
-    }
-    if operation == Operation::DeleteObject && headers.contains_key(header::IF_MATCH) {
-        return Err(ApiError::unbuilt("If-Match").detail("Header", "If-Match"));
     }
     parameters::check(method, operation, query)?;
     not_implemented::check_headers(operation, headers)?;
@@ -355,7 +352,7 @@ mod tests {
             ("HEAD", "/abc/k?attributes", &[], "NotImplemented"),
             ("POST", "/abc/k?select&select-type=2", &[], "NotImplemented"),
             ("POST", "/abc", &[], "NotImplemented"),
-            ("DELETE", "/abc/k", IF_MATCH, "NotImplemented"),
+            ("DELETE", "/abc/k", IF_MATCH, "DeleteObject"),
             ("PUT", "/abc?uploads", &[], "MethodNotAllowed"),
             ("PUT", "/abc?delete", &[], "MethodNotAllowed"),
             ("DELETE", "/abc?location", &[], "MethodNotAllowed"),

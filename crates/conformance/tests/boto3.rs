@@ -73,6 +73,11 @@ fn encryption() {
 }
 
 #[test]
+fn versions() {
+    script("s3_versions.py", 11);
+}
+
+#[test]
 fn errors() {
     script("s3_errors.py", 12);
 }

@@ -8,7 +8,8 @@
 //!
 //! The witness is the *revision* of the bucket's counters, never their value, so that a counter that is wrong costs
 //! nothing. A batch that puts the first object into an empty bucket raises [`Counter::Objects`], for it has none to take
-//! away; and one that begins an upload writes [`Counter::Bytes`], by adding 0. Both guard the bucket's record. Hence,
+//! away; the first delete marker raises [`Counter::Markers`]; a noncurrent version needs one of the two before it; and a batch
+//! that begins an upload writes [`Counter::Bytes`], by adding 0. Both guard the bucket's record. Hence,
 //! with counters read first and the ranges looked at next: when the bucket's record and the counters are unchanged at the
 //! commit, the ranges are still as empty as they were found. Counters go only with their bucket, whose id never comes
 //! back.
@@ -29,29 +30,33 @@ use crate::error::{DeleteBucketError, Failure};
 use crate::ledger::Ledger;
 use crate::model::BucketInfo;
 use crate::schema::counter::{self, Counter};
-use crate::schema::{Home, bucket, object};
+use crate::schema::setting::{self, BucketSetting};
+use crate::schema::{Home, bucket, object, version};
 
-/// Where [`SeenBucket::guard_objects`] puts the guard that no object has come, in an empty ledger.
+/// The positions of the guards that no object and no marker has come, after [`SeenBucket::guard_objects`] on an empty ledger.
 pub(crate) const OBJECTS_GUARD: usize = 1;
+pub(crate) const MARKERS_GUARD: usize = 2;
 
 /// The revisions of a bucket's records as they were read: `None` where there was none, as in a bucket that is gone.
 #[derive(Default)]
 pub(crate) struct SeenBucket {
     bucket: Option<Revision>,
     objects: Option<Revision>,
+    markers: Option<Revision>,
     bytes: Option<Revision>,
 }
 
 impl SeenBucket {
-    /// Guards that the bucket is the one that was seen, and, if it was without objects behind that, still is.
+    /// Guards that the bucket is the one that was seen, and, if it was without versions behind that, still is.
     pub(crate) fn guard_objects(&self, ledger: &mut Ledger, home: Home) {
         ledger.guard_unchanged(bucket::key(home), self.bucket);
         ledger.guard_unchanged(counter::key(home, Counter::Objects), self.objects);
+        ledger.guard_unchanged(counter::key(home, Counter::Markers), self.markers);
     }
 }
 
 impl Engine {
-    /// Removes a bucket without objects; uploads in progress end with it, as on AWS.
+    /// Removes a bucket without versions and delete markers; its settings and uploads in progress end with it, as on AWS.
     ///
     /// # Errors
     /// [`DeleteBucketError::NotEmpty`] when it holds an object, or got one meanwhile: then no upload has been touched since
@@ -65,8 +70,8 @@ impl Engine {
         let committer = &Committer::new(self, bucket::key(home));
         kv::transact_with(&self.inner.runtime, None, |searched_at| async move {
             let seen = self.see_bucket(home).await?;
-            // The search is slow where many objects were deleted, so it runs once for each revision of the counter.
-            if searched_at != Some(seen.objects) {
+            // The search is slow where many objects were deleted, so it runs once for each revision of the counters.
+            if searched_at != Some((seen.objects, seen.markers)) {
                 self.refuse_objects(home).await?;
             }
             self.abort_uploads_of(home, &seen).await?;
@@ -75,14 +80,17 @@ impl Engine {
             ledger.guard_unchanged(counter::key(home, Counter::Bytes), seen.bytes);
             ledger.delete(bucket::key(home));
             Counter::ALL.iter().for_each(|&which| ledger.delete(counter::key(home, which)));
+            BucketSetting::ALL.iter().for_each(|&which| ledger.delete(setting::key(home, which)));
             let mut batch = ledger.finish();
             directory::release(&mut batch, &place.name, place.owner, place.directory_revision)
                 .map_err(Failure::from)?;
             bucket_keys::release(&mut batch, place.id).map_err(Failure::from)?;
             match committer.commit(batch).await? {
                 Verdict::Committed(_) => Ok(Attempt::Done(())),
-                Verdict::Conflict(OBJECTS_GUARD) => Err(DeleteBucketError::NotEmpty),
-                Verdict::Conflict(_) => Ok(Attempt::Retry(Some(seen.objects))),
+                Verdict::Conflict(OBJECTS_GUARD | MARKERS_GUARD) => {
+                    Err(DeleteBucketError::NotEmpty)
+                }
+                Verdict::Conflict(_) => Ok(Attempt::Retry(Some((seen.objects, seen.markers)))),
             }
         })
         .await?;
@@ -94,19 +102,21 @@ impl Engine {
 
     /// The revisions of a bucket's record and counters.
     async fn see_bucket(&self, home: Home) -> Result<SeenBucket, Failure> {
-        let [objects, bytes] =
-            [Counter::Objects, Counter::Bytes].map(|which| counter::key(home, which));
-        let [bucket, objects, bytes] = self.look([bucket::key(home), objects, bytes]).await?;
+        let [objects, markers, bytes] = [Counter::Objects, Counter::Markers, Counter::Bytes]
+            .map(|which| counter::key(home, which));
+        let [bucket, objects, markers, bytes] =
+            self.look([bucket::key(home), objects, markers, bytes]).await?;
         let bucket = bucket.ok_or(Failure::NoSuchBucket)?;
         let revision = |found: Option<kv::Versioned>| found.map(|found| found.revision);
         Ok(SeenBucket {
             bucket: Some(bucket.revision),
             objects: revision(objects),
+            markers: revision(markers),
             bytes: revision(bytes),
         })
     }
 
-    /// Searches a bucket for an object.
+    /// Searches a bucket for an object, a delete marker or a noncurrent version.
     async fn refuse_objects(&self, home: Home) -> Result<(), DeleteBucketError> {
         let mut is_empty = true;
         let mut visit = |_: &[u8], _: &[u8], _| {
@@ -114,7 +124,13 @@ impl Engine {
             Step::Stop
         };
         let reader = self.inner.kv.snapshot().await.map_err(Failure::from)?;
-        reader.visit(&object::range(home, ""), &mut visit).await.map_err(Failure::from)?;
+        for range in [
+            object::range(home, ""),
+            version::marker_range(home, ""),
+            version::noncurrent_range(home, ""),
+        ] {
+            reader.visit(&range, &mut visit).await.map_err(Failure::from)?;
+        }
         if is_empty { Ok(()) } else { Err(DeleteBucketError::NotEmpty) }
     }
 

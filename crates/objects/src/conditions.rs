@@ -6,7 +6,7 @@ use crate::delete::DeleteConditions;
 use crate::error::{CompleteError, GetError, PutError};
 use crate::model::{EtagCondition, ReadConditions, WriteConditions};
 use crate::schema::Etag;
-use crate::schema::version::Version;
+use crate::schema::object::Object;
 
 /// Why a write may not be done.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,15 +70,12 @@ impl WriteConditions {
 }
 
 impl DeleteConditions {
-    /// A delete marker meets no condition.
-    pub(crate) fn hold_for(&self, version: &Version) -> bool {
-        version.object().is_some_and(|object| {
-            self.if_match.as_ref().is_none_or(|wanted| wanted.covers(object.etag))
-                && self.len.is_none_or(|len| len == object.len)
-                && self
-                    .last_modified
-                    .is_none_or(|time| time.seconds() == object.last_modified.seconds())
-        })
+    pub(crate) fn hold_for(&self, object: &Object) -> bool {
+        self.if_match.as_ref().is_none_or(|wanted| wanted.covers(object.etag))
+            && self.len.is_none_or(|len| len == object.len)
+            && self
+                .last_modified
+                .is_none_or(|time| time.seconds() == object.last_modified.seconds())
     }
 }
 

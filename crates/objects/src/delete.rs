@@ -3,11 +3,12 @@
 use std::collections::{BTreeMap, HashMap};
 
 use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 use kv::Attempt;
 use tenancy::action::{BypassGovernanceRetention, DeleteObject};
 use tenancy::{Authorized, ObjectRef};
 use tracing::Instrument as _;
-use types::{BucketId, UnixMillis, limits};
+use types::{BucketId, UnixMillis, VersionId, limits};
 
 use crate::bucket_settings::BucketState;
 use crate::commit::Committer;
@@ -27,8 +28,8 @@ use crate::versions::{KeyState, StoredVersion};
 const KEYS_PER_BATCH: usize = (limits::SMALL_BATCH_MAX_OPS - 3) / 4;
 /// Batches under way at once for one request.
 const BATCHES_AT_ONCE: usize = 8;
-/// Keys that one request deletes at once, each by batches of its own.
-const KEYS_AT_ONCE: usize = 32;
+/// Deletes of one request that run at once, each with a batch of its own.
+const DELETES_AT_ONCE: usize = 32;
 /// Conflicts after which the keys of a batch go each its own way.
 const BATCH_ATTEMPTS_MAX: u32 = 4;
 
@@ -56,7 +57,7 @@ pub struct DeleteConditions {
 /// The effect of a delete.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DeleteOutcome {
-    /// There was nothing to delete.
+    /// There was nothing to delete, or no object to compare a condition with.
     Absent,
     /// A condition does not hold; nothing has changed.
     Mismatch,
@@ -89,9 +90,35 @@ impl DeleteOrder {
         Self { target, name, conditions: request.conditions, bypasses_governance }
     }
 
+    /// Whether it removes the current object, given that the bucket never had versioning.
     fn is_plain(&self) -> bool {
-        self.name.is_none() && self.conditions == DeleteConditions::default()
+        matches!(self.name, None | Some(VersionName::Null))
+            && self.conditions == DeleteConditions::default()
     }
+
+    fn version_id(&self) -> Option<VersionId> {
+        match self.name? {
+            VersionName::Id(id) => Some(id),
+            VersionName::Null => None,
+        }
+    }
+}
+
+/// An order with its position in the request.
+type NumberedOrder<'a> = (usize, &'a DeleteOrder);
+
+/// Removes the orders that may run before the other orders of their key, and at once. If all orders name versions, their sequence does
+/// not matter, and those below the highest id remove noncurrent versions, which conflict with nothing.
+fn take_older<'a>(same_key: &mut Vec<NumberedOrder<'a>>) -> Vec<NumberedOrder<'a>> {
+    if same_key.iter().any(|(_, order)| order.name.is_none()) {
+        return Vec::new();
+    }
+    let newest = same_key.iter().filter_map(|(_, order)| order.version_id()).max();
+    let is_older =
+        |(_, order): &NumberedOrder<'_>| order.version_id().is_some_and(|id| Some(id) < newest);
+    let (older, rest) = std::mem::take(same_key).into_iter().partition(is_older);
+    *same_key = rest;
+    older
 }
 
 impl Engine {
@@ -106,7 +133,7 @@ impl Engine {
         self.delete_one(&DeleteOrder::new(request.into())).await
     }
 
-    /// Runs several deletes, and gives their results in order. Deletes of one key run in order.
+    /// Runs several deletes, and gives their results in order. Deletes of one key have the effect of that order.
     pub async fn delete_objects(
         &self,
         requests: Vec<impl Into<DeleteRequest>>,
@@ -137,25 +164,36 @@ impl Engine {
         let done: Vec<_> =
             futures::stream::iter(batches).buffer_unordered(BATCHES_AT_ONCE).collect().await;
         let mut results: HashMap<_, _> = done.into_iter().flatten().collect();
-        let mut others = Vec::new();
-        for same_key in by_key.values() {
-            if !same_key.iter().any(|(at, _)| results.contains_key(at)) {
-                others.push(self.delete_in_order(same_key));
+        let (mut older, mut rest) = (Vec::new(), Vec::new());
+        for mut same_key in by_key.into_values() {
+            same_key.retain(|(at, _)| !results.contains_key(at));
+            for order in take_older(&mut same_key) {
+                older.push(vec![order]);
+            }
+            rest.push(same_key);
+        }
+        for round in [older, rest] {
+            let (mut waiting, mut running) = (round.into_iter(), FuturesUnordered::new());
+            loop {
+                while running.len() < DELETES_AT_ONCE
+                    && let Some(sequence) = waiting.next()
+                {
+                    running.push(self.delete_in_order(sequence));
+                }
+                let Some(done) = running.next().await else { break };
+                results.extend(done);
             }
         }
-        let done: Vec<_> =
-            futures::stream::iter(others).buffer_unordered(KEYS_AT_ONCE).collect().await;
-        results.extend(done.into_iter().flatten());
         (0..orders.len()).map(|at| results.remove(&at).unwrap_or(Err(Failure::Contended))).collect()
     }
 
     async fn delete_in_order(
         &self,
-        orders: &[(usize, &DeleteOrder)],
+        orders: Vec<NumberedOrder<'_>>,
     ) -> Vec<(usize, Result<DeleteOutcome, Failure>)> {
         let mut results = Vec::with_capacity(orders.len());
         for (at, order) in orders {
-            results.push((*at, self.delete_one(order).await));
+            results.push((at, self.delete_one(order).await));
         }
         results
     }
@@ -168,9 +206,9 @@ impl Engine {
             let adds_marker =
                 order.name.is_none() && key.bucket.flags.versioning != Versioning::Off;
             if order.conditions != DeleteConditions::default() {
-                match &found {
+                match found.as_ref().and_then(|found| found.version.object()) {
                     None => return Ok(Attempt::Done(DeleteOutcome::Absent)),
-                    Some(found) if order.conditions.hold_for(&found.version) => {}
+                    Some(object) if order.conditions.hold_for(object) => {}
                     Some(_) => return Ok(Attempt::Done(DeleteOutcome::Mismatch)),
                 }
             }

@@ -4,8 +4,8 @@
 use std::borrow::Cow;
 
 use kv::{KeyRange, Step};
-use tenancy::action::{ListBucket, ListBucketVersions};
-use tenancy::{Authorized, BucketRef};
+use tenancy::Authorized;
+use tenancy::action::ListBucket;
 use tracing::Instrument as _;
 use types::limits;
 
@@ -26,23 +26,7 @@ impl Engine {
         proof: Authorized<ListBucket>,
         request: ListRequest,
     ) -> Result<ListPage, Failure> {
-        self.list(proof.into_resource(), request).await
-    }
-
-    /// A page of the versions of a bucket's objects: each object is its own only version.
-    ///
-    /// # Errors
-    /// [`Failure`].
-    pub async fn list_versions(
-        &self,
-        proof: Authorized<ListBucketVersions>,
-        request: ListRequest,
-    ) -> Result<ListPage, Failure> {
-        self.list(proof.into_resource(), request).await
-    }
-
-    async fn list(&self, bucket: BucketRef, request: ListRequest) -> Result<ListPage, Failure> {
-        let home = Home::of(bucket.id);
+        let home = Home::of(proof.into_resource().id);
         let mut walk = Walk::new(&request.prefix, request.delimiter.as_deref(), request.max);
         let range = walk.first(request.after.as_deref()).and_then(|first| {
             // Only now: `first` refuses a prefix that is too long for a key.
@@ -134,9 +118,9 @@ pub(crate) fn cut(text: &str) -> &[u8] {
 
 /// The rules of a page, whatever is listed: which keys are rolled up, where a page begins, when it is full. Pure.
 pub(crate) struct Walk<'a> {
-    prefix: &'a str,
+    pub(crate) prefix: &'a str,
     delimiter: Option<&'a str>,
-    max: usize,
+    pub(crate) max: usize,
     count: usize,
     more: bool,
     last: Option<String>,
@@ -188,7 +172,7 @@ impl<'a> Walk<'a> {
     }
 
     /// The common prefix that a key is rolled up to, if it is.
-    fn common_prefix<'b>(&self, key: &'b str) -> Option<&'b str> {
+    pub(crate) fn common_prefix<'b>(&self, key: &'b str) -> Option<&'b str> {
         let delimiter = self.delimiter?;
         let rest = key.strip_prefix(self.prefix)?;
         let end = self.prefix.len() + rest.find(delimiter)? + delimiter.len();

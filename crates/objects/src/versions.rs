@@ -159,7 +159,8 @@ impl Engine {
             return Ok(None);
         }
         let all = version::noncurrent_range_of_key(place.home, place.key);
-        let Some(older) = all.starting_at(place.noncurrent_key(head.version.id())) else {
+        let Some(older) = all.starting_at(place.noncurrent_key(head.version.id()).successor())
+        else {
             return Ok(None);
         };
         let page = self.inner.kv.scan(&older, 1, Direction::Forward).await?;

@@ -37,7 +37,7 @@ pub(crate) async fn copy_options(call: &Call) -> ApiResult<WriteOptions> {
 
 /// Sets the headers that describe a write.
 pub(crate) fn describe_write(call: &Call, reply: &mut Reply, result: &WriteResult) {
-    version::describe(reply, version::HEADER, result.version);
+    version::describe_write(reply, result.version);
     version::describe(reply, "x-amz-copy-source-version-id", result.source_version);
     encryption::describe(call, reply, result.encryption.as_ref());
     expiration::describe(reply, result.expiry.as_ref());

@@ -10,9 +10,12 @@ use crate::error::{ApiError, ApiResult, Code};
 use crate::reply::Reply;
 
 /// The id of a version that was written without versioning.
-pub(crate) const NULL: &str = "null";
+const NULL: &str = "null";
 pub(crate) const HEADER: &str = "x-amz-version-id";
 pub(crate) const MARKER_HEADER: &str = "x-amz-delete-marker";
+/// Conditions of DeleteObject.
+pub(crate) const IF_SIZE_HEADER: &str = "x-amz-if-match-size";
+pub(crate) const IF_TIME_HEADER: &str = "x-amz-if-match-last-modified-time";
 
 /// The version that `text`, the value of `name`, names.
 ///
@@ -46,6 +49,16 @@ pub(crate) fn describe(reply: &mut Reply, header: &'static str, version: Option<
     if let Some(version) = version {
         reply.set_amz(header, &text(version));
     }
+}
+
+/// Sets the version of a write. As on AWS, the reply names no null version.
+pub(crate) fn describe_write(reply: &mut Reply, version: Option<VersionName>) {
+    describe(reply, HEADER, version.filter(|name| *name != VersionName::Null));
+}
+
+/// A read has found neither an object nor a delete marker.
+pub(crate) fn missing_key() -> ApiError {
+    ApiError::new(Code::NoSuchKey).header(HeaderName::from_static(MARKER_HEADER), "false")
 }
 
 pub(crate) fn missing(version: VersionName) -> ApiError {

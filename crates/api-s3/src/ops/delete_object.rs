@@ -1,23 +1,145 @@
-//! DeleteObject: 204, whether or not there was one.
+//! DeleteObject, and the permissions and answers that DeleteObjects shares with it.
 
-use http::StatusCode;
-use objects::{DeleteConditions, DeleteOutcome, DeleteRequest};
-use tenancy::action::DeleteObject;
+use http::{HeaderMap, StatusCode};
+use objects::{
+    DeleteConditions, DeleteOutcome, DeleteRequest, EtagCondition, Failure, VersionName,
+    VersionProof,
+};
+use tenancy::action::{
+    Action, BypassGovernanceRetention, DeleteObject, DeleteObjectVersion, GetObject,
+};
+use tenancy::{Authorized, ObjectRef};
+use types::ObjectKey;
 
+use crate::address::clip;
 use crate::call::Call;
-use crate::error::ApiResult;
+use crate::dates::parse_http_date;
+use crate::error::{ApiError, ApiResult, Code};
 use crate::features::version;
+use crate::headers::write_conditions;
 use crate::mapping;
 use crate::reply::Reply;
 
 pub(super) async fn run(call: Call) -> ApiResult<Reply> {
-    let proof = call.may_version::<DeleteObject>().await?;
-    let request = DeleteRequest { proof, conditions: DeleteConditions::default(), bypass: None };
-    let outcome = call.engine().delete_object(request).await.map_err(mapping::failure)?;
+    let name = call.query.get("versionId").map(|text| version::parse("versionId", text));
+    let target =
+        DeleteTarget::new(call.key()?.clone(), name.transpose()?, conditions(&call.headers)?)?;
+    let request = authorize(&call, &[&target]).await?.pop().ok_or(Code::InternalError)??;
+    let marker = target.judge(call.engine().delete_object(request).await)?;
     let mut reply = Reply::empty(StatusCode::NO_CONTENT);
-    if let DeleteOutcome::Marked(name) = outcome {
+    if marker.is_some() {
         reply.set_amz(version::MARKER_HEADER, "true");
-        version::describe(&mut reply, version::HEADER, Some(name));
     }
+    version::describe(&mut reply, version::HEADER, marker.or(target.name));
     Ok(reply)
+}
+
+/// One delete, as the client asked for it.
+pub(super) struct DeleteTarget {
+    pub(super) key: ObjectKey,
+    name: Option<VersionName>,
+    conditions: DeleteConditions,
+}
+
+impl DeleteTarget {
+    /// As on AWS, conditions apply to the current version only.
+    pub(super) fn new(
+        key: ObjectKey,
+        name: Option<VersionName>,
+        conditions: DeleteConditions,
+    ) -> ApiResult<Self> {
+        if name.is_some() && conditions != DeleteConditions::default() {
+            return Err(ApiError::with(
+                Code::NotImplemented,
+                "A conditional delete applies to the current version. Send the condition or the version id, not both.",
+            ));
+        }
+        Ok(Self { key, name, conditions })
+    }
+
+    /// The refusal, or the delete marker that the delete has added or removed.
+    pub(super) fn judge(
+        &self,
+        outcome: Result<DeleteOutcome, Failure>,
+    ) -> ApiResult<Option<VersionName>> {
+        match outcome.map_err(mapping::failure)? {
+            DeleteOutcome::Mismatch => Err(Code::PreconditionFailed.into()),
+            DeleteOutcome::Absent if self.conditions.if_match.is_some() => {
+                Err(Code::NoSuchKey.into())
+            }
+            DeleteOutcome::Absent | DeleteOutcome::Removed => Ok(None),
+            DeleteOutcome::MarkerRemoved => Ok(self.name),
+            DeleteOutcome::Marked(name) => Ok(Some(name)),
+        }
+    }
+
+    /// A comparison of ETags reveals the content, so it needs the permission to read.
+    fn compares_etag(&self) -> bool {
+        matches!(self.conditions.if_match, Some(EtagCondition::OneOf(_)))
+    }
+}
+
+/// The engine's request for each target, or its refusal. A caller who may not bypass governance mode can still delete unlocked versions.
+pub(super) async fn authorize(
+    call: &Call,
+    targets: &[&DeleteTarget],
+) -> ApiResult<Vec<ApiResult<DeleteRequest>>> {
+    let bypass = call.headers.get("x-amz-bypass-governance-retention");
+    let bypasses = bypass.is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"true"));
+    let mut current = ask::<DeleteObject>(call, targets, |target| target.name.is_none()).await?;
+    let mut named =
+        ask::<DeleteObjectVersion>(call, targets, |target| target.name.is_some()).await?;
+    let mut reads = ask::<GetObject>(call, targets, DeleteTarget::compares_etag).await?;
+    let mut bypass = match ask::<BypassGovernanceRetention>(call, targets, |_| bypasses).await {
+        Err(refusal) if refusal.code() == Code::AccessDenied => Vec::new().into_iter(),
+        answers => answers?,
+    };
+    let request = |target: &&DeleteTarget| -> ApiResult<DeleteRequest> {
+        let bypass = bypass.next().and_then(Result::ok);
+        let read = if target.compares_etag() { reads.next() } else { None };
+        let proof = match target.name {
+            None => VersionProof::Current(current.next().ok_or(Code::InternalError)??),
+            Some(name) => VersionProof::Named(named.next().ok_or(Code::InternalError)??, name),
+        };
+        read.transpose()?;
+        Ok(DeleteRequest { proof, conditions: target.conditions.clone(), bypass })
+    };
+    Ok(targets.iter().map(request).collect())
+}
+
+/// The gate's answers for the targets that need `A`, in order.
+async fn ask<A: Action<Resource = ObjectRef>>(
+    call: &Call,
+    targets: &[&DeleteTarget],
+    needs: impl Fn(&DeleteTarget) -> bool,
+) -> ApiResult<std::vec::IntoIter<ApiResult<Authorized<A>>>> {
+    let mut keys = Vec::new();
+    keys.extend(targets.iter().filter(|target| needs(target)).map(|target| target.key.clone()));
+    let answers = if keys.is_empty() { Vec::new() } else { call.may_objects::<A>(keys).await? };
+    Ok(answers.into_iter())
+}
+
+fn conditions(headers: &HeaderMap) -> ApiResult<DeleteConditions> {
+    let etags = write_conditions(headers)?;
+    if etags.if_none_match.is_some() {
+        return Err(ApiError::unbuilt("If-None-Match").detail("Header", "If-None-Match"));
+    }
+    Ok(DeleteConditions {
+        if_match: etags.if_match,
+        len: condition(headers, version::IF_SIZE_HEADER, |text| text.parse().ok())?,
+        last_modified: condition(headers, version::IF_TIME_HEADER, parse_http_date)?,
+    })
+}
+
+fn condition<T>(
+    headers: &HeaderMap,
+    name: &'static str,
+    parse: fn(&str) -> Option<T>,
+) -> ApiResult<Option<T>> {
+    let mut values = headers.get_all(name).iter();
+    let Some(value) = values.next() else { return Ok(None) };
+    let text = value.to_str().unwrap_or_default();
+    let parsed = parse(text).filter(|_| values.next().is_none());
+    let message = "The condition must be one size in bytes, or one HTTP date.";
+    parsed.map(Some).ok_or_else(|| ApiError::argument(name, clip(text), message))
 }

@@ -1,14 +1,17 @@
 //! DeleteObjects: up to 1000 keys in one request, answered key by key.
 
 use http::HeaderMap;
+use objects::{DeleteConditions, EtagCondition, VersionName};
 use tenancy::action::DeleteObject;
-use types::{ObjectKey, limits};
+use types::limits;
 
+use super::delete_object::{DeleteTarget, authorize};
 use crate::address::parse_key;
 use crate::call::{Call, check_checksum};
+use crate::dates::parse_http_date;
 use crate::error::{ApiError, ApiResult, Code};
+use crate::features::version;
 use crate::headers::checksum_value;
-use crate::mapping;
 use crate::reply::Reply;
 use crate::xml::{Element, Malformed, Writer};
 
@@ -22,37 +25,20 @@ pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
     let document = call.document("Delete", DOCUMENT_MAX_BYTES, check_digest).await?;
     let mut order = Order::read(&*document.ok_or(Code::MalformedXml)?)?;
     let place = call.shared.pages.place().await?;
-    let keys: Vec<ObjectKey> =
-        order.entries.iter().filter_map(|entry| entry.key.as_ref().ok().cloned()).collect();
-    let proofs = order.keep_allowed(call.may_objects::<DeleteObject>(keys).await?);
-    let mut results = call.engine().delete_objects(proofs).await.into_iter();
+    let targets: Vec<_> = order.entries.iter().flat_map(|entry| &entry.target).collect();
+    let answers = authorize(&call, &targets).await?;
+    let requests = order.keep_allowed(answers);
+    let mut results = call.engine().delete_objects(requests).await.into_iter();
 
     let mut xml = Writer::new();
     xml.open_root("DeleteResult");
     for entry in &order.entries {
-        let outcome = match &entry.key {
+        let outcome = match &entry.target {
             Err(error) => Err(error.clone()),
-            Ok(_) => match results.next() {
-                Some(result) => result.map_err(mapping::failure),
-                None => Err(Code::InternalError.into()),
-            },
+            Ok(target) => target.judge(results.next().ok_or(Code::InternalError)?),
         };
-        match outcome {
-            Ok(_) if order.quiet => {}
-            Ok(_) => {
-                xml.open("Deleted");
-                xml.text("Key", &entry.name);
-                xml.optional("VersionId", entry.version.as_deref());
-                xml.close("Deleted");
-            }
-            Err(error) => {
-                xml.open("Error");
-                xml.text("Key", &entry.name);
-                xml.optional("VersionId", entry.version.as_deref());
-                xml.text("Code", error.code().as_str());
-                xml.text("Message", error.message());
-                xml.close("Error");
-            }
+        if outcome.is_err() || !order.quiet {
+            entry.write(&mut xml, outcome);
         }
     }
     xml.close("DeleteResult");
@@ -90,8 +76,8 @@ struct Order {
 struct Entry {
     name: String,
     version: Option<String>,
-    /// The key, or why this one is refused.
-    key: ApiResult<ObjectKey>,
+    /// The delete, or its refusal.
+    target: ApiResult<DeleteTarget>,
 }
 
 impl Order {
@@ -118,10 +104,10 @@ impl Order {
     /// Takes the gate's answer for each valid key. Records each refusal in its entry and returns the proofs of the others.
     fn keep_allowed<P>(&mut self, answers: Vec<ApiResult<P>>) -> Vec<P> {
         let mut proofs = Vec::with_capacity(answers.len());
-        for (entry, answer) in self.entries.iter_mut().filter(|e| e.key.is_ok()).zip(answers) {
+        for (entry, answer) in self.entries.iter_mut().filter(|e| e.target.is_ok()).zip(answers) {
             match answer {
                 Ok(proof) => proofs.push(proof),
-                Err(refusal) => entry.key = Err(refusal),
+                Err(refusal) => entry.target = Err(refusal),
             }
         }
         proofs
@@ -131,18 +117,50 @@ impl Order {
 impl Entry {
     fn read(element: &Element) -> Result<Self, Malformed> {
         let name = element.only("Key")?.filter(|key| !key.is_empty()).ok_or(Malformed)?;
-        let version = element.only("VersionId")?.filter(|v| !v.is_empty()).map(str::to_owned);
-        let conditions = ["ETag", "LastModifiedTime", "Size"];
-        let condition = element.children.iter().find(|c| conditions.contains(&c.name.as_str()));
-        let key = match (condition, version.as_deref()) {
-            // A condition that nobody checks would delete what it was to protect.
-            (Some(condition), _) => Err(ApiError::unbuilt(&condition.name)),
-            (None, None | Some("null")) => parse_key(name),
+        let version = element.only("VersionId")?.filter(|v| !v.is_empty());
+        let conditions = conditions(element)?;
+        let target = match version.map(|text| version::parse("VersionId", text)).transpose() {
+            Ok(version) => {
+                parse_key(name).and_then(|key| DeleteTarget::new(key, version, conditions))
+            }
             // AWS answers this even for an id that DeleteObject refuses as malformed.
-            (None, Some(_)) => Err(Code::NoSuchVersion.into()),
+            Err(_) => Err(Code::NoSuchVersion.into()),
         };
-        Ok(Self { name: name.to_owned(), version, key })
+        Ok(Self { name: name.to_owned(), version: version.map(str::to_owned), target })
     }
+
+    /// Writes the refusal, or the success with the delete marker that it concerns.
+    fn write(&self, xml: &mut Writer, outcome: ApiResult<Option<VersionName>>) {
+        let element = if outcome.is_ok() { "Deleted" } else { "Error" };
+        xml.open(element);
+        xml.text("Key", &self.name);
+        xml.optional("VersionId", self.version.as_deref());
+        match outcome {
+            Ok(None) => {}
+            Ok(Some(marker)) => {
+                xml.flag("DeleteMarker", true);
+                xml.text("DeleteMarkerVersionId", &version::text(marker));
+            }
+            Err(error) => {
+                xml.text("Code", error.code().as_str());
+                xml.text("Message", error.message());
+            }
+        }
+        xml.close(element);
+    }
+}
+
+fn conditions(element: &Element) -> Result<DeleteConditions, Malformed> {
+    let field = |name| element.only(name).map(|text| text.map(str::trim));
+    let if_match = match field("ETag")? {
+        None => None,
+        Some("") => return Err(Malformed),
+        Some("*") => Some(EtagCondition::Any),
+        Some(etag) => Some(EtagCondition::OneOf(vec![etag.trim_matches('"').to_owned()])),
+    };
+    let len = field("Size")?.map(|text| text.parse().map_err(|_| Malformed));
+    let time = field("LastModifiedTime")?.map(|text| parse_http_date(text).ok_or(Malformed));
+    Ok(DeleteConditions { if_match, len: len.transpose()?, last_modified: time.transpose()? })
 }
 
 #[cfg(test)]
@@ -162,8 +180,9 @@ mod tests {
              <Object><Key>c</Key><VersionId/></Object>")
         .expect("an order");
         assert!(order.quiet);
-        let keys: Vec<_> = order.entries.iter().map(|e| e.key.clone().expect("a key")).collect();
-        assert_eq!(keys.iter().map(ObjectKey::as_str).collect::<Vec<_>>(), [" a ", "../b&🦀", "c"]);
+        let keys: Vec<_> =
+            order.entries.iter().map(|e| e.target.as_ref().expect("a key").key.as_str()).collect();
+        assert_eq!(keys, [" a ", "../b&🦀", "c"]);
     }
 
     #[test]
@@ -172,11 +191,11 @@ mod tests {
         let order = ask(&format!(
             "<Object><Key>a</Key></Object><Object><Key>{long}</Key></Object>\
              <Object><Key>b</Key><VersionId>7</VersionId></Object>\
-             <Object><Key>c</Key><ETag>x</ETag></Object>"
+             <Object><Key>c</Key><VersionId>null</VersionId><ETag>x</ETag></Object>"
         ))
         .expect("an order");
         let codes: Vec<_> =
-            order.entries.iter().map(|e| e.key.as_ref().err().map(ApiError::code)).collect();
+            order.entries.iter().map(|e| e.target.as_ref().err().map(ApiError::code)).collect();
         let expected = [Code::KeyTooLong, Code::NoSuchVersion, Code::NotImplemented];
         assert_eq!(codes[0], None);
         assert_eq!(codes[1..], expected.map(Some));
@@ -184,15 +203,16 @@ mod tests {
 
     #[test]
     fn a_refusal_belongs_to_its_own_key() {
-        let mut order =
-            ask("<Object><Key>a</Key><ETag>x</ETag></Object><Object><Key>b</Key></Object>\
-             <Object><Key>c</Key></Object><Object><Key>d</Key></Object>")
-            .expect("an order");
+        let mut order = ask(
+            "<Object><Key>a</Key><VersionId>7</VersionId></Object><Object><Key>b</Key></Object>\
+             <Object><Key>c</Key></Object><Object><Key>d</Key></Object>",
+        )
+        .expect("an order");
         let proofs = order.keep_allowed(vec![Ok("b"), Err(Code::AccessDenied.into()), Ok("d")]);
         assert_eq!(proofs, ["b", "d"]);
         let codes: Vec<_> =
-            order.entries.iter().map(|e| e.key.as_ref().err().map(ApiError::code)).collect();
-        assert_eq!(codes, [Some(Code::NotImplemented), None, Some(Code::AccessDenied), None]);
+            order.entries.iter().map(|e| e.target.as_ref().err().map(ApiError::code)).collect();
+        assert_eq!(codes, [Some(Code::NoSuchVersion), None, Some(Code::AccessDenied), None]);
     }
 
     #[test]
@@ -204,6 +224,9 @@ mod tests {
             "<Object/>",
             "<Object><Key/></Object>",
             "<Object><Key>a</Key><Key>b</Key></Object>",
+            "<Object><Key>a</Key><ETag/></Object>",
+            "<Object><Key>a</Key><Size>-1</Size></Object>",
+            "<Object><Key>a</Key><LastModifiedTime>now</LastModifiedTime></Object>",
             "<Else/>",
         ] {
             assert_eq!(ask(inner).map(|_| ()), Err(Code::MalformedXml), "{inner}");

@@ -1,10 +1,13 @@
-//! ListObjectVersions. No bucket keeps versions, so each object is listed once, as its own latest version `null`.
-//! Clients that empty a bucket begin here.
+//! ListObjectVersions. In a bucket without versioning each object is listed once, as its own latest version `null`.
 
+use objects::{ListedVersion, VersionEntry, VersionName, VersionsRequest};
 use tenancy::action::ListBucketVersions;
+use types::AccountId;
 
-use super::listing::{Listing, attributes, parse_position};
+use super::listing::{Encoding, Listing, attributes, owner, parse_position};
+use crate::address::clip;
 use crate::call::Call;
+use crate::dates::iso8601;
 use crate::error::{ApiError, ApiResult};
 use crate::features::version;
 use crate::query::Query;
@@ -14,44 +17,56 @@ use crate::xml::Writer;
 pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     let listing = Listing::read(&call.query, "max-keys")?;
     let key_marker = parse_position(&call.query, "key-marker")?;
-    let version_marker = version_marker(&call.query, key_marker.is_some())?;
+    let after_version = version_marker(&call.query, key_marker.is_some())?;
     let proof = call.may_bucket::<ListBucketVersions>().await?;
     let bucket = proof.resource().clone();
-    // The next key follows a key's only version, with and without a version marker.
-    let page = call.engine().list_versions(proof, listing.request(key_marker.clone()));
-    let page = listing.fetch(page).await?;
+    let request = VersionsRequest { list: listing.request(key_marker.clone()), after_version };
+    let page = listing.fetch(call.engine().list_versions(proof, request)).await?;
     let positions = |xml: &mut Writer| {
         listing.encoding.write(xml, "KeyMarker", key_marker.as_deref().unwrap_or_default());
-        xml.text("VersionIdMarker", version_marker.unwrap_or_default());
-        if let Some(next) = &page.next {
-            listing.encoding.write(xml, "NextKeyMarker", next);
-            // A page may also end with a common prefix, which is no version.
-            if page.objects.last().is_some_and(|last| last.key == *next) {
-                xml.text("NextVersionIdMarker", version::NULL);
-            }
+        xml.text("VersionIdMarker", &after_version.map(version::text).unwrap_or_default());
+        if let Some((key, name)) = &page.next {
+            listing.encoding.write(xml, "NextKeyMarker", key);
+            xml.optional("NextVersionIdMarker", name.map(version::text).as_deref());
         }
     };
-    Ok(listing.reply("ListVersionsResult", &bucket.name, &page, positions, |xml, object| {
-        xml.open("Version");
-        listing.encoding.write(xml, "Key", &object.key);
-        xml.text("VersionId", version::NULL);
-        xml.flag("IsLatest", true);
-        attributes(xml, object, Some(bucket.owner));
-        xml.close("Version");
-    }))
+    let entry = |xml: &mut Writer, listed: &ListedVersion| {
+        write_version(xml, listing.encoding, listed, bucket.owner)
+    };
+    Ok(listing.reply("ListVersionsResult", &bucket.name, &page, positions, entry))
 }
 
-/// `version-id-marker`, which means something behind a key marker alone.
-fn version_marker(query: &Query, has_key_marker: bool) -> ApiResult<Option<&str>> {
+fn write_version(xml: &mut Writer, encoding: Encoding, listed: &ListedVersion, account: AccountId) {
+    let element = match listed.entry {
+        VersionEntry::Object(_) => "Version",
+        VersionEntry::Marker { .. } => "DeleteMarker",
+    };
+    xml.open(element);
+    encoding.write(xml, "Key", listed.key());
+    xml.text("VersionId", &version::text(listed.name));
+    xml.flag("IsLatest", listed.is_latest);
+    match &listed.entry {
+        VersionEntry::Object(object) => attributes(xml, object, Some(account)),
+        VersionEntry::Marker { last_modified, .. } => {
+            xml.text("LastModified", &iso8601(*last_modified));
+            owner(xml, "Owner", account);
+        }
+    }
+    xml.close(element);
+}
+
+/// `version-id-marker`, which needs a key marker.
+fn version_marker(query: &Query, has_key_marker: bool) -> ApiResult<Option<VersionName>> {
     const NAME: &str = "version-id-marker";
     let Some(text) = query.get(NAME) else { return Ok(None) };
-    let wrong = |message| Err(ApiError::argument(NAME, crate::address::clip(text), message));
+    let wrong = |message| Err(ApiError::argument(NAME, clip(text), message));
     match text {
         "" => wrong("A version-id marker cannot be empty."),
         _ if !has_key_marker => {
             wrong("A version-id marker cannot be specified without a key marker.")
         }
-        version::NULL => Ok(Some(text)),
-        _ => wrong("Invalid version id specified"),
+        _ => {
+            version::parse(NAME, text).map(Some).or_else(|_| wrong("Invalid version id specified"))
+        }
     }
 }

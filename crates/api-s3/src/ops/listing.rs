@@ -1,7 +1,10 @@
 //! What listings have in common: parameters, limits, encoding, opaque tokens, owners.
 
 use base64::Engine as _;
-use objects::{ChecksumAlgorithm, ChecksumKind, Failure, ListPage, ListRequest, ListedObject};
+use objects::{
+    ChecksumAlgorithm, ChecksumKind, Failure, ListPage, ListRequest, ListedObject, ListedVersion,
+    VersionPage,
+};
 use types::{AccountId, BucketName, limits};
 
 use crate::address::clip;
@@ -20,6 +23,30 @@ pub(super) struct Listing {
     pub(super) max: usize,
     pub(super) prefix: String,
     pub(super) delimiter: Option<String>,
+}
+
+/// A page of objects or of versions.
+pub(super) trait ListingPage {
+    type Entry;
+
+    /// Its entries, its common prefixes, and whether more follows.
+    fn parts(&self) -> (&[Self::Entry], &[String], bool);
+}
+
+impl ListingPage for ListPage {
+    type Entry = ListedObject;
+
+    fn parts(&self) -> (&[ListedObject], &[String], bool) {
+        (&self.objects, &self.prefixes, self.next.is_some())
+    }
+}
+
+impl ListingPage for VersionPage {
+    type Entry = ListedVersion;
+
+    fn parts(&self) -> (&[ListedVersion], &[String], bool) {
+        (&self.versions, &self.prefixes, self.next.is_some())
+    }
 }
 
 impl Listing {
@@ -52,27 +79,28 @@ impl Listing {
     }
 
     /// The reply for a page of objects or versions. `positions` writes where the page begins and ends; `entry` writes one object.
-    pub(super) fn reply(
+    pub(super) fn reply<P: ListingPage>(
         &self,
         root: &str,
         bucket: &BucketName,
-        page: &ListPage,
+        page: &P,
         positions: impl FnOnce(&mut Writer),
-        entry: impl Fn(&mut Writer, &ListedObject),
+        entry: impl Fn(&mut Writer, &P::Entry),
     ) -> Reply {
         let (mut xml, encoding) = (Writer::new(), self.encoding);
+        let (entries, prefixes, is_truncated) = page.parts();
         xml.open_root(root);
         xml.text("Name", bucket.as_str());
         encoding.write(&mut xml, "Prefix", &self.prefix);
         positions(&mut xml);
         xml.number("MaxKeys", self.max as u64);
         encoding.write_optional(&mut xml, "Delimiter", self.delimiter.as_deref());
-        xml.flag("IsTruncated", page.next.is_some());
+        xml.flag("IsTruncated", is_truncated);
         encoding.declare(&mut xml);
-        for object in &page.objects {
+        for object in entries {
             entry(&mut xml, object);
         }
-        encoding.prefixes(&mut xml, &page.prefixes);
+        encoding.prefixes(&mut xml, prefixes);
         xml.close(root);
         Reply::xml(xml.finish())
     }

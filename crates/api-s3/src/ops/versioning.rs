@@ -1,20 +1,60 @@
-//! Operations on versioning.
+//! GetBucketVersioning and PutBucketVersioning.
 
-use tenancy::action;
+use objects::{Versioning, VersioningError};
+use tenancy::action::{GetBucketVersioning, PutBucketVersioning};
 
+use super::strict_document::{self, fields, text};
 use crate::call::Call;
-use crate::error::{ApiError, ApiResult};
+use crate::error::{ApiError, ApiResult, Code};
+use crate::mapping;
 use crate::reply::Reply;
+use crate::xml::{Element, Writer};
+
+const ROOT: &str = "VersioningConfiguration";
+const DOCUMENT_MAX_BYTES: usize = 4 << 10;
 
 pub(super) async fn get_bucket_versioning(call: Call) -> ApiResult<Reply> {
-    call.may_bucket::<action::GetBucketVersioning>().await?;
-    super::unset_settings::answer(
-        &call,
-        super::unset_settings::Answer::Found("VersioningConfiguration", ""),
-    )
+    let proof = call.may_bucket::<GetBucketVersioning>().await?;
+    let status = match call.engine().get_versioning(proof).await.map_err(mapping::failure)? {
+        Versioning::Off => None,
+        Versioning::Enabled => Some("Enabled"),
+        Versioning::Suspended => Some("Suspended"),
+    };
+    let mut xml = Writer::new();
+    xml.open_root(ROOT);
+    xml.optional("Status", status);
+    xml.close(ROOT);
+    Ok(Reply::xml(xml.finish()))
 }
 
-pub(super) async fn put_bucket_versioning(call: Call) -> ApiResult<Reply> {
-    call.may_bucket::<action::PutBucketVersioning>().await?;
-    Err(ApiError::unbuilt("?versioning"))
+pub(super) async fn put_bucket_versioning(mut call: Call) -> ApiResult<Reply> {
+    let proof = call.may_bucket::<PutBucketVersioning>().await?;
+    let document = strict_document::read(&mut call, ROOT, DOCUMENT_MAX_BYTES).await?;
+    let is_enabled = is_enabled(&document)?;
+    call.engine().put_versioning(proof, is_enabled).await.map_err(|error| match error {
+        VersioningError::Locked => ApiError::with(
+            Code::InvalidBucketState,
+            "This bucket has object lock, so its versioning cannot be suspended.",
+        ),
+        VersioningError::Failure(failure) => mapping::failure(failure),
+    })?;
+    Ok(Reply::empty(http::StatusCode::OK))
+}
+
+fn is_enabled(document: &Element) -> ApiResult<bool> {
+    let [status, mfa_delete] =
+        fields(document, ["Status", "MfaDelete"])?.map(|field| field.map(|_| text(field)));
+    match (status.transpose()?, mfa_delete.transpose()?) {
+        (_, Some("Enabled")) => Err(ApiError::with(
+            Code::NotImplemented,
+            "This server has no MFA devices, so it cannot enable MFA delete. Object lock protects versions from deletion.",
+        )),
+        (Some("Enabled"), None | Some("Disabled")) => Ok(true),
+        (Some("Suspended"), None | Some("Disabled")) => Ok(false),
+        (None, _) => Err(ApiError::with(
+            Code::IllegalVersioningConfiguration,
+            "The configuration needs a Status: Enabled or Suspended.",
+        )),
+        _ => Err(Code::MalformedXml.into()),
+    }
 }

@@ -388,7 +388,7 @@ async fn deletes() {
     with_digest(b"<Delete><Object>").await.refused(400, "MalformedXML");
     server.ask("GET", "/bucket/c", b"").await.ok(200);
     let conditional = Request::new("DELETE", "/bucket/c").header("if-match", "\"x\"");
-    server.send(&conditional.sign(OWNER)).await.refused(501, "NotImplemented");
+    server.send(&conditional.sign(OWNER)).await.refused(412, "PreconditionFailed");
     server.ask("GET", "/bucket/c", b"").await.ok(200);
 }
 
@@ -612,7 +612,6 @@ async fn what_is_not_built_says_so() {
     for (method, path) in [
         ("PUT", "/bucket?acl="),
         ("PUT", "/bucket?policy="),
-        ("PUT", "/bucket?versioning="),
         ("PUT", "/bucket?lifecycle="),
         ("PUT", "/bucket?cors="),
         ("GET", "/bucket/k?torrent="),

@@ -6,7 +6,7 @@ use tenancy::action::AbortMultipartUpload;
 use types::{Revision, UploadId};
 
 use super::UploadPlace;
-use crate::buckets::{OBJECTS_GUARD, SeenBucket};
+use crate::buckets::{MARKERS_GUARD, OBJECTS_GUARD, SeenBucket};
 use crate::commit::{Committer, Verdict};
 use crate::engine::Engine;
 use crate::error::{DeleteBucketError, Failure, UploadError};
@@ -52,7 +52,9 @@ impl Engine {
             seen.guard_objects(&mut ledger, home);
             give_up(&mut ledger, home, entry.key, id, entry.revision);
             match self.commit_once(ledger.finish()).await? {
-                Verdict::Conflict(OBJECTS_GUARD) => return Err(DeleteBucketError::NotEmpty),
+                Verdict::Conflict(OBJECTS_GUARD | MARKERS_GUARD) => {
+                    return Err(DeleteBucketError::NotEmpty);
+                }
                 // The upload was completed or aborted, or the bucket changed: its removal conflicts, too.
                 Verdict::Conflict(_) | Verdict::Committed(_) => {}
             }

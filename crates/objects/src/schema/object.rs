@@ -92,6 +92,14 @@ pub struct Summary {
     pub class: StorageClass,
 }
 
+/// The identity of an object or a delete marker: decoded without touching the rest of the record.
+pub(crate) struct VersionSummary {
+    pub(crate) id: VersionId,
+    pub(crate) lineage: Lineage,
+    /// The time of the delete, if the version is a marker.
+    pub(crate) marked_at: Option<UnixMillis>,
+}
+
 /// The record's key.
 pub fn key(home: Home, key: &str) -> Key {
     raw_key(home, key.as_bytes())
@@ -228,6 +236,21 @@ struct WireSummary {
     later_checksum: Option<checksum::Later>,
 }
 
+/// The fields of [`Wire`] that make a [`VersionSummary`].
+#[derive(Clone, PartialEq, prost::Message)]
+struct WireIdentity {
+    #[prost(uint64, tag = "5")]
+    last_modified_ms: u64,
+    #[prost(fixed64, tag = "9")]
+    version_high: u64,
+    #[prost(fixed64, tag = "10")]
+    version_low: u64,
+    #[prost(message, optional, tag = "17")]
+    marker: Option<WireInline>,
+    #[prost(message, optional, tag = "18")]
+    lineage: Option<WireLineage>,
+}
+
 impl Record for Object {
     const NAME: &'static str = "object";
 
@@ -341,6 +364,17 @@ fn lineage_from_wire(wire: Option<WireLineage>) -> Option<Lineage> {
         null_version,
         noncurrent_since: wire.noncurrent_since_ms.map(UnixMillis),
     })
+}
+
+impl VersionSummary {
+    pub(crate) fn decode(value: &[u8]) -> Result<Self, Undecodable> {
+        let wire: WireIdentity = codec::open_1_or_2(Object::NAME, value)?;
+        Ok(Self {
+            id: VersionId::new(whole(wire.version_high, wire.version_low)),
+            lineage: lineage_from_wire(wire.lineage).ok_or(Undecodable(Object::NAME))?,
+            marked_at: wire.marker.map(|_| UnixMillis(wire.last_modified_ms)),
+        })
+    }
 }
 
 impl Summary {

@@ -191,7 +191,7 @@ pub fn noncurrent_range(home: Home, prefix: &str) -> KeyRange {
 }
 
 /// The noncurrent versions of exactly this key.
-pub fn noncurrent_range_of_key(home: Home, text: &str) -> KeyRange {
+pub fn noncurrent_range_of_key(home: Home, text: impl AsRef<[u8]>) -> KeyRange {
     key::range(home.token(), Kind::Noncurrent, &[&home.bucket().to_bytes(), &escaped(text)])
 }
 
@@ -203,8 +203,8 @@ pub fn parse_key(key: &[u8], kind: Kind) -> Option<(BucketId, String, VersionId)
     Some((bucket, text, VersionId::new(!VersionId::from_slice(inverted)?.get())))
 }
 
-fn escaped(text: &str) -> Vec<u8> {
-    let mut escaped = Vec::with_capacity(text.len() + 2);
+fn escaped(text: impl AsRef<[u8]>) -> Vec<u8> {
+    let mut escaped = Vec::with_capacity(text.as_ref().len() + 2);
     kv::encode_text(text, &mut escaped);
     escaped
 }

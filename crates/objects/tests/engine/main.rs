@@ -27,3 +27,4 @@ mod scrub;
 mod sealing;
 mod support;
 mod uploads;
+mod versions;
