@@ -140,6 +140,16 @@ mod tests {
             flags: BucketFlags::default(),
         };
         golden(&record, "010a0670686f746f73102a18fbd095ffbc31");
+        let flags = BucketFlags {
+            versioning: Versioning::Enabled,
+            has_lock: true,
+            settings: SettingSet(2),
+            default_retention: None,
+        };
+        golden(
+            &Bucket { flags, ..record.clone() },
+            "020a0670686f746f73102a18fbd095ffbc31280130014002",
+        );
         let class = StorageClass::new("COLD").expect("a name");
         let cold = Bucket { class, ..record };
         golden(&cold, "010a0670686f746f73102a18fbd095ffbc312204434f4c44");

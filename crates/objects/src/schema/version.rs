@@ -208,3 +208,60 @@ fn escaped(text: impl AsRef<[u8]>) -> Vec<u8> {
     kv::encode_text(text, &mut escaped);
     escaped
 }
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::schema::codec::testing::{golden, round_trips};
+    use crate::schema::object::VersionSummary;
+
+    fn marker(lineage: Lineage) -> Version {
+        let (version, last_modified) = (VersionId::new(0x99), UnixMillis(1_700_000_000_123));
+        Version::Marker(DeleteMarker { version, last_modified, lineage })
+    }
+
+    #[test]
+    fn golden_bytes() {
+        const FRONT: &str = "0228fbd095ffbc315199000000000000008a01009201";
+        let head = Lineage { naming: VersionNaming::Id, ..Lineage::default() };
+        golden(&marker(head), &format!("{FRONT}00"));
+        let above_null = Lineage { null_version: Some(VersionId::new(7)), ..head };
+        golden(&marker(above_null), &format!("{FRONT}121210{:032x}", 7));
+        let null =
+            Lineage { naming: VersionNaming::Null, noncurrent_since: Some(UnixMillis(5)), ..head };
+        golden(&marker(null), &format!("{FRONT}0408011805"));
+        assert!(Object::decode(&marker(head).encode()).is_err());
+        let key = noncurrent_key(Home::of(BucketId::new(7)), "a\0", VersionId::new(1));
+        let expected = [&b"\x12\0\0\0\0\0\0\0\x07a\0\xff\0\x01"[..], &[0xff; 15], &[0xfe]].concat();
+        assert_eq!(key.as_bytes()[key::HEAD_LEN - 1..], expected);
+    }
+
+    proptest! {
+        #[test]
+        fn round_trip(is_null: bool, null_version: Option<u128>, since: Option<u64>) {
+            let lineage = Lineage {
+                naming: if is_null { VersionNaming::Null } else { VersionNaming::Id },
+                null_version: null_version.map(VersionId::new),
+                noncurrent_since: since.map(UnixMillis),
+            };
+            let record = marker(lineage);
+            round_trips(&record);
+            let summary = VersionSummary::decode(&record.encode()).expect("decodes");
+            prop_assert_eq!((summary.id, summary.lineage), (record.id(), lineage));
+            prop_assert_eq!(summary.marked_at, Some(record.last_modified()));
+        }
+
+        #[test]
+        fn keys_sort_by_text_then_newest_first(a in ("[\\x00a/]{1,3}", any::<u128>()), b in ("[\\x00a/]{1,3}", any::<u128>())) {
+            let home = Home::of(BucketId::new(7));
+            let [first, second] = [&a, &b].map(|(text, id)| noncurrent_key(home, text, VersionId::new(*id)));
+            prop_assert_eq!(first.cmp(&second), a.0.cmp(&b.0).then(b.1.cmp(&a.1)));
+            prop_assert_eq!(noncurrent_range(home, &b.0).contains(&first), a.0.starts_with(&b.0));
+            prop_assert_eq!(noncurrent_range_of_key(home, &b.0).contains(&first), a.0 == b.0);
+            let parsed = parse_key(first.as_bytes(), Kind::Noncurrent);
+            prop_assert_eq!(parsed, Some((home.bucket(), a.0, VersionId::new(a.1))));
+        }
+    }
+}

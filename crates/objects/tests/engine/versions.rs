@@ -23,11 +23,14 @@ const KEYS: [&str; 6] = ["a", "a\0", "a/x", "a/y", "a0", "b/"];
 /// Key or common prefix; for a version also its name, whether it is the latest, and the length of an object.
 type Row = (String, Option<(VersionName, bool, Option<u64>)>);
 
-/// The versions of each key, oldest first. A marker has no body.
+/// A marker has no body.
+type ModelVersion = (VersionName, Option<Vec<u8>>);
+
+/// The versions of each key, oldest first.
 #[derive(Default)]
 struct Model {
     state: Versioning,
-    keys: BTreeMap<&'static str, Vec<(VersionName, Option<Vec<u8>>)>>,
+    keys: BTreeMap<&'static str, Vec<ModelVersion>>,
 }
 
 impl Model {
