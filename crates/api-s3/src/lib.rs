@@ -43,6 +43,7 @@ mod service;
 mod telemetry;
 mod veeam;
 mod xml;
+mod xml_shape;
 
 pub use config::{S3Config, S3Limits};
 pub use health::HealthCheck;

@@ -91,6 +91,66 @@ class Settings(Case):
                 getattr(self.s3, f"get_object_{name}")(Bucket=self.bucket, Key="absent")
 
 
+class StoredSettings(Case):
+    TAG = {"Key": "a", "Value": "<&>"}
+    EXPORT = {"S3BucketDestination": {"Format": "CSV", "Bucket": "arn:aws:s3:::reports", "Prefix": " p "}}
+    TIERS = [{"Days": 90, "AccessTier": "ARCHIVE_ACCESS"}, {"Days": 180, "AccessTier": "DEEP_ARCHIVE_ACCESS"}]
+    BY_ID = {
+        "analytics": {
+            "Filter": {"Tag": TAG},
+            "StorageClassAnalysis": {"DataExport": {"OutputSchemaVersion": "V_1", "Destination": EXPORT}},
+        },
+        "metrics": {"Filter": {"And": {"Prefix": "é/", "Tags": [TAG]}}},
+        "intelligent_tiering": {"Status": "Enabled", "Tierings": TIERS},
+    }
+
+    def test_payer_and_acceleration(self) -> None:
+        at = {"Bucket": self.bucket}
+        for payer, status in (("Requester", "Enabled"), ("BucketOwner", "Suspended")):
+            self.s3.put_bucket_request_payment(**at, RequestPaymentConfiguration={"Payer": payer})
+            self.s3.put_bucket_accelerate_configuration(**at, AccelerateConfiguration={"Status": status})
+            self.assertEqual(self.s3.get_bucket_request_payment(**at)["Payer"], payer)
+            self.assertEqual(self.s3.get_bucket_accelerate_configuration(**at)["Status"], status)
+        with self.refused(400, "MalformedXML"):
+            self.s3.put_bucket_request_payment(**at, RequestPaymentConfiguration={"Payer": "Nobody"})
+
+    def test_configurations_by_id(self) -> None:
+        for kind, fields in self.BY_ID.items():
+            name, document = kind.title().replace("_", "") + "Configuration", {"Id": "one", **fields}
+            put, get, delete = (getattr(self.s3, f"{verb}_bucket_{kind}_configuration") for verb in ("put", "get", "delete"))
+            with self.subTest(kind):
+                put(Bucket=self.bucket, Id="one", **{name: document})
+                self.assertEqual(get(Bucket=self.bucket, Id="one")[name], document)
+                listed = getattr(self.s3, f"list_bucket_{kind}_configurations")(Bucket=self.bucket)
+                self.assertEqual((listed[name + "List"], listed["IsTruncated"]), ([document], False))
+                for in_query, in_document in (("two", "one"), ("a b", "a b")):
+                    with self.refused(400, "InvalidArgument"):
+                        put(Bucket=self.bucket, Id=in_query, **{name: document | {"Id": in_document}})
+                delete(Bucket=self.bucket, Id="one")
+                for call in (get, delete):
+                    with self.refused(404, "NoSuchConfiguration"):
+                        call(Bucket=self.bucket, Id="one")
+
+    def test_days_of_tiers(self) -> None:
+        archive, deep = self.TIERS
+        for tiers in ([archive | {"Days": 89}], [deep | {"Days": 731}], [archive, archive], [archive | {"Days": 180}, deep]):
+            with self.subTest(tiers), self.refused(400, "InvalidArgument"):
+                document = {"Id": "days", "Status": "Enabled", "Tierings": tiers}
+                self.s3.put_bucket_intelligent_tiering_configuration(Bucket=self.bucket, Id="days", IntelligentTieringConfiguration=document)
+
+    def test_a_list_has_pages_of_100(self) -> None:
+        bucket, ids = unique(), [f"{number:03}" for number in range(101)]
+        self.s3.create_bucket(Bucket=bucket)
+        for name in ids:
+            body = f"<MetricsConfiguration><Id>{name}</Id></MetricsConfiguration>".encode()
+            self.assertEqual(signed("PUT", f"/{bucket}", [("metrics", ""), ("id", name)], body=body).status, 200)
+        first = self.s3.list_bucket_metrics_configurations(Bucket=bucket)
+        last = self.s3.list_bucket_metrics_configurations(Bucket=bucket, ContinuationToken=first["NextContinuationToken"])
+        pages = [([entry["Id"] for entry in page["MetricsConfigurationList"]], page["IsTruncated"]) for page in (first, last)]
+        self.assertEqual(pages, [(ids[:100], True), (ids[100:], False)])
+        self.s3.delete_bucket(Bucket=bucket)
+
+
 class Versions(Case):
     KEYS = ["a b+c", "dir/1", "dir/2", "z", "é"]
 
@@ -202,6 +262,21 @@ class Attributes(Case):
         page = self.attributes("parts", ["ObjectParts"], MaxParts=1, PartNumberMarker=1)["ObjectParts"]
         self.assertEqual([part["PartNumber"] for part in page["Parts"]], [2])
         self.assertEqual((page["TotalPartsCount"], page["IsTruncated"], page["NextPartNumberMarker"]), (3, True, 2))
+
+    def test_a_version(self) -> None:
+        at = {"Bucket": unique()}
+        self.s3.create_bucket(**at)
+        self.s3.put_bucket_versioning(**at, VersioningConfiguration={"Status": "Enabled"})
+        at["Key"], size = "k", {"ObjectAttributes": ["ObjectSize"]}
+        old, new = (self.s3.put_object(**at, Body=body)["VersionId"] for body in (b"1", b"22"))
+        for named, expected in (({}, (new, 2)), ({"VersionId": old}, (old, 1))):
+            found = self.s3.get_object_attributes(**at, **size, **named)
+            self.assertEqual((found["VersionId"], found["ObjectSize"]), expected)
+        marker = self.s3.delete_object(**at)["VersionId"]
+        with self.refused(404, "NoSuchKey"):
+            self.s3.get_object_attributes(**at, **size)
+        with self.refused(405, "MethodNotAllowed"):
+            self.s3.get_object_attributes(**at, **size, VersionId=marker)
 
     def test_refusals(self) -> None:
         self.put("refused", b"x")

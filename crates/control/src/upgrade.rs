@@ -53,6 +53,11 @@ pub struct NodeVersion {
 /// An operation on the cluster's version failed.
 #[derive(Debug, thiserror::Error)]
 pub enum VersionError {
+    /// Format 2 seals every new object, so each write would fail.
+    #[error(
+        "this machine lacks the keyring, which every new object needs after the upgrade: restore keyring.json first"
+    )]
+    NoKeyring,
     /// The cluster's record could not be read.
     #[error(transparent)]
     Record(#[from] RecordError),
@@ -67,6 +72,7 @@ pub enum VersionError {
 impl OperationError for VersionError {
     fn kind(&self) -> ErrorKind {
         match self {
+            Self::NoKeyring => ErrorKind::Invalid,
             Self::Record(error) => error.kind(),
             Self::Upgrade(error) => error.kind(),
             Self::Store(error) => error.kind(),
@@ -101,6 +107,9 @@ impl Operation for FinalizeUpgrade {
     type Error = VersionError;
 
     async fn run(self, control: &Control, progress: &Progress) -> Result<Self::Reply, Self::Error> {
+        if control.keyring.keychain.keyring().is_none() {
+            return Err(VersionError::NoKeyring);
+        }
         let lock_out = lock_out_format_1(&*control.kv).await?;
         version::finalize(&records(control), control.store.speaks, &lock_out).await?;
         GetUpgrade.run(control, progress).await

@@ -4,6 +4,7 @@ pub(crate) mod encryption;
 pub(crate) mod expiration;
 pub(crate) mod lock;
 pub(crate) mod restore;
+pub(crate) mod stored;
 pub(crate) mod tags;
 pub(crate) mod version;
 

@@ -10,7 +10,7 @@ use crate::address::clip;
 use crate::call::Call;
 use crate::dates::http_date;
 use crate::error::{ApiError, ApiResult, Code};
-use crate::features::encryption;
+use crate::features::{encryption, version};
 use crate::headers::{checksum_element, only_header, read_conditions};
 use crate::mapping;
 use crate::reply::Reply;
@@ -30,6 +30,7 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     let found = found.map_err(|error| mapping::get(error, None))?;
     let mut reply = Reply::xml(document(&wanted, page, &found));
     reply.set(header::LAST_MODIFIED, &http_date(found.info.last_modified));
+    version::describe(&mut reply, version::HEADER, found.info.version);
     Ok(reply)
 }
 

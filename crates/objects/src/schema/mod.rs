@@ -16,6 +16,7 @@ mod checksum;
 pub mod class;
 mod codec;
 pub mod counter;
+pub mod documents;
 mod etag;
 pub mod garbage;
 mod headers;
