@@ -43,36 +43,23 @@ class Form(Case):
 
 
 class NotBuilt(Case):
-    BUCKET = [
-        "accelerate acl analytics cors encryption intelligent-tiering inventory lifecycle logging metrics",
-        "notification object-lock ownershipControls policy policyStatus publicAccessBlock replication",
-        "requestPayment tagging versioning versions website metadataTable session",
-    ]
-    OBJECT = "acl attributes legal-hold retention tagging torrent".split()
-    # Every other one has a true answer: see s3_settings.py.
-    READS = "metadataTable session torrent".split()
+    # The methods and sub-resources of S3 that are not built. s3_model.py sends all other combinations.
+    BUCKET = {
+        "GET": "metadataTable session",
+        "PUT": "acl cors inventory logging notification ownershipControls policy publicAccessBlock replication website",
+        "DELETE": "cors inventory metadataTable ownershipControls policy publicAccessBlock replication website",
+    }
+    OBJECT = {"GET": "torrent", "PUT": "acl", "POST": "select"}
 
     def test_every_operation_that_is_not_built(self) -> None:
         self.put("k", b"body")
-        cases = []
-        for name in " ".join(self.BUCKET).split():
-            cases += [(method, "", name) for method in ("GET", "PUT", "DELETE") if method != "GET" or name in self.READS]
-        for name in self.OBJECT:
-            cases += [(method, "/k", name) for method in ("GET", "PUT", "DELETE") if method != "GET" or name in self.READS]
-        cases += [("POST", "/k", "select")]
-        # There is no such operation in S3 at all.
-        nonsense = {("DELETE", n) for n in "acl accelerate logging notification versioning versions session".split()}
-        nonsense |= {("DELETE", n) for n in "requestPayment policyStatus attributes torrent object-lock".split()}
-        nonsense |= {("DELETE", n) for n in ("legal-hold", "retention")}
-        nonsense |= {("PUT", n) for n in "versions policyStatus attributes torrent session".split()}
+        tables = {"": self.BUCKET, "/k": self.OBJECT}
+        cases = [(method, path, name) for path in tables for method, names in tables[path].items() for name in names.split()]
         for method, path, name in cases:
             query = [(name, "")] + ([("select-type", "2")] if name == "select" else [])
             with self.subTest(f"{method} {path}?{name}"):
                 answer = signed(method, f"/{self.bucket}{path}", query, body=b"<x/>" if method != "GET" else b"")
-                if (method, name) in nonsense:
-                    self.assertGreaterEqual(answer.status, 400, answer)
-                else:
-                    self.assert_refused_raw(answer, 501, "NotImplemented")
+                self.assert_refused_raw(answer, 501, "NotImplemented")
         # None of it was taken for the operation without the parameter.
         self.assertEqual(self.read("k"), b"body")
         self.assertEqual(self.keys(), ["k"])
@@ -82,7 +69,7 @@ class NotBuilt(Case):
         with self.refused(501, "NotImplemented"):
             self.s3.put_bucket_policy(Bucket=self.bucket, Policy="{}")
         with self.refused(501, "NotImplemented"):
-            self.s3.put_object_tagging(Bucket=self.bucket, Key="k", Tagging={"TagSet": []})
+            self.s3.put_object_acl(Bucket=self.bucket, Key="k", ACL="private")
 
     def test_forms(self) -> None:
         form = b'--x\r\nContent-Disposition: form-data; name="key"\r\n\r\nk\r\n--x--\r\n'

@@ -25,7 +25,13 @@ BUILT = set(
     GetObjectLegalHold GetObjectLockConfiguration GetObjectRetention GetObjectTagging GetPublicAccessBlock HeadBucket
     HeadObject ListBucketAnalyticsConfigurations ListBucketIntelligentTieringConfigurations
     ListBucketInventoryConfigurations ListBucketMetricsConfigurations ListBuckets ListMultipartUploads ListObjectVersions
-    ListObjects ListObjectsV2 ListParts PutObject UploadPart UploadPartCopy""".split()
+    ListObjects ListObjectsV2 ListParts PutObject UploadPart UploadPartCopy
+    DeleteBucketAnalyticsConfiguration DeleteBucketEncryption DeleteBucketIntelligentTieringConfiguration
+    DeleteBucketLifecycle DeleteBucketMetricsConfiguration DeleteBucketTagging DeleteObjectTagging
+    PutBucketAccelerateConfiguration PutBucketAnalyticsConfiguration PutBucketEncryption
+    PutBucketIntelligentTieringConfiguration PutBucketLifecycle PutBucketLifecycleConfiguration
+    PutBucketMetricsConfiguration PutBucketRequestPayment PutBucketTagging PutBucketVersioning PutObjectLegalHold
+    PutObjectLockConfiguration PutObjectRetention PutObjectTagging RestoreObject""".split()
 )
 # In the model it differs from ListBuckets by one optional parameter, and by its host.
 ALIKE = {"ListDirectoryBuckets": [("max-directory-buckets", "1")]}
@@ -178,6 +184,8 @@ class Unbuilt(Case):
                 self.assert_served(answer, get if method == "GET" else head)
         elif method in READS:
             self.assert_served(answer, operation.name)
+        elif method == "DELETE" and name in SUBRESOURCES:
+            self.assertEqual(answer.status, 204, answer)  # `tearDown` proves that only the setting went
         else:
             self.assertIn(answer.status, (400, 404), answer)  # the document, upload or version is made up
 

@@ -1,5 +1,5 @@
-"""boto3 on what a bucket or an object does not have: the answers that AWS gives of a new bucket, versions of objects in a
-bucket that keeps none, and the attributes of objects."""
+"""boto3 on the settings of a new bucket, the settings that are only stored, versions of objects in a bucket that keeps none,
+and the attributes of objects."""
 
 import hashlib
 from collections.abc import Iterable
