@@ -14,6 +14,11 @@ class Settings(Case):
     FOUND = {
         "get_bucket_abac": {"AbacStatus": {"Status": "Disabled"}},
         "get_bucket_accelerate_configuration": {},
+        "get_bucket_encryption": {
+            "ServerSideEncryptionConfiguration": {
+                "Rules": [{"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "AES256"}, "BucketKeyEnabled": False}]
+            }
+        },
         "get_bucket_logging": {},
         "get_bucket_notification_configuration": {},
         "get_bucket_ownership_controls": {
@@ -33,7 +38,6 @@ class Settings(Case):
     }
     MISSING = {
         "get_bucket_cors": "NoSuchCORSConfiguration",
-        "get_bucket_encryption": "ServerSideEncryptionConfigurationNotFoundError",
         "get_bucket_lifecycle_configuration": "NoSuchLifecycleConfiguration",
         "get_bucket_policy": "NoSuchBucketPolicy",
         "get_bucket_policy_status": "NoSuchBucketPolicy",

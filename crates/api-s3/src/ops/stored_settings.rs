@@ -3,16 +3,16 @@
 
 use std::collections::BTreeMap;
 
-use http::{HeaderMap, StatusCode};
+use http::StatusCode;
 use tenancy::action::{
     PutAccelerateConfiguration, PutAnalyticsConfiguration, PutBucketRequestPayment,
     PutIntelligentTieringConfiguration, PutMetricsConfiguration,
 };
 
-use crate::call::{Call, check_checksum};
+use super::strict_document;
+use crate::call::Call;
 use crate::error::{ApiError, ApiResult, Code};
 use crate::features::stored::{self, SettingForm};
-use crate::headers::checksum_value;
 use crate::mapping;
 use crate::reply::Reply;
 use crate::xml::{Element, Writer};
@@ -51,11 +51,7 @@ handlers! {
 
 async fn put<S: SettingForm>(mut call: Call) -> ApiResult<Reply> {
     let proof = call.may_bucket::<S>().await?;
-    let verify = |headers: &HeaderMap, bytes: &[u8]| {
-        checksum_value(headers)?.map_or(Ok(()), |value| check_checksum(&value, bytes))
-    };
-    let document = call.document(S::SHAPE.name, DOCUMENT_MAX_BYTES, verify).await?;
-    let document = document.ok_or(Code::MalformedXml)?;
+    let document = strict_document::read(&mut call, S::SHAPE.name, DOCUMENT_MAX_BYTES).await?;
     S::SHAPE.check(&document).map_err(|_| Code::MalformedXml)?;
     S::check(call.bucket()?.as_str(), &document)?;
     let id = id_of::<S>(&call);
