@@ -2,6 +2,7 @@
 
     outage.py fill        writes them
     outage.py back        they are there as they were, and others are taken
+    outage.py keyless WHY while their key cannot be had: reads and writes get 503 with this reason
     outage.py gone SECONDS
                           while the metadata is gone: everything waits so long at least, and hears 503 and why; nothing
                           is answered, whole or stale
@@ -43,6 +44,12 @@ def back() -> None:
     assert must(ask("GET", "later")).body == SMALL
 
 
+def keyless(reason: str) -> None:
+    for answer in [ask("GET", KEY), ask("GET", KEY + "-large"), ask("PUT", "refused", SMALL)]:
+        assert reason.encode() in must(answer, 503).body, answer
+    must(ask("GET", "refused"), 404)
+
+
 def gone(least_s: str) -> None:
     # Nothing of what is kept is written to: nobody can say whether these come to something later.
     asked = [("GET", KEY), ("HEAD", KEY), ("GET", KEY + "-large"), ("GET", "never-written"), ("GET", "")]
@@ -63,5 +70,5 @@ def gone(least_s: str) -> None:
 
 
 if __name__ == "__main__":
-    {"fill": fill, "back": back, "gone": gone}[sys.argv[1]](*sys.argv[2:])
+    {"fill": fill, "back": back, "keyless": keyless, "gone": gone}[sys.argv[1]](*sys.argv[2:])
     print(json.dumps({"done": sys.argv[1]}))

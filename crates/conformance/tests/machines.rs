@@ -26,6 +26,7 @@ fn machines_come_fail_return_and_go_and_clients_lose_nothing() {
     }
     for health in servers.iter().map(Server::health) {
         let is_single = health["metadata"]["members"].as_array().map(Vec::len) == Some(1);
+        assert!(!health["problems"].to_string().contains("keyring is missing"), "{health:#}");
         assert!(!is_single || health["status"] != "healthy", "just after the joins: {health:#}");
     }
     machines[3].await_settled(3, 4);

@@ -14,6 +14,7 @@ mod full_disk;
 mod fuzz_smoke;
 mod hanging_disks;
 mod hostile;
+mod keys;
 mod lifecycle;
 mod logs;
 mod loss_and_rot;

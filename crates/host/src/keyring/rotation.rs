@@ -191,6 +191,8 @@ impl KeyringRotation {
         match self.keychain.stage().await? {
             Stage::Settled => Ok(Progress::Idle(LOOK)),
             Stage::Spreading(keys) => {
+                // Waits until this machine has copied the new keys to its drives.
+                let _turn = self.turn.lock().await;
                 if !self.keychain.is_current().await? || !self.lacking(&keys).await?.is_empty() {
                     return Ok(Progress::Idle(LOOK));
                 }
