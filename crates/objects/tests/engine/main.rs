@@ -26,5 +26,6 @@ mod repair;
 mod scrub;
 mod sealing;
 mod support;
+mod tiers;
 mod uploads;
 mod versions;
