@@ -44,11 +44,25 @@ class Archives(Case):
         self.assertTrue(began + timedelta(days=3) <= expiry <= datetime.now(UTC) + timedelta(days=4), expiry)
         got = self.s3.get_object(**target)
         self.assertEqual((got["Body"].read(), got["StorageClass"], got["ETag"]), (BODY, "GLACIER", head["ETag"]))
+        for listing, entries in [(self.s3.list_objects, "Contents"), (self.s3.list_objects_v2, "Contents"), (self.s3.list_object_versions, "Versions")]:
+            self.assertNotIn("RestoreStatus", listing(Bucket=self.bucket, Prefix="a")[entries][0])
+            listed = listing(Bucket=self.bucket, Prefix="a", OptionalObjectAttributes=["RestoreStatus"])[entries][0]
+            self.assertEqual(listed["RestoreStatus"], {"IsRestoreInProgress": False, "RestoreExpiryDate": expiry})
         self.assertEqual(self.restore("a", Days=1), 200)
         self.assertLess(self.await_expiry("a"), expiry)
         self.s3.copy_object(**source)
         copy = self.s3.get_object(Bucket=self.bucket, Key="copy")
         self.assertEqual((copy["Body"].read(), copy.get("StorageClass"), copy.get("Restore")), (BODY, None, None))
+
+    def test_a_noncurrent_version_is_restored_alone(self) -> None:
+        self.s3.put_bucket_versioning(Bucket=self.bucket, VersioningConfiguration={"Status": "Enabled"})
+        target = {"Bucket": self.bucket, "Key": "v"}
+        old, _ = (self.s3.put_object(**target, Body=body, StorageClass="GLACIER")["VersionId"] for body in (BODY, b"new"))
+        self.assertEqual(self.restore("v", {"VersionId": old}, Days=1), 202)
+        self.await_expiry("v", VersionId=old)
+        self.assertEqual(self.s3.get_object(**target, VersionId=old)["Body"].read(), BODY)
+        with self.refused(403, "InvalidObjectState"):
+            self.s3.get_object(**target)
 
     def test_wrong_requests_start_nothing(self) -> None:
         self.s3.put_object(Bucket=self.bucket, Key="deep", Body=b"x", StorageClass="DEEP_ARCHIVE")

@@ -39,7 +39,7 @@ fn objects() {
 
 #[test]
 fn archives() {
-    script("s3_tiers.py", 2);
+    script("s3_tiers.py", 3);
 }
 
 #[test]

@@ -106,8 +106,9 @@ impl Listable for ListedObject {
     }
 
     fn decode(key: String, (): (), value: &[u8]) -> Result<Self, Undecodable> {
-        let Summary { len, etag, last_modified, checksum, class, .. } = Summary::decode(value)?;
-        Ok(Self { key, len, etag: etag.to_text(), last_modified, checksum, class })
+        let Summary { len, etag, last_modified, checksum, class, restore } =
+            Summary::decode(value)?;
+        Ok(Self { key, len, etag: etag.to_text(), last_modified, checksum, class, restore })
     }
 }
 

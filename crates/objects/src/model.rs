@@ -324,6 +324,8 @@ pub struct ListedObject {
     pub checksum: Option<(ChecksumAlgorithm, ChecksumKind)>,
     /// Its storage class.
     pub class: StorageClass,
+    /// Its restore, if it is archived.
+    pub restore: Option<Restore>,
 }
 
 /// CreateMultipartUpload.

@@ -13,7 +13,7 @@ use crate::reply::Reply;
 use crate::xml::Writer;
 
 pub(super) async fn run(call: Call) -> ApiResult<Reply> {
-    let listing = Listing::read(&call.query, "max-uploads")?;
+    let listing = Listing::read(&call, "max-uploads")?;
     let (encoding, max) = (listing.encoding, listing.max);
     let after_key = parse_position(&call.query, "key-marker")?;
     let after_upload = match &after_key {

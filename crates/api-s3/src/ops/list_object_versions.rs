@@ -4,7 +4,7 @@ use objects::{ListedVersion, VersionEntry, VersionName, VersionsRequest};
 use tenancy::action::ListBucketVersions;
 use types::AccountId;
 
-use super::listing::{Encoding, Listing, attributes, owner, parse_position};
+use super::listing::{Listing, owner, parse_position};
 use crate::address::clip;
 use crate::call::Call;
 use crate::dates::iso8601;
@@ -15,7 +15,7 @@ use crate::reply::Reply;
 use crate::xml::Writer;
 
 pub(super) async fn run(call: Call) -> ApiResult<Reply> {
-    let listing = Listing::read(&call.query, "max-keys")?;
+    let listing = Listing::read(&call, "max-keys")?;
     let key_marker = parse_position(&call.query, "key-marker")?;
     let after_version = version_marker(&call.query, key_marker.is_some())?;
     let proof = call.may_bucket::<ListBucketVersions>().await?;
@@ -31,22 +31,22 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
         }
     };
     let entry = |xml: &mut Writer, listed: &ListedVersion| {
-        write_version(xml, listing.encoding, listed, bucket.owner)
+        write_version(xml, &listing, listed, bucket.owner)
     };
     Ok(listing.reply("ListVersionsResult", &bucket.name, &page, positions, entry))
 }
 
-fn write_version(xml: &mut Writer, encoding: Encoding, listed: &ListedVersion, account: AccountId) {
+fn write_version(xml: &mut Writer, listing: &Listing, listed: &ListedVersion, account: AccountId) {
     let element = match listed.entry {
         VersionEntry::Object(_) => "Version",
         VersionEntry::Marker { .. } => "DeleteMarker",
     };
     xml.open(element);
-    encoding.write(xml, "Key", listed.key());
+    listing.encoding.write(xml, "Key", listed.key());
     xml.text("VersionId", &version::text(listed.name));
     xml.flag("IsLatest", listed.is_latest);
     match &listed.entry {
-        VersionEntry::Object(object) => attributes(xml, object, Some(account)),
+        VersionEntry::Object(object) => listing.attributes(xml, object, Some(account)),
         VersionEntry::Marker { last_modified, .. } => {
             xml.text("LastModified", &iso8601(*last_modified));
             owner(xml, "Owner", account);

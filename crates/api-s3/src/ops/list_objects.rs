@@ -9,7 +9,7 @@ use crate::reply::Reply;
 use crate::xml::Writer;
 
 pub(super) async fn run(call: Call) -> ApiResult<Reply> {
-    let listing = Listing::read(&call.query, "max-keys")?;
+    let listing = Listing::read(&call, "max-keys")?;
     let marker = parse_position(&call.query, "marker")?;
     let proof = call.may_bucket::<ListBucket>().await?;
     let bucket = proof.resource().clone();

@@ -9,7 +9,7 @@ use crate::reply::Reply;
 use crate::xml::Writer;
 
 pub(super) async fn run(call: Call) -> ApiResult<Reply> {
-    let listing = Listing::read(&call.query, "max-keys")?;
+    let listing = Listing::read(&call, "max-keys")?;
     let start_after = parse_position(&call.query, "start-after")?;
     let after = Token::read(&call.query)?.or_else(|| start_after.clone());
     let fetch_owner = call.query.get("fetch-owner") == Some("true");

@@ -8,8 +8,10 @@ use objects::{
 use types::{AccountId, BucketName, limits};
 
 use crate::address::clip;
+use crate::call::Call;
 use crate::dates::iso8601;
 use crate::error::{ApiError, ApiResult};
+use crate::features::restore;
 use crate::headers::{checksum_kind_name, checksum_name};
 use crate::mapping;
 use crate::query::{Query, encode_url};
@@ -23,6 +25,7 @@ pub(super) struct Listing {
     pub(super) max: usize,
     pub(super) prefix: String,
     pub(super) delimiter: Option<String>,
+    shows_restores: bool,
 }
 
 /// A page of objects or of versions.
@@ -51,13 +54,14 @@ impl ListingPage for VersionPage {
 
 impl Listing {
     /// `limit` names the parameter that bounds a page.
-    pub(super) fn read(query: &Query, limit: &'static str) -> ApiResult<Self> {
-        let most = limits::LIST_PAGE_MAX_KEYS;
+    pub(super) fn read(call: &Call, limit: &'static str) -> ApiResult<Self> {
+        let (query, most) = (&call.query, limits::LIST_PAGE_MAX_KEYS);
         Ok(Self {
             encoding: Encoding::read(query)?,
             max: parse_limit(query, limit, 0, most, most)?,
             prefix: query.get("prefix").unwrap_or_default().to_owned(),
             delimiter: query.nonempty("delimiter").map(str::to_owned),
+            shows_restores: restore::is_wanted_in_listing(&call.headers),
         })
     }
 
@@ -114,21 +118,29 @@ impl Listing {
     ) {
         xml.open("Contents");
         self.encoding.write(xml, "Key", &object.key);
-        attributes(xml, object, account);
+        self.attributes(xml, object, account);
         xml.close("Contents");
     }
-}
 
-/// Writes the elements that follow the key of a listed object or version.
-pub(super) fn attributes(xml: &mut Writer, object: &ListedObject, account: Option<AccountId>) {
-    xml.text("LastModified", &iso8601(object.last_modified));
-    xml.etag(&object.etag);
-    checksum(xml, object.checksum);
-    xml.number("Size", object.len);
-    if let Some(account) = account {
-        owner(xml, "Owner", account);
+    /// Writes the elements that follow the key of a listed object or version.
+    pub(super) fn attributes(
+        &self,
+        xml: &mut Writer,
+        object: &ListedObject,
+        account: Option<AccountId>,
+    ) {
+        xml.text("LastModified", &iso8601(object.last_modified));
+        xml.etag(&object.etag);
+        checksum(xml, object.checksum);
+        xml.number("Size", object.len);
+        if let Some(account) = account {
+            owner(xml, "Owner", account);
+        }
+        xml.text("StorageClass", object.class.as_str());
+        if let Some(state) = object.restore.filter(|_| self.shows_restores) {
+            restore::write_status(xml, state);
+        }
     }
-    xml.text("StorageClass", object.class.as_str());
 }
 
 /// A numeric parameter of a listing: `default` when it is not there, `most` when it is more.

@@ -2,18 +2,18 @@
 
 use std::num::NonZeroU32;
 
-use http::{HeaderMap, StatusCode};
+use http::StatusCode;
 use objects::Restore;
 use tenancy::action;
 
+use super::strict_document::{self, fields};
 use crate::address::clip;
-use crate::call::{Call, check_checksum};
+use crate::call::Call;
 use crate::error::{ApiError, ApiResult, Code};
 use crate::features::version;
-use crate::headers::checksum_value;
 use crate::mapping;
 use crate::reply::Reply;
-use crate::xml::{Element, Malformed};
+use crate::xml::Element;
 
 const DOCUMENT_MAX_BYTES: usize = 16 << 10;
 const DAYS_MAX: u32 = 36_500;
@@ -22,11 +22,9 @@ const SPEEDS: [&str; 3] = ["Expedited", "Standard", "Bulk"];
 
 pub(super) async fn restore_object(mut call: Call) -> ApiResult<Reply> {
     let proof = call.may_version::<action::RestoreObject>().await?;
-    let check = |headers: &HeaderMap, bytes: &[u8]| {
-        checksum_value(headers)?.map_or(Ok(()), |value| check_checksum(&value, bytes))
-    };
-    let document = call.document("RestoreRequest", DOCUMENT_MAX_BYTES, check).await?;
-    let days = read_days(&*document.ok_or(Code::MalformedXml)?)?;
+    let document = strict_document::read(&mut call, "RestoreRequest", DOCUMENT_MAX_BYTES).await?;
+    let days = read_days(&document)?;
+    drop(document);
     let result = call.engine().restore_object(proof, days).await;
     let result = result.map_err(|error| mapping::get(error, None))?;
     let mut reply = Reply::empty(match result.state {
@@ -39,22 +37,22 @@ pub(super) async fn restore_object(mut call: Call) -> ApiResult<Reply> {
 
 /// Validates the whole request, of which only the days have an effect.
 fn read_days(request: &Element) -> ApiResult<NonZeroU32> {
-    let is_speed = |child: &Element| child.name == "Tier" && SPEEDS.contains(&child.text.trim());
-    for child in &request.children {
-        match child.name.as_str() {
-            "Days" | "Description" => {}
-            "Tier" if is_speed(child) => {}
-            "GlacierJobParameters" if child.children.iter().all(is_speed) => {}
-            "Type" | "SelectParameters" | "OutputLocation" => {
-                return Err(ApiError::unbuilt("a restore of type SELECT"));
-            }
-            _ => return Err(Code::MalformedXml.into()),
+    let is_select = |name: &str| matches!(name, "Type" | "SelectParameters" | "OutputLocation");
+    if request.children.iter().any(|child| is_select(&child.name)) {
+        return Err(ApiError::unbuilt("a restore of type SELECT"));
+    }
+    let [days, speed, job, _] =
+        fields(request, ["Days", "Tier", "GlacierJobParameters", "Description"])?;
+    let [job_speed] = job.map_or(Ok([None]), |job| fields(job, ["Tier"]))?;
+    for speed in [speed, job_speed].into_iter().flatten() {
+        if !SPEEDS.contains(&strict_document::text(Some(speed))?) {
+            return Err(Code::MalformedXml.into());
         }
     }
-    let text = request.only("Days").map_err(|Malformed| Code::MalformedXml)?;
-    let text =
-        text.ok_or_else(|| ApiError::with(Code::MalformedXml, "A RestoreRequest needs Days"))?;
-    let days: i64 = text.trim().parse().map_err(|_| Code::MalformedXml)?;
+    let days =
+        days.ok_or_else(|| ApiError::with(Code::MalformedXml, "A RestoreRequest needs Days"))?;
+    let text = strict_document::text(Some(days))?;
+    let days: i64 = text.parse().map_err(|_| Code::MalformedXml)?;
     let days = u32::try_from(days).ok().filter(|days| *days <= DAYS_MAX).and_then(NonZeroU32::new);
     days.ok_or_else(|| {
         ApiError::argument("Days", clip(text), format!("Days must be between 1 and {DAYS_MAX}"))

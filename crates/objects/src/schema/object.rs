@@ -90,6 +90,8 @@ pub struct Summary {
     pub checksum: Option<(ChecksumAlgorithm, ChecksumKind)>,
     /// Its storage class.
     pub class: StorageClass,
+    /// Its restore, if it is archived.
+    pub restore: Option<Restore>,
 }
 
 /// The identity of an object or a delete marker: decoded without touching the rest of the record.
@@ -234,6 +236,8 @@ struct WireSummary {
     class: String,
     #[prost(message, optional, tag = "16")]
     later_checksum: Option<checksum::Later>,
+    #[prost(message, optional, tag = "22")]
+    restore: Option<restore::Wire>,
 }
 
 /// The fields of [`Wire`] that make a [`VersionSummary`].
@@ -392,6 +396,7 @@ impl Summary {
             last_modified: UnixMillis(wire.last_modified_ms),
             checksum: checksum::from_code(code).map_err(|()| wrong)?,
             class: class::from_text(&wire.class).ok_or(wrong)?,
+            restore: codec::optional(Object::NAME, wire.restore, Restore::from_wire)?,
         })
     }
 }

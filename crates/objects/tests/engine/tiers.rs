@@ -1,4 +1,4 @@
-//! Tiers of drives: where shards lie after puts, repairs, drains, transitions and restores.
+//! Tiers of drives: where shards lie after puts, repairs, drains and restores.
 
 use std::collections::BTreeSet;
 use std::num::NonZeroU32;
@@ -16,33 +16,32 @@ use runtime::{Clock as _, SimClock};
 use tenancy::action::{GetObject, RestoreObject};
 use types::{DriveId, StorageClass};
 
-use crate::collect::{collect, ends_clean};
-use crate::copies::{copy, copy_with, plain};
-use crate::hooked::Fate;
-use crate::repair::{Crew, all_is_whole, blobs, fated};
+use crate::collect::ends_clean;
+use crate::copies::copy;
+use crate::repair::{Crew, all_is_whole, blobs};
 use crate::support::*;
 
-const DAY: Duration = Duration::from_secs(24 * 3600);
+pub const DAY: Duration = Duration::from_secs(24 * 3600);
 
-fn class(name: &str) -> StorageClass {
+pub fn class(name: &str) -> StorageClass {
     StorageClass::new(name).expect("a name")
 }
 
 /// A cluster of format 2 whose first drives are hot and whose others are cold.
-struct TieredWorld {
-    world: World,
-    clock: Arc<SimClock>,
+pub struct TieredWorld {
+    pub world: World,
+    pub clock: Arc<SimClock>,
     geometry: Geometry,
 }
 
 impl TieredWorld {
     /// Three hot and four cold drives, and 2+1.
-    async fn new() -> Self {
+    pub async fn new() -> Self {
         Self::of(World::sized(7, |kv| kv).await, "2+1").await
     }
 
     /// As many hot drives as `geometry` takes.
-    async fn of(mut world: World, geometry: &str) -> Self {
+    pub async fn of(mut world: World, geometry: &str) -> Self {
         let geometry: Geometry = geometry.parse().expect("a geometry");
         world.layout.drives.iter_mut().skip(geometry.total()).for_each(|drive| drive.tier = Cold);
         finalize(&world).await;
@@ -65,7 +64,7 @@ impl TieredWorld {
         assert!(self.world.engine.set_layout(self.world.layout.clone(), self.geometry));
     }
 
-    async fn run(&self, worker: &str) {
+    pub async fn run(&self, worker: &str) {
         Crew::of(&self.world.engine).run(worker).await;
     }
 
@@ -75,7 +74,7 @@ impl TieredWorld {
     }
 
     /// Uploads a part on the drives and an inline one, and gives their bytes.
-    async fn put_parts(&self, key: &str, name: &str) -> Vec<u8> {
+    pub async fn put_parts(&self, key: &str, name: &str) -> Vec<u8> {
         let (world, content) = (&self.world, bytes(PART + SMALL, 7));
         let new = NewUpload { class: Some(class(name)), ..NewUpload::default() };
         let upload = world.begin_with(key, new).await;
@@ -85,7 +84,7 @@ impl TieredWorld {
         content
     }
 
-    async fn object(&self, key: &str) -> Object {
+    pub async fn object(&self, key: &str) -> Object {
         let records = self.world.records().await;
         let is_it = |record: &[u8]| object::parse_key(record).is_some_and(|(_, name)| name == key);
         let (_, value) = records.iter().find(|(record, _)| is_it(record)).expect("a record");
@@ -114,7 +113,7 @@ impl TieredWorld {
     }
 
     /// Asserts that the object's shards are on drives of exactly these tiers.
-    async fn assert_on(&self, key: &str, tiers: &[DriveTier]) {
+    pub async fn assert_on(&self, key: &str, tiers: &[DriveTier]) {
         self.world.check_copies().await;
         let copies = self.blobs(key).await.into_iter().flat_map(|blob| blob.copies);
         let tier_of = |drive| self.world.layout.drive(drive).expect("a drive").tier.as_str();
@@ -122,7 +121,7 @@ impl TieredWorld {
         assert_eq!(found, tiers.iter().map(|tier| tier.as_str()).collect(), "{key}");
     }
 
-    async fn restore(&self, key: &str, days: u32) -> Result<Restore, ArchiveError> {
+    pub async fn restore(&self, key: &str, days: u32) -> Result<Restore, ArchiveError> {
         let (proof, days) = (self.world.on::<RestoreObject>(key).await, NonZeroU32::new(days));
         match self.world.engine.restore_object(proof, days.expect("days")).await {
             Ok(result) => Ok(result.state),
