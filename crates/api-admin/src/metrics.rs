@@ -115,6 +115,10 @@ fn describe() {
         "Log entries that a replica lacks of the leader's, by drive"
     );
     describe_gauge!("undercroft_metadata_disk_bytes", "Bytes of the metadata store on disk");
+    describe_counter!(
+        "undercroft_lifecycle_actions_total",
+        "Actions of lifecycle rules, by result"
+    );
     describe_gauge!("undercroft_worker_state", "1 for the state that the worker is in");
     describe_counter!("undercroft_worker_steps_total", "Steps that the worker has ended");
     describe_counter!("undercroft_worker_errors_total", "Steps of the worker that failed");

@@ -43,6 +43,11 @@ fn archives() {
 }
 
 #[test]
+fn lifecycle_rules() {
+    script("s3_lifecycle.py", 4);
+}
+
+#[test]
 fn listings() {
     script("s3_list.py", 18);
 }

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use kv::Versioned;
 use parking_lot::Mutex;
@@ -15,8 +16,8 @@ use crate::schema::bucket::{self, Bucket, BucketFlags};
 use crate::schema::setting::{self, BucketSetting};
 use crate::schema::{Home, Record};
 
-/// Buckets in one [`SettingCache`].
-const CACHED_MAX: usize = 1024;
+/// The memory of one [`SettingCache`].
+const CACHED_MAX_BYTES: usize = 8 << 20;
 
 /// A bucket at one revision.
 #[derive(Clone, Copy, Debug)]
@@ -40,21 +41,33 @@ impl BucketState {
 pub(crate) trait SettingRecord: Record {
     /// The setting that it holds.
     const SETTING: BucketSetting;
+
+    /// An estimate of the memory that it takes in a [`SettingCache`].
+    fn cached_bytes(&self) -> usize {
+        1024
+    }
+
+    /// Adds to the batch that stores or removes the setting.
+    fn on_change(_ledger: &mut Ledger, _home: Home, _exists: bool) {}
 }
 
 /// Decoded settings of one type. An entry holds for one revision of its bucket, so it is never stale.
-pub(crate) struct SettingCache<T>(Mutex<HashMap<BucketId, (Revision, Arc<T>)>>);
+pub(crate) struct SettingCache<T> {
+    entries: Mutex<HashMap<BucketId, (Revision, Arc<T>)>>,
+    /// The bytes that were inserted since the cache was last emptied.
+    inserted_bytes: AtomicUsize,
+}
 
 impl<T> Default for SettingCache<T> {
     fn default() -> Self {
-        Self(Mutex::default())
+        Self { entries: Mutex::default(), inserted_bytes: AtomicUsize::new(0) }
     }
 }
 
 impl<T: SettingRecord> SettingCache<T> {
     /// The value that this process read last. It may be stale.
     pub(crate) fn last(&self, bucket: BucketId) -> Option<Arc<T>> {
-        self.0.lock().get(&bucket).map(|(_, value)| value.clone())
+        self.entries.lock().get(&bucket).map(|(_, value)| value.clone())
     }
 
     /// The setting as of `bucket` or later. Reads nothing if the bucket has none, or the cache has it.
@@ -66,14 +79,15 @@ impl<T: SettingRecord> SettingCache<T> {
         if !bucket.flags.settings.contains(T::SETTING) {
             return Ok(None);
         }
-        let cached = self.0.lock().get(&bucket.home.bucket()).cloned();
+        let cached = self.entries.lock().get(&bucket.home.bucket()).cloned();
         if let Some((_, value)) = cached.filter(|(revision, _)| *revision >= bucket.revision) {
             return Ok(Some(value));
         }
         let (read, value) = engine.read_setting::<T>(bucket.home).await?;
         let Some(value) = value.map(Arc::new) else { return Ok(None) };
-        let mut entries = self.0.lock();
-        if entries.len() >= CACHED_MAX {
+        let (bytes, mut entries) = (value.cached_bytes(), self.entries.lock());
+        if self.inserted_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > CACHED_MAX_BYTES {
+            self.inserted_bytes.store(bytes, Ordering::Relaxed);
             entries.clear();
         }
         entries.insert(bucket.home.bucket(), (read.revision, value.clone()));
@@ -138,6 +152,7 @@ impl Engine {
             let old = old.map(|old| T::decode(&old.value)).transpose().map_err(Failure::from);
             let new = change(old)?.map(|new| new.encode());
             record.flags.settings.set(T::SETTING, new.is_some());
+            T::on_change(&mut ledger, home, new.is_some());
             match new {
                 Some(new) => {
                     self.require_format_2(T::NAME).await?;

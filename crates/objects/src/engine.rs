@@ -25,7 +25,7 @@ use crate::commit::Gates;
 use crate::damage::{self, DamageQueue};
 use crate::digest::Md5Pool;
 use crate::error::Failure;
-use crate::expiry::ExpiryState;
+use crate::expiry::{ExpiryState, LifecycleWorker};
 use crate::formats::SeenFormat;
 use crate::margin::least;
 use crate::new_keys::NewKeyRuns;
@@ -319,6 +319,7 @@ impl Engine {
             Box::new(scrub::Sweep::new(self.clone())),
             Box::new(Collector::new(self.clone())),
             Box::new(Compactor::new(self.clone())),
+            Box::new(LifecycleWorker::new(self.clone())),
             Box::new(RestoreWorker::new(self.clone())),
         ]
     }

@@ -7,11 +7,11 @@ use std::pin::Pin;
 use bytes::Bytes;
 use erasure::Geometry;
 use futures::Stream;
+use lifecycle::ExpiryDate;
 use types::{AccountId, BucketId, BucketName, PartNumber, StorageClass, UnixMillis, UploadId};
 
 use crate::digest::{ChecksumAlgorithm, ChecksumKind, ChecksumValue};
 use crate::error::{BodyError, ReadError};
-use crate::expiry::ExpiryDate;
 use crate::schema::lock::ObjectLock;
 use crate::schema::restore::Restore;
 use crate::schema::seal::EncryptionInfo;
@@ -348,6 +348,8 @@ pub struct CreatedUpload {
     pub id: UploadId,
     /// The encryption of the object to be.
     pub encryption: Option<EncryptionInfo>,
+    /// Its abort by a lifecycle rule.
+    pub abort_date: Option<ExpiryDate>,
 }
 
 /// UploadPart.
@@ -420,6 +422,8 @@ pub struct PartPage {
     pub checksum: Option<(ChecksumAlgorithm, ChecksumKind)>,
     /// The storage class of the object to be.
     pub class: StorageClass,
+    /// The upload's abort by a lifecycle rule.
+    pub abort_date: Option<ExpiryDate>,
 }
 
 /// ListMultipartUploads.

@@ -14,6 +14,7 @@ mod list_parts;
 mod list_uploads;
 mod put_part;
 
+pub(crate) use abort::give_up;
 pub(crate) use copy_part::as_body;
 use tenancy::ObjectRef;
 use types::{Revision, UploadId};

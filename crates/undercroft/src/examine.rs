@@ -57,7 +57,8 @@ impl DoctorArgs {
 
     fn machines(self) -> anyhow::Result<Vec<MachineSetup>> {
         if let Some(dir) = self.dir {
-            let dev = DevArgs { dir, nodes: self.nodes, server: self.serve.server };
+            let dev =
+                DevArgs { dir, nodes: self.nodes, lifecycle_day: None, server: self.serve.server };
             return Ok(vec![setup(ServerConfig::dev(dev)?, Vec::new())?]);
         }
         let peers = [self.serve.machine.node_urls()?, self.serve.join.clone()].concat();

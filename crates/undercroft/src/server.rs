@@ -303,7 +303,7 @@ async fn start_engine(
         upkeep: UpkeepOptions {
             scrub_pass: config.scrub_pass,
             out_after: config.repair_after,
-            ..UpkeepOptions::default()
+            day: config.lifecycle_day.unwrap_or(UpkeepOptions::default().day),
         },
     };
     Engine::start(engine).await.context("the object engine does not start")

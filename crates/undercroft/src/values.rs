@@ -43,6 +43,13 @@ pub(crate) fn time(text: &str) -> Result<Duration, String> {
     seconds.map(Duration::from_secs).ok_or_else(|| WRONG_TIME.to_owned())
 }
 
+/// The length of a shortened day.
+pub(crate) fn day_length(text: &str) -> Result<Duration, String> {
+    let allowed = Duration::from_millis(100)..=Duration::from_secs(24 * 3600);
+    let day = Some(time(text)?).filter(|day| allowed.contains(day));
+    day.ok_or_else(|| "a day lasts from 100ms to 1d".to_owned())
+}
+
 const WRONG_TIME: &str = "a number with ms, s, m, h or d (up to ten years), as in 12h, or 0";
 
 #[cfg(test)]

@@ -29,6 +29,7 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     xml.close("InitiateMultipartUploadResult");
     let mut reply = Reply::xml(xml.finish());
     features::encryption::describe(&call, &mut reply, upload.encryption.as_ref());
+    features::expiration::describe_abort(&mut reply, upload.abort_date.as_ref());
     if let Some((algorithm, kind)) = checksum {
         reply.set_amz("x-amz-checksum-algorithm", checksum_name(algorithm));
         reply.set_amz("x-amz-checksum-type", checksum_kind_name(kind));

@@ -7,6 +7,7 @@ use super::listing::{Encoding, checksum, owner, parse_limit};
 use crate::call::Call;
 use crate::dates::iso8601;
 use crate::error::ApiResult;
+use crate::features::expiration;
 use crate::headers::checksum_element;
 use crate::mapping;
 use crate::reply::Reply;
@@ -52,5 +53,7 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
         xml.close("Part");
     }
     xml.close("ListPartsResult");
-    Ok(Reply::xml(xml.finish()))
+    let mut reply = Reply::xml(xml.finish());
+    expiration::describe_abort(&mut reply, page.abort_date.as_ref());
+    Ok(reply)
 }

@@ -612,7 +612,6 @@ async fn what_is_not_built_says_so() {
     for (method, path) in [
         ("PUT", "/bucket?acl="),
         ("PUT", "/bucket?policy="),
-        ("PUT", "/bucket?lifecycle="),
         ("PUT", "/bucket?cors="),
         ("GET", "/bucket/k?torrent="),
     ] {

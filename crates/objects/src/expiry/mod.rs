@@ -1,33 +1,145 @@
-//! Applies the lifecycle rules of buckets.
+//! Stores the lifecycle rules of buckets and applies them.
+//!
+//! `worker` chooses the bucket, `page` reads and judges its next records, and `apply` commits the due actions. Not here: the
+//! meaning of rules (crate `lifecycle`), and the moving of bytes.
 
-use types::UnixMillis;
+mod apply;
+mod page;
+mod worker;
 
-use crate::bucket_settings::BucketState;
+use bytes::Bytes;
+use lifecycle::{ExpiryDate, InvalidRules, LifecycleRules, RuleCalendar, VersionFacts};
+use tenancy::Authorized;
+use tenancy::action::{GetLifecycleConfiguration, PutLifecycleConfiguration};
+use types::{StorageClass, UnixMillis};
+
+pub(crate) use worker::LifecycleWorker;
+
+use crate::bucket_settings::{BucketState, SettingCache, SettingRecord};
 use crate::engine::Engine;
+use crate::error::Failure;
+use crate::ledger::Ledger;
+use crate::schema::lifecycle_scan::{self, LifecycleScan};
 use crate::schema::object::Object;
+use crate::schema::setting::BucketSetting;
+use crate::schema::{Home, Record, Undecodable};
 
-/// The time at which a rule expires a current object.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ExpiryDate {
-    /// The time.
-    pub at: UnixMillis,
-    /// The rule's id.
-    pub rule: String,
+/// The reason why lifecycle rules were not stored.
+#[derive(Debug, thiserror::Error)]
+pub enum PutLifecycleError {
+    /// The rules contradict themselves or exceed a limit.
+    #[error(transparent)]
+    Invalid(#[from] InvalidRules),
+    /// A transition names a class that no object can move to.
+    #[error("objects cannot transition to the storage class {0}")]
+    UnknownTarget(StorageClass),
+    /// Any operation can fail in these ways.
+    #[error(transparent)]
+    Failure(#[from] Failure),
 }
 
-/// The state of lifecycle in one engine.
-#[derive(Default)]
-pub(crate) struct ExpiryState {}
+/// The rules that replies consult, by bucket.
+pub(crate) type ExpiryState = SettingCache<LifecycleRules>;
+
+impl Record for LifecycleRules {
+    const NAME: &'static str = "lifecycle configuration";
+
+    fn encode(&self) -> Bytes {
+        self.to_stored().into()
+    }
+
+    fn decode(value: &[u8]) -> Result<Self, Undecodable> {
+        Self::from_stored(value).ok_or(Undecodable(Self::NAME))
+    }
+}
+
+impl SettingRecord for LifecycleRules {
+    const SETTING: BucketSetting = BucketSetting::Lifecycle;
+
+    fn cached_bytes(&self) -> usize {
+        self.memory_bytes()
+    }
+
+    fn on_change(ledger: &mut Ledger, home: Home, exists: bool) {
+        let key = lifecycle_scan::key(home.bucket());
+        if exists { ledger.put(key, LifecycleScan::REQUESTED.encode()) } else { ledger.delete(key) }
+    }
+}
 
 impl Engine {
+    /// Replaces the lifecycle rules of a bucket. A rule with an empty id gets a random one.
+    ///
+    /// # Errors
+    /// [`PutLifecycleError`].
+    pub async fn put_lifecycle(
+        &self,
+        proof: Authorized<PutLifecycleConfiguration>,
+        mut rules: LifecycleRules,
+    ) -> Result<(), PutLifecycleError> {
+        for rule in rules.rules.iter_mut().filter(|rule| rule.id.is_empty()) {
+            rule.id = format!("{:032x}", self.inner.runtime.entropy.u128());
+        }
+        rules.validate()?;
+        let classes = self.storage_classes().await?;
+        let own: Vec<_> = classes.into_iter().map(|class| class.name).collect();
+        if let Some(class) = rules.unknown_target(&own) {
+            return Err(PutLifecycleError::UnknownTarget(class.clone()));
+        }
+        let home = Home::of(proof.into_resource().id);
+        Ok(self.change_setting::<_, Failure>(home, |_| Ok(Some(rules.clone()))).await?)
+    }
+
+    /// Removes the lifecycle rules of a bucket, if it has any.
+    ///
+    /// # Errors
+    /// [`Failure`].
+    pub async fn delete_lifecycle(
+        &self,
+        proof: Authorized<PutLifecycleConfiguration>,
+    ) -> Result<(), Failure> {
+        let home = Home::of(proof.into_resource().id);
+        self.change_setting::<LifecycleRules, Failure>(home, |_| Ok(None)).await
+    }
+
+    /// The lifecycle rules of a bucket.
+    ///
+    /// # Errors
+    /// [`Failure`].
+    pub async fn get_lifecycle(
+        &self,
+        proof: Authorized<GetLifecycleConfiguration>,
+    ) -> Result<Option<LifecycleRules>, Failure> {
+        Ok(self.read_setting(Home::of(proof.into_resource().id)).await?.1)
+    }
+
     /// The expiry of a current object, for a reply. It never fails the request: a write has committed already.
     pub(crate) async fn expiry_of(
         &self,
-        _bucket: &BucketState,
-        _key: &str,
-        _object: &Object,
+        bucket: &BucketState,
+        key: &str,
+        object: &Object,
     ) -> Option<ExpiryDate> {
-        let _ = &self.inner.expiry;
-        None
+        let rules = self.inner.expiry.get(self, bucket).await.ok()??;
+        rules.expiry(&listed_object(key, object), RuleCalendar::REAL)
     }
+
+    /// As [`Self::expiry_of`], for an upload.
+    pub(crate) async fn abort_date_of(
+        &self,
+        bucket: &BucketState,
+        key: &str,
+        initiated: UnixMillis,
+    ) -> Option<ExpiryDate> {
+        let rules = self.inner.expiry.get(self, bucket).await.ok()??;
+        rules.abort(key, initiated, RuleCalendar::REAL)
+    }
+
+    fn rule_calendar(&self) -> RuleCalendar {
+        RuleCalendar::with_day(self.inner.options.day)
+    }
+}
+
+fn listed_object<'a>(key: &'a str, object: &'a Object) -> VersionFacts<'a> {
+    let Object { last_modified: written, len, .. } = *object;
+    VersionFacts { key, written, len, tags: &object.tags, class: Some(&object.class) }
 }

@@ -63,7 +63,8 @@ impl Engine {
     }
 }
 
-fn give_up(ledger: &mut Ledger, home: Home, record: Key, id: UploadId, read: Revision) {
+/// Ends the upload whose `record` was `read` at this revision, and files its parts for collection.
+pub(crate) fn give_up(ledger: &mut Ledger, home: Home, record: Key, id: UploadId, read: Revision) {
     ledger.guard(Guard::Revision(record.clone(), read));
     ledger.delete(record);
     ledger.delete(pulse::key(home, id));

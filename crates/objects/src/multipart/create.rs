@@ -50,8 +50,12 @@ impl Engine {
             let found = self.read_bucket(place.home).await?;
             self.lock_for_write(&found, lock, true).await?;
             let seal = self.seal_for(&bucket, &found, &encryption, key.as_ref()).await?;
-            let created =
-                CreatedUpload { id, encryption: seal.as_ref().map(|seal| seal.encryption.clone()) };
+            let abort_date = self.abort_date_of(&found, &place.key, initiated).await;
+            let created = CreatedUpload {
+                id,
+                abort_date,
+                encryption: seal.as_ref().map(|seal| seal.encryption.clone()),
+            };
             let mut ledger = Ledger::new(record.initiated);
             ledger.bucket_unchanged(place.home, found.revision);
             ledger.guard(Guard::Absent(place.record_key()));

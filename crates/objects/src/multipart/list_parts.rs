@@ -29,8 +29,11 @@ impl Engine {
         let reader = self.inner.kv.snapshot().await.map_err(Failure::from)?;
         let found = reader.get(&place.record_key()).await.map_err(Failure::from)?;
         let found = found.ok_or(UploadError::NoSuchUpload)?;
-        let Upload { checksum, class, .. } = Upload::decode(&found.value).map_err(Failure::from)?;
-        let mut page = PartPage { checksum, class, ..PartPage::default() };
+        let Upload { checksum, class, initiated, .. } =
+            Upload::decode(&found.value).map_err(Failure::from)?;
+        let bucket = self.read_bucket(place.home).await?;
+        let abort_date = self.abort_date_of(&bucket, &place.key, initiated).await;
+        let mut page = PartPage { checksum, class, abort_date, ..PartPage::default() };
         let max = max.min(limits::LIST_PAGE_MAX_KEYS);
         let all = part::range(place.home, upload);
         let range = match after {

@@ -22,6 +22,7 @@ pub mod garbage;
 mod headers;
 pub mod hold;
 mod key;
+pub mod lifecycle_scan;
 pub(crate) mod location;
 pub mod lock;
 pub mod manifest;

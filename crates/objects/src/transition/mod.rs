@@ -55,7 +55,6 @@ enum MovedBody<'a> {
 impl Engine {
     /// Gives a version another storage class, unless it or its bucket has changed since it was read. Whether it did.
     /// Takes its own turns of the throttle.
-    #[allow(dead_code, reason = "the lifecycle worker calls it")]
     pub(crate) async fn transition(
         &self,
         place: Place<'_>,

@@ -10,6 +10,7 @@ mod conditions;
 mod copies;
 mod deletes;
 mod emptied;
+mod expiry;
 mod faults;
 mod fsck;
 mod hooked;

@@ -19,7 +19,7 @@ use crate::kms::KmsArgs;
 use crate::logs::LogArgs;
 use crate::tls::TlsArgs;
 use crate::traces::TraceArgs;
-use crate::values::{secret, time};
+use crate::values::{day_length, secret, time};
 
 /// `dev`: drives are folders side by side, so that losing one can be tried with `rm`.
 #[derive(Debug, Args)]
@@ -31,6 +31,9 @@ pub(crate) struct DevArgs {
     /// as many as there are already]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=64))]
     pub(crate) nodes: Option<u16>,
+    /// Shortens the day of lifecycle rules and restores, to test them: 100ms to 1d.
+    #[arg(long, value_name = "TIME", value_parser = day_length)]
+    pub(crate) lifecycle_day: Option<Duration>,
     /// What both servers share.
     #[command(flatten)]
     pub(crate) server: ServerArgs,

@@ -110,6 +110,8 @@ pub(crate) struct ServerConfig {
     pub(crate) domains: Vec<String>,
     /// Whether presigned URLs of Signature Version 2 are served.
     pub(crate) signature_version_2: bool,
+    /// See [`DevArgs::lifecycle_day`].
+    pub(crate) lifecycle_day: Option<Duration>,
     /// See [`ServerArgs::scrub_pass`].
     pub(crate) scrub_pass: Duration,
     /// See [`ServerArgs::repair_after`].
@@ -135,7 +137,7 @@ impl ServerConfig {
         let meta = args.dir.join("meta");
         let home = args.dir.clone();
         let mode = Mode::Dev { dir: args.dir, nodes: args.nodes };
-        Self::new(mode, meta, &home, args.server)
+        Ok(Self { lifecycle_day: args.lifecycle_day, ..Self::new(mode, meta, &home, args.server)? })
     }
 
     /// Of `undercroft serve`.
@@ -245,6 +247,7 @@ impl ServerConfig {
             region: server.region.unwrap_or_else(|| REGION.to_owned()),
             domains: server.domains,
             signature_version_2: !server.refuse_signature_v2,
+            lifecycle_day: None,
             scrub_pass: server.scrub_pass,
             repair_after: server.repair_after,
             keep_free: server.keep_free,
