@@ -28,5 +28,6 @@ mod scrub;
 mod sealing;
 mod support;
 mod tiers;
+mod transitions;
 mod uploads;
 mod versions;
