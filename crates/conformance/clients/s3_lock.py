@@ -132,6 +132,8 @@ class Tags(Case):
     def test_writes_carry_tags(self) -> None:
         self.put("source", b"x", Tagging="a=1&b")
         self.assertEqual(self.get("source")["TagCount"], 2)
+        for headers, shown in [({}, None), ({"x-amz-tagging-directive": "ACCESS"}, "a=1&b=")]:
+            self.assertEqual(signed("GET", f"/{self.bucket}/source", headers=headers).headers.get("x-amz-tagging"), shown)
         for more, expected in [
             ({}, {"a": "1", "b": ""}),
             ({"TaggingDirective": "REPLACE", "Tagging": "c=x%20y"}, {"c": "x y"}),

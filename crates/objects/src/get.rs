@@ -151,7 +151,7 @@ impl Engine {
             checksum,
             range: selected.range,
             partial: selected.partial,
-            tag_count: object.tags.len(),
+            tags: object.tags,
             lock: object.lock,
             restore: object.restore,
         }

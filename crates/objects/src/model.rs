@@ -223,8 +223,8 @@ pub struct ObjectInfo {
     pub encryption: Option<EncryptionInfo>,
     /// Its expiry by a lifecycle rule.
     pub expiry: Option<ExpiryDate>,
-    /// The number of its tags.
-    pub tag_count: usize,
+    /// Its tags.
+    pub tags: Tags,
     /// Its retention and legal hold.
     pub lock: ObjectLock,
     /// Its restore, if it is archived.

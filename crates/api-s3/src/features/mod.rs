@@ -44,7 +44,7 @@ pub(crate) fn describe_write(call: &Call, reply: &mut Reply, result: &WriteResul
     expiration::describe(reply, result.expiry.as_ref());
 }
 
-/// Removes the lock and the tag count from `info`, as far as the caller may not read them.
+/// Removes the lock and the tags from `info`, as far as the caller may not read them.
 pub(crate) async fn hide_forbidden(call: &Call, info: &mut ObjectInfo) -> ApiResult<()> {
     if info.lock.retention.is_some() && !is_allowed::<GetObjectRetention>(call).await? {
         info.lock.retention = None;
@@ -52,8 +52,8 @@ pub(crate) async fn hide_forbidden(call: &Call, info: &mut ObjectInfo) -> ApiRes
     if info.lock.legal_hold.is_some() && !is_allowed::<GetObjectLegalHold>(call).await? {
         info.lock.legal_hold = None;
     }
-    if info.tag_count > 0 && !is_allowed::<GetObjectTagging>(call).await? {
-        info.tag_count = 0;
+    if !info.tags.is_empty() && !is_allowed::<GetObjectTagging>(call).await? {
+        info.tags.clear();
     }
     Ok(())
 }
@@ -70,7 +70,7 @@ pub(crate) fn describe_object(call: &Call, reply: &mut Reply, info: &ObjectInfo)
     version::describe(reply, version::HEADER, info.version);
     encryption::describe(call, reply, info.encryption.as_ref());
     expiration::describe(reply, info.expiry.as_ref());
-    tags::describe(reply, info.tag_count);
+    tags::describe(call, reply, &info.tags);
     lock::describe(reply, &info.lock);
     restore::describe(reply, info.restore.as_ref());
 }

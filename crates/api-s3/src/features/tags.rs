@@ -7,7 +7,7 @@ use crate::address::clip;
 use crate::call::Call;
 use crate::error::{ApiError, ApiResult, Code};
 use crate::headers::only_header;
-use crate::query::Query;
+use crate::query::{Query, encode_url};
 use crate::reply::Reply;
 use crate::xml::{Element, Malformed, Writer};
 
@@ -47,10 +47,16 @@ pub(crate) async fn of_copy(call: &Call) -> ApiResult<Option<Tags>> {
     }
 }
 
-/// Sets the number of an object's tags.
-pub(crate) fn describe(reply: &mut Reply, count: usize) {
-    if count > 0 {
-        reply.set_amz("x-amz-tagging-count", &count.to_string());
+/// Sets the number of an object's tags. MinIO's client asks for the tags themselves, to copy them to another server.
+pub(crate) fn describe(call: &Call, reply: &mut Reply, tags: &Tags) {
+    if tags.is_empty() {
+        return;
+    }
+    reply.set_amz("x-amz-tagging-count", &tags.len().to_string());
+    if call.headers.get(DIRECTIVE).is_some_and(|directive| directive == "ACCESS") {
+        let pairs =
+            tags.iter().map(|(key, value)| format!("{}={}", encode_url(key), encode_url(value)));
+        reply.set_amz(HEADER, &pairs.collect::<Vec<_>>().join("&"));
     }
 }
 
