@@ -33,3 +33,4 @@ mod systemd;
 mod tables;
 mod tls;
 mod traces;
+mod version_history;

@@ -112,8 +112,23 @@ impl Client {
             46..56 => self.copy(gateway, way, put, copied).await,
             56..64 => self.upload(gateway, way, put).await,
             64..70 => self.list(gateway, way).await,
+            70..72 => self.set_versioning(gateway, way).await,
             _ => _ = self.get(gateway, way, any).await,
         }
+    }
+
+    /// Enables or suspends versioning. The current objects behave the same, and older ones stay for the background.
+    async fn set_versioning(&self, gateway: &Gateway, way: Way) {
+        let is_enabled = self.cluster.env.dice.happens(700);
+        let request = async move {
+            way.engine.put_versioning(way.bucket(BUCKET).await?, is_enabled).await.map_err(
+                |error| match error {
+                    VersioningError::Failure(failure) => no(failure),
+                    VersioningError::Locked => panic!("a bucket without lock answered: {error}"),
+                },
+            )
+        };
+        _ = self.send(gateway, format!("versioning {is_enabled}"), request).await;
     }
 
     /// Uses the bucket that comes and goes, or has it come or go.
@@ -181,11 +196,13 @@ impl Client {
         let began = history.begin();
         let request = async move {
             let proof = way.object(key).await?;
-            Ok(way.engine.delete_object(proof).await.map_err(no)?
-                == objects::DeleteOutcome::Removed)
+            Ok(match way.engine.delete_object(proof).await.map_err(no)? {
+                DeleteOutcome::Marked(_) => None,
+                outcome => Some(outcome == DeleteOutcome::Removed),
+            })
         };
         match self.send(gateway, format!("delete {key}"), request).await {
-            Ok(was_there) => history.done(key, began, What::Delete(Some(was_there))),
+            Ok(was_there) => history.done(key, began, What::Delete(was_there)),
             Err(No::Refused(_) | No::Nowhere) => {}
             Err(No::Unknown) => history.maybe(key, began, What::Delete(None)),
         }
@@ -283,8 +300,12 @@ impl Client {
                 Found::Nothing | Found::Length(_) => return Err(format!("{SLOW} is not there")),
             }
         }
-        let proof = way.object(SLOW).await.map_err(told)?;
-        way.engine.delete_object(proof).await.map_err(|failure| told(no(failure)))?;
+        let version =
+            reads.first().and_then(|found| found.info.version).unwrap_or(VersionName::Null);
+        let proof = VersionProof::Named(way.object(SLOW).await.map_err(told)?, version);
+        let request =
+            DeleteRequest { proof, conditions: DeleteConditions::default(), bypass: None };
+        way.engine.delete_object(request).await.map_err(|failure| told(no(failure)))?;
         meanwhile.await?;
         for found in reads {
             way.read(SLOW, found).await.map_err(told)?;
@@ -388,7 +409,7 @@ impl Way {
         let (from, to) = (self.object(from).await?, self.object(to).await?);
         match self.engine.copy_object(from, to, request).await {
             Ok(copied) => Ok(Some(Content(copied.len))),
-            Err(CopyError::Source(GetError::NoSuchKey)) => Ok(None),
+            Err(CopyError::Source(GetError::NoSuchKey | GetError::DeleteMarker { .. })) => Ok(None),
             Err(CopyError::Source(GetError::Failure(failure))) => Err(no(failure)),
             Err(CopyError::Target(PutError::Failure(failure))) => Err(no(failure)),
             Err(error) => panic!("a copy was answered with: {error}"),
@@ -462,7 +483,7 @@ impl Way {
         let request = GetRequest { selection, ..GetRequest::default() };
         match self.engine.get_object(self.object(key).await?, request).await {
             Ok(found) => Ok(Found::Bytes(Box::new(found))),
-            Err(GetError::NoSuchKey) => Ok(Found::Nothing),
+            Err(GetError::NoSuchKey | GetError::DeleteMarker { .. }) => Ok(Found::Nothing),
             Err(GetError::RangeNotSatisfiable { len }) => Ok(Found::Length(len)),
             Err(GetError::Failure(failure)) => Err(no(failure)),
             Err(error) => panic!("a read was answered with: {error}"),

@@ -9,7 +9,7 @@ use kv::interpose::{Call, Interposer};
 use kv::memory::Memory;
 use kv::{Batch, Guard, Kv, KvError, Outcome, SessionInfo};
 use parking_lot::Mutex;
-use types::{BatchId, SessionId};
+use types::{BatchId, SessionId, UnixMillis};
 
 use crate::Weakness;
 use crate::env::Env;
@@ -71,6 +71,16 @@ impl Wire {
         let sequence = self.spare.fetch_add(1, Ordering::Relaxed) + 1;
         (BatchId { session: SPARE, sequence }, batch)
     }
+}
+
+/// Records that the cluster uses format 2, as the start of a new cluster does. The gateways then seal all bodies.
+pub(crate) async fn use_format_2(store: &Memory) {
+    let session = SessionId::new(u64::MAX - 1);
+    store.open_session(session, "founder", UnixMillis(0)).await.expect("a session");
+    let mut batch = Batch::default();
+    batch.put(kv::control::VERSION.key(&[]).expect("a key"), br#"{"v":1,"uses":2}"#.to_vec());
+    store.commit(BatchId { session, sequence: 1 }, batch).await.expect("a commit");
+    store.end_session(session).await.expect("ended");
 }
 
 fn cut() -> KvError {

@@ -7,6 +7,7 @@ use objects::{Failure, GetError};
 use types::UploadId;
 
 use crate::bodies::{Content, blob, inline};
+use crate::versions::{self, History};
 use crate::world::World;
 
 /// Each shard has a file of its own.
@@ -32,6 +33,8 @@ pub enum Deed {
     Collect,
     Compact,
     Scrub,
+    /// The script in `versions.rs`.
+    Versions,
 }
 
 /// All that change something.
@@ -56,6 +59,8 @@ pub type Expected = BTreeMap<String, Vec<Option<Content>>>;
 /// What a deed needs to know.
 pub struct Stage {
     pub expected: Expected,
+    /// The histories that the versioned key may have.
+    histories: Vec<History>,
     upload: UploadId,
 }
 
@@ -82,7 +87,9 @@ pub async fn set(world: &mut World, deed: Deed) -> Stage {
     let upload = world.begin("made").await;
     world.part(("made", upload), 1, blob(4)).await.expect("a part");
     world.part(("made", upload), 2, blob(5)).await.expect("a part");
+    let mut history: History = &[];
     match deed {
+        Deed::Versions => history = versions::set_unversioned(world).await,
         Deed::Repair => {
             lose_one_of_each(world).await;
             world.work(&["sweep"]).await.expect("swept");
@@ -98,11 +105,13 @@ pub async fn set(world: &mut World, deed: Deed) -> Stage {
                 world.put(name, blob(6)).await.expect("a put");
                 found(&mut expected, name, blob(6));
             }
+            history = versions::set_noncurrent(world).await;
             for (drive, store) in away {
                 world.carrier.attach(drive, store);
             }
         }
         Deed::Move => {
+            history = versions::set_noncurrent(world).await;
             let records = world.records().await;
             world.drain(records.values().next().expect("a blob").location.copies[0].drive);
         }
@@ -114,6 +123,7 @@ pub async fn set(world: &mut World, deed: Deed) -> Stage {
             let upload = world.begin("never").await;
             world.part(("never", upload), 1, blob(8)).await.expect("a part");
             world.abort(("never", upload)).await.expect("aborted");
+            history = versions::set_noncurrent(world).await;
             world.work(&["oldest-read"]).await.expect("reported");
         }
         Deed::Compact => {
@@ -131,7 +141,7 @@ pub async fn set(world: &mut World, deed: Deed) -> Stage {
         }
         _ => {}
     }
-    Stage { expected, upload }
+    Stage { expected, histories: vec![history], upload }
 }
 
 /// A drive loses its copies of all blobs that it has.
@@ -188,6 +198,7 @@ pub async fn act(world: &mut World, deed: Deed, stage: &mut Stage) -> Outcome {
             other => panic!("{other}"),
         })),
         Deed::Delete => told(world.delete("large").await),
+        Deed::Versions => versions::act(world, &mut stage.histories).await,
         Deed::Get => {
             read_all(world, &stage.expected).await;
             Outcome::Done
@@ -215,7 +226,7 @@ async fn read_all(world: &World, expected: &Expected) {
     }
 }
 
-fn told<T>(result: Result<T, Failure>) -> Outcome {
+pub fn told<T>(result: Result<T, Failure>) -> Outcome {
     match result {
         Ok(_) => Outcome::Done,
         Err(Failure::Unknown) => Outcome::Unknown,
@@ -233,9 +244,11 @@ fn is_one_of(bytes: Option<&[u8]>, contents: &[Option<Content>]) -> bool {
 }
 
 /// Every name is what it must be, and there is no other.
-pub async fn check(world: &World, expected: &Expected) {
+pub async fn check(world: &World, stage: &Stage) {
     let mut names = world.names().await;
-    for (name, contents) in expected {
+    let has_object = versions::check(world, &stage.histories).await;
+    assert_eq!(names.remove(versions::KEY), has_object, "the versioned key in the list");
+    for (name, contents) in &stage.expected {
         let bytes = world.get(name).await.unwrap_or_else(|failure| panic!("{name}: {failure}"));
         assert!(
             is_one_of(bytes.as_deref(), contents),

@@ -29,12 +29,12 @@ async fn run(deed: Deed, (disks, fault): (&[usize], Option<Fault>)) -> (Outcome,
     let calls = machine.disks.iter().map(SimDisk::calls).zip(before).map(|(a, b)| a - b).collect();
     machine.disks.iter().for_each(SimDisk::heal);
     // Seen by this process, and after the power has failed.
-    check(&world, &stage.expected).await;
+    check(&world, &stage).await;
     machine.crash(world, 1);
     let mut world = machine.start().await;
-    check(&world, &stage.expected).await;
+    check(&world, &stage).await;
     world.settle().await;
-    check(&world, &stage.expected).await;
+    check(&world, &stage).await;
     (outcome, calls)
 }
 

@@ -14,4 +14,5 @@ mod faults;
 mod fsck;
 mod mortal;
 mod power;
+mod versions;
 mod world;

@@ -36,7 +36,7 @@ async fn run(deed: Deed, cut: Cut, seed: u64) -> (u64, u64) {
     let calls = (machine.calls() - before.0, world.kv.calls() - before.1);
     machine.crash(world, seed);
     let mut world = machine.start().await;
-    check(&world, &stage.expected).await;
+    check(&world, &stage).await;
     world.check_records().await;
     if let (Cut::Disk(call), true) = (cut, seed > 0) {
         // It fails again while the background puts things in order.
@@ -45,10 +45,10 @@ async fn run(deed: Deed, cut: Cut, seed: u64) -> (u64, u64) {
         let _ = world.work(&ALL).await;
         machine.crash(world, call);
         world = machine.start().await;
-        check(&world, &stage.expected).await;
+        check(&world, &stage).await;
     }
     world.settle().await;
-    check(&world, &stage.expected).await;
+    check(&world, &stage).await;
     calls
 }
 
@@ -123,6 +123,11 @@ fn uploads() {
 #[test]
 fn copies_and_deletes() {
     [Deed::Copy, Deed::Delete].into_iter().for_each(walk);
+}
+
+#[test]
+fn versions_and_locks() {
+    walk(Deed::Versions);
 }
 
 #[test]

@@ -11,14 +11,15 @@ use kv::Kv;
 use kv::interpose::Interposed;
 use kv::memory::Memory;
 use net::{LocalTransport, ShardId, ShardTransport as _};
+use objects::schema::version::Version;
 use objects::schema::{Kind, Record as _, blob, kind_of};
 use objects::*;
 use placement::{Drive, DriveRole, DriveTier, Layout};
 use runtime::disk::{self, Disk, Fault, SimDisk, SkipSyncs};
 use runtime::{Progress, RealEntropy, Runtime, Throttle, Worker};
 use shards::{DRIVE_VERSION, Identity, Store, StoreOptions};
-use tenancy::action::{Action, ListBucket};
-use tenancy::{Authorized, Gate, ObjectRef, Principal, RequestContext};
+use tenancy::action::{Action, GetObject};
+use tenancy::{Authorized, BucketRef, Gate, ObjectRef, Principal, RequestContext};
 use types::{
     AccessKeyId, AccountId, BlobId, BucketName, DriveId, NodeId, ObjectKey, PartNumber, Token,
     UploadId,
@@ -201,7 +202,9 @@ async fn engine(kv: Arc<dyn Kv>, carrier: Arc<LocalTransport>, runtime: Runtime)
 }
 
 impl World {
+    /// Founds a cluster of format 2, which seals all bodies, and creates its bucket.
     pub async fn create_bucket(&self) {
+        fsck::use_format_2(self.memory.as_ref()).await;
         let name = BucketName::new(BUCKET).expect("a name");
         let proof = self
             .gate
@@ -211,7 +214,15 @@ impl World {
         self.engine.create_bucket(proof).await.expect("a bucket");
     }
 
-    async fn on<A: Action<Resource = ObjectRef>>(&self, name: &str) -> Authorized<A> {
+    pub async fn on_bucket<A: Action<Resource = BucketRef>>(&self) -> Authorized<A> {
+        let name = BucketName::new(BUCKET).expect("a name");
+        self.gate
+            .authorize(&self.principal, name, &RequestContext::default())
+            .await
+            .expect("allowed")
+    }
+
+    pub async fn on<A: Action<Resource = ObjectRef>>(&self, name: &str) -> Authorized<A> {
         let bucket = BucketName::new(BUCKET).expect("a name");
         let key = ObjectKey::new(name).expect("a key");
         self.gate
@@ -290,7 +301,11 @@ impl World {
     }
 
     pub async fn get(&self, name: &str) -> Result<Option<Vec<u8>>, Failure> {
-        match self.engine.get_object(self.on(name).await, GetRequest::default()).await {
+        self.read(VersionProof::Current(self.on(name).await)).await
+    }
+
+    pub async fn read(&self, proof: VersionProof<GetObject>) -> Result<Option<Vec<u8>>, Failure> {
+        match self.engine.get_object(proof, GetRequest::default()).await {
             Ok(mut found) => {
                 let mut bytes = Vec::new();
                 while let Some(piece) = found.body.next().await {
@@ -299,20 +314,20 @@ impl World {
                 assert_eq!(bytes.len() as u64, found.info.len);
                 Ok(Some(bytes))
             }
-            Err(GetError::NoSuchKey) => Ok(None),
+            Err(GetError::NoSuchKey | GetError::DeleteMarker { .. }) => Ok(None),
             Err(GetError::Failure(failure)) => Err(failure),
             Err(error) => panic!("{error}"),
         }
     }
 
+    /// The versions of a key, the newest first.
+    pub async fn versions(&self, name: &str) -> Vec<Version> {
+        fsck::versions_of(self.memory.as_ref(), name).await
+    }
+
     /// All names.
     pub async fn names(&self) -> BTreeSet<String> {
-        let name = BucketName::new(BUCKET).expect("a name");
-        let proof: Authorized<ListBucket> = self
-            .gate
-            .authorize(&self.principal, name, &RequestContext::default())
-            .await
-            .expect("allowed");
+        let proof = self.on_bucket().await;
         let request = ListRequest { max: 1000, ..ListRequest::default() };
         let page = self.engine.list_objects(proof, request).await.expect("a list");
         page.objects.into_iter().map(|object| object.key).collect()

@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 
-use kv::{Key, KeyRange, Kv, Step};
+use kv::{Batch, Key, KeyRange, Kv, Outcome, Step};
 use objects::check::Problem;
 use objects::schema::garbage::Candidate;
 use objects::schema::version::Version;
 use objects::schema::*;
-use types::{BlobId, Token};
+use types::{BatchId, BlobId, SessionId, Token, UnixMillis};
 
 /// What there is.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -82,6 +82,17 @@ pub async fn versions_of(store: &dyn Kv, name: &str) -> Vec<Version> {
     let reader = store.snapshot().await.expect("a snapshot");
     reader.visit(&all_data(), &mut visit).await.expect("a visit");
     versions
+}
+
+/// Records that the cluster uses format 2, as the start of a new cluster does.
+pub async fn use_format_2(store: &dyn Kv) {
+    let session = SessionId::new(u64::MAX - 1);
+    store.open_session(session, "founder", UnixMillis(0)).await.expect("a session");
+    let mut batch = Batch::default();
+    batch.put(kv::control::VERSION.key(&[]).expect("a key"), br#"{"v":1,"uses":2}"#.to_vec());
+    let outcome = store.commit(BatchId { session, sequence: 1 }, batch).await;
+    assert!(matches!(outcome, Ok(Outcome::Committed(_))), "{outcome:?}");
+    store.end_session(session).await.expect("ended");
 }
 
 fn all_data() -> KeyRange {

@@ -26,6 +26,7 @@ mod refills;
 mod repair;
 mod scrub;
 mod sealing;
+mod sealed_upkeep;
 mod support;
 mod tiers;
 mod transitions;

@@ -10,11 +10,11 @@ const PART: &[(u16, Content)] = &[(1, blob(1))];
 const OTHER_PART: &[(u16, Content)] = &[(1, blob(3))];
 
 /// One of an engine's workers.
-fn works(engine: usize, names: &'static [&'static str]) -> Player {
+pub fn works(engine: usize, names: &'static [&'static str]) -> Player {
     Player::Upkeep(engine, names)
 }
 
-fn asks(engine: usize, op: Op) -> Player {
+pub fn asks(engine: usize, op: Op) -> Player {
     Player::Client(engine, op)
 }
 
@@ -37,7 +37,7 @@ fn scene(name: &str, given: &[Given], players: &[Player]) -> Scene {
 }
 
 /// All schedules with few interruptions, the same with a fault, and random ones with more of both.
-fn play(name: &str, given: &[Given], players: &[Player]) {
+pub fn play(name: &str, given: &[Given], players: &[Player]) {
     let scene = scene(name, given, players);
     let works = |player: &&Player| matches!(player, Player::Upkeep(..));
     // Whoever works in the background makes many calls.
@@ -132,7 +132,7 @@ fn moves_meet_the_background() {
 }
 
 /// A blob of two shards, because two drives were all there was.
-fn small() -> Vec<Given> {
+pub fn small() -> Vec<Given> {
     vec![Given::TwoDrives, Given::Op(Op::Put("a", blob(1))), Given::AllDrives]
 }
 

@@ -22,5 +22,6 @@ mod world;
 
 mod background;
 mod uploads;
+mod versions;
 mod weaknesses;
 mod writes;

@@ -1,7 +1,9 @@
-//! What clients may be told: a bucket with objects and one upload, changed by one operation after the other. A
+//! What clients may be told: a bucket with versions of objects and one upload, changed by one operation after the other. A
 //! history of concurrent operations is right if some order of them, none against the clock, tells the same.
 
 use std::collections::BTreeMap;
+
+use objects::Versioning;
 
 use crate::bodies::Content;
 
@@ -9,6 +11,14 @@ use crate::bodies::Content;
 pub type Name = &'static str;
 /// The object that the upload makes.
 pub const MADE: Name = "made";
+
+/// A version of a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Label {
+    Null,
+    /// The versions with ids are numbered from 0, in the order in which a scene's set-up makes them.
+    Nth(usize),
+}
 
 /// What a client asks for.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,6 +36,14 @@ pub enum Op {
     Abort,
     /// What DeleteBucket does to uploads, whatever comes of it, while there is no object.
     GiveUploadsUp,
+    SetVersioning(Versioning),
+    EnableLock,
+    GetVersion(Name, Label),
+    DeleteVersion(Name, Label),
+    /// From, its version, to.
+    CopyVersion(Name, Label, Name),
+    /// Puts a legal hold on the current version, or on the one that it names.
+    Hold(Name, Option<Label>),
 }
 
 /// What a client hears.
@@ -40,13 +58,17 @@ pub enum Told {
     NoSuchUpload,
     InvalidPart,
     Precondition,
+    /// The delete added a marker.
+    Marked,
+    /// Object lock refuses.
+    Locked,
     /// Certainly nothing happened.
     Refused,
     /// It may have happened.
     Unknown,
 }
 
-/// A current object.
+/// The body of a version.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Object {
     parts: Vec<Content>,
@@ -64,11 +86,31 @@ impl Object {
     }
 }
 
+/// An object or a delete marker.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct Version {
+    label: Label,
+    object: Option<Object>,
+    is_held: bool,
+}
+
+/// A version as it was found; a marker has no bytes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SeenVersion {
+    pub is_null: bool,
+    pub is_held: bool,
+    pub bytes: Option<Vec<u8>>,
+}
+
 /// All that clients can see.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct State {
     pub bucket: bool,
-    pub objects: BTreeMap<Name, Object>,
+    versioning: Versioning,
+    has_lock: bool,
+    /// The newest first, and never empty.
+    versions: BTreeMap<Name, Vec<Version>>,
+    next_label: usize,
     pub upload: Option<BTreeMap<u16, Content>>,
 }
 
@@ -77,21 +119,40 @@ pub struct State {
 pub struct Seen {
     pub bucket: bool,
     pub objects: BTreeMap<Name, Vec<u8>>,
+    pub versions: BTreeMap<Name, Vec<SeenVersion>>,
     pub upload: Option<BTreeMap<u16, (u64, String)>>,
 }
 
 impl State {
     /// An empty bucket and an upload.
     pub fn new() -> Self {
-        Self { bucket: true, objects: BTreeMap::new(), upload: Some(BTreeMap::new()) }
+        Self {
+            bucket: true,
+            versioning: Versioning::Off,
+            has_lock: false,
+            versions: BTreeMap::new(),
+            next_label: 0,
+            upload: Some(BTreeMap::new()),
+        }
     }
 
     pub fn seen(&self) -> Seen {
         let part =
             |(number, content): (&u16, &Content)| (*number, (content.len as u64, content.etag()));
+        let version = |version: &Version| SeenVersion {
+            is_null: version.label == Label::Null,
+            is_held: version.is_held,
+            bytes: version.object.as_ref().map(Object::bytes),
+        };
+        let current = |name: &Name| Some((*name, self.object(name, None)?.bytes()));
         Seen {
             bucket: self.bucket,
-            objects: self.objects.iter().map(|(name, object)| (*name, object.bytes())).collect(),
+            objects: self.versions.keys().filter_map(current).collect(),
+            versions: self
+                .versions
+                .iter()
+                .map(|(name, all)| (*name, all.iter().map(version).collect()))
+                .collect(),
             upload: self.upload.as_ref().map(|parts| parts.iter().map(part).collect()),
         }
     }
@@ -104,38 +165,45 @@ impl State {
                 _ => Told::NoSuchBucket,
             };
         }
-        match op {
-            Op::PutNew(name, _) if self.objects.contains_key(name) => Told::Precondition,
+        match *op {
+            Op::PutNew(name, _) if self.object(name, None).is_some() => Told::Precondition,
             Op::Put(name, content) | Op::PutNew(name, content) => {
-                self.objects.insert(name, Object::plain(*content));
+                self.push(name, Some(Object::plain(content)))
+            }
+            Op::Delete(name) if self.versioning == Versioning::Off => {
+                self.remove(name, Label::Null)
+            }
+            Op::Delete(name) => self.push(name, None),
+            Op::DeleteVersion(name, label) => self.remove(name, label),
+            Op::Copy(from, to) => self.copy(from, None, to),
+            Op::CopyVersion(from, label, to) => self.copy(from, Some(label), to),
+            Op::Get(name) => self.read(name, None),
+            Op::GetVersion(name, label) => self.read(name, Some(label)),
+            Op::Hold(name, label) => self.hold(name, label),
+            Op::SetVersioning(Versioning::Suspended) if self.has_lock => Told::Locked,
+            Op::SetVersioning(versioning) => {
+                self.versioning = versioning;
                 Told::Done
             }
-            Op::Delete(name) => Told::Deleted(self.objects.remove(name).is_some()),
-            Op::Copy(from, to) => match self.objects.get(from).cloned() {
-                Some(object) => {
-                    self.objects.insert(to, Object { uploaded: false, ..object });
-                    Told::Done
-                }
-                None => Told::NoSuchKey,
-            },
-            Op::Get(name) => match self.objects.get(name) {
-                Some(object) => Told::Read(object.bytes()),
-                None => Told::NoSuchKey,
-            },
-            Op::DeleteBucket if !self.objects.is_empty() => Told::NotEmpty,
+            Op::EnableLock if self.versioning != Versioning::Enabled => Told::Locked,
+            Op::EnableLock => {
+                self.has_lock = true;
+                Told::Done
+            }
+            Op::DeleteBucket if !self.versions.is_empty() => Told::NotEmpty,
             Op::DeleteBucket => {
                 (self.bucket, self.upload) = (false, None);
                 Told::Done
             }
             Op::GiveUploadsUp => {
-                if self.objects.is_empty() {
+                if self.versions.is_empty() {
                     self.upload = None;
                 }
                 Told::Done
             }
             Op::Part(number, content) => match &mut self.upload {
                 Some(parts) => {
-                    parts.insert(*number, *content);
+                    parts.insert(number, content);
                     Told::Done
                 }
                 None => Told::NoSuchUpload,
@@ -148,6 +216,64 @@ impl State {
         }
     }
 
+    /// The object with this label, or the current one.
+    fn object(&self, name: Name, label: Option<Label>) -> Option<&Object> {
+        let is_it = |version: &&Version| label.is_none_or(|label| label == version.label);
+        self.versions.get(name)?.iter().find(is_it)?.object.as_ref()
+    }
+
+    fn read(&self, name: Name, label: Option<Label>) -> Told {
+        self.object(name, label).map_or(Told::NoSuchKey, |object| Told::Read(object.bytes()))
+    }
+
+    /// Adds an object, or a delete marker for `None`.
+    fn push(&mut self, name: Name, object: Option<Object>) -> Told {
+        let told = if object.is_some() { Told::Done } else { Told::Marked };
+        let mut label = Label::Null;
+        if self.versioning == Versioning::Enabled {
+            label = Label::Nth(self.next_label);
+            self.next_label += 1;
+        }
+        let versions = self.versions.entry(name).or_default();
+        versions.retain(|version| version.label != label);
+        versions.insert(0, Version { label, object, is_held: false });
+        told
+    }
+
+    fn remove(&mut self, name: Name, label: Label) -> Told {
+        let Some(versions) = self.versions.get_mut(name) else { return Told::Deleted(false) };
+        match versions.iter().position(|version| version.label == label) {
+            None => Told::Deleted(false),
+            Some(at) if versions[at].is_held => Told::Locked,
+            Some(at) => {
+                versions.remove(at);
+                self.versions.retain(|_, versions| !versions.is_empty());
+                Told::Deleted(true)
+            }
+        }
+    }
+
+    fn copy(&mut self, from: Name, label: Option<Label>, to: Name) -> Told {
+        match self.object(from, label).cloned() {
+            Some(object) => self.push(to, Some(Object { uploaded: false, ..object })),
+            None => Told::NoSuchKey,
+        }
+    }
+
+    fn hold(&mut self, name: Name, label: Option<Label>) -> Told {
+        if !self.has_lock {
+            return Told::Locked;
+        }
+        let mut versions = self.versions.get_mut(name).into_iter().flatten();
+        match versions.find(|version| label.is_none_or(|label| label == version.label)) {
+            Some(Version { object: Some(_), is_held, .. }) => {
+                *is_held = true;
+                Told::Done
+            }
+            _ => Told::NoSuchKey,
+        }
+    }
+
     fn complete(&mut self, listed: &[(u16, Content)]) -> Told {
         let contents: Vec<Content> = listed.iter().map(|(_, content)| *content).collect();
         match &self.upload {
@@ -156,12 +282,11 @@ impl State {
                     return Told::InvalidPart;
                 }
                 self.upload = None;
-                self.objects.insert(MADE, Object { parts: contents, uploaded: true });
-                Told::Done
+                self.push(MADE, Some(Object { parts: contents, uploaded: true }))
             }
             None => {
                 let same = |object: &Object| object.uploaded && object.parts == contents;
-                let made = self.objects.get(MADE).is_some_and(same);
+                let made = self.object(MADE, None).is_some_and(same);
                 if made { Told::Done } else { Told::NoSuchUpload }
             }
         }

@@ -8,7 +8,7 @@ use objects::schema::{Kind, Record as _, blob, kind_of};
 use types::{DriveId, Token};
 
 use crate::fsck;
-use crate::model::{Event, State, Told, explains};
+use crate::model::{Event, SeenVersion, State, Told, explains};
 use crate::world::{World, wanted};
 
 /// Rounds of all workers, an hour apart, in which everything must have been put in order.
@@ -49,7 +49,18 @@ fn brief(seen: &crate::model::Seen) -> String {
         .iter()
         .map(|(name, bytes)| (name, (bytes.len(), bytes.get(..4).map(<[u8]>::to_vec))))
         .collect();
-    format!("bucket: {}, objects: {objects:?}, upload: {:?}", seen.bucket, seen.upload)
+    let describe = |version: &SeenVersion| {
+        (version.is_null, version.is_held, version.bytes.as_ref().map(Vec::len))
+    };
+    let versions: BTreeMap<_, Vec<_>> = seen
+        .versions
+        .iter()
+        .map(|(name, all)| (name, all.iter().map(describe).collect()))
+        .collect();
+    let (bucket, upload) = (seen.bucket, &seen.upload);
+    format!(
+        "bucket: {bucket}, objects: {objects:?}, (null, held, length): {versions:?}, upload: {upload:?}"
+    )
 }
 
 /// The copies of each blob that its record lists.

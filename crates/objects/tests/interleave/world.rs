@@ -16,7 +16,7 @@ use kv::memory::Memory;
 use objects::*;
 use placement::{Drive, DriveRole, DriveTier, Layout};
 use runtime::{Clock as _, Progress, Runtime, SimEntropy, Throttle, Worker};
-use tenancy::action::Action;
+use tenancy::action::{Action, GetObject, VersionedAction};
 use tenancy::{Authorized, BucketRef, Gate, ObjectRef, Principal, Refusal, RequestContext};
 use types::{AccessKeyId, AccountId, BucketName, DriveId, NodeId, ObjectKey, PartNumber, UploadId};
 
@@ -24,10 +24,12 @@ use crate::bodies::Content;
 use crate::clock::StepClock;
 use crate::desk::{Desk, OTHERS};
 use crate::drives::Drives;
+use crate::fsck;
 use crate::gated::{Gated, Weakness};
-use crate::model::{MADE, Name, Op, Seen, Told};
+use crate::model::{Label, MADE, Name, Op, Seen, SeenVersion, Told};
 
 const BUCKET: &str = "bucket";
+const NAMES: [Name; 3] = ["a", "b", MADE];
 pub const DRIVES: u64 = 4;
 /// So little that a reader of several stripes holds one at a time.
 const MEMORY_BYTES: usize = 600 << 10;
@@ -44,6 +46,8 @@ pub struct World {
     gate: Gate,
     principal: Principal,
     upload: UploadId,
+    /// The versions that the set-up made, by their [`Label::Nth`].
+    named: Vec<VersionName>,
 }
 
 /// How blobs are cut when all drives are there.
@@ -70,6 +74,7 @@ impl World {
         let desk = Arc::new(Desk::default());
         let clock = Arc::new(StepClock::new(desk.clone()));
         let memory = Memory::new();
+        fsck::use_format_2(memory.as_ref()).await;
         let kv = Gated::over(memory.clone(), desk.clone(), weakness).await;
         let ids = (1..=DRIVES).map(DriveId::new);
         let drives = Arc::new(Drives::new(desk.clone(), ids.clone()));
@@ -89,6 +94,7 @@ impl World {
             gate,
             principal,
             upload: UploadId::new(0),
+            named: Vec::new(),
         };
         for number in 0..engines {
             let engine = world.start(number as u64).await;
@@ -164,6 +170,30 @@ impl World {
             .expect("allowed")
     }
 
+    async fn on_version<A: VersionedAction>(
+        &self,
+        name: Name,
+        label: Option<Label>,
+    ) -> VersionProof<A> {
+        let version = match label {
+            None => return VersionProof::Current(self.on(name).await.expect("allowed")),
+            Some(Label::Null) => VersionName::Null,
+            Some(Label::Nth(at)) => self.named[at],
+        };
+        VersionProof::Named(self.on(name).await.expect("allowed"), version)
+    }
+
+    /// Labels the version that the last request of the set-up has made, if any.
+    pub async fn label_new_version(&mut self) {
+        for name in NAMES {
+            let head =
+                fsck::versions_of(self.memory.as_ref(), name).await.first().map(|head| head.name());
+            self.named.extend(
+                head.filter(|head| *head != VersionName::Null && !self.named.contains(head)),
+            );
+        }
+    }
+
     /// A client's request, which has passed the gate.
     pub async fn client(&self, engine: usize, op: &Op) -> BoxFuture<'static, Told> {
         let (engine, upload) = (self.engines[engine].clone(), self.upload);
@@ -175,22 +205,36 @@ impl World {
                     told_put(engine.put_object(proof, put(content, is_new)).await.map(|_| ()))
                 })
             }
-            Op::Delete(name) => {
-                let proof = self.on(name).await.expect("allowed");
+            Op::Delete(name) => self.delete(engine, name, None).await,
+            Op::DeleteVersion(name, label) => self.delete(engine, name, Some(label)).await,
+            Op::Copy(from, to) => self.copy(engine, from, None, to).await,
+            Op::CopyVersion(from, label, to) => self.copy(engine, from, Some(label), to).await,
+            Op::Get(name) => Box::pin(get(engine, self.on_version(name, None).await)),
+            Op::GetVersion(name, label) => {
+                Box::pin(get(engine, self.on_version(name, Some(label)).await))
+            }
+            Op::Hold(name, label) => {
+                let proof = self.on_version(name, label).await;
                 Box::pin(async move {
-                    engine.delete_object(proof).await.map_or_else(told_failure, |outcome| {
-                        Told::Deleted(outcome == objects::DeleteOutcome::Removed)
-                    })
+                    engine.put_legal_hold(proof, true).await.map_or_else(told_get, |()| Told::Done)
                 })
             }
-            Op::Copy(from, to) => {
-                let from = self.on(from).await.expect("allowed");
-                let to = self.on(to).await.expect("allowed");
-                Box::pin(async move { told_copy(engine.copy_object(from, to, plain()).await) })
+            Op::SetVersioning(versioning) => {
+                let proof = self.on_bucket().await;
+                Box::pin(async move {
+                    told_versioning(
+                        engine.put_versioning(proof, versioning == Versioning::Enabled).await,
+                    )
+                })
             }
-            Op::Get(name) => {
-                let proof = self.on(name).await.expect("allowed");
-                Box::pin(async move { get(&engine, proof).await })
+            Op::EnableLock => {
+                let proof = self.on_bucket().await;
+                Box::pin(async move {
+                    engine
+                        .put_lock_configuration(proof, None)
+                        .await
+                        .map_or_else(told_failure, |()| Told::Done)
+                })
             }
             Op::DeleteBucket => {
                 let proof = self.on_bucket().await;
@@ -231,6 +275,36 @@ impl World {
         }
     }
 
+    async fn delete(
+        &self,
+        engine: Engine,
+        name: Name,
+        label: Option<Label>,
+    ) -> BoxFuture<'static, Told> {
+        let proof = self.on_version(name, label).await;
+        let request =
+            DeleteRequest { proof, conditions: DeleteConditions::default(), bypass: None };
+        Box::pin(async move {
+            match engine.delete_object(request).await {
+                Ok(DeleteOutcome::Marked(_)) => Told::Marked,
+                Ok(outcome) => Told::Deleted(outcome != DeleteOutcome::Absent),
+                Err(failure) => told_failure(failure),
+            }
+        })
+    }
+
+    async fn copy(
+        &self,
+        engine: Engine,
+        from: Name,
+        label: Option<Label>,
+        to: Name,
+    ) -> BoxFuture<'static, Told> {
+        let from = self.on_version::<GetObject>(from, label).await;
+        let to = self.on(to).await.expect("allowed");
+        Box::pin(async move { told_copy(engine.copy_object(from, to, plain()).await) })
+    }
+
     /// One round of some background workers, in this order: each steps until it is idle. If the engine is `doomed`, a
     /// failure ends it.
     pub fn upkeep(
@@ -267,18 +341,35 @@ impl World {
     /// What clients see now, through an engine that lives.
     pub async fn seen(&self, engine: usize) -> Seen {
         let engine = &self.engines[engine];
-        let mut seen = Seen { bucket: true, objects: BTreeMap::new(), upload: None };
-        match self.on::<tenancy::action::GetObject>(MADE).await {
+        let mut seen = Seen {
+            bucket: true,
+            objects: BTreeMap::new(),
+            versions: BTreeMap::new(),
+            upload: None,
+        };
+        match self.on::<GetObject>(MADE).await {
             Ok(_) => {}
             Err(Refusal::NoSuchBucket) => return Seen { bucket: false, ..seen },
             Err(refusal) => panic!("{refusal}"),
         }
         let request = ListRequest { max: 1000, ..ListRequest::default() };
         let page = engine.list_objects(self.on_bucket().await, request).await.expect("a list");
-        for name in ["a", "b", MADE] {
-            let proof = self.on(name).await.expect("allowed");
-            if let Told::Read(bytes) = get(engine, proof).await {
+        for name in NAMES {
+            if let Told::Read(bytes) = get(engine.clone(), self.on_version(name, None).await).await
+            {
                 seen.objects.insert(name, bytes);
+            }
+            for version in fsck::versions_of(self.memory.as_ref(), name).await {
+                let proof =
+                    VersionProof::Named(self.on(name).await.expect("allowed"), version.name());
+                let read = get(engine.clone(), proof).await;
+                seen.versions.entry(name).or_default().push(SeenVersion {
+                    is_null: version.name() == VersionName::Null,
+                    is_held: version
+                        .object()
+                        .is_some_and(|object| object.lock.legal_hold == Some(true)),
+                    bytes: if let Told::Read(bytes) = read { Some(bytes) } else { None },
+                });
             }
         }
         let listed: Vec<&str> = page.objects.iter().map(|object| object.key.as_str()).collect();
@@ -387,7 +478,7 @@ impl Wake for Woken {
     }
 }
 
-async fn get(engine: &Engine, proof: Authorized<tenancy::action::GetObject>) -> Told {
+async fn get(engine: Engine, proof: VersionProof<GetObject>) -> Told {
     match engine.get_object(proof, GetRequest::default()).await {
         Ok(mut found) => {
             let mut bytes = Vec::new();
@@ -397,9 +488,25 @@ async fn get(engine: &Engine, proof: Authorized<tenancy::action::GetObject>) -> 
             assert_eq!(bytes.len() as u64, found.info.len);
             Told::Read(bytes)
         }
-        Err(GetError::NoSuchKey) => Told::NoSuchKey,
-        Err(GetError::Failure(failure)) => told_failure(failure),
-        Err(error) => panic!("{error}"),
+        Err(error) => told_get(error),
+    }
+}
+
+fn told_get(error: GetError) -> Told {
+    match error {
+        GetError::NoSuchKey | GetError::NoSuchVersion(_) | GetError::DeleteMarker { .. } => {
+            Told::NoSuchKey
+        }
+        GetError::Failure(failure) => told_failure(failure),
+        error => panic!("{error}"),
+    }
+}
+
+fn told_versioning(result: Result<(), VersioningError>) -> Told {
+    match result {
+        Ok(()) => Told::Done,
+        Err(VersioningError::Locked) => Told::Locked,
+        Err(VersioningError::Failure(failure)) => told_failure(failure),
     }
 }
 
@@ -441,6 +548,7 @@ fn told_failure(failure: Failure) -> Told {
     match failure {
         Failure::NoSuchBucket => Told::NoSuchBucket,
         Failure::Unknown => Told::Unknown,
+        Failure::Lock(_) => Told::Locked,
         Failure::Fenced | Failure::Contended => Told::Refused,
         other => panic!("{other}"),
     }
@@ -458,8 +566,7 @@ fn told_put(result: Result<(), PutError>) -> Told {
 fn told_copy(result: Result<WriteResult, CopyError>) -> Told {
     match result {
         Ok(_) => Told::Done,
-        Err(CopyError::Source(GetError::NoSuchKey)) => Told::NoSuchKey,
-        Err(CopyError::Source(GetError::Failure(failure))) => told_failure(failure),
+        Err(CopyError::Source(error)) => told_get(error),
         Err(CopyError::Target(PutError::Failure(failure))) => told_failure(failure),
         Err(error) => panic!("{error}"),
     }
