@@ -1,6 +1,6 @@
 //! Buckets, their counters and their settings.
 
-use kv::{Entry, KvError};
+use kv::{Entry, KvError, control};
 use types::{BucketId, Token};
 
 use super::{Checker, ProblemKind};
@@ -15,6 +15,8 @@ pub(super) struct BucketTally {
     exists: bool,
     /// `None` if the bucket's record is absent or does not decode.
     pub(super) flags: Option<BucketFlags>,
+    /// Set if the bucket exists and has no record of bucket keys.
+    pub(super) lacks_keys: bool,
     stored: [i64; Counter::ALL.len()],
     counted: [i64; Counter::ALL.len()],
     /// Counters whose true value is unknown, because a record does not decode.
@@ -41,7 +43,9 @@ impl Checker<'_> {
             return Ok(());
         };
         let record = Bucket::decode(&entry.value).ok();
+        let keys = self.reader.get(&control::BUCKET_KEYS.key(&[&id])?).await?;
         let tally = self.buckets.entry(id).or_default();
+        tally.lacks_keys = keys.is_none();
         (tally.exists, tally.flags) = (true, record.as_ref().map(|record| record.flags));
         let Some(Bucket { name, flags, .. }) = record else {
             self.undecodable("bucket", None, entry);

@@ -10,6 +10,7 @@ use crate::schema::body::{self, Context};
 use crate::schema::manifest::{CHECKPOINT_PARTS, Manifest};
 use crate::schema::object::{self, Body, Object, PartSet};
 use crate::schema::reference::{self, Owner, Reference, Target};
+use crate::schema::seal::EncryptionInfo;
 use crate::schema::version::{self, VersionNaming};
 use crate::schema::{BlobLocation, Home, Kind, blob, manifest};
 
@@ -23,6 +24,12 @@ impl Checker<'_> {
         let subject = self
             .subject(place.home.bucket(), place.key)
             .with_version(record.lineage, record.version);
+        let needs_keys =
+            record.seal.as_ref().is_some_and(|seal| seal.encryption != EncryptionInfo::Customer);
+        if needs_keys && self.tally(place.home.bucket()).lacks_keys {
+            let message = "It is encrypted, and the record of its bucket's keys is not there.";
+            self.lost_whole(subject.clone(), record.version, record.len, message.to_owned());
+        }
         let owner = Owner::Version(record.version);
         match &record.body {
             Body::Inline => self.inline(record, place, subject).await,

@@ -9,7 +9,7 @@ use placement::DriveRole;
 use tenancy::action::GetObject;
 use types::{DriveId, UnixMillis};
 
-use crate::fsck::versions_of;
+use crate::fsck::{use_format_2, versions_of};
 use crate::reencode::{geometries, grow, shrink};
 use crate::repair::{Crew, all_is_whole};
 use crate::support::*;
@@ -39,7 +39,8 @@ async fn fill(world: &World) -> Vec<Object> {
         let request = PutRequest { options: options(), ..request(&content(at)) };
         world.try_put(KEY, request).await.expect("a put")
     };
-    world.finalize().await;
+    use_format_2(world.kv.as_ref()).await;
+    engine.require_format_2("the test").await.expect("format 2");
     put(2).await;
     engine.put_versioning(world.on_bucket("first").await, true).await.expect("enabled");
     let upload =

@@ -5,7 +5,7 @@ use objects::schema::setting::BucketSetting;
 use objects::schema::version::{Lineage, Version, VersionNaming};
 
 use super::*;
-use crate::fsck::versions_of;
+use crate::fsck::{use_format_2, versions_of};
 
 type Edit = (Key, Option<bytes::Bytes>);
 
@@ -150,4 +150,15 @@ async fn flags_and_settings_agree() {
     let (_, prefix) = key.as_bytes().split_last().expect("a key");
     let newer = Key::new([prefix, &[0xf0]].concat()).expect("a key");
     assert_eq!(store.with(&[(newer, junk())]).await, one(Kind::UnknownRecord, ""));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sealed_object_is_lost_without_the_keys_of_its_bucket() {
+    let store = Store::new().await;
+    use_format_2(store.world.kv.as_ref()).await;
+    store.world.engine.require_format_2("the test").await.expect("format 2");
+    store.world.put("sealed", &bytes(SMALL, 5)).await;
+    assert_eq!(store.check(None).await.0, []);
+    let keys = kv::control::BUCKET_KEYS.key(&[&store.first]).expect("a key");
+    assert_eq!(store.with(&[(keys, None)]).await, one(Kind::ObjectLost, "first/sealed"));
 }
