@@ -6,7 +6,7 @@ use objects::schema::{
     object, object::Object, object::Summary, part, part::Part, pulse, pulse::Pulse, reference,
     reference::Reference, repair, repair::Repair, upload, upload::Upload,
 };
-use objects::schema::{Kind, setting, version, version::Version};
+use objects::schema::{Kind, bucket_tags, documents, seal, setting, version, version::Version};
 use types::{BucketId, UploadId, VersionId};
 
 use super::draw::Draw;
@@ -17,6 +17,9 @@ pub(super) fn records(data: &[u8]) {
     one::<Version>(data);
     one::<Blob>(data);
     one::<Bucket>(data);
+    one::<bucket_tags::BucketTags>(data);
+    one::<seal::BucketEncryption>(data);
+    one::<documents::SettingDocuments>(data);
     one::<Upload>(data);
     one::<Part>(data);
     one::<Manifest>(data);

@@ -1,13 +1,17 @@
 //! Buckets, their counters and their settings.
 
 use kv::{Entry, KvError, control};
+use lifecycle::LifecycleRules;
 use types::{BucketId, Token};
 
 use super::{Checker, ProblemKind};
 use crate::schema::bucket::{self, Bucket, BucketFlags, Versioning};
+use crate::schema::bucket_tags::BucketTags;
 use crate::schema::counter::{self, Counter};
+use crate::schema::documents::SettingDocuments;
+use crate::schema::seal::BucketEncryption;
 use crate::schema::setting::{self, BucketSetting};
-use crate::schema::{Home, Kind, Record as _};
+use crate::schema::{Home, Kind, Record};
 
 /// The findings about one bucket so far.
 #[derive(Default)]
@@ -93,6 +97,9 @@ impl Checker<'_> {
         if Home::of(id).token() != token {
             return self.key_problem(entry);
         }
+        if !decodes(which, &entry.value) {
+            self.undecodable("setting", None, entry);
+        }
         if self.tally(id).flags.is_some_and(|flags| !flags.settings.contains(which)) {
             let name = self.bucket_name(id);
             let message = format!(
@@ -126,6 +133,19 @@ impl Checker<'_> {
                 }
             }
         }
+    }
+}
+
+fn decodes(which: BucketSetting, value: &[u8]) -> bool {
+    match which {
+        BucketSetting::Tags => BucketTags::decode(value).is_ok(),
+        BucketSetting::Lifecycle => <LifecycleRules as Record>::decode(value).is_ok(),
+        BucketSetting::Encryption => BucketEncryption::decode(value).is_ok(),
+        BucketSetting::RequestPayment
+        | BucketSetting::Accelerate
+        | BucketSetting::Analytics
+        | BucketSetting::Metrics
+        | BucketSetting::IntelligentTiering => SettingDocuments::decode(value).is_ok(),
     }
 }
 

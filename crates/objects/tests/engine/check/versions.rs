@@ -140,13 +140,14 @@ async fn a_key_has_one_head_one_order_and_one_null_version() {
 async fn flags_and_settings_agree() {
     let store = Store::new().await;
     let key = setting::key(store.home(), BucketSetting::Tags);
-    let record = (key.clone(), Some(bytes::Bytes::from_static(&[2])));
+    let record = (key.clone(), Some(bucket_tags::BucketTags::default().encode()));
     let flag = with_flags(&store, |flags| flags.settings.set(BucketSetting::Tags, true)).await;
     let lock_alone = with_flags(&store, |flags| flags.has_lock = true).await;
     for edit in [&flag, &record, &lock_alone] {
         assert_eq!(store.with(std::slice::from_ref(edit)).await, one(Kind::Setting, ""));
     }
-    assert_eq!(store.with(&[flag, record]).await, []);
+    assert_eq!(store.with(&[flag.clone(), record]).await, []);
+    assert_eq!(store.with(&[flag, (key.clone(), junk())]).await, one(Kind::Undecodable, ""));
     let (_, prefix) = key.as_bytes().split_last().expect("a key");
     let newer = Key::new([prefix, &[0xf0]].concat()).expect("a key");
     assert_eq!(store.with(&[(newer, junk())]).await, one(Kind::UnknownRecord, ""));
