@@ -16,8 +16,10 @@ pub(crate) struct Banner<'a> {
     pub(crate) s3: Option<SocketAddr>,
     /// Where tables listen, or why they do not.
     pub(crate) tables: Result<SocketAddr, String>,
-    /// Where the keyring should be, if it is not there.
-    pub(crate) missing_keyring: Option<&'a Path>,
+    /// The keyring's file.
+    pub(crate) keyring: &'a Path,
+    /// Whether this machine lacks the keyring.
+    pub(crate) is_keyring_missing: bool,
     /// Where health and metrics listen, if they do.
     pub(crate) admin: Option<SocketAddr>,
     /// The certificates, if the listeners use TLS.
@@ -91,6 +93,11 @@ impl Banner<'_> {
         )?;
         writeln!(out, "Metadata:        {}", self.metadata)?;
         writeln!(out, "Credentials:     {}", self.credentials_line())?;
+        writeln!(
+            out,
+            "Keyring:         {} (keep a copy: all data needs it)",
+            self.keyring.display()
+        )?;
         if let Some(s3) = s3 {
             writeln!(out, "\nTry:\n")?;
             self.write_commands(out, &s3)?;
@@ -106,12 +113,12 @@ impl Banner<'_> {
             writeln!(out, "NOTE: {note}")?;
             return self.notes.iter().try_for_each(|note| writeln!(out, "NOTE: {note}"));
         }
-        if let Some(keyring) = self.missing_keyring {
+        if self.is_keyring_missing {
             writeln!(
                 out,
                 "WARNING: {} is missing, the keys that objects and tables are sealed under: they cannot be read or written until it is here.\n\
                  Bring it back, or a copy of it.",
-                keyring.display()
+                self.keyring.display()
             )?;
         }
         if let Some(warning) = &self.metadata_warning {
@@ -236,7 +243,8 @@ mod tests {
         let banner = Banner {
             s3: Some("0.0.0.0:9000".parse().expect("an address")),
             tables: Ok("0.0.0.0:8000".parse().expect("an address")),
-            missing_keyring: None,
+            keyring: Path::new("keyring.json"),
+            is_keyring_missing: false,
             admin: Some("[::1]:9001".parse().expect("an address")),
             tls: None,
             region: "us-east-1",
@@ -266,6 +274,7 @@ mod tests {
         assert!(line("Tables endpoint").contains("http://127.0.0.1:8000 "));
         assert!(line("Admin endpoint").contains("http://[::1]:9001 "));
         assert!(text.contains("the-secret-itself") && text.contains("5 replicas"), "{text}");
+        assert!(line("Keyring").contains("keyring.json (keep a copy"));
         assert!(!text.contains("DEGRADED"));
     }
 

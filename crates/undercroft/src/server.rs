@@ -673,7 +673,8 @@ fn banner(
     let metadata_bears = bears;
     let banner = Banner {
         tables: listeners.tables_address(),
-        missing_keyring: secrets.keychain.keyring().is_none().then_some(&*config.keyring),
+        keyring: &config.keyring,
+        is_keyring_missing: secrets.keychain.keyring().is_none(),
         s3: listeners.s3_address(),
         admin: listeners.admin_address(),
         tls: listeners.tls.as_ref(),
