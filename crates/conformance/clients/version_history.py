@@ -20,11 +20,12 @@ from xml.etree import ElementTree
 
 from common import HOST, KIB, ROOT, data
 from sigv4 import Request, Response, Wire
-from version_model import NULL, Event, Version, is_linearizable, read_answer, test_search
+from version_model import NULL, READS, Event, Version, is_linearizable, read_answer, test_search
 
 REQUESTS_PER_BUCKET, THREADS = 60, 4
 WEIGHTS = {"put": 6, "delete": 3, "delete_version": 4, "versioning": 2, "get": 4, "list": 1}
-WRITES = ("put", "delete", "delete_version", "versioning")
+# A write that got 503 may take effect at any later time. One whose server died cannot outlive the restart.
+NEVER_NS = 1 << 63
 
 
 class Journal:
@@ -111,12 +112,14 @@ class Client:
         return self.wire.ask(request.sign(ROOT))
 
     def perform(self, number: int, bucket: str, action: str, argument: Any) -> dict[str, Any] | None:
-        began_ns, answer = time.monotonic_ns(), None
+        began_ns, answer, is_refused = time.monotonic_ns(), None, False
         try:
             answer = answer_of(action, self.send(request_of(bucket, action, argument)))
+            is_refused = answer is None
         finally:
-            if answer is not None or action in WRITES:
-                self.journal.append(number, bucket, Event(action, argument, answer, began_ns, time.monotonic_ns()))
+            ended_ns = NEVER_NS if is_refused else time.monotonic_ns()
+            if answer is not None or action not in READS:
+                self.journal.append(number, bucket, Event(action, argument, answer, began_ns, ended_ns))
         return answer
 
     def choose(self, number: int, bucket: str) -> tuple[str, Any]:

@@ -6,6 +6,7 @@ The search is that of Wing and Gong, with a memory of dead ends. `version_histor
 from typing import Any, NamedTuple
 
 NULL = "null"
+READS = ("get", "list")
 
 
 class Version(NamedTuple):
@@ -38,7 +39,7 @@ class KeyState(NamedTuple):
 
 
 class Event(NamedTuple):
-    """One request. `answer` is `None` if the server gave none: the request may take effect at any later time, or never."""
+    """One request. `answer` is `None` if the server gave none: the request takes effect before `ended_ns`, or never."""
 
     action: str
     argument: Any
@@ -57,7 +58,9 @@ def write(state: KeyState, length: int | None, new_ids: list[str]) -> list[tuple
     """The outcomes of a put, or of a delete without a version id if `length` is `None`."""
     if state.versioning is None and length is None:
         return [(state.without(NULL), {"id": NULL, "marker": False})]
-    ids = [i for i in new_ids if i != NULL and not state.find(i)] if state.versioning == "Enabled" else [NULL]
+    # A new id exceeds the ids that the key has. Without this rule, only a much later listing refutes a wrong order.
+    newest = max((v.id for v in state.versions if v.id != NULL), default="")
+    ids = [i for i in new_ids if i != NULL and i > newest] if state.versioning == "Enabled" else [NULL]
     return [(state.push(Version(i, length)), {"id": i, "marker": length is None}) for i in ids]
 
 
@@ -78,7 +81,9 @@ def outcomes(state: KeyState, event: Event, unclaimed: set[Version]) -> list[Key
             results = [(state, state.listing())]
         case other:
             raise ValueError(f"unknown action {other}")
-    return [after for after, answer in results if event.answer in (None, answer)]
+    if event.answer is None:
+        return [state, *(after for after, _ in results)]
+    return [after for after, answer in results if answer == event.answer]
 
 
 def unclaimed_versions(events: list[Event]) -> set[Version]:
@@ -101,15 +106,15 @@ def is_linearizable(events: list[Event]) -> bool:
     pending, visited = [start], {start}
     while pending:
         left, state = pending.pop()
-        ends = [events[at].ended_ns for at in left if events[at].answer is not None]
-        if not ends:
+        if not left:
             return True
-        first_end = min(ends)
-        for at in left:
-            if events[at].began_ns <= first_end:
-                steps = {(left - {at}, after) for after in outcomes(state, events[at], unclaimed)}
-                pending += steps - visited
-                visited |= steps
+        first_end = min(events[at].ended_ns for at in left)
+        moves = [(at, after) for at in left if events[at].began_ns <= first_end for after in outcomes(state, events[at], unclaimed)]
+        # A read that fits now changes nothing, so no other order needs a try.
+        reads = [move for move in moves if events[move[0]].action in READS]
+        steps = {(left - {at}, after) for at, after in reads[:1] or moves}
+        pending += steps - visited
+        visited |= steps
     return False
 
 
