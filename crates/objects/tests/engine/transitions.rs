@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use futures::FutureExt as _;
 use lifecycle::{
-    CurrentTransition, LifecycleRule, LifecycleRules, NoncurrentTiming, NoncurrentTransition,
-    RuleTiming,
+    CurrentTransition, FilterForm, LifecycleRule, LifecycleRules, NoncurrentTiming,
+    NoncurrentTransition, RuleTiming,
 };
 use objects::schema::object::{Body, Object};
 use objects::*;
@@ -30,6 +30,7 @@ impl TieredWorld {
 
     async fn schedule(&self, prefix: &str, name: &str) {
         let mut rule = LifecycleRule { is_enabled: true, ..LifecycleRule::default() };
+        rule.filter.form = FilterForm::Conjunction;
         (rule.filter.prefix, rule.filter.larger_than) = (Some(prefix.to_owned()), Some(0));
         rule.transitions =
             vec![CurrentTransition { timing: RuleTiming::Days(1), class: class(name) }];
