@@ -14,7 +14,7 @@ use crate::reply::Reply;
 use crate::xml::Writer;
 
 /// What AWS answers about a setting that was never made.
-pub(super) enum Answer {
+enum Answer {
     /// 200 with this root element, and in it this markup.
     Found(&'static str, &'static str),
     /// 404 with this code.
@@ -55,7 +55,7 @@ settings_of_buckets! {
     );
 }
 
-pub(super) fn answer(call: &Call, answer: Answer) -> ApiResult<Reply> {
+fn answer(call: &Call, answer: Answer) -> ApiResult<Reply> {
     match answer {
         Answer::Found(root, markup) => {
             let mut xml = Writer::new();
