@@ -191,7 +191,8 @@ fn read_expiration(element: &Element) -> ApiResult<CurrentExpiration> {
 
 fn read_transition(element: &Element) -> ApiResult<CurrentTransition> {
     let step = KnownChildren::of(element, &["Days", "Date", CLASS])?;
-    let timing = read_timing(step)?.ok_or_else(|| step.needs("Days or Date"))?;
+    // MinIO's clients leave out a `Days` of 0.
+    let timing = read_timing(step)?.unwrap_or(RuleTiming::Days(0));
     Ok(CurrentTransition { timing, class: read_class(step)? })
 }
 
@@ -335,6 +336,8 @@ mod tests {
         ] {
             assert_eq!(code(&format!("<Filter/>{action}")), Err(Code::MalformedXml), "{action}");
         }
+        let at_once = "<Filter/><Transition><StorageClass>GLACIER</StorageClass></Transition>";
+        assert_eq!(code(at_once), Ok(1));
         let negative = "<Filter/><Expiration><Days>-1</Days></Expiration>";
         assert_eq!(code(negative), Err(Code::InvalidArgument));
     }
