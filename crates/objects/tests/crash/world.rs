@@ -113,6 +113,7 @@ impl Machine {
     pub async fn start(&self) -> World {
         self.memory.reopen();
         self.memory.end_all_sessions().await.expect("ended");
+        fsck::use_format_2(self.memory.as_ref()).await;
         let runtime = Runtime { clock: self.clock.clone(), entropy: Arc::new(RealEntropy) };
         let options = StoreOptions {
             high_watermark: 1.0,
@@ -202,9 +203,7 @@ async fn engine(kv: Arc<dyn Kv>, carrier: Arc<LocalTransport>, runtime: Runtime)
 }
 
 impl World {
-    /// Founds a cluster of format 2, which seals all bodies, and creates its bucket.
     pub async fn create_bucket(&self) {
-        fsck::use_format_2(self.memory.as_ref()).await;
         let name = BucketName::new(BUCKET).expect("a name");
         let proof = self
             .gate

@@ -86,10 +86,14 @@ pub async fn versions_of(store: &dyn Kv, name: &str) -> Vec<Version> {
 
 /// Records that the cluster uses format 2, as the start of a new cluster does.
 pub async fn use_format_2(store: &dyn Kv) {
+    let key = kv::control::VERSION.key(&[]).expect("a key");
+    if store.get(&key).await.expect("a read").is_some() {
+        return;
+    }
     let session = SessionId::new(u64::MAX - 1);
     store.open_session(session, "founder", UnixMillis(0)).await.expect("a session");
     let mut batch = Batch::default();
-    batch.put(kv::control::VERSION.key(&[]).expect("a key"), br#"{"v":1,"uses":2}"#.to_vec());
+    batch.put(key, br#"{"v":1,"uses":2}"#.to_vec());
     let outcome = store.commit(BatchId { session, sequence: 1 }, batch).await;
     assert!(matches!(outcome, Ok(Outcome::Committed(_))), "{outcome:?}");
     store.end_session(session).await.expect("ended");

@@ -18,7 +18,7 @@ pub fn asks(engine: usize, op: Op) -> Player {
     Player::Client(engine, op)
 }
 
-fn scene(name: &str, given: &[Given], players: &[Player]) -> Scene {
+pub fn scene(name: &str, given: &[Given], players: &[Player]) -> Scene {
     let engine = |player: &Player| match player {
         Player::Client(engine, _) | Player::Upkeep(engine, _) | Player::EndsSession(engine) => {
             *engine

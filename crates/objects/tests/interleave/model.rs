@@ -106,7 +106,7 @@ pub struct SeenVersion {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct State {
     pub bucket: bool,
-    versioning: Versioning,
+    pub versioning: Versioning,
     has_lock: bool,
     /// The newest first, and never empty.
     versions: BTreeMap<Name, Vec<Version>>,

@@ -174,7 +174,9 @@ async fn set_up(world: &mut World, start: &mut State, given: &Given) {
             let request = world.client(0, op).await;
             let told = world.run(request).await;
             assert_eq!(told, start.apply(op), "{op:?}");
-            world.label_new_version().await;
+            if start.versioning == objects::Versioning::Enabled {
+                world.label_new_version().await;
+            }
             world.quiesce().await;
         }
         Given::TwoDrives => (3..=DRIVES).for_each(|n| world.drives.set_away(DriveId::new(n), true)),

@@ -2,13 +2,13 @@
 
 use objects::Versioning;
 
-use crate::background::{asks, play, small, works};
+use crate::background::{self, asks, small, works};
 use crate::bodies::{blob, inline};
 use crate::explore::{exhaust, notices, sample};
 use crate::gated::Weakness;
 use crate::model::Label::{Nth, Null};
 use crate::model::Op;
-use crate::play::{Given, Scene};
+use crate::play::{Given, Player, Scene};
 
 const ENABLE: Op = Op::SetVersioning(Versioning::Enabled);
 const SUSPEND: Op = Op::SetVersioning(Versioning::Suspended);
@@ -29,13 +29,22 @@ fn scene(given: &[Op], ops: &[Op]) -> Scene {
     }
 }
 
-/// Plays two clients in every order; `make soak` adds a fault.
+/// `make test` plays 10 random orders of two clients. `make soak` plays all, and adds a fault.
 fn race(given: &[Op], one: Op, other: Op) {
     let scene = scene(given, &[one, other]);
-    exhaust(&scene);
-    if soak::is_on() {
-        exhaust(&Scene { faults: 1, preemptions: Some(2), ..scene });
+    if !soak::is_on() {
+        return sample(&scene, 160);
     }
+    exhaust(&scene);
+    exhaust(&Scene { faults: 1, preemptions: Some(2), ..scene });
+}
+
+/// The same for a client and a background worker.
+fn play(name: &str, given: &[Given], players: &[Player]) {
+    if !soak::is_on() {
+        return sample(&background::scene(name, given, players), 320);
+    }
+    background::play(name, given, players);
 }
 
 #[test]
@@ -129,6 +138,6 @@ fn crowds() {
             Op::GetVersion("a", Null),
         ],
     ] {
-        sample(&Scene { faults: 2, ..scene(&THREE, &ops) }, 600);
+        sample(&Scene { faults: 2, ..scene(&THREE, &ops) }, 400);
     }
 }

@@ -360,15 +360,20 @@ impl World {
                 seen.objects.insert(name, bytes);
             }
             for version in fsck::versions_of(self.memory.as_ref(), name).await {
-                let proof =
-                    VersionProof::Named(self.on(name).await.expect("allowed"), version.name());
-                let read = get(engine.clone(), proof).await;
+                let bytes = if version.lineage().noncurrent_since.is_none() {
+                    seen.objects.get(name).cloned()
+                } else {
+                    let proof =
+                        VersionProof::Named(self.on(name).await.expect("allowed"), version.name());
+                    let read = get(engine.clone(), proof).await;
+                    if let Told::Read(bytes) = read { Some(bytes) } else { None }
+                };
                 seen.versions.entry(name).or_default().push(SeenVersion {
                     is_null: version.name() == VersionName::Null,
                     is_held: version
                         .object()
                         .is_some_and(|object| object.lock.legal_hold == Some(true)),
-                    bytes: if let Told::Read(bytes) = read { Some(bytes) } else { None },
+                    bytes,
                 });
             }
         }
