@@ -337,7 +337,7 @@ fn find(control: &Control, id: DriveId) -> Result<Drive, DrivesError> {
 /// Refuses a tier that older releases would ignore while the cluster may still run them.
 async fn allowed_tier(control: &Control, tier: DriveTier) -> Result<DriveTier, Failure> {
     if tier != DriveTier::Hot {
-        control.engine.require_format_2("tiers of drives").await?;
+        control.engine.require_format_2("the tier of a drive").await?;
     }
     Ok(tier)
 }
