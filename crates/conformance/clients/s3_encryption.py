@@ -11,12 +11,15 @@ from common import KIB, PART_MIN, Case, data, main, signed, unique
 
 SSE = "x-amz-server-side-encryption"
 KEY, OTHER_KEY = data(32, 1), data(32, 2)
-CUSTOMER = {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": KEY}
 NAMED = {"ServerSideEncryption": "aws:kms", "SSEKMSKeyId": "one"}
 
 
 def b64(content: bytes) -> str:
     return base64.b64encode(content).decode()
+
+
+def customer(key: bytes) -> dict[str, str]:
+    return {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": b64(key), "SSECustomerKeyMD5": b64(hashlib.md5(key).digest())}
 
 
 def customer_headers(key: bytes = KEY) -> dict[str, str]:
@@ -30,6 +33,7 @@ def described(answer: dict[str, Any]) -> dict[str, str]:
     return {name.removeprefix(SSE): value for name, value in headers.items() if name.startswith(SSE)}
 
 
+CUSTOMER = customer(KEY)
 # The arguments of a write, those of a read, and the headers of both answers.
 KINDS: list[tuple[dict[str, Any], dict[str, Any], dict[str, str]]] = [
     ({}, {}, {"": "AES256"}),
@@ -74,7 +78,7 @@ class Objects(Case):
         self.put("managed", b"x")
         where = {"Bucket": self.bucket, "Key": "own"}
         copy = {"Bucket": self.bucket, "Key": "copy", "CopySource": where}
-        for wrong in ({}, {**CUSTOMER, "SSECustomerKey": OTHER_KEY}):
+        for wrong in ({}, customer(OTHER_KEY)):
             with self.refused(400, "InvalidRequest"):
                 self.get("own", **wrong)
             with self.refused(400):
@@ -85,7 +89,7 @@ class Objects(Case):
                 self.s3.copy_object(**copy, **{f"CopySource{name}": value for name, value in wrong.items()})
         with self.refused(400, "InvalidRequest"):
             self.get("managed", **CUSTOMER)
-        copied = self.s3.copy_object(**copy, **NAMED, CopySourceSSECustomerAlgorithm="AES256", CopySourceSSECustomerKey=KEY)
+        copied = self.s3.copy_object(**copy, **NAMED, **{f"CopySource{name}": value for name, value in CUSTOMER.items()})
         self.assertEqual((copied["SSEKMSKeyId"], self.read("copy")), ("one", b"secret"))
 
     def test_bad_headers(self) -> None:
@@ -158,9 +162,13 @@ class Defaults(Case):
 
 
 def written_bytes(path: pathlib.Path) -> bytes:
-    """The content of a file without its preallocated end. The server may delete a file at any time."""
+    """The content of a file without its blocks of zeroes. The server may delete a file at any time."""
+    zeroes = bytes(64 * KIB)
+    if not path.is_file():
+        return b""
     try:
-        return path.read_bytes().rstrip(b"\0") if path.is_file() else b""
+        with path.open("rb") as file:
+            return b"".join(block for block in iter(lambda: file.read(len(zeroes)), b"") if block != zeroes)
     except FileNotFoundError:
         return b""
 
