@@ -186,6 +186,8 @@ def nodes_and_tokens(api: Api) -> None:
     assert api.call("DELETE /v1/tokens/{id}", token) == {"revoked": token}
     api.call("DELETE /v1/tokens/{id}", token, expect=404)
     assert api.call("GET /v1/upgrade") == api.call("POST /v1/upgrade/finalize")
+    assert api.call("GET /v1/sealing")["began_at_ms"] is None
+    assert api.call("POST /v1/sealing")["began_at_ms"] == api.call("GET /v1/sealing")["began_at_ms"]
     absent, running = (node["id"] for node in sorted(api.call("GET /v1/nodes"), key=lambda node: node["is_up"]))
     assert api.call("GET /v1/nodes/{id}", running)["drives"]
     api.call("GET /v1/nodes/{id}", NO_ID, expect=404)

@@ -10,6 +10,7 @@ mod doctor;
 mod drive_loss;
 mod durability_kill;
 mod failing_disks;
+mod formats;
 mod full_disk;
 mod fuzz_smoke;
 mod hanging_disks;

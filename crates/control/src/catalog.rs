@@ -3,8 +3,8 @@
 use crate::operation::Entry;
 use crate::operation::Method::{Delete, Get, Post};
 use crate::{
-    classes, clock, drives, keys, kms, logs, metadata, nodes, rotations, status, tenants, tokens,
-    upgrade,
+    classes, clock, drives, keys, kms, logs, metadata, nodes, rotations, sealing, status, tenants,
+    tokens, upgrade,
 };
 
 /// Every operation. A line here gives it a message on the control socket and, with a route, a path in the admin API and in the OpenAPI document.
@@ -52,6 +52,8 @@ pub static OPERATIONS: &[Entry] = &[
     Entry::routed::<clock::ConfirmClock>(Post, "/v1/clock/confirm"),
     Entry::routed::<upgrade::GetUpgrade>(Get, "/v1/upgrade"),
     Entry::routed::<upgrade::FinalizeUpgrade>(Post, "/v1/upgrade/finalize"),
+    Entry::routed::<sealing::GetSealing>(Get, "/v1/sealing"),
+    Entry::routed::<sealing::StartSealing>(Post, "/v1/sealing"),
     Entry::routed::<logs::GetLogLevel>(Get, "/v1/log/level"),
     Entry::routed::<logs::SetLogLevel>(Post, "/v1/log/level"),
     Entry::local::<metadata::GetMetadataStatus>(),
@@ -133,6 +135,8 @@ mod tests {
             self.fleet(clock::ConfirmClock, "clock", json!({ "is_right": true }));
             self.fleet(upgrade::GetUpgrade, "upgrade", Value::Null);
             self.fleet(upgrade::FinalizeUpgrade, "finalize_upgrade", Value::Null);
+            self.fleet(sealing::GetSealing, "sealing", Value::Null);
+            self.fleet(sealing::StartSealing, "start_sealing", Value::Null);
             self.fleet(logs::GetLogLevel, "get_log_level", Value::Null);
             let request = logs::SetLogLevel { filter: "x".to_owned() };
             self.fleet(request, "set_log_level", json!({ "filter": "x" }));

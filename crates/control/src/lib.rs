@@ -25,6 +25,7 @@ mod place;
 mod protocol;
 pub mod registry;
 pub mod rotations;
+pub mod sealing;
 pub mod socket;
 pub mod status;
 pub mod tenants;

@@ -35,6 +35,7 @@ use crate::retention_clock::{ClockRecorder, RetentionClock};
 use crate::schema::counter::Counter;
 use crate::schema::seal::BucketEncryption;
 use crate::scrub;
+use crate::seal_backlog::BacklogSealer;
 use crate::spans;
 use crate::upkeep::{self, UpkeepOptions};
 
@@ -321,6 +322,7 @@ impl Engine {
             Box::new(Compactor::new(self.clone())),
             Box::new(LifecycleWorker::new(self.clone())),
             Box::new(RestoreWorker::new(self.clone())),
+            Box::new(BacklogSealer::new(self.clone())),
         ]
     }
 

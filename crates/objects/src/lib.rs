@@ -46,6 +46,7 @@ mod retention_clock;
 mod scan;
 pub mod schema;
 mod scrub;
+mod seal_backlog;
 mod sealing;
 mod selection;
 mod spans;

@@ -151,7 +151,7 @@ impl Engine {
     }
 
     /// Reads in turns with other background work.
-    async fn pump(
+    pub(crate) async fn pump(
         &self,
         mut stream: OutputStream,
         mut send: futures::channel::mpsc::Sender<Result<bytes::Bytes, BodyError>>,

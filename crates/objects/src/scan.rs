@@ -118,7 +118,7 @@ pub(crate) async fn visit(
 ///
 /// # Errors
 /// As [`visit`].
-async fn visit_piece(
+pub(crate) async fn visit_piece(
     kv: &dyn Kv,
     kinds: &[Kind],
     from: Option<&Key>,

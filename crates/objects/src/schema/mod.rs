@@ -35,6 +35,7 @@ pub mod repair;
 pub mod restore;
 pub mod scrub;
 pub mod seal;
+pub mod sealing_scan;
 pub mod setting;
 pub mod upload;
 pub mod version;

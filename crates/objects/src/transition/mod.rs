@@ -8,6 +8,7 @@
 
 mod draft;
 mod parts;
+mod seal;
 
 use placement::DriveTier;
 use runtime::Urgency;
@@ -83,8 +84,17 @@ impl BodyMove<'_> {
         self,
         finish: impl FnOnce(&mut Object, &mut Ledger),
     ) -> Result<bool, Failure> {
-        let Self { engine, place, stored, .. } = self;
-        let Some(mut moved) = self.move_body().await? else { return Ok(false) };
+        let Some(moved) = self.move_body().await? else { return Ok(false) };
+        self.commit(moved, finish).await
+    }
+
+    /// Gives the version its `moved` body. `false` after a conflict.
+    async fn commit(
+        &self,
+        mut moved: MovedBody<'_>,
+        finish: impl FnOnce(&mut Object, &mut Ledger),
+    ) -> Result<bool, Failure> {
+        let Self { engine, place, stored, .. } = *self;
         let _turn = engine.inner.throttle.turn(Urgency::Upkeep).await;
         let (mut ledger, mut object) = (Ledger::new(engine.now()), stored.object.clone());
         let body = match &moved {

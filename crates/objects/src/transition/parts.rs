@@ -23,18 +23,18 @@ use crate::schema::{Home, Record as _, body};
 const PAGE_PARTS: usize = 16;
 
 /// The parts that a manifest names, in order.
-struct PartWalk<'a> {
+pub(super) struct PartWalk<'a> {
     cursor: Cursor<'a>,
     manifest: &'a Manifest,
 }
 
 impl<'a> PartWalk<'a> {
-    fn new(engine: &'a Engine, set: PartSet, manifest: &'a Manifest) -> Self {
+    pub(super) fn new(engine: &'a Engine, set: PartSet, manifest: &'a Manifest) -> Self {
         let range = part::range(Home::of(set.home), set.upload);
         Self { cursor: Cursor::live(&*engine.inner.kv, range).page_entries(PAGE_PARTS), manifest }
     }
 
-    async fn next(&mut self) -> Result<Option<(u16, Part, Revision)>, Failure> {
+    pub(super) async fn next(&mut self) -> Result<Option<(u16, Part, Revision)>, Failure> {
         while let Some(entry) = self.cursor.next().await? {
             let (_, number) =
                 part::parse_key(entry.key.as_bytes()).ok_or(Failure::Damaged("part"))?;

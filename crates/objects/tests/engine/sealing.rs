@@ -16,14 +16,14 @@ async fn sealed_world() -> World {
     world
 }
 
-async fn finalize(world: &World) {
+pub async fn finalize(world: &World) {
     write(world, kv::control::VERSION.key(&[]).expect("a key"), r#"{"v":1,"uses":2}"#.into()).await;
     world.engine.require_format_2("the test").await.expect("format 2");
     let name = "one".parse().expect("a name");
     world.engine.bucket_keys().create_named(world.principal.account, &name).await.expect("a key");
 }
 
-async fn write(world: &World, key: kv::Key, value: ::bytes::Bytes) {
+pub async fn write(world: &World, key: kv::Key, value: ::bytes::Bytes) {
     let mut batch = kv::Batch::default();
     batch.put(key, value);
     world.kv.commit(world.engine.next_batch_id(), batch).await.expect("a commit");
@@ -48,7 +48,7 @@ fn key_of(encryption: &EncryptionRequest) -> Option<CustomerKey> {
     }
 }
 
-fn copy_request(from: &EncryptionRequest, to: &EncryptionRequest) -> CopyRequest {
+pub fn copy_request(from: &EncryptionRequest, to: &EncryptionRequest) -> CopyRequest {
     CopyRequest {
         headers: CopyHeaders::Keep,
         class: None,

@@ -8,7 +8,7 @@ use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use control::drives::DriveTier;
 use control::health::Status;
-use control::{classes, clock, drives, nodes, status, tokens, upgrade};
+use control::{classes, clock, drives, nodes, sealing, status, tokens, upgrade};
 use types::{DriveId, JoinTokenId, NodeId};
 
 use super::CallArgs;
@@ -173,6 +173,10 @@ pub(crate) enum UpgradeCommand {
     Status(CallArgs),
     /// Lets the cluster use what only the newer release understands, once all machines run it. There is no way back.
     Finalize(CallArgs),
+    /// Starts to encrypt, in the background, the objects that were stored before `finalize`.
+    Seal(CallArgs),
+    /// Shows the progress of `seal`.
+    Sealing(CallArgs),
 }
 
 /// `clock`.
@@ -291,6 +295,8 @@ impl UpgradeCommand {
         match self {
             Self::Status(call) => call.run(upgrade::GetUpgrade),
             Self::Finalize(call) => call.run(upgrade::FinalizeUpgrade),
+            Self::Seal(call) => call.run(sealing::StartSealing),
+            Self::Sealing(call) => call.run(sealing::GetSealing),
         }
     }
 }

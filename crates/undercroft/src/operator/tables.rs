@@ -9,6 +9,7 @@ use control::keys::{KeyInfo, NewKey};
 use control::kms::{KmsKeyInfo, RewrappedKeys};
 use control::nodes::{ChangedNode, ListedNode, NodeInfo, NodeWithDrives};
 use control::rotations::RotationInfo;
+use control::sealing::SealingStatus;
 use control::tenants::TenantInfo;
 use control::tokens::{NewToken, RevokedToken, TokenInfo};
 use control::upgrade::{NodeVersion, UpgradeStatus};
@@ -55,6 +56,7 @@ fn readable(field: &'static str, cell: String) -> (&'static str, String) {
 columns!(NodeInfo: id, state, zone, roles, urls);
 columns!(NodeVersion: id, name, speaks);
 columns!(UpgradeStatus: cluster, possible);
+columns!(SealingStatus: began_at_ms, ended_at_ms, examined, sealed, sealed_bytes, failed);
 columns!(DriveInfo: id, node, wanted, state, used_bytes, capacity_bytes, path, tier);
 columns!(TieredDrive: id, tier);
 columns!(ChangedDrive: id, wanted);
@@ -89,7 +91,7 @@ macro_rules! single_rows {
     )+};
 }
 
-single_rows!(NodeInfo, RevokedToken, BucketClass, TenantInfo, ClockStatus);
+single_rows!(SealingStatus, NodeInfo, RevokedToken, BucketClass, TenantInfo, ClockStatus);
 single_rows!(KmsKeyInfo, RewrappedKeys);
 
 impl<R: Row> Render for Vec<R> {

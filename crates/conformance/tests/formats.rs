@@ -1,0 +1,87 @@
+//! Kept data directories of both formats open whole. That of format 1 is upgraded, versioned and sealed.
+#![allow(clippy::disallowed_methods)] // A test has a clock of its own.
+
+use std::time::{Duration, Instant};
+
+use conformance::{Client, Launch, MetaOutput, Scratch, Server, undercroft, unpack_golden};
+use serde_json::Value;
+
+const LIMIT: Duration = Duration::from_secs(180);
+
+fn started(scratch: &Scratch) -> Server {
+    let server = Launch::dev(scratch).start();
+    server.unwrap_or_else(|refused| panic!("{}\n{}", refused.status, refused.said))
+}
+
+fn ask(scratch: &Scratch, args: &[&str]) -> MetaOutput {
+    undercroft(scratch, &[args, &["--dir", "data", "--json"]].concat())
+}
+
+fn step(server: &Server, scratch: &Scratch, name: &str) -> Client {
+    Client::script("formats.py", server, scratch).arg(name)
+}
+
+fn is_finalize_pending(scratch: &Scratch) -> bool {
+    let status = ask(scratch, &["status"]).json();
+    assert_eq!(status["status"], "healthy", "{status:#}");
+    status["notes"].to_string().contains("upgrade finalize")
+}
+
+fn await_sealing(server: &Server, scratch: &Scratch) -> Value {
+    let began = Instant::now();
+    loop {
+        server.finish_round("seal", LIMIT);
+        let scan = ask(scratch, &["upgrade", "sealing"]).json();
+        if !scan["ended_at_ms"].is_null() {
+            return scan;
+        }
+        assert!(began.elapsed() < LIMIT, "{scan:#}\n{}", server.log());
+    }
+}
+
+fn stop_and_check(server: Server, scratch: &Scratch) {
+    server.stop();
+    let checked = conformance::check(scratch, &["--dir".to_owned(), "data".to_owned()]);
+    assert!(checked.status.success(), "{:#}\n{}", checked.report, checked.said);
+}
+
+#[test]
+fn a_store_of_format_1_is_finalized_versioned_and_sealed() {
+    let scratch = Scratch::new();
+    unpack_golden("format-1.tar.xz", &scratch);
+    let server = started(&scratch);
+    server.await_healthy(LIMIT);
+    step(&server, &scratch, "refused").succeed();
+    Client::script("golden.py", &server, &scratch).arg("check").succeed();
+    ask(&scratch, &["upgrade", "seal"]).refused("upgrade finalize");
+    let versions = ask(&scratch, &["upgrade", "status"]).json();
+    assert_eq!((&versions["cluster"], &versions["possible"]), (&1.into(), &2.into()));
+    assert!(is_finalize_pending(&scratch));
+
+    assert_eq!(ask(&scratch, &["upgrade", "finalize"]).json()["cluster"], 2);
+    assert!(!is_finalize_pending(&scratch));
+    // The upload began in format 1, so its object is not sealed.
+    Client::script("golden.py", &server, &scratch).arg("finish").succeed();
+    let before = step(&server, &scratch, "version").succeed().report();
+    assert_eq!(before["unsealed"], 54);
+
+    // The order outlives the process that took it.
+    ask(&scratch, &["upgrade", "seal"]).succeeded();
+    let server = server.restart();
+    assert_eq!(await_sealing(&server, &scratch)["failed"], 0);
+    let after = step(&server, &scratch, "describe").succeed().report();
+    assert_eq!((&after["unsealed"], &after["seen"]), (&0.into(), &before["seen"]));
+    stop_and_check(server, &scratch);
+
+    let older = Launch::dev(&scratch).arg("--speaks=1").start().expect_err("too old");
+    assert!(older.said.contains("use a newer one"), "{}", older.said);
+}
+
+#[test]
+fn a_store_of_format_2_opens_whole() {
+    let scratch = Scratch::new();
+    unpack_golden("format-2.tar.xz", &scratch);
+    let server = started(&scratch);
+    step(&server, &scratch, "check").succeed();
+    stop_and_check(server, &scratch);
+}

@@ -1,0 +1,156 @@
+//! Seals a version that was stored in plain bytes. Only its body and its seal change.
+//!
+//! The version gets a blob or a part set of its own, so readers and copies of the old one are not disturbed.
+
+use futures::channel::mpsc;
+use kv::Versioned;
+use tenancy::{BucketRef, directory};
+
+use super::parts::PartWalk;
+use super::{BodyDestination, BodyMove, MovedBody, PartSetDraft};
+use crate::body::{BodyTarget, TakeError, TakenBytes};
+use crate::engine::Engine;
+use crate::error::{Failure, GetError};
+use crate::ledger::{Ledger, Place};
+use crate::model::DeclaredDigests;
+use crate::schema::bucket::Bucket;
+use crate::schema::manifest::{self, Manifest};
+use crate::schema::object::{Body, Object, PartSet};
+use crate::schema::part::Part;
+use crate::schema::version::VersionName;
+use crate::schema::{BlobLocation, Home, Record as _};
+use crate::sealing::{BodyKey, EncryptionRequest};
+
+/// The bytes of one object or part within a version.
+struct PlainPiece<'a> {
+    offset: u64,
+    len: u64,
+    md5: Option<[u8; 16]>,
+    blob: Option<&'a BlobLocation>,
+}
+
+impl Engine {
+    /// Seals a version with SSE-S3, and returns its length. `None`: it has changed, so it may still be unsealed.
+    /// Takes its own turns of the throttle.
+    pub(crate) async fn seal_version(
+        &self,
+        place: Place<'_>,
+        name: VersionName,
+    ) -> Result<Option<u64>, Failure> {
+        let stored = match self.find_object_with_body(place, Some(name)).await {
+            Ok(stored) if stored.object.seal.is_none() => stored,
+            Err(GetError::Failure(failure)) => return Err(failure),
+            Ok(_) | Err(_) => return Ok(None),
+        };
+        let change =
+            BodyMove { engine: self, place, stored: &stored, to: BodyDestination::Unchanged };
+        match change.seal().await {
+            Ok(is_sealed) => Ok(is_sealed.then_some(stored.object.len)),
+            Err(failure) => {
+                // The bytes of a version that was deleted meanwhile may be gone.
+                let [now] = self.look([place.object_key(&stored.object, stored.is_head)]).await?;
+                if now.is_some_and(|now| now.revision == stored.revision) {
+                    Err(failure)
+                } else {
+                    Ok(None)
+                }
+            }
+        }
+    }
+
+    async fn read_bucket_ref(&self, place: Place<'_>) -> Result<BucketRef, Failure> {
+        let [found] = self.look([place.bucket_key()]).await?;
+        let Versioned { value, .. } = found.ok_or(Failure::NoSuchBucket)?;
+        let Bucket { name, owner, created_at, .. } = Bucket::decode(&value)?;
+        let (id, entry) = (place.home.bucket(), directory::find(&*self.inner.kv, &name).await?);
+        let entry = entry.filter(|(entry, _)| entry.id == id);
+        let (_, directory_revision) = entry.ok_or(Failure::NoSuchBucket)?;
+        Ok(BucketRef { name, id, owner, created_at, directory_revision })
+    }
+}
+
+impl BodyMove<'_> {
+    /// `false` after a conflict.
+    async fn seal(&self) -> Result<bool, Failure> {
+        let Self { engine, place, stored, .. } = *self;
+        let (bucket, object) = (engine.read_bucket_ref(place).await?, &stored.object);
+        let key = BodyKey::random(engine.inner.runtime.entropy.as_ref());
+        let seal = engine
+            .seal_for(&bucket, &stored.bucket, &EncryptionRequest::Managed, Some(&key))
+            .await?;
+        let md5 = (object.etag.parts == 0).then_some(object.etag.md5);
+        let whole = |blob| PlainPiece { offset: 0, len: object.len, md5, blob };
+        let (moved, inline) = match &object.body {
+            Body::Inline => (MovedBody::InPlace, Some(self.seal_piece(whole(None), &key).await?)),
+            Body::Blob { blob, .. } => {
+                (MovedBody::Blob(self.seal_piece(whole(Some(blob)), &key).await?), None)
+            }
+            Body::Parts(set) => match self.seal_parts(*set, &key).await? {
+                Some(draft) => (MovedBody::Parts(draft), None),
+                None => return Ok(false),
+            },
+        };
+        let finish = |object: &mut Object, ledger: &mut Ledger| {
+            object.seal = seal;
+            if let Some(inline) = &inline {
+                ledger.attach(place, object, inline.inline());
+            }
+        };
+        self.commit(moved, finish).await
+    }
+
+    /// `None` after a conflict.
+    async fn seal_parts(
+        &self,
+        set: PartSet,
+        key: &BodyKey,
+    ) -> Result<Option<PartSetDraft<'_>>, Failure> {
+        let engine = self.engine;
+        let [found] = engine.look([manifest::key(Home::of(set.home), set.upload)]).await?;
+        let manifest = Manifest::decode(&found.ok_or(Failure::Damaged("manifest"))?.value)?;
+        let mut draft = PartSetDraft::begin(engine, self.place, set, manifest.clone());
+        let (mut parts, mut offset) = (PartWalk::new(engine, set, &manifest), 0);
+        while let Some((number, part, _)) = parts.next().await? {
+            let key = key.for_part(engine.inner.runtime.entropy.as_ref());
+            let piece =
+                PlainPiece { offset, len: part.len, md5: Some(part.md5), blob: part.blob.as_ref() };
+            let mut bytes = self.seal_piece(piece, &key).await?;
+            offset += part.len;
+            let part = Part { seal_id: Some(key.seal_id), ..part };
+            if !draft.add(self.guarded_ledger(), number, part, &mut bytes).await? {
+                return Ok(None);
+            }
+        }
+        if draft.is_whole() { Ok(Some(draft)) } else { Err(Failure::Damaged("part")) }
+    }
+
+    /// Writes a piece again under `key`, with the tier and the geometry that it asked for, and verifies its MD5.
+    async fn seal_piece(
+        &self,
+        piece: PlainPiece<'_>,
+        key: &BodyKey,
+    ) -> Result<TakenBytes, Failure> {
+        let Self { engine, place, stored, .. } = *self;
+        let PlainPiece { offset, len, md5, blob } = piece;
+        let (beside, began) = (stored.beside.clone(), engine.inner.reads.begin());
+        let plain =
+            engine.open_body(&stored.object, None, beside, offset..offset + len, began).await?;
+        let (plain, (send, receive)) = (plain.ok_or(Failure::Contended)?, mpsc::channel(0));
+        let asked = blob.map(|blob| blob.asked).unwrap_or_default();
+        let target = BodyTarget { home: place.home, asked, key: Some(key) };
+        let take = engine.take_body(
+            target,
+            len,
+            Box::pin(receive),
+            DeclaredDigests { md5, checksum: None },
+            None,
+        );
+        let (read, taken) = futures::join!(engine.pump(plain, send), take);
+        read?;
+        match taken {
+            Ok(taken) if taken.bytes.blob().is_some() == blob.is_some() => Ok(taken.bytes),
+            Ok(_) | Err(TakeError::Digest(_)) => Err(Failure::Damaged("body")),
+            Err(TakeError::Store(error)) => Err(error.into()),
+        }
+    }
+}
