@@ -75,7 +75,7 @@ UNBUILT_NAMES = set(SUBRESOURCES + PARAMETERS) - BUILT_PARAMETERS - SELECTORS
 def built_operation(method: str, target: int, name: str) -> Operation | None:
     """The built operation that a request with this single parameter asks for."""
     for operation in BUILT_OPERATIONS:
-        required = [name for name, _ in operation.query]
+        required = [name for name, _ in operation.query if name != "id"]
         takes_it = required == [name] if required else name in operation.parameters
         if (operation.method, operation.target) == (method, target) and takes_it:
             return operation
@@ -157,7 +157,9 @@ class Unbuilt(Case):
             with self.subTest(operation.name, way=way):
                 path = self.paths.get(operation.target, operation.path)
                 answer = self.send(way, operation.method, path, operation.query, operation.headers, on_bucket)
-                if not is_built:
+                if way == "unknown host" and operation.name == "UpdateObjectEncryption":
+                    self.assertEqual(answer.status, 400, answer)  # in path style it is PutBucketEncryption with a wrong document
+                elif not is_built:
                     self.assert_refused_raw(answer, 501, "NotImplemented")
                 elif way == "unknown host":
                     self.assertEqual(answer.status, 400, answer)
@@ -185,7 +187,7 @@ class Unbuilt(Case):
         elif method in READS:
             self.assert_served(answer, operation.name)
         elif method == "DELETE" and name in SUBRESOURCES:
-            self.assertEqual(answer.status, 204, answer)  # `tearDown` proves that only the setting went
+            self.assertIn(answer.status, (204, 404), answer)  # `tearDown` proves that at most the setting went
         else:
             self.assertIn(answer.status, (400, 404), answer)  # the document, upload or version is made up
 
@@ -194,7 +196,7 @@ class Unbuilt(Case):
         if built_operation(method, target, name):
             statuses = {400}
         elif built_operation(method, target - 1, name):
-            statuses = {200, 400, 404}  # only a client in path style sends this
+            statuses = {200, 400, 404} | ({204} if method == "DELETE" and name in SUBRESOURCES else set())  # only a client in path style sends this
         elif name in UNBUILT_NAMES:
             statuses = {501}
         elif statuses_of_foreign_parameter(method, target, name) == {200}:

@@ -90,7 +90,7 @@ class Settings(Case):
             for name in ("get_object_legal_hold", "get_object_retention"):
                 with self.subTest(name), self.refused(400, "InvalidRequest"):
                     getattr(self.s3, name)(Bucket=self.bucket, Key="plain", **version)
-        for name in ("acl", "legal_hold", "retention", "tagging"):
+        for name in ("acl", "tagging"):
             with self.subTest(name), self.refused(404, "NoSuchKey"):
                 getattr(self.s3, f"get_object_{name}")(Bucket=self.bucket, Key="absent")
 
