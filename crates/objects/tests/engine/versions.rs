@@ -295,12 +295,16 @@ impl RandomRun {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn random_operations_match_the_model() {
-    for seed in 0..3 {
+    for (seed, starts_sealed) in [(0, false), (1, true)] {
         let mut run = RandomRun {
             world: World::new().await,
             model: Model::default(),
             entropy: SimEntropy::new(seed),
         };
+        if starts_sealed {
+            finalize(&run.world).await;
+            run.world.engine.require_format_2("the test").await.expect("format 2");
+        }
         for step in 0..200 {
             if step >= 30 && step % 10 == 0 {
                 let is_enabled = run.pick(&[true, true, false]);
