@@ -29,7 +29,7 @@ pub struct SealingStatus {
     /// Versions examined in the current pass. Passes repeat until one finds nothing to seal.
     pub examined: u64,
     /// Versions sealed.
-    pub sealed: u64,
+    pub sealed_versions: u64,
     /// Their length.
     pub sealed_bytes: u64,
     /// Versions that the current pass could not read or write; the log names them.
@@ -71,5 +71,12 @@ fn status(scan: Option<SealingScan>) -> SealingStatus {
     let began_at_ms = scan.as_ref().map(|scan| scan.began_at_ms);
     let SealingScan { ended_at_ms, examined, sealed, sealed_bytes, failed, .. } =
         scan.unwrap_or_default();
-    SealingStatus { began_at_ms, ended_at_ms, examined, sealed, sealed_bytes, failed }
+    SealingStatus {
+        began_at_ms,
+        ended_at_ms,
+        examined,
+        sealed_versions: sealed,
+        sealed_bytes,
+        failed,
+    }
 }

@@ -31,7 +31,7 @@ impl Engine {
     /// # Errors
     /// [`Failure::NotFinalized`] in format 1, and those of the store.
     pub async fn start_sealing(&self) -> Result<SealingScan, Failure> {
-        self.require_format_2("sealed objects").await?;
+        self.require_format_2("encryption").await?;
         kv::transact(&self.inner.runtime, || async {
             let [found] = self.look([sealing_scan::key()?]).await?;
             let former = found.as_ref().and_then(|found| SealingScan::decode(&found.value).ok());

@@ -56,7 +56,7 @@ fn readable(field: &'static str, cell: String) -> (&'static str, String) {
 columns!(NodeInfo: id, state, zone, roles, urls);
 columns!(NodeVersion: id, name, speaks);
 columns!(UpgradeStatus: cluster, possible);
-columns!(SealingStatus: began_at_ms, ended_at_ms, examined, sealed, sealed_bytes, failed);
+columns!(SealingStatus: began_at_ms, ended_at_ms, examined, sealed_versions, sealed_bytes, failed);
 columns!(DriveInfo: id, node, wanted, state, used_bytes, capacity_bytes, path, tier);
 columns!(TieredDrive: id, tier);
 columns!(ChangedDrive: id, wanted);
