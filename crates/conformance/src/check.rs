@@ -14,7 +14,8 @@ pub struct Checked {
     pub status: ExitStatus,
     /// What it wrote, as JSON.
     pub report: Value,
-    said: String,
+    /// Its diagnostics.
+    pub said: String,
 }
 
 /// Runs `undercroft check --json` with these arguments.
