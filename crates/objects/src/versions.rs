@@ -226,18 +226,22 @@ impl Engine {
     ) -> Result<StoredObject, GetError> {
         for _ in 0..LOOKS_MAX {
             let mut found = match name {
-                Some(_) => self.find_object(place, name).await?,
-                None => {
+                Some(VersionName::Id(_)) => self.find_object(place, name).await?,
+                Some(VersionName::Null) | None => {
                     let [bucket, object, marker] = place.head_keys();
                     let unversioned = body::current_key(place.home, place.key);
                     let [bucket, object, marker, beside] =
                         self.look([bucket, object, marker, unversioned]).await?;
                     let key = KeyState::from_look_up(place, [bucket, object, marker])?;
-                    let found = as_object(key.bucket, key.head, name)?;
-                    if found.object.lineage.naming == VersionNaming::Unversioned {
+                    let naming = key.object().map(|object| object.lineage.naming);
+                    if naming == Some(VersionNaming::Unversioned) {
+                        let found = as_object(key.bucket, key.head, name)?;
                         return Ok(StoredObject { beside, ..found });
                     }
-                    found
+                    match name {
+                        Some(_) => self.find_object(place, name).await?,
+                        None => as_object(key.bucket, key.head, name)?,
+                    }
                 }
             };
             if !found.object.has_inline_record() {
