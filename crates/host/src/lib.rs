@@ -9,6 +9,7 @@
 
 pub mod clock;
 pub mod cluster;
+mod detached;
 pub mod forming;
 pub mod keyring;
 pub mod latest;

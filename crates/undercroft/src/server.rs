@@ -16,7 +16,7 @@ use erasure::Geometry;
 use host::clock::{self, ClockCheck};
 use host::cluster::{CLOSE_DEADLINE, Cluster, Opener};
 use host::forming::ClusterForming;
-use host::keyring::{Alone, KeyringFiles, KeyringRotation, OtherMachines, Secrets};
+use host::keyring::{Alone, KeyringRotation, OtherMachines, Secrets};
 use host::latest::Latest;
 use host::metadata::{MARKER, Store, Whereabouts, replica_dir, single_dir};
 use host::node::{ClusterSync, Sweeps, SyncWorker};
@@ -421,7 +421,7 @@ async fn secrets(
         made.context("the accounts cannot be recorded")?;
     }
     let (path, bucket_keys) = (config.keyring.clone(), engine.bucket_keys().clone());
-    let files = KeyringFiles::new(path, config.has_own_keyring, cluster, bucket_keys);
+    let files = cluster.keyring_files(path, config.has_own_keyring, bucket_keys);
     let writer: BatchIds = Arc::new(move || engine.next_batch_id());
     Secrets::open(cluster.kv.clone(), runtime, writer, credentials.clone(), files).await
 }
@@ -484,8 +484,7 @@ async fn take_part(
         membership: None,
     };
     let mut workers = engine.workers();
-    workers.extend(offers.table_workers);
-    workers.extend(keyring.workers());
+    workers.extend(offers.table_workers.into_iter().chain(keyring.workers()));
     workers.push(Box::new(control.clock.clone()));
     let Some(followed) = followed else { return Ok((control, workers)) };
     let part = Part {

@@ -5,13 +5,14 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use runtime::Runtime;
 use runtime::disk::Disk;
-use runtime::{Runtime, spawn_thread};
 use shards::{Identity, OpenError, Store, StoreOptions};
 use tokio::sync::oneshot;
 use types::{DriveId, NodeId, RefillId};
 
 use super::remade::Remade;
+use crate::detached::on_thread;
 
 /// See the module. Cheap to clone.
 #[derive(Clone)]
@@ -127,22 +128,4 @@ impl Maker {
             () = self.runtime.clock.sleep(limit) => None,
         }
     }
-}
-
-/// Runs `job`, which may hang in a call of the operating system for ever, on a thread that nobody waits for. An
-/// error means that there are no threads left.
-pub fn on_thread<T: Send + 'static>(
-    name: &str,
-    job: impl FnOnce() -> T + Send + 'static,
-) -> oneshot::Receiver<T> {
-    let (reply, answer) = oneshot::channel();
-    let started = spawn_thread(name, move || {
-        // Nobody may be waiting any more.
-        let _ = reply.send(job());
-    });
-    match started {
-        Ok(thread) => thread.detach(),
-        Err(error) => tracing::warn!(%error, name, "the system gives no threads"),
-    }
-    answer
 }

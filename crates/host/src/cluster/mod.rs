@@ -6,6 +6,7 @@
 //!
 //! Not here: supervising drives while the process runs ([`crate::watch`]).
 
+mod keyring_files;
 mod maker;
 mod mounts;
 mod names;
@@ -34,8 +35,8 @@ use runtime::disk::Disk;
 use shards::{OpenError, Store, StoreOptions};
 use types::{AccountId, DriveId, NodeId, SessionId};
 
+pub use crate::detached::on_thread;
 pub(crate) use maker::Maker;
-pub use maker::on_thread;
 pub use mounts::{MountEntry, mount_of};
 pub use offline::{
     AtRest, SNAPSHOT_LIFE, drive_dirs, metadata_at_rest, metadata_found, metadata_set_aside,

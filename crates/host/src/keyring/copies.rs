@@ -18,7 +18,7 @@ use shards::Store;
 use types::DriveId;
 
 use super::places::{self, COPY};
-use crate::cluster::{Cluster, on_thread};
+use crate::detached::on_thread;
 use crate::places::META_INSIDE;
 
 /// The longest wait for the drives. A slower drive counts once its thread has ended.
@@ -34,7 +34,7 @@ pub struct KeyringHolders {
 }
 
 /// One opening of a drive.
-pub(super) trait DriveMount: Send + Sync + 'static {
+pub(crate) trait DriveMount: Send + Sync + 'static {
     /// Whether the drive is still at its path. Blocks.
     fn is_in_place(&self) -> bool;
 }
@@ -45,25 +45,14 @@ impl DriveMount for Store {
     }
 }
 
-pub(super) struct OpenDrive {
-    pub(super) id: DriveId,
-    pub(super) path: PathBuf,
-    pub(super) mount: Weak<dyn DriveMount>,
+pub(crate) struct OpenDrive {
+    pub(crate) id: DriveId,
+    pub(crate) path: PathBuf,
+    pub(crate) mount: Weak<dyn DriveMount>,
 }
 
 /// Lists the drives that are open now.
-pub(super) type DriveList = Box<dyn Fn() -> Vec<OpenDrive> + Send + Sync>;
-
-pub(super) fn drives_of(cluster: &Cluster) -> DriveList {
-    let (carrier, places) = (cluster.carrier.clone(), cluster.places.clone());
-    Box::new(move || {
-        let open = |id| {
-            let store: Arc<dyn DriveMount> = carrier.store_of(id)?;
-            Some(OpenDrive { id, path: places.get(id).path?, mount: Arc::downgrade(&store) })
-        };
-        carrier.drives().into_iter().filter_map(open).collect()
-    })
-}
+pub(crate) type DriveList = Box<dyn Fn() -> Vec<OpenDrive> + Send + Sync>;
 
 pub(super) struct KeyringCopies {
     /// The file that the operator named.

@@ -10,9 +10,8 @@ use runtime::disk::Disk;
 use tenancy::{Keychain, RotationError, Stage};
 use types::ErrorKind;
 
-use super::copies::{self, DriveList, KeyringCopies, KeyringHolders};
+use super::copies::{DriveList, KeyringCopies, KeyringHolders};
 use super::places;
-use crate::cluster::Cluster;
 
 /// The keyring's file on this machine, and its copies.
 pub struct KeyringFiles {
@@ -45,13 +44,7 @@ impl RenewError {
 }
 
 impl KeyringFiles {
-    /// For the file at `path`. It gets no copies on the drives of `cluster` if it `is_own`: the operator named it.
-    pub fn new(path: PathBuf, is_own: bool, cluster: &Cluster, bucket_keys: BucketKeys) -> Self {
-        let (disk, runtime) = (cluster.maker.disk().clone(), cluster.maker.runtime().clone());
-        Self::on(path, is_own, copies::drives_of(cluster), bucket_keys, disk, runtime)
-    }
-
-    pub(super) fn on(
+    pub(crate) fn new(
         path: PathBuf,
         is_own: bool,
         drives: DriveList,

@@ -20,6 +20,7 @@ use tenancy::access_keys::AccessKeys;
 use tenancy::{Credentials, Keychain};
 
 pub use copies::KeyringHolders;
+pub(crate) use copies::{DriveMount, OpenDrive};
 pub use files::{KeyringFiles, RenewError};
 pub use places::{COPY, read, usable};
 pub use rotation::{Alone, KeyringProgress, KeyringRotation, OtherMachines};

@@ -359,7 +359,7 @@ mod tests {
             drives.open(&self.dir.path().join(node.to_string()).join("drive"));
             let keys = BucketKeys::open(kv.clone(), runtime.clone(), writer.clone(), sources).await;
             let (path, keys, disk) = (self.file(node), keys.expect("it opens"), Arc::new(RealDisk));
-            let files = KeyringFiles::on(path, false, drives.list(), keys, disk, runtime.clone());
+            let files = KeyringFiles::new(path, false, drives.list(), keys, disk, runtime.clone());
             let credentials = Credentials::default();
             let (of, known) = (writer.clone(), credentials.clone());
             let secrets = Secrets::open(kv.clone(), &runtime, of, known, files).await;

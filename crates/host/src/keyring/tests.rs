@@ -15,7 +15,7 @@ use runtime::disk::RealDisk;
 use runtime::{Runtime, SimEntropy};
 use types::{BatchId, DriveId, SessionId, UnixMillis};
 
-use super::copies::{DriveList, DriveMount, OpenDrive};
+use super::copies::DriveList;
 use super::*;
 
 struct TestMount(PathBuf);
@@ -94,7 +94,7 @@ impl TestMachine {
         let (keys, path) = (keys.await.expect("it opens"), self.path(own.unwrap_or(FILE)));
         let drives = self.drives.clone().list();
         let files =
-            KeyringFiles::on(path, own.is_some(), drives, keys, Arc::new(RealDisk), runtime);
+            KeyringFiles::new(path, own.is_some(), drives, keys, Arc::new(RealDisk), runtime);
         files.open().await.expect("it opens");
         files
     }
