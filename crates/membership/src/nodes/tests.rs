@@ -98,7 +98,7 @@ async fn a_node_goes_without_its_drives_or_by_force() {
             id: DriveId::new(drive),
             node,
             zone: String::new(),
-            tier: String::new(),
+            tier: placement::DriveTier::Hot,
             capacity_bytes: 1,
             state: DriveRole::Active,
             path_hint: String::new(),
