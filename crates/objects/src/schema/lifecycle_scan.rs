@@ -1,6 +1,6 @@
 //! The progress of the lifecycle scan of one bucket. These records are also the list of the buckets that have rules.
 //!
-//! A control record with a JSON value: `/lifecycle/{bucket id}`. The batch that changes the rules resets or deletes it. One
+//! A control record with a JSON value: `/lifecycle-scans/{bucket id}`. The batch that changes the rules resets or deletes it. One
 //! that cannot be read makes the scan begin again; the worker deletes that of a removed bucket.
 
 use kv::{Key, control};
@@ -66,7 +66,7 @@ mod tests {
         assert_eq!(scan.encode(), json);
         assert_eq!(LifecycleScan::decode(json.as_bytes()), Ok(scan));
         let bucket = BucketId::new(0xab);
-        assert_eq!(key(bucket).as_bytes(), b"/lifecycle/00000000000000ab");
+        assert_eq!(key(bucket).as_bytes(), b"/lifecycle-scans/00000000000000ab");
         assert_eq!(parse_key(key(bucket).as_bytes()), Some(bucket));
     }
 }
