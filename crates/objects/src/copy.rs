@@ -123,7 +123,8 @@ impl Engine {
             self.find_source(from, job.name, conditions, request.source_key.as_ref()).await?;
         let (stored, key) = (&source.stored, self.read_key(to).await?);
         request.conditions.check(key.etag()).map_err(PutError::from)?;
-        let may_be_idle = job.name.is_none()
+        // Copying a named version onto its key restores it, unless the bucket never had versions.
+        let may_be_idle = job.name.and(source.shown_name()).is_none()
             && from.current_key() == to.current_key()
             && *encryption == EncryptionRequest::BucketDefault
             && self.has_default_encryption(&key.bucket, stored.object.seal.as_ref()).await?;
