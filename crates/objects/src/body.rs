@@ -3,12 +3,12 @@
 
 use std::time::Duration;
 
+use blobs::digest::{ChecksumAlgorithm, ChecksumValue, Digests, Hasher};
+use blobs::{BlobSpec, BlobStore, Busy, Held, StoredBlob};
 use bytes::{Bytes, BytesMut};
 use futures::StreamExt as _;
 use types::limits;
 
-use crate::blob::{BlobSpec, BlobStore, Busy, Held, StoredBlob};
-use crate::digest::{ChecksumAlgorithm, ChecksumValue, Digests, Hasher};
 use crate::engine::Engine;
 use crate::error::{BodyError, DigestMismatch, Failure, PutError, StoreError, UploadError};
 use crate::model::{BodyStream, DeclaredDigests, DeclaredValue};

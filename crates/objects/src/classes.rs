@@ -8,7 +8,7 @@
 //! `BlobLocation::asked` stores the requested geometry. A blob without one wants the default geometry of the current
 //! layout.
 //!
-//! Not here: cutting (`blob`), and encoding again what was written with too few drives (`reencode`).
+//! Not here: cutting (crate `blobs`), and encoding again what was written with too few drives (`reencode`).
 
 use std::collections::{BTreeMap, HashMap};
 use std::ops::ControlFlow;

@@ -5,6 +5,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use blobs::digest::{ChecksumAlgorithm, ChecksumKind, ChecksumValue, Hasher};
 use futures::StreamExt as _;
 use kv::{Attempt, Guard};
 use parking_lot::Mutex;
@@ -15,7 +16,6 @@ use types::{Revision, StorageClass, VersionId, limits};
 use crate::body::{BodyTarget, Taken, TakenBytes};
 use crate::classes::Chosen;
 use crate::commit::{Committer, Verdict};
-use crate::digest::{ChecksumAlgorithm, ChecksumKind, ChecksumValue, Hasher};
 use crate::engine::Engine;
 use crate::error::{CopyError, Failure, GetError, PutError};
 use crate::get::inline_bytes;

@@ -9,12 +9,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use blobs::{Damage, DamageKind, Held, OnDamage, Relocate};
 use futures::FutureExt as _;
 use parking_lot::Mutex;
 use runtime::{Progress, Worker};
 use types::{BlobId, CopyId};
 
-use crate::blob::{Damage, DamageKind, Held, OnDamage, Relocate};
 use crate::engine::Engine;
 use crate::error::Failure;
 use crate::model::OutputStream;

@@ -5,6 +5,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use blobs::digest::Md5Pool;
+use blobs::{BlobStore, Topology};
 use bucket_keys::{BucketKeys, KeySources};
 use erasure::{BlobShape, Geometry};
 use futures::StreamExt as _;
@@ -17,13 +19,11 @@ use tracing::Instrument as _;
 use types::{BatchId, DriveId, SessionId, UnixMillis, UploadId, VersionId};
 
 use crate::archive::RestoreWorker;
-use crate::blob::{BlobStore, Topology};
 use crate::bucket_settings::SettingCache;
 use crate::classes::Classes;
 use crate::collect::{self, Collector, Compactor};
 use crate::commit::Gates;
 use crate::damage::{self, DamageQueue};
-use crate::digest::Md5Pool;
 use crate::error::Failure;
 use crate::expiry::{ExpiryState, LifecycleWorker};
 use crate::formats::SeenFormat;

@@ -2,12 +2,12 @@
 
 use std::ops::Range;
 
+use blobs::digest::ChecksumKind;
 use bytes::Bytes;
 use kv::Versioned;
 use tenancy::action::{GetObject, VersionedAction};
 use types::{AccountId, Revision};
 
-use crate::digest::ChecksumKind;
 use crate::engine::Engine;
 use crate::error::{Failure, GetError};
 use crate::ledger::Place;

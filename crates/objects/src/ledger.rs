@@ -3,13 +3,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use blobs::StoredBlob;
 use bytes::Bytes;
 use erasure::Geometry;
 use kv::{Batch, Guard, Key, Write};
 use tenancy::ObjectRef;
 use types::{BlobId, Revision, UnixMillis, VersionId};
 
-use crate::blob::StoredBlob;
 use crate::error::Failure;
 use crate::lock::LockWaiver;
 use crate::schema::bucket::Versioning;

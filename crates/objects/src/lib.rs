@@ -6,7 +6,6 @@
 
 mod archive;
 mod audit;
-mod blob;
 mod body;
 mod bucket_settings;
 mod buckets;
@@ -20,7 +19,6 @@ mod copy;
 mod create_bucket;
 mod damage;
 mod delete;
-mod digest;
 mod engine;
 mod error;
 mod expiry;
@@ -61,12 +59,12 @@ mod versions;
 
 pub use archive::{ArchiveError, RestoreResult};
 pub use audit::{Audit, Strays, Tally};
+pub use blobs::digest::{ChecksumAlgorithm, ChecksumKind, ChecksumValue};
 pub use bucket_keys::KeySources;
 pub use capacity::BucketCapacity;
 pub use collect::{Orphan, OrphanJudge};
 pub use create_bucket::BucketSetup;
 pub use delete::{DeleteConditions, DeleteOutcome, DeleteRequest};
-pub use digest::{ChecksumAlgorithm, ChecksumKind, ChecksumValue};
 pub use engine::{Engine, EngineConfig, EngineMetrics, Shortage};
 pub use error::*;
 pub use expiry::PutLifecycleError;

@@ -2,27 +2,18 @@
 
 use std::collections::BTreeMap;
 use std::ops::Range;
-use std::pin::Pin;
 
-use bytes::Bytes;
+use blobs::digest::{ChecksumAlgorithm, ChecksumKind, ChecksumValue};
+pub use blobs::{BodyStream, OutputStream};
 use erasure::Geometry;
-use futures::Stream;
 use lifecycle::ExpiryDate;
 use types::{AccountId, BucketId, BucketName, PartNumber, StorageClass, UnixMillis, UploadId};
 
-use crate::digest::{ChecksumAlgorithm, ChecksumKind, ChecksumValue};
-use crate::error::{BodyError, ReadError};
 use crate::schema::lock::ObjectLock;
 use crate::schema::restore::Restore;
 use crate::schema::seal::EncryptionInfo;
 use crate::schema::version::VersionName;
 use crate::sealing::{CustomerKey, EncryptionRequest};
-
-/// Bytes on their way in, in order; at most a few hundred KiB each.
-pub type BodyStream = Pin<Box<dyn Stream<Item = Result<Bytes, BodyError>> + Send>>;
-
-/// Bytes on their way out. An error after the first byte can only break the connection.
-pub type OutputStream = Pin<Box<dyn Stream<Item = Result<Bytes, ReadError>> + Send + Sync>>;
 
 /// The headers that are stored with an object and given back, byte for byte.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

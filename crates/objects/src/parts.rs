@@ -5,12 +5,12 @@ use std::collections::VecDeque;
 use std::ops::Range;
 use std::sync::Arc;
 
+use blobs::Held;
 use bytes::Bytes;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv::{Direction, KeyRange};
 use tracing::Instrument as _;
 
-use crate::blob::Held;
 use crate::engine::Engine;
 use crate::error::{Failure, GetError, ReadError};
 use crate::model::{OutputStream, PartInfo, PartsAfter};

@@ -1,5 +1,7 @@
 //! PutObject.
 
+use blobs::StoredBlob;
+use blobs::digest::ChecksumKind;
 use kv::Attempt;
 use tenancy::action::PutObject;
 use tenancy::{Authorized, BucketRef};
@@ -7,12 +9,10 @@ use types::{StorageClass, limits};
 
 use std::sync::atomic::Ordering;
 
-use crate::blob::StoredBlob;
 use crate::body::{BodyTarget, Taken};
 use crate::bucket_settings::BucketState;
 use crate::classes::Chosen;
 use crate::commit::Committer;
-use crate::digest::ChecksumKind;
 use crate::engine::Engine;
 use crate::error::{Failure, PutError};
 use crate::ledger::{Ledger, Place, degraded};

@@ -13,6 +13,8 @@
 
 use std::ops::ControlFlow;
 
+use blobs::digest::Hasher;
+use blobs::{BlobSpec, StoredBlob};
 use futures::{SinkExt as _, StreamExt as _};
 use kv::{Cursor, Direction, Guard};
 use net::DriveState;
@@ -20,10 +22,8 @@ use placement::DriveRole;
 use runtime::Urgency;
 use types::{BlobId, DriveId, UploadId, VersionId};
 
-use crate::blob::{BlobSpec, StoredBlob};
 use crate::body::Pending;
 use crate::commit::Verdict;
-use crate::digest::Hasher;
 use crate::engine::Engine;
 use crate::error::{BodyError, Failure, ReadError};
 use crate::ledger::{Ledger, Place};

@@ -5,13 +5,13 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use blobs::VoidQueue;
 use net::DriveState;
 use parking_lot::Mutex;
 use placement::DriveRole;
 use tokio::sync::Notify;
 use types::{BlobId, DriveId};
 
-use crate::blob::VoidQueue;
 use crate::engine::Engine;
 use crate::margin::Margins;
 use crate::refills::Refills;

@@ -3,6 +3,7 @@
 use std::collections::{HashMap, VecDeque};
 use std::time::Duration;
 
+use blobs::VoidCopy;
 use futures::{StreamExt as _, stream};
 use kv::{Guard, Key, Write};
 use net::{ShardError, ShardId};
@@ -12,7 +13,6 @@ use types::DriveId;
 
 use super::blobs::drop_record;
 use super::{Filed, Item};
-use crate::blob::VoidCopy;
 use crate::engine::Engine;
 use crate::error::Failure;
 use crate::schema::blob::{self, Blob};

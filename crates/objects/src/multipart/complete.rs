@@ -3,6 +3,7 @@
 
 use std::collections::HashMap;
 
+use blobs::digest::{self, ChecksumAlgorithm, ChecksumKind, ChecksumValue};
 use kv::{Guard, Reader, Step, Versioned};
 use tenancy::Authorized;
 use tenancy::action::PutObject;
@@ -10,7 +11,6 @@ use types::{UploadId, limits};
 
 use super::UploadPlace;
 use crate::commit::Committer;
-use crate::digest::{self, ChecksumAlgorithm, ChecksumKind, ChecksumValue};
 use crate::engine::Engine;
 use crate::error::{CompleteError, Failure};
 use crate::ledger::{Ledger, Place};

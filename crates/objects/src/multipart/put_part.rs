@@ -1,5 +1,6 @@
 //! UploadPart.
 
+use blobs::digest::{ChecksumAlgorithm, ChecksumKind};
 use kv::{Attempt, Guard};
 use tenancy::Authorized;
 use tenancy::action::PutObject;
@@ -8,7 +9,6 @@ use types::{PartNumber, limits};
 use super::UploadPlace;
 use crate::body::{BodyTarget, Taken};
 use crate::commit::Committer;
-use crate::digest::{ChecksumAlgorithm, ChecksumKind};
 use crate::engine::Engine;
 use crate::error::{Failure, UploadError};
 use crate::ledger::Ledger;

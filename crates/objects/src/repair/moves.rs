@@ -14,10 +14,10 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
+use blobs::Topology;
 use placement::{Drive, DriveRole, DriveTier, Layout};
 use types::DriveId;
 
-use crate::blob::Topology;
 use crate::schema::BlobLocation;
 
 /// A drive that has all but this part of what placement wants there lacks nothing: bytes would go round for little.

@@ -168,7 +168,7 @@ mod tests {
     use types::{BlobId, SessionId};
 
     use super::*;
-    use crate::blob::BlobSpec;
+    use blobs::BlobSpec;
 
     fn layout(drives: u64, drives_per_node: u64) -> Layout {
         let drive = |number| Drive {

@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use blobs::{BlobStore, Held, Made, OnDamage, Rebuild, ShardCopy, StoredBlob};
 use futures::future::join_all;
 use kv::{Guard, Key};
 use net::{DriveState, Presence, ScrubBudget, ShardError, ShardId};
@@ -17,7 +18,6 @@ use types::{BlobId, CopyId, DriveId, Revision};
 use super::file::{self, Finding, Stored, replace_tasks, task_for};
 use super::plan::{Drives, Plan, Seen, plan};
 use super::queue::Queued;
-use crate::blob::{BlobStore, Held, Made, OnDamage, Rebuild, ShardCopy, StoredBlob};
 use crate::commit::Verdict;
 use crate::damage;
 use crate::engine::Engine;

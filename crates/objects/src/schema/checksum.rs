@@ -3,8 +3,8 @@
 //! The first release knows five algorithms and takes a record with another one for damaged. So the others are in a field
 //! of their own ([`Later`]), which it skips: there the object has no checksum, and everything else works.
 
-use crate::digest::{ChecksumAlgorithm, ChecksumKind, ChecksumValue};
 use crate::model::StoredChecksum;
+use blobs::digest::{ChecksumAlgorithm, ChecksumKind, ChecksumValue};
 
 /// Algorithm in the low four bits (1 to 10), kind in the next (0 full object, 1 composite). 0 is none.
 pub(crate) fn code(algorithm: ChecksumAlgorithm, kind: ChecksumKind) -> u32 {

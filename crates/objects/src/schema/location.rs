@@ -1,10 +1,9 @@
 //! Where a blob's shards are: in blob records as the truth, in objects and parts as a hint.
 
+use blobs::{BlobSpec, ShardCopy, StoredBlob};
 use erasure::{BlobShape, Geometry, Matrix};
 use placement::DriveTier;
 use types::{BlobId, CopyId, DriveId, SessionId};
-
-use crate::blob::{BlobSpec, ShardCopy, StoredBlob};
 
 /// One physical copy of one shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -40,7 +40,7 @@ pub mod setting;
 pub mod upload;
 pub mod version;
 
-pub use crate::blob::BlobSpec;
+pub use blobs::BlobSpec;
 pub use codec::{Record, Undecodable};
 pub use etag::Etag;
 pub(crate) use key::kind_range;

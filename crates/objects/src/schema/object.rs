@@ -2,6 +2,7 @@
 //!
 //! Key: [`Kind::Current`], `bucket id (8), key (raw)`.
 
+use blobs::digest::{ChecksumAlgorithm, ChecksumKind};
 use bytes::Bytes;
 use kv::{Key, KeyRange};
 use types::{BucketId, StorageClass, UnixMillis, UploadId, VersionId};
@@ -13,7 +14,6 @@ use super::restore::{self, Restore};
 use super::seal::{self, Seal};
 use super::version::{DeleteMarker, Lineage, Version, VersionNaming};
 use super::{BlobLocation, Etag, Kind, checksum, class, headers, location};
-use crate::digest::{ChecksumAlgorithm, ChecksumKind};
 use crate::model::{ObjectHeaders, StoredChecksum, Tags};
 
 /// A version of an object.
@@ -441,9 +441,9 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
-    use crate::digest::ChecksumValue;
     use crate::schema::codec::testing::{golden, round_trips};
     use crate::schema::{checksum, headers, location};
+    use blobs::digest::ChecksumValue;
 
     fn sample(body: Body) -> Object {
         let value =

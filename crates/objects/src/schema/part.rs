@@ -3,6 +3,7 @@
 //!
 //! Key: [`Kind::Part`], `upload id (16), number (2)`.
 
+use blobs::digest::ChecksumValue;
 use bytes::Bytes;
 use kv::{Key, KeyRange};
 use types::{UnixMillis, UploadId};
@@ -10,7 +11,6 @@ use types::{UnixMillis, UploadId};
 use super::codec::{self, Record, Undecodable, halves, whole};
 use super::key::{self, Home};
 use super::{BlobLocation, Etag, Kind, checksum, location};
-use crate::digest::ChecksumValue;
 
 /// A part.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -128,9 +128,9 @@ mod tests {
     use types::BucketId;
 
     use super::*;
-    use crate::digest::ChecksumAlgorithm;
     use crate::schema::codec::testing::{golden, round_trips};
     use crate::schema::{checksum, location};
+    use blobs::digest::ChecksumAlgorithm;
 
     #[test]
     fn golden_bytes() {

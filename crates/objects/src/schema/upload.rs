@@ -2,6 +2,7 @@
 //!
 //! Key: [`Kind::Upload`], `bucket id (8), key (escaped), upload id (16)`: uploads are listed by key.
 
+use blobs::digest::{ChecksumAlgorithm, ChecksumKind};
 use bytes::Bytes;
 use kv::{Key, KeyRange};
 use types::{AccountId, BucketId, StorageClass, UnixMillis, UploadId};
@@ -11,7 +12,6 @@ use super::key::{self, Home};
 use super::lock::{self, ObjectLock};
 use super::seal::{self, Seal};
 use super::{BlobSpec, Kind, checksum, class, headers, location};
-use crate::digest::{ChecksumAlgorithm, ChecksumKind};
 use crate::model::{ObjectHeaders, Tags};
 
 /// An upload.

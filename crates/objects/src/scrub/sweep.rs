@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use blobs::StoredBlob;
 use futures::FutureExt as _;
 use futures::future::join_all;
 use kv::Key;
@@ -19,7 +20,6 @@ use types::{DriveId, Token};
 
 use super::add;
 use super::pace::Size;
-use crate::blob::StoredBlob;
 use crate::engine::Engine;
 use crate::error::Failure;
 use crate::refills;

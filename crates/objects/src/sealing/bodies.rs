@@ -3,13 +3,13 @@
 use std::ops::Range;
 use std::sync::Arc;
 
+use blobs::Held;
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use keys::frames::{self, FrameCipher, PLAIN_FRAME_BYTES, TAG_BYTES};
 use types::limits::INLINE_MAX_BYTES;
 
 use super::BodyKey;
-use crate::blob::Held;
 use crate::engine::Engine;
 use crate::error::Failure;
 use crate::model::OutputStream;

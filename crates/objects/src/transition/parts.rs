@@ -3,12 +3,12 @@
 //! A part set that only this version uses moves in place, one part in each batch, so an interrupted move keeps its progress.
 //! A shared set stays as it is, and the version gets a new one.
 
+use blobs::Busy;
 use bytes::Bytes;
 use kv::{Cursor, Direction, Guard};
 use types::Revision;
 
 use super::{BodyMove, MovedBody, PartSetDraft};
-use crate::blob::Busy;
 use crate::body::TakenBytes;
 use crate::commit::Committer;
 use crate::engine::Engine;

@@ -30,11 +30,12 @@ const CRATES: &[(&str, u32, &str)] = &[
     ("kv-raft", 3, "types runtime kv kv-fjall"),
     ("kv-testing", 4, "types runtime soak kv"),
     ("tenancy", 4, "types runtime keys kv"),
+    ("blobs", 5, "types runtime keys md5-lanes erasure placement net"),
     ("bucket-keys", 5, "types runtime keys kv tenancy"),
     (
         "objects",
         6,
-        "types runtime keys md5-lanes erasure placement lifecycle net kv tenancy bucket-keys",
+        "types runtime keys erasure placement lifecycle net kv tenancy blobs bucket-keys",
     ),
     ("vault", 6, "runtime bucket-keys"),
     ("membership", 6, "types runtime placement net kv tenancy"),

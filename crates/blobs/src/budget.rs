@@ -18,11 +18,11 @@ const UNIT_BYTES: usize = 1024;
 
 /// The process has no room left for this request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Busy;
+pub struct Busy;
 
 /// Bytes of memory that bodies under way may hold together. Cheap to clone.
 #[derive(Clone)]
-pub(crate) struct Budget {
+pub struct Budget {
     units: Arc<Semaphore>,
     total: usize,
     slabs: Arc<SlabPool>,
@@ -30,13 +30,13 @@ pub(crate) struct Budget {
 }
 
 /// A part of the budget; dropping it gives it back.
-pub(crate) struct Held {
+pub struct Held {
     _permit: OwnedSemaphorePermit,
 }
 
 impl Budget {
     /// At least one unit.
-    pub(crate) fn new(bytes: usize, clock: Arc<dyn Clock>) -> Self {
+    pub fn new(bytes: usize, clock: Arc<dyn Clock>) -> Self {
         let total = (bytes / UNIT_BYTES).clamp(1, Semaphore::MAX_PERMITS.min(u32::MAX as usize));
         Self {
             units: Arc::new(Semaphore::new(total)),
@@ -48,18 +48,18 @@ impl Budget {
 
     /// Slabs are taken only while less than this is in use. It is below half of the budget, so that slow uploads that sit on slabs
     /// leave extras for reads and repairs.
-    pub(super) fn slab_share_bytes(&self) -> usize {
+    pub(crate) fn slab_share_bytes(&self) -> usize {
         self.total * UNIT_BYTES / 8 * 3
     }
 
     /// Bytes that no request holds.
-    pub(crate) fn available(&self) -> usize {
+    pub fn available(&self) -> usize {
         self.units.available_permits() * UNIT_BYTES
     }
 
     /// Takes `bytes`, in turn, waiting a few seconds at most. A request for more than the whole budget gets
     /// the whole budget.
-    pub(crate) async fn acquire(&self, bytes: usize) -> Result<Held, Busy> {
+    pub async fn acquire(&self, bytes: usize) -> Result<Held, Busy> {
         tokio::select! {
             biased;
             permit = self.units.clone().acquire_many_owned(self.units_of(bytes)) => {
@@ -73,7 +73,7 @@ impl Budget {
 
     /// Takes `bytes` for background work: while clients hold much of the budget it lets them go first for a while,
     /// then it waits in turn for as long as it takes.
-    pub(crate) async fn acquire_patiently(&self, bytes: usize) -> Held {
+    pub async fn acquire_patiently(&self, bytes: usize) -> Held {
         const LOOK: Duration = Duration::from_millis(50);
         loop {
             let began = self.clock.monotonic();
@@ -91,7 +91,7 @@ impl Budget {
 
     /// The same for the first of some pieces of work, and for as many of those behind it as there is plenty for. They can run at
     /// once; the others come after them, because whoever holds some and waits for more could wait for itself.
-    pub(crate) async fn acquire_some(&self, pieces: &[usize]) -> Vec<Held> {
+    pub async fn acquire_some(&self, pieces: &[usize]) -> Vec<Held> {
         let Some((first, rest)) = pieces.split_first() else { return Vec::new() };
         let mut held = vec![self.acquire_patiently(*first).await];
         held.extend(rest.iter().map_while(|bytes| self.try_extra(*bytes)));
@@ -99,7 +99,7 @@ impl Budget {
     }
 
     /// Takes `bytes` if half of the budget remains free then: for going faster, not for going on.
-    pub(crate) fn try_extra(&self, bytes: usize) -> Option<Held> {
+    pub fn try_extra(&self, bytes: usize) -> Option<Held> {
         let units = self.units_of(bytes);
         if self.units.available_permits() < units as usize + self.total / 2 {
             return None;
@@ -109,7 +109,7 @@ impl Budget {
     }
 
     /// Takes a slab within [`Self::slab_share_bytes`].
-    pub(super) fn try_slab(&self) -> Option<Slab<Held>> {
+    pub(crate) fn try_slab(&self) -> Option<Slab<Held>> {
         let used_bytes = self.total * UNIT_BYTES - self.available();
         if used_bytes + SLAB_BYTES > self.slab_share_bytes() {
             return None;

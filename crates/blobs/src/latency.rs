@@ -12,7 +12,7 @@ const HEDGE_MAX: Duration = Duration::from_secs(1);
 const LAST_FOR: Duration = Duration::from_secs(2);
 
 /// A running mean and mean deviation of read times, as TCP keeps for its timeouts (RFC 6298).
-pub(super) struct Latency {
+pub(crate) struct Latency {
     state: Mutex<Estimate>,
     /// Drives that others overtook, and until when (on the monotonic clock) they are asked last. Without this
     /// every read that begins would wait for them anew, and their times would draw the estimate up.
@@ -27,13 +27,13 @@ struct Estimate {
 
 impl Latency {
     /// Before the first read a delay of 100 ms is assumed.
-    pub(super) fn new() -> Self {
+    pub(crate) fn new() -> Self {
         let estimate = Estimate { mean_seconds: 0.02, deviation_seconds: 0.02 };
         Self { state: Mutex::new(estimate), late: Mutex::default() }
     }
 
     /// A read took, or has already taken, this long.
-    pub(super) fn record(&self, took: Duration) {
+    pub(crate) fn record(&self, took: Duration) {
         let took = took.as_secs_f64();
         let mut estimate = self.state.lock();
         let error = took - estimate.mean_seconds;
@@ -42,12 +42,12 @@ impl Latency {
     }
 
     /// Others overtook this drive.
-    pub(super) fn overtaken(&self, drive: DriveId, now: Duration) {
+    pub(crate) fn overtaken(&self, drive: DriveId, now: Duration) {
         self.late.lock().insert(drive, now + LAST_FOR);
     }
 
     /// This drive answered in `took`; in time, that ends its lateness.
-    pub(super) fn answered(&self, drive: DriveId, took: Duration) {
+    pub(crate) fn answered(&self, drive: DriveId, took: Duration) {
         let mut late = self.late.lock();
         if !late.is_empty() && took < self.late_after() {
             late.remove(&drive);
@@ -56,7 +56,7 @@ impl Latency {
 
     /// Whether the drive is to be asked last. When its time is over, the first who asks is told no, and is the
     /// one who finds out.
-    pub(super) fn is_late(&self, drive: DriveId, now: Duration) -> bool {
+    pub(crate) fn is_late(&self, drive: DriveId, now: Duration) -> bool {
         let mut late = self.late.lock();
         match late.get_mut(&drive) {
             Some(until) if *until > now => true,
@@ -69,7 +69,7 @@ impl Latency {
     }
 
     /// A read that has taken this long is late: 20 ms to 1 s.
-    pub(super) fn late_after(&self) -> Duration {
+    pub(crate) fn late_after(&self) -> Duration {
         let estimate = *self.state.lock();
         let seconds = estimate.mean_seconds + 4.0 * estimate.deviation_seconds;
         Duration::from_secs_f64(seconds.clamp(0.0, 1.0)).clamp(HEDGE_MIN, HEDGE_MAX)

@@ -20,9 +20,9 @@ use super::budget::{Budget, Busy, Held};
 use super::buffers::Credit;
 use super::sealer::{self, StripeSealer};
 use super::slabs::SLAB_BYTES;
+use crate::BodyStream;
 use crate::digest::Hasher;
 use crate::error::BodyError;
-use crate::model::BodyStream;
 
 /// Bytes of a body in its first batch, and in every batch while many bodies share the budget. A batch ends with a whole buffer.
 const BATCH_MIN_BYTES: u64 = 1 << 20;
@@ -40,7 +40,7 @@ const STARVED: Duration = Duration::from_secs(10);
 
 /// Consecutive stripes of all shards.
 #[derive(Clone)]
-pub(super) struct Batch {
+pub(crate) struct Batch {
     first: u64,
     /// The copies for which the frames are sealed, by index.
     ids: Arc<[ShardId]>,
@@ -50,7 +50,7 @@ pub(super) struct Batch {
 
 impl Batch {
     /// The frames of one shard, sealed for the copy `id`.
-    pub(super) fn frames(&self, id: &ShardId) -> Vec<Frame> {
+    pub(crate) fn frames(&self, id: &ShardId) -> Vec<Frame> {
         let index = usize::from(id.index);
         let frames = self.stripes.iter().map(|stripe| stripe[index].clone());
         if self.ids[index] == *id {
@@ -63,7 +63,7 @@ impl Batch {
 }
 
 /// The memory that a write may hold, for its whole life.
-pub(super) struct Allowance {
+pub(crate) struct Allowance {
     budget: Budget,
     /// Paid for by `base`; one permit for each stripe.
     stripes: Arc<Semaphore>,
@@ -78,7 +78,7 @@ pub(super) struct Allowance {
 impl Allowance {
     /// Takes the memory that a blob needs at least. Small shards stay in memory until they are committed, so
     /// blobs of those need all of theirs.
-    pub(super) async fn acquire(
+    pub(crate) async fn acquire(
         budget: &Budget,
         shape: BlobShape,
         is_sealed: bool,
@@ -138,7 +138,7 @@ fn slack_bytes(shape: BlobShape) -> usize {
 }
 
 /// A body on its way into stripes.
-pub(super) struct Cutter<'a> {
+pub(crate) struct Cutter<'a> {
     store: &'a Inner,
     input: BodyInput<'a>,
     sealer: Option<StripeSealer<'a>>,
@@ -152,7 +152,7 @@ pub(super) struct Cutter<'a> {
 
 impl<'a> Cutter<'a> {
     /// Cuts the blob that `allowance` was taken for, and seals its frames for `ids`, the copies by index.
-    pub(super) fn new(
+    pub(crate) fn new(
         store: &'a Inner,
         input: BodyInput<'a>,
         codec: Codec,
@@ -167,7 +167,7 @@ impl<'a> Cutter<'a> {
 
     /// The next stripes: as many as make a good batch and memory allows. `None` behind the last one, when
     /// the body has been seen to end there.
-    pub(super) async fn batch(&mut self) -> Result<Option<Batch>, BodyError> {
+    pub(crate) async fn batch(&mut self) -> Result<Option<Batch>, BodyError> {
         let (first, left) = (self.next, self.shape.stripes() - self.next);
         if left == 0 {
             self.input.expect_end().await?;
@@ -280,16 +280,16 @@ impl<'a> Cutter<'a> {
 }
 
 /// The bytes that a write takes, and the digests and the cipher that they pass.
-pub(super) struct BodyInput<'a> {
+pub(crate) struct BodyInput<'a> {
     body: &'a mut BodyStream,
-    pub(super) digests: &'a mut Hasher,
-    pub(super) cipher: Option<&'a FrameCipher>,
+    pub(crate) digests: &'a mut Hasher,
+    pub(crate) cipher: Option<&'a FrameCipher>,
     /// The unread end of the body's last piece.
     rest: Bytes,
 }
 
 impl<'a> BodyInput<'a> {
-    pub(super) fn new(
+    pub(crate) fn new(
         body: &'a mut BodyStream,
         digests: &'a mut Hasher,
         cipher: Option<&'a FrameCipher>,
@@ -298,7 +298,7 @@ impl<'a> BodyInput<'a> {
     }
 
     /// Copies the next bytes of the body into all of `room`.
-    pub(super) async fn fill(&mut self, mut room: &mut [u8]) -> Result<(), BodyError> {
+    pub(crate) async fn fill(&mut self, mut room: &mut [u8]) -> Result<(), BodyError> {
         while !room.is_empty() {
             if self.rest.is_empty() {
                 // An empty slice would keep the connection from reusing its buffer.

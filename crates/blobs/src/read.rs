@@ -20,8 +20,8 @@ use types::limits::FRAME_BYTES;
 use super::budget::Held;
 use super::fetch::Fetcher;
 use super::{Inner, OnDamage, Relocate, StoredBlob};
+use crate::OutputStream;
 use crate::error::ReadError;
-use crate::model::OutputStream;
 use crate::spans;
 
 /// About how many bytes the first window has: a reader waits for all of it.
@@ -126,7 +126,7 @@ impl Reader {
 }
 
 /// Begins now: the first window is here when this returns.
-pub(super) async fn open(
+pub(crate) async fn open(
     store: Arc<Inner>,
     blob: StoredBlob,
     range: Range<u64>,
@@ -146,14 +146,14 @@ pub(super) async fn open(
 }
 
 /// Bytes that a reader of `len` bytes holds for its whole life.
-pub(super) fn base_bytes(len: u64, stripe_bytes: usize) -> usize {
+pub(crate) fn base_bytes(len: u64, stripe_bytes: usize) -> usize {
     // A frame is always read whole.
     let len = usize::try_from(len).unwrap_or(usize::MAX);
     len.saturating_add(2 * FRAME_BYTES).min(stripe_bytes)
 }
 
 /// Begins with the first poll; `base` pays.
-pub(super) fn lazy(
+pub(crate) fn lazy(
     store: Arc<Inner>,
     blob: StoredBlob,
     range: Range<u64>,

@@ -7,7 +7,7 @@ use super::{ChecksumAlgorithm, ChecksumValue};
 
 /// The checksum of parts laid end to end, from the checksum and length in bytes of each. `None` for all but the
 /// CRCs, which cannot be put together, and when a part's checksum is of another algorithm.
-pub(crate) fn combine(
+pub fn combine(
     algorithm: ChecksumAlgorithm,
     parts: &[(ChecksumValue, u64)],
 ) -> Option<ChecksumValue> {
@@ -27,10 +27,7 @@ pub(crate) fn combine(
 
 /// The checksum of the parts' raw checksums, one behind the other. `None` when one of them is of another
 /// algorithm.
-pub(crate) fn composite(
-    algorithm: ChecksumAlgorithm,
-    parts: &[ChecksumValue],
-) -> Option<ChecksumValue> {
+pub fn composite(algorithm: ChecksumAlgorithm, parts: &[ChecksumValue]) -> Option<ChecksumValue> {
     if parts.iter().any(|part| part.algorithm() != algorithm) {
         return None;
     }
@@ -39,7 +36,7 @@ pub(crate) fn composite(
 }
 
 /// The ETag of a multipart object, without quotes: the hex MD5 of the parts' MD5s, `-` and their number.
-pub(crate) fn multipart_etag(parts: &[[u8; 16]]) -> String {
+pub fn multipart_etag(parts: &[[u8; 16]]) -> String {
     use std::fmt::Write as _;
     let mut etag = String::with_capacity(38);
     for byte in Md5State::digest(parts.as_flattened()) {

@@ -30,7 +30,7 @@ const STEP_MAX: Duration = Duration::from_secs(30);
 const TAKE_OVER_MAX: Duration = Duration::from_secs(5);
 
 /// Some shards of a blob on their way to drives. Dropping it leaves nothing but void copies.
-pub(crate) struct Rebuild {
+pub struct Rebuild {
     store: Arc<Inner>,
     fetcher: Fetcher,
     shape: BlobShape,
@@ -68,7 +68,7 @@ struct Rows {
 }
 
 /// Durable copies that no record names yet: void when this is dropped, unless it was released.
-pub(crate) struct Made {
+pub struct Made {
     copies: Vec<ShardCopy>,
     blob: BlobId,
     void: Arc<VoidQueue>,
@@ -77,17 +77,17 @@ pub(crate) struct Made {
 
 impl Made {
     /// Which: none when every drive failed.
-    pub(crate) fn copies(&self) -> &[ShardCopy] {
+    pub fn copies(&self) -> &[ShardCopy] {
         &self.copies
     }
 
     /// From now on nobody may remove them: a commit that names them is under way or has succeeded.
-    pub(crate) fn release(&mut self) {
+    pub fn release(&mut self) {
         self.held = false;
     }
 
     /// It is certain that no record names them.
-    pub(crate) fn hold(&mut self) {
+    pub fn hold(&mut self) {
         self.held = true;
     }
 }
@@ -102,7 +102,7 @@ impl Drop for Made {
 
 impl BlobStore {
     /// Bytes of memory that a rebuild of `count` shards holds.
-    pub(crate) fn rebuild_bytes(geometry: Geometry, len: u64, count: usize) -> usize {
+    pub fn rebuild_bytes(geometry: Geometry, len: u64, count: usize) -> usize {
         let shape = BlobShape { geometry, len };
         let stripes = shape.stripes().min(window(shape)) as usize;
         let frame = shape.frame_len(0);
@@ -115,7 +115,7 @@ impl BlobStore {
     /// Begins to make shards of `blob` again, each with the drive it goes to; `blob.copies` are those that may be
     /// read, also where only some of their frames are whole. Its record is under `home`. `held` is what
     /// [`Self::rebuild_bytes`] says.
-    pub(crate) async fn rebuild(
+    pub async fn rebuild(
         &self,
         home: BucketId,
         blob: StoredBlob,
@@ -154,7 +154,7 @@ impl BlobStore {
 
 impl Rebuild {
     /// Takes the frames of the new shards from `copies` of them, if there is one of each, for as long as they verify.
-    pub(crate) fn taking_over(self, copies: &[ShardCopy]) -> Self {
+    pub fn taking_over(self, copies: &[ShardCopy]) -> Self {
         let copy_of = |shard: &NewShard| copies.iter().find(|copy| copy.index == shard.id.index);
         let originals = self.shards.iter().map(|shard| copy_of(shard).copied()).collect();
         Self { originals, ..self }
@@ -164,7 +164,7 @@ impl Rebuild {
     ///
     /// # Errors
     /// See [`ReadError`]: the shards cannot be made.
-    pub(crate) async fn advance(&mut self) -> Result<bool, ReadError> {
+    pub async fn advance(&mut self) -> Result<bool, ReadError> {
         let ready = self.ready.take();
         let stripes = self.next..self.shape.stripes().min(self.next + window(self.shape));
         let range = 0..self.shape.len;
@@ -202,7 +202,7 @@ impl Rebuild {
     }
 
     /// Makes the shards durable.
-    pub(crate) async fn commit(self) -> Made {
+    pub async fn commit(self) -> Made {
         let Self { store, shards, shape, next, .. } = self;
         let complete = next == shape.stripes();
         let blob = self.fetcher.id();

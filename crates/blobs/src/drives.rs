@@ -33,9 +33,11 @@ pub struct BlobSpec {
 }
 
 /// A layout, and how new blobs are cut for it.
-pub(crate) struct Topology {
-    pub(crate) layout: Layout,
-    pub(crate) geometry: Geometry,
+pub struct Topology {
+    /// The drives.
+    pub layout: Layout,
+    /// The geometry of blobs whose class names none.
+    pub geometry: Geometry,
 }
 
 impl Topology {
@@ -48,7 +50,7 @@ impl Topology {
     }
 
     /// How it is cut while all drives are there.
-    pub(crate) fn wanted(&self, asked: BlobSpec) -> Geometry {
+    pub fn wanted(&self, asked: BlobSpec) -> Geometry {
         // Drives may have left since it was asked.
         let narrowed = asked.geometry.and_then(|asked| asked.narrowed(self.layout.room(|_| true)));
         narrowed.unwrap_or(self.geometry)
@@ -56,7 +58,7 @@ impl Topology {
 }
 
 /// The drives of the layout that counts and, remembered for a moment, how they are.
-pub(super) struct Drives {
+pub(crate) struct Drives {
     carrier: Arc<dyn ShardTransport>,
     clock: Arc<dyn Clock>,
     topology: RwLock<Arc<Topology>>,
@@ -76,11 +78,11 @@ struct Known {
 }
 
 /// Where a blob goes. Asking again for a replacement takes what has failed meanwhile into account.
-pub(super) struct Choice {
+pub(crate) struct Choice {
     /// How it is cut.
-    pub(super) geometry: Geometry,
+    pub(crate) geometry: Geometry,
     /// One drive for each shard, by index.
-    pub(super) drives: Vec<DriveId>,
+    pub(crate) drives: Vec<DriveId>,
     blob: BlobId,
     tier: DriveTier,
     topology: Arc<Topology>,
@@ -88,7 +90,7 @@ pub(super) struct Choice {
 }
 
 impl Drives {
-    pub(super) fn new(
+    pub(crate) fn new(
         carrier: Arc<dyn ShardTransport>,
         clock: Arc<dyn Clock>,
         topology: Topology,
@@ -103,12 +105,12 @@ impl Drives {
     }
 
     /// What counts now. Whoever looks more than once in one operation keeps what is handed out.
-    pub(super) fn topology(&self) -> Arc<Topology> {
+    pub(crate) fn topology(&self) -> Arc<Topology> {
         self.topology.read().clone()
     }
 
     /// Puts `next` in the place of what counts, unless that is of a later epoch: what counted before.
-    pub(super) fn replace_topology(&self, next: Topology) -> Option<Arc<Topology>> {
+    pub(crate) fn replace_topology(&self, next: Topology) -> Option<Arc<Topology>> {
         let mut topology = self.topology.write();
         let is_old = next.layout.epoch < topology.layout.epoch;
         (!is_old).then(|| std::mem::replace(&mut *topology, Arc::new(next)))
@@ -118,7 +120,7 @@ impl Drives {
     ///
     /// # Errors
     /// [`StoreError::Full`] or [`StoreError::TooFewDrives`].
-    pub(super) async fn choose(
+    pub(crate) async fn choose(
         &self,
         blob: BlobId,
         asked: BlobSpec,
@@ -144,7 +146,7 @@ impl Drives {
     }
 
     /// The next best drive for a shard of a blob whose drive failed: neither `failed` nor `used`.
-    pub(super) fn replacement(
+    pub(crate) fn replacement(
         &self,
         choice: &Choice,
         failed: &HashSet<DriveId>,
@@ -157,7 +159,7 @@ impl Drives {
     }
 
     /// Whether a blob of which this was `asked` can be cut for the drives that are left without those that `failed`.
-    pub(super) fn can_narrow(
+    pub(crate) fn can_narrow(
         &self,
         choice: &Choice,
         asked: BlobSpec,
@@ -169,19 +171,19 @@ impl Drives {
     }
 
     /// Makes the next choice ask all drives again: one of them was not as it was thought to be.
-    pub(super) fn forget(&self) {
+    pub(crate) fn forget(&self) {
         *self.states.lock() = None;
     }
 
     /// How long to wait for these drives, now that enough others are done.
-    pub(super) fn grace(&self, mut drives: impl Iterator<Item = DriveId>) -> Duration {
+    pub(crate) fn grace(&self, mut drives: impl Iterator<Item = DriveId>) -> Duration {
         let (stragglers, now) = (self.stragglers.lock(), self.clock.monotonic());
         let is_straggler = |drive| stragglers.get(&drive).is_some_and(|&until| now < until);
         if drives.all(is_straggler) { SHORT_GRACE } else { GRACE }
     }
 
     /// This drive was left behind after a step that had begun `ago`; only who had the whole grace counts.
-    pub(super) fn left_behind(&self, drive: DriveId, ago: Duration) {
+    pub(crate) fn left_behind(&self, drive: DriveId, ago: Duration) {
         if ago >= GRACE {
             let until = self.clock.monotonic() + STRAGGLER_FOR;
             self.stragglers.lock().insert(drive, until);
@@ -189,7 +191,7 @@ impl Drives {
     }
 
     /// This drive has made a shard durable in time.
-    pub(super) fn came_along(&self, drive: DriveId) {
+    pub(crate) fn came_along(&self, drive: DriveId) {
         self.stragglers.lock().remove(&drive);
     }
 

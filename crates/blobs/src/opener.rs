@@ -16,12 +16,12 @@ use types::limits::FRAME_BYTES;
 
 use super::BlobStore;
 use super::buffers::{Buffer, BufferPool};
+use crate::OutputStream;
 use crate::error::ReadError;
-use crate::model::OutputStream;
 
 impl BlobStore {
     /// The plaintext bytes `range` of `blob`. `sealed` yields the blob's bytes in [`FrameCipher::sealed_range`].
-    pub(crate) fn unseal(
+    pub fn unseal(
         &self,
         blob: BlobId,
         sealed: OutputStream,

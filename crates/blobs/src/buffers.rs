@@ -12,7 +12,7 @@ const IDLE_BYTES: usize = 24 << 20;
 
 /// The idle buffers of a process.
 #[derive(Default)]
-pub(super) struct BufferPool {
+pub(crate) struct BufferPool {
     state: Mutex<PoolState>,
 }
 
@@ -26,10 +26,10 @@ struct PoolState {
 }
 
 /// Pays for a buffer until it is dropped.
-pub(super) type Credit = Box<dyn Send + Sync>;
+pub(crate) type Credit = Box<dyn Send + Sync>;
 
 /// A buffer of fixed length with undefined (but initialised) content.
-pub(super) struct Buffer {
+pub(crate) struct Buffer {
     memory: Vec<u8>,
     pool: Arc<BufferPool>,
     _credit: Option<Credit>,
@@ -37,7 +37,7 @@ pub(super) struct Buffer {
 
 impl BufferPool {
     /// Returns a buffer of `size` bytes that holds `credit`.
-    pub(super) fn take(self: &Arc<Self>, size: usize, credit: Option<Credit>) -> Buffer {
+    pub(crate) fn take(self: &Arc<Self>, size: usize, credit: Option<Credit>) -> Buffer {
         let mut state = self.state.lock();
         let position = state.idle.iter().rposition(|memory| memory.len() == size);
         let found = position.and_then(|position| state.idle.remove(position));
@@ -51,7 +51,7 @@ impl BufferPool {
 
     /// Bytes in use now, and their peak.
     #[cfg(test)]
-    pub(super) fn used_and_peak(&self) -> (usize, usize) {
+    pub(crate) fn used_and_peak(&self) -> (usize, usize) {
         let state = self.state.lock();
         (state.used_bytes, state.peak_bytes)
     }

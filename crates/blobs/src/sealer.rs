@@ -21,7 +21,7 @@ use crate::error::BodyError;
 const BASE_BUFFERS: u64 = 2;
 
 /// The cipher of one write, and the memory for its plaintext.
-pub(super) struct StripeSealer<'a> {
+pub(crate) struct StripeSealer<'a> {
     cipher: &'a FrameCipher,
     shape: BlobShape,
     /// Paid for by `base`; one permit for each buffer.
@@ -30,7 +30,7 @@ pub(super) struct StripeSealer<'a> {
 }
 
 /// Bytes of plaintext that a write of `shape` holds for its whole life.
-pub(super) fn base_bytes(shape: BlobShape) -> usize {
+pub(crate) fn base_bytes(shape: BlobShape) -> usize {
     shape.stripes().min(BASE_BUFFERS) as usize * buffer_bytes(shape)
 }
 
@@ -41,12 +41,12 @@ fn buffer_bytes(shape: BlobShape) -> usize {
 
 impl<'a> StripeSealer<'a> {
     /// `base` includes [`base_bytes`].
-    pub(super) fn new(cipher: &'a FrameCipher, shape: BlobShape, base: Arc<Held>) -> Self {
+    pub(crate) fn new(cipher: &'a FrameCipher, shape: BlobShape, base: Arc<Held>) -> Self {
         Self { cipher, shape, buffers: Arc::new(Semaphore::new(BASE_BUFFERS as usize)), base }
     }
 
     /// Fills `sealed`, the blob's bytes in stripe `number`, and passes their plaintext to the digests.
-    pub(super) async fn fill(
+    pub(crate) async fn fill(
         &self,
         store: &Inner,
         input: &mut BodyInput<'_>,

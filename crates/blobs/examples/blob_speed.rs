@@ -1,30 +1,19 @@
 //! What the blob store costs: CPU-seconds per GiB and MB/s of writing and reading large blobs on local drives.
 //!
-//! `cargo run --release -p objects --example blob_speed -- [DIR] [GEOMETRY] [STREAMS] [MIB] [BLOBS]`; the drives are
-//! directories in DIR (default: a temporary one), which should be on the disk to be measured. It compiles the store's
-//! modules in, because they are no part of the crate's interface.
-#![allow(dead_code, unused_imports, unreachable_pub)]
+//! `cargo run --release -p blobs --example blob_speed -- [DIR] [GEOMETRY] [STREAMS] [MIB] [BLOBS]`; the drives are
+//! directories in DIR (default: a temporary one), which should be on the disk to be measured.
 #![allow(clippy::disallowed_methods, reason = "a measurement is not part of the product")]
-
-#[path = "../src/blob/mod.rs"]
-mod blob;
-#[path = "../src/digest/mod.rs"]
-mod digest;
-#[path = "../src/spans.rs"]
-mod spans;
 
 use std::collections::HashMap;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::Instant;
 
-use blob::{BlobSpec, BlobStore, StoredBlob};
+use blobs::digest::{Hasher, Md5Pool};
+use blobs::{BlobSpec, BlobStore, StoredBlob};
 use bytes::Bytes;
-use digest::{Hasher, Md5Pool};
 use futures::{StreamExt, TryStreamExt};
 use net::LocalTransport;
-use objects as error;
-use objects as model;
 use placement::{Drive, DriveRole, DriveTier, Layout};
 use runtime::Runtime;
 use runtime::disk::RealDisk;
@@ -132,7 +121,7 @@ async fn write(store: BlobStore, pool: Md5Pool, len: usize, md5: bool) -> Stored
             (0..128u32 << 10).map(|i| (i.wrapping_mul(i) >> 7) as u8).collect::<Vec<_>>(),
         );
         let pieces = (0..len / piece.len()).map(move |_| Ok(piece.clone()));
-        let mut body: model::BodyStream = Box::pin(futures::stream::iter(pieces));
+        let mut body: blobs::BodyStream = Box::pin(futures::stream::iter(pieces));
         let mut hasher = Hasher::pooled(&pool, len as u64, md5, None);
         let home = BucketId::new(1);
         let stored =

@@ -7,9 +7,9 @@ mod md5_queue;
 mod quick;
 mod sha;
 
-pub(crate) use combine::{combine, composite, multipart_etag};
-pub(crate) use hasher::{Digests, Hasher};
-pub(crate) use md5_pool::Md5Pool;
+pub use combine::{combine, composite, multipart_etag};
+pub use hasher::{Digests, Hasher};
+pub use md5_pool::Md5Pool;
 
 /// A checksum algorithm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -13,12 +13,12 @@ use parking_lot::Mutex;
 use runtime::Clock;
 
 /// The size of a huge page on x86-64, and on arm64 with pages of 4 KiB.
-pub(super) const SLAB_BYTES: usize = 2 << 20;
+pub(crate) const SLAB_BYTES: usize = 2 << 20;
 /// A slab that stays idle for one such period is unmapped. A new one may cost a compaction of memory, so short pauses keep it.
 const SWEEP_PERIOD: Duration = Duration::from_secs(10);
 
 /// The idle slabs of a process.
-pub(super) struct SlabPool {
+pub(crate) struct SlabPool {
     state: Mutex<PoolState>,
     clock: Arc<dyn Clock>,
 }
@@ -40,7 +40,7 @@ struct Mapping {
 }
 
 /// [`SLAB_BYTES`] of undefined (but initialised) content, and the `credit` that pays for them.
-pub(super) struct Slab<C> {
+pub(crate) struct Slab<C> {
     /// `None` only during the drop.
     mapping: Option<Mapping>,
     pool: Arc<SlabPool>,
@@ -48,12 +48,12 @@ pub(super) struct Slab<C> {
 }
 
 impl SlabPool {
-    pub(super) fn new(clock: Arc<dyn Clock>) -> Arc<Self> {
+    pub(crate) fn new(clock: Arc<dyn Clock>) -> Arc<Self> {
         Arc::new(Self { state: Mutex::default(), clock })
     }
 
     /// Returns `None` if the kernel refuses the memory.
-    pub(super) fn take<C>(self: &Arc<Self>, credit: C) -> Option<Slab<C>> {
+    pub(crate) fn take<C>(self: &Arc<Self>, credit: C) -> Option<Slab<C>> {
         let idle = self.state.lock().idle.pop();
         let mapping = idle.or_else(Mapping::new)?;
         let mut state = self.state.lock();
@@ -66,7 +66,7 @@ impl SlabPool {
     }
 
     /// Unmaps the idle slabs that do not fit into `free_bytes`.
-    pub(super) fn trim(&self, free_bytes: usize) {
+    pub(crate) fn trim(&self, free_bytes: usize) {
         let mut state = self.state.lock();
         let excess = state.idle.len().saturating_sub(free_bytes / SLAB_BYTES);
         let evicted = state.evict(excess);
@@ -74,7 +74,7 @@ impl SlabPool {
     }
 
     #[cfg(test)]
-    pub(super) fn idle_bytes(&self) -> usize {
+    pub(crate) fn idle_bytes(&self) -> usize {
         self.state.lock().idle.len() * SLAB_BYTES
     }
 

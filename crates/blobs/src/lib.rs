@@ -1,13 +1,15 @@
 //! Blobs: immutable byte strings, cut into erasure-coded shards on drives.
 //!
-//! This module moves bytes between a body and the drives, with bounded memory, and knows nothing of objects,
+//! This crate moves bytes between a body and the drives, with bounded memory, and knows nothing of objects,
 //! keys or records: its caller commits the [`StoredBlob`] that a write returns, and hands it back to read.
 //! A blob whose caller never commits it is garbage that a collector can prove to be so.
 
 mod budget;
 mod buffers;
 mod cutter;
+pub mod digest;
 mod drives;
+mod error;
 mod fetch;
 mod latency;
 mod opener;
@@ -16,19 +18,22 @@ mod read;
 mod rebuild;
 mod sealer;
 mod slabs;
+mod spans;
 mod void;
 mod writers;
 
 use std::collections::{HashMap, HashSet};
 use std::ops::Range;
+use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use erasure::{BlobShape, Codec, Geometry, Matrix};
 use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
-use futures::{StreamExt as _, TryFutureExt};
+use futures::{Stream, StreamExt as _, TryFutureExt};
 use keys::frames::FrameCipher;
 use net::{ShardId, ShardTransport};
 use parking_lot::Mutex;
@@ -38,16 +43,13 @@ use tracing::Instrument as _;
 use types::limits::FRAME_BYTES;
 use types::{BlobId, BucketId, CopyId, DriveId, SessionId};
 
-pub(crate) use budget::{Budget, Busy, Held};
-pub use drives::BlobSpec;
-pub(crate) use drives::Topology;
-pub(crate) use rebuild::{Made, Rebuild};
-pub(crate) use void::{VoidCopy, VoidQueue};
+pub use budget::{Budget, Busy, Held};
+pub use drives::{BlobSpec, Topology};
+pub use error::{BodyError, ReadError, StoreError};
+pub use rebuild::{Made, Rebuild};
+pub use void::{VoidCopy, VoidQueue};
 
 use crate::digest::Hasher;
-use crate::error::{BodyError, ReadError, StoreError};
-use crate::model::{BodyStream, OutputStream};
-use crate::spans;
 use buffers::BufferPool;
 use cutter::{Allowance, BodyInput, Cutter};
 use drives::Drives;
@@ -57,39 +59,45 @@ use writers::{What, Writers, Written};
 /// How long the removal of garbage may hold a request up.
 const REMOVE_MAX: Duration = Duration::from_secs(2);
 
+/// Bytes on their way in, in order; at most a few hundred KiB each.
+pub type BodyStream = Pin<Box<dyn Stream<Item = Result<Bytes, BodyError>> + Send>>;
+
+/// Bytes on their way out. An error after the first byte can only break the connection.
+pub type OutputStream = Pin<Box<dyn Stream<Item = Result<Bytes, ReadError>> + Send + Sync>>;
+
 /// One durable copy of one shard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct ShardCopy {
+pub struct ShardCopy {
     /// Which shard: `0..k` data, `k..k+m` parity.
-    pub(crate) index: u8,
+    pub index: u8,
     /// Where.
-    pub(crate) drive: DriveId,
+    pub drive: DriveId,
     /// Which physical copy.
-    pub(crate) copy: CopyId,
+    pub copy: CopyId,
 }
 
 /// A blob on the drives: what its record says, and what a read needs to know.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct StoredBlob {
+pub struct StoredBlob {
     /// Its id.
-    pub(crate) id: BlobId,
+    pub id: BlobId,
     /// How it is cut.
-    pub(crate) geometry: Geometry,
+    pub geometry: Geometry,
     /// The geometry and the tier that its storage class asked for.
-    pub(crate) asked: BlobSpec,
+    pub asked: BlobSpec,
     /// How its parity is computed.
-    pub(crate) matrix: Matrix,
+    pub matrix: Matrix,
     /// Length in bytes.
-    pub(crate) len: u64,
+    pub len: u64,
     /// The durable copies, by index.
-    pub(crate) copies: Vec<ShardCopy>,
+    pub copies: Vec<ShardCopy>,
     /// Indexes without a durable copy: work for repair. Reads ignore this.
-    pub(crate) missing: Vec<u8>,
+    pub missing: Vec<u8>,
 }
 
 /// What is wrong with a copy that a read wanted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum DamageKind {
+pub enum DamageKind {
     /// Its drive is there and does not have it.
     Missing,
     /// Bytes of it do not verify.
@@ -102,24 +110,23 @@ pub(crate) enum DamageKind {
 
 /// A copy that a read could not use.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Damage {
+pub struct Damage {
     /// Which copy, where.
-    pub(crate) copy: ShardCopy,
+    pub copy: ShardCopy,
     /// What is wrong with it.
-    pub(crate) kind: DamageKind,
+    pub kind: DamageKind,
 }
 
 /// Called at most once per shard and read for each copy that could not be used. Must not block.
-pub(crate) type OnDamage = Arc<dyn Fn(BlobId, Damage) + Send + Sync>;
+pub type OnDamage = Arc<dyn Fn(BlobId, Damage) + Send + Sync>;
 
 /// Called at most once per read, when a copy is not where the hint says: the true copies, from the blob's
 /// record; `None` when that cannot be read.
-pub(crate) type Relocate =
-    Arc<dyn Fn(BlobId) -> BoxFuture<'static, Option<Vec<ShardCopy>>> + Send + Sync>;
+pub type Relocate = Arc<dyn Fn(BlobId) -> BoxFuture<'static, Option<Vec<ShardCopy>>> + Send + Sync>;
 
 /// Writes and reads blobs. Cheap to clone; all clones are one.
 #[derive(Clone)]
-pub(crate) struct BlobStore {
+pub struct BlobStore {
     inner: Arc<Inner>,
 }
 
@@ -141,7 +148,7 @@ struct Inner {
 impl BlobStore {
     /// `geometry` is what new blobs should have; `memory_budget_bytes` is what all bodies under way may hold
     /// together.
-    pub(crate) fn new(
+    pub fn new(
         carrier: Arc<dyn ShardTransport>,
         layout: Layout,
         geometry: Geometry,
@@ -170,33 +177,33 @@ impl BlobStore {
     }
 
     /// The memory of all bodies under way: for those that do not come through here.
-    pub(crate) fn budget(&self) -> &Budget {
+    pub fn budget(&self) -> &Budget {
         &self.inner.budget
     }
 
     /// Where copies wait that no record will ever name, and that could not be deleted at once.
-    pub(crate) fn void(&self) -> &Arc<VoidQueue> {
+    pub fn void(&self) -> &Arc<VoidQueue> {
         &self.inner.void
     }
 
     /// The layout and the geometry that count now: an operation takes them once, and keeps them to its end.
-    pub(crate) fn topology(&self) -> Arc<Topology> {
+    pub fn topology(&self) -> Arc<Topology> {
         self.inner.drives.topology()
     }
 
     /// Puts `next` in the place of what counts, unless that is of a later epoch: what counted before.
-    pub(crate) fn replace_topology(&self, next: Topology) -> Option<Arc<Topology>> {
+    pub fn replace_topology(&self, next: Topology) -> Option<Arc<Topology>> {
         self.inner.drives.replace_topology(next)
     }
 
     /// What a blob should have of which this was `asked`. One that has fewer shards, because drives were away, is to be
     /// encoded again.
-    pub(crate) fn wanted(&self, asked: BlobSpec) -> Geometry {
+    pub fn wanted(&self, asked: BlobSpec) -> Geometry {
         self.topology().wanted(asked)
     }
 
     /// Makes the next write ask all drives how they are, whatever was heard a moment ago.
-    pub(crate) fn forget_drives(&self) {
+    pub fn forget_drives(&self) {
         self.inner.drives.forget();
     }
 
@@ -208,7 +215,7 @@ impl BlobStore {
     ///
     /// # Errors
     /// See [`StoreError`]; nothing is left behind but garbage of this session.
-    pub(crate) async fn write(
+    pub async fn write(
         &self,
         home: BucketId,
         asked: BlobSpec,
@@ -220,7 +227,7 @@ impl BlobStore {
     }
 
     /// As [`Self::write`], and seals the bytes if there is a `cipher`. `len` and `digests` are those of the plaintext.
-    pub(crate) async fn write_sealed(
+    pub async fn write_sealed(
         &self,
         home: BucketId,
         asked: BlobSpec,
@@ -305,12 +312,12 @@ impl BlobStore {
     /// Removes the copies of a blob that will never be committed (a digest did not match, a condition no
     /// longer holds); those whose drives do not answer become void. Never to be called when the outcome of a
     /// commit that names the blob is unknown.
-    pub(crate) async fn discard(&self, blob: &StoredBlob) {
+    pub async fn discard(&self, blob: &StoredBlob) {
         self.remove(blob.id, &blob.copies).await;
     }
 
     /// As [`Self::discard`], for some copies of a blob: those of a repair that will never be committed.
-    pub(crate) async fn remove(&self, blob: BlobId, copies: &[ShardCopy]) {
+    pub async fn remove(&self, blob: BlobId, copies: &[ShardCopy]) {
         self.inner.remove(copies.iter().map(|copy| copy.void(blob)).collect()).await;
     }
 
@@ -319,7 +326,7 @@ impl BlobStore {
     ///
     /// # Errors
     /// See [`ReadError`].
-    pub(crate) async fn open(
+    pub async fn open(
         &self,
         blob: StoredBlob,
         range: Range<u64>,
@@ -334,7 +341,7 @@ impl BlobStore {
     ///
     /// # Errors
     /// [`ReadError::Busy`] after a few seconds.
-    pub(crate) async fn base(&self, len: u64, like: Geometry) -> Result<Arc<Held>, ReadError> {
+    pub async fn base(&self, len: u64, like: Geometry) -> Result<Arc<Held>, ReadError> {
         let stripe_bytes = like.data() * FRAME_BYTES;
         let bytes = read::base_bytes(len, stripe_bytes);
         self.inner.budget.acquire(bytes).await.map(Arc::new).map_err(|_| ReadError::Busy)
@@ -342,7 +349,7 @@ impl BlobStore {
 
     /// As [`Self::open`], but begins with the first poll and never waits for memory, because `base` pays: for the
     /// parts behind the first of one body, which are read one after the other.
-    pub(crate) fn read(
+    pub fn read(
         &self,
         blob: StoredBlob,
         range: Range<u64>,

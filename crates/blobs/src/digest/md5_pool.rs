@@ -25,7 +25,7 @@ const SWEEP_PERIOD: Duration = Duration::from_millis(25);
 
 /// The MD5 workers of one engine. Clones share them.
 #[derive(Clone)]
-pub(crate) struct Md5Pool(Arc<Mutex<PoolState>>);
+pub struct Md5Pool(Arc<Mutex<PoolState>>);
 
 struct PoolState {
     queue: Md5Queue,
@@ -38,7 +38,7 @@ struct PoolState {
 
 impl Md5Pool {
     /// Uses at most half of the cores: receiving, encoding and writing the same bytes takes the other half.
-    pub(crate) fn new(clock: Arc<dyn Clock>) -> Self {
+    pub fn new(clock: Arc<dyn Clock>) -> Self {
         let cores = std::thread::available_parallelism().map_or(1, NonZeroUsize::get);
         let queue = Md5Queue::new(md5_lanes::lanes(), md5_lanes::full_speed_lanes());
         Self::with_queue(clock, cores.div_ceil(2), queue)

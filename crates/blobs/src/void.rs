@@ -13,22 +13,22 @@ const WAITING_MAX: usize = 100_000;
 
 /// A copy that no record names, and none ever will.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct VoidCopy {
+pub struct VoidCopy {
     /// Where it is, if it is anywhere.
-    pub(crate) drive: DriveId,
+    pub drive: DriveId,
     /// Which.
-    pub(crate) shard: ShardId,
+    pub shard: ShardId,
 }
 
 /// The queue.
 #[derive(Default)]
-pub(crate) struct VoidQueue {
+pub struct VoidQueue {
     waiting: Mutex<VecDeque<VoidCopy>>,
 }
 
 impl VoidQueue {
     /// Adds copies. Nobody may ever commit a record that names them.
-    pub(crate) fn add(&self, copies: impl IntoIterator<Item = VoidCopy>) {
+    pub fn add(&self, copies: impl IntoIterator<Item = VoidCopy>) {
         let mut waiting = self.waiting.lock();
         for copy in copies {
             if waiting.len() >= WAITING_MAX {
@@ -40,7 +40,7 @@ impl VoidQueue {
     }
 
     /// Takes up to `most`, the oldest first. Who takes them deletes them, or adds those that are left again.
-    pub(crate) fn take(&self, most: usize) -> Vec<VoidCopy> {
+    pub fn take(&self, most: usize) -> Vec<VoidCopy> {
         let mut waiting = self.waiting.lock();
         let most = most.min(waiting.len());
         waiting.drain(..most).collect()

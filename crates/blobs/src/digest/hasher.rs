@@ -15,15 +15,15 @@ use super::{ChecksumAlgorithm, ChecksumValue};
 
 /// What a [`Hasher`] computed.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) struct Digests {
+pub struct Digests {
     /// MD5 of all bytes, if it was computed.
-    pub(crate) md5: Option<[u8; 16]>,
+    pub md5: Option<[u8; 16]>,
     /// The checksum of all bytes, if one was asked for.
-    pub(crate) checksum: Option<ChecksumValue>,
+    pub checksum: Option<ChecksumValue>,
 }
 
 /// Digests over a run of bytes.
-pub(crate) struct Hasher {
+pub struct Hasher {
     md5: Md5Mode,
     checksum: Checksum,
 }
@@ -44,7 +44,7 @@ enum Checksum {
 
 impl Hasher {
     /// Computes MD5 if `md5`, and `checksum` if there is one. MD5 runs on the caller's thread; see [`Self::pooled`].
-    pub(crate) fn new(md5: bool, checksum: Option<ChecksumAlgorithm>) -> Self {
+    pub fn new(md5: bool, checksum: Option<ChecksumAlgorithm>) -> Self {
         let checksum = match checksum {
             None => Checksum::None,
             Some(ChecksumAlgorithm::Md5) => Checksum::Md5,
@@ -60,7 +60,7 @@ impl Hasher {
 
     /// Like [`Self::new`], with the MD5 of a body of `len_bytes` in `pool`. An inline body is too short to gain from that, and a
     /// runtime of one thread (simulations) must not depend on other threads.
-    pub(crate) fn pooled(
+    pub fn pooled(
         pool: &Md5Pool,
         len_bytes: u64,
         md5: bool,
@@ -78,7 +78,7 @@ impl Hasher {
 
     /// Takes the next bytes. Waits while a slow digest is too far behind; a few MiB may stay
     /// referenced until [`Self::settle`] or [`Self::finish`].
-    pub(crate) async fn update(&mut self, bytes: Bytes) {
+    pub async fn update(&mut self, bytes: Bytes) {
         match &mut self.checksum {
             Checksum::None | Checksum::Md5 => {}
             Checksum::Quick(quick) => quick.update(&bytes),
@@ -92,7 +92,7 @@ impl Hasher {
     }
 
     /// Waits until none of the bytes taken so far are referenced any more.
-    pub(crate) async fn settle(&mut self) {
+    pub async fn settle(&mut self) {
         if let Checksum::Sha(_, sha) = &mut self.checksum {
             sha.settle().await;
         }
@@ -102,7 +102,7 @@ impl Hasher {
     }
 
     /// Waits for the last bytes to be hashed and gives the digests of all that were taken.
-    pub(crate) async fn finish(self) -> Digests {
+    pub async fn finish(self) -> Digests {
         let md5 = match self.md5 {
             Md5Mode::None => None,
             Md5Mode::InPlace(state) => Some(state.finish()),

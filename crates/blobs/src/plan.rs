@@ -24,7 +24,7 @@ enum Cell {
 
 /// How much a shard is to be relied on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Trust {
+pub(crate) enum Trust {
     /// As far as we know.
     Good,
     /// Late: what it owes may come, but better ask others too.
@@ -35,14 +35,14 @@ pub(super) enum Trust {
 
 /// Frames to ask one shard for, as stripes of the window.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Ask {
-    pub(super) shard: usize,
-    pub(super) stripes: Range<usize>,
+pub(crate) struct Ask {
+    pub(crate) shard: usize,
+    pub(crate) stripes: Range<usize>,
 }
 
 /// What to do now.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Next {
+pub(crate) enum Next {
     /// Everything wanted is here or can be computed from what is here.
     Complete,
     /// Ask for these, then wait. Nothing to ask for means just wait.
@@ -52,7 +52,7 @@ pub(super) enum Next {
 }
 
 /// A window of stripes.
-pub(super) struct Grid {
+pub(crate) struct Grid {
     data: usize,
     stripes: usize,
     /// Shard after shard.
@@ -64,18 +64,18 @@ pub(super) struct Grid {
 
 impl Grid {
     /// `trust` has one entry for each of the `k + m` shards, `wanted` one for each of the `k` data shards.
-    pub(super) fn new(stripes: usize, wanted: Vec<Range<usize>>, trust: Vec<Trust>) -> Self {
+    pub(crate) fn new(stripes: usize, wanted: Vec<Range<usize>>, trust: Vec<Trust>) -> Self {
         let cells = vec![Cell::Untouched; stripes * trust.len()];
         Self { data: wanted.len(), stripes, cells, wanted, trust }
     }
 
     /// A verified frame has come, late or not.
-    pub(super) fn arrived(&mut self, shard: usize, stripe: usize, payload: Bytes) {
+    pub(crate) fn arrived(&mut self, shard: usize, stripe: usize, payload: Bytes) {
         *self.cell_mut(shard, stripe) = Cell::Here(payload);
     }
 
     /// A frame cannot be had from this shard.
-    pub(super) fn lost(&mut self, shard: usize, stripe: usize) {
+    pub(crate) fn lost(&mut self, shard: usize, stripe: usize) {
         let cell = self.cell_mut(shard, stripe);
         if !matches!(cell, Cell::Here(_)) {
             *cell = Cell::Lost;
@@ -83,17 +83,17 @@ impl Grid {
     }
 
     /// Changes what is thought of a shard.
-    pub(super) fn set_trust(&mut self, shard: usize, trust: Trust) {
+    pub(crate) fn set_trust(&mut self, shard: usize, trust: Trust) {
         self.trust[shard] = trust;
     }
 
     /// What is thought of a shard.
-    pub(super) fn trust(&self, shard: usize) -> Trust {
+    pub(crate) fn trust(&self, shard: usize) -> Trust {
         self.trust[shard]
     }
 
     /// A shard turned out to be elsewhere: what it lost may be asked for again.
-    pub(super) fn revive(&mut self, shard: usize) {
+    pub(crate) fn revive(&mut self, shard: usize) {
         self.trust[shard] = Trust::Good;
         for stripe in 0..self.stripes {
             let cell = self.cell_mut(shard, stripe);
@@ -104,7 +104,7 @@ impl Grid {
     }
 
     /// A frame that is here.
-    pub(super) fn frame(&self, shard: usize, stripe: usize) -> Option<&Bytes> {
+    pub(crate) fn frame(&self, shard: usize, stripe: usize) -> Option<&Bytes> {
         match self.cell(shard, stripe) {
             Cell::Here(payload) => Some(payload),
             Cell::Untouched | Cell::Asked | Cell::Lost => None,
@@ -112,27 +112,27 @@ impl Grid {
     }
 
     /// Whether a frame is here, or asked for and not lost.
-    pub(super) fn is_coming(&self, shard: usize, stripe: usize) -> bool {
+    pub(crate) fn is_coming(&self, shard: usize, stripe: usize) -> bool {
         matches!(self.cell(shard, stripe), Cell::Asked | Cell::Here(_))
     }
 
     /// The number of data shards, `k`.
-    pub(super) fn data_shards(&self) -> usize {
+    pub(crate) fn data_shards(&self) -> usize {
         self.data
     }
 
     /// How many frames of a stripe are here.
-    pub(super) fn count(&self, stripe: usize) -> usize {
+    pub(crate) fn count(&self, stripe: usize) -> usize {
         (0..self.trust.len()).filter(|&shard| self.frame(shard, stripe).is_some()).count()
     }
 
     /// The data shards whose frame of a stripe is wanted.
-    pub(super) fn wanted(&self, stripe: usize) -> impl Iterator<Item = usize> + '_ {
+    pub(crate) fn wanted(&self, stripe: usize) -> impl Iterator<Item = usize> + '_ {
         (0..self.data).filter(move |&shard| self.wanted[shard].contains(&stripe))
     }
 
     /// Decides; what it says to ask for counts as asked.
-    pub(super) fn next(&mut self) -> Next {
+    pub(crate) fn next(&mut self) -> Next {
         let mut new = Vec::new();
         let mut complete = true;
         for stripe in 0..self.stripes {

@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use types::{DriveId, RefillId};
 
 use super::drive;
-use crate::blob::ShardCopy;
+use crate::ShardCopy;
 
 /// What a drive does wrong.
 #[derive(Clone, Debug, Default)]

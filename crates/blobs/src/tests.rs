@@ -21,8 +21,8 @@ use runtime::{Runtime, SimClock, SimEntropy};
 use types::NodeId;
 
 use super::*;
+use crate::OutputStream;
 use crate::error::BodyError;
-use crate::model::OutputStream;
 use drives::TestDrives;
 
 /// The bucket under which the blobs' records would be.

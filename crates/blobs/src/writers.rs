@@ -25,14 +25,14 @@ const QUORUM_MAX: Duration = Duration::from_secs(20);
 
 /// What is being written.
 #[derive(Clone, Copy)]
-pub(super) struct What {
-    pub(super) blob: BlobId,
+pub(crate) struct What {
+    pub(crate) blob: BlobId,
     /// See [`super::StoredBlob::asked`].
-    pub(super) asked: BlobSpec,
+    pub(crate) asked: BlobSpec,
     /// Length in bytes.
-    pub(super) len: u64,
+    pub(crate) len: u64,
     /// The bucket under which its record will be.
-    pub(super) home: BucketId,
+    pub(crate) home: BucketId,
 }
 
 /// All shards of one blob being written. A drive that fails is replaced by the next one for as long as every byte
@@ -41,7 +41,7 @@ pub(super) struct What {
 /// the write goes on, and repair fills the shard in. With fewer it goes on, too, while the blob can be read and there are
 /// drives for a smaller geometry: its caller writes it again in that one. What was made, or may have been made, by writers
 /// that did not end in a commit becomes void.
-pub(super) struct Writers<'a> {
+pub(crate) struct Writers<'a> {
     store: &'a Inner,
     what: What,
     choice: Choice,
@@ -73,13 +73,13 @@ enum State {
 type Means<'a> = (&'a dyn ShardTransport, &'a dyn Clock);
 
 /// What a write came to.
-pub(super) struct Written {
+pub(crate) struct Written {
     /// The durable copies, by index.
-    pub(super) copies: Vec<ShardCopy>,
+    pub(crate) copies: Vec<ShardCopy>,
     /// Indexes without one.
-    pub(super) missing: Vec<u8>,
+    pub(crate) missing: Vec<u8>,
     /// Drives that failed the blob.
-    pub(super) failed: HashSet<DriveId>,
+    pub(crate) failed: HashSet<DriveId>,
 }
 
 /// A step that all shards take.
@@ -97,7 +97,7 @@ impl<'a> Writers<'a> {
     ///
     /// # Errors
     /// [`StoreError::Full`] or [`StoreError::TooFewDrives`]; the drives that failed are added to `failed`.
-    pub(super) async fn open(
+    pub(crate) async fn open(
         store: &'a Inner,
         what: What,
         choice: Choice,
@@ -127,7 +127,7 @@ impl<'a> Writers<'a> {
     ///
     /// # Errors
     /// As [`Self::open`]: fewer shards than a write quorum are left.
-    pub(super) async fn feed(&mut self, batch: Batch) -> Result<(), StoreError> {
+    pub(crate) async fn feed(&mut self, batch: Batch) -> Result<(), StoreError> {
         self.fed += 1;
         self.replay = (self.fed == 1).then(|| batch.clone());
         let catch_up = self.replay.clone();
@@ -139,7 +139,7 @@ impl<'a> Writers<'a> {
     ///
     /// # Errors
     /// As [`Self::feed`]; what was already durable has been removed, or is void.
-    pub(super) async fn commit(mut self) -> Result<Written, StoreError> {
+    pub(crate) async fn commit(mut self) -> Result<Written, StoreError> {
         let replay = self.replay.clone();
         let step = Step { feed: None, catch_up: replay.as_ref(), commit: true };
         let committed = self.step(step).await;
@@ -160,12 +160,12 @@ impl<'a> Writers<'a> {
     }
 
     /// How the blob is cut.
-    pub(super) fn geometry(&self) -> Geometry {
+    pub(crate) fn geometry(&self) -> Geometry {
         self.choice.geometry
     }
 
     /// The ids of the shards' current copies, by index.
-    pub(super) fn ids(&self) -> Vec<ShardId> {
+    pub(crate) fn ids(&self) -> Vec<ShardId> {
         let mut ids: Vec<ShardId> = self.shards.iter().map(|shard| shard.id).collect();
         ids.sort_unstable();
         ids

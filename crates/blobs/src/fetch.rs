@@ -26,7 +26,7 @@ const AVOID_WINDOWS: u32 = 16;
 const READ_MAX: Duration = Duration::from_secs(30);
 
 /// Fetches windows of one blob, one after the other, and remembers what it learns about the shards.
-pub(super) struct Fetcher {
+pub(crate) struct Fetcher {
     store: Arc<Inner>,
     id: BlobId,
     shape: BlobShape,
@@ -70,7 +70,7 @@ struct Reply {
 type Running = FuturesUnordered<BoxFuture<'static, Reply>>;
 
 impl Fetcher {
-    pub(super) fn new(
+    pub(crate) fn new(
         store: Arc<Inner>,
         blob: StoredBlob,
         on_damage: OnDamage,
@@ -97,21 +97,21 @@ impl Fetcher {
         }
     }
 
-    pub(super) fn id(&self) -> BlobId {
+    pub(crate) fn id(&self) -> BlobId {
         self.id
     }
 
-    pub(super) fn shape(&self) -> BlobShape {
+    pub(crate) fn shape(&self) -> BlobShape {
         self.shape
     }
 
     /// Whether any read so far had to wait for a disk, a thread or the network.
-    pub(super) fn has_waited(&self) -> bool {
+    pub(crate) fn has_waited(&self) -> bool {
         self.has_waited
     }
 
     /// The bytes of `range` that lie in `stripes`, verified, in order.
-    pub(super) async fn fetch(
+    pub(crate) async fn fetch(
         &mut self,
         stripes: Range<u64>,
         range: &Range<u64>,
