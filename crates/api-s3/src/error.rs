@@ -198,12 +198,7 @@ impl ApiError {
     pub(crate) fn to_xml(&self, resource: &str, request_id: &str, host_id: &str) -> Vec<u8> {
         let mut xml = Writer::new();
         xml.open("Error");
-        xml.text("Code", self.code.as_str());
-        xml.text("Message", &self.message);
-        for (name, value) in &self.details {
-            xml.text(name, value);
-        }
-        xml.text("Resource", resource);
+        self.write_fields(&mut xml, resource);
         xml.text("RequestId", request_id);
         xml.text("HostId", host_id);
         xml.close("Error");
@@ -211,16 +206,29 @@ impl ApiError {
     }
 
     /// The XML document in the form of S3 Control.
-    pub(crate) fn to_control_xml(&self, request_id: &str, host_id: &str) -> Vec<u8> {
+    pub(crate) fn to_control_xml(
+        &self,
+        resource: &str,
+        request_id: &str,
+        host_id: &str,
+    ) -> Vec<u8> {
         let mut xml = Writer::new();
         xml.markup("<ErrorResponse><Error>");
-        xml.text("Code", self.code.as_str());
-        xml.text("Message", &self.message);
+        self.write_fields(&mut xml, resource);
         xml.close("Error");
         xml.text("RequestId", request_id);
         xml.text("HostId", host_id);
         xml.close("ErrorResponse");
         xml.finish()
+    }
+
+    fn write_fields(&self, xml: &mut Writer, resource: &str) {
+        xml.text("Code", self.code.as_str());
+        xml.text("Message", &self.message);
+        for (name, value) in &self.details {
+            xml.text(name, value);
+        }
+        xml.text("Resource", resource);
     }
 }
 

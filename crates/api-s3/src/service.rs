@@ -156,7 +156,7 @@ impl Service {
                 reply.set(BUCKET_REGION, &self.policy.region);
             }
         } else if s3_control::is_request(parts) {
-            reply.set_xml(error.to_control_xml(request_id, &self.host_id));
+            reply.set_xml(error.to_control_xml(&clip(path), request_id, &self.host_id));
         } else if error.code() != Code::NotModified {
             let resource = target.map_or_else(|_| clip(path), |target| target.resource());
             reply.set_xml(error.to_xml(&resource, request_id, &self.host_id));
