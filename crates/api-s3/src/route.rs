@@ -259,6 +259,30 @@ mod tests {
         }
     }
 
+    /// Checks the routes of [`changes::CHANGES`] and of S3 Control, and gives the names of their operations.
+    fn routed_changes_and_control() -> std::collections::BTreeSet<&'static str> {
+        let mut seen = std::collections::BTreeSet::new();
+        for (operation, method, kind, parameters) in changes::CHANGES {
+            let key = if *kind == changes::TargetKind::Object { "/k" } else { "" };
+            let path = format!("/abc{key}?{}", parameters[0]);
+            assert_eq!(ask(method, &path, &[]), operation.name(), "{method} {path}");
+            seen.insert(operation.name());
+        }
+        for (method, expected) in [
+            ("GET", Operation::ListTagsForResource),
+            ("POST", Operation::TagResource),
+            ("DELETE", Operation::UntagResource),
+        ] {
+            let request =
+                http::Request::builder().method(method).uri("/v20180820/tags/arn:aws:s3:::abc");
+            let request = request.header("x-amz-account-id", "000000000001").body(());
+            let routed = crate::s3_control::route(&request.expect("a request").into_parts().0);
+            assert_eq!(routed.expect("a route").map(|(_, operation)| operation), Some(expected));
+            seen.insert(expected.name());
+        }
+        seen
+    }
+
     #[test]
     fn every_operation_has_its_route() {
         let routes: &[Case] = &[
@@ -324,7 +348,7 @@ mod tests {
             ("GET", "/abc/k?v=3&1234", &[], "GetObject"),
             ("GET", "/abc?list-type=2&marker=&metadata=true", &[], "ListObjectsV2"),
         ];
-        let mut seen = std::collections::BTreeSet::new();
+        let mut seen = routed_changes_and_control();
         for (method, path, headers, name) in routes {
             assert_eq!(ask(method, path, headers), *name, "{method} {path}");
             seen.insert(*name);
@@ -338,7 +362,7 @@ mod tests {
     fn nothing_is_taken_for_something_else() {
         let routes: &[Case] = &[
             ("PUT", "/abc?acl", &[], "NotImplemented"),
-            ("PUT", "/abc?versioning", &[], "NotImplemented"),
+            ("DELETE", "/abc?versioning", &[], "NotImplemented"),
             ("HEAD", "/abc?versioning", &[], "NotImplemented"),
             ("GET", "/abc/k?versioning", &[], "NotImplemented"),
             ("GET", "/abc?versioning&location", &[], "MethodNotAllowed"),
