@@ -59,6 +59,6 @@ mod tests {
             assert_eq!(parse_key(key(home, which).as_bytes()), Some((home.bucket(), which)));
         }
         assert_eq!(key(home, Counter::Bytes).as_bytes()[5..], [2, 0, 0, 0, 0, 0, 0, 0, 7, 1]);
-        assert_eq!(parse_key(b"t0000\x0200000007\x02"), None);
+        assert_eq!(parse_key(b"t0000\x0200000007\x05"), None);
     }
 }

@@ -127,7 +127,7 @@ impl Version {
 }
 
 impl Record for Version {
-    const NAME: &'static str = "version";
+    const NAME: &'static str = Object::NAME;
 
     fn encode(&self) -> Bytes {
         match self {
