@@ -58,8 +58,8 @@ class Objects(Case):
             pieces = [data(PART_MIN), data(65)] if write is CUSTOMER else [data(66, kind)]
             parts = [self.s3.upload_part(**where, **read, PartNumber=n, Body=p) for n, p in enumerate(pieces, 1)]
             listed = [{"PartNumber": n, "ETag": part["ETag"]} for n, part in enumerate(parts, 1)]
-            done = self.s3.complete_multipart_upload(**where, **read, MultipartUpload={"Parts": listed})
-            for answer in (created, *parts, done):
+            done = self.s3.complete_multipart_upload(**where, MultipartUpload={"Parts": listed})
+            for answer in (created, *parts) if write is CUSTOMER else (created, *parts, done):
                 self.assertEqual(described(answer), expected)
             self.same(self.read("parts", **read), b"".join(pieces))
             bodies += pieces

@@ -67,7 +67,7 @@ impl Engine {
         let key = terms.key.as_ref();
         if len > limits::INLINE_MAX_BYTES as u64 {
             // The commit decides; this spares the client from sending what cannot be stored.
-            if !terms.are_plain() {
+            if !terms.are_plain() || (!has_digest && len > limits::PART_MIN_BYTES) {
                 self.read_for_put(place, &terms).await?;
             }
             self.probe_seal(bucket, &terms.encryption, key).await?;

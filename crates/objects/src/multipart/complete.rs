@@ -52,8 +52,7 @@ impl Engine {
             request.conditions.check(found.key.etag())?;
             let listed = Listed::read(reader.as_ref(), &place, &request).await?;
             let mut object = self.object_from(&place, &upload, &request, &listed)?;
-            let has_checksums = listed.parts.iter().any(|(_, part)| part.checksum.is_some());
-            check_key(&object, &request, has_checksums)?;
+            check_key(&object, &request, object.checksum.is_some())?;
             object.lock = self.lock_for_write(&found.key.bucket, upload.lock, true).await?;
             let Some(displaced) = self.read_displaced(target, found.key).await? else {
                 return Ok(None);
