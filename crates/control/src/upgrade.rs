@@ -1,6 +1,6 @@
 //! Operations that complete a rolling upgrade.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 
 use host::metadata::SessionOwner;
 use host::records::{RecordError, lock_out_format_1};
@@ -9,7 +9,7 @@ use membership::version::{self, UpgradeError};
 use membership::{Records, nodes};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use types::{ErrorKind, NodeId};
+use types::{ErrorKind, NodeId, SessionId};
 
 use crate::handles::Control;
 use crate::health::PATIENCE;
@@ -96,7 +96,7 @@ impl Operation for GetUpgrade {
             speaks: node.facts.speaks,
         });
         let nodes: Vec<_> = members.collect();
-        let unseen_gateways = unseen_gateways(control, &nodes).await?;
+        let unseen_gateways = unseen_sessions(control, &nodes).await?.len();
         Ok(UpgradeStatus { cluster, possible, nodes, unseen_gateways })
     }
 }
@@ -111,7 +111,14 @@ impl Operation for FinalizeUpgrade {
             return Err(VersionError::NoKeyring);
         }
         let lock_out = lock_out_format_1(&*control.kv).await?;
-        version::finalize(&records(control), control.store.speaks, &lock_out).await?;
+        let before = GetUpgrade.run(control, progress).await?;
+        let used = version::finalize(&records(control), control.store.speaks, &lock_out).await?;
+        if used > before.cluster {
+            // An older program that kept writing would ignore versions and locks. It refuses the store at its next start.
+            for session in unseen_sessions(control, &before.nodes).await?.into_values().flatten() {
+                control.kv.end_session(session).await?;
+            }
+        }
         GetUpgrade.run(control, progress).await
     }
 }
@@ -133,16 +140,23 @@ fn records(control: &Control) -> Records {
     Records::new(control.kv.clone(), control.runtime.clone(), control.writer.clone())
 }
 
-/// Only an outside store can be reached without being a member.
-async fn unseen_gateways(control: &Control, members: &[NodeVersion]) -> Result<usize, KvError> {
+/// The open writer sessions of servers that are not members, by server. Only an outside store can have any.
+async fn unseen_sessions(
+    control: &Control,
+    members: &[NodeVersion],
+) -> Result<BTreeMap<NodeId, Vec<SessionId>>, KvError> {
+    let mut unseen: BTreeMap<NodeId, Vec<SessionId>> = BTreeMap::new();
     if !control.store.whereabouts.now().is_outside {
-        return Ok(0);
+        return Ok(unseen);
     }
-    let sessions = control.kv.sessions().await?;
-    let owners = sessions.iter().filter(|session| session.ended.is_none()).map(SessionOwner::of);
-    let unseen = owners.filter(|owner| *owner != control.owner).filter_map(|owner| match owner {
-        SessionOwner::Node(id) => members.iter().all(|member| member.id != id).then_some(id),
-        SessionOwner::FirstStart | SessionOwner::Other => None,
-    });
-    Ok(unseen.collect::<BTreeSet<_>>().len())
+    for session in control.kv.sessions().await? {
+        if let owner @ SessionOwner::Node(id) = SessionOwner::of(&session)
+            && session.ended.is_none()
+            && owner != control.owner
+            && members.iter().all(|member| member.id != id)
+        {
+            unseen.entry(id).or_default().push(session.id);
+        }
+    }
+    Ok(unseen)
 }

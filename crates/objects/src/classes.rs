@@ -218,7 +218,7 @@ impl Engine {
         ARCHIVES.contains(&class.as_str()) && {
             let table = self.inner.classes.table.lock();
             let record = table.as_ref().and_then(|(_, table)| table.get(class)?.as_ref().ok());
-            record.is_none_or(|record| record.is_archive)
+            record.map_or(self.inner.format.is_2(), |record| record.is_archive)
         }
     }
 

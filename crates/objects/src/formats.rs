@@ -27,20 +27,27 @@ struct ClusterVersion {
     uses: u32,
 }
 
+impl SeenFormat {
+    /// Whether this process has seen format 2. Reads nothing.
+    pub(crate) fn is_2(&self) -> bool {
+        self.is_2.load(Ordering::Relaxed)
+    }
+}
+
 impl Engine {
     /// Refuses `feature` unless the cluster uses format 2.
     ///
     /// # Errors
     /// [`Failure::NotFinalized`], or the store's error.
     pub async fn require_format_2(&self, feature: &'static str) -> Result<(), Failure> {
-        let is_2 = self.inner.format.is_2.load(Ordering::Relaxed) || self.read_format().await?;
+        let is_2 = self.inner.format.is_2() || self.read_format().await?;
         if is_2 { Ok(()) } else { Err(Failure::NotFinalized(feature)) }
     }
 
     /// Whether the cluster uses format 2. A "no" may be two seconds old.
     pub(crate) async fn has_format_2(&self) -> Result<bool, Failure> {
         let seen = &self.inner.format;
-        if seen.is_2.load(Ordering::Relaxed) {
+        if seen.is_2() {
             return Ok(true);
         }
         let (now, read_at) = (self.inner.runtime.clock.monotonic(), *seen.read_at.lock());

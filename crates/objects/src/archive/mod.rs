@@ -71,6 +71,7 @@ impl Engine {
         days: NonZeroU32,
     ) -> Result<RestoreResult, GetError> {
         let (target, name) = proof.into().into_parts();
+        self.require_format_2("a restore").await?;
         let (place, days) = (Place::of(&target), days.get());
         let committer = Committer::new(self, place.current_key());
         kv::transact(&self.inner.runtime, || async {
