@@ -17,7 +17,7 @@ pub(crate) fn placement() -> Span {
     info_span!(target: SPANS, "shards.place")
 }
 
-/// A drive is asked for stripes of a shard.
+/// The span of one read of stripes from a drive.
 pub(crate) fn shard_read(drive: DriveId, index: u8, stripes: usize) -> Span {
     info_span!(target: SPANS, "shard.read", %drive, shard = index, stripes, hedged = Empty, error = Empty)
 }
@@ -38,14 +38,14 @@ impl ShardWrite {
         Self { span, busy: Duration::ZERO, asked: None }
     }
 
-    /// The drive is asked for the next step.
+    /// Starts timing a call to the drive.
     pub(crate) fn asks(&mut self, clock: &dyn Clock) {
         if !self.span.is_disabled() {
             self.asked = Some(clock.monotonic());
         }
     }
 
-    /// It has done it.
+    /// Stops timing the call.
     pub(crate) fn done(&mut self, clock: &dyn Clock) {
         if let Some(asked) = self.asked.take() {
             self.busy += clock.monotonic().saturating_sub(asked);
