@@ -213,7 +213,10 @@ async fn a_large_shard_that_was_deleted_while_it_was_committed_does_not_appear()
             sink.write(chunk.to_vec()).await.expect("accepted");
         }
         gate.set_shut(true);
-        let committing = tokio::spawn(sink.commit());
+        // A queued write may reach the gate first, so only a poll proves that the commit has begun.
+        let mut commit = Box::pin(sink.commit());
+        give_up(&mut commit).await;
+        let committing = tokio::spawn(commit);
         gate.wait_for(1);
         if is_given_up {
             committing.abort();
