@@ -44,6 +44,7 @@ async fn config() -> Config {
     let engine =
         Engine::new(EngineConfig { kv: kv.clone(), runtime: runtime.clone(), writer, keychain });
     let key = AccessKey {
+        kind: tenancy::CredentialKind::Configured,
         account,
         id: AccessKeyId::new("KEY").expect("an id"),
         secret: Secret::new("a secret"),

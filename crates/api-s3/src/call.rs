@@ -179,8 +179,11 @@ impl Call {
         A: Action<Resource = ObjectRef>,
     {
         let (context, bucket) = (self.expecting(EXPECTED_OWNER)?, self.bucket()?.clone());
-        let answers =
-            self.shared.config.gate.authorize_each(&self.principal, bucket, keys, &context);
+        let answers = self.shared.config.gate.authorize_each(
+            tenancy::Requester::new(&self.principal, &context),
+            bucket,
+            keys,
+        );
         let answers = answers.instrument(authorization()).await.map_err(mapping::refusal)?;
         Ok(answers.into_iter().map(|answer| answer.map_err(mapping::refusal)).collect())
     }

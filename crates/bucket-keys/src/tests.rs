@@ -117,9 +117,16 @@ impl TestCluster {
         let name = BucketName::new(&format!("bucket-{number}")).expect("a name");
         let (id, owner) = (BucketId::new(number), AccountId::new(number).expect("an account"));
         let (mut batch, created_at) = (Batch::default(), UnixMillis(0));
-        let entry = BucketEntry { v: 1, id, owner, created_at_ms: created_at };
+        let entry = BucketEntry { v: 1, id, owner, created_at_ms: created_at, has_access: false };
         directory::claim(&mut batch, &name, &entry).expect("a batch");
-        BucketRef { name, id, owner, created_at, directory_revision: self.commit(batch).await }
+        BucketRef {
+            name,
+            id,
+            owner,
+            created_at,
+            sharing: Default::default(),
+            directory_revision: self.commit(batch).await,
+        }
     }
 
     async fn faults(&self, keyrings: &[Keyring]) -> Vec<KeyFault> {

@@ -47,10 +47,14 @@ macro_rules! kinds {
 kinds! {
     /// A key that a person made for programs.
     ACCESS_KEY: "/access-keys/*", Json;
+    /// The last use of an access key.
+    ACCESS_KEY_USE: "/access-key-uses/*", Json;
     /// The key that signs the certificates of nodes.
     AUTHORITY: "/authority", Json;
     /// The directory of buckets, by name.
     BUCKET: "/buckets/*", Json;
+    /// The policy, ACL, ownership and public access block of a bucket.
+    BUCKET_ACCESS: "/bucket-access/*", Json;
     /// The wrapped keys that wrap the data keys of a bucket.
     BUCKET_KEYS: "/bucket-keys/*", Json;
     /// A storage class.
@@ -63,6 +67,10 @@ kinds! {
     DROPPED_TABLE: "/dropped-tables/*", Empty;
     /// What holds collection back.
     HOLD: "/holds/*", Json;
+    /// A user, group, role, managed policy or OIDC provider: by account, kind and id.
+    IDENTITY: "/identities/*/*/*", Json;
+    /// The identity that has a name: by account, kind and name.
+    IDENTITY_NAME: "/identity-names/*/*/*", Json;
     /// The replacement of a tenant's keys.
     KEY_ROTATION: "/key-rotations/*", Json;
     /// Which keys the keyring must have.
@@ -97,6 +105,8 @@ kinds! {
     TABLE: "/tenants/*/tables/*", Json;
     /// Work that waits for an index or a stream of a table.
     TABLE_JOB: "/table-indexes/*/*", Json;
+    /// The resource policy of a table: by account and table.
+    TABLE_POLICY: "/table-policies/*/*", Json;
     /// An account.
     TENANT: "/tenants/*", Json;
     /// The directory of buckets, by owner.

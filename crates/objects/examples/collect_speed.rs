@@ -153,10 +153,10 @@ async fn open(dir: &Path) -> World {
         upkeep: UpkeepOptions::default(),
     };
     let engine = Engine::start(config).await.expect("the engine starts");
-    let principal = Principal {
-        account: AccountId::new(1).expect("an account"),
-        access_key: AccessKeyId::new("AKMEASURE").expect("a key id"),
-    };
+    let principal = Principal::root(
+        AccountId::new(1).expect("an account"),
+        AccessKeyId::new("AKMEASURE").expect("a key id"),
+    );
     let (gate, bucket) = (Gate::new(kv), BucketName::new("measure").expect("a name"));
     let proof = gate
         .authorize(&principal, bucket.clone(), &RequestContext::default())

@@ -257,10 +257,10 @@ async fn open(dir: &Path) -> World {
         upkeep: UpkeepOptions::default(),
     };
     let engine = Engine::start(config).await.expect("an engine");
-    let principal = Principal {
-        account: AccountId::new(1).expect("an account"),
-        access_key: AccessKeyId::new("AKSPEED").expect("a key id"),
-    };
+    let principal = Principal::root(
+        AccountId::new(1).expect("an account"),
+        AccessKeyId::new("AKSPEED").expect("a key id"),
+    );
     let gate = Gate::new(kv);
     let proof = gate
         .authorize(

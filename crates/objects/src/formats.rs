@@ -3,9 +3,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use kv::control;
 use parking_lot::Mutex;
-use serde::Deserialize;
 
 use crate::engine::Engine;
 use crate::error::Failure;
@@ -19,12 +17,6 @@ pub(crate) struct SeenFormat {
     is_2: AtomicBool,
     /// The last read that found format 1, on the monotonic clock.
     read_at: Mutex<Option<Duration>>,
-}
-
-/// The field of `/version` that matters here; `membership` owns the record.
-#[derive(Deserialize)]
-struct ClusterVersion {
-    uses: u32,
 }
 
 impl SeenFormat {
@@ -59,13 +51,9 @@ impl Engine {
 
     async fn read_format(&self) -> Result<bool, Failure> {
         let (seen, began) = (&self.inner.format, self.inner.runtime.clock.monotonic());
-        let key = control::VERSION.key(&[]).map_err(kv::KvError::from)?;
-        let uses = match self.inner.kv.get(&key).await? {
-            Some(found) => control::decode::<ClusterVersion>(&key, &found.value)?.uses,
-            None => 1,
-        };
-        seen.is_2.fetch_or(uses >= 2, Ordering::Relaxed);
+        let is_2 = tenancy::formats::is_format_2(&*self.inner.kv).await?;
+        seen.is_2.fetch_or(is_2, Ordering::Relaxed);
         *seen.read_at.lock() = Some(began);
-        Ok(uses >= 2)
+        Ok(is_2)
     }
 }

@@ -23,8 +23,8 @@ impl<A: VersionedAction> VersionProof<A> {
     /// The object and the name of the version.
     pub(crate) fn into_parts(self) -> (ObjectRef, Option<VersionName>) {
         match self {
-            Self::Current(proof) => (proof.into_resource(), None),
-            Self::Named(proof, name) => (proof.into_resource(), Some(name)),
+            Self::Current(proof) => (proof.resource().clone(), None),
+            Self::Named(proof, name) => (proof.resource().clone(), Some(name)),
         }
     }
 }

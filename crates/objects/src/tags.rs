@@ -116,8 +116,7 @@ impl Engine {
         &self,
         proof: Authorized<A>,
     ) -> Result<Tags, Failure> {
-        let (_, found) =
-            self.read_setting::<BucketTags>(Home::of(proof.into_resource().id)).await?;
+        let (_, found) = self.read_setting::<BucketTags>(Home::of(proof.resource().id)).await?;
         Ok(found.unwrap_or_default().0)
     }
 

@@ -59,10 +59,10 @@ struct Way {
 
 impl Client {
     pub(crate) fn new(cluster: Arc<Cluster>) -> Self {
-        let principal = Principal {
-            account: AccountId::new(1).expect("an account"),
-            access_key: AccessKeyId::new("AKTEST").expect("a key id"),
-        };
+        let principal = Principal::root(
+            AccountId::new(1).expect("an account"),
+            AccessKeyId::new("AKTEST").expect("a key id"),
+        );
         Self { cluster, principal }
     }
 

@@ -13,14 +13,16 @@ use std::time::Duration;
 use keys::{Keyring, TokenHash, hex};
 use kv::control::{self, FORMAT_VERSION};
 use kv::lease::BatchIds;
-use kv::{Batch, Cursor, Entry, Guard, Key, KeyRange, Kv, KvError, Write, commit_known};
+use kv::{Batch, Cursor, Entry, Guard, Key, KeyRange, Kv, KvError, Reader, Write, commit_known};
 use runtime::Runtime;
 use serde::{Deserialize, Serialize};
 use types::{AccessKeyId, AccountId, ErrorKind, Revision, UnixMillis, limits};
 
 use crate::account;
 use crate::credentials::{MadeKey, random_secret};
-use crate::{AccessKey, Credentials, Keychain, Sealer, Secret, control};
+use crate::identity::IdentityRevision;
+use crate::policy::EntityId;
+use crate::{AccessKey, CredentialKind, Credentials, Keychain, Sealer, Secret, control};
 
 const ALL: &str = "/access-keys/";
 /// How long to wait before the records are read again when the store did not answer, or there is no keyring yet.
@@ -44,6 +46,9 @@ struct Record {
     created_at_ms: UnixMillis,
     /// What it is for, in a word.
     label: String,
+    /// The user that it belongs to; `None` for root.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    user: Option<EntityId>,
 }
 
 /// A key as it is listed.
@@ -139,7 +144,8 @@ impl AccessKeys {
     /// [`AccessKeyError`].
     pub async fn create(&self, account: AccountId, label: &str) -> Result<NewKey, AccessKeyError> {
         let entropy = &*self.runtime.entropy;
-        let key = AccessKey::random(account, entropy);
+        let key =
+            AccessKey { kind: CredentialKind::Recorded, ..AccessKey::random(account, entropy) };
         let token = Secret::new(format!("{}.{}", key.id, random_secret(entropy).expose()));
         let at = record_key(&key.id)?;
         kv::transact::<_, AccessKeyError, _>(&self.runtime, || async {
@@ -152,6 +158,7 @@ impl AccessKeys {
                 is_disabled: false,
                 created_at_ms: self.runtime.clock.now(),
                 label: label.to_owned(),
+                user: None,
             })?;
             let found = account::find(&*self.kv, account).await?;
             let (owner, revision) = found.ok_or(AccessKeyError::NoAccount(account))?;
@@ -244,10 +251,13 @@ impl AccessKeys {
     ) -> Result<(), AccessKeyError> {
         let key = record_key(id)?;
         kv::transact(&self.runtime, || async {
-            let found = control::read(&*self.kv, &key).await?;
+            let found = control::read::<Record>(&*self.kv, &key).await?;
             let (record, read) = found.ok_or_else(|| AccessKeyError::Unknown(id.clone()))?;
-            let changed = change(record).map(|record| control::encode(&record)).transpose()?;
             let mut batch = Batch::default();
+            if let Some(revision) = IdentityRevision::read(&*self.kv, record.account).await? {
+                revision.raise(&mut batch)?;
+            }
+            let changed = change(record).map(|record| control::encode(&record)).transpose()?;
             batch.guard(Guard::Revision(key.clone(), read));
             match &changed {
                 Some(record) => batch.put(key.clone(), record.clone()),
@@ -353,6 +363,17 @@ impl AccessKeys {
     }
 }
 
+/// The account and the user of an enabled key.
+pub(crate) async fn holder(
+    snapshot: &dyn Reader,
+    id: &AccessKeyId,
+) -> Result<Option<(AccountId, Option<EntityId>)>, KvError> {
+    let key = record_key(id)?;
+    let Some(found) = snapshot.get(&key).await? else { return Ok(None) };
+    let record: Record = control::decode(&key, &found.value)?;
+    Ok((!record.is_disabled).then_some((record.account, record.user)))
+}
+
 /// What makes a key usable; `None` when it is disabled, or cannot be read.
 fn open(id: &AccessKeyId, stored: &[u8], keyring: &Keyring) -> Option<MadeKey> {
     let record: Record = control::parse(stored)?;
@@ -366,7 +387,12 @@ fn open(id: &AccessKeyId, stored: &[u8], keyring: &Keyring) -> Option<MadeKey> {
         tracing::warn!(%id, "an access key cannot be opened: the keyring is another one");
         return None;
     };
-    let key = AccessKey { account: record.account, id: id.clone(), secret: Secret::new(secret) };
+    let key = AccessKey {
+        account: record.account,
+        id: id.clone(),
+        secret: Secret::new(secret),
+        kind: CredentialKind::Recorded,
+    };
     Some(MadeKey { key, token })
 }
 

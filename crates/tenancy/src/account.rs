@@ -10,6 +10,7 @@ use runtime::Runtime;
 use serde::{Deserialize, Serialize};
 use types::{AccountId, BatchId, ErrorKind, Revision, TenantName, UnixMillis};
 
+use crate::policy::acl::PublicAccessBlock;
 use crate::{control, damaged};
 
 const ALL: &str = "/tenants/";
@@ -26,6 +27,26 @@ pub struct Account {
     /// What people call it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<TenantName>,
+    /// Its settings. Others than the default need format 2.
+    #[serde(default, skip_serializing_if = "TenantSettings::is_default")]
+    pub settings: TenantSettings,
+}
+
+/// The settings of a tenant that the gate applies.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TenantSettings {
+    /// New buckets are `ObjectWriter` and have no public access block.
+    pub uses_acls: bool,
+    /// The text of the operator's policy that limits every caller of the tenant and every access to its resources.
+    pub limit: Option<String>,
+    /// The public access block over all of the tenant's buckets.
+    pub public_access_block: Option<PublicAccessBlock>,
+}
+
+impl TenantSettings {
+    fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 /// A tenant, as people call it: by the number of its account, or by its name.
@@ -126,7 +147,13 @@ pub async fn ensure(
     if kv.get(&key).await?.is_some() {
         return Ok(false);
     }
-    let record = Account { v: FORMAT_VERSION, id, created_at_ms: now, name: None };
+    let record = Account {
+        v: FORMAT_VERSION,
+        id,
+        created_at_ms: now,
+        name: None,
+        settings: TenantSettings::default(),
+    };
     let mut batch = Batch::default();
     control::put(&mut batch, key, None, &record)?;
     match kv.commit(batch_id, batch).await? {
@@ -195,7 +222,13 @@ pub async fn create(
             }
         };
         let Some(id) = number else { return Ok(None) };
-        let account = Account { v: FORMAT_VERSION, id, created_at_ms: runtime.clock.now(), name };
+        let account = Account {
+            v: FORMAT_VERSION,
+            id,
+            created_at_ms: runtime.clock.now(),
+            name,
+            settings: TenantSettings::default(),
+        };
         let mut batch = Batch::default();
         control::put(&mut batch, record_key(id)?, None, &account)?;
         if let Some(name) = &account.name {

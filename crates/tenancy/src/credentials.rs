@@ -10,6 +10,9 @@ use runtime::Entropy;
 use types::{AccessKeyId, AccountId, Revision};
 use zeroize::Zeroizing;
 
+use crate::identity::Session;
+use crate::random;
+
 /// Who makes a request, after its signature was verified.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Principal {
@@ -17,6 +20,26 @@ pub struct Principal {
     pub account: AccountId,
     /// The key that signed.
     pub access_key: AccessKeyId,
+    /// The kind of that key, from which the gate finds the user, role or root.
+    pub credential: CredentialKind,
+}
+
+impl Principal {
+    /// The root of `account`, with a key of the configuration.
+    pub fn root(account: AccountId, access_key: AccessKeyId) -> Self {
+        Self { account, access_key, credential: CredentialKind::Configured }
+    }
+}
+
+/// The source of an access key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CredentialKind {
+    /// A file or the environment. Such a key acts as root.
+    Configured,
+    /// The cluster's records, which name its user.
+    Recorded,
+    /// A session token with this content.
+    Temporary(Arc<Session>),
 }
 
 /// A secret access key. Wiped from memory when dropped; never printed.
@@ -50,11 +73,10 @@ pub struct AccessKey {
     pub id: AccessKeyId,
     /// Its secret part.
     pub secret: Secret,
+    /// Its source.
+    pub kind: CredentialKind,
 }
 
-const UPPER: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
-/// No punctuation: a secret survives every shell and can be selected with a double click.
-const LETTERS_AND_DIGITS: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
 const SECRET_CHARS: usize = 40;
 
 impl AccessKey {
@@ -64,34 +86,24 @@ impl AccessKey {
     /// Never: what is made up is a valid id.
     #[allow(clippy::expect_used, reason = "capital letters and digits are a valid id")]
     pub fn random(account: AccountId, entropy: &dyn Entropy) -> Self {
-        let id = format!("UC{}", random_text(entropy, UPPER, 18));
+        let id = format!("UC{}", random::capitals(entropy, 18));
         let id = AccessKeyId::new(&id).expect("it is a valid id");
-        Self { account, id, secret: random_secret(entropy) }
+        Self { account, id, secret: random_secret(entropy), kind: CredentialKind::Configured }
     }
 
     /// Who signs with it.
     pub fn principal(&self) -> Principal {
-        Principal { account: self.account, access_key: self.id.clone() }
+        Principal {
+            account: self.account,
+            access_key: self.id.clone(),
+            credential: self.kind.clone(),
+        }
     }
 }
 
 /// A secret that nobody guesses: 238 bits.
 pub(crate) fn random_secret(entropy: &dyn Entropy) -> Secret {
-    Secret::new(random_text(entropy, LETTERS_AND_DIGITS, SECRET_CHARS))
-}
-
-/// Every letter is equally likely: bytes beyond the last whole multiple of the alphabet are thrown away.
-fn random_text(entropy: &dyn Entropy, alphabet: &[u8], len: usize) -> String {
-    let whole = 256 - 256 % alphabet.len();
-    let mut text = String::with_capacity(len);
-    while text.len() < len {
-        let mut bytes = [0; 64];
-        entropy.fill(&mut bytes);
-        let fair = bytes.iter().map(|byte| usize::from(*byte)).filter(|byte| *byte < whole);
-        let letters = fair.filter_map(|byte| alphabet.get(byte % alphabet.len())).copied();
-        text.extend(letters.map(char::from).take(len - text.len()));
-    }
-    text
+    Secret::new(random::letters_and_digits(entropy, SECRET_CHARS))
 }
 
 /// A key that was made while the cluster ran, and is in its records.

@@ -26,6 +26,9 @@ pub struct BucketEntry {
     pub owner: AccountId,
     /// When it was made.
     pub created_at_ms: UnixMillis,
+    /// Whether the bucket has a [`crate::sharing::BucketAccess`]. It never returns to `false`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_access: bool,
 }
 
 /// Adds to `batch` what claims `name`: it must be free, and is the entry's afterwards.
@@ -118,7 +121,7 @@ fn behind(base: &str, text: &str) -> Result<Key, KvError> {
     key.map(|key| key.successor()).map_err(|e: InvalidKey| KvError::Corrupt(e.to_string()))
 }
 
-fn name_key(name: &BucketName) -> Result<Key, KvError> {
+pub(crate) fn name_key(name: &BucketName) -> Result<Key, KvError> {
     Ok(control::BUCKET.key(&[name])?)
 }
 

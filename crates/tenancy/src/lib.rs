@@ -1,29 +1,32 @@
-//! Accounts, access keys and the one gate: who may do what to which resource.
+//! Accounts, identities, policies and the one gate: who may do what to which resource.
 //!
 //! Only this crate can make an [`Authorized`] proof, and an engine takes its resource from the proof: a
-//! handler that forgets to ask does not compile. Policies, users and quotas are not built yet: an account's
-//! keys may do everything to its own buckets and tables, and nothing to anybody else's.
+//! handler that forgets to ask does not compile.
 
 pub mod access_keys;
 pub mod account;
 pub mod action;
-mod context;
+pub mod audit;
 mod credentials;
-pub mod decision;
 pub mod directory;
+pub mod formats;
 mod gate;
+pub mod identity;
 mod keychain;
+pub mod policy;
 mod proof;
+mod random;
 mod resource;
+pub mod sharing;
 
 use kv::{InvalidKey, Key, KvError};
 
-pub use context::RequestContext;
-pub use credentials::{AccessKey, Credentials, MadeKey, Principal, Secret};
-pub use gate::{Gate, Refusal};
+pub use credentials::{AccessKey, CredentialKind, Credentials, MadeKey, Principal, Secret};
+pub use gate::{Caller, ExplainedCaller, Explanation, Gate, KeyUse, Refusal, Requester, Resource};
 pub use keychain::{Keychain, Recorded, Rotation, RotationError, Sealer, SeenKeys, Stage};
-pub use proof::{Authorized, BucketRef, NewBucket, ObjectRef, TableRef};
-pub use resource::Resource;
+pub use policy::RequestContext;
+pub use proof::{Authorized, ObjectCheck};
+pub use resource::{BucketRef, IamResource, NewBucket, ObjectRef, TableAddress, TableRef};
 
 /// The key of a control record.
 fn control(path: &str) -> Result<Key, KvError> {

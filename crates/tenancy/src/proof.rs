@@ -1,84 +1,64 @@
 //! The proof that the gate was asked and said yes.
 
-use types::{AccountId, BucketId, BucketName, ObjectKey, Revision, TableName, Token};
+use crate::action::{Action, OnRevision, Unconditional};
+use crate::gate::PendingDecision;
+use crate::policy::ObjectFacts;
+use crate::{ObjectRef, Principal};
 
-use crate::Principal;
-use crate::action::Action;
-
-/// That a principal may do `A` to exactly this resource. Made only by [`crate::Gate`]; neither `Clone` nor
+/// That a caller may do `A` to exactly this resource. Made only by [`crate::Gate`]; neither `Clone` nor
 /// constructible elsewhere. It covers one request and is not kept.
 #[derive(Debug)]
 pub struct Authorized<A: Action> {
-    principal: Principal,
+    principal: Option<Principal>,
     resource: A::Resource,
+    check: ObjectCheck,
 }
 
 impl<A: Action> Authorized<A> {
-    pub(crate) fn new(principal: Principal, resource: A::Resource) -> Self {
-        Self { principal, resource }
+    pub(crate) fn new(
+        principal: Option<Principal>,
+        resource: A::Resource,
+        pending: Option<Box<PendingDecision>>,
+    ) -> Self {
+        Self { principal, resource, check: ObjectCheck(pending) }
     }
 
-    /// Who.
-    pub fn principal(&self) -> &Principal {
-        &self.principal
+    /// The signer; `None` for an anonymous caller and for a service.
+    pub fn principal(&self) -> Option<&Principal> {
+        self.principal.as_ref()
     }
 
-    /// To what: the canonical name that was authorised and that storage will use.
+    /// The canonical name that was authorised and that storage will use.
     pub fn resource(&self) -> &A::Resource {
         &self.resource
     }
 
     /// Takes the resource out.
-    pub fn into_resource(self) -> A::Resource {
+    pub fn into_resource(self) -> A::Resource
+    where
+        A: Action<Depends = Unconditional>,
+    {
         self.resource
     }
-}
 
-/// A bucket that does not exist yet, in the account that would own it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NewBucket {
-    /// Its name.
-    pub name: BucketName,
-    /// Its owner.
-    pub owner: AccountId,
-}
-
-/// A bucket that existed when the gate looked.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct BucketRef {
-    /// Its name.
-    pub name: BucketName,
-    /// Its id: a bucket made later under the same name has another.
-    pub id: BucketId,
-    /// Its owner.
-    pub owner: AccountId,
-    /// When it was made.
-    pub created_at: types::UnixMillis,
-    /// Revision of its directory record.
-    pub directory_revision: Revision,
-}
-
-impl BucketRef {
-    /// The token under which all records of the bucket live.
-    pub fn token(&self) -> Token {
-        Token::of(&self.id.to_bytes())
+    /// Takes the object out, with the check that the engine must apply to the revision that it serves or guards.
+    pub fn into_object(self) -> (ObjectRef, ObjectCheck)
+    where
+        A: Action<Resource = ObjectRef, Depends = OnRevision>,
+    {
+        (self.resource, self.check)
     }
 }
 
-/// An object's place; whether there is an object is for the engine to say.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ObjectRef {
-    /// The bucket.
-    pub bucket: BucketRef,
-    /// The key.
-    pub key: ObjectKey,
-}
+/// The part of a decision that depends on the stored object.
+#[derive(Debug, Default)]
+#[must_use]
+pub struct ObjectCheck(Option<Box<PendingDecision>>);
 
-/// A table's place; whether there is a table is for the engine to say.
-#[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub struct TableRef {
-    /// The account that it belongs to: each has names of its own.
-    pub owner: AccountId,
-    /// Its name.
-    pub name: TableName,
+impl ObjectCheck {
+    /// Whether the caller may proceed with this revision. `facts` runs only if the decision needs it.
+    #[must_use]
+    pub fn allows<'a>(&self, facts: impl FnOnce() -> ObjectFacts<'a>) -> bool {
+        self.0.as_ref().is_none_or(|pending| pending.finish(facts()))
+    }
 }

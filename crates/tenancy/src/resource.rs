@@ -1,93 +1,87 @@
-//! The kinds of resources, and how the gate finds each from the name that a request gives.
+//! The kinds of resources, and the names that requests give them.
 
-use kv::Kv;
-use types::{AccountId, BucketName, ObjectKey, TableName};
+use types::{AccountId, BucketId, BucketName, ObjectKey, Revision, TableName, Token, UnixMillis};
 
-use crate::decision::ResourceName;
-use crate::{BucketRef, NewBucket, ObjectRef, Principal, Refusal, TableRef, directory};
+use crate::identity::StoredPolicy;
+use crate::sharing::BucketSharing;
 
-/// What an action applies to.
-pub trait Resource: Sized + Send + Sync + std::fmt::Debug {
-    /// How a request names it.
-    type Name: Send;
-
-    /// Finds the resource that `caller` means by `name`. This grants nothing.
-    fn resolve(
-        kv: &dyn Kv,
-        caller: &Principal,
-        name: Self::Name,
-    ) -> impl Future<Output = Result<Self, Refusal>> + Send;
-
-    /// Its owner, and its name for the decision.
-    fn describe(&self) -> (AccountId, ResourceName<'_>);
+/// A bucket that does not exist yet, in the account that would own it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct NewBucket {
+    /// Its name.
+    pub name: BucketName,
+    /// Its owner.
+    pub owner: AccountId,
+    /// The owner's settings, which decide the bucket's ownership and public access block.
+    pub tenant: crate::account::TenantSettings,
 }
 
-impl Resource for AccountId {
-    type Name = Self;
-
-    async fn resolve(_: &dyn Kv, _: &Principal, account: Self) -> Result<Self, Refusal> {
-        Ok(account)
-    }
-
-    fn describe(&self) -> (AccountId, ResourceName<'_>) {
-        (*self, ResourceName::Account)
-    }
+/// A bucket that existed when the gate looked.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct BucketRef {
+    /// Its name.
+    pub name: BucketName,
+    /// Its id: a bucket made later under the same name has another.
+    pub id: BucketId,
+    /// Its owner.
+    pub owner: AccountId,
+    /// The time of its creation.
+    pub created_at: UnixMillis,
+    /// Revision of its directory record.
+    pub directory_revision: Revision,
+    /// Its ownership and public access block at that revision or a later one.
+    pub sharing: BucketSharing,
 }
 
-/// A new bucket belongs to the caller's account.
-impl Resource for NewBucket {
-    type Name = BucketName;
-
-    async fn resolve(_: &dyn Kv, caller: &Principal, name: BucketName) -> Result<Self, Refusal> {
-        Ok(Self { name, owner: caller.account })
-    }
-
-    fn describe(&self) -> (AccountId, ResourceName<'_>) {
-        (self.owner, ResourceName::Bucket(&self.name))
+impl BucketRef {
+    /// The token under which all records of the bucket live.
+    pub fn token(&self) -> Token {
+        Token::of(&self.id.to_bytes())
     }
 }
 
-/// All accounts share the names of buckets, so the directory says who owns one.
-impl Resource for BucketRef {
-    type Name = BucketName;
+/// An object's place; whether there is an object is for the engine to say.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ObjectRef {
+    /// The bucket.
+    pub bucket: BucketRef,
+    /// The key.
+    pub key: ObjectKey,
+}
 
-    async fn resolve(kv: &dyn Kv, _: &Principal, name: BucketName) -> Result<Self, Refusal> {
-        let found = directory::find(kv, &name).await?;
-        let (entry, directory_revision) = found.ok_or(Refusal::NoSuchBucket)?;
-        let (id, owner, created_at) = (entry.id, entry.owner, entry.created_at_ms);
-        Ok(Self { name, id, owner, created_at, directory_revision })
-    }
+/// A table's place; whether there is a table is for the engine to say.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct TableRef {
+    /// The account that it belongs to: each has names of its own.
+    pub owner: AccountId,
+    /// Its name.
+    pub name: TableName,
+}
 
-    fn describe(&self) -> (AccountId, ResourceName<'_>) {
-        (self.owner, ResourceName::Bucket(&self.name))
+/// A table as a request names it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TableAddress {
+    /// The account in its ARN; `None` means the caller's.
+    pub owner: Option<AccountId>,
+    /// Its name.
+    pub name: TableName,
+    /// The end of the ARN for a part of the table: `index/NAME` or `stream/LABEL`.
+    pub part: Option<String>,
+}
+
+impl From<TableName> for TableAddress {
+    fn from(name: TableName) -> Self {
+        Self { owner: None, name, part: None }
     }
 }
 
-impl Resource for ObjectRef {
-    type Name = (BucketName, ObjectKey);
-
-    async fn resolve(
-        kv: &dyn Kv,
-        caller: &Principal,
-        (bucket, key): Self::Name,
-    ) -> Result<Self, Refusal> {
-        Ok(Self { bucket: BucketRef::resolve(kv, caller, bucket).await?, key })
-    }
-
-    fn describe(&self) -> (AccountId, ResourceName<'_>) {
-        (self.bucket.owner, ResourceName::Object(&self.bucket.name, &self.key))
-    }
-}
-
-/// Each account has its own names of tables, so a caller cannot name a table of another.
-impl Resource for TableRef {
-    type Name = TableName;
-
-    async fn resolve(_: &dyn Kv, caller: &Principal, name: TableName) -> Result<Self, Refusal> {
-        Ok(Self { owner: caller.account, name })
-    }
-
-    fn describe(&self) -> (AccountId, ResourceName<'_>) {
-        (self.owner, ResourceName::Table(&self.name))
-    }
+/// A resource of IAM or STS. Its engine finds the ARN, because the ARN contains a stored path.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct IamResource {
+    /// The account that it belongs to.
+    pub owner: AccountId,
+    /// Its ARN, or `*`.
+    pub arn: String,
+    /// The trust policy of a role that the caller wants to assume.
+    pub trust: Option<StoredPolicy>,
 }

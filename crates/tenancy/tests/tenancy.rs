@@ -40,11 +40,12 @@ fn name(text: &str) -> BucketName {
 
 fn principal(account: u64) -> Principal {
     let access_key = AccessKeyId::new("AKTEST").expect("a key id");
-    Principal { account: account_id(account), access_key }
+    Principal::root(account_id(account), access_key)
 }
 
 fn entry(id: u64, owner: u64) -> BucketEntry {
     BucketEntry {
+        has_access: false,
         v: 1,
         id: BucketId::new(id),
         owner: account_id(owner),
@@ -295,6 +296,7 @@ async fn an_account_is_recorded_once() {
 #[test]
 fn credentials_are_found_by_id_and_secrets_are_not_printed() {
     let key = |account, id: &str, secret: &str| AccessKey {
+        kind: tenancy::CredentialKind::Configured,
         account: account_id(account),
         id: AccessKeyId::new(id).expect("a key id"),
         secret: Secret::new(secret),

@@ -236,6 +236,7 @@ mod tests {
         parity: usize,
     ) -> String {
         let key = AccessKey {
+            kind: tenancy::CredentialKind::Configured,
             account: AccountId::new(1).expect("small"),
             id: AccessKeyId::new("KEY").expect("valid"),
             secret: Secret::new("the-secret-itself"),

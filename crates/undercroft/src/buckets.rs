@@ -36,7 +36,7 @@ pub(crate) async fn make(
     engine: &Engine,
     now: UnixMillis,
 ) -> anyhow::Result<()> {
-    let caller = Principal { account: key.account, access_key: key.id.clone() };
+    let caller = key.principal();
     for bucket in names {
         let failed = || {
             format!("cannot make the bucket {bucket} of the setting `buckets`; nothing was started")

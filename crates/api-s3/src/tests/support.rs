@@ -155,6 +155,7 @@ impl Server {
 
 fn credentials() -> Credentials {
     Credentials::new([(OWNER, 1), (OTHER, 2)].map(|(identity, account)| AccessKey {
+        kind: tenancy::CredentialKind::Configured,
         account: AccountId::new(account).expect("an account"),
         id: AccessKeyId::new(identity.key).expect("a key id"),
         secret: Secret::new(identity.secret),

@@ -159,5 +159,5 @@ impl AwaitingBody<'_> {
 }
 
 fn principal_of(key: AccessKey) -> Principal {
-    Principal { account: key.account, access_key: key.id }
+    Principal { account: key.account, access_key: key.id, credential: key.kind }
 }

@@ -113,7 +113,12 @@ pub fn load(
         what: "a file of access keys",
         parse,
     };
-    let from_pair = pair.map(|KeyPair { id, secret }| AccessKey { account: root, id, secret });
+    let from_pair = pair.map(|KeyPair { id, secret }| AccessKey {
+        kind: tenancy::CredentialKind::Configured,
+        account: root,
+        id,
+        secret,
+    });
     let mut found = file.read()?;
     if found.is_none() && (from_pair.is_none() || places.is_lost) {
         found = file.bring_back(disk)?;
@@ -164,7 +169,12 @@ fn parse(text: &str) -> anyhow::Result<Vec<AccessKey>> {
             bail!("{id} stands there twice");
         }
         let secret = Secret::new(entry.secret_access_key);
-        keys.push(AccessKey { account: entry.account, id, secret });
+        keys.push(AccessKey {
+            kind: tenancy::CredentialKind::Configured,
+            account: entry.account,
+            id,
+            secret,
+        });
     }
     if keys.is_empty() {
         bail!("it has no keys");

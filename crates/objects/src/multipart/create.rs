@@ -24,7 +24,7 @@ impl Engine {
         proof: Authorized<PutObject>,
         request: NewUpload,
     ) -> Result<CreatedUpload, UploadError> {
-        let initiator = proof.principal().account;
+        let initiator = proof.principal().map_or(proof.resource().bucket.owner, |it| it.account);
         let id = self.new_upload();
         let target = proof.into_resource();
         let (bucket, place) = (target.bucket.clone(), UploadPlace::of(target, id));

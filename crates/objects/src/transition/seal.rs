@@ -65,7 +65,14 @@ impl Engine {
         let (id, entry) = (place.home.bucket(), directory::find(&*self.inner.kv, &name).await?);
         let entry = entry.filter(|(entry, _)| entry.id == id);
         let (_, directory_revision) = entry.ok_or(Failure::NoSuchBucket)?;
-        Ok(BucketRef { name, id, owner, created_at, directory_revision })
+        Ok(BucketRef {
+            name,
+            id,
+            owner,
+            created_at,
+            sharing: Default::default(),
+            directory_revision,
+        })
     }
 }
 

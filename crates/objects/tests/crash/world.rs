@@ -136,10 +136,10 @@ impl Machine {
         let kv = Arc::new(Mortal::new(will));
         let store = Interposed::new(self.memory.clone(), kv.clone());
         let engine = engine(store, carrier.clone(), runtime).await;
-        let principal = Principal {
-            account: AccountId::new(1).expect("an account"),
-            access_key: AccessKeyId::new("AKTEST").expect("a key id"),
-        };
+        let principal = Principal::root(
+            AccountId::new(1).expect("an account"),
+            AccessKeyId::new("AKTEST").expect("a key id"),
+        );
         let gate = Gate::new(self.memory.clone());
         let workers = engine.workers();
         let (clock, memory) = (self.clock.clone(), self.memory.clone());

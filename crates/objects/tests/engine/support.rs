@@ -92,10 +92,10 @@ impl World {
         }
         let carrier = Arc::new(LocalTransport::new(stores));
         let engine = start(&kv, &carrier, &layout).await;
-        let principal = Principal {
-            account: AccountId::new(1).expect("an account"),
-            access_key: AccessKeyId::new("AKTEST").expect("a key id"),
-        };
+        let principal = Principal::root(
+            AccountId::new(1).expect("an account"),
+            AccessKeyId::new("AKTEST").expect("a key id"),
+        );
         let gate = Gate::new(kv.clone());
         let world = Self { engine, kv, carrier, principal, gate, layout, _dir: dir };
         world.create_bucket("first").await;
@@ -184,7 +184,7 @@ impl World {
         name: &str,
     ) -> Authorized<tenancy::action::CreateBucket> {
         let account = AccountId::new(account).expect("an account");
-        let principal = Principal { account, access_key: self.principal.access_key.clone() };
+        let principal = Principal::root(account, self.principal.access_key.clone());
         let context = RequestContext::default();
         let proof =
             self.gate.authorize(&principal, BucketName::new(name).expect("a name"), &context);

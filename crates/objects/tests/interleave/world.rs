@@ -79,10 +79,10 @@ impl World {
         let ids = (1..=DRIVES).map(DriveId::new);
         let drives = Arc::new(Drives::new(desk.clone(), ids.clone()));
         let gate = Gate::new(memory.clone());
-        let principal = Principal {
-            account: AccountId::new(1).expect("an account"),
-            access_key: AccessKeyId::new("AKTEST").expect("a key id"),
-        };
+        let principal = Principal::root(
+            AccountId::new(1).expect("an account"),
+            AccessKeyId::new("AKTEST").expect("a key id"),
+        );
         let mut world = Self {
             desk,
             clock,

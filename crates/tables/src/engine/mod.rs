@@ -400,7 +400,7 @@ impl Inner {
         tags: BTreeMap<String, Option<String>>,
     ) -> Result<(), UpdateTableError> {
         let changes = Changes { tags, ..Changes::default() };
-        self.update(&proof.into_resource(), &changes).await.map(drop)
+        self.update(proof.resource(), &changes).await.map(drop)
     }
 
     async fn update(

@@ -21,7 +21,12 @@ const NOW: UnixMillis = UnixMillis(1_440_938_160_000);
 fn verifier(secret: &str) -> Verifier {
     let (account, id) = (AccountId::new(7), AccessKeyId::new(KEY));
     let (account, id) = (account.expect("an account"), id.expect("an id"));
-    Verifier::new(Credentials::new([AccessKey { account, id, secret: Secret::new(secret) }]))
+    Verifier::new(Credentials::new([AccessKey {
+        kind: tenancy::CredentialKind::Configured,
+        account,
+        id,
+        secret: Secret::new(secret),
+    }]))
 }
 
 fn head(request: Builder) -> Parts {

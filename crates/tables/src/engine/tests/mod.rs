@@ -72,7 +72,7 @@ impl Bench {
         assert!(keychain.adopt(keyring()).await.expect("answers"));
         let engine = Engine::new(EngineConfig { kv: kv.clone(), runtime, writer, keychain });
         let access_key = AccessKeyId::new("KEY").expect("an id");
-        let principal = Principal { account: account(), access_key };
+        let principal = Principal::root(account(), access_key);
         Self { gate: Gate::new(kv.clone()), kv, engine, principal }
     }
 

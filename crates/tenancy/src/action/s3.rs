@@ -1,24 +1,9 @@
-//! The actions that can be authorised, under AWS's names
-//! (<https://docs.aws.amazon.com/service-authorization/latest/reference/list_amazons3.html>,
-//! <https://docs.aws.amazon.com/service-authorization/latest/reference/list_amazondynamodb.html>).
+//! The actions of S3 (<https://docs.aws.amazon.com/service-authorization/latest/reference/list_amazons3.html>).
 
 use types::AccountId;
 
-use crate::{BucketRef, NewBucket, ObjectRef, Resource, TableRef};
-
-/// Something that a principal can ask to do.
-pub trait Action: Send + Sync + 'static {
-    /// What it is done to.
-    type Resource: Resource;
-    /// Its name in policies and audit records.
-    const NAME: &'static str;
-}
-
-/// An action on an object that a request may direct at a named version.
-pub trait VersionedAction: Action<Resource = ObjectRef> {
-    /// The action that such a request needs.
-    type OnVersion: Action<Resource = ObjectRef>;
-}
+use super::{VersionedAction, actions};
+use crate::{BucketRef, NewBucket, ObjectRef};
 
 macro_rules! on_versions {
     ($($name:ident => $on_version:ident;)*) => {$(
@@ -35,6 +20,7 @@ on_versions! {
     GetObjectTagging => GetObjectVersionTagging;
     PutObjectTagging => PutObjectVersionTagging;
     DeleteObjectTagging => DeleteObjectVersionTagging;
+    PutObjectAcl => PutObjectVersionAcl;
     DeleteObject => DeleteObjectVersion;
     GetObjectRetention => GetObjectRetention;
     PutObjectRetention => PutObjectRetention;
@@ -43,20 +29,8 @@ on_versions! {
     RestoreObject => RestoreObject;
 }
 
-macro_rules! actions {
-    ($($(#[$doc:meta])* $name:ident: $resource:ty = $text:literal;)*) => {$(
-        $(#[$doc])*
-        #[derive(Debug)]
-        pub enum $name {}
-
-        impl Action for $name {
-            type Resource = $resource;
-            const NAME: &'static str = $text;
-        }
-    )*};
-}
-
 actions! {
+    S3_ACTIONS;
     /// List the caller's own buckets.
     ListAllMyBuckets: AccountId = "s3:ListAllMyBuckets";
     /// Make a bucket.
@@ -187,58 +161,30 @@ actions! {
     BypassGovernanceRetention: ObjectRef = "s3:BypassGovernanceRetention";
     /// Make an archived version readable.
     RestoreObject: ObjectRef = "s3:RestoreObject";
-    /// List the caller's own tables.
-    ListTables: AccountId = "dynamodb:ListTables";
-    /// Make a table.
-    CreateTable: TableRef = "dynamodb:CreateTable";
-    /// Read what a table is.
-    DescribeTable: TableRef = "dynamodb:DescribeTable";
-    /// Change what is said of a table, or its indexes.
-    UpdateTable: TableRef = "dynamodb:UpdateTable";
-    /// Read when a table's items go by themselves.
-    DescribeTimeToLive: TableRef = "dynamodb:DescribeTimeToLive";
-    /// Say when a table's items go by themselves.
-    UpdateTimeToLive: TableRef = "dynamodb:UpdateTimeToLive";
-    /// Read a table's tags.
-    ListTagsOfResource: TableRef = "dynamodb:ListTagsOfResource";
-    /// Give a table tags.
-    TagResource: TableRef = "dynamodb:TagResource";
-    /// Take tags from a table.
-    UntagResource: TableRef = "dynamodb:UntagResource";
-    /// Remove a table with all that is in it.
-    DeleteTable: TableRef = "dynamodb:DeleteTable";
-    /// Read an item.
-    GetItem: TableRef = "dynamodb:GetItem";
-    /// Read several items.
-    BatchGetItem: TableRef = "dynamodb:BatchGetItem";
-    /// Write and remove several items.
-    BatchWriteItem: TableRef = "dynamodb:BatchWriteItem";
-    /// Write an item whole.
-    PutItem: TableRef = "dynamodb:PutItem";
-    /// Change an item.
-    UpdateItem: TableRef = "dynamodb:UpdateItem";
-    /// Test an item in a transaction.
-    ConditionCheckItem: TableRef = "dynamodb:ConditionCheckItem";
-    /// Remove an item.
-    DeleteItem: TableRef = "dynamodb:DeleteItem";
-    /// Read the items of a partition.
-    Query: TableRef = "dynamodb:Query";
-    /// Read items with a statement.
-    PartiQLSelect: TableRef = "dynamodb:PartiQLSelect";
-    /// Make an item with a statement.
-    PartiQLInsert: TableRef = "dynamodb:PartiQLInsert";
-    /// Change an item with a statement.
-    PartiQLUpdate: TableRef = "dynamodb:PartiQLUpdate";
-    /// Remove an item with a statement.
-    PartiQLDelete: TableRef = "dynamodb:PartiQLDelete";
-    /// List the streams of the caller's own tables.
-    ListStreams: AccountId = "dynamodb:ListStreams";
-    /// Read what a stream is.
-    DescribeStream: TableRef = "dynamodb:DescribeStream";
-    /// Ask where a stream can be read.
-    GetShardIterator: TableRef = "dynamodb:GetShardIterator";
-    /// Read a stream.
-    GetRecords: TableRef = "dynamodb:GetRecords";
-    /// Read all items.
-    Scan: TableRef = "dynamodb:Scan";
+    /// Replace the bucket's policy.
+    PutBucketPolicy: BucketRef = "s3:PutBucketPolicy";
+    /// Remove the bucket's policy.
+    DeleteBucketPolicy: BucketRef = "s3:DeleteBucketPolicy";
+    /// Replace the bucket's access control list.
+    PutBucketAcl: BucketRef = "s3:PutBucketAcl";
+    /// Replace or remove the ownership controls.
+    PutBucketOwnershipControls: BucketRef = "s3:PutBucketOwnershipControls";
+    /// Replace or remove the bucket's public access block.
+    PutBucketPublicAccessBlock: BucketRef = "s3:PutBucketPublicAccessBlock";
+    /// Read the tenant's public access block.
+    GetAccountPublicAccessBlock: AccountId = "s3:GetAccountPublicAccessBlock";
+    /// Replace or remove the tenant's public access block.
+    PutAccountPublicAccessBlock: AccountId = "s3:PutAccountPublicAccessBlock";
+    /// Replace or remove the CORS rules.
+    PutBucketCors: BucketRef = "s3:PutBucketCORS";
+    /// Replace the bucket's website.
+    PutBucketWebsite: BucketRef = "s3:PutBucketWebsite";
+    /// Remove the bucket's website.
+    DeleteBucketWebsite: BucketRef = "s3:DeleteBucketWebsite";
+    /// Set the target of the bucket's access logs.
+    PutBucketLogging: BucketRef = "s3:PutBucketLogging";
+    /// Replace the object's access control list.
+    PutObjectAcl: ObjectRef = "s3:PutObjectAcl";
+    /// Replace the access control list of a named version.
+    PutObjectVersionAcl: ObjectRef = "s3:PutObjectVersionAcl";
 }

@@ -1,0 +1,70 @@
+//! The actions of DynamoDB (<https://docs.aws.amazon.com/service-authorization/latest/reference/list_amazondynamodb.html>).
+
+use types::AccountId;
+
+use super::actions;
+use crate::TableRef;
+
+actions! {
+    DYNAMODB_ACTIONS;
+    /// List the caller's own tables.
+    ListTables: AccountId = "dynamodb:ListTables";
+    /// Make a table.
+    CreateTable: TableRef = "dynamodb:CreateTable";
+    /// Read what a table is.
+    DescribeTable: TableRef = "dynamodb:DescribeTable";
+    /// Change what is said of a table, or its indexes.
+    UpdateTable: TableRef = "dynamodb:UpdateTable";
+    /// Read when a table's items go by themselves.
+    DescribeTimeToLive: TableRef = "dynamodb:DescribeTimeToLive";
+    /// Say when a table's items go by themselves.
+    UpdateTimeToLive: TableRef = "dynamodb:UpdateTimeToLive";
+    /// Read a table's tags.
+    ListTagsOfResource: TableRef = "dynamodb:ListTagsOfResource";
+    /// Give a table tags.
+    TagResource: TableRef = "dynamodb:TagResource";
+    /// Take tags from a table.
+    UntagResource: TableRef = "dynamodb:UntagResource";
+    /// Remove a table with all that is in it.
+    DeleteTable: TableRef = "dynamodb:DeleteTable";
+    /// Read an item.
+    GetItem: TableRef = "dynamodb:GetItem";
+    /// Read several items.
+    BatchGetItem: TableRef = "dynamodb:BatchGetItem";
+    /// Write and remove several items.
+    BatchWriteItem: TableRef = "dynamodb:BatchWriteItem";
+    /// Write an item whole.
+    PutItem: TableRef = "dynamodb:PutItem";
+    /// Change an item.
+    UpdateItem: TableRef = "dynamodb:UpdateItem";
+    /// Test an item in a transaction.
+    ConditionCheckItem: TableRef = "dynamodb:ConditionCheckItem";
+    /// Remove an item.
+    DeleteItem: TableRef = "dynamodb:DeleteItem";
+    /// Read the items of a partition.
+    Query: TableRef = "dynamodb:Query";
+    /// Read items with a statement.
+    PartiQLSelect: TableRef = "dynamodb:PartiQLSelect";
+    /// Make an item with a statement.
+    PartiQLInsert: TableRef = "dynamodb:PartiQLInsert";
+    /// Change an item with a statement.
+    PartiQLUpdate: TableRef = "dynamodb:PartiQLUpdate";
+    /// Remove an item with a statement.
+    PartiQLDelete: TableRef = "dynamodb:PartiQLDelete";
+    /// List the streams of the caller's own tables.
+    ListStreams: AccountId = "dynamodb:ListStreams";
+    /// Read what a stream is.
+    DescribeStream: TableRef = "dynamodb:DescribeStream";
+    /// Ask where a stream can be read.
+    GetShardIterator: TableRef = "dynamodb:GetShardIterator";
+    /// Read a stream.
+    GetRecords: TableRef = "dynamodb:GetRecords";
+    /// Read all items.
+    Scan: TableRef = "dynamodb:Scan";
+    /// Read a table's resource policy.
+    GetResourcePolicy: TableRef = "dynamodb:GetResourcePolicy";
+    /// Replace a table's resource policy.
+    PutResourcePolicy: TableRef = "dynamodb:PutResourcePolicy";
+    /// Remove a table's resource policy.
+    DeleteResourcePolicy: TableRef = "dynamodb:DeleteResourcePolicy";
+}

@@ -1,0 +1,106 @@
+//! The actions that can be authorised, under AWS's names: one file a service.
+
+mod dynamodb;
+pub mod iam;
+mod s3;
+pub mod sts;
+
+pub use dynamodb::*;
+pub use s3::*;
+
+use crate::{BucketRef, ObjectRef, Resource};
+
+/// Something that a caller can ask to do.
+pub trait Action: Send + Sync + 'static {
+    /// Its target.
+    type Resource: Resource;
+    /// Whether the stored object takes part in the decision.
+    type Depends: Dependence;
+    /// Its name in policies and audit records.
+    const NAME: &'static str;
+}
+
+/// An action on an object that a request may direct at a named version.
+pub trait VersionedAction: Action<Resource = ObjectRef> {
+    /// The action that such a request needs.
+    type OnVersion: Action<Resource = ObjectRef, Depends = Self::Depends>;
+}
+
+/// [`Unconditional`] or [`OnRevision`].
+pub trait Dependence {
+    /// Whether the tags and the ACL of the stored object can change the decision.
+    const READS_OBJECT: bool;
+}
+
+/// The gate decides the action alone.
+#[derive(Debug)]
+pub enum Unconditional {}
+
+impl Dependence for Unconditional {
+    const READS_OBJECT: bool = false;
+}
+
+/// The engine completes the decision on the revision that it serves or guards.
+#[derive(Debug)]
+pub enum OnRevision {}
+
+impl Dependence for OnRevision {
+    const READS_OBJECT: bool = true;
+}
+
+/// The server's own read of a bucket's settings. No policy names it; see [`crate::Gate::own_settings`].
+#[derive(Debug)]
+pub enum ReadOwnSettings {}
+
+impl Action for ReadOwnSettings {
+    type Resource = BucketRef;
+    type Depends = Unconditional;
+    const NAME: &'static str = "undercroft:ReadOwnSettings";
+}
+
+/// An action of the catalogue.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct KnownAction {
+    /// Its name.
+    pub name: &'static str,
+    /// See [`Dependence::READS_OBJECT`].
+    pub reads_object: bool,
+}
+
+/// Every action that this server authorises.
+pub fn all() -> impl Iterator<Item = KnownAction> {
+    [S3_ACTIONS, DYNAMODB_ACTIONS, iam::IAM_ACTIONS, sts::STS_ACTIONS]
+        .into_iter()
+        .flatten()
+        .copied()
+}
+
+/// The action of this name, without regard to case.
+pub fn find(name: &str) -> Option<KnownAction> {
+    all().find(|action| action.name.eq_ignore_ascii_case(name))
+}
+
+/// Defines the actions of a service, and their list. `on OnRevision` marks those that depend on the stored object.
+macro_rules! actions {
+    (@depends) => { super::Unconditional };
+    (@depends $depends:ident) => { super::$depends };
+    ($list:ident; $($(#[$doc:meta])* $name:ident: $resource:ty = $text:literal $(on $depends:ident)?;)*) => {
+        $(
+            $(#[$doc])*
+            #[derive(Debug)]
+            pub enum $name {}
+
+            impl super::Action for $name {
+                type Resource = $resource;
+                type Depends = actions!(@depends $($depends)?);
+                const NAME: &'static str = $text;
+            }
+        )*
+
+        pub(super) const $list: &[super::KnownAction] = &[$(super::KnownAction {
+            name: $text,
+            reads_object: <<$name as super::Action>::Depends as super::Dependence>::READS_OBJECT,
+        }),*];
+    };
+}
+use actions;

@@ -1,0 +1,19 @@
+//! The format that the cluster uses. Identities, policies and ACLs need format 2, because a program of format 1 would ignore their limits.
+
+use kv::{Kv, KvError, control};
+use serde::Deserialize;
+
+/// The field of `/version` that matters here; `membership` owns the record.
+#[derive(Deserialize)]
+struct ClusterVersion {
+    uses: u32,
+}
+
+/// Whether the cluster uses format 2 or a later one.
+///
+/// # Errors
+/// Those of the store.
+pub async fn is_format_2(kv: &dyn Kv) -> Result<bool, KvError> {
+    let found = control::read::<ClusterVersion>(kv, &control::VERSION.key(&[])?).await?;
+    Ok(found.is_some_and(|(version, _)| version.uses >= 2))
+}

@@ -1,0 +1,139 @@
+//! Parsed tenants and resource policies. Each entry holds for one revision of a record that the request has just read.
+
+use std::collections::HashMap;
+use std::hash::Hash;
+use std::sync::Arc;
+
+use kv::{Key, KvError, Versioned, control};
+use parking_lot::RwLock;
+use types::{AccessKeyId, AccountId, BucketId, BucketName, Revision};
+
+use super::grants::Grants;
+use crate::account::{Account, TenantSettings};
+use crate::identity::{PolicyRef, StoredPolicy};
+use crate::policy::{NamedPolicy, Policy, PolicyKind};
+use crate::sharing::{BucketAccess, TablePolicy};
+
+/// A map is emptied when the policy texts behind its entries exceed this.
+const CACHED_MAX_BYTES: usize = 4 << 20;
+/// The weight of an entry without any text.
+const ENTRY_BYTES: usize = 256;
+
+/// A map that forgets everything when it is full.
+pub(super) struct BoundedMap<K, V>(RwLock<(HashMap<K, V>, usize)>);
+
+impl<K, V> Default for BoundedMap<K, V> {
+    fn default() -> Self {
+        Self(RwLock::new((HashMap::new(), 0)))
+    }
+}
+
+impl<K: Eq + Hash, V: Clone> BoundedMap<K, V> {
+    pub(super) fn get(&self, key: &K) -> Option<V> {
+        self.0.read().0.get(key).cloned()
+    }
+
+    /// `text_bytes` is the length of the texts that `value` was parsed from.
+    pub(super) fn insert(&self, key: K, value: V, text_bytes: usize) {
+        let (entries, bytes) = &mut *self.0.write();
+        if *bytes > CACHED_MAX_BYTES {
+            entries.clear();
+            *bytes = 0;
+        }
+        *bytes += ENTRY_BYTES + text_bytes;
+        entries.insert(key, value);
+    }
+}
+
+/// A tenant at one identity revision.
+#[derive(Default)]
+pub(super) struct TenantState {
+    /// `None` when the tenant has no record.
+    pub(super) revision: Option<Revision>,
+    pub(super) settings: TenantSettings,
+    pub(super) limit: Option<NamedPolicy>,
+}
+
+/// The policy of a resource, and the other access settings of a bucket.
+pub(super) struct ResourceRules {
+    pub(super) policy: Option<NamedPolicy>,
+    pub(super) is_public: bool,
+    /// Without its policy's text. The default for other resources.
+    pub(super) bucket: BucketAccess,
+}
+
+impl ResourceRules {
+    fn new(name: &str, policy: Option<Policy>, bucket: BucketAccess) -> Self {
+        let is_public = policy.as_ref().is_some_and(Policy::is_public);
+        let policy =
+            policy.map(|policy| NamedPolicy { name: name.to_owned(), policy: Arc::new(policy) });
+        Self { policy, is_public, bucket }
+    }
+
+    pub(super) fn of_trust(trust: &StoredPolicy) -> Self {
+        Self::new("the trust policy", Some(trust.compile(PolicyKind::Trust)), Default::default())
+    }
+
+    /// A record that is missing or damaged denies everything; the owner's root can replace it.
+    pub(super) fn of_bucket(name: &BucketName, stored: Option<&[u8]>) -> Self {
+        const NAME: &str = "the bucket policy";
+        let Some(mut access) = stored.and_then(control::parse::<BucketAccess>) else {
+            tracing::error!(bucket = %name, "the bucket's access settings cannot be read, and deny everything");
+            return Self::new(NAME, Some(Policy::deny_all()), BucketAccess::default());
+        };
+        let policy = access.policy.take().map(|stored| stored.compile(PolicyKind::Bucket(name)));
+        Self::new(NAME, policy, access)
+    }
+
+    fn of_table(stored: &[u8]) -> Self {
+        let record = control::parse::<TablePolicy>(stored);
+        let policy =
+            record.map_or_else(Policy::deny_all, |it| it.policy.compile(PolicyKind::Table));
+        Self::new("the table's policy", Some(policy), BucketAccess::default())
+    }
+}
+
+/// The caches of one process.
+#[derive(Default)]
+pub(super) struct GateCache {
+    tenants: BoundedMap<AccountId, Arc<TenantState>>,
+    /// With the identity revision that they were read at; `None` for a revoked key.
+    pub(super) grants: BoundedMap<AccessKeyId, (Option<Revision>, Option<Arc<Grants>>)>,
+    /// By the revision of the policy's own record, so all holders share one parsed copy.
+    pub(super) managed: BoundedMap<PolicyRef, (Option<Revision>, NamedPolicy)>,
+    /// By the revision of the directory entry.
+    pub(super) buckets: BoundedMap<BucketId, (Revision, Arc<ResourceRules>)>,
+    tables: BoundedMap<Key, (Revision, Arc<ResourceRules>)>,
+}
+
+impl GateCache {
+    /// The state of the tenant whose record at `key` was just read.
+    pub(super) fn tenant(
+        &self,
+        id: AccountId,
+        key: &Key,
+        found: Option<Versioned>,
+    ) -> Result<Arc<TenantState>, KvError> {
+        let Some(found) = found else { return Ok(Arc::default()) };
+        let revision = Some(found.revision);
+        if let Some(known) = self.tenants.get(&id).filter(|known| known.revision == revision) {
+            return Ok(known);
+        }
+        let mut settings = control::decode::<Account>(key, &found.value)?.settings;
+        let limit = settings.limit.take();
+        let limit = limit.map(|text| super::grants::compile("the operator's limit".into(), &text));
+        let state = Arc::new(TenantState { revision, settings, limit });
+        self.tenants.insert(id, state.clone(), found.value.len());
+        Ok(state)
+    }
+
+    /// The rules of the table whose policy at `key` was just read.
+    pub(super) fn table(&self, key: Key, found: &Versioned) -> Arc<ResourceRules> {
+        if let Some((_, rules)) = self.tables.get(&key).filter(|(at, _)| *at == found.revision) {
+            return rules;
+        }
+        let rules = Arc::new(ResourceRules::of_table(&found.value));
+        self.tables.insert(key, (found.revision, rules.clone()), found.value.len());
+        rules
+    }
+}

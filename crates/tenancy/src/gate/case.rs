@@ -1,0 +1,228 @@
+//! The policies that apply to one caller and one resource, and the decisions over them.
+
+use std::fmt;
+use std::sync::Arc;
+
+use types::{AccessKeyId, AccountId};
+
+use super::cache::{ResourceRules, TenantState};
+use super::grants::Grants;
+use super::{Gate, Refusal, Requester};
+use crate::action::{Action, Dependence};
+use crate::audit::{AuditEvent, AuditSink};
+use crate::policy::acl::ObjectOwnership;
+use crate::policy::{
+    AccessRequest, AclRules, ConditionKeys, Decision, KeyValues, ObjectFacts, ObjectState,
+    Policies, Reason, RequestContext, Subject, Verdict, decide, may_allow,
+};
+use crate::sharing::BucketSharing;
+
+/// An action on an ARN.
+#[derive(Clone, Copy)]
+pub(super) struct Question<'a> {
+    pub(super) action: &'a str,
+    pub(super) arn: &'a str,
+    pub(super) object: ObjectState<'a>,
+}
+
+impl<'a> Question<'a> {
+    pub(super) fn of<A: Action>(arn: &'a str) -> Self {
+        let reads = A::Depends::READS_OBJECT;
+        let object = if reads { ObjectState::Unread } else { ObjectState::Irrelevant };
+        Self { action: A::NAME, arn, object }
+    }
+}
+
+/// Everything that the gate found for one caller and one resource.
+#[derive(Clone)]
+pub struct Case {
+    /// `None` when the caller's key, user or role was revoked.
+    pub(super) grants: Option<Arc<Grants>>,
+    pub(super) caller_tenant: Option<Arc<TenantState>>,
+    /// Set when the owner is not the caller's tenant.
+    pub(super) other_owner: Option<Arc<TenantState>>,
+    pub(super) owner: AccountId,
+    pub(super) rules: Option<Arc<ResourceRules>>,
+    pub(super) sharing: BucketSharing,
+    /// The ARN of a table or of its part.
+    pub(super) table_arn: String,
+}
+
+impl Case {
+    pub(super) fn subject(&self) -> Option<&Subject> {
+        self.grants.as_ref().map(|grants| &grants.subject)
+    }
+
+    fn policies<'a>(&'a self, grants: &'a Grants) -> Policies<'a> {
+        let (rules, block) = (self.rules.as_deref(), self.sharing.block);
+        let has_acls = self.sharing.ownership != ObjectOwnership::BucketOwnerEnforced;
+        Policies {
+            caller_limit: self.caller_tenant.as_ref().and_then(|tenant| tenant.limit.as_ref()),
+            owner_limit: self.other_owner.as_ref().and_then(|tenant| tenant.limit.as_ref()),
+            identity: &grants.identity,
+            boundary: grants.boundary.as_ref(),
+            session: grants.session.as_deref(),
+            resource: rules.and_then(|rules| rules.policy.as_ref()),
+            restricts_resource_policy: block.restricts_buckets
+                && rules.is_some_and(|rules| rules.is_public),
+            acls: has_acls.then(|| AclRules {
+                bucket: rules.and_then(|rules| rules.bucket.acl.as_ref()),
+                ignores_public: block.ignores_acls,
+            }),
+        }
+    }
+
+    /// The caller's grants, or the denial that precedes all policies.
+    fn admit(&self, context: &RequestContext) -> Result<&Grants, Verdict<'static>> {
+        let denial = |rule| Verdict { decision: Decision::Deny, reason: Reason::Rule(rule) };
+        if context.expected_owner.is_some_and(|owner| owner != self.owner) {
+            return Err(denial("the request expects another owner"));
+        }
+        let grants = self.grants.as_deref();
+        let grants = grants.ok_or_else(|| denial("the key, user or role was revoked"))?;
+        match grants.expires_at {
+            Some(end) if end <= context.time => Err(denial("the session has expired")),
+            _ => Ok(grants),
+        }
+    }
+
+    fn request<'a>(
+        &self,
+        grants: &'a Grants,
+        (context, keys): (&'a RequestContext, &'a dyn ConditionKeys),
+        Question { action, arn, object }: Question<'a>,
+    ) -> AccessRequest<'a> {
+        let (subject, owner) = (&grants.subject, self.owner);
+        AccessRequest { subject, action, resource: arn, owner, context, keys, object }
+    }
+
+    pub(super) fn decide(&self, requester: Requester<'_>, question: Question<'_>) -> Verdict<'_> {
+        match self.admit(requester.context) {
+            Ok(grants) => {
+                let request = self.request(grants, (requester.context, requester.keys), question);
+                decide(&request, &self.policies(grants))
+            }
+            Err(denial) => denial,
+        }
+    }
+
+    /// Decides and reports. Returns the rest of the decision if that needs the object.
+    pub(super) fn require(
+        &self,
+        gate: &Gate,
+        requester: Requester<'_>,
+        question: Question<'_>,
+    ) -> Result<Option<Box<PendingDecision>>, Refusal> {
+        let verdict = self.decide(requester, question);
+        gate.key_uses.note(self, requester, question.action);
+        let access_key = requester.caller.principal().map(|principal| &principal.access_key);
+        match (verdict.decision, question.object) {
+            (Decision::NeedsObject, ObjectState::Unread) => Ok(Some(Box::new(PendingDecision {
+                case: self.clone(),
+                action: question.action.to_owned(),
+                arn: question.arn.to_owned(),
+                context: *requester.context,
+                keys: self.copy_keys(requester.keys),
+                access_key: access_key.cloned(),
+                audit: gate.audit.clone(),
+            }))),
+            (decision, _) => {
+                self.report(
+                    gate.audit.as_deref(),
+                    access_key,
+                    requester.context,
+                    question,
+                    verdict,
+                );
+                if decision == Decision::Allow { Ok(None) } else { Err(Refusal::AccessDenied) }
+            }
+        }
+    }
+
+    /// Refuses a requester who may act on nothing that begins with the question's ARN.
+    pub(super) fn require_any(
+        &self,
+        gate: &Gate,
+        requester: Requester<'_>,
+        question: Question<'_>,
+    ) -> Result<(), Refusal> {
+        let verdict = match self.admit(requester.context) {
+            Ok(grants) => {
+                let request = self.request(grants, (requester.context, requester.keys), question);
+                if may_allow(&request, &self.policies(grants)) {
+                    return Ok(());
+                }
+                let reason = Reason::Rule("no policy allows it for any key");
+                Verdict { decision: Decision::Deny, reason }
+            }
+            Err(denial) => denial,
+        };
+        let access_key = requester.caller.principal().map(|principal| &principal.access_key);
+        self.report(gate.audit.as_deref(), access_key, requester.context, question, verdict);
+        Err(Refusal::AccessDenied)
+    }
+
+    /// The values of all keys that the policies read, for a decision that outlives the request's head.
+    fn copy_keys(&self, keys: &dyn ConditionKeys) -> KeyValues {
+        let Some(grants) = self.grants.as_deref() else { return KeyValues::new() };
+        let all = self.policies(grants);
+        let single = [all.caller_limit, all.owner_limit, all.boundary, all.resource];
+        let lists = all.identity.iter().chain(all.session.unwrap_or_default());
+        let named = single.into_iter().flatten().chain(lists);
+        KeyValues::copy(keys, named.flat_map(|named| named.policy.condition_keys()))
+    }
+
+    fn report(
+        &self,
+        audit: Option<&dyn AuditSink>,
+        access_key: Option<&AccessKeyId>,
+        context: &RequestContext,
+        question: Question<'_>,
+        verdict: Verdict<'_>,
+    ) {
+        let Some(audit) = audit else { return };
+        audit.record(&AuditEvent {
+            subject: self.subject(),
+            access_key,
+            action: question.action,
+            resource: question.arn,
+            owner: self.owner,
+            context,
+            is_allowed: verdict.decision == Decision::Allow,
+            reason: verdict.reason,
+        });
+    }
+}
+
+/// A decision that waits for the object's tags and ACL.
+pub(crate) struct PendingDecision {
+    case: Case,
+    action: String,
+    arn: String,
+    context: RequestContext,
+    keys: KeyValues,
+    access_key: Option<AccessKeyId>,
+    audit: Option<Arc<dyn AuditSink>>,
+}
+
+impl PendingDecision {
+    /// Decides on this revision, and reports.
+    pub(crate) fn finish(&self, facts: ObjectFacts<'_>) -> bool {
+        let Self { case, action, arn, context, keys, access_key, audit } = self;
+        let question = Question { action, arn, object: ObjectState::Read(facts) };
+        let verdict = match case.admit(context) {
+            Ok(grants) => {
+                decide(&case.request(grants, (context, keys), question), &case.policies(grants))
+            }
+            Err(denial) => denial,
+        };
+        case.report(audit.as_deref(), access_key.as_ref(), context, question, verdict);
+        verdict.decision == Decision::Allow
+    }
+}
+
+impl fmt::Debug for PendingDecision {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "PendingDecision({} on {})", self.action, self.arn)
+    }
+}

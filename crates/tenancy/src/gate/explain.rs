@@ -1,0 +1,118 @@
+//! Decides a request that an operator describes, with the policies that a real one would meet.
+
+use std::sync::Arc;
+
+use types::{AccessKeyId, AccountId, BucketName, TableName};
+
+use super::case::{Case, Question};
+use super::grants::GrantsReader;
+use super::{Caller, Gate, Refusal, Requester, Resource};
+use crate::identity::{self, Entity as _, Role};
+use crate::policy::{ConditionKeys, Decision, EntityId, ObjectState, RequestContext};
+use crate::{BucketRef, CredentialKind, IamResource, Principal, TableAddress, TableRef, action};
+
+/// The caller of an explained request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum ExplainedCaller {
+    /// A request without a signature.
+    Anonymous,
+    /// The root of an account.
+    Root(AccountId),
+    /// A user of an account.
+    User(AccountId, EntityId),
+    /// A session of a role of an account, without session policies.
+    Role(AccountId, EntityId),
+}
+
+/// The decision on an explained request.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Explanation {
+    /// The answer.
+    pub decision: Decision,
+    /// The statement or rule that decided.
+    pub reason: String,
+}
+
+impl Gate {
+    /// Decides `action` on `arn` for `caller`. It makes no proof and no entry in the audit log.
+    ///
+    /// # Errors
+    /// [`Refusal::NoSuchBucket`] when the ARN names a missing bucket for another action than its creation; those of the store.
+    pub async fn explain(
+        &self,
+        caller: &ExplainedCaller,
+        (action, arn): (&str, &str),
+        context: &RequestContext,
+        keys: &dyn ConditionKeys,
+    ) -> Result<Explanation, Refusal> {
+        let root = caller.account().map(stand_in).transpose()?;
+        let requester = Requester { caller: root.as_ref().into(), context, keys };
+        let mut case = self.case_of_arn(requester.caller, action, arn).await?;
+        let snapshot = self.kv.snapshot().await?;
+        let reader = |account| GrantsReader::new(&*snapshot, &self.cache, account);
+        match caller {
+            ExplainedCaller::Anonymous | ExplainedCaller::Root(_) => {}
+            ExplainedCaller::User(account, id) => {
+                case.grants = reader(*account).user(id).await?.map(Arc::new);
+            }
+            ExplainedCaller::Role(account, id) => {
+                case.grants = reader(*account).role(id, "explain").await?.map(Arc::new);
+            }
+        }
+        let known = action::find(action);
+        let reads_object = known.is_some_and(|known| known.reads_object);
+        let object = if reads_object { ObjectState::Unread } else { ObjectState::Irrelevant };
+        let action = known.map_or(action, |known| known.name);
+        let verdict = case.decide(requester, Question { action, arn, object });
+        Ok(Explanation { decision: verdict.decision, reason: verdict.reason.to_string() })
+    }
+
+    async fn case_of_arn(
+        &self,
+        caller: Caller<'_>,
+        action: &str,
+        arn: &str,
+    ) -> Result<Case, Refusal> {
+        let parts: Vec<&str> = arn.splitn(6, ':').collect();
+        let (service, owner, path) = match parts[..] {
+            ["arn", _, service, _, owner, path] => (service, owner.parse().ok(), path),
+            _ => ("", None, ""),
+        };
+        let mut names = path.split('/');
+        let first = names.next().unwrap_or_default();
+        if service == "s3" && first != "*" && !action.eq_ignore_ascii_case("s3:CreateBucket") {
+            let bucket = BucketName::new(first).map_err(|_| Refusal::NoSuchBucket)?;
+            return Ok(BucketRef::resolve(self, caller, bucket).await?.1);
+        }
+        let table = names.next().filter(|_| service == "dynamodb").map(TableName::new);
+        if let Some(Ok(name)) = table {
+            let address = TableAddress { owner, name, part: None };
+            return Ok(TableRef::resolve(self, caller, address).await?.1);
+        }
+        let owner = owner.or(caller.principal().map(|principal| principal.account));
+        let owner = owner.ok_or(Refusal::AccessDenied)?;
+        let mut trust = None;
+        if first == "role" && action.to_ascii_lowercase().starts_with("sts:") {
+            let name = path.rsplit('/').next().unwrap_or_default();
+            let role = identity::find_named::<Role>(&*self.kv, owner, name).await?;
+            trust = role.filter(|role| role.arn(owner) == arn).map(|role| role.trust);
+        }
+        let resource = IamResource { owner, arn: arn.to_owned(), trust };
+        Ok(IamResource::resolve(self, caller, resource).await?.1)
+    }
+}
+
+impl ExplainedCaller {
+    fn account(&self) -> Option<AccountId> {
+        match self {
+            Self::Anonymous => None,
+            Self::Root(account) | Self::User(account, _) | Self::Role(account, _) => Some(*account),
+        }
+    }
+}
+
+/// A root principal that only finds the resource and the tenant.
+fn stand_in(account: AccountId) -> Result<Principal, Refusal> {
+    let access_key = AccessKeyId::new("EXPLAIN").map_err(|_| Refusal::AccessDenied)?;
+    Ok(Principal { account, access_key, credential: CredentialKind::Configured })
+}

@@ -1,0 +1,237 @@
+//! The gate finds a resource and the caller's policies, asks [`crate::policy::decide`], and makes the proof. Nothing else makes proofs.
+//!
+//! A request costs one look-up: of the resource's record and the caller's tenant together. Their revisions validate the caches.
+
+mod cache;
+mod case;
+mod explain;
+mod grants;
+mod key_uses;
+mod resolve;
+
+use std::sync::Arc;
+
+use kv::{Kv, KvError};
+use types::{BucketName, ErrorKind, ObjectKey};
+
+use self::cache::GateCache;
+use self::case::Case;
+use self::key_uses::KeyUses;
+use crate::account::{self, Tenant};
+use crate::action::{Action, ReadOwnSettings};
+use crate::audit::AuditSink;
+use crate::policy::{ConditionKeys, Decision, KeyValues, RequestContext, Subject};
+use crate::{Authorized, BucketRef, ObjectRef, Principal};
+
+pub(crate) use case::PendingDecision;
+pub use explain::{ExplainedCaller, Explanation};
+pub use key_uses::KeyUse;
+pub use resolve::Resource;
+
+/// The gate said no.
+#[derive(Debug, thiserror::Error)]
+pub enum Refusal {
+    /// There is no bucket of that name.
+    #[error("the bucket does not exist")]
+    NoSuchBucket,
+    /// The caller may not do this to this resource.
+    #[error("access denied")]
+    AccessDenied,
+    /// The gate could not find out, and so denies.
+    #[error(transparent)]
+    Kv(#[from] KvError),
+}
+
+impl Refusal {
+    /// The caller's next step.
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::NoSuchBucket => ErrorKind::NotFound,
+            Self::AccessDenied => ErrorKind::Denied,
+            Self::Kv(error) => error.kind(),
+        }
+    }
+}
+
+/// The sender of a request.
+#[derive(Clone, Copy, Debug)]
+pub enum Caller<'a> {
+    /// The holder of a key.
+    Signed(&'a Principal),
+    /// A caller without a key: anonymous, a service of this server, or a web identity.
+    Unsigned(Option<&'a Subject>),
+}
+
+impl<'a> Caller<'a> {
+    fn principal(self) -> Option<&'a Principal> {
+        match self {
+            Self::Signed(principal) => Some(principal),
+            Self::Unsigned(_) => None,
+        }
+    }
+}
+
+impl<'a> From<&'a Principal> for Caller<'a> {
+    fn from(principal: &'a Principal) -> Self {
+        Self::Signed(principal)
+    }
+}
+
+/// `None` is an anonymous caller.
+impl<'a> From<Option<&'a Principal>> for Caller<'a> {
+    fn from(principal: Option<&'a Principal>) -> Self {
+        principal.map_or(Self::Unsigned(None), Self::Signed)
+    }
+}
+
+/// The caller and the circumstances of a request.
+#[derive(Clone, Copy)]
+pub struct Requester<'a> {
+    /// The sender.
+    pub caller: Caller<'a>,
+    /// The client, the transport and the time.
+    pub context: &'a RequestContext,
+    /// The condition keys of the request.
+    pub keys: &'a dyn ConditionKeys,
+}
+
+impl<'a> Requester<'a> {
+    /// For a request that has no condition keys of its own.
+    pub fn new(caller: impl Into<Caller<'a>>, context: &'a RequestContext) -> Self {
+        static NO_KEYS: KeyValues = KeyValues::new();
+        Self { caller: caller.into(), context, keys: &NO_KEYS }
+    }
+}
+
+/// Authorizes every action. Clones share the caches.
+#[derive(Clone)]
+pub struct Gate {
+    kv: Arc<dyn Kv>,
+    cache: Arc<GateCache>,
+    key_uses: Arc<KeyUses>,
+    /// The region in the ARNs of tables.
+    region: Arc<str>,
+    audit: Option<Arc<dyn AuditSink>>,
+}
+
+impl Gate {
+    /// Over the records of `kv`, in the region `us-east-1`, without an audit log.
+    pub fn new(kv: Arc<dyn Kv>) -> Self {
+        let (cache, key_uses) = Default::default();
+        Self { kv, cache, key_uses, region: "us-east-1".into(), audit: None }
+    }
+
+    /// The same gate for another region.
+    #[must_use]
+    pub fn in_region(self, region: &str) -> Self {
+        Self { region: region.into(), ..self }
+    }
+
+    /// The same gate, which reports its decisions to `audit`.
+    #[must_use]
+    pub fn audited_by(self, audit: Option<Arc<dyn AuditSink>>) -> Self {
+        Self { audit, ..self }
+    }
+
+    /// [`Self::authorize_request`] for a signed request without condition keys.
+    ///
+    /// # Errors
+    /// [`Refusal`].
+    pub async fn authorize<A: Action>(
+        &self,
+        caller: &Principal,
+        resource: impl Into<<A::Resource as Resource>::Name>,
+        context: &RequestContext,
+    ) -> Result<Authorized<A>, Refusal> {
+        self.authorize_request(Requester::new(caller, context), resource.into()).await
+    }
+
+    /// Finds the resource and decides whether the requester may perform `A` on it. The action's [`Resource`] says what names one.
+    ///
+    /// # Errors
+    /// [`Refusal`].
+    pub async fn authorize_request<A: Action>(
+        &self,
+        requester: Requester<'_>,
+        resource: <A::Resource as Resource>::Name,
+    ) -> Result<Authorized<A>, Refusal> {
+        let (resource, case) = A::Resource::resolve(self, requester.caller, resource).await?;
+        self.prove(&case, requester, resource)
+    }
+
+    /// Whether the requester may perform `A`, without a proof and without an entry in the audit log.
+    ///
+    /// # Errors
+    /// The resource is missing or cannot be looked up.
+    pub async fn permits<A: Action>(
+        &self,
+        requester: Requester<'_>,
+        resource: <A::Resource as Resource>::Name,
+    ) -> Result<bool, Refusal> {
+        let (resource, case) = A::Resource::resolve(self, requester.caller, resource).await?;
+        let arn = resource.arn(&case);
+        Ok(case.decide(requester, case::Question::of::<A>(&arn)).decision == Decision::Allow)
+    }
+
+    /// Looks the bucket up once and gives one answer for each key, in order. Without keys it only tests that an object might be allowed.
+    ///
+    /// # Errors
+    /// The bucket is missing or cannot be looked up, or the requester may perform `A` on none of its objects.
+    pub async fn authorize_each<A: Action<Resource = ObjectRef>>(
+        &self,
+        requester: Requester<'_>,
+        bucket: BucketName,
+        keys: impl IntoIterator<Item = ObjectKey>,
+    ) -> Result<Vec<Result<Authorized<A>, Refusal>>, Refusal> {
+        let (bucket, case) = BucketRef::resolve(self, requester.caller, bucket).await?;
+        let objects = format!("{}/", bucket.arn(&case));
+        case.require_any(self, requester, case::Question::of::<A>(&objects))?;
+        let answer = |key| self.prove(&case, requester, ObjectRef { bucket: bucket.clone(), key });
+        Ok(keys.into_iter().map(answer).collect())
+    }
+
+    /// Lets the server read a bucket's CORS rules, website and logging, which it applies for every caller.
+    ///
+    /// # Errors
+    /// The bucket is missing or cannot be looked up.
+    pub async fn own_settings(
+        &self,
+        bucket: BucketName,
+    ) -> Result<Authorized<ReadOwnSettings>, Refusal> {
+        let (bucket, _) = BucketRef::resolve(self, Caller::Unsigned(None), bucket).await?;
+        Ok(Authorized::new(None, bucket, None))
+    }
+
+    /// The user, role or root behind a principal, as of now.
+    ///
+    /// # Errors
+    /// [`Refusal::AccessDenied`] when its key, user or role was revoked.
+    pub async fn subject(&self, principal: &Principal) -> Result<Subject, Refusal> {
+        let (_, case) =
+            types::AccountId::resolve(self, principal.into(), principal.account).await?;
+        case.subject().cloned().ok_or(Refusal::AccessDenied)
+    }
+
+    /// Whether a principal acts for this tenant.
+    ///
+    /// # Errors
+    /// [`Refusal::AccessDenied`] when it does not, or there is none.
+    pub async fn is_tenant(&self, principal: &Principal, tenant: &Tenant) -> Result<(), Refusal> {
+        let account = match tenant {
+            Tenant::Number(number) => Some(*number),
+            Tenant::Name(name) => account::named(self.kv.as_ref(), name).await?,
+        };
+        if account == Some(principal.account) { Ok(()) } else { Err(Refusal::AccessDenied) }
+    }
+
+    fn prove<A: Action>(
+        &self,
+        case: &Case,
+        requester: Requester<'_>,
+        resource: A::Resource,
+    ) -> Result<Authorized<A>, Refusal> {
+        let arn = resource.arn(case);
+        let pending = case.require(self, requester, case::Question::of::<A>(&arn))?;
+        Ok(Authorized::new(requester.caller.principal().cloned(), resource, pending))
+    }
+}

@@ -1,0 +1,229 @@
+//! Finds a resource, its owner and its policy from the name that a request gives. This grants nothing.
+
+use std::sync::Arc;
+
+use kv::{Key, KvError, Versioned, control};
+use types::{AccountId, BucketName, ObjectKey};
+
+use super::cache::{ResourceRules, TenantState};
+use super::case::Case;
+use super::{Caller, Gate, Refusal};
+use crate::directory::{self, BucketEntry};
+use crate::sharing::{self, BucketAccess, BucketSharing};
+use crate::{BucketRef, IamResource, NewBucket, ObjectRef, TableAddress, TableRef, account};
+
+/// The target of an action.
+pub trait Resource: Sized + Send + Sync + std::fmt::Debug {
+    /// The name that a request gives it.
+    type Name: Send;
+
+    /// Finds the resource that `caller` means by `name`, and the policies of both.
+    fn resolve(
+        gate: &Gate,
+        caller: Caller<'_>,
+        name: Self::Name,
+    ) -> impl Future<Output = Result<(Self, Case), Refusal>> + Send;
+
+    /// Its name in policies.
+    fn arn(&self, case: &Case) -> String;
+}
+
+/// The account's own lists, which policies name by `*`.
+impl Resource for AccountId {
+    type Name = Self;
+
+    async fn resolve(gate: &Gate, caller: Caller<'_>, id: Self) -> Result<(Self, Case), Refusal> {
+        let (tenant, _) = gate.look_up(caller, None).await?;
+        Ok((id, gate.case(caller, tenant, id).await?))
+    }
+
+    fn arn(&self, _: &Case) -> String {
+        "*".to_owned()
+    }
+}
+
+/// A new bucket belongs to the caller's account.
+impl Resource for NewBucket {
+    type Name = BucketName;
+
+    async fn resolve(
+        gate: &Gate,
+        caller: Caller<'_>,
+        name: BucketName,
+    ) -> Result<(Self, Case), Refusal> {
+        let (owner, case) = AccountId::resolve(gate, caller, own_account(caller)?).await?;
+        let tenant = case.owner_tenant().map(|tenant| tenant.settings.clone()).unwrap_or_default();
+        Ok((Self { name, owner, tenant }, case))
+    }
+
+    fn arn(&self, _: &Case) -> String {
+        [S3_ARN, self.name.as_str()].concat()
+    }
+}
+
+const S3_ARN: &str = "arn:aws:s3:::";
+
+/// All accounts share the names of buckets, so the directory says who owns one.
+impl Resource for BucketRef {
+    type Name = BucketName;
+
+    async fn resolve(
+        gate: &Gate,
+        caller: Caller<'_>,
+        name: BucketName,
+    ) -> Result<(Self, Case), Refusal> {
+        let key = directory::name_key(&name)?;
+        let (tenant, found) = gate.look_up(caller, Some(&key)).await?;
+        let found = found.ok_or(Refusal::NoSuchBucket)?;
+        let entry: BucketEntry = control::decode(&key, &found.value)?;
+        let mut case = gate.case(caller, tenant, entry.owner).await?;
+        if entry.has_access {
+            case.rules = Some(gate.bucket_rules(&name, &entry, &found).await?);
+        }
+        let of_tenant = case.owner_tenant().and_then(|tenant| tenant.settings.public_access_block);
+        case.sharing = match &case.rules {
+            Some(rules) => rules.bucket.sharing(of_tenant),
+            None => BucketAccess::default().sharing(of_tenant),
+        };
+        let BucketEntry { id, owner, created_at_ms: created_at, .. } = entry;
+        let (directory_revision, sharing) = (found.revision, case.sharing);
+        Ok((Self { name, id, owner, created_at, directory_revision, sharing }, case))
+    }
+
+    fn arn(&self, _: &Case) -> String {
+        [S3_ARN, self.name.as_str()].concat()
+    }
+}
+
+impl Resource for ObjectRef {
+    type Name = (BucketName, ObjectKey);
+
+    async fn resolve(
+        gate: &Gate,
+        caller: Caller<'_>,
+        (bucket, key): Self::Name,
+    ) -> Result<(Self, Case), Refusal> {
+        let (bucket, case) = BucketRef::resolve(gate, caller, bucket).await?;
+        Ok((Self { bucket, key }, case))
+    }
+
+    fn arn(&self, _: &Case) -> String {
+        [S3_ARN, self.bucket.name.as_str(), "/", self.key.as_str()].concat()
+    }
+}
+
+/// Each account has its own names of tables; only an ARN names a table of another.
+impl Resource for TableRef {
+    type Name = TableAddress;
+
+    async fn resolve(
+        gate: &Gate,
+        caller: Caller<'_>,
+        TableAddress { owner, name, part }: TableAddress,
+    ) -> Result<(Self, Case), Refusal> {
+        let owner = owner.map_or_else(|| own_account(caller), Ok)?;
+        let key = sharing::table_key(owner, &name)?;
+        let (tenant, found) = gate.look_up(caller, Some(&key)).await?;
+        let mut case = gate.case(caller, tenant, owner).await?;
+        case.rules = found.map(|found| gate.cache.table(key, &found));
+        case.table_arn = format!("arn:aws:dynamodb:{}:{owner}:table/{name}", gate.region);
+        if let Some(part) = part {
+            case.table_arn.extend(["/", &part]);
+        }
+        Ok((Self { owner, name }, case))
+    }
+
+    fn arn(&self, case: &Case) -> String {
+        case.table_arn.clone()
+    }
+}
+
+impl Resource for IamResource {
+    type Name = Self;
+
+    async fn resolve(gate: &Gate, caller: Caller<'_>, name: Self) -> Result<(Self, Case), Refusal> {
+        let (_, mut case) = AccountId::resolve(gate, caller, name.owner).await?;
+        case.rules = name.trust.as_ref().map(|trust| Arc::new(ResourceRules::of_trust(trust)));
+        Ok((name, case))
+    }
+
+    fn arn(&self, _: &Case) -> String {
+        self.arn.clone()
+    }
+}
+
+fn own_account(caller: Caller<'_>) -> Result<AccountId, Refusal> {
+    caller.principal().map(|principal| principal.account).ok_or(Refusal::AccessDenied)
+}
+
+impl Case {
+    fn owner_tenant(&self) -> Option<&TenantState> {
+        self.other_owner.as_deref().or(self.caller_tenant.as_deref())
+    }
+}
+
+impl Gate {
+    /// Reads the caller's tenant and one record of the resource together.
+    async fn look_up(
+        &self,
+        caller: Caller<'_>,
+        resource: Option<&Key>,
+    ) -> Result<(Option<Arc<TenantState>>, Option<Versioned>), KvError> {
+        match (caller.principal(), resource) {
+            (None, None) => Ok((None, None)),
+            (None, Some(resource)) => Ok((None, self.kv.get(resource).await?)),
+            (Some(caller), None) => Ok((Some(self.read_tenant(caller.account).await?), None)),
+            (Some(caller), Some(resource)) => {
+                let keys = [account::record_key(caller.account)?, resource.clone()];
+                let mut found = self.kv.multi_get(&keys).await?.into_iter();
+                let tenant = self.cache.tenant(caller.account, &keys[0], found.next().flatten())?;
+                Ok((Some(tenant), found.next().flatten()))
+            }
+        }
+    }
+
+    async fn read_tenant(&self, id: AccountId) -> Result<Arc<TenantState>, KvError> {
+        let key = account::record_key(id)?;
+        self.cache.tenant(id, &key, self.kv.get(&key).await?)
+    }
+
+    /// The case of a resource of `owner` that has no policy.
+    async fn case(
+        &self,
+        caller: Caller<'_>,
+        caller_tenant: Option<Arc<TenantState>>,
+        owner: AccountId,
+    ) -> Result<Case, KvError> {
+        let revision = caller_tenant.as_ref().and_then(|tenant| tenant.revision);
+        let grants = self.grants(caller, revision).await?;
+        let is_own = caller.principal().is_some_and(|principal| principal.account == owner);
+        let other_owner = if is_own { None } else { Some(self.read_tenant(owner).await?) };
+        let (sharing, table_arn) = (BucketSharing::default(), String::new());
+        Ok(Case { grants, caller_tenant, other_owner, owner, rules: None, sharing, table_arn })
+    }
+
+    async fn bucket_rules(
+        &self,
+        name: &BucketName,
+        entry: &BucketEntry,
+        read: &Versioned,
+    ) -> Result<Arc<ResourceRules>, Refusal> {
+        let cached = self.cache.buckets.get(&entry.id);
+        if let Some((_, rules)) = cached.filter(|(revision, _)| *revision == read.revision) {
+            return Ok(rules);
+        }
+        let keys = [directory::name_key(name)?, sharing::bucket_key(entry.id)?];
+        let mut found = self.kv.multi_get(&keys).await?.into_iter();
+        let (current, access) = (found.next().flatten(), found.next().flatten());
+        let current = current.ok_or(Refusal::NoSuchBucket)?;
+        let current_entry: BucketEntry = control::decode(&keys[0], &current.value)?;
+        if current_entry.id != entry.id {
+            return Err(Refusal::NoSuchBucket);
+        }
+        let stored = access.as_ref().map(|access| &access.value[..]);
+        let rules = Arc::new(ResourceRules::of_bucket(name, stored));
+        let text_bytes = stored.map_or(0, <[u8]>::len);
+        self.cache.buckets.insert(entry.id, (current.revision, rules.clone()), text_bytes);
+        Ok(rules)
+    }
+}

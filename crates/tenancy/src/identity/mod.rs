@@ -1,0 +1,20 @@
+//! The records of a tenant's identities: users, groups, roles and managed policies, and the sessions that derive from them.
+//!
+//! The revision of a tenant's own record is its *identity revision*. Every change to an identity or a key rewrites that record
+//! ([`IdentityRevision`]), and the gate reads it with each request, so no cached permission outlives a change.
+//!
+//! Not here: the rules of IAM's operations, which the crate `iam` has.
+
+pub mod canned;
+mod entities;
+mod revision;
+mod session;
+mod stored_policy;
+
+pub use entities::{
+    Entity, EntityHead, Group, ManagedPolicy, NameEntry, PolicyRef, PolicySet, PolicyVersion, Role,
+    User, find, find_named, name_key, record_key,
+};
+pub use revision::IdentityRevision;
+pub use session::{Session, SessionOrigin, SessionPolicies, SourceKey};
+pub use stored_policy::{StorePolicyError, StoredPolicy};

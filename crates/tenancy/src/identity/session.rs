@@ -1,0 +1,72 @@
+//! The content of a session token. No record exists for a session: the gate derives its rights from this and from the current identities.
+
+use serde::{Deserialize, Serialize};
+use types::{AccessKeyId, UnixMillis};
+
+use super::PolicyRef;
+use crate::policy::EntityId;
+
+/// A temporary identity.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Session {
+    /// The source of its rights.
+    pub origin: SessionOrigin,
+    /// The start of its life.
+    pub issued_at: UnixMillis,
+    /// The end of its life.
+    pub expires_at: UnixMillis,
+    /// `None` leaves the origin's rights as they are.
+    pub policies: Option<SessionPolicies>,
+    /// Session tags, which override those of the user or role.
+    pub tags: Vec<(String, String)>,
+    /// Further condition keys; see [`crate::policy::Subject::claims`].
+    pub claims: Vec<(String, String)>,
+}
+
+/// The source of a session's rights. The session ends when its source is deleted or disabled.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SessionOrigin {
+    /// AssumeRole and AssumeRoleWithWebIdentity.
+    Role {
+        /// The role.
+        role: EntityId,
+        /// The session's name.
+        name: String,
+    },
+    /// GetSessionToken, and AssumeRole without a role: the owner of this key.
+    Key(SourceKey),
+    /// GetFederationToken: a named guest of the owner of this key.
+    Federated {
+        /// The key that asked.
+        key: SourceKey,
+        /// The guest's name.
+        name: String,
+    },
+    /// AssumeRoleWithLDAPIdentity: a user of the directory, with the policies of these groups.
+    Directory {
+        /// The user's name.
+        name: String,
+        /// The tenant's groups that the user's groups mapped to.
+        groups: Vec<EntityId>,
+    },
+}
+
+/// The long-term key that asked for a session.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum SourceKey {
+    /// A key of the configuration. The code that opens the token checks that it is still there.
+    Configured(AccessKeyId),
+    /// A key of the records. The gate checks that it is still enabled.
+    Recorded(AccessKeyId),
+}
+
+/// The policies that narrow a session.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct SessionPolicies {
+    /// The text of the inline policy.
+    pub inline: Option<String>,
+    /// The managed policies.
+    pub attached: Vec<PolicyRef>,
+}

@@ -1,0 +1,106 @@
+//! The circumstances of a request, on which a decision may depend.
+
+use std::borrow::Cow;
+use std::collections::HashSet;
+use std::net::IpAddr;
+
+use types::{AccountId, UnixMillis};
+
+const REQUEST_OBJECT_TAG: &str = "s3:requestobjecttag/";
+
+/// What the gate knows about a request besides its caller, action and resource. The default is a call from within the process.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct RequestContext {
+    /// The client's address, behind any trusted proxies (`aws:SourceIp`).
+    pub source: Option<IpAddr>,
+    /// Whether the client used TLS (`aws:SecureTransport`).
+    pub is_secure: bool,
+    /// When the request arrived (`aws:CurrentTime`).
+    pub time: UnixMillis,
+    /// The caller's own condition (`x-amz-expected-bucket-owner`): the gate denies access to a resource of any other account.
+    pub expected_owner: Option<AccountId>,
+}
+
+impl RequestContext {
+    /// For a request that arrived at `time` from an unknown address, without TLS.
+    pub fn at(time: UnixMillis) -> Self {
+        Self { time, ..Self::default() }
+    }
+
+    /// The same context with another expected owner.
+    #[must_use]
+    pub fn expecting(self, expected_owner: Option<AccountId>) -> Self {
+        Self { expected_owner, ..self }
+    }
+}
+
+/// A condition key as a policy spells it. Names compare without regard to case; the key of a tag keeps its case.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct ConditionKey {
+    spelled: String,
+    lower: String,
+}
+
+impl ConditionKey {
+    /// From a policy's text.
+    pub fn new(spelled: &str) -> Self {
+        Self { spelled: spelled.to_owned(), lower: spelled.to_ascii_lowercase() }
+    }
+
+    /// The whole key in lower case, such as `s3:x-amz-acl`.
+    pub fn lower(&self) -> &str {
+        &self.lower
+    }
+
+    /// The rest after a lower-case `prefix` such as `s3:requestobjecttag/`, as the policy spells it.
+    pub fn after(&self, prefix: &str) -> Option<&str> {
+        self.spelled.get(prefix.len()..).filter(|_| self.lower.starts_with(prefix))
+    }
+}
+
+/// The condition keys that a face reads from its request. A decision asks only for those that a policy names.
+pub trait ConditionKeys: Sync {
+    /// The values of `key`; none when the request does not have it.
+    fn values(&self, key: &ConditionKey) -> Vec<Cow<'_, str>>;
+}
+
+/// Condition keys as pairs of name and value. A name repeats for each of its values.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct KeyValues(Vec<(ConditionKey, String)>);
+
+impl KeyValues {
+    /// No keys.
+    pub const fn new() -> Self {
+        Self(Vec::new())
+    }
+
+    /// Adds one value of a key.
+    pub fn push(&mut self, key: &str, value: impl Into<String>) {
+        self.0.push((ConditionKey::new(key), value.into()));
+    }
+
+    /// Copies the values of the `wanted` keys from `source`.
+    pub(crate) fn copy<'a>(
+        source: &dyn ConditionKeys,
+        wanted: impl Iterator<Item = &'a ConditionKey>,
+    ) -> Self {
+        let mut copied = Self::new();
+        for key in wanted.collect::<HashSet<_>>() {
+            let values = source.values(key).into_iter();
+            copied.0.extend(values.map(|value| (key.clone(), value.into_owned())));
+        }
+        copied
+    }
+}
+
+impl ConditionKeys for KeyValues {
+    fn values(&self, key: &ConditionKey) -> Vec<Cow<'_, str>> {
+        // S3 tells the tags of objects apart by case; every other key ignores it.
+        let tag = key.after(REQUEST_OBJECT_TAG);
+        let is_same = |known: &ConditionKey| {
+            known.lower == key.lower && known.after(REQUEST_OBJECT_TAG) == tag
+        };
+        let found = self.0.iter().filter(|(known, _)| is_same(known));
+        found.map(|(_, value)| Cow::Borrowed(value.as_str())).collect()
+    }
+}
