@@ -5,7 +5,7 @@ use std::str::FromStr;
 use anyhow::Context as _;
 use objects::{CreateBucketError, Engine};
 use tenancy::action::CreateBucket;
-use tenancy::{AccessKey, Gate, Principal, RequestContext};
+use tenancy::{AccessKey, Gate, RequestContext};
 use types::{BucketName, UnixMillis};
 
 /// Names separated by commas, semicolons or white space; possibly none.

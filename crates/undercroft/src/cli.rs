@@ -2,21 +2,16 @@
 
 use clap::builder::Resettable;
 use clap::{CommandFactory as _, Parser, Subcommand};
+use commands::check::CheckArgs;
+use commands::meta::MetaCommand;
+use commands::operator::{JoinArgs, OperatorCommand, StatusArgs};
 use settings::Shell;
 
 use crate::bench_s3::BenchS3Args;
 use crate::bench_tables::BenchTablesArgs;
-use crate::check::CheckArgs;
 use crate::config::{ConfigCommand, DevArgs, InitArgs, ServeArgs, ServerArgs};
 use crate::examine::DoctorArgs;
 use crate::health::HealthArgs;
-use crate::kms::KmsCommand;
-use crate::logs::LogCommand;
-use crate::meta::MetaCommand;
-use crate::operator::{
-    ClassCommand, ClockCommand, DriveCommand, JoinArgs, KeyCommand, NodeCommand, StatusArgs,
-    TenantCommand, TokenCommand, UpgradeCommand,
-};
 
 /// S3 objects and DynamoDB tables on your own disks: one program, erasure coding, any number of drives of any size.
 #[derive(Debug, Parser)]
@@ -58,36 +53,9 @@ pub(crate) enum Command {
     Status(StatusArgs),
     /// Exits with 0 if the server on this machine is ready for clients. Needs no keys.
     Health(HealthArgs),
-    /// Makes, lists and revokes the tokens by which machines join.
-    #[command(subcommand)]
-    Token(TokenCommand),
-    /// Lists the machines of the cluster, and says what is wanted of them. Asks a running server.
-    #[command(subcommand)]
-    Node(NodeCommand),
-    /// Lists the drives of the cluster, and says what is wanted of them. Asks a running server.
-    #[command(subcommand)]
-    Drive(DriveCommand),
-    /// Makes, lists and removes tenants, which have buckets and tables of their own. Asks a running server.
-    #[command(subcommand)]
-    Tenant(TenantCommand),
-    /// Makes, lists, disables and removes access keys. Asks a running server.
-    #[command(subcommand)]
-    Key(KeyCommand),
-    /// Creates, lists, disables and enables the keys of SSE-KMS. Asks a running server.
-    #[command(subcommand)]
-    Kms(KmsCommand),
-    /// Storage classes: how the objects of each are cut, and which buckets use them. Asks a running server.
-    #[command(subcommand)]
-    Class(ClassCommand),
-    /// Ends an upgrade of all machines to a newer release. Asks a running server.
-    #[command(subcommand)]
-    Upgrade(UpgradeCommand),
-    /// Shows whether the clock of this machine is believed, or confirms it. Asks a running server.
-    #[command(subcommand)]
-    Clock(ClockCommand),
-    /// Shows or changes how much the server logs. Asks a running server.
-    #[command(subcommand)]
-    Log(LogCommand),
+    /// The commands that send one request to a running server.
+    #[command(flatten)]
+    Operator(OperatorCommand),
     /// Examines this machine's disks, limits, clock, ports and peers, and says what is wrong and what to do. Takes the options of
     /// `serve`.
     Doctor(DoctorArgs),

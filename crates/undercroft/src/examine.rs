@@ -1,16 +1,15 @@
 //! `undercroft doctor`: its flags and its exit codes. The checks are in the crate `doctor`.
 
-use std::fmt::{self, Write as _};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::Duration;
 
 use clap::Args;
-use doctor::{DoctorReport, ListenerPort, MachineSetup};
+use doctor::{ListenerPort, MachineSetup};
 use net::NodeAddress;
 
 use crate::config::{DevArgs, ServeArgs, ServerConfig};
-use crate::output::{self, Render};
+use crate::output::{self, WithText};
 use crate::process;
 
 const EXIT_CODES: &str = "\
@@ -51,7 +50,7 @@ impl DoctorArgs {
         let (as_json, limit, named) = (self.json, self.timeout, self.serve.machine.data().to_vec());
         let resolve = move || self.machines().map_err(|error| format!("{error:#}"));
         let report = process::single_thread()?.block_on(doctor::examine(resolve, named, limit));
-        output::print(&report, as_json)?;
+        output::print(&WithText { reply: &report, text: report.to_string() }, as_json)?;
         Ok(report.exit_code().into())
     }
 
@@ -98,10 +97,4 @@ fn setup(config: ServerConfig, peers: Vec<NodeAddress>) -> anyhow::Result<Machin
         key_files: vec![config.credentials, config.keyring],
         certificates: tls.map(|tls| tls.files).unwrap_or_default(),
     })
-}
-
-impl Render for DoctorReport {
-    fn render(&self, out: &mut String) -> fmt::Result {
-        write!(out, "{self}")
-    }
 }

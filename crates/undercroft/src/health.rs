@@ -7,7 +7,7 @@ use clap::Args;
 use container::{HealthProbe, ProbeError};
 use settings::{ResolvedSettings, ValueOrigin, listen_address};
 
-use crate::{output, running};
+use commands::{output, running};
 
 /// `health`.
 #[derive(Debug, Args)]

@@ -1,14 +1,8 @@
-//! The flags of the log, and `undercroft log`.
-
-use std::fmt::{self, Write as _};
+//! The flags of the log.
 
 use bench::ByteSize;
-use clap::{Args, Subcommand, ValueEnum};
-use control::logs::{GetLogLevel, LogLevel, SetLogLevel};
+use clap::{Args, ValueEnum};
 use logging::{AccessLog, FileRotation, LogDestination, LogFilter, LogFormat, LogOptions};
-
-use crate::operator::CallArgs;
-use crate::output::Render;
 
 const FILE_DEFAULT_BYTES: u64 = 100 << 20;
 /// A smaller size is a number whose unit is missing.
@@ -85,42 +79,4 @@ fn file_size(text: &str) -> Result<u64, &'static str> {
     let bytes = text.parse().ok().map(|ByteSize(bytes)| bytes);
     let bytes = bytes.filter(|bytes| !(1..FILE_MIN_BYTES).contains(bytes));
     bytes.ok_or("give a size of at least 4KiB with its unit, such as 20MiB, or 0")
-}
-
-/// `log`.
-#[derive(Debug, Subcommand)]
-pub(crate) enum LogCommand {
-    /// Shows the log filter of this machine's server, or replaces it until the server restarts.
-    Level {
-        /// The new filter, as for --log-level: info,kv_raft=debug.
-        filter: Option<LogFilter>,
-        #[command(flatten)]
-        call: CallArgs,
-    },
-}
-
-impl LogCommand {
-    /// Sends the request to the running server and prints its reply.
-    ///
-    /// # Errors
-    /// When the server refuses, or none is running.
-    pub(crate) fn run(self) -> anyhow::Result<()> {
-        let Self::Level { filter, call } = self;
-        let call = call.on_one_machine();
-        match filter {
-            Some(filter) => call.on_one_machine().run(SetLogLevel { filter: filter.to_string() }),
-            None => call.on_one_machine().run(GetLogLevel),
-        }
-    }
-}
-
-impl Render for LogLevel {
-    fn render(&self, out: &mut String) -> fmt::Result {
-        match self.filter == self.configured {
-            true => writeln!(out, "{}", self.filter),
-            false => {
-                writeln!(out, "{} (until a restart; configured: {})", self.filter, self.configured)
-            }
-        }
-    }
 }

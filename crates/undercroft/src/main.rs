@@ -5,34 +5,30 @@ mod bench_s3;
 mod bench_tables;
 mod bench_trust;
 mod buckets;
-mod check;
 mod cli;
 mod config;
 mod examine;
 mod health;
+mod identities;
 mod invocation;
 mod kms;
 mod listeners;
 mod logs;
-mod meta;
-mod operator;
-mod output;
 mod process;
 mod running;
 mod server;
 mod signals;
-mod store;
 mod tables;
 mod tls;
 mod together;
 mod traces;
-mod values;
 
 use std::os::unix::process::CommandExt as _;
 use std::process::{self as system, ExitCode};
 use std::time::Duration;
 
 use anyhow::Context;
+use commands::{check, meta, operator, output, values};
 use settings::ResolvedSettings;
 use systemd::ServiceNotifier;
 
@@ -113,16 +109,7 @@ fn run(mut command: Command, resolved: &ResolvedSettings) -> anyhow::Result<Exit
         Command::Config(command) => command.run(resolved)?,
         Command::Completions { shell } => output::write(&invocation::catalog().completions(shell))?,
         Command::Manual => output::write(&invocation::catalog().manual()?)?,
-        Command::Tenant(command) => command.run()?,
-        Command::Key(command) => command.run()?,
-        Command::Kms(command) => command.run()?,
-        Command::Class(command) => command.run()?,
-        Command::Upgrade(command) => command.run()?,
-        Command::Clock(command) => command.run()?,
-        Command::Log(command) => command.run()?,
-        Command::Token(command) => command.run()?,
-        Command::Node(command) => command.run()?,
-        Command::Drive(command) => command.run()?,
+        Command::Operator(command) => command.run()?,
         // One thread leaves the processors to a server that is measured on the same machine.
         Command::Bench(BenchCommand::S3(args)) => {
             process::single_thread()?.block_on(bench_s3::run(args))?

@@ -1,12 +1,11 @@
 //! What a server asks of the operating system for its own process: that its files stay private, and clients cannot take the
 //! file descriptors and the memory that its drives need.
 
-use anyhow::Context as _;
+pub(crate) use commands::process::{private_files, single_thread};
 use host::limits::MachineLimits;
 use host::memory::MemoryBudget;
 use runtime::disk::RealDisk;
-use rustix::fs::Mode;
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit, umask};
+use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 
 /// Connections at once when descriptors are plenty.
 const CONNECTIONS_MAX: usize = 2048;
@@ -64,20 +63,6 @@ pub(crate) fn report_memory(budget: &MemoryBudget) {
             "the budget exceeds the memory that this process may use: the kernel may kill it under load"
         );
     }
-}
-
-/// New files of this process are readable by this user only.
-pub(crate) fn private_files() {
-    umask(Mode::RWXG | Mode::RWXO);
-}
-
-/// An executor on the calling thread, for commands that mostly wait.
-///
-/// # Errors
-/// When the operating system refuses its timer or its poller.
-pub(crate) fn single_thread() -> anyhow::Result<tokio::runtime::Runtime> {
-    let mut builder = tokio::runtime::Builder::new_current_thread();
-    builder.enable_all().build().context("the system gives no timer or network")
 }
 
 /// Connections that each of the two listeners for clients may have open at once: together at most half of the descriptors, the others are the

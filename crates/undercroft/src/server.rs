@@ -38,13 +38,14 @@ use otlp::Exporter;
 use runtime::disk::{Disk, RealDisk};
 use runtime::{ProvenClock, Runtime, Throttle, Worker, Workers};
 use systemd::ServiceNotifier;
-use tenancy::{Credentials, Gate};
+use tenancy::Credentials;
 use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinError, JoinHandle, JoinSet};
 use types::{BatchId, SessionId};
 
 use crate::banner::Banner;
 use crate::config::{Purpose, ServerConfig};
+use crate::identities::Identities;
 use crate::listeners::{EarlyListeners, Listeners, until};
 use crate::signals::{self, Signals};
 use crate::tables::{self, Faces};
@@ -318,7 +319,7 @@ async fn serve_engine(
     early: EarlyListeners,
 ) -> anyhow::Result<()> {
     let Start { cluster, runtime, .. } = *start;
-    let secrets = prepare_records(config, start, &keys, &engine).await?;
+    let (secrets, identities) = prepare_records(config, start, &keys, &engine).await?;
     let (metrics, throttle) = (start.metrics.clone(), engine.throttle().clone());
     let (tables, table_workers) = tables::engine(cluster, runtime, &secrets, throttle);
     let listeners =
@@ -355,7 +356,7 @@ async fn serve_engine(
     following.spawn(async move { access_keys.follow().await });
     let (stop, stopped) = watch::channel(false);
     let health = health_check(source.clone());
-    let s3_config = s3_config(config, start, keys.credentials, engine.clone(), health);
+    let s3_config = s3_config(config, start, &identities, keys.credentials, engine.clone(), health);
     let of_tables = tables
         .map(|tables| Faces::new(config, tables, &s3_config, control.tenants(), token.clone()));
     let face = AdminFace {
@@ -396,15 +397,16 @@ async fn prepare_records(
     start: &Start<'_>,
     keys: &Keys,
     engine: &Engine,
-) -> anyhow::Result<Secrets> {
+) -> anyhow::Result<(Secrets, Identities)> {
     let secrets = secrets(config, start, &keys.credentials, engine.clone()).await?;
     if let Err(error) = engine.drop_ended_holds().await {
         tracing::warn!(%error, "holds on collection that have ended stay listed");
     }
-    let (gate, now) = (Gate::new(start.cluster.kv.clone()), start.runtime.clock.now());
+    let identities = Identities::new(config, start.cluster);
+    let (gate, now) = (identities.gate.clone(), start.runtime.clock.now());
     buckets::make(&config.buckets, &keys.first, gate, engine, now).await?;
     config.kms.create_keys(engine, keys.first.account).await?;
-    Ok(secrets)
+    Ok((secrets, identities))
 }
 
 /// Records the accounts of the configuration, and opens the sealed keys of the other accounts.
@@ -576,14 +578,15 @@ fn health_check(source: Arc<dyn HealthSource>) -> HealthCheck {
 fn s3_config(
     config: &ServerConfig,
     start: &Start<'_>,
+    identities: &Identities,
     credentials: Credentials,
     engine: Engine,
     health: HealthCheck,
 ) -> S3Config {
-    let Start { cluster, runtime, .. } = *start;
+    let Start { runtime, .. } = *start;
     S3Config {
         engine,
-        gate: Gate::new(cluster.kv.clone()),
+        gate: identities.gate.clone(),
         credentials,
         region: config.region.clone(),
         any_region: config.any_region,

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use bench::ByteSize;
 use clap::Args;
+use commands::machine::MachineArgs;
+use commands::places::DEV_DIR;
 use net::NodeAddress;
 use settings::listen_address;
 use shards::StoreOptions;
 use tenancy::Secret;
 
-use super::DEV_DIR;
 use super::keys::KeyArgs;
-use super::machine::MachineArgs;
 use crate::buckets::BucketList;
 use crate::kms::KmsArgs;
 use crate::logs::LogArgs;

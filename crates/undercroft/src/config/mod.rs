@@ -3,21 +3,21 @@
 mod args;
 mod command;
 mod keys;
-mod machine;
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::{Context, bail};
+use anyhow::bail;
 use api_admin::MetricsHandle;
+use commands::places::{absolute, keyring_at};
 use erasure::Geometry;
 use host::limits::MachineLimits;
 use host::memory::MemoryBudget;
 use host::metadata::MetadataUrl;
-use host::metadata::{MARKER, SINGLE, Wishes};
-use host::node::{FACTS, Named, Reach};
-use host::places::{META_INSIDE, Mode};
+use host::metadata::Wishes;
+use host::node::{Named, Reach};
+use host::places::Mode;
 use host::secrets::{KEYS, KeyPair};
 use membership::secret::JoinSecret;
 use net::NodeAddress;
@@ -27,14 +27,11 @@ use types::BucketName;
 
 pub(crate) use args::{DevArgs, InitArgs, ServeArgs, ServerArgs};
 pub(crate) use command::ConfigCommand;
-pub(crate) use machine::{Machine, MachineArgs, OfCluster, machines_of};
+pub(crate) use commands::machine::{Machine, OfCluster};
 
 use crate::kms::KmsArgs;
 use crate::tls::TlsArgs;
 use args::KeepFree;
-
-/// The default directory of `dev`.
-pub(crate) const DEV_DIR: &str = "./undercroft-data";
 
 /// What a start is for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -259,61 +256,14 @@ impl ServerConfig {
     }
 }
 
-/// The directories of `serve`'s drives, absolute and in the order given, and that of its metadata.
-///
-/// # Errors
-/// When a path cannot be made absolute.
-pub(crate) fn serve_places(
-    data: &[PathBuf],
-    meta: Option<&Path>,
-) -> anyhow::Result<(Vec<PathBuf>, PathBuf)> {
-    let data = data.iter().map(|path| absolute(path)).collect::<anyhow::Result<Vec<_>>>()?;
-    let meta = match meta {
-        Some(meta) => absolute(meta)?,
-        None => default_meta(&data),
-    };
-    Ok((data, meta))
-}
-
-/// One spelling for each place, without a slash at the end: the layout remembers drives by it.
-fn absolute(path: &Path) -> anyhow::Result<PathBuf> {
-    std::path::absolute(path)
-        .map(|path| path.components().collect::<PathBuf>())
-        .with_context(|| format!("{} is no usable path", path.display()))
-}
-
 /// The region of whoever names none: that of AWS's own tools.
 const REGION: &str = "us-east-1";
 
 /// Where tables are, if nothing else is said: as the other servers of DynamoDB's API.
 const TABLES: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 8000);
 
-/// Name of the file of the keyring.
-const KEYRING: &str = "keyring.json";
-
-/// Where the keyring of a store is, if nothing else is said.
-pub(crate) fn keyring_at(mode: &Mode, meta: &Path) -> PathBuf {
-    match mode {
-        Mode::Dev { dir, .. } => dir.join(KEYRING),
-        Mode::Serve { .. } => meta.join(KEYRING),
-    }
-}
-
-/// What makes a directory inside a drive the metadata directory: every drive may have one with a replica.
-const META_SIGNS: [&str; 4] = [MARKER, SINGLE, KEYS, FACTS];
-
-/// The order of `--data` may change from start to start: an existing one wins over the first.
-fn default_meta(data: &[PathBuf]) -> PathBuf {
-    let mut inside = data.iter().map(|dir| dir.join(META_INSIDE));
-    let first = inside.clone().next().unwrap_or_else(|| PathBuf::from(META_INSIDE));
-    let is_home = |meta: &PathBuf| META_SIGNS.iter().any(|sign| meta.join(sign).exists());
-    inside.find(is_home).unwrap_or(first)
-}
-
 #[cfg(test)]
 mod tests {
-    #![allow(clippy::disallowed_methods, reason = "tests prepare directories")]
-
     use super::args::parse;
     use super::*;
 
@@ -340,20 +290,6 @@ mod tests {
         assert_eq!(plain[0].as_os_str(), "/mnt/disk");
         for other in ["/mnt/disk/", "/mnt//disk", "/mnt/./disk//"] {
             assert_eq!(data(&[other])[0].as_os_str(), plain[0].as_os_str(), "{other}");
-        }
-    }
-
-    #[test]
-    fn metadata_is_found_again_when_the_order_changes() {
-        let root = tempfile::tempdir().expect("a directory");
-        let (a, b) = (root.path().join("a"), root.path().join("b"));
-        assert_eq!(default_meta(&[a.clone(), b.clone()]), a.join("meta"));
-        for sign in META_SIGNS {
-            std::fs::create_dir_all(b.join("meta/replica")).expect("made");
-            assert_eq!(default_meta(&[b.clone(), a.clone()]), b.join("meta"));
-            std::fs::create_dir_all(a.join("meta").join(sign)).expect("made");
-            assert_eq!(default_meta(&[b.clone(), a.clone()]), a.join("meta"), "{sign}");
-            std::fs::remove_dir_all(&a).expect("removed");
         }
     }
 }

@@ -28,8 +28,14 @@ const BANNED: &[(Scope, &str, &str)] = &[
     (Scope::Everywhere, concat!("/ho", "me/"), "a path of one machine"),
 ];
 
-const TALKERS: [&str; 5] =
-    ["crates/undercroft/", "crates/bench/", "crates/xtask/", "crates/conformance/", "crates/sim/"];
+const TALKERS: [&str; 6] = [
+    "crates/undercroft/",
+    "crates/commands/",
+    "crates/bench/",
+    "crates/xtask/",
+    "crates/conformance/",
+    "crates/sim/",
+];
 
 /// Looks for each piece in each file it is banned from.
 pub(super) fn check(workspace: &Workspace) -> Vec<Violation> {

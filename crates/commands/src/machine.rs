@@ -8,6 +8,7 @@ use anyhow::{Context as _, bail};
 use clap::Args;
 use host::metadata::read_file;
 use host::node::{Reach, everything};
+use host::places::META_INSIDE;
 use membership::file::{ClusterFile, FileNode, ReedSolomon};
 use membership::nodes::Role;
 use net::{NodeAddress, Transport};
@@ -15,11 +16,11 @@ use runtime::disk::RealDisk;
 use tenancy::Secret;
 use types::NodeId;
 
-use super::{META_INSIDE, absolute, serve_places};
+use crate::places::{absolute, serve_places};
 
 /// Options that say which machine it is.
 #[derive(Clone, Debug, Args)]
-pub(crate) struct MachineArgs {
+pub struct MachineArgs {
     /// A drive: a directory on a file system of its own. Repeat it for each drive. A new empty directory
     /// joins the cluster; one that held a drive and is empty now counts as a missing drive (see
     /// --accept-empty).
@@ -93,33 +94,33 @@ fn role(text: &str) -> Result<Role, String> {
 }
 
 /// A machine, as flags or a file say.
-pub(crate) struct Machine {
+pub struct Machine {
     /// Directories of its drives; absolute, in the order given.
-    pub(crate) data: Vec<PathBuf>,
+    pub data: Vec<PathBuf>,
     /// The metadata directory.
-    pub(crate) meta: PathBuf,
+    pub meta: PathBuf,
     /// How others reach it, if that was said.
-    pub(crate) reach: Option<Reach>,
+    pub reach: Option<Reach>,
     /// The id that the file gives it.
-    pub(crate) id: Option<NodeId>,
+    pub id: Option<NodeId>,
     /// What the file says of the whole cluster.
-    pub(crate) cluster: OfCluster,
+    pub cluster: OfCluster,
 }
 
 /// What `cluster.toml` says of the whole cluster.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct OfCluster {
+pub struct OfCluster {
     /// Where metadata is, if it is outside.
-    pub(crate) metadata: Option<Secret>,
+    pub metadata: Option<Secret>,
     /// The region that clients sign for.
-    pub(crate) region: Option<String>,
+    pub region: Option<String>,
     /// How data is cut.
-    pub(crate) rs: Option<ReedSolomon>,
+    pub rs: Option<ReedSolomon>,
 }
 
 impl MachineArgs {
     /// Whether all machines of the file are meant.
-    pub(crate) fn is_all(&self) -> bool {
+    pub fn is_all(&self) -> bool {
         self.config.is_some() && self.node.is_none()
     }
 
@@ -127,7 +128,7 @@ impl MachineArgs {
     ///
     /// # Errors
     /// When a path or the file is not usable, or the file does not have it.
-    pub(crate) fn machine(&self) -> anyhow::Result<Machine> {
+    pub fn machine(&self) -> anyhow::Result<Machine> {
         let Some(config) = &self.config else {
             let (data, meta) = serve_places(&self.data, self.meta.as_deref())?;
             let ReachArgs { node_url, node_listen: listen, zone, roles } = self.reach.clone();
@@ -143,7 +144,7 @@ impl MachineArgs {
     ///
     /// # Errors
     /// When the file is not usable.
-    pub(crate) fn machines(&self) -> anyhow::Result<Vec<Machine>> {
+    pub fn machines(&self) -> anyhow::Result<Vec<Machine>> {
         let file = read(self.config.as_deref().context("--config is missing")?)?;
         if self.meta.is_some() {
             bail!("--meta is for one machine: say which with --node");
@@ -152,7 +153,7 @@ impl MachineArgs {
     }
 
     /// The drives, as they were given.
-    pub(crate) fn data(&self) -> &[PathBuf] {
+    pub fn data(&self) -> &[PathBuf] {
         &self.data
     }
 
@@ -160,13 +161,13 @@ impl MachineArgs {
     ///
     /// # Errors
     /// When the file is not usable.
-    pub(crate) fn node_urls(&self) -> anyhow::Result<Vec<NodeAddress>> {
+    pub fn node_urls(&self) -> anyhow::Result<Vec<NodeAddress>> {
         let file = self.config.as_deref().map(read).transpose()?;
         Ok(file.iter().flat_map(|file| &file.nodes).map(|node| reach_of(node).url).collect())
     }
 
     /// The same options again, for a person to type.
-    pub(crate) fn as_given(&self) -> String {
+    pub fn as_given(&self) -> String {
         let mut text: String =
             self.data.iter().map(|dir| format!(" --data {}", dir.display())).collect();
         if let (Some(config), Some(node)) = (&self.config, self.node) {
@@ -184,7 +185,7 @@ impl MachineArgs {
 ///
 /// # Errors
 /// When the file is not usable, or does not have `node`.
-pub(crate) fn machines_of(
+pub fn machines_of(
     config: &Path,
     node: Option<NodeId>,
     meta: Option<&Path>,

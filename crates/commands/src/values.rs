@@ -7,12 +7,12 @@ use tenancy::Secret;
 use types::NodeId;
 
 /// Accepts any text, because clap would repeat a refused secret in its error. The code that uses the value validates it.
-pub(crate) fn secret(text: &str) -> Result<Secret, Infallible> {
+pub fn secret(text: &str) -> Result<Secret, Infallible> {
     Ok(Secret::new(text))
 }
 
 /// Reads a node's id as it is listed, or its number in `cluster.toml`.
-pub(crate) fn node_id(text: &str) -> Result<NodeId, String> {
+pub fn node_id(text: &str) -> Result<NodeId, String> {
     let number = text.parse().ok().filter(|number| *number > 0 && text.len() < 2 * NodeId::LEN);
     number
         .map(NodeId::new)
@@ -20,7 +20,7 @@ pub(crate) fn node_id(text: &str) -> Result<NodeId, String> {
 }
 
 /// Reads `500ms`, `90s`, `30m`, `12h`, `14d` or `0`; ten years are the most.
-pub(crate) fn time(text: &str) -> Result<Duration, String> {
+pub fn time(text: &str) -> Result<Duration, String> {
     const MAX_SECONDS: u64 = 10 * 366 * 24 * 3600;
     if text == "0" {
         return Ok(Duration::ZERO);
@@ -44,7 +44,7 @@ pub(crate) fn time(text: &str) -> Result<Duration, String> {
 }
 
 /// The length of a shortened day.
-pub(crate) fn day_length(text: &str) -> Result<Duration, String> {
+pub fn day_length(text: &str) -> Result<Duration, String> {
     let allowed = Duration::from_millis(100)..=Duration::from_secs(24 * 3600);
     let day = Some(time(text)?).filter(|day| allowed.contains(day));
     day.ok_or_else(|| "a day lasts from 100ms to 1d".to_owned())

@@ -7,8 +7,8 @@ use std::process::ExitCode;
 use clap::Args;
 use control::check::{self, Document, DriveProgress, KeyringFile, NOT_CHECKED};
 
-use crate::config::keyring_at;
 use crate::output::{self, WithText};
+use crate::places::keyring_at;
 use crate::store::StoreArgs;
 
 const EXIT_CODES: &str = "\
@@ -23,7 +23,7 @@ The store must be stopped. Nothing is changed on its drives.";
 /// `check`: where the store is, as for `serve` or `dev`.
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES)]
-pub(crate) struct CheckArgs {
+pub struct CheckArgs {
     #[command(flatten)]
     pub(crate) store: StoreArgs,
     /// File of the keys that tables are sealed under, where it was given to `serve`. [default: as `serve` and `dev` find it]
@@ -35,7 +35,7 @@ pub(crate) struct CheckArgs {
 }
 
 /// Prints what is wrong with a command line. The exit code is clap's, except for `check`, where 2 means lost data.
-pub(crate) fn usage(error: &clap::Error) -> ExitCode {
+pub fn usage(error: &clap::Error) -> ExitCode {
     // A closed standard error leaves no place to report to.
     let _ = error.print();
     let is_check = std::env::args_os().nth(1).is_some_and(|name| name == "check");
@@ -47,7 +47,7 @@ pub(crate) fn usage(error: &clap::Error) -> ExitCode {
 }
 
 /// Checks the store, prints the report and returns one of [`EXIT_CODES`].
-pub(crate) fn run(args: CheckArgs) -> ExitCode {
+pub fn run(args: CheckArgs) -> ExitCode {
     let document = args.store.resolve().map_or_else(Document::unchecked, |place| {
         let default = keyring_at(&place.mode, &place.meta);
         let keyring =

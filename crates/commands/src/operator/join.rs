@@ -10,12 +10,12 @@ use membership::tokens::Token;
 use runtime::disk::{Disk, RealDisk};
 use tenancy::Secret;
 
-use crate::config::MachineArgs;
+use crate::machine::MachineArgs;
 use crate::process;
 
 /// `join`.
 #[derive(Debug, Args)]
-pub(crate) struct JoinArgs {
+pub struct JoinArgs {
     /// What `undercroft token create` printed on a machine of the cluster. It lets one machine in, once.
     #[arg(
         long,
@@ -34,7 +34,7 @@ pub(crate) struct JoinArgs {
 ///
 /// # Errors
 /// When the cluster refuses or does not answer, or this machine has data of its own.
-pub(crate) fn join(args: JoinArgs) -> anyhow::Result<()> {
+pub fn join(args: JoinArgs) -> anyhow::Result<()> {
     process::private_files();
     let token: Token = args.token.expose().parse()?;
     let start = args.machine.as_given();

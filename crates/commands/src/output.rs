@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use serde::Serialize;
 
 /// A reply that a command prints.
-pub(crate) trait Render: Serialize {
+pub trait Render: Serialize {
     /// Writes the reply for people.
     fn render(&self, out: &mut String) -> fmt::Result;
 }
@@ -15,10 +15,12 @@ pub(crate) trait Render: Serialize {
 /// A reply whose text for people is already written.
 #[derive(Serialize)]
 #[serde(transparent)]
-pub(crate) struct WithText<'a, R> {
-    pub(crate) reply: &'a R,
+pub struct WithText<'a, R> {
+    /// The reply as JSON.
+    pub reply: &'a R,
+    /// The reply for people.
     #[serde(skip)]
-    pub(crate) text: String,
+    pub text: String,
 }
 
 impl<R: Serialize> Render for WithText<'_, R> {
@@ -32,7 +34,7 @@ impl<R: Serialize> Render for WithText<'_, R> {
 ///
 /// # Errors
 /// When standard output is closed.
-pub(crate) fn print(reply: &impl Render, as_json: bool) -> anyhow::Result<()> {
+pub fn print(reply: &impl Render, as_json: bool) -> anyhow::Result<()> {
     let mut text = String::new();
     match as_json {
         true => text = serde_json::to_string_pretty(reply)? + "\n",
@@ -45,17 +47,17 @@ pub(crate) fn print(reply: &impl Render, as_json: bool) -> anyhow::Result<()> {
 ///
 /// # Errors
 /// When standard output is closed.
-pub(crate) fn write(bytes: &[u8]) -> anyhow::Result<()> {
+pub fn write(bytes: &[u8]) -> anyhow::Result<()> {
     std::io::stdout().write_all(bytes).context("standard output cannot be written")
 }
 
 /// Prints a line of progress on standard error.
-pub(crate) fn progress(text: &str) {
+pub fn progress(text: &str) {
     eprintln!("{text}");
 }
 
 /// A value as text in a table: its JSON form without quotes, `yes` or `no`, a list joined by commas, and `-` for nothing.
-pub(crate) fn cell(value: &impl Serialize) -> String {
+pub fn cell(value: &impl Serialize) -> String {
     use serde_json::Value;
     match serde_json::to_value(value).unwrap_or_default() {
         Value::Null => "-".to_owned(),

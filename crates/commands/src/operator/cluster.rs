@@ -15,14 +15,14 @@ use super::CallArgs;
 
 /// `status`.
 #[derive(Debug, Args)]
-pub(crate) struct StatusArgs {
+pub struct StatusArgs {
     #[command(flatten)]
     call: CallArgs,
 }
 
 /// `token`.
 #[derive(Debug, Subcommand)]
-pub(crate) enum TokenCommand {
+pub enum TokenCommand {
     /// Makes a token by which one machine can join, and prints it. Any machine with it can join: treat it as a password.
     Create {
         /// How long it can be used: 10m, 1h, 7d.
@@ -47,7 +47,7 @@ pub(crate) enum TokenCommand {
 
 /// `node`.
 #[derive(Debug, Subcommand)]
-pub(crate) enum NodeCommand {
+pub enum NodeCommand {
     /// Lists the machines of the cluster.
     List(CallArgs),
     /// Shows one machine, with its drives.
@@ -72,7 +72,7 @@ pub(crate) enum NodeCommand {
 
 /// A node.
 #[derive(Debug, Args)]
-pub(crate) struct OneNode {
+pub struct OneNode {
     /// Its id, as `node list` shows it, or its number in cluster.toml.
     #[arg(value_parser = crate::values::node_id)]
     id: NodeId,
@@ -82,7 +82,7 @@ pub(crate) struct OneNode {
 
 /// `drive`.
 #[derive(Debug, Subcommand)]
-pub(crate) enum DriveCommand {
+pub enum DriveCommand {
     /// Lists all drives of the cluster.
     List(CallArgs),
     /// Makes an empty directory a drive of this machine, without a restart. Name it with --data from the next start on.
@@ -123,7 +123,7 @@ pub(crate) enum DriveCommand {
 
 /// A drive.
 #[derive(Debug, Args)]
-pub(crate) struct OneDrive {
+pub struct OneDrive {
     /// Its id, as `drive list` shows it.
     id: DriveId,
     #[command(flatten)]
@@ -132,7 +132,7 @@ pub(crate) struct OneDrive {
 
 /// `class`.
 #[derive(Debug, Subcommand)]
-pub(crate) enum ClassCommand {
+pub enum ClassCommand {
     /// Lists storage classes, and how their objects are cut.
     List(CallArgs),
     /// Makes a storage class, or changes how its objects are cut from now on. STANDARD is that of requests that name none.
@@ -168,7 +168,7 @@ pub(crate) enum ClassCommand {
 
 /// `upgrade`.
 #[derive(Debug, Subcommand)]
-pub(crate) enum UpgradeCommand {
+pub enum UpgradeCommand {
     /// Says which version of formats and messages each machine speaks, and which one the cluster uses.
     Status(CallArgs),
     /// Lets the cluster use what only the newer release understands, once all machines run it. There is no way back.
@@ -181,7 +181,7 @@ pub(crate) enum UpgradeCommand {
 
 /// `clock`.
 #[derive(Debug, Subcommand)]
-pub(crate) enum ClockCommand {
+pub enum ClockCommand {
     /// Shows the time of this machine, and up to when it is certain.
     Status(CallArgs),
     /// Says that the clock of this machine is right, when neither a time server nor another machine can. What has expired by
@@ -194,7 +194,7 @@ impl StatusArgs {
     ///
     /// # Errors
     /// When the server refuses, or none is running.
-    pub(crate) fn run(self) -> anyhow::Result<ExitCode> {
+    pub fn run(self) -> anyhow::Result<ExitCode> {
         Ok(match self.call.run_for_reply(status::GetStatus)?.health.status {
             Status::Healthy | Status::Degraded => ExitCode::SUCCESS,
             Status::Unhealthy => ExitCode::FAILURE,

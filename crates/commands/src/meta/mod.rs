@@ -22,7 +22,7 @@ const SET_BACK: &str = "metadata that was set back to an older state (reconcile 
 
 /// What can be done with metadata.
 #[derive(Debug, Subcommand)]
-pub(crate) enum MetaCommand {
+pub enum MetaCommand {
     /// Says where metadata is, and how each replica is. Exit code 1 when it does not answer.
     Status(PlainArgs),
     /// Writes a consistent copy of all metadata into a new file, and verifies it. The store may be running.
@@ -43,7 +43,7 @@ pub(crate) enum MetaCommand {
 
 /// Options of commands that need no others.
 #[derive(Debug, Args)]
-pub(crate) struct PlainArgs {
+pub struct PlainArgs {
     #[command(flatten)]
     store: StoreArgs,
     /// Prints one JSON document.
@@ -53,7 +53,7 @@ pub(crate) struct PlainArgs {
 
 /// `verify`.
 #[derive(Debug, Args)]
-pub(crate) struct VerifyArgs {
+pub struct VerifyArgs {
     #[command(flatten)]
     plain: PlainArgs,
     /// File of the keys that tables are sealed under, where it was given to `serve`; for a store that is stopped. [default: as `serve` and `dev` find it]
@@ -63,7 +63,7 @@ pub(crate) struct VerifyArgs {
 
 /// `backup`.
 #[derive(Debug, Args)]
-pub(crate) struct BackupArgs {
+pub struct BackupArgs {
     /// The new file. It holds names and small objects, so keep it as private as the drives; never a file that exists.
     #[arg(value_name = "FILE")]
     file: PathBuf,
@@ -77,7 +77,7 @@ pub(crate) struct BackupArgs {
 
 /// `restore`.
 #[derive(Debug, Args)]
-pub(crate) struct RestoreArgs {
+pub struct RestoreArgs {
     /// A backup that `undercroft meta backup` made.
     #[arg(
         value_name = "FILE",
@@ -101,7 +101,7 @@ pub(crate) struct RestoreArgs {
 
 /// `reconcile`.
 #[derive(Debug, Args)]
-pub(crate) struct ReconcileArgs {
+pub struct ReconcileArgs {
     /// Agrees to what is shown.
     #[arg(long, conflicts_with = "hold_back")]
     yes: bool,
@@ -115,7 +115,7 @@ pub(crate) struct ReconcileArgs {
 
 /// `holds`.
 #[derive(Debug, Args)]
-pub(crate) struct HoldsArgs {
+pub struct HoldsArgs {
     /// Removes this hold: what the backup names and is deleted since may be collected, and the backup then restores
     /// objects whose bytes are gone.
     #[arg(long, value_name = "ID")]
@@ -126,7 +126,7 @@ pub(crate) struct HoldsArgs {
 
 /// `copy`.
 #[derive(Debug, Args)]
-pub(crate) struct CopyArgs {
+pub struct CopyArgs {
     /// Where metadata is: a URL as for --metadata of `serve`, or `local` for the store's own directories.
     #[arg(long, value_name = "URL", value_parser = crate::values::secret)]
     from: Secret,
@@ -144,7 +144,7 @@ pub(crate) struct CopyArgs {
 ///
 /// # Errors
 /// With what happened, what was kept and what to do, for a person.
-pub(crate) fn run(command: MetaCommand) -> anyhow::Result<ExitCode> {
+pub fn run(command: MetaCommand) -> anyhow::Result<ExitCode> {
     crate::process::private_files();
     let executor = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)

@@ -15,7 +15,8 @@ use settings::refusal;
 use tenancy::Secret;
 use types::NodeId;
 
-use crate::config::{Machine, machines_of, serve_places};
+use crate::machine::{Machine, machines_of};
+use crate::places::serve_places;
 use crate::running;
 
 const HOW_TO_NAME: &str =

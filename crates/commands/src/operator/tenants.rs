@@ -7,7 +7,7 @@ use super::CallArgs;
 
 /// `tenant`.
 #[derive(Debug, Subcommand)]
-pub(crate) enum TenantCommand {
+pub enum TenantCommand {
     /// Lists tenants: accounts that have buckets and tables of their own.
     List(CallArgs),
     /// Makes a tenant.
@@ -28,7 +28,7 @@ pub(crate) enum TenantCommand {
 
 /// `key`.
 #[derive(Debug, Subcommand)]
-pub(crate) enum KeyCommand {
+pub enum KeyCommand {
     /// Makes an access key, and prints its secret and a bearer token: now or never. Makes the tenant if there is none.
     Create {
         /// The tenant that it acts for, by its name or the number of its account.
@@ -85,7 +85,7 @@ pub(crate) enum KeyCommand {
 /// The keys to rotate.
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
-pub(crate) struct ScopeArgs {
+pub struct ScopeArgs {
     /// Those of this tenant's tables, by its name or the number of its account.
     #[arg(long, value_name = "TENANT")]
     tenant: Option<String>,

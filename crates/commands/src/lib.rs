@@ -1,0 +1,14 @@
+//! The operators' commands: their flags, the search for the store or server that they mean, and their output.
+//!
+//! The operations themselves are in `control`. The binary adds the commands that run a server.
+
+pub mod check;
+pub mod machine;
+pub mod meta;
+pub mod operator;
+pub mod output;
+pub mod places;
+pub mod process;
+pub mod running;
+mod store;
+pub mod values;
