@@ -19,6 +19,8 @@ pub struct RequestContext {
     pub time: UnixMillis,
     /// The caller's own condition (`x-amz-expected-bucket-owner`): the gate denies access to a resource of any other account.
     pub expected_owner: Option<AccountId>,
+    /// The request's id, for the audit log. Replies spell it as 16 hexadecimal capitals.
+    pub request_id: Option<u64>,
 }
 
 impl RequestContext {

@@ -3,15 +3,30 @@
 //! Not here: finding a caller's policies and making proofs. The gate does both.
 
 pub mod acl;
+mod acl_mapping;
+mod condition;
 mod context;
 mod decide;
 mod document;
+mod json;
+mod keys;
+mod operand;
+mod parse;
+mod pattern;
+mod principal;
+mod public;
 mod request;
+mod s3_actions;
+mod statement;
 mod subject;
+mod variable;
 
 pub use context::{ConditionKey, ConditionKeys, KeyValues, RequestContext};
 pub use decide::{decide, may_allow};
-pub use document::{NamedPrincipal, Policy, PolicyError, PolicyKind};
+pub use document::Policy;
+pub use json::PolicyError;
+pub use parse::PolicyKind;
+pub use principal::NamedPrincipal;
 pub use request::{
     AccessRequest, AclRules, Decision, NamedPolicy, ObjectFacts, ObjectState, Policies, Reason,
     Verdict,

@@ -1,0 +1,231 @@
+//! Text with wildcards and variables. A match takes at most the product of both lengths in steps.
+
+use std::borrow::Cow;
+
+use super::AccessRequest;
+use super::keys::PolicyKey;
+use super::variable::PolicyVariable;
+
+/// The colons of an ARN before its resource.
+const ARN_COLONS: usize = 5;
+
+/// The characters that are special in a pattern.
+#[derive(Clone, Copy)]
+pub(super) struct PatternSyntax {
+    pub(super) has_wildcards: bool,
+    pub(super) has_variables: bool,
+}
+
+#[derive(Clone, Debug)]
+enum PatternPart {
+    Text(String),
+    /// `?`
+    One,
+    /// `*`
+    Many,
+    Variable(Box<PolicyVariable>),
+}
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct TextPattern(Vec<PatternPart>);
+
+impl TextPattern {
+    /// A pattern with wildcards and without variables.
+    pub(super) fn glob(text: &str) -> Self {
+        let mut pattern = Self::default();
+        text.chars().for_each(|next| pattern.push(next, true));
+        pattern
+    }
+
+    /// `None` for a malformed variable.
+    pub(super) fn parse(mut text: &str, syntax: PatternSyntax) -> Option<Self> {
+        let mut pattern = Self::default();
+        while let Some(next) = text.chars().next() {
+            text = match text.strip_prefix("${").filter(|_| syntax.has_variables) {
+                Some(rest) => pattern.push_variable(rest)?,
+                None => {
+                    pattern.push(next, syntax.has_wildcards);
+                    &text[next.len_utf8()..]
+                }
+            };
+        }
+        Some(pattern)
+    }
+
+    fn push(&mut self, next: char, has_wildcards: bool) {
+        match (next, self.0.last_mut()) {
+            ('*', Some(PatternPart::Many)) if has_wildcards => {}
+            ('*', _) if has_wildcards => self.0.push(PatternPart::Many),
+            ('?', _) if has_wildcards => self.0.push(PatternPart::One),
+            (_, Some(PatternPart::Text(text))) => text.push(next),
+            _ => self.0.push(PatternPart::Text(next.into())),
+        }
+    }
+
+    fn push_variable<'a>(&mut self, text: &'a str) -> Option<&'a str> {
+        if let [escaped @ (b'*' | b'?' | b'$'), b'}', ..] = text.as_bytes() {
+            self.push(char::from(*escaped), false);
+            return text.get(2..);
+        }
+        let (variable, rest) = PolicyVariable::parse(text)?;
+        self.0.push(PatternPart::Variable(Box::new(variable)));
+        Some(rest)
+    }
+
+    /// The keys of its variables.
+    pub(super) fn keys(&self) -> impl Iterator<Item = &PolicyKey> {
+        self.0.iter().filter_map(|part| match part {
+            PatternPart::Variable(variable) => Some(&variable.key),
+            _ => None,
+        })
+    }
+
+    /// Replaces each variable by its value as literal text. `None` when one has no value: such a pattern matches nothing.
+    pub(super) fn resolve(&self, request: &AccessRequest<'_>) -> Option<Cow<'_, Self>> {
+        if self.keys().next().is_none() {
+            return Some(Cow::Borrowed(self));
+        }
+        let parts = self.0.iter().map(|part| match part {
+            PatternPart::Variable(variable) => variable.value(request).map(PatternPart::Text),
+            other => Some(other.clone()),
+        });
+        Some(Cow::Owned(Self(parts.collect::<Option<_>>()?)))
+    }
+
+    /// The text of a pattern that has no wildcard and no variable.
+    pub(super) fn literal(&self) -> Option<String> {
+        let texts = self.0.iter().map(|part| match part {
+            PatternPart::Text(text) => Some(text.as_str()),
+            _ => None,
+        });
+        texts.collect()
+    }
+
+    /// Matches the whole of `text`. A variable that was not resolved matches nothing.
+    pub(super) fn matches(&self, mut text: &str) -> bool {
+        let mut parts = self.0.as_slice();
+        // Only the last `*` ever needs to take more.
+        let mut retry: Option<(&[PatternPart], &str)> = None;
+        loop {
+            let step = match parts {
+                [] if text.is_empty() => return true,
+                [PatternPart::Many] => return true,
+                [PatternPart::Many, rest @ ..] => Some(*retry.insert((rest, text))),
+                [PatternPart::One, rest @ ..] => skip_one(text).map(|text| (rest, text)),
+                [PatternPart::Text(start), rest @ ..] => {
+                    text.strip_prefix(start.as_str()).map(|text| (rest, text))
+                }
+                [] | [PatternPart::Variable(_), ..] => None,
+            };
+            let next = step.or_else(|| {
+                retry = retry.and_then(|(parts, text)| Some((parts, skip_one(text)?)));
+                retry
+            });
+            let Some(next) = next else { return false };
+            (parts, text) = next;
+        }
+    }
+
+    /// Whether a text that begins with `prefix` might match. Only `false` is certain.
+    fn may_match_under(&self, prefix: &str) -> bool {
+        match self.0.as_slice() {
+            [PatternPart::Text(whole)] => whole.starts_with(prefix),
+            [PatternPart::Text(start), ..] => {
+                start.starts_with(prefix) || prefix.starts_with(start.as_str())
+            }
+            _ => true,
+        }
+    }
+}
+
+fn skip_one(text: &str) -> Option<&str> {
+    let mut rest = text.chars();
+    rest.next().map(|_| rest.as_str())
+}
+
+/// A pattern for ARNs. A wildcard before the resource stays within its field, so an object's key cannot pose as a bucket or an account.
+#[derive(Clone, Debug)]
+pub(super) struct ArnPattern {
+    /// Empty if no field before the resource has a wildcard: `rest` then matches the whole ARN.
+    fields: Vec<TextPattern>,
+    rest: TextPattern,
+}
+
+impl ArnPattern {
+    pub(super) fn new(whole: TextPattern) -> Self {
+        let (mut fields, mut rest) = (Vec::new(), TextPattern::default());
+        for part in &whole.0 {
+            let PatternPart::Text(text) = part else {
+                rest.0.push(part.clone());
+                continue;
+            };
+            for next in text.chars() {
+                match next {
+                    ':' if fields.len() < ARN_COLONS => fields.push(std::mem::take(&mut rest)),
+                    _ => rest.push(next, false),
+                }
+            }
+        }
+        let is_wildcard = |part: &PatternPart| matches!(part, PatternPart::One | PatternPart::Many);
+        match fields.iter().flat_map(|field| &field.0).any(is_wildcard) {
+            true => Self { fields, rest },
+            false => Self { fields: Vec::new(), rest: whole },
+        }
+    }
+
+    pub(super) fn keys(&self) -> impl Iterator<Item = &PolicyKey> {
+        self.fields.iter().chain([&self.rest]).flat_map(TextPattern::keys)
+    }
+
+    pub(super) fn is_literal(&self) -> bool {
+        self.fields.is_empty() && self.rest.literal().is_some()
+    }
+
+    pub(super) fn matches(&self, arn: &str, request: &AccessRequest<'_>) -> bool {
+        let matches = |pattern: &TextPattern, text: &str| {
+            pattern.resolve(request).is_some_and(|pattern| pattern.matches(text))
+        };
+        let rest = self.fields.iter().try_fold(arn, |arn, field| {
+            arn.split_once(':').filter(|(text, _)| matches(field, text)).map(|(_, rest)| rest)
+        });
+        rest.is_some_and(|rest| matches(&self.rest, rest))
+    }
+
+    /// Whether an ARN that begins with `prefix` might match. Only `false` is certain.
+    pub(super) fn may_match_under(&self, prefix: &str) -> bool {
+        !self.fields.is_empty() || self.rest.may_match_under(prefix)
+    }
+
+    /// Whether every ARN that begins with `prefix` matches. Only `true` is certain.
+    pub(super) fn covers(&self, prefix: &str, request: &AccessRequest<'_>) -> bool {
+        matches!(self.rest.0.last(), Some(PatternPart::Many)) && self.matches(prefix, request)
+    }
+}
+
+/// A pattern for the names of actions, which ignores case.
+#[derive(Clone, Debug)]
+pub(super) enum ActionPattern {
+    Exact(String),
+    Prefix(String),
+    /// In lower case.
+    Glob(TextPattern),
+}
+
+impl ActionPattern {
+    pub(super) fn new(text: &str) -> Self {
+        match text.find(['*', '?']).map(|at| text.split_at(at)) {
+            None => Self::Exact(text.to_owned()),
+            Some((prefix, "*")) => Self::Prefix(prefix.to_owned()),
+            Some(_) => Self::Glob(TextPattern::glob(&text.to_ascii_lowercase())),
+        }
+    }
+
+    pub(super) fn matches(&self, action: &str) -> bool {
+        let same = |a: &str, b: &str| a == b || a.eq_ignore_ascii_case(b);
+        match self {
+            Self::Exact(name) => same(name, action),
+            Self::Prefix(prefix) => action.get(..prefix.len()).is_some_and(|it| same(it, prefix)),
+            Self::Glob(pattern) => pattern.matches(&action.to_ascii_lowercase()),
+        }
+    }
+}

@@ -1,0 +1,107 @@
+//! One statement, and the test whether it applies to a request.
+
+use std::cell::Cell;
+
+use super::condition::KeyCondition;
+use super::keys::{KnowledgeLevel, PolicyKey};
+use super::pattern::{ActionPattern, ArnPattern};
+use super::principal::{PolicyPrincipal, PrincipalMatch};
+use super::{AccessRequest, SubjectKind};
+
+/// An element such as `Action`, or its negation `NotAction`.
+#[derive(Clone, Debug)]
+pub(super) struct ElementList<T> {
+    pub(super) items: Vec<T>,
+    pub(super) is_negated: bool,
+}
+
+impl<T> ElementList<T> {
+    /// The list that excludes nothing.
+    pub(super) fn everything() -> Self {
+        Self { items: Vec::new(), is_negated: true }
+    }
+
+    fn includes(&self, matches: impl FnMut(&T) -> bool) -> bool {
+        self.items.iter().any(matches) != self.is_negated
+    }
+}
+
+#[derive(Clone, Debug)]
+pub(super) struct PolicyStatement {
+    pub(super) sid: Option<String>,
+    pub(super) is_allow: bool,
+    pub(super) actions: ElementList<ActionPattern>,
+    pub(super) resources: ElementList<ArnPattern>,
+    /// The highest level that a variable in `resources` needs.
+    pub(super) resources_need: KnowledgeLevel,
+    /// `None` in a policy that is attached to its principal.
+    pub(super) principals: Option<ElementList<PolicyPrincipal>>,
+    pub(super) conditions: Vec<KeyCondition>,
+}
+
+/// One pass over the policies. It guesses each test that needs more than it knows, always for or always against the caller.
+pub(super) struct EvaluationPass<'a> {
+    pub(super) request: &'a AccessRequest<'a>,
+    pub(super) knows: KnowledgeLevel,
+    pub(super) favours_caller: bool,
+    /// The request's resource stands for every ARN that begins with it. Such a pass favours the caller.
+    pub(super) is_prefix: bool,
+    pub(super) has_boundary: bool,
+    pub(super) has_guessed: Cell<bool>,
+}
+
+impl PolicyStatement {
+    pub(super) fn keys(&self) -> impl Iterator<Item = &PolicyKey> {
+        let of_resources = self.resources.items.iter().flat_map(ArnPattern::keys);
+        of_resources.chain(self.conditions.iter().flat_map(KeyCondition::keys))
+    }
+
+    /// `None` when the statement does not apply.
+    pub(super) fn applies(&self, pass: &EvaluationPass<'_>) -> Option<PrincipalMatch> {
+        if !self.actions.includes(|action| action.matches(pass.request.action)) {
+            return None;
+        }
+        let mut is_certain = self.resources_need <= pass.knows;
+        if is_certain && !self.includes_resource(pass) {
+            return None;
+        }
+        let closeness = self.names_caller(pass)?;
+        for condition in &self.conditions {
+            if condition.needs > pass.knows {
+                is_certain = false;
+            } else if !condition.holds(pass.request, self.is_allow) {
+                return None;
+            }
+        }
+        if !is_certain {
+            pass.has_guessed.set(true);
+        }
+        (is_certain || self.is_allow == pass.favours_caller).then_some(closeness)
+    }
+
+    fn includes_resource(&self, pass: &EvaluationPass<'_>) -> bool {
+        let (request, arn) = (pass.request, pass.request.resource);
+        let match_benefits = self.is_allow != self.resources.is_negated;
+        self.resources.includes(|pattern| match (pass.is_prefix, match_benefits) {
+            (false, _) => pattern.matches(arn, request),
+            (true, true) => pattern.may_match_under(arn),
+            (true, false) => pattern.covers(arn, request),
+        })
+    }
+
+    fn names_caller(&self, pass: &EvaluationPass<'_>) -> Option<PrincipalMatch> {
+        let Some(principals) = &self.principals else { return Some(PrincipalMatch::Direct) };
+        let (subject, benefits) = (pass.request.subject, self.is_allow != principals.is_negated);
+        let closest = principals.items.iter().filter_map(|it| it.names(subject, benefits)).max();
+        if !principals.is_negated {
+            return closest;
+        }
+        // `NotPrincipal` occurs only in a deny. As on AWS, an account exempts only its root, and nothing exempts a caller with a boundary.
+        let is_exempt = match closest {
+            Some(PrincipalMatch::Account) => matches!(subject.kind, SubjectKind::Root),
+            Some(_) => !pass.has_boundary,
+            None => false,
+        };
+        (!is_exempt).then_some(PrincipalMatch::Direct)
+    }
+}
