@@ -17,7 +17,7 @@ use crate::{
 #[allow(missing_docs, reason = "each is the call of the same name")]
 pub enum Call<'a> {
     Get(&'a Key),
-    MultiGet,
+    MultiGet(&'a [Key]),
     Scan,
     Snapshot,
     Import,
@@ -86,7 +86,7 @@ impl Kv for Interposed {
     }
 
     async fn multi_get(&self, keys: &[Key]) -> Result<Vec<Option<Versioned>>, KvError> {
-        self.by.before(Call::MultiGet).await?;
+        self.by.before(Call::MultiGet(keys)).await?;
         self.inner().multi_get(keys).await
     }
 

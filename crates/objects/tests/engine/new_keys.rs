@@ -17,7 +17,7 @@ struct ReadCounter(AtomicUsize);
 #[async_trait::async_trait]
 impl Interposer for ReadCounter {
     async fn before(&self, call: Call<'_>) -> Result<(), KvError> {
-        self.0.fetch_add(usize::from(call == Call::MultiGet), Ordering::SeqCst);
+        self.0.fetch_add(usize::from(matches!(call, Call::MultiGet(_))), Ordering::SeqCst);
         Ok(())
     }
 }

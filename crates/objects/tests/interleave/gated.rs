@@ -71,7 +71,7 @@ impl Gated {
 impl Interposer for Gated {
     async fn before(&self, call: interpose::Call<'_>) -> Result<(), KvError> {
         let call = match call {
-            interpose::Call::Get(_) | interpose::Call::MultiGet => Call::Get,
+            interpose::Call::Get(_) | interpose::Call::MultiGet(_) => Call::Get,
             interpose::Call::Scan => Call::Scan,
             interpose::Call::Snapshot => Call::Snapshot,
             interpose::Call::ReportOldestRead => Call::Report,
