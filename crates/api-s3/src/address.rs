@@ -38,6 +38,16 @@ impl Domains {
         self.0.iter().any(|domain| host == *domain) || self.bucket_of(host).is_some()
     }
 
+    /// The longest domain that the host is or lies under.
+    pub(crate) fn domain_of(&self, host: &str) -> Option<&str> {
+        let host = strip_port(host).trim_end_matches('.').to_ascii_lowercase();
+        let is_front = |front: &str| front.is_empty() || front.ends_with('.');
+        self.0
+            .iter()
+            .map(String::as_str)
+            .find(|domain| host.strip_suffix(domain).is_some_and(is_front))
+    }
+
     /// The bucket that the host names, if it lies under one of the domains.
     pub(crate) fn bucket_of(&self, host: &str) -> Option<String> {
         let host = strip_port(host).trim_end_matches('.').to_ascii_lowercase();
@@ -161,7 +171,8 @@ pub(crate) fn clip(text: &str) -> String {
     text.chars().take(128).collect()
 }
 
-fn strip_port(host: &str) -> &str {
+/// The host without its port.
+pub(crate) fn strip_port(host: &str) -> &str {
     match host.rsplit_once(':') {
         Some((name, port)) if port.bytes().all(|b| b.is_ascii_digit()) && !name.contains(':') => {
             name

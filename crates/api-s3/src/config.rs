@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use front::TrustedProxies;
+use front::{Listener, TrustedProxies};
 use objects::Engine;
 use runtime::Runtime;
 use tenancy::{Credentials, Gate};
@@ -24,8 +24,10 @@ pub struct S3Config {
     /// Base domains of virtual-host style (`BUCKET.DOMAIN`), without a port. Path style is always understood.
     /// `["localhost"]` is a good value when none is configured.
     pub domains: Vec<String>,
-    /// Whether presigned URLs of Signature Version 2 are served.
+    /// Whether presigned URLs and forms of Signature Version 2 are served.
     pub signature_version_2: bool,
+    /// Whether an `Authorization` header of Signature Version 2 is accepted.
+    pub signature_version_2_headers: bool,
     /// What the health checks of MinIO's clients are answered from.
     pub health: HealthCheck,
     /// Peers whose `X-Forwarded-For` and `X-Forwarded-Proto` count.
@@ -34,6 +36,17 @@ pub struct S3Config {
     pub runtime: Runtime,
     /// Limits.
     pub limits: S3Limits,
+    /// The hosts and the port of static websites.
+    pub website: WebsiteConfig,
+}
+
+/// The hosts and the port of static websites. The default serves none.
+#[derive(Default)]
+pub struct WebsiteConfig {
+    /// Base domains of websites (`BUCKET.DOMAIN`), on both listeners.
+    pub domains: Vec<String>,
+    /// A listener that serves only websites.
+    pub listener: Option<Listener>,
 }
 
 /// Limits of the S3 face.

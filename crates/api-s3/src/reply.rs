@@ -1,8 +1,8 @@
 //! Replies: a status, headers and a body of exact length.
 
 pub(crate) use front::ReplyBody;
-use http::StatusCode;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
+use http::{Response, StatusCode};
 
 /// What an operation answers.
 pub(crate) struct Reply {
@@ -25,6 +25,14 @@ impl Reply {
         let mut reply = Self::empty(StatusCode::OK);
         reply.set_xml(document);
         reply
+    }
+
+    /// The response, which names the server.
+    pub(crate) fn into_response(self) -> Response<ReplyBody> {
+        let mut response = Response::new(self.body);
+        (*response.status_mut(), *response.headers_mut()) = (self.status, self.headers);
+        response.headers_mut().insert(header::SERVER, HeaderValue::from_static("Undercroft"));
+        response
     }
 
     /// Makes the body an XML document.

@@ -1,12 +1,14 @@
-//! Serves S3 on a listener.
+//! Serves S3 on a listener, and static websites on that listener or their own.
 
 use std::io;
 
 use front::{Limits, Listener, Pipeline, PipelineConfig};
+use futures::FutureExt as _;
 use futures::future::BoxFuture;
 
 use crate::config::S3Config;
 use crate::service::Service;
+use crate::website::WebsiteFace;
 
 /// What a client gets when there are too many connections.
 const TOO_MANY: &[u8] = b"HTTP/1.1 503 Slow Down\r\nContent-Type: application/xml\r\nConnection: close\r\n\
@@ -31,7 +33,7 @@ const MAX_HEADERS: usize = types::limits::USER_METADATA_MAX_BYTES / 2 + front::H
 
 async fn serve_until(
     listener: Listener,
-    config: S3Config,
+    mut config: S3Config,
     shutdown: BoxFuture<'static, ()>,
 ) -> io::Result<()> {
     let address = listener.local_addr()?;
@@ -53,9 +55,24 @@ async fn serve_until(
         slow_request: config.limits.slow_request,
         trusted_proxies: config.trusted_proxies.clone(),
     };
-    let pipeline = Pipeline::new(Service::new(config), pipeline);
+    let website_listener = config.website.listener.take();
+    let service = Service::new(config);
+    let (shared, shutdown) = (service.shared.clone(), shutdown.shared());
+    let websites = website_listener.map(|listener| {
+        // Visitors have an admission of their own, and cannot take the connections of the API.
+        let limits = Limits { max_connections: limits.max_connections.div_ceil(2), ..limits };
+        let pipeline =
+            Pipeline::new(WebsiteFace::on_own_listener(shared.clone()), pipeline.clone());
+        pipeline.serve(listener, limits, TOO_MANY, shutdown.clone().boxed())
+    });
+    let mut pipeline = Pipeline::new(service, pipeline);
+    // This face claims first: no API may answer on a website's host.
+    if !shared.config.website.domains.is_empty() {
+        pipeline = pipeline.with_face(WebsiteFace::on_s3_listener(shared));
+    }
     tracing::info!(%address, "serving S3");
-    pipeline.serve(listener, limits, TOO_MANY, shutdown).await;
+    let s3 = pipeline.serve(listener, limits, TOO_MANY, shutdown.boxed());
+    futures::future::join_all([s3].into_iter().chain(websites)).await;
     Ok(())
 }
 

@@ -14,6 +14,8 @@ use crate::tls::TlsSummary;
 pub(crate) struct Banner<'a> {
     /// Where S3 listens, if this machine serves clients.
     pub(crate) s3: Option<SocketAddr>,
+    /// The address of the website listener, if there is one.
+    pub(crate) website: Option<SocketAddr>,
     /// Where tables listen, or why they do not.
     pub(crate) tables: Result<SocketAddr, String>,
     /// The keyring's file.
@@ -79,6 +81,9 @@ impl Banner<'_> {
             Err(why) => writeln!(out, "Tables endpoint: none: {why}")?,
         }
         writeln!(out, "Admin endpoint:  {admin}  (GET /health, GET /metrics)")?;
+        if let Some(website) = self.website {
+            writeln!(out, "Websites:        {}", self.url(website))?;
+        }
         if let Some(tls) = self.tls {
             writeln!(out, "TLS:             {}", tls.sources)?;
         }
@@ -242,6 +247,7 @@ mod tests {
             secret: Secret::new("the-secret-itself"),
         };
         let banner = Banner {
+            website: None,
             s3: Some("0.0.0.0:9000".parse().expect("an address")),
             tables: Ok("0.0.0.0:8000".parse().expect("an address")),
             keyring: Path::new("keyring.json"),

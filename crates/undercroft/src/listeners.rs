@@ -1,4 +1,4 @@
-//! The listeners for S3, tables and operators: binds them, all with the same TLS or none, and runs their faces.
+//! The listeners for S3, websites, tables and operators: binds them, all with the same TLS or none, and runs their faces.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -42,8 +42,9 @@ impl EarlyListeners {
         // A machine without an admin listener has no listener at all.
         let Some(admin) = config.admin_listen else { return Ok(early) };
         let tables = config.tables_listen.map(|wanted| wanted.address);
-        let addresses = [config.s3_listen, tables, Some(admin)].into_iter().flatten();
-        let names = tls::machine_names(addresses, &config.domains, &*disk);
+        let addresses = [config.s3_listen, config.website.website_listen, tables, Some(admin)];
+        let domains = [config.domains.as_slice(), &config.website.website_domain].concat();
+        let names = tls::machine_names(addresses.into_iter().flatten(), &domains, &*disk);
         if let Some(options) = config.tls.options(&config.meta, names)? {
             early.tls = Some(Tls::load(options, disk, runtime.clock.clone()).await?);
         }
@@ -65,6 +66,7 @@ impl EarlyListeners {
         let tables =
             config.tables_listen.filter(|wanted| wanted.is_asked && config.wishes.url.is_none());
         for (purpose, flag, address) in [
+            ("websites", "--website-listen", website_address(config).filter(|_| is_gateway)),
             ("S3", "--s3-listen", config.s3_listen.filter(|_| is_gateway)),
             (
                 "tables",
@@ -116,6 +118,7 @@ impl EarlyListeners {
     ) -> anyhow::Result<Listeners> {
         let mut listeners = Listeners {
             s3: None,
+            website: None,
             tables: Err(NO_CLIENTS.to_owned()),
             admin: self.admin.take(),
             tls: self.tls.as_ref().map(|tls| TlsSummary::new(&config.tls, tls)),
@@ -124,6 +127,11 @@ impl EarlyListeners {
         if let Some(address) = config.s3_listen.filter(|_| is_gateway) {
             let s3 = self.listen(address, config.tls.s3_http()).await;
             listeners.s3 = Some(s3.with_context(|| cannot_listen("S3", "--s3-listen", address))?);
+        }
+        if let Some(address) = website_address(config).filter(|_| is_gateway) {
+            let website = self.listen(address, PreferredHttp::Http2).await;
+            let cannot = || cannot_listen("websites", "--website-listen", address);
+            listeners.website = Some(website.with_context(cannot)?);
         }
         if let Some(wanted) = config.tables_listen.filter(|_| is_gateway) {
             listeners.tables = tables::bind(wanted, has_tables, self.tls.as_ref()).await?;
@@ -144,6 +152,7 @@ impl EarlyListeners {
 /// Where clients and operators reach this process. A machine without the role gateway has only the admin listener.
 pub(crate) struct Listeners {
     s3: Option<Listener>,
+    website: Option<Listener>,
     /// Or why there is none.
     tables: Result<Listener, String>,
     admin: Option<AdminServer>,
@@ -163,13 +172,22 @@ impl Listeners {
         self.tables.as_ref()?.local_addr().map_err(|error| error.to_string())
     }
 
+    pub(crate) fn website_address(&self) -> Option<SocketAddr> {
+        self.website.as_ref().and_then(|website| website.local_addr().ok())
+    }
+
     pub(crate) fn admin_address(&self) -> Option<SocketAddr> {
         self.admin.as_ref().map(AdminServer::address)
     }
 
     fn warn_if_exposed(&self) {
         let (s3, tables) = (self.s3_address(), self.tables_address().ok());
-        let all = [("S3", s3), ("tables", tables), ("admin", self.admin_address())];
+        let all = [
+            ("S3", s3),
+            ("websites", self.website_address()),
+            ("tables", tables),
+            ("admin", self.admin_address()),
+        ];
         if let Some(warning) = tls::exposure_warning(all) {
             tracing::warn!("{warning}");
         }
@@ -178,13 +196,14 @@ impl Listeners {
     /// Serves until `stopped`, and starts the workers of TLS: an ACME CA can now reach the listeners.
     pub(crate) fn serve(
         self,
-        s3: S3Config,
+        mut s3: S3Config,
         tables: Option<Faces>,
         admin: AdminFace,
         workers: &Workers,
         stopped: &watch::Receiver<bool>,
     ) -> (JoinSet<anyhow::Result<&'static str>>, JoinHandle<Result<(), JoinError>>) {
         self.tls_workers.into_iter().for_each(|worker| workers.start(worker));
+        s3.website.listener = self.website;
         let mut clients = JoinSet::new();
         let ended = until(stopped.clone());
         clients.spawn(async {
@@ -213,6 +232,11 @@ impl Listeners {
         };
         (clients, admin)
     }
+}
+
+/// Websites are served together with S3.
+fn website_address(config: &ServerConfig) -> Option<SocketAddr> {
+    config.s3_listen.and(config.website.website_listen)
 }
 
 /// Binds without listening, so that no client takes the port for open.

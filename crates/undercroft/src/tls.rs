@@ -197,7 +197,9 @@ impl TlsSummary {
 }
 
 /// One warning for all `listeners` without TLS that other machines can reach.
-pub(crate) fn exposure_warning(listeners: [(&str, Option<SocketAddr>); 3]) -> Option<String> {
+pub(crate) fn exposure_warning<const N: usize>(
+    listeners: [(&str, Option<SocketAddr>); N],
+) -> Option<String> {
     let exposed = listeners.into_iter().filter_map(|(name, address)| {
         let address = address.filter(|address| !address.ip().to_canonical().is_loopback())?;
         Some(format!("{name} on {address}"))

@@ -40,6 +40,8 @@ pub trait Face: Send + Sync + 'static {
 pub enum Api {
     /// S3.
     S3,
+    /// Buckets as static websites.
+    Website,
     /// DynamoDB and DynamoDB Streams.
     DynamoDb,
     /// JSON documents under ids.
@@ -53,6 +55,7 @@ impl Api {
     pub(super) fn label(self) -> &'static str {
         match self {
             Self::S3 => "s3",
+            Self::Website => "website",
             Self::DynamoDb => "dynamodb",
             Self::Documents => "documents",
             Self::Admin => "admin",
@@ -61,7 +64,7 @@ impl Api {
 
     pub(super) fn request_id_header(self) -> HeaderName {
         match self {
-            Self::S3 => const { HeaderName::from_static("x-amz-request-id") },
+            Self::S3 | Self::Website => const { HeaderName::from_static("x-amz-request-id") },
             Self::DynamoDb => const { HeaderName::from_static("x-amzn-requestid") },
             Self::Documents | Self::Admin => const { HeaderName::from_static("x-request-id") },
         }
@@ -71,7 +74,7 @@ impl Api {
     pub(super) fn unknown_operation(self) -> &'static str {
         match self {
             Self::DynamoDb => "unknown",
-            Self::S3 | Self::Documents | Self::Admin => "Unknown",
+            Self::S3 | Self::Website | Self::Documents | Self::Admin => "Unknown",
         }
     }
 
@@ -83,7 +86,7 @@ impl Api {
     /// Most bytes that the server discards of a refused body before authentication.
     pub(super) fn unauthenticated_linger_bytes(self) -> u64 {
         match self {
-            Self::S3 | Self::Admin => 8 << 20,
+            Self::S3 | Self::Website | Self::Admin => 8 << 20,
             // The signature covers the body, so an oversized request is never authenticated. This is twice DynamoDB's limit.
             Self::DynamoDb | Self::Documents => 32 << 20,
         }

@@ -14,13 +14,14 @@ use super::face::Api;
 use super::timing::Phases;
 
 const S3_ACCESS: &str = "api_s3::access";
+const WEBSITE_ACCESS: &str = "api_website::access";
 const DYNAMODB_ACCESS: &str = "api_dynamodb::access";
 const DOCUMENTS_ACCESS: &str = "api_http::access";
 const ADMIN_ACCESS: &str = "api_admin::access";
 
 /// The log targets that have one line for each request.
-pub const ACCESS_LOG_TARGETS: [&str; 4] =
-    [S3_ACCESS, DYNAMODB_ACCESS, DOCUMENTS_ACCESS, ADMIN_ACCESS];
+pub const ACCESS_LOG_TARGETS: [&str; 5] =
+    [S3_ACCESS, DYNAMODB_ACCESS, DOCUMENTS_ACCESS, ADMIN_ACCESS, WEBSITE_ACCESS];
 
 /// What logs and metrics report of a request.
 pub(super) struct Summary {
@@ -44,7 +45,7 @@ pub(super) struct Summary {
 impl Summary {
     pub(super) fn new(api: Api, head: &Parts, is_probe: bool) -> Self {
         let target = match api {
-            Api::S3 | Api::DynamoDb => Cow::Borrowed(""),
+            Api::S3 | Api::Website | Api::DynamoDb => Cow::Borrowed(""),
             Api::Documents | Api::Admin => Cow::Owned(head.uri.path().to_owned()),
         };
         Self {
@@ -91,12 +92,18 @@ pub(super) fn access(info: &RequestInfo, request: &Summary) {
             )
         };
     }
+    macro_rules! by_resource {
+        ($target:expr) => {
+            tracing::info!(
+                target: $target,
+                request_id = %request_id, operation, resource = ?target, status, code, bytes_in, bytes_out, ms,
+                broken = request.is_broken, %client, tenant
+            )
+        };
+    }
     match request.api {
-        Api::S3 => tracing::info!(
-            target: S3_ACCESS,
-            request_id = %request_id, operation, resource = ?target, status, code, bytes_in, bytes_out, ms,
-            broken = request.is_broken, %client, tenant
-        ),
+        Api::S3 => by_resource!(S3_ACCESS),
+        Api::Website => by_resource!(WEBSITE_ACCESS),
         Api::DynamoDb => tracing::info!(
             target: DYNAMODB_ACCESS,
             request_id, operation = target, status, code, ms, %client, tenant
@@ -130,6 +137,7 @@ pub(super) fn slow(info: &RequestInfo, request: &Summary, times: &SlowTimes, lef
     }
     match request.api {
         Api::S3 => slow_line!("api_s3::slow"),
+        Api::Website => slow_line!("api_website::slow"),
         Api::DynamoDb => slow_line!("api_dynamodb::slow"),
         Api::Documents => slow_line!("api_http::slow"),
         Api::Admin => slow_line!("api_admin::slow"),

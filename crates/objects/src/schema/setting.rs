@@ -28,11 +28,17 @@ pub enum BucketSetting {
     Metrics = 6,
     /// Intelligent-tiering configurations.
     IntelligentTiering = 7,
+    /// CORS rules.
+    Cors = 8,
+    /// The static website.
+    Website = 9,
+    /// The target of access logs.
+    Logging = 10,
 }
 
 impl BucketSetting {
     /// All of them.
-    pub const ALL: [Self; 8] = [
+    pub const ALL: [Self; 11] = [
         Self::Tags,
         Self::Lifecycle,
         Self::Encryption,
@@ -41,6 +47,9 @@ impl BucketSetting {
         Self::Analytics,
         Self::Metrics,
         Self::IntelligentTiering,
+        Self::Cors,
+        Self::Website,
+        Self::Logging,
     ];
 }
 
