@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use front::signature::{Service, SignatureError};
-use front::{BodyError, Exchange, IncomingBody, Share, decode_gzip, receive};
+use front::{BodyError, Exchange, GuessPacer, IncomingBody, Share, decode_gzip, receive};
 use http::header;
 use http::request::Parts;
 use tables::Failure;
@@ -46,12 +46,12 @@ impl Shared {
         let token = authorization.and_then(|value| value.to_str().ok()?.strip_prefix("Bearer "));
         let (caller, received) = match token {
             Some(token) => {
-                let caller = self.bearer(token)?;
+                let caller = self.bearer(token, &exchange.pacer()).await?;
                 caller.admit(exchange).await?;
                 (caller, receive(body, BODY_MAX_BYTES, BODY_WAIT, &self.memory).await?)
             }
             None => {
-                let (caller, received) = self.signer(head, body).await?;
+                let (caller, received) = self.signer(head, body, &exchange.pacer()).await?;
                 caller.admit(exchange).await?;
                 (caller, received)
             }
@@ -61,12 +61,14 @@ impl Shared {
         Ok((caller, body, held))
     }
 
-    fn bearer(&self, token: &str) -> Result<Caller, Problem> {
-        match self.config.credentials.find_token(token) {
-            Some(key) => Ok(Caller::Tenant(key.principal())),
-            None if self.is_operator(token) => Ok(Caller::Operator),
-            None => Err(Problem::unauthorized("this token is unknown")),
-        }
+    async fn bearer(&self, token: &str, pacer: &GuessPacer) -> Result<Caller, Problem> {
+        let caller = match self.config.credentials.find_token(token) {
+            Some(key) => Some(Caller::Tenant(key.principal())),
+            None => self.is_operator(token).then_some(Caller::Operator),
+        };
+        let key_id = token.split_once('.').map_or("", |(id, _)| id);
+        pacer.settle(key_id, caller.is_none()).await.map_err(|_| SignatureError::Throttled)?;
+        caller.ok_or_else(|| Problem::unauthorized("this token is unknown"))
     }
 
     /// Receives the body, which the signature covers, and verifies the signature.
@@ -74,11 +76,15 @@ impl Shared {
         &self,
         head: &Parts,
         body: IncomingBody,
+        pacer: &GuessPacer,
     ) -> Result<(Caller, (Bytes, Share)), Problem> {
         let now = self.config.runtime.clock.now();
-        let signed = self.verifier.check_head(head, Service::DYNAMODB, now)?;
-        let (body, held) = receive(body, BODY_MAX_BYTES, BODY_WAIT, &self.memory).await?;
-        Ok((Caller::Tenant(signed.verify(&body)?), (body, held)))
+        let body = async {
+            receive(body, BODY_MAX_BYTES, BODY_WAIT, &self.memory).await.map_err(Problem::from)
+        };
+        let signed = self.verifier.authenticate(head, Service::DYNAMODB, now, pacer, body);
+        let (principal, received) = signed.await?;
+        Ok((Caller::Tenant(principal), received))
     }
 
     /// The caller, if it is this tenant.
@@ -101,6 +107,11 @@ impl Shared {
 impl From<SignatureError> for Problem {
     fn from(error: SignatureError) -> Self {
         Self::unauthorized(&match error {
+            SignatureError::Throttled => {
+                let status = http::StatusCode::TOO_MANY_REQUESTS;
+                return Self::new(status, "throttled", error.to_string());
+            }
+            SignatureError::ExpiredToken => "this session token has expired".to_owned(),
             SignatureError::UnknownKey => "this access key is unknown".to_owned(),
             _ => format!("{error} (or show a token: Authorization: Bearer TOKEN)"),
         })

@@ -9,6 +9,8 @@ impl From<SignatureError> for ApiError {
         let code = match &error {
             SignatureError::Missing => Code::MissingToken,
             SignatureError::SessionToken | SignatureError::UnknownKey => Code::UnknownClient,
+            SignatureError::ExpiredToken => Code::ExpiredToken,
+            SignatureError::Throttled => Code::Throttling,
             SignatureError::Malformed(
                 Malformed::Service(_) | Malformed::Terminator | Malformed::ScopeDate,
             )

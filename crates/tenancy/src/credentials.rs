@@ -4,14 +4,15 @@ use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 use std::sync::Arc;
 
-use keys::TokenHash;
+use keys::{Keyring, TokenHash};
 use parking_lot::RwLock;
 use runtime::Entropy;
-use types::{AccessKeyId, AccountId, Revision};
+use types::{AccessKeyId, AccountId, Revision, UnixMillis};
 use zeroize::Zeroizing;
 
-use crate::identity::Session;
-use crate::random;
+use crate::identity::{Session, SourceKey};
+use crate::session_tokens::{KeyringSource, SessionTokens};
+use crate::{IssueError, Keychain, Sealer, SessionKey, TokenError, random};
 
 /// Who makes a request, after its signature was verified.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -77,7 +78,7 @@ pub struct AccessKey {
     pub kind: CredentialKind,
 }
 
-const SECRET_CHARS: usize = 40;
+pub(crate) const SECRET_CHARS: usize = 40;
 
 impl AccessKey {
     /// A new one.
@@ -122,6 +123,7 @@ pub struct Credentials {
     given: Arc<HashMap<AccessKeyId, AccessKey>>,
     /// With the revision that says so; without a key where it cannot be used.
     made: Arc<RwLock<HashMap<AccessKeyId, Known>>>,
+    sessions: Arc<SessionTokens>,
 }
 
 type Known = (Revision, Option<MadeKey>);
@@ -130,7 +132,58 @@ impl Credentials {
     /// From a list; the later of two keys with one id wins.
     pub fn new(keys: impl IntoIterator<Item = AccessKey>) -> Self {
         let given = keys.into_iter().map(|key| (key.id.clone(), key)).collect();
-        Self { given: Arc::new(given), made: Arc::default() }
+        Self { given: Arc::new(given), ..Self::default() }
+    }
+
+    /// The same keys with a keyring of their own for session tokens, for tests without a cluster.
+    #[must_use]
+    pub fn with_own_keyring(self, entropy: &dyn Entropy) -> Self {
+        self.sessions.set_source(KeyringSource::Own(Arc::new(Keyring::random(entropy))));
+        self
+    }
+
+    /// Opens session tokens with the cluster's keyring from now on.
+    pub(crate) fn use_keychain(&self, keychain: Keychain) {
+        self.sessions.set_source(KeyringSource::Cluster(keychain));
+    }
+
+    /// Makes a temporary key for `session`. This authorises nothing. `sealer` may be `None` only after [`Self::with_own_keyring`].
+    ///
+    /// # Errors
+    /// [`IssueError`].
+    pub fn issue_session(
+        &self,
+        account: AccountId,
+        session: Session,
+        sealer: Option<&Sealer>,
+        entropy: &dyn Entropy,
+    ) -> Result<SessionKey, IssueError> {
+        self.sessions.issue((account, session), sealer, entropy)
+    }
+
+    /// The temporary key of this id and session token. It reads no record; the gate finds out whether the session's source was revoked.
+    ///
+    /// # Errors
+    /// [`TokenError`].
+    pub fn find_session(
+        &self,
+        id: &str,
+        token: &str,
+        now: UnixMillis,
+    ) -> Result<AccessKey, TokenError> {
+        let id = AccessKeyId::new(id).map_err(|_| TokenError::Invalid)?;
+        // The gate caches grants by id, so an id is either long-term or temporary.
+        if self.given.contains_key(&id) || self.made.read().contains_key(&id) {
+            return Err(TokenError::Invalid);
+        }
+        let key = self.sessions.open(&id, token, now)?;
+        if let CredentialKind::Temporary(session) = &key.kind
+            && let Some(SourceKey::Configured(source)) = session.origin.source_key()
+            && self.given.get(source).is_none_or(|source| source.account != key.account)
+        {
+            return Err(TokenError::Invalid);
+        }
+        Ok(key)
     }
 
     /// The key of this id. One of the configuration goes before one of the records.

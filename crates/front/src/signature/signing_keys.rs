@@ -44,6 +44,11 @@ impl SigningKey {
         }
         hex::digits(context.sign().as_ref())
     }
+
+    /// Signs the policy of a POST form.
+    pub(super) fn sign_policy(&self, policy: &str) -> Digits {
+        hex::digits(hmac::sign(&self.key, policy.as_bytes()).as_ref())
+    }
 }
 
 /// Keys by credential. Only a key that has verified a signature enters, so an unauthenticated client cannot evict any.

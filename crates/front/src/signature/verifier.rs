@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use aws_lc_rs::digest::{SHA256, digest};
+use bytes::Bytes;
 use http::HeaderMap;
 use http::request::Parts;
-use tenancy::{AccessKey, Credentials, Principal};
+use tenancy::{AccessKey, Credentials, Principal, TokenError};
 use types::UnixMillis;
 
 use super::canonical::CanonicalRequest;
@@ -13,6 +14,7 @@ use super::claim::only_header;
 use super::hex::{self, Digits};
 use super::signing_keys::{SigningKey, SigningKeys, is_same};
 use super::{ALGORITHM, ChunkSigner, Claim, Means, Query, Service, SignatureError, version_2};
+use crate::{GuessPacer, Share};
 
 /// Verifies signatures. Clones share the cache of signing keys.
 #[derive(Clone)]
@@ -30,7 +32,7 @@ pub struct Verified {
 }
 
 /// A request whose head names a known access key and whose signature also covers the body.
-pub struct AwaitingBody<'a> {
+pub(super) struct AwaitingBody<'a> {
     verifier: &'a Verifier,
     head: &'a Parts,
     claim: Claim,
@@ -43,43 +45,62 @@ impl Verifier {
         Self { credentials, signing_keys: Arc::default() }
     }
 
-    /// Checks the head of a request for a service other than S3, in any region. The caller reads the body only after this succeeds.
+    /// Authenticates a request for a service other than S3, in any region. The signature covers the body, which `body` receives; it is
+    /// awaited only when the head names a known key.
     ///
     /// # Errors
-    /// The `Authorization` header is missing, malformed, incomplete or out of date, or its key is unknown.
-    pub fn check_head<'a>(
-        &'a self,
-        head: &'a Parts,
+    /// A [`SignatureError`], or the error of `body`.
+    pub async fn authenticate<E: From<SignatureError>>(
+        &self,
+        head: &Parts,
         service: Service,
         now: UnixMillis,
-    ) -> Result<AwaitingBody<'a>, SignatureError> {
+        pacer: &GuessPacer,
+        body: impl Future<Output = Result<(Bytes, Share), E>>,
+    ) -> Result<(Principal, (Bytes, Share)), E> {
         let claim = Claim::from_header(&head.headers, service)?;
-        if only_header(&head.headers, "x-amz-security-token")?.is_some() {
-            return Err(SignatureError::SessionToken);
-        }
+        let id = claim.access_key().to_owned();
+        let verified = match self.check_head(head, claim, now) {
+            Ok(signed) => {
+                let received = body.await?;
+                signed.verify(&received.0).map(|principal| (principal, received))
+            }
+            Err(error) => Err(error),
+        };
+        Ok(paced(pacer, &id, verified).await?)
+    }
+
+    pub(super) fn check_head<'a>(
+        &'a self,
+        head: &'a Parts,
+        claim: Claim,
+        now: UnixMillis,
+    ) -> Result<AwaitingBody<'a>, SignatureError> {
         claim.check_time(now)?;
+        let key = self.find_signer(&claim, &head.headers, now)?;
         claim.check_coverage(&head.headers)?;
-        let key = self.find_key(&claim)?;
         Ok(AwaitingBody { verifier: self, head, claim, key })
     }
 
     /// Verifies a claim of Version 4 for S3, whose time and coverage the caller has checked. The signature covers `x-amz-content-sha256`,
-    /// and the caller must check the body against that. `url_headers` has the headers that a presigned URL carries as parameters.
+    /// and the caller must check the body against that. `url_headers` also has the headers that a presigned URL carries as parameters,
+    /// such as the session token. The caller passes the result through [`paced`].
     ///
     /// # Errors
-    /// [`SignatureError::UnknownKey`] or [`SignatureError::Mismatch`].
+    /// The key or the token is not valid, or the signature does not match.
     pub fn verify_s3(
         &self,
         claim: &Claim,
         head: &Parts,
         query: &Query,
         url_headers: &HeaderMap,
+        now: UnixMillis,
     ) -> Result<Verified, SignatureError> {
-        let key = self.find_key(claim)?;
+        let key = self.find_signer(claim, url_headers, now)?;
         let (payload, url_headers) = match claim.means() {
             Means::Header => (only_header(&head.headers, "x-amz-content-sha256")?, None),
             Means::Query => (Some("UNSIGNED-PAYLOAD"), Some(url_headers)),
-            Means::QueryOfVersion2 => (None, None),
+            Means::QueryOfVersion2 | Means::HeaderOfVersion2 => (None, None),
         };
         let payload = payload.ok_or(SignatureError::Mismatch)?.as_bytes();
         let (service, signed_headers) = (claim.service(), claim.signed_headers());
@@ -91,21 +112,44 @@ impl Verifier {
     /// Verifies a claim of Version 2, whose time the caller has checked. It must sign one of `texts`; see [`version_2::Signed::text`].
     ///
     /// # Errors
-    /// [`SignatureError::UnknownKey`] or [`SignatureError::Mismatch`].
+    /// The key or the token in `headers` is not valid, or the signature does not match.
     pub fn verify_version_2(
         &self,
         claim: &Claim,
         texts: &[String],
+        headers: &HeaderMap,
+        now: UnixMillis,
     ) -> Result<Verified, SignatureError> {
-        let key = self.find_key(claim)?;
+        let key = self.find_signer(claim, headers, now)?;
         if !texts.iter().any(|text| version_2::is_signature(claim.signature(), text, &key.secret)) {
             return Err(SignatureError::Mismatch);
         }
         Ok(Verified { principal: principal_of(key), seed: None })
     }
 
-    fn find_key(&self, claim: &Claim) -> Result<AccessKey, SignatureError> {
-        self.credentials.find(claim.access_key()).ok_or(SignatureError::UnknownKey)
+    fn find_signer(
+        &self,
+        claim: &Claim,
+        headers: &HeaderMap,
+        now: UnixMillis,
+    ) -> Result<AccessKey, SignatureError> {
+        self.find_key(claim.access_key(), only_header(headers, "x-amz-security-token")?, now)
+    }
+
+    /// Some clients send an empty token with a long-term key.
+    pub(super) fn find_key(
+        &self,
+        id: &str,
+        token: Option<&str>,
+        now: UnixMillis,
+    ) -> Result<AccessKey, SignatureError> {
+        let Some(token) = token.filter(|token| !token.is_empty()) else {
+            return self.credentials.find(id).ok_or(SignatureError::UnknownKey);
+        };
+        self.credentials.find_session(id, token, now).map_err(|error| match error {
+            TokenError::Invalid => SignatureError::SessionToken,
+            TokenError::Expired => SignatureError::ExpiredToken,
+        })
     }
 
     fn verify(
@@ -141,10 +185,7 @@ impl Verified {
 
 impl AwaitingBody<'_> {
     /// Verifies the signature over the head and `body`, as it was sent.
-    ///
-    /// # Errors
-    /// [`SignatureError::Mismatch`].
-    pub fn verify(self, body: &[u8]) -> Result<Principal, SignatureError> {
+    pub(super) fn verify(self, body: &[u8]) -> Result<Principal, SignatureError> {
         let Self { verifier, head, claim, key } = self;
         let request = CanonicalRequest {
             service: claim.service(),
@@ -156,6 +197,22 @@ impl AwaitingBody<'_> {
         };
         Ok(verifier.verify(&claim, key, &request)?.principal)
     }
+}
+
+/// Returns the `verdict` on a signature of `key_id`, once the client may learn it.
+///
+/// # Errors
+/// That of `verdict`, or [`SignatureError::Throttled`].
+pub async fn paced<T>(
+    pacer: &GuessPacer,
+    key_id: &str,
+    verdict: Result<T, SignatureError>,
+) -> Result<T, SignatureError> {
+    use SignatureError::{Mismatch, SessionToken, UnknownKey};
+    if matches!(verdict, Ok(_) | Err(Mismatch | SessionToken | UnknownKey)) {
+        pacer.settle(key_id, verdict.is_err()).await.map_err(|_| SignatureError::Throttled)?;
+    }
+    verdict
 }
 
 fn principal_of(key: AccessKey) -> Principal {

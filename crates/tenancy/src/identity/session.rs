@@ -6,6 +6,9 @@ use types::{AccessKeyId, UnixMillis};
 use super::PolicyRef;
 use crate::policy::EntityId;
 
+/// The longest life of any session: 36 hours.
+pub const SESSION_MAX_SECONDS: u32 = 129_600;
+
 /// A temporary identity.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Session {
@@ -50,6 +53,16 @@ pub enum SessionOrigin {
         /// The tenant's groups that the user's groups mapped to.
         groups: Vec<EntityId>,
     },
+}
+
+impl SessionOrigin {
+    /// The long-term key whose rights the session derives from.
+    pub fn source_key(&self) -> Option<&SourceKey> {
+        match self {
+            Self::Key(key) | Self::Federated { key, .. } => Some(key),
+            Self::Role { .. } | Self::Directory { .. } => None,
+        }
+    }
 }
 
 /// The long-term key that asked for a session.

@@ -29,6 +29,7 @@ use zeroize::Zeroizing;
 
 use super::Keychain;
 use crate::damaged;
+use crate::identity::SESSION_MAX_SECONDS;
 
 /// The record.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -78,6 +79,24 @@ impl Known {
     /// Whether it will do so, too, when other keys are in use.
     fn is_whole_in(&self, keyring: &Keyring) -> bool {
         self.is_in(keyring) && self.next.is_none_or(|next| next.is_in(keyring))
+    }
+}
+
+/// The spare keys, as this process last read them. They stay in the file for months, and a stolen one must not forge sessions for so long.
+#[derive(Default)]
+pub(super) struct RetiredKeys {
+    revision: Option<Revision>,
+    /// Oldest first; each rotation appends two.
+    keys: Vec<KeyId>,
+    since: UnixMillis,
+}
+
+impl RetiredKeys {
+    /// The keys of the last rotation serve the sessions that may have begun before its end. Older ones serve none.
+    fn honours(&self, key: KeyId, expires_at: UnixMillis) -> bool {
+        let last_end = self.since.0 + u64::from(SESSION_MAX_SECONDS) * 1000;
+        let age = self.keys.iter().rev().position(|retired| *retired == key);
+        age.is_none_or(|age| age < 2 && expires_at.0 <= last_end)
     }
 }
 
@@ -142,6 +161,11 @@ impl Sealer {
     /// Seals a secret that is to lie at `at`; in hexadecimal digits.
     pub fn seal(&self, at: &Key, secret: &[u8]) -> String {
         hex::encode(&self.control.seal(&*self.entropy, at.as_bytes(), secret))
+    }
+
+    /// The key that seals session tokens.
+    pub(crate) fn control_key(&self) -> &Part {
+        &self.control
     }
 
     /// Whether something is sealed, or wrapped, under a key that is to go.
@@ -328,8 +352,22 @@ impl Keychain {
         Ok((spare.collect(), revision, since))
     }
 
+    /// Whether a session token that `key` has sealed is still good after the rotations since. It reads no record.
+    pub(crate) fn honours_session(&self, key: KeyId, expires_at: UnixMillis) -> bool {
+        self.inner.retired.read().honours(key, expires_at)
+    }
+
+    /// Every machine's keyring worker calls this every few seconds, which keeps [`RetiredKeys`] current.
     async fn known(&self) -> Result<Option<(Known, Revision)>, KvError> {
-        control::read(&*self.inner.kv, &KEYRING.key(&[])?).await
+        let found = control::read::<Known>(&*self.inner.kv, &KEYRING.key(&[])?).await?;
+        if let Some((known, revision)) = &found {
+            let mut retired = self.inner.retired.write();
+            if retired.revision < Some(*revision) {
+                let (keys, since) = (known.spare.clone(), known.spare_since_ms.unwrap_or_default());
+                *retired = RetiredKeys { revision: Some(*revision), keys, since };
+            }
+        }
+        Ok(found)
     }
 
     /// Whether the record was still of `revision`, and is this now.
@@ -346,6 +384,16 @@ mod tests {
     use runtime::SimEntropy;
 
     use super::*;
+
+    #[test]
+    fn sessions_outlive_one_rotation_and_not_two() {
+        let id = |byte| KeyId::from_bytes([byte; 16]);
+        let keys = [1, 2, 3, 4].map(id).into();
+        let retired = RetiredKeys { revision: None, keys, since: UnixMillis(1000) };
+        let (last, later) = (UnixMillis(129_601_000), UnixMillis(129_601_001));
+        assert!(retired.honours(id(4), last) && !retired.honours(id(4), later));
+        assert!(retired.honours(id(6), later) && !retired.honours(id(2), UnixMillis(0)));
+    }
 
     #[test]
     fn the_record_is_golden() {

@@ -14,7 +14,7 @@ use keys::{Generation, KeyId, Keyring, Part, TenantKeys, hex};
 use kv::control::{self, FORMAT_VERSION};
 use kv::lease::BatchIds;
 use kv::{Batch, Guard, Key, Kv, KvError, Versioned, commit_known};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, RwLock};
 use runtime::Runtime;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
@@ -81,13 +81,15 @@ struct Inner {
     writer: BatchIds,
     keyring: watch::Sender<Option<Arc<Keyring>>>,
     tenants: Mutex<HashMap<AccountId, (Revision, Arc<TenantKeys>)>>,
+    retired: RwLock<keyring::RetiredKeys>,
 }
 
 impl Keychain {
     /// Over these records; `writer` names the batches. It has no keyring yet.
     pub fn new(kv: Arc<dyn Kv>, runtime: Runtime, writer: BatchIds) -> Self {
         let (keyring, tenants) = (watch::Sender::new(None), Mutex::default());
-        Self { inner: Arc::new(Inner { kv, runtime, writer, keyring, tenants }) }
+        let retired = RwLock::default();
+        Self { inner: Arc::new(Inner { kv, runtime, writer, keyring, tenants, retired }) }
     }
 
     /// The keys of a tenant, this generation among them. `None` while they cannot be opened here.
