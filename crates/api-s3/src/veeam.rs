@@ -1,4 +1,5 @@
 //! The two documents of Veeam's Smart Object Storage API, which every bucket appears to hold. A stored object of the same key hides one.
+//! They describe the cluster, so only the owner's tenant sees them.
 
 use http::{StatusCode, header};
 use objects::{BucketCapacity, ChecksumAlgorithm, ChecksumValue, GetError, GetRequest};
@@ -7,6 +8,7 @@ use tenancy::action::GetObject;
 use crate::call::Call;
 use crate::dates::http_date;
 use crate::error::ApiResult;
+use crate::features::permission;
 use crate::mapping;
 use crate::ops::Operation;
 use crate::reply::{Reply, ReplyBody};
@@ -36,12 +38,18 @@ impl VeeamDocument {
     /// Answers with the whole document, whatever range or conditions the request has.
     pub(crate) async fn answer(self, operation: Operation, call: Call) -> ApiResult<Reply> {
         let proof = call.may_object::<GetObject>().await?;
+        if call.account().ok() != Some(proof.resource().bucket.owner) {
+            return operation.run(call).await;
+        }
         let stored = call.engine().head_object(proof, GetRequest::default()).await;
         if !matches!(stored, Err(GetError::NoSuchKey | GetError::DeleteMarker { .. })) {
             return operation.run(call).await;
         }
         let document = match self {
-            Self::System => system_info(),
+            Self::System => {
+                permission::on_new_object::<GetObject>(&call, None).await?;
+                system_info()
+            }
             Self::Capacity => {
                 let capacity = call.engine().bucket_capacity(call.may_object().await?).await;
                 capacity_info(capacity.map_err(mapping::failure)?)

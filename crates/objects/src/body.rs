@@ -219,7 +219,7 @@ async fn expect_end(body: &mut BodyStream) -> Result<(), BodyError> {
 }
 
 /// Compares what was declared with what was computed; the checksum, if there is one.
-fn verify(
+pub(crate) fn verify(
     declared: DeclaredDigests,
     digests: Digests,
 ) -> Result<Option<ChecksumValue>, DigestMismatch> {

@@ -8,6 +8,8 @@ use tenancy::action::GetObject;
 
 use crate::engine::Engine;
 use crate::error::Failure;
+use crate::model::Tags;
+use crate::proof;
 use crate::schema::Home;
 use crate::schema::counter::{self, Counter};
 
@@ -24,12 +26,15 @@ impl Engine {
     /// Measures the bucket of the object that the proof names.
     ///
     /// # Errors
-    /// [`Failure::Kv`].
+    /// [`Failure::AccessDenied`] or [`Failure::Kv`].
     pub async fn bucket_capacity(
         &self,
         proof: Authorized<GetObject>,
     ) -> Result<BucketCapacity, Failure> {
-        let home = Home::of(proof.into_resource().bucket.id);
+        let (document, check) = proof.into_object();
+        // The document is not stored: it has no tags, and is private to the bucket's owner.
+        proof::apply(&check, &Tags::new(), None)?;
+        let home = Home::of(document.bucket.id);
         let keys =
             [Counter::Bytes, Counter::NoncurrentBytes].map(|which| counter::key(home, which));
         let counters = self.look(keys).await?.into_iter().flatten();

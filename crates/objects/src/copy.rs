@@ -25,7 +25,7 @@ use crate::model::{
     StoredChecksum, WriteResult,
 };
 use crate::multipart::as_body;
-use crate::proof::VersionProof;
+use crate::proof::{VersionProof, VersionTarget};
 use crate::schema::object::{Body, Object};
 use crate::schema::reference::Target;
 use crate::schema::version::VersionName;
@@ -43,8 +43,7 @@ pub(crate) struct Source {
 impl Source {
     /// Its version, for the reply.
     pub(crate) fn shown_name(&self) -> Option<VersionName> {
-        let StoredObject { bucket, object, .. } = &self.stored;
-        bucket.shown_name(object.lineage.name(object.version))
+        self.stored.shown_name()
     }
 
     /// The plaintext of `range`; `None` when the source must be read again.
@@ -74,8 +73,7 @@ struct Rewritten {
 
 /// One CopyObject. A checksum or a rewritten body serves later attempts too, as long as the source keeps its version.
 struct CopyJob<'a> {
-    from: Place<'a>,
-    name: Option<VersionName>,
+    from: &'a VersionTarget,
     target: &'a ObjectRef,
     request: &'a CopyRequest,
     chosen: Chosen,
@@ -92,16 +90,15 @@ impl Engine {
         &self,
         source: impl Into<VersionProof<GetObject>>,
         target: Authorized<PutObject>,
-        request: CopyRequest,
+        mut request: CopyRequest,
     ) -> Result<WriteResult, CopyError> {
-        let ((source, name), target) = (source.into().into_parts(), target.into_resource());
-        self.check_options(&request.options).await?;
+        let (source, target) = (source.into().into_target(), target.into_resource());
+        self.check_options(&mut request.options, &target.bucket).await?;
         let to = Place::of(&target);
         let chosen = self.choose_class(to.home, request.class.clone()).await?;
         let committer = &Committer::new(self, to.current_key());
-        let (from, target, request) = (Place::of(&source), &target, &request);
-        let job =
-            &mut CopyJob { from, name, target, request, chosen, computed: None, rewritten: None };
+        let (from, target, request) = (&source, &target, &request);
+        let job = &mut CopyJob { from, target, request, chosen, computed: None, rewritten: None };
         kv::transact_with(&self.inner.runtime, job, |job| async move {
             Ok(match Box::pin(self.try_copy(job, committer)).await? {
                 Some(result) => Attempt::Done(result),
@@ -117,14 +114,13 @@ impl Engine {
         job: &mut CopyJob<'_>,
         committer: &Committer<'_>,
     ) -> Result<Option<WriteResult>, CopyError> {
-        let (from, to, request) = (job.from, Place::of(job.target), job.request);
+        let (from, to, request) = (job.from.place(), Place::of(job.target), job.request);
         let (conditions, encryption) = (&request.source_conditions, &request.options.encryption);
-        let source =
-            self.find_source(from, job.name, conditions, request.source_key.as_ref()).await?;
+        let source = self.find_source(job.from, conditions, request.source_key.as_ref()).await?;
         let (stored, key) = (&source.stored, self.read_key(to).await?);
         request.conditions.check(key.etag()).map_err(PutError::from)?;
         // Copying a named version onto its key restores it, unless the bucket never had versions.
-        let may_be_idle = job.name.and(source.shown_name()).is_none()
+        let may_be_idle = !(job.from.is_named() && source.shown_name().is_some())
             && from.current_key() == to.current_key()
             && *encryption == EncryptionRequest::BucketDefault
             && self.has_default_encryption(&key.bucket, stored.object.seal.as_ref()).await?;
@@ -147,7 +143,7 @@ impl Engine {
             return Ok(None);
         };
         let tags = request.options.tags.as_ref().unwrap_or(&stored.object.tags).clone();
-        let mut object = Object { tags, lock, seal, ..object };
+        let mut object = Object { tags, lock, seal, acl: request.options.acl.clone(), ..object };
         let mut ledger = Ledger::new(object.last_modified);
         let source_key = from.object_key(&stored.object, stored.is_head);
         ledger.guard(Guard::Revision(source_key, stored.revision));
@@ -164,14 +160,13 @@ impl Engine {
     /// Finds the source of a copy. A condition that would answer "not modified" to a reader is a failed precondition here.
     pub(crate) async fn find_source(
         &self,
-        from: Place<'_>,
-        name: Option<VersionName>,
+        from: &VersionTarget,
         conditions: &ReadConditions,
         customer: Option<&CustomerKey>,
     ) -> Result<Source, CopyError> {
         let began = self.inner.reads.begin();
-        let stored = self.find_object_with_body(from, name).await.map_err(CopyError::Source)?;
-        let key = self.unwrap_key(from.home.bucket(), stored.object.seal.as_ref(), customer);
+        let stored = self.find_permitted_with_body(from).await.map_err(CopyError::Source)?;
+        let key = self.unwrap_key(from.object.bucket.id, stored.object.seal.as_ref(), customer);
         let key = key.await.map_err(unreadable)?;
         conditions.check(stored.object.etag, stored.object.last_modified).map_err(|error| {
             CopyError::Source(match error {

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, HashMap};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use kv::Attempt;
-use tenancy::action::{BypassGovernanceRetention, DeleteObject};
-use tenancy::{Authorized, ObjectRef};
+use tenancy::action::{BypassGovernanceRetention, DeleteObject, GetObject};
+use tenancy::{Authorized, ObjectCheck, ObjectRef};
 use tracing::Instrument as _;
 use types::{BucketId, UnixMillis, VersionId, limits};
 
@@ -16,8 +16,8 @@ use crate::engine::Engine;
 use crate::error::Failure;
 use crate::ledger::{Ledger, Place};
 use crate::lock::LockWaiver;
-use crate::model::EtagCondition;
-use crate::proof::VersionProof;
+use crate::model::{EtagCondition, Tags};
+use crate::proof::{self, VersionProof};
 use crate::schema::bucket::Versioning;
 use crate::schema::version::{DeleteMarker, Lineage, Version, VersionName};
 use crate::schema::{Home, bucket, object};
@@ -41,6 +41,8 @@ pub struct DeleteRequest {
     pub conditions: DeleteConditions,
     /// Lifts a retention in governance mode, if it is a proof for the same object.
     pub bypass: Option<Authorized<BypassGovernanceRetention>>,
+    /// The permission to read the object, if a condition reveals its content. The compared revision completes its decision.
+    pub reader: Option<Authorized<GetObject>>,
 }
 
 /// Conditions on the version that a delete names, or else on the current one.
@@ -71,7 +73,12 @@ pub enum DeleteOutcome {
 
 impl From<Authorized<DeleteObject>> for DeleteRequest {
     fn from(proof: Authorized<DeleteObject>) -> Self {
-        Self { proof: proof.into(), conditions: DeleteConditions::default(), bypass: None }
+        Self {
+            proof: proof.into(),
+            conditions: DeleteConditions::default(),
+            bypass: None,
+            reader: None,
+        }
     }
 }
 
@@ -81,13 +88,15 @@ struct DeleteOrder {
     name: Option<VersionName>,
     conditions: DeleteConditions,
     bypasses_governance: bool,
+    read_check: ObjectCheck,
 }
 
 impl DeleteOrder {
     fn new(request: DeleteRequest) -> Self {
         let (target, name) = request.proof.into_parts();
         let bypasses_governance = request.bypass.is_some_and(|proof| *proof.resource() == target);
-        Self { target, name, conditions: request.conditions, bypasses_governance }
+        let read_check = request.reader.map(|proof| proof.into_object().1).unwrap_or_default();
+        Self { target, name, conditions: request.conditions, bypasses_governance, read_check }
     }
 
     /// Whether it removes the current object, given that the bucket never had versioning.
@@ -206,7 +215,14 @@ impl Engine {
             let adds_marker =
                 order.name.is_none() && key.bucket.flags.versioning != Versioning::Off;
             if order.conditions != DeleteConditions::default() {
-                match found.as_ref().and_then(|found| found.version.object()) {
+                let object = found.as_ref().and_then(|found| found.version.object());
+                match object {
+                    Some(object) => {
+                        proof::apply(&order.read_check, &object.tags, object.acl.as_ref())?
+                    }
+                    None => proof::apply(&order.read_check, &Tags::new(), None)?,
+                }
+                match object {
                     None => return Ok(Attempt::Done(DeleteOutcome::Absent)),
                     Some(object) if order.conditions.hold_for(object) => {}
                     Some(_) => return Ok(Attempt::Done(DeleteOutcome::Mismatch)),

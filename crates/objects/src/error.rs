@@ -16,6 +16,9 @@ pub enum Failure {
     /// The bucket was deleted since the gate looked.
     #[error("the bucket does not exist")]
     NoSuchBucket,
+    /// The tags or the ACL of the stored object refuse the caller.
+    #[error("access denied")]
+    AccessDenied,
     /// No operator has made this class, or it was removed.
     #[error("there is no storage class {0}")]
     NoSuchClass(StorageClass),
@@ -60,6 +63,7 @@ impl Failure {
         match self {
             Self::NoSuchBucket => Self::NoSuchBucket,
             Self::NoSuchClass(name) => Self::NoSuchClass(name.clone()),
+            Self::AccessDenied => Self::AccessDenied,
             Self::Unknown => Self::Unknown,
             Self::Fenced => Self::Fenced,
             Self::Contended => Self::Contended,
@@ -90,6 +94,7 @@ impl Failure {
             Self::Seal(error) => error.kind(),
             Self::Archive(error) => error.kind(),
             Self::Kv(error) => error.kind(),
+            Self::AccessDenied => ErrorKind::Denied,
             Self::Unknown => ErrorKind::Unknown,
             Self::Fenced | Self::Contended => ErrorKind::Unavailable,
             Self::Damaged(_) | Self::Read(ReadError::Corrupt) => ErrorKind::Corrupt,

@@ -5,8 +5,8 @@ use std::ops::Range;
 use blobs::digest::ChecksumKind;
 use bytes::Bytes;
 use kv::Versioned;
-use tenancy::action::{GetObject, VersionedAction};
-use types::{AccountId, Revision};
+use tenancy::action::GetObject;
+use types::Revision;
 
 use crate::engine::Engine;
 use crate::error::{Failure, GetError};
@@ -38,13 +38,13 @@ impl Engine {
         proof: impl Into<VersionProof<GetObject>>,
         request: GetRequest,
     ) -> Result<GetResult, GetError> {
-        let (source, name) = proof.into().into_parts();
-        let place = Place::of(&source);
+        let source = proof.into().into_target();
+        let place = source.place();
         for _ in 0..LOOKS_MAX {
             let began = self.inner.reads.begin();
-            let mut found = self.find_object_with_body(place, name).await?;
+            let mut found = self.find_permitted_with_body(&source).await?;
             let (seal, customer) = (found.object.seal.as_ref(), request.customer_key.as_ref());
-            let key = self.unwrap_key(source.bucket.id, seal, customer).await?;
+            let key = self.unwrap_key(place.home.bucket(), seal, customer).await?;
             request.conditions.check(found.object.etag, found.object.last_modified)?;
             self.check_readable(&found.object)?;
             let selected = self.select(&found.object, request.selection, began).await?;
@@ -70,11 +70,11 @@ impl Engine {
         proof: impl Into<VersionProof<GetObject>>,
         request: GetRequest,
     ) -> Result<ObjectInfo, GetError> {
-        let (source, name) = proof.into().into_parts();
-        let place = Place::of(&source);
+        let source = proof.into().into_target();
+        let place = source.place();
         for _ in 0..LOOKS_MAX {
             let began = self.inner.reads.begin();
-            let found = self.find_object(place, name).await?;
+            let found = self.find_permitted(&source).await?;
             check_customer_key(found.object.seal.as_ref(), request.customer_key.as_ref())?;
             request.conditions.check(found.object.etag, found.object.last_modified)?;
             let selected = self.select(&found.object, request.selection, began).await?;
@@ -83,18 +83,6 @@ impl Engine {
             }
         }
         Err(Failure::Contended.into())
-    }
-
-    /// The owner of an object that exists, for an action `A` that needs nothing else of it.
-    ///
-    /// # Errors
-    /// [`GetError::NoSuchKey`] when it does not.
-    pub async fn object_owner<A: VersionedAction>(
-        &self,
-        proof: VersionProof<A>,
-    ) -> Result<AccountId, GetError> {
-        let (source, name) = proof.into_parts();
-        Ok(self.find_object(Place::of(&source), name).await?.bucket.owner)
     }
 
     /// An object's facts, and if `page` is there a page of its parts. An object that was not uploaded in parts has none.
@@ -108,11 +96,11 @@ impl Engine {
         page: Option<PartsAfter>,
         customer_key: Option<&CustomerKey>,
     ) -> Result<ObjectAttributes, GetError> {
-        let (source, name) = proof.into().into_parts();
-        let place = Place::of(&source);
+        let source = proof.into().into_target();
+        let place = source.place();
         for _ in 0..LOOKS_MAX {
             let began = self.inner.reads.begin();
-            let found = self.find_object(place, name).await?;
+            let found = self.find_permitted(&source).await?;
             let object = &found.object;
             check_customer_key(object.seal.as_ref(), customer_key)?;
             conditions.check(object.etag, object.last_modified)?;
@@ -152,6 +140,7 @@ impl Engine {
             range: selected.range,
             partial: selected.partial,
             tags: object.tags,
+            acl: object.acl,
             lock: object.lock,
             restore: object.restore,
         }

@@ -106,9 +106,9 @@ impl Listable for ListedObject {
     }
 
     fn decode(key: String, (): (), value: &[u8]) -> Result<Self, Undecodable> {
-        let Summary { len, etag, last_modified, checksum, class, restore } =
+        let Summary { len, etag, last_modified, checksum, class, restore, owner } =
             Summary::decode(value)?;
-        Ok(Self { key, len, etag: etag.to_text(), last_modified, checksum, class, restore })
+        Ok(Self { key, owner, len, etag: etag.to_text(), last_modified, checksum, class, restore })
     }
 }
 

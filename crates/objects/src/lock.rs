@@ -7,15 +7,13 @@ use tenancy::Authorized;
 use tenancy::action::{
     BypassGovernanceRetention, GetBucketObjectLockConfiguration, GetObjectLegalHold,
     GetObjectRetention, PutBucketObjectLockConfiguration, PutObjectLegalHold, PutObjectRetention,
-    VersionedAction,
 };
 use types::{ErrorKind, UnixMillis};
 
 use crate::bucket_settings::BucketState;
 use crate::engine::Engine;
 use crate::error::{Failure, GetError};
-use crate::ledger::Place;
-use crate::proof::VersionProof;
+use crate::proof::{VersionProof, VersionTarget};
 use crate::schema::Home;
 use crate::schema::bucket::Versioning;
 use crate::schema::lock::{DefaultRetention, ObjectLock, Retention, RetentionMode};
@@ -210,14 +208,12 @@ impl Engine {
         retention: Option<Retention>,
         bypass: Option<Authorized<BypassGovernanceRetention>>,
     ) -> Result<(), GetError> {
-        let (target, name) = proof.into().into_parts();
-        let place = Place::of(&target);
-        self.read_bucket(place.home).await?.require_lock()?;
-        let bypasses_governance = bypass.is_some_and(|proof| *proof.resource() == target);
+        let target = proof.into().into_target();
+        self.require_lock_of(&target).await?;
+        let bypasses_governance = bypass.is_some_and(|proof| *proof.resource() == target.object);
         let waiver = LockWaiver { now: self.lock_time().await?, bypasses_governance };
-        let changed = self.update_object(place, name, |_, object| {
-            object.lock.retain(retention, waiver).map_err(|error| GetError::Failure(error.into()))
-        });
+        let changed =
+            self.update_object(&target, |object| Ok(object.lock.retain(retention, waiver)?));
         changed.await.map(drop)
     }
 
@@ -230,12 +226,11 @@ impl Engine {
         proof: impl Into<VersionProof<PutObjectLegalHold>>,
         is_on: bool,
     ) -> Result<(), GetError> {
-        let (target, name) = proof.into().into_parts();
-        let place = Place::of(&target);
-        self.read_bucket(place.home).await?.require_lock()?;
-        let changed = self.update_object(place, name, |_, object| {
+        let target = proof.into().into_target();
+        self.require_lock_of(&target).await?;
+        let changed = self.update_object(&target, |object| {
             object.lock.legal_hold = Some(is_on);
-            Ok::<(), GetError>(())
+            Ok(())
         });
         changed.await.map(drop)
     }
@@ -248,7 +243,7 @@ impl Engine {
         &self,
         proof: impl Into<VersionProof<GetObjectRetention>>,
     ) -> Result<Option<Retention>, GetError> {
-        Ok(self.read_lock(proof.into()).await?.retention)
+        Ok(self.read_lock(proof.into().into_target()).await?.retention)
     }
 
     /// The legal hold of a version; `None` if it was never set.
@@ -259,16 +254,20 @@ impl Engine {
         &self,
         proof: impl Into<VersionProof<GetObjectLegalHold>>,
     ) -> Result<Option<bool>, GetError> {
-        Ok(self.read_lock(proof.into()).await?.legal_hold)
+        Ok(self.read_lock(proof.into().into_target()).await?.legal_hold)
     }
 
-    async fn read_lock<A: VersionedAction>(
-        &self,
-        proof: VersionProof<A>,
-    ) -> Result<ObjectLock, GetError> {
-        let (target, name) = proof.into_parts();
-        let place = Place::of(&target);
-        self.read_bucket(place.home).await?.require_lock()?;
-        Ok(self.find_object(place, name).await?.object.lock)
+    async fn read_lock(&self, target: VersionTarget) -> Result<ObjectLock, GetError> {
+        self.require_lock_of(&target).await?;
+        Ok(self.find_permitted(&target).await?.object.lock)
+    }
+
+    /// Refuses a bucket without object lock. A caller whom the gate has not yet allowed learns that only if the object allows it.
+    async fn require_lock_of(&self, target: &VersionTarget) -> Result<(), GetError> {
+        let found = self.read_bucket(target.place().home).await?.require_lock();
+        if found.is_err() && target.is_pending() {
+            self.find_permitted(target).await?;
+        }
+        Ok(found?)
     }
 }

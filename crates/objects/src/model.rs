@@ -7,6 +7,7 @@ use blobs::digest::{ChecksumAlgorithm, ChecksumKind, ChecksumValue};
 pub use blobs::{BodyStream, OutputStream};
 use erasure::Geometry;
 use lifecycle::ExpiryDate;
+use tenancy::policy::acl::Acl;
 use types::{AccountId, BucketId, BucketName, PartNumber, StorageClass, UnixMillis, UploadId};
 
 use crate::schema::lock::ObjectLock;
@@ -39,7 +40,19 @@ pub struct ObjectHeaders {
 /// The tags of an object or a bucket, by key.
 pub type Tags = BTreeMap<String, String>;
 
-/// The tags, lock and encryption that a write asks for.
+/// The owner of an object or an upload, as its record names it.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ObjectOwner {
+    /// The bucket's owner.
+    #[default]
+    Bucket,
+    /// This tenant.
+    Account(AccountId),
+    /// A caller without a key.
+    Anonymous,
+}
+
+/// The tags, lock, encryption and ACL that a write asks for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct WriteOptions {
     /// `None`: a copy keeps the tags of its source, any other write has none.
@@ -48,6 +61,8 @@ pub struct WriteOptions {
     pub lock: ObjectLock,
     /// The encryption.
     pub encryption: EncryptionRequest,
+    /// The owner and the grants; `None` is private to the bucket's owner, also for a copy.
+    pub acl: Option<Acl>,
 }
 
 /// `If-Match` and `If-None-Match` of a write, against the current object.
@@ -216,6 +231,8 @@ pub struct ObjectInfo {
     pub expiry: Option<ExpiryDate>,
     /// Its tags.
     pub tags: Tags,
+    /// Its stored owner and grants; `None` is private to the bucket's owner.
+    pub acl: Option<Acl>,
     /// Its retention and legal hold.
     pub lock: ObjectLock,
     /// Its restore, if it is archived.
@@ -305,6 +322,8 @@ pub struct ListPage {
 pub struct ListedObject {
     /// Its key.
     pub key: String,
+    /// Its owner.
+    pub owner: ObjectOwner,
     /// Length in bytes.
     pub len: u64,
     /// ETag without quotes.
@@ -330,6 +349,8 @@ pub struct NewUpload {
     pub checksum: Option<(ChecksumAlgorithm, ChecksumKind)>,
     /// Its tags, lock and encryption.
     pub options: WriteOptions,
+    /// The condition keys of the request, with their values, for the decisions on its parts.
+    pub condition_keys: Vec<(String, String)>,
 }
 
 /// An upload that has just begun.
@@ -409,6 +430,10 @@ pub struct PartPage {
     pub parts: Vec<PartInfo>,
     /// When there are more: the last number of this page.
     pub next: Option<u16>,
+    /// The tenant that began the upload.
+    pub initiator: Option<AccountId>,
+    /// The owner of the object to be.
+    pub owner: ObjectOwner,
     /// The upload's checksum, as it was created.
     pub checksum: Option<(ChecksumAlgorithm, ChecksumKind)>,
     /// The storage class of the object to be.
@@ -441,6 +466,10 @@ pub struct UploadInfo {
     pub upload: UploadId,
     /// When it was begun.
     pub initiated: UnixMillis,
+    /// The tenant that began it.
+    pub initiator: AccountId,
+    /// The owner of the object to be.
+    pub owner: ObjectOwner,
     /// Its checksum.
     pub checksum: Option<(ChecksumAlgorithm, ChecksumKind)>,
     /// The storage class of the object to be.

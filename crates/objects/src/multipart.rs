@@ -16,8 +16,9 @@ mod put_part;
 
 pub(crate) use abort::give_up;
 pub(crate) use copy_part::as_body;
-use tenancy::ObjectRef;
-use types::{Revision, UploadId};
+use tenancy::action::{Action, ReadOwnSettings, Unconditional};
+use tenancy::{Authorized, ObjectRef, UploadProof};
+use types::{AccountId, ObjectKey, Revision, UploadId};
 
 use crate::engine::Engine;
 use crate::error::{Failure, UploadError};
@@ -30,11 +31,36 @@ pub(crate) struct UploadPlace {
     pub(crate) home: Home,
     pub(crate) key: String,
     pub(crate) id: UploadId,
+    /// Set when the caller may use only the uploads that this tenant began.
+    initiator: Option<AccountId>,
 }
 
 impl UploadPlace {
     fn of(object: ObjectRef, id: UploadId) -> Self {
-        Self { home: Home::of(object.bucket.id), key: object.key.as_str().to_owned(), id }
+        Self {
+            home: Home::of(object.bucket.id),
+            key: object.key.as_str().to_owned(),
+            id,
+            initiator: None,
+        }
+    }
+
+    fn of_proof<A>(proof: UploadProof<A>, id: UploadId) -> Self
+    where
+        A: Action<Resource = ObjectRef, Depends = Unconditional>,
+    {
+        let (object, initiator) = proof.into_parts();
+        Self { initiator, ..Self::of(object, id) }
+    }
+
+    /// The upload and its revision from a look-up of its record, if the caller may use it.
+    fn admit(&self, found: Option<kv::Versioned>) -> Result<(Upload, Revision), UploadError> {
+        let found = found.ok_or(UploadError::NoSuchUpload)?;
+        let upload = Upload::decode(&found.value).map_err(Failure::from)?;
+        if self.initiator.is_some_and(|initiator| initiator != upload.initiator) {
+            return Err(Failure::AccessDenied.into());
+        }
+        Ok((upload, found.revision))
     }
 
     fn record_key(&self) -> kv::Key {
@@ -43,10 +69,25 @@ impl UploadPlace {
 }
 
 impl Engine {
+    /// The condition keys of the request that began an upload; none if there is no such upload.
+    ///
+    /// # Errors
+    /// [`UploadError::Failure`] only.
+    pub async fn upload_condition_keys(
+        &self,
+        proof: Authorized<ReadOwnSettings>,
+        key: ObjectKey,
+        id: UploadId,
+    ) -> Result<Vec<(String, String)>, UploadError> {
+        let place = UploadPlace::of(ObjectRef { bucket: proof.into_resource(), key }, id);
+        match self.find_upload(&place).await {
+            Err(UploadError::NoSuchUpload) => Ok(Vec::new()),
+            found => Ok(found?.0.condition_keys),
+        }
+    }
+
     /// The upload, and the revision of its record.
     async fn find_upload(&self, place: &UploadPlace) -> Result<(Upload, Revision), UploadError> {
-        let found = self.inner.kv.get(&place.record_key()).await.map_err(Failure::from)?;
-        let found = found.ok_or(UploadError::NoSuchUpload)?;
-        Ok((Upload::decode(&found.value).map_err(Failure::from)?, found.revision))
+        place.admit(self.inner.kv.get(&place.record_key()).await.map_err(Failure::from)?)
     }
 }

@@ -1,11 +1,22 @@
 //! Proofs that name the current version of an object or a given one. AWS has separate actions for the two.
+//!
+//! The decision on most of these actions may depend on the object's tags and ACL. Such a proof becomes a [`VersionTarget`], which keeps the
+//! version's name to itself: only the look-ups here find the version, and each of them completes the decision on the revision that it found.
 
-use tenancy::action::VersionedAction;
-use tenancy::{Authorized, ObjectRef};
+use tenancy::action::{OnRevision, Unconditional, VersionedAction};
+use tenancy::policy::ObjectFacts;
+use tenancy::policy::acl::Acl;
+use tenancy::{Authorized, BucketRef, ObjectCheck, ObjectRef};
 
+use crate::engine::Engine;
+use crate::error::{Failure, GetError};
+use crate::ledger::Place;
+use crate::model::{ObjectInfo, Tags};
 use crate::schema::version::VersionName;
+use crate::versions::StoredObject;
 
 /// The permission to do `A` to one version of an object.
+#[must_use = "the stored object may still refuse"]
 pub enum VersionProof<A: VersionedAction> {
     /// The current version.
     Current(Authorized<A>),
@@ -19,12 +30,116 @@ impl<A: VersionedAction> From<Authorized<A>> for VersionProof<A> {
     }
 }
 
-impl<A: VersionedAction> VersionProof<A> {
+impl<A: VersionedAction<Depends = Unconditional>> VersionProof<A> {
     /// The object and the name of the version.
     pub(crate) fn into_parts(self) -> (ObjectRef, Option<VersionName>) {
         match self {
-            Self::Current(proof) => (proof.resource().clone(), None),
-            Self::Named(proof, name) => (proof.resource().clone(), Some(name)),
+            Self::Current(proof) => (proof.into_resource(), None),
+            Self::Named(proof, name) => (proof.into_resource(), Some(name)),
         }
+    }
+}
+
+impl<A: VersionedAction<Depends = OnRevision>> VersionProof<A> {
+    /// The object's bucket.
+    pub fn bucket(&self) -> &BucketRef {
+        &self.parts().0.bucket
+    }
+
+    /// Completes the decision on a revision that the engine has served under another proof.
+    #[must_use]
+    pub fn allows(self, info: &ObjectInfo) -> bool {
+        apply(self.parts().2, &info.tags, info.acl.as_ref()).is_ok()
+    }
+
+    fn parts(&self) -> (&ObjectRef, Option<VersionName>, &ObjectCheck) {
+        match self {
+            Self::Current(proof) => (proof.resource(), None, proof.object_check()),
+            Self::Named(proof, name) => (proof.resource(), Some(*name), proof.object_check()),
+        }
+    }
+
+    pub(crate) fn into_target(self) -> VersionTarget {
+        let ((object, check), name) = match self {
+            Self::Current(proof) => (proof.into_object(), None),
+            Self::Named(proof, name) => (proof.into_object(), Some(name)),
+        };
+        VersionTarget { object, name, check }
+    }
+}
+
+/// A version that the caller may use if its record agrees.
+pub(crate) struct VersionTarget {
+    pub(crate) object: ObjectRef,
+    name: Option<VersionName>,
+    check: ObjectCheck,
+}
+
+impl VersionTarget {
+    pub(crate) fn place(&self) -> Place<'_> {
+        Place::of(&self.object)
+    }
+
+    pub(crate) fn is_named(&self) -> bool {
+        self.name.is_some()
+    }
+
+    pub(crate) fn is_pending(&self) -> bool {
+        self.check.is_pending()
+    }
+
+    fn admit(&self, found: StoredObject) -> Result<StoredObject, GetError> {
+        apply(&self.check, &found.object.tags, found.object.acl.as_ref())?;
+        Ok(found)
+    }
+}
+
+/// The tags as a decision takes them; none unless the decision is still open.
+fn pairs(check: &ObjectCheck, tags: &Tags) -> Vec<(String, String)> {
+    if check.is_pending() { tags.clone().into_iter().collect() } else { Vec::new() }
+}
+
+/// Completes a decision on a revision with these tags and this ACL.
+pub(crate) fn apply(check: &ObjectCheck, tags: &Tags, acl: Option<&Acl>) -> Result<(), Failure> {
+    let tags = pairs(check, tags);
+    if check.allows(|| ObjectFacts { tags: &tags, acl }) {
+        Ok(())
+    } else {
+        Err(Failure::AccessDenied)
+    }
+}
+
+impl Engine {
+    /// The target's object without its inline body, if the caller may use this revision.
+    pub(crate) async fn find_permitted(
+        &self,
+        target: &VersionTarget,
+    ) -> Result<StoredObject, GetError> {
+        target.admit(self.find_object(target.place(), target.name).await?)
+    }
+
+    /// As [`Self::find_permitted`], with the inline body.
+    pub(crate) async fn find_permitted_with_body(
+        &self,
+        target: &VersionTarget,
+    ) -> Result<StoredObject, GetError> {
+        target.admit(self.find_object_with_body(target.place(), target.name).await?)
+    }
+
+    /// Refuses a caller whom the stored object refuses now, so that a face need not read a body first. Reads nothing if the gate has decided.
+    ///
+    /// # Errors
+    /// [`Failure::AccessDenied`], or those of a read of the version.
+    pub async fn precheck<A>(&self, proof: &VersionProof<A>) -> Result<(), GetError>
+    where
+        A: VersionedAction<Depends = OnRevision>,
+    {
+        let (object, name, check) = proof.parts();
+        if !check.is_pending() {
+            return Ok(());
+        }
+        let found = self.find_object(Place::of(object), name).await?.object;
+        let facts = ObjectFacts { tags: &pairs(check, &found.tags), acl: found.acl.as_ref() };
+        if check.refuses(facts) { Err(Failure::AccessDenied.into()) } else { Ok(()) }
     }
 }

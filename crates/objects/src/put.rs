@@ -9,6 +9,7 @@ use types::{StorageClass, limits};
 
 use std::sync::atomic::Ordering;
 
+use crate::acl;
 use crate::body::{BodyTarget, Taken};
 use crate::bucket_settings::BucketState;
 use crate::classes::Chosen;
@@ -52,18 +53,40 @@ impl Engine {
         proof: Authorized<PutObject>,
         request: PutRequest,
     ) -> Result<WriteResult, PutError> {
+        self.put(proof, request, true).await
+    }
+
+    /// As [`Self::put_object`] for a body whose length may differ from the request's by [`crate::ESTIMATE_ERROR_MAX_BYTES`]. A body that does
+    /// differ is written twice.
+    ///
+    /// # Errors
+    /// As [`Self::put_object`].
+    pub async fn put_estimated(
+        &self,
+        proof: Authorized<PutObject>,
+        request: PutRequest,
+    ) -> Result<WriteResult, PutError> {
+        self.put(proof, request, false).await
+    }
+
+    async fn put(
+        &self,
+        proof: Authorized<PutObject>,
+        request: PutRequest,
+        is_len_exact: bool,
+    ) -> Result<WriteResult, PutError> {
         if request.len > limits::PUT_MAX_BYTES {
             return Err(PutError::TooLarge);
         }
         let target = proof.into_resource();
         let place = Place::of(&target);
-        let PutRequest { len, headers, class, digests, conditions, body, options } = request;
-        self.check_options(&options).await?;
+        let PutRequest { len, headers, class, digests, conditions, body, mut options } = request;
+        self.check_options(&mut options, &target.bucket).await?;
         let Chosen { class, asked } = self.choose_class(place.home, class).await?;
         let has_digest = digests.md5.is_some() || digests.checksum.is_some();
-        let WriteOptions { tags, lock, encryption } = options;
+        let WriteOptions { tags, lock, encryption, acl } = options;
         let (bucket, key) = (&target.bucket, self.new_body_key(&encryption).await?);
-        let terms = PutTerms { conditions, lock, has_digest, bucket, encryption, key };
+        let mut terms = PutTerms { conditions, lock, has_digest, bucket, encryption, key };
         let key = terms.key.as_ref();
         if len > limits::INLINE_MAX_BYTES as u64 {
             // The commit decides; this spares the client from sending what cannot be stored.
@@ -73,16 +96,31 @@ impl Engine {
             self.probe_seal(bucket, &terms.encryption, key).await?;
         }
         let to = BodyTarget { home: place.home, asked, key };
-        let taken = self.take_body(to, len, body, digests, None).await?;
+        let taken = if is_len_exact {
+            self.take_body(to, len, body, digests, None).await?
+        } else {
+            let (taken, new_key) = Box::pin(self.take_estimated(to, len, body, digests)).await?;
+            terms.key = new_key.or(terms.key);
+            taken
+        };
         let object = Object {
             tags: tags.unwrap_or_default(),
+            acl,
             ..self.object_of(place, class, headers, &taken)
         };
         Box::pin(self.commit_put(place, object, &terms, taken)).await
     }
 
-    /// Refuses options that the cluster cannot store yet.
-    pub(crate) async fn check_options(&self, options: &WriteOptions) -> Result<(), Failure> {
+    /// Refuses options that the cluster cannot store yet, and drops an ACL that needs no place in the record.
+    pub(crate) async fn check_options(
+        &self,
+        options: &mut WriteOptions,
+        bucket: &BucketRef,
+    ) -> Result<(), Failure> {
+        options.acl = acl::stored_form(options.acl.take(), bucket);
+        if options.acl.is_some() {
+            self.require_format_2(acl::FEATURE).await?;
+        }
         if options.tags.as_ref().is_some_and(|tags| !tags.is_empty()) {
             self.require_format_2("tagging").await?;
         }
@@ -203,6 +241,7 @@ impl Engine {
             lock: ObjectLock::default(),
             seal: None,
             restore: None,
+            acl: None,
         }
     }
 

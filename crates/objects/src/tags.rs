@@ -2,21 +2,19 @@
 
 use tenancy::action::{
     Action, DeleteObjectTagging, GetBucketTagging, GetObjectTagging, PutBucketTagging,
-    PutObjectTagging, S3ListTagsForResource, S3TagResource, S3UntagResource, VersionedAction,
+    PutObjectTagging, S3ListTagsForResource, S3TagResource, S3UntagResource,
 };
 use tenancy::{Authorized, BucketRef};
 
 use crate::bucket_settings::SettingRecord;
 use crate::engine::Engine;
 use crate::error::{Failure, GetError};
-use crate::ledger::Place;
 use crate::model::Tags;
-use crate::proof::VersionProof;
+use crate::proof::{VersionProof, VersionTarget};
 use crate::schema::Home;
 use crate::schema::bucket_tags::BucketTags;
 use crate::schema::setting::BucketSetting;
 use crate::schema::version::VersionName;
-use crate::versions::StoredObject;
 
 /// The most tags of a bucket.
 pub const BUCKET_TAGS_MAX: usize = 50;
@@ -48,12 +46,6 @@ impl SettingRecord for BucketTags {
     const SETTING: BucketSetting = BucketSetting::Tags;
 }
 
-impl StoredObject {
-    fn tagged_version(&self) -> Option<VersionName> {
-        self.bucket.shown_name(self.object.lineage.name(self.object.version))
-    }
-}
-
 impl Engine {
     /// The tags of a version, and its name if the bucket has had versioning.
     ///
@@ -63,9 +55,8 @@ impl Engine {
         &self,
         proof: impl Into<VersionProof<GetObjectTagging>>,
     ) -> Result<(Tags, Option<VersionName>), GetError> {
-        let (target, name) = proof.into().into_parts();
-        let found = self.find_object(Place::of(&target), name).await?;
-        let version = found.tagged_version();
+        let found = self.find_permitted(&proof.into().into_target()).await?;
+        let version = found.shown_name();
         Ok((found.object.tags, version))
     }
 
@@ -78,7 +69,7 @@ impl Engine {
         proof: impl Into<VersionProof<PutObjectTagging>>,
         tags: Tags,
     ) -> Result<Option<VersionName>, GetError> {
-        self.replace_tags(proof.into(), tags).await
+        self.replace_tags(proof.into().into_target(), tags).await
     }
 
     /// Removes the tags of a version, and gives its name.
@@ -89,23 +80,22 @@ impl Engine {
         &self,
         proof: impl Into<VersionProof<DeleteObjectTagging>>,
     ) -> Result<Option<VersionName>, GetError> {
-        self.replace_tags(proof.into(), Tags::new()).await
+        self.replace_tags(proof.into().into_target(), Tags::new()).await
     }
 
-    async fn replace_tags<A: VersionedAction>(
+    async fn replace_tags(
         &self,
-        proof: VersionProof<A>,
+        target: VersionTarget,
         tags: Tags,
     ) -> Result<Option<VersionName>, GetError> {
         if !tags.is_empty() {
             self.require_format_2("tagging").await?;
         }
-        let (target, name) = proof.into_parts();
-        let changed = self.update_object(Place::of(&target), name, |_, object| {
+        let changed = self.update_object(&target, |object| {
             object.tags.clone_from(&tags);
-            Ok::<(), GetError>(())
+            Ok(())
         });
-        Ok(changed.await?.tagged_version())
+        Ok(changed.await?.shown_name())
     }
 
     /// The tags of a bucket.

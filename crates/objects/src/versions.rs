@@ -10,6 +10,7 @@ use crate::engine::Engine;
 use crate::error::{Failure, GetError};
 use crate::get::LOOKS_MAX;
 use crate::ledger::{Ledger, Place};
+use crate::proof::VersionTarget;
 use crate::schema::bucket::Versioning;
 use crate::schema::object::{Body, Object};
 use crate::schema::version::{self, Version, VersionName, VersionNaming};
@@ -62,6 +63,13 @@ impl StoredVersion {
             revision: found.revision,
             is_head,
         }))
+    }
+}
+
+impl StoredObject {
+    /// Its name in replies.
+    pub(crate) fn shown_name(&self) -> Option<VersionName> {
+        self.bucket.shown_name(self.object.lineage.name(self.object.version))
     }
 }
 
@@ -204,7 +212,7 @@ impl Engine {
         Err(Failure::Contended)
     }
 
-    /// The object of this name (`None`: the current one), without its inline body.
+    /// The object of this name (`None`: the current one), without its inline body. Requests use [`Self::find_permitted`].
     pub(crate) async fn find_object(
         &self,
         place: Place<'_>,
@@ -262,20 +270,17 @@ impl Engine {
         Err(Failure::Contended.into())
     }
 
-    /// Changes the metadata of one version in place: its tags or its lock. Gives the changed object.
-    pub(crate) async fn update_object<E>(
+    /// Changes the metadata of one version in place: its tags, its lock or its ACL. Gives the changed object.
+    pub(crate) async fn update_object(
         &self,
-        place: Place<'_>,
-        name: Option<VersionName>,
-        change: impl Fn(&BucketState, &mut Object) -> Result<(), E>,
-    ) -> Result<StoredObject, E>
-    where
-        E: From<GetError> + From<Failure> + From<kv::Contended>,
-    {
+        target: &VersionTarget,
+        change: impl Fn(&mut Object) -> Result<(), Failure>,
+    ) -> Result<StoredObject, GetError> {
+        let place = target.place();
         let committer = Committer::new(self, place.current_key());
         kv::transact(&self.inner.runtime, || async {
-            let mut found = self.find_object(place, name).await?;
-            change(&found.bucket, &mut found.object)?;
+            let mut found = self.find_permitted(target).await?;
+            change(&mut found.object)?;
             let mut ledger = Ledger::new(self.now());
             ledger.bucket_unchanged(place.home, found.bucket.revision);
             ledger.update(place, &found.object, found.revision, found.is_head);

@@ -303,8 +303,12 @@ impl Client {
         let version =
             reads.first().and_then(|found| found.info.version).unwrap_or(VersionName::Null);
         let proof = VersionProof::Named(way.object(SLOW).await.map_err(told)?, version);
-        let request =
-            DeleteRequest { proof, conditions: DeleteConditions::default(), bypass: None };
+        let request = DeleteRequest {
+            proof,
+            conditions: DeleteConditions::default(),
+            bypass: None,
+            reader: None,
+        };
         way.engine.delete_object(request).await.map_err(|failure| told(no(failure)))?;
         meanwhile.await?;
         for found in reads {

@@ -41,6 +41,14 @@ impl<A: Action> Authorized<A> {
         self.resource
     }
 
+    /// The part of the decision that the stored object completes.
+    pub fn object_check(&self) -> &ObjectCheck
+    where
+        A: Action<Depends = OnRevision>,
+    {
+        &self.check
+    }
+
     /// Takes the object out, with the check that the engine must apply to the revision that it serves or guards.
     pub fn into_object(self) -> (ObjectRef, ObjectCheck)
     where
@@ -60,5 +68,16 @@ impl ObjectCheck {
     #[must_use]
     pub fn allows<'a>(&self, facts: impl FnOnce() -> ObjectFacts<'a>) -> bool {
         self.0.as_ref().is_none_or(|pending| pending.finish(facts()))
+    }
+
+    /// Whether the gate left the decision to the stored object.
+    pub fn is_pending(&self) -> bool {
+        self.0.is_some()
+    }
+
+    /// Whether this revision refuses the caller. The audit log gets only a refusal, because [`Self::allows`] must still follow.
+    #[must_use]
+    pub fn refuses(&self, facts: ObjectFacts<'_>) -> bool {
+        self.0.as_ref().is_some_and(|pending| !pending.conclude(facts, false))
     }
 }

@@ -23,11 +23,14 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     let conditions = read_conditions(&call.headers, "")?;
     let page = wanted.parts.then(|| page(&call.headers));
     // As on AWS, the caller needs both permissions.
-    call.may_version::<action::GetObjectAttributes>().await?;
+    let attributes = call.may_version::<action::GetObjectAttributes>().await?;
     let proof = call.may_version::<action::GetObject>().await?;
     let key = encryption::reader_key(&call)?;
     let found = call.engine().object_attributes(proof, conditions, page, key.as_ref()).await;
     let found = found.map_err(|error| mapping::get(error, None))?;
+    if !attributes.allows(&found.info) {
+        return Err(Code::AccessDenied.into());
+    }
     let mut reply = Reply::xml(document(&wanted, page, &found));
     reply.set(header::LAST_MODIFIED, &http_date(found.info.last_modified));
     version::describe(&mut reply, version::HEADER, found.info.version);

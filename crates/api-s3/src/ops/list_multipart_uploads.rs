@@ -9,6 +9,7 @@ use crate::address::clip;
 use crate::call::Call;
 use crate::dates::iso8601;
 use crate::error::{ApiError, ApiResult};
+use crate::features::acl;
 use crate::reply::Reply;
 use crate::xml::Writer;
 
@@ -51,8 +52,8 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
         xml.open("Upload");
         encoding.write(&mut xml, "Key", &upload.key);
         xml.text("UploadId", &upload.upload.to_string());
-        owner(&mut xml, "Initiator", bucket.owner);
-        owner(&mut xml, "Owner", bucket.owner);
+        owner(&mut xml, "Initiator", upload.initiator);
+        acl::write_owner(&mut xml, "Owner", upload.owner.account(&bucket));
         xml.text("StorageClass", upload.class.as_str());
         xml.text("Initiated", &iso8601(upload.initiated));
         checksum(&mut xml, upload.checksum);

@@ -1,8 +1,8 @@
 //! ListObjectVersions. In a bucket without versioning each object is listed once, as its own latest version `null`.
 
 use objects::{ListedVersion, VersionEntry, VersionName, VersionsRequest};
+use tenancy::BucketRef;
 use tenancy::action::ListBucketVersions;
-use types::AccountId;
 
 use super::listing::{Listing, owner, parse_position};
 use crate::address::clip;
@@ -30,13 +30,12 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
             xml.optional("NextVersionIdMarker", name.map(version::text).as_deref());
         }
     };
-    let entry = |xml: &mut Writer, listed: &ListedVersion| {
-        write_version(xml, &listing, listed, bucket.owner)
-    };
+    let entry =
+        |xml: &mut Writer, listed: &ListedVersion| write_version(xml, &listing, listed, &bucket);
     Ok(listing.reply("ListVersionsResult", &bucket.name, &page, positions, entry))
 }
 
-fn write_version(xml: &mut Writer, listing: &Listing, listed: &ListedVersion, account: AccountId) {
+fn write_version(xml: &mut Writer, listing: &Listing, listed: &ListedVersion, bucket: &BucketRef) {
     let element = match listed.entry {
         VersionEntry::Object(_) => "Version",
         VersionEntry::Marker { .. } => "DeleteMarker",
@@ -46,10 +45,10 @@ fn write_version(xml: &mut Writer, listing: &Listing, listed: &ListedVersion, ac
     xml.text("VersionId", &version::text(listed.name));
     xml.flag("IsLatest", listed.is_latest);
     match &listed.entry {
-        VersionEntry::Object(object) => listing.attributes(xml, object, Some(account)),
+        VersionEntry::Object(object) => listing.attributes(xml, object, Some(bucket)),
         VersionEntry::Marker { last_modified, .. } => {
             xml.text("LastModified", &iso8601(*last_modified));
-            owner(xml, "Owner", account);
+            owner(xml, "Owner", bucket.owner);
         }
     }
     xml.close(element);

@@ -23,6 +23,6 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
         }
     };
     Ok(listing.reply("ListBucketResult", &bucket.name, &page, positions, |xml, object| {
-        listing.contents(xml, object, Some(bucket.owner));
+        listing.contents(xml, object, Some(&bucket));
     }))
 }

@@ -23,6 +23,6 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
         xml.number("KeyCount", (page.objects.len() + page.prefixes.len()) as u64);
     };
     Ok(listing.reply("ListBucketResult", &bucket.name, &page, positions, |xml, object| {
-        listing.contents(xml, object, fetch_owner.then_some(bucket.owner));
+        listing.contents(xml, object, fetch_owner.then_some(&bucket));
     }))
 }

@@ -3,11 +3,11 @@
 use tenancy::action::ListMultipartUploadParts;
 use types::limits;
 
-use super::listing::{Encoding, checksum, owner, parse_limit};
+use super::listing::{Encoding, checksum, parse_limit};
 use crate::call::Call;
 use crate::dates::iso8601;
 use crate::error::ApiResult;
-use crate::features::expiration;
+use crate::features::{acl, expiration};
 use crate::headers::checksum_element;
 use crate::mapping;
 use crate::reply::Reply;
@@ -21,8 +21,8 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     let after = parse_limit(&call.query, "part-number-marker", 0, last_number, 0)?;
     let after = u16::try_from(after).unwrap_or(limits::PART_NUMBER_MAX);
     let upload = call.upload_id()?;
-    let proof = call.may_object::<ListMultipartUploadParts>().await?;
-    let object = proof.resource().clone();
+    let proof = call.may_upload::<ListMultipartUploadParts>().await?;
+    let object = proof.object().clone();
     let page = call.engine().list_parts(proof, upload, after, max).await;
     let page = page.map_err(mapping::upload)?;
 
@@ -31,8 +31,8 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     xml.text("Bucket", object.bucket.name.as_str());
     encoding.write(&mut xml, "Key", object.key.as_str());
     xml.text("UploadId", &upload.to_string());
-    owner(&mut xml, "Initiator", object.bucket.owner);
-    owner(&mut xml, "Owner", object.bucket.owner);
+    acl::write_owner(&mut xml, "Initiator", page.initiator);
+    acl::write_owner(&mut xml, "Owner", page.owner.account(&object.bucket));
     xml.text("StorageClass", page.class.as_str());
     xml.number("PartNumberMarker", u64::from(after));
     let last = page.parts.last().map_or(after, |part| part.number.get());

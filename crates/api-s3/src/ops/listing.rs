@@ -5,13 +5,14 @@ use objects::{
     ChecksumAlgorithm, ChecksumKind, Failure, ListPage, ListRequest, ListedObject, ListedVersion,
     VersionPage,
 };
+use tenancy::BucketRef;
 use types::{AccountId, BucketName, limits};
 
 use crate::address::clip;
 use crate::call::Call;
 use crate::dates::iso8601;
 use crate::error::{ApiError, ApiResult};
-use crate::features::restore;
+use crate::features::{acl, restore};
 use crate::headers::{checksum_kind_name, checksum_name};
 use crate::mapping;
 use crate::query::{Query, encode_url};
@@ -114,11 +115,11 @@ impl Listing {
         &self,
         xml: &mut Writer,
         object: &ListedObject,
-        account: Option<AccountId>,
+        owners_of: Option<&BucketRef>,
     ) {
         xml.open("Contents");
         self.encoding.write(xml, "Key", &object.key);
-        self.attributes(xml, object, account);
+        self.attributes(xml, object, owners_of);
         xml.close("Contents");
     }
 
@@ -127,14 +128,14 @@ impl Listing {
         &self,
         xml: &mut Writer,
         object: &ListedObject,
-        account: Option<AccountId>,
+        owners_of: Option<&BucketRef>,
     ) {
         xml.text("LastModified", &iso8601(object.last_modified));
         xml.etag(&object.etag);
         checksum(xml, object.checksum);
         xml.number("Size", object.len);
-        if let Some(account) = account {
-            owner(xml, "Owner", account);
+        if let Some(bucket) = owners_of {
+            acl::write_owner(xml, "Owner", object.owner.account(bucket));
         }
         xml.text("StorageClass", object.class.as_str());
         if let Some(state) = object.restore.filter(|_| self.shows_restores) {
@@ -268,11 +269,7 @@ pub(super) fn parse_position(query: &Query, name: &'static str) -> ApiResult<Opt
 
 /// An account as an owner.
 pub(super) fn owner(xml: &mut Writer, element: &str, account: AccountId) {
-    let id = account.to_string();
-    xml.open(element);
-    xml.text("ID", &id);
-    xml.text("DisplayName", &id);
-    xml.close(element);
+    acl::write_owner(xml, element, Some(account));
 }
 
 /// A checksum's algorithm and kind.

@@ -70,12 +70,12 @@ impl Engine {
         proof: impl Into<VersionProof<RestoreObject>>,
         days: NonZeroU32,
     ) -> Result<RestoreResult, GetError> {
-        let (target, name) = proof.into().into_parts();
+        let target = proof.into().into_target();
         self.require_format_2("a restore").await?;
-        let (place, days) = (Place::of(&target), days.get());
+        let (place, days) = (target.place(), days.get());
         let committer = Committer::new(self, place.current_key());
         kv::transact(&self.inner.runtime, || async {
-            let mut found = self.find_object(place, name).await?;
+            let mut found = self.find_permitted(&target).await?;
             let object = &mut found.object;
             let state = match object.restore {
                 _ if !self.is_archive(&object.class) => {

@@ -1,7 +1,7 @@
 //! AbortMultipartUpload.
 
 use kv::{Cursor, Guard, Key};
-use tenancy::Authorized;
+use tenancy::UploadProof;
 use tenancy::action::AbortMultipartUpload;
 use types::{Revision, UploadId};
 
@@ -21,10 +21,10 @@ impl Engine {
     /// [`UploadError::NoSuchUpload`] also when it was completed or aborted before.
     pub async fn abort_upload(
         &self,
-        proof: Authorized<AbortMultipartUpload>,
+        proof: impl Into<UploadProof<AbortMultipartUpload>>,
         upload: UploadId,
     ) -> Result<(), UploadError> {
-        let place = UploadPlace::of(proof.into_resource(), upload);
+        let place = UploadPlace::of_proof(proof.into(), upload);
         let committer = Committer::new(self, place.record_key());
         kv::transact(&self.inner.runtime, || async {
             let (_, revision) = self.find_upload(&place).await?;

@@ -113,6 +113,7 @@ impl Engine {
             lock: upload.lock,
             seal: upload.seal.clone(),
             restore: None,
+            acl: upload.acl.clone(),
         })
     }
 }

@@ -14,9 +14,8 @@ use super::UploadPlace;
 use crate::engine::Engine;
 use crate::error::{BodyError, CopyError, Failure, GetError, ReadError, StoreError, UploadError};
 use crate::get::LOOKS_MAX;
-use crate::ledger::Place;
 use crate::model::{BodyStream, DeclaredDigests, OutputStream, PartCopyRequest, WriteResult};
-use crate::proof::VersionProof;
+use crate::proof::{VersionProof, VersionTarget};
 use crate::schema::version::VersionName;
 
 impl Engine {
@@ -32,9 +31,8 @@ impl Engine {
     ) -> Result<WriteResult, CopyError> {
         let place = UploadPlace::of(target.into_resource(), request.upload);
         let target = self.part_target(place, request.customer_key.as_ref()).await?;
-        let (source, name) = source.into().into_parts();
-        let (len, bytes, source_version) =
-            self.open_source(Place::of(&source), name, &request).await?;
+        let source = source.into().into_target();
+        let (len, bytes, source_version) = self.open_source(&source, &request).await?;
         let failed = Arc::new(Mutex::new(None));
         let body = as_body(bytes, failed.clone());
         let digests = DeclaredDigests::default();
@@ -49,13 +47,12 @@ impl Engine {
 
     async fn open_source(
         &self,
-        from: Place<'_>,
-        name: Option<VersionName>,
+        from: &VersionTarget,
         request: &PartCopyRequest,
     ) -> Result<(u64, OutputStream, Option<VersionName>), CopyError> {
         for _ in 0..LOOKS_MAX {
             let (conditions, key) = (&request.source_conditions, request.source_key.as_ref());
-            let source = self.find_source(from, name, conditions, key).await?;
+            let source = self.find_source(from, conditions, key).await?;
             let range = range_of(request.range, source.stored.object.len)?;
             let len = range.end - range.start;
             if len > limits::PUT_MAX_BYTES {

@@ -28,9 +28,13 @@ impl Engine {
         let id = self.new_upload();
         let target = proof.into_resource();
         let (bucket, place) = (target.bucket.clone(), UploadPlace::of(target, id));
-        let NewUpload { headers, class, checksum, options } = request;
-        self.check_options(&options).await?;
-        let WriteOptions { tags, lock, encryption } = options;
+        let NewUpload { headers, class, checksum, mut options, mut condition_keys } = request;
+        // Format 1 has no policies that could read them.
+        if !condition_keys.is_empty() && !self.has_format_2().await? {
+            condition_keys.clear();
+        }
+        self.check_options(&mut options, &bucket).await?;
+        let WriteOptions { tags, lock, encryption, acl } = options;
         let key = self.new_body_key(&encryption).await?;
         let Chosen { class, asked } = self.choose_class(place.home, class).await?;
         let initiated = self.now();
@@ -44,6 +48,8 @@ impl Engine {
             tags: tags.unwrap_or_default(),
             lock,
             seal: None,
+            acl,
+            condition_keys,
         };
         let committer = Committer::new(self, place.record_key());
         kv::transact(&self.inner.runtime, || async {

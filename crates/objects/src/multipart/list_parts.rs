@@ -1,14 +1,14 @@
 //! ListParts.
 
 use kv::Cursor;
-use tenancy::Authorized;
+use tenancy::UploadProof;
 use tenancy::action::ListMultipartUploadParts;
 use types::{PartNumber, UploadId, limits};
 
 use super::UploadPlace;
 use crate::engine::Engine;
 use crate::error::{Failure, UploadError};
-use crate::model::{PartInfo, PartPage};
+use crate::model::{ObjectOwner, PartInfo, PartPage};
 use crate::schema::Record as _;
 use crate::schema::part::{self, Part};
 use crate::schema::upload::Upload;
@@ -20,20 +20,20 @@ impl Engine {
     /// [`UploadError::NoSuchUpload`] also when it was completed or aborted.
     pub async fn list_parts(
         &self,
-        proof: Authorized<ListMultipartUploadParts>,
+        proof: impl Into<UploadProof<ListMultipartUploadParts>>,
         upload: UploadId,
         after: u16,
         max: usize,
     ) -> Result<PartPage, UploadError> {
-        let place = UploadPlace::of(proof.into_resource(), upload);
+        let place = UploadPlace::of_proof(proof.into(), upload);
         let reader = self.inner.kv.snapshot().await.map_err(Failure::from)?;
         let found = reader.get(&place.record_key()).await.map_err(Failure::from)?;
-        let found = found.ok_or(UploadError::NoSuchUpload)?;
-        let Upload { checksum, class, initiated, .. } =
-            Upload::decode(&found.value).map_err(Failure::from)?;
+        let Upload { checksum, class, initiated, initiator, acl, .. } = place.admit(found)?.0;
         let bucket = self.read_bucket(place.home).await?;
         let abort_date = self.abort_date_of(&bucket, &place.key, initiated).await;
-        let mut page = PartPage { checksum, class, abort_date, ..PartPage::default() };
+        let (initiator, owner) = (Some(initiator), ObjectOwner::of(acl.as_ref()));
+        let mut page =
+            PartPage { initiator, owner, checksum, class, abort_date, ..PartPage::default() };
         let max = max.min(limits::LIST_PAGE_MAX_KEYS);
         let all = part::range(place.home, upload);
         let range = match after {

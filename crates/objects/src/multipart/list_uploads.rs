@@ -10,7 +10,7 @@ use types::{UploadId, limits};
 use crate::engine::Engine;
 use crate::error::Failure;
 use crate::list::{Begin, Listable, Walk, cut};
-use crate::model::{UploadInfo, UploadPage, UploadsRequest};
+use crate::model::{ObjectOwner, UploadInfo, UploadPage, UploadsRequest};
 use crate::schema::upload::{self, Upload};
 use crate::schema::{Home, Record as _, Undecodable};
 
@@ -63,7 +63,15 @@ impl Listable for UploadInfo {
     }
 
     fn decode(key: String, upload: UploadId, value: &[u8]) -> Result<Self, Undecodable> {
-        let Upload { initiated, checksum, class, .. } = Upload::decode(value)?;
-        Ok(Self { key, upload, initiated, checksum, class })
+        let Upload { initiated, initiator, checksum, class, acl, .. } = Upload::decode(value)?;
+        Ok(Self {
+            key,
+            upload,
+            initiated,
+            initiator,
+            owner: ObjectOwner::of(acl.as_ref()),
+            checksum,
+            class,
+        })
     }
 }

@@ -5,6 +5,7 @@
 use blobs::digest::{ChecksumAlgorithm, ChecksumKind};
 use bytes::Bytes;
 use kv::{Key, KeyRange};
+use tenancy::policy::acl::Acl;
 use types::{BucketId, StorageClass, UnixMillis, UploadId, VersionId};
 
 use super::codec::{self, Record, Undecodable, halves, whole};
@@ -13,8 +14,8 @@ use super::lock::{self, ObjectLock};
 use super::restore::{self, Restore};
 use super::seal::{self, Seal};
 use super::version::{DeleteMarker, Lineage, Version, VersionNaming};
-use super::{BlobLocation, Etag, Kind, checksum, class, headers, location};
-use crate::model::{ObjectHeaders, StoredChecksum, Tags};
+use super::{BlobLocation, Etag, Kind, acl, checksum, class, headers, location};
+use crate::model::{ObjectHeaders, ObjectOwner, StoredChecksum, Tags};
 
 /// A version of an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,6 +46,8 @@ pub struct Object {
     pub seal: Option<Seal>,
     /// Its restore, if it is archived.
     pub restore: Option<Restore>,
+    /// Its owner and grants; `None` when it is private to its bucket's owner.
+    pub acl: Option<Acl>,
 }
 
 /// Where an object's bytes are.
@@ -92,6 +95,8 @@ pub struct Summary {
     pub class: StorageClass,
     /// Its restore, if it is archived.
     pub restore: Option<Restore>,
+    /// Its owner.
+    pub owner: ObjectOwner,
 }
 
 /// The identity of an object or a delete marker: decoded without touching the rest of the record.
@@ -168,6 +173,8 @@ struct Wire {
     seal: Option<seal::Wire>,
     #[prost(message, optional, tag = "22")]
     restore: Option<restore::Wire>,
+    #[prost(message, optional, tag = "23")]
+    acl: Option<acl::Wire>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -238,6 +245,8 @@ struct WireSummary {
     later_checksum: Option<checksum::Later>,
     #[prost(message, optional, tag = "22")]
     restore: Option<restore::Wire>,
+    #[prost(message, optional, tag = "23")]
+    acl: Option<acl::Wire>,
 }
 
 /// The fields of [`Wire`] that make a [`VersionSummary`].
@@ -282,12 +291,14 @@ impl Record for Object {
             lock: self.lock.to_wire(),
             seal: self.seal.as_ref().map(Seal::to_wire),
             restore: self.restore.map(Restore::to_wire),
+            acl: self.acl.as_ref().map(acl::to_wire),
         };
         let is_format_1 = wire.lineage.is_none()
             && wire.tags.is_empty()
             && wire.lock.is_none()
             && wire.seal.is_none()
-            && wire.restore.is_none();
+            && wire.restore.is_none()
+            && wire.acl.is_none();
         codec::seal(if is_format_1 { 1 } else { 2 }, &wire)
     }
 
@@ -319,6 +330,7 @@ impl Object {
             lock: ObjectLock::from_wire(wire.lock).ok_or(wrong)?,
             seal: codec::optional(Self::NAME, wire.seal, Seal::from_wire)?,
             restore: codec::optional(Self::NAME, wire.restore, Restore::from_wire)?,
+            acl: codec::optional(Self::NAME, wire.acl, acl::from_wire)?,
         })
     }
 }
@@ -397,6 +409,9 @@ impl Summary {
             checksum: checksum::from_code(code).map_err(|()| wrong)?,
             class: class::from_text(&wire.class).ok_or(wrong)?,
             restore: codec::optional(Object::NAME, wire.restore, Restore::from_wire)?,
+            owner: ObjectOwner::of(
+                codec::optional(Object::NAME, wire.acl, acl::from_wire)?.as_ref(),
+            ),
         })
     }
 }
@@ -465,6 +480,7 @@ mod tests {
             lock: ObjectLock::default(),
             seal: None,
             restore: None,
+            acl: None,
         }
     }
 
@@ -508,6 +524,20 @@ mod tests {
             &format!("{FRONT}{HEADERS}7219090700000000000000190500000000000000200328 8080c002")
                 .replace(' ', ""),
         );
+    }
+
+    #[test]
+    fn an_acl_raises_the_version_byte() {
+        use tenancy::policy::acl::{Grant, Grantee, Permission};
+        let owner = types::AccountId::new(42).expect("an account");
+        let mut acl = Acl::private(owner);
+        acl.grants.push(Grant { grantee: Grantee::AllUsers, permission: Permission::Read });
+        let shared = Object { acl: Some(acl), ..sample(Body::Inline) };
+        golden(&shared, &format!("02{}{HEADERS}6200ba0107082a1203940300", &FRONT[2..]));
+        let summary = Summary::decode(&shared.encode()).expect("decodes");
+        assert_eq!(summary.owner, ObjectOwner::Account(owner));
+        let anonymous = Object { acl: Some(Acl { owner: None, grants: Vec::new() }), ..shared };
+        golden(&anonymous, &format!("02{}{HEADERS}6200ba0100", &FRONT[2..]));
     }
 
     #[test]

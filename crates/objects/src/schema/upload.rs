@@ -5,13 +5,14 @@
 use blobs::digest::{ChecksumAlgorithm, ChecksumKind};
 use bytes::Bytes;
 use kv::{Key, KeyRange};
+use tenancy::policy::acl::Acl;
 use types::{AccountId, BucketId, StorageClass, UnixMillis, UploadId};
 
 use super::codec::{self, Record, Undecodable};
 use super::key::{self, Home};
 use super::lock::{self, ObjectLock};
 use super::seal::{self, Seal};
-use super::{BlobSpec, Kind, checksum, class, headers, location};
+use super::{BlobSpec, Kind, acl, checksum, class, headers, location};
 use crate::model::{ObjectHeaders, Tags};
 
 /// An upload.
@@ -35,6 +36,10 @@ pub struct Upload {
     pub lock: ObjectLock,
     /// The data key of all its parts; `None` for plain bytes.
     pub seal: Option<Seal>,
+    /// The owner and the grants of the object to be.
+    pub acl: Option<Acl>,
+    /// The condition keys of the request that began it, with their values. They also hold for its parts and its completion.
+    pub condition_keys: Vec<(String, String)>,
 }
 
 /// The record's key.
@@ -116,6 +121,18 @@ struct Wire {
     lock: Option<lock::LockWire>,
     #[prost(message, optional, tag = "11")]
     seal: Option<seal::Wire>,
+    #[prost(message, optional, tag = "13")]
+    acl: Option<acl::Wire>,
+    #[prost(message, repeated, tag = "14")]
+    condition_keys: Vec<KeyWire>,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+struct KeyWire {
+    #[prost(string, tag = "1")]
+    key: String,
+    #[prost(string, tag = "2")]
+    value: String,
 }
 
 impl Record for Upload {
@@ -138,8 +155,19 @@ impl Record for Upload {
             tags: self.tags.clone(),
             lock: self.lock.to_wire(),
             seal: self.seal.as_ref().map(Seal::to_wire),
+            acl: self.acl.as_ref().map(acl::to_wire),
+            condition_keys: self
+                .condition_keys
+                .iter()
+                .cloned()
+                .map(|(key, value)| KeyWire { key, value })
+                .collect(),
         };
-        let is_format_1 = wire.tags.is_empty() && wire.lock.is_none() && wire.seal.is_none();
+        let is_format_1 = wire.tags.is_empty()
+            && wire.lock.is_none()
+            && wire.seal.is_none()
+            && wire.acl.is_none()
+            && wire.condition_keys.is_empty();
         codec::seal(if is_format_1 { 1 } else { 2 }, &wire)
     }
 
@@ -165,6 +193,8 @@ impl Record for Upload {
             tags: wire.tags,
             lock: ObjectLock::from_wire(wire.lock).ok_or(wrong)?,
             seal: codec::optional(Self::NAME, wire.seal, Seal::from_wire)?,
+            acl: codec::optional(Self::NAME, wire.acl, acl::from_wire)?,
+            condition_keys: wire.condition_keys.into_iter().map(|it| (it.key, it.value)).collect(),
         })
     }
 }
@@ -189,8 +219,14 @@ mod tests {
             tags: Tags::new(),
             lock: ObjectLock::default(),
             seal: None,
+            acl: None,
+            condition_keys: Vec::new(),
         };
         golden(&record, "0108fbd095ffbc31102a180322042a026e6f");
+        let owned = Upload { acl: Some(Acl::private(record.initiator)), ..record.clone() };
+        golden(&owned, "0208fbd095ffbc31102a180322042a026e6f6a06082a12029403");
+        let keyed = Upload { condition_keys: vec![("k".into(), "v".into())], ..record.clone() };
+        golden(&keyed, "0208fbd095ffbc31102a180322042a026e6f72060a016b120176");
         let class = StorageClass::new("COLD").expect("a name");
         let asked = BlobSpec { geometry: erasure::Geometry::new(8, 2), ..record.asked };
         let cold = Upload { class, asked, ..record };
@@ -235,7 +271,7 @@ mod tests {
                 headers,
                 checksum: checksum::from_code(code).expect("a code"),
                 class,
-                asked, tags: Tags::new(), lock: ObjectLock::default(), seal: None });
+                asked, tags: Tags::new(), lock: ObjectLock::default(), seal: None, acl: None, condition_keys: Vec::new() });
         }
 
         #[test]

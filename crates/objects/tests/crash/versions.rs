@@ -117,8 +117,12 @@ async fn perform(world: &World, step: Step) -> Result<(), Failure> {
         Step::Delete => world.delete(KEY).await.map(drop),
         Step::Remove(at) => {
             let proof = on_version(world, at).await;
-            let request =
-                DeleteRequest { proof, conditions: DeleteConditions::default(), bypass: None };
+            let request = DeleteRequest {
+                proof,
+                conditions: DeleteConditions::default(),
+                bypass: None,
+                reader: None,
+            };
             engine.delete_object(request).await.map(drop)
         }
         Step::Hold(at) => {

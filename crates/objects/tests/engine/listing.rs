@@ -74,6 +74,7 @@ async fn fill(world: &World, bucket: BucketInfo, keys: &BTreeSet<String>) {
                 lock: Default::default(),
                 seal: None,
                 restore: None,
+                acl: None,
             };
             batch.put(object::key(home, key), record.encode());
         }

@@ -83,6 +83,7 @@ impl Vault {
             proof: VersionProof::Named(self.world.on_in("vault", "k").await, name),
             conditions: DeleteConditions::default(),
             bypass: Some(self.world.on_in("vault", "k").await),
+            reader: None,
         };
         self.world.engine.delete_object(request).await
     }

@@ -1,6 +1,7 @@
 //! The engine over the embedded key-value store and real drives in temporary directories.
 #![allow(clippy::disallowed_methods, missing_docs, unreachable_pub, reason = "tests")]
 
+mod access;
 mod audit;
 mod backlog;
 mod buckets;

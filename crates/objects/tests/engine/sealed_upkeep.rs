@@ -23,7 +23,8 @@ fn customer_key() -> CustomerKey {
 fn options() -> WriteOptions {
     let tags = Tags::from([("team".to_owned(), "audit".to_owned())]);
     let encryption = EncryptionRequest::Customer(customer_key());
-    WriteOptions { tags: Some(tags), encryption, ..WriteOptions::default() }
+    let acl = types::AccountId::new(2).map(tenancy::policy::acl::Acl::private);
+    WriteOptions { tags: Some(tags), encryption, acl, ..WriteOptions::default() }
 }
 
 /// The body of each version, the newest first.

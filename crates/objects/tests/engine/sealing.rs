@@ -82,7 +82,7 @@ async fn get(
 
 async fn record(world: &World, key: &str) -> (kv::Key, Object) {
     let proof = world.on::<tenancy::action::GetObject>(key).await;
-    let key = object::key(Home::of(proof.into_resource().bucket.id), key);
+    let key = object::key(Home::of(proof.resource().bucket.id), key);
     let found = world.kv.get(&key).await.expect("a read").expect("an object");
     (key, Object::decode(&found.value).expect("an object"))
 }

@@ -58,6 +58,7 @@ async fn versions_under_a_customers_key_move_without_it() {
         let mut put = request(&bytes(len, 1));
         put.options.encryption = EncryptionRequest::Customer(key.clone());
         put.options.tags = Some(Tags::from([("a".to_owned(), "b".to_owned())]));
+        put.options.acl = types::AccountId::new(2).map(tenancy::policy::acl::Acl::private);
         written.push((world.try_put("k", put).await.expect("a put").version.expect("a name"), len));
     }
     let before = tiered.versions("k").await;

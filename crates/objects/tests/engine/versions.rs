@@ -142,6 +142,7 @@ async fn deletion(world: &World, key: &str, name: Option<VersionName>) -> Delete
         proof: proof(world, key, name).await,
         conditions: DeleteConditions::default(),
         bypass: None,
+        reader: None,
     }
 }
 

@@ -282,8 +282,12 @@ impl World {
         label: Option<Label>,
     ) -> BoxFuture<'static, Told> {
         let proof = self.on_version(name, label).await;
-        let request =
-            DeleteRequest { proof, conditions: DeleteConditions::default(), bypass: None };
+        let request = DeleteRequest {
+            proof,
+            conditions: DeleteConditions::default(),
+            bypass: None,
+            reader: None,
+        };
         Box::pin(async move {
             match engine.delete_object(request).await {
                 Ok(DeleteOutcome::Marked(_)) => Told::Marked,

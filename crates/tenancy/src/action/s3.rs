@@ -90,17 +90,17 @@ actions! {
     /// List uploads in progress.
     ListBucketMultipartUploads: BucketRef = "s3:ListBucketMultipartUploads";
     /// Read an object or its metadata; the source of a copy.
-    GetObject: ObjectRef = "s3:GetObject";
+    GetObject: ObjectRef = "s3:GetObject" on OnRevision;
     /// Read who may do what by the object's access control list.
-    GetObjectAcl: ObjectRef = "s3:GetObjectAcl";
+    GetObjectAcl: ObjectRef = "s3:GetObjectAcl" on OnRevision;
     /// Read an object's parts and checksum without the object.
-    GetObjectAttributes: ObjectRef = "s3:GetObjectAttributes";
+    GetObjectAttributes: ObjectRef = "s3:GetObjectAttributes" on OnRevision;
     /// Read whether a legal hold keeps the object.
-    GetObjectLegalHold: ObjectRef = "s3:GetObjectLegalHold";
+    GetObjectLegalHold: ObjectRef = "s3:GetObjectLegalHold" on OnRevision;
     /// Read until when the object is kept.
-    GetObjectRetention: ObjectRef = "s3:GetObjectRetention";
+    GetObjectRetention: ObjectRef = "s3:GetObjectRetention" on OnRevision;
     /// Read the object's tags.
-    GetObjectTagging: ObjectRef = "s3:GetObjectTagging";
+    GetObjectTagging: ObjectRef = "s3:GetObjectTagging" on OnRevision;
     /// Write an object: put, the target of a copy, and every step of a multipart upload but abort.
     PutObject: ObjectRef = "s3:PutObject";
     /// Delete an object.
@@ -136,31 +136,31 @@ actions! {
     /// Remove tags from the bucket through S3 Control.
     S3UntagResource: BucketRef = "s3:UntagResource";
     /// Read a named version.
-    GetObjectVersion: ObjectRef = "s3:GetObjectVersion";
+    GetObjectVersion: ObjectRef = "s3:GetObjectVersion" on OnRevision;
     /// Read the access control list of a named version.
-    GetObjectVersionAcl: ObjectRef = "s3:GetObjectVersionAcl";
+    GetObjectVersionAcl: ObjectRef = "s3:GetObjectVersionAcl" on OnRevision;
     /// Read the parts and checksum of a named version.
-    GetObjectVersionAttributes: ObjectRef = "s3:GetObjectVersionAttributes";
+    GetObjectVersionAttributes: ObjectRef = "s3:GetObjectVersionAttributes" on OnRevision;
     /// Read the tags of a named version.
-    GetObjectVersionTagging: ObjectRef = "s3:GetObjectVersionTagging";
+    GetObjectVersionTagging: ObjectRef = "s3:GetObjectVersionTagging" on OnRevision;
     /// Replace the object's tags.
-    PutObjectTagging: ObjectRef = "s3:PutObjectTagging";
+    PutObjectTagging: ObjectRef = "s3:PutObjectTagging" on OnRevision;
     /// Replace the tags of a named version.
-    PutObjectVersionTagging: ObjectRef = "s3:PutObjectVersionTagging";
+    PutObjectVersionTagging: ObjectRef = "s3:PutObjectVersionTagging" on OnRevision;
     /// Remove the object's tags.
-    DeleteObjectTagging: ObjectRef = "s3:DeleteObjectTagging";
+    DeleteObjectTagging: ObjectRef = "s3:DeleteObjectTagging" on OnRevision;
     /// Remove the tags of a named version.
-    DeleteObjectVersionTagging: ObjectRef = "s3:DeleteObjectVersionTagging";
+    DeleteObjectVersionTagging: ObjectRef = "s3:DeleteObjectVersionTagging" on OnRevision;
     /// Remove a named version for good.
     DeleteObjectVersion: ObjectRef = "s3:DeleteObjectVersion";
     /// Set the retention of a version.
-    PutObjectRetention: ObjectRef = "s3:PutObjectRetention";
+    PutObjectRetention: ObjectRef = "s3:PutObjectRetention" on OnRevision;
     /// Set or lift the legal hold of a version.
-    PutObjectLegalHold: ObjectRef = "s3:PutObjectLegalHold";
+    PutObjectLegalHold: ObjectRef = "s3:PutObjectLegalHold" on OnRevision;
     /// Shorten or ignore a retention in governance mode.
     BypassGovernanceRetention: ObjectRef = "s3:BypassGovernanceRetention";
     /// Make an archived version readable.
-    RestoreObject: ObjectRef = "s3:RestoreObject";
+    RestoreObject: ObjectRef = "s3:RestoreObject" on OnRevision;
     /// Replace the bucket's policy.
     PutBucketPolicy: BucketRef = "s3:PutBucketPolicy";
     /// Remove the bucket's policy.
@@ -184,7 +184,7 @@ actions! {
     /// Set the target of the bucket's access logs.
     PutBucketLogging: BucketRef = "s3:PutBucketLogging";
     /// Replace the object's access control list.
-    PutObjectAcl: ObjectRef = "s3:PutObjectAcl";
+    PutObjectAcl: ObjectRef = "s3:PutObjectAcl" on OnRevision;
     /// Replace the access control list of a named version.
-    PutObjectVersionAcl: ObjectRef = "s3:PutObjectVersionAcl";
+    PutObjectVersionAcl: ObjectRef = "s3:PutObjectVersionAcl" on OnRevision;
 }

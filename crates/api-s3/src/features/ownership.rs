@@ -1,0 +1,53 @@
+//! The owner and the grants of a new object, from the bucket's ownership and the request's ACL headers.
+
+use tenancy::action::{PutObject, PutObjectAcl};
+use tenancy::policy::acl::{Acl, Grant, Grantee, ObjectOwnership, Permission};
+use tenancy::{Authorized, BucketRef};
+use types::AccountId;
+
+use super::acl::{CannedAcl, RequestedAcl, not_supported};
+use super::permission;
+use crate::call::Call;
+use crate::error::ApiResult;
+
+const PRIVATE: RequestedAcl = RequestedAcl::Canned(CannedAcl::Private);
+
+/// The ACL of the object that `proof` lets the caller write; `None` when the bucket's owner owns every object.
+pub(super) async fn of_write(call: &Call, proof: &Authorized<PutObject>) -> ApiResult<Option<Acl>> {
+    let (bucket, writer) = (&proof.resource().bucket, proof.principal().map(|it| it.account));
+    let Some(requested) = RequestedAcl::from_headers(&call.headers)? else {
+        let has_acls = bucket.sharing.ownership != ObjectOwnership::BucketOwnerEnforced;
+        return has_acls.then(|| PRIVATE.to_acl(writer, bucket.owner)).transpose();
+    };
+    let Some(acl) = resolve(&requested, writer, bucket)? else { return Ok(None) };
+    if acl != PRIVATE.to_acl(writer, bucket.owner)? {
+        permission::on_new_object::<PutObjectAcl>(call, Some(&held_by(writer))).await?;
+    }
+    requested.check_grantees(call, bucket.sharing).await?;
+    Ok(Some(acl))
+}
+
+/// The new object before it gets its grants: its writer controls it, within the limits of the policies.
+fn held_by(writer: Option<AccountId>) -> Acl {
+    let grantee = writer.map_or(Grantee::AllUsers, Grantee::Account);
+    Acl { owner: writer, grants: vec![Grant { grantee, permission: Permission::FullControl }] }
+}
+
+/// Applies the bucket's ownership. An enforced one takes only ACLs that give the bucket's owner full control and grant nothing else.
+fn resolve(
+    requested: &RequestedAcl,
+    writer: Option<AccountId>,
+    bucket: &BucketRef,
+) -> ApiResult<Option<Acl>> {
+    let acl = requested.to_acl(writer, bucket.owner)?;
+    let hands_over =
+        *requested == RequestedAcl::Canned(CannedAcl::BucketOwner(Permission::FullControl));
+    match bucket.sharing.ownership {
+        ObjectOwnership::BucketOwnerEnforced => {
+            let is_idle = hands_over || acl.grants == Acl::private(bucket.owner).grants;
+            if is_idle { Ok(None) } else { Err(not_supported()) }
+        }
+        ObjectOwnership::BucketOwnerPreferred if hands_over => Ok(None),
+        _ => Ok(Some(acl)),
+    }
+}
