@@ -1,6 +1,9 @@
 //! Doors for the fuzz targets of `conformance`: the parsers of what clients write, each on its own and without
 //! the server around it. The product does not use them.
 
+use std::collections::BTreeMap;
+
+use futures::FutureExt as _;
 use http::{HeaderMap, HeaderValue};
 use objects::Selection;
 use types::{BucketName, ObjectKey};
@@ -29,6 +32,11 @@ pub fn copy_source(value: &[u8]) -> Option<(BucketName, ObjectKey)> {
 pub fn query(raw: &str) -> Option<Vec<(String, String)>> {
     let query = Query::parse(Some(raw)).ok()?;
     Some(query.iter().map(|(name, value)| (name.to_owned(), value.to_owned())).collect())
+}
+
+/// The fields, the estimated length and the file of a form with the boundary `x` that arrives in pieces of `piece_len` bytes, if it is one.
+pub fn form(body: &[u8], piece_len: usize) -> Option<(BTreeMap<String, String>, u64, Vec<u8>)> {
+    crate::form::read_whole("multipart/form-data; boundary=x", body, piece_len).now_or_never()?.ok()
 }
 
 /// A value of `Range`, if it is one that is not ignored.

@@ -8,8 +8,12 @@ fn script(name: &str, at_least: u32) {
 
 /// Runs a script; it must have run at least so many tests, none failed, none skipped.
 fn script_with_domain(name: &str, at_least: u32, domain: Option<&str>) {
+    script_with_flag(name, at_least, domain, "--kms-keys=one");
+}
+
+fn script_with_flag(name: &str, at_least: u32, domain: Option<&str>, flag: &str) {
     let scratch = Scratch::with_other_account();
-    let launch = Launch::dev(&scratch).arg("--kms-keys=one");
+    let launch = Launch::dev(&scratch).arg(flag);
     let started = match domain {
         Some(domain) => launch.arg(format!("--domain={domain}")).start(),
         None => launch.start(),
@@ -55,6 +59,11 @@ fn listings() {
 #[test]
 fn locks_and_tags() {
     script("s3_lock.py", 12);
+}
+
+#[test]
+fn object_acls_and_forms() {
+    script_with_flag("s3_object_access.py", 8, None, "--signature-v2-headers");
 }
 
 #[test]

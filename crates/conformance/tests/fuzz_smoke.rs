@@ -99,6 +99,11 @@ fn copy_sources() {
 }
 
 #[test]
+fn forms() {
+    smoke("forms");
+}
+
+#[test]
 fn stored_items() {
     smoke("stored_items");
 }

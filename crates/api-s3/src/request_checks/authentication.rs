@@ -7,49 +7,64 @@ use http::HeaderMap;
 use http::request::Parts;
 use types::UnixMillis;
 
-use super::{Admitted, version_2};
+use super::{Admitted, Policy};
 use crate::address::clip;
 use crate::dates::{amz_date, iso8601};
 use crate::error::{ApiError, ApiResult, Code};
 use crate::headers::{BUCKET_REGION, invalid_header};
 use crate::query::Query;
 
-/// Reads the claim of a request, and checks that it covers the headers and is valid at `now`.
+/// Reads the claim of a request, and checks that it covers the headers and is valid at `now`. An anonymous request has none.
 pub(super) fn read_claim(
     headers: &HeaderMap,
     query: &Query,
-    accepts_version_2: bool,
+    policy: &Policy,
     now: UnixMillis,
-) -> ApiResult<Claim> {
-    let means =
-        Claim::locate(headers, query).map_err(|error| refusal(error, Means::Header, now))?;
-    if means == Means::QueryOfVersion2 && !accepts_version_2 {
+) -> ApiResult<Option<Claim>> {
+    let means = match Claim::locate(headers, query) {
+        Err(SignatureError::Missing) => return Ok(None),
+        located => located.map_err(|error| refusal(error, Means::Header, now))?,
+    };
+    let is_refused = match means {
+        Means::QueryOfVersion2 => !policy.version_2,
+        Means::HeaderOfVersion2 => !policy.version_2_headers,
+        Means::Header | Means::Query => false,
+    };
+    if is_refused {
         return Err(version_2_refused());
     }
     let checked = Claim::for_s3(means, headers, query).and_then(|claim| {
         claim.check_coverage(headers)?;
         claim.check_time(now)?;
-        Ok(claim)
+        Ok(Some(claim))
     });
     checked.map_err(|error| refusal(error, means, now))
 }
 
-/// Verifies the signature of a request that has passed the other checks.
+/// Verifies the signature of a request that has passed the other checks; `None` for an anonymous one.
 ///
 /// # Errors
 /// `InvalidAccessKeyId` or `SignatureDoesNotMatch`.
-pub(crate) fn verify(verifier: &Verifier, head: &Parts, request: &Admitted) -> ApiResult<Verified> {
-    let claim = &request.claim;
+pub(crate) async fn verify(
+    verifier: &Verifier,
+    head: &Parts,
+    request: &Admitted,
+    pacer: &front::GuessPacer,
+) -> ApiResult<Option<Verified>> {
+    let Some(claim) = &request.claim else { return Ok(None) };
     let verified = match claim.means() {
         Means::Header | Means::Query => {
-            verifier.verify_s3(claim, head, &request.query, &request.headers)
+            verifier.verify_s3(claim, head, &request.query, &request.headers, request.context.time)
         }
-        Means::QueryOfVersion2 => {
-            let texts = version_2::spellings(&request.version_2_text, request.operation);
-            verifier.verify_version_2(claim, &texts)
-        }
+        Means::QueryOfVersion2 | Means::HeaderOfVersion2 => verifier.verify_version_2(
+            claim,
+            &request.version_2_texts,
+            &request.headers,
+            request.context.time,
+        ),
     };
-    verified.map_err(|error| {
+    let verified = front::signature::paced(pacer, claim.access_key(), verified).await;
+    verified.map(Some).map_err(|error| {
         let is_mismatch = error == SignatureError::Mismatch;
         let error = refusal(error, claim.means(), request.context.time);
         let error = error.detail("AWSAccessKeyId", clip(claim.access_key()));
@@ -57,7 +72,7 @@ pub(crate) fn verify(verifier: &Verifier, head: &Parts, request: &Admitted) -> A
     })
 }
 
-fn refusal(error: SignatureError, means: Means, now: UnixMillis) -> ApiError {
+pub(crate) fn refusal(error: SignatureError, means: Means, now: UnixMillis) -> ApiError {
     match error {
         SignatureError::Missing => Code::AccessDenied.into(),
         SignatureError::Ambiguous => ApiError::argument(
@@ -76,6 +91,8 @@ fn refusal(error: SignatureError, means: Means, now: UnixMillis) -> ApiError {
         SignatureError::InvalidHeader(name) => invalid_header(name),
         SignatureError::Malformed(fault) => malformed(&fault, means),
         SignatureError::SessionToken => Code::InvalidToken.into(),
+        SignatureError::ExpiredToken => Code::ExpiredToken.into(),
+        SignatureError::Throttled => ApiError::with(Code::SlowDown, error.to_string()),
         SignatureError::UnsignedHeaders(mut names) => {
             names.sort_unstable();
             denied("There were headers present in the request which were not signed")
@@ -117,6 +134,10 @@ fn malformed(fault: &Malformed, means: Means) -> ApiError {
             return denied("Invalid date (should be seconds since epoch)")
                 .detail("Expires", clip(text));
         }
+        Malformed::Credential if means == Means::HeaderOfVersion2 => {
+            let message = "AWS authorization header is invalid. Expected AwsAccessKeyId:signature";
+            return ApiError::argument("Authorization", "", message);
+        }
         Malformed::MissingDate | Malformed::Date(_) => {
             return denied("AWS authentication requires a valid Date or x-amz-date header");
         }
@@ -143,7 +164,7 @@ fn malformed(fault: &Malformed, means: Means) -> ApiError {
         Malformed::SignedHeaders => "the SignedHeaders are mal-formed.",
     };
     match means {
-        Means::Header => malformed_header(what),
+        Means::Header | Means::HeaderOfVersion2 => malformed_header(what),
         Means::Query | Means::QueryOfVersion2 => {
             ApiError::with(Code::AuthorizationQueryParametersError, what.to_owned())
         }
@@ -154,7 +175,7 @@ fn malformed(fault: &Malformed, means: Means) -> ApiError {
 pub(super) fn wrong_region(means: Means, given: &str, expected: &str) -> ApiError {
     let wrong = format!("the region '{}' is wrong; expecting '{expected}'", clip(given));
     let error = match means {
-        Means::Header => malformed_header(&wrong),
+        Means::Header | Means::HeaderOfVersion2 => malformed_header(&wrong),
         Means::Query | Means::QueryOfVersion2 => ApiError::with(
             Code::AuthorizationQueryParametersError,
             format!("Error parsing the X-Amz-Credential parameter; {wrong}"),
@@ -173,7 +194,7 @@ fn denied(message: &'static str) -> ApiError {
     ApiError::with(Code::AccessDenied, message)
 }
 
-fn version_2_refused() -> ApiError {
+pub(crate) fn version_2_refused() -> ApiError {
     ApiError::with(
         Code::InvalidRequest,
         "The authorization mechanism you have provided is not supported. Please use AWS4-HMAC-SHA256.",

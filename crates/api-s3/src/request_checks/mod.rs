@@ -1,11 +1,12 @@
 //! The checks that every request passes before its operation runs.
 //!
-//! [`check`] reads who claims to have signed, routes the request, and refuses anonymous requests, Signature Version 2 in a header, two kinds
-//! of authentication at once, `x-amz-*` headers that the signature does not cover, stale or foreign credential scopes, forms, and bodies
+//! [`check`] reads who claims to have signed, routes the request, and refuses Signature Version 2 where it is off, two kinds
+//! of authentication at once, `x-amz-*` headers that the signature does not cover, stale or foreign credential scopes, and bodies
 //! without a declared hash. [`verify`] then verifies the signature.
 //!
 //! Not here: permissions, which `tenancy` decides.
 
+mod anonymous;
 mod authentication;
 mod payload;
 mod version_2;
@@ -23,7 +24,7 @@ use crate::query::Query;
 use crate::route::route;
 use crate::{misdirected, parameters, s3_control};
 
-pub(crate) use authentication::verify;
+pub(crate) use authentication::{refusal as signature_refusal, verify, version_2_refused};
 pub(crate) use payload::{Payload, Trailer, framed_otherwise};
 
 /// The settings that the checks apply.
@@ -35,8 +36,10 @@ pub(crate) struct Policy {
     pub(crate) any_region: bool,
     /// Base domains of virtual-host style.
     pub(crate) domains: Domains,
-    /// Whether URLs that are signed with Version 2 are served.
+    /// Whether URLs and forms that are signed with Version 2 are served.
     pub(crate) version_2: bool,
+    /// Whether an `Authorization` header of Version 2 is accepted.
+    pub(crate) version_2_headers: bool,
 }
 
 /// A request that has passed. Its signature is still to be verified.
@@ -54,10 +57,10 @@ pub(crate) struct Admitted {
     pub(crate) headers: HeaderMap,
     /// What it asks for.
     pub(crate) operation: Operation,
-    /// Who claims to have signed it.
-    pub(crate) claim: Claim,
-    /// The text that Version 2 signs; empty for Version 4.
-    version_2_text: String,
+    /// Who claims to have signed it; `None` for an anonymous request.
+    pub(crate) claim: Option<Claim>,
+    /// The texts of which Version 2 signs one; empty for Version 4.
+    version_2_texts: Vec<String>,
     /// Its circumstances, for the gate.
     pub(crate) context: RequestContext,
     /// How its body is protected.
@@ -81,19 +84,23 @@ pub(crate) fn check(
         }
     };
     let query = Query::parse(parts.uri.query())?;
-    refuse_forms(parts)?;
     check_values(&parts.headers)?;
-    let claim = authentication::read_claim(&parts.headers, &query, policy.version_2, context.time)?;
-    let mut version_2_text = String::new();
+    let claim = authentication::read_claim(&parts.headers, &query, policy, context.time)?;
+    let mut version_2_texts = Vec::new();
     let mut headers = parts.headers.clone();
-    match claim.means() {
-        Means::Header => parameters::check_headers_in(&query, &parts.method)?,
-        Means::Query => adopt_parameters(&mut headers, &query, is_ignored)?,
-        Means::QueryOfVersion2 => {
+    let means = claim.as_ref().map(Claim::means);
+    match claim.as_ref().zip(means) {
+        None | Some((_, Means::Header)) => parameters::check_headers_in(&query, &parts.method)?,
+        Some((_, Means::Query)) => adopt_parameters(&mut headers, &query, is_ignored)?,
+        Some((claim, Means::HeaderOfVersion2)) => {
+            parameters::check_headers_in(&query, &parts.method)?;
+            version_2_texts =
+                version_2::signed_texts(claim, parts, (&target, &query), &headers, policy)?;
+        }
+        Some((claim, Means::QueryOfVersion2)) => {
             adopt_parameters(&mut headers, &query, |_| false)?;
-            let bucket = policy.domains.bucket_of(name);
-            version_2_text =
-                version_2::signed_text(&claim, parts, &query, &headers, bucket.as_deref())?;
+            version_2_texts =
+                version_2::signed_texts(claim, parts, (&target, &query), &headers, policy)?;
             let from_query = |name: &HeaderName| !parts.headers.contains_key(name);
             let ignored =
                 headers.keys().filter(|name| is_ignored(name.as_str()) && from_query(name));
@@ -107,13 +114,15 @@ pub(crate) fn check(
         misdirected::explain_unrouted(error, &parts.method, &target, &query, &headers, &host)
     })?;
     misdirected::check_itself(operation, &query, &headers, &host)?;
-    if !policy.any_region {
-        check_region(&claim, &policy.region, operation)?;
+    match &claim {
+        None => anonymous::check(operation, &query, control.is_some())?,
+        Some(claim) if !policy.any_region => check_region(claim, &policy.region, operation)?,
+        Some(_) => {}
     }
-    if claim.means() == Means::QueryOfVersion2 {
+    if means == Some(Means::QueryOfVersion2) {
         version_2::check_parameters(&target, operation, &query)?;
     }
-    let payload = Payload::read(parts, &headers, claim.means())?;
+    let payload = Payload::read(parts, &headers, means)?;
     let body_len = payload.body_len(&headers)?;
     let is_read = [Method::GET, Method::HEAD].contains(&parts.method);
     Ok(Admitted {
@@ -124,7 +133,7 @@ pub(crate) fn check(
         headers,
         operation,
         claim,
-        version_2_text,
+        version_2_texts,
         context,
         payload,
         body_len,
@@ -140,19 +149,6 @@ fn check_region(claim: &Claim, region: &str, operation: Operation) -> ApiResult<
         }
         _ => Ok(()),
     }
-}
-
-/// A form would have to be held in memory until its signature is found inside it. Forms are not built.
-fn refuse_forms(parts: &Parts) -> ApiResult<()> {
-    let form = |value: &HeaderValue| {
-        let text = value.as_bytes().trim_ascii().to_ascii_lowercase();
-        text.starts_with(b"multipart/form-data")
-    };
-    let forms = parts.headers.get_all(header::CONTENT_TYPE).into_iter().any(form);
-    if parts.method == Method::POST && forms {
-        return Err(ApiError::unbuilt("POST of a form"));
-    }
-    Ok(())
 }
 
 /// Each `x-amz-*` header is UTF-8 and stands once, unless it is a list: a second or an unreadable value would not be in what the
@@ -178,12 +174,11 @@ fn check_values(headers: &HeaderMap) -> ApiResult<()> {
 }
 
 /// Parameters of a presigned query that only carry the signature.
-const SIGNING_PARAMETERS: [&str; 7] = [
+const SIGNING_PARAMETERS: [&str; 6] = [
     "x-amz-algorithm",
     "x-amz-credential",
     "x-amz-date",
     "x-amz-expires",
-    "x-amz-security-token",
     "x-amz-signature",
     "x-amz-signedheaders",
 ];
@@ -212,9 +207,6 @@ fn adopt_parameters(
             continue;
         }
         if SIGNING_PARAMETERS.contains(&lower.as_str()) {
-            if lower == "x-amz-security-token" {
-                return Err(Code::InvalidToken.into());
-            }
             continue;
         }
         let bad = || {

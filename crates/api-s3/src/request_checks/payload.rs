@@ -50,18 +50,22 @@ pub(crate) fn framed_otherwise() -> ApiError {
 }
 
 impl Payload {
-    /// Reads the declaration. `headers` includes those that a presigned URL carries.
-    pub(super) fn read(parts: &Parts, headers: &HeaderMap, means: Means) -> ApiResult<Self> {
+    /// Reads the declaration. `headers` includes those that a presigned URL carries. An anonymous request has no `means`.
+    pub(super) fn read(
+        parts: &Parts,
+        headers: &HeaderMap,
+        means: Option<Means>,
+    ) -> ApiResult<Self> {
         let trailer = read_trailer(headers)?;
         let declared = only_header(headers, "x-amz-content-sha256")?;
         let payload = match (declared, means) {
-            (None, Means::Query | Means::QueryOfVersion2) => Self::Unsigned,
-            (None, Means::Header) => {
+            (None, Some(Means::Header)) => {
                 return Err(ApiError::with(
                     Code::InvalidRequest,
                     "Missing required header for this request: x-amz-content-sha256",
                 ));
             }
+            (None, _) => Self::Unsigned,
             (Some(text), means) => Self::parse(text, means, trailer)?,
         };
         let payload = payload.or_framed(parts, headers, trailer)?;
@@ -102,7 +106,7 @@ impl Payload {
         }
     }
 
-    fn parse(text: &str, means: Means, trailer: Trailer) -> ApiResult<Self> {
+    fn parse(text: &str, means: Option<Means>, trailer: Trailer) -> ApiResult<Self> {
         let payload = match text {
             "UNSIGNED-PAYLOAD" => Self::Unsigned,
             "STREAMING-AWS4-HMAC-SHA256-PAYLOAD" => {
@@ -125,7 +129,9 @@ impl Payload {
             })?),
         };
         match payload {
-            Self::Chunked { .. } if means != Means::Header => {
+            Self::Chunked { .. }
+                if matches!(means, Some(Means::Query | Means::QueryOfVersion2)) =>
+            {
                 Err(ApiError::unbuilt("a streaming payload of a presigned URL"))
             }
             Self::Chunked { trailer: Trailer::None, .. } if text.ends_with("-TRAILER") => {

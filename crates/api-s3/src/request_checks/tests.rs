@@ -52,7 +52,7 @@ impl Sketch {
 
     fn parts(mut self) -> Parts {
         match self.means {
-            Means::Header => {
+            Means::Header | Means::HeaderOfVersion2 => {
                 if !self.headers.iter().any(|(n, _)| n == "x-amz-content-sha256") {
                     self = self.header("x-amz-content-sha256", "UNSIGNED-PAYLOAD");
                 }
@@ -105,7 +105,13 @@ fn check_at(parts: &Parts, now: UnixMillis) -> ApiResult<Admitted> {
     check(
         parts,
         RequestContext::at(now),
-        &Policy { region: "us-east-1".to_owned(), any_region: false, domains, version_2: true },
+        &Policy {
+            region: "us-east-1".to_owned(),
+            any_region: false,
+            domains,
+            version_2: true,
+            version_2_headers: false,
+        },
     )
 }
 
@@ -138,7 +144,7 @@ fn signed_requests_of_both_kinds_are_admitted() {
     for means in MEANS {
         for (method, path) in &ROUTES[..18] {
             let admitted = Sketch::new(means, method, path).ask().expect("admitted");
-            assert_eq!(admitted.claim.access_key(), "KEY");
+            assert_eq!(admitted.claim.expect("a claim").access_key(), "KEY");
             assert_eq!(admitted.payload, Payload::Unsigned);
         }
         let copy = Sketch::new(means, "PUT", "/abc/k").header("x-amz-copy-source", "/abc/j");
@@ -182,11 +188,17 @@ fn the_host_must_be_signed() {
 }
 
 #[test]
-fn nobody_and_two_at_once_are_refused_on_every_route() {
+fn unsigned_requests_are_anonymous_and_two_signatures_are_refused() {
     for (method, path) in ROUTES {
         let bare = Sketch::new(Means::Header, method, path).bare_parts();
-        let error = check_at(&bare, NOW).expect_err("anonymous");
-        assert_eq!(error.code(), Code::AccessDenied, "{method} {path}");
+        let needs_signature = [("GET", "/"), ("PUT", "/abc"), ("POST", "/abc/k?uploads")];
+        let expected = if needs_signature.contains(&(method, path)) {
+            Err(Code::AccessDenied)
+        } else {
+            Ok(true)
+        };
+        let is_anonymous = check_at(&bare, NOW).map(|admitted| admitted.claim.is_none());
+        assert_eq!(is_anonymous.map_err(|error| error.code()), expected, "{method} {path}");
 
         let both = Sketch::new(Means::Query, method, path).unsigned(
             "authorization",
@@ -208,14 +220,42 @@ fn version_2_is_refused_clearly() {
     let query = "/abc/k?AWSAccessKeyId=KEY&Expires=1369353601&Signature=x";
     let parts = Sketch::new(Means::Header, "GET", query).bare_parts();
     let domains = Domains::new(&[]);
-    let policy =
-        Policy { region: "us-east-1".to_owned(), any_region: false, domains, version_2: false };
+    let policy = Policy {
+        region: "us-east-1".to_owned(),
+        any_region: false,
+        domains,
+        version_2: false,
+        version_2_headers: false,
+    };
     let error = check(&parts, RequestContext::at(NOW), &policy).expect_err("refused");
     assert_eq!(error.code(), Code::InvalidRequest);
     let mixed = Sketch::new(Means::Header, "GET", query);
     assert_eq!(mixed.refused().code(), Code::InvalidArgument);
     let mixed = Sketch::new(Means::Query, "GET", query);
     assert_eq!(mixed.refused().code(), Code::InvalidArgument);
+}
+
+#[test]
+fn a_header_of_version_2_signs_its_date_once_and_has_to_be_recent() {
+    let (region, domains) = ("us-east-1".to_owned(), Domains::new(&[]));
+    let policy =
+        Policy { region, any_region: false, domains, version_2: false, version_2_headers: true };
+    let texts = |name, date| {
+        let request = http::Request::get("/abc?acl")
+            .header("authorization", "AWS KEY:sig")
+            .header(name, date);
+        let parts = request.body(()).expect("a request").into_parts().0;
+        let admitted = check(&parts, RequestContext::at(NOW), &policy);
+        admitted.map(|admitted| admitted.version_2_texts).map_err(|error| error.code())
+    };
+    let date = "Fri, 24 May 2013 00:00:00 +0000";
+    let both =
+        |front: String| Ok(vec![format!("{front}\n/abc?acl"), format!("{front}\n/abc/?acl")]);
+    assert_eq!(texts("date", date), both(format!("GET\n\n\n{date}")));
+    assert_eq!(texts("x-amz-date", date), both(format!("GET\n\n\n\nx-amz-date:{date}")));
+    assert_eq!(texts("date", "Fri, 24 May 2013 00:16:00 GMT"), Err(Code::RequestTimeTooSkewed));
+    assert_eq!(texts("date", "today"), Err(Code::AccessDenied));
+    assert_eq!(texts("expires", date), Err(Code::AccessDenied));
 }
 
 /// What a URL of Version 2 is admitted as, or the code of the refusal.
@@ -251,7 +291,6 @@ fn version_2_decides_nothing_that_it_does_not_sign() {
         ("DELETE", "/abc", "", Code::InvalidRequest),
         ("PUT", "/abc/k", "&anything=1", Code::NotImplemented),
         ("GET", "/abc/k", "&Expires=1369353700", Code::AccessDenied),
-        ("GET", "/abc/k", "&x-amz-security-token=t", Code::InvalidToken),
     ] {
         let refused = ask_version_2(method, path, more).map(|admitted| admitted.operation);
         assert_eq!(refused, Err(code), "{method} {path} {more}");
@@ -410,10 +449,10 @@ fn signed_parameters_stand_for_headers() {
     let query = "/abc/k?x-amz-acl=private&X-Amz-Meta-Colour=blue";
     let admitted = Sketch::new(Means::Query, "PUT", query).ask().expect("admitted");
     assert_eq!(admitted.headers.get("x-amz-meta-colour").map(|v| v.as_bytes()), Some(&b"blue"[..]));
-    let refused = Sketch::new(Means::Query, "PUT", "/abc/k?x-amz-acl=public-read").refused();
+    let refused = Sketch::new(Means::Query, "PUT", "/abc/k?x-amz-mfa=1").refused();
     assert_eq!(refused.code(), Code::NotImplemented);
-    let token = Sketch::new(Means::Query, "PUT", "/abc/k?X-Amz-Security-Token=t").refused();
-    assert_eq!(token.code(), Code::InvalidToken);
+    let token = Sketch::new(Means::Query, "PUT", "/abc/k?X-Amz-Security-Token=t").ask();
+    assert_eq!(token.expect("admitted").headers["x-amz-security-token"], "t");
     let copy = Sketch::new(Means::Query, "PUT", "/abc/k?x-amz-copy-source=abc%2Fj");
     assert_eq!(copy.ask().expect("admitted").operation, Operation::CopyObject);
     let differs = Sketch::new(Means::Query, "PUT", "/abc/k?x-amz-acl=private")
@@ -436,7 +475,7 @@ fn checksums_in_a_url_are_not_of_the_body() {
     let more = query.replace("/abc/k?", "&");
     let admitted = ask_version_2("PUT", "/abc/k", &more).expect("admitted");
     assert!(
-        admitted.version_2_text.contains("x-amz-checksum-crc32:AAAAAA==\n"),
+        admitted.version_2_texts[0].contains("x-amz-checksum-crc32:AAAAAA==\n"),
         "signed all the same"
     );
     assert_eq!(names(admitted), ["host", "x-amz-checksum-mode", "x-amz-meta-a"]);
@@ -577,22 +616,6 @@ fn a_header_without_a_payload_declaration_is_refused() {
     sketch = sketch.unsigned("authorization", &text);
     let error = check_at(&sketch.bare_parts(), NOW).expect_err("refused");
     assert_eq!(error.code(), Code::InvalidRequest);
-}
-
-#[test]
-fn forms_are_refused_before_anything_is_read() {
-    for content_type in [
-        "multipart/form-data; boundary=x",
-        "Multipart/Form-Data;boundary=x",
-        " multipart/form-data",
-    ] {
-        for path in ["/abc", "/abc/k", "/"] {
-            let sketch =
-                Sketch::new(Means::Header, "POST", path).unsigned("content-type", content_type);
-            let error = check_at(&sketch.bare_parts(), NOW).expect_err("refused");
-            assert_eq!(error.code(), Code::NotImplemented, "{content_type} {path}");
-        }
-    }
 }
 
 #[test]

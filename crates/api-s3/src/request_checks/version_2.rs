@@ -1,47 +1,48 @@
-//! Presigned URLs of Signature Version 2, which many clients still make for servers that are not AWS's.
+//! Signature Version 2: the text that it signs, and the limits on its presigned URLs, which many clients still make for servers that are not AWS's.
 //!
 //! Little of a request is signed there, so such a URL is taken only where nothing else decides what is done: for objects,
 //! and for HeadBucket. A URL that lists a bucket is refused: its holder could remove the prefix.
 
-use front::signature::Claim;
 use front::signature::version_2::{SIGNED_PARAMETERS, Signed};
+use front::signature::{Claim, Means};
 use http::HeaderMap;
 use http::request::Parts;
 
+use super::Policy;
 use crate::address::Target;
 use crate::error::{ApiError, ApiResult, Code};
+use crate::headers::only_header;
 use crate::ops::Operation;
 use crate::parameters;
 use crate::query::Query;
 
-/// The text that the claim must have signed. `headers` includes those that the query carries.
-pub(super) fn signed_text(
+/// The texts of which the claim must have signed one. `headers` includes those that the query carries.
+pub(super) fn signed_texts(
     claim: &Claim,
     parts: &Parts,
-    query: &Query,
+    (target, query): (&Target, &Query),
     headers: &HeaderMap,
-    host_bucket: Option<&str>,
-) -> ApiResult<String> {
+    policy: &Policy,
+) -> ApiResult<Vec<String>> {
     let query: Vec<(&str, &str)> = query.iter().collect();
+    let host_bucket =
+        policy.domains.bucket_of(only_header(&parts.headers, "host")?.unwrap_or_default());
+    let is_dated_by_amz =
+        claim.means() == Means::HeaderOfVersion2 && headers.contains_key("x-amz-date");
     let signed = Signed {
         method: parts.method.as_str(),
-        host_bucket,
+        host_bucket: host_bucket.as_deref(),
         path: parts.uri.path(),
         query: &query,
         headers,
-        expires: claim.date(),
+        expires: if is_dated_by_amz { "" } else { claim.date() },
     };
-    signed.text().ok_or_else(|| Code::SignatureDoesNotMatch.into())
-}
-
-/// `text`, and what else a client may have signed for the same request. For HeadBucket, boto3 sends `/bucket` and signs `/bucket/`, while
-/// AWS's SDK 2 for JavaScript signs the path that it sends.
-pub(super) fn spellings(text: &str, operation: Operation) -> Vec<String> {
-    let mut texts = vec![text.to_owned()];
-    if operation == Operation::HeadBucket && !text.ends_with('/') {
-        texts.push(format!("{text}/"));
+    let mut texts = vec![signed.text()];
+    // boto3 sends `/bucket` and signs `/bucket/`, while AWS's SDK 2 for JavaScript signs the path that it sends.
+    if matches!(target, Target::Bucket(_)) && !signed.path.ends_with('/') {
+        texts.push(Signed { path: &format!("{}/", signed.path), ..signed }.text());
     }
-    texts
+    texts.into_iter().collect::<Option<_>>().ok_or_else(|| Code::SignatureDoesNotMatch.into())
 }
 
 /// Refuses a request in which a parameter outside the signature decides what happens.

@@ -24,7 +24,7 @@ pub struct Target {
 }
 
 /// All targets.
-pub const TARGETS: [Target; 15] = [
+pub const TARGETS: [Target; 16] = [
     Target { name: "segment_bytes", run: shard_files::bytes, seeds: shard_files::seeds },
     Target { name: "segment_fields", run: shard_files::fields, seeds: || vec![vec![7; 200]] },
     Target { name: "frames", run: shard_files::frames, seeds: || vec![vec![1; 90]] },
@@ -39,6 +39,7 @@ pub const TARGETS: [Target; 15] = [
         run: requests::copy_sources,
         seeds: requests::copy_source_seeds,
     },
+    Target { name: "forms", run: requests::forms, seeds: requests::form_seeds },
     Target { name: "stored_items", run: tables::stored_items, seeds: tables::stored_item_seeds },
     Target { name: "json_items", run: tables::json_items, seeds: tables::json_item_seeds },
     Target { name: "numbers", run: tables::numbers, seeds: tables::number_seeds },

@@ -61,6 +61,24 @@ pub(super) fn copy_sources(data: &[u8]) {
     }
 }
 
+/// The body of a form: any bytes are survived, its cut into pieces changes nothing, and a file without a delimiter comes back whole.
+pub(super) fn forms(data: &[u8]) {
+    assert_eq!(fuzzing::form(data, 1), fuzzing::form(data, data.len() + 1));
+    if !data.windows(5).any(|window| window == b"\r\n--x") {
+        let form = [FILE_HEAD, data, b"\r\n--x--\r\n"].concat();
+        let (_, estimate, file) = fuzzing::form(&form, 7).expect("a form");
+        assert_eq!((estimate, &file[..]), (data.len() as u64, data));
+    }
+}
+
+const FILE_HEAD: &[u8] =
+    b"--x\r\nContent-Disposition: form-data; name=\"file\"; filename=\"a\"\r\n\r\n";
+
+pub(super) fn form_seeds() -> Vec<Vec<u8>> {
+    let key = b"--x\r\nContent-Disposition: form-data; name=key\r\n\r\n${filename}\r\n";
+    vec![[key, FILE_HEAD, b"data\r\n", key, b"--x--\r\n"].concat()]
+}
+
 /// A name that came out of a parser is a name to the validator too.
 fn is_canonical(bucket: Option<&BucketName>, key: Option<&ObjectKey>) {
     if let Some(bucket) = bucket {

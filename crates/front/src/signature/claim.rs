@@ -1,4 +1,4 @@
-//! Parses what a request says about its signature. The header and both kinds of presigned URL become one [`Claim`], so that every check
+//! Parses what a request says about its signature. Both kinds of header and of presigned URL become one [`Claim`], so that every check
 //! applies to all of them.
 
 use std::borrow::Cow;
@@ -25,6 +25,15 @@ pub enum Means {
     Query,
     /// In the query, with Signature Version 2.
     QueryOfVersion2,
+    /// In the `Authorization` header, with Signature Version 2.
+    HeaderOfVersion2,
+}
+
+impl Means {
+    /// Whether the signature is of Version 2.
+    pub fn is_version_2(self) -> bool {
+        matches!(self, Self::QueryOfVersion2 | Self::HeaderOfVersion2)
+    }
 }
 
 /// What a request says about its signature: well-formed, but not verified.
@@ -73,6 +82,9 @@ impl Claim {
         let version_4 = has_any(&["X-Amz-Algorithm", "X-Amz-Credential", "X-Amz-Signature"]);
         match (in_headers, version_4, has_any(&["Signature", "AWSAccessKeyId"])) {
             (0, false, false) => Err(SignatureError::Missing),
+            (1, false, false) if headers[header::AUTHORIZATION].as_bytes().starts_with(b"AWS ") => {
+                Ok(Means::HeaderOfVersion2)
+            }
             (1, false, false) => Ok(Means::Header),
             (0, true, false) => Ok(Means::Query),
             (0, false, true) => Ok(Means::QueryOfVersion2),
@@ -93,6 +105,7 @@ impl Claim {
             Means::Header => Self::from_header(headers, Service::S3),
             Means::Query => Ok(Self::from_query(query)?),
             Means::QueryOfVersion2 => Ok(Self::from_query_of_version_2(query)?),
+            Means::HeaderOfVersion2 => Self::from_header_of_version_2(headers),
         }
     }
 
@@ -116,9 +129,17 @@ impl Claim {
         &self.text[self.ends[1]..self.ends[2]]
     }
 
-    /// `X-Amz-Date` as the client sent it; `Expires` for Version 2.
+    /// `X-Amz-Date` as the client sent it; `Expires` or the date header for Version 2.
     pub fn date(&self) -> &str {
         &self.text[self.ends[2]..]
+    }
+
+    /// The time at which a presigned URL of Version 4 was signed.
+    pub fn presigned_at(&self) -> Option<UnixMillis> {
+        match self.validity {
+            Validity::From { signed_at, .. } => Some(UnixMillis(signed_at.saturating_mul(1000))),
+            Validity::Around { .. } | Validity::Until { .. } => None,
+        }
     }
 
     /// Checks that the signature covers `host` and every `x-amz-*` header. Otherwise the holder of a presigned PUT could turn it into a
@@ -127,7 +148,7 @@ impl Claim {
     /// # Errors
     /// [`SignatureError::UnsignedHeaders`].
     pub fn check_coverage(&self, headers: &HeaderMap) -> Result<(), SignatureError> {
-        if self.means == Means::QueryOfVersion2 {
+        if self.means.is_version_2() {
             // Version 2 covers the bucket and all these headers; it has no list that could omit one.
             return Ok(());
         }
@@ -220,6 +241,20 @@ impl Claim {
             Validity::Until { end: end.ok_or_else(|| Malformed::Date(expires.to_owned()))? };
         let texts = [access_key, "", signature, expires];
         Ok(Self::new(Means::QueryOfVersion2, Service::S3, texts, access_key.len(), validity))
+    }
+
+    /// `Authorization: AWS KEY:SIGNATURE`, dated by `x-amz-date` or else by `Date`.
+    fn from_header_of_version_2(headers: &HeaderMap) -> Result<Self, SignatureError> {
+        let text =
+            only_header(headers, "authorization")?.and_then(|text| text.strip_prefix("AWS "));
+        let (access_key, signature) =
+            text.and_then(|text| text.rsplit_once(':')).ok_or(Malformed::Credential)?;
+        let date = only_header(headers, "x-amz-date")?.or(only_header(headers, "date")?);
+        let date = date.ok_or(Malformed::MissingDate)?;
+        let signed_at =
+            timestamp::parse_rfc_2822(date).ok_or_else(|| Malformed::Date(date.to_owned()))?;
+        let (texts, validity) = ([access_key, "", signature, date], Validity::Around { signed_at });
+        Ok(Self::new(Means::HeaderOfVersion2, Service::S3, texts, access_key.len(), validity))
     }
 
     /// Only a presigned URL has a `lifetime`.

@@ -1,6 +1,7 @@
-//! The timestamps of Version 4: `20150830T123600Z`.
+//! The timestamps of Version 4, `20150830T123600Z`, and the dates of Version 2.
 
 use time::format_description::BorrowedFormatItem;
+use time::format_description::well_known::Rfc2822;
 use time::macros::format_description;
 use time::{OffsetDateTime, PrimitiveDateTime};
 use types::UnixMillis;
@@ -13,6 +14,12 @@ pub(super) fn parse(text: &str) -> Option<u64> {
     // The library also accepts a sign before the year.
     let moment = PrimitiveDateTime::parse(text, FORMAT).ok().filter(|_| text.len() == 16)?;
     moment.assume_utc().unix_timestamp().try_into().ok()
+}
+
+/// Seconds since 1970 of a date such as `Tue, 27 Mar 2007 19:36:42 +0000`. Some clients write the zone as `UTC`.
+pub(super) fn parse_rfc_2822(text: &str) -> Option<u64> {
+    let moment = OffsetDateTime::parse(&text.replace(" UTC", " GMT"), &Rfc2822).ok()?;
+    moment.unix_timestamp().try_into().ok()
 }
 
 /// The inverse of [`parse`].

@@ -1,10 +1,8 @@
-//! Signature Version 2 in the query of a URL, which boto3, aws-cli 1 and AWS's SDK 2 for JavaScript make for any endpoint that is not AWS's.
+//! Signature Version 2: in the header of old clients, and in the query of a URL, which boto3, aws-cli 1 and AWS's SDK 2 for JavaScript make for any endpoint that is not AWS's.
 //! <https://docs.aws.amazon.com/AmazonS3/latest/userguide/RESTAuthentication.html>
 //!
 //! It covers the method, the bucket and the key, the sub-resources and `response-*` parameters of [`SIGNED_PARAMETERS`], `Content-Type`, `Content-MD5`
 //! and every `x-amz-*` header. Nothing else of a request is signed: the caller must not let another parameter decide anything.
-//!
-//! Not here: Version 2 in the `Authorization` header.
 
 use std::collections::BTreeMap;
 
@@ -66,7 +64,7 @@ pub struct Signed<'a> {
     pub query: &'a [(&'a str, &'a str)],
     /// The headers, with those that the query stands for.
     pub headers: &'a HeaderMap,
-    /// `Expires`, as it was sent.
+    /// `Expires` of a URL, or the header `Date`; empty when `x-amz-date` dates the request.
     pub expires: &'a str,
 }
 

@@ -1,0 +1,113 @@
+//! Finds the signer of a form in its fields.
+
+use front::GuessPacer;
+use front::signature::{FormCredential, Means, SKEW_MAX_SECONDS, SignedForm, Verifier};
+use tenancy::Principal;
+use types::UnixMillis;
+
+use super::reader::FormFields;
+use crate::address::clip;
+use crate::condition_keys::SignatureFacts;
+use crate::dates::parse_iso8601;
+use crate::error::{ApiError, ApiResult, Code};
+use crate::headers::BUCKET_REGION;
+use crate::request_checks::{Policy, signature_refusal, version_2_refused};
+
+const ALGORITHM: &str = "x-amz-algorithm";
+const CREDENTIAL: &str = "x-amz-credential";
+const DATE: &str = "x-amz-date";
+
+/// Verifies the form's signature; `None` for a form without one.
+pub(super) async fn verify(
+    fields: &FormFields,
+    (verifier, settings): (&Verifier, &Policy),
+    now: UnixMillis,
+    pacer: &GuessPacer,
+) -> ApiResult<Option<(Principal, SignatureFacts)>> {
+    let has_any = |names: &[&str]| names.iter().any(|name| fields.contains_key(*name));
+    let is_version_2 = has_any(&["awsaccesskeyid", "signature"]);
+    let (credential, signature, signed_at) =
+        match (has_any(&[ALGORITHM, CREDENTIAL, "x-amz-signature"]), is_version_2) {
+            (false, false) => return Ok(None),
+            (true, true) => return Err(ambiguous()),
+            (false, true) if !settings.version_2 => return Err(version_2_refused()),
+            (false, true) => {
+                (FormCredential::Version2(required(fields, "AWSAccessKeyId")?), "Signature", None)
+            }
+            (true, false) => {
+                let (credential, signed_at) = scope(fields, settings, now)?;
+                (FormCredential::Version4(credential), "x-amz-signature", Some(signed_at))
+            }
+        };
+    let form = SignedForm {
+        credential,
+        policy: required(fields, "policy")?,
+        signature: required(fields, signature)?,
+        token: fields.get("x-amz-security-token").map(String::as_str),
+    };
+    let verified = verifier.verify_form(&form, now, pacer).await;
+    let principal = verified.map_err(|error| signature_refusal(error, Means::Query, now))?;
+    Ok(Some((principal, SignatureFacts { auth_type: "POST", is_version_2, signed_at })))
+}
+
+/// The credential and the time of a form of Version 4, which must agree with each other and with this server.
+fn scope<'f>(
+    fields: &'f FormFields,
+    settings: &Policy,
+    now: UnixMillis,
+) -> ApiResult<(&'f str, UnixMillis)> {
+    let (algorithm, credential) = (required(fields, ALGORITHM)?, required(fields, CREDENTIAL)?);
+    if algorithm != "AWS4-HMAC-SHA256" {
+        return Err(ApiError::argument(
+            ALGORITHM,
+            clip(algorithm),
+            "x-amz-algorithm only supports AWS4-HMAC-SHA256.",
+        ));
+    }
+    let (date, mut elements) = (required(fields, DATE)?, credential.split('/').skip(1));
+    let is_past = |at: &UnixMillis| at.seconds() <= now.seconds() + SKEW_MAX_SECONDS;
+    let Some(signed_at) =
+        parse_basic(date).filter(is_past).filter(|_| elements.next() == date.get(..8))
+    else {
+        let message = "x-amz-date must be like 20300131T120000Z, of the day in x-amz-credential, and not in the future.";
+        return Err(ApiError::argument(DATE, clip(date), message));
+    };
+    let (given, region) = (elements.next().unwrap_or_default(), &settings.region);
+    if !settings.any_region && given != region {
+        let message = format!("the region '{}' is wrong; expecting '{region}'", clip(given));
+        let error = ApiError::argument(CREDENTIAL, clip(credential), message);
+        return Err(error.header(BUCKET_REGION, region).detail("Region", region));
+    }
+    Ok((credential, signed_at))
+}
+
+fn parse_basic(text: &str) -> Option<UnixMillis> {
+    let cuts = [0..4, 4..6, 6..11, 11..13, 13..16].map(|range| text.get(range));
+    let [Some(year), Some(month), Some(day_and_hour), Some(minute), Some(rest)] = cuts else {
+        return None;
+    };
+    parse_iso8601(&format!("{year}-{month}-{day_and_hour}:{minute}:{rest}"))
+        .filter(|_| text.len() == 16)
+}
+
+/// The field `name`, in any case.
+pub(super) fn required<'f>(fields: &'f FormFields, name: &'static str) -> ApiResult<&'f str> {
+    let missing = || {
+        let message = format!(
+            "Bucket POST must contain a field named '{name}'. If it is specified, please check the order of the fields."
+        );
+        ApiError::argument(name, "", message)
+    };
+    fields
+        .get(&name.to_ascii_lowercase())
+        .map(String::as_str)
+        .filter(|value| !value.is_empty())
+        .ok_or_else(missing)
+}
+
+pub(super) fn ambiguous() -> ApiError {
+    ApiError::with(
+        Code::InvalidArgument,
+        "Only one auth mechanism allowed; sign the form's policy once, and not the request.",
+    )
+}
