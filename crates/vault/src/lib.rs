@@ -5,7 +5,6 @@
 //! Not here: caching and deadlines (crate `bucket-keys`), logging in to Vault and renewing tokens.
 
 mod address;
-mod connection;
 #[cfg(test)]
 mod tests;
 mod transit;

@@ -8,7 +8,7 @@ use runtime::disk::RealDisk;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 
-use crate::connection::REPLY_MAX_BYTES;
+use crate::transit::REPLY_MAX_BYTES;
 use crate::*;
 
 struct MockVault {
@@ -112,7 +112,8 @@ async fn unusable_settings_are_refused_at_the_start() {
     assert!(matches!(refusal(|it| it.mount = "a/../b".to_owned()), SettingsError::Name));
     assert!(matches!(refusal(|it| it.token_file.push("absent")), SettingsError::TokenFile(_)));
     std::fs::write(&mock.options.ca_file, "no PEM").expect("written");
-    assert!(matches!(refusal(|it| it.address.is_https = true), SettingsError::CaFile(_)));
+    let with_tls = |it: &mut VaultOptions| it.address = "https://v.example".parse().expect("a URL");
+    assert!(matches!(refusal(with_tls), SettingsError::CaFile(_)));
     std::fs::write(&mock.options.token_file, "two\nlines").expect("written");
     assert!(matches!(refusal(|_| ()), SettingsError::TokenFile(_)));
 }

@@ -1,27 +1,25 @@
 //! The calls `encrypt` and `decrypt` of the transit engine.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bucket_keys::{KeyService, ServiceCiphertext, ServiceError};
 use http::header::{CONTENT_TYPE, HOST};
-use http::{HeaderValue, Request, StatusCode};
-use http_body_util::Full;
+use http::{Request, StatusCode};
+use outbound::HttpReply;
+use outbound::wire::{TlsClient, TrustedRoots, exchange, read_token};
 use runtime::disk::Disk;
-use runtime::off_the_runtime;
 use serde_json::{Value, json};
-use tokio_rustls::TlsConnector;
+use tokio::net::TcpStream;
 use zeroize::Zeroizing;
 
-use crate::connection::{exchange, tls_connector};
 use crate::{SettingsError, VaultAddress};
 
-const TOKEN_MAX_BYTES: u64 = 16 * 1024;
-/// A system's bundle of roots has about 200 KiB.
-const CA_FILE_MAX_BYTES: u64 = 16 << 20;
+/// Vault's replies have a few hundred bytes.
+pub(crate) const REPLY_MAX_BYTES: usize = 64 * 1024;
 /// Bounds the record of a bucket's keys. The ciphertext of a 4096-bit RSA key has 700 bytes.
 const CIPHERTEXT_MAX_BYTES: usize = 1024;
 const NAME_MAX_BYTES: usize = 128;
@@ -48,7 +46,7 @@ pub struct VaultOptions {
 /// A transit engine.
 pub struct VaultTransit {
     options: VaultOptions,
-    tls: Option<TlsConnector>,
+    tls: Option<TlsClient>,
     disk: Arc<dyn Disk>,
 }
 
@@ -61,10 +59,26 @@ impl VaultTransit {
         if !is_name(&options.key) || !options.mount.split('/').all(is_name) {
             return Err(SettingsError::Name);
         }
-        read_token(&*disk, &options.token_file).map_err(SettingsError::TokenFile)?;
-        let connector = || tls_connector(&read_file(&*disk, &options.ca_file, CA_FILE_MAX_BYTES)?);
-        let tls = options.address.is_https.then(connector).transpose();
+        read_token(&*disk, &options.token_file, "").map_err(SettingsError::TokenFile)?;
+        let client = || {
+            let mut roots = TrustedRoots::empty();
+            roots.add_file(&*disk, &options.ca_file)?;
+            roots.into_client()
+        };
+        let tls = options.address.0.endpoint().is_tls.then(client).transpose();
         Ok(Self { tls: tls.map_err(SettingsError::CaFile)?, options, disk })
+    }
+
+    /// Sends `request` on a new connection. Vault's address has its own rule, so the guard of `outbound` does not apply.
+    async fn send(&self, request: Request<String>) -> io::Result<HttpReply> {
+        let endpoint = self.options.address.0.endpoint();
+        let stream = TcpStream::connect((endpoint.host.as_str(), endpoint.port)).await?;
+        stream.set_nodelay(true)?;
+        let stream = match &self.tls {
+            Some(tls) => tls.start(&endpoint.host, stream).await?,
+            None => Box::new(stream),
+        };
+        exchange(stream, request.map(Into::into), REPLY_MAX_BYTES).await
     }
 
     /// Posts `body` to `/v1/MOUNT/VERB/KEY`, and returns the field `wanted` of the reply's `data`.
@@ -76,17 +90,18 @@ impl VaultTransit {
         wanted: &str,
     ) -> Result<Zeroizing<String>, ServiceError> {
         let VaultOptions { address, token_file, mount, .. } = &self.options;
-        let token = read_token(&*self.disk, token_file).map_err(|error| {
+        let token = read_token(&*self.disk, token_file, "").map_err(|error| {
             ServiceError(format!("the file of Vault's token cannot be used: {error}"))
         })?;
         let request = Request::post(format!("/v1/{mount}/{verb}/{key}"))
-            .header(HOST, &address.authority)
+            .header(HOST, address.0.authority())
             .header(CONTENT_TYPE, "application/json")
             .header("x-vault-request", "true")
             .header("x-vault-token", token)
-            .body(Full::from(body.to_string()))
+            .body(body.to_string())
             .map_err(|error| ServiceError(format!("the request to Vault is malformed: {error}")))?;
-        let (status, reply) = exchange(address, self.tls.as_ref(), request)
+        let HttpReply { status, body: reply, .. } = self
+            .send(request)
             .await
             .map_err(|error| ServiceError(format!("the connection to Vault failed: {error}")))?;
         let mut reply: Value = serde_json::from_slice(&reply).unwrap_or_default();
@@ -148,23 +163,4 @@ fn is_name(text: &str) -> bool {
     (1..=NAME_MAX_BYTES).contains(&text.len())
         && !text.starts_with('.')
         && text.bytes().all(is_allowed)
-}
-
-fn read_token(disk: &dyn Disk, path: &Path) -> io::Result<HeaderValue> {
-    let text = Zeroizing::new(read_file(disk, path, TOKEN_MAX_BYTES)?);
-    let token = HeaderValue::from_bytes(text.trim_ascii()).ok().filter(|token| !token.is_empty());
-    let mut token =
-        token.ok_or_else(|| io::Error::other("it must hold one line with the token"))?;
-    token.set_sensitive(true);
-    Ok(token)
-}
-
-fn read_file(disk: &dyn Disk, path: &Path, max_bytes: u64) -> io::Result<Vec<u8>> {
-    off_the_runtime(|| {
-        let file = disk.open(path, false)?;
-        match file.len()? {
-            len if len > max_bytes => Err(io::Error::other("it is too large")),
-            len => file.read_vec(len as usize, 0, true),
-        }
-    })
 }

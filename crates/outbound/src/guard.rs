@@ -1,0 +1,130 @@
+//! The decision which targets may be reached, and the connection to a checked address.
+
+use std::io;
+use std::net::{IpAddr, SocketAddr};
+use std::str::FromStr;
+
+use tokio::net::{TcpStream, lookup_host};
+
+use crate::address::forbidden_kind;
+use crate::target::host_and_port;
+use crate::{Endpoint, MalformedTarget, OutboundError};
+
+/// `HOST[:PORT]`: a target that the operator exempts from the guard. Without a port it stands for all ports.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct AllowedHost {
+    host: String,
+    port: Option<u16>,
+}
+
+impl FromStr for AllowedHost {
+    type Err = MalformedTarget;
+
+    fn from_str(text: &str) -> Result<Self, MalformedTarget> {
+        host_and_port(text.trim()).map(|(host, port)| Self { host, port })
+    }
+}
+
+/// Admits a target that the operator has listed under the name by which it is called, or one with TLS and only permitted addresses.
+#[derive(Clone, Debug, Default)]
+pub struct OutboundGuard {
+    allowed: Vec<AllowedHost>,
+}
+
+impl OutboundGuard {
+    /// With the operator's exemptions.
+    pub fn new(allowed: Vec<AllowedHost>) -> Self {
+        Self { allowed }
+    }
+
+    /// Makes the checks that need no resolver, as when a target is configured. [`Self::connect`] may still refuse it.
+    ///
+    /// # Errors
+    /// A refusal.
+    pub fn check(&self, endpoint: &Endpoint) -> Result<(), OutboundError> {
+        let name = endpoint.host.trim_end_matches('.');
+        let is_local = name.rsplit('.').next() == Some("localhost");
+        let known = if is_local { Some(IpAddr::from([127, 0, 0, 1])) } else { name.parse().ok() };
+        self.check_addresses(endpoint, known)
+    }
+
+    /// Decides on `endpoint` whose name has resolved to `addresses`. One forbidden address refuses them all.
+    pub(crate) fn check_addresses(
+        &self,
+        endpoint: &Endpoint,
+        addresses: impl IntoIterator<Item = IpAddr>,
+    ) -> Result<(), OutboundError> {
+        let is_entry = |entry: &AllowedHost| {
+            entry.host == endpoint.host && entry.port.is_none_or(|port| port == endpoint.port)
+        };
+        if self.allowed.iter().any(is_entry) {
+            return Ok(());
+        }
+        match addresses.into_iter().find_map(forbidden_kind) {
+            Some(kind) => Err(OutboundError::ForbiddenAddress(endpoint.clone(), kind)),
+            None if endpoint.is_tls => Ok(()),
+            None => Err(OutboundError::NotEncrypted(endpoint.clone())),
+        }
+    }
+
+    /// Resolves the name once and connects to a checked address. The caller sets the deadline and starts TLS.
+    ///
+    /// # Errors
+    /// A refusal, or [`OutboundError::Failed`].
+    pub async fn connect(&self, endpoint: &Endpoint) -> Result<TcpStream, OutboundError> {
+        self.check(endpoint)?;
+        let failed = |error: io::Error| OutboundError::Failed(endpoint.clone(), error);
+        let resolved = lookup_host((endpoint.host.as_str(), endpoint.port)).await;
+        let addresses: Vec<SocketAddr> = resolved.map_err(failed)?.collect();
+        self.check_addresses(endpoint, addresses.iter().map(SocketAddr::ip))?;
+        let stream = TcpStream::connect(addresses.as_slice()).await.map_err(failed)?;
+        stream.set_nodelay(true).map_err(failed)?;
+        Ok(stream)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::TargetUrl;
+
+    fn guard() -> OutboundGuard {
+        let listed = ["Hook.example", "127.0.0.1:81", "[0::1]"];
+        OutboundGuard::new(listed.map(|text| text.parse().expect(text)).into())
+    }
+
+    fn endpoint(url: &str) -> Endpoint {
+        url.parse::<TargetUrl>().expect(url).endpoint().clone()
+    }
+
+    #[test]
+    fn only_listed_targets_may_be_local_or_plain() {
+        for url in
+            ["https://idp.example", "http://hook.example:9", "http://127.0.0.1:81", "http://[::1]"]
+        {
+            assert!(guard().check(&endpoint(url)).is_ok(), "{url}");
+        }
+        for (url, reason) in [
+            ("http://idp.example", "without TLS"),
+            ("http://hook.example.test", "without TLS"),
+            ("https://127.0.0.1:82", "a loopback address"),
+            ("https://localhost:81", "a loopback address"),
+            ("https://a.LOCALHOST.", "a loopback address"),
+            ("https://[fe80::1]", "a link-local address"),
+        ] {
+            let error = guard().check(&endpoint(url)).expect_err(url);
+            assert!(error.is_refusal() && error.to_string().contains(reason), "{error}");
+        }
+    }
+
+    #[test]
+    fn one_forbidden_address_refuses_a_name() {
+        let (public, local) = (IpAddr::from([192, 0, 2, 1]), IpAddr::from([127, 0, 0, 1]));
+        let check = |url, addresses: &[IpAddr]| {
+            guard().check_addresses(&endpoint(url), addresses.iter().copied()).is_ok()
+        };
+        assert!(check("https://idp.example", &[public]));
+        assert!(!check("https://idp.example:81", &[public, local]));
+        assert!(check("https://hook.example", &[public, local]));
+    }
+}
