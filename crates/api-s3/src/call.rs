@@ -1,4 +1,4 @@
-//! A verified request on its way to its operation, and what operations ask of it: proofs, parameters, the body.
+//! A checked request on its way to its operation, with its parameters and its body. Not here: its proofs (`permissions.rs`).
 
 use std::sync::Arc;
 
@@ -6,26 +6,26 @@ use front::Idle;
 use front::signature::Verified;
 use futures::StreamExt;
 use http::{HeaderMap, header};
-use objects::{BodyError, ChecksumAlgorithm, ChecksumValue, VersionName, VersionProof};
+use objects::{BodyError, ChecksumAlgorithm, ChecksumValue};
 use parking_lot::Mutex;
-use tenancy::action::{Action, VersionedAction};
-use tenancy::{Authorized, BucketRef, ObjectRef, Principal, RequestContext, Resource};
+use tenancy::policy::KeyValues;
+use tenancy::{Principal, RequestContext};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
-use tracing::Instrument as _;
 use types::{BucketName, ObjectKey, PartNumber, UploadId};
 
 use crate::address::{Target, clip};
 use crate::body::{RequestBody, Wire};
+use crate::condition_keys::SignatureFacts;
 use crate::config::S3Config;
 use crate::error::{ApiError, ApiResult, Code};
-use crate::features::version;
-use crate::headers::{content_md5, expected_owner, is_chunked};
+use crate::form::FormUpload;
+use crate::headers::{content_md5, is_chunked};
+use crate::mapping;
+use crate::ops::Operation;
 use crate::pages::Pages;
 use crate::query::Query;
 use crate::request_checks::{Admitted, Payload};
-use crate::telemetry::authorization;
 use crate::xml::Element;
-use crate::{copy_source, mapping};
 
 /// What all requests share.
 pub(crate) struct Shared {
@@ -39,14 +39,18 @@ pub(crate) struct Shared {
     pub(crate) pages: Pages,
 }
 
-const EXPECTED_OWNER: &str = "x-amz-expected-bucket-owner";
-
 /// Most elements of a document: more than 10,000 parts with a checksum each have.
 const ELEMENTS_MAX: usize = 50_000;
 /// What an element takes in memory, its text aside, is at most this for each of its tags.
 const TAG_BYTES: usize = 192;
 /// The most that one tree may take of [`Shared::tree_memory`], in bytes.
 pub(crate) const TREE_MAX_BYTES: usize = 2 * ELEMENTS_MAX * TAG_BYTES + 1024;
+
+/// A body in memory, and its share of that.
+pub(crate) struct WholeBody {
+    pub(crate) bytes: Vec<u8>,
+    _memory: OwnedSemaphorePermit,
+}
 
 /// A document, and its share of the memory for them.
 pub(crate) struct Document {
@@ -81,12 +85,14 @@ fn tree_kibibytes(document: &[u8]) -> ApiResult<u32> {
     kibibytes.filter(|_| tags <= 2 * ELEMENTS_MAX).ok_or_else(|| Code::MalformedXml.into())
 }
 
-/// A verified request.
-pub(crate) struct Call {
-    /// What all requests share.
-    pub(crate) shared: Arc<Shared>,
-    /// Who signed it.
-    pub(crate) principal: Principal,
+/// A request without its body. Its signature, if it has one, is verified.
+pub(crate) struct CallHead {
+    /// The operation that it asks for.
+    pub(crate) operation: Operation,
+    /// The signer; `None` for an anonymous request.
+    pub(crate) principal: Option<Principal>,
+    /// The kind of its signature.
+    pub(crate) signature: Option<SignatureFacts>,
     /// Its client, scheme and time.
     pub(crate) context: RequestContext,
     /// What it is about.
@@ -95,37 +101,77 @@ pub(crate) struct Call {
     pub(crate) query: Query,
     /// Its headers.
     pub(crate) headers: HeaderMap,
+}
+
+/// A request for an operation. It dereferences to its head.
+pub(crate) struct Call {
+    /// What all requests share.
+    pub(crate) shared: Arc<Shared>,
+    head: Arc<CallHead>,
+    /// The condition keys from its document or upload, once the operation has read that.
+    pub(crate) late_keys: Option<KeyValues>,
     /// Its body, until an operation takes it. The lock is never waited for: it only lets several borrow a call
     /// whose body only one can read.
     pub(crate) body: Mutex<Option<RequestBody>>,
+    /// In place of the body of PostObject: the rest of its form.
+    pub(crate) form: Mutex<Option<Box<FormUpload>>>,
     /// Whether the client declared the body's length. Otherwise the body must be empty.
     has_length: bool,
 }
 
+impl std::ops::Deref for Call {
+    type Target = CallHead;
+
+    fn deref(&self) -> &CallHead {
+        &self.head
+    }
+}
+
 impl Call {
-    /// The call for a verified request whose body arrives on `wire`.
+    /// The call for a checked request whose body arrives on `wire`. `verified` is `None` for an anonymous one.
     pub(crate) fn new(
         shared: Arc<Shared>,
         request: Admitted,
-        verified: Verified,
+        verified: Option<Verified>,
         wire: Wire,
     ) -> Self {
-        let Admitted { target, query, headers, claim, context, payload, body_len, .. } = request;
+        let Admitted {
+            operation, target, query, headers, claim, context, payload, body_len, ..
+        } = request;
         let config = &shared.config;
         let idle = Idle::new(config.runtime.clock.clone(), config.limits.body_idle);
         let payload = if body_len.is_some() { payload } else { Payload::Unsigned };
-        let signer = || verified.chunk_signer(&claim);
+        let signer = || verified.as_ref()?.chunk_signer(claim.as_ref()?);
         let body = RequestBody::new(wire, payload, body_len.unwrap_or(0), signer, idle);
-        let (body, has_length) = (Mutex::new(Some(body)), body_len.is_some());
+        let principal = verified.map(|verified| verified.principal);
+        let signature = claim.as_ref().map(SignatureFacts::of);
+        let head = CallHead { operation, principal, signature, context, target, query, headers };
+        Self { has_length: body_len.is_some(), ..Self::assemble(shared, head, Some(body)) }
+    }
+
+    /// A call that did not come from the request checks, for [`crate::dispatch::perform`].
+    pub(crate) fn assemble(shared: Arc<Shared>, head: CallHead, body: Option<RequestBody>) -> Self {
+        let has_length = body.is_some();
         Self {
             shared,
-            principal: verified.principal,
-            context,
-            target,
-            query,
-            headers,
-            body,
+            head: Arc::new(head),
+            late_keys: None,
+            form: Mutex::new(None),
+            body: Mutex::new(body),
             has_length,
+        }
+    }
+
+    /// The same request without a body, for questions after its operation has ended.
+    pub(crate) fn without_body(&self) -> Self {
+        let (shared, head) = (self.shared.clone(), self.head.clone());
+        Self {
+            shared,
+            head,
+            late_keys: None,
+            form: Mutex::new(None),
+            body: Mutex::new(None),
+            has_length: false,
         }
     }
 
@@ -142,96 +188,6 @@ impl Call {
     /// The key.
     pub(crate) fn key(&self) -> ApiResult<&ObjectKey> {
         self.target.key().ok_or_else(|| Code::InvalidUri.into())
-    }
-
-    /// That the caller may do `A` to `resource`. Ignores the expected bucket owner.
-    pub(crate) async fn may<A: Action>(
-        &self,
-        resource: <A::Resource as Resource>::Name,
-    ) -> ApiResult<Authorized<A>> {
-        self.authorize(resource, self.context).await
-    }
-
-    /// That the caller may do `A` to the bucket.
-    pub(crate) async fn may_bucket<A>(&self) -> ApiResult<Authorized<A>>
-    where
-        A: Action<Resource = BucketRef>,
-    {
-        let context = self.expecting(EXPECTED_OWNER)?;
-        self.authorize::<A>(self.bucket()?.clone(), context).await
-    }
-
-    /// That the caller may do `A` to the object.
-    pub(crate) async fn may_object<A>(&self) -> ApiResult<Authorized<A>>
-    where
-        A: Action<Resource = ObjectRef>,
-    {
-        let context = self.expecting(EXPECTED_OWNER)?;
-        self.authorize::<A>((self.bucket()?.clone(), self.key()?.clone()), context).await
-    }
-
-    /// For each of several objects of the bucket, that the caller may do `A` to it, or the refusal.
-    pub(crate) async fn may_objects<A>(
-        &self,
-        keys: Vec<ObjectKey>,
-    ) -> ApiResult<Vec<ApiResult<Authorized<A>>>>
-    where
-        A: Action<Resource = ObjectRef>,
-    {
-        let (context, bucket) = (self.expecting(EXPECTED_OWNER)?, self.bucket()?.clone());
-        let answers = self.shared.config.gate.authorize_each(
-            tenancy::Requester::new(&self.principal, &context),
-            bucket,
-            keys,
-        );
-        let answers = answers.instrument(authorization()).await.map_err(mapping::refusal)?;
-        Ok(answers.into_iter().map(|answer| answer.map_err(mapping::refusal)).collect())
-    }
-
-    /// That the caller may do `A` to the version that `?versionId` names, or else to the current one.
-    pub(crate) async fn may_version<A: VersionedAction>(&self) -> ApiResult<VersionProof<A>> {
-        let name = self
-            .query
-            .get("versionId")
-            .map(|text| version::parse("versionId", text))
-            .transpose()?;
-        let object = (self.bucket()?.clone(), self.key()?.clone());
-        self.authorize_version(object, name, self.expecting(EXPECTED_OWNER)?).await
-    }
-
-    /// That the caller may do `A` to the source of a copy.
-    pub(crate) async fn may_source<A: VersionedAction>(&self) -> ApiResult<VersionProof<A>> {
-        let (object, name) = copy_source::read(&self.headers)?;
-        self.authorize_version(object, name, self.expecting("x-amz-source-expected-bucket-owner")?)
-            .await
-    }
-
-    async fn authorize_version<A: VersionedAction>(
-        &self,
-        object: (BucketName, ObjectKey),
-        name: Option<VersionName>,
-        context: RequestContext,
-    ) -> ApiResult<VersionProof<A>> {
-        Ok(match name {
-            None => VersionProof::Current(self.authorize::<A>(object, context).await?),
-            Some(name) => {
-                VersionProof::Named(self.authorize::<A::OnVersion>(object, context).await?, name)
-            }
-        })
-    }
-
-    /// The request's context, with the owner that `header` expects.
-    fn expecting(&self, header: &str) -> ApiResult<RequestContext> {
-        Ok(self.context.expecting(expected_owner(&self.headers, header)?))
-    }
-
-    async fn authorize<A: Action>(
-        &self,
-        resource: <A::Resource as Resource>::Name,
-        context: RequestContext,
-    ) -> ApiResult<Authorized<A>> {
-        let proof = self.shared.config.gate.authorize(&self.principal, resource, &context);
-        proof.instrument(authorization()).await.map_err(mapping::refusal)
     }
 
     /// `?uploadId`.
@@ -282,6 +238,16 @@ impl Call {
         max_bytes: usize,
         check: impl FnOnce(&HeaderMap, &[u8]) -> ApiResult<()>,
     ) -> ApiResult<Option<Document>> {
+        let Some(body) = self.whole_body(max_bytes, check).await? else { return Ok(None) };
+        self.shared.tree(&body.bytes, root).await.map(Some)
+    }
+
+    /// Reads and verifies the body, and lets `check` see its bytes; `None` when it is empty.
+    pub(crate) async fn whole_body(
+        &mut self,
+        max_bytes: usize,
+        check: impl FnOnce(&HeaderMap, &[u8]) -> ApiResult<()>,
+    ) -> ApiResult<Option<WholeBody>> {
         let Some(mut body) = self.body.get_mut().take() else { return Ok(None) };
         if !self.has_length {
             return expect_no_body(&self.headers, body).await.map(|()| None);
@@ -290,8 +256,8 @@ impl Call {
             return Err(Code::MaxMessageLengthExceeded.into());
         }
         let kibibytes = u32::try_from(body.len() / 1024 + 1).unwrap_or(u32::MAX);
-        let memory = self.shared.xml_memory.clone();
-        let _permit = memory.acquire_many(kibibytes).await.map_err(|_| Code::ServiceUnavailable)?;
+        let memory = self.shared.xml_memory.clone().acquire_many_owned(kibibytes).await;
+        let _memory = memory.map_err(|_| Code::ServiceUnavailable)?;
         let mut bytes = Vec::with_capacity(usize::try_from(body.len()).unwrap_or_default());
         while let Some(piece) = body.next().await {
             bytes.extend_from_slice(&piece.map_err(mapping::body)?);
@@ -306,10 +272,7 @@ impl Call {
             let value = slot.take().ok_or(Code::MalformedTrailer)?;
             check_checksum(&value, &bytes)?;
         }
-        if bytes.is_empty() {
-            return Ok(None);
-        }
-        self.shared.tree(&bytes, root).await.map(Some)
+        Ok((!bytes.is_empty()).then_some(WholeBody { bytes, _memory }))
     }
 }
 

@@ -43,21 +43,27 @@ macro_rules! codes {
 }
 
 codes! {
+    AccessControlListNotSupported = 400 "AccessControlListNotSupported" "The bucket does not allow ACLs. Set its object ownership to ObjectWriter; after `undercroft tenant set TENANT --acls on`, new buckets allow ACLs.";
     AccessDenied = 403 "AccessDenied" "Access Denied";
+    AccessForbidden = 403 "AccessForbidden" "CORSResponse: This CORS request is not allowed.";
     AuthorizationHeaderMalformed = 400 "AuthorizationHeaderMalformed" "The authorization header is malformed.";
     AuthorizationQueryParametersError = 400 "AuthorizationQueryParametersError" "The authorization query parameters are malformed.";
     BadDigest = 400 "BadDigest" "The Content-MD5 or checksum value that you specified did not match what the server received.";
+    BadRequest = 400 "BadRequest" "Bad Request";
     BucketAlreadyExists = 409 "BucketAlreadyExists" "The requested bucket name is not available. The bucket namespace is shared by all users of the system. Please select a different name and try again.";
     BucketAlreadyOwnedByYou = 409 "BucketAlreadyOwnedByYou" "Your previous request to create the named bucket succeeded and you already own it.";
     BucketNotEmpty = 409 "BucketNotEmpty" "The bucket you tried to delete is not empty.";
     EntityTooLarge = 400 "EntityTooLarge" "Your proposed upload exceeds the maximum allowed size.";
     EntityTooSmall = 400 "EntityTooSmall" "Your proposed upload is smaller than the minimum allowed size.";
+    ExpiredToken = 400 "ExpiredToken" "The provided token has expired.";
     IllegalLocationConstraint = 400 "IllegalLocationConstraintException" "The location constraint is incompatible for the region specific endpoint this request was sent to.";
     IllegalVersioningConfiguration = 400 "IllegalVersioningConfigurationException" "The versioning configuration specified in the request is invalid.";
     IncompleteBody = 400 "IncompleteBody" "You did not provide the number of bytes specified by the Content-Length HTTP header.";
     InternalError = 500 "InternalError" "We encountered an internal error. Please try again.";
     InvalidAccessKeyId = 403 "InvalidAccessKeyId" "The AWS Access Key Id you provided does not exist in our records.";
     InvalidArgument = 400 "InvalidArgument" "Invalid Argument";
+    InvalidBucketAclWithBlock = 400 "InvalidBucketAclWithBlockPublicAccessError" "Bucket cannot have public ACLs set with BlockPublicAccess enabled. After `undercroft tenant set TENANT --acls on`, new buckets have no block of their own.";
+    InvalidBucketAclWithOwnership = 400 "InvalidBucketAclWithObjectOwnership" "Bucket cannot have ACLs set with ObjectOwnership's BucketOwnerEnforced setting. After `undercroft tenant set TENANT --acls on`, new buckets allow ACLs.";
     InvalidBucketName = 400 "InvalidBucketName" "The specified bucket is not valid.";
     InvalidBucketOwner = 400 "InvalidBucketOwnerAWSAccountID" "The value of the expected bucket owner parameter must be an AWS account ID.";
     InvalidBucketState = 409 "InvalidBucketState" "The request is not valid with the current state of the bucket.";
@@ -68,6 +74,7 @@ codes! {
     InvalidPart = 400 "InvalidPart" "One or more of the specified parts could not be found. The part may not have been uploaded, or the specified entity tag may not match the part's entity tag.";
     InvalidPartNumber = 416 "InvalidPartNumber" "The requested partnumber is not satisfiable";
     InvalidPartOrder = 400 "InvalidPartOrder" "The list of parts was not in ascending order. Parts must be ordered by part number.";
+    InvalidPolicyDocument = 400 "InvalidPolicyDocument" "The content of the form does not meet the conditions specified in the policy document.";
     InvalidRange = 416 "InvalidRange" "The requested range is not satisfiable";
     InvalidRequest = 400 "InvalidRequest" "Invalid Request";
     InvalidRetentionPeriod = 400 "InvalidRetentionPeriod" "The retention period must be a positive integer.";
@@ -78,13 +85,19 @@ codes! {
     KeyTooLong = 400 "KeyTooLongError" "Your key is too long";
     KmsDisabled = 400 "KMS.DisabledException" "The key is disabled.";
     KmsNotFound = 400 "KMS.NotFoundException" "The key does not exist.";
+    MalformedAcl = 400 "MalformedACLError" "The XML you provided was not well-formed or did not validate against our published schema";
+    MalformedPost = 400 "MalformedPOSTRequest" "The body of your POST request is not well-formed multipart/form-data, or has more than 64 KiB after its file.";
+    MalformedPolicy = 400 "MalformedPolicy" "Policies must be valid JSON and the first byte must be '{'";
     MalformedTrailer = 400 "MalformedTrailerError" "The request contained trailing data that was not well-formed or did not conform to our published schema.";
     MalformedXml = 400 "MalformedXML" "The XML you provided was not well-formed or did not validate against our published schema";
     MaxMessageLengthExceeded = 400 "MaxMessageLengthExceeded" "Your request was too big.";
+    MaxPostPreDataLengthExceeded = 400 "MaxPostPreDataLengthExceededError" "Your POST request fields preceding the upload file were too large.";
     MetadataTooLarge = 400 "MetadataTooLarge" "Your metadata headers exceed the maximum allowed metadata size";
     MethodNotAllowed = 405 "MethodNotAllowed" "The specified method is not allowed against this resource.";
     MissingContentLength = 411 "MissingContentLength" "You must provide the Content-Length HTTP header.";
     MissingRequestBody = 400 "MissingRequestBodyError" "Request body is empty.";
+    MissingSecurityHeader = 400 "MissingSecurityHeader" "Your request was missing a required header";
+    InvalidTargetBucketForLogging = 400 "InvalidTargetBucketForLogging" "The target bucket for logging does not exist or has another owner.";
     NoSuchBucket = 404 "NoSuchBucket" "The specified bucket does not exist";
     NoSuchBucketPolicy = 404 "NoSuchBucketPolicy" "The bucket policy does not exist";
     NoSuchConfiguration = 404 "NoSuchConfiguration" "The specified configuration does not exist.";
@@ -92,6 +105,7 @@ codes! {
     NoSuchKey = 404 "NoSuchKey" "The specified key does not exist.";
     NoSuchLifecycleConfiguration = 404 "NoSuchLifecycleConfiguration" "The lifecycle configuration does not exist";
     NoSuchObjectLockConfiguration = 404 "NoSuchObjectLockConfiguration" "The specified object does not have a ObjectLock configuration";
+    NoSuchPublicAccessBlock = 404 "NoSuchPublicAccessBlockConfiguration" "The public access block configuration was not found";
     NoSuchResource = 404 "NoSuchResource" "The specified resource does not exist.";
     NoSuchTagSet = 404 "NoSuchTagSet" "The TagSet does not exist";
     NoSuchUpload = 404 "NoSuchUpload" "The specified upload does not exist. The upload ID may be invalid, or the upload may have been aborted or completed.";
@@ -100,6 +114,7 @@ codes! {
     NotImplemented = 501 "NotImplemented" "A header or query parameter you provided implies functionality that is not implemented";
     NotModified = 304 "NotModified" "Not Modified";
     ObjectLockConfigurationNotFound = 404 "ObjectLockConfigurationNotFoundError" "Object Lock configuration does not exist for this bucket";
+    OwnershipControlsNotFound = 404 "OwnershipControlsNotFoundError" "The bucket ownership controls were not found";
     PreconditionFailed = 412 "PreconditionFailed" "At least one of the pre-conditions you specified did not hold";
     ReplicationConfigurationNotFound = 404 "ReplicationConfigurationNotFoundError" "The replication configuration was not found";
     RequestTimeTooSkewed = 403 "RequestTimeTooSkewed" "The difference between the request time and the current time is too large.";
@@ -110,6 +125,8 @@ codes! {
     SignatureDoesNotMatch = 403 "SignatureDoesNotMatch" "The request signature we calculated does not match the signature you provided. Check your key and signing method.";
     SlowDown = 503 "SlowDown" "Please reduce your request rate.";
     TooManyConfigurations = 400 "TooManyConfigurations" "The bucket has the most configurations of this kind that it can have.";
+    UnexpectedContent = 400 "UnexpectedContent" "This request does not support content";
+    UnresolvableGrantByEmailAddress = 400 "UnresolvableGrantByEmailAddress" "Tenants have no e-mail addresses. Name the grantee by the twelve digits of its account.";
     // 507 is in no SDK's list of statuses to retry, and MinIO's clients know this code.
     StorageFull = 507 "XMinioStorageFull" "Storage backend has reached its minimum free drive threshold. Please delete a few objects to proceed.";
     XAmzContentSha256Mismatch = 400 "XAmzContentSHA256Mismatch" "The provided 'x-amz-content-sha256' header does not match what was computed.";
@@ -187,6 +204,11 @@ impl ApiError {
     /// The message.
     pub(crate) fn message(&self) -> &str {
         &self.message
+    }
+
+    /// The further elements, by name.
+    pub(crate) fn details(&self) -> &[(&'static str, String)] {
+        &self.details
     }
 
     /// Headers that the reply carries beside the usual ones.

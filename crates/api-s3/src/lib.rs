@@ -15,15 +15,20 @@
 //! * A write whose outcome nobody knows is 503 `ServiceUnavailable`, and its message says so.
 //! * An account's twelve digits are also its canonical user id.
 
+mod access_log;
 mod address;
 mod body;
 mod call;
 mod changes;
+mod condition_keys;
 mod config;
 mod copy_source;
+mod cors;
 mod dates;
+mod dispatch;
 mod error;
 mod features;
+mod form;
 pub mod fuzzing;
 mod headers;
 mod health;
@@ -33,6 +38,7 @@ mod not_implemented;
 mod ops;
 mod pages;
 mod parameters;
+mod permissions;
 mod query;
 mod reply;
 mod request_checks;
@@ -42,10 +48,11 @@ mod server;
 mod service;
 mod telemetry;
 mod veeam;
+mod website;
 mod xml;
 mod xml_shape;
 
-pub use config::{S3Config, S3Limits};
+pub use config::{S3Config, S3Limits, WebsiteConfig};
 pub use health::HealthCheck;
 pub use server::serve;
 

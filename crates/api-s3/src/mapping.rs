@@ -60,6 +60,7 @@ pub(crate) fn failure(error: Failure) -> ApiError {
             tracing::error!("this gateway has been fenced and must be restarted");
             unavailable("This gateway must be restarted; another one can serve the request.")
         }
+        Failure::AccessDenied => Code::AccessDenied.into(),
         Failure::Contended => Code::SlowDown.into(),
         Failure::Damaged(what) => {
             tracing::error!(what, "a stored record is damaged");
@@ -121,6 +122,31 @@ pub(crate) fn create_bucket(error: CreateBucketError) -> ApiError {
         CreateBucketError::OwnedByYou => Code::BucketAlreadyOwnedByYou.into(),
         CreateBucketError::Taken => Code::BucketAlreadyExists.into(),
         CreateBucketError::Failure(error) => failure(error),
+    }
+}
+
+/// Changes to the sharing of a bucket.
+pub(crate) fn sharing(error: objects::SharingError) -> ApiError {
+    use objects::SharingError;
+    let blocked = |setting: &str, what: &str| {
+        let message = format!(
+            "Access Denied: the setting {setting} of the bucket or its tenant refuses public {what}. \
+             PutPublicAccessBlock changes it."
+        );
+        ApiError::with(Code::AccessDenied, message)
+    };
+    match error {
+        SharingError::InvalidPolicy(error) => {
+            ApiError::with(Code::MalformedPolicy, error.to_string())
+        }
+        SharingError::PublicPolicy => blocked("BlockPublicPolicy", "policies"),
+        SharingError::PublicAcl => blocked("BlockPublicAcls", "ACLs"),
+        SharingError::AclsDisabled => Code::AccessControlListNotSupported.into(),
+        SharingError::AclInUse => ApiError::with(
+            Code::InvalidBucketAclWithOwnership,
+            "Bucket cannot have ACLs set with ObjectOwnership's BucketOwnerEnforced setting. Make its ACL private first.",
+        ),
+        SharingError::Failure(error) => failure(error),
     }
 }
 

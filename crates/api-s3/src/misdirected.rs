@@ -5,12 +5,11 @@
 //! The server serves path style at such a host, unless the host begins with the name of one of the caller's buckets. Then
 //! the request must show that it is in path style: by its parameters, or as a read whose path repeats that bucket.
 
-use front::signature::Means;
 use futures::future::try_join_all;
 use http::{HeaderMap, Method};
 use objects::{GetError, GetRequest};
-use tenancy::action::{GetObject, ListBucket};
-use tenancy::{Principal, Refusal};
+use tenancy::action::GetObject;
+use tenancy::{Principal, Refusal, Requester};
 use types::{BucketName, ObjectKey};
 
 use crate::address::{Host, Target};
@@ -84,17 +83,17 @@ pub(crate) fn check_itself(
 /// Refuses a request that may be meant for a bucket of the caller that the host names.
 pub(crate) async fn check_buckets(
     config: &S3Config,
-    principal: &Principal,
+    principal: Option<&Principal>,
     request: &Admitted,
 ) -> ApiResult<()> {
+    let Some((principal, claim)) = principal.zip(request.claim.as_ref()) else { return Ok(()) };
     let host = &request.host;
     // Version 2 signs the bucket, wherever it stands: such a request says which it means.
-    let is_certain = request.claim.means() == Means::QueryOfVersion2 || is_in_path_style(request);
+    let is_certain = claim.means().is_version_2() || is_in_path_style(request);
     if host.buckets.is_empty() || is_certain {
         return Ok(());
     }
-    let owned =
-        try_join_all(host.buckets.iter().map(|name| owned(config, principal, request, name)));
+    let owned = try_join_all(host.buckets.iter().map(|name| owned(config, principal, name)));
     for bucket in owned.await?.into_iter().flatten() {
         // Links such as `media.example.com/media/a.jpg` are common, and they read no other bucket.
         let repeats_bucket = request.target.bucket() == Some(bucket);
@@ -129,16 +128,15 @@ fn is_in_path_style(request: &Admitted) -> bool {
     }
 }
 
-/// `name`, if the caller has a bucket of that name.
+/// `name`, if the caller's tenant has a bucket of that name.
 async fn owned<'n>(
     config: &S3Config,
     principal: &Principal,
-    request: &Admitted,
     name: &'n BucketName,
 ) -> ApiResult<Option<&'n BucketName>> {
-    match config.gate.authorize::<ListBucket>(principal, name.clone(), &request.context).await {
-        Ok(_) => Ok(Some(name)),
-        Err(Refusal::NoSuchBucket | Refusal::AccessDenied) => Ok(None),
+    match config.gate.own_settings(name.clone()).await {
+        Ok(bucket) => Ok((bucket.resource().owner == principal.account).then_some(name)),
+        Err(Refusal::NoSuchBucket) => Ok(None),
         Err(error) => Err(mapping::refusal(error)),
     }
 }
@@ -148,7 +146,7 @@ fn path_as_key(target: &Target) -> Option<ObjectKey> {
     ObjectKey::new(target.resource().strip_prefix('/')?).ok()
 }
 
-/// Whether `bucket` has the object that the whole path names.
+/// Whether `bucket` has the object that the whole path names, and the caller may read it.
 async fn has_object(
     config: &S3Config,
     principal: &Principal,
@@ -157,11 +155,16 @@ async fn has_object(
 ) -> ApiResult<bool> {
     let Some(key) = path_as_key(&request.target) else { return Ok(false) };
     let object = (bucket.clone(), key);
+    let requester = Requester::new(principal, &request.context);
+    let may_read = config.gate.permits::<GetObject>(requester, object.clone()).await;
+    if !may_read.map_err(mapping::refusal)? {
+        return Ok(false);
+    }
     let proof = config.gate.authorize::<GetObject>(principal, object, &request.context).await;
     let proof = proof.map_err(mapping::refusal)?;
     match config.engine.head_object(proof, GetRequest::default()).await {
         Ok(_) => Ok(true),
-        Err(GetError::NoSuchKey) => Ok(false),
+        Err(GetError::NoSuchKey | GetError::DeleteMarker { .. }) => Ok(false),
         Err(error) => Err(mapping::get(error, None)),
     }
 }

@@ -4,7 +4,7 @@
 use http::{HeaderMap, Method};
 
 use crate::address::Target;
-use crate::error::{ApiError, ApiResult, Code};
+use crate::error::{ApiError, ApiResult};
 use crate::features::version::{IF_SIZE_HEADER, IF_TIME_HEADER};
 use crate::headers::checksum_algorithm_of;
 use crate::ops::Operation;
@@ -73,11 +73,9 @@ enum Allowed {
 
 /// Headers that ask for a feature that is not built.
 const HEADERS: &[(&str, Allowed)] = &[
-    ("x-amz-acl", Allowed::Values(&["private", "bucket-owner-full-control"])),
     ("x-amz-bucket-namespace", Allowed::Values(&["global"])),
     ("x-amz-meta-snowball-auto-extract", Allowed::Values(&["", "false"])),
     ("x-amz-mfa", Allowed::Never),
-    ("x-amz-object-ownership", Allowed::Values(&["bucketownerenforced"])),
     ("x-amz-rename-source", Allowed::Never),
     ("x-amz-request-route", Allowed::Never),
     ("x-amz-write-offset-bytes", Allowed::Never),
@@ -86,7 +84,7 @@ const HEADERS: &[(&str, Allowed)] = &[
 ];
 
 /// Prefixes of headers of which each asks for a feature that is not built.
-const HEADER_PREFIXES: &[&str] = &["x-amz-grant-", "x-amz-if-match-", "x-minio-source-"];
+const HEADER_PREFIXES: &[&str] = &["x-amz-if-match-", "x-minio-source-"];
 
 /// Checksum headers that carry no value. Any other that is not of a known algorithm would be an integrity check that is
 /// not made.
@@ -123,9 +121,6 @@ pub(crate) fn check_headers(operation: Operation, headers: &HeaderMap) -> ApiRes
         if refused {
             return Err(ApiError::unbuilt(name).detail("Header", name));
         }
-        if name == "x-amz-security-token" {
-            return Err(Code::InvalidToken.into());
-        }
     }
     Ok(())
 }
@@ -149,6 +144,7 @@ mod tests {
 
     use super::*;
     use crate::address::Domains;
+    use crate::error::Code;
 
     fn check(name: &str, value: &str) -> Option<Code> {
         let mut headers = HeaderMap::new();
@@ -181,8 +177,6 @@ mod tests {
     #[test]
     fn what_asks_for_a_feature_is_refused() {
         for (name, value) in [
-            ("x-amz-acl", "public-read"),
-            ("x-amz-grant-read", "id=1"),
             ("x-amz-if-match-size", "1"),
             ("x-amz-write-offset-bytes", "1"),
             ("x-amz-meta-snowball-auto-extract", "true"),
@@ -193,7 +187,7 @@ mod tests {
         ] {
             assert_eq!(check(name, value), Some(Code::NotImplemented), "{name}: {value}");
         }
-        assert_eq!(check("x-amz-security-token", "t"), Some(Code::InvalidToken));
+        assert_eq!(check("x-amz-security-token", "t"), None);
     }
 
     #[test]

@@ -173,7 +173,7 @@ fn bucket(method: &Method, query: &Query) -> ApiResult<Operation> {
         Method::PUT => Ok(Operation::CreateBucket),
         Method::DELETE => Ok(Operation::DeleteBucket),
         Method::POST if query.has("delete") => Ok(Operation::DeleteObjects),
-        Method::POST => Err(ApiError::unbuilt("POST of a form")),
+        Method::POST => Ok(Operation::PostObject),
         _ => Err(not_allowed(method)),
     }
 }
@@ -268,13 +268,16 @@ mod tests {
             assert_eq!(ask(method, &path, &[]), operation.name(), "{method} {path}");
             seen.insert(operation.name());
         }
-        for (method, expected) in [
-            ("GET", Operation::ListTagsForResource),
-            ("POST", Operation::TagResource),
-            ("DELETE", Operation::UntagResource),
+        let (tags, block) = ("tags/arn:aws:s3:::abc", "configuration/publicAccessBlock");
+        for (method, path, expected) in [
+            ("GET", tags, Operation::ListTagsForResource),
+            ("POST", tags, Operation::TagResource),
+            ("DELETE", tags, Operation::UntagResource),
+            ("GET", block, Operation::GetAccountPublicAccessBlock),
+            ("PUT", block, Operation::PutAccountPublicAccessBlock),
+            ("DELETE", block, Operation::DeleteAccountPublicAccessBlock),
         ] {
-            let request =
-                http::Request::builder().method(method).uri("/v20180820/tags/arn:aws:s3:::abc");
+            let request = http::Request::builder().method(method).uri(format!("/v20180820/{path}"));
             let request = request.header("x-amz-account-id", "000000000001").body(());
             let routed = crate::s3_control::route(&request.expect("a request").into_parts().0);
             assert_eq!(routed.expect("a route").map(|(_, operation)| operation), Some(expected));
@@ -361,7 +364,7 @@ mod tests {
     #[test]
     fn nothing_is_taken_for_something_else() {
         let routes: &[Case] = &[
-            ("PUT", "/abc?acl", &[], "NotImplemented"),
+            ("DELETE", "/abc?acl", &[], "NotImplemented"),
             ("DELETE", "/abc?versioning", &[], "NotImplemented"),
             ("HEAD", "/abc?versioning", &[], "NotImplemented"),
             ("GET", "/abc/k?versioning", &[], "NotImplemented"),
@@ -370,12 +373,12 @@ mod tests {
             ("GET", "/abc?versions&uploads", &[], "MethodNotAllowed"),
             ("GET", "/abc/k?tagging&partNumber=1", &[], "MethodNotAllowed"),
             ("GET", "/abc?tagging&versionId=null", &[], "InvalidArgument"),
-            ("PUT", "/abc/k?acl", &[], "NotImplemented"),
+            ("PUT", "/abc/k?acl", &[], "PutObjectAcl"),
             ("GET", "/abc/k?torrent", &[], "NotImplemented"),
             ("GET", "/abc/k?acl&torrent", &[], "NotImplemented"),
             ("HEAD", "/abc/k?attributes", &[], "NotImplemented"),
             ("POST", "/abc/k?select&select-type=2", &[], "NotImplemented"),
-            ("POST", "/abc", &[], "NotImplemented"),
+            ("POST", "/abc", &[], "PostObject"),
             ("DELETE", "/abc/k", IF_MATCH, "DeleteObject"),
             ("PUT", "/abc?uploads", &[], "MethodNotAllowed"),
             ("PUT", "/abc?delete", &[], "MethodNotAllowed"),

@@ -1,7 +1,7 @@
 //! Recognises and routes requests of the S3 Control API, which shares the listener and the signing name with S3.
 //!
 //! Its clients send `x-amz-account-id`, and S3's clients never do. That header tells `/v20180820/…` from an object in a bucket of that
-//! name. The host is ignored, because clients put the account in front of it. Not here: the operations (`ops/resource_tags.rs`).
+//! name. The host is ignored, because clients put the account in front of it. Not here: the operations (`ops/{resource_tags,public_access_block}.rs`).
 
 use http::Method;
 use http::request::Parts;
@@ -20,12 +20,21 @@ pub(crate) fn is_request(parts: &Parts) -> bool {
     parts.uri.path().starts_with(PATH_PREFIX) && parts.headers.contains_key(ACCOUNT_HEADER)
 }
 
-/// The bucket and the operation of a request for S3 Control; `None` for a request for S3.
+/// The target and the operation of a request for S3 Control; `None` for a request for S3.
 pub(crate) fn route(parts: &Parts) -> ApiResult<Option<(Target, Operation)>> {
     if !is_request(parts) {
         return Ok(None);
     }
     let path = front::percent_decode(parts.uri.path()).ok_or(Code::InvalidUri)?;
+    if path.strip_prefix(PATH_PREFIX) == Some("configuration/publicAccessBlock") {
+        let operation = match parts.method {
+            Method::GET => Operation::GetAccountPublicAccessBlock,
+            Method::PUT => Operation::PutAccountPublicAccessBlock,
+            Method::DELETE => Operation::DeleteAccountPublicAccessBlock,
+            _ => return Err(Code::MethodNotAllowed.into()),
+        };
+        return Ok(Some((Target::Service, operation)));
+    }
     let arn = path.strip_prefix(PATH_PREFIX).and_then(|rest| rest.strip_prefix("tags/"));
     let arn = arn.ok_or_else(|| ApiError::unbuilt(&format!("S3 Control's {}", clip(&path))))?;
     let operation = match parts.method {

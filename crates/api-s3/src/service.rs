@@ -5,31 +5,33 @@ use std::sync::Arc;
 use base64::Engine as _;
 use front::signature::Verifier;
 use front::{Api, Exchange, Face, IncomingBody};
-use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use http::header::{self, HeaderName, HeaderValue};
+use http::header::{self, HeaderName};
 use http::request::Parts;
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::BodyExt as _;
-use objects::Shortage;
+use tenancy::Principal;
 use tokio::sync::Semaphore;
 
+use crate::access_log::{LoggedRequest, RequestDoor};
 use crate::address::{Domains, Target, clip};
 use crate::body::Broken;
 use crate::call::{Call, Shared, TREE_MAX_BYTES};
 use crate::config::S3Config;
+use crate::cors::BucketCors;
+use crate::dispatch;
 use crate::error::{ApiError, ApiResult, Code};
+use crate::form::PostedForm;
 use crate::headers::BUCKET_REGION;
 use crate::health::{Health, metadata_check};
 use crate::misdirected;
+use crate::ops::Operation;
 use crate::pages::Pages;
 use crate::reply::{Reply, ReplyBody};
 use crate::request_checks::{self, Policy};
 use crate::s3_control;
 use crate::telemetry::describe;
-use crate::veeam::VeeamDocument;
 
-const SERVER: HeaderValue = HeaderValue::from_static("Undercroft");
 const HOST_ID: HeaderName = HeaderName::from_static("x-amz-id-2");
 
 /// Less could not hold the longest document that an operation takes, which would then wait for ever.
@@ -37,7 +39,8 @@ const XML_MEMORY_MIN_BYTES: usize = 16 << 20;
 
 /// Answers requests.
 pub(crate) struct Service {
-    shared: Arc<Shared>,
+    pub(crate) shared: Arc<Shared>,
+    cors: BucketCors,
     policy: Policy,
     verifier: Verifier,
     host_id: String,
@@ -56,13 +59,33 @@ impl Face for Service {
     ) -> BoxFuture<'a, Response<ReplyBody>> {
         Box::pin(async move {
             let (parts, body) = request.into_parts();
-            let reply = self.run(&parts, body, exchange).await.unwrap_or_else(|error| {
+            let logged = self.begin_access_log(&parts, exchange).await;
+            let mut reply = self.run(&parts, body, exchange).await.unwrap_or_else(|error| {
                 exchange.set_error_code(error.code().as_str());
                 self.refusal(&parts, &error, exchange.info().id.as_str())
             });
+            if BucketCors::concerns(&parts)
+                && let Ok(target) = self.target(&parts)
+                && let Some(bucket) = target.bucket()
+            {
+                Box::pin(self.cors.add_headers(&parts, bucket, &mut reply)).await;
+            }
+            if let Some(logged) = logged {
+                logged.complete(&self.shared.config, exchange, &reply.headers).await;
+            }
             self.finish(reply)
         })
     }
+}
+
+/// Waits for the request's turn.
+pub(crate) async fn admit(exchange: &mut Exchange, principal: Option<&Principal>) -> ApiResult<()> {
+    exchange.set_signer(principal);
+    let admitted = match principal {
+        Some(principal) => exchange.admit(Some(principal.account)).await,
+        None => exchange.admit_anonymous().await,
+    };
+    admitted.map_err(|_| Code::SlowDown.into())
 }
 
 impl Service {
@@ -75,6 +98,7 @@ impl Service {
             any_region: config.any_region,
             domains: Domains::new(&config.domains),
             version_2: config.signature_version_2,
+            version_2_headers: config.signature_version_2_headers,
         };
         let verifier = Verifier::new(config.credentials.clone());
         let xml_memory = config.limits.xml_memory_bytes.max(XML_MEMORY_MIN_BYTES) / 1024;
@@ -87,6 +111,7 @@ impl Service {
         let health = Health::new(reads, config.health.clone(), clock.clone());
         let pages = Pages::new(limits.page_memory_bytes, clock, limits.admission_wait);
         Self {
+            cors: BucketCors::new(&config),
             shared: Arc::new(Shared { config, xml_memory, tree_memory, pages }),
             policy,
             verifier,
@@ -101,6 +126,9 @@ impl Service {
         body: IncomingBody,
         exchange: &mut Exchange,
     ) -> ApiResult<Reply> {
+        if parts.method == Method::OPTIONS {
+            return Box::pin(self.cors.preflight(parts, &self.target(parts)?, exchange)).await;
+        }
         if let Some(reply) = self.health.answer(parts).await {
             describe(exchange, "HealthCheck", &Target::Service);
             return reply;
@@ -109,47 +137,53 @@ impl Service {
         let admitted = request_checks::check(parts, context, &self.policy)?;
         exchange.mark_checked();
         describe(exchange, admitted.operation.name(), &admitted.target);
-        let verified = request_checks::verify(&self.verifier, parts, &admitted)?;
-        exchange.admit(Some(verified.principal.account)).await.map_err(|_| Code::SlowDown)?;
+        let verified =
+            request_checks::verify(&self.verifier, parts, &admitted, &exchange.pacer()).await?;
         let wire = body.map_err(|_| Broken).boxed_unsync();
-        misdirected::check_buckets(&self.shared.config, &verified.principal, &admitted).await?;
-        let operation = admitted.operation;
-        let call = Call::new(self.shared.clone(), admitted, verified, wire);
-        let place = self.shared.pages.place_for(operation).await?;
-        let answer = match VeeamDocument::read_by(operation, &call) {
-            Some(document) => document.answer(operation, call).boxed(),
-            None => operation.run(call),
-        };
-        let mut reply = match answer.await {
-            Err(error) if error.code() == Code::StorageFull => {
-                return Err(self.say_what_is_missing(parts, error).await);
-            }
-            answer => answer?,
-        };
-        if let Some(place) = place {
-            place.attach(&mut reply);
+        if admitted.operation == Operation::PostObject {
+            let request = Call::new(self.shared.clone(), admitted, verified, wire);
+            return Box::pin(self.run_form(request, parts.uri.path(), exchange)).await;
         }
-        Ok(reply)
+        let principal = verified.as_ref().map(|verified| &verified.principal);
+        admit(exchange, principal).await?;
+        misdirected::check_buckets(&self.shared.config, principal, &admitted).await?;
+        dispatch::perform(Call::new(self.shared.clone(), admitted, verified, wire)).await
     }
 
-    /// Says how much room a request would have needed, if that is the drives'.
-    async fn say_what_is_missing(&self, parts: &Parts, error: ApiError) -> ApiError {
-        let len = parts.headers.get(header::CONTENT_LENGTH).and_then(|len| len.to_str().ok());
-        let len = len.and_then(|len| len.parse().ok()).unwrap_or(0);
-        let Some(missing) = self.shared.config.engine.shortage(len).await else { return error };
-        let Shortage { drives, bytes } = missing;
-        let message = format!(
-            "{} {drives} drives have too little room for it: {bytes} bytes are missing on the fullest.",
-            error.message()
-        );
-        ApiError::with(Code::StorageFull, message)
+    /// A form names its signer and its key in its body, so its fields are read before admission.
+    async fn run_form(
+        &self,
+        request: Call,
+        path: &str,
+        exchange: &mut Exchange,
+    ) -> ApiResult<Reply> {
+        let form =
+            PostedForm::read(request, (&self.verifier, &self.policy), &exchange.pacer()).await?;
+        admit(exchange, form.principal.as_ref()).await?;
+        let call = form.into_call(path)?;
+        describe(exchange, call.operation.name(), &call.target);
+        dispatch::perform(call).await
+    }
+
+    async fn begin_access_log(
+        &self,
+        parts: &Parts,
+        exchange: &mut Exchange,
+    ) -> Option<LoggedRequest> {
+        let request = (parts, RequestDoor::Rest(&self.host_id));
+        LoggedRequest::begin(&self.shared.config, request, &self.target(parts).ok()?, exchange)
+            .await
+    }
+
+    /// The target of a request that has not passed the request checks.
+    fn target(&self, parts: &Parts) -> ApiResult<Target> {
+        let host = parts.headers.get(header::HOST).and_then(|host| host.to_str().ok());
+        Target::resolve(host.unwrap_or_default(), parts.uri.path(), &self.policy.domains)
     }
 
     fn refusal(&self, parts: &Parts, error: &ApiError, request_id: &str) -> Reply {
         let mut reply = Reply::empty(error.code().status());
-        let host = parts.headers.get(header::HOST).and_then(|h| h.to_str().ok());
-        let path = parts.uri.path();
-        let target = Target::resolve(host.unwrap_or_default(), path, &self.policy.domains);
+        let (path, target) = (parts.uri.path(), self.target(parts));
         if parts.method == Method::HEAD {
             // Clients find a bucket's region with HeadBucket, even without permission or signature.
             if reply.status == StatusCode::FORBIDDEN && matches!(target, Ok(Target::Bucket(_))) {
@@ -167,15 +201,8 @@ impl Service {
         reply
     }
 
-    fn finish(&self, reply: Reply) -> Response<ReplyBody> {
-        let Reply { status, mut headers, body } = reply;
-        headers.insert(header::SERVER, SERVER);
-        if let Ok(host_id) = HeaderValue::from_str(&self.host_id) {
-            headers.insert(HOST_ID, host_id);
-        }
-        let mut response = Response::new(body);
-        *response.status_mut() = status;
-        *response.headers_mut() = headers;
-        response
+    fn finish(&self, mut reply: Reply) -> Response<ReplyBody> {
+        reply.set(HOST_ID, &self.host_id);
+        reply.into_response()
     }
 }

@@ -23,7 +23,10 @@ pub struct KeyName(Arc<str>);
 impl KeyName {
     /// Resolves `NAME`, `alias/NAME`, `arn:aws:kms:REGION:ACCOUNT:key/NAME`, the same ARN with `alias/NAME`, and MinIO's
     /// `arn:aws:kms:NAME`. An ARN of another account names no key.
-    pub(crate) fn resolve(tenant: AccountId, key_id: &str) -> Result<Self, KeyError> {
+    ///
+    /// # Errors
+    /// [`KeyError::InvalidKeyId`] or [`KeyError::NoSuchKey`].
+    pub fn resolve(tenant: AccountId, key_id: &str) -> Result<Self, KeyError> {
         if key_id.len() > KEY_ID_MAX_BYTES || !key_id.bytes().all(|byte| byte.is_ascii_graphic()) {
             return Err(KeyError::InvalidKeyId);
         }

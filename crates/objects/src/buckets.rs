@@ -22,7 +22,7 @@ use kv::{Attempt, Step};
 use tenancy::Authorized;
 use tenancy::action::{DeleteBucket, ListAllMyBuckets};
 use tenancy::directory::{self, BucketEntry};
-use types::{Revision, limits};
+use types::{BucketId, BucketName, Revision, limits};
 
 use crate::commit::{Committer, Verdict};
 use crate::engine::Engine;
@@ -82,8 +82,14 @@ impl Engine {
             Counter::ALL.iter().for_each(|&which| ledger.delete(counter::key(home, which)));
             BucketSetting::ALL.iter().for_each(|&which| ledger.delete(setting::key(home, which)));
             let mut batch = ledger.finish();
-            directory::release(&mut batch, &place.name, place.owner, place.directory_revision)
+            // A conflict may have come from a change to the bucket's sharing, which rewrites its entry.
+            let listed_at = match searched_at {
+                None => place.directory_revision,
+                Some(_) => self.directory_revision(&place.name, place.id).await?,
+            };
+            directory::release(&mut batch, &place.name, place.owner, listed_at)
                 .map_err(Failure::from)?;
+            tenancy::sharing::release(&mut batch, place.id).map_err(Failure::from)?;
             bucket_keys::release(&mut batch, place.id).map_err(Failure::from)?;
             match committer.commit(batch).await? {
                 Verdict::Committed(_) => Ok(Attempt::Done(())),
@@ -98,6 +104,18 @@ impl Engine {
             tracing::warn!(bucket = %place.id, %error, "the bucket is removed, and uploads into it may be left");
         }
         Ok(())
+    }
+
+    /// The current revision of a bucket's directory entry.
+    pub(crate) async fn directory_revision(
+        &self,
+        name: &BucketName,
+        id: BucketId,
+    ) -> Result<Revision, Failure> {
+        let found = directory::find(&*self.inner.kv, name).await?;
+        let (_, revision) =
+            found.filter(|(entry, _)| entry.id == id).ok_or(Failure::NoSuchBucket)?;
+        Ok(revision)
     }
 
     /// The revisions of a bucket's record and counters.

@@ -1,9 +1,10 @@
-//! CreateBucket: one batch claims the name and writes the bucket with its lock and tags.
+//! CreateBucket: one batch claims the name and writes the bucket with its lock, tags and sharing.
 
 use kv::Guard;
 use tenancy::Authorized;
 use tenancy::action::CreateBucket;
 use tenancy::directory::{self, BucketEntry};
+use tenancy::sharing::{self, BucketAccess};
 use types::{BucketId, StorageClass};
 
 use crate::commit::Committer;
@@ -22,6 +23,8 @@ pub struct BucketSetup {
     pub has_lock: bool,
     /// Its tags.
     pub tags: Tags,
+    /// Its ACL, ownership and public access block; `None` takes those that its tenant's settings give.
+    pub access: Option<BucketAccess>,
 }
 
 impl Engine {
@@ -55,10 +58,15 @@ impl Engine {
             flags.settings.set(BucketSetting::Tags, true);
         }
         let wanted = proof.into_resource();
+        let access = setup.access.unwrap_or_else(|| BucketAccess::of_new_bucket(&wanted.tenant));
+        let has_access = access != BucketAccess::default();
+        if has_access {
+            self.require_format_2(crate::sharing::FEATURE).await?;
+        }
         let (name, owner) = (&wanted.name, wanted.owner);
         let id = BucketId::new(self.inner.runtime.entropy.nonzero_u64());
         let (home, created_at) = (Home::of(id), self.now());
-        let entry = BucketEntry { v: 1, id, owner, created_at_ms: created_at, has_access: false };
+        let entry = BucketEntry { v: 1, id, owner, created_at_ms: created_at, has_access };
         let record =
             Bucket { name: name.clone(), owner, created_at, class: StorageClass::STANDARD, flags };
         let committer = Committer::new(self, bucket::key(home));
@@ -74,6 +82,9 @@ impl Engine {
             directory::claim(&mut batch, name, &entry).map_err(Failure::from)?;
             batch.guard(Guard::Absent(bucket::key(home)));
             batch.put(bucket::key(home), record.encode());
+            if has_access {
+                sharing::put(&mut batch, id, &access).map_err(Failure::from)?;
+            }
             if let Some(tags) = &tags {
                 batch.put(setting::key(home, BucketSetting::Tags), tags.encode());
             }

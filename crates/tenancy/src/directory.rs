@@ -33,8 +33,23 @@ pub struct BucketEntry {
 
 /// Adds to `batch` what claims `name`: it must be free, and is the entry's afterwards.
 pub fn claim(batch: &mut Batch, name: &BucketName, entry: &BucketEntry) -> Result<(), KvError> {
-    let value = control::encode(entry)?;
     batch.guard(Guard::Absent(name_key(name)?));
+    put(batch, name, entry)
+}
+
+/// Adds to `batch` the replacement of the entry that was read at `revision`.
+pub(crate) fn rewrite(
+    batch: &mut Batch,
+    name: &BucketName,
+    entry: &BucketEntry,
+    revision: Revision,
+) -> Result<(), KvError> {
+    batch.guard(Guard::Revision(name_key(name)?, revision));
+    put(batch, name, entry)
+}
+
+fn put(batch: &mut Batch, name: &BucketName, entry: &BucketEntry) -> Result<(), KvError> {
+    let value = control::encode(entry)?;
     batch.put(name_key(name)?, value.clone());
     batch.put(owner_key(entry.owner, name)?, value);
     Ok(())

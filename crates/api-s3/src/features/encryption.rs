@@ -10,6 +10,7 @@ use objects::{
     SealError,
 };
 use tenancy::RequestContext;
+use types::AccountId;
 
 use crate::address::clip;
 use crate::call::Call;
@@ -49,7 +50,7 @@ pub(crate) fn no_dual_layer() -> ApiError {
 }
 
 /// The encryption that a write asks for.
-pub(crate) fn requested(call: &Call) -> ApiResult<EncryptionRequest> {
+fn requested(call: &Call) -> ApiResult<EncryptionRequest> {
     let header = |name| only_header(&call.headers, name);
     let (method, key_id, context) = (header(METHOD)?, header(KEY_ID)?, header(CONTEXT)?);
     let has_bucket_key = match header(BUCKET_KEY)? {
@@ -70,6 +71,7 @@ pub(crate) fn requested(call: &Call) -> ApiResult<EncryptionRequest> {
         (Some(_), Some(_)) => refuse(
             "Server Side Encryption with Customer provided key is incompatible with the encryption method specified",
         ),
+        (Some(AWS_KMS), None) if call.principal.is_none() => Err(unsigned_named_key()),
         (Some(AWS_KMS), None) => Ok(EncryptionRequest::Named(KmsOptions {
             key_id: key_id.filter(|id| !id.is_empty()).unwrap_or(DEFAULT_KEY_ID).to_owned(),
             context: context.map(checked_context).transpose()?.unwrap_or_default(),
@@ -84,6 +86,37 @@ pub(crate) fn requested(call: &Call) -> ApiResult<EncryptionRequest> {
         (None, Some(key)) => Ok(EncryptionRequest::Customer(key)),
         (None, None) => Ok(EncryptionRequest::BucketDefault),
     }
+}
+
+/// As on AWS, an anonymous caller cannot read an object under a named key, whatever a policy allows.
+pub(crate) fn check_reader(call: &Call, encryption: Option<&EncryptionInfo>) -> ApiResult<()> {
+    match (&call.principal, encryption) {
+        (None, Some(EncryptionInfo::Named(_))) => Err(unsigned_named_key()),
+        _ => Ok(()),
+    }
+}
+
+/// [`requested`] for a write into a bucket of `owner`. Named keys are the owner's, so as on AWS another tenant must give the whole ARN.
+pub(crate) fn of_write(call: &Call, owner: AccountId) -> ApiResult<EncryptionRequest> {
+    let request = requested(call)?;
+    let key_id = only_header(&call.headers, KEY_ID)?.filter(|id| !id.is_empty());
+    match key_id {
+        Some(id) if account_in(id).is_none() && call.account()? != owner => {
+            let message = "The bucket belongs to another tenant. Name a key of that tenant by its ARN, arn:aws:kms:REGION:ACCOUNT:key/NAME.";
+            Err(ApiError::with(Code::KmsNotFound, message))
+        }
+        _ => Ok(request),
+    }
+}
+
+/// The account in a key id that is a whole ARN.
+pub(crate) fn account_in(key_id: &str) -> Option<AccountId> {
+    key_id.strip_prefix("arn:")?.split(':').nth(3)?.parse().ok()
+}
+
+fn unsigned_named_key() -> ApiError {
+    let message = "Requests specifying Server Side Encryption with AWS KMS managed keys require AWS Signature Version 4.";
+    ApiError::argument("Authorization", "null", message)
 }
 
 fn checked_context(text: &str) -> ApiResult<String> {

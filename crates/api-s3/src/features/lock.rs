@@ -4,8 +4,9 @@ use objects::{LockError, ObjectLock, Retention, RetentionMode};
 use tenancy::action::{PutObjectLegalHold, PutObjectRetention};
 use types::UnixMillis;
 
+use super::permission;
 use crate::address::clip;
-use crate::call::Call;
+use crate::call::{Call, CallHead};
 use crate::dates::{iso8601_millis, parse_iso8601};
 use crate::error::{ApiError, ApiResult, Code};
 use crate::headers::only_header;
@@ -24,18 +25,22 @@ pub(crate) async fn requested(call: &Call) -> ApiResult<ObjectLock> {
     if let Some(name) = names.find(is_unknown) {
         return Err(ApiError::unbuilt(name).detail("Header", name));
     }
-    let lock =
-        ObjectLock { retention: requested_retention(call)?, legal_hold: requested_hold(call)? };
+    let lock = of_headers(call)?;
     if lock.retention.is_some() {
-        call.may_object::<PutObjectRetention>().await?;
+        permission::on_new_object::<PutObjectRetention>(call, None).await?;
     }
     if lock.legal_hold.is_some() {
-        call.may_object::<PutObjectLegalHold>().await?;
+        permission::on_new_object::<PutObjectLegalHold>(call, None).await?;
     }
     Ok(lock)
 }
 
-fn requested_retention(call: &Call) -> ApiResult<Option<Retention>> {
+/// The lock that the headers of a write name.
+pub(crate) fn of_headers(call: &CallHead) -> ApiResult<ObjectLock> {
+    Ok(ObjectLock { retention: requested_retention(call)?, legal_hold: requested_hold(call)? })
+}
+
+fn requested_retention(call: &CallHead) -> ApiResult<Option<Retention>> {
     let incomplete =
         |name| ApiError::argument(name, "", format!("{UNTIL} and {MODE} must both be supplied"));
     let (mode, until) =
@@ -51,7 +56,7 @@ fn requested_retention(call: &Call) -> ApiResult<Option<Retention>> {
     Ok(Some(Retention::new(mode, future_date(UNTIL, until, call.context.time)?)))
 }
 
-fn requested_hold(call: &Call) -> ApiResult<Option<bool>> {
+fn requested_hold(call: &CallHead) -> ApiResult<Option<bool>> {
     let Some(text) = only_header(&call.headers, LEGAL_HOLD)? else { return Ok(None) };
     let unknown = || ApiError::argument(LEGAL_HOLD, clip(text), "A legal hold must be ON or OFF.");
     parse_hold(text).map(Some).ok_or_else(unknown)

@@ -3,8 +3,9 @@
 use objects::Tags;
 use tenancy::action::PutObjectTagging;
 
+use super::permission;
 use crate::address::clip;
-use crate::call::Call;
+use crate::call::{Call, CallHead};
 use crate::error::{ApiError, ApiResult, Code};
 use crate::headers::only_header;
 use crate::query::{Query, encode_url};
@@ -27,7 +28,7 @@ pub(crate) async fn of_write(call: &Call) -> ApiResult<Option<Tags>> {
     let Some(text) = only_header(&call.headers, HEADER)? else { return Ok(None) };
     let tags = from_header(text)?;
     if !tags.is_empty() {
-        call.may_object::<PutObjectTagging>().await?;
+        permission::on_new_object::<PutObjectTagging>(call, None).await?;
     }
     Ok(Some(tags))
 }
@@ -47,6 +48,16 @@ pub(crate) async fn of_copy(call: &Call) -> ApiResult<Option<Tags>> {
     }
 }
 
+/// Whether a copy replaces the tags of its source.
+pub(crate) fn is_replaced(call: &CallHead) -> bool {
+    matches!(only_header(&call.headers, DIRECTIVE), Ok(Some(text)) if text.eq_ignore_ascii_case("REPLACE"))
+}
+
+/// The tags in the header of a write.
+pub(crate) fn requested(call: &CallHead) -> ApiResult<Tags> {
+    from_header(only_header(&call.headers, HEADER)?.unwrap_or_default())
+}
+
 /// Sets the number of an object's tags. MinIO's client asks for the tags themselves, to copy them to another server.
 pub(crate) fn describe(call: &Call, reply: &mut Reply, tags: &Tags) {
     if tags.is_empty() {
@@ -54,10 +65,15 @@ pub(crate) fn describe(call: &Call, reply: &mut Reply, tags: &Tags) {
     }
     reply.set_amz("x-amz-tagging-count", &tags.len().to_string());
     if call.headers.get(DIRECTIVE).is_some_and(|directive| directive == "ACCESS") {
-        let pairs =
-            tags.iter().map(|(key, value)| format!("{}={}", encode_url(key), encode_url(value)));
-        reply.set_amz(HEADER, &pairs.collect::<Vec<_>>().join("&"));
+        reply.set_amz(HEADER, &to_header(tags));
     }
+}
+
+/// The value of `x-amz-tagging` for these tags.
+pub(crate) fn to_header(tags: &Tags) -> String {
+    let pairs =
+        tags.iter().map(|(key, value)| format!("{}={}", encode_url(key), encode_url(value)));
+    pairs.collect::<Vec<_>>().join("&")
 }
 
 fn from_header(text: &str) -> ApiResult<Tags> {

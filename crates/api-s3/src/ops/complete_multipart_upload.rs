@@ -2,7 +2,6 @@
 
 use http::{HeaderMap, header};
 use objects::{ChecksumAlgorithm, ChecksumValue, CompleteRequest, CompletedPart};
-use tenancy::action::PutObject;
 use types::{PartNumber, limits};
 
 use super::object_reply::{checksum_elements, checksum_text};
@@ -22,7 +21,9 @@ const DOCUMENT_MAX_BYTES: usize = 4 << 20;
 
 pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
     let upload = call.upload_id()?;
-    let proof = call.may_object::<PutObject>().await?;
+    let proof = call.may_continue(upload).await?;
+    let conditions = write_conditions(&call.headers)?;
+    features::permission::to_compare(&call, &conditions).await?;
     let document =
         call.document("CompleteMultipartUpload", DOCUMENT_MAX_BYTES, |_, _| Ok(())).await?;
     let parts = parts(&*document.ok_or(Code::MalformedXml)?)?;
@@ -30,7 +31,7 @@ pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
         checksum: whole_checksum(&call.headers, parts.len())?,
         checksum_kind: checksum_kind(&call.headers)?,
         declared_len: declared_len(&call.headers)?,
-        conditions: write_conditions(&call.headers)?,
+        conditions,
         customer_key: features::encryption::customer_key(&call)?,
         parts,
     };

@@ -1,35 +1,70 @@
 //! CopyObject.
 
-use objects::{CopyHeaders, CopyRequest, WriteResult};
-use tenancy::action::{GetObject, PutObject};
+use objects::{CopyError, CopyHeaders, CopyRequest, GetRequest, Tags, WriteResult};
+use tenancy::action::{
+    GetObject, GetObjectTagging, GetObjectVersionTagging, PutObject, PutObjectTagging,
+};
 
 use super::object_reply::checksum_text;
 use crate::address::clip;
 use crate::call::Call;
+use crate::condition_keys::{KeyScope, of_object_tags};
 use crate::dates::iso8601;
 use crate::error::{ApiError, ApiResult, Code};
+use crate::features::permission;
 use crate::headers::{
     checksum_element, checksum_kind_name, named_algorithm, object_headers, only_header,
     read_conditions, storage_class, website_redirect, write_conditions,
 };
 use crate::reply::Reply;
 use crate::xml::Writer;
-use crate::{features, mapping};
+use crate::{copy_source, features, mapping};
 
-pub(super) async fn run(call: Call) -> ApiResult<Reply> {
-    let request = CopyRequest {
+pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
+    let target = call.may_object::<PutObject>().await?;
+    let mut request = CopyRequest {
         headers: copied_headers(&call)?,
         class: storage_class(&call.headers)?,
         source_conditions: read_conditions(&call.headers, "x-amz-copy-source-")?,
         conditions: write_conditions(&call.headers)?,
         checksum: named_algorithm(&call.headers, "x-amz-checksum-algorithm")?,
-        options: features::copy_options(&call).await?,
+        options: features::copy_options(&call, &target).await?,
         source_key: features::encryption::source_key(&call)?,
     };
-    let target = call.may_object::<PutObject>().await?;
+    permission::to_compare(&call, &request.conditions).await?;
     let source = call.may_source::<GetObject>().await?;
+    if request.options.tags.is_none() {
+        request.options.tags = Box::pin(kept_tags(&mut call, &request)).await?;
+    }
     let result = call.engine().copy_object(source, target, request).await;
     Ok(copied(&call, "CopyObjectResult", &result.map_err(mapping::copy)?))
+}
+
+/// A copy that keeps tags reads and writes them, and needs both permissions. Returns the tags that these were checked for, or `None` if the
+/// caller may keep any.
+async fn kept_tags(call: &mut Call, request: &CopyRequest) -> ApiResult<Option<Tags>> {
+    let (source, name) = copy_source::read(&call.headers)?;
+    let scope = KeyScope::Source(name);
+    let may_read = match name {
+        None => call.is_permitted::<GetObjectTagging>(source, scope).await?,
+        Some(_) => call.is_permitted::<GetObjectVersionTagging>(source, scope).await?,
+    };
+    if may_read
+        && call.is_permitted::<PutObjectTagging>(call.object()?, KeyScope::Operation).await?
+    {
+        return Ok(None);
+    }
+    let head = GetRequest { customer_key: request.source_key.clone(), ..GetRequest::default() };
+    let found = call.engine().head_object(call.may_source::<GetObject>().await?, head).await;
+    let info = found.map_err(|error| mapping::copy(CopyError::Source(error)))?;
+    if !info.tags.is_empty() {
+        if !call.may_source::<GetObjectTagging>().await?.allows(&info) {
+            return Err(Code::AccessDenied.into());
+        }
+        call.late_keys = Some(of_object_tags(&info.tags));
+        permission::on_new_object::<PutObjectTagging>(call, None).await?;
+    }
+    Ok(Some(info.tags))
 }
 
 fn copied_headers(call: &Call) -> ApiResult<CopyHeaders> {

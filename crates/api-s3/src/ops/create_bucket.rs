@@ -1,38 +1,114 @@
 //! CreateBucket.
 
+use std::marker::PhantomData;
+
 use http::{HeaderMap, StatusCode, header};
 use objects::{BUCKET_TAGS_MAX, BucketSetup, Tags};
-use tenancy::action::CreateBucket;
+use tenancy::NewBucket;
+use tenancy::action::{self, Action, CreateBucket, Unconditional};
+use tenancy::policy::KeyValues;
+use tenancy::policy::acl::Acl;
+use tenancy::sharing::BucketAccess;
 
+use super::bucket_acl::parse_ownership;
 use super::strict_document::fields;
 use crate::call::Call;
 use crate::error::{ApiError, ApiResult, Code};
+use crate::features::acl::RequestedAcl;
 use crate::features::tags::{self, DOCUMENT_MAX_BYTES};
 use crate::headers::only_header;
 use crate::reply::Reply;
 use crate::xml::{Element, Malformed};
-use crate::{address, mapping};
+use crate::{address, condition_keys, mapping};
 
 const LOCK_HEADER: &str = "x-amz-bucket-object-lock-enabled";
+const OWNERSHIP_HEADER: &str = "x-amz-object-ownership";
+
+/// The action `A` on a bucket that does not exist yet.
+struct OnNewBucket<A>(PhantomData<A>);
+
+impl<A: Action> Action for OnNewBucket<A> {
+    type Resource = NewBucket;
+    type Depends = Unconditional;
+    const NAME: &'static str = A::NAME;
+}
 
 pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
-    let document =
-        call.document("CreateBucketConfiguration", DOCUMENT_MAX_BYTES, |_, _| Ok(())).await?;
-    let mut setup = BucketSetup { has_lock: asks_for_lock(&call.headers)?, tags: Tags::new() };
-    if let Some(configuration) = document {
-        let config = &call.shared.config;
-        check_configuration(&configuration, (!config.any_region).then_some(&config.region))?;
-        if let [_, Some(set)] = fields(&configuration, ["LocationConstraint", "Tags"])? {
-            setup.tags = tags::from_element(set, BUCKET_TAGS_MAX)?;
-        }
-    }
     let name = call.bucket()?.clone();
-    let location = format!("/{name}");
-    let proof = call.may::<CreateBucket>(name).await?;
+    let early = call.may_early::<CreateBucket>(name.clone(), call.context).await?;
+    let tags = read_configuration(&mut call).await?;
+    let proof = match early {
+        Some(proof) => proof,
+        None => call.may::<CreateBucket>(name.clone()).await?,
+    };
+    let has_lock = asks_for_lock(&call.headers)?;
+    if has_lock {
+        require::<action::PutBucketObjectLockConfiguration>(&call).await?;
+        require::<action::PutBucketVersioning>(&call).await?;
+    }
+    if !tags.is_empty() {
+        require::<action::S3TagResource>(&call).await?;
+    }
+    let access = Some(Box::pin(requested_access(&call, proof.resource())).await?);
+    let setup = BucketSetup { has_lock, tags, access };
     call.engine().create_bucket_with(proof, setup).await.map_err(mapping::create_bucket)?;
     let mut reply = Reply::empty(StatusCode::OK);
-    reply.set(header::LOCATION, &location);
+    reply.set(header::LOCATION, &format!("/{name}"));
     Ok(reply)
+}
+
+/// As on AWS, each setting of the new bucket needs the permission that would change it later.
+async fn require<A: Action>(call: &Call) -> ApiResult<()> {
+    Box::pin(call.may::<OnNewBucket<A>>(call.bucket()?.clone())).await.map(drop)
+}
+
+/// Reads the document, gives the call its condition keys, and returns its tags.
+async fn read_configuration(call: &mut Call) -> ApiResult<Tags> {
+    let document =
+        call.document("CreateBucketConfiguration", DOCUMENT_MAX_BYTES, |_, _| Ok(())).await?;
+    let (mut tags, mut keys) = (Tags::new(), KeyValues::new());
+    if let Some(configuration) = document {
+        let config = &call.shared.config;
+        let region = (!config.any_region).then_some(config.region.as_str());
+        let location = check_configuration(&configuration, region)?;
+        if let [_, Some(set)] = fields(&configuration, ["LocationConstraint", "Tags"])? {
+            tags = tags::from_element(set, BUCKET_TAGS_MAX)?;
+        }
+        keys = condition_keys::of_bucket_tags(&tags);
+        if let Some(location) = location {
+            keys.push("s3:LocationConstraint", location);
+        }
+    }
+    call.late_keys = Some(keys);
+    Ok(tags)
+}
+
+/// The ownership and the ACL that the headers ask for, over the defaults of the tenant.
+async fn requested_access(call: &Call, bucket: &NewBucket) -> ApiResult<BucketAccess> {
+    let mut access = BucketAccess::of_new_bucket(&bucket.tenant);
+    if let Some(text) = only_header(&call.headers, OWNERSHIP_HEADER)? {
+        let message =
+            "The ownership must be BucketOwnerEnforced, BucketOwnerPreferred or ObjectWriter.";
+        let unknown = || ApiError::argument(OWNERSHIP_HEADER, address::clip(text), message);
+        access.ownership = Some(parse_ownership(text).ok_or_else(unknown)?);
+        require::<action::PutBucketOwnershipControls>(call).await?;
+    }
+    let Some(requested) = RequestedAcl::from_headers(&call.headers)? else { return Ok(access) };
+    let acl = requested.to_acl(Some(bucket.owner), bucket.owner)?;
+    if acl == Acl::private(bucket.owner) {
+        return Ok(access);
+    }
+    require::<action::PutBucketAcl>(call).await?;
+    access.acl = Some(acl);
+    let sharing = access.sharing(bucket.tenant.public_access_block);
+    if access.has_idle_grants() {
+        return Err(Code::InvalidBucketAclWithOwnership.into());
+    }
+    if requested.is_public() && sharing.block.blocks_acls {
+        return Err(Code::InvalidBucketAclWithBlock.into());
+    }
+    requested.check_grantees(call, sharing).await?;
+    Ok(access)
 }
 
 fn asks_for_lock(headers: &HeaderMap) -> ApiResult<bool> {
@@ -43,8 +119,11 @@ fn asks_for_lock(headers: &HeaderMap) -> ApiResult<bool> {
     text.to_ascii_lowercase().parse().map_err(invalid)
 }
 
-/// Without `region`, any location is accepted.
-fn check_configuration(configuration: &Element, region: Option<&str>) -> ApiResult<()> {
+/// Returns the location that the document asks for. Without `region`, any is accepted.
+fn check_configuration<'e>(
+    configuration: &'e Element,
+    region: Option<&str>,
+) -> ApiResult<Option<&'e str>> {
     for child in &configuration.children {
         match child.name.as_str() {
             "LocationConstraint" | "Tags" => {}
@@ -60,12 +139,12 @@ fn check_configuration(configuration: &Element, region: Option<&str>) -> ApiResu
     let constraint =
         configuration.only("LocationConstraint").map_err(|Malformed| Code::MalformedXml)?;
     let asked = match constraint.map(str::trim) {
-        None | Some("") => return Ok(()),
+        None | Some("") => return Ok(None),
         Some("EU") => "eu-west-1",
         Some(asked) => asked,
     };
     if region.is_none_or(|region| region == asked) {
-        return Ok(());
+        return Ok(Some(asked));
     }
     let asked = address::clip(asked);
     Err(ApiError::with(
@@ -88,7 +167,7 @@ mod tests {
                 format!("<CreateBucketConfiguration>{inner}</CreateBucketConfiguration>");
             let element =
                 Element::parse(document.as_bytes(), "CreateBucketConfiguration").expect("XML");
-            check_configuration(&element, Some("eu-west-1")).map_err(|e| e.code())
+            check_configuration(&element, Some("eu-west-1")).map(drop).map_err(|e| e.code())
         };
         assert_eq!(check(""), Ok(()));
         assert_eq!(check("<LocationConstraint/>"), Ok(()));

@@ -5,6 +5,7 @@ use objects::{ChecksumAlgorithm, ChecksumKind, NewUpload};
 use tenancy::action::PutObject;
 
 use crate::call::Call;
+use crate::condition_keys::KeyScope;
 use crate::error::{ApiError, ApiResult, Code};
 use crate::headers::{
     checksum_kind, checksum_kind_name, checksum_name, named_algorithm, object_headers,
@@ -17,9 +18,10 @@ use crate::{features, mapping};
 pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     let checksum = checksum(&call.headers)?;
     let (headers, class) = (object_headers(&call.headers)?, storage_class(&call.headers)?);
-    let request =
-        NewUpload { headers, class, checksum, options: features::write_options(&call).await? };
     let proof = call.may_object::<PutObject>().await?;
+    let options = features::write_options(&call, &proof).await?;
+    let condition_keys = call.keys(KeyScope::Operation).of_upload();
+    let request = NewUpload { headers, class, checksum, options, condition_keys };
     let upload = call.engine().create_upload(proof, request).await.map_err(mapping::upload)?;
     let mut xml = Writer::new();
     xml.open_root("InitiateMultipartUploadResult");

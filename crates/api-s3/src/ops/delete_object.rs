@@ -13,6 +13,7 @@ use types::ObjectKey;
 
 use crate::address::clip;
 use crate::call::Call;
+use crate::condition_keys::KeyScope;
 use crate::dates::parse_http_date;
 use crate::error::{ApiError, ApiResult, Code};
 use crate::features::version;
@@ -90,10 +91,7 @@ pub(super) async fn authorize(
     let mut named =
         ask::<DeleteObjectVersion>(call, targets, |target| target.name.is_some()).await?;
     let mut reads = ask::<GetObject>(call, targets, DeleteTarget::compares_etag).await?;
-    let mut bypass = match ask::<BypassGovernanceRetention>(call, targets, |_| bypasses).await {
-        Err(refusal) if refusal.code() == Code::AccessDenied => Vec::new().into_iter(),
-        answers => answers?,
-    };
+    let mut bypass = ask::<BypassGovernanceRetention>(call, targets, |_| bypasses).await?;
     let request = |target: &&DeleteTarget| -> ApiResult<DeleteRequest> {
         let bypass = bypass.next().and_then(Result::ok);
         let read = if target.compares_etag() { reads.next() } else { None };
@@ -101,8 +99,8 @@ pub(super) async fn authorize(
             None => VersionProof::Current(current.next().ok_or(Code::InternalError)??),
             Some(name) => VersionProof::Named(named.next().ok_or(Code::InternalError)??, name),
         };
-        read.transpose()?;
-        Ok(DeleteRequest { proof, conditions: target.conditions.clone(), bypass })
+        let reader = read.transpose()?;
+        Ok(DeleteRequest { proof, conditions: target.conditions.clone(), bypass, reader })
     };
     Ok(targets.iter().map(request).collect())
 }
@@ -114,7 +112,10 @@ async fn ask<A: Action<Resource = ObjectRef>>(
     needs: impl Fn(&DeleteTarget) -> bool,
 ) -> ApiResult<std::vec::IntoIter<ApiResult<Authorized<A>>>> {
     let mut keys = Vec::new();
-    keys.extend(targets.iter().filter(|target| needs(target)).map(|target| target.key.clone()));
+    for target in targets.iter().filter(|target| needs(target)) {
+        let scope = KeyScope::Deletion(target.name, target.conditions.if_match.as_ref());
+        keys.push((target.key.clone(), call.keys(scope)));
+    }
     let answers = if keys.is_empty() { Vec::new() } else { call.may_objects::<A>(keys).await? };
     Ok(answers.into_iter())
 }

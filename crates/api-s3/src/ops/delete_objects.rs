@@ -2,7 +2,7 @@
 
 use http::HeaderMap;
 use objects::{DeleteConditions, EtagCondition, VersionName};
-use tenancy::action::DeleteObject;
+use tenancy::action::{DeleteObject, DeleteObjectVersion};
 use types::limits;
 
 use super::delete_object::{DeleteTarget, authorize};
@@ -19,9 +19,14 @@ use crate::xml::{Element, Malformed, Writer};
 const DOCUMENT_MAX_BYTES: usize = 8 << 20;
 
 pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
-    require_digest(&mut call)?;
     // Ask before the document is read, so that a caller who may delete nothing costs no memory.
-    call.may_objects::<DeleteObject>(Vec::new()).await?;
+    match call.may_any_object::<DeleteObject>().await {
+        Err(refusal) if refusal.code() == Code::AccessDenied => {
+            call.may_any_object::<DeleteObjectVersion>().await?;
+        }
+        answer => answer?,
+    }
+    require_digest(&mut call)?;
     let document = call.document("Delete", DOCUMENT_MAX_BYTES, check_digest).await?;
     let mut order = Order::read(&*document.ok_or(Code::MalformedXml)?)?;
     let place = call.shared.pages.place().await?;

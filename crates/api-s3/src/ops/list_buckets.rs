@@ -16,6 +16,7 @@ const PAGE_MAX: usize = 10_000;
 const ENGINE_PAGE_MAX: usize = 1000;
 
 pub(super) async fn run(call: Call) -> ApiResult<Reply> {
+    let account = call.account()?;
     let prefix = call.query.get("prefix").unwrap_or_default();
     let max = parse_limit(&call.query, "max-buckets", 1, PAGE_MAX, PAGE_MAX)?;
     let mut after = Token::read(&call.query)?;
@@ -24,7 +25,7 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     let mut buckets = Vec::new();
     let mut more = false;
     while !elsewhere && buckets.len() < max {
-        let proof = call.may::<ListAllMyBuckets>(call.principal.account).await?;
+        let proof = call.may::<ListAllMyBuckets>(account).await?;
         let wanted = (max - buckets.len()).min(ENGINE_PAGE_MAX);
         let page = call.engine().list_buckets(proof, prefix, after.as_deref(), wanted).await;
         let (page, has_more) = page.map_err(mapping::failure)?;
@@ -35,9 +36,12 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
             break;
         }
     }
+    if elsewhere {
+        call.may::<ListAllMyBuckets>(account).await?;
+    }
     let mut xml = Writer::new();
     xml.open_root("ListAllMyBucketsResult");
-    owner(&mut xml, "Owner", call.principal.account);
+    owner(&mut xml, "Owner", account);
     xml.open("Buckets");
     for bucket in &buckets {
         xml.open("Bucket");

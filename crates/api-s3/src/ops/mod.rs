@@ -1,8 +1,11 @@
 //! The operations: one file each, registered in the one list below.
 
 mod abort_multipart_upload;
+mod bucket_acl;
+mod bucket_policy;
 mod complete_multipart_upload;
 mod copy_object;
+mod cors;
 mod create_bucket;
 mod create_multipart_upload;
 mod delete_bucket;
@@ -22,8 +25,12 @@ mod list_objects;
 mod list_objects_v2;
 mod list_parts;
 mod listing;
+mod logging;
+mod object_acl;
 mod object_lock;
 mod object_reply;
+mod post_object;
+mod public_access_block;
 mod put_object;
 mod resource_tags;
 mod restore_object;
@@ -34,6 +41,7 @@ mod unset_settings;
 mod upload_part;
 mod upload_part_copy;
 mod versioning;
+mod website;
 
 use futures::future::BoxFuture;
 
@@ -78,6 +86,7 @@ operations! {
     ListObjectsV2: list_objects_v2;
     ListObjectVersions: list_object_versions;
     PutObject: put_object;
+    PostObject: post_object;
     GetObject: get_object;
     HeadObject: head_object;
     GetObjectAttributes: get_object_attributes;
@@ -97,6 +106,8 @@ operations! {
     GetBucketLifecycleConfiguration: lifecycle::get_bucket_lifecycle_configuration;
     PutBucketLifecycleConfiguration: lifecycle::put_bucket_lifecycle_configuration;
     DeleteBucketLifecycle: lifecycle::delete_bucket_lifecycle;
+    GetObjectAcl: object_acl::get_object_acl;
+    PutObjectAcl: object_acl::put_object_acl;
     GetObjectLockConfiguration: object_lock::get_object_lock_configuration;
     GetObjectRetention: object_lock::get_object_retention;
     GetObjectLegalHold: object_lock::get_object_legal_hold;
@@ -129,20 +140,34 @@ operations! {
     ListTagsForResource: resource_tags::list_tags_for_resource;
     TagResource: resource_tags::tag_resource;
     UntagResource: resource_tags::untag_resource;
+    GetBucketCors: cors::get_bucket_cors;
+    PutBucketCors: cors::put_bucket_cors;
+    DeleteBucketCors: cors::delete_bucket_cors;
+    GetBucketWebsite: website::get_bucket_website;
+    PutBucketWebsite: website::put_bucket_website;
+    DeleteBucketWebsite: website::delete_bucket_website;
+    GetBucketLogging: logging::get_bucket_logging;
+    PutBucketLogging: logging::put_bucket_logging;
     GetBucketVersioning: versioning::get_bucket_versioning;
     PutBucketVersioning: versioning::put_bucket_versioning;
+    GetBucketPolicy: bucket_policy::get_bucket_policy;
+    GetBucketPolicyStatus: bucket_policy::get_bucket_policy_status;
+    PutBucketPolicy: bucket_policy::put_bucket_policy;
+    DeleteBucketPolicy: bucket_policy::delete_bucket_policy;
+    GetBucketAcl: bucket_acl::get_bucket_acl;
+    PutBucketAcl: bucket_acl::put_bucket_acl;
+    GetBucketOwnershipControls: bucket_acl::get_ownership_controls;
+    PutBucketOwnershipControls: bucket_acl::put_ownership_controls;
+    DeleteBucketOwnershipControls: bucket_acl::delete_ownership_controls;
+    GetPublicAccessBlock: public_access_block::get_of_bucket;
+    PutPublicAccessBlock: public_access_block::put_of_bucket;
+    DeletePublicAccessBlock: public_access_block::delete_of_bucket;
+    GetAccountPublicAccessBlock: public_access_block::get_of_account;
+    PutAccountPublicAccessBlock: public_access_block::put_of_account;
+    DeleteAccountPublicAccessBlock: public_access_block::delete_of_account;
     GetBucketAbac: unset_settings::get_bucket_abac;
-    GetBucketAcl: unset_settings::get_bucket_acl;
-    GetBucketCors: unset_settings::get_bucket_cors;
     GetBucketInventoryConfiguration: unset_settings::get_bucket_inventory_configuration;
-    GetBucketLogging: unset_settings::get_bucket_logging;
     GetBucketNotificationConfiguration: unset_settings::get_bucket_notification_configuration;
-    GetBucketOwnershipControls: unset_settings::get_bucket_ownership_controls;
-    GetBucketPolicy: unset_settings::get_bucket_policy;
-    GetBucketPolicyStatus: unset_settings::get_bucket_policy_status;
     GetBucketReplication: unset_settings::get_bucket_replication;
-    GetBucketWebsite: unset_settings::get_bucket_website;
-    GetObjectAcl: unset_settings::get_object_acl;
-    GetPublicAccessBlock: unset_settings::get_public_access_block;
     ListBucketInventoryConfigurations: unset_settings::list_bucket_inventory_configurations;
 }

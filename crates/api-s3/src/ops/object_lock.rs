@@ -7,9 +7,11 @@ use types::UnixMillis;
 
 use super::strict_document::{self, fields, text};
 use crate::call::Call;
+use crate::condition_keys::of_lock;
 use crate::dates::iso8601_millis;
 use crate::error::{ApiError, ApiResult, Code};
 use crate::features::lock::{future_date, hold_name, mode_name, parse_hold, parse_mode};
+use crate::features::permission;
 use crate::headers::only_header;
 use crate::mapping;
 use crate::reply::Reply;
@@ -66,9 +68,11 @@ pub(super) async fn get_object_retention(call: Call) -> ApiResult<Reply> {
 }
 
 pub(super) async fn put_object_retention(mut call: Call) -> ApiResult<Reply> {
-    let proof = call.may_version::<action::PutObjectRetention>().await?;
+    let early = permission::before_document::<action::PutObjectRetention>(&call).await?;
     let document = strict_document::read(&mut call, "Retention", DOCUMENT_MAX_BYTES).await?;
     let retention = read_retention(&document, call.context.time)?;
+    let keys = of_lock(retention, None, call.context.time);
+    let proof = permission::after_document(&mut call, early, keys).await?;
     let bypass = match only_header(&call.headers, "x-amz-bypass-governance-retention")? {
         Some(text) if text.eq_ignore_ascii_case("true") => Some(call.may_object().await?),
         _ => None,
@@ -90,10 +94,12 @@ pub(super) async fn get_object_legal_hold(call: Call) -> ApiResult<Reply> {
 }
 
 pub(super) async fn put_object_legal_hold(mut call: Call) -> ApiResult<Reply> {
-    let proof = call.may_version::<action::PutObjectLegalHold>().await?;
+    let early = permission::before_document::<action::PutObjectLegalHold>(&call).await?;
     let document = strict_document::read(&mut call, "LegalHold", DOCUMENT_MAX_BYTES).await?;
     let [status] = fields(&document, ["Status"])?;
     let is_on = parse_hold(text(status)?).ok_or(Code::MalformedXml)?;
+    let keys = of_lock(None, Some(is_on), call.context.time);
+    let proof = permission::after_document(&mut call, early, keys).await?;
     call.engine().put_legal_hold(proof, is_on).await.map_err(|error| mapping::get(error, None))?;
     Ok(Reply::empty(StatusCode::OK))
 }

@@ -9,10 +9,12 @@ use crate::xml::Element;
 
 /// The request's document with this root, verified against any digest that the request declares.
 pub(super) async fn read(call: &mut Call, root: &str, max_bytes: usize) -> ApiResult<Document> {
-    let verify = |headers: &HeaderMap, bytes: &[u8]| {
-        checksum_value(headers)?.map_or(Ok(()), |declared| check_checksum(&declared, bytes))
-    };
     Ok(call.document(root, max_bytes, verify).await?.ok_or(Code::MalformedXml)?)
+}
+
+/// Checks a body against the checksum in the headers, if there is one.
+pub(super) fn verify(headers: &HeaderMap, bytes: &[u8]) -> ApiResult<()> {
+    checksum_value(headers)?.map_or(Ok(()), |declared| check_checksum(&declared, bytes))
 }
 
 /// The children with these names. Any other child, and a repeated one, is `MalformedXML`.

@@ -6,7 +6,9 @@ use tenancy::action;
 
 use super::strict_document::{self, fields};
 use crate::call::Call;
+use crate::condition_keys::of_object_tags;
 use crate::error::{ApiError, ApiResult, Code};
+use crate::features::permission;
 use crate::features::tags::{self, DOCUMENT_MAX_BYTES, OBJECT_TAGS_MAX};
 use crate::features::version;
 use crate::mapping;
@@ -43,8 +45,9 @@ pub(super) async fn get_object_tagging(call: Call) -> ApiResult<Reply> {
 }
 
 pub(super) async fn put_object_tagging(mut call: Call) -> ApiResult<Reply> {
-    let proof = call.may_version::<action::PutObjectTagging>().await?;
+    let early = permission::before_document::<action::PutObjectTagging>(&call).await?;
     let tags = read_tagging(&mut call, OBJECT_TAGS_MAX).await?;
+    let proof = permission::after_document(&mut call, early, of_object_tags(&tags)).await?;
     let changed = call.engine().put_object_tags(proof, tags).await;
     let name = changed.map_err(|error| mapping::get(error, None))?;
     Ok(about_version(Reply::empty(StatusCode::OK), name))

@@ -1,7 +1,6 @@
 //! UploadPart.
 
 use objects::PartRequest;
-use tenancy::action::PutObject;
 
 use super::object_reply::written;
 use crate::call::Call;
@@ -17,7 +16,7 @@ pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
     let number = call.required_part_number()?;
     let digests = declared_digests(&call.headers, &body)?;
     let customer_key = encryption::customer_key(&call)?;
-    let proof = call.may_object::<PutObject>().await?;
+    let proof = call.may_continue(upload).await?;
     let len = body.len();
     let body = body.into_stream().await.map_err(mapping::body)?;
     let request = PartRequest { upload, number, len, digests, body, customer_key };

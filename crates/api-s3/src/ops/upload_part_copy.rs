@@ -1,7 +1,7 @@
 //! UploadPartCopy.
 
 use objects::PartCopyRequest;
-use tenancy::action::{GetObject, PutObject};
+use tenancy::action::GetObject;
 
 use super::copy_object::copied;
 use crate::address::clip;
@@ -12,7 +12,7 @@ use crate::headers::{only_header, read_conditions};
 use crate::mapping;
 use crate::reply::Reply;
 
-pub(super) async fn run(call: Call) -> ApiResult<Reply> {
+pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
     let request = PartCopyRequest {
         upload: call.upload_id()?,
         number: call.required_part_number()?,
@@ -24,7 +24,7 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
         customer_key: encryption::customer_key(&call)?,
         source_key: encryption::source_key(&call)?,
     };
-    let target = call.may_object::<PutObject>().await?;
+    let target = call.may_continue(request.upload).await?;
     let source = call.may_source::<GetObject>().await?;
     let result = call.engine().copy_part(source, target, request).await;
     Ok(copied(&call, "CopyPartResult", &result.map_err(mapping::copy)?))

@@ -20,6 +20,7 @@ impl Checker<'_> {
         let mut all = Cursor::new(self.reader, KeyRange::prefix(&root));
         // An account's list of its buckets says the same as the directory; that comes first.
         let mut directory: HashMap<String, (BucketId, AccountId)> = HashMap::new();
+        let mut access_records = Vec::new();
         while let Some(entry) = all.next().await? {
             let key = entry.key.clone();
             let Ok(path) = std::str::from_utf8(key.as_bytes()) else {
@@ -32,6 +33,7 @@ impl Checker<'_> {
                     if let Some(found) = self.directory_entry(name, &entry) {
                         directory.insert((*name).to_owned(), (found.id, found.owner));
                         self.named_bucket(name, found.id).await?;
+                        self.bucket_access(name, &found).await?;
                     }
                 }
                 ["tenants", account, "buckets", name] => {
@@ -46,6 +48,7 @@ impl Checker<'_> {
                         directory.remove(*name);
                     }
                 }
+                ["bucket-access", id] => access_records.push((*id).to_owned()),
                 ["holds", _] => {
                     self.counts.holds += 1;
                     if hold::parse_key(key.as_bytes()).is_none() {
@@ -77,6 +80,7 @@ impl Checker<'_> {
                 },
             }
         }
+        self.orphaned_access(access_records);
         for (name, (_, owner)) in directory {
             let message =
                 format!("Bucket {name} is not in the list of buckets of account {owner}.");

@@ -16,6 +16,7 @@ mod objects;
 mod owners;
 mod parts;
 mod problem;
+mod sharing;
 mod versions;
 
 use std::collections::{BTreeMap, HashMap, HashSet};

@@ -4,7 +4,7 @@
 
 use futures::channel::mpsc;
 use kv::Versioned;
-use tenancy::{BucketRef, directory};
+use tenancy::BucketRef;
 
 use super::parts::PartWalk;
 use super::{BodyDestination, BodyMove, MovedBody, PartSetDraft};
@@ -62,9 +62,8 @@ impl Engine {
         let [found] = self.look([place.bucket_key()]).await?;
         let Versioned { value, .. } = found.ok_or(Failure::NoSuchBucket)?;
         let Bucket { name, owner, created_at, .. } = Bucket::decode(&value)?;
-        let (id, entry) = (place.home.bucket(), directory::find(&*self.inner.kv, &name).await?);
-        let entry = entry.filter(|(entry, _)| entry.id == id);
-        let (_, directory_revision) = entry.ok_or(Failure::NoSuchBucket)?;
+        let id = place.home.bucket();
+        let directory_revision = self.directory_revision(&name, id).await?;
         Ok(BucketRef {
             name,
             id,
