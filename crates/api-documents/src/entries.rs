@@ -9,11 +9,14 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use front::BodyError;
 use http::{HeaderMap, HeaderName, StatusCode, header};
 use serde_json::json;
+use tables::access::TableAccess;
 use tables::definition::{KeyAttribute, KeyKind, Keys};
 use tables::engine::{Selection, Written};
 use tables::expression::{Condition, Path};
 use tables::value::item_size;
 use tables::{Item, ReadError, Value, WriteError};
+use tenancy::TableRef;
+use tenancy::action::{Action, DeleteItem, GetItem, PutItem};
 
 use crate::document::{merge, of_item, parse, to_item, to_text};
 use crate::problem::Problem;
@@ -122,21 +125,20 @@ impl Shared {
         given: &Given<'_>,
     ) -> Result<Response, Problem> {
         let wish = Wish::read(given.headers)?;
-        let document = match act {
-            Act::Delete => None,
-            Act::Put | Act::Merge => {
-                Some(parse(given.body).map_err(|error| Problem::invalid(&error.to_string()))?)
-            }
-        };
+        let document = sent(act, given.body)?;
         for attempt in 0..ATTEMPTS_MAX {
             let basis = self.basis(place, id, act, &wish, attempt == 0).await?;
             let (key, condition) = (basis.key.clone(), basis.condition.clone());
             let engine = &self.config.engine;
             let written = match &document {
-                None => engine.delete_item(self.may(place).await?, key, condition).await,
+                None => {
+                    let proof = self.may_access(place, &writing(&key)).await?;
+                    engine.delete_item(proof, key, condition).await
+                }
                 Some(document) => {
                     let item = to_item(basis.document(act, document), &basis.keys, key);
-                    engine.put_item(self.may(place).await?, item, condition).await
+                    let proof = self.may_access(place, &writing(&item)).await?;
+                    engine.put_item(proof, item, condition).await
                 }
             };
             match written {
@@ -155,6 +157,23 @@ impl Shared {
         Err(Problem::contended())
     }
 
+    /// Reports the errors that need no write, a refusal among them, for a write that is answered before it is made.
+    pub(super) async fn check_write(
+        &self,
+        place: &Place,
+        id: &[String],
+        act: Act,
+        body: &[u8],
+    ) -> Result<(), Problem> {
+        let document = sent(act, body)?;
+        let basis = self.basis(place, id, act, &Wish::Anything, true).await?;
+        let Some(document) = document else {
+            return self.may_access::<DeleteItem>(place, &writing(&basis.key)).await.map(drop);
+        };
+        let item = to_item(basis.document(act, &document), &basis.keys, basis.key.clone());
+        self.may_access::<PutItem>(place, &writing(&item)).await.map(drop)
+    }
+
     /// What a write is based on. Only what is compared, or changed, is read.
     async fn basis(
         &self,
@@ -165,9 +184,10 @@ impl Shared {
         as_known: bool,
     ) -> Result<Basis, Problem> {
         let is_read = act == Act::Merge || matches!(wish, Wish::OneOf(_));
-        let (keys, before) = match is_read {
-            true => self.find(place, id).await?,
-            false => (self.keys(place, as_known).await?, None),
+        let (keys, before) = match (is_read, act) {
+            (true, _) => self.find(place, id).await?,
+            (false, Act::Delete) => (self.keys::<DeleteItem>(place, id, as_known).await?, None),
+            (false, _) => (self.keys::<PutItem>(place, id, as_known).await?, None),
         };
         let mut conditions = match wish {
             Wish::Anything => vec![],
@@ -194,7 +214,9 @@ impl Shared {
         place: &Place,
         given: &Given<'_>,
     ) -> Result<Response, Problem> {
-        let keys = self.keys(place, false).await?;
+        let proof = self.may_access(place, &reading(TableAccess::default())).await?;
+        let table = self.config.engine.current_table(self.case(place).await?.own_schema()).await?;
+        let keys = &table.definition.keys;
         let after = match given.query("after") {
             None => None,
             Some(after) => {
@@ -202,13 +224,12 @@ impl Shared {
                     URL_SAFE_NO_PAD.decode(after).ok().and_then(|id| String::from_utf8(id).ok());
                 let id = id.ok_or_else(|| Problem::invalid("`after` is `next` of another page"))?;
                 let id: Vec<String> = id.split('/').map(decode).collect::<Result<_, _>>()?;
-                Some(key_of(&keys, &id)?)
+                Some(key_of(keys, &id)?)
             }
         };
         let limit = Some(given.limit()?);
         let selection = Selection { after, limit, ..Selection::default() };
-        let found =
-            self.config.engine.scan(self.may(place).await?, None, &selection, identity).await?;
+        let found = self.config.engine.scan(proof, None, &selection, identity).await?;
         let held = self.memory.reserve(TEXT_FACTOR * (found.bytes + 64 * found.looked_at)).await;
         let held = held.map_err(|busy| Problem::from(BodyError::from(busy)))?;
         let entries = found.items.iter().map(|item| {
@@ -216,12 +237,12 @@ impl Shared {
                 keys.all().filter_map(|key| item.get(&key.name)).map(to_text).collect();
             let id =
                 if let [id] = ids.as_slice() { id.clone() } else { format!("[{}]", ids.join(",")) };
-            format!("{{\"id\":{id},\"value\":{}}}", to_text(&of_item(item, &keys)))
+            format!("{{\"id\":{id},\"value\":{}}}", to_text(&of_item(item, keys)))
         });
         let entries = entries.collect::<Vec<_>>().join(",");
         // So that no client encodes it once more.
         let next =
-            found.last.as_ref().map(|last| json!(URL_SAFE_NO_PAD.encode(id_text(last, &keys))));
+            found.last.as_ref().map(|last| json!(URL_SAFE_NO_PAD.encode(id_text(last, keys))));
         let next = next.unwrap_or_default();
         let text = format!("{{\"entries\":[{entries}],\"next\":{next}}}\n");
         Ok(reply_text(StatusCode::OK, text, held))
@@ -234,9 +255,10 @@ impl Shared {
         id: &[String],
     ) -> Result<(Arc<Keys>, Option<Item>), Problem> {
         for is_first in [true, false] {
-            let keys = self.keys(place, is_first).await?;
+            let keys = self.keys::<GetItem>(place, id, is_first).await?;
             let key = key_of(&keys, id)?;
-            match self.config.engine.get_item(self.may(place).await?, &key, true).await {
+            let proof = self.may_access(place, &reading(TableAccess::of_item(&key))).await?;
+            match self.config.engine.get_item(proof, &key, true).await {
                 Ok(item) => return Ok((keys, item)),
                 Err(ReadError::Key(_)) if is_first => {}
                 Err(error) => return Err(error.into()),
@@ -245,15 +267,44 @@ impl Shared {
         Err(Problem::contended())
     }
 
-    /// The keys of a table: as they are known here, or as they are now.
-    async fn keys(&self, place: &Place, as_known: bool) -> Result<Arc<Keys>, Problem> {
-        let engine = &self.config.engine;
+    /// The key schema that `id` fits: the cached one, or the current one. Only a caller who may perform `A` learns that the table is missing
+    /// or that the id does not fit.
+    async fn keys<A: Action<Resource = TableRef>>(
+        &self,
+        place: &Place,
+        id: &[String],
+        as_known: bool,
+    ) -> Result<Arc<Keys>, Problem> {
+        let (engine, proof) = (&self.config.engine, self.case(place).await?.own_schema());
         let table = match as_known {
-            true => engine.known_table(self.may(place).await?).await?,
-            false => engine.describe_table(self.may(place).await?).await?.table,
+            true => engine.known_table(proof).await,
+            false => engine.current_table(proof).await,
         };
-        Ok(Arc::new(table.definition.keys.clone()))
+        let keys = table.map_err(Problem::from).and_then(|table| {
+            key_of(&table.definition.keys, id)?;
+            Ok(Arc::new(table.definition.keys.clone()))
+        });
+        if keys.is_err() {
+            self.may::<A>(place).await?;
+        }
+        keys
     }
+}
+
+/// The document in the body of a write; `None` for a deletion.
+fn sent(act: Act, body: &[u8]) -> Result<Option<Value>, Problem> {
+    let document = (act != Act::Delete).then(|| parse(body)).transpose();
+    document.map_err(|error| Problem::invalid(&error.to_string()))
+}
+
+/// A read of whole documents, as policies see it.
+fn reading(access: TableAccess<'_>) -> TableAccess<'_> {
+    TableAccess { select: Some("ALL_ATTRIBUTES"), ..access }
+}
+
+/// A write of an item, or the removal of a key, as policies see it.
+fn writing(item: &Item) -> TableAccess<'_> {
+    TableAccess { return_values: Some("NONE"), ..TableAccess::of_item(item) }
 }
 
 /// What became of a document.

@@ -10,6 +10,7 @@ mod caller;
 mod config;
 mod document;
 mod entries;
+mod permissions;
 mod problem;
 mod reply;
 mod request;

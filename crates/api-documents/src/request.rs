@@ -1,6 +1,7 @@
 //! Reads the parts of a request: path, query and limits.
 
 use http::HeaderMap;
+use tenancy::policy::KeyValues;
 use tenancy::{Principal, RequestContext};
 use types::TableName;
 
@@ -13,7 +14,20 @@ const PAGE_MAX: usize = 1000;
 pub(crate) struct Place {
     pub(crate) principal: Principal,
     pub(crate) context: RequestContext,
+    /// The condition keys of the request's headers.
+    pub(crate) client: KeyValues,
     pub(crate) table: TableName,
+}
+
+impl Place {
+    pub(crate) fn new(
+        principal: Principal,
+        table: &str,
+        given: &Given<'_>,
+    ) -> Result<Self, Problem> {
+        let (context, client) = (given.context, front::client_keys(given.headers));
+        Ok(Self { principal, context, client, table: table_name(table)? })
+    }
 }
 
 /// A request's query, headers, body and circumstances.

@@ -9,8 +9,7 @@ use front::{Api, Budget, Exchange, Face, IncomingBody, Share};
 use futures::future::BoxFuture;
 use http::request::Parts;
 use http::{Method, Request, StatusCode, header};
-use tenancy::action::Action;
-use tenancy::{Authorized, Refusal, RequestContext, TableRef};
+use tenancy::RequestContext;
 use tokio::sync::Semaphore;
 
 use crate::caller::Caller;
@@ -18,8 +17,8 @@ use crate::config::TablesConfig;
 use crate::entries::Act;
 use crate::problem::{Problem, unknown, wrong_method};
 use crate::reply::{Response, reply, reply_html, reply_json};
-use crate::request::{Given, Place, decode, table_name};
-use crate::{document, routes};
+use crate::request::{Given, Place, decode};
+use crate::routes;
 
 /// Holds the longest page as text, and a quarter of it the longest decoded body.
 const MEMORY_MIN_BYTES: usize = 16 << 20;
@@ -111,15 +110,17 @@ impl TablesFace {
         let given = Given { query, headers: &head.headers, body: &body, context };
         let names: Vec<&str> = segments.iter().map(String::as_str).collect();
         match names.as_slice() {
-            ["v1", "tenant"] => face.tenants(&caller, &head.method, None).await,
-            ["v1", "tenant", tenant] => face.tenants(&caller, &head.method, Some(tenant)).await,
+            ["v1", "tenant"] => face.tenants(&caller, &head.method, None, &given).await,
+            ["v1", "tenant", tenant] => {
+                face.tenants(&caller, &head.method, Some(tenant), &given).await
+            }
             ["v1", "tenant", tenant, "table", rest @ ..] => {
                 let principal = face.principal(caller, tenant).await?;
                 match rest {
                     [] => face.list_tables(&principal, &head.method, &given).await,
                     [table] => face.table(principal, table, &head.method, &given).await,
                     [table, "id", id @ ..] => {
-                        let place = Place { principal, context, table: table_name(table)? };
+                        let place = Place::new(principal, table, &given)?;
                         let id: Vec<String> = id.iter().map(|&part| part.to_owned()).collect();
                         self.entry(place, id, &head.method, &given, (body.clone(), held)).await
                     }
@@ -166,10 +167,7 @@ impl TablesFace {
             Some(permit) => {
                 let (face, headers) = (self.0.clone(), given.headers.clone());
                 // Report the errors that need no write before answering.
-                face.config.engine.known_table(face.may(&place).await?).await?;
-                if act != Act::Delete {
-                    document::parse(&body).map_err(|error| Problem::invalid(&error.to_string()))?;
-                }
+                face.check_write(&place, &id, act, &body).await?;
                 tokio::spawn(async move {
                     let context = place.context;
                     let given = Given { query: "", headers: &headers, body: &body, context };
@@ -183,15 +181,5 @@ impl TablesFace {
             }
             None => self.0.write_entry(&place, &id, act, given).await,
         }
-    }
-}
-
-impl Shared {
-    /// That the caller may do `A` to the table.
-    pub(crate) async fn may<A>(&self, place: &Place) -> Result<Authorized<A>, Refusal>
-    where
-        A: Action<Resource = TableRef>,
-    {
-        self.config.gate.authorize(&place.principal, place.table.clone(), &place.context).await
     }
 }

@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use http::{Method, StatusCode};
 use serde_json::{Value as Json, json};
+use tables::access::TableAccess;
 use tables::definition::KeyKind;
 use tables::engine::Description;
 use tables::settings::Settings;
 use tables::spec::{KeyRole, TableSpec};
-use tenancy::Principal;
+use tenancy::{Principal, Requester};
 use types::{AccountId, TableName};
 
 use crate::problem::{Problem, wrong_method};
@@ -36,8 +37,9 @@ impl Shared {
         let after = given.query("after").map(decode).transpose()?;
         let after = after.map(|after| table_name(&after)).transpose()?;
         let limit = given.limit()?;
-        let proof =
-            self.config.gate.authorize(principal, principal.account, &given.context).await?;
+        let keys = &front::client_keys(given.headers);
+        let requester = Requester { keys, ..Requester::new(principal, &given.context) };
+        let proof = self.config.gate.authorize_request(requester, principal.account).await?;
         let listed = self.config.engine.list_tables(proof, after.as_ref(), limit).await;
         let (names, has_more) = listed?;
         let rid = |name: &TableName| json!({ "name": name.as_str(), "rid": self.rid(principal.account, name) });
@@ -54,15 +56,15 @@ impl Shared {
         method: &Method,
         given: &Given<'_>,
     ) -> Result<Response, Problem> {
-        let place = Place { principal, context: given.context, table: table_name(table)? };
+        let place = Place::new(principal, table, given)?;
         let engine = &self.config.engine;
         let (status, description) = match *method {
             Method::GET => (StatusCode::OK, self.describe(&place, given.query("wait")).await?),
             Method::PUT => {
                 let asked = asked(given.body)?;
-                let made = engine
-                    .create_table(self.may(&place).await?, &asked, Settings::default(), None)
-                    .await?;
+                let access = TableAccess { is_creation: true, ..TableAccess::default() };
+                let proof = self.may_access(&place, &access).await?;
+                let made = engine.create_table(proof, &asked, Settings::default(), None).await?;
                 (StatusCode::CREATED, made)
             }
             Method::DELETE => (StatusCode::OK, engine.delete_table(self.may(&place).await?).await?),

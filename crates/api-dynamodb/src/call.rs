@@ -7,15 +7,15 @@ use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::value::RawValue;
 use tables::engine::Engine;
-use tenancy::action::Action;
-use tenancy::{Authorized, Principal, Refusal, RequestContext, TableRef};
+use tenancy::policy::KeyValues;
+use tenancy::{Principal, RequestContext};
 use types::{AccountId, TableName};
 
 use crate::config::Config;
 use crate::error::{ApiError, ApiResult, Code};
+use crate::names::{self, NamedTable};
 use crate::validation::Breaches;
 use crate::wire::Text;
-use crate::{mapping, names};
 
 /// A verified request.
 pub(crate) struct Call {
@@ -25,6 +25,8 @@ pub(crate) struct Call {
     pub(crate) principal: Principal,
     /// Its circumstances, for the gate.
     pub(crate) context: RequestContext,
+    /// The condition keys of its headers.
+    pub(crate) client: KeyValues,
     /// What was sent.
     pub(crate) body: Bytes,
     /// The host that it was sent to, as the client says.
@@ -37,54 +39,44 @@ impl Call {
         &self.config.engine
     }
 
-    /// That the caller may do `A` to a table.
-    pub(crate) async fn may<A>(&self, table: &TableName) -> ApiResult<Authorized<A>>
-    where
-        A: Action<Resource = TableRef>,
-    {
-        let proof = self.config.gate.authorize(&self.principal, table.clone(), &self.context).await;
-        proof.map_err(|refusal| self.refused::<A>(refusal, &self.arn(table.as_str())))
+    /// The Amazon Resource Name of a table.
+    pub(crate) fn arn(&self, owner: AccountId, table: &str) -> String {
+        format!("arn:aws:dynamodb:{}:{owner}:table/{table}", self.config.region)
     }
 
-    /// That the caller may do `A` to its account.
-    pub(crate) async fn may_account<A>(&self) -> ApiResult<Authorized<A>>
-    where
-        A: Action<Resource = AccountId>,
-    {
-        let account = self.principal.account;
-        let proof = self.config.gate.authorize(&self.principal, account, &self.context).await;
-        proof.map_err(|refusal| self.refused::<A>(refusal, &self.arn("*")))
+    /// The account in an ARN of this region, and the text after `table/`.
+    pub(crate) fn split_arn<'a>(&self, arn: &'a str) -> Option<(AccountId, &'a str)> {
+        let rest = arn.strip_prefix("arn:aws:dynamodb:")?.strip_prefix(&self.config.region)?;
+        let (owner, rest) = rest.strip_prefix(':')?.split_once(":table/")?;
+        Some((owner.parse().ok()?, rest))
     }
 
-    fn refused<A: Action>(&self, refusal: Refusal, arn: &str) -> ApiError {
-        mapping::refusal(refusal, &self.principal, A::NAME, arn)
-    }
-
-    /// The Amazon Resource Name of a table of the caller.
-    pub(crate) fn arn(&self, table: &str) -> String {
-        format!("arn:aws:dynamodb:{}:{}:table/{table}", self.config.region, self.principal.account)
+    /// The table of this account and name.
+    pub(crate) fn table_of(&self, owner: AccountId, name: TableName) -> NamedTable {
+        let is_foreign = owner != self.principal.account;
+        NamedTable { foreign_arn: is_foreign.then(|| self.arn(owner, name.as_str())), owner, name }
     }
 
     /// The table that a request for items names, by its name or its ARN.
-    pub(crate) fn table(&self, given: Option<&str>) -> ApiResult<TableName> {
+    pub(crate) fn table(&self, given: Option<&str>) -> ApiResult<NamedTable> {
         self.named(given, names::refused_for_items)
     }
 
     /// The same of a request for the table itself.
-    pub(crate) fn table_itself(&self, given: Option<&str>) -> ApiResult<TableName> {
+    pub(crate) fn table_itself(&self, given: Option<&str>) -> ApiResult<NamedTable> {
         self.named(given, names::refused)
     }
 
-    fn named(&self, given: Option<&str>, refused: fn(&str) -> ApiError) -> ApiResult<TableName> {
+    fn named(&self, given: Option<&str>, refused: fn(&str) -> ApiError) -> ApiResult<NamedTable> {
         let Some(given) = given else {
             return Err(Breaches::one("null", "tableName", "Member must not be null"));
         };
-        let name = given.strip_prefix(&self.arn("")).unwrap_or(given);
+        let (owner, name) = self.split_arn(given).unwrap_or((self.principal.account, given));
         if name.is_empty() {
             let constraint = "Member must have length greater than or equal to 1";
             return Err(Breaches::one("''", "tableName", constraint));
         }
-        TableName::new(name).map_err(|_| refused(name))
+        Ok(self.table_of(owner, TableName::new(name).map_err(|_| refused(name))?))
     }
 }
 

@@ -77,6 +77,8 @@ codes! {
     MissingToken = BAD_REQUEST "com.amazon.coral.service#MissingAuthenticationTokenException";
     /// Nobody has the key.
     UnknownClient = BAD_REQUEST "com.amazon.coral.service#UnrecognizedClientException";
+    /// The session has ended.
+    ExpiredToken = BAD_REQUEST "com.amazon.coral.service#ExpiredTokenException";
     /// What it says of its signature makes no sense.
     IncompleteSignature = BAD_REQUEST "com.amazon.coral.service#IncompleteSignatureException";
     /// The signature is wrong.

@@ -17,11 +17,13 @@ mod mapping;
 mod names;
 mod ops;
 mod parameters;
+mod permissions;
 mod service;
 mod validation;
 mod wire;
 
 pub use config::{Config, Limits};
+pub use ops::OPERATIONS;
 pub use service::Service;
 
 #[cfg(test)]

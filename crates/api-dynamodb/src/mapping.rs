@@ -1,28 +1,30 @@
 //! What the engine says, as clients are told it.
 
 use serde_json::json;
+use tables::engine::TablePolicyError;
 use tables::throughput::{Access, Throttled};
 use tables::{
     CreateError, DeleteError, Failure, ReadError, TransactError, UpdateTableError, WriteError,
 };
-use tenancy::{Principal, Refusal};
 use types::ErrorKind;
 
 use crate::call::not_found;
 use crate::error::{ApiError, Code, Members};
+use crate::names::NamedTable;
 use crate::ops::REPLY_MAX_BYTES;
 use crate::wire::Shown;
 
-/// The gate refused `action` on the resource `arn`, or could not decide.
-pub(crate) fn refusal(refusal: Refusal, caller: &Principal, action: &str, arn: &str) -> ApiError {
-    match refusal {
-        Refusal::Kv(error) => failure(error.into()),
-        Refusal::AccessDenied | Refusal::NoSuchBucket => {
-            let user = format!("arn:aws:iam::{}:root", caller.account);
-            let message =
-                format!("User: {user} is not authorized to perform: {action} on resource: {arn}");
-            ApiError::new(Code::AccessDenied, message)
+/// Why the policy of the table with this `arn` was not read or changed.
+pub(crate) fn policy(error: TablePolicyError, table: &NamedTable, arn: Option<&str>) -> ApiError {
+    match error {
+        TablePolicyError::Invalid(_)
+        | TablePolicyError::Public
+        | TablePolicyError::NeedsFormat2 => ApiError::invalid(error),
+        TablePolicyError::NotFound => {
+            let arn = arn.unwrap_or(table.as_str());
+            ApiError::new(Code::NoPolicy, format!("{error} for the provided ResourceArn: {arn}"))
         }
+        TablePolicyError::Failure(error) => of_table(table)(error),
     }
 }
 
@@ -66,7 +68,7 @@ fn throttled(error: &Throttled) -> ApiError {
 }
 
 /// Of a table that is named: AWS says which.
-pub(crate) fn of_table(table: &types::TableName) -> impl Fn(Failure) -> ApiError + use<'_> {
+pub(crate) fn of_table(table: &NamedTable) -> impl Fn(Failure) -> ApiError + use<'_> {
     move |error| match error {
         Failure::NoTable => ApiError::new(
             Code::NotFound,
@@ -86,7 +88,7 @@ pub(crate) fn create(error: CreateError) -> ApiError {
 }
 
 /// Why a table was not removed.
-pub(crate) fn delete(table: &types::TableName) -> impl Fn(DeleteError) -> ApiError + use<'_> {
+pub(crate) fn delete(table: &NamedTable) -> impl Fn(DeleteError) -> ApiError + use<'_> {
     move |error| match error {
         DeleteError::Protected => ApiError::invalid(error),
         DeleteError::Failure(error) => of_table(table)(error),
@@ -94,7 +96,7 @@ pub(crate) fn delete(table: &types::TableName) -> impl Fn(DeleteError) -> ApiErr
 }
 
 /// Why a table was not changed.
-pub(crate) fn update(table: &types::TableName) -> impl Fn(UpdateTableError) -> ApiError + use<'_> {
+pub(crate) fn update(table: &NamedTable) -> impl Fn(UpdateTableError) -> ApiError + use<'_> {
     move |error| match error {
         UpdateTableError::SameThroughput { .. }
         | UpdateTableError::NotOnDemand

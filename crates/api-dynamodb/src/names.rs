@@ -1,12 +1,42 @@
 //! Names of tables and indexes: what AWS finds wrong with them, and how it measures them.
 //! <https://docs.aws.amazon.com/amazondynamodb/latest/developerguide/HowItWorks.NamingRulesDataTypes.html>
 
+use std::fmt;
+
+use types::{AccountId, TableName};
+
 use crate::error::ApiError;
 use crate::validation::{Breaches, quoted};
 
 const LEN_MIN: usize = 3;
 const LEN_MAX: usize = 255;
 const PATTERN: &str = "Member must satisfy regular expression pattern: [a-zA-Z0-9_.-]+";
+
+/// A table that a request names.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct NamedTable {
+    pub(crate) owner: AccountId,
+    pub(crate) name: TableName,
+    /// Its ARN, if the owner is not the caller's account.
+    pub(crate) foreign_arn: Option<String>,
+}
+
+impl NamedTable {
+    /// The shortest text that names it for the caller.
+    pub(crate) fn as_str(&self) -> &str {
+        self.foreign_arn.as_deref().unwrap_or(self.name.as_str())
+    }
+
+    pub(crate) fn is_foreign(&self) -> bool {
+        self.foreign_arn.is_some()
+    }
+}
+
+impl fmt::Display for NamedTable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(self.as_str())
+    }
+}
 
 /// What the name of an index breaks, or the one that a list of tables begins behind. They are counted in characters.
 pub(crate) fn check(breaches: &mut Breaches, at: &str, name: Option<&str>) {

@@ -109,7 +109,8 @@ impl Service {
         exchange.set_target(built.map_or_else(|| Cow::Owned(operation.to_owned()), Cow::Borrowed));
         exchange.mark_checked();
         let context = exchange.info().context(self.config.runtime.clock.now());
-        let (principal, received) = self.authenticate(head, body, context.time).await?;
+        let (principal, received) =
+            self.authenticate(head, body, context.time, &exchange.pacer()).await?;
         if let Some(built) = built {
             exchange.set_operation(built);
         }
@@ -124,7 +125,8 @@ impl Service {
         drop(arrived);
         let host = head.headers.get(header::HOST).and_then(|host| host.to_str().ok());
         let host = host.map(str::to_owned);
-        let call = Call { config: self.config.clone(), principal, context, body, host };
+        let (config, client) = (self.config.clone(), front::client_keys(&head.headers));
+        let call = Call { config, principal, context, client, body, host };
         ops::run(&call, operation).await
     }
 
@@ -134,13 +136,14 @@ impl Service {
         head: &Parts,
         body: IncomingBody,
         now: UnixMillis,
+        pacer: &front::GuessPacer,
     ) -> ApiResult<(Principal, (Bytes, Share))> {
-        // The body of an unknown key is not read.
-        let signed = self.verifier.check_head(head, signature::Service::DYNAMODB, now)?;
         let limits = &self.config.limits;
-        let received = receive(body, limits.body_max_bytes, limits.body_wait, &self.arriving).await;
-        let (body, arrived) = received.map_err(no_body)?;
-        Ok((signed.verify(&body)?, (body, arrived)))
+        let body = async {
+            let received = receive(body, limits.body_max_bytes, limits.body_wait, &self.arriving);
+            received.await.map_err(no_body)
+        };
+        self.verifier.authenticate(head, signature::Service::DYNAMODB, now, pacer, body).await
     }
 }
 

@@ -17,6 +17,14 @@ pub(crate) struct Breaches(Vec<String>);
 /// Names of what a parameter can be, in the order in which AWS tells them.
 pub(crate) type Names<T, const N: usize> = [(&'static str, T); N];
 
+/// The name of a value.
+pub(crate) fn name_of<T: PartialEq, const N: usize>(
+    names: &Names<T, N>,
+    value: T,
+) -> Option<&'static str> {
+    names.iter().find(|(_, known)| *known == value).map(|(name, _)| *name)
+}
+
 impl Breaches {
     /// `value` is as clients are told it: quoted, or `null`; empty where AWS does not repeat it.
     pub(crate) fn add(&mut self, value: &str, at: impl Display, constraint: impl Display) {

@@ -4,7 +4,9 @@
 //! within a [`Budget`]. A [`Pipeline`] gives each request its id, admission, logs, metrics and trace, and hands it to a [`Face`].
 
 mod bodies;
+mod client_keys;
 mod error_codes;
+mod guesses;
 mod gzip;
 mod idle;
 mod listener;
@@ -14,13 +16,15 @@ pub mod signature;
 pub mod tls;
 
 pub use bodies::{BodyError, Budget, Busy, Share, receive};
+pub use client_keys::client_keys;
 pub use error_codes::code_of;
+pub use guesses::{GuessPacer, PasswordAttempt};
 pub use gzip::decode_gzip;
 pub use idle::Idle;
 pub use listener::{HYPER_MAX_HEADERS, Limits, Listener, Peer, serve};
 pub use percent::percent_decode;
 pub use pipeline::{
-    ACCESS_LOG_TARGETS, Api, BrokenBody, Exchange, Face, IncomingBody, IncompleteReply, IpRange,
-    IpRangeError, OutgoingBody, Pipeline, PipelineConfig, ReplyBody, RequestId, RequestInfo,
-    TrustedProxies,
+    ACCESS_LOG_TARGETS, Api, BrokenBody, Exchange, ExchangeEnd, Face, IncomingBody,
+    IncompleteReply, IpRange, IpRangeError, OutgoingBody, Pipeline, PipelineConfig, ReplyBody,
+    RequestId, RequestInfo, TrustedProxies,
 };

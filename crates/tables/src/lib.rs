@@ -6,6 +6,7 @@
 //! What is refused is refused with the words of AWS, which applications and their tests look at. The words are the `#[error]` texts of
 //! the error enums, and nowhere else.
 
+pub mod access;
 pub mod capacity;
 pub mod check;
 pub mod codec;

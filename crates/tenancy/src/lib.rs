@@ -17,16 +17,21 @@ pub mod policy;
 mod proof;
 mod random;
 mod resource;
+mod session_tokens;
 pub mod sharing;
 
 use kv::{InvalidKey, Key, KvError};
 
 pub use credentials::{AccessKey, CredentialKind, Credentials, MadeKey, Principal, Secret};
-pub use gate::{Caller, ExplainedCaller, Explanation, Gate, KeyUse, Refusal, Requester, Resource};
+pub use gate::TableCase;
+pub use gate::{
+    Caller, ExplainedCaller, Explanation, Gate, KeyUse, Refusal, Requester, Resource, UploadProof,
+};
 pub use keychain::{Keychain, Recorded, Rotation, RotationError, Sealer, SeenKeys, Stage};
 pub use policy::RequestContext;
 pub use proof::{Authorized, ObjectCheck};
 pub use resource::{BucketRef, IamResource, NewBucket, ObjectRef, TableAddress, TableRef};
+pub use session_tokens::{IssueError, SessionKey, TokenError};
 
 /// The key of a control record.
 fn control(path: &str) -> Result<Key, KvError> {

@@ -1,6 +1,8 @@
 //! The kinds of resources, and the names that requests give them.
 
-use types::{AccountId, BucketId, BucketName, ObjectKey, Revision, TableName, Token, UnixMillis};
+use types::{
+    AccountId, BucketId, BucketName, ObjectKey, Revision, TableId, TableName, Token, UnixMillis,
+};
 
 use crate::identity::StoredPolicy;
 use crate::sharing::BucketSharing;
@@ -56,6 +58,15 @@ pub struct TableRef {
     pub owner: AccountId,
     /// Its name.
     pub name: TableName,
+    /// Set when the decision relied on this table's policy, key schema or tags: the engine then serves no other table of that name.
+    pub id: Option<TableId>,
+}
+
+impl TableRef {
+    /// The place of any table of this name.
+    pub fn new(owner: AccountId, name: TableName) -> Self {
+        Self { owner, name, id: None }
+    }
 }
 
 /// A table as a request names it.

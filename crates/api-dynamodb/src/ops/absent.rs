@@ -1,32 +1,34 @@
-//! Read operations on resources that cannot exist here: backups, exports, imports, bulk operations, global tables, contributor insights, Kinesis
-//! destinations and resource policies. Lists are empty, and single resources are not found: programs ask before they do something else.
+//! Read operations on resources that cannot exist here: backups, exports, imports, bulk operations, global tables, contributor insights and Kinesis
+//! destinations. Lists are empty, and single resources are not found: programs ask before they do something else.
 //! <https://docs.aws.amazon.com/amazondynamodb/latest/APIReference/API_Operations_Amazon_DynamoDB.html>
 
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::json;
-use types::TableName;
+use tenancy::TableRef;
+use tenancy::action::{self, Action};
 
-use super::tags::resource;
 use crate::call::{Call, not_found, write};
 use crate::error::{ApiError, ApiResult, Code};
 use crate::mapping;
+use crate::names::NamedTable;
 use crate::validation::Breaches;
 
 macro_rules! lists {
-    ($($list:ident: $member:literal;)*) => {$(
-        pub(super) async fn $list(_: &Call, _: IgnoredAny) -> ApiResult<Vec<u8>> {
+    ($($list:ident: $action:ident $member:literal;)*) => {$(
+        pub(super) async fn $list(call: &Call, _: IgnoredAny) -> ApiResult<Vec<u8>> {
+            call.may_account::<action::$action>().await?;
             write(&json!({ $member: [] }))
         }
     )*};
 }
 
 lists! {
-    backups: "BackupSummaries";
-    bulk_operations: "BulkOperationsSummaryList";
-    exports: "ExportSummaries";
-    global_tables: "GlobalTables";
-    imports: "ImportSummaryList";
+    backups: ListBackups "BackupSummaries";
+    bulk_operations: ListBulkOperations "BulkOperationsSummaryList";
+    exports: ListExports "ExportSummaries";
+    global_tables: ListGlobalTables "GlobalTables";
+    imports: ListImports "ImportSummaryList";
 }
 
 /// The names and ARNs that these operations take.
@@ -38,7 +40,6 @@ pub(super) struct Request {
     global_table_name: Option<String>,
     import_arn: Option<String>,
     index_name: Option<String>,
-    resource_arn: Option<String>,
     table_name: Option<String>,
 }
 
@@ -55,33 +56,49 @@ fn none(
     Err(ApiError::new(code, told(name.map_or("", String::as_str))))
 }
 
-pub(super) async fn backup(_: &Call, request: Request) -> ApiResult<Vec<u8>> {
+pub(super) async fn backup(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
+    call.may_account::<action::DescribeBackup>().await?;
     let told = |arn: &str| format!("Backup not found: {arn}");
     none(Code::NoBackup, "backupArn", request.backup_arn.as_ref(), told)
 }
 
-pub(super) async fn export(_: &Call, request: Request) -> ApiResult<Vec<u8>> {
+pub(super) async fn export(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
+    call.may_account::<action::DescribeExport>().await?;
     let told = |arn: &str| format!("Export not found: {arn}");
     none(Code::NoExport, "exportArn", request.export_arn.as_ref(), told)
 }
 
-pub(super) async fn import(_: &Call, request: Request) -> ApiResult<Vec<u8>> {
+pub(super) async fn import(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
+    call.may_account::<action::DescribeImport>().await?;
     let told = |arn: &str| format!("Import not found: Import with arn: {arn} doesn't exist");
     none(Code::NoImport, "importArn", request.import_arn.as_ref(), told)
 }
 
-pub(super) async fn global_table(_: &Call, request: Request) -> ApiResult<Vec<u8>> {
+pub(super) async fn global_table(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
+    call.may_account::<action::DescribeGlobalTable>().await?;
+    no_global_table(&request)
+}
+
+pub(super) async fn global_table_settings(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
+    call.may_account::<action::DescribeGlobalTableSettings>().await?;
+    no_global_table(&request)
+}
+
+fn no_global_table(request: &Request) -> ApiResult<Vec<u8>> {
     let told = |name: &str| {
         format!("Global table not found: Global table with name: '{name}' does not exist.")
     };
     none(Code::NoGlobalTable, "globalTableName", request.global_table_name.as_ref(), told)
 }
 
-/// Checks that the table, and the index if one is given, exist.
-async fn check(call: &Call, table: &TableName, index: Option<&str>) -> ApiResult<()> {
-    let found = call.engine().describe_table(call.may(table).await?).await;
+/// Authorises `A`, and checks that the table, and the index if one is given, exist.
+async fn check<A>(call: &Call, table: &NamedTable, index: Option<&str>) -> ApiResult<()>
+where
+    A: Action<Resource = TableRef>,
+{
+    let found = call.table_for::<A>(table, index.map(|index| format!("index/{index}"))).await?;
     let found = found.map_err(mapping::of_table(table))?;
-    let mut indexes = found.table.definition.indexes();
+    let mut indexes = found.definition.indexes();
     match index {
         Some(name) if !indexes.any(|index| index.name == name) => Err(not_found()),
         _ => Ok(()),
@@ -89,15 +106,17 @@ async fn check(call: &Call, table: &TableName, index: Option<&str>) -> ApiResult
 }
 
 pub(super) async fn insights(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
+    call.may_account::<action::ListContributorInsights>().await?;
     if let Some(name) = &request.table_name {
-        check(call, &call.table_itself(Some(name))?, None).await?;
+        call.own_table(&call.table_itself(Some(name))?).await?;
     }
     write(&json!({ "ContributorInsightsSummaries": [] }))
 }
 
 pub(super) async fn insights_of(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
     let table = call.table_itself(request.table_name.as_deref())?;
-    check(call, &table, request.index_name.as_deref()).await?;
+    check::<action::DescribeContributorInsights>(call, &table, request.index_name.as_deref())
+        .await?;
     let mut reply = json!({
         "TableName": table.as_str(),
         "ContributorInsightsStatus": "DISABLED",
@@ -110,16 +129,6 @@ pub(super) async fn insights_of(call: &Call, request: Request) -> ApiResult<Vec<
 
 pub(super) async fn destinations(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
     let table = call.table_itself(request.table_name.as_deref())?;
-    check(call, &table, None).await?;
+    check::<action::DescribeKinesisStreamingDestination>(call, &table, None).await?;
     write(&json!({ "TableName": table.as_str(), "KinesisDataStreamDestinations": [] }))
-}
-
-pub(super) async fn policy(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
-    let arn = request.resource_arn.as_deref();
-    let named = resource(call, arn)?;
-    let table = named.split_once("/stream/").map_or(named, |(table, _)| table);
-    check(call, &TableName::new(table).map_err(|_| not_found())?, None).await?;
-    let arn = arn.unwrap_or_default();
-    let told = format!("Resource-based policy not found for the provided ResourceArn: {arn}");
-    Err(ApiError::new(Code::NoPolicy, told))
 }

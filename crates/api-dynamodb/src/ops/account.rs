@@ -5,6 +5,7 @@
 
 use serde::de::IgnoredAny;
 use serde_json::json;
+use tenancy::action::{DescribeContinuousBackups, DescribeEndpoints, DescribeLimits};
 
 use super::describe_table::Request;
 use crate::call::{Call, write};
@@ -17,7 +18,8 @@ const TABLE_UNITS_MAX: u64 = 40_000;
 /// Clients ask again when this is over.
 const MINUTES: u32 = 1440;
 
-pub(super) async fn limits(_: &Call, _: IgnoredAny) -> ApiResult<Vec<u8>> {
+pub(super) async fn limits(call: &Call, _: IgnoredAny) -> ApiResult<Vec<u8>> {
+    call.may_account::<DescribeLimits>().await?;
     write(&json!({
         "AccountMaxReadCapacityUnits": UNITS_MAX,
         "AccountMaxWriteCapacityUnits": UNITS_MAX,
@@ -28,6 +30,7 @@ pub(super) async fn limits(_: &Call, _: IgnoredAny) -> ApiResult<Vec<u8>> {
 
 /// The one endpoint is where the client is already.
 pub(super) async fn endpoints(call: &Call, _: IgnoredAny) -> ApiResult<Vec<u8>> {
+    call.may_account::<DescribeEndpoints>().await?;
     let host = call.host.clone().ok_or_else(|| {
         ApiError::new(Code::Validation, "The request does not say which host it was sent to")
     })?;
@@ -37,7 +40,7 @@ pub(super) async fn endpoints(call: &Call, _: IgnoredAny) -> ApiResult<Vec<u8>> 
 /// There are none, and none can be switched on: `UpdateContinuousBackups` is not built.
 pub(super) async fn continuous_backups(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
     let name = call.table_itself(request.table_name.as_deref())?;
-    let table = call.engine().describe_table(call.may(&name).await?).await;
+    let table = call.table_for::<DescribeContinuousBackups>(&name, None).await?;
     table.map_err(|failure| match failure {
         tables::Failure::NoTable => {
             ApiError::new(Code::NoTable, format!("Table not found: {name}"))

@@ -7,12 +7,12 @@ use futures::future::join_all;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
 use tables::capacity::Capacity;
-use types::TableName;
 
 use super::REPLY_MAX_BYTES;
 use super::execute_statement::{Done, RawStatement, execute_one};
 use crate::call::{Call, write, written};
 use crate::error::{ApiError, ApiResult, Code, Members};
+use crate::names::NamedTable;
 use crate::validation::Breaches;
 use crate::wire::{Consumed, Detail};
 
@@ -87,7 +87,7 @@ pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
 #[derive(Default)]
 struct Answers {
     responses: Vec<Response>,
-    taken: BTreeMap<TableName, Capacity>,
+    taken: BTreeMap<NamedTable, Capacity>,
     /// How long all items are that are told.
     bytes: usize,
 }

@@ -5,17 +5,18 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+use tables::access::{ItemChoice, TableAccess};
 use tables::capacity::{Capacity, read as taken_by_read};
 use tables::expression::Projection;
 use tables::value::{Item, item_size};
 use tables::{Failure, ReadError};
 use tenancy::action::BatchGetItem;
-use types::TableName;
 
 use super::REPLY_MAX_BYTES;
 use crate::call::{Call, read, write, written};
 use crate::error::{ApiError, ApiResult};
 use crate::mapping;
+use crate::names::NamedTable;
 use crate::parameters::{check_mix, placeholders, projection};
 use crate::validation::{Breaches, quoted};
 use crate::wire::{Consumed, Detail, RawItem, Shown, Text, text, to_item};
@@ -82,7 +83,7 @@ struct Part {
     /// As the request names it.
     given: String,
     asked: OfTable,
-    table: TableName,
+    table: NamedTable,
     keys: Vec<Item>,
     projection: Option<Projection>,
     found: Vec<Text>,
@@ -119,12 +120,12 @@ pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
     let mut parts = parts.collect::<ApiResult<Vec<_>>>()?;
     // One refused table fails the request, also if the reply would be full before its turn.
     for part in &parts {
-        call.may::<BatchGetItem>(&part.table).await?;
+        call.may_access::<BatchGetItem>(&part.table, &part.access(detail)).await?;
     }
     let (mut bytes, mut consumed_capacity) = (0, Vec::new());
     let mut throttled = None;
     for part in &mut parts {
-        let (taken, ended) = part.read(call, &mut bytes).await?;
+        let (taken, ended) = part.read(call, detail, &mut bytes).await?;
         match ended {
             Ok(()) => {}
             Err(ReadError::Failure(error @ Failure::Throttled(_))) => throttled = Some(error),
@@ -183,17 +184,25 @@ impl Part {
         Ok(Self { given, asked, table, keys, projection, found: Vec::new(), read: 0 })
     }
 
+    /// This share as policies see it.
+    fn access(&self, detail: Detail) -> TableAccess<'_> {
+        let (items, consumed_capacity) = (ItemChoice::Items(&self.keys), detail.name());
+        let access = TableAccess { items, consumed_capacity, ..TableAccess::default() };
+        access.reading(self.projection.as_ref().map(Projection::attributes))
+    }
+
     /// Reads until the reply has `bytes` enough. Gives what that took, also when it ended early.
     async fn read(
         &mut self,
         call: &Call,
+        detail: Detail,
         bytes: &mut usize,
     ) -> ApiResult<(u64, Result<(), ReadError>)> {
         let (mut taken, is_consistent) = (0, self.asked.consistent_read.unwrap_or_default());
         while self.read < self.keys.len() && *bytes < REPLY_MAX_BYTES {
             let rest = self.keys.get(self.read..).unwrap_or_default();
             let enough = AT_ONCE_BYTES.min(REPLY_MAX_BYTES - *bytes);
-            let proof = call.may(&self.table).await?;
+            let proof = call.may_access(&self.table, &self.access(detail)).await?;
             let found = call.engine().get_items(proof, rest, enough, is_consistent);
             let found = match found.await {
                 Ok(found) => found,

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 use tables::WriteError;
+use tables::access::TableAccess;
 use tables::capacity::Capacity;
 use tables::definition::KeyError;
 use tables::engine::{BatchWrite, Written};
@@ -79,7 +80,7 @@ pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
     }
     let mut ready = Vec::with_capacity(writes.len());
     for ((_, table), write) in tables.iter().zip(&writes) {
-        ready.push((call.may(table).await?, write.clone()));
+        ready.push((call.may_access(table, &access(write, detail)).await?, write.clone()));
     }
     let done = call.engine().write_items(ready).await.map_err(refused)?;
     let (mut written, mut unwritten) = (BTreeMap::<_, Vec<Written>>::new(), BTreeMap::new());
@@ -115,6 +116,15 @@ pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
         item_collection_metrics,
         consumed_capacity: consumed.collect(),
     })
+}
+
+/// One write as policies see it.
+fn access(write: &BatchWrite, detail: Detail) -> TableAccess<'_> {
+    let access = match write {
+        BatchWrite::Put(item) => TableAccess::of_item(item),
+        BatchWrite::Delete(key) => TableAccess::of_item(key),
+    };
+    TableAccess { consumed_capacity: detail.name(), ..access }
 }
 
 /// Checks that there are tables, and that each gets some writes, and none too many.

@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 use serde_json::{Value as Json, json};
 use tables::engine::Written;
-use types::TableName;
 
 use crate::call::Call;
+use crate::names::NamedTable;
 use crate::validation::Breaches;
 use crate::wire::Shown;
 
@@ -31,13 +31,13 @@ pub(super) fn is_wanted(breaches: &mut Breaches, given: Option<&str>) -> bool {
 }
 
 /// Of the partition that a write was in. `None` where nobody counts that.
-pub(super) async fn metrics(call: &Call, table: &TableName, written: &Written) -> Option<Metrics> {
+pub(super) async fn metrics(call: &Call, table: &NamedTable, written: &Written) -> Option<Metrics> {
     let partition = written.table.definition.keys.partition.first();
     let partition = partition.map(|key| &key.name)?;
     let item = written.new.as_deref().or(written.old.as_deref())?;
     let value = item.get(partition)?;
-    // The write has succeeded, so a refusal or a failure here only omits the metrics.
-    let proof = call.may(table).await.ok()?;
+    // The write has succeeded, so a failure here only omits the metrics.
+    let proof = call.case(table, None).await.ok()?.own_schema();
     let bytes = call.engine().collection_bytes(proof, item).await.ok()??;
     let least = bytes / GIB;
     Some(Metrics {
@@ -49,7 +49,7 @@ pub(super) async fn metrics(call: &Call, table: &TableName, written: &Written) -
 /// Of all partitions that several writes were in, each once, by the tables' names.
 pub(super) async fn all_metrics(
     call: &Call,
-    writes: &[(&TableName, &Written)],
+    writes: &[(&NamedTable, &Written)],
 ) -> BTreeMap<String, Vec<Metrics>> {
     let mut found = BTreeMap::<String, Vec<Metrics>>::new();
     for (table, written) in writes {

@@ -7,13 +7,18 @@ use serde::Deserialize;
 use serde::de::IgnoredAny;
 use serde_json::json;
 use tables::UpdateTableError;
+use tables::access::TableAccess;
+use tables::engine::ValidPolicy;
 use tables::settings::{Billing, OnDemandLimit, Settings, View};
+use tenancy::Authorized;
+use tenancy::action::{CreateTable, TagResource};
 use types::TableName;
 
 use super::tags::{RawTag, read_tags};
 use super::unbuilt;
 use crate::call::{Call, write};
 use crate::error::{ApiError, ApiResult};
+use crate::names::NamedTable;
 use crate::validation::Breaches;
 use crate::wire::stream;
 use crate::wire::{
@@ -101,9 +106,6 @@ pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
     breaches.finish()?;
     let stream = specified.transpose()?.flatten();
     let tells_sealing = request.encryption.map(|encryption| encryption.read()).transpose()?;
-    if request.resource_policy.is_some() {
-        return Err(unbuilt("A policy of a table"));
-    }
     let billing = billing(is_provisioned.unwrap_or(true), request.provisioned_throughput)?;
     let on_demand = request.on_demand_throughput.map(RawOnDemand::read).transpose()?;
     let index_on_demand_limits = request.table.index_on_demand_limits()?;
@@ -125,7 +127,28 @@ pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
         tags: read_tags(request.tags.unwrap_or_default())?,
         ..Settings::default()
     };
-    let made = call.engine().create_table(call.may(&name).await?, &asked, settings, stream).await;
-    let made = made.map_err(mapping::create)?;
+    let table = call.table_of(call.principal.account, name);
+    let (proof, policy) = authorize(call, &table, &settings, request.resource_policy).await?;
+    let made = call.engine().create_table_with_policy(proof, &asked, settings, stream, policy);
+    let made = made.await.map_err(mapping::create)?;
     write(&json!({ "TableDescription": describe(call, &made, "ACTIVE") }))
+}
+
+/// As on AWS, tags and a policy need the permissions of the operations that set them later.
+async fn authorize(
+    call: &Call,
+    table: &NamedTable,
+    settings: &Settings,
+    policy: Option<String>,
+) -> ApiResult<(Authorized<CreateTable>, Option<ValidPolicy>)> {
+    let case = call.case(table, None).await?;
+    let tags = Some(&settings.tags);
+    let access = TableAccess { tags, is_creation: true, ..TableAccess::default() };
+    let proof = call.decide(&case, &access).await?;
+    if !settings.tags.is_empty() {
+        call.decide::<TagResource>(&case, &access).await?;
+    }
+    let Some(text) = policy else { return Ok((proof, None)) };
+    let valid = call.engine().validate_policy(call.decide(&case, &access).await?, &text).await;
+    Ok((proof, Some(valid.map_err(|error| mapping::policy(error, table, None))?)))
 }

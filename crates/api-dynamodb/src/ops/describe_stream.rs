@@ -35,13 +35,13 @@ pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
     let is_of_children = breaches.named("shardFilter.type", filter, &FILTERS).is_some();
     breaches.finish()?;
     let named = Named::read(call, request.stream_arn.as_deref())?;
-    let table = call.engine().table_of_stream(call.may(&named.table).await?).await;
+    let table = call.engine().table_of_stream(named.may(call).await?).await;
     let table = table.map_err(mapping::failure)?;
     let stream = named.find(&table)?;
     let mut range = json!({ "StartingSequenceNumber": sequence(Position::default()) });
     if stream.ended_at_ms.is_some() {
         let stream = (table.id, stream.number);
-        let last = call.engine().last_of_stream(call.may(&named.table).await?, stream).await;
+        let last = call.engine().last_of_stream(named.may(call).await?, stream).await;
         // A shard without records ends where it begins.
         let last = last.map_err(mapping::failure)?.unwrap_or_default();
         range["EndingSequenceNumber"] = sequence(last).into();
@@ -59,7 +59,7 @@ pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
         "StreamStatus": if stream.ended_at_ms.is_some() { "DISABLED" } else { "ENABLED" },
         "StreamViewType": view_name(stream.view),
         "CreationRequestDateTime": stream.begun_at_ms.0 as f64 / 1000.0,
-        "TableName": named.table.as_str(),
+        "TableName": named.table.name.as_str(),
         "KeySchema": key_schema(&table.definition.keys),
         "Shards": shards,
     } }))

@@ -5,16 +5,17 @@ use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+use tables::access::{ItemChoice, TableAccess};
 use tables::capacity::{Capacity, read as taken_by_read};
 use tables::engine::{Selection, Written};
 use tables::expression::{Path, Projection, Update};
 use tables::partiql::{Returning, Select, Statement, columns};
 use tables::value::{Item, item_size};
-use types::TableName;
 
 use crate::call::{Call, write, written};
 use crate::error::{ApiError, ApiResult};
 use crate::mapping;
+use crate::names::NamedTable;
 use crate::validation::Breaches;
 use crate::wire::{Consumed, Detail, Raw, RawItem, Shown, Text, text, to_item};
 
@@ -67,7 +68,7 @@ struct Page {
 
 /// What a statement did.
 pub(super) struct Done {
-    pub(super) table: TableName,
+    pub(super) table: NamedTable,
     pub(super) items: Vec<Text>,
     /// The key of the last item that was looked at, when there may be more.
     last: Option<Item>,
@@ -78,7 +79,7 @@ pub(super) struct Done {
 
 impl Done {
     /// Something was done to one item, of which this is told.
-    fn of_one(table: TableName, item: Option<Item>, taken: Capacity) -> Self {
+    fn of_one(table: NamedTable, item: Option<Item>, taken: Capacity) -> Self {
         let items = item.as_ref().map(text).into_iter().collect();
         Self { table, items, last: None, token: None, taken }
     }
@@ -142,30 +143,66 @@ async fn execute(call: &Call, asked: Asked, page: Option<Page>) -> ApiResult<Don
     let Asked { statement, is_consistent, tells_item } = asked;
     let refused = |error| mapping::write(error, tells_item);
     let engine = call.engine();
-    match statement {
+    let table = || call.table(Some(statement.table()));
+    let access = access(&statement, tells_item);
+    match &statement {
         Statement::Select(statement) => match page {
-            Some(page) => select(call, &statement, page, is_consistent).await,
-            None => select_one(call, &statement, is_consistent).await,
+            Some(page) => select(call, statement, page, is_consistent).await,
+            None => select_one(call, statement, is_consistent).await,
         },
         Statement::Exists(_) => {
             Err(ApiError::invalid("EXISTS can only be used in the statements of a transaction"))
         }
-        Statement::Insert { table, item } => {
-            let table = call.table(Some(&table))?;
-            let written = engine.insert(call.may(&table).await?, item).await.map_err(refused)?;
-            Ok(done(table, Some(written), None, &[]))
+        Statement::Insert { item, .. } => {
+            let table = table()?;
+            let written = engine.insert(call.may_access(&table, &access).await?, item.clone());
+            Ok(done(table, Some(written.await.map_err(refused)?), None, &[]))
         }
-        Statement::Update { table, update, condition, returning } => {
-            let table = call.table(Some(&table))?;
-            let paths = paths(&update);
-            let written = engine.update_where(call.may(&table).await?, condition, update).await;
-            Ok(done(table, Some(written.map_err(refused)?), returning, &paths))
+        Statement::Update { update, condition, returning, .. } => {
+            let table = table()?;
+            let proof = call.may_access(&table, &access).await?;
+            let written = engine.update_where(proof, condition.clone(), update.clone()).await;
+            Ok(done(table, Some(written.map_err(refused)?), *returning, &paths(update)))
         }
-        Statement::Delete { table, condition, returning } => {
-            let table = call.table(Some(&table))?;
-            let written = engine.delete_where(call.may(&table).await?, condition).await;
-            Ok(done(table, written.map_err(refused)?, returning, &[]))
+        Statement::Delete { condition, returning, .. } => {
+            let table = table()?;
+            let proof = call.may_access(&table, &access).await?;
+            let written = engine.delete_where(proof, condition.clone()).await;
+            Ok(done(table, written.map_err(refused)?, *returning, &[]))
         }
+    }
+}
+
+/// A statement as policies see it. `tells_item`: a failed condition returns the item.
+pub(super) fn access(statement: &Statement, tells_item: bool) -> TableAccess<'_> {
+    let (condition, update, returning) = match statement {
+        Statement::Select(select) => return TableAccess::of_select(select),
+        // A failed test returns the whole item, whatever the statement projects.
+        Statement::Exists(select) if tells_item => {
+            return TableAccess {
+                select: Some("ALL_ATTRIBUTES"),
+                ..TableAccess::of_select(select)
+            };
+        }
+        Statement::Exists(select) => return TableAccess::of_select(select),
+        Statement::Insert { item, .. } => return TableAccess::of_item(item),
+        Statement::Update { condition, update, returning, .. } => {
+            (condition, Some(update), returning)
+        }
+        Statement::Delete { condition, returning, .. } => (condition, None, returning),
+    };
+    let returned = returning.map_or("NONE", |it| match (it.is_modified, it.is_new) {
+        (false, false) => "ALL_OLD",
+        (false, true) => "ALL_NEW",
+        (true, false) => "UPDATED_OLD",
+        (true, true) => "UPDATED_NEW",
+    });
+    TableAccess {
+        items: ItemChoice::Where(Some(condition)),
+        update,
+        return_values: Some(returned),
+        returns_old_on_failure: tells_item,
+        ..TableAccess::default()
     }
 }
 
@@ -174,7 +211,8 @@ async fn select(call: &Call, select: &Select, page: Page, is_consistent: bool) -
     let after = page.token.as_deref().map(|token| read_token(select, token)).transpose()?;
     let selection = Selection { limit: page.limit, after, is_consistent, ..Selection::default() };
     let shown = |item| text(&told(select, item));
-    let found = call.engine().select(call.may(&table).await?, select, selection, shown).await;
+    let proof = call.may_access(&table, &TableAccess::of_select(select)).await?;
+    let found = call.engine().select(proof, select, selection, shown).await;
     let found = found.map_err(mapping::select)?;
     let token = found.last.as_ref().map(|last| token(select, last)).transpose()?;
     Ok(Done { table, items: found.items, last: found.last, token, taken: found.taken })
@@ -182,7 +220,8 @@ async fn select(call: &Call, select: &Select, page: Page, is_consistent: bool) -
 
 async fn select_one(call: &Call, select: &Select, is_consistent: bool) -> ApiResult<Done> {
     let table = call.table(Some(&select.table))?;
-    let found = call.engine().select_one(call.may(&table).await?, select, is_consistent).await;
+    let proof = call.may_access(&table, &TableAccess::of_select(select)).await?;
+    let found = call.engine().select_one(proof, select, is_consistent).await;
     let found = found.map_err(mapping::select)?;
     let taken = taken_by_read(found.as_ref().map_or(0, item_size), is_consistent);
     let taken = Capacity { table: taken, ..Capacity::default() };
@@ -203,7 +242,7 @@ fn paths(update: &Update) -> Vec<Path> {
 
 /// `changed`: what `MODIFIED` tells of.
 fn done(
-    table: TableName,
+    table: NamedTable,
     written: Option<Written>,
     returning: Option<Returning>,
     changed: &[Path],

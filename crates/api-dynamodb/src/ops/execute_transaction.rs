@@ -4,23 +4,26 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use tables::access::TableAccess;
 use tables::capacity::Capacity;
 use tables::engine::{Repeatable, TransactWrite, TransactionResult};
 use tables::expression::Condition;
 use tables::partiql::{Select, Statement};
 use tables::throughput::Access;
 use tables::value::Item;
-use types::TableName;
 
 use super::check_transaction;
-use super::execute_statement::{RawStatement, told};
-use super::transact_write_items::check_token;
+use super::execute_statement::{RawStatement, access, told};
+use super::transact_write_items::{check_token, scoped_token};
 use crate::call::{Call, write};
 use crate::error::{ApiError, ApiResult};
 use crate::identity::identity;
 use crate::mapping;
+use crate::names::NamedTable;
 use crate::validation::Breaches;
 use crate::wire::{Consumed, Detail, Shown};
+
+const ENCLOSING: Option<&str> = Some("ExecuteTransaction");
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -51,7 +54,7 @@ struct Done {
     /// What was read.
     items: Vec<Option<Item>>,
     /// What each statement took, of which table.
-    taken: Vec<(TableName, Capacity)>,
+    taken: Vec<(NamedTable, Capacity)>,
     access: Access,
 }
 
@@ -89,12 +92,12 @@ pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
 }
 
 /// What is told of what was taken of each table.
-fn consumed(detail: Detail, taken: Vec<(TableName, Capacity)>, access: Access) -> Vec<Consumed> {
+fn consumed(detail: Detail, taken: Vec<(NamedTable, Capacity)>, access: Access) -> Vec<Consumed> {
     let mut sums = BTreeMap::<_, Capacity>::new();
     for (table, taken) in taken {
         *sums.entry(table).or_default() += taken.in_transaction();
     }
-    let told = |(table, taken): (TableName, Capacity)| {
+    let told = |(table, taken): (NamedTable, Capacity)| {
         Some(detail.tell(table.as_str(), || taken)?.by(access))
     };
     sums.into_iter().filter_map(told).collect()
@@ -120,7 +123,9 @@ async fn read_all(call: &Call, selects: &[Select]) -> ApiResult<Done> {
     let (mut tables, mut asked) = (Vec::new(), Vec::new());
     for select in selects {
         let table = call.table(Some(&select.table))?;
-        asked.push((call.may(&table).await?, select.condition.clone()));
+        let access =
+            TableAccess { enclosing_operation: ENCLOSING, ..TableAccess::of_select(select) };
+        asked.push((call.may_access(&table, &access).await?, select.condition.clone()));
         tables.push(table);
     }
     let found = call.engine().transact_select(asked).await;
@@ -132,7 +137,7 @@ async fn read_all(call: &Call, selects: &[Select]) -> ApiResult<Done> {
 }
 
 /// Capacity that reading these items consumes, with the table of each.
-fn of_gets(tables: Vec<TableName>, items: &[Option<Item>]) -> Vec<(TableName, Capacity)> {
+fn of_gets(tables: Vec<NamedTable>, items: &[Option<Item>]) -> Vec<(NamedTable, Capacity)> {
     let taken = items.iter().map(|item| Capacity::of_get(item.as_ref()));
     tables.into_iter().zip(taken).collect()
 }
@@ -144,14 +149,15 @@ async fn write_all(
     tells_item: &[bool],
 ) -> ApiResult<Done> {
     let (mut tables, mut writes) = (Vec::new(), Vec::new());
-    for statement in statements {
+    for (statement, tells_item) in statements.into_iter().zip(tells_item) {
         let table = call.table(Some(statement.table()))?;
-        writes.push(read_write(call, &table, statement).await?);
+        writes.push(read_write(call, &table, statement, *tells_item).await?);
         tables.push(table);
     }
     let identity = token.map(|_| identity(&call.body, "TransactStatements")).transpose()?;
     let identity = identity.unwrap_or_default();
-    let repeatable = token.map(|token| Repeatable { token, request: &identity });
+    let token = token.map(|token| scoped_token(call, &tables, token));
+    let repeatable = token.as_deref().map(|token| Repeatable { token, request: &identity });
     let done = call.engine().transact_write(writes, repeatable).await;
     let done = done.map_err(|error| mapping::transact(error, tells_item))?;
     let done = match done {
@@ -170,21 +176,26 @@ async fn write_all(
 
 async fn read_write(
     call: &Call,
-    table: &TableName,
+    table: &NamedTable,
     statement: Statement,
+    tells_item: bool,
 ) -> ApiResult<(TransactWrite, Option<Condition>)> {
-    Ok(match statement {
+    let access = &TableAccess { enclosing_operation: ENCLOSING, ..access(&statement, tells_item) };
+    Ok(match &statement {
         Statement::Insert { item, .. } => {
-            (TransactWrite::Insert(call.may(table).await?, item), None)
+            (TransactWrite::Insert(call.may_access(table, access).await?, item.clone()), None)
         }
         Statement::Update { update, condition, .. } => {
-            (TransactWrite::UpdateWhere(call.may(table).await?, update), Some(condition))
+            let proof = call.may_access(table, access).await?;
+            (TransactWrite::UpdateWhere(proof, update.clone()), Some(condition.clone()))
         }
         Statement::Delete { condition, .. } => {
-            (TransactWrite::DeleteWhere(call.may(table).await?), Some(condition))
+            let proof = call.may_access(table, access).await?;
+            (TransactWrite::DeleteWhere(proof), Some(condition.clone()))
         }
         Statement::Exists(select) | Statement::Select(select) => {
-            (TransactWrite::CheckWhere(call.may(table).await?), select.condition)
+            let proof = call.may_access(table, access).await?;
+            (TransactWrite::CheckWhere(proof), select.condition.clone())
         }
     })
 }

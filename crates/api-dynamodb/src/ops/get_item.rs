@@ -4,14 +4,15 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use tables::access::TableAccess;
 use tables::capacity::{Capacity, read as taken_by_read};
 use tables::expression::Projection;
 use tables::value::{Item, item_size};
-use types::TableName;
 
 use crate::call::{Call, write};
 use crate::error::{ApiError, ApiResult};
 use crate::mapping;
+use crate::names::NamedTable;
 use crate::parameters::{check_mix, placeholders, projection};
 use crate::validation::Breaches;
 use crate::wire::{Consumed, Detail, RawItem, Shown, to_item};
@@ -39,7 +40,7 @@ struct Reply<'a> {
 
 /// A request whose parameters are known and go together.
 pub(super) struct Checked {
-    pub(super) table: TableName,
+    pub(super) table: NamedTable,
     pub(super) key: Item,
     projection: Option<Projection>,
     detail: Detail,
@@ -47,9 +48,9 @@ pub(super) struct Checked {
 }
 
 pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
-    let mut checked = request.check(call)?;
-    let (proof, key) = (call.may(&checked.table).await?, std::mem::take(&mut checked.key));
-    let found = call.engine().get_item(proof, &key, checked.is_consistent).await;
+    let checked = request.check(call)?;
+    let proof = call.may_access(&checked.table, &checked.access()).await?;
+    let found = call.engine().get_item(proof, &checked.key, checked.is_consistent).await;
     let found = found.map_err(mapping::read)?;
     let taken = || {
         let bytes = found.as_ref().map_or(0, item_size);
@@ -92,6 +93,13 @@ impl Request {
 }
 
 impl Checked {
+    /// The request as policies see it.
+    pub(super) fn access(&self) -> TableAccess<'_> {
+        let access = TableAccess::of_item(&self.key);
+        let access = TableAccess { consumed_capacity: self.detail.name(), ..access };
+        access.reading(self.projection.as_ref().map(Projection::attributes))
+    }
+
     /// What is told of the item.
     pub(super) fn told(&self, item: Item) -> Item {
         match &self.projection {

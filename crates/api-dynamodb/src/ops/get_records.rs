@@ -1,18 +1,26 @@
 //! GetRecords.
 //! <https://docs.aws.amazon.com/amazondynamodb/latest/APIReference/API_streams_GetRecords.html>
 
+use std::sync::Arc;
+
 use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
-use tables::StreamError;
+use tables::access::TableAccess;
 use tables::engine::{Change, ChangeKind, Position};
+use tables::schema::table::Table;
 use tables::value::{Item, item_size};
+use tables::{Failure, StreamError};
+use tenancy::Authorized;
+use tenancy::action::GetRecords;
+use types::TableId;
 
 use crate::call::{Call, write};
 use crate::error::{ApiError, ApiResult, Code};
 use crate::mapping;
+use crate::names::NamedTable;
 use crate::validation::Breaches;
 use crate::wire::Shown;
-use crate::wire::stream::{Iterator, no_stream, sequence, view_name};
+use crate::wire::stream::{Iterator, label, no_stream, sequence, view_name};
 
 /// Most changes of a page.
 const PAGE_MAX: usize = 1000;
@@ -70,12 +78,39 @@ pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
     breaches.finish()?;
     let now = call.config.runtime.clock.now();
     let Iterator { table, stream, at } = Iterator::read(request.shard_iterator.as_deref(), now)?;
-    let found = call.engine().read_stream(call.may(&table).await?, stream, at, max).await;
+    let named = call.table(Some(&table)).map_err(|_| ApiError::invalid("Invalid ShardIterator"))?;
+    let proof = authorize(call, &named, stream).await?;
+    let found = call.engine().read_stream(proof, stream, at, max).await;
     let found = found.map_err(refused)?;
     let (view, region) = (view_name(found.view), call.config.region.as_str());
     let records = found.changes.iter().map(|(at, change)| record(*at, change, view, region));
     let next = found.next.map(|at| Iterator { table, stream, at }.to_text(now));
     write(&Reply { records: records.collect(), next_shard_iterator: next })
+}
+
+/// A client can forge an iterator, so the label in the stream's ARN comes from the table's record.
+async fn authorize(
+    call: &Call,
+    table: &NamedTable,
+    (id, number): (TableId, u16),
+) -> ApiResult<Authorized<GetRecords>> {
+    let label_in = |table: Arc<Table>| {
+        let stream = table.settings.streams.iter().find(|stream| stream.number == number);
+        stream.filter(|_| table.id == id).map(label)
+    };
+    let mut case = call.case(table, None).await?;
+    let found = match call.engine().known_table(case.own_schema()).await.map(label_in) {
+        Ok(None) => call.engine().current_table(case.own_schema()).await.map(label_in),
+        found => found,
+    };
+    let known = found.as_ref().ok().and_then(Option::as_deref);
+    case.narrow_to(&format!("stream/{}", known.unwrap_or("*")));
+    let proof = call.decide(&case, &TableAccess::default()).await?;
+    match found {
+        Ok(Some(_)) => Ok(proof),
+        Ok(None) | Err(Failure::NoTable) => Err(no_stream()),
+        Err(failure) => Err(mapping::failure(failure)),
+    }
 }
 
 fn record<'a>(at: Position, change: &'a Change, view: &'a str, region: &'a str) -> Record<'a> {

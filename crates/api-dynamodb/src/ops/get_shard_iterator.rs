@@ -5,6 +5,7 @@ use serde::Deserialize;
 use serde_json::json;
 use tables::StreamError;
 use tables::engine::Position;
+use tenancy::action::GetShardIterator;
 use types::{TableId, UnixMillis};
 
 use super::get_records::refused;
@@ -86,7 +87,7 @@ pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
     let now = call.config.runtime.clock.now();
     request.check(start, now)?;
     let named = Named::read(call, request.stream_arn.as_deref())?;
-    let table = call.engine().table_of_stream(call.may(&named.table).await?).await;
+    let table = call.table_for::<GetShardIterator>(&named.table, Some(named.part())).await?;
     let table = table.map_err(mapping::failure)?;
     let stream = named.find(&table)?;
     if request.shard_id.as_ref().is_none_or(|given| *given != shard(stream)) {
@@ -97,13 +98,13 @@ pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
     let at = match start {
         Start::Oldest => Position::default(),
         Start::Latest => {
-            let end = call.engine().end_of_stream(call.may(&named.table).await?).await;
+            let end = call.engine().end_of_stream(named.may(call).await?).await;
             end.map_err(mapping::failure)?
         }
         Start::Since => {
             let time = request.time().unwrap_or_default();
             let since =
-                call.engine().stream_position_at(call.may(&named.table).await?, stream, time).await;
+                call.engine().stream_position_at(named.may(call).await?, stream, time).await;
             since.map_err(refused)?
         }
         Start::At | Start::After => {
@@ -112,7 +113,7 @@ pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
             resumed(call, &named, stream, given, start == Start::After).await?
         }
     };
-    let iterator = Iterator { table: named.table, stream, at };
+    let iterator = Iterator { table: named.table.to_string(), stream, at };
     write(&json!({ "ShardIterator": iterator.to_text(now) }))
 }
 
@@ -129,7 +130,7 @@ async fn resumed(
         return Ok(at);
     }
     let can_resume =
-        call.engine().can_resume_stream(call.may(&named.table).await?, stream, at, has_read).await;
+        call.engine().can_resume_stream(named.may(call).await?, stream, at, has_read).await;
     match can_resume.map_err(refused)? {
         true if has_read => Ok(at.next()),
         true => Ok(at),

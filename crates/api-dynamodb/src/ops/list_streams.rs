@@ -28,21 +28,21 @@ pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
     let max = breaches.limit(request.limit, PAGE_MAX);
     breaches.finish()?;
     let arn = |(table, stream): &(TableName, Stream)| {
-        format!("{}/stream/{}", call.arn(table.as_str()), label(stream))
+        format!("{}/stream/{}", call.arn(call.principal.account, table.as_str()), label(stream))
     };
     let start = request.exclusive_start_stream_arn.as_deref();
     let after = start.map(|start| Named::read(call, Some(start))).transpose()?;
+    let proof = call.may_account().await?;
     let (tables, has_more) = match &request.table_name {
         Some(given) => {
-            let name = call.table(Some(given))?;
-            let table = call.engine().table_of_stream(call.may(&name).await?).await;
-            let table = table.map_err(mapping::of_table(&name))?;
-            (vec![(name, table.settings.streams.clone())], false)
+            let named = call.table(Some(given))?;
+            let table = call.own_table(&named).await?;
+            (vec![(named.name, table.settings.streams.clone())], false)
         }
         None => {
             // A table has few streams, and they are told together: so a page ends with one of its tables.
-            let after = after.as_ref().map(|after| &after.table);
-            let listed = call.engine().list_streams(call.may_account().await?, after, max).await;
+            let after = after.as_ref().map(|after| &after.table.name);
+            let listed = call.engine().list_streams(proof, after, max).await;
             listed.map_err(mapping::failure)?
         }
     };

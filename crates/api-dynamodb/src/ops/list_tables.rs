@@ -34,7 +34,7 @@ pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
         names::check(&mut breaches, "exclusiveStartTableName", after);
     }
     breaches.finish()?;
-    let after = after.map(|name| call.table(Some(name))).transpose()?;
+    let after = after.map(|name| call.table(Some(name))).transpose()?.map(|table| table.name);
     let listed = call.engine().list_tables(call.may_account().await?, after.as_ref(), max).await;
     let (names, has_more) = listed.map_err(mapping::failure)?;
     write(&Reply {

@@ -21,6 +21,7 @@ mod list_tables;
 mod put_item;
 mod query;
 mod reading;
+mod resource_policy;
 mod scan;
 mod tags;
 mod time_to_live;
@@ -39,19 +40,17 @@ use crate::error::{ApiError, ApiResult, Code};
 use crate::validation::{Breaches, quoted};
 
 /// What DynamoDB has and this server has not.
-const UNBUILT: [&str; 22] = [
+const UNBUILT: [&str; 20] = [
     "CancelBulkOperation",
     "CreateBackup",
     "CreateGlobalTable",
     "DeleteBackup",
-    "DeleteResourcePolicy",
     "DescribeBulkOperation",
     "DescribeTableReplicaAutoScaling",
     "DisableKinesisStreamingDestination",
     "EnableKinesisStreamingDestination",
     "ExportTableToPointInTime",
     "ImportTable",
-    "PutResourcePolicy",
     "RestoreTableFromBackup",
     "RestoreTableToPointInTime",
     "SearchVectors",
@@ -83,6 +82,9 @@ pub(crate) fn reply_bytes(operation: &str) -> usize {
 
 macro_rules! operations {
     ($($name:ident: $module:ident::$run:ident;)*) => {
+        /// Every operation that is built.
+        pub const OPERATIONS: &[&str] = &[$(stringify!($name)),*];
+
         /// The name of an operation that is built, for metrics: it lives as long as the program.
         pub(crate) fn name(operation: &str) -> Option<&'static str> {
             match operation {
@@ -111,6 +113,7 @@ operations! {
     BatchWriteItem: batch_write_item::run;
     CreateTable: create_table::run;
     DeleteItem: delete_item::run;
+    DeleteResourcePolicy: resource_policy::delete;
     DeleteTable: delete_table::run;
     DescribeBackup: absent::backup;
     DescribeContinuousBackups: account::continuous_backups;
@@ -118,7 +121,7 @@ operations! {
     DescribeEndpoints: account::endpoints;
     DescribeExport: absent::export;
     DescribeGlobalTable: absent::global_table;
-    DescribeGlobalTableSettings: absent::global_table;
+    DescribeGlobalTableSettings: absent::global_table_settings;
     DescribeImport: absent::import;
     DescribeKinesisStreamingDestination: absent::destinations;
     DescribeLimits: account::limits;
@@ -129,7 +132,7 @@ operations! {
     ExecuteTransaction: execute_transaction::run;
     GetItem: get_item::run;
     GetRecords: get_records::run;
-    GetResourcePolicy: absent::policy;
+    GetResourcePolicy: resource_policy::get;
     GetShardIterator: get_shard_iterator::run;
     ListBackups: absent::backups;
     ListBulkOperations: absent::bulk_operations;
@@ -141,6 +144,7 @@ operations! {
     ListTables: list_tables::run;
     ListTagsOfResource: tags::list;
     PutItem: put_item::run;
+    PutResourcePolicy: resource_policy::put;
     Query: query::run;
     Scan: scan::run;
     TagResource: tags::tag;

@@ -2,6 +2,7 @@
 //! <https://docs.aws.amazon.com/amazondynamodb/latest/APIReference/API_Query.html>
 
 use tables::ReadError;
+use tables::access::ItemChoice;
 use tables::definition::Keys;
 use tables::expression::{KeyConditions, legacy};
 
@@ -26,7 +27,8 @@ pub(super) async fn run(call: &Call, mut request: Request) -> ApiResult<Vec<u8>>
     let conditions = conditions.map_err(ApiError::invalid)?;
     checked.finish()?;
     let is_backward = request.scan_index_forward == Some(false);
-    let proof = call.may(&checked.table).await?;
+    let access = checked.access(ItemChoice::Query(&conditions));
+    let proof = call.may_access(&checked.table, &access).await?;
     let of = |keys: &Keys| conditions.of(keys);
     let (selection, told) = (&checked.selection, |item| checked.told(item));
     let found = call.engine().query(proof, of, is_backward, selection, told).await;

@@ -4,18 +4,19 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::value::RawValue;
+use tables::access::{ItemChoice, TableAccess};
 use tables::engine::{Attributes, Found, Selection};
 use tables::expression::{ExpressionKind, Placeholders, Projection};
 use tables::value::Item;
-use types::TableName;
 
 use crate::call::{Call, write, written};
 use crate::error::{ApiError, ApiResult};
+use crate::names::NamedTable;
 use crate::parameters::{
     Given, RawConditions, check_mix, check_operators, condition, conditions, conjunction,
     placeholders, projection,
 };
-use crate::validation::{Breaches, Names};
+use crate::validation::{Breaches, Names, name_of};
 use crate::wire::{Consumed, Detail, RawItem, Shown, Text, text, to_item};
 
 /// What both can be asked with.
@@ -70,11 +71,11 @@ const SELECTS: Names<Select, 4> = [
 
 /// A request whose parameters are known and go together.
 pub(super) struct Checked {
-    pub(super) table: TableName,
+    pub(super) table: NamedTable,
     pub(super) selection: Selection,
     pub(super) placeholders: Placeholders,
     detail: Detail,
-    is_count: bool,
+    select: Option<Select>,
     projection: Option<Projection>,
 }
 
@@ -130,8 +131,7 @@ impl Request {
             is_consistent: self.consistent_read.unwrap_or_default(),
             attributes,
         };
-        let is_count = select == Some(Select::Count);
-        Ok(Checked { table, selection, placeholders, detail, is_count, projection })
+        Ok(Checked { table, selection, placeholders, detail, select, projection })
     }
 
     /// The expressions of the request, and the legacy parameters that exclude them. `KeyConditions` exclude only `KeyConditionExpression`: Vault
@@ -197,6 +197,24 @@ struct Reply<'a> {
 }
 
 impl Checked {
+    /// The request as policies see it.
+    pub(super) fn access<'a>(&'a self, items: ItemChoice<'a>) -> TableAccess<'a> {
+        let access = TableAccess {
+            items,
+            index: self.selection.index.as_deref(),
+            condition: self.selection.filter.as_ref(),
+            consumed_capacity: self.detail.name(),
+            ..TableAccess::default()
+        };
+        let access = access.reading(self.projection.as_ref().map(Projection::attributes));
+        let given = self.select.and_then(|select| name_of(&SELECTS, select));
+        TableAccess { select: given.or(access.select), ..access }
+    }
+
+    fn is_count(&self) -> bool {
+        self.select == Some(Select::Count)
+    }
+
     /// That all placeholders were used.
     pub(super) fn finish(&mut self) -> ApiResult<()> {
         std::mem::take(&mut self.placeholders).finish().map_err(ApiError::invalid)
@@ -205,7 +223,7 @@ impl Checked {
     /// What is told of an item.
     pub(super) fn told(&self, item: Item) -> Told {
         let item = match &self.projection {
-            _ if self.is_count => return None,
+            _ if self.is_count() => return None,
             Some(projection) => projection.apply(&item),
             None => item,
         };
@@ -217,7 +235,7 @@ impl Checked {
         let count = found.items.len();
         let items = written(found.items.into_iter().flatten())?;
         write(&Reply {
-            items: (!self.is_count).then_some(items),
+            items: (!self.is_count()).then_some(items),
             count,
             scanned_count: found.looked_at,
             last_evaluated_key: found.last.as_ref().map(Shown),

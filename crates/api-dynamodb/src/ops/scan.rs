@@ -1,6 +1,8 @@
 //! Scan.
 //! <https://docs.aws.amazon.com/amazondynamodb/latest/APIReference/API_Scan.html>
 
+use tables::access::ItemChoice;
+
 use super::reading::{Kind, Request};
 use crate::call::Call;
 use crate::error::{ApiError, ApiResult};
@@ -14,7 +16,8 @@ pub(super) async fn run(call: &Call, mut request: Request) -> ApiResult<Vec<u8>>
     let mut checked = request.check(call, Kind::Scan)?;
     let segment = segment(request.segment, request.total_segments)?;
     checked.finish()?;
-    let (proof, told) = (call.may(&checked.table).await?, |item| checked.told(item));
+    let proof = call.may_access(&checked.table, &checked.access(ItemChoice::Nothing)).await?;
+    let told = |item| checked.told(item);
     let found = call.engine().scan(proof, segment, &checked.selection, told).await;
     checked.reply(found.map_err(mapping::read)?)
 }

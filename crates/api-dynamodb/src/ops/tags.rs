@@ -5,12 +5,14 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 use serde_json::json;
+use tables::access::TableAccess;
 use tables::settings::TAGS_MAX;
 use types::TableName;
 
 use crate::call::{Call, not_found, write};
 use crate::error::{ApiError, ApiResult, Code};
 use crate::mapping;
+use crate::names::NamedTable;
 use crate::validation::Breaches;
 
 /// How long tags may be, in characters.
@@ -34,20 +36,28 @@ pub(super) struct Request {
 }
 
 impl Request {
-    fn table(&self, call: &Call) -> ApiResult<TableName> {
-        let name = resource(call, self.resource_arn.as_deref())?;
-        TableName::new(name).map_err(|_| not_found())
+    fn table(&self, call: &Call) -> ApiResult<NamedTable> {
+        match resource(call, self.resource_arn.as_deref())? {
+            (table, None) => Ok(table),
+            (_, Some(_)) => Err(not_found()),
+        }
     }
 }
 
-/// The part of `ResourceArn` after `table/`. Refuses an ARN of another account.
-pub(super) fn resource<'a>(call: &Call, arn: Option<&'a str>) -> ApiResult<&'a str> {
+/// The table in `ResourceArn`, and the part after its name.
+pub(super) fn resource<'a>(
+    call: &Call,
+    arn: Option<&'a str>,
+) -> ApiResult<(NamedTable, Option<&'a str>)> {
     let mut breaches = Breaches::default();
     breaches.need("resourceArn", arn);
     breaches.finish()?;
     let arn = arn.unwrap_or_default();
-    match arn.strip_prefix(&call.arn("")) {
-        Some(name) => Ok(name),
+    match call.split_arn(arn) {
+        Some((owner, rest)) => {
+            let (name, part) = rest.split_once('/').map_or((rest, None), |(a, b)| (a, Some(b)));
+            Ok((call.table_of(owner, TableName::new(name).map_err(|_| not_found())?), part))
+        }
         None if arn.starts_with("arn:aws:dynamodb:") => {
             Err(ApiError::new(Code::AccessDenied, format!("{arn} is not for this account")))
         }
@@ -60,14 +70,18 @@ pub(super) fn resource<'a>(call: &Call, arn: Option<&'a str>) -> ApiResult<&'a s
 pub(super) async fn tag(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
     let table = request.table(call)?;
     let tags = read_tags(request.tags)?;
-    let tagged = call.engine().tag_table(call.may(&table).await?, tags).await;
+    let access = TableAccess { tags: Some(&tags), ..TableAccess::default() };
+    let proof = call.may_access(&table, &access).await?;
+    let tagged = call.engine().tag_table(proof, tags).await;
     tagged.map_err(mapping::update(&table))?;
     Ok(Vec::new())
 }
 
 pub(super) async fn untag(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
     let table = request.table(call)?;
-    let untagged = call.engine().untag_table(call.may(&table).await?, request.tag_keys).await;
+    let access = TableAccess { removed_tags: &request.tag_keys, ..TableAccess::default() };
+    let proof = call.may_access(&table, &access).await?;
+    let untagged = call.engine().untag_table(proof, request.tag_keys).await;
     untagged.map_err(mapping::update(&table))?;
     Ok(Vec::new())
 }

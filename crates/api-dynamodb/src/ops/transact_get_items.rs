@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use tables::access::TableAccess;
 use tables::capacity::Capacity;
 use tables::throughput::Access;
 use tables::value::Item;
@@ -54,7 +55,10 @@ pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
     let mut parts = parts.collect::<ApiResult<Vec<_>>>()?;
     let mut gets = Vec::with_capacity(parts.len());
     for part in &mut parts {
-        gets.push((call.may(&part.table).await?, std::mem::take(&mut part.key)));
+        let (enclosing_operation, consumed_capacity) = (Some("TransactGetItems"), detail.name());
+        let access = TableAccess { enclosing_operation, consumed_capacity, ..part.access() };
+        let proof = call.may_access(&part.table, &access).await?;
+        gets.push((proof, std::mem::take(&mut part.key)));
     }
     let found = call.engine().transact_get(gets).await;
     let found = found.map_err(|error| mapping::transact(error, &[]))?;

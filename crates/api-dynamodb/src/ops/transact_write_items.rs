@@ -4,19 +4,20 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use tables::access::TableAccess;
 use tables::capacity::Capacity;
 use tables::engine::{Repeatable, TransactWrite, TransactionResult, Written};
 use tables::expression::Condition;
 use tables::throughput::Access;
-use types::TableName;
 
 use super::check_transaction;
 use super::collection::{self, Metrics, all_metrics};
-use super::writing::{Kind, Request as Write, Wanted};
+use super::writing::{Kind, Request as Write};
 use crate::call::{Call, write};
 use crate::error::{ApiError, ApiResult};
 use crate::identity::identity;
 use crate::mapping;
+use crate::names::NamedTable;
 use crate::validation::{Breaches, quoted};
 use crate::wire::{Consumed, Detail};
 
@@ -62,6 +63,15 @@ pub(super) fn check_token(breaches: &mut Breaches, token: Option<&str>) {
     }
 }
 
+/// The token under which the engine records a transaction, in the account of its first table. A caller of another account gets one that is
+/// longer than any client's, so accounts cannot meet each other's tokens.
+pub(super) fn scoped_token(call: &Call, tables: &[NamedTable], token: &str) -> String {
+    match tables.first().is_some_and(NamedTable::is_foreign) {
+        true => format!("{:>TOKEN_MAX_BYTES$}:{token}", call.principal.account.to_string()),
+        false => token.to_owned(),
+    }
+}
+
 pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
     let mut breaches = Breaches::default();
     let token = request.client_request_token.as_deref();
@@ -74,14 +84,15 @@ pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
     breaches.finish()?;
     let (mut tables, mut writes, mut tells_item) = (Vec::new(), Vec::new(), Vec::new());
     for (number, part) in request.transact_items.into_iter().enumerate() {
-        let ready = part.read(call, number + 1).await?;
+        let ready = part.read(call, number + 1, detail).await?;
         tables.push(ready.table);
         writes.push((ready.write, ready.condition));
         tells_item.push(ready.tells_item);
     }
     let identity = token.map(|_| identity(&call.body, "TransactItems")).transpose()?;
     let identity = identity.unwrap_or_default();
-    let repeatable = token.map(|token| Repeatable { token, request: &identity });
+    let token = token.map(|token| scoped_token(call, &tables, token));
+    let repeatable = token.as_deref().map(|token| Repeatable { token, request: &identity });
     let done = call.engine().transact_write(writes, repeatable).await;
     let done = done.map_err(|error| mapping::transact(error, &tells_item))?;
     let (access, all) = taken(&done);
@@ -120,7 +131,7 @@ fn taken(done: &TransactionResult) -> (Access, Vec<Capacity>) {
 
 /// A part whose parameters are known and go together.
 struct Ready {
-    table: TableName,
+    table: NamedTable,
     write: TransactWrite,
     condition: Option<Condition>,
     /// Whether the item is told that was not as the condition says.
@@ -128,7 +139,7 @@ struct Ready {
 }
 
 impl Part {
-    async fn read(self, call: &Call, number: usize) -> ApiResult<Ready> {
+    async fn read(self, call: &Call, number: usize, detail: Detail) -> ApiResult<Ready> {
         let all = [self.condition_check, self.put, self.delete, self.update];
         let mut given = all.into_iter().enumerate().filter_map(|(kind, one)| Some((kind, one?)));
         let (Some((kind, mut request)), None) = (given.next(), given.next()) else {
@@ -149,15 +160,21 @@ impl Part {
         if kind == 3 && request.update_expression.is_none() {
             return Err(missing(number, "update.updateExpression"));
         }
-        let Wanted { item, update, condition } = request.read(&checked)?;
-        let table = checked.table;
+        let (wanted, table) = (request.read(&checked)?, &checked.table);
+        let (enclosing_operation, consumed_capacity) = (Some("TransactWriteItems"), detail.name());
+        let access =
+            TableAccess { enclosing_operation, consumed_capacity, ..checked.access(&wanted) };
         let write = match kind {
-            0 => TransactWrite::Check(call.may(&table).await?, item),
-            1 => TransactWrite::Put(call.may(&table).await?, item),
-            2 => TransactWrite::Delete(call.may(&table).await?, item),
-            _ => TransactWrite::Update(call.may(&table).await?, item, update),
+            0 => TransactWrite::Check(call.may_access(table, &access).await?, wanted.item),
+            1 => TransactWrite::Put(call.may_access(table, &access).await?, wanted.item),
+            2 => TransactWrite::Delete(call.may_access(table, &access).await?, wanted.item),
+            _ => {
+                let proof = call.may_access(table, &access).await?;
+                TransactWrite::Update(proof, wanted.item, wanted.update)
+            }
         };
-        Ok(Ready { table, write, condition, tells_item: checked.tells_item })
+        let (condition, tells_item) = (wanted.condition, checked.tells_item);
+        Ok(Ready { table: checked.table, write, condition, tells_item })
     }
 }
 

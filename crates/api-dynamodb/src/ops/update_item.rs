@@ -29,9 +29,9 @@ const CHANGES: Names<Change, 3> =
 pub(super) async fn run(call: &Call, mut request: Request) -> ApiResult<Vec<u8>> {
     let checked = request.check(call, Kind::Update)?;
     let wanted = request.read(&checked).map_err(ApiError::detected)?;
+    let proof = call.may_access(&checked.table, &checked.access(&wanted)).await?;
     let Wanted { item: key, update, condition } = wanted;
     let paths: Vec<Path> = update.actions.iter().map(|action| action.path().clone()).collect();
-    let proof = call.may(&checked.table).await?;
     let written = call.engine().update_item(proof, key, update, condition).await;
     let written = written.map_err(|error| mapping::write(error, checked.tells_item))?;
     let updated = |item: Option<&Item>| Some(Projection::of(&paths).apply(item?));

@@ -3,21 +3,22 @@
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
+use tables::access::TableAccess;
 use tables::capacity::Capacity;
 use tables::engine::Written;
 use tables::expression::{Condition, ExpressionKind, Update};
 use tables::value::Item;
-use types::TableName;
 
 use super::collection::{self, Metrics, metrics};
 use super::update_item::{RawUpdate, actions, check_actions, expression};
 use crate::call::{Call, write};
 use crate::error::{ApiError, ApiResult};
+use crate::names::NamedTable;
 use crate::parameters::{
     Conjunction, RawConditions, check_mix, check_operators, condition as parse, conditions,
     conjunction, placeholders,
 };
-use crate::validation::{Breaches, Names};
+use crate::validation::{Breaches, Names, name_of};
 use crate::wire::{Consumed, Detail, RawItem, Shown, to_item};
 
 /// What all three can be asked with.
@@ -71,7 +72,7 @@ pub(super) enum Kind {
 
 /// A request whose parameters are known each.
 pub(super) struct Checked {
-    pub(super) table: TableName,
+    pub(super) table: NamedTable,
     pub(super) returned: Returned,
     pub(super) detail: Detail,
     /// Whether the item is told that was not as the condition says.
@@ -190,6 +191,18 @@ struct Reply<'a> {
 }
 
 impl Checked {
+    /// The request as policies see it.
+    pub(super) fn access<'a>(&self, wanted: &'a Wanted) -> TableAccess<'a> {
+        TableAccess {
+            condition: wanted.condition.as_ref(),
+            update: Some(&wanted.update),
+            return_values: name_of(&RETURNED, self.returned),
+            returns_old_on_failure: self.tells_item,
+            consumed_capacity: self.detail.name(),
+            ..TableAccess::of_item(&wanted.item)
+        }
+    }
+
     /// The reply, with these attributes.
     pub(super) async fn reply(
         &self,

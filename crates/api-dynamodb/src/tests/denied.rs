@@ -13,6 +13,7 @@ async fn run(config: &Arc<Config>, operation: &str, body: &Json) -> ApiResult<Ve
         principal: config.credentials.find("KEY").expect("a key").principal(),
         context: RequestContext::default().expecting(AccountId::new(43)),
         body: body.to_string().into(),
+        client: Default::default(),
         host: None,
     };
     crate::ops::run(&call, operation).await

@@ -7,7 +7,7 @@ use serde::Serialize;
 use tables::capacity::{Capacity, Halves};
 use tables::throughput::Access;
 
-use crate::validation::{Breaches, Names};
+use crate::validation::{Breaches, Names, name_of};
 
 /// How much is told of what an operation took.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -71,6 +71,11 @@ impl Consumed {
 }
 
 impl Detail {
+    /// Its name in a request.
+    pub(crate) fn name(self) -> Option<&'static str> {
+        name_of(&DETAILS, self)
+    }
+
     /// What a request asks for.
     pub(crate) fn read(breaches: &mut Breaches, given: Option<&str>) -> Self {
         breaches.named("returnConsumedCapacity", given, &DETAILS).unwrap_or_default()

@@ -3,15 +3,19 @@
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use serde_json::{Value as Json, json};
+use tables::access::TableAccess;
 use tables::engine::Position;
 use tables::schema::table::Table;
 use tables::settings::{Stream, View};
+use tenancy::action::Action;
+use tenancy::{Authorized, TableRef};
 use time::OffsetDateTime;
 use time::macros::format_description;
 use types::{Revision, TableId, TableName, UnixMillis};
 
 use crate::call::Call;
 use crate::error::{ApiError, ApiResult, Code};
+use crate::names::NamedTable;
 use crate::validation::{Breaches, Names, quoted};
 
 /// `StreamViewType`
@@ -57,7 +61,7 @@ pub(crate) fn shard(stream: &Stream) -> String {
 /// A stream that a request names.
 pub(crate) struct Named {
     /// Of this table.
-    pub(crate) table: TableName,
+    pub(crate) table: NamedTable,
     label: String,
 }
 
@@ -67,11 +71,26 @@ impl Named {
         let Some(arn) = given else {
             return Err(Breaches::one("null", "streamArn", "Member must not be null"));
         };
-        let named = arn.strip_prefix(&call.arn("")).and_then(|rest| rest.split_once("/stream/"));
-        let named = named.and_then(|(table, label)| {
-            Some(Self { table: TableName::new(table).ok()?, label: label.to_owned() })
+        let named = call.split_arn(arn).and_then(|(owner, rest)| {
+            let (table, label) = rest.split_once("/stream/")?;
+            let table = call.table_of(owner, TableName::new(table).ok()?);
+            Some(Self { table, label: label.to_owned() })
         });
         named.ok_or_else(|| ApiError::invalid(format!("Invalid StreamArn: {}", quoted(arn))))
+    }
+
+    /// The end of its ARN.
+    pub(crate) fn part(&self) -> String {
+        format!("stream/{}", self.label)
+    }
+
+    /// Proves that the caller may perform `A` on this stream.
+    pub(crate) async fn may<A>(&self, call: &Call) -> ApiResult<Authorized<A>>
+    where
+        A: Action<Resource = TableRef>,
+    {
+        let case = call.case(&self.table, Some(self.part())).await?;
+        call.decide(&case, &TableAccess::default()).await
     }
 
     /// The stream, among those of its table.
@@ -104,7 +123,8 @@ pub(crate) fn position(sequence: &str) -> Option<Position> {
 /// 02  table's id (8)  stream (2)  revision (8)  number (4)  time in ms (8)  table
 /// ```
 pub(crate) struct Iterator {
-    pub(crate) table: TableName,
+    /// The table's name, or its ARN if it belongs to another account.
+    pub(crate) table: String,
     /// The table's id, and the stream's number.
     pub(crate) stream: (TableId, u16),
     pub(crate) at: Position,
@@ -120,7 +140,7 @@ impl Iterator {
             &self.at.revision.0.to_be_bytes(),
             &self.at.number.to_be_bytes(),
             &now.0.to_be_bytes(),
-            self.table.as_str().as_bytes(),
+            self.table.as_bytes(),
         ];
         URL_SAFE_NO_PAD.encode(parts.concat())
     }
@@ -149,7 +169,7 @@ impl Iterator {
         let (revision, rest) = rest.split_first_chunk()?;
         let (number, rest) = rest.split_first_chunk()?;
         let (made, table) = rest.split_first_chunk()?;
-        let table = TableName::new(std::str::from_utf8(table).ok()?).ok()?;
+        let table = std::str::from_utf8(table).ok()?.to_owned();
         let revision = Revision(u64::from_be_bytes(*revision));
         let at = Position { revision, number: u32::from_be_bytes(*number) };
         let stream = (TableId::new(u64::from_be_bytes(*id)), u16::from_be_bytes(*stream));
@@ -171,7 +191,7 @@ mod tests {
         {
             assert_eq!(position(wrong), None, "{wrong}");
         }
-        let table = TableName::new("Music").expect("a name");
+        let table = "Music".to_owned();
         let stream = (TableId::new(9), 3);
         let iterator = Iterator { table: table.clone(), stream, at };
         let text = iterator.to_text(UnixMillis(1000));

@@ -349,7 +349,7 @@ pub(crate) fn describe(call: &Call, table: &Description, status: &'static str) -
     let attributes: BTreeMap<&str, &KeyAttribute> =
         all_keys.map(|key| (key.name.as_str(), key)).collect();
     let attribute = |key: &&KeyAttribute| json!({ "AttributeName": key.name, "AttributeType": key.kind.kind().name() });
-    let arn = call.arn(table.name.as_str());
+    let arn = call.arn(table.owner, table.name.as_str());
     let index = |index: &Index| {
         let size = table.indexes.get(&index.name).copied().unwrap_or_default();
         json!({

@@ -7,6 +7,7 @@
 mod changes;
 mod indexes;
 mod items;
+mod policies;
 mod problem;
 mod strays;
 
@@ -52,6 +53,7 @@ pub async fn check(
     let (counts, tables, is_uncertain) = (Counts::default(), HashSet::new(), false);
     let mut checker = Checker { reader, keyrings, runtime, report, counts, tables, is_uncertain };
     checker.tables().await?;
+    checker.policies().await?;
     checker.jobs().await?;
     checker.strays().await?;
     Ok(checker.counts)

@@ -34,6 +34,8 @@ pub enum ProblemKind {
     Counter,
     /// Records of a table, an index or a stream that is not there.
     Stray,
+    /// A resource policy cannot be read, or its table is gone.
+    Policy,
     /// A key does not parse.
     Key,
     /// A value does not decode.
@@ -58,6 +60,7 @@ impl ProblemKind {
             Self::ChangeUnreadable => "change_unreadable",
             Self::Counter => "counter_wrong",
             Self::Stray => "table_stray",
+            Self::Policy => "table_policy",
             Self::Key => "record_key",
             Self::Undecodable => "record_undecodable",
         }
@@ -103,6 +106,9 @@ impl ProblemKind {
             }
             Self::Counter => {
                 "No item is affected: the figures of this table stay wrong by as much. Copy the items into a new table if they matter."
+            }
+            Self::Policy => {
+                "No item is affected. With a root key of the tenant, put or delete the table's policy; if the table is missing, create it again."
             }
             Self::Stray => "No item is affected: the records take room in the metadata.",
         }

@@ -4,8 +4,10 @@
 //! What is known of a table is kept in memory, and nothing is done by what is no longer so: each commit guards the table's record, and
 //! each read looks at it, too.
 
+mod authorization;
 pub(crate) mod cached_table;
 mod indexes;
+mod policies;
 mod read;
 mod sealing;
 mod sizes;
@@ -26,7 +28,7 @@ use parking_lot::Mutex;
 use runtime::Runtime;
 use tenancy::action::{
     Action, CreateTable, DeleteTable, DescribeTable, DescribeTimeToLive, ListTables,
-    ListTagsOfResource, TagResource, UntagResource, UpdateTable, UpdateTimeToLive,
+    ListTagsOfResource, ReadTableSchema, TagResource, UntagResource, UpdateTable, UpdateTimeToLive,
 };
 use tenancy::{Authorized, Keychain, TableRef};
 use types::{AccountId, Revision, TableId, TableName, limits};
@@ -47,6 +49,8 @@ use cached_table::CachedTable;
 use write_coalescer::WriteCoalescer;
 
 pub use crate::schema::change::{Change, ChangeKind, Position};
+pub use authorization::{AccessError, TableFacts};
+pub use policies::{ExpectedPolicy, TablePolicyError, ValidPolicy};
 pub use read::{Attributes, Found, Selection};
 pub use sealing::sealed_so_far;
 pub use sizes::IndexSize;
@@ -73,6 +77,8 @@ pub struct EngineConfig {
 /// What there is to say of a table.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Description {
+    /// The account that it belongs to.
+    pub owner: AccountId,
     /// Its name.
     pub name: TableName,
     /// What is recorded of it.
@@ -122,8 +128,23 @@ impl Engine {
         &self,
         proof: Authorized<CreateTable>,
         spec: &TableSpec,
+        settings: Settings,
+        stream: Option<View>,
+    ) -> Result<Description, CreateError> {
+        self.create_table_with_policy(proof, spec, settings, stream, None).await
+    }
+
+    /// Creates a table and its resource policy in one commit. `policy` must have been validated for this table.
+    ///
+    /// # Errors
+    /// [`CreateError`].
+    pub async fn create_table_with_policy(
+        &self,
+        proof: Authorized<CreateTable>,
+        spec: &TableSpec,
         mut settings: Settings,
         stream: Option<View>,
+        policy: Option<ValidPolicy>,
     ) -> Result<Description, CreateError> {
         let place = proof.into_resource();
         let mut definition = Definition::new(spec)?;
@@ -136,6 +157,12 @@ impl Engine {
                 settings.begin_stream(&mut definition, view, now).ok_or(Failure::Damaged)?;
             let job = Job::new(&place, Work::Trim).encode()?;
             wanted.put(job::key(id, number).map_err(Failure::from)?, job);
+        }
+        if let Some(policy) = policy {
+            assert_eq!(any_table(&policy.table), any_table(&place), "another table's policy");
+            policy.put(&mut wanted, id)?;
+        } else {
+            wanted.write(Write::Delete(policies::key(&place)?));
         }
         let table = Table::new(id, now, definition, settings);
         let key = table::key(&place).map_err(Failure::from)?;
@@ -151,8 +178,16 @@ impl Engine {
             let made = kv::commit_known(&*config.kv, (config.writer)(), batch).await;
             if let Some(version) = made.map_err(Failure::from)? {
                 let (name, table) = (place.name.clone(), Arc::new(table));
-                let indexes = BTreeMap::new();
-                return Ok(Some(Description { name, table, version, items: 0, bytes: 0, indexes }));
+                let (owner, items, bytes, indexes) = (place.owner, 0, 0, BTreeMap::new());
+                return Ok(Some(Description {
+                    owner,
+                    name,
+                    table,
+                    version,
+                    items,
+                    bytes,
+                    indexes,
+                }));
             }
             match config.kv.get(&key).await.map_err(Failure::from)? {
                 Some(_) => Err(CreateError::Exists(place.name.clone())),
@@ -180,7 +215,7 @@ impl Engine {
     /// [`Failure`].
     pub async fn known_table(
         &self,
-        proof: Authorized<DescribeTable>,
+        proof: Authorized<ReadTableSchema>,
     ) -> Result<Arc<Table>, Failure> {
         Ok(self.inner.table(&proof.into_resource()).await?.table.clone())
     }
@@ -192,7 +227,7 @@ impl Engine {
     /// [`Failure`].
     pub async fn collection_bytes(
         &self,
-        proof: Authorized<DescribeTable>,
+        proof: Authorized<ReadTableSchema>,
         item: &Item,
     ) -> Result<Option<u64>, Failure> {
         let known = self.inner.table(&proof.into_resource()).await?;
@@ -223,11 +258,12 @@ impl Engine {
             let mut batch = Batch::default();
             batch.guard(Guard::Revision(known.key.clone(), known.revision));
             batch.write(Write::Delete(known.key.clone()));
+            batch.write(Write::Delete(policies::key(&place)?));
             batch.put(table::dropped(known.table.id).map_err(Failure::from)?, Vec::new());
             Ok(self.inner.commit(batch).await?.then_some(described))
         })
         .await?;
-        self.inner.known.lock().remove(&place);
+        self.inner.known.lock().remove(&any_table(&place));
         Ok(described)
     }
 
@@ -355,15 +391,16 @@ impl Inner {
 
     /// What is known of a table.
     async fn table(&self, place: &TableRef) -> Result<Arc<CachedTable>, Failure> {
-        let known = self.known.lock().get(place).cloned();
-        match known {
+        let known = self.known.lock().get(&any_table(place)).cloned();
+        match known.filter(|known| place.id.is_none_or(|id| id == known.table.id)) {
             Some(known) => Ok(known),
             None => self.read_table(place).await,
         }
     }
 
-    /// What is recorded of a table.
+    /// Reads a table's record. A later table of the same name is not the one that a proof with an id covers.
     async fn read_table(&self, place: &TableRef) -> Result<Arc<CachedTable>, Failure> {
+        let (wanted, place) = (place.id, &any_table(place));
         let key = table::key(place)?;
         let Some(found) = self.config.kv.get(&key).await? else {
             self.known.lock().remove(place);
@@ -391,7 +428,7 @@ impl Inner {
             all.clear();
         }
         all.insert(place.clone(), known.clone());
-        Ok(known)
+        if wanted.is_none_or(|id| id == known.table.id) { Ok(known) } else { Err(Failure::NoTable) }
     }
 
     async fn retag<A: Action<Resource = TableRef>>(
@@ -449,7 +486,8 @@ impl Inner {
         let (items, bytes) = (counts.next().unwrap_or_default(), counts.next().unwrap_or_default());
         let indexes = self.index_sizes(known, items, bytes).await?;
         let (name, table) = (known.place.name.clone(), known.table.clone());
-        Ok(Description { name, table, version: known.revision, items, bytes, indexes })
+        let (owner, version) = (known.place.owner, known.revision);
+        Ok(Description { owner, name, table, version, items, bytes, indexes })
     }
 
     /// Removes some records of a table that is gone; gives how many.
@@ -482,6 +520,11 @@ impl Inner {
         }
         Ok(page.entries.len())
     }
+}
+
+/// The same place without the id that a decision relied on.
+fn any_table(place: &TableRef) -> TableRef {
+    TableRef::new(place.owner, place.name.clone())
 }
 
 /// Checks that changes fit the table, and would change something that they name.

@@ -59,7 +59,7 @@ impl Engine {
         let Some(name) = rotation.table.clone() else { return inner.next_table(rotation).await };
         let recorded = inner.config.keychain.recorded(rotation.tenant).await?;
         let newest = recorded.ok_or(Failure::NoKeys)?.newest;
-        let known = match inner.read_table(&TableRef { owner: rotation.tenant, name }).await {
+        let known = match inner.read_table(&TableRef::new(rotation.tenant, name)).await {
             Err(Failure::NoTable) => return inner.next_table(rotation).await,
             known => known?,
         };

@@ -98,6 +98,7 @@ impl Engine {
         for (number, (write, condition)) in writes.into_iter().enumerate() {
             changes.push(self.inner.change(number, write, condition).await?);
         }
+        share_table_ids(&mut changes);
         let mut tables = self.inner.tables(&changes).await?;
         let admit = |place: &TableRef, known: &CachedTable| {
             let mut of_table = changes.iter().filter(|(table, _)| table == place);
@@ -192,8 +193,9 @@ impl Inner {
 
     async fn get_as_one(
         &self,
-        keys: Vec<(TableRef, Change)>,
+        mut keys: Vec<(TableRef, Change)>,
     ) -> Result<Vec<Option<Item>>, TransactError> {
+        share_table_ids(&mut keys);
         let mut tables = self.tables(&keys).await?;
         self.admit(&mut tables, |_, known| known.admit_read(None)).await?;
         let keys = &keys;
@@ -387,6 +389,16 @@ impl Inner {
             self.forgotten.lock().remove(&account);
         }
         Ok(())
+    }
+}
+
+/// Gives all parts on one table the id that any of their proofs has, so that the transaction counts that table once.
+fn share_table_ids(changes: &mut [(TableRef, Change)]) {
+    let with_ids = changes.iter().filter(|(table, _)| table.id.is_some());
+    let with_ids: Vec<TableRef> = with_ids.map(|(table, _)| table.clone()).collect();
+    for (table, _) in changes.iter_mut().filter(|(table, _)| table.id.is_none()) {
+        let same = with_ids.iter().find(|it| it.owner == table.owner && it.name == table.name);
+        table.id = same.and_then(|same| same.id);
     }
 }
 

@@ -197,7 +197,7 @@ impl Engine {
             };
             let (place, change) = (proof.into_resource(), Change { condition: None, mutation });
             let mut known = self.inner.table(&place).await?;
-            if !places.insert(self.inner.place(&mut known, &change).await?) {
+            if !places.insert(self.inner.place(&place, &mut known, &change).await?) {
                 return Err(WriteError::Duplicates);
             }
             changes.push((place, change));
@@ -215,7 +215,7 @@ impl Engine {
         let place = &place;
         let known = inner.admitted(place, |known| known.admit_write(change)).await?;
         kv::transact_with(&inner.config.runtime, known, |mut known| async move {
-            let at = inner.place(&mut known, change).await?;
+            let at = inner.place(place, &mut known, change).await?;
             let (answer, turn) = inner.coalescer.join(&at, change.clone());
             if let Some(turn) = turn {
                 // A task of its own: when this caller goes away, others wait all the same.
@@ -238,6 +238,7 @@ impl Inner {
     /// Where the item is that a change is made to, by what its table is now.
     async fn place(
         &self,
+        table: &TableRef,
         known: &mut Arc<CachedTable>,
         change: &Change,
     ) -> Result<Key, WriteError> {
@@ -247,7 +248,7 @@ impl Inner {
                 Err(error) => error,
             };
             // By what the table was: it may be another one by now.
-            let newest = self.read_table(&known.place).await?;
+            let newest = self.read_table(table).await?;
             if newest.revision == known.revision {
                 return Err(error);
             }

@@ -115,6 +115,11 @@ impl KeyConditions {
         Ok(Self(found))
     }
 
+    /// The attributes that they name.
+    pub(crate) fn attributes(&self) -> impl Iterator<Item = &str> {
+        self.0.iter().map(|(name, _)| name.as_str())
+    }
+
     /// What they say to a table or index with these keys.
     ///
     /// # Errors

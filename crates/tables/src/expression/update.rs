@@ -90,6 +90,34 @@ impl Update {
         Ok(Self { actions })
     }
 
+    /// The top-level attributes that it changes or reads.
+    pub(crate) fn attributes(&self) -> Vec<&str> {
+        let mut names = Vec::new();
+        let mut operands = Vec::new();
+        for action in &self.actions {
+            names.push(action.path().attribute.as_str());
+            match action {
+                Action::Set(_, SetValue::Operand(one)) => operands.push(one),
+                Action::Set(_, SetValue::Plus(one, other) | SetValue::Minus(one, other)) => {
+                    operands.extend([one, other]);
+                }
+                Action::Remove(_) | Action::Add(..) | Action::Delete(..) => {}
+            }
+        }
+        while let Some(operand) = operands.pop() {
+            match operand {
+                SetOperand::Path(path) => names.push(&path.attribute),
+                SetOperand::Value(_) => {}
+                SetOperand::IfNotExists(path, other) => {
+                    names.push(&path.attribute);
+                    operands.push(other);
+                }
+                SetOperand::ListAppend(both) => operands.extend(both.iter()),
+            }
+        }
+        names
+    }
+
     /// Whether it takes away and adds nothing. One that does nothing at all is none of these: it makes an item of its key.
     pub fn only_removes(&self) -> bool {
         let removes = |action: &Action| matches!(action, Action::Remove(_) | Action::Delete(..));

@@ -44,7 +44,7 @@ impl Job {
 
     /// Of which table.
     pub(crate) fn table(&self) -> Option<TableRef> {
-        Some(TableRef { owner: self.owner, name: TableName::new(&self.table).ok()? })
+        Some(TableRef::new(self.owner, TableName::new(&self.table).ok()?))
     }
 
     /// Behind which item to go on.
@@ -100,7 +100,7 @@ mod tests {
     #[test]
     fn the_stored_form_is_golden() {
         let owner = AccountId::new(42).expect("an account");
-        let table = TableRef { owner, name: TableName::new("Music").expect("a name") };
+        let table = TableRef::new(owner, TableName::new("Music").expect("a name"));
         let item = Key::control("/a").expect("a key");
         let job = Job::new(&table, Work::Fill).behind(&item, Revision(5));
         let text = r#"{"v":1,"owner":"000000000042","table":"Music","work":"fill","after":"2f61","since":5}"#;

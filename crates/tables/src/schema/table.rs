@@ -112,7 +112,7 @@ pub(crate) fn behind(
     let all = KeyRange::prefix(&Key::control(&all_of(owner))?);
     Ok(match after {
         None => Some(all),
-        Some(name) => all.starting_at(key(&TableRef { owner, name: name.clone() })?.successor()),
+        Some(name) => all.starting_at(key(&TableRef::new(owner, name.clone()))?.successor()),
     })
 }
 
@@ -146,7 +146,7 @@ pub(crate) fn all_tenants() -> Result<Key, InvalidKey> {
 pub(crate) fn place_of(key: &Key) -> Option<TableRef> {
     let rest = std::str::from_utf8(key.as_bytes().strip_prefix(TENANTS.as_bytes())?).ok()?;
     let owner = rest.split('/').next()?.parse().ok()?;
-    Some(TableRef { owner, name: name_of(key, owner)? })
+    Some(TableRef::new(owner, name_of(key, owner)?))
 }
 
 /// The id of a table whose record [`Table::decode`] does not know, if that can be seen.
@@ -259,10 +259,10 @@ mod tests {
     fn keys_say_whose_table_it_is() {
         let owner = AccountId::new(42).expect("an account");
         let name = TableName::new("Music").expect("a name");
-        let key = key(&TableRef { owner, name: name.clone() }).expect("a key");
+        let key = key(&TableRef::new(owner, name.clone())).expect("a key");
         assert_eq!(key.as_bytes(), b"/tenants/000000000042/tables/Music");
         assert_eq!(name_of(&key, owner), Some(name.clone()));
-        assert_eq!(place_of(&key), Some(TableRef { owner, name }));
+        assert_eq!(place_of(&key), Some(TableRef::new(owner, name)));
         let id = TableId::new(7);
         assert_eq!(dropped_id(&dropped(id).expect("a key")), Some(id));
     }

@@ -67,4 +67,36 @@ actions! {
     PutResourcePolicy: TableRef = "dynamodb:PutResourcePolicy";
     /// Remove a table's resource policy.
     DeleteResourcePolicy: TableRef = "dynamodb:DeleteResourcePolicy";
+    /// Read that a table has no continuous backups.
+    DescribeContinuousBackups: TableRef = "dynamodb:DescribeContinuousBackups";
+    /// Read that a table has no contributor insights.
+    DescribeContributorInsights: TableRef = "dynamodb:DescribeContributorInsights";
+    /// Read that a table has no Kinesis destination.
+    DescribeKinesisStreamingDestination: TableRef = "dynamodb:DescribeKinesisStreamingDestination";
+    /// Read the account's limits on throughput.
+    DescribeLimits: AccountId = "dynamodb:DescribeLimits";
+    /// Read the service's address.
+    DescribeEndpoints: AccountId = "dynamodb:DescribeEndpoints";
+    /// Look a backup up.
+    DescribeBackup: AccountId = "dynamodb:DescribeBackup";
+    /// Look an export up.
+    DescribeExport: AccountId = "dynamodb:DescribeExport";
+    /// Look an import up.
+    DescribeImport: AccountId = "dynamodb:DescribeImport";
+    /// Look a global table up.
+    DescribeGlobalTable: AccountId = "dynamodb:DescribeGlobalTable";
+    /// Look a global table's settings up.
+    DescribeGlobalTableSettings: AccountId = "dynamodb:DescribeGlobalTableSettings";
+    /// List backups.
+    ListBackups: AccountId = "dynamodb:ListBackups";
+    /// List bulk operations.
+    ListBulkOperations: AccountId = "dynamodb:ListBulkOperations";
+    /// List contributor insights.
+    ListContributorInsights: AccountId = "dynamodb:ListContributorInsights";
+    /// List exports.
+    ListExports: AccountId = "dynamodb:ListExports";
+    /// List global tables.
+    ListGlobalTables: AccountId = "dynamodb:ListGlobalTables";
+    /// List imports.
+    ListImports: AccountId = "dynamodb:ListImports";
 }

@@ -58,6 +58,16 @@ impl Action for ReadOwnSettings {
     const NAME: &'static str = "undercroft:ReadOwnSettings";
 }
 
+/// The server's own read of a table's record. No policy names it; see [`crate::TableCase::own_schema`].
+#[derive(Debug)]
+pub enum ReadTableSchema {}
+
+impl Action for ReadTableSchema {
+    type Resource = crate::TableRef;
+    type Depends = Unconditional;
+    const NAME: &'static str = "undercroft:ReadTableSchema";
+}
+
 /// An action of the catalogue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct KnownAction {

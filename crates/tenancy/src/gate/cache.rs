@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use kv::{Key, KvError, Versioned, control};
 use parking_lot::RwLock;
-use types::{AccessKeyId, AccountId, BucketId, BucketName, Revision};
+use types::{AccessKeyId, AccountId, BucketId, BucketName, Revision, TableId};
 
 use super::grants::Grants;
 use crate::account::{Account, TenantSettings};
@@ -60,6 +60,8 @@ pub(super) struct ResourceRules {
     pub(super) is_public: bool,
     /// Without its policy's text. The default for other resources.
     pub(super) bucket: BucketAccess,
+    /// The table that the policy was set on.
+    pub(super) table: Option<TableId>,
 }
 
 impl ResourceRules {
@@ -67,7 +69,7 @@ impl ResourceRules {
         let is_public = policy.as_ref().is_some_and(Policy::is_public);
         let policy =
             policy.map(|policy| NamedPolicy { name: name.to_owned(), policy: Arc::new(policy) });
-        Self { policy, is_public, bucket }
+        Self { policy, is_public, bucket, table: None }
     }
 
     pub(super) fn of_trust(trust: &StoredPolicy) -> Self {
@@ -87,9 +89,10 @@ impl ResourceRules {
 
     fn of_table(stored: &[u8]) -> Self {
         let record = control::parse::<TablePolicy>(stored);
+        let table = record.as_ref().map(|record| record.table);
         let policy =
             record.map_or_else(Policy::deny_all, |it| it.policy.compile(PolicyKind::Table));
-        Self::new("the table's policy", Some(policy), BucketAccess::default())
+        Self { table, ..Self::new("the table's policy", Some(policy), BucketAccess::default()) }
     }
 }
 

@@ -12,8 +12,8 @@ use crate::action::{Action, Dependence};
 use crate::audit::{AuditEvent, AuditSink};
 use crate::policy::acl::ObjectOwnership;
 use crate::policy::{
-    AccessRequest, AclRules, ConditionKeys, Decision, KeyValues, ObjectFacts, ObjectState,
-    Policies, Reason, RequestContext, Subject, Verdict, decide, may_allow,
+    AccessRequest, AclRules, ConditionKey, ConditionKeys, Decision, KeyValues, ObjectFacts,
+    ObjectState, Policies, Reason, RequestContext, Subject, Verdict, decide, may_allow,
 };
 use crate::sharing::BucketSharing;
 
@@ -164,15 +164,18 @@ impl Case {
 
     /// The values of all keys that the policies read, for a decision that outlives the request's head.
     fn copy_keys(&self, keys: &dyn ConditionKeys) -> KeyValues {
-        let Some(grants) = self.grants.as_deref() else { return KeyValues::new() };
-        let all = self.policies(grants);
-        let single = [all.caller_limit, all.owner_limit, all.boundary, all.resource];
-        let lists = all.identity.iter().chain(all.session.unwrap_or_default());
-        let named = single.into_iter().flatten().chain(lists);
-        KeyValues::copy(keys, named.flat_map(|named| named.policy.condition_keys()))
+        KeyValues::copy(keys, self.condition_keys())
     }
 
-    fn report(
+    /// Every key that a policy of this case reads.
+    pub(super) fn condition_keys(&self) -> impl Iterator<Item = &ConditionKey> {
+        let all = self.grants.as_deref().map(|grants| self.policies(grants)).unwrap_or_default();
+        let single = [all.caller_limit, all.owner_limit, all.boundary, all.resource];
+        let lists = all.identity.iter().chain(all.session.unwrap_or_default());
+        single.into_iter().flatten().chain(lists).flat_map(|named| named.policy.condition_keys())
+    }
+
+    pub(super) fn report(
         &self,
         audit: Option<&dyn AuditSink>,
         access_key: Option<&AccessKeyId>,
@@ -208,6 +211,11 @@ pub(crate) struct PendingDecision {
 impl PendingDecision {
     /// Decides on this revision, and reports.
     pub(crate) fn finish(&self, facts: ObjectFacts<'_>) -> bool {
+        self.conclude(facts, true)
+    }
+
+    /// Decides on this revision. Reports a denial, and a permission if it `is_final`.
+    pub(crate) fn conclude(&self, facts: ObjectFacts<'_>, is_final: bool) -> bool {
         let Self { case, action, arn, context, keys, access_key, audit } = self;
         let question = Question { action, arn, object: ObjectState::Read(facts) };
         let verdict = match case.admit(context) {
@@ -216,7 +224,9 @@ impl PendingDecision {
             }
             Err(denial) => denial,
         };
-        case.report(audit.as_deref(), access_key.as_ref(), context, question, verdict);
+        if is_final || verdict.decision != Decision::Allow {
+            case.report(audit.as_deref(), access_key.as_ref(), context, question, verdict);
+        }
         verdict.decision == Decision::Allow
     }
 }

@@ -6,8 +6,13 @@ mod cache;
 mod case;
 mod explain;
 mod grants;
+mod iam;
 mod key_uses;
 mod resolve;
+mod table;
+#[cfg(test)]
+mod tests;
+mod upload;
 
 use std::sync::Arc;
 
@@ -19,7 +24,7 @@ use self::case::Case;
 use self::key_uses::KeyUses;
 use crate::account::{self, Tenant};
 use crate::action::{Action, ReadOwnSettings};
-use crate::audit::AuditSink;
+use crate::audit::{AuditSink, ChangeEvent};
 use crate::policy::{ConditionKeys, Decision, KeyValues, RequestContext, Subject};
 use crate::{Authorized, BucketRef, ObjectRef, Principal};
 
@@ -27,6 +32,8 @@ pub(crate) use case::PendingDecision;
 pub use explain::{ExplainedCaller, Explanation};
 pub use key_uses::KeyUse;
 pub use resolve::Resource;
+pub use table::TableCase;
+pub use upload::UploadProof;
 
 /// The gate said no.
 #[derive(Debug, thiserror::Error)]
@@ -127,10 +134,47 @@ impl Gate {
         Self { region: region.into(), ..self }
     }
 
+    /// The region in the ARNs of tables.
+    pub fn region(&self) -> &str {
+        &self.region
+    }
+
     /// The same gate, which reports its decisions to `audit`.
     #[must_use]
     pub fn audited_by(self, audit: Option<Arc<dyn AuditSink>>) -> Self {
         Self { audit, ..self }
+    }
+
+    /// The receiver of this gate's reports, if the process keeps an audit log.
+    pub fn audit_sink(&self) -> Option<Arc<dyn AuditSink>> {
+        self.audit.clone()
+    }
+
+    /// Reports that `action` has issued this temporary key, so that the audit log ties the key to the request that asked for it.
+    pub fn report_session(
+        &self,
+        (key, subject): (&crate::AccessKey, &crate::policy::Subject),
+        action: &str,
+        context: &crate::RequestContext,
+    ) {
+        let Some(audit) = &self.audit else { return };
+        audit.record(&crate::audit::AuditEvent {
+            subject: Some(subject),
+            access_key: Some(&key.id),
+            action,
+            resource: &subject.to_string(),
+            owner: key.account,
+            context,
+            is_allowed: true,
+            reason: crate::policy::Reason::Rule("STS has issued this session"),
+        });
+    }
+
+    /// Reports an operator's change to the audit log.
+    pub fn report_change(&self, change: &ChangeEvent<'_>) {
+        if let Some(audit) = &self.audit {
+            audit.record_change(change);
+        }
     }
 
     /// [`Self::authorize_request`] for a signed request without condition keys.
@@ -190,6 +234,24 @@ impl Gate {
         Ok(keys.into_iter().map(answer).collect())
     }
 
+    /// Looks the bucket up once and gives one answer for each key, in order. Each has condition keys of its own.
+    ///
+    /// # Errors
+    /// The bucket is missing or cannot be looked up.
+    pub async fn authorize_entries<A: Action<Resource = ObjectRef>>(
+        &self,
+        requester: Requester<'_>,
+        bucket: BucketName,
+        entries: Vec<(ObjectKey, impl ConditionKeys)>,
+    ) -> Result<Vec<Result<Authorized<A>, Refusal>>, Refusal> {
+        let (bucket, case) = BucketRef::resolve(self, requester.caller, bucket).await?;
+        let answers = entries.into_iter().map(|(key, keys)| {
+            let object = ObjectRef { bucket: bucket.clone(), key };
+            self.prove(&case, Requester { keys: &keys, ..requester }, object)
+        });
+        Ok(answers.collect())
+    }
+
     /// Lets the server read a bucket's CORS rules, website and logging, which it applies for every caller.
     ///
     /// # Errors
@@ -210,6 +272,14 @@ impl Gate {
         let (_, case) =
             types::AccountId::resolve(self, principal.into(), principal.account).await?;
         case.subject().cloned().ok_or(Refusal::AccessDenied)
+    }
+
+    /// Whether a tenant with this account exists.
+    ///
+    /// # Errors
+    /// Those of the store.
+    pub async fn has_tenant(&self, account: types::AccountId) -> Result<bool, Refusal> {
+        Ok(account::find(self.kv.as_ref(), account).await?.is_some())
     }
 
     /// Whether a principal acts for this tenant.

@@ -130,7 +130,8 @@ impl Resource for TableRef {
         if let Some(part) = part {
             case.table_arn.extend(["/", &part]);
         }
-        Ok((Self { owner, name }, case))
+        let id = case.rules.as_ref().and_then(|rules| rules.table);
+        Ok((Self { owner, name, id }, case))
     }
 
     fn arn(&self, case: &Case) -> String {

@@ -58,7 +58,7 @@ impl Bench {
     }
 
     async fn known(&self) -> Arc<CachedTable> {
-        let place = TableRef { owner: account(), name: name("music") };
+        let place = TableRef::new(account(), name("music"));
         self.engine.inner.read_table(&place).await.expect("it is there")
     }
 

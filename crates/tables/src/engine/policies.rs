@@ -1,0 +1,180 @@
+//! Resource policies of tables. A policy exists only with its table: each change guards the table's record, and DeleteTable removes both.
+
+use kv::{Batch, Versioned, Write, control};
+use tenancy::action::{DeleteResourcePolicy, GetResourcePolicy, PutResourcePolicy};
+use tenancy::identity::{StorePolicyError, StoredPolicy};
+use tenancy::policy::{PolicyError, PolicyKind};
+use tenancy::sharing::{self, TablePolicy};
+use tenancy::{Authorized, TableRef, formats};
+use types::{Revision, TableId};
+
+use super::{Engine, Inner};
+use crate::error::Failure;
+
+/// A table's policy was not read or changed.
+#[derive(Clone, Debug, thiserror::Error)]
+pub enum TablePolicyError {
+    /// The document is malformed, or names a principal that does not exist.
+    #[error("One or more parameter values were invalid: Invalid policy document: {0}")]
+    Invalid(PolicyError),
+    /// The document allows everyone.
+    #[error(
+        "Resource-based policy grants unbounded access in one or more elements. Please revise the policy to ensure least-privilege form of access"
+    )]
+    Public,
+    /// The cluster still uses format 1.
+    #[error("Policies of tables need format 2: run `undercroft upgrade finalize`")]
+    NeedsFormat2,
+    /// The table has no policy, or not the expected revision.
+    #[error("Resource-based policy not found")]
+    NotFound,
+    /// Anything else.
+    #[error(transparent)]
+    Failure(#[from] Failure),
+}
+
+impl From<kv::KvError> for TablePolicyError {
+    fn from(error: kv::KvError) -> Self {
+        Self::Failure(error.into())
+    }
+}
+
+impl From<kv::Contended> for TablePolicyError {
+    fn from(_: kv::Contended) -> Self {
+        Self::Failure(Failure::Contended)
+    }
+}
+
+/// The caller's condition on the current policy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ExpectedPolicy {
+    /// No condition.
+    Any,
+    /// The table must have none.
+    Absent,
+    /// It must have this revision.
+    At(Revision),
+}
+
+/// A policy that was validated for one table.
+#[derive(Debug)]
+pub struct ValidPolicy {
+    pub(super) table: TableRef,
+    policy: StoredPolicy,
+}
+
+impl ValidPolicy {
+    /// Adds its record for the table with this id.
+    pub(super) fn put(&self, batch: &mut Batch, table: TableId) -> Result<(), Failure> {
+        let record = TablePolicy { v: control::FORMAT_VERSION, table, policy: self.policy.clone() };
+        batch.put(key(&self.table)?, control::encode(&record)?);
+        Ok(())
+    }
+}
+
+pub(super) fn key(table: &TableRef) -> Result<kv::Key, Failure> {
+    Ok(sharing::table_key(table.owner, &table.name)?)
+}
+
+impl Engine {
+    /// Validates a policy for [`Self::put_policy`] or [`Self::create_table_with_policy`].
+    ///
+    /// # Errors
+    /// [`TablePolicyError`].
+    pub async fn validate_policy(
+        &self,
+        proof: Authorized<PutResourcePolicy>,
+        text: &str,
+    ) -> Result<ValidPolicy, TablePolicyError> {
+        let kv = &*self.inner.config.kv;
+        if !formats::is_format_2(kv).await? {
+            return Err(TablePolicyError::NeedsFormat2);
+        }
+        match StoredPolicy::validate(kv, text, PolicyKind::Table).await {
+            Ok((_, parsed)) if parsed.is_public() => Err(TablePolicyError::Public),
+            Ok((policy, _)) => Ok(ValidPolicy { table: proof.into_resource(), policy }),
+            Err(StorePolicyError::Invalid(error)) => Err(TablePolicyError::Invalid(error)),
+            Err(StorePolicyError::Kv(error)) => Err(error.into()),
+        }
+    }
+
+    /// Replaces a table's policy, and returns its revision. The same policy again keeps its revision.
+    ///
+    /// # Errors
+    /// [`TablePolicyError`].
+    pub async fn put_policy(
+        &self,
+        valid: &ValidPolicy,
+        expected: ExpectedPolicy,
+    ) -> Result<Revision, TablePolicyError> {
+        let config = &self.inner.config;
+        kv::transact(&config.runtime, || async {
+            let (id, found, mut batch) = self.inner.guarded_policy(&valid.table, expected).await?;
+            let is_same = |found: &Versioned| {
+                let record = control::parse::<TablePolicy>(&found.value);
+                record.is_some_and(|record| record.policy == valid.policy)
+            };
+            if let Some(same) = found.filter(is_same) {
+                return Ok(Some(same.revision));
+            }
+            valid.put(&mut batch, id)?;
+            Ok(kv::commit_known(&*config.kv, (config.writer)(), batch).await?)
+        })
+        .await
+    }
+
+    /// A table's policy as it was sent, and its revision.
+    ///
+    /// # Errors
+    /// [`TablePolicyError`].
+    pub async fn policy(
+        &self,
+        proof: Authorized<GetResourcePolicy>,
+    ) -> Result<(String, Revision), TablePolicyError> {
+        let (_, found, _) =
+            self.inner.guarded_policy(proof.resource(), ExpectedPolicy::Any).await?;
+        let found = found.ok_or(TablePolicyError::NotFound)?;
+        let record = control::parse::<TablePolicy>(&found.value).ok_or(Failure::Damaged)?;
+        Ok((record.policy.text, found.revision))
+    }
+
+    /// Removes a table's policy, and returns the revision that it had.
+    ///
+    /// # Errors
+    /// [`TablePolicyError`].
+    pub async fn delete_policy(
+        &self,
+        proof: Authorized<DeleteResourcePolicy>,
+        expected: ExpectedPolicy,
+    ) -> Result<Option<Revision>, TablePolicyError> {
+        let table = proof.resource();
+        kv::transact(&self.inner.config.runtime, || async {
+            let (_, found, mut batch) = self.inner.guarded_policy(table, expected).await?;
+            let Some(found) = found else { return Ok(Some(None)) };
+            batch.write(Write::Delete(key(table)?));
+            Ok(self.inner.commit(batch).await?.then_some(Some(found.revision)))
+        })
+        .await
+    }
+}
+
+impl Inner {
+    /// The table's id, its policy's record, and a batch that guards both records.
+    async fn guarded_policy(
+        &self,
+        table: &TableRef,
+        expected: ExpectedPolicy,
+    ) -> Result<(TableId, Option<Versioned>, Batch), TablePolicyError> {
+        let (known, key) = (self.read_table(table).await?, key(table)?);
+        let found = self.config.kv.get(&key).await?;
+        let revision = found.as_ref().map(|found| found.revision);
+        let current = revision.map_or(ExpectedPolicy::Absent, ExpectedPolicy::At);
+        if expected != ExpectedPolicy::Any && expected != current {
+            return Err(TablePolicyError::NotFound);
+        }
+        let mut batch = Batch::default();
+        known.guard(&mut batch);
+        batch.unchanged(key, revision);
+        Ok((known.table.id, found, batch))
+    }
+}
