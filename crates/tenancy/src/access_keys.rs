@@ -18,7 +18,6 @@ use runtime::Runtime;
 use serde::{Deserialize, Serialize};
 use types::{AccessKeyId, AccountId, ErrorKind, Revision, UnixMillis, limits};
 
-use crate::account;
 use crate::credentials::{MadeKey, random_secret};
 use crate::identity::IdentityRevision;
 use crate::policy::EntityId;
@@ -64,6 +63,34 @@ pub struct Listed {
     pub created_at: UnixMillis,
     /// What it is for.
     pub label: String,
+    /// The user that it belongs to; `None` for root.
+    pub user: Option<EntityId>,
+}
+
+impl Listed {
+    fn new(id: AccessKeyId, record: Record) -> Self {
+        let Record { account, is_disabled, created_at_ms: created_at, label, user, .. } = record;
+        Self { id, account, is_disabled, created_at, label, user }
+    }
+}
+
+/// A change to a key that waits in a batch. Pass it to [`AccessKeys::apply`] once the batch has committed.
+#[derive(Debug)]
+#[must_use]
+pub struct StagedKey {
+    /// The key after the change, or before its deletion.
+    pub listed: Listed,
+    at: Key,
+    stored: Option<Vec<u8>>,
+}
+
+/// A change to an existing key.
+#[derive(Clone, Copy, Debug)]
+pub enum KeyChange {
+    /// Disables the key, or enables it.
+    SetDisabled(bool),
+    /// Deletes the key and its last use.
+    Delete,
 }
 
 /// A key that was made just now: nobody can tell its secrets again.
@@ -135,42 +162,121 @@ impl AccessKeys {
         keychain: Keychain,
         credentials: Credentials,
     ) -> Self {
+        credentials.use_keychain(keychain.clone());
         Self { kv, runtime, writer, keychain, credentials }
     }
 
-    /// Makes a key of an account.
+    /// Makes a key of an account's root.
     ///
     /// # Errors
     /// [`AccessKeyError`].
     pub async fn create(&self, account: AccountId, label: &str) -> Result<NewKey, AccessKeyError> {
+        kv::transact(&self.runtime, || async {
+            let revision = IdentityRevision::read(&*self.kv, account).await?;
+            let mut batch = Batch::default();
+            // A concurrent removal of the account then conflicts, and looks for keys again.
+            revision.ok_or(AccessKeyError::NoAccount(account))?.raise(&mut batch)?;
+            let (staged, made) = self.stage_new(&mut batch, account, None, label).await?;
+            let committed = self.commit(batch).await?;
+            Ok(committed.map(|revision| self.apply(&staged, revision)).map(|()| made))
+        })
+        .await
+    }
+
+    /// Makes a temporary key for `session`, sealed under the keyring's key that is in use. It authorises nothing and writes no record.
+    ///
+    /// # Errors
+    /// Those of the store, around those of sealing.
+    pub async fn issue_session(
+        &self,
+        account: AccountId,
+        session: crate::identity::Session,
+    ) -> Result<Result<crate::SessionKey, crate::IssueError>, KvError> {
+        let sealer = self.keychain.sealer().await?;
+        Ok(self.credentials.issue_session(
+            account,
+            session,
+            sealer.as_ref(),
+            &*self.runtime.entropy,
+        ))
+    }
+
+    /// Adds a new key of a user, or of root, to a batch that raises the account's identity revision. A user's key needs format 2.
+    ///
+    /// # Errors
+    /// [`AccessKeyError`].
+    pub async fn stage_new(
+        &self,
+        batch: &mut Batch,
+        account: AccountId,
+        user: Option<EntityId>,
+        label: &str,
+    ) -> Result<(StagedKey, NewKey), AccessKeyError> {
         let entropy = &*self.runtime.entropy;
         let key =
             AccessKey { kind: CredentialKind::Recorded, ..AccessKey::random(account, entropy) };
         let token = Secret::new(format!("{}.{}", key.id, random_secret(entropy).expose()));
         let at = record_key(&key.id)?;
-        kv::transact::<_, AccessKeyError, _>(&self.runtime, || async {
-            let sealer = self.keychain.sealer().await?.ok_or(AccessKeyError::NoKeyring)?;
-            let record = control::encode(&Record {
-                v: FORMAT_VERSION,
-                account,
-                secret: sealer.seal(&at, key.secret.expose().as_bytes()),
-                token: TokenHash::of(token.expose()).to_string(),
-                is_disabled: false,
-                created_at_ms: self.runtime.clock.now(),
-                label: label.to_owned(),
-                user: None,
-            })?;
-            let found = account::find(&*self.kv, account).await?;
-            let (owner, revision) = found.ok_or(AccessKeyError::NoAccount(account))?;
-            let mut batch = Batch::default();
-            batch.guard(sealer.guard());
-            batch.unchanged(at.clone(), None).put(at.clone(), record.clone());
-            // Rewriting the account makes a concurrent removal of it conflict and look for keys again.
-            control::put(&mut batch, account::record_key(owner.id)?, Some(revision), &owner)?;
-            Ok(self.commit(batch).await?.map(|revision| self.learn(&at, Some(&record), revision)))
-        })
-        .await?;
-        Ok(NewKey { key, token })
+        let sealer = self.keychain.sealer().await?.ok_or(AccessKeyError::NoKeyring)?;
+        let record = Record {
+            v: FORMAT_VERSION,
+            account,
+            secret: sealer.seal(&at, key.secret.expose().as_bytes()),
+            token: TokenHash::of(token.expose()).to_string(),
+            is_disabled: false,
+            created_at_ms: self.runtime.clock.now(),
+            label: label.to_owned(),
+            user,
+        };
+        let stored = control::encode(&record)?;
+        batch.guard(sealer.guard());
+        batch.unchanged(at.clone(), None).put(at.clone(), stored.clone());
+        let listed = Listed::new(key.id.clone(), record);
+        Ok((StagedKey { listed, at, stored: Some(stored) }, NewKey { key, token }))
+    }
+
+    /// Adds a change of a key to a batch that raises its account's identity revision.
+    ///
+    /// # Errors
+    /// [`AccessKeyError`].
+    pub async fn stage_change(
+        &self,
+        batch: &mut Batch,
+        id: &AccessKeyId,
+        change: KeyChange,
+    ) -> Result<StagedKey, AccessKeyError> {
+        let at = record_key(id)?;
+        let found = control::read::<Record>(&*self.kv, &at).await?;
+        let (mut record, read) = found.ok_or_else(|| AccessKeyError::Unknown(id.clone()))?;
+        batch.guard(Guard::Revision(at.clone(), read));
+        let stored = match change {
+            KeyChange::SetDisabled(is_disabled) => {
+                record.is_disabled = is_disabled;
+                let stored = control::encode(&record)?;
+                batch.put(at.clone(), stored.clone());
+                Some(stored)
+            }
+            KeyChange::Delete => {
+                let last_use = control::ACCESS_KEY_USE.key(&[id]).map_err(KvError::from)?;
+                batch.write(Write::Delete(at.clone())).write(Write::Delete(last_use));
+                None
+            }
+        };
+        Ok(StagedKey { listed: Listed::new(id.clone(), record), at, stored })
+    }
+
+    /// Makes a committed change effective in this process, ahead of the watch.
+    pub fn apply(&self, staged: &StagedKey, revision: Revision) {
+        self.learn(&staged.at, staged.stored.as_deref(), revision);
+    }
+
+    /// The key of this id.
+    ///
+    /// # Errors
+    /// When the store does not answer.
+    pub async fn find(&self, id: &AccessKeyId) -> Result<Option<Listed>, KvError> {
+        let found = control::read(&*self.kv, &record_key(id)?).await?;
+        Ok(found.map(|(record, _)| Listed::new(id.clone(), record)))
     }
 
     /// Seals secrets anew that are under a key of the keyring which is former for `sealer`, some at a time. Gives how many there were.
@@ -210,13 +316,7 @@ impl AccessKeys {
         self.visit(|id, entry| {
             let record: Record = control::decode(&entry.key, &entry.value)?;
             if account.is_none_or(|account| account == record.account) {
-                keys.push(Listed {
-                    id,
-                    account: record.account,
-                    is_disabled: record.is_disabled,
-                    created_at: record.created_at_ms,
-                    label: record.label,
-                });
+                keys.push(Listed::new(id, record));
             }
             Ok(())
         })
@@ -233,7 +333,7 @@ impl AccessKeys {
         id: &AccessKeyId,
         is_disabled: bool,
     ) -> Result<(), AccessKeyError> {
-        self.change(id, |record| Some(Record { is_disabled, ..record })).await
+        self.change(id, KeyChange::SetDisabled(is_disabled)).await
     }
 
     /// Removes a key for ever.
@@ -241,30 +341,18 @@ impl AccessKeys {
     /// # Errors
     /// [`AccessKeyError`].
     pub async fn delete(&self, id: &AccessKeyId) -> Result<(), AccessKeyError> {
-        self.change(id, |_| None).await
+        self.change(id, KeyChange::Delete).await
     }
 
-    async fn change(
-        &self,
-        id: &AccessKeyId,
-        change: impl Fn(Record) -> Option<Record> + Send + Sync,
-    ) -> Result<(), AccessKeyError> {
-        let key = record_key(id)?;
+    async fn change(&self, id: &AccessKeyId, change: KeyChange) -> Result<(), AccessKeyError> {
         kv::transact(&self.runtime, || async {
-            let found = control::read::<Record>(&*self.kv, &key).await?;
-            let (record, read) = found.ok_or_else(|| AccessKeyError::Unknown(id.clone()))?;
             let mut batch = Batch::default();
-            if let Some(revision) = IdentityRevision::read(&*self.kv, record.account).await? {
+            let staged = self.stage_change(&mut batch, id, change).await?;
+            if let Some(revision) = IdentityRevision::read(&*self.kv, staged.listed.account).await?
+            {
                 revision.raise(&mut batch)?;
             }
-            let changed = change(record).map(|record| control::encode(&record)).transpose()?;
-            batch.guard(Guard::Revision(key.clone(), read));
-            match &changed {
-                Some(record) => batch.put(key.clone(), record.clone()),
-                None => batch.write(Write::Delete(key.clone())),
-            };
-            let committed = self.commit(batch).await?;
-            Ok(committed.map(|revision| self.learn(&key, changed.as_deref(), revision)))
+            Ok(self.commit(batch).await?.map(|revision| self.apply(&staged, revision)))
         })
         .await
     }
@@ -361,6 +449,11 @@ impl AccessKeys {
         }
         Ok(())
     }
+}
+
+/// Decodes the record of a key, for a check of the store; `None` when it is damaged.
+pub fn parse(entry: &Entry) -> Option<Listed> {
+    Some(Listed::new(id_of(&entry.key)?, control::parse(&entry.value)?))
 }
 
 /// The account and the user of an enabled key.

@@ -11,9 +11,12 @@ use serde::{Deserialize, Serialize};
 use types::{AccountId, BatchId, ErrorKind, Revision, TenantName, UnixMillis};
 
 use crate::policy::acl::PublicAccessBlock;
-use crate::{control, damaged};
+use crate::policy::{Policy, PolicyError, PolicyKind};
+use crate::{control, damaged, formats};
 
 const ALL: &str = "/tenants/";
+/// The gate reads a tenant's record with every request, so its limit stays short.
+const LIMIT_MAX_BYTES: usize = 10_240;
 
 /// An account.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -77,6 +80,12 @@ pub enum TenantError {
     /// It has something.
     #[error("tenant {0} still has {1}: nothing was removed")]
     NotEmpty(Tenant, &'static str),
+    /// The limit is not a valid identity policy.
+    #[error("the limit is not a valid policy: {0}")]
+    InvalidLimit(PolicyError),
+    /// The cluster still uses format 1.
+    #[error("settings of tenants need format 2: run `undercroft upgrade finalize` first")]
+    NeedsFormat2,
     /// Others changed the same again and again.
     #[error("others change the same tenant again and again: try again")]
     Contended,
@@ -96,7 +105,8 @@ impl TenantError {
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Unknown(_) => ErrorKind::NotFound,
-            Self::Exists(_) | Self::NotEmpty(..) => ErrorKind::Conflict,
+            Self::Exists(_) | Self::NotEmpty(..) | Self::NeedsFormat2 => ErrorKind::Conflict,
+            Self::InvalidLimit(_) => ErrorKind::Invalid,
             Self::Contended => ErrorKind::Unavailable,
             Self::Kv(error) => error.kind(),
         }
@@ -248,6 +258,47 @@ pub async fn create(
     .await
 }
 
+/// Changes a tenant's settings, which raises its identity revision. The caller has authorised the change.
+///
+/// # Errors
+/// [`TenantError`].
+pub async fn change_settings(
+    kv: &dyn Kv,
+    runtime: &Runtime,
+    writer: &BatchIds,
+    id: AccountId,
+    change: &(dyn Fn(&mut TenantSettings) + Sync),
+) -> Result<Account, TenantError> {
+    kv::transact(runtime, || async {
+        let found = find(kv, id).await?;
+        let (mut account, revision) = found.ok_or(TenantError::Unknown(Tenant::Number(id)))?;
+        let before = account.settings.clone();
+        change(&mut account.settings);
+        if account.settings == before {
+            return Ok(Some(account));
+        }
+        let limit = &account.settings.limit;
+        if let Some(text) = limit.as_ref().filter(|_| *limit != before.limit) {
+            validate_limit(text).map_err(TenantError::InvalidLimit)?;
+        }
+        if !formats::is_format_2(kv).await? {
+            return Err(TenantError::NeedsFormat2);
+        }
+        let mut batch = Batch::default();
+        control::put(&mut batch, record_key(id)?, Some(revision), &account)?;
+        Ok(commit_known(kv, writer(), batch).await?.map(|_| account))
+    })
+    .await
+}
+
+fn validate_limit(text: &str) -> Result<(), PolicyError> {
+    if text.len() > LIMIT_MAX_BYTES {
+        let message = format!("The policy is longer than {LIMIT_MAX_BYTES} bytes");
+        return Err(PolicyError { message, place: "its end".to_owned() });
+    }
+    Policy::parse(text, PolicyKind::Identity).map(drop)
+}
+
 /// All tenants, by their numbers.
 ///
 /// # Errors
@@ -266,7 +317,7 @@ pub async fn list(kv: &dyn Kv) -> Result<Vec<Account>, KvError> {
     Ok(accounts)
 }
 
-/// Removes a tenant that has nothing: no buckets, no tables and no access keys, of which `has_keys` knows.
+/// Removes a tenant that has nothing: no buckets, no tables, no identities and no access keys, of which `has_keys` knows.
 ///
 /// # Errors
 /// [`TenantError`].
@@ -291,8 +342,12 @@ where
         let mut batch = Batch::default();
         batch.guard(Guard::Revision(record_key(id)?, revision));
         batch.write(Write::Delete(record_key(id)?));
-        for what in ["buckets", "tables"] {
-            let all = KeyRange::prefix(&control(&format!("{ALL}{id}/{what}/"))?);
+        for (what, kind) in [
+            ("buckets", control::TENANT_BUCKET),
+            ("tables", control::TABLE),
+            ("users, groups, roles, policies or OIDC providers", control::IDENTITY),
+        ] {
+            let all = KeyRange::prefix(&kind.prefix(&[&id]).map_err(KvError::from)?);
             if !kv.scan(&all, 1, Direction::Forward).await?.entries.is_empty() {
                 return Err(TenantError::NotEmpty(tenant.clone(), what));
             }

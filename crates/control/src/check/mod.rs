@@ -5,6 +5,7 @@
 
 mod document;
 mod drives;
+mod identities;
 mod render;
 mod tables;
 
@@ -87,6 +88,8 @@ impl RunningStore {
             self.keychain.keyring().iter().map(|keyring| Keyring::clone(keyring)).collect();
         let checked = tables::check(&*reader, &keyrings, &self.runtime, &mut document).await;
         checked.context("the records of tables could not be read")?;
+        let checked = identities::check(&*reader, &mut document).await;
+        checked.context("the records of identities could not be read")?;
         Ok(document.concluded(None))
     }
 }
@@ -131,6 +134,7 @@ fn check(
                 objects::check::check(&*reader, &sessions, Some(&mut copies), &mut report).await?;
             document.count(&counts);
             tables::check(&*reader, &keyrings, runtime, document).await?;
+            identities::check(&*reader, document).await?;
             drop(reader);
             at_rest.close().await
         })

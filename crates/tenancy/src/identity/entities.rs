@@ -199,7 +199,12 @@ pub fn record_key<E: Entity>(account: AccountId, id: &EntityId) -> Result<Key, K
 /// # Errors
 /// The name is not a valid part of a key.
 pub fn name_key<E: Entity>(account: AccountId, name: &str) -> Result<Key, KvError> {
-    Ok(control::IDENTITY_NAME.key(&[&account, &E::KIND, &name.to_ascii_lowercase()])?)
+    Ok(control::IDENTITY_NAME.key(&[&account, &E::KIND, &name_in_key(name)])?)
+}
+
+/// A name as the key of its [`NameEntry`] spells it. Only the names of OIDC providers have slashes, and no name has a space.
+pub fn name_in_key(name: &str) -> String {
+    name.trim_end_matches('/').to_ascii_lowercase().replace('/', " ")
 }
 
 /// The entity with this id.

@@ -7,14 +7,16 @@
 
 pub mod canned;
 mod entities;
+mod provider;
 mod revision;
 mod session;
 mod stored_policy;
 
 pub use entities::{
     Entity, EntityHead, Group, ManagedPolicy, NameEntry, PolicyRef, PolicySet, PolicyVersion, Role,
-    User, find, find_named, name_key, record_key,
+    User, find, find_named, name_in_key, name_key, record_key,
 };
+pub use provider::OidcProvider;
 pub use revision::IdentityRevision;
-pub use session::{Session, SessionOrigin, SessionPolicies, SourceKey};
+pub use session::{SESSION_MAX_SECONDS, Session, SessionOrigin, SessionPolicies, SourceKey};
 pub use stored_policy::{StorePolicyError, StoredPolicy};

@@ -1,0 +1,5 @@
+//! The face over an engine in memory.
+
+mod matrix;
+mod records;
+mod support;

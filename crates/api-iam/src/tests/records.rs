@@ -1,0 +1,103 @@
+//! The rules that a client cannot observe: formats, revisions, and the check of the store.
+
+use iam::{EntityKind, EntitySpec};
+use runtime::Progress;
+use tenancy::account::{self, Tenant, TenantError, TenantSettings};
+use tenancy::identity::{SessionOrigin, SourceKey};
+
+use super::matrix::verify;
+use super::support::{ACCOUNT, Bench, OPERATOR, allowing};
+
+async fn set_limit(bench: &Bench, limit: &str) -> Result<(), TenantError> {
+    let change = |settings: &mut TenantSettings| settings.limit = Some(limit.to_owned());
+    let Bench { kv, runtime, writer, .. } = bench;
+    account::change_settings(&**kv, runtime, writer, ACCOUNT, &change).await.map(drop)
+}
+
+#[tokio::test]
+async fn format_1_takes_only_the_keys_of_root() {
+    let bench = Bench::of_format(1).await;
+    let root = bench.root(ACCOUNT).await;
+    assert_eq!(bench.ask(Some(&root), "CreateAccessKey", &[]).await.code(), "OK");
+    let revision = bench.kv.revision().await.unwrap();
+    let refused = bench.ask(Some(&root), "CreateUser", &[("UserName", "ann")]).await;
+    assert!(refused.status == 501 && refused.body.contains("upgrade finalize"), "{refused:?}");
+    let limited = set_limit(&bench, &allowing("Action", "*")).await;
+    assert!(matches!(limited, Err(TenantError::NeedsFormat2)), "{limited:?}");
+    bench.iam.key_use_worker().step().await.unwrap();
+    assert_eq!(bench.kv.revision().await.unwrap(), revision);
+}
+
+#[tokio::test]
+async fn a_limit_is_validated_and_binds_root() {
+    let bench = Bench::of_format(2).await;
+    let root = bench.root(ACCOUNT).await;
+    assert!(matches!(set_limit(&bench, "{}").await, Err(TenantError::InvalidLimit(_))));
+    assert_eq!(bench.ask(Some(&root), "ListUsers", &[]).await.code(), "OK");
+    set_limit(&bench, &allowing("Action", "s3:*")).await.unwrap();
+    assert_eq!(bench.ask(Some(&root), "ListUsers", &[]).await.code(), "AccessDenied");
+}
+
+#[tokio::test]
+async fn only_root_changes_the_keys_of_root() {
+    let (bench, all) = (Bench::of_format(2).await, allowing("Action", "*"));
+    let (root, admin) = (bench.root(ACCOUNT).await, bench.user("admin", &all).await);
+    let origin = SessionOrigin::Key(SourceKey::Recorded(root.0.id.clone()));
+    let narrowed = bench.session(origin, Some(all), 3600).await;
+    assert_eq!(bench.ask(Some(&narrowed), "ListUsers", &[]).await.code(), "OK");
+    assert_eq!(bench.ask(Some(&narrowed), "CreateAccessKey", &[]).await.code(), "AccessDenied");
+    let key = [("AccessKeyId", root.0.id.as_str()), ("Status", "Inactive")];
+    for operation in ["UpdateAccessKey", "DeleteAccessKey"] {
+        assert_eq!(bench.ask(Some(&narrowed), operation, &key).await.code(), "AccessDenied");
+        assert_eq!(bench.ask(Some(&admin), operation, &key).await.code(), "NoSuchEntity");
+    }
+    let own = bench.ask(Some(&admin), "CreateAccessKey", &[]).await;
+    assert!(own.body.contains("<UserName>admin</UserName>"), "{}", own.code());
+    assert_eq!(bench.ask(Some(&root), "DeleteAccessKey", &key).await.code(), "OK");
+    assert_eq!(bench.ask(Some(&narrowed), "ListUsers", &[]).await.code(), "AccessDenied");
+}
+
+#[tokio::test]
+async fn the_last_use_is_stored_without_a_new_revision_and_goes_with_its_key() {
+    let bench = Bench::of_format(2).await;
+    let policy = allowing("Action", "iam:GetUser");
+    let (kept, deleted) = (bench.user("kept", &policy).await, bench.user("deleted", &policy).await);
+    for signer in [&kept, &deleted] {
+        assert_eq!(bench.ask(Some(signer), "GetUser", &[]).await.code(), "OK");
+    }
+    bench.iam.delete_key(&OPERATOR, Some("deleted"), deleted.0.id.as_str()).await.unwrap();
+    let tenant = account::find(&*bench.kv, ACCOUNT).await.unwrap();
+    assert!(matches!(bench.iam.key_use_worker().step().await, Ok(Progress::Idle(_))));
+    assert_eq!(account::find(&*bench.kv, ACCOUNT).await.unwrap(), tenant);
+    assert_eq!(bench.iam.last_use(&kept.0.id).await.unwrap().unwrap().service, "iam");
+    assert_eq!(bench.iam.last_use(&deleted.0.id).await.unwrap(), None);
+    bench.iam.delete_key(&OPERATOR, Some("kept"), kept.0.id.as_str()).await.unwrap();
+    assert_eq!(bench.iam.last_use(&kept.0.id).await.unwrap(), None);
+}
+
+#[tokio::test]
+async fn a_tenant_with_identities_is_not_deleted() {
+    let bench = Bench::of_format(2).await;
+    let (Bench { kv, runtime, writer, .. }, tenant) = (&bench, Tenant::Number(ACCOUNT));
+    let delete = || account::delete(&**kv, runtime, writer, &tenant, |_| async { Ok(false) });
+    bench.create("staff", EntitySpec::Group).await;
+    assert!(matches!(delete().await, Err(TenantError::NotEmpty(..))));
+    bench.iam.delete(&OPERATOR, EntityKind::Group.named("staff")).await.unwrap();
+    delete().await.unwrap();
+}
+
+#[tokio::test]
+async fn the_check_finds_broken_names_and_references() {
+    let bench = Bench::of_format(2).await;
+    bench.user("ann", &allowing("Action", "*")).await;
+    let group = bench.create("staff", EntitySpec::Group).await;
+    bench.iam.add_member(&OPERATOR, "staff", "ann").await.unwrap();
+    assert_eq!(verify(&bench).await, [""; 0]);
+    bench.overwrite(&format!("/identities/{ACCOUNT}/group/{}", group.head().id), None).await;
+    bench.overwrite(&format!("/identity-names/{ACCOUNT}/user/ann"), None).await;
+    bench.overwrite(&format!("/identities/{ACCOUNT}/role/AROA"), Some(r#"{"v":1}"#)).await;
+    let faults = verify(&bench).await;
+    let expected = ["cannot be read", "by its name ann", "staff names no entity", "does not exist"];
+    assert_eq!(faults.len(), expected.len(), "{faults:?}");
+    assert!(faults.iter().zip(expected).all(|(fault, part)| fault.contains(part)), "{faults:?}");
+}

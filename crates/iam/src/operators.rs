@@ -1,0 +1,74 @@
+//! Changes that only operators can make. Each would take several calls of IAM, between which a caller could hold wider rights.
+
+use kv::Write;
+use tenancy::action::iam::IamAction;
+use tenancy::identity::PolicyVersion;
+use tenancy::policy::KeyValues;
+use types::AccountId;
+
+use crate::{
+    Actor, EntityKind, EntityRef, Iam, IamError, IamResult, IdentityRecord, managed, quotas,
+};
+
+/// The versions that a policy keeps; see [`quotas::VERSIONS_PER_POLICY`].
+const VERSIONS_KEPT: usize = 5;
+
+impl Iam {
+    /// Deletes an entity with its policies or versions in one commit, after a user's keys or a group's members. A policy must be unused.
+    pub async fn purge(&self, account: AccountId, target: EntityRef<'_>) -> IamResult<()> {
+        let (actor, kind) = (&Actor::Operator(account), target.kind);
+        let action = kind.action("Delete", "")?;
+        self.retry(&|| {
+            Box::pin(async move {
+                let mut tx = self.begin(actor).await?;
+                let identity = tx.load_own(action, target, KeyValues::new()).await?;
+                let head = identity.head();
+                // Each of these steps raises the revision, so the commit below conflicts and the next attempt looks again.
+                match kind {
+                    EntityKind::User => {
+                        for key in tx.keys_of(Some(&head.id)).await? {
+                            self.access_keys.delete(&key.id).await?;
+                        }
+                    }
+                    EntityKind::Group => {
+                        for member in tx.members(&head.id).await? {
+                            self.remove_member(actor, &head.name, &member.name).await?;
+                        }
+                    }
+                    EntityKind::Policy
+                        if tx.usage().await?.contains_key(&identity.policy_ref()) =>
+                    {
+                        let message = format!("Policy {} is in use: detach it first.", head.name);
+                        return Err(IamError::DeleteConflict(message));
+                    }
+                    _ => {}
+                }
+                tx.batch.write(Write::Delete(kind.record_key(account, &head.id)?));
+                tx.delete_name(kind, &head.name)?;
+                tx.commit().await
+            })
+        })
+        .await
+    }
+
+    /// Puts a new version of a policy in force, and deletes the oldest if there are too many.
+    pub async fn replace_document(
+        &self,
+        account: AccountId,
+        policy: &str,
+        text: &str,
+    ) -> IamResult<()> {
+        managed::validate_document(text)?;
+        let created_at_ms = self.runtime.clock.now();
+        let edit = |record: &mut IdentityRecord| {
+            let IdentityRecord::Policy(policy) = record else { return Err(record.kind().unfit()) };
+            let number = policy.last_version + 1;
+            (policy.last_version, policy.default_version) = (number, number);
+            policy.versions.push(PolicyVersion { number, text: text.to_owned(), created_at_ms });
+            policy.versions.drain(..policy.versions.len().saturating_sub(VERSIONS_KEPT));
+            quotas::VERSIONS_PER_POLICY.check(policy.versions.len())
+        };
+        let asked = (IamAction::CreatePolicyVersion, EntityKind::Policy.named(policy));
+        self.edit(&Actor::Operator(account), asked, &KeyValues::new(), &edit).await.map(drop)
+    }
+}
