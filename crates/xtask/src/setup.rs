@@ -1,8 +1,8 @@
-//! Installs what the tests drive: S3 clients, an ACME CA, the servers that metadata engines use, and the tools that build and
+//! Installs what the tests drive: S3 clients, a browser, an ACME CA, the servers that metadata engines use, and the tools that build and
 //! inspect packages. Does nothing when all is there.
 //!
 //! Debian packages for the clients that are programs and for PostgreSQL, a Python environment in `.venv` with the
-//! versions pinned in `crates/conformance/requirements.txt` for those that are Python. Of etcd and promtool only the
+//! versions pinned in `crates/conformance/requirements.txt` for those that are Python. Of etcd, slapd and promtool only the
 //! programs are needed: their packages are unpacked into `.servers` and not installed. Debian has no helm, so that comes
 //! from conda-forge. The machine's configuration chooses the mirrors.
 //!
@@ -15,7 +15,8 @@ use std::process::{Command, Stdio};
 use anyhow::{Context, bail};
 
 /// Debian packages, each with one of its programs and an argument that makes the program succeed at once.
-const PROGRAMS: [(&str, &str, &str); 11] = [
+const PROGRAMS: [(&str, &str, &str); 12] = [
+    ("chromium", "chromium", "--version"),
     ("curl", "curl", "--version"),
     ("iproute2", "ip", "-V"),
     ("openssl", "openssl", "version"),
@@ -41,6 +42,8 @@ const POSTGRESQL: &str = "postgresql";
 /// Programs that are unpacked, each with the packages that may have it: Debian 13 moved promtool into a package of its own.
 const UNPACKED: [(&str, &[&str]); 2] =
     [("etcd", &["etcd-server"]), ("promtool", &["promtool", "prometheus"])];
+/// The LDAP server, and those of its libraries that curl and Python do not bring. Installing it would start a service.
+const SLAPD: [&str; 3] = ["libltdl7", "libwrap0", "slapd"];
 /// Packages are unpacked here. Crates `servers` and `conformance` look there too.
 const SERVERS: &str = ".servers";
 /// Asked by the scripts of Debian's packages whether they may start what they installed.
@@ -71,6 +74,9 @@ pub(crate) fn run(root: &Path) -> anyhow::Result<()> {
     }
     for (program, packages) in UNPACKED {
         unpack(root, program, packages)?;
+    }
+    if !root.join(SERVERS).join("usr/sbin/slapd").exists() && !runs("slapd", &["-VV"]) {
+        SLAPD.iter().try_for_each(|package| unpack_package(root, package, &[package]))?;
     }
     python_environment(root)?;
     install_helm(root)
@@ -128,6 +134,10 @@ fn unpack(root: &Path, program: &str, packages: &[&str]) -> anyhow::Result<()> {
     if runs(program, &["--version"]) || runs(&unpacked.to_string_lossy(), &["--version"]) {
         return Ok(());
     }
+    unpack_package(root, program, packages)
+}
+
+fn unpack_package(root: &Path, program: &str, packages: &[&str]) -> anyhow::Result<()> {
     if !runs("dpkg-deb", &["--version"]) {
         bail!("the tests need a recent {program}; this is no Debian, so please install it by hand");
     }
