@@ -6,6 +6,7 @@
 mod attacks_e2e;
 mod clients_e2e;
 mod headers_e2e;
+mod identities;
 mod matrix;
 mod objects_e2e;
 mod server_e2e;

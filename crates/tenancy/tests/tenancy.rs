@@ -14,7 +14,8 @@ use tenancy::action::{
 };
 use tenancy::directory::{self, BucketEntry};
 use tenancy::{
-    AccessKey, Authorized, Credentials, Gate, Principal, Refusal, RequestContext, Secret, account,
+    AccessKey, Authorized, Credentials, Gate, Principal, Refusal, RequestContext, Requester,
+    Secret, account,
 };
 use types::{
     AccessKeyId, AccountId, BatchId, BucketId, BucketName, ErrorKind, ObjectKey, SessionId,
@@ -180,10 +181,10 @@ async fn an_account_does_everything_to_its_own_and_nothing_to_others() {
     assert_eq!((bucket.id, bucket.owner), (BucketId::new(1), account_id(1)));
     assert_eq!((&bucket.name, bucket.created_at), (&mine, UnixMillis(5)));
     assert_eq!(bucket.token(), types::Token::of(&1_u64.to_be_bytes()));
-    assert_eq!(proof.principal(), &owner);
+    assert_eq!(proof.principal(), Some(&owner));
     let proof: Authorized<GetObject> =
         gate.authorize(&owner, (mine.clone(), key()), &expecting(1)).await.expect("allowed");
-    assert_eq!(proof.into_resource().key, key(), "never cleaned, never normalised");
+    assert_eq!(proof.resource().key, key(), "never cleaned, never normalised");
 
     let denied = |result: Result<(), Refusal>| {
         let refusal = result.expect_err("denied");
@@ -194,7 +195,9 @@ async fn an_account_does_everything_to_its_own_and_nothing_to_others() {
     denied(gate.authorize::<DeleteBucket>(&other, mine.clone(), &expecting(1)).await.map(drop));
     denied(gate.authorize::<PutObject>(&other, (mine.clone(), key()), plain).await.map(drop));
     denied(
-        gate.authorize_each::<DeleteObject>(&other, mine.clone(), [key()], plain).await.map(drop),
+        gate.authorize_each::<DeleteObject>(Requester::new(&other, plain), mine.clone(), [key()])
+            .await
+            .map(drop),
     );
     // The caller's own condition: another owner than it expects.
     denied(gate.authorize::<ListBucket>(&owner, mine.clone(), &expecting(2)).await.map(drop));
@@ -207,7 +210,8 @@ async fn an_account_does_everything_to_its_own_and_nothing_to_others() {
     );
 
     let keys = ["a", "b", "a"].map(|k| ObjectKey::new(k).expect("a key"));
-    let answers = gate.authorize_each(&owner, mine.clone(), keys.clone(), plain).await;
+    let answers =
+        gate.authorize_each(Requester::new(&owner, plain), mine.clone(), keys.clone()).await;
     let proofs: Vec<Authorized<DeleteObject>> =
         answers.expect("allowed").into_iter().map(|answer| answer.expect("allowed")).collect();
     assert!(proofs.iter().map(|p| &p.resource().key).eq(&keys));

@@ -1,6 +1,9 @@
-//! Every operation × {nobody, a key that is not known, a wrong secret, another account, the owner}: a denial never
-//! reaches the store behind the directory of buckets.
+//! Every operation × every kind of caller. A denial reads no body, no record of the bucket's own, and writes nothing.
 
+use base64::prelude::{BASE64_STANDARD, Engine as _};
+use types::UnixMillis;
+
+use super::identities::{BOUNDED_USER, Signer, TenantIdentities, USER_WITH, USER_WITHOUT};
 use super::support::*;
 use crate::changes::{CHANGES, TargetKind};
 use crate::ops::Operation;
@@ -22,6 +25,7 @@ fn request_for(operation: Operation) -> Request {
         Operation::ListObjects => Request::new("GET", "/theirs"),
         Operation::ListObjectsV2 => Request::new("GET", "/theirs?list-type=2"),
         Operation::PutObject => Request::new("PUT", "/theirs/k").body(b"new"),
+        Operation::PostObject => form(None),
         Operation::GetObject => Request::new("GET", "/theirs/k"),
         Operation::HeadObject => Request::new("HEAD", "/theirs/k"),
         Operation::CopyObject => {
@@ -48,12 +52,20 @@ fn request_for(operation: Operation) -> Request {
         Operation::ListTagsForResource => request_for_resource("GET"),
         Operation::TagResource => request_for_resource("POST"),
         Operation::UntagResource => request_for_resource("DELETE"),
+        Operation::GetAccountPublicAccessBlock => request_for_account("GET"),
+        Operation::PutAccountPublicAccessBlock => request_for_account("PUT"),
+        Operation::DeleteAccountPublicAccessBlock => request_for_account("DELETE"),
         _ => request_for_setting(operation),
     }
 }
 
 fn request_for_resource(method: &'static str) -> Request {
     Request::new(method, "/v20180820/tags/arn%3Aaws%3As3%3A%3A%3Atheirs")
+        .header("x-amz-account-id", "000000000001")
+}
+
+fn request_for_account(method: &'static str) -> Request {
+    Request::new(method, "/v20180820/configuration/publicAccessBlock")
         .header("x-amz-account-id", "000000000001")
 }
 
@@ -113,56 +125,176 @@ pub(super) fn crc32(bytes: &[u8]) -> String {
     objects::ChecksumValue::of(objects::ChecksumAlgorithm::Crc32, bytes).to_base64()
 }
 
-#[tokio::test(flavor = "multi_thread")]
-async fn every_operation_for_everybody() {
-    let server = Server::start().await;
-    server.ask("PUT", "/theirs", b"").await.ok(200);
-    server.ask("PUT", "/theirs/k", b"old").await.ok(200);
-    server.calls.take();
-    for operation in Operation::ALL.iter().copied() {
-        let request = request_for(operation);
-        let name = operation.name();
-        let unknown = Identity2 { key: "NOSUCHKEY", secret: OWNER.secret };
-        let wrong = Identity2 { key: OWNER.key, secret: "a guess" };
-        let presigned = |identity| request.clone().presign(identity, 60);
-        for (who, request, code) in [
-            ("nobody", request.clone(), "AccessDenied"),
-            ("unknown", request.clone().sign(unknown), "InvalidAccessKeyId"),
-            ("wrong", request.clone().sign(wrong), "SignatureDoesNotMatch"),
-            ("presigned unknown", presigned(unknown), "InvalidAccessKeyId"),
-            ("presigned wrong", presigned(wrong), "SignatureDoesNotMatch"),
-        ] {
-            let answer = server.send(&request).await;
-            assert_eq!(answer.status, 403, "{name} by {who}: {answer:?}");
-            if request.method != "HEAD" {
-                answer.refused(403, code);
-            }
-            let reached = server.calls.take();
-            assert_eq!(reached, (0, vec![]), "{name} by {who} reached the store");
+/// An upload by form, which carries its signature in its fields.
+fn form(signer: Option<&Signer>) -> Request {
+    let request =
+        Request::new("POST", "/theirs").header("content-type", "multipart/form-data; boundary=x");
+    let mut fields = vec![("key", "k".to_owned())];
+    if let Some(Signer { key, token }) = signer {
+        fields.push(("x-amz-algorithm", "AWS4-HMAC-SHA256".to_owned()));
+        fields.push(("x-amz-credential", format!("{}/{}", key.key, request.scope())));
+        fields.push(("x-amz-date", request.date.clone()));
+        fields.extend(token.clone().map(|token| ("x-amz-security-token", token)));
+        let conditions = fields.iter().map(|(name, value)| format!(r#"{{"{name}":"{value}"}}"#));
+        let conditions = conditions.collect::<Vec<_>>().join(",");
+        let policy = BASE64_STANDARD.encode(format!(
+            r#"{{"expiration":"2999-01-01T00:00:00Z","conditions":[{{"bucket":"theirs"}},{conditions}]}}"#
+        ));
+        fields.push(("x-amz-signature", request.sign_text(*key, &policy)));
+        fields.push(("policy", policy));
+    }
+    fields.push(("file", "new".to_owned()));
+    let part = |(name, value): &(&str, String)| {
+        format!("--x\r\nContent-Disposition: form-data; name={name}\r\n\r\n{value}\r\n")
+    };
+    let body: String = fields.iter().map(part).chain(["--x--\r\n".to_owned()]).collect();
+    request.body(body.as_bytes())
+}
+
+/// The actions that AWS asks for an operation, its own first.
+fn actions_of(operation: Operation) -> Vec<String> {
+    let name = operation.name();
+    let actions = match name {
+        "ListBuckets" => "ListAllMyBuckets",
+        "HeadBucket" | "ListObjects" | "ListObjectsV2" => "ListBucket",
+        "ListObjectVersions" => "ListBucketVersions",
+        "ListMultipartUploads" => "ListBucketMultipartUploads",
+        "ListParts" => "ListMultipartUploadParts",
+        "HeadObject" => "GetObject",
+        "GetObjectAttributes" => "GetObjectAttributes GetObject",
+        "DeleteObjects" => "DeleteObject",
+        "CopyObject" | "UploadPartCopy" => "PutObject GetObject",
+        "PostObject" | "CreateMultipartUpload" | "UploadPart" | "CompleteMultipartUpload" => {
+            "PutObject"
         }
-        for request in [request.clone().sign(OTHER), presigned(OTHER)] {
-            let answer = server.send(&request).await;
-            let (_, others) = server.calls.take();
-            match operation {
-                Operation::ListBuckets => {
-                    assert!(!answer.ok(200).text().contains("theirs"));
-                }
-                Operation::CreateBucket => {
-                    answer.refused(409, "BucketAlreadyExists");
-                }
-                _ => {
-                    assert_eq!(answer.status, 403, "{name} by another account: {answer:?}");
-                    assert!(others.is_empty(), "{name} by another account reached {others:?}");
-                }
+        "GetBucketNotificationConfiguration" => "GetBucketNotification",
+        "DeleteBucketLifecycle" => "PutLifecycleConfiguration",
+        "DeleteBucketPolicy" | "DeleteBucketWebsite" | "DeleteBucket" => name,
+        _ => return vec![format!("s3:{}", action_of_setting(name))],
+    };
+    actions.split(' ').map(|action| format!("s3:{action}")).collect()
+}
+
+fn action_of_setting(operation: &str) -> String {
+    let verbs = [("DeleteObject", "DeleteObject"), ("Delete", "Put"), ("ListBucket", "GetBucket")];
+    let verb = verbs.into_iter().find(|(verb, _)| operation.starts_with(verb));
+    let name = verb.map_or_else(|| operation.to_owned(), |(a, b)| operation.replacen(a, b, 1));
+    match (name.split_at(3), name.trim_end_matches('s')) {
+        ((verb, "PublicAccessBlock" | "ObjectLockConfiguration"), _) => {
+            name.replacen(verb, &format!("{verb}Bucket"), 1)
+        }
+        ((_, "BucketEncryption" | "BucketReplication"), _) => {
+            name.replace("Bucket", "") + "Configuration"
+        }
+        (_, single) if single.ends_with("Configuration") => single.replace("Bucket", ""),
+        _ => name,
+    }
+}
+
+fn signed(operation: Operation, mut request: Request, signer: Option<&Signer>) -> Request {
+    let Some(signer) = signer.filter(|_| operation != Operation::PostObject) else {
+        return if operation == Operation::PostObject { form(signer) } else { request };
+    };
+    if let Some(token) = &signer.token {
+        request = request.header("x-amz-security-token", token);
+    }
+    request.sign(signer.key)
+}
+
+/// Expects a refusal that has touched nothing. The body is held back: a server that wants it answers 100.
+async fn assert_refused(
+    server: &Server,
+    operation: Operation,
+    signer: Option<&Signer>,
+    (who, status, code): (&str, u16, &str),
+) {
+    let mut request = request_for(operation);
+    let is_copy = [Operation::CopyObject, Operation::UploadPartCopy].contains(&operation);
+    if ["PUT", "POST"].contains(&request.method) && request.body.is_empty() && !is_copy {
+        request = request.body(b"<never-sent/>");
+    }
+    // An address of its own keeps these failures from being slowed down as guesses.
+    let client = format!("192.0.2.{}", operation as u8);
+    let request = signed(operation, request, signer).header("x-forwarded-for", &client);
+    let bytes = match operation {
+        Operation::PostObject => request.to_bytes(),
+        _ => request.clone().header("expect", "100-continue").head(Some(request.body.len())),
+    };
+    server.calls.take();
+    let mut connection = server.connect().await;
+    connection.write(&bytes).await;
+    let (answer, name) = (connection.read(request.method).await, operation.name());
+    assert_eq!(answer.status, status, "{name} by {who}: {answer:?}");
+    if request.method != "HEAD" {
+        answer.refused(status, code);
+    }
+    let (look_ups, mut others) = server.calls.take();
+    // The gate reads the policies of a user or a role from a snapshot.
+    others.retain(|call| call != "snapshot" || !who.contains("user"));
+    assert!(others.is_empty(), "{name} by {who} reached {others:?}");
+    assert!(code == "AccessDenied" || look_ups == 0, "{name} by {who} reached the gate");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn every_operation_for_every_identity() {
+    let server = Server::start().await;
+    let tenant = TenantIdentities::new(&server).await;
+    let (role, expired) = (tenant.session(UnixMillis(1 << 50)), tenant.session(UnixMillis(1)));
+    server.ask("PUT", "/theirs", b"").await.ok(200);
+    for operation in Operation::ALL.iter().copied() {
+        tenant.allow(&actions_of(operation)).await;
+        let unknown = Identity2 { key: "NOSUCHKEY", ..OWNER };
+        let wrong = Identity2 { secret: "a guess", ..OWNER };
+        for (signer, refusal) in [
+            (None, ("anonymous", 403, "AccessDenied")),
+            (Some(unknown.into()), ("an unknown key", 403, "InvalidAccessKeyId")),
+            (Some(wrong.into()), ("a wrong secret", 403, "SignatureDoesNotMatch")),
+            (Some(USER_WITHOUT.into()), ("a user without the action", 403, "AccessDenied")),
+            (Some(BOUNDED_USER.into()), ("a user with a boundary", 403, "AccessDenied")),
+            (Some(expired.clone()), ("an expired session", 400, "ExpiredToken")),
+        ] {
+            assert_refused(&server, operation, signer.as_ref(), refusal).await;
+        }
+        match operation {
+            Operation::ListBuckets => {
+                let answer = server.send(&request_for(operation).sign(OTHER)).await;
+                assert!(!answer.ok(200).text().contains("theirs"));
             }
+            Operation::CreateBucket => {
+                let answer = server.send(&request_for(operation).sign(OTHER)).await;
+                answer.refused(409, "BucketAlreadyExists");
+            }
+            _ => {
+                let refusal = ("another tenant", 403, "AccessDenied");
+                assert_refused(&server, operation, Some(&OTHER.into()), refusal).await;
+            }
+        }
+        for signer in [USER_WITH.into(), role.clone(), OWNER.into()] {
+            server.ask("PUT", "/theirs/k", b"old").await.ok(200);
+            let request = signed(operation, request_for(operation), Some(&signer));
+            let answer = server.send(&request).await;
+            let is_served = answer.status != 403 && answer.status < 500;
+            let is_served = is_served && !answer.text().contains("AccessDenied");
+            assert!(is_served, "{} by {}: {answer:?}", operation.name(), signer.key.key);
         }
     }
-    let unchanged = server.ask("GET", "/theirs/k", b"").await;
-    assert_eq!(unchanged.ok(200).body, b"old");
-    for operation in Operation::ALL.iter().copied() {
-        let answer = server.send(&request_for(operation).sign(OWNER)).await;
-        assert_ne!(answer.status, 403, "{} by the owner: {answer:?}", operation.name());
-        assert_ne!(answer.status / 100, 5, "{} by the owner: {answer:?}", operation.name());
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn no_operation_serves_the_presigned_url_of_another_tenant_or_a_wrong_secret() {
+    let server = Server::start().await;
+    server.ask("PUT", "/theirs", b"").await.ok(200);
+    let own = [Operation::ListBuckets, Operation::CreateBucket, Operation::PostObject];
+    for operation in Operation::ALL.iter().copied().filter(|it| !own.contains(it)) {
+        let client = format!("192.0.2.{}", operation as u8);
+        let unknown = Identity2 { key: "NOSUCHKEY", ..OWNER };
+        for identity in [OTHER, unknown, Identity2 { secret: "a guess", ..OWNER }] {
+            let request = request_for(operation).presign(identity, 60);
+            server.calls.take();
+            let answer = server.send(&request.header("x-forwarded-for", &client)).await;
+            assert_eq!(answer.status, 403, "{}: {answer:?}", operation.name());
+            assert_eq!(server.calls.take().1, Vec::<String>::new(), "{}", operation.name());
+        }
     }
 }
 

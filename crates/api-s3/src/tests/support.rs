@@ -18,7 +18,7 @@ use placement::{Drive, DriveRole, DriveTier, Layout};
 use runtime::Runtime;
 use runtime::disk::RealDisk;
 use shards::{Identity, Store, StoreOptions};
-use tenancy::{AccessKey, Credentials, Gate, Secret};
+use tenancy::{AccessKey, CredentialKind, Credentials, Gate, Secret};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
@@ -45,6 +45,9 @@ pub(super) struct Server {
     pub(super) address: std::net::SocketAddr,
     pub(super) calls: Arc<Calls>,
     pub(super) engine: Engine,
+    /// The store, past the counting of calls.
+    pub(super) kv: Arc<dyn Kv>,
+    pub(super) credentials: Credentials,
     stop: Option<oneshot::Sender<()>>,
     task: Option<tokio::task::JoinHandle<std::io::Result<()>>>,
     _dirs: tempfile::TempDir,
@@ -82,7 +85,8 @@ impl Server {
         let options = kv_local::LsmOptions { reserve_bytes: 0, ..Default::default() };
         let lsm = kv_local::Lsm::open(&dirs.path().join("meta"), runtime.clone(), options);
         let calls = Arc::new(Calls::default());
-        let kv = Interposed::new(lsm.expect("opened"), calls.clone());
+        let (lsm, credentials) = (lsm.expect("opened"), credentials());
+        let kv = Interposed::new(lsm.clone(), calls.clone());
         let engine = Engine::start(EngineConfig {
             kv: kv.clone(),
             carrier: Arc::new(LocalTransport::new(stores)),
@@ -100,15 +104,19 @@ impl Server {
         let config = S3Config {
             engine: engine.clone(),
             gate: Gate::new(kv),
-            credentials: credentials(),
+            credentials: credentials.clone(),
             region: REGION.to_owned(),
             any_region: false,
+            bucket_logs: None,
             domains: vec!["localhost".to_owned()],
             signature_version_2: true,
+            signature_version_2_headers: false,
             health: Arc::new(|| Box::pin(async { true })),
             trusted_proxies: "127.0.0.1".parse().into_iter().collect(),
             runtime,
             limits,
+            other_faces: Vec::new(),
+            website: crate::WebsiteConfig::default(),
         };
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
@@ -120,7 +128,8 @@ impl Server {
                 let _ = stopped.await;
             }),
         ));
-        Self { address, calls, engine, stop: Some(stop), task: Some(task), _dirs: dirs }
+        let (stop, task) = (Some(stop), Some(task));
+        Self { address, calls, engine, kv: lsm, credentials, stop, task, _dirs: dirs }
     }
 
     /// Begins the shutdown.
@@ -154,12 +163,15 @@ impl Server {
 }
 
 fn credentials() -> Credentials {
-    Credentials::new([(OWNER, 1), (OTHER, 2)].map(|(identity, account)| AccessKey {
-        kind: tenancy::CredentialKind::Configured,
+    let roots = [(OWNER, 1), (OTHER, 2)].map(|root| (root, CredentialKind::Configured));
+    let users = super::identities::USERS.map(|user| ((user, 1), CredentialKind::Recorded));
+    let keys = roots.into_iter().chain(users).map(|((identity, account), kind)| AccessKey {
+        kind,
         account: AccountId::new(account).expect("an account"),
         id: AccessKeyId::new(identity.key).expect("a key id"),
         secret: Secret::new(identity.secret),
-    }))
+    });
+    Credentials::new(keys).with_own_keyring(&*Runtime::real().entropy)
 }
 
 /// A request, built up and then signed.
@@ -247,7 +259,7 @@ impl Request {
         found.map(|(_, v)| v.clone()).unwrap_or_default()
     }
 
-    fn scope(&self) -> String {
+    pub(super) fn scope(&self) -> String {
         format!("{}/{REGION}/s3/aws4_request", &self.date[..8])
     }
 
@@ -266,12 +278,16 @@ impl Request {
             format!("{}\n{path}\n{}\n{lines}\n{signed}\n{payload}", self.method, query.join("&"));
         let hash = hex(digest::digest(&digest::SHA256, canonical.as_bytes()).as_ref());
         let text = format!("AWS4-HMAC-SHA256\n{}\n{}\n{hash}", self.date, self.scope());
+        (signed, self.sign_text(identity, &text))
+    }
+
+    pub(super) fn sign_text(&self, identity: Identity2, text: &str) -> String {
         let mut key = format!("AWS4{}", identity.secret).into_bytes();
-        for part in [&self.date[..8], REGION, "s3", "aws4_request", &text] {
+        for part in [&self.date[..8], REGION, "s3", "aws4_request", text] {
             let key_now = hmac::Key::new(hmac::HMAC_SHA256, &key);
             key = hmac::sign(&key_now, part.as_bytes()).as_ref().to_vec();
         }
-        (signed, hex(&key))
+        hex(&key)
     }
 
     pub(super) fn head(&self, content_length: Option<usize>) -> Vec<u8> {
@@ -430,7 +446,7 @@ pub(super) struct Calls {
 
 impl Calls {
     fn key(&self, key: &Key) {
-        if key.as_bytes().starts_with(b"/buckets/") {
+        if [&b"/buckets/"[..], b"/tenants/"].iter().any(|it| key.as_bytes().starts_with(it)) {
             self.directory.fetch_add(1, Ordering::SeqCst);
         } else {
             self.other(&format!("get {:?}", String::from_utf8_lossy(key.as_bytes())));
@@ -441,7 +457,7 @@ impl Calls {
         self.others.lock().push(what.to_owned());
     }
 
-    /// Look-ups of the directory, and everything else, since the last time.
+    /// The gate's look-ups of buckets and tenants, and everything else, since the last time.
     pub(super) fn take(&self) -> (usize, Vec<String>) {
         (self.directory.swap(0, Ordering::SeqCst), std::mem::take(&mut *self.others.lock()))
     }
@@ -452,7 +468,7 @@ impl Interposer for Calls {
     async fn before(&self, call: interpose::Call<'_>) -> Result<(), KvError> {
         match call {
             interpose::Call::Get(key) => self.key(key),
-            interpose::Call::MultiGet => self.other("multi_get"),
+            interpose::Call::MultiGet(keys) => keys.iter().for_each(|key| self.key(key)),
             interpose::Call::Scan => self.other("scan"),
             interpose::Call::Snapshot => self.other("snapshot"),
             _ => {}
