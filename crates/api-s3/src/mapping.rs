@@ -104,6 +104,11 @@ fn store(error: StoreError) -> ApiError {
     }
 }
 
+/// The error with which a body's stream refuses the request; [`body`] turns it back into `code`.
+pub(crate) fn refused_body(code: Code) -> BodyError {
+    BodyError::Refused(code.as_str().to_owned())
+}
+
 /// The body could not be read.
 pub(crate) fn body(error: BodyError) -> ApiError {
     match error {

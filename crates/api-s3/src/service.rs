@@ -157,10 +157,12 @@ impl Service {
         path: &str,
         exchange: &mut Exchange,
     ) -> ApiResult<Reply> {
-        let form =
-            PostedForm::read(request, (&self.verifier, &self.policy), &exchange.pacer()).await?;
-        admit(exchange, form.principal.as_ref()).await?;
-        let call = form.into_call(path)?;
+        let (form, checks) = (PostedForm::read(request).await?, (&self.verifier, &self.policy));
+        let signer =
+            request_checks::verify_form(&form.request, &form.fields, checks, &exchange.pacer())
+                .await?;
+        admit(exchange, signer.as_ref().map(|(principal, _)| principal)).await?;
+        let call = form.into_call(signer, path)?;
         describe(exchange, call.operation.name(), &call.target);
         dispatch::perform(call).await
     }

@@ -48,7 +48,7 @@ impl From<Fault> for BodyError {
         match fault {
             Fault::Incomplete => Self::Incomplete,
             Fault::TooLong => Self::TooLong,
-            Fault::Refused(code) => Self::Refused(code.as_str().to_owned()),
+            Fault::Refused(code) => crate::mapping::refused_body(code),
         }
     }
 }

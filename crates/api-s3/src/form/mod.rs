@@ -1,17 +1,14 @@
-//! Uploads by HTML form. [`PostedForm`] reads the fields and finds their signer; after admission it checks the form's policy, and turns the
+//! Uploads by HTML form. [`PostedForm`] reads the fields; after the request checks have found their signer, it checks the form's policy, and turns the
 //! fields into the headers of a call. So PostObject has the parsers, permissions and condition keys of PutObject.
 //!
 //! Not here: storing the file, and the reply (`ops/post_object.rs`).
 
 mod policy;
 mod reader;
-mod signature;
 
 use std::ops::RangeInclusive;
 use std::pin::pin;
 
-use front::GuessPacer;
-use front::signature::Verifier;
 use futures::future::{Either, select};
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use tenancy::Principal;
@@ -24,7 +21,6 @@ use crate::error::{ApiError, ApiResult, Code};
 use crate::features::tags;
 use crate::headers::only_header;
 use crate::query::encode_url;
-use crate::request_checks::Policy;
 use crate::xml::Element;
 use crate::{mapping, not_implemented};
 
@@ -67,23 +63,16 @@ pub(crate) struct FormUpload {
     pub(crate) location: String,
 }
 
-/// A form whose fields are read and whose signer is known.
+/// A form whose fields are read.
 pub(crate) struct PostedForm {
-    request: Call,
-    fields: FormFields,
+    pub(crate) request: Call,
+    pub(crate) fields: FormFields,
     reader: FormReader,
-    /// `None` for an anonymous form.
-    pub(crate) principal: Option<Principal>,
-    signature: Option<SignatureFacts>,
 }
 
 impl PostedForm {
     /// Reads the fields of `request` within the time for a request's head, because their sender is still unknown.
-    pub(crate) async fn read(
-        mut request: Call,
-        checks: (&Verifier, &Policy),
-        pacer: &GuessPacer,
-    ) -> ApiResult<Self> {
+    pub(crate) async fn read(mut request: Call) -> ApiResult<Self> {
         let content_type =
             only_header(&request.headers, "content-type")?.unwrap_or_default().to_owned();
         if !content_type
@@ -104,23 +93,18 @@ impl PostedForm {
             Either::Left((fields, _)) => fields?,
             Either::Right(_) => return Err(Code::RequestTimeout.into()),
         };
-        let signer = signature::verify(&fields, checks, request.context.time, pacer).await?;
-        let (principal, signature) = match (signer, request.signature) {
-            (Some((principal, facts)), None) => (Some(principal), Some(facts)),
-            // The holder of a presigned URL could choose any key.
-            (None, facts) if facts.is_none_or(|facts| facts.auth_type == "REST-HEADER") => {
-                (request.principal.clone(), facts)
-            }
-            _ => return Err(signature::ambiguous()),
-        };
-        Ok(Self { request, fields, reader, principal, signature })
+        Ok(Self { request, fields, reader })
     }
 
-    /// Checks the form against its policy, and gives its call. `path` is that of the request.
-    pub(crate) fn into_call(self, path: &str) -> ApiResult<Call> {
-        let Self { request, mut fields, reader, principal, signature } = self;
+    /// Checks the form against its policy, and gives the call of its `signer`. `path` is that of the request.
+    pub(crate) fn into_call(
+        self,
+        signer: Option<(Principal, SignatureFacts)>,
+        path: &str,
+    ) -> ApiResult<Call> {
+        let (Self { request, mut fields, reader }, (principal, signature)) = (self, signer.unzip());
         let (bucket, context) = (request.bucket()?.clone(), request.context);
-        let key = parse_key(signature::required(&fields, "key")?)?;
+        let key = parse_key(required(&fields, "key")?)?;
         fields.insert("bucket".to_owned(), bucket.as_str().to_owned());
         let mut lengths = ANY_LENGTH;
         if let Some(text) = fields.get("policy") {
@@ -141,6 +125,21 @@ impl PostedForm {
         *call.form.get_mut() = Some(Box::new(FormUpload { fields, reader, lengths, location }));
         Ok(call)
     }
+}
+
+/// The field `name`, in any case.
+pub(crate) fn required<'f>(fields: &'f FormFields, name: &'static str) -> ApiResult<&'f str> {
+    let missing = || {
+        let message = format!(
+            "Bucket POST must contain a field named '{name}'. If it is specified, please check the order of the fields."
+        );
+        ApiError::argument(name, "", message)
+    };
+    fields
+        .get(&name.to_ascii_lowercase())
+        .map(String::as_str)
+        .filter(|value| !value.is_empty())
+        .ok_or_else(missing)
 }
 
 fn headers_of(fields: &FormFields, of_request: &HeaderMap) -> ApiResult<HeaderMap> {

@@ -8,7 +8,6 @@ use bytes::{Buf as _, Bytes, BytesMut};
 use futures::{StreamExt as _, stream};
 use objects::{BodyError, BodyStream, ESTIMATE_ERROR_MAX_BYTES};
 
-use crate::body::Fault;
 use crate::error::{ApiError, ApiResult, Code};
 use crate::mapping;
 
@@ -112,7 +111,7 @@ impl FormReader {
                 return Ok((self.buffer.split_to(certain).freeze(), false));
             }
             if !self.receive().await? {
-                return Err(Fault::Refused(Code::MalformedPost).into());
+                return Err(mapping::refused_body(Code::MalformedPost));
             }
         }
     }
@@ -120,7 +119,7 @@ impl FormReader {
     /// Reads from the file's delimiter to the end of the body, which must have the last delimiter.
     async fn read_end(&mut self) -> Result<(), BodyError> {
         if self.unread_bytes + self.buffer.len() as u64 > ESTIMATE_ERROR_MAX_BYTES {
-            return Err(Fault::Refused(Code::MalformedPost).into());
+            return Err(mapping::refused_body(Code::MalformedPost));
         }
         while self.receive().await? {}
         let last = [&self.delimiter[..], b"--"].concat();
@@ -129,7 +128,7 @@ impl FormReader {
         if is_delimiter && find(&self.buffer, &last).is_some() {
             Ok(())
         } else {
-            Err(Fault::Refused(Code::MalformedPost).into())
+            Err(mapping::refused_body(Code::MalformedPost))
         }
     }
 

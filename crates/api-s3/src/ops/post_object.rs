@@ -12,7 +12,6 @@ use objects::{
 use tenancy::action::PutObject;
 
 use super::object_reply::{quoted, written};
-use crate::body::Fault;
 use crate::call::Call;
 use crate::error::{ApiError, ApiResult, Code};
 use crate::form::{FormFields, FormUpload};
@@ -66,9 +65,9 @@ fn limited(mut file: BodyStream, lengths: RangeInclusive<u64>) -> BodyStream {
         let piece = ready!(file.poll_next_unpin(cx)).transpose()?;
         len += piece.as_ref().map_or(0, |piece| piece.len() as u64);
         Poll::Ready(match piece {
-            _ if len > *lengths.end() => Some(Err(Fault::Refused(Code::EntityTooLarge).into())),
+            _ if len > *lengths.end() => Some(Err(mapping::refused_body(Code::EntityTooLarge))),
             None if len < *lengths.start() => {
-                Some(Err(Fault::Refused(Code::EntityTooSmall).into()))
+                Some(Err(mapping::refused_body(Code::EntityTooSmall)))
             }
             piece => piece.map(Ok),
         })

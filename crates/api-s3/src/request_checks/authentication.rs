@@ -72,7 +72,7 @@ pub(crate) async fn verify(
     })
 }
 
-pub(crate) fn refusal(error: SignatureError, means: Means, now: UnixMillis) -> ApiError {
+pub(super) fn refusal(error: SignatureError, means: Means, now: UnixMillis) -> ApiError {
     match error {
         SignatureError::Missing => Code::AccessDenied.into(),
         SignatureError::Ambiguous => ApiError::argument(
@@ -194,7 +194,7 @@ fn denied(message: &'static str) -> ApiError {
     ApiError::with(Code::AccessDenied, message)
 }
 
-pub(crate) fn version_2_refused() -> ApiError {
+pub(super) fn version_2_refused() -> ApiError {
     ApiError::with(
         Code::InvalidRequest,
         "The authorization mechanism you have provided is not supported. Please use AWS4-HMAC-SHA256.",

@@ -8,6 +8,7 @@
 
 mod anonymous;
 mod authentication;
+mod form_signature;
 mod payload;
 mod version_2;
 
@@ -24,7 +25,8 @@ use crate::query::Query;
 use crate::route::route;
 use crate::{misdirected, parameters, s3_control};
 
-pub(crate) use authentication::{refusal as signature_refusal, verify, version_2_refused};
+pub(crate) use authentication::verify;
+pub(crate) use form_signature::verify_form;
 pub(crate) use payload::{Payload, Trailer, framed_otherwise};
 
 /// The settings that the checks apply.

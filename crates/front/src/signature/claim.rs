@@ -68,8 +68,15 @@ impl Claim {
             return Err(SignatureError::UnsupportedScheme(scheme.to_owned()));
         }
         let fields = parse_fields(fields, service)?;
-        let date = only_header(headers, "x-amz-date")?.ok_or(Malformed::MissingDate)?;
-        Ok(Self::of_version_4(service, fields, date, None)?)
+        let date: Option<Cow<'_, str>> = match only_header(headers, "x-amz-date")? {
+            // botocore dates a request by `Date` if its caller has set that. The signature covers the same time in the basic form.
+            None if service == Service::S3 => only_header(headers, "date")?
+                .and_then(timestamp::parse_rfc_2822)
+                .and_then(|seconds| timestamp::format(UnixMillis(seconds * 1000)))
+                .map(Cow::Owned),
+            date => date.map(Cow::Borrowed),
+        };
+        Ok(Self::of_version_4(service, fields, &date.ok_or(Malformed::MissingDate)?, None)?)
     }
 
     /// Where a request for S3 has its signature.

@@ -5,20 +5,37 @@ use front::signature::{FormCredential, Means, SKEW_MAX_SECONDS, SignedForm, Veri
 use tenancy::Principal;
 use types::UnixMillis;
 
-use super::reader::FormFields;
+use super::Policy;
+use super::authentication::{refusal, version_2_refused};
 use crate::address::clip;
+use crate::call::CallHead;
 use crate::condition_keys::SignatureFacts;
 use crate::dates::parse_iso8601;
 use crate::error::{ApiError, ApiResult, Code};
+use crate::form::{FormFields, required};
 use crate::headers::BUCKET_REGION;
-use crate::request_checks::{Policy, signature_refusal, version_2_refused};
 
 const ALGORITHM: &str = "x-amz-algorithm";
 const CREDENTIAL: &str = "x-amz-credential";
 const DATE: &str = "x-amz-date";
 
-/// Verifies the form's signature; `None` for a form without one.
-pub(super) async fn verify(
+/// The signer of a form: of its policy, or else of the request's `Authorization` header. `None` for an anonymous form.
+pub(crate) async fn verify_form(
+    request: &CallHead,
+    fields: &FormFields,
+    checks: (&Verifier, &Policy),
+    pacer: &GuessPacer,
+) -> ApiResult<Option<(Principal, SignatureFacts)>> {
+    let of_request = request.principal.clone().zip(request.signature);
+    match (verify_policy(fields, checks, request.context.time, pacer).await?, of_request) {
+        (signer, None) => Ok(signer),
+        // Not a presigned URL, whose holder could choose any key.
+        (None, Some(signer)) if signer.1.auth_type == "REST-HEADER" => Ok(Some(signer)),
+        _ => Err(ambiguous()),
+    }
+}
+
+async fn verify_policy(
     fields: &FormFields,
     (verifier, settings): (&Verifier, &Policy),
     now: UnixMillis,
@@ -46,7 +63,7 @@ pub(super) async fn verify(
         token: fields.get("x-amz-security-token").map(String::as_str),
     };
     let verified = verifier.verify_form(&form, now, pacer).await;
-    let principal = verified.map_err(|error| signature_refusal(error, Means::Query, now))?;
+    let principal = verified.map_err(|error| refusal(error, Means::Query, now))?;
     Ok(Some((principal, SignatureFacts { auth_type: "POST", is_version_2, signed_at })))
 }
 
@@ -90,22 +107,7 @@ fn parse_basic(text: &str) -> Option<UnixMillis> {
         .filter(|_| text.len() == 16)
 }
 
-/// The field `name`, in any case.
-pub(super) fn required<'f>(fields: &'f FormFields, name: &'static str) -> ApiResult<&'f str> {
-    let missing = || {
-        let message = format!(
-            "Bucket POST must contain a field named '{name}'. If it is specified, please check the order of the fields."
-        );
-        ApiError::argument(name, "", message)
-    };
-    fields
-        .get(&name.to_ascii_lowercase())
-        .map(String::as_str)
-        .filter(|value| !value.is_empty())
-        .ok_or_else(missing)
-}
-
-pub(super) fn ambiguous() -> ApiError {
+fn ambiguous() -> ApiError {
     ApiError::with(
         Code::InvalidArgument,
         "Only one auth mechanism allowed; sign the form's policy once, and not the request.",
