@@ -58,6 +58,12 @@ impl Arguments {
                 "`{name}` is not known here; see GET /openapi.json"
             )));
         }
+        if !self.takes_query && !query.is_empty() && self.fields.contains_key("tenant") {
+            // Ignoring `?tenant=` would apply the change to the root account.
+            return Err(Problem::invalid(
+                "a change takes `tenant` in its JSON body, not in the query",
+            ));
+        }
         let pairs = query.split('&').filter_map(|pair| pair.split_once('='));
         for (name, value) in
             pairs.filter(|(name, _)| self.takes_query && self.fields.contains_key(*name))
@@ -125,6 +131,8 @@ mod tests {
             (remove, r#"{"forced": "yes"}"#),
             (remove, r#"{"id": "000000000000000b"}"#),
             ("POST /v1/drives", ""),
+            ("DELETE /v1/users/alice?tenant=acme", ""),
+            ("POST /v1/keys", r#"{"tenant": "acme", "user": "alice"}"#),
             ("GET /v1/status", r#"{"verbose": true}"#),
             ("GET /v1/tenants/%zz", ""),
             ("GET /v1/tenants/%ff", ""),

@@ -46,6 +46,7 @@ pub(crate) struct Router {
     face: Arc<OnceLock<AdminFace>>,
     is_loopback: bool,
     bodies: Budget,
+    clock: Arc<dyn Clock>,
 }
 
 impl Face for Router {
@@ -83,8 +84,8 @@ impl Router {
         is_loopback: bool,
         clock: Arc<dyn Clock>,
     ) -> Self {
-        let bodies = Budget::new(BODIES_MAX_BYTES, clock, BODY_WAIT);
-        Self { face, is_loopback, bodies }
+        let bodies = Budget::new(BODIES_MAX_BYTES, clock.clone(), BODY_WAIT);
+        Self { face, is_loopback, bodies, clock }
     }
 
     async fn dispatch(
@@ -117,7 +118,7 @@ impl Router {
             }
             Action::Operation(entry, _, arguments) => {
                 exchange.mark_checked();
-                face()?.authenticate(head)?;
+                face()?.authenticate(head, &exchange.pacer()).await?;
                 exchange.admit(None).await.map_err(BodyError::from)?;
                 let received = receive(body, BODY_MAX_BYTES, BODY_WAIT, &self.bodies).await;
                 let (body, _memory) = received?;
@@ -125,19 +126,23 @@ impl Router {
                     arguments.gather(parameter, head.uri.query().unwrap_or_default(), &body)?;
                 let request =
                     entry.parse(&arguments).map_err(|error| Problem::invalid(error.to_string()))?;
-                json(StatusCode::OK, &face()?.executor.execute(request).await?)
+                let context = exchange.info().context(self.clock.now());
+                json(StatusCode::OK, &face()?.executor.execute(request, context).await?)
             }
         })
     }
 }
 
 impl AdminFace {
-    fn authenticate(&self, head: &Parts) -> Result<(), Problem> {
+    async fn authenticate(&self, head: &Parts, pacer: &front::GuessPacer) -> Result<(), Problem> {
         let given = head.headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
-        if given
-            .and_then(|value| value.strip_prefix("Bearer "))
-            .is_some_and(|token| self.token.is(token))
-        {
+        let given = given.and_then(|value| value.strip_prefix("Bearer "));
+        let is_valid = given.is_some_and(|token| self.token.is(token));
+        if given.is_some() && pacer.settle("", !is_valid).await.is_err() {
+            let message = "too many wrong tokens from your address: check the token, and wait";
+            return Err(Problem::new(StatusCode::TOO_MANY_REQUESTS, "throttled", message));
+        }
+        if is_valid {
             return Ok(());
         }
         let message = "show the operators' token: Authorization: Bearer TOKEN (admin.token in the metadata directory)";

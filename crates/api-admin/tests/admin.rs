@@ -77,7 +77,11 @@ impl HealthSource for Switch {
 /// Echoes each request, and refuses to list tokens.
 #[async_trait::async_trait]
 impl Executor for Switch {
-    async fn execute(&self, request: Box<dyn Request>) -> Result<serde_json::Value, Refusal> {
+    async fn execute(
+        &self,
+        request: Box<dyn Request>,
+        _: control::RequestContext,
+    ) -> Result<serde_json::Value, Refusal> {
         match format!("{request:?}").as_str() {
             "ListTokens" => {
                 Err(Refusal { kind: ErrorKind::Unavailable, message: "not now".to_owned() })

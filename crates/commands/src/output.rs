@@ -56,6 +56,15 @@ pub fn progress(text: &str) {
     eprintln!("{text}");
 }
 
+/// One line of a tenant's text, with escapes for the control characters that would steer the operator's terminal.
+pub(crate) fn printable(text: &str) -> String {
+    let shown = |it: char| match it.is_control() && it != '\t' {
+        true => it.escape_default().to_string(),
+        false => it.to_string(),
+    };
+    text.chars().map(shown).collect()
+}
+
 /// A value as text in a table: its JSON form without quotes, `yes` or `no`, a list joined by commas, and `-` for nothing.
 pub fn cell(value: &impl Serialize) -> String {
     use serde_json::Value;

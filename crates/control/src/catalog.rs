@@ -1,5 +1,6 @@
 //! The list of all operations.
 
+use crate::identities::{attachments, explain, groups, policies, providers, roles, users};
 use crate::operation::Entry;
 use crate::operation::Method::{Delete, Get, Post};
 use crate::{
@@ -35,12 +36,42 @@ pub static OPERATIONS: &[Entry] = &[
     Entry::routed::<tenants::ListTenants>(Get, "/v1/tenants"),
     Entry::routed::<tenants::ShowTenant>(Get, "/v1/tenants/{id}"),
     Entry::routed::<tenants::CreateTenant>(Post, "/v1/tenants/{id}"),
+    Entry::routed::<tenants::SetTenant>(Post, "/v1/tenants/{id}/settings"),
     Entry::routed::<tenants::RemoveTenant>(Delete, "/v1/tenants/{id}"),
     Entry::routed::<keys::ListKeys>(Get, "/v1/keys"),
     Entry::routed::<keys::CreateKey>(Post, "/v1/keys"),
     Entry::routed::<keys::DisableKey>(Post, "/v1/keys/{id}/disable"),
     Entry::routed::<keys::EnableKey>(Post, "/v1/keys/{id}/enable"),
     Entry::routed::<keys::RemoveKey>(Delete, "/v1/keys/{id}"),
+    Entry::routed::<users::ListUsers>(Get, "/v1/users"),
+    Entry::routed::<users::ShowUser>(Get, "/v1/users/{id}"),
+    Entry::routed::<users::CreateUser>(Post, "/v1/users/{id}"),
+    Entry::routed::<users::RemoveUser>(Delete, "/v1/users/{id}"),
+    Entry::routed::<keys::CreateUserKey>(Post, "/v1/users/{id}/keys"),
+    Entry::routed::<groups::ListGroups>(Get, "/v1/groups"),
+    Entry::routed::<groups::ShowGroup>(Get, "/v1/groups/{id}"),
+    Entry::routed::<groups::CreateGroup>(Post, "/v1/groups/{id}"),
+    Entry::routed::<groups::RemoveGroup>(Delete, "/v1/groups/{id}"),
+    Entry::routed::<groups::AddMember>(Post, "/v1/groups/{id}/add"),
+    Entry::routed::<groups::RemoveMember>(Post, "/v1/groups/{id}/remove"),
+    Entry::routed::<roles::ListRoles>(Get, "/v1/roles"),
+    Entry::routed::<roles::ShowRole>(Get, "/v1/roles/{id}"),
+    Entry::routed::<roles::CreateRole>(Post, "/v1/roles/{id}"),
+    Entry::routed::<roles::UpdateRole>(Post, "/v1/roles/{id}/update"),
+    Entry::routed::<roles::RemoveRole>(Delete, "/v1/roles/{id}"),
+    Entry::routed::<policies::ListPolicies>(Get, "/v1/policies"),
+    Entry::routed::<policies::ShowPolicy>(Get, "/v1/policies/{id}"),
+    Entry::routed::<policies::CreatePolicy>(Post, "/v1/policies/{id}"),
+    Entry::routed::<policies::UpdatePolicy>(Post, "/v1/policies/{id}/update"),
+    Entry::routed::<policies::RemovePolicy>(Delete, "/v1/policies/{id}"),
+    Entry::routed::<attachments::AttachPolicy>(Post, "/v1/policies/{id}/attach"),
+    Entry::routed::<attachments::DetachPolicy>(Post, "/v1/policies/{id}/detach"),
+    Entry::routed::<attachments::PutInlinePolicy>(Post, "/v1/inline-policies/{id}"),
+    Entry::routed::<attachments::RemoveInlinePolicy>(Delete, "/v1/inline-policies/{id}"),
+    Entry::routed::<providers::ListProviders>(Get, "/v1/providers"),
+    Entry::routed::<providers::CreateProvider>(Post, "/v1/providers"),
+    Entry::routed::<providers::RemoveProvider>(Delete, "/v1/providers/{id}"),
+    Entry::routed::<explain::ExplainRequest>(Post, "/v1/explain"),
     Entry::routed::<kms::ListKmsKeys>(Get, "/v1/kms/keys"),
     Entry::routed::<kms::CreateKmsKey>(Post, "/v1/kms/keys/{id}"),
     Entry::routed::<kms::DisableKmsKey>(Post, "/v1/kms/keys/{id}/disable"),
@@ -161,7 +192,7 @@ mod tests {
             self.fleet(tenants::RemoveTenant { tenant: x() }, "remove_tenant", tenant());
             self.fleet(keys::ListKeys { tenant: None }, "keys", json!({ "tenant": null }));
             let arguments = json!({ "tenant": "x", "label": "y" });
-            self.fleet(keys::CreateKey { tenant: x(), label: y() }, "create_key", arguments);
+            self.fleet(keys::CreateKey { tenant: Some(x()), label: y() }, "create_key", arguments);
             let switch = |is_disabled| json!({ "id": "x", "is_disabled": is_disabled });
             self.fleet(keys::DisableKey { id: x() }, "switch_key", switch(true));
             self.fleet(keys::EnableKey { id: x() }, "switch_key", switch(false));
@@ -174,6 +205,36 @@ mod tests {
             ] {
                 let request = rotations::Rotate { tenant, all_tenants, keyring };
                 self.fleet(request, "rotate", json!({ "whose": whose }));
+            }
+        }
+
+        /// Their messages have had one form from the start, so the names and the required arguments describe them.
+        fn identities(&mut self) {
+            for (names, required) in [
+                ("users groups roles policies providers", json!({})),
+                (
+                    "show_user create_user remove_user show_group create_group remove_group show_role create_role update_role \
+                     remove_role show_policy remove_policy attach_policy detach_policy remove_inline_policy remove_provider",
+                    json!({ "name": "x" }),
+                ),
+                ("add_member remove_member", json!({ "name": "x", "user": "y" })),
+                (
+                    "create_policy update_policy put_inline_policy",
+                    json!({ "name": "x", "document": "y" }),
+                ),
+                ("create_user_key", json!({ "user": "x" })),
+                ("create_provider", json!({ "url": "x", "client_ids": ["y"] })),
+                ("explain", json!({ "caller": "x", "action": "y", "resource": "z" })),
+                ("set_tenant", json!({ "tenant": "x" })),
+            ] {
+                for name in names.split(' ') {
+                    let message = json!({ "do": "fleet", name: required });
+                    assert_eq!(encode(name, required.clone()), message);
+                    assert_eq!(decode(message), Some((name.to_owned(), required.clone())));
+                    let entry = OPERATIONS.iter().find(|entry| entry.name == name).expect(name);
+                    entry.parse(&required).expect(name);
+                    self.covered.insert(name);
+                }
             }
         }
 
@@ -214,6 +275,7 @@ mod tests {
         let mut golden = Golden::default();
         golden.nodes_and_drives();
         golden.classes_and_tenants();
+        golden.identities();
         golden.kms();
         golden.metadata();
         assert_eq!(golden.covered, OPERATIONS.iter().map(|entry| entry.name).collect());

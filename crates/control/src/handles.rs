@@ -10,6 +10,7 @@ use host::latest::Latest;
 use host::metadata::{SessionOwner, Whereabouts};
 use host::node::{Invitations, Node, NodeStatus, StatusServer};
 use host::watch::DriveOrders;
+use iam::Iam;
 use kv::Kv;
 use kv::lease::BatchIds;
 use kv::transfer::Switch;
@@ -17,6 +18,7 @@ use membership::{Records, nodes};
 use objects::Engine;
 use runtime::Runtime;
 use runtime::disk::Disk;
+use tenancy::Gate;
 use types::{AccountId, NodeId};
 
 use crate::health::{HealthSource, PATIENCE};
@@ -29,6 +31,10 @@ pub struct Control {
     pub runtime: Runtime,
     /// The object engine.
     pub engine: Engine,
+    /// The identity engine.
+    pub iam: Iam,
+    /// The gate of this process, which explains decisions and has the audit log.
+    pub gate: Gate,
     /// The owner of this process's writer sessions.
     pub owner: SessionOwner,
     /// The tenant of an operation that names none.

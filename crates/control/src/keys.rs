@@ -3,26 +3,41 @@
 use kv::KvError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use tenancy::access_keys::{AccessKeyError, Listed};
+use tenancy::access_keys::{self, AccessKeyError, Listed};
 use tenancy::account::TenantError;
+use tenancy::identity::{self, User};
 use types::{AccessKeyId, AccountId, ErrorKind, InvalidName, UnixMillis};
 
 use crate::handles::Control;
+use crate::identities::{IdentityError, TenantScope};
 use crate::operation::{Operation, OperationError, Progress};
-use crate::tenants::TenantsError;
+use crate::tenants::{TenantInfo, TenantsError};
 
-/// Lists the access keys that operators created. Keys from a credentials file are not listed.
+/// Lists the access keys of users and of roots. Keys from a credentials file are not listed.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ListKeys {
     /// Lists only the keys of this tenant, given by name or account number.
     pub tenant: Option<String>,
 }
 
-/// Creates an access key, and its tenant if necessary. Only this reply shows the secrets.
+/// Creates an access key of a tenant's root, which has all rights in the tenant, and the tenant if necessary. Only this reply shows the secrets.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct CreateKey {
-    /// The tenant's name or account number.
-    pub tenant: String,
+    /// The tenant's name or account number; the root account by default.
+    pub tenant: Option<String>,
+    /// One word for the key's purpose.
+    #[serde(default)]
+    pub label: String,
+}
+
+/// Creates an access key of a user. Only this reply shows the secrets.
+// Not a field of `CreateKey`: an older server would ignore the field and create a key of root.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct CreateUserKey {
+    /// The user's name.
+    pub user: String,
+    /// The tenant's name or account number; the root account by default.
+    pub tenant: Option<String>,
     /// One word for the key's purpose.
     #[serde(default)]
     pub label: String,
@@ -64,6 +79,13 @@ pub struct KeyInfo {
     /// When it was created, in milliseconds since 1970.
     #[schemars(with = "u64")]
     pub created_at_ms: UnixMillis,
+    /// The name of its user; none for a key of the tenant's root.
+    pub user: Option<String>,
+    /// The time of its last use, in milliseconds since 1970. It may be two minutes behind.
+    #[schemars(with = "Option<u64>")]
+    pub last_used_at_ms: Option<UnixMillis>,
+    /// The service of its last use, such as `s3`.
+    pub last_service: Option<String>,
 }
 
 /// A new access key with its secrets.
@@ -71,6 +93,8 @@ pub struct KeyInfo {
 pub struct NewKey {
     /// The tenant: `NAME (ACCOUNT)`, or the account number if it has no name.
     pub tenant: String,
+    /// The name of its user; none for a key of the tenant's root.
+    pub user: Option<String>,
     /// The access key id.
     pub access_key_id: String,
     /// Signs requests.
@@ -118,7 +142,7 @@ impl Operation for ListKeys {
             None => None,
         };
         let keys = control.keyring.access_keys.list(account).await?;
-        Ok(keys.into_iter().map(KeyInfo::from).collect())
+        Ok(describe(control, keys).await?)
     }
 }
 
@@ -129,22 +153,28 @@ impl Operation for CreateKey {
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
         let tenants = control.tenants();
-        let owner = match tenants.show(&self.tenant).await {
-            Err(TenantsError::Tenant(TenantError::Unknown(_))) => {
-                tenants.create(&self.tenant).await
-            }
+        let tenant = self.tenant.unwrap_or_else(|| control.root_account.to_string());
+        let owner = match tenants.show(&tenant).await {
+            Err(TenantsError::Tenant(TenantError::Unknown(_))) => tenants.create(&tenant).await,
             found => found,
         }?;
         let new = control.keyring.access_keys.create(owner.tenant, &self.label).await?;
-        Ok(NewKey {
-            tenant: match owner.name {
-                Some(name) => format!("{name} ({})", owner.tenant),
-                None => owner.tenant.to_string(),
-            },
-            access_key_id: new.key.id.to_string(),
-            secret_access_key: new.key.secret.expose().to_owned(),
-            bearer_token: new.token.expose().to_owned(),
-        })
+        Ok(NewKey::new(owner, None, &new))
+    }
+}
+
+impl Operation for CreateUserKey {
+    const NAME: &'static str = "create_user_key";
+    const PATH_FIELD: &'static str = "user";
+    type Reply = NewKey;
+    type Error = IdentityError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        let scope = TenantScope::open(control, self.tenant.as_deref()).await?;
+        let owner = control.tenants().show(&scope.account.to_string()).await?;
+        scope.find::<User>(&self.user).await?;
+        let (info, new) = scope.iam.create_key(&scope.actor, Some(&self.user), &self.label).await?;
+        Ok(NewKey::new(owner, info.user, &new))
     }
 }
 
@@ -181,16 +211,49 @@ impl Operation for RemoveKey {
     }
 }
 
-impl From<Listed> for KeyInfo {
-    fn from(key: Listed) -> Self {
+impl NewKey {
+    fn new(owner: TenantInfo, user: Option<String>, new: &access_keys::NewKey) -> Self {
         Self {
+            tenant: match owner.name {
+                Some(name) => format!("{name} ({})", owner.tenant),
+                None => owner.tenant.to_string(),
+            },
+            user,
+            access_key_id: new.key.id.to_string(),
+            secret_access_key: new.key.secret.expose().to_owned(),
+            bearer_token: new.token.expose().to_owned(),
+        }
+    }
+}
+
+/// Adds the name of its user and its last use to each key.
+pub(crate) async fn describe(
+    control: &Control,
+    keys: Vec<Listed>,
+) -> Result<Vec<KeyInfo>, KvError> {
+    let mut described = Vec::new();
+    for key in keys {
+        let user = match &key.user {
+            Some(id) => {
+                let user = identity::find::<User>(&*control.kv, key.account, id).await?;
+                Some(user.map_or_else(|| id.to_string(), |user| user.head.name))
+            }
+            None => None,
+        };
+        let used = control.iam.last_use(&key.id).await?;
+        let (last_used_at_ms, last_service) = used.map(|used| (used.at, used.service)).unzip();
+        described.push(KeyInfo {
             id: key.id.to_string(),
             tenant: key.account,
             label: key.label,
             is_disabled: key.is_disabled,
             created_at_ms: key.created_at,
-        }
+            user,
+            last_used_at_ms,
+            last_service,
+        });
     }
+    Ok(described)
 }
 
 async fn set_disabled(
@@ -205,6 +268,6 @@ async fn set_disabled(
 
 /// A list that holds only the key `id`.
 async fn list_one(control: &Control, id: &AccessKeyId) -> Result<Vec<KeyInfo>, KeysError> {
-    let keys = control.keyring.access_keys.list(None).await?;
-    Ok(keys.into_iter().filter(|key| key.id == *id).map(KeyInfo::from).collect())
+    let key = control.keyring.access_keys.find(id).await?;
+    Ok(describe(control, key.into_iter().collect()).await?)
 }

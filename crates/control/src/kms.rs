@@ -116,7 +116,7 @@ impl Operation for ListKmsKeys {
     type Error = KmsError;
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
-        let tenant = account(control, self.tenant).await?;
+        let tenant = control.account_of(self.tenant.as_deref()).await?;
         let keys = control.engine.bucket_keys().list_named(tenant).await?;
         Ok(keys.into_iter().map(|key| KmsKeyInfo::new(tenant, key)).collect())
     }
@@ -129,7 +129,7 @@ impl Operation for CreateKmsKey {
     type Error = KmsError;
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
-        create(&control.engine, account(control, self.tenant).await?, &self.name).await
+        create(&control.engine, control.account_of(self.tenant.as_deref()).await?, &self.name).await
     }
 }
 
@@ -180,14 +180,7 @@ async fn set_enabled(
     name: &str,
     is_enabled: bool,
 ) -> Result<KmsKeyInfo, KmsError> {
-    let tenant = account(control, tenant).await?;
+    let tenant = control.account_of(tenant.as_deref()).await?;
     let key = control.engine.bucket_keys().set_enabled(tenant, &name.parse()?, is_enabled).await?;
     Ok(KmsKeyInfo::new(tenant, key))
-}
-
-async fn account(control: &Control, tenant: Option<String>) -> Result<AccountId, KmsError> {
-    match tenant {
-        Some(tenant) => Ok(control.tenants().show(&tenant).await?.tenant),
-        None => Ok(control.root_account),
-    }
 }

@@ -4,7 +4,7 @@
 //! The HTTP routes, the OpenAPI document and the dispatch of the control [`socket`] read that list; the command line sends the request types through
 //! [`client`] and prints the reply types. Operations run against [`Control`], the handles of a running server.
 //!
-//! Not here: HTTP (crate `api-admin`), flags and printing (crate `undercroft`).
+//! Not here: HTTP (crate `api-admin`), flags and printing (crate `commands`).
 
 mod catalog;
 pub mod check;
@@ -14,6 +14,7 @@ pub mod clock;
 pub mod drives;
 mod handles;
 pub mod health;
+pub mod identities;
 pub mod keys;
 pub mod kms;
 mod layout;
@@ -30,6 +31,7 @@ pub mod socket;
 pub mod status;
 pub mod tenants;
 pub mod tokens;
+mod trail;
 pub mod upgrade;
 pub mod workers;
 
@@ -40,3 +42,4 @@ pub use operation::{
     Entry, Executor, Method, Operation, OperationError, Progress, Refusal, Request, Route,
 };
 pub use place::StorePlace;
+pub use tenancy::RequestContext;

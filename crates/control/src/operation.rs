@@ -9,6 +9,7 @@ use schemars::{JsonSchema, Schema, SchemaGenerator};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use serde_json::Value;
+use tenancy::RequestContext;
 use types::ErrorKind;
 
 use crate::handles::Control;
@@ -68,6 +69,12 @@ impl<E: OperationError> From<E> for Refusal {
 
 /// A parsed request of any operation.
 pub trait Request: Debug + Send {
+    /// See [`Operation::NAME`].
+    fn name(&self) -> &'static str;
+
+    /// Its arguments, which may hold secrets.
+    fn arguments(&self) -> Value;
+
     /// Runs the operation and serialises its reply.
     fn execute<'a>(
         self: Box<Self>,
@@ -77,6 +84,14 @@ pub trait Request: Debug + Send {
 }
 
 impl<O: Operation> Request for O {
+    fn name(&self) -> &'static str {
+        O::NAME
+    }
+
+    fn arguments(&self) -> Value {
+        serde_json::to_value(self).unwrap_or_default()
+    }
+
     fn execute<'a>(
         self: Box<Self>,
         control: &'a Control,
@@ -101,14 +116,22 @@ pub trait Executor: Send + Sync + 'static {
     ///
     /// # Errors
     /// The operation's error.
-    async fn execute(&self, request: Box<dyn Request>) -> Result<Value, Refusal>;
+    async fn execute(
+        &self,
+        request: Box<dyn Request>,
+        context: RequestContext,
+    ) -> Result<Value, Refusal>;
 }
 
 #[async_trait::async_trait]
 impl Executor for Control {
-    async fn execute(&self, request: Box<dyn Request>) -> Result<Value, Refusal> {
+    async fn execute(
+        &self,
+        request: Box<dyn Request>,
+        context: RequestContext,
+    ) -> Result<Value, Refusal> {
         tracing::info!(?request, "operator request");
-        request.execute(self, &|_| {}).await
+        self.run_audited(request, "admin-token", context, &|_| {}).await
     }
 }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use runtime::disk::Disk;
 use rustix::fs::Mode;
 use serde_json::Value;
+use tenancy::RequestContext;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{UnixListener, UnixStream};
 use tokio::sync::mpsc;
@@ -122,7 +123,8 @@ async fn run(message: &str, control: &Control, progress: &Progress) -> Result<Va
     let request =
         parse(message).map_err(|why| format!("this server does not understand that: {why}"))?;
     tracing::info!(?request, "request on the control socket");
-    let result = request.execute(control, progress).await;
+    let context = RequestContext::at(control.runtime.clock.now());
+    let result = control.run_audited(request, "control-socket", context, progress).await;
     match &result {
         Ok(_) => tracing::info!("the request on the control socket succeeded"),
         Err(refusal) => tracing::warn!("the request on the control socket failed: {refusal}"),

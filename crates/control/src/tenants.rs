@@ -8,7 +8,7 @@ use runtime::Runtime;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tenancy::access_keys::AccessKeys;
-use tenancy::account::{self, Account, NoTenant, Tenant, TenantError};
+use tenancy::account::{self, Account, NoTenant, Tenant, TenantError, TenantSettings};
 use types::{AccountId, ErrorKind, UnixMillis};
 
 use crate::handles::Control;
@@ -32,7 +32,21 @@ pub struct CreateTenant {
     pub tenant: String,
 }
 
-/// Removes a tenant. Refused while it has buckets, tables or access keys.
+/// Changes the settings of a tenant. Those that are not given stay as they are.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct SetTenant {
+    /// The tenant's name or account number.
+    pub tenant: String,
+    /// Whether its new buckets take ACLs and have no public access block.
+    pub uses_acls: Option<bool>,
+    /// The text of a policy that limits every caller of the tenant, root included, and every access to its resources.
+    pub limit: Option<String>,
+    /// Removes the limit.
+    #[serde(default)]
+    pub no_limit: bool,
+}
+
+/// Removes a tenant. Refused while it has buckets, tables, identities or access keys.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct RemoveTenant {
     /// The tenant's name or account number.
@@ -50,6 +64,11 @@ pub struct TenantInfo {
     /// When it was created, in milliseconds since 1970.
     #[schemars(with = "u64")]
     pub created_at_ms: UnixMillis,
+    /// Whether its new buckets take ACLs and have no public access block.
+    #[serde(default)]
+    pub uses_acls: bool,
+    /// The text of the operator's limit on it.
+    pub limit: Option<String>,
 }
 
 /// An operation on tenants failed.
@@ -58,6 +77,9 @@ pub enum TenantsError {
     /// The text is neither a name nor an account number.
     #[error(transparent)]
     Malformed(#[from] NoTenant),
+    /// The change names no setting, or contradicts itself.
+    #[error("say what to change: `uses_acls`, or one of `limit` and `no_limit`")]
+    NoChange,
     /// The tenant is unknown, exists already, or is not empty.
     #[error(transparent)]
     Tenant(#[from] TenantError),
@@ -69,7 +91,7 @@ pub enum TenantsError {
 impl OperationError for TenantsError {
     fn kind(&self) -> ErrorKind {
         match self {
-            Self::Malformed(_) => ErrorKind::Invalid,
+            Self::Malformed(_) | Self::NoChange => ErrorKind::Invalid,
             Self::Tenant(error) => error.kind(),
             Self::Store(error) => error.kind(),
         }
@@ -130,6 +152,14 @@ impl Tenants {
 }
 
 impl Control {
+    /// The account of `tenant`; the root account without one.
+    pub(crate) async fn account_of(&self, tenant: Option<&str>) -> Result<AccountId, TenantsError> {
+        match tenant {
+            Some(tenant) => Ok(self.tenants().show(tenant).await?.tenant),
+            None => Ok(self.root_account),
+        }
+    }
+
     /// The tenants of this server.
     pub fn tenants(&self) -> Tenants {
         Tenants {
@@ -173,6 +203,29 @@ impl Operation for CreateTenant {
     }
 }
 
+impl Operation for SetTenant {
+    const NAME: &'static str = "set_tenant";
+    const PATH_FIELD: &'static str = "tenant";
+    type Reply = TenantInfo;
+    type Error = TenantsError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        let Self { tenant, uses_acls, limit, no_limit } = self;
+        if matches!((uses_acls, &limit, no_limit), (None, None, false) | (_, Some(_), true)) {
+            return Err(TenantsError::NoChange);
+        }
+        let change = |settings: &mut TenantSettings| {
+            settings.uses_acls = uses_acls.unwrap_or(settings.uses_acls);
+            if no_limit || limit.is_some() {
+                settings.limit.clone_from(&limit);
+            }
+        };
+        let (id, Control { kv, runtime, writer, .. }) =
+            (control.account_of(Some(&tenant)).await?, control);
+        Ok(account::change_settings(&**kv, runtime, writer, id, &change).await?.into())
+    }
+}
+
 impl Operation for RemoveTenant {
     const NAME: &'static str = "remove_tenant";
     const PATH_FIELD: &'static str = "tenant";
@@ -187,6 +240,7 @@ impl Operation for RemoveTenant {
 impl From<Account> for TenantInfo {
     fn from(account: Account) -> Self {
         let name = account.name.map(|name| name.to_string());
-        Self { tenant: account.id, name, created_at_ms: account.created_at_ms }
+        let TenantSettings { uses_acls, limit, .. } = account.settings;
+        Self { tenant: account.id, name, created_at_ms: account.created_at_ms, uses_acls, limit }
     }
 }

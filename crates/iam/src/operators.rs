@@ -10,9 +10,6 @@ use crate::{
     Actor, EntityKind, EntityRef, Iam, IamError, IamResult, IdentityRecord, managed, quotas,
 };
 
-/// The versions that a policy keeps; see [`quotas::VERSIONS_PER_POLICY`].
-const VERSIONS_KEPT: usize = 5;
-
 impl Iam {
     /// Deletes an entity with its policies or versions in one commit, after a user's keys or a group's members. A policy must be unused.
     pub async fn purge(&self, account: AccountId, target: EntityRef<'_>) -> IamResult<()> {
@@ -65,8 +62,9 @@ impl Iam {
             let number = policy.last_version + 1;
             (policy.last_version, policy.default_version) = (number, number);
             policy.versions.push(PolicyVersion { number, text: text.to_owned(), created_at_ms });
-            policy.versions.drain(..policy.versions.len().saturating_sub(VERSIONS_KEPT));
-            quotas::VERSIONS_PER_POLICY.check(policy.versions.len())
+            let excess = policy.versions.len().saturating_sub(quotas::VERSIONS_PER_POLICY.max);
+            policy.versions.drain(..excess);
+            Ok(())
         };
         let asked = (IamAction::CreatePolicyVersion, EntityKind::Policy.named(policy));
         self.edit(&Actor::Operator(account), asked, &KeyValues::new(), &edit).await.map(drop)

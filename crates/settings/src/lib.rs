@@ -26,7 +26,7 @@ pub use clap_complete::Shell;
 pub use environment::{EnvironmentVariables, is_service_link, read_secret};
 pub use layers::LayerRules;
 pub use resolved::{ResolvedSettings, SettingValue, ValueOrigin};
-pub use text::{EncodingError, toml_text};
+pub use text::{EncodingError, plain_text, toml_text};
 
 /// A usage error with `message`. No message contains a secret.
 pub fn refusal(message: impl std::fmt::Display) -> clap::Error {

@@ -19,12 +19,19 @@ const SINGLE_QUOTES: [char; 5] = ['\'', '‘', '’', '‚', '′'];
 /// # Errors
 /// [`EncodingError`].
 pub fn toml_text(bytes: &[u8]) -> Result<String, EncodingError> {
-    let text = decode(bytes)?;
-    let text = text.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n");
+    let text = plain_text(bytes)?;
     if DeTable::parse(&text).is_ok() {
         return Ok(text);
     }
     Ok(text.lines().map(|line| plain_line(line) + "\n").collect())
+}
+
+/// The text of a file in UTF-8 or UTF-16, without a byte order mark and with plain line ends.
+///
+/// # Errors
+/// The file has another encoding.
+pub fn plain_text(bytes: &[u8]) -> Result<String, EncodingError> {
+    Ok(decode(bytes)?.trim_start_matches('\u{feff}').replace("\r\n", "\n").replace('\r', "\n"))
 }
 
 /// Whether a person cannot see `character`, or takes it for a space.

@@ -29,6 +29,8 @@ Examples:
   undercroft serve --data /mnt/a --node-url grpc://10.0.0.1:7400   and other machines may join:
   undercroft token create                              there, and on the new machine
   undercroft join --token TOKEN --data /mnt/a --node-url grpc://10.0.0.2:7400
+  undercroft user create alice --policy readwrite      a user, and then its key:
+  undercroft key create --user alice
   undercroft config show                               each setting, and its origin
   undercroft check --dir ./undercroft-data             is everything whole? (stop it first)
   undercroft meta backup --dir ./undercroft-data FILE  everything that tells what the drives hold

@@ -1,6 +1,8 @@
 //! The operators' commands. Each but `join` builds a request of `control`, sends it to the running server and prints the reply.
 
 mod cluster;
+mod document;
+mod identities;
 mod join;
 mod kms;
 mod logs;
@@ -18,6 +20,7 @@ use control::{Operation, client};
 use self::cluster::{
     ClassCommand, ClockCommand, DriveCommand, NodeCommand, TokenCommand, UpgradeCommand,
 };
+use self::identities::{GroupCommand, PolicyCommand, ProviderCommand, RoleCommand, UserCommand};
 use self::kms::KmsCommand;
 use self::logs::LogCommand;
 use self::tenants::{KeyCommand, TenantCommand};
@@ -40,6 +43,21 @@ pub enum OperatorCommand {
     /// Makes, lists and removes tenants, which have buckets and tables of their own. Asks a running server.
     #[command(subcommand)]
     Tenant(TenantCommand),
+    /// Creates, lists and removes a tenant's users. Asks a running server.
+    #[command(subcommand)]
+    User(UserCommand),
+    /// Creates groups of users, and changes their members. Asks a running server.
+    #[command(subcommand)]
+    Group(GroupCommand),
+    /// Creates, lists and removes the roles that STS gives temporary keys for. Asks a running server.
+    #[command(subcommand)]
+    Role(RoleCommand),
+    /// Creates and attaches policies, and explains their decisions. Asks a running server.
+    #[command(subcommand)]
+    Policy(PolicyCommand),
+    /// Registers the OIDC providers whose tokens roles may trust. Asks a running server.
+    #[command(subcommand)]
+    Provider(ProviderCommand),
     /// Makes, lists, disables and removes access keys. Asks a running server.
     #[command(subcommand)]
     Key(KeyCommand),
@@ -68,6 +86,11 @@ impl OperatorCommand {
     pub fn run(self) -> anyhow::Result<()> {
         match self {
             Self::Tenant(command) => command.run(),
+            Self::User(command) => command.run(),
+            Self::Group(command) => command.run(),
+            Self::Role(command) => command.run(),
+            Self::Policy(command) => command.run(),
+            Self::Provider(command) => command.run(),
             Self::Key(command) => command.run(),
             Self::Kms(command) => command.run(),
             Self::Class(command) => command.run(),

@@ -18,7 +18,10 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
 use super::status::bytes;
-use crate::output::{Render, cell};
+use crate::output::{Render, cell, printable};
+
+/// Stands for a tenant's root in place of a user. No user's name has parentheses.
+const ROOT: &str = "(root)";
 
 /// A reply that is one row of a table.
 pub(crate) trait Row: Serialize {
@@ -36,9 +39,10 @@ macro_rules! columns {
         }
     };
 }
+pub(super) use columns;
 
 /// Shows a field in bytes as a size, and one in Unix milliseconds as a date. The heading loses the unit.
-fn readable(field: &'static str, cell: String) -> (&'static str, String) {
+pub(super) fn readable(field: &'static str, cell: String) -> (&'static str, String) {
     let number = cell.parse::<u64>().ok();
     let date = |ms: u64| {
         OffsetDateTime::from_unix_timestamp((ms / 1000).try_into().ok()?)
@@ -65,8 +69,6 @@ columns!(TokenInfo: id, label, expires_at_ms, used_by);
 columns!(RevokedToken: revoked);
 columns!(ClassInfo: name, geometry, follows_drives, tier);
 columns!(BucketClass: bucket, class);
-columns!(TenantInfo: tenant, name, created_at_ms);
-columns!(KeyInfo: id, tenant, label, is_disabled, created_at_ms);
 columns!(KmsKeyInfo: name, tenant, is_enabled, created_at_ms);
 columns!(RewrappedKeys: bucket_keys, wrapped_by);
 columns!(RotationInfo: of, state, began_at_ms);
@@ -80,6 +82,45 @@ impl Row for ListedNode {
     }
 }
 
+impl Row for TenantInfo {
+    fn cells(&self) -> Vec<(&'static str, String)> {
+        vec![
+            ("tenant", cell(&self.tenant)),
+            ("name", cell(&self.name)),
+            readable("created_at_ms", cell(&self.created_at_ms)),
+            ("acls", if self.uses_acls { "on" } else { "off" }.to_owned()),
+            ("has_limit", cell(&self.limit.is_some())),
+        ]
+    }
+}
+
+impl Render for TenantInfo {
+    fn render(&self, out: &mut String) -> fmt::Result {
+        table([self], out)?;
+        self.limit.iter().try_for_each(|limit| document("Limit", limit, out))
+    }
+}
+
+impl Row for KeyInfo {
+    fn cells(&self) -> Vec<(&'static str, String)> {
+        vec![
+            ("id", self.id.clone()),
+            ("tenant", cell(&self.tenant)),
+            ("label", cell(&self.label)),
+            ("is_disabled", cell(&self.is_disabled)),
+            readable("created_at_ms", cell(&self.created_at_ms)),
+            ("user", self.user.clone().unwrap_or_else(|| ROOT.to_owned())),
+            readable("last_used_at_ms", cell(&self.last_used_at_ms)),
+        ]
+    }
+}
+
+/// Writes a policy's text under a heading.
+pub(super) fn document(heading: &str, text: &str, out: &mut String) -> fmt::Result {
+    writeln!(out, "\n{heading}:")?;
+    text.trim().lines().try_for_each(|line| writeln!(out, "{}", printable(line)))
+}
+
 /// Implements [`Render`] as a table of one row.
 macro_rules! single_rows {
     ($($reply:ty),+) => {$(
@@ -91,7 +132,7 @@ macro_rules! single_rows {
     )+};
 }
 
-single_rows!(SealingStatus, NodeInfo, RevokedToken, BucketClass, TenantInfo, ClockStatus);
+single_rows!(SealingStatus, NodeInfo, RevokedToken, BucketClass, ClockStatus);
 single_rows!(KmsKeyInfo, RewrappedKeys);
 
 impl<R: Row> Render for Vec<R> {
@@ -158,6 +199,7 @@ impl Render for NewToken {
 impl Render for NewKey {
     fn render(&self, out: &mut String) -> fmt::Result {
         writeln!(out, "Tenant:             {}", self.tenant)?;
+        writeln!(out, "User:               {}", self.user.as_deref().unwrap_or(ROOT))?;
         writeln!(out, "Access key:         {}", self.access_key_id)?;
         writeln!(out, "Secret access key:  {}", self.secret_access_key)?;
         writeln!(out, "Bearer token:       {}", self.bearer_token)?;
@@ -184,7 +226,8 @@ fn table<'a, R: Row + 'a>(rows: impl IntoIterator<Item = &'a R>, out: &mut Strin
         |column: usize| lines.iter().filter_map(|line| line.get(column)).map(String::len).max();
     let widths: Vec<usize> = (0..).map_while(width).collect();
     for line in &lines {
-        let padded = line.iter().zip(&widths).map(|(cell, width)| format!("{cell:width$}"));
+        let padded =
+            line.iter().zip(&widths).map(|(cell, width)| format!("{:width$}", printable(cell)));
         writeln!(out, "{}", padded.collect::<Vec<_>>().join("  ").trim_end())?;
     }
     Ok(())

@@ -1,9 +1,15 @@
 //! `undercroft tenant` and `undercroft key`.
 
+use std::path::PathBuf;
+
+use clap::builder::BoolishValueParser;
 use clap::{Args, Subcommand};
 use control::{keys, rotations, tenants};
 
-use super::CallArgs;
+use super::{CallArgs, document};
+
+const ROOT_NOTICE: &str = "Notice: this is a key of the tenant's root, which may do everything in the tenant. Prefer the key of a user: \
+    `undercroft user create NAME --policy readwrite`, then `undercroft key create --user NAME`. With --root this notice is not shown.";
 
 /// `tenant`.
 #[derive(Debug, Subcommand)]
@@ -17,7 +23,23 @@ pub enum TenantCommand {
         #[command(flatten)]
         call: CallArgs,
     },
-    /// Removes a tenant. Refused while it has buckets, tables or access keys.
+    /// Shows a tenant with its settings.
+    Show {
+        /// By its name or its number.
+        tenant: String,
+        #[command(flatten)]
+        call: CallArgs,
+    },
+    /// Changes the settings of a tenant.
+    Set {
+        /// By its name or its number.
+        tenant: String,
+        #[command(flatten)]
+        settings: SettingArgs,
+        #[command(flatten)]
+        call: CallArgs,
+    },
+    /// Removes a tenant. Refused while it has buckets, tables, identities or access keys.
     Delete {
         /// By its name or its number.
         tenant: String,
@@ -26,21 +48,43 @@ pub enum TenantCommand {
     },
 }
 
+/// The settings of a tenant.
+#[derive(Debug, Args)]
+#[group(required = true, multiple = true)]
+pub struct SettingArgs {
+    /// With on, its new buckets take ACLs such as public-read and have no public access block. Existing buckets stay as they are.
+    #[arg(long, value_name = "on|off", value_parser = BoolishValueParser::new(), hide_possible_values = true)]
+    acls: Option<bool>,
+    /// A policy that limits every caller of the tenant, root included, and every access to its resources: a JSON file, or - for
+    /// standard input. It grants nothing.
+    #[arg(long, value_name = "FILE")]
+    limit: Option<PathBuf>,
+    /// Removes the limit.
+    #[arg(long, conflicts_with = "limit")]
+    no_limit: bool,
+}
+
 /// `key`.
 #[derive(Debug, Subcommand)]
 pub enum KeyCommand {
-    /// Makes an access key, and prints its secret and a bearer token: now or never. Makes the tenant if there is none.
+    /// Makes an access key, and prints its secret and a bearer token: now or never. Without --user it is a key of the tenant's root.
     Create {
-        /// The tenant that it acts for, by its name or the number of its account.
+        /// The user whose policies say what the key may do.
+        #[arg(long, value_name = "NAME")]
+        user: Option<String>,
+        /// Makes a key that may do everything in its tenant, and the tenant if there is none.
+        #[arg(long, conflicts_with = "user")]
+        root: bool,
+        /// The tenant that it acts for, by its name or the number of its account. [default: the root account]
         #[arg(long, value_name = "TENANT")]
-        tenant: String,
+        tenant: Option<String>,
         /// What it is for, in a word.
         #[arg(long, value_name = "LABEL", default_value = "")]
         label: String,
         #[command(flatten)]
         call: CallArgs,
     },
-    /// Lists the access keys that were made with `key create`. Those of a file of keys are not among them.
+    /// Lists the access keys with their users and last uses. Those of a file of keys are not among them.
     List {
         /// Only those of this tenant.
         #[arg(long, value_name = "TENANT")]
@@ -48,8 +92,7 @@ pub enum KeyCommand {
         #[command(flatten)]
         call: CallArgs,
     },
-    /// Lets an access key be used no more, until it is enabled. It holds within a second on every machine, and within
-    /// 30 seconds on one that is cut off from news.
+    /// Refuses an access key and its sessions from the next request on, until it is enabled.
     Disable {
         /// Its id, as listed.
         id: String,
@@ -107,6 +150,15 @@ impl TenantCommand {
         match self {
             Self::List(call) => call.run(tenants::ListTenants),
             Self::Create { tenant, call } => call.run(tenants::CreateTenant { tenant }),
+            Self::Show { tenant, call } => call.run(tenants::ShowTenant { tenant }),
+            Self::Set {
+                tenant,
+                settings: SettingArgs { acls: uses_acls, limit, no_limit },
+                call,
+            } => {
+                let limit = limit.as_deref().map(document::read).transpose()?;
+                call.run(tenants::SetTenant { tenant, uses_acls, limit, no_limit })
+            }
             Self::Delete { tenant, call } => call.run(tenants::RemoveTenant { tenant }),
         }
     }
@@ -119,7 +171,16 @@ impl KeyCommand {
     /// When the server refuses, or none is running.
     pub(crate) fn run(self) -> anyhow::Result<()> {
         match self {
-            Self::Create { tenant, label, call } => call.run(keys::CreateKey { tenant, label }),
+            Self::Create { user: Some(user), tenant, label, call, .. } => {
+                call.run(keys::CreateUserKey { user, tenant, label })
+            }
+            Self::Create { user: None, root, tenant, label, call } => {
+                call.run(keys::CreateKey { tenant, label })?;
+                if !root {
+                    eprintln!("{ROOT_NOTICE}");
+                }
+                Ok(())
+            }
             Self::List { tenant, call } => call.run(keys::ListKeys { tenant }),
             Self::Disable { id, call } => call.run(keys::DisableKey { id }),
             Self::Enable { id, call } => call.run(keys::EnableKey { id }),

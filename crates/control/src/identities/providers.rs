@@ -1,0 +1,72 @@
+//! Operations on OIDC providers, whose tokens a role may trust.
+
+use iam::{EntityKind, EntitySpec, Identity, IdentityRecord, NewEntity, PageRequest};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use types::UnixMillis;
+
+use super::{IdentityResult, RemovedIdentity, TenantScope};
+
+tenant_operations! {
+    /// Lists a tenant's OIDC providers.
+    ListProviders("providers") -> Vec<ProviderInfo> {}
+
+    /// Registers an OIDC provider, and answers with a list that holds only it.
+    CreateProvider("create_provider") -> Vec<ProviderInfo> {
+        /// The issuer's URL, as in the claim `iss` of its tokens.
+        url: String,
+        /// The accepted values of the claim `aud`.
+        client_ids: Vec<String>,
+    }
+
+    /// Removes an OIDC provider.
+    RemoveProvider("remove_provider") -> RemovedIdentity {
+        /// The issuer's URL, or the provider's ARN.
+        name: String,
+    }
+}
+
+/// An OIDC provider.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ProviderInfo {
+    /// The issuer's URL.
+    pub url: String,
+    /// Its ARN, by which trust policies name it.
+    pub arn: String,
+    /// The accepted values of the claim `aud`.
+    pub client_ids: Vec<String>,
+    /// The time of its registration, in milliseconds since 1970.
+    #[schemars(with = "u64")]
+    pub created_at_ms: UnixMillis,
+}
+
+impl ListProviders {
+    async fn perform(self, scope: TenantScope<'_>) -> IdentityResult<Vec<ProviderInfo>> {
+        let all = PageRequest::all();
+        let page = scope.iam.list(&scope.actor, EntityKind::Provider, "/", &all).await?;
+        Ok(page.items.into_iter().filter_map(describe).collect())
+    }
+}
+
+impl CreateProvider {
+    async fn perform(self, scope: TenantScope<'_>) -> IdentityResult<Vec<ProviderInfo>> {
+        let spec = EntitySpec::Provider { client_ids: self.client_ids, thumbprints: Vec::new() };
+        let created = scope.iam.create(&scope.actor, &NewEntity::new(&self.url, spec)).await?;
+        Ok(describe(created).into_iter().collect())
+    }
+}
+
+impl RemoveProvider {
+    async fn perform(self, scope: TenantScope<'_>) -> IdentityResult<RemovedIdentity> {
+        let removed =
+            scope.iam.get(&scope.actor, EntityKind::Provider.named(&self.name)).await?.arn;
+        scope.iam.delete(&scope.actor, EntityKind::Provider.named(&removed)).await?;
+        Ok(RemovedIdentity { removed })
+    }
+}
+
+fn describe(identity: Identity) -> Option<ProviderInfo> {
+    let IdentityRecord::Provider(it) = identity.record else { return None };
+    let (arn, created_at_ms) = (identity.arn, it.head.created_at_ms);
+    Some(ProviderInfo { url: it.url, arn, client_ids: it.client_ids, created_at_ms })
+}

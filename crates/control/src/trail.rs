@@ -1,0 +1,102 @@
+//! Reports each change that an operator attempts to the audit log.
+
+use serde_json::Value;
+use tenancy::audit::ChangeEvent;
+use tenancy::{Gate, RequestContext};
+
+use crate::catalog::OPERATIONS;
+use crate::handles::Control;
+use crate::operation::{Method, Progress, Refusal, Request};
+
+/// The arguments that say what a change acts on. None of them holds a secret or a document.
+const TARGET_FIELDS: &str = "tenant name id user group role policies groups boundary forced uses_acls no_limit url bucket class \
+                             path file tier geometry filter label all_tenants keyring trust_users trust_tenants trust_provider";
+/// The longest value of one argument in a report.
+const VALUE_MAX_CHARS: usize = 256;
+/// Operations that change nothing, although they have no route with `GET`.
+const READS: [&str; 5] = ["explain", "metadata_status", "verify", "holds", "find_orphans"];
+
+/// A change in progress. Dropping it reports it, so a client that disconnects still leaves a trace.
+struct PendingChange<'a> {
+    gate: &'a Gate,
+    operator: &'a str,
+    operation: &'a str,
+    target: String,
+    context: RequestContext,
+    error: Option<String>,
+}
+
+impl Drop for PendingChange<'_> {
+    fn drop(&mut self) {
+        let Self { gate, operator, operation, target, context, error } = &*self;
+        let error = error.as_deref();
+        gate.report_change(&ChangeEvent { operator, operation, target, context, error });
+    }
+}
+
+impl Control {
+    /// Runs the request of `operator`, and reports it unless it only reads.
+    pub(crate) async fn run_audited(
+        &self,
+        request: Box<dyn Request>,
+        operator: &str,
+        context: RequestContext,
+        progress: &Progress,
+    ) -> Result<Value, Refusal> {
+        let operation = request.name();
+        let mut change = is_change(operation).then(|| PendingChange {
+            gate: &self.gate,
+            operator,
+            operation,
+            target: target(&request.arguments()),
+            context,
+            error: Some("Interrupted".to_owned()),
+        });
+        let result = request.execute(self, progress).await;
+        if let Some(change) = &mut change {
+            change.error = result.as_ref().err().map(|refusal| format!("{:?}", refusal.kind));
+        }
+        result
+    }
+}
+
+fn is_change(name: &str) -> bool {
+    let route = OPERATIONS.iter().find(|entry| entry.name == name).and_then(|it| it.route.as_ref());
+    !READS.contains(&name) && route.is_none_or(|route| route.method != Method::Get)
+}
+
+/// Pairs such as `tenant="acme" name="alice"`, with each value as JSON.
+fn target(arguments: &Value) -> String {
+    let pair = |field: &str| {
+        let value = arguments.get(field)?.to_string();
+        // For a tenant's setting, `false` is a change too.
+        let is_default = ["null", "[]", "\"\""].contains(&value.as_str())
+            || (value == "false" && field != "uses_acls");
+        (!is_default).then(|| format!("{field}={value:.VALUE_MAX_CHARS$}"))
+    };
+    TARGET_FIELDS.split_whitespace().filter_map(pair).collect::<Vec<_>>().join(" ")
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+
+    #[test]
+    fn the_target_has_names_and_no_documents_or_secrets() {
+        let arguments = json!({
+            "name": "a\nb", "tenant": null, "policies": ["admin"], "forced": false, "uses_acls": false,
+            "document": "{}", "to": "postgres://user:secret@host",
+        });
+        assert_eq!(target(&arguments), r#"name="a\nb" policies=["admin"] uses_acls=false"#);
+        assert_eq!(target(&json!({ "id": "é".repeat(999) })).chars().count(), 3 + VALUE_MAX_CHARS);
+    }
+
+    #[test]
+    fn reads_are_not_changes() {
+        assert!(READS.iter().all(|name| OPERATIONS.iter().any(|entry| entry.name == *name)));
+        assert!(!is_change("users") && !is_change("explain"));
+        assert!(is_change("create_user") && is_change("move"));
+    }
+}
