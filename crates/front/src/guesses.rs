@@ -9,11 +9,12 @@
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher as _, RandomState};
 use std::net::{IpAddr, Ipv6Addr};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use parking_lot::RwLock;
 use runtime::Clock;
+use types::AccessKeyId;
 
 use crate::bodies::Busy;
 
@@ -104,11 +105,16 @@ impl GuessLedger {
     }
 }
 
+/// Set when a request has failed to authenticate, to the key that it named if that exists.
+pub(crate) type FailedAttempt = Arc<OnceLock<Option<AccessKeyId>>>;
+
 /// Paces the attempts of one client to authenticate.
 pub struct GuessPacer {
     ledger: Arc<GuessLedger>,
     /// One client has a whole /64 of IPv6.
     network: IpAddr,
+    /// `None` without an audit log.
+    failed: Option<FailedAttempt>,
 }
 
 /// An attempt with a password, which counts as a failure until it is refunded.
@@ -124,7 +130,19 @@ impl GuessPacer {
             IpAddr::V4(_) => client,
             IpAddr::V6(address) => Ipv6Addr::from_bits(address.to_bits() >> 64 << 64).into(),
         };
-        Self { ledger, network }
+        Self { ledger, network, failed: None }
+    }
+
+    /// The same pacer, which notes a failure in `failed`.
+    pub(crate) fn noting(self, failed: Option<FailedAttempt>) -> Self {
+        Self { failed, ..self }
+    }
+
+    /// Notes a failure for the audit log. Pass only the id of a key that exists: any other text may be a misplaced secret.
+    pub fn note_failure(&self, known_key: Option<&str>) {
+        if let Some(failed) = &self.failed {
+            failed.get_or_init(|| known_key.and_then(|id| AccessKeyId::new(id).ok()));
+        }
     }
 
     /// Records the verdict on a signature or token of `key_id`, and waits until the client may learn it.
@@ -135,6 +153,7 @@ impl GuessPacer {
         let (GuessLedger { clock, entries, .. }, debtors) = (&*self.ledger, self.debtors(key_id));
         let now = clock.monotonic();
         let wait = if is_failure {
+            self.note_failure(None);
             let mut entries = entries.write();
             let wait = entries.wait(debtors, now)?;
             entries.charge(debtors, 1, now);

@@ -69,7 +69,9 @@ async fn with_web_identity(call: &Call) -> ApiResult<Xml> {
         assumed,
         Err(StsError::Oidc(OidcError::Invalid(_)) | StsError::UnknownProvider(_))
     );
-    call.pacer.settle(role, is_unproven).await.map_err(|_| throttled())?;
+    if is_unproven || assumed.is_ok() {
+        call.pacer.settle(role, is_unproven).await.map_err(|_| throttled())?;
+    }
     let session = assumed?;
     Ok(describe(deliver(call, &session.issued), &session.issued, ROLE_USER)
         .text("SubjectFromWebIdentityToken", &session.subject)
