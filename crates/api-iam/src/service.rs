@@ -21,8 +21,8 @@ use crate::xml::Xml;
 const SIGNED_BODY_MAX_BYTES: usize = 256 << 10;
 /// A web identity token of 20,000 characters and a session policy fit.
 const UNSIGNED_BODY_MAX_BYTES: usize = 64 << 10;
-/// Each budget holds this many bodies of the greatest length.
-const LONGEST_BODIES: usize = 64;
+/// The memory for signed bodies, and as much again for unsigned ones.
+const BUDGET_BYTES: usize = 16 << 20;
 const BODY_WAIT: Duration = Duration::from_secs(20);
 const MEMORY_WAIT: Duration = Duration::from_secs(5);
 
@@ -74,11 +74,11 @@ impl IamFace {
     /// Over that configuration.
     pub fn new(config: IamConfig) -> Self {
         let clock = &config.runtime.clock;
-        let budget = |longest| Budget::new(LONGEST_BODIES * longest, clock.clone(), MEMORY_WAIT);
+        let budget = || Budget::new(BUDGET_BYTES, clock.clone(), MEMORY_WAIT);
         Self {
             verifier: Verifier::new(config.credentials.clone()),
-            signed_bodies: budget(SIGNED_BODY_MAX_BYTES),
-            unsigned_bodies: budget(UNSIGNED_BODY_MAX_BYTES),
+            signed_bodies: budget(),
+            unsigned_bodies: budget(),
             config: Arc::new(config),
         }
     }

@@ -34,10 +34,14 @@ pub struct S3Config {
     pub trusted_proxies: TrustedProxies,
     /// Clock and entropy.
     pub runtime: Runtime,
+    /// The collector of buckets' access logs; with `None` their setting is only stored.
+    pub bucket_logs: Option<bucket_logs::BucketLogs>,
     /// Limits.
     pub limits: S3Limits,
     /// The hosts and the port of static websites.
     pub website: WebsiteConfig,
+    /// Further faces that share the listener, such as IAM and STS.
+    pub other_faces: Vec<Box<dyn front::Face>>,
 }
 
 /// The hosts and the port of static websites. The default serves none.

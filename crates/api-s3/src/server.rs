@@ -54,8 +54,11 @@ async fn serve_until(
         throttle: Some(config.engine.throttle().clone()),
         slow_request: config.limits.slow_request,
         trusted_proxies: config.trusted_proxies.clone(),
+        audit: config.gate.audit_sink(),
     };
+    let bucket_logs = config.bucket_logs.clone();
     let website_listener = config.website.listener.take();
+    let other_faces = std::mem::take(&mut config.other_faces);
     let service = Service::new(config);
     let (shared, shutdown) = (service.shared.clone(), shutdown.shared());
     let websites = website_listener.map(|listener| {
@@ -70,9 +73,13 @@ async fn serve_until(
     if !shared.config.website.domains.is_empty() {
         pipeline = pipeline.with_face(WebsiteFace::on_s3_listener(shared));
     }
+    let pipeline = other_faces.into_iter().fold(pipeline, Pipeline::with_boxed_face);
     tracing::info!(%address, "serving S3");
     let s3 = pipeline.serve(listener, limits, TOO_MANY, shutdown.boxed());
     futures::future::join_all([s3].into_iter().chain(websites)).await;
+    if let Some(logs) = bucket_logs {
+        logs.flush().await;
+    }
     Ok(())
 }
 

@@ -10,19 +10,20 @@ import boto3
 import sigv4
 from botocore.config import Config
 from botocore.exceptions import ClientError
-from common import ENDPOINT, REGION, ROOT, ask, boto, main, request, unique
+from common import ENDPOINT, OTHER, REGION, ROOT, ask, boto, main, request, unique
 
 READONLY = "arn:aws:iam::aws:policy/readonly"
 ADMIN = "arn:aws:iam::aws:policy/admin"
 
 
-def client(identity: sigv4.Identity) -> Any:
+def client(identity: sigv4.Identity, service: str = "iam", token: str | None = None) -> Any:
     return boto3.client(
-        "iam",
+        service,
         endpoint_url=ENDPOINT,
         region_name=REGION,
         aws_access_key_id=identity.key_id,
         aws_secret_access_key=identity.secret,
+        aws_session_token=token,
         config=Config(retries={"total_max_attempts": 1}, parameter_validation=False),
     )
 
@@ -168,6 +169,20 @@ class Identities(unittest.TestCase):
                 IAM.create_user(UserName=name, Path="/secret/")
         self.assertEqual(errors[0], errors[1])
         self.assertEqual(errors[0]["Code"], "AccessDenied")
+
+    def test_a_role_of_another_tenant_needs_both_sides(self) -> None:
+        (name, key), other, role = user_with(allow("s3:*")), client(OTHER), unique("role")
+        trust = TRUST.replace(":root", f":user/{name}")
+        arn = other.create_role(RoleName=role, AssumeRolePolicyDocument=trust)["Role"]["Arn"]
+        with self.refused("AccessDenied"):
+            client(key, "sts").assume_role(RoleArn=arn, RoleSessionName="guest")
+        IAM.put_user_policy(UserName=name, PolicyName="own", PolicyDocument=document(allow("sts:AssumeRole", arn)))
+        session = client(key, "sts").assume_role(RoleArn=arn, RoleSessionName="guest")["Credentials"]
+        guest = client(sigv4.Identity(session["AccessKeyId"], session["SecretAccessKey"], REGION), token=session["SessionToken"])
+        with self.refused("AccessDenied"):
+            guest.get_role(RoleName=role)
+        other.put_role_policy(RoleName=role, PolicyName="read", PolicyDocument=document(allow("iam:GetRole")))
+        self.assertEqual(guest.get_role(RoleName=role)["Role"]["Arn"], arn)
 
     def test_providers(self) -> None:
         url = f"https://idp.example.com/realms/{unique()}"

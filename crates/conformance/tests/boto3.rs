@@ -67,6 +67,11 @@ fn object_acls_and_forms() {
 }
 
 #[test]
+fn identities() {
+    script("iam_api.py", 8);
+}
+
+#[test]
 fn multipart() {
     script("s3_multipart.py", 25);
 }

@@ -42,6 +42,8 @@ pub enum Api {
     S3,
     /// Buckets as static websites.
     Website,
+    /// IAM and STS.
+    Iam,
     /// DynamoDB and DynamoDB Streams.
     DynamoDb,
     /// JSON documents under ids.
@@ -56,6 +58,7 @@ impl Api {
         match self {
             Self::S3 => "s3",
             Self::Website => "website",
+            Self::Iam => "iam",
             Self::DynamoDb => "dynamodb",
             Self::Documents => "documents",
             Self::Admin => "admin",
@@ -65,7 +68,7 @@ impl Api {
     pub(super) fn request_id_header(self) -> HeaderName {
         match self {
             Self::S3 | Self::Website => const { HeaderName::from_static("x-amz-request-id") },
-            Self::DynamoDb => const { HeaderName::from_static("x-amzn-requestid") },
+            Self::Iam | Self::DynamoDb => const { HeaderName::from_static("x-amzn-requestid") },
             Self::Documents | Self::Admin => const { HeaderName::from_static("x-request-id") },
         }
     }
@@ -74,7 +77,7 @@ impl Api {
     pub(super) fn unknown_operation(self) -> &'static str {
         match self {
             Self::DynamoDb => "unknown",
-            Self::S3 | Self::Website | Self::Documents | Self::Admin => "Unknown",
+            Self::S3 | Self::Website | Self::Iam | Self::Documents | Self::Admin => "Unknown",
         }
     }
 
@@ -86,7 +89,7 @@ impl Api {
     /// Most bytes that the server discards of a refused body before authentication.
     pub(super) fn unauthenticated_linger_bytes(self) -> u64 {
         match self {
-            Self::S3 | Self::Website | Self::Admin => 8 << 20,
+            Self::S3 | Self::Website | Self::Iam | Self::Admin => 8 << 20,
             // The signature covers the body, so an oversized request is never authenticated. This is twice DynamoDB's limit.
             Self::DynamoDb | Self::Documents => 32 << 20,
         }

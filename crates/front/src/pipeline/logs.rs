@@ -15,18 +15,19 @@ use super::timing::Phases;
 
 const S3_ACCESS: &str = "api_s3::access";
 const WEBSITE_ACCESS: &str = "api_website::access";
+const IAM_ACCESS: &str = "api_iam::access";
 const DYNAMODB_ACCESS: &str = "api_dynamodb::access";
 const DOCUMENTS_ACCESS: &str = "api_http::access";
 const ADMIN_ACCESS: &str = "api_admin::access";
 
 /// The log targets that have one line for each request.
-pub const ACCESS_LOG_TARGETS: [&str; 5] =
-    [S3_ACCESS, DYNAMODB_ACCESS, DOCUMENTS_ACCESS, ADMIN_ACCESS, WEBSITE_ACCESS];
+pub const ACCESS_LOG_TARGETS: [&str; 6] =
+    [S3_ACCESS, DYNAMODB_ACCESS, DOCUMENTS_ACCESS, ADMIN_ACCESS, WEBSITE_ACCESS, IAM_ACCESS];
 
 /// What logs and metrics report of a request.
 pub(super) struct Summary {
     api: Api,
-    method: Method,
+    pub(super) method: Method,
     pub(super) is_probe: bool,
     pub(super) operation: &'static str,
     /// See [`super::Exchange::set_target`].
@@ -45,7 +46,7 @@ pub(super) struct Summary {
 impl Summary {
     pub(super) fn new(api: Api, head: &Parts, is_probe: bool) -> Self {
         let target = match api {
-            Api::S3 | Api::Website | Api::DynamoDb => Cow::Borrowed(""),
+            Api::S3 | Api::Website | Api::Iam | Api::DynamoDb => Cow::Borrowed(""),
             Api::Documents | Api::Admin => Cow::Owned(head.uri.path().to_owned()),
         };
         Self {
@@ -104,6 +105,7 @@ pub(super) fn access(info: &RequestInfo, request: &Summary) {
     match request.api {
         Api::S3 => by_resource!(S3_ACCESS),
         Api::Website => by_resource!(WEBSITE_ACCESS),
+        Api::Iam => by_resource!(IAM_ACCESS),
         Api::DynamoDb => tracing::info!(
             target: DYNAMODB_ACCESS,
             request_id, operation = target, status, code, ms, %client, tenant
@@ -138,6 +140,7 @@ pub(super) fn slow(info: &RequestInfo, request: &Summary, times: &SlowTimes, lef
     match request.api {
         Api::S3 => slow_line!("api_s3::slow"),
         Api::Website => slow_line!("api_website::slow"),
+        Api::Iam => slow_line!("api_iam::slow"),
         Api::DynamoDb => slow_line!("api_dynamodb::slow"),
         Api::Documents => slow_line!("api_http::slow"),
         Api::Admin => slow_line!("api_admin::slow"),

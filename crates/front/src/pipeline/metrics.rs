@@ -131,7 +131,9 @@ impl Series {
                 counter!(HTTP_REQUESTS, &[operation.clone(), status]),
                 histogram!(HTTP_DURATION, &[operation]),
             ),
-            Api::Website | Api::Documents | Api::Admin => (Counter::noop(), Histogram::noop()),
+            Api::Website | Api::Iam | Api::Documents | Api::Admin => {
+                (Counter::noop(), Histogram::noop())
+            }
         };
         let of_s3 =
             |name: &'static str| if api == Api::S3 { counter!(name) } else { Counter::noop() };

@@ -7,6 +7,7 @@
 //! Not here: connections and TLS (`listener`), signatures (`signature`), routes, wire forms and error forms (the faces).
 
 mod admission;
+mod audit;
 mod cors;
 mod exchange;
 mod face;
@@ -30,9 +31,10 @@ use http::header::{self, HeaderName, HeaderValue};
 use http::{Method, Request, Response, Version};
 use http_body::Body;
 use runtime::{Runtime, Throttle};
+use tenancy::audit::AuditSink;
 use tracing::Instrument as _;
 
-pub use exchange::{Exchange, RequestInfo};
+pub use exchange::{Exchange, ExchangeEnd, RequestInfo};
 pub use face::{Api, Face};
 pub use incoming::{BrokenBody, IncomingBody};
 pub use logs::ACCESS_LOG_TARGETS;
@@ -41,6 +43,7 @@ pub use proxies::{IpRange, IpRangeError, TrustedProxies};
 pub use request_id::RequestId;
 
 use self::metrics::FaceMetrics;
+use crate::guesses::GuessLedger;
 use crate::listener::{Limits, Listener, Peer, serve};
 use admission::Admission;
 use exchange::Instruments;
@@ -64,6 +67,8 @@ pub struct PipelineConfig {
     pub slow_request: Duration,
     /// Peers whose `X-Forwarded-For` and `X-Forwarded-Proto` count.
     pub trusted_proxies: TrustedProxies,
+    /// The receiver of failed authentications.
+    pub audit: Option<Arc<dyn AuditSink>>,
 }
 
 impl PipelineConfig {
@@ -76,6 +81,7 @@ impl PipelineConfig {
             throttle: None,
             slow_request: Duration::from_secs(1),
             trusted_proxies: TrustedProxies::default(),
+            audit: None,
         }
     }
 }
@@ -95,13 +101,20 @@ struct Route {
 }
 
 impl Route {
-    fn new(face: Box<dyn Face>, config: &PipelineConfig, admission: &Arc<Admission>) -> Self {
+    fn new(
+        face: Box<dyn Face>,
+        config: &PipelineConfig,
+        admission: &Arc<Admission>,
+        guesses: Arc<GuessLedger>,
+    ) -> Self {
         let instruments = Instruments {
             api: face.api(),
             clock: config.runtime.clock.clone(),
             admission: admission.clone(),
             metrics: FaceMetrics::new(face.api()),
             slow: SlowLog::new(config.slow_request),
+            audit: config.audit.clone(),
+            guesses,
         };
         Self { face, instruments: Arc::new(instruments) }
     }
@@ -111,15 +124,23 @@ impl Pipeline {
     /// A pipeline in which `face` answers every request that no other face claims.
     pub fn new(face: impl Face, config: PipelineConfig) -> Self {
         let admission = Arc::new(Admission::new(&config));
-        let default = Route::new(Box::new(face), &config, &admission);
+        let guesses = Arc::new(GuessLedger::new(config.runtime.clock.clone()));
+        let default = Route::new(Box::new(face), &config, &admission, guesses);
         let request_ids = RequestIds::new(&*config.runtime.entropy);
         Self { config, admission, request_ids, default, others: Vec::new() }
     }
 
     /// Adds a face for the requests that it [claims](Face::claims). All faces share the admission limit.
     #[must_use]
-    pub fn with_face(mut self, face: impl Face) -> Self {
-        self.others.push(Route::new(Box::new(face), &self.config, &self.admission));
+    pub fn with_face(self, face: impl Face) -> Self {
+        self.with_boxed_face(Box::new(face))
+    }
+
+    /// [`Self::with_face`] for a face of another crate.
+    #[must_use]
+    pub fn with_boxed_face(mut self, face: Box<dyn Face>) -> Self {
+        let guesses = self.default.instruments.guesses.clone();
+        self.others.push(Route::new(face, &self.config, &self.admission, guesses));
         self
     }
 

@@ -17,6 +17,11 @@ impl EntityId {
         Self(format!("{prefix}{}", crate::random::capitals(entropy, 17)))
     }
 
+    /// The id of the built-in policy of this name.
+    pub fn of_canned_policy(name: &str) -> Self {
+        Self(format!("ANPA{:0<17}", name.to_ascii_uppercase()))
+    }
+
     /// The id as text.
     pub fn as_str(&self) -> &str {
         &self.0
