@@ -28,6 +28,7 @@ pub use filter::{InvalidFilter, LogFilter};
 pub use level::LevelControl;
 use level::{AccessLevel, CallsiteFilter};
 pub use panics::WORKER_THREAD;
+pub use queue::BatchWriter;
 use routes::LogRoutes;
 
 /// The longest wait of [`flush`] for one destination.

@@ -10,6 +10,8 @@ use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
+use crate::{FileRotation, LogDestination};
+
 /// The time for which the writer lets a batch of access lines grow.
 const BATCH_WAIT: Duration = Duration::from_millis(100);
 /// A queue of this size wakes the writer early.
@@ -149,15 +151,27 @@ impl QueueState {
     }
 }
 
-struct BatchWriter {
+/// Writes lines to a destination, and may wait for it.
+pub struct BatchWriter {
     out: Box<dyn Write + Send>,
     /// Set when a full disk has cut a line; the next batch then begins on a new one.
     is_mid_line: bool,
 }
 
 impl BatchWriter {
+    /// Opens `destination`; `rotation` applies to a file.
+    ///
+    /// # Errors
+    /// When it cannot be opened.
+    pub fn open(destination: &LogDestination, rotation: Option<FileRotation>) -> io::Result<Self> {
+        Ok(Self { out: destination.open(rotation)?, is_mid_line: false })
+    }
+
     /// Advances `rest` by the bytes that the destination takes.
-    fn write(&mut self, rest: &mut &[u8]) -> io::Result<()> {
+    ///
+    /// # Errors
+    /// Those of the destination.
+    pub fn write(&mut self, rest: &mut &[u8]) -> io::Result<()> {
         if self.is_mid_line {
             self.out.write_all(b"\n")?;
             self.is_mid_line = false;

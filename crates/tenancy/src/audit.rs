@@ -1,4 +1,4 @@
-//! The gate's report of each decision. The crate `audit` writes the reports down.
+//! The reports of decisions, failed authentications and operators' changes. The crate `audit` writes the reports down.
 
 use types::{AccessKeyId, AccountId};
 
@@ -25,8 +25,44 @@ pub struct AuditEvent<'a> {
     pub reason: Reason<'a>,
 }
 
-/// The receiver of a gate's decisions.
+/// A request whose sender did not prove its identity.
+#[derive(Clone, Copy, Debug)]
+pub struct AuthenticationFailure<'a> {
+    /// The API, such as `s3`.
+    pub service: &'a str,
+    /// The operation, as far as the request showed it.
+    pub operation: &'a str,
+    /// The key that the request named, if it exists. The name of an unknown key may be a misplaced secret.
+    pub access_key: Option<&'a AccessKeyId>,
+    /// The code of the error in the reply.
+    pub code: &'a str,
+    /// The request's id, source and time.
+    pub context: &'a RequestContext,
+}
+
+/// An operator's attempt to change the cluster.
+#[derive(Clone, Copy, Debug)]
+pub struct ChangeEvent<'a> {
+    /// The operator's credential or channel, such as `admin-token` or `control-socket`.
+    pub operator: &'a str,
+    /// The operation's name.
+    pub operation: &'a str,
+    /// The names that it acts on; never a secret or a whole request.
+    pub target: &'a str,
+    /// The request's id, source and time.
+    pub context: &'a RequestContext,
+    /// The code of its error; `None` when it succeeded.
+    pub error: Option<&'a str>,
+}
+
+/// The receiver of the reports. Each method runs on the request's thread, and must not wait.
 pub trait AuditSink: Send + Sync + 'static {
-    /// Takes one decision on the request's thread, and must not wait.
+    /// Takes one decision of the gate.
     fn record(&self, event: &AuditEvent<'_>);
+
+    /// Takes one failed authentication.
+    fn record_failure(&self, _failure: &AuthenticationFailure<'_>) {}
+
+    /// Takes one change by an operator.
+    fn record_change(&self, _change: &ChangeEvent<'_>) {}
 }

@@ -18,6 +18,12 @@ impl RequestId {
         }))
     }
 
+    /// The number that the digits spell.
+    pub(super) fn number(self) -> u64 {
+        let value = |digit: u8| if digit < b'A' { digit - b'0' } else { digit - b'A' + 10 };
+        self.0.iter().fold(0, |number, digit| number << 4 | u64::from(value(*digit)))
+    }
+
     /// The digits.
     pub fn as_str(&self) -> &str {
         std::str::from_utf8(&self.0).unwrap_or_default()
@@ -63,5 +69,6 @@ mod tests {
     #[test]
     fn ids_have_sixteen_digits() {
         assert_eq!(RequestId::new(0x0123_4567_89AB_CDEF).as_str(), "0123456789ABCDEF");
+        assert_eq!(RequestId::new(0xF123_4567_89AB_CDE0).number(), 0xF123_4567_89AB_CDE0);
     }
 }

@@ -1,0 +1,71 @@
+//! Keeps a client's text within its field of a record, and secrets out of it.
+
+use std::fmt::Write as _;
+
+/// A longer text is cut, so that a record stays within a few KiB.
+const FIELD_MAX_BYTES: usize = 4096;
+/// A parameter whose name contains one of these carries a credential or a key.
+const SECRET_NAMES: [&str; 5] =
+    ["signature", "security-token", "customer-key", "identitytoken", "password"];
+
+/// A field without quotes; `-` when it is empty.
+pub(super) fn bare(text: &[u8]) -> String {
+    escaped(text, b" []")
+}
+
+/// A field in quotes.
+pub(super) fn quoted(text: &[u8]) -> String {
+    format!("\"{}\"", escaped(text, b""))
+}
+
+/// Percent-encodes quotes, backslashes, `more`, and all but printable ASCII.
+fn escaped(text: &[u8], more: &[u8]) -> String {
+    let mut out = String::with_capacity(text.len().min(FIELD_MAX_BYTES));
+    for &byte in text.iter().take(FIELD_MAX_BYTES) {
+        if matches!(byte, ..b' ' | 0x7f.. | b'"' | b'\\') || more.contains(&byte) {
+            // A string takes any text.
+            let _ = write!(out, "%{byte:02X}");
+        } else {
+            out.push(char::from(byte));
+        }
+    }
+    if out.is_empty() { "-".to_owned() } else { out }
+}
+
+/// The URL with `XXXX` for the values of secret parameters.
+pub(super) fn without_secrets(url: &str) -> String {
+    let Some((path, query)) = url.split_once('?') else { return url.to_owned() };
+    let is_secret = |name: &str| {
+        let name =
+            front::percent_decode(name).unwrap_or_else(|| name.to_owned()).to_ascii_lowercase();
+        SECRET_NAMES.iter().any(|secret| name.contains(secret))
+    };
+    let hide = |pair: &str| match pair.split_once('=') {
+        Some((name, _)) if is_secret(name) => format!("{name}=XXXX"),
+        _ => pair.to_owned(),
+    };
+    format!("{path}?{}", query.split('&').map(hide).collect::<Vec<_>>().join("&"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_text_cannot_leave_its_field() {
+        assert_eq!(quoted("a \"b\"\\\né".as_bytes()), "\"a %22b%22%5C%0A%C3%A9\"");
+        assert_eq!([bare(b"[a b]"), bare(b""), quoted(b"")], ["%5Ba%20b%5D", "-", "\"-\""]);
+        assert_eq!(bare(&[b'a'; 9000]).len(), FIELD_MAX_BYTES);
+    }
+
+    #[test]
+    fn signatures_tokens_and_keys_are_hidden_in_any_spelling() {
+        let url = "/b/k?acl&X-Amz-%53ignature=1&Signature=2&x-amz-security-token=3&x-amz-server-side-encryption-customer-key=4&a=5";
+        let hidden = url
+            .replace("=1", "=XXXX")
+            .replace("=2", "=XXXX")
+            .replace("=3", "=XXXX")
+            .replace("=4", "=XXXX");
+        assert_eq!(without_secrets(url), hidden);
+    }
+}
