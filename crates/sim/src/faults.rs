@@ -9,6 +9,7 @@ use kv::Kv as _;
 use runtime::disk::{Call, Fault};
 use types::DriveId;
 
+use crate::Weakness;
 use crate::cluster::Cluster;
 use crate::gateway::Gateway;
 use crate::machine::Machine;
@@ -20,6 +21,8 @@ const QUIET_MAX: Duration = Duration::from_secs(8);
 const LASTS_MAX: Duration = Duration::from_secs(12);
 /// Calls on a disk within which power fails.
 const CALLS_MAX: u64 = 60;
+/// The number of the fault that loses the replies to commits.
+const LOST_REPLIES: u64 = 8;
 
 /// Disturbs a cluster for ever.
 pub(crate) async fn run(cluster: Arc<Cluster>) {
@@ -35,7 +38,9 @@ async fn one(cluster: &Arc<Cluster>) {
     let gateway = &cluster.gateways[dice.below(cluster.gateways.len() as u64) as usize];
     let drives: Vec<DriveId> = cluster.layout().drives.iter().map(|drive| drive.id).collect();
     let drive = dice.pick(&drives).expect("there are drives");
-    match dice.below(16) {
+    // Only a lost reply makes a gateway repeat a batch, so the search for that weakness plays no other fault.
+    let is_searching = cluster.weakness == Weakness::RepeatedBatches;
+    match if is_searching { LOST_REPLIES } else { dice.below(16) } {
         0 | 1 => cut(cluster, machine, gateway).await,
         2 | 3 => {
             machine.crash();
@@ -50,7 +55,7 @@ async fn one(cluster: &Arc<Cluster>) {
         }
         5 | 6 => restart(cluster, gateway).await,
         7 => trouble(cluster, gateway, Trouble { is_cut: true, loses: 0 }).await,
-        8 => trouble(cluster, gateway, Trouble { is_cut: false, loses: 300 }).await,
+        LOST_REPLIES => trouble(cluster, gateway, Trouble { is_cut: false, loses: 300 }).await,
         9 => disturb(cluster, machine).await,
         10 => _ = cluster.destroy(drive, |machine| machine.replace(drive)).await,
         11 => _ = cluster.destroy(drive, |machine| machine.rot(drive)).await,
