@@ -10,7 +10,7 @@ use bucket_keys::KeyName;
 use front::signature::{Claim, Means};
 use objects::{EtagCondition, Retention, Tags, VersionName};
 use tenancy::policy::{ConditionKey, ConditionKeys, KeyValues};
-use types::UnixMillis;
+use types::{UnixMillis, limits};
 
 use crate::call::CallHead;
 use crate::copy_source;
@@ -183,8 +183,9 @@ impl<'a> RequestKeys<'a> {
             "s3:prefix" if is_listing => Some(query.get("prefix").unwrap_or_default().into()),
             "s3:delimiter" if is_listing => query.nonempty("delimiter").map(Cow::Borrowed),
             "s3:max-keys" if is_listing => {
-                let number: i64 = query.get("max-keys")?.parse().ok()?;
-                Some(number.to_string().into())
+                let most = limits::LIST_PAGE_MAX_KEYS;
+                let asked = query.nonempty("max-keys").map_or(Ok(most), str::parse).ok()?;
+                Some(asked.min(most).to_string().into())
             }
             // Routing has refused the parameter for every operation that does not use it.
             "s3:versionid" => Some(

@@ -46,10 +46,10 @@ class NotBuilt(Case):
     # The methods and sub-resources of S3 that are not built. s3_model.py sends all other combinations.
     BUCKET = {
         "GET": "metadataTable session",
-        "PUT": "acl cors inventory logging notification ownershipControls policy publicAccessBlock replication website",
-        "DELETE": "cors inventory metadataTable ownershipControls policy publicAccessBlock replication website",
+        "PUT": "inventory notification replication",
+        "DELETE": "inventory metadataTable replication",
     }
-    OBJECT = {"GET": "torrent", "PUT": "acl", "POST": "select"}
+    OBJECT = {"GET": "torrent", "POST": "select"}
 
     def test_every_operation_that_is_not_built(self) -> None:
         self.put("k", b"body")
@@ -67,15 +67,15 @@ class NotBuilt(Case):
 
     def test_boto3_knows_the_code(self) -> None:
         with self.refused(501, "NotImplemented"):
-            self.s3.put_bucket_policy(Bucket=self.bucket, Policy="{}")
+            self.s3.delete_bucket_replication(Bucket=self.bucket)
         with self.refused(501, "NotImplemented"):
-            self.s3.put_object_acl(Bucket=self.bucket, Key="k", ACL="private")
+            self.s3.get_object_torrent(Bucket=self.bucket, Key="k")
 
     def test_forms(self) -> None:
         form = b'--x\r\nContent-Disposition: form-data; name="key"\r\n\r\nk\r\n--x--\r\n'
         headers = {"content-type": "multipart/form-data; boundary=x"}
         answer = ask(request("POST", f"/{self.bucket}", headers=headers, body=form))
-        self.assertIn(answer.status, (400, 403, 501), answer)
+        self.assert_refused_raw(answer, 400, "InvalidArgument")
         self.assertNotIn("k", self.keys(Prefix="zz"))
 
     def test_methods_that_s3_does_not_have(self) -> None:

@@ -28,10 +28,13 @@ BUILT = set(
     ListObjects ListObjectsV2 ListParts PutObject UploadPart UploadPartCopy
     DeleteBucketAnalyticsConfiguration DeleteBucketEncryption DeleteBucketIntelligentTieringConfiguration
     DeleteBucketLifecycle DeleteBucketMetricsConfiguration DeleteBucketTagging DeleteObjectTagging
+    DeleteBucketCors DeleteBucketWebsite PutBucketLogging PutBucketCors PutBucketWebsite
     PutBucketAccelerateConfiguration PutBucketAnalyticsConfiguration PutBucketEncryption
     PutBucketIntelligentTieringConfiguration PutBucketLifecycle PutBucketLifecycleConfiguration
     PutBucketMetricsConfiguration PutBucketRequestPayment PutBucketTagging PutBucketVersioning PutObjectLegalHold
-    PutObjectLockConfiguration PutObjectRetention PutObjectTagging RestoreObject""".split()
+    DeleteBucketOwnershipControls DeleteBucketPolicy DeletePublicAccessBlock
+    PutBucketAcl PutBucketOwnershipControls PutBucketPolicy PutPublicAccessBlock
+    PutObjectAcl PutObjectLockConfiguration PutObjectRetention PutObjectTagging RestoreObject""".split()
 )
 # In the model it differs from ListBuckets by one optional parameter, and by its host.
 ALIKE = {"ListDirectoryBuckets": [("max-directory-buckets", "1")]}
@@ -84,7 +87,9 @@ def built_operation(method: str, target: int, name: str) -> Operation | None:
 
 def statuses_of_foreign_parameter(method: str, target: int, name: str) -> set[int]:
     """The right statuses for a request with a parameter that no built operation takes there."""
-    if name in UNBUILT_NAMES or (method, target) == ("POST", BUCKET):  # the latter is an upload by form
+    if name in UNBUILT_NAMES:
+        return {501}
+    if (method, target) == ("POST", BUCKET) and name not in SELECTORS:  # an upload by form has no parameters
         return {501}
     if name in SELECTORS or method == "POST":
         return {400, 405}

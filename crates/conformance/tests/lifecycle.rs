@@ -275,8 +275,8 @@ fn the_admin_face_tells_figures_and_nothing_else() {
     assert!(some(value("undercroft_node_disk_usage_bytes", &[])), "{metrics}");
     assert!(value("undercroft_objects_under_replicated", &[]).is_some(), "{metrics}");
     // The S3 face has none of it, and the admin face no S3.
-    assert_eq!(get(server.s3(), "/metrics").map(|a| a.status).ok(), Some(403));
-    assert_eq!(get(server.s3(), "/health").map(|a| a.status).ok(), Some(403));
+    assert_eq!(get(server.s3(), "/metrics").map(|a| a.status).ok(), Some(404));
+    assert_eq!(get(server.s3(), "/health").map(|a| a.status).ok(), Some(404));
     assert_eq!(get(server.admin(), "/dataset/some/size-1").map(|a| a.status).ok(), Some(404));
     server.stop();
 }

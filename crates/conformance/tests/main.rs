@@ -1,6 +1,7 @@
 //! Real clients, disks and machines against the real binary: one program, so that everything is linked once.
 
 mod admin_api;
+mod audit;
 mod boto3;
 mod clients;
 mod clocks;
@@ -29,9 +30,13 @@ mod outside;
 mod reencode;
 mod request_pipeline;
 mod settings;
+mod sharing;
+mod sts;
 mod survival;
 mod systemd;
+mod table_permissions;
 mod tables;
 mod tls;
 mod traces;
 mod version_history;
+mod web;

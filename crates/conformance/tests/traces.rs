@@ -111,7 +111,7 @@ fn put_and_get(server: &Server, scratch: &Scratch) {
 /// A request of nobody, with a trace of its own; it is refused.
 fn ask_in_a_trace(server: &Server, traceparent: &str) {
     let mut stream = TcpStream::connect(server.s3().trim_start_matches("http://")).expect("there");
-    let head = format!("GET /traced HTTP/1.1\r\nhost: localhost\r\ntraceparent: {traceparent}\r\n");
+    let head = format!("GET / HTTP/1.1\r\nhost: localhost\r\ntraceparent: {traceparent}\r\n");
     write!(stream, "{head}connection: close\r\n\r\n").expect("sent");
     let mut answer = String::new();
     stream.read_to_string(&mut answer).expect("answered");

@@ -2,7 +2,7 @@
 
 use http::StatusCode;
 use tenancy::action;
-use tenancy::policy::acl::{Acl, ObjectOwnership};
+use tenancy::policy::acl::{Acl, Grantee, ObjectOwnership};
 
 use super::strict_document::{self, fields, text};
 use crate::call::Call;
@@ -25,7 +25,10 @@ pub(super) async fn get_bucket_acl(call: Call) -> ApiResult<Reply> {
     let owner = proof.resource().owner;
     let access = call.engine().bucket_access(proof).await.map_err(mapping::failure)?;
     let counts = access.ownership != Some(ObjectOwnership::BucketOwnerEnforced);
-    Ok(acl::reply(&access.acl.filter(|_| counts).unwrap_or_else(|| Acl::private(owner))))
+    let mut acl = access.acl.filter(|_| counts).unwrap_or_else(|| Acl::private(owner));
+    // The order has no meaning. Groups come first, as they do in canned ACLs.
+    acl.grants.sort_by_key(|grant| matches!(grant.grantee, Grantee::Account(_)));
+    Ok(acl::reply(&acl))
 }
 
 pub(super) async fn put_bucket_acl(mut call: Call) -> ApiResult<Reply> {

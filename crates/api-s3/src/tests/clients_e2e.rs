@@ -213,8 +213,8 @@ async fn health_checks_of_minio_and_a_bucket_of_that_name() {
     let maintenance = Request::new("GET", "/minio/health/cluster?maintenance=true");
     server.send(&maintenance).await.refused(501, "NotImplemented");
     let put = Request::new("PUT", "/minio/health/live").body(b"x");
-    server.send(&put).await.refused(403, "AccessDenied");
-    server.send(&Request::new("GET", "/minio/health")).await.refused(403, "AccessDenied");
+    server.send(&put).await.refused(404, "NoSuchBucket");
+    server.send(&Request::new("GET", "/minio/health")).await.refused(404, "NoSuchBucket");
     server.ask("PUT", "/minio", b"").await.ok(200);
     server.ask("PUT", "/minio/health/live", b"an object").await.ok(200);
     assert_eq!(server.ask("GET", "/minio/health/live", b"").await.ok(200).text(), "an object");

@@ -610,9 +610,8 @@ async fn what_is_not_built_says_so() {
     let server = with_bucket().await;
     server.ask("PUT", "/bucket/k", b"x").await.ok(200);
     for (method, path) in [
-        ("PUT", "/bucket?acl="),
-        ("PUT", "/bucket?policy="),
-        ("PUT", "/bucket?cors="),
+        ("PUT", "/bucket?replication="),
+        ("PUT", "/bucket?inventory="),
         ("GET", "/bucket/k?torrent="),
     ] {
         server.ask(method, path, b"").await.refused(501, "NotImplemented");

@@ -195,6 +195,7 @@ async fn nonsense_does_not_hurt() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_server_stops_reading_a_large_unsigned_body() {
     let server = Server::start().await;
+    server.ask("PUT", "/bucket", b"").await.ok(200);
     let mut connection = server.connect().await;
     connection.write(&Request::new("PUT", "/bucket/k").head(Some(256 << 20))).await;
     connection.read("PUT").await.refused(403, "AccessDenied");

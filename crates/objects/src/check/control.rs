@@ -66,18 +66,7 @@ impl Checker<'_> {
                 ["tenant-names", _] if owner_of_name(&entry.value).is_none() => {
                     self.undecodable("tenant name", None, &entry);
                 }
-                _ => match control::kind_of(&entry.key) {
-                    Some(kind) if !kind.has_form(&entry.value) => {
-                        self.undecodable("control", None, &entry);
-                    }
-                    Some(_) => {}
-                    None => {
-                        let message = format!(
-                            "The control record {path} is of a kind that this program does not know; it was not checked."
-                        );
-                        self.problem(ProblemKind::UnknownRecord, None, message);
-                    }
-                },
+                _ => self.other_control(path, &entry),
             }
         }
         self.orphaned_access(access_records);
@@ -87,6 +76,20 @@ impl Checker<'_> {
             self.problem(ProblemKind::Directory, None, message);
         }
         Ok(())
+    }
+
+    /// Checks that a record is of a known kind and has its form.
+    fn other_control(&mut self, path: &str, entry: &Entry) {
+        match control::kind_of(&entry.key) {
+            Some(kind) if !kind.has_form(&entry.value) => self.undecodable("control", None, entry),
+            Some(_) => {}
+            None => {
+                let message = format!(
+                    "The control record {path} is of a kind that this program does not know; it was not checked."
+                );
+                self.problem(ProblemKind::UnknownRecord, None, message);
+            }
+        }
     }
 
     fn directory_entry(&mut self, name: &str, entry: &Entry) -> Option<BucketEntry> {

@@ -7,11 +7,12 @@ use crate::support::*;
 #[tokio::test(flavor = "multi_thread")]
 async fn a_name_belongs_to_one_bucket_of_one_account() {
     let world = World::new().await;
-    let again = world.engine.create_bucket(world.new_bucket(1, "first")).await;
+    let again = world.engine.create_bucket(world.new_bucket(1, "first").await).await;
     assert!(matches!(again, Err(CreateBucketError::OwnedByYou)));
-    let other = world.engine.create_bucket(world.new_bucket(2, "first")).await;
+    let other = world.engine.create_bucket(world.new_bucket(2, "first").await).await;
     assert!(matches!(other, Err(CreateBucketError::Taken)));
-    let made = world.engine.create_bucket(world.new_bucket(2, "second")).await.expect("a bucket");
+    let made =
+        world.engine.create_bucket(world.new_bucket(2, "second").await).await.expect("a bucket");
     assert_eq!((made.name.as_str(), made.owner.get()), ("second", 2));
     // Each account sees its own.
     let proof = world.on_account().await;
@@ -24,8 +25,9 @@ async fn a_name_belongs_to_one_bucket_of_one_account() {
 #[tokio::test(flavor = "multi_thread")]
 async fn one_of_many_creators_wins() {
     let world = World::new().await;
-    let tries = (0..16).map(|account| {
-        let (engine, proof) = (world.engine.clone(), world.new_bucket(account + 1, "wanted"));
+    let proofs = (1..=16).map(|account| world.new_bucket(account, "wanted"));
+    let tries = futures::future::join_all(proofs).await.into_iter().map(|proof| {
+        let engine = world.engine.clone();
         tokio::spawn(async move { engine.create_bucket(proof).await })
     });
     let mut won = 0;

@@ -28,7 +28,7 @@ impl Vault {
         vault.write(control::VERSION.key(&[]).expect("a key"), r#"{"v":1,"uses":2}"#).await;
         vault.restart().await;
         let setup = BucketSetup { has_lock: true, ..BucketSetup::default() };
-        let proof = vault.world.new_bucket(1, "vault");
+        let proof = vault.world.new_bucket(1, "vault").await;
         vault.world.engine.create_bucket_with(proof, setup).await.expect("a bucket");
         vault
     }

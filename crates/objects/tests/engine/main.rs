@@ -29,6 +29,7 @@ mod repair;
 mod scrub;
 mod sealed_upkeep;
 mod sealing;
+mod sharing;
 mod support;
 mod tiers;
 mod transitions;

@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use erasure::Geometry;
-use futures::FutureExt as _;
 use futures::{StreamExt as _, stream};
 use kv::Kv;
 use kv_local::{Lsm, LsmOptions};
@@ -178,7 +177,7 @@ impl World {
             .expect("allowed")
     }
 
-    pub fn new_bucket(
+    pub async fn new_bucket(
         &self,
         account: u64,
         name: &str,
@@ -188,7 +187,7 @@ impl World {
         let context = RequestContext::default();
         let proof =
             self.gate.authorize(&principal, BucketName::new(name).expect("a name"), &context);
-        proof.now_or_never().expect("needs no look-up").expect("allowed")
+        proof.await.expect("allowed")
     }
 
     pub async fn put(&self, key: &str, bytes: &[u8]) -> WriteResult {
