@@ -1,5 +1,6 @@
 //! The `undercroft` program: configuration, roles, wiring, command line. No logic of storage.
 
+mod auditing;
 mod banner;
 mod bench_s3;
 mod bench_tables;
@@ -22,6 +23,7 @@ mod tables;
 mod tls;
 mod together;
 mod traces;
+mod website;
 
 use std::os::unix::process::CommandExt as _;
 use std::process::{self as system, ExitCode};

@@ -7,7 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use api_admin::{AdminFace, MetricsHandle};
-use api_s3::{HealthCheck, S3Config, S3Limits};
+use api_s3::{HealthCheck, S3Config, S3Limits, WebsiteConfig};
+use bucket_logs::{BucketLogs, BucketLogsConfig};
 use control::health::{HealthSource, ServerHealth, readiness};
 use control::metadata::CHANGES_WAIT;
 use control::socket::ControlSocket;
@@ -43,6 +44,7 @@ use tokio::sync::watch;
 use tokio::task::{AbortHandle, JoinError, JoinHandle, JoinSet};
 use types::{BatchId, SessionId};
 
+use crate::auditing::Auditing;
 use crate::banner::Banner;
 use crate::config::{Purpose, ServerConfig};
 use crate::identities::Identities;
@@ -82,7 +84,8 @@ pub(crate) async fn run(
     // The recorder comes first: a listener's pipeline keeps handles of its metrics.
     let metrics = config.metrics.take().map_or_else(|| MetricsHandle::install(VERSION), Ok)?;
     process::report_memory(&config.memory);
-    let early = EarlyListeners::bind(&config, disk.clone(), &runtime).await?;
+    let auditing = Auditing::start(&config.audit, &disk, &runtime)?;
+    let early = EarlyListeners::bind(&config, disk.clone(), &runtime, auditing.sink()).await?;
     form_cluster(&config, &disk, &runtime).await?;
     let home = NodeFiles::new(disk.clone(), &config.meta);
     let node = Node::open(home, config.reach.take(), config.named, runtime.clone()).await?;
@@ -110,10 +113,7 @@ pub(crate) async fn run(
     let first = cluster.kv.clone();
     let front = Switch::new(first.clone(), runtime.clock.clone(), CHANGES_WAIT);
     cluster.kv = front.clone();
-    let (drives, missing) = (cluster.layout.drives.len(), cluster.missing());
-    tracing::info!(cluster = %cluster.record.id, new = cluster.is_new, drives, missing, "cluster open");
-    let notes = cluster.notes.iter().chain(&cluster.shared_disks);
-    notes.for_each(|note| tracing::warn!("{note}"));
+    report_open(&cluster);
     let start = Start {
         cluster: &cluster,
         front: &front,
@@ -123,9 +123,11 @@ pub(crate) async fn run(
         metrics: &metrics,
         service: &service,
         guard: guard.as_ref(),
+        auditing: &auditing,
     };
     let traces = traces.map(|traces| export(traces, &cluster));
     let served = serve(&mut config, &start, &*disk, is_marked, early).await;
+    auditing.close().await;
     if let Some(traces) = traces {
         traces.finish().await;
     }
@@ -138,6 +140,13 @@ pub(crate) async fn run(
         front.close(CLOSE_DEADLINE).await.context("closing the metadata store")?;
     }
     served.and(closed)
+}
+
+fn report_open(cluster: &Cluster) {
+    let (drives, missing) = (cluster.layout.drives.len(), cluster.missing());
+    tracing::info!(cluster = %cluster.record.id, new = cluster.is_new, drives, missing, "cluster open");
+    let notes = cluster.notes.iter().chain(&cluster.shared_disks);
+    notes.for_each(|note| tracing::warn!("{note}"));
 }
 
 /// With `--join`, waits until this machine is a node or may found the cluster. The admin listener answers `/livez` meanwhile.
@@ -189,6 +198,7 @@ struct Start<'a> {
     service: &'a ServiceNotifier,
     /// See [`signals::guard_start`].
     guard: Option<&'a AbortHandle>,
+    auditing: &'a Auditing,
 }
 
 impl Start<'_> {
@@ -342,6 +352,7 @@ async fn serve_engine(
         secrets,
         workers: workers.clone(),
         table_workers,
+        identities: identities.clone(),
     };
     let (control, upkeep) = take_part(config, start, followed, &engine, &sweeps, offers).await?;
     if config.purpose == Purpose::Make {
@@ -402,7 +413,8 @@ async fn prepare_records(
     if let Err(error) = engine.drop_ended_holds().await {
         tracing::warn!(%error, "holds on collection that have ended stay listed");
     }
-    let identities = Identities::new(config, start.cluster);
+    let identities =
+        Identities::new(config, start.cluster, start.runtime, &secrets, start.auditing)?;
     let (gate, now) = (identities.gate.clone(), start.runtime.clock.now());
     buckets::make(&config.buckets, &keys.first, gate, engine, now).await?;
     config.kms.create_keys(engine, keys.first.account).await?;
@@ -447,6 +459,7 @@ struct Offers {
     workers: Arc<Workers>,
     /// One node of the cluster runs these.
     table_workers: Vec<Box<dyn Worker>>,
+    identities: Identities,
 }
 
 /// Takes part in the cluster, if there are other machines: from here on they reach this one, and one of all does the work
@@ -473,6 +486,8 @@ async fn take_part(
         kv: kv.clone(),
         runtime: runtime.clone(),
         engine: engine.clone(),
+        iam: offers.identities.iam,
+        gate: offers.identities.gate,
         owner,
         root_account: cluster.root_account(),
         writer: writer.clone(),
@@ -487,7 +502,7 @@ async fn take_part(
     };
     let mut workers = engine.workers();
     workers.extend(offers.table_workers.into_iter().chain(keyring.workers()));
-    workers.push(Box::new(control.clock.clone()));
+    workers.extend([Box::new(control.clock.clone()), control.iam.key_use_worker()]);
     let Some(followed) = followed else { return Ok((control, workers)) };
     let part = Part {
         id: followed.id,
@@ -510,13 +525,11 @@ async fn take_part(
     keyring.fetch_if_missing().await;
     let lease =
         Lease::new(kv.clone(), clock, writer, "upkeep", &owner.label("upkeep"), UPKEEP_TERM);
-    let lease = lease.context("the lease has no name")?;
-    let lease = start.has_role(Role::Control).then_some(lease);
+    let lease = start.has_role(Role::Control).then_some(lease.context("the lease has no name")?);
     workers.push(Box::new(DeadSessionReaper::new(node.clone(), kv.clone(), config.repair_after)));
     let mut workers = shared(workers, lease, &duty);
-    let (engine, sweeps) = (engine.clone(), sweeps.clone());
-    let follower = SyncWorker::new(followed, engine, kv, records.clone(), keychain, sweeps);
-    workers.push(Box::new(follower));
+    let (engine, sweeps, known) = (engine.clone(), sweeps.clone(), records.clone());
+    workers.push(Box::new(SyncWorker::new(followed, engine, kv, known, keychain, sweeps)));
     let last_nodes = Latest::new(runtime.clock.clone());
     control.membership = Some(Membership { node, id, records, invitations, last_nodes });
     Ok((control, workers))
@@ -584,7 +597,16 @@ fn s3_config(
     health: HealthCheck,
 ) -> S3Config {
     let Start { runtime, .. } = *start;
+    let bucket_logs = BucketLogs::new(BucketLogsConfig {
+        engine: engine.clone(),
+        gate: identities.gate.clone(),
+        runtime: runtime.clone(),
+        region: config.region.clone(),
+        interval: config.audit.bucket_log_interval,
+    });
     S3Config {
+        bucket_logs: Some(bucket_logs),
+        other_faces: vec![identities.face(config, runtime, &credentials)],
         engine,
         gate: identities.gate.clone(),
         credentials,
@@ -592,9 +614,11 @@ fn s3_config(
         any_region: config.any_region,
         domains: config.domains.clone(),
         signature_version_2: config.signature_version_2,
+        signature_version_2_headers: config.signature_version_2_headers,
         health,
         trusted_proxies: config.trusted_proxies.clone(),
         runtime: runtime.clone(),
+        website: WebsiteConfig { domains: config.website.website_domain.clone(), listener: None },
         limits: S3Limits {
             max_connections: process::connections_max(&config.memory),
             xml_memory_bytes: config.memory.listing_bytes(),
@@ -678,6 +702,7 @@ fn banner(
         keyring: &config.keyring,
         is_keyring_missing: secrets.keychain.keyring().is_none(),
         s3: listeners.s3_address(),
+        website: listeners.website_address(),
         admin: listeners.admin_address(),
         tls: listeners.tls.as_ref(),
         region: &config.region,

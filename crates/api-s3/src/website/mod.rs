@@ -18,6 +18,7 @@ use types::BucketName;
 
 use self::hosts::WebsiteHosts;
 use self::visit::PageVisit;
+use crate::access_log::{LoggedRequest, RequestDoor};
 use crate::address::{Target, clip, parse_key};
 use crate::call::Shared;
 use crate::cors::BucketCors;
@@ -52,8 +53,9 @@ impl Face for WebsiteFace {
         Box::pin(async move {
             let (head, _) = request.into_parts();
             let bucket = host(&head).and_then(|host| self.hosts.bucket(host));
+            let mut logged = None;
             let reply = match &bucket {
-                Ok(bucket) => self.run(&head, bucket, exchange).await,
+                Ok(bucket) => self.run(&head, bucket, exchange, &mut logged).await,
                 Err(error) => Err(error.clone()),
             };
             let mut reply = reply.unwrap_or_else(|error| {
@@ -62,6 +64,9 @@ impl Face for WebsiteFace {
             });
             if let (Ok(bucket), true) = (&bucket, BucketCors::concerns(&head)) {
                 self.cors.add_headers(&head, bucket, &mut reply).await;
+            }
+            if let Some(logged) = logged {
+                logged.complete(&self.shared.config, exchange, &mut reply).await;
             }
             reply.into_response()
         })
@@ -86,6 +91,7 @@ impl WebsiteFace {
         head: &Parts,
         bucket: &BucketName,
         exchange: &mut Exchange,
+        logged: &mut Option<LoggedRequest>,
     ) -> ApiResult<Reply> {
         let path = front::percent_decode(head.uri.path()).ok_or(Code::InvalidUri)?;
         let key = path.strip_prefix('/').ok_or(Code::InvalidUri)?;
@@ -93,6 +99,8 @@ impl WebsiteFace {
             "" => Target::Bucket(bucket.clone()),
             key => Target::Object(bucket.clone(), parse_key(key)?),
         };
+        let request = (head, RequestDoor::Website);
+        *logged = LoggedRequest::begin(&self.shared.config, request, &target, exchange).await;
         match head.method {
             Method::GET => describe(exchange, "GetPage", &target),
             Method::HEAD => describe(exchange, "HeadPage", &target),

@@ -1,5 +1,6 @@
 //! Buckets, their counters and their settings.
 
+use bucket_web::{CorsRules, WebsiteRules};
 use kv::{Entry, KvError, control};
 use lifecycle::LifecycleRules;
 use types::{BucketId, Token};
@@ -9,6 +10,7 @@ use crate::schema::bucket::{self, Bucket, BucketFlags, Versioning};
 use crate::schema::bucket_tags::BucketTags;
 use crate::schema::counter::{self, Counter};
 use crate::schema::documents::SettingDocuments;
+use crate::schema::logging::BucketLogging;
 use crate::schema::seal::BucketEncryption;
 use crate::schema::setting::{self, BucketSetting};
 use crate::schema::{Home, Kind, Record};
@@ -141,6 +143,9 @@ fn decodes(which: BucketSetting, value: &[u8]) -> bool {
         BucketSetting::Tags => BucketTags::decode(value).is_ok(),
         BucketSetting::Lifecycle => <LifecycleRules as Record>::decode(value).is_ok(),
         BucketSetting::Encryption => BucketEncryption::decode(value).is_ok(),
+        BucketSetting::Cors => CorsRules::decode(value).is_ok(),
+        BucketSetting::Website => WebsiteRules::decode(value).is_ok(),
+        BucketSetting::Logging => BucketLogging::decode(value).is_ok(),
         BucketSetting::RequestPayment
         | BucketSetting::Accelerate
         | BucketSetting::Analytics

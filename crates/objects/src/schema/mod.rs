@@ -8,6 +8,7 @@
 //! A value is one byte of format version, then a protobuf message (bodies excepted: see [`body`]). Unknown
 //! fields are skipped and unknown versions refused. Not here: what the records are used for.
 
+mod acl;
 pub mod blob;
 pub mod body;
 pub mod bucket;
@@ -25,6 +26,7 @@ mod key;
 pub mod lifecycle_scan;
 pub(crate) mod location;
 pub mod lock;
+pub mod logging;
 pub mod manifest;
 pub mod object;
 pub mod part;
@@ -39,6 +41,7 @@ pub mod sealing_scan;
 pub mod setting;
 pub mod upload;
 pub mod version;
+mod web;
 
 pub use blobs::BlobSpec;
 pub use codec::{Record, Undecodable};

@@ -14,12 +14,14 @@ use shards::StoreOptions;
 use tenancy::Secret;
 
 use super::keys::KeyArgs;
+use crate::auditing::AuditArgs;
 use crate::buckets::BucketList;
 use crate::kms::KmsArgs;
 use crate::logs::LogArgs;
 use crate::tls::TlsArgs;
 use crate::traces::TraceArgs;
 use crate::values::{day_length, secret, time};
+use crate::website::WebsiteArgs;
 
 /// `dev`: drives are folders side by side, so that losing one can be tried with `rm`.
 #[derive(Debug, Args)]
@@ -130,9 +132,15 @@ pub(crate) struct ServerArgs {
         default_value = "localhost"
     )]
     pub(crate) domains: Vec<String>,
-    /// Refuses presigned URLs of Signature Version 2. boto3 and aws-cli 1 make them by default.
+    /// Static websites.
+    #[command(flatten)]
+    pub(crate) website: WebsiteArgs,
+    /// Refuses presigned URLs and forms of Signature Version 2. boto3 and aws-cli 1 make them by default.
     #[arg(long, env = "UNDERCROFT_REFUSE_SIGNATURE_V2")]
     pub(crate) refuse_signature_v2: bool,
+    /// Accepts Signature Version 2 in the `Authorization` header, for old clients. It protects neither the body nor most parameters.
+    #[arg(long, env = "UNDERCROFT_SIGNATURE_V2_HEADERS")]
+    pub(crate) signature_v2_headers: bool,
     /// File of access keys. Without it a new cluster makes one with a random key, unless --access-key-id is set.
     /// [default: credentials.json in --dir, or in the metadata directory, with a copy on each drive]
     #[arg(long, value_name = "FILE", env = "UNDERCROFT_CREDENTIALS")]
@@ -214,6 +222,12 @@ pub(crate) struct ServerArgs {
     /// Options of the log.
     #[command(flatten)]
     pub(crate) log: LogArgs,
+    /// The audit log and the access logs of buckets.
+    #[command(flatten)]
+    pub(crate) audit: AuditArgs,
+    /// The directory for AssumeRoleWithLDAPIdentity.
+    #[command(flatten)]
+    pub(crate) ldap: federation::LdapOptions,
     /// Certificates for HTTPS.
     #[command(flatten)]
     pub(crate) tls: TlsArgs,

@@ -95,6 +95,10 @@ pub(crate) struct ServerConfig {
     pub(crate) has_own_keyring: bool,
     /// See [`ServerArgs::kms`].
     pub(crate) kms: KmsArgs,
+    /// See [`ServerArgs::audit`].
+    pub(crate) audit: crate::auditing::AuditArgs,
+    /// See [`ServerArgs::ldap`].
+    pub(crate) ldap: federation::LdapOptions,
     /// See [`ServerArgs::rid_service`].
     pub(crate) rid_service: String,
     /// See [`ServerArgs::region`].
@@ -105,8 +109,12 @@ pub(crate) struct ServerConfig {
     pub(crate) buckets: Vec<BucketName>,
     /// See [`ServerArgs::domains`].
     pub(crate) domains: Vec<String>,
+    /// The hosts and the port of static websites.
+    pub(crate) website: crate::website::WebsiteArgs,
     /// Whether presigned URLs of Signature Version 2 are served.
     pub(crate) signature_version_2: bool,
+    /// Whether an `Authorization` header of Signature Version 2 is accepted.
+    pub(crate) signature_version_2_headers: bool,
     /// See [`DevArgs::lifecycle_day`].
     pub(crate) lifecycle_day: Option<Duration>,
     /// See [`ServerArgs::scrub_pass`].
@@ -238,12 +246,16 @@ impl ServerConfig {
             has_own_keyring: server.keyring.is_some(),
             keyring: server.keyring.unwrap_or(keyring),
             kms: server.kms,
+            audit: server.audit,
+            ldap: server.ldap,
             rid_service: server.rid_service,
             any_region: server.any_region || (server.is_minio_form && server.region.is_none()),
             buckets: server.buckets.into_iter().flat_map(|list| list.0).collect(),
             region: server.region.unwrap_or_else(|| REGION.to_owned()),
+            website: server.website.checked(&server.domains)?,
             domains: server.domains,
             signature_version_2: !server.refuse_signature_v2,
+            signature_version_2_headers: server.signature_v2_headers,
             lifecycle_day: None,
             scrub_pass: server.scrub_pass,
             repair_after: server.repair_after,

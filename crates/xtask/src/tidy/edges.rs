@@ -32,7 +32,10 @@ const CRATES: &[(&str, u32, &str)] = &[
     ("kv-raft", 3, "types runtime kv kv-fjall"),
     ("kv-testing", 4, "types runtime soak kv"),
     ("tenancy", 4, "types runtime keys kv"),
+    ("federation", 5, "types runtime outbound tenancy"),
     ("blobs", 5, "types runtime keys md5-lanes erasure placement net"),
+    ("iam", 6, "types runtime kv tenancy federation"),
+    ("audit", 5, "types runtime outbound logging tenancy"),
     ("bucket-keys", 5, "types runtime keys kv tenancy"),
     (
         "objects",
@@ -43,6 +46,7 @@ const CRATES: &[(&str, u32, &str)] = &[
     ("membership", 6, "types runtime placement net kv tenancy"),
     ("tables", 6, "types runtime keys kv tenancy"),
     ("front", 6, "types runtime tenancy"),
+    ("bucket-logs", 7, "types runtime tenancy objects"),
     (
         "host",
         7,
@@ -53,11 +57,16 @@ const CRATES: &[(&str, u32, &str)] = &[
         "control",
         8,
         "types runtime keys erasure placement shards net kv tenancy bucket-keys objects membership \
-         tables host logging",
+         tables iam host logging",
     ),
     ("commands", 9, "types runtime settings logging net tenancy membership host control"),
     ("doctor", 9, "types runtime shards net membership front host control"),
-    ("api-s3", 9, "types runtime lifecycle bucket-web front tenancy bucket-keys objects"),
+    (
+        "api-s3",
+        9,
+        "types runtime bucket-logs lifecycle bucket-web front tenancy bucket-keys objects",
+    ),
+    ("api-iam", 9, "types runtime front tenancy iam"),
     ("api-dynamodb", 9, "types runtime front tenancy tables"),
     ("api-documents", 9, "types runtime front tenancy tables membership control"),
     ("api-admin", 9, "types runtime front membership control"),
@@ -65,15 +74,15 @@ const CRATES: &[(&str, u32, &str)] = &[
     (
         "undercroft",
         10,
-        "types runtime otlp logging systemd keys erasure shards net kv tenancy objects membership tables \
-         bucket-keys vault front host control commands doctor api-s3 api-dynamodb api-documents api-admin bench settings container",
+        "types runtime outbound audit bucket-logs otlp logging systemd keys erasure shards net kv tenancy objects membership tables \
+         bucket-keys vault front federation host iam control commands doctor api-s3 api-dynamodb api-documents api-iam api-admin bench settings container",
     ),
     ("sim", 10, "types runtime erasure placement shards net kv tenancy objects"),
     ("xtask", 10, ""),
     (
         "conformance",
         11,
-        "types runtime soak shards kv kv-raft objects tables api-s3 api-dynamodb sim",
+        "types runtime soak shards kv kv-raft tenancy objects tables api-s3 api-dynamodb sim",
     ),
 ];
 
