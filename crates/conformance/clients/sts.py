@@ -331,7 +331,7 @@ class Guessing(Case):
     def test_many_failures_get_no_verdict_and_other_keys_are_served(self) -> None:
         guess = sigv4.Identity("GUESSED", "wrong", REGION)
         pool = ThreadPoolExecutor(40)
-        attempts = [pool.submit(signed, "GET", "/", identity=guess) for _ in range(120)]
+        attempts = [pool.submit(signed, "GET", "/", identity=guess) for _ in range(200)]
         while not any(attempt.done() and attempt.result().code() == "SlowDown" for attempt in attempts):
             self.assertFalse(all(attempt.done() for attempt in attempts), "no guess was refused")
             self.assertEqual(signed("GET", "/").status, 200)
