@@ -20,9 +20,15 @@ pub enum SignatureError {
     /// The claim cannot be parsed, or it is for another service.
     #[error(transparent)]
     Malformed(#[from] Malformed),
-    /// The request uses temporary credentials.
+    /// This cluster did not issue the session token for this access key.
     #[error("The security token included in the request is invalid.")]
     SessionToken,
+    /// The session has ended.
+    #[error("The security token included in the request is expired")]
+    ExpiredToken,
+    /// Too many attempts from the client's address have failed, so this one gets no verdict.
+    #[error("Too many requests from your address failed to authenticate. Check the key, and wait.")]
+    Throttled,
     /// The signature omits these headers: `x-amz-*` in alphabetical order, then `host`. Never empty.
     #[error("'{}' must be a 'SignedHeader' in the AWS Authorization.", .0.first().map_or("", String::as_str))]
     UnsignedHeaders(Vec<String>),

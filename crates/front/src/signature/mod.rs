@@ -1,18 +1,19 @@
 //! Verifies who signed a request, for every face: Signature Version 4 in the `Authorization` header, in the query and in chunks, and
-//! Version 2 in the query.
+//! Version 2 in the header and in the query.
 //! <https://docs.aws.amazon.com/IAM/latest/UserGuide/reference_sigv-create-signed-request.html>
 //!
 //! A [`Claim`] is what a request says about its signature. The [`Verifier`] looks up the claim's access key, builds the canonical request
 //! by the rules of the [`Service`], compares signatures in constant time and returns the `Principal`. A [`ChunkSigner`] continues a verified
 //! signature through a streamed body. Each face maps [`SignatureError`] to its own wire form.
 //!
-//! Not here: which regions a face accepts, the framing of chunks, temporary credentials, Version 4A, Version 2 in a header.
+//! Not here: which regions a face accepts, the framing of chunks, Version 4A.
 
 mod canonical;
 mod chunks;
 mod claim;
 mod client;
 mod error;
+mod form;
 pub mod hex;
 mod query;
 mod signing_keys;
@@ -24,8 +25,9 @@ pub use chunks::ChunkSigner;
 pub use claim::{Claim, Means, SKEW_MAX_SECONDS};
 pub use client::{Scope, sign_request};
 pub use error::{Malformed, SignatureError};
+pub use form::{FormCredential, SignedForm};
 pub use query::{InvalidQuery, Query};
-pub use verifier::{AwaitingBody, Verified, Verifier};
+pub use verifier::{Verified, Verifier, paced};
 
 /// The only algorithm of Version 4 that the server verifies.
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
@@ -41,6 +43,10 @@ impl Service {
     pub const S3: Self = Self("s3");
     /// Tables, their streams, and documents.
     pub const DYNAMODB: Self = Self("dynamodb");
+    /// Users, groups, roles and policies.
+    pub const IAM: Self = Self("iam");
+    /// Temporary keys.
+    pub const STS: Self = Self("sts");
 
     /// The name in a credential scope.
     pub const fn name(self) -> &'static str {

@@ -209,6 +209,9 @@ pub async fn paced<T>(
     verdict: Result<T, SignatureError>,
 ) -> Result<T, SignatureError> {
     use SignatureError::{Mismatch, SessionToken, UnknownKey};
+    if let Err(error) = &verdict {
+        pacer.note_failure(matches!(error, Mismatch).then_some(key_id));
+    }
     if matches!(verdict, Ok(_) | Err(Mismatch | SessionToken | UnknownKey)) {
         pacer.settle(key_id, verdict.is_err()).await.map_err(|_| SignatureError::Throttled)?;
     }

@@ -35,7 +35,9 @@ fn head(request: Builder) -> Parts {
 
 /// Verifies a request for a service other than S3 at [`NOW`].
 fn verify(head: &Parts, body: &[u8], service: Service) -> Result<Principal, SignatureError> {
-    verifier(SECRET).check_head(head, service, NOW)?.verify(body)
+    verifier(SECRET)
+        .check_head(head, Claim::from_header(&head.headers, service)?, NOW)?
+        .verify(body)
 }
 
 /// Verifies a request for S3 with the steps that its face takes.
@@ -44,7 +46,7 @@ fn verify_s3(head: &Parts, secret: &str, now: UnixMillis) -> Result<Principal, S
     let claim = Claim::for_s3(Claim::locate(&head.headers, &query)?, &head.headers, &query)?;
     claim.check_coverage(&head.headers)?;
     claim.check_time(now)?;
-    Ok(verifier(secret).verify_s3(&claim, head, &query, &head.headers)?.principal)
+    Ok(verifier(secret).verify_s3(&claim, head, &query, &head.headers, now)?.principal)
 }
 
 /// The `Authorization` header of a request on the day of [`DATE`].

@@ -27,8 +27,12 @@ fn a_changed_request_is_refused() {
 #[test]
 fn another_secret_or_key_is_refused() {
     let example = head(example());
-    let check =
-        |verifier: &Verifier| verifier.check_head(&example, IAM, NOW)?.verify(b"").map(drop);
+    let check = |verifier: &Verifier| {
+        verifier
+            .check_head(&example, Claim::from_header(&example.headers, IAM)?, NOW)?
+            .verify(b"")
+            .map(drop)
+    };
     assert_eq!(check(&verifier("another")), Err(SignatureError::Mismatch));
     assert_eq!(check(&Verifier::new(Credentials::default())), Err(SignatureError::UnknownKey));
 }
@@ -36,7 +40,12 @@ fn another_secret_or_key_is_refused() {
 #[test]
 fn a_cached_key_verifies_like_a_new_one() {
     let (verifier, example) = (verifier(SECRET), head(example()));
-    let check = |body: &[u8]| verifier.check_head(&example, IAM, NOW)?.verify(body).map(drop);
+    let check = |body: &[u8]| {
+        verifier
+            .check_head(&example, Claim::from_header(&example.headers, IAM)?, NOW)?
+            .verify(body)
+            .map(drop)
+    };
     for _ in 0..2 {
         assert_eq!((check(b"x"), check(b"")), (Err(SignatureError::Mismatch), Ok(())));
     }
