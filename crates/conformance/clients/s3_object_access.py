@@ -3,6 +3,8 @@
 import json
 from typing import Any
 
+import boto3
+from botocore.config import Config
 from common import ENDPOINT, MIB, OTHER, OTHER_ACCOUNT, ROOT, Case, ask, boto, data, main, md5, request, unique
 from sigv4 import Identity, Response
 
@@ -113,6 +115,18 @@ class Forms(Shared):
             self.same(found["Body"].read(), content)
             self.assertEqual((found["ContentType"], found["Metadata"], found["TagCount"]), ("text/plain", {"from": "page"}, 1))
         self.assertEqual(self.anonymous("in/a%20b.txt"), 403, "a header of the request set the ACL")
+
+    def test_temporary_keys(self) -> None:
+        def client(service: str, *keys: str, **config: Any) -> Any:
+            return boto3.Session(*keys, region_name=ROOT.region).client(service, endpoint_url=ENDPOINT, config=Config(**config))
+
+        session = client("sts", ROOT.key_id, ROOT.secret).get_session_token()["Credentials"]
+        keys = [session[name] for name in ("AccessKeyId", "SecretAccessKey", "SessionToken")]
+        for version in ("s3", "s3v4"):
+            fields = self.form(client=client("s3", *keys, signature_version=version))
+            self.assertEqual(self.post(fields).status, 204)
+            del fields["x-amz-security-token"]
+            self.assert_refused_raw(self.post(fields), 403, "InvalidAccessKeyId")
 
     def test_answers(self) -> None:
         self.assertIn(b"<Key>in/a b.txt</Key>", self.post(self.form(success_action_status="201")).body)

@@ -63,7 +63,7 @@ fn locks_and_tags() {
 
 #[test]
 fn object_acls_and_forms() {
-    script_with_flag("s3_object_access.py", 8, None, "--signature-v2-headers");
+    script_with_flag("s3_object_access.py", 9, None, "--signature-v2-headers");
 }
 
 #[test]
