@@ -1,38 +1,49 @@
 //! The headers of features that several operations share. Each module reads its request headers, writes its reply headers and maps its errors.
 
+pub(crate) mod acl;
 pub(crate) mod encryption;
 pub(crate) mod expiration;
 pub(crate) mod lock;
+mod ownership;
+pub(crate) mod permission;
 pub(crate) mod restore;
 pub(crate) mod stored;
 pub(crate) mod tags;
 pub(crate) mod version;
 
-use futures::FutureExt as _;
 use objects::{ObjectInfo, WriteOptions, WriteResult};
-use tenancy::action::{GetObjectLegalHold, GetObjectRetention, GetObjectTagging, VersionedAction};
+use tenancy::Authorized;
+use tenancy::action::{GetObjectLegalHold, GetObjectRetention, GetObjectTagging, PutObject};
 
 use crate::call::Call;
-use crate::error::{ApiResult, Code};
+use crate::error::ApiResult;
 use crate::reply::Reply;
 
-/// The options of PutObject and CreateMultipartUpload. Tags and locks need permissions of their own.
-pub(crate) async fn write_options(call: &Call) -> ApiResult<WriteOptions> {
-    let encryption = encryption::requested(call)?;
+/// The options of PutObject and CreateMultipartUpload. Tags, locks and grants need permissions of their own.
+pub(crate) async fn write_options(
+    call: &Call,
+    proof: &Authorized<PutObject>,
+) -> ApiResult<WriteOptions> {
+    let encryption = encryption::of_write(call, proof.resource().bucket.owner)?;
     Ok(WriteOptions {
         tags: tags::of_write(call).await?,
         lock: lock::requested(call).await?,
         encryption,
+        acl: ownership::of_write(call, proof).await?,
     })
 }
 
 /// The options of CopyObject.
-pub(crate) async fn copy_options(call: &Call) -> ApiResult<WriteOptions> {
-    let encryption = encryption::requested(call)?;
+pub(crate) async fn copy_options(
+    call: &Call,
+    proof: &Authorized<PutObject>,
+) -> ApiResult<WriteOptions> {
+    let encryption = encryption::of_write(call, proof.resource().bucket.owner)?;
     Ok(WriteOptions {
         tags: tags::of_copy(call).await?,
         lock: lock::requested(call).await?,
         encryption,
+        acl: ownership::of_write(call, proof).await?,
     })
 }
 
@@ -44,25 +55,21 @@ pub(crate) fn describe_write(call: &Call, reply: &mut Reply, result: &WriteResul
     expiration::describe(reply, result.expiry.as_ref());
 }
 
-/// Removes the lock and the tags from `info`, as far as the caller may not read them.
+/// Removes the lock and the tags from `info`, as far as the caller may not read them. Refuses a reader who may not use its key.
 pub(crate) async fn hide_forbidden(call: &Call, info: &mut ObjectInfo) -> ApiResult<()> {
-    if info.lock.retention.is_some() && !is_allowed::<GetObjectRetention>(call).await? {
+    use permission::allows;
+    encryption::check_reader(call, info.encryption.as_ref())?;
+    if info.lock.retention.is_some() && !allows::<GetObjectRetention>(call, info).await? {
         info.lock.retention = None;
     }
-    if info.lock.legal_hold.is_some() && !is_allowed::<GetObjectLegalHold>(call).await? {
+    if info.lock.legal_hold.is_some() && !allows::<GetObjectLegalHold>(call, info).await? {
         info.lock.legal_hold = None;
     }
-    if !info.tags.is_empty() && !is_allowed::<GetObjectTagging>(call).await? {
+    // Last, because the decisions may depend on the tags.
+    if !info.tags.is_empty() && !allows::<GetObjectTagging>(call, info).await? {
         info.tags.clear();
     }
     Ok(())
-}
-
-async fn is_allowed<A: VersionedAction>(call: &Call) -> ApiResult<bool> {
-    match call.may_version::<A>().boxed().await {
-        Err(error) if error.code() == Code::AccessDenied => Ok(false),
-        answer => answer.map(|_| true),
-    }
 }
 
 /// Sets the headers that describe an object to GET and HEAD.

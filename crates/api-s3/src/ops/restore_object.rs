@@ -10,6 +10,7 @@ use super::strict_document::{self, fields};
 use crate::address::clip;
 use crate::call::Call;
 use crate::error::{ApiError, ApiResult, Code};
+use crate::features::permission;
 use crate::features::version;
 use crate::mapping;
 use crate::reply::Reply;
@@ -21,7 +22,7 @@ const DAYS_MAX: u32 = 36_500;
 const SPEEDS: [&str; 3] = ["Expedited", "Standard", "Bulk"];
 
 pub(super) async fn restore_object(mut call: Call) -> ApiResult<Reply> {
-    let proof = call.may_version::<action::RestoreObject>().await?;
+    let proof = permission::to_change::<action::RestoreObject>(&call).await?;
     let document = strict_document::read(&mut call, "RestoreRequest", DOCUMENT_MAX_BYTES).await?;
     let days = read_days(&document)?;
     drop(document);
