@@ -3,6 +3,7 @@
 Usage: admin_api.py EMPTY_DIRECTORY. The server is the first machine of a cluster; a second one has joined and is not running.
 """
 
+import http.client
 import json
 import os
 import sys
@@ -12,8 +13,10 @@ import urllib.parse
 import urllib.request
 from typing import Any
 
+import boto3
 import common
 import jsonschema
+import sigv4
 
 ADMIN = os.environ["UC_ADMIN"]
 TOKEN = os.environ["UC_ADMIN_TOKEN"]
@@ -145,6 +148,65 @@ def tenants_and_keys(api: Api) -> None:
     api.call("GET /v1/tenants/{id}", "acme", expect=404)
 
 
+def identities(api: Api) -> None:
+    document = json.dumps({"Version": "2012-10-17", "Statement": {"Effect": "Allow", "Action": "s3:GetObject", "Resource": "*"}})
+    url = "https://idp.example.com/realm"
+
+    def change(route: str, name: str = "", expect: int = 200, **body: Any) -> Any:
+        return api.call(route, urllib.parse.quote(name, safe=""), {"tenant": "other", **body}, expect)
+
+    api.call("POST /v1/tenants/{id}/settings", "other", expect=400)
+    assert api.call("POST /v1/tenants/{id}/settings", "other", {"uses_acls": True})["uses_acls"]
+    arn = change("POST /v1/policies/{id}", "read", document=document)["arn"]
+    assert change("POST /v1/policies/{id}/update", arn, document=document)["version"] == 2
+    change("POST /v1/groups/{id}", "staff")
+    assert change("POST /v1/users/{id}", "ann", policies=["read"], tags={"team": "a"})["policies"] == [arn]
+    change("POST /v1/users/{id}", "ANN", 409)
+    assert change("POST /v1/users/{id}/keys", "ann")["user"] == "ann"
+    assert change("POST /v1/groups/{id}/add", "staff", user="ann")["members"] == ["ann"]
+    assert change("POST /v1/groups/{id}/remove", "staff", user="ann")["members"] == []
+    [provider] = change("POST /v1/providers", url=url, client_ids=["app"])
+    change("POST /v1/roles/{id}", "ci", 400, trust_provider=url)
+    assert provider["arn"] in change("POST /v1/roles/{id}", "ci", trust_provider=url, trust_subjects=["repo:*"])["trust"]
+    assert change("POST /v1/roles/{id}/update", "ci", trust_tenants=["other"], max_session_s=7200)["max_session_s"] == 7200
+    change("POST /v1/policies/{id}/attach", "read", 400, user="ann", role="ci")
+    assert change("POST /v1/policies/{id}/attach", "read", role="ci", boundary=True)["boundary"] == arn
+    assert change("POST /v1/policies/{id}/detach", "read", role="ci", boundary=True)["boundary"] is None
+    assert change("POST /v1/inline-policies/{id}", "own", group="staff", document=document)["inline_policies"] == {"own": document}
+    assert change("DELETE /v1/inline-policies/{id}", "own", group="staff")["inline_policies"] == {}
+    assert change("POST /v1/explain", caller="ann", action="s3:GetObject", resource="photos/k")["decision"] == "deny"
+    change("DELETE /v1/users/{id}", "ann", 409)
+    for noun, name, more in [("users", "ann", {"forced": True}), ("groups", "staff", {}), ("roles", "ci", {}), ("policies", "read", {})]:
+        shown = api.call(f"GET /v1/{noun}/{{id}}", name, query={"tenant": "other"})
+        assert shown["arn"] in [listed["arn"] for listed in api.call(f"GET /v1/{noun}", query={"tenant": "other"})]
+        api.call(f"GET /v1/{noun}/{{id}}", name, expect=404)
+        assert change(f"DELETE /v1/{noun}/{{id}}", name, **more) == {"removed": shown["arn"]}
+    assert api.call("GET /v1/providers", query={"tenant": "other"}) == [provider]
+    assert change("DELETE /v1/providers/{id}", url) == {"removed": provider["arn"]}
+
+
+def tenants_are_no_operators(api: Api) -> None:
+    """Every operation refuses every credential of a tenant, as a signature and as a bearer token, even with the policy `admin`."""
+    api.call("POST /v1/users/{id}", "boss", {"policies": ["admin"]})
+    arn = api.call("POST /v1/roles/{id}", "boss", {"policies": ["admin"], "trust_users": ["boss"]})["arn"]
+    keys = [api.call("POST /v1/users/{id}/keys", "boss"), api.call("POST /v1/keys"), api.call("POST /v1/keys", body={"tenant": "other"})]
+    sts = boto3.client("sts", aws_access_key_id=keys[0]["access_key_id"], aws_secret_access_key=keys[0]["secret_access_key"])
+    session = sts.assume_role(RoleArn=arn, RoleSessionName="matrix")["Credentials"]
+    signers = [(sigv4.Identity(key["access_key_id"], key["secret_access_key"]), {}) for key in keys] + [(common.ROOT, {})]
+    signers.append((sigv4.Identity(session["AccessKeyId"], session["SecretAccessKey"]), {"x-amz-security-token": session["SessionToken"]}))
+    host = urllib.parse.urlsplit(ADMIN).netloc
+    for index, route in enumerate(route for route in api.operations if " /v1/" in route):
+        method, path = route.replace("{id}", "boss").split(" ")
+        for identity, headers in signers:
+            assert sigv4.ask(host, sigv4.Request(method, path, (), headers, host=host).sign(identity)).status == 401, route
+        for key in keys:
+            # The server slows wrong tokens by address, so the clients have several addresses of loopback.
+            connection = http.client.HTTPConnection(host, source_address=(f"127.0.0.{2 + index % 8}", 0))
+            connection.request(method, path, headers={"Authorization": f"Bearer {key['bearer_token']}"})
+            assert connection.getresponse().status == 401, route
+            connection.close()
+
+
 def kms_keys(api: Api) -> None:
     key = api.call("POST /v1/kms/keys/{id}", "app", {"tenant": "other"})
     assert api.call("GET /v1/kms/keys", query={"tenant": "other"}) == [key] and key["is_enabled"]
@@ -207,6 +269,8 @@ def main() -> None:
     assert api.call("GET /v1/log/level")["filter"] == "info,net=warn"
     classes(api)
     tenants_and_keys(api)
+    identities(api)
+    tenants_are_no_operators(api)
     kms_keys(api)
     nodes_and_tokens(api)
     drives(api, sys.argv[1])

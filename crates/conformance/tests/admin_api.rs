@@ -1,8 +1,21 @@
-//! The admin API answers as its OpenAPI document says.
+//! The admin API answers as its OpenAPI document says, and the commands for identities have their effect on clients.
 
-use conformance::{Client, Machine, Place, Scratch};
+use conformance::{Client, Machine, Place, Scratch, Server, server_binary};
 
 const TOKEN: &str = "the-token-of-this-test";
+
+/// `identity_commands.py`, with its commands to `machine` and its clients at `server`.
+pub(crate) fn identity_commands(machine: &Machine, server: &Server, scratch: &Scratch) -> Client {
+    Client::script("identity_commands.py", server, scratch)
+        .env("UC_PROGRAM", &server_binary().display().to_string())
+        .env("UC_META", &machine.home.path().join("meta").display().to_string())
+}
+
+#[test]
+fn commands_manage_identities_and_explain_decisions() {
+    let (scratch, machine) = (Scratch::new(), Machine::first(Place::Here));
+    identity_commands(&machine, &machine.start(), &scratch).succeed();
+}
 
 #[test]
 fn every_operation_answers_as_the_published_schema_says() {

@@ -41,6 +41,8 @@ fn machines_come_fail_return_and_go_and_clients_lose_nothing() {
 
     // What was written on one machine is spread over all of them, so that any may be lost.
     servers[0].finish_round("rebalance", LIMIT);
+    let commands = crate::admin_api::identity_commands(&machines[1], &servers[2], &clients);
+    commands.arg("Commands.test_a_revocation_holds_on_the_next_request").succeed();
     // A key that is made on one machine is known on all, and so are the keys of what is sealed.
     let tenant = Tenant::of(&machines[1].ask(&["key", "create", "--tenant", "acme"]));
     let registers = Registers::start_in_a_table(&servers[1..], &clients, &tenant);

@@ -1,5 +1,6 @@
 //! Operations on the access keys in the cluster's records. Keys from a credentials file are changed in that file.
 
+use iam::IamError;
 use kv::KvError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -173,7 +174,14 @@ impl Operation for CreateUserKey {
         let scope = TenantScope::open(control, self.tenant.as_deref()).await?;
         let owner = control.tenants().show(&scope.account.to_string()).await?;
         scope.find::<User>(&self.user).await?;
-        let (info, new) = scope.iam.create_key(&scope.actor, Some(&self.user), &self.label).await?;
+        let created = scope.iam.create_key(&scope.actor, Some(&self.user), &self.label).await;
+        let (info, new) = created.map_err(|error| match error {
+            IamError::LimitExceeded(quota) => IdentityError::InUse(format!(
+                "{quota}; remove a key of {} with `undercroft key delete` first",
+                self.user
+            )),
+            other => other.into(),
+        })?;
         Ok(NewKey::new(owner, info.user, &new))
     }
 }

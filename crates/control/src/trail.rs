@@ -55,6 +55,9 @@ impl Control {
         let result = request.execute(self, progress).await;
         if let Some(change) = &mut change {
             change.error = result.as_ref().err().map(|refusal| format!("{:?}", refusal.kind));
+            if let Some(id) = result.as_ref().ok().and_then(|reply| reply.get("access_key_id")) {
+                change.target = format!("{} id={id}", change.target).trim_start().to_owned();
+            }
         }
         result
     }
@@ -65,6 +68,11 @@ fn is_change(name: &str) -> bool {
     !READS.contains(&name) && route.is_none_or(|route| route.method != Method::Get)
 }
 
+/// Hides a URL that has a user or a query.
+pub(crate) fn without_secret(text: &str) -> &str {
+    if text.contains("://") && text.contains(['@', '?']) { "(hidden)" } else { text }
+}
+
 /// Pairs such as `tenant="acme" name="alice"`, with each value as JSON.
 fn target(arguments: &Value) -> String {
     let pair = |field: &str| {
@@ -72,6 +80,7 @@ fn target(arguments: &Value) -> String {
         // For a tenant's setting, `false` is a change too.
         let is_default = ["null", "[]", "\"\""].contains(&value.as_str())
             || (value == "false" && field != "uses_acls");
+        let value = without_secret(&value);
         (!is_default).then(|| format!("{field}={value:.VALUE_MAX_CHARS$}"))
     };
     TARGET_FIELDS.split_whitespace().filter_map(pair).collect::<Vec<_>>().join(" ")
@@ -90,6 +99,7 @@ mod tests {
             "document": "{}", "to": "postgres://user:secret@host",
         });
         assert_eq!(target(&arguments), r#"name="a\nb" policies=["admin"] uses_acls=false"#);
+        assert_eq!(target(&json!({ "url": "https://user:secret@host" })), "url=(hidden)");
         assert_eq!(target(&json!({ "id": "é".repeat(999) })).chars().count(), 3 + VALUE_MAX_CHARS);
     }
 

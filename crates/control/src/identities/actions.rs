@@ -9,6 +9,14 @@ use tenancy::policy::matches_ignoring_case;
 /// More unknown actions of one policy are only counted.
 const WARNINGS_MAX: usize = 10;
 
+/// Operations of S3 whose actions have other names, in lower case.
+const OPERATIONS: [(&str, &str); 4] = [
+    ("listobjects listobjectsv2 headbucket", "s3:ListBucket"),
+    ("listbuckets", "s3:ListAllMyBuckets"),
+    ("headobject", "s3:GetObject"),
+    ("copyobject createmultipartupload uploadpart completemultipartupload", "s3:PutObject"),
+];
+
 /// One warning for each action of a policy's `text` that matches none of this server.
 pub(super) fn warnings(text: &str) -> Vec<String> {
     let document: Value = serde_json::from_str(text).unwrap_or_default();
@@ -31,6 +39,11 @@ pub(super) fn warning(pattern: &str) -> Option<String> {
 /// The known action that `wrong` probably means; `wrong` may lack its service.
 pub(super) fn nearest(wrong: &str) -> Option<&'static str> {
     let wrong = wrong.get(..wrong.len().min(128))?.to_ascii_lowercase();
+    let operation = wrong.strip_prefix("s3:").unwrap_or(&wrong);
+    if let Some((_, name)) = OPERATIONS.iter().find(|it| it.0.split(' ').any(|it| it == operation))
+    {
+        return Some(name);
+    }
     let edits = |name: &str| {
         let name = name.to_ascii_lowercase();
         let bare = name.split_once(':').filter(|_| !wrong.contains(':'));
@@ -71,6 +84,7 @@ mod tests {
             "the action s3:GetObjekt does not exist here; the nearest is s3:GetObject",
         ];
         assert_eq!(warnings(&policy.to_string()), expected);
+        assert_eq!(nearest("s3:ListObjectsV2"), Some("s3:ListBucket"));
     }
 
     #[test]

@@ -76,10 +76,7 @@ impl ExplainRequest {
             Box::pin(find_caller(scope, self.caller.trim())).await?;
         let gate = &scope.control.gate;
         let resource = resource_arn(&self.resource, &action, gate.region(), scope.account)?;
-        if action::find(&action).is_some_and(|known| known.reads_object) && !resource.contains('/')
-        {
-            warnings.push(format!("{action} acts on objects: name one, as in {resource}/KEY"));
-        }
+        warnings.extend(mismatch(&action, &resource));
         let now = scope.control.runtime.clock.now();
         let (context, keys) = circumstances(&self.context, now, &mut warnings)?;
         for (holder, set) in &policies {
@@ -224,6 +221,23 @@ fn resource_arn(
     }
 }
 
+/// A warning when an action on objects is asked of a bucket, or one on buckets of an object. No real request does that.
+fn mismatch(action: &str, resource: &str) -> Option<String> {
+    let path = resource.strip_prefix("arn:aws:s3:::").filter(|path| *path != "*")?;
+    let is_on_bucket = action.contains("Bucket");
+    let is_on_object = !is_on_bucket && action.contains("Object");
+    action::find(action)?;
+    match path.split_once('/') {
+        Some((bucket, _)) if is_on_bucket => Some(format!(
+            "{action} acts on a bucket: name only {bucket}, and give the prefix of a listing as the condition key s3:prefix"
+        )),
+        None if is_on_object => {
+            Some(format!("{action} acts on an object: name one, as in {path}/KEY"))
+        }
+        _ => None,
+    }
+}
+
 /// Divides the given condition keys into those of the context and those that a face would supply.
 fn circumstances(
     given: &BTreeMap<String, Vec<String>>,
@@ -292,6 +306,14 @@ mod tests {
         for text in ["", "s3://", "arn:aws:s3:b", "ARN:AWS:S3:::b"] {
             assert_eq!(arn(text, "s3:GetObject"), None, "{text}");
         }
+    }
+
+    #[test]
+    fn an_action_on_the_wrong_kind_of_resource_is_noticed() {
+        let is_wrong = |action, path| mismatch(action, &format!("arn:aws:s3:::{path}")).is_some();
+        assert!(is_wrong("s3:PutObject", "b") && is_wrong("s3:ListBucket", "b/k"));
+        assert!(!is_wrong("s3:PutObject", "b/k") && !is_wrong("s3:ListAllMyBuckets", "*"));
+        assert!(!is_wrong("s3:GetBucketObjectLockConfiguration", "b"));
     }
 
     #[test]

@@ -71,7 +71,7 @@ pub enum IdentityError {
     /// An argument names something that does not exist.
     #[error("{0}")]
     Unknown(String),
-    /// The identity cannot be removed yet.
+    /// Something else must be removed first.
     #[error("{0}")]
     InUse(String),
 }

@@ -1,5 +1,7 @@
 //! Operations on OIDC providers, whose tokens a role may trust.
 
+use std::fmt;
+
 use iam::{EntityKind, EntitySpec, Identity, IdentityRecord, NewEntity, PageRequest};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -14,7 +16,7 @@ tenant_operations! {
     /// Registers an OIDC provider, and answers with a list that holds only it.
     CreateProvider("create_provider") -> Vec<ProviderInfo> {
         /// The issuer's URL, as in the claim `iss` of its tokens.
-        url: String,
+        url: IssuerUrl,
         /// The accepted values of the claim `aud`.
         client_ids: Vec<String>,
     }
@@ -23,6 +25,18 @@ tenant_operations! {
     RemoveProvider("remove_provider") -> RemovedIdentity {
         /// The issuer's URL, or the provider's ARN.
         name: String,
+    }
+}
+
+/// The URL of an issuer.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[serde(transparent)]
+pub struct IssuerUrl(pub String);
+
+/// A URL with a password is refused, but the request is logged first.
+impl fmt::Debug for IssuerUrl {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        crate::trail::without_secret(&self.0).fmt(f)
     }
 }
 
@@ -51,7 +65,7 @@ impl ListProviders {
 impl CreateProvider {
     async fn perform(self, scope: TenantScope<'_>) -> IdentityResult<Vec<ProviderInfo>> {
         let spec = EntitySpec::Provider { client_ids: self.client_ids, thumbprints: Vec::new() };
-        let created = scope.iam.create(&scope.actor, &NewEntity::new(&self.url, spec)).await?;
+        let created = scope.iam.create(&scope.actor, &NewEntity::new(&self.url.0, spec)).await?;
         Ok(describe(created).into_iter().collect())
     }
 }

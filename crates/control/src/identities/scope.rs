@@ -5,11 +5,13 @@ use std::collections::BTreeMap;
 use iam::{Actor, EntityKind, Iam, NewEntity};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use tenancy::account::TenantError;
 use tenancy::identity::{self, Entity, ManagedPolicy, PolicyRef, PolicySet, canned};
 use types::{AccountId, UnixMillis};
 
 use super::{IdentityError, IdentityResult};
 use crate::handles::Control;
+use crate::tenants::TenantsError;
 
 /// The fields that users, groups and roles share.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -50,7 +52,12 @@ pub(crate) struct TenantScope<'a> {
 impl<'a> TenantScope<'a> {
     /// For `tenant`, or for the root account.
     pub(crate) async fn open(control: &'a Control, tenant: Option<&str>) -> IdentityResult<Self> {
-        let account = control.account_of(tenant).await?;
+        let account = control.account_of(tenant).await.map_err(|error| match error {
+            TenantsError::Tenant(TenantError::Unknown(tenant)) => IdentityError::Unknown(format!(
+                "there is no tenant {tenant}: see `undercroft tenant list`, or create it with `undercroft tenant create {tenant}`"
+            )),
+            other => other.into(),
+        })?;
         Ok(Self { control, iam: &control.iam, account, actor: Actor::Operator(account) })
     }
 

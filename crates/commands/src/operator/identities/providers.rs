@@ -1,7 +1,7 @@
 //! `undercroft provider`.
 
 use clap::Subcommand;
-use control::identities::providers::{CreateProvider, ListProviders, RemoveProvider};
+use control::identities::providers::{CreateProvider, IssuerUrl, ListProviders, RemoveProvider};
 
 use super::TenantArgs;
 
@@ -33,7 +33,7 @@ impl ProviderCommand {
     pub(crate) fn run(self) -> anyhow::Result<()> {
         match self {
             Self::Create { url, client_ids, of } => {
-                of.run(|tenant| CreateProvider { url, client_ids, tenant })
+                of.run(|tenant| CreateProvider { url: IssuerUrl(url), client_ids, tenant })
             }
             Self::List(of) => of.run(|tenant| ListProviders { tenant }),
             Self::Delete { url: name, of } => of.run(|tenant| RemoveProvider { name, tenant }),
