@@ -62,10 +62,11 @@ impl Shared {
     }
 
     async fn bearer(&self, token: &str, pacer: &GuessPacer) -> Result<Caller, Problem> {
-        let caller = match self.config.credentials.find_token(token) {
-            Some(key) => Some(Caller::Tenant(key.principal())),
-            None => self.is_operator(token).then_some(Caller::Operator),
-        };
+        // The server generated a key's token, so it cannot be guessed and the right one never waits.
+        if let Some(key) = self.config.credentials.find_token(token) {
+            return Ok(Caller::Tenant(key.principal()));
+        }
+        let caller = self.is_operator(token).then_some(Caller::Operator);
         let key_id = token.split_once('.').map_or("", |(id, _)| id);
         pacer.settle(key_id, caller.is_none()).await.map_err(|_| SignatureError::Throttled)?;
         caller.ok_or_else(|| Problem::unauthorized("this token is unknown"))

@@ -51,7 +51,7 @@ async fn config() -> Config {
     };
     Config {
         engine,
-        gate: Gate::new(kv),
+        gate: Gate::new(kv).in_region(REGION),
         credentials: Credentials::new([key]),
         region: REGION.to_owned(),
         runtime,

@@ -114,6 +114,11 @@ fn json_items() {
 }
 
 #[test]
+fn policies() {
+    smoke("policies");
+}
+
+#[test]
 fn numbers() {
     smoke("numbers");
 }

@@ -21,9 +21,7 @@ pub(super) struct AclOutcome {
 fn on_bucket(action: &str) -> Option<Permission> {
     Some(match action.strip_prefix("s3:")? {
         "ListBucket" | "ListBucketVersions" | "ListBucketMultipartUploads" => Permission::Read,
-        "PutObject" | "DeleteObject" | "AbortMultipartUpload" | "ListMultipartUploadParts" => {
-            Permission::Write
-        }
+        "PutObject" | "DeleteObject" => Permission::Write,
         "GetBucketAcl" => Permission::ReadAcp,
         "PutBucketAcl" => Permission::WriteAcp,
         _ => return None,

@@ -160,6 +160,8 @@ fn evaluate<'a>(pass: &EvaluationPass<'_>, policies: &Policies<'a>) -> PassResul
     let by_acl = acl.grant.map(|closeness| (closeness, Reason::Acl));
     let grant = by_acl.into_iter().chain(by_policy).max_by_key(|(closeness, _)| *closeness);
     if subject.account.is_some() && subject.account == acl.owner {
+        // In another tenant's bucket, even a public grant on the account's own object leaves the caller's policies in force.
+        let grant = grant.filter(|_| is_of_owner);
         let (closeness, reason) = grant.unwrap_or((PrincipalMatch::Account, Reason::Acl));
         return caller.complete(closeness, reason);
     }

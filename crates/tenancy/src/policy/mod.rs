@@ -19,6 +19,8 @@ mod request;
 mod s3_actions;
 mod statement;
 mod subject;
+#[cfg(test)]
+mod tests;
 mod variable;
 
 pub use context::{ConditionKey, ConditionKeys, KeyValues, RequestContext};
@@ -26,6 +28,7 @@ pub use decide::{decide, may_allow};
 pub use document::Policy;
 pub use json::PolicyError;
 pub use parse::PolicyKind;
+pub use pattern::matches_ignoring_case;
 pub use principal::NamedPrincipal;
 pub use request::{
     AccessRequest, AclRules, Decision, NamedPolicy, ObjectFacts, ObjectState, Policies, Reason,

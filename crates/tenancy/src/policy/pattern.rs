@@ -9,6 +9,11 @@ use super::variable::PolicyVariable;
 /// The colons of an ARN before its resource.
 const ARN_COLONS: usize = 5;
 
+/// Whether `text` matches a pattern with `*` and `?`, as the name of an action would.
+pub fn matches_ignoring_case(pattern: &str, text: &str) -> bool {
+    TextPattern::glob(&pattern.to_ascii_lowercase()).matches(&text.to_ascii_lowercase())
+}
+
 /// The characters that are special in a pattern.
 #[derive(Clone, Copy)]
 pub(super) struct PatternSyntax {
@@ -182,6 +187,12 @@ impl ArnPattern {
     }
 
     pub(super) fn matches(&self, arn: &str, request: &AccessRequest<'_>) -> bool {
+        // Most patterns are a name or a prefix, and every request tests them.
+        match (self.fields.as_slice(), self.rest.0.as_slice()) {
+            ([], [PatternPart::Text(name)]) => return arn == name,
+            ([], [PatternPart::Text(start), PatternPart::Many]) => return arn.starts_with(start),
+            _ => {}
+        }
         let matches = |pattern: &TextPattern, text: &str| {
             pattern.resolve(request).is_some_and(|pattern| pattern.matches(text))
         };

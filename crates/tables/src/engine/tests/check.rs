@@ -288,6 +288,28 @@ async fn harm_to_indexes_and_streams_is_found() {
 }
 
 #[tokio::test]
+async fn a_policy_that_is_unreadable_or_has_no_table_is_found() {
+    let bench = with_all().await;
+    let id = bench.known().await.table.id;
+    let fine = r#"{"Statement":{"Effect":"Deny","Principal":"*","Action":"*","Resource":"*"}}"#;
+    for (table, id, text, expected) in [
+        ("music", id, fine, &[][..]),
+        ("music", id, "{", &["table_policy"]),
+        ("music", types::TableId::new(id.get() ^ 1), fine, &["table_policy"]),
+        ("other", id, fine, &["table_policy"]),
+    ] {
+        let key = tenancy::sharing::table_key(account(), &name(table)).expect("a key");
+        let policy = serde_json::json!({ "text": text, "principal_ids": {} });
+        let record = serde_json::json!({ "v": 1, "table": id, "policy": policy }).to_string();
+        assert_eq!(
+            bench.harmed(vec![(key, Some(record.into()))]).await,
+            expected,
+            "{table} {text}"
+        );
+    }
+}
+
+#[tokio::test]
 async fn harm_to_tables_and_keys_is_found() {
     let (bench, known, _) = with_some().await;
     let harmed = async |records| bench.harmed(records).await;
