@@ -56,6 +56,11 @@ impl Health {
         let status = if is_healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
         Some(Ok(Reply::empty(status)))
     }
+
+    /// Whether [`Self::answer`] takes the request.
+    pub(crate) fn claims(parts: &Parts) -> bool {
+        asked(parts).is_some()
+    }
 }
 
 struct CachedCheck {

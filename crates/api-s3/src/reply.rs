@@ -12,12 +12,26 @@ pub(crate) struct Reply {
     pub(crate) headers: HeaderMap,
     /// Its body.
     pub(crate) body: ReplyBody,
+    /// The outcome for each key of DeleteObjects, for the bucket's access log.
+    pub(crate) deletes: Vec<BatchDelete>,
+}
+
+/// One entry of DeleteObjects, as the client has named it.
+pub(crate) struct BatchDelete {
+    pub(crate) key: String,
+    pub(crate) version: Option<String>,
+    pub(crate) error: Option<crate::error::Code>,
 }
 
 impl Reply {
     /// Without a body.
     pub(crate) fn empty(status: StatusCode) -> Self {
-        Self { status, headers: HeaderMap::with_capacity(16), body: ReplyBody::Empty }
+        Self {
+            status,
+            headers: HeaderMap::with_capacity(16),
+            body: ReplyBody::Empty,
+            deletes: Vec::new(),
+        }
     }
 
     /// 200 with an XML document.

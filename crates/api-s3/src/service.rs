@@ -71,7 +71,7 @@ impl Face for Service {
                 Box::pin(self.cors.add_headers(&parts, bucket, &mut reply)).await;
             }
             if let Some(logged) = logged {
-                logged.complete(&self.shared.config, exchange, &reply.headers).await;
+                logged.complete(&self.shared.config, exchange, &mut reply).await;
             }
             self.finish(reply)
         })
@@ -172,6 +172,10 @@ impl Service {
         parts: &Parts,
         exchange: &mut Exchange,
     ) -> Option<LoggedRequest> {
+        // A probe of the process must not wait for the store.
+        if Health::claims(parts) {
+            return None;
+        }
         let request = (parts, RequestDoor::Rest(&self.host_id));
         LoggedRequest::begin(&self.shared.config, request, &self.target(parts).ok()?, exchange)
             .await

@@ -1,9 +1,10 @@
 //! The records that wait for their delivery, in batches that become one object each.
 
 use std::collections::HashMap;
+use std::collections::hash_map::Entry;
 use std::time::Duration;
 
-use types::{BucketId, UnixMillis};
+use types::{AccountId, BucketId, UnixMillis};
 
 use crate::LogSource;
 
@@ -11,6 +12,8 @@ use crate::LogSource;
 const BATCH_BYTES: usize = 1 << 20;
 /// The most that all batches hold, also while they are delivered. Half of it makes every batch due.
 const HELD_MAX_BYTES: usize = 32 << 20;
+/// The same for the buckets of one tenant, so that requests to them leave room for the records of others.
+const OWNER_MAX_BYTES: usize = HELD_MAX_BYTES / 4;
 const DAY_MILLIS: u64 = 86_400_000;
 const ATTEMPTS_MAX: u32 = 8;
 /// Doubles with each attempt, so the last one comes after about ten minutes.
@@ -39,26 +42,31 @@ pub(crate) struct LogBatches {
     open: HashMap<(BucketId, u64), LogBatch>,
     closed: Vec<LogBatch>,
     held_bytes: usize,
+    held_by_owner: HashMap<AccountId, usize>,
     held_records: u64,
     /// Records that found no room since the last round.
     dropped: u64,
 }
 
 impl LogBatches {
-    /// Returns `false` when there is no room. A batch that this record begins is `due` at that monotonic time.
+    /// Returns `false` when there is no room. A batch that these lines begin is `due` at that monotonic time.
     pub(crate) fn append(
         &mut self,
         source: LogSource,
         time: UnixMillis,
-        record: &str,
+        lines: &str,
         due: Duration,
     ) -> bool {
-        if self.held_bytes + record.len() > HELD_MAX_BYTES {
-            self.dropped += 1;
+        let records = lines.lines().count() as u64;
+        let owner = source.bucket.owner;
+        let of_owner = self.held_by_owner.get(&owner).unwrap_or(&0) + lines.len();
+        if self.held_bytes + lines.len() > HELD_MAX_BYTES || of_owner > OWNER_MAX_BYTES {
+            self.dropped += records;
             return false;
         }
-        self.held_bytes += record.len();
-        self.held_records += 1;
+        self.held_bytes += lines.len();
+        self.held_by_owner.insert(owner, of_owner);
+        self.held_records += records;
         let day = UnixMillis(time.0 - time.0 % DAY_MILLIS);
         let key = (source.bucket.id, day.0);
         if self.open.get(&key).is_some_and(|batch| batch.source.logging != source.logging) {
@@ -66,8 +74,8 @@ impl LogBatches {
         }
         let empty = || LogBatch { source, day, text: String::new(), records: 0, due, retries: 0 };
         let batch = self.open.entry(key).or_insert_with(empty);
-        batch.text.push_str(record);
-        batch.records += 1;
+        batch.text.push_str(lines);
+        batch.records += records;
         if batch.text.len() >= BATCH_BYTES {
             self.close(key);
         }
@@ -89,9 +97,14 @@ impl LogBatches {
 
     /// The batches to deliver, and the number of records dropped since the last call. The batches count as held until [`Self::release`].
     pub(crate) fn take_due(&mut self, now: Duration) -> (Vec<LogBatch>, u64) {
-        let is_tight = self.held_bytes > HELD_MAX_BYTES / 2;
+        let is_tight = |owner| {
+            self.held_bytes > HELD_MAX_BYTES / 2
+                || self.held_by_owner.get(&owner).is_some_and(|held| *held > OWNER_MAX_BYTES / 2)
+        };
         let mut due: Vec<_> = self.closed.extract_if(.., |batch| batch.due <= now).collect();
-        let open = self.open.extract_if(|_, batch| is_tight || batch.due <= now);
+        let open = self
+            .open
+            .extract_if(|_, batch| is_tight(batch.source.bucket.owner) || batch.due <= now);
         due.extend(open.map(|(_, batch)| batch));
         (due, std::mem::take(&mut self.dropped))
     }
@@ -105,6 +118,12 @@ impl LogBatches {
     /// Frees the room of a batch that was delivered or given up.
     pub(crate) fn release(&mut self, batch: &LogBatch) {
         self.held_bytes -= batch.text.len();
+        if let Entry::Occupied(mut held) = self.held_by_owner.entry(batch.source.bucket.owner) {
+            *held.get_mut() -= batch.text.len();
+            if *held.get() == 0 {
+                held.remove();
+            }
+        }
         self.held_records -= batch.records;
     }
 
@@ -164,14 +183,19 @@ pub(crate) mod tests {
     #[test]
     fn memory_is_bounded_until_batches_are_released() {
         let (mut batches, record) = (LogBatches::default(), "x".repeat(BATCH_BYTES));
-        let append =
-            |batches: &mut LogBatches| batches.append(source(""), UnixMillis(0), &record, MINUTE);
-        assert_eq!((0..40).filter(|_| append(&mut batches)).count(), 32);
+        let append = |batches: &mut LogBatches, owner| {
+            let mut source = source("");
+            source.bucket.owner = AccountId::new(owner).expect("an account");
+            batches.append(source, UnixMillis(0), &record, MINUTE)
+        };
+        let taken =
+            [1, 2, 3, 4, 5].map(|owner| (0..10).filter(|_| append(&mut batches, owner)).count());
+        assert_eq!(taken, [8, 8, 8, 8, 0], "one tenant gets a quarter");
         let (due, dropped) = batches.take_due(Duration::ZERO);
-        assert_eq!((due.len(), dropped), (32, 8));
-        assert!(!append(&mut batches));
+        assert_eq!((due.len(), dropped), (32, 18));
+        assert!(!append(&mut batches, 1));
         batches.release(&due[0]);
-        assert!(append(&mut batches));
+        assert_eq!([2, 1].map(|owner| append(&mut batches, owner)), [false, true]);
     }
 
     #[test]

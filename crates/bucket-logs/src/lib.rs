@@ -73,11 +73,11 @@ impl BucketLogs {
         self.0.sources.forget(bucket);
     }
 
-    /// Takes the `record`, a whole line, of a request at `time`. Drops it when the memory for records is full.
-    pub fn append(&self, source: LogSource, time: UnixMillis, record: &str) {
+    /// Takes the records of a request at `time`, as whole `lines`. Drops them when the memory for records is full.
+    pub fn append(&self, source: LogSource, time: UnixMillis, lines: &str) {
         let due = self.now() + self.0.config.interval;
-        if !self.0.batches.lock().append(source, time, record, due) {
-            count_lost(1);
+        if !self.0.batches.lock().append(source, time, lines, due) {
+            count_lost(lines.lines().count() as u64);
         }
     }
 

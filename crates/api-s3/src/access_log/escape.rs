@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-/// A longer text is cut, so that a record stays within a few KiB.
+/// The longest field, after escaping.
 const FIELD_MAX_BYTES: usize = 4096;
 /// A parameter whose name contains one of these carries a credential or a key.
 const SECRET_NAMES: [&str; 5] =
@@ -21,8 +21,12 @@ pub(super) fn quoted(text: &[u8]) -> String {
 /// Percent-encodes quotes, backslashes, `more`, and all but printable ASCII.
 fn escaped(text: &[u8], more: &[u8]) -> String {
     let mut out = String::with_capacity(text.len().min(FIELD_MAX_BYTES));
-    for &byte in text.iter().take(FIELD_MAX_BYTES) {
-        if matches!(byte, ..b' ' | 0x7f.. | b'"' | b'\\') || more.contains(&byte) {
+    for &byte in text {
+        let needs_escape = matches!(byte, ..b' ' | 0x7f.. | b'"' | b'\\') || more.contains(&byte);
+        if out.len() + if needs_escape { 3 } else { 1 } > FIELD_MAX_BYTES {
+            break;
+        }
+        if needs_escape {
             // A string takes any text.
             let _ = write!(out, "%{byte:02X}");
         } else {
@@ -56,6 +60,7 @@ mod tests {
         assert_eq!(quoted("a \"b\"\\\né".as_bytes()), "\"a %22b%22%5C%0A%C3%A9\"");
         assert_eq!([bare(b"[a b]"), bare(b""), quoted(b"")], ["%5Ba%20b%5D", "-", "\"-\""]);
         assert_eq!(bare(&[b'a'; 9000]).len(), FIELD_MAX_BYTES);
+        assert_eq!(bare(&[0xff; 9000]), "%FF".repeat(FIELD_MAX_BYTES / 3));
     }
 
     #[test]

@@ -10,14 +10,15 @@ use std::sync::{Arc, OnceLock};
 
 use bucket_logs::LogSource;
 use front::Exchange;
+use http::Method;
 use http::request::Parts;
-use http::{HeaderMap, Method};
 use tenancy::policy::SubjectKind;
 
 use self::record::{AccessRecord, ReplyFacts};
 use crate::address::Target;
 use crate::config::S3Config;
 use crate::copy_source;
+use crate::reply::Reply;
 
 /// The way in which a request has arrived.
 #[derive(Clone, Copy)]
@@ -59,15 +60,15 @@ impl LoggedRequest {
         let logged = Self(facts.clone());
         exchange.observe_end(move |end| {
             for (source, record) in records {
-                let line = record.to_line(&source.bucket, facts.get(), end);
-                logs.append(source, record.time, &line);
+                let lines = record.to_lines(&source.bucket, facts.get(), end);
+                logs.append(source, record.time, &lines);
             }
         });
         Some(logged)
     }
 
-    /// Adds the requester's name and the facts in the headers of the reply.
-    pub(crate) async fn complete(self, config: &S3Config, exchange: &Exchange, reply: &HeaderMap) {
+    /// Adds the requester's name and the facts of `reply`.
+    pub(crate) async fn complete(self, config: &S3Config, exchange: &Exchange, reply: &mut Reply) {
         let subject = match exchange.signer() {
             Some(signer) => Box::pin(config.gate.subject(signer)).await.ok(),
             None => None,

@@ -2,6 +2,7 @@
 
 use front::signature::Query;
 use front::{ExchangeEnd, RequestInfo};
+use http::StatusCode;
 use http::header::{self, HeaderMap, HeaderValue};
 use http::request::Parts;
 use tenancy::BucketRef;
@@ -11,10 +12,12 @@ use super::RequestDoor;
 use super::escape::{bare, quoted, without_secrets};
 use crate::dates::http_date;
 use crate::query::encode_url;
+use crate::reply::{BatchDelete, Reply};
 
 const ABSENT: &str = "-";
 
 /// The fields that the head of a request gives, escaped.
+#[derive(Clone)]
 pub(super) struct AccessRecord {
     pub(super) time: UnixMillis,
     info: RequestInfo,
@@ -39,16 +42,17 @@ pub(super) struct ReplyFacts {
     requester: Option<String>,
     /// The whole length of the object, if the reply is that of a read.
     object_bytes: Option<u64>,
+    deletes: Vec<BatchDelete>,
 }
 
 impl ReplyFacts {
-    pub(super) fn new(requester: Option<String>, reply: &HeaderMap) -> Self {
-        let range = reply.get(header::CONTENT_RANGE).and_then(|it| it.to_str().ok());
+    pub(super) fn new(requester: Option<String>, reply: &mut Reply) -> Self {
+        let range = reply.headers.get(header::CONTENT_RANGE).and_then(|it| it.to_str().ok());
         let object_bytes = match range {
             Some(range) => range.rsplit('/').next().and_then(|total| total.parse().ok()),
-            None => number(reply, "content-length"),
+            None => number(&reply.headers, "content-length"),
         };
-        Self { requester, object_bytes }
+        Self { requester, object_bytes, deletes: std::mem::take(&mut reply.deletes) }
     }
 }
 
@@ -58,6 +62,10 @@ fn bytes<'h>(headers: &'h HeaderMap, name: &str) -> &'h [u8] {
 
 fn number(headers: &HeaderMap, name: &str) -> Option<u64> {
     headers.get(name)?.to_str().ok()?.parse().ok()
+}
+
+fn key_field(key: &str) -> String {
+    bare(encode_url(key).as_bytes())
 }
 
 fn or_absent(value: Option<impl ToString>) -> String {
@@ -112,8 +120,8 @@ impl AccessRecord {
 
     /// Names the operation and its key.
     pub(super) fn on(self, operation: String, key: Option<&ObjectKey>) -> Self {
-        let key = key.map(|key| encode_url(key.as_str())).unwrap_or_default();
-        Self { operation: bare(operation.as_bytes()), key: bare(key.as_bytes()), ..self }
+        let key = key_field(key.map_or("", ObjectKey::as_str));
+        Self { operation: bare(operation.as_bytes()), key, ..self }
     }
 
     /// The record for the source of a copy. It leaves out the destination, which may be another tenant's.
@@ -122,8 +130,34 @@ impl AccessRecord {
         Self { request_uri, host, is_copy_source: true, ..self }
     }
 
-    /// `reply` is `None` when the client has left before it. Cipher suite, TLS version, access point and `aclRequired` are always `-`.
-    pub(super) fn to_line(
+    /// The request's line, and one for each key of DeleteObjects. `reply` is `None` when the client has left before it.
+    pub(super) fn to_lines(
+        &self,
+        bucket: &BucketRef,
+        reply: Option<&ReplyFacts>,
+        end: &ExchangeEnd<'_>,
+    ) -> String {
+        let mut lines = self.to_line(bucket, reply, end);
+        for delete in reply.iter().flat_map(|reply| &reply.deletes) {
+            let record = Self {
+                operation: "BATCH.DELETE.OBJECT".to_owned(),
+                key: key_field(&delete.key),
+                version: bare(delete.version.as_deref().unwrap_or_default().as_bytes()),
+                request_uri: ABSENT.to_owned(),
+                referer: ABSENT.to_owned(),
+                user_agent: ABSENT.to_owned(),
+                ..self.clone()
+            };
+            let status = Some(delete.error.map_or(StatusCode::NO_CONTENT, |code| code.status()));
+            let code = delete.error.map_or("", |code| code.as_str());
+            lines +=
+                &record.to_line(bucket, reply, &ExchangeEnd { status, code, bytes_out: 0, ..*end });
+        }
+        lines
+    }
+
+    /// Cipher suite, TLS version, access point and `aclRequired` are always `-`.
+    fn to_line(
         &self,
         bucket: &BucketRef,
         reply: Option<&ReplyFacts>,
@@ -135,6 +169,9 @@ impl AccessRecord {
             "GET.OBJECT" | "HEAD.OBJECT" => reply.and_then(|reply| reply.object_bytes),
             _ => None,
         };
+        // A form names its key in its body, so only the exchange's target `/BUCKET/KEY` has it.
+        let form_key =
+            end.target.splitn(3, '/').nth(2).filter(|_| self.operation == "REST.POST.OBJECT");
         let arn = reply.and_then(|reply| reply.requester.clone());
         let requester = arn.or_else(|| end.signer.map(|signer| signer.account.to_string()));
         let fields: [&str; 26] = [
@@ -145,7 +182,7 @@ impl AccessRecord {
             &bare(requester.unwrap_or_default().as_bytes()),
             self.info.id.as_str(),
             &self.operation,
-            &self.key,
+            &form_key.map_or_else(|| self.key.clone(), key_field),
             &self.request_uri,
             &or_absent(end.status.map(|status| status.as_u16())),
             &bare(end.code.as_bytes()),

@@ -12,7 +12,7 @@ use crate::dates::parse_http_date;
 use crate::error::{ApiError, ApiResult, Code};
 use crate::features::version;
 use crate::headers::checksum_value;
-use crate::reply::Reply;
+use crate::reply::{BatchDelete, Reply};
 use crate::xml::{Element, Malformed, Writer};
 
 /// Room for 1000 keys of 1024 bytes, each character escaped.
@@ -37,17 +37,20 @@ pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
 
     let mut xml = Writer::new();
     xml.open_root("DeleteResult");
-    for entry in &order.entries {
+    let mut deletes = Vec::with_capacity(order.entries.len());
+    for entry in order.entries {
         let outcome = match &entry.target {
             Err(error) => Err(error.clone()),
             Ok(target) => target.judge(results.next().ok_or(Code::InternalError)?),
         };
-        if outcome.is_err() || !order.quiet {
+        let error = outcome.as_ref().err().map(ApiError::code);
+        if error.is_some() || !order.quiet {
             entry.write(&mut xml, outcome);
         }
+        deletes.push(BatchDelete { key: entry.name, version: entry.version, error });
     }
     xml.close("DeleteResult");
-    let mut reply = Reply::xml(xml.finish());
+    let mut reply = Reply { deletes, ..Reply::xml(xml.finish()) };
     place.attach(&mut reply);
     Ok(reply)
 }

@@ -8,12 +8,14 @@ use std::time::Duration;
 use http::request::Parts;
 use http::{HeaderValue, StatusCode};
 use runtime::{Clock, SPANS};
-use tenancy::RequestContext;
+use tenancy::audit::AuditSink;
+use tenancy::{Principal, RequestContext};
 use tracing::Span;
 use tracing::field::Empty;
 use types::{AccountId, UnixMillis};
 
 use super::admission::{Admission, Ticket};
+use super::audit::AuditWatch;
 use super::face::Api;
 use super::incoming::Meter;
 use super::logs::{self, Summary, milliseconds};
@@ -22,6 +24,7 @@ use super::request_id::RequestId;
 use super::slow::SlowLog;
 use super::timing::{Marks, Phases};
 use crate::bodies::Busy;
+use crate::guesses::{GuessLedger, GuessPacer};
 
 /// What the pipeline knows of a request before a face reads it.
 #[derive(Clone, Copy, Debug)]
@@ -38,7 +41,8 @@ impl RequestInfo {
     /// The gate's view of this request, which arrived at `time`.
     pub fn context(&self, time: UnixMillis) -> RequestContext {
         let (source, is_secure) = (Some(self.client), self.is_secure);
-        RequestContext { source, is_secure, time, expected_owner: None }
+        let request_id = Some(self.id.number());
+        RequestContext { source, is_secure, time, expected_owner: None, request_id }
     }
 }
 
@@ -49,6 +53,32 @@ pub(super) struct Instruments {
     pub(super) admission: Arc<Admission>,
     pub(super) metrics: FaceMetrics,
     pub(super) slow: SlowLog,
+    pub(super) audit: Option<Arc<dyn AuditSink>>,
+    pub(super) guesses: Arc<GuessLedger>,
+}
+
+/// The outcome of a request, for [`Exchange::observe_end`].
+#[derive(Clone, Copy, Debug)]
+pub struct ExchangeEnd<'a> {
+    /// `None` when the client left before the reply.
+    pub status: Option<StatusCode>,
+    /// The code of the error; empty for a success.
+    pub code: &'static str,
+    /// See [`Exchange::set_target`].
+    pub target: &'a str,
+    /// See [`Exchange::set_signer`].
+    pub signer: Option<&'a Principal>,
+    /// The bytes of the reply's body that were sent.
+    pub bytes_out: u64,
+    /// The time until the last byte of the reply.
+    pub elapsed: Duration,
+    /// The time until the reply began, without the wait for the request's body.
+    pub turn_around: Duration,
+}
+
+struct EndObserver {
+    signer: Option<Principal>,
+    notify: Box<dyn FnOnce(&ExchangeEnd<'_>) + Send + Sync>,
 }
 
 /// The record of one request, which the face completes. Dropping it writes the logs and the metrics, also when the client has disconnected.
@@ -67,13 +97,38 @@ pub struct Exchange {
     stalled_since: Option<Duration>,
     /// Time for which the client waited for further bytes of the reply.
     stalled: Duration,
-    _ticket: Option<Ticket>,
+    audit: Option<Box<AuditWatch>>,
+    observer: Option<Box<EndObserver>>,
+    ticket: Option<Ticket>,
 }
 
 impl Exchange {
     /// The request's id, client and scheme.
     pub fn info(&self) -> &RequestInfo {
         &self.info
+    }
+
+    /// The handle through which the face reports each attempt to authenticate.
+    pub fn pacer(&self) -> GuessPacer {
+        GuessPacer::new(self.instruments.guesses.clone(), self.info.client)
+            .noting(self.audit.as_ref().map(|audit| audit.attempt.clone()))
+    }
+
+    /// Calls `notify` when the request ends, also when the client has disconnected. It must not wait.
+    pub fn observe_end(&mut self, notify: impl FnOnce(&ExchangeEnd<'_>) + Send + Sync + 'static) {
+        self.observer = Some(Box::new(EndObserver { signer: None, notify: Box::new(notify) }));
+    }
+
+    /// Keeps the verified signer for the observer, if the request has one.
+    pub fn set_signer(&mut self, signer: Option<&Principal>) {
+        if let Some(observer) = &mut self.observer {
+            observer.signer = signer.cloned();
+        }
+    }
+
+    /// The signer of an observed request.
+    pub fn signer(&self) -> Option<&Principal> {
+        self.observer.as_ref()?.signer.as_ref()
     }
 
     /// The root span of the request's trace.
@@ -110,9 +165,26 @@ impl Exchange {
     pub async fn admit(&mut self, tenant: Option<AccountId>) -> Result<(), Busy> {
         self.summary.tenant = tenant;
         self.meter.set_authenticated();
+        self.take_place(false).await
+    }
+
+    /// [`Self::admit`] for a request without a signature; those get at most half of the places. If the face refuses it, little of its body is discarded before the connection closes.
+    ///
+    /// # Errors
+    /// [`Busy`] when the queue is full or the wait runs out.
+    pub async fn admit_anonymous(&mut self) -> Result<(), Busy> {
+        self.take_place(true).await
+    }
+
+    /// Frees the place of an anonymous request, whose client may never read its refusal.
+    pub(super) fn release_if_anonymous(&mut self) {
+        self.ticket.take_if(|ticket| ticket.is_anonymous());
+    }
+
+    async fn take_place(&mut self, is_anonymous: bool) -> Result<(), Busy> {
         self.client_wait_in_auth = Some(self.meter.waited());
         self.marks.authenticated = Some(self.elapsed());
-        self._ticket = Some(self.instruments.admission.admit().await?);
+        self.ticket = Some(self.instruments.admission.admit(is_anonymous).await?);
         self.marks.admitted = Some(self.elapsed());
         Ok(())
     }
@@ -124,6 +196,7 @@ impl Exchange {
         is_probe: bool,
     ) -> Self {
         instruments.metrics.begin();
+        let watch = |sink| Box::new(AuditWatch::new(sink, info.context(instruments.clock.now())));
         Self {
             info,
             summary: Summary::new(instruments.api, head, is_probe),
@@ -135,7 +208,9 @@ impl Exchange {
             client_wait_in_auth: None,
             stalled_since: None,
             stalled: Duration::ZERO,
-            _ticket: None,
+            audit: instruments.audit.clone().map(watch),
+            observer: None,
+            ticket: None,
             instruments,
         }
     }
@@ -234,6 +309,24 @@ impl Drop for Exchange {
         let phases = self.phases.unwrap_or_else(|| self.phases_until(self.summary.elapsed));
         self.instruments.metrics.end(&self.summary);
         logs::access(&self.info, &self.summary);
+        if let Some(audit) = &self.audit {
+            audit.end(self.instruments.api, &self.summary, self.marks.authenticated.is_some());
+        }
+        if let Some(observer) = self.observer.take() {
+            let Summary { status, code, bytes_out, elapsed, .. } = self.summary;
+            let (signer, turn_around) =
+                (observer.signer.as_ref(), phases.total.saturating_sub(self.meter.waited()));
+            let target = &self.summary.target;
+            (observer.notify)(&ExchangeEnd {
+                target,
+                status,
+                code,
+                signer,
+                bytes_out,
+                elapsed,
+                turn_around,
+            });
+        }
         self.log_if_slow(phases);
         self.end_span(phases);
     }
