@@ -1,4 +1,4 @@
-//! Reports the requests whose sender did not prove its identity to the audit log, for every face.
+//! Reports the requests whose sender did not prove its identity to the audit log. All faces share this rule.
 
 use std::sync::Arc;
 
