@@ -64,8 +64,10 @@ async fn serve_until(
     let websites = website_listener.map(|listener| {
         // Visitors have an admission of their own, and cannot take the connections of the API.
         let limits = Limits { max_connections: limits.max_connections.div_ceil(2), ..limits };
-        let pipeline =
-            Pipeline::new(WebsiteFace::on_own_listener(shared.clone()), pipeline.clone());
+        // Anonymous requests get half of the places, and this listener has no others.
+        let config =
+            PipelineConfig { max_in_flight: 2 * pipeline.max_in_flight, ..pipeline.clone() };
+        let pipeline = Pipeline::new(WebsiteFace::on_own_listener(shared.clone()), config);
         pipeline.serve(listener, limits, TOO_MANY, shutdown.clone().boxed())
     });
     let mut pipeline = Pipeline::new(service, pipeline);

@@ -5,6 +5,7 @@
 //!
 //! The debt of a key id makes further failures dearer but delays no request, so strangers cannot slow the key's holder at another address.
 //! The debt of an address spares the keys that have succeeded from there, so one broken client does not slow its neighbours.
+//! Callers do not report a success with a secret that the server generated, so no debt delays it.
 
 use std::collections::{HashMap, HashSet};
 use std::hash::{BuildHasher as _, RandomState};

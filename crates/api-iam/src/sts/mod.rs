@@ -69,8 +69,9 @@ async fn with_web_identity(call: &Call) -> ApiResult<Xml> {
         assumed,
         Err(StsError::Oidc(OidcError::Invalid(_)) | StsError::UnknownProvider(_))
     );
-    if is_unproven || assumed.is_ok() {
-        call.pacer.settle(role, is_unproven).await.map_err(|_| throttled())?;
+    // A provider's signature cannot be guessed, so a valid token never waits.
+    if is_unproven {
+        call.pacer.settle(role, true).await.map_err(|_| throttled())?;
     }
     let session = assumed?;
     Ok(describe(deliver(call, &session.issued), &session.issued, ROLE_USER)

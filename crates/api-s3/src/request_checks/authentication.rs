@@ -63,7 +63,8 @@ pub(crate) async fn verify(
             request.context.time,
         ),
     };
-    let verified = front::signature::paced(pacer, claim.access_key(), verified).await;
+    let verified =
+        front::signature::paced(pacer, claim.access_key(), verified, |it| &it.principal).await;
     verified.map(Some).map_err(|error| {
         let is_mismatch = error == SignatureError::Mismatch;
         let error = refusal(error, claim.means(), request.context.time);

@@ -186,6 +186,10 @@ impl Pipeline {
             face.answer(Request::from_parts(head, body), &mut exchange).instrument(span).await
         };
 
+        // A website's error document is an object's stream, and keeps its place like any other read.
+        if response.status().as_u16() >= 400 && !matches!(response.body(), ReplyBody::Stream(..)) {
+            exchange.release_if_anonymous();
+        }
         let timing = exchange.begin_reply(response.status());
         let headers = response.headers_mut();
         headers.insert(instruments.api.request_id_header(), info.id.to_header());

@@ -38,7 +38,11 @@ impl Scripted {
                 return reply(503, ReplyBody::Empty);
             }
         }
+        if head.uri.query() == Some("anonymous") && exchange.admit_anonymous().await.is_err() {
+            return reply(503, ReplyBody::Empty);
+        }
         match head.uri.path() {
+            "/deny" => return reply(403, ReplyBody::Bytes("denied".into())),
             "/refuse" => return reply(412, ReplyBody::Empty),
             "/read" => drop(body.collect().await),
             "/work" | "/livez" => self.1.advance(3 * HALF_SECOND),
@@ -223,6 +227,23 @@ async fn only_authenticated_requests_take_a_place_and_slow_background_work() {
     assert_eq!(waiting.await, 503);
     drop(unsent);
     assert_eq!(fetch(&pipeline, "/", Some(1)).await, 200);
+}
+
+#[tokio::test]
+async fn anonymous_requests_leave_places_and_the_queue_to_signed_ones() {
+    let (pipeline, _) = pipeline(Api::S3, |config| config.max_in_flight = 2);
+    let unread = |path, tenant| pipeline.handle(get(path, tenant), peer()).now_or_never();
+    let refusals = [(); 3].map(|()| unread("/deny?anonymous", None).expect("a free place"));
+    assert!(refusals.iter().all(|reply| reply.status() == 403));
+    let _anonymous = unread("/?anonymous", None).expect("refusals hold no place");
+    let mut queued = [(); 2].map(|()| Box::pin(fetch(&pipeline, "/?anonymous", None)));
+    assert!(queued.iter_mut().all(|request| request.now_or_never().is_none()));
+    assert_eq!(fetch(&pipeline, "/?anonymous", None).await, 503, "their queue is full");
+    let signed = unread("/", Some(1)).expect("the other half is free");
+    let mut waiting = Box::pin(fetch(&pipeline, "/", Some(1)));
+    assert_eq!(waiting.as_mut().now_or_never(), None);
+    drop(signed);
+    assert_eq!(waiting.await, 200);
 }
 
 #[tokio::test]

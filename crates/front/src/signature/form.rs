@@ -58,7 +58,7 @@ impl Verifier {
             };
             matches.then(|| key.principal()).ok_or(SignatureError::Mismatch)
         });
-        paced(pacer, id, verified).await
+        paced(pacer, id, verified, |principal| principal).await
     }
 }
 

@@ -6,7 +6,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
 use http::HeaderMap;
 use http::request::Parts;
-use tenancy::{AccessKey, Credentials, Principal, TokenError};
+use tenancy::{AccessKey, CredentialKind, Credentials, Principal, TokenError};
 use types::UnixMillis;
 
 use super::canonical::CanonicalRequest;
@@ -67,7 +67,7 @@ impl Verifier {
             }
             Err(error) => Err(error),
         };
-        Ok(paced(pacer, &id, verified).await?)
+        Ok(paced(pacer, &id, verified, |(principal, _)| principal).await?)
     }
 
     pub(super) fn check_head<'a>(
@@ -199,7 +199,8 @@ impl AwaitingBody<'_> {
     }
 }
 
-/// Returns the `verdict` on a signature of `key_id`, once the client may learn it.
+/// Returns the `verdict` on a signature of `key_id`, once the client may learn it. A secret that the server generated cannot be guessed,
+/// so its correct signature never waits: strangers at the same address cannot stall its holder.
 ///
 /// # Errors
 /// That of `verdict`, or [`SignatureError::Throttled`].
@@ -207,8 +208,12 @@ pub async fn paced<T>(
     pacer: &GuessPacer,
     key_id: &str,
     verdict: Result<T, SignatureError>,
+    signer: fn(&T) -> &Principal,
 ) -> Result<T, SignatureError> {
     use SignatureError::{Mismatch, SessionToken, UnknownKey};
+    if verdict.as_ref().is_ok_and(|it| signer(it).credential != CredentialKind::Configured) {
+        return verdict;
+    }
     if let Err(error) = &verdict {
         pacer.note_failure(matches!(error, Mismatch).then_some(key_id));
     }

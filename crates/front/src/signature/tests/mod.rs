@@ -18,6 +18,27 @@ const DATE: &str = "20150830T123600Z";
 /// The moment of [`DATE`].
 const NOW: UnixMillis = UnixMillis(1_440_938_160_000);
 
+#[test]
+fn failures_at_the_same_address_never_stall_a_generated_key() {
+    use futures::FutureExt as _;
+    use tenancy::CredentialKind::{Configured, Recorded};
+
+    let ledger =
+        crate::guesses::GuessLedger::new(std::sync::Arc::new(runtime::SimClock::default()));
+    let pacer = crate::GuessPacer::new(ledger.into(), [10, 0, 0, 1].into());
+    let attempt = |verdict| paced(&pacer, KEY, verdict, |it| it).now_or_never();
+    let root = Principal::root(
+        AccountId::new(7).expect("an account"),
+        AccessKeyId::new(KEY).expect("an id"),
+    );
+    let signer = |credential| Ok(Principal { credential, ..root.clone() });
+    (0..100).for_each(|_| drop(attempt(Err(SignatureError::Mismatch))));
+    assert_eq!(attempt(signer(Recorded)), Some(signer(Recorded)));
+    for verdict in [signer(Configured), Err(SignatureError::Mismatch)] {
+        assert_eq!(attempt(verdict), Some(Err(SignatureError::Throttled)));
+    }
+}
+
 fn verifier(secret: &str) -> Verifier {
     let (account, id) = (AccountId::new(7), AccessKeyId::new(KEY));
     let (account, id) = (account.expect("an account"), id.expect("an id"));
