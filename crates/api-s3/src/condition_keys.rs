@@ -210,8 +210,14 @@ impl<'a> RequestKeys<'a> {
             "s3:x-amz-metadata-directive" if operation == Op::CopyObject => self.header(key),
             "s3:x-amz-object-ownership" if operation == Op::CreateBucket => self.header(key),
             "s3:if-match" if creates => conditions()?.if_match.as_ref().map(etags),
-            "s3:if-none-match" if creates => conditions()?.if_none_match.as_ref().map(etags),
-            "s3:objectcreationoperation" if creates => Some("true".into()),
+            // Policies take this key as proof that nothing is overwritten, which a list of ETags does not ensure.
+            "s3:if-none-match" if creates => {
+                (conditions()?.if_none_match? == EtagCondition::Any).then(|| "*".into())
+            }
+            // A form applies no condition, so it has neither of the keys above.
+            "s3:objectcreationoperation" if creates || operation == Op::PostObject => {
+                Some("true".into())
+            }
             "s3:objectcreationoperation"
                 if matches!(
                     operation,

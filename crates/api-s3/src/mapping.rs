@@ -184,6 +184,7 @@ pub(crate) fn get(error: GetError, range: Option<&str>) -> ApiError {
             }
             .detail("ActualObjectSize", len.to_string())
         }
+        GetError::NeedsSignature => encryption::unsigned_named_key(),
         GetError::NoSuchPart { parts } => {
             ApiError::new(Code::InvalidPartNumber).detail("ActualPartCount", parts.to_string())
         }
@@ -290,6 +291,7 @@ fn source(error: GetError) -> ApiError {
         ),
         error @ (GetError::NoSuchVersion(_)
         | GetError::NoSuchPart { .. }
+        | GetError::NeedsSignature
         | GetError::Failure(_)) => get(error, None),
     }
 }

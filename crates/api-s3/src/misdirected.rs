@@ -163,7 +163,7 @@ async fn has_object(
     let proof = config.gate.authorize::<GetObject>(principal, object, &request.context).await;
     let proof = proof.map_err(mapping::refusal)?;
     match config.engine.head_object(proof, GetRequest::default()).await {
-        Ok(_) => Ok(true),
+        Ok(_) | Err(GetError::NeedsSignature) => Ok(true),
         Err(GetError::NoSuchKey | GetError::DeleteMarker { .. }) => Ok(false),
         Err(error) => Err(mapping::get(error, None)),
     }

@@ -103,6 +103,12 @@ class Settings(Shared):
         self.assertTrue(self.s3.get_bucket_policy_status(**bucket)["PolicyStatus"]["IsPublic"])
         capacity = "/.system-d26a9498-cb7c-4a87-a44a-8ae204f5ba6c/capacity.xml"
         self.assertEqual([self.anonymous(path).status for path in ("/k", "/sealed", capacity)], [200, 400, 403])
+        for method, headers in [("GET", {"range": "bytes=999999-"}), ("HEAD", {"if-none-match": "*"}), ("GET", {"if-match": '"other"'})]:
+            self.assertEqual(ask(request(method, f"/{self.bucket}/sealed", headers=headers)).status, 400, headers)
+        self.share(self.rule("Allow", "GetObject GetObjectAttributes", who="*"))
+        size = {"x-amz-object-attributes": "ObjectSize"}
+        asked = [request("GET", f"/{self.bucket}/{key}", [("attributes", "")], headers=size) for key in ("k", "sealed")]
+        self.assertEqual([ask(one).status for one in asked], [200, 400])
         self.s3.put_public_access_block(**bucket, PublicAccessBlockConfiguration={"RestrictPublicBuckets": True})
         self.assertEqual(self.anonymous("/k").status, 403)
 
@@ -187,6 +193,22 @@ class Conditions(Shared):
         self.other.put_object_retention(**self.at("k"), Retention={"Mode": "GOVERNANCE", "RetainUntilDate": now + timedelta(1)})
         with self.denied():
             self.other.put_object_retention(**self.at("k"), Retention={"Mode": "GOVERNANCE", "RetainUntilDate": now + timedelta(3)})
+
+    def test_a_write_once_policy_allows_no_overwrite(self) -> None:
+        once = self.rule("Deny", "PutObject", Null={"s3:if-none-match": "true"}, Bool={"s3:ObjectCreationOperation": "true"})
+        self.share(self.rule("Allow", "GetObject PutObject"), once)
+        self.other.put_object(**self.at("k"), Body=b"first", IfNoneMatch="*")
+        with self.denied():
+            self.other.put_object(**self.at("k"), IfNoneMatch='"bogus"')
+        claim = {"If-None-Match": "*"}
+        fields = self.other.generate_presigned_post(self.bucket, "k", Fields=dict(claim), Conditions=[claim])["fields"]
+        parts = [f"--x\r\nContent-Disposition: form-data; name={name}\r\n\r\n{value}\r\n" for name, value in {**fields, "file": "new"}.items()]
+        headers = {"content-type": "multipart/form-data; boundary=x", "if-none-match": "*"}
+        form = request("POST", f"/{self.bucket}", headers=headers, body="".join([*parts, "--x--\r\n"]).encode())
+        self.assert_refused_raw(ask(form), 403, "AccessDenied")
+        self.assertEqual(self.s3.get_object(**self.at("k"))["Body"].read(), b"first")
+        self.share(self.rule("Allow", "PutObject"))
+        self.assertEqual(ask(form).status, 204)
 
     def test_copies_and_etag_conditions(self) -> None:
         etag = self.put("plain")["ETag"]

@@ -9,8 +9,8 @@ use blobs::digest::{ChecksumAlgorithm, ChecksumKind, ChecksumValue, Hasher};
 use futures::StreamExt as _;
 use kv::{Attempt, Guard};
 use parking_lot::Mutex;
-use tenancy::action::{GetObject, PutObject};
-use tenancy::{Authorized, ObjectRef};
+use tenancy::action::GetObject;
+use tenancy::{ObjectCheck, ObjectRef};
 use types::{Revision, StorageClass, VersionId, limits};
 
 use crate::body::{BodyTarget, Taken, TakenBytes};
@@ -25,7 +25,7 @@ use crate::model::{
     StoredChecksum, WriteResult,
 };
 use crate::multipart::as_body;
-use crate::proof::{VersionProof, VersionTarget};
+use crate::proof::{self, VersionProof, VersionTarget, WriteProof};
 use crate::schema::object::{Body, Object};
 use crate::schema::reference::Target;
 use crate::schema::version::VersionName;
@@ -75,6 +75,7 @@ struct Rewritten {
 struct CopyJob<'a> {
     from: &'a VersionTarget,
     target: &'a ObjectRef,
+    read_check: ObjectCheck,
     request: &'a CopyRequest,
     chosen: Chosen,
     computed: Option<Computed>,
@@ -89,16 +90,25 @@ impl Engine {
     pub async fn copy_object(
         &self,
         source: impl Into<VersionProof<GetObject>>,
-        target: Authorized<PutObject>,
+        target: impl Into<WriteProof>,
         mut request: CopyRequest,
     ) -> Result<WriteResult, CopyError> {
-        let (source, target) = (source.into().into_target(), target.into_resource());
+        let (source, (target, read_check)) =
+            (source.into().into_target(), target.into().into_parts());
         self.check_options(&mut request.options, &target.bucket).await?;
         let to = Place::of(&target);
         let chosen = self.choose_class(to.home, request.class.clone()).await?;
         let committer = &Committer::new(self, to.current_key());
         let (from, target, request) = (&source, &target, &request);
-        let job = &mut CopyJob { from, target, request, chosen, computed: None, rewritten: None };
+        let job = &mut CopyJob {
+            from,
+            target,
+            read_check,
+            request,
+            chosen,
+            computed: None,
+            rewritten: None,
+        };
         kv::transact_with(&self.inner.runtime, job, |job| async move {
             Ok(match Box::pin(self.try_copy(job, committer)).await? {
                 Some(result) => Attempt::Done(result),
@@ -118,6 +128,7 @@ impl Engine {
         let (conditions, encryption) = (&request.source_conditions, &request.options.encryption);
         let source = self.find_source(job.from, conditions, request.source_key.as_ref()).await?;
         let (stored, key) = (&source.stored, self.read_key(to).await?);
+        proof::apply_to_current(&job.read_check, &key)?;
         request.conditions.check(key.etag()).map_err(PutError::from)?;
         // Copying a named version onto its key restores it, unless the bucket never had versions.
         let may_be_idle = !(job.from.is_named() && source.shown_name().is_some())

@@ -179,6 +179,9 @@ pub enum GetError {
         /// Whether the request named it; otherwise it is the current version.
         was_named: bool,
     },
+    /// The caller is anonymous, and the object is under a named key.
+    #[error("an object under a named key needs a signed request")]
+    NeedsSignature,
     /// 304.
     #[error("not modified")]
     NotModified {

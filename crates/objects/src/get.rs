@@ -43,6 +43,7 @@ impl Engine {
         for _ in 0..LOOKS_MAX {
             let began = self.inner.reads.begin();
             let mut found = self.find_permitted_with_body(&source).await?;
+            source.check_reader(&found)?;
             let (seal, customer) = (found.object.seal.as_ref(), request.customer_key.as_ref());
             let key = self.unwrap_key(place.home.bucket(), seal, customer).await?;
             request.conditions.check(found.object.etag, found.object.last_modified)?;
@@ -75,6 +76,7 @@ impl Engine {
         for _ in 0..LOOKS_MAX {
             let began = self.inner.reads.begin();
             let found = self.find_permitted(&source).await?;
+            source.check_reader(&found)?;
             check_customer_key(found.object.seal.as_ref(), request.customer_key.as_ref())?;
             request.conditions.check(found.object.etag, found.object.last_modified)?;
             let selected = self.select(&found.object, request.selection, began).await?;
@@ -101,6 +103,7 @@ impl Engine {
         for _ in 0..LOOKS_MAX {
             let began = self.inner.reads.begin();
             let found = self.find_permitted(&source).await?;
+            source.check_reader(&found)?;
             let object = &found.object;
             check_customer_key(object.seal.as_ref(), customer_key)?;
             conditions.check(object.etag, object.last_modified)?;

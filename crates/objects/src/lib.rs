@@ -78,7 +78,7 @@ pub use lifecycle::ExpiryDate;
 pub use list_versions::{ListedVersion, VersionEntry, VersionPage, VersionsRequest};
 pub use lock::LockError;
 pub use model::*;
-pub use proof::VersionProof;
+pub use proof::{VersionProof, WriteProof};
 pub use repair::Remaining;
 pub use schema::bucket::Versioning;
 pub use schema::lock::{DefaultRetention, ObjectLock, Retention, RetentionMode, RetentionPeriod};

@@ -3,7 +3,7 @@
 //! The decision on most of these actions may depend on the object's tags and ACL. Such a proof becomes a [`VersionTarget`], which keeps the
 //! version's name to itself: only the look-ups here find the version, and each of them completes the decision on the revision that it found.
 
-use tenancy::action::{OnRevision, Unconditional, VersionedAction};
+use tenancy::action::{GetObject, OnRevision, PutObject, Unconditional, VersionedAction};
 use tenancy::policy::ObjectFacts;
 use tenancy::policy::acl::Acl;
 use tenancy::{Authorized, BucketRef, ObjectCheck, ObjectRef};
@@ -12,8 +12,9 @@ use crate::engine::Engine;
 use crate::error::{Failure, GetError};
 use crate::ledger::Place;
 use crate::model::{ObjectInfo, Tags};
+use crate::schema::seal::EncryptionInfo;
 use crate::schema::version::VersionName;
-use crate::versions::StoredObject;
+use crate::versions::{KeyState, StoredObject};
 
 /// The permission to do `A` to one version of an object.
 #[must_use = "the stored object may still refuse"]
@@ -60,11 +61,36 @@ impl<A: VersionedAction<Depends = OnRevision>> VersionProof<A> {
     }
 
     pub(crate) fn into_target(self) -> VersionTarget {
-        let ((object, check), name) = match self {
-            Self::Current(proof) => (proof.into_object(), None),
-            Self::Named(proof, name) => (proof.into_object(), Some(name)),
+        let (is_signed, (object, check), name) = match self {
+            Self::Current(proof) => (proof.principal().is_some(), proof.into_object(), None),
+            Self::Named(proof, name) => {
+                (proof.principal().is_some(), proof.into_object(), Some(name))
+            }
         };
-        VersionTarget { object, name, check }
+        VersionTarget { object, name, check, is_signed }
+    }
+}
+
+/// The permissions of a write.
+#[must_use]
+pub struct WriteProof {
+    /// The permission to write.
+    pub writer: Authorized<PutObject>,
+    /// The permission to read, for a write that compares ETags. The object that the write replaces may still refuse it.
+    pub reader: Option<Authorized<GetObject>>,
+}
+
+impl From<Authorized<PutObject>> for WriteProof {
+    fn from(writer: Authorized<PutObject>) -> Self {
+        Self { writer, reader: None }
+    }
+}
+
+impl WriteProof {
+    /// The object, and the check for [`apply_to_current`].
+    pub(crate) fn into_parts(self) -> (ObjectRef, ObjectCheck) {
+        let read_check = self.reader.map(|proof| proof.into_object().1).unwrap_or_default();
+        (self.writer.into_resource(), read_check)
     }
 }
 
@@ -73,6 +99,7 @@ pub(crate) struct VersionTarget {
     pub(crate) object: ObjectRef,
     name: Option<VersionName>,
     check: ObjectCheck,
+    is_signed: bool,
 }
 
 impl VersionTarget {
@@ -86,6 +113,14 @@ impl VersionTarget {
 
     pub(crate) fn is_pending(&self) -> bool {
         self.check.is_pending()
+    }
+
+    /// As on AWS, an anonymous caller cannot read an object under a named key, whatever a policy allows.
+    pub(crate) fn check_reader(&self, found: &StoredObject) -> Result<(), GetError> {
+        match found.object.seal.as_ref().map(|seal| &seal.encryption) {
+            Some(EncryptionInfo::Named(_)) if !self.is_signed => Err(GetError::NeedsSignature),
+            _ => Ok(()),
+        }
     }
 
     fn admit(&self, found: StoredObject) -> Result<StoredObject, GetError> {
@@ -107,6 +142,11 @@ pub(crate) fn apply(check: &ObjectCheck, tags: &Tags, acl: Option<&Acl>) -> Resu
     } else {
         Err(Failure::AccessDenied)
     }
+}
+
+/// Completes a decision on the key's current object, if it has one.
+pub(crate) fn apply_to_current(check: &ObjectCheck, key: &KeyState) -> Result<(), Failure> {
+    key.object().map_or(Ok(()), |object| apply(check, &object.tags, object.acl.as_ref()))
 }
 
 impl Engine {

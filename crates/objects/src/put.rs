@@ -3,8 +3,7 @@
 use blobs::StoredBlob;
 use blobs::digest::ChecksumKind;
 use kv::Attempt;
-use tenancy::action::PutObject;
-use tenancy::{Authorized, BucketRef};
+use tenancy::{BucketRef, ObjectCheck};
 use types::{StorageClass, limits};
 
 use std::sync::atomic::Ordering;
@@ -20,6 +19,7 @@ use crate::ledger::{Ledger, Place, degraded};
 use crate::model::{
     ObjectHeaders, PutRequest, StoredChecksum, Tags, WriteConditions, WriteOptions, WriteResult,
 };
+use crate::proof::{self, WriteProof};
 use crate::schema::lock::ObjectLock;
 use crate::schema::object::{Body, Object};
 use crate::schema::version::Lineage;
@@ -30,6 +30,7 @@ use crate::versions::{Displaced, KeyState};
 /// The parts of a request that the bucket or the current object may refuse.
 struct PutTerms<'a> {
     conditions: WriteConditions,
+    read_check: ObjectCheck,
     lock: ObjectLock,
     has_digest: bool,
     bucket: &'a BucketRef,
@@ -50,10 +51,10 @@ impl Engine {
     /// [`PutError`]; nothing is visible unless [`Failure::Unknown`].
     pub async fn put_object(
         &self,
-        proof: Authorized<PutObject>,
+        proof: impl Into<WriteProof>,
         request: PutRequest,
     ) -> Result<WriteResult, PutError> {
-        self.put(proof, request, true).await
+        self.put(proof.into(), request, true).await
     }
 
     /// As [`Self::put_object`] for a body whose length may differ from the request's by [`crate::ESTIMATE_ERROR_MAX_BYTES`]. A body that does
@@ -63,22 +64,22 @@ impl Engine {
     /// As [`Self::put_object`].
     pub async fn put_estimated(
         &self,
-        proof: Authorized<PutObject>,
+        proof: impl Into<WriteProof>,
         request: PutRequest,
     ) -> Result<WriteResult, PutError> {
-        self.put(proof, request, false).await
+        self.put(proof.into(), request, false).await
     }
 
     async fn put(
         &self,
-        proof: Authorized<PutObject>,
+        proof: WriteProof,
         request: PutRequest,
         is_len_exact: bool,
     ) -> Result<WriteResult, PutError> {
         if request.len > limits::PUT_MAX_BYTES {
             return Err(PutError::TooLarge);
         }
-        let target = proof.into_resource();
+        let (target, read_check) = proof.into_parts();
         let place = Place::of(&target);
         let PutRequest { len, headers, class, digests, conditions, body, mut options } = request;
         self.check_options(&mut options, &target.bucket).await?;
@@ -86,7 +87,8 @@ impl Engine {
         let has_digest = digests.md5.is_some() || digests.checksum.is_some();
         let WriteOptions { tags, lock, encryption, acl } = options;
         let (bucket, key) = (&target.bucket, self.new_body_key(&encryption).await?);
-        let mut terms = PutTerms { conditions, lock, has_digest, bucket, encryption, key };
+        let mut terms =
+            PutTerms { conditions, read_check, lock, has_digest, bucket, encryption, key };
         let key = terms.key.as_ref();
         if len > limits::INLINE_MAX_BYTES as u64 {
             // The commit decides; this spares the client from sending what cannot be stored.
@@ -137,6 +139,7 @@ impl Engine {
         if key.head.is_some() {
             self.inner.new_keys.end(place.home.bucket());
         }
+        proof::apply_to_current(&terms.read_check, &key)?;
         terms.conditions.check(key.etag())?;
         let lock = self.lock_for_write(&key.bucket, terms.lock, terms.has_digest).await?;
         Ok((key, lock))

@@ -88,14 +88,6 @@ fn requested(call: &Call) -> ApiResult<EncryptionRequest> {
     }
 }
 
-/// As on AWS, an anonymous caller cannot read an object under a named key, whatever a policy allows.
-pub(crate) fn check_reader(call: &Call, encryption: Option<&EncryptionInfo>) -> ApiResult<()> {
-    match (&call.principal, encryption) {
-        (None, Some(EncryptionInfo::Named(_))) => Err(unsigned_named_key()),
-        _ => Ok(()),
-    }
-}
-
 /// [`requested`] for a write into a bucket of `owner`. Named keys are the owner's, so as on AWS another tenant must give the whole ARN.
 pub(crate) fn of_write(call: &Call, owner: AccountId) -> ApiResult<EncryptionRequest> {
     let request = requested(call)?;
@@ -114,7 +106,7 @@ pub(crate) fn account_in(key_id: &str) -> Option<AccountId> {
     key_id.strip_prefix("arn:")?.split(':').nth(3)?.parse().ok()
 }
 
-fn unsigned_named_key() -> ApiError {
+pub(crate) fn unsigned_named_key() -> ApiError {
     let message = "Requests specifying Server Side Encryption with AWS KMS managed keys require AWS Signature Version 4.";
     ApiError::argument("Authorization", "null", message)
 }

@@ -55,10 +55,9 @@ pub(crate) fn describe_write(call: &Call, reply: &mut Reply, result: &WriteResul
     expiration::describe(reply, result.expiry.as_ref());
 }
 
-/// Removes the lock and the tags from `info`, as far as the caller may not read them. Refuses a reader who may not use its key.
+/// Removes the lock and the tags from `info`, as far as the caller may not read them.
 pub(crate) async fn hide_forbidden(call: &Call, info: &mut ObjectInfo) -> ApiResult<()> {
     use permission::allows;
-    encryption::check_reader(call, info.encryption.as_ref())?;
     if info.lock.retention.is_some() && !allows::<GetObjectRetention>(call, info).await? {
         info.lock.retention = None;
     }

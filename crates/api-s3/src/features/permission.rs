@@ -1,8 +1,9 @@
 //! Permissions that depend on an object: on a stored one, or on the one that a write is about to make.
 
 use futures::FutureExt as _;
-use objects::{EtagCondition, ObjectInfo, VersionProof, WriteConditions};
-use tenancy::action::{GetObject, OnRevision, VersionedAction};
+use objects::{EtagCondition, GetError, ObjectInfo, VersionProof, WriteConditions, WriteProof};
+use tenancy::Authorized;
+use tenancy::action::{GetObject, OnRevision, PutObject, VersionedAction};
 use tenancy::policy::acl::Acl;
 use tenancy::policy::{KeyValues, ObjectFacts};
 
@@ -45,16 +46,22 @@ pub(crate) async fn after_document<A: ObjectAction>(
 }
 
 /// A comparison of ETags reveals the content, so a write with one needs the permission to read.
-pub(crate) async fn to_compare(call: &Call, conditions: &WriteConditions) -> ApiResult<()> {
+pub(crate) async fn to_compare(
+    call: &Call,
+    writer: Authorized<PutObject>,
+    conditions: &WriteConditions,
+) -> ApiResult<WriteProof> {
     let compares = |condition| matches!(condition, &Some(EtagCondition::OneOf(_)));
     if !compares(&conditions.if_match) && !compares(&conditions.if_none_match) {
-        return Ok(());
+        return Ok(writer.into());
     }
-    match to_change::<GetObject>(call).boxed().await {
-        // The write evaluates its conditions on a missing object itself.
-        Err(error) if error.code() != Code::NoSuchKey => Err(error),
-        _ => Ok(()),
+    let proof = VersionProof::Current(call.may_object::<GetObject>().boxed().await?);
+    // This only spares the body: the write decides again, and evaluates its conditions on a missing object itself.
+    if let Err(GetError::Failure(failure)) = call.engine().precheck(&proof).boxed().await {
+        return Err(mapping::failure(failure));
     }
+    let VersionProof::Current(reader) = proof else { return Err(Code::InternalError.into()) };
+    Ok(WriteProof { writer, reader: Some(reader) })
 }
 
 /// Requires `A` on an object that is not stored yet, and so has no tags. `acl` is `None` for an object of the bucket's owner.

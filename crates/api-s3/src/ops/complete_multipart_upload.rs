@@ -23,7 +23,7 @@ pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
     let upload = call.upload_id()?;
     let proof = call.may_continue(upload).await?;
     let conditions = write_conditions(&call.headers)?;
-    features::permission::to_compare(&call, &conditions).await?;
+    let proof = features::permission::to_compare(&call, proof, &conditions).await?;
     let document =
         call.document("CompleteMultipartUpload", DOCUMENT_MAX_BYTES, |_, _| Ok(())).await?;
     let parts = parts(&*document.ok_or(Code::MalformedXml)?)?;

@@ -31,7 +31,7 @@ pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
         options: features::copy_options(&call, &target).await?,
         source_key: features::encryption::source_key(&call)?,
     };
-    permission::to_compare(&call, &request.conditions).await?;
+    let target = permission::to_compare(&call, target, &request.conditions).await?;
     let source = call.may_source::<GetObject>().await?;
     if request.options.tags.is_none() {
         request.options.tags = Box::pin(kept_tags(&mut call, &request)).await?;

@@ -5,8 +5,6 @@ use std::collections::HashMap;
 
 use blobs::digest::{self, ChecksumAlgorithm, ChecksumKind, ChecksumValue};
 use kv::{Guard, Reader, Step, Versioned};
-use tenancy::Authorized;
-use tenancy::action::PutObject;
 use types::{UploadId, limits};
 
 use super::UploadPlace;
@@ -15,6 +13,7 @@ use crate::engine::Engine;
 use crate::error::{CompleteError, Failure};
 use crate::ledger::{Ledger, Place};
 use crate::model::{CompleteRequest, CompletedPart, StoredChecksum, WriteResult};
+use crate::proof::{self, WriteProof};
 use crate::schema::garbage::Candidate;
 use crate::schema::manifest::{self, Manifest};
 use crate::schema::object::{Body, Object, PartSet};
@@ -33,12 +32,13 @@ impl Engine {
     /// [`CompleteError`]; the upload stays as it was unless [`Failure::Unknown`].
     pub async fn complete_upload(
         &self,
-        proof: Authorized<PutObject>,
+        proof: impl Into<WriteProof>,
         upload: UploadId,
         request: CompleteRequest,
     ) -> Result<WriteResult, CompleteError> {
         check_order(&request.parts)?;
-        let place = UploadPlace::of(proof.into_resource(), upload);
+        let (object, read_check) = proof.into().into_parts();
+        let place = UploadPlace::of(object, upload);
         let target = Place { home: place.home, key: &place.key };
         let committer = Committer::new(self, target.current_key());
         kv::transact(&self.inner.runtime, || async {
@@ -49,6 +49,7 @@ impl Engine {
                 check_key(&object, &request, false)?;
                 return Ok(Some(self.result_of(target, &found.key.bucket, object).await));
             };
+            proof::apply_to_current(&read_check, &found.key)?;
             request.conditions.check(found.key.etag())?;
             let listed = Listed::read(reader.as_ref(), &place, &request).await?;
             let mut object = self.object_from(&place, &upload, &request, &listed)?;

@@ -59,6 +59,12 @@ async fn a_tag_that_arrives_after_the_gate_decides() {
         source_key: None,
     };
     let conditions = DeleteConditions { if_match: failing.if_match.clone(), ..Default::default() };
+    let compared = WriteConditions { if_match: failing.if_match.clone(), if_none_match: None };
+    let comparing =
+        async |key| WriteProof { writer: world.on(key).await, reader: Some(world.on(key).await) };
+    let (over_k, parts) = (world.begin("k").await, completed(&[(1, &"0".repeat(32))]));
+    let complete = CompleteRequest { parts, conditions: compared.clone(), ..Default::default() };
+    world.put("source", b"body").await;
     macro_rules! late {
         ($($call:expr),* $(,)?) => {
             [$($call.map(|result| format!("{:?}", result.map(drop))).boxed_local()),*]
@@ -72,6 +78,16 @@ async fn a_tag_that_arrives_after_the_gate_decides() {
         engine.object_attributes(world.on("k").await, failing, None, None),
         engine.copy_object(world.on("k").await, world.on("copy").await, plain()),
         engine.copy_part(world.on("k").await, world.on("copy").await, part),
+        engine.put_object(
+            comparing("k").await,
+            PutRequest { conditions: compared.clone(), ..request(b"new") }
+        ),
+        engine.copy_object(
+            world.on("source").await,
+            comparing("k").await,
+            CopyRequest { conditions: compared, ..plain() }
+        ),
+        engine.complete_upload(comparing("k").await, over_k, complete),
         engine.object_tags(world.on("k").await),
         engine.put_object_tags(world.on("k").await, Tags::new()),
         engine.delete_object_tags(world.on("k").await),
