@@ -40,6 +40,8 @@ pub enum TenantCommand {
         call: CallArgs,
     },
     /// Removes a tenant. Refused while it has buckets, tables, identities or access keys.
+    ///
+    /// Policies and ACLs of other tenants keep its number, and a new tenant with that number inherits their grants. Remove those first.
     Delete {
         /// By its name or its number.
         tenant: String,
