@@ -29,7 +29,10 @@ impl Call {
     }
 
     /// That the caller may do `A` to `resource`. Ignores the expected bucket owner.
-    pub(crate) async fn may<A: Action>(&self, resource: NameOf<A>) -> ApiResult<Authorized<A>> {
+    pub(crate) async fn may<A: Action<Resource: Resource>>(
+        &self,
+        resource: NameOf<A>,
+    ) -> ApiResult<Authorized<A>> {
         self.authorize(resource, self.context, KeyScope::Operation).await
     }
 
@@ -87,7 +90,7 @@ impl Call {
 
     /// That the caller may do `A`, before the operation has read its document or upload. `None` means that the decision needs the condition
     /// keys of that: the operation must set [`Call::late_keys`] and ask again.
-    pub(crate) fn may_early<A: Action>(
+    pub(crate) fn may_early<A: Action<Resource: Resource>>(
         &self,
         resource: NameOf<A>,
         context: RequestContext,
@@ -166,7 +169,7 @@ impl Call {
     }
 
     /// Whether the caller may do `A` to `resource`, whatever the stored object and the late keys are. It is no entry in the audit log.
-    pub(crate) async fn is_permitted<A: Action>(
+    pub(crate) async fn is_permitted<A: Action<Resource: Resource>>(
         &self,
         resource: NameOf<A>,
         scope: KeyScope<'_>,
@@ -234,7 +237,7 @@ impl Call {
         Ok(self.context.expecting(expected_owner(&self.headers, header)?))
     }
 
-    async fn authorize<A: Action>(
+    async fn authorize<A: Action<Resource: Resource>>(
         &self,
         resource: NameOf<A>,
         context: RequestContext,

@@ -279,6 +279,16 @@ class WebIdentities(StsCase):
         self.assertEqual(self.readable(self.assume(self.provider.token(sub="red"))["Credentials"]), ["red"])
         self.fails(400, "InvalidIdentityToken", self.assume, token=old)
 
+    def test_a_final_slash_of_the_url_is_optional_in_keys(self) -> None:
+        provider = Provider()
+        url, name = provider.url + "/", provider.name
+        arn = self.iam.create_open_id_connect_provider(Url=url, ClientIDList=["app"])["OpenIDConnectProviderArn"]
+        for key in [f"{name}/:sub", f"{name}:sub"]:
+            trust = policy({"Action": "sts:AssumeRoleWithWebIdentity", "Principal": {"Federated": arn}, "Condition": {"StringLike": {key: ["b*"]}}})
+            self.role_arn = self.role(trust, allow("s3:GetObject", self.objects(f"${{{key}}}/*")))["Arn"]
+            self.assertEqual(self.readable(self.assume(provider.token(iss=url))["Credentials"]), ["blue"])
+            self.fails(403, "AccessDenied", self.assume, token=provider.token(iss=url, sub="red"))
+
     def test_bad_tokens(self) -> None:
         token = self.provider.token
         forged = token(sub="red").rpartition(".")[0] + "." + token().rpartition(".")[2]

@@ -56,7 +56,7 @@ fn script(slapd: &Slapd, url: &str, cases: &[&str], tests: u32) {
 #[test]
 fn sessions_of_keys_roles_web_identities_and_ldap_users() {
     let slapd = directory();
-    script(&slapd, &slapd.url(), &[], 12);
+    script(&slapd, &slapd.url(), &[], 13);
 }
 
 #[test]

@@ -7,7 +7,7 @@ use tenancy::{CredentialKind, KeyUse, Refusal};
 use types::{AccessKeyId, AccountId, UnixMillis};
 
 use crate::transaction::{Pending, Transaction, with_resource_keys};
-use crate::{Actor, EntityKind, Iam, IamError, IamResult, Identity, quotas};
+use crate::{Actor, EntityKind, Iam, IamError, IamResult, Identity, IdentityRecord, quotas};
 
 /// An identity that can have access keys.
 #[derive(Clone, Debug)]
@@ -80,7 +80,7 @@ impl Iam {
                 let mut tx = self.begin(actor).await?;
                 let holder = tx.holder_to_change(IamAction::CreateAccessKey, user).await?;
                 if holder.id().is_some() || matches!(actor, Actor::Signed { .. }) {
-                    quotas::KEYS_PER_USER.check(tx.keys_of(holder.id()).await?.len() + 1)?;
+                    quotas::KEYS_PER_USER.check(tx.keys_of(&holder).await?.len() + 1)?;
                 }
                 let (keys, user) = (&self.access_keys, holder.id().cloned());
                 let (staged, made) = keys.stage_new(&mut tx.batch, tx.account, user, label).await?;
@@ -96,7 +96,7 @@ impl Iam {
     pub async fn list_keys(&self, actor: &Actor, user: Option<&str>) -> IamResult<Vec<KeyInfo>> {
         let tx = self.begin(actor).await?;
         let holder = tx.key_holder(IamAction::ListAccessKeys, user).await?;
-        let keys = tx.keys_of(holder.id()).await?;
+        let keys = tx.keys_of(&holder).await?;
         Ok(keys.into_iter().map(|key| holder.describe(key)).collect())
     }
 
@@ -224,10 +224,17 @@ impl Transaction<'_> {
         }
     }
 
-    pub(crate) fn keys_of<'a>(&'a self, user: Option<&'a EntityId>) -> Pending<'a, Vec<Listed>> {
+    /// The keys of a user, or of root. Root's have no index, because format 1 has them too.
+    fn keys_of<'a>(&'a self, holder: &'a KeyHolder) -> Pending<'a, Vec<Listed>> {
         Box::pin(async move {
+            if let KeyHolder::User(identity) = holder {
+                let IdentityRecord::User(user) = &identity.record else {
+                    return Err(identity.record.kind().unfit());
+                };
+                return Ok(self.iam.access_keys.list_of_user(user).await?);
+            }
             let mut keys = self.iam.access_keys.list(Some(self.account)).await?;
-            keys.retain(|key| key.user.as_ref() == user);
+            keys.retain(|key| key.user.is_none());
             Ok(keys)
         })
     }

@@ -32,10 +32,13 @@ pub async fn verify(reader: &dyn Reader) -> Result<Vec<String>, KvError> {
             }
         }
     }
-    let IdentityCheck { names, accounts, seen, references, mut faults } = check;
+    let IdentityCheck { names, accounts, seen, references, user_keys, mut faults } = check;
     faults.extend(names.keys().map(|key| format!("{} names no entity of that name", path(key))));
     for (from, to) in references.iter().filter(|(_, to)| !seen.contains(to)) {
         faults.push(format!("{} refers to {}, which does not exist", path(from), path(to)));
+    }
+    for (user, key) in user_keys {
+        faults.push(format!("{} lists {}, which is not its key", path(&user), path(&key)));
     }
     for account in accounts {
         let found = reader.get(&control::TENANT.key(&[&account])?).await?;
@@ -61,6 +64,8 @@ struct IdentityCheck {
     /// The records of entities and access keys.
     seen: BTreeSet<Key>,
     references: Vec<(Key, Key)>,
+    /// Pairs of a user and a key that it lists, which no key's record has confirmed yet.
+    user_keys: BTreeSet<(Key, Key)>,
     faults: Vec<String>,
 }
 
@@ -87,6 +92,11 @@ impl IdentityCheck {
         } else {
             faults.push(format!("cannot be found by its name {}", head.name));
         }
+        if let IdentityRecord::User(user) = &record {
+            for id in &user.keys {
+                self.user_keys.insert((key.clone(), control::ACCESS_KEY.key(&[id]).ok()?));
+            }
+        }
         let mut targets: Vec<_> =
             record.groups().iter().map(|id| (EntityKind::Group, id)).collect();
         for policy in record.attached().iter().chain(record.boundary()) {
@@ -108,6 +118,10 @@ impl IdentityCheck {
         let key = access_keys::parse(entry)?;
         if let Some(user) = &key.user {
             let user = EntityKind::User.record_key(key.account, user).ok()?;
+            let is_listed = self.user_keys.remove(&(user.clone(), entry.key.clone()));
+            if !is_listed && self.seen.contains(&user) {
+                self.faults.push(format!("{} does not list its key {}", path(&user), key.id));
+            }
             self.references.push((entry.key.clone(), user));
         }
         Some(())

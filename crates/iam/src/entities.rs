@@ -101,7 +101,8 @@ impl NewEntity {
         let description = self.description.clone().filter(|text| !text.is_empty());
         Ok(match self.spec.clone() {
             EntitySpec::User => {
-                IdentityRecord::User(User { v, head, policies, boundary, groups: Vec::new() })
+                let (groups, keys) = Default::default();
+                IdentityRecord::User(User { v, head, policies, boundary, groups, keys })
             }
             EntitySpec::Group => IdentityRecord::Group(Group { v, head, policies }),
             EntitySpec::Role { trust, max_session_seconds } => IdentityRecord::Role(Role {
@@ -367,9 +368,7 @@ impl Transaction<'_> {
             _ if !record.attached().is_empty() => "detach all policies",
             _ if record.policies().is_some_and(|set| !set.inline.is_empty()) => "delete policies",
             _ if !record.groups().is_empty() => "remove the user from its groups",
-            IdentityRecord::User(_) if !self.keys_of(Some(id)).await?.is_empty() => {
-                "delete access keys"
-            }
+            IdentityRecord::User(user) if !user.keys.is_empty() => "delete access keys",
             IdentityRecord::Group(_) if !self.members(id).await?.is_empty() => {
                 "remove users from group"
             }

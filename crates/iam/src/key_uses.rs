@@ -31,6 +31,7 @@ impl Iam {
 
     /// The later of the stored use and the one that this process has noted since. It authorises nothing.
     pub async fn last_use(&self, id: &AccessKeyId) -> Result<Option<KeyUse>, KvError> {
+        // A use leaves the gate after its commit, so this order of reads misses none.
         let noted = self.gate.pending_key_use(id);
         let key = control::ACCESS_KEY_USE.key(&[id])?;
         let stored = control::read::<UseRecord>(&*self.kv, &key).await?;
@@ -41,7 +42,7 @@ impl Iam {
 
 struct KeyUseWriter {
     iam: Iam,
-    /// A use stays here until it is stored, so a failed commit loses none.
+    /// The rest of this round. The gate keeps each use too, until it is stored.
     pending: HashMap<AccessKeyId, KeyUse>,
 }
 
@@ -49,7 +50,7 @@ impl KeyUseWriter {
     async fn store_some(&mut self) -> Result<(), KvError> {
         let kv = &*self.iam.kv;
         if !formats::is_format_2(kv).await? {
-            self.pending.clear();
+            self.pending.drain().for_each(|(id, used)| self.iam.gate.forget_key_use(&id, &used));
             return Ok(());
         }
         let (mut batch, mut done) = (Batch::default(), Vec::new());
@@ -71,8 +72,8 @@ impl KeyUseWriter {
         }
         if batch.writes.is_empty() || commit_known(kv, (self.iam.writer)(), batch).await?.is_some()
         {
-            for id in &done {
-                self.pending.remove(id);
+            for (id, used) in done.iter().filter_map(|id| self.pending.remove_entry(id)) {
+                self.iam.gate.forget_key_use(&id, &used);
             }
         }
         Ok(())
@@ -95,7 +96,7 @@ impl Worker for KeyUseWriter {
 
     async fn step(&mut self) -> Result<Progress, String> {
         if self.pending.is_empty() {
-            self.pending = self.iam.gate.take_key_uses();
+            self.pending = self.iam.gate.pending_key_uses();
         }
         if !self.pending.is_empty() {
             self.store_some().await.map_err(|error| error.to_string())?;

@@ -21,18 +21,18 @@ impl Iam {
                 let identity = tx.load_own(action, target, KeyValues::new()).await?;
                 let head = identity.head();
                 // Each of these steps raises the revision, so the commit below conflicts and the next attempt looks again.
-                match kind {
-                    EntityKind::User => {
-                        for key in tx.keys_of(Some(&head.id)).await? {
+                match &identity.record {
+                    IdentityRecord::User(user) => {
+                        for key in self.access_keys.list_of_user(user).await? {
                             self.access_keys.delete(&key.id).await?;
                         }
                     }
-                    EntityKind::Group => {
+                    IdentityRecord::Group(_) => {
                         for member in tx.members(&head.id).await? {
                             self.remove_member(actor, &head.name, &member.name).await?;
                         }
                     }
-                    EntityKind::Policy
+                    IdentityRecord::Policy(_)
                         if tx.usage().await?.contains_key(&identity.policy_ref()) =>
                     {
                         let message = format!("Policy {} is in use: detach it first.", head.name);

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 use types::{AccessKeyId, AccountId, ErrorKind, Revision, UnixMillis, limits};
 
 use crate::credentials::{MadeKey, random_secret};
-use crate::identity::IdentityRevision;
+use crate::identity::{self, IdentityRevision, User};
 use crate::policy::EntityId;
 use crate::{AccessKey, CredentialKind, Credentials, Keychain, Sealer, Secret, control};
 
@@ -48,6 +48,12 @@ struct Record {
     /// The user that it belongs to; `None` for root.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     user: Option<EntityId>,
+}
+
+/// The part of a [`Record`] that names its tenant.
+#[derive(Deserialize)]
+struct RecordOwner {
+    account: AccountId,
 }
 
 /// A key as it is listed.
@@ -190,7 +196,7 @@ impl AccessKeys {
     pub async fn issue_session(
         &self,
         account: AccountId,
-        session: crate::identity::Session,
+        session: identity::Session,
     ) -> Result<Result<crate::SessionKey, crate::IssueError>, KvError> {
         let sealer = self.keychain.sealer().await?;
         Ok(self.credentials.issue_session(
@@ -231,6 +237,7 @@ impl AccessKeys {
         let stored = control::encode(&record)?;
         batch.guard(sealer.guard());
         batch.unchanged(at.clone(), None).put(at.clone(), stored.clone());
+        self.stage_user(batch, &record, |user| user.keys.insert(key.id.clone())).await?;
         let listed = Listed::new(key.id.clone(), record);
         Ok((StagedKey { listed, at, stored: Some(stored) }, NewKey { key, token }))
     }
@@ -259,10 +266,29 @@ impl AccessKeys {
             KeyChange::Delete => {
                 let last_use = control::ACCESS_KEY_USE.key(&[id]).map_err(KvError::from)?;
                 batch.write(Write::Delete(at.clone())).write(Write::Delete(last_use));
+                self.stage_user(batch, &record, |user| user.keys.remove(id)).await?;
                 None
             }
         };
         Ok(StagedKey { listed: Listed::new(id.clone(), record), at, stored })
+    }
+
+    /// Adds a change of [`User::keys`] to the batch, if the key has a user whose record can be read.
+    async fn stage_user(
+        &self,
+        batch: &mut Batch,
+        key: &Record,
+        change: impl FnOnce(&mut User) -> bool,
+    ) -> Result<(), KvError> {
+        let Some(id) = &key.user else { return Ok(()) };
+        let at = identity::record_key::<User>(key.account, id)?;
+        if let Some(found) = self.kv.get(&at).await?
+            && let Some(mut user) = control::parse::<User>(&found.value)
+            && change(&mut user)
+        {
+            control::put(batch, at, Some(found.revision), &user)?;
+        }
+        Ok(())
     }
 
     /// Makes a committed change effective in this process, ahead of the watch.
@@ -307,16 +333,28 @@ impl AccessKeys {
         Ok(count)
     }
 
-    /// All keys of an account, or of all.
+    /// The keys of a user, by id. It reads no other key.
+    ///
+    /// # Errors
+    /// When the store does not answer.
+    pub async fn list_of_user(&self, user: &User) -> Result<Vec<Listed>, KvError> {
+        let mut keys = Vec::new();
+        for id in &user.keys {
+            keys.extend(self.find(id).await?);
+        }
+        Ok(keys)
+    }
+
+    /// All keys of an account, or of all. It scans the keys of the cluster; a damaged record fails only the list of the account that it names.
     ///
     /// # Errors
     /// When the store does not answer.
     pub async fn list(&self, account: Option<AccountId>) -> Result<Vec<Listed>, KvError> {
         let mut keys = Vec::new();
         self.visit(|id, entry| {
-            let record: Record = control::decode(&entry.key, &entry.value)?;
-            if account.is_none_or(|account| account == record.account) {
-                keys.push(Listed::new(id, record));
+            let owner = || serde_json::from_slice::<RecordOwner>(&entry.value).ok();
+            if account.is_none() || account == owner().map(|owner| owner.account) {
+                keys.push(Listed::new(id, control::decode(&entry.key, &entry.value)?));
             }
             Ok(())
         })

@@ -101,3 +101,58 @@ async fn the_check_finds_broken_names_and_references() {
     assert_eq!(faults.len(), expected.len(), "{faults:?}");
     assert!(faults.iter().zip(expected).all(|(fault, part)| fault.contains(part)), "{faults:?}");
 }
+
+#[tokio::test]
+async fn a_user_lists_its_keys_and_the_check_compares_both_sides() {
+    let bench = Bench::of_format(2).await;
+    let first = bench.user("ann", &allowing("Action", "*")).await.0.id;
+    let path = |id| format!("/access-keys/{id}");
+    let create = async || bench.iam.create_key(&OPERATOR, Some("ann"), "").await.unwrap().0.key;
+    let second = create().await;
+    bench.keys.delete(&first).await.unwrap();
+    let listed = bench.iam.list_keys(&OPERATOR, Some("ann")).await.unwrap();
+    assert_eq!(listed.iter().map(|it| &it.key).collect::<Vec<_>>(), [&second]);
+    assert_eq!(verify(&bench).await, [""; 0]);
+
+    let stored =
+        bench.kv.get(&kv::Key::control(&path(&second.id)).unwrap()).await.unwrap().unwrap();
+    bench.overwrite(&path(&first), Some(std::str::from_utf8(&stored.value).unwrap())).await;
+    bench.overwrite(&path(&second.id), None).await;
+    let faults = verify(&bench).await;
+    let [unlisted, missing] = &faults[..] else { panic!("{faults:?}") };
+    assert!(unlisted.contains("does not list") && missing.contains("not its key"), "{faults:?}");
+}
+
+#[tokio::test]
+async fn a_damaged_key_of_another_tenant_fails_no_call() {
+    let bench = Bench::of_format(2).await;
+    let root = bench.root(ACCOUNT).await;
+    bench.overwrite("/access-keys/UCDAMAGED1", Some(r#"{"v":1,"account":"222222222222"}"#)).await;
+    bench.overwrite("/access-keys/UCDAMAGED2", Some("{")).await;
+    bench.create("ann", EntitySpec::User).await;
+    let ann = [("UserName", "ann")];
+    for operation in ["CreateAccessKey", "ListAccessKeys"] {
+        assert_eq!(bench.ask(Some(&root), operation, &ann).await.code(), "OK");
+        assert_eq!(bench.ask(Some(&root), operation, &[]).await.code(), "OK");
+    }
+    assert_eq!(bench.ask(Some(&root), "DeleteUser", &ann).await.code(), "DeleteConflict");
+    bench.iam.purge(ACCOUNT, EntityKind::User.named("ann")).await.unwrap();
+    assert_eq!(bench.keys.list(Some(ACCOUNT)).await.unwrap().len(), 2);
+}
+
+#[tokio::test]
+async fn a_use_stays_visible_until_its_batch_has_committed() {
+    let (bench, mut ids) = (Bench::of_format(2).await, Vec::new());
+    for _ in 0..=types::limits::SMALL_BATCH_MAX_OPS / 3 {
+        let root = bench.root(ACCOUNT).await;
+        assert_eq!(bench.ask(Some(&root), "ListUsers", &[]).await.code(), "OK");
+        ids.push(root.0.id);
+    }
+    let mut worker = bench.iam.key_use_worker();
+    for has_more in [true, false] {
+        assert_eq!(matches!(worker.step().await.unwrap(), Progress::More), has_more);
+        for id in &ids {
+            assert!(bench.iam.last_use(id).await.unwrap().is_some(), "{id}");
+        }
+    }
+}

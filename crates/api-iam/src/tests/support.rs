@@ -58,7 +58,7 @@ pub(super) struct Bench {
     pub(super) runtime: Runtime,
     pub(super) writer: BatchIds,
     pub(super) iam: Iam,
-    keys: AccessKeys,
+    pub(super) keys: AccessKeys,
     pipeline: Pipeline,
 }
 

@@ -87,7 +87,10 @@ impl<'a> TenantIdentities<'a> {
             );
             let at = control::ACCESS_KEY.key(&[&USERS[number].key]).expect("a key");
             batch.put(at, key.into_bytes());
-            self.put(&mut batch, &User { v: 1, head, policies, boundary, groups: Vec::new() });
+            self.put(
+                &mut batch,
+                &User { v: 1, head, policies, boundary, groups: Vec::new(), keys: [].into() },
+            );
         }
         let role = Role {
             v: 1,

@@ -189,3 +189,20 @@ async fn tags_transactions_and_headers_are_condition_keys() {
         assert_eq!(world.allows(&user, operation, body).await, expected, "row {number}");
     }
 }
+
+#[tokio::test]
+async fn writeonly_puts_items_but_not_in_a_transaction() {
+    let world = TablesWorld::new().await;
+    let canned = tenancy::identity::canned::find("writeonly").expect("it is canned");
+    let mut policy: Json = serde_json::from_str(canned.text).expect("JSON");
+    let ann = world.user("ann", policy["Statement"].take(), None).await;
+    let put = on_notes(
+        json!({ "Item": item("a"), "ConditionExpression": "attribute_not_exists(secret)" }),
+    );
+    assert!(world.allows(&ann, "PutItem", &put).await);
+    assert!(
+        !world
+            .allows(&ann, "TransactWriteItems", &json!({ "TransactItems": [{ "Put": put }] }))
+            .await
+    );
+}

@@ -105,8 +105,7 @@ impl RemoveUser {
 
 async fn show(scope: &TenantScope<'_>, name: &str) -> IdentityResult<UserDetails> {
     let user = scope.find::<User>(name).await?;
-    let mut listed = scope.control.keyring.access_keys.list(Some(scope.account)).await?;
-    listed.retain(|key| key.user.as_ref() == Some(&user.head.id));
+    let listed = scope.control.keyring.access_keys.list_of_user(&user).await?;
     let keys = keys::describe(scope.control, listed).await?;
     Ok(UserDetails { user: describe(scope, &user).await?, keys })
 }

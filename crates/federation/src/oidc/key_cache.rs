@@ -12,7 +12,7 @@ use runtime::Clock;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
-use super::signing_key::SigningKey;
+use super::signing_key::{SigningKey, any_has_signed};
 use super::{OidcError, WebToken};
 
 /// A key that the provider has withdrawn signs for at most this long.
@@ -74,17 +74,18 @@ impl ProviderKeys {
         self: Arc<Self>,
         token: &WebToken<'_>,
     ) -> Result<(), OidcError> {
-        let verifies = |cached: &CachedKeys, age_max| {
+        let is_within = |cached: &CachedKeys, age_max| {
             cached.fetched_at.is_some_and(|at| self.clock.monotonic() < at + age_max)
-                && cached.keys.iter().any(|key| key.has_signed(token))
         };
-        let cached = self.cached.lock().clone();
-        if verifies(&cached, FRESH) {
+        let before = self.cached.lock().clone();
+        let was_fresh = is_within(&before, FRESH);
+        if was_fresh && any_has_signed(&before.keys, token) {
             return Ok(());
         }
-        self.clone().refresh(cached.fetches).await;
+        self.clone().refresh(before.fetches).await;
         let cached = self.cached.lock().clone();
-        if verifies(&cached, USABLE) {
+        let is_tried = was_fresh && Arc::ptr_eq(&before.keys, &cached.keys);
+        if !is_tried && is_within(&cached, USABLE) && any_has_signed(&cached.keys, token) {
             return Ok(());
         }
         let invalid = OidcError::Invalid("No key of the identity provider has signed the token");

@@ -7,6 +7,9 @@ use serde::Deserialize;
 
 use super::token::{WebToken, decode_base64};
 
+/// Any client can send a token without a key id, and each key that is tried costs a verification.
+const CANDIDATES_MAX: usize = 4;
+
 /// An algorithm of signatures, with its name in a token.
 #[derive(Clone, Copy)]
 pub(super) struct Algorithm(&'static str, Scheme);
@@ -51,29 +54,37 @@ pub(super) struct SigningKey {
     y: String,
 }
 
+/// Whether one of the first few keys that fit `token` has signed it.
+pub(super) fn any_has_signed(keys: &[SigningKey], token: &WebToken<'_>) -> bool {
+    let mut candidates = keys.iter().filter(|key| key.fits(token)).take(CANDIDATES_MAX);
+    candidates.any(|key| key.verify(token).is_some())
+}
+
 impl SigningKey {
-    /// Whether this key has signed `token`. A token without a key id may be of any key.
-    pub(super) fn has_signed(&self, token: &WebToken<'_>) -> bool {
-        let is_meant = token.key_id.as_ref().is_none_or(|id| *id == self.kid)
+    /// A token without a key id may be of any key of its algorithm.
+    fn fits(&self, token: &WebToken<'_>) -> bool {
+        token.key_id.as_ref().is_none_or(|id| *id == self.kid)
             && ["", "sig"].contains(&self.purpose.as_str())
-            && ["", token.algorithm.0].contains(&self.alg.as_str());
-        is_meant && self.verify(token).is_some()
+            && ["", token.algorithm.0].contains(&self.alg.as_str())
+            && match token.algorithm.1 {
+                Scheme::Rsa(_) => self.kty == "RSA",
+                Scheme::Ecdsa(_, curve) => self.kty == "EC" && self.crv == curve,
+            }
     }
 
     fn verify(&self, token: &WebToken<'_>) -> Option<()> {
         let (message, signature) = (token.signed.as_bytes(), &token.signature[..]);
         match token.algorithm.1 {
-            Scheme::Rsa(parameters) if self.kty == "RSA" => {
+            Scheme::Rsa(parameters) => {
                 let (n, e) = (decode_base64(&self.n)?, decode_base64(&self.e)?);
                 // Java's libraries write a sign byte.
                 let (n, e) = (n.strip_prefix(&[0]).unwrap_or(&n), &e[..]);
                 RsaPublicKeyComponents { n, e }.verify(parameters, message, signature).ok()
             }
-            Scheme::Ecdsa(algorithm, curve) if self.kty == "EC" && self.crv == curve => {
+            Scheme::Ecdsa(algorithm, _) => {
                 let point = [vec![4], decode_base64(&self.x)?, decode_base64(&self.y)?].concat();
                 UnparsedPublicKey::new(algorithm, point).verify(message, signature).ok()
             }
-            Scheme::Rsa(_) | Scheme::Ecdsa(..) => None,
         }
     }
 }

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 
-use super::signing_key::SigningKey;
+use super::signing_key::{SigningKey, any_has_signed};
 use super::*;
 
 const NOW: UnixMillis = UnixMillis(1_000_000);
@@ -45,7 +45,7 @@ fn ecdsa(
 
 fn has_signed(key: &Value, token: &str) -> bool {
     let key: SigningKey = serde_json::from_value(key.clone()).unwrap();
-    WebToken::parse(token).is_ok_and(|token| key.has_signed(&token))
+    WebToken::parse(token).is_ok_and(|token| any_has_signed(&[key], &token))
 }
 
 #[test]
@@ -94,6 +94,22 @@ fn every_algorithm_verifies_only_its_own_signatures() {
 }
 
 #[test]
+fn a_token_without_a_key_id_is_tried_with_four_keys_of_its_kind() {
+    let algorithm = &signature::ECDSA_P256_SHA256_FIXED_SIGNING;
+    let [(other, _), (own, text)] =
+        [(); 2].map(|()| ecdsa(algorithm, ["ES256", "P-256"], &json!({})));
+    let mut token = WebToken::parse(&text).unwrap();
+    let is_found = |token: &WebToken<'_>, before: &Value, count| {
+        let keys = [vec![before.clone(); count], vec![own.clone()]].concat();
+        any_has_signed(&serde_json::from_value::<Vec<SigningKey>>(keys.into()).unwrap(), token)
+    };
+    assert!(is_found(&token, &other, 99));
+    token.key_id = None;
+    assert!(is_found(&token, &other, 3) && !is_found(&token, &other, 4));
+    assert!(is_found(&token, &json!({"kty": "RSA"}), 99));
+}
+
+#[test]
 fn claims_are_checked() {
     let check = |name: &str, value: Value| {
         let mut claims = json!({"sub": "ada", "aud": ["other", "app"], "exp": 1001});
@@ -106,6 +122,12 @@ fn claims_are_checked() {
     let claims = check("SUB", json!("eve")).unwrap().claims;
     assert!(claims.iter().all(|(_, value)| value != "eve"), "{claims:?}");
     assert_eq!(check("exp", json!(1000)), Err(OidcError::Expired));
+    assert_eq!(check("groups", json!(vec!["a-group-of-staff"; 500])).unwrap().claims.len(), 505);
+    let (long, list) = ("n".repeat(7000), json!(vec![1; 3000]));
+    let tags = json!({"principal_tags": {&long: list}});
+    for refused in [check(&long, list), check("https://aws.amazon.com/tags", tags)] {
+        assert!(matches!(refused, Err(OidcError::Invalid(why)) if why.contains("64 KiB")));
+    }
     for (name, value) in
         [("exp", json!(null)), ("nbf", json!(1301)), ("aud", json!("x")), ("sub", json!(""))]
     {

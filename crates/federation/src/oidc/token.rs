@@ -11,6 +11,8 @@ use super::signing_key::Algorithm;
 
 /// AWS's limit.
 const TOKEN_MAX_CHARS: usize = 20_000;
+/// A list repeats its name for each element, so a small token could otherwise expand to megabytes.
+const EXPANDED_MAX_BYTES: usize = 64 << 10;
 /// The provider's clock may be this far ahead.
 const SKEW_SECONDS: f64 = 300.0;
 const TAGS_CLAIM: &str = "https://aws.amazon.com/tags";
@@ -96,22 +98,19 @@ impl<'a> WebToken<'a> {
         let audience = audience.ok_or(OidcError::Invalid("Incorrect token audience"))?.to_owned();
 
         let mut claims = vec![("sub".into(), subject.to_owned()), ("aud".into(), audience.clone())];
-        claims.extend(audiences.into_iter().map(|audience| ("oaud".to_owned(), audience)));
+        let mut room = EXPANDED_MAX_BYTES;
+        claims.extend(expand(self.claims.get("aud").map(|value| ("oaud", value)), &mut room)?);
         // Condition keys ignore case, so `SUB` must not add a value to `sub`.
         let is_set =
             |name: &str| ["sub", "aud", "oaud"].iter().any(|it| it.eq_ignore_ascii_case(name));
-        for (name, value) in self.claims.iter().filter(|(name, _)| !is_set(name)) {
-            claims.extend(texts(value).into_iter().map(|text| (name.clone(), text)));
-        }
+        claims.extend(expand(self.claims.iter().filter(|(name, _)| !is_set(name)), &mut room)?);
         let of_tags = |name| self.claims.get(TAGS_CLAIM).and_then(|tags| tags.get(name));
         let tags = of_tags("principal_tags").and_then(Value::as_object).into_iter().flatten();
-        let tags =
-            tags.flat_map(|(key, value)| texts(value).into_iter().map(|it| (key.clone(), it)));
         Ok(WebIdentity {
             subject: subject.to_owned(),
             audience,
             claims,
-            tags: tags.collect(),
+            tags: expand(tags, &mut room)?,
             transitive_keys: of_tags("transitive_tag_keys").map(texts).unwrap_or_default(),
             source_identity: self.text(SOURCE_IDENTITY_CLAIM).map(str::to_owned),
         })
@@ -134,6 +133,24 @@ impl<'a> WebToken<'a> {
 /// Some providers pad, against RFC 7515.
 pub(super) fn decode_base64(text: &str) -> Option<Vec<u8>> {
     URL_SAFE_NO_PAD.decode(text.trim_end_matches('=')).ok()
+}
+
+/// Pairs each name with each of its texts, and takes the memory of every pair from `room` first.
+fn expand<'v>(
+    members: impl IntoIterator<Item = (impl AsRef<str>, &'v Value)>,
+    room: &mut usize,
+) -> Result<Vec<(String, String)>, OidcError> {
+    let mut pairs = Vec::new();
+    for (name, value) in members {
+        for text in texts(value) {
+            let bytes = size_of::<(String, String)>() + name.as_ref().len() + text.len();
+            *room = room.checked_sub(bytes).ok_or(OidcError::Invalid(
+                "The token's claims and tags exceed 64 KiB: have the provider send fewer",
+            ))?;
+            pairs.push((name.as_ref().to_owned(), text));
+        }
+    }
+    Ok(pairs)
 }
 
 /// A scalar, or the scalars of a list, as text.

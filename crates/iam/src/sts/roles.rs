@@ -91,10 +91,15 @@ impl Iam {
             (identity.tags, identity.transitive_keys);
         request.source_identity = identity.source_identity;
 
-        let (arn, prefix) = (provider.arn(account), provider.head.name.trim_end_matches('/'));
+        // AWS keeps a final `/` of the provider's URL in the keys. A condition that omits it must match too.
+        let (arn, name) = (provider.arn(account), provider.head.name.as_str());
+        let mut prefixes = vec![name, name.trim_end_matches('/')];
+        prefixes.dedup();
         let keys = |is_wanted: fn(&str) -> bool| -> Vec<(String, String)> {
             let wanted = identity.claims.iter().filter(|(name, _)| is_wanted(name));
-            let named = wanted.map(|(name, value)| (format!("{prefix}:{name}"), value.clone()));
+            let named = wanted.flat_map(|(name, value)| {
+                prefixes.iter().map(move |prefix| (format!("{prefix}:{name}"), value.clone()))
+            });
             named.chain([("aws:FederatedProvider".to_owned(), arn.clone())]).collect()
         };
         let holder = Subject::new(None, SubjectKind::WebIdentity(arn.clone()));

@@ -8,12 +8,12 @@ pub mod sts;
 pub use dynamodb::*;
 pub use s3::*;
 
-use crate::{BucketRef, ObjectRef, Resource};
+use crate::{BucketRef, ObjectRef};
 
 /// Something that a caller can ask to do.
 pub trait Action: Send + Sync + 'static {
-    /// Its target.
-    type Resource: Resource;
+    /// Its target. The gate authorises an action whose target is a [`crate::Resource`].
+    type Resource: Send + Sync + std::fmt::Debug;
     /// Whether the stored object takes part in the decision.
     type Depends: Dependence;
     /// Its name in policies and audit records.

@@ -42,12 +42,20 @@ impl KeyUses {
 }
 
 impl Gate {
-    /// Takes the uses that this process has noted since the last call.
-    pub fn take_key_uses(&self) -> HashMap<AccessKeyId, KeyUse> {
-        std::mem::take(&mut self.key_uses.0.lock())
+    /// The uses that this process has noted and not yet stored.
+    pub fn pending_key_uses(&self) -> HashMap<AccessKeyId, KeyUse> {
+        self.key_uses.0.lock().clone()
     }
 
-    /// The use of a key that this process has noted and not yet handed over.
+    /// Drops a use that is stored, unless a later one has replaced it.
+    pub fn forget_key_use(&self, id: &AccessKeyId, stored: &KeyUse) {
+        let mut uses = self.key_uses.0.lock();
+        if uses.get(id) == Some(stored) {
+            uses.remove(id);
+        }
+    }
+
+    /// The use of a key that this process has noted and not yet stored.
     pub fn pending_key_use(&self, id: &AccessKeyId) -> Option<KeyUse> {
         self.key_uses.0.lock().get(id).cloned()
     }

@@ -181,7 +181,7 @@ impl Gate {
     ///
     /// # Errors
     /// [`Refusal`].
-    pub async fn authorize<A: Action>(
+    pub async fn authorize<A: Action<Resource: Resource>>(
         &self,
         caller: &Principal,
         resource: impl Into<<A::Resource as Resource>::Name>,
@@ -194,7 +194,7 @@ impl Gate {
     ///
     /// # Errors
     /// [`Refusal`].
-    pub async fn authorize_request<A: Action>(
+    pub async fn authorize_request<A: Action<Resource: Resource>>(
         &self,
         requester: Requester<'_>,
         resource: <A::Resource as Resource>::Name,
@@ -207,7 +207,7 @@ impl Gate {
     ///
     /// # Errors
     /// The resource is missing or cannot be looked up.
-    pub async fn permits<A: Action>(
+    pub async fn permits<A: Action<Resource: Resource>>(
         &self,
         requester: Requester<'_>,
         resource: <A::Resource as Resource>::Name,
@@ -294,7 +294,7 @@ impl Gate {
         if account == Some(principal.account) { Ok(()) } else { Err(Refusal::AccessDenied) }
     }
 
-    fn prove<A: Action>(
+    fn prove<A: Action<Resource: Resource>>(
         &self,
         case: &Case,
         requester: Requester<'_>,

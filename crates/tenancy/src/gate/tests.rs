@@ -130,7 +130,14 @@ impl TestTenant {
     }
 
     async fn user(&self, policies: PolicySet) -> (User, Principal) {
-        let user = User { v: 1, head: self.head("ann"), policies, boundary: None, groups: vec![] };
+        let user = User {
+            v: 1,
+            head: self.head("ann"),
+            policies,
+            boundary: None,
+            groups: vec![],
+            keys: [].into(),
+        };
         self.store(&user).await;
         self.set_key(&user, false).await;
         (user, principal("ANN", CredentialKind::Recorded))

@@ -45,7 +45,8 @@ pub const ALL: &[CannedPolicy] = &[
     allows!("admin": r#""*""#),
     allows!("readonly": r#""s3:Get*","s3:List*","#, table_reads!()),
     allows!("readwrite": r#""s3:*","dynamodb:*""#),
-    // PutItem could return the item that it replaces, and the other writes read or delete.
+    // PutItem could return the item that it replaces, the conditions of a transaction test many items at once, and the other writes
+    // read or delete.
     CannedPolicy {
         name: "writeonly",
         text: concat!(
@@ -53,7 +54,8 @@ pub const ALL: &[CannedPolicy] = &[
             r#""s3:AbortMultipartUpload","s3:ListMultipartUploadParts","s3:GetBucketLocation","#,
             r#""dynamodb:DescribeTable"],"Resource":"*"},"#,
             r#"{"Effect":"Allow","Action":"dynamodb:PutItem","Resource":"*","#,
-            r#""Condition":{"StringEqualsIfExists":{"dynamodb:ReturnValues":"NONE"}}}]}"#
+            r#""Condition":{"StringEqualsIfExists":{"dynamodb:ReturnValues":"NONE"},"#,
+            r#""Null":{"dynamodb:EnclosingOperation":"true"}}}]}"#
         ),
     },
     allows!("AdministratorAccess": r#""*""#),

@@ -3,12 +3,12 @@
 //! * `/identities/{account}/{kind}/{id}`: the entity. Others refer to it by id, so a new name breaks no reference.
 //! * `/identity-names/{account}/{kind}/{name in lower case}`: a [`NameEntry`].
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use kv::{Key, Kv, KvError, control};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
-use types::{AccountId, UnixMillis};
+use types::{AccessKeyId, AccountId, UnixMillis};
 
 use super::StoredPolicy;
 use crate::policy::{EntityId, EntityName};
@@ -110,6 +110,9 @@ pub struct User {
     pub boundary: Option<PolicyRef>,
     /// The groups that it is in.
     pub groups: Vec<EntityId>,
+    /// Its access keys. The batch that creates or deletes a key changes this set.
+    #[serde(default)]
+    pub keys: BTreeSet<AccessKeyId>,
 }
 
 /// A group of users.
