@@ -58,7 +58,9 @@ impl Arguments {
                 "`{name}` is not known here; see GET /openapi.json"
             )));
         }
-        if !self.takes_query && !query.is_empty() && self.fields.contains_key("tenant") {
+        let names_tenant = query.split('&').any(|pair| pair.starts_with("tenant="));
+        let has_tenant = arguments.contains_key("tenant");
+        if !self.takes_query && names_tenant && !has_tenant && self.fields.contains_key("tenant") {
             // Ignoring `?tenant=` would apply the change to the root account.
             return Err(Problem::invalid(
                 "a change takes `tenant` in its JSON body, not in the query",

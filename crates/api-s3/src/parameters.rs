@@ -19,6 +19,7 @@ pub(crate) fn of(operation: Operation) -> &'static [&'static str] {
         | Operation::HeadBucket
         | Operation::DeleteBucket
         | Operation::PutObject
+        | Operation::PostObject
         | Operation::CopyObject => &[],
         Operation::GetBucketLocation => &["location"],
         Operation::ListObjects => &["delimiter", "encoding-type", "marker", "max-keys", "prefix"],

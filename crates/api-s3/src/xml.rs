@@ -106,7 +106,8 @@ impl Writer {
     }
 }
 
-fn escape(out: &mut String, text: &str) {
+/// Appends `text` as the content of an element of XML or HTML.
+pub(crate) fn escape(out: &mut String, text: &str) {
     let mut rest = text;
     while let Some(at) =
         rest.bytes().position(|byte| matches!(byte, ..b' ' | b'&' | b'<' | b'>' | b'"' | 0x7f))

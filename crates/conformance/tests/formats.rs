@@ -85,3 +85,12 @@ fn a_store_of_format_2_opens_whole() {
     step(&server, &scratch, "check").succeed();
     stop_and_check(server, &scratch);
 }
+
+#[test]
+fn kept_identities_policies_and_acls_decide_as_they_did() {
+    let scratch = Scratch::new();
+    unpack_golden("format-2-identities.tar.xz", &scratch);
+    let server = started(&scratch);
+    Client::script("kept_identities.py", &server, &scratch).arg("check").succeed();
+    stop_and_check(server, &scratch);
+}

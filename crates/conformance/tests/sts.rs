@@ -1,4 +1,5 @@
 //! Temporary keys against the real binary, with boto3, an OIDC provider on loopback and OpenLDAP.
+#![allow(clippy::disallowed_methods, reason = "a test has files of its own")]
 
 use conformance::{Client, Launch, OTHER, Scratch, Server};
 use servers::Slapd;

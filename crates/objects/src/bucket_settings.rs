@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use kv::Versioned;
 use parking_lot::Mutex;
-use types::{AccountId, BucketId, Revision};
+use types::{BucketId, Revision};
 
 use crate::commit::Committer;
 use crate::engine::Engine;
@@ -24,7 +24,6 @@ const CACHED_MAX_BYTES: usize = 8 << 20;
 pub(crate) struct BucketState {
     pub(crate) home: Home,
     pub(crate) revision: Revision,
-    pub(crate) owner: AccountId,
     pub(crate) flags: BucketFlags,
 }
 
@@ -32,8 +31,8 @@ impl BucketState {
     /// From a look-up of the bucket's record.
     pub(crate) fn from_look_up(home: Home, found: Option<Versioned>) -> Result<Self, Failure> {
         let found = found.ok_or(Failure::NoSuchBucket)?;
-        let Bucket { owner, flags, .. } = Bucket::decode(&found.value)?;
-        Ok(Self { home, revision: found.revision, owner, flags })
+        let Bucket { flags, .. } = Bucket::decode(&found.value)?;
+        Ok(Self { home, revision: found.revision, flags })
     }
 }
 

@@ -11,6 +11,7 @@ use front::{Listener, PipelineConfig};
 use futures::future::BoxFuture;
 use runtime::disk::Disk;
 use runtime::{Runtime, Worker, Workers};
+use tenancy::audit::AuditSink;
 use tokio::net::TcpSocket;
 use tokio::sync::watch;
 use tokio::task::{JoinError, JoinHandle, JoinSet};
@@ -26,6 +27,7 @@ pub(crate) struct EarlyListeners {
     tls: Option<Tls>,
     admin: Option<AdminServer>,
     runtime: Runtime,
+    audit: Option<Arc<dyn AuditSink>>,
 }
 
 impl EarlyListeners {
@@ -37,8 +39,9 @@ impl EarlyListeners {
         config: &ServerConfig,
         disk: Arc<dyn Disk>,
         runtime: &Runtime,
+        audit: Option<Arc<dyn AuditSink>>,
     ) -> anyhow::Result<Self> {
-        let mut early = Self { tls: None, admin: None, runtime: runtime.clone() };
+        let mut early = Self { tls: None, admin: None, runtime: runtime.clone(), audit };
         // A machine without an admin listener has no listener at all.
         let Some(admin) = config.admin_listen else { return Ok(early) };
         let tables = config.tables_listen.map(|wanted| wanted.address);
@@ -101,6 +104,7 @@ impl EarlyListeners {
         let pipeline = PipelineConfig {
             slow_request: config.slow_request,
             trusted_proxies: config.trusted_proxies.clone(),
+            audit: self.audit.clone(),
             ..PipelineConfig::new(self.runtime.clone())
         };
         AdminServer::start(self.listen(address, PreferredHttp::Http2).await?, pipeline)
@@ -204,6 +208,9 @@ impl Listeners {
     ) -> (JoinSet<anyhow::Result<&'static str>>, JoinHandle<Result<(), JoinError>>) {
         self.tls_workers.into_iter().for_each(|worker| workers.start(worker));
         s3.website.listener = self.website;
+        if let (Some(_), Some(logs)) = (&self.s3, &s3.bucket_logs) {
+            workers.start(logs.clone());
+        }
         let mut clients = JoinSet::new();
         let ended = until(stopped.clone());
         clients.spawn(async {

@@ -75,7 +75,8 @@ impl LogArgs {
     }
 }
 
-fn file_size(text: &str) -> Result<u64, &'static str> {
+/// Reads the size at which a log file rotates.
+pub(crate) fn file_size(text: &str) -> Result<u64, &'static str> {
     let bytes = text.parse().ok().map(|ByteSize(bytes)| bytes);
     let bytes = bytes.filter(|bytes| !(1..FILE_MIN_BYTES).contains(bytes));
     bytes.ok_or("give a size of at least 4KiB with its unit, such as 20MiB, or 0")

@@ -114,6 +114,7 @@ impl Faces {
             throttle: Some(s3.engine.throttle().clone()),
             slow_request: config.slow_request,
             trusted_proxies: config.trusted_proxies.clone(),
+            audit: gate.audit_sink(),
             ..PipelineConfig::new(runtime.clone())
         };
         Self { pipeline: Pipeline::new(plain, pipeline).with_face(dynamodb), max_connections }

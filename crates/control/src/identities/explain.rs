@@ -221,7 +221,7 @@ fn resource_arn(
     }
 }
 
-/// A warning when an action on objects is asked of a bucket, or one on buckets of an object. No real request does that.
+/// Warns when an action on objects targets a bucket, or an action on buckets an object. No real request does that.
 fn mismatch(action: &str, resource: &str) -> Option<String> {
     let path = resource.strip_prefix("arn:aws:s3:::").filter(|path| *path != "*")?;
     let is_on_bucket = action.contains("Bucket");

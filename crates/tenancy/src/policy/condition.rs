@@ -85,6 +85,8 @@ impl KeyCondition {
         let passes = |value: &Cow<'_, str>| matches(value) != self.is_negated;
         match self.set {
             SetOperator::Absence => matches(if values.is_empty() { "true" } else { "false" }),
+            // AWS's rules for `ForAnyValue` and for `IfExists` disagree here, so the case counts against the caller.
+            SetOperator::ForAnyValue if values.is_empty() && self.if_exists => !is_in_allow,
             _ if values.is_empty() && self.if_exists => true,
             SetOperator::Single if values.is_empty() => self.is_negated,
             SetOperator::Single if is_in_allow => values.iter().all(passes),

@@ -40,6 +40,7 @@ const CONDITIONS: &str = "
     StringNotLike t:word x* yes
     StringEqualsIfExists t:none x yes
     StringEqualsIfExists t:word x no
+    ForAnyValue:StringEqualsIfExists t:none x no
     NumericEquals t:n 10.0 yes
     NumericNotEquals t:n 10 no
     NumericLessThan t:n 9 no
