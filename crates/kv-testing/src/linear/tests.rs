@@ -381,7 +381,7 @@ impl Door {
 impl Interposer for Door {
     async fn before(&self, call: interpose::Call<'_>) -> Result<(), KvError> {
         use interpose::Call::{Get, MultiGet, Revision, Scan};
-        let is_read = matches!(call, Get(_) | MultiGet | Scan | Revision);
+        let is_read = matches!(call, Get(_) | MultiGet(_) | Scan | Revision);
         if self.fault == Fault::IsDamaged && is_read && self.dice.nonzero_u64().is_multiple_of(50) {
             return Err(KvError::Corrupt("a bad block".to_owned()));
         }
