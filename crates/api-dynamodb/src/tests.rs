@@ -44,13 +44,14 @@ async fn config() -> Config {
     let engine =
         Engine::new(EngineConfig { kv: kv.clone(), runtime: runtime.clone(), writer, keychain });
     let key = AccessKey {
+        kind: tenancy::CredentialKind::Configured,
         account,
         id: AccessKeyId::new("KEY").expect("an id"),
         secret: Secret::new("a secret"),
     };
     Config {
         engine,
-        gate: Gate::new(kv),
+        gate: Gate::new(kv).in_region(REGION),
         credentials: Credentials::new([key]),
         region: REGION.to_owned(),
         runtime,

@@ -1,8 +1,8 @@
 //! Replies: a status, headers and a body of exact length.
 
 pub(crate) use front::ReplyBody;
-use http::StatusCode;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
+use http::{Response, StatusCode};
 
 /// What an operation answers.
 pub(crate) struct Reply {
@@ -12,12 +12,26 @@ pub(crate) struct Reply {
     pub(crate) headers: HeaderMap,
     /// Its body.
     pub(crate) body: ReplyBody,
+    /// The outcome for each key of DeleteObjects, for the bucket's access log.
+    pub(crate) deletes: Vec<BatchDelete>,
+}
+
+/// One entry of DeleteObjects, as the client has named it.
+pub(crate) struct BatchDelete {
+    pub(crate) key: String,
+    pub(crate) version: Option<String>,
+    pub(crate) error: Option<crate::error::Code>,
 }
 
 impl Reply {
     /// Without a body.
     pub(crate) fn empty(status: StatusCode) -> Self {
-        Self { status, headers: HeaderMap::with_capacity(16), body: ReplyBody::Empty }
+        Self {
+            status,
+            headers: HeaderMap::with_capacity(16),
+            body: ReplyBody::Empty,
+            deletes: Vec::new(),
+        }
     }
 
     /// 200 with an XML document.
@@ -25,6 +39,14 @@ impl Reply {
         let mut reply = Self::empty(StatusCode::OK);
         reply.set_xml(document);
         reply
+    }
+
+    /// The response, which names the server.
+    pub(crate) fn into_response(self) -> Response<ReplyBody> {
+        let mut response = Response::new(self.body);
+        (*response.status_mut(), *response.headers_mut()) = (self.status, self.headers);
+        response.headers_mut().insert(header::SERVER, HeaderValue::from_static("Undercroft"));
+        response
     }
 
     /// Makes the body an XML document.

@@ -99,6 +99,11 @@ fn copy_sources() {
 }
 
 #[test]
+fn forms() {
+    smoke("forms");
+}
+
+#[test]
 fn stored_items() {
     smoke("stored_items");
 }
@@ -106,6 +111,11 @@ fn stored_items() {
 #[test]
 fn json_items() {
     smoke("json_items");
+}
+
+#[test]
+fn policies() {
+    smoke("policies");
 }
 
 #[test]

@@ -3,12 +3,12 @@
 use blobs::StoredBlob;
 use blobs::digest::ChecksumKind;
 use kv::Attempt;
-use tenancy::action::PutObject;
-use tenancy::{Authorized, BucketRef};
+use tenancy::{BucketRef, ObjectCheck};
 use types::{StorageClass, limits};
 
 use std::sync::atomic::Ordering;
 
+use crate::acl;
 use crate::body::{BodyTarget, Taken};
 use crate::bucket_settings::BucketState;
 use crate::classes::Chosen;
@@ -19,6 +19,7 @@ use crate::ledger::{Ledger, Place, degraded};
 use crate::model::{
     ObjectHeaders, PutRequest, StoredChecksum, Tags, WriteConditions, WriteOptions, WriteResult,
 };
+use crate::proof::{self, WriteProof};
 use crate::schema::lock::ObjectLock;
 use crate::schema::object::{Body, Object};
 use crate::schema::version::Lineage;
@@ -29,6 +30,7 @@ use crate::versions::{Displaced, KeyState};
 /// The parts of a request that the bucket or the current object may refuse.
 struct PutTerms<'a> {
     conditions: WriteConditions,
+    read_check: ObjectCheck,
     lock: ObjectLock,
     has_digest: bool,
     bucket: &'a BucketRef,
@@ -49,21 +51,44 @@ impl Engine {
     /// [`PutError`]; nothing is visible unless [`Failure::Unknown`].
     pub async fn put_object(
         &self,
-        proof: Authorized<PutObject>,
+        proof: impl Into<WriteProof>,
         request: PutRequest,
+    ) -> Result<WriteResult, PutError> {
+        self.put(proof.into(), request, true).await
+    }
+
+    /// As [`Self::put_object`] for a body whose length may differ from the request's by [`crate::ESTIMATE_ERROR_MAX_BYTES`]. A body that does
+    /// differ is written twice.
+    ///
+    /// # Errors
+    /// As [`Self::put_object`].
+    pub async fn put_estimated(
+        &self,
+        proof: impl Into<WriteProof>,
+        request: PutRequest,
+    ) -> Result<WriteResult, PutError> {
+        self.put(proof.into(), request, false).await
+    }
+
+    async fn put(
+        &self,
+        proof: WriteProof,
+        request: PutRequest,
+        is_len_exact: bool,
     ) -> Result<WriteResult, PutError> {
         if request.len > limits::PUT_MAX_BYTES {
             return Err(PutError::TooLarge);
         }
-        let target = proof.into_resource();
+        let (target, read_check) = proof.into_parts();
         let place = Place::of(&target);
-        let PutRequest { len, headers, class, digests, conditions, body, options } = request;
-        self.check_options(&options).await?;
+        let PutRequest { len, headers, class, digests, conditions, body, mut options } = request;
+        self.check_options(&mut options, &target.bucket).await?;
         let Chosen { class, asked } = self.choose_class(place.home, class).await?;
         let has_digest = digests.md5.is_some() || digests.checksum.is_some();
-        let WriteOptions { tags, lock, encryption } = options;
+        let WriteOptions { tags, lock, encryption, acl } = options;
         let (bucket, key) = (&target.bucket, self.new_body_key(&encryption).await?);
-        let terms = PutTerms { conditions, lock, has_digest, bucket, encryption, key };
+        let mut terms =
+            PutTerms { conditions, read_check, lock, has_digest, bucket, encryption, key };
         let key = terms.key.as_ref();
         if len > limits::INLINE_MAX_BYTES as u64 {
             // The commit decides; this spares the client from sending what cannot be stored.
@@ -73,16 +98,31 @@ impl Engine {
             self.probe_seal(bucket, &terms.encryption, key).await?;
         }
         let to = BodyTarget { home: place.home, asked, key };
-        let taken = self.take_body(to, len, body, digests, None).await?;
+        let taken = if is_len_exact {
+            self.take_body(to, len, body, digests, None).await?
+        } else {
+            let (taken, new_key) = Box::pin(self.take_estimated(to, len, body, digests)).await?;
+            terms.key = new_key.or(terms.key);
+            taken
+        };
         let object = Object {
             tags: tags.unwrap_or_default(),
+            acl,
             ..self.object_of(place, class, headers, &taken)
         };
         Box::pin(self.commit_put(place, object, &terms, taken)).await
     }
 
-    /// Refuses options that the cluster cannot store yet.
-    pub(crate) async fn check_options(&self, options: &WriteOptions) -> Result<(), Failure> {
+    /// Refuses options that the cluster cannot store yet, and drops an ACL that needs no place in the record.
+    pub(crate) async fn check_options(
+        &self,
+        options: &mut WriteOptions,
+        bucket: &BucketRef,
+    ) -> Result<(), Failure> {
+        options.acl = acl::stored_form(options.acl.take(), bucket);
+        if options.acl.is_some() {
+            self.require_format_2(acl::FEATURE).await?;
+        }
         if options.tags.as_ref().is_some_and(|tags| !tags.is_empty()) {
             self.require_format_2("tagging").await?;
         }
@@ -99,6 +139,7 @@ impl Engine {
         if key.head.is_some() {
             self.inner.new_keys.end(place.home.bucket());
         }
+        proof::apply_to_current(&terms.read_check, &key)?;
         terms.conditions.check(key.etag())?;
         let lock = self.lock_for_write(&key.bucket, terms.lock, terms.has_digest).await?;
         Ok((key, lock))
@@ -203,6 +244,7 @@ impl Engine {
             lock: ObjectLock::default(),
             seal: None,
             restore: None,
+            acl: None,
         }
     }
 

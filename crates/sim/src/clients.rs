@@ -59,10 +59,10 @@ struct Way {
 
 impl Client {
     pub(crate) fn new(cluster: Arc<Cluster>) -> Self {
-        let principal = Principal {
-            account: AccountId::new(1).expect("an account"),
-            access_key: AccessKeyId::new("AKTEST").expect("a key id"),
-        };
+        let principal = Principal::root(
+            AccountId::new(1).expect("an account"),
+            AccessKeyId::new("AKTEST").expect("a key id"),
+        );
         Self { cluster, principal }
     }
 
@@ -303,8 +303,12 @@ impl Client {
         let version =
             reads.first().and_then(|found| found.info.version).unwrap_or(VersionName::Null);
         let proof = VersionProof::Named(way.object(SLOW).await.map_err(told)?, version);
-        let request =
-            DeleteRequest { proof, conditions: DeleteConditions::default(), bypass: None };
+        let request = DeleteRequest {
+            proof,
+            conditions: DeleteConditions::default(),
+            bypass: None,
+            reader: None,
+        };
         way.engine.delete_object(request).await.map_err(|failure| told(no(failure)))?;
         meanwhile.await?;
         for found in reads {

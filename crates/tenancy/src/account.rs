@@ -10,9 +10,13 @@ use runtime::Runtime;
 use serde::{Deserialize, Serialize};
 use types::{AccountId, BatchId, ErrorKind, Revision, TenantName, UnixMillis};
 
-use crate::{control, damaged};
+use crate::policy::acl::PublicAccessBlock;
+use crate::policy::{Policy, PolicyError, PolicyKind};
+use crate::{control, damaged, formats};
 
 const ALL: &str = "/tenants/";
+/// The gate reads a tenant's record with every request, so its limit stays short.
+const LIMIT_MAX_BYTES: usize = 10_240;
 
 /// An account.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +30,26 @@ pub struct Account {
     /// What people call it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub name: Option<TenantName>,
+    /// Its settings. Others than the default need format 2.
+    #[serde(default, skip_serializing_if = "TenantSettings::is_default")]
+    pub settings: TenantSettings,
+}
+
+/// The settings of a tenant that the gate applies.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TenantSettings {
+    /// New buckets are `ObjectWriter` and have no public access block.
+    pub uses_acls: bool,
+    /// The text of the operator's policy that limits every caller of the tenant and every access to its resources.
+    pub limit: Option<String>,
+    /// The public access block over all of the tenant's buckets.
+    pub public_access_block: Option<PublicAccessBlock>,
+}
+
+impl TenantSettings {
+    fn is_default(&self) -> bool {
+        *self == Self::default()
+    }
 }
 
 /// A tenant, as people call it: by the number of its account, or by its name.
@@ -56,6 +80,12 @@ pub enum TenantError {
     /// It has something.
     #[error("tenant {0} still has {1}: nothing was removed")]
     NotEmpty(Tenant, &'static str),
+    /// The limit is not a valid identity policy.
+    #[error("the limit is not a valid policy: {0}")]
+    InvalidLimit(PolicyError),
+    /// The cluster still uses format 1.
+    #[error("settings of tenants need format 2: run `undercroft upgrade finalize` first")]
+    NeedsFormat2,
     /// Others changed the same again and again.
     #[error("others change the same tenant again and again: try again")]
     Contended,
@@ -75,7 +105,8 @@ impl TenantError {
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Unknown(_) => ErrorKind::NotFound,
-            Self::Exists(_) | Self::NotEmpty(..) => ErrorKind::Conflict,
+            Self::Exists(_) | Self::NotEmpty(..) | Self::NeedsFormat2 => ErrorKind::Conflict,
+            Self::InvalidLimit(_) => ErrorKind::Invalid,
             Self::Contended => ErrorKind::Unavailable,
             Self::Kv(error) => error.kind(),
         }
@@ -126,7 +157,13 @@ pub async fn ensure(
     if kv.get(&key).await?.is_some() {
         return Ok(false);
     }
-    let record = Account { v: FORMAT_VERSION, id, created_at_ms: now, name: None };
+    let record = Account {
+        v: FORMAT_VERSION,
+        id,
+        created_at_ms: now,
+        name: None,
+        settings: TenantSettings::default(),
+    };
     let mut batch = Batch::default();
     control::put(&mut batch, key, None, &record)?;
     match kv.commit(batch_id, batch).await? {
@@ -195,7 +232,13 @@ pub async fn create(
             }
         };
         let Some(id) = number else { return Ok(None) };
-        let account = Account { v: FORMAT_VERSION, id, created_at_ms: runtime.clock.now(), name };
+        let account = Account {
+            v: FORMAT_VERSION,
+            id,
+            created_at_ms: runtime.clock.now(),
+            name,
+            settings: TenantSettings::default(),
+        };
         let mut batch = Batch::default();
         control::put(&mut batch, record_key(id)?, None, &account)?;
         if let Some(name) = &account.name {
@@ -213,6 +256,47 @@ pub async fn create(
         }
     })
     .await
+}
+
+/// Changes a tenant's settings, which raises its identity revision. The caller has authorised the change.
+///
+/// # Errors
+/// [`TenantError`].
+pub async fn change_settings(
+    kv: &dyn Kv,
+    runtime: &Runtime,
+    writer: &BatchIds,
+    id: AccountId,
+    change: &(dyn Fn(&mut TenantSettings) + Sync),
+) -> Result<Account, TenantError> {
+    kv::transact(runtime, || async {
+        let found = find(kv, id).await?;
+        let (mut account, revision) = found.ok_or(TenantError::Unknown(Tenant::Number(id)))?;
+        let before = account.settings.clone();
+        change(&mut account.settings);
+        if account.settings == before {
+            return Ok(Some(account));
+        }
+        let limit = &account.settings.limit;
+        if let Some(text) = limit.as_ref().filter(|_| *limit != before.limit) {
+            validate_limit(text).map_err(TenantError::InvalidLimit)?;
+        }
+        if !formats::is_format_2(kv).await? {
+            return Err(TenantError::NeedsFormat2);
+        }
+        let mut batch = Batch::default();
+        control::put(&mut batch, record_key(id)?, Some(revision), &account)?;
+        Ok(commit_known(kv, writer(), batch).await?.map(|_| account))
+    })
+    .await
+}
+
+fn validate_limit(text: &str) -> Result<(), PolicyError> {
+    if text.len() > LIMIT_MAX_BYTES {
+        let message = format!("The policy is longer than {LIMIT_MAX_BYTES} bytes");
+        return Err(PolicyError { message, place: "its end".to_owned() });
+    }
+    Policy::parse(text, PolicyKind::Identity).map(drop)
 }
 
 /// All tenants, by their numbers.
@@ -233,7 +317,7 @@ pub async fn list(kv: &dyn Kv) -> Result<Vec<Account>, KvError> {
     Ok(accounts)
 }
 
-/// Removes a tenant that has nothing: no buckets, no tables and no access keys, of which `has_keys` knows.
+/// Removes a tenant that has nothing: no buckets, no tables, no identities and no access keys, of which `has_keys` knows.
 ///
 /// # Errors
 /// [`TenantError`].
@@ -258,8 +342,12 @@ where
         let mut batch = Batch::default();
         batch.guard(Guard::Revision(record_key(id)?, revision));
         batch.write(Write::Delete(record_key(id)?));
-        for what in ["buckets", "tables"] {
-            let all = KeyRange::prefix(&control(&format!("{ALL}{id}/{what}/"))?);
+        for (what, kind) in [
+            ("buckets", control::TENANT_BUCKET),
+            ("tables", control::TABLE),
+            ("users, groups, roles, policies or OIDC providers", control::IDENTITY),
+        ] {
+            let all = KeyRange::prefix(&kind.prefix(&[&id]).map_err(KvError::from)?);
             if !kv.scan(&all, 1, Direction::Forward).await?.entries.is_empty() {
                 return Err(TenantError::NotEmpty(tenant.clone(), what));
             }

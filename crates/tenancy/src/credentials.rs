@@ -4,11 +4,15 @@ use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 use std::sync::Arc;
 
-use keys::TokenHash;
+use keys::{Keyring, TokenHash};
 use parking_lot::RwLock;
 use runtime::Entropy;
-use types::{AccessKeyId, AccountId, Revision};
+use types::{AccessKeyId, AccountId, Revision, UnixMillis};
 use zeroize::Zeroizing;
+
+use crate::identity::{Session, SourceKey};
+use crate::session_tokens::{KeyringSource, SessionTokens};
+use crate::{IssueError, Keychain, Sealer, SessionKey, TokenError, random};
 
 /// Who makes a request, after its signature was verified.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,6 +21,26 @@ pub struct Principal {
     pub account: AccountId,
     /// The key that signed.
     pub access_key: AccessKeyId,
+    /// The kind of that key, from which the gate finds the user, role or root.
+    pub credential: CredentialKind,
+}
+
+impl Principal {
+    /// The root of `account`, with a key of the configuration.
+    pub fn root(account: AccountId, access_key: AccessKeyId) -> Self {
+        Self { account, access_key, credential: CredentialKind::Configured }
+    }
+}
+
+/// The source of an access key.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum CredentialKind {
+    /// A file or the environment. Such a key acts as root.
+    Configured,
+    /// The cluster's records, which name its user.
+    Recorded,
+    /// A session token with this content.
+    Temporary(Arc<Session>),
 }
 
 /// A secret access key. Wiped from memory when dropped; never printed.
@@ -50,12 +74,11 @@ pub struct AccessKey {
     pub id: AccessKeyId,
     /// Its secret part.
     pub secret: Secret,
+    /// Its source.
+    pub kind: CredentialKind,
 }
 
-const UPPER: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZ234567";
-/// No punctuation: a secret survives every shell and can be selected with a double click.
-const LETTERS_AND_DIGITS: &[u8] = b"ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz0123456789";
-const SECRET_CHARS: usize = 40;
+pub(crate) const SECRET_CHARS: usize = 40;
 
 impl AccessKey {
     /// A new one.
@@ -64,34 +87,24 @@ impl AccessKey {
     /// Never: what is made up is a valid id.
     #[allow(clippy::expect_used, reason = "capital letters and digits are a valid id")]
     pub fn random(account: AccountId, entropy: &dyn Entropy) -> Self {
-        let id = format!("UC{}", random_text(entropy, UPPER, 18));
+        let id = format!("UC{}", random::capitals(entropy, 18));
         let id = AccessKeyId::new(&id).expect("it is a valid id");
-        Self { account, id, secret: random_secret(entropy) }
+        Self { account, id, secret: random_secret(entropy), kind: CredentialKind::Configured }
     }
 
     /// Who signs with it.
     pub fn principal(&self) -> Principal {
-        Principal { account: self.account, access_key: self.id.clone() }
+        Principal {
+            account: self.account,
+            access_key: self.id.clone(),
+            credential: self.kind.clone(),
+        }
     }
 }
 
 /// A secret that nobody guesses: 238 bits.
 pub(crate) fn random_secret(entropy: &dyn Entropy) -> Secret {
-    Secret::new(random_text(entropy, LETTERS_AND_DIGITS, SECRET_CHARS))
-}
-
-/// Every letter is equally likely: bytes beyond the last whole multiple of the alphabet are thrown away.
-fn random_text(entropy: &dyn Entropy, alphabet: &[u8], len: usize) -> String {
-    let whole = 256 - 256 % alphabet.len();
-    let mut text = String::with_capacity(len);
-    while text.len() < len {
-        let mut bytes = [0; 64];
-        entropy.fill(&mut bytes);
-        let fair = bytes.iter().map(|byte| usize::from(*byte)).filter(|byte| *byte < whole);
-        let letters = fair.filter_map(|byte| alphabet.get(byte % alphabet.len())).copied();
-        text.extend(letters.map(char::from).take(len - text.len()));
-    }
-    text
+    Secret::new(random::letters_and_digits(entropy, SECRET_CHARS))
 }
 
 /// A key that was made while the cluster ran, and is in its records.
@@ -110,6 +123,7 @@ pub struct Credentials {
     given: Arc<HashMap<AccessKeyId, AccessKey>>,
     /// With the revision that says so; without a key where it cannot be used.
     made: Arc<RwLock<HashMap<AccessKeyId, Known>>>,
+    sessions: Arc<SessionTokens>,
 }
 
 type Known = (Revision, Option<MadeKey>);
@@ -118,7 +132,58 @@ impl Credentials {
     /// From a list; the later of two keys with one id wins.
     pub fn new(keys: impl IntoIterator<Item = AccessKey>) -> Self {
         let given = keys.into_iter().map(|key| (key.id.clone(), key)).collect();
-        Self { given: Arc::new(given), made: Arc::default() }
+        Self { given: Arc::new(given), ..Self::default() }
+    }
+
+    /// The same keys with a keyring of their own for session tokens, for tests without a cluster.
+    #[must_use]
+    pub fn with_own_keyring(self, entropy: &dyn Entropy) -> Self {
+        self.sessions.set_source(KeyringSource::Own(Arc::new(Keyring::random(entropy))));
+        self
+    }
+
+    /// Opens session tokens with the cluster's keyring from now on.
+    pub(crate) fn use_keychain(&self, keychain: Keychain) {
+        self.sessions.set_source(KeyringSource::Cluster(keychain));
+    }
+
+    /// Makes a temporary key for `session`. This authorises nothing. `sealer` may be `None` only after [`Self::with_own_keyring`].
+    ///
+    /// # Errors
+    /// [`IssueError`].
+    pub fn issue_session(
+        &self,
+        account: AccountId,
+        session: Session,
+        sealer: Option<&Sealer>,
+        entropy: &dyn Entropy,
+    ) -> Result<SessionKey, IssueError> {
+        self.sessions.issue((account, session), sealer, entropy)
+    }
+
+    /// The temporary key of this id and session token. It reads no record; the gate finds out whether the session's source was revoked.
+    ///
+    /// # Errors
+    /// [`TokenError`].
+    pub fn find_session(
+        &self,
+        id: &str,
+        token: &str,
+        now: UnixMillis,
+    ) -> Result<AccessKey, TokenError> {
+        let id = AccessKeyId::new(id).map_err(|_| TokenError::Invalid)?;
+        // The gate caches grants by id, so an id is either long-term or temporary.
+        if self.given.contains_key(&id) || self.made.read().contains_key(&id) {
+            return Err(TokenError::Invalid);
+        }
+        let key = self.sessions.open(&id, token, now)?;
+        if let CredentialKind::Temporary(session) = &key.kind
+            && let Some(SourceKey::Configured(source)) = session.origin.source_key()
+            && self.given.get(source).is_none_or(|source| source.account != key.account)
+        {
+            return Err(TokenError::Invalid);
+        }
+        Ok(key)
     }
 
     /// The key of this id. One of the configuration goes before one of the records.

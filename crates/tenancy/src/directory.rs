@@ -26,12 +26,30 @@ pub struct BucketEntry {
     pub owner: AccountId,
     /// When it was made.
     pub created_at_ms: UnixMillis,
+    /// Whether the bucket has a [`crate::sharing::BucketAccess`]. It never returns to `false`.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_access: bool,
 }
 
 /// Adds to `batch` what claims `name`: it must be free, and is the entry's afterwards.
 pub fn claim(batch: &mut Batch, name: &BucketName, entry: &BucketEntry) -> Result<(), KvError> {
-    let value = control::encode(entry)?;
     batch.guard(Guard::Absent(name_key(name)?));
+    put(batch, name, entry)
+}
+
+/// Adds to `batch` the replacement of the entry that was read at `revision`.
+pub(crate) fn rewrite(
+    batch: &mut Batch,
+    name: &BucketName,
+    entry: &BucketEntry,
+    revision: Revision,
+) -> Result<(), KvError> {
+    batch.guard(Guard::Revision(name_key(name)?, revision));
+    put(batch, name, entry)
+}
+
+fn put(batch: &mut Batch, name: &BucketName, entry: &BucketEntry) -> Result<(), KvError> {
+    let value = control::encode(entry)?;
     batch.put(name_key(name)?, value.clone());
     batch.put(owner_key(entry.owner, name)?, value);
     Ok(())
@@ -118,7 +136,7 @@ fn behind(base: &str, text: &str) -> Result<Key, KvError> {
     key.map(|key| key.successor()).map_err(|e: InvalidKey| KvError::Corrupt(e.to_string()))
 }
 
-fn name_key(name: &BucketName) -> Result<Key, KvError> {
+pub(crate) fn name_key(name: &BucketName) -> Result<Key, KvError> {
     Ok(control::BUCKET.key(&[name])?)
 }
 

@@ -5,7 +5,7 @@ use std::str::FromStr;
 use anyhow::Context as _;
 use objects::{CreateBucketError, Engine};
 use tenancy::action::CreateBucket;
-use tenancy::{AccessKey, Gate, Principal, RequestContext};
+use tenancy::{AccessKey, Gate, RequestContext};
 use types::{BucketName, UnixMillis};
 
 /// Names separated by commas, semicolons or white space; possibly none.
@@ -36,7 +36,7 @@ pub(crate) async fn make(
     engine: &Engine,
     now: UnixMillis,
 ) -> anyhow::Result<()> {
-    let caller = Principal { account: key.account, access_key: key.id.clone() };
+    let caller = key.principal();
     for bucket in names {
         let failed = || {
             format!("cannot make the bucket {bucket} of the setting `buckets`; nothing was started")

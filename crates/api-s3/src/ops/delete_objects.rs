@@ -2,7 +2,7 @@
 
 use http::HeaderMap;
 use objects::{DeleteConditions, EtagCondition, VersionName};
-use tenancy::action::DeleteObject;
+use tenancy::action::{DeleteObject, DeleteObjectVersion};
 use types::limits;
 
 use super::delete_object::{DeleteTarget, authorize};
@@ -12,16 +12,21 @@ use crate::dates::parse_http_date;
 use crate::error::{ApiError, ApiResult, Code};
 use crate::features::version;
 use crate::headers::checksum_value;
-use crate::reply::Reply;
+use crate::reply::{BatchDelete, Reply};
 use crate::xml::{Element, Malformed, Writer};
 
 /// Room for 1000 keys of 1024 bytes, each character escaped.
 const DOCUMENT_MAX_BYTES: usize = 8 << 20;
 
 pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
-    require_digest(&mut call)?;
     // Ask before the document is read, so that a caller who may delete nothing costs no memory.
-    call.may_objects::<DeleteObject>(Vec::new()).await?;
+    match call.may_any_object::<DeleteObject>().await {
+        Err(refusal) if refusal.code() == Code::AccessDenied => {
+            call.may_any_object::<DeleteObjectVersion>().await?;
+        }
+        answer => answer?,
+    }
+    require_digest(&mut call)?;
     let document = call.document("Delete", DOCUMENT_MAX_BYTES, check_digest).await?;
     let mut order = Order::read(&*document.ok_or(Code::MalformedXml)?)?;
     let place = call.shared.pages.place().await?;
@@ -32,17 +37,20 @@ pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
 
     let mut xml = Writer::new();
     xml.open_root("DeleteResult");
-    for entry in &order.entries {
+    let mut deletes = Vec::with_capacity(order.entries.len());
+    for entry in order.entries {
         let outcome = match &entry.target {
             Err(error) => Err(error.clone()),
             Ok(target) => target.judge(results.next().ok_or(Code::InternalError)?),
         };
-        if outcome.is_err() || !order.quiet {
+        let error = outcome.as_ref().err().map(ApiError::code);
+        if error.is_some() || !order.quiet {
             entry.write(&mut xml, outcome);
         }
+        deletes.push(BatchDelete { key: entry.name, version: entry.version, error });
     }
     xml.close("DeleteResult");
-    let mut reply = Reply::xml(xml.finish());
+    let mut reply = Reply { deletes, ..Reply::xml(xml.finish()) };
     place.attach(&mut reply);
     Ok(reply)
 }

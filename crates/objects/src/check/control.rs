@@ -20,6 +20,7 @@ impl Checker<'_> {
         let mut all = Cursor::new(self.reader, KeyRange::prefix(&root));
         // An account's list of its buckets says the same as the directory; that comes first.
         let mut directory: HashMap<String, (BucketId, AccountId)> = HashMap::new();
+        let mut access_records = Vec::new();
         while let Some(entry) = all.next().await? {
             let key = entry.key.clone();
             let Ok(path) = std::str::from_utf8(key.as_bytes()) else {
@@ -32,6 +33,7 @@ impl Checker<'_> {
                     if let Some(found) = self.directory_entry(name, &entry) {
                         directory.insert((*name).to_owned(), (found.id, found.owner));
                         self.named_bucket(name, found.id).await?;
+                        self.bucket_access(name, &found).await?;
                     }
                 }
                 ["tenants", account, "buckets", name] => {
@@ -46,6 +48,7 @@ impl Checker<'_> {
                         directory.remove(*name);
                     }
                 }
+                ["bucket-access", id] => access_records.push((*id).to_owned()),
                 ["holds", _] => {
                     self.counts.holds += 1;
                     if hold::parse_key(key.as_bytes()).is_none() {
@@ -63,26 +66,30 @@ impl Checker<'_> {
                 ["tenant-names", _] if owner_of_name(&entry.value).is_none() => {
                     self.undecodable("tenant name", None, &entry);
                 }
-                _ => match control::kind_of(&entry.key) {
-                    Some(kind) if !kind.has_form(&entry.value) => {
-                        self.undecodable("control", None, &entry);
-                    }
-                    Some(_) => {}
-                    None => {
-                        let message = format!(
-                            "The control record {path} is of a kind that this program does not know; it was not checked."
-                        );
-                        self.problem(ProblemKind::UnknownRecord, None, message);
-                    }
-                },
+                _ => self.other_control(path, &entry),
             }
         }
+        self.orphaned_access(access_records);
         for (name, (_, owner)) in directory {
             let message =
                 format!("Bucket {name} is not in the list of buckets of account {owner}.");
             self.problem(ProblemKind::Directory, None, message);
         }
         Ok(())
+    }
+
+    /// Checks that a record is of a known kind and has its form.
+    fn other_control(&mut self, path: &str, entry: &Entry) {
+        match control::kind_of(&entry.key) {
+            Some(kind) if !kind.has_form(&entry.value) => self.undecodable("control", None, entry),
+            Some(_) => {}
+            None => {
+                let message = format!(
+                    "The control record {path} is of a kind that this program does not know; it was not checked."
+                );
+                self.problem(ProblemKind::UnknownRecord, None, message);
+            }
+        }
     }
 
     fn directory_entry(&mut self, name: &str, entry: &Entry) -> Option<BucketEntry> {

@@ -7,7 +7,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use erasure::Geometry;
-use futures::FutureExt as _;
 use futures::{StreamExt as _, stream};
 use kv::Kv;
 use kv_local::{Lsm, LsmOptions};
@@ -92,10 +91,10 @@ impl World {
         }
         let carrier = Arc::new(LocalTransport::new(stores));
         let engine = start(&kv, &carrier, &layout).await;
-        let principal = Principal {
-            account: AccountId::new(1).expect("an account"),
-            access_key: AccessKeyId::new("AKTEST").expect("a key id"),
-        };
+        let principal = Principal::root(
+            AccountId::new(1).expect("an account"),
+            AccessKeyId::new("AKTEST").expect("a key id"),
+        );
         let gate = Gate::new(kv.clone());
         let world = Self { engine, kv, carrier, principal, gate, layout, _dir: dir };
         world.create_bucket("first").await;
@@ -178,17 +177,17 @@ impl World {
             .expect("allowed")
     }
 
-    pub fn new_bucket(
+    pub async fn new_bucket(
         &self,
         account: u64,
         name: &str,
     ) -> Authorized<tenancy::action::CreateBucket> {
         let account = AccountId::new(account).expect("an account");
-        let principal = Principal { account, access_key: self.principal.access_key.clone() };
+        let principal = Principal::root(account, self.principal.access_key.clone());
         let context = RequestContext::default();
         let proof =
             self.gate.authorize(&principal, BucketName::new(name).expect("a name"), &context);
-        proof.now_or_never().expect("needs no look-up").expect("allowed")
+        proof.await.expect("allowed")
     }
 
     pub async fn put(&self, key: &str, bytes: &[u8]) -> WriteResult {

@@ -79,10 +79,10 @@ impl World {
         let ids = (1..=DRIVES).map(DriveId::new);
         let drives = Arc::new(Drives::new(desk.clone(), ids.clone()));
         let gate = Gate::new(memory.clone());
-        let principal = Principal {
-            account: AccountId::new(1).expect("an account"),
-            access_key: AccessKeyId::new("AKTEST").expect("a key id"),
-        };
+        let principal = Principal::root(
+            AccountId::new(1).expect("an account"),
+            AccessKeyId::new("AKTEST").expect("a key id"),
+        );
         let mut world = Self {
             desk,
             clock,
@@ -282,8 +282,12 @@ impl World {
         label: Option<Label>,
     ) -> BoxFuture<'static, Told> {
         let proof = self.on_version(name, label).await;
-        let request =
-            DeleteRequest { proof, conditions: DeleteConditions::default(), bypass: None };
+        let request = DeleteRequest {
+            proof,
+            conditions: DeleteConditions::default(),
+            bypass: None,
+            reader: None,
+        };
         Box::pin(async move {
             match engine.delete_object(request).await {
                 Ok(DeleteOutcome::Marked(_)) => Told::Marked,

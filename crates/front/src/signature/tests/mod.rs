@@ -18,10 +18,36 @@ const DATE: &str = "20150830T123600Z";
 /// The moment of [`DATE`].
 const NOW: UnixMillis = UnixMillis(1_440_938_160_000);
 
+#[test]
+fn failures_at_the_same_address_never_stall_a_generated_key() {
+    use futures::FutureExt as _;
+    use tenancy::CredentialKind::{Configured, Recorded};
+
+    let ledger =
+        crate::guesses::GuessLedger::new(std::sync::Arc::new(runtime::SimClock::default()));
+    let pacer = crate::GuessPacer::new(ledger.into(), [10, 0, 0, 1].into());
+    let attempt = |verdict| paced(&pacer, KEY, verdict, |it| it).now_or_never();
+    let root = Principal::root(
+        AccountId::new(7).expect("an account"),
+        AccessKeyId::new(KEY).expect("an id"),
+    );
+    let signer = |credential| Ok(Principal { credential, ..root.clone() });
+    (0..100).for_each(|_| drop(attempt(Err(SignatureError::Mismatch))));
+    assert_eq!(attempt(signer(Recorded)), Some(signer(Recorded)));
+    for verdict in [signer(Configured), Err(SignatureError::Mismatch)] {
+        assert_eq!(attempt(verdict), Some(Err(SignatureError::Throttled)));
+    }
+}
+
 fn verifier(secret: &str) -> Verifier {
     let (account, id) = (AccountId::new(7), AccessKeyId::new(KEY));
     let (account, id) = (account.expect("an account"), id.expect("an id"));
-    Verifier::new(Credentials::new([AccessKey { account, id, secret: Secret::new(secret) }]))
+    Verifier::new(Credentials::new([AccessKey {
+        kind: tenancy::CredentialKind::Configured,
+        account,
+        id,
+        secret: Secret::new(secret),
+    }]))
 }
 
 fn head(request: Builder) -> Parts {
@@ -30,7 +56,9 @@ fn head(request: Builder) -> Parts {
 
 /// Verifies a request for a service other than S3 at [`NOW`].
 fn verify(head: &Parts, body: &[u8], service: Service) -> Result<Principal, SignatureError> {
-    verifier(SECRET).check_head(head, service, NOW)?.verify(body)
+    verifier(SECRET)
+        .check_head(head, Claim::from_header(&head.headers, service)?, NOW)?
+        .verify(body)
 }
 
 /// Verifies a request for S3 with the steps that its face takes.
@@ -39,7 +67,7 @@ fn verify_s3(head: &Parts, secret: &str, now: UnixMillis) -> Result<Principal, S
     let claim = Claim::for_s3(Claim::locate(&head.headers, &query)?, &head.headers, &query)?;
     claim.check_coverage(&head.headers)?;
     claim.check_time(now)?;
-    Ok(verifier(secret).verify_s3(&claim, head, &query, &head.headers)?.principal)
+    Ok(verifier(secret).verify_s3(&claim, head, &query, &head.headers, now)?.principal)
 }
 
 /// The `Authorization` header of a request on the day of [`DATE`].

@@ -58,7 +58,7 @@ impl Bench {
     }
 
     async fn known(&self) -> Arc<CachedTable> {
-        let place = TableRef { owner: account(), name: name("music") };
+        let place = TableRef::new(account(), name("music"));
         self.engine.inner.read_table(&place).await.expect("it is there")
     }
 
@@ -285,6 +285,28 @@ async fn harm_to_indexes_and_streams_is_found() {
     let (key, value) = bench.first(&KeyRange::prefix(&changes(id, stream))).await;
     assert_eq!(harmed(vec![(key, flipped(value.clone()))]).await, ["change_unreadable"]);
     assert_eq!(harmed(vec![(changes(id, 77), Some(value))]).await, ["table_stray"]);
+}
+
+#[tokio::test]
+async fn a_policy_that_is_unreadable_or_has_no_table_is_found() {
+    let bench = with_all().await;
+    let id = bench.known().await.table.id;
+    let fine = r#"{"Statement":{"Effect":"Deny","Principal":"*","Action":"*","Resource":"*"}}"#;
+    for (table, id, text, expected) in [
+        ("music", id, fine, &[][..]),
+        ("music", id, "{", &["table_policy"]),
+        ("music", types::TableId::new(id.get() ^ 1), fine, &["table_policy"]),
+        ("other", id, fine, &["table_policy"]),
+    ] {
+        let key = tenancy::sharing::table_key(account(), &name(table)).expect("a key");
+        let policy = serde_json::json!({ "text": text, "principal_ids": {} });
+        let record = serde_json::json!({ "v": 1, "table": id, "policy": policy }).to_string();
+        assert_eq!(
+            bench.harmed(vec![(key, Some(record.into()))]).await,
+            expected,
+            "{table} {text}"
+        );
+    }
 }
 
 #[tokio::test]

@@ -1,0 +1,190 @@
+//! The actions of S3 (<https://docs.aws.amazon.com/service-authorization/latest/reference/list_amazons3.html>).
+
+use types::AccountId;
+
+use super::{VersionedAction, actions};
+use crate::{BucketRef, NewBucket, ObjectRef};
+
+macro_rules! on_versions {
+    ($($name:ident => $on_version:ident;)*) => {$(
+        impl VersionedAction for $name {
+            type OnVersion = $on_version;
+        }
+    )*};
+}
+
+on_versions! {
+    GetObject => GetObjectVersion;
+    GetObjectAcl => GetObjectVersionAcl;
+    GetObjectAttributes => GetObjectVersionAttributes;
+    GetObjectTagging => GetObjectVersionTagging;
+    PutObjectTagging => PutObjectVersionTagging;
+    DeleteObjectTagging => DeleteObjectVersionTagging;
+    PutObjectAcl => PutObjectVersionAcl;
+    DeleteObject => DeleteObjectVersion;
+    GetObjectRetention => GetObjectRetention;
+    PutObjectRetention => PutObjectRetention;
+    GetObjectLegalHold => GetObjectLegalHold;
+    PutObjectLegalHold => PutObjectLegalHold;
+    RestoreObject => RestoreObject;
+}
+
+actions! {
+    S3_ACTIONS;
+    /// List the caller's own buckets.
+    ListAllMyBuckets: AccountId = "s3:ListAllMyBuckets";
+    /// Make a bucket.
+    CreateBucket: NewBucket = "s3:CreateBucket";
+    /// Remove an empty bucket.
+    DeleteBucket: BucketRef = "s3:DeleteBucket";
+    /// List objects; also HeadBucket.
+    ListBucket: BucketRef = "s3:ListBucket";
+    /// Read the bucket's region.
+    GetBucketLocation: BucketRef = "s3:GetBucketLocation";
+    /// Read whether the bucket keeps versions.
+    GetBucketVersioning: BucketRef = "s3:GetBucketVersioning";
+    /// List the versions of objects.
+    ListBucketVersions: BucketRef = "s3:ListBucketVersions";
+    /// Read whether tags decide about access to the bucket.
+    GetBucketAbac: BucketRef = "s3:GetBucketAbac";
+    /// Read the bucket's transfer acceleration.
+    GetAccelerateConfiguration: BucketRef = "s3:GetAccelerateConfiguration";
+    /// Read who may do what by the bucket's access control list.
+    GetBucketAcl: BucketRef = "s3:GetBucketAcl";
+    /// Read the bucket's analytics configurations.
+    GetAnalyticsConfiguration: BucketRef = "s3:GetAnalyticsConfiguration";
+    /// Read which websites may use the bucket.
+    GetBucketCors: BucketRef = "s3:GetBucketCORS";
+    /// Read how new objects are encrypted.
+    GetEncryptionConfiguration: BucketRef = "s3:GetEncryptionConfiguration";
+    /// Read the bucket's configurations of tiering.
+    GetIntelligentTieringConfiguration: BucketRef = "s3:GetIntelligentTieringConfiguration";
+    /// Read the bucket's inventory configurations.
+    GetInventoryConfiguration: BucketRef = "s3:GetInventoryConfiguration";
+    /// Read when objects expire or change their class.
+    GetLifecycleConfiguration: BucketRef = "s3:GetLifecycleConfiguration";
+    /// Read where requests are logged.
+    GetBucketLogging: BucketRef = "s3:GetBucketLogging";
+    /// Read the bucket's metrics configurations.
+    GetMetricsConfiguration: BucketRef = "s3:GetMetricsConfiguration";
+    /// Read which events are sent where.
+    GetBucketNotification: BucketRef = "s3:GetBucketNotification";
+    /// Read whether objects can be locked.
+    GetBucketObjectLockConfiguration: BucketRef = "s3:GetBucketObjectLockConfiguration";
+    /// Read who owns new objects.
+    GetBucketOwnershipControls: BucketRef = "s3:GetBucketOwnershipControls";
+    /// Read the bucket's policy.
+    GetBucketPolicy: BucketRef = "s3:GetBucketPolicy";
+    /// Read whether the bucket's policy makes it public.
+    GetBucketPolicyStatus: BucketRef = "s3:GetBucketPolicyStatus";
+    /// Read which ways to make the bucket public are blocked.
+    GetBucketPublicAccessBlock: BucketRef = "s3:GetBucketPublicAccessBlock";
+    /// Read where objects are replicated to.
+    GetReplicationConfiguration: BucketRef = "s3:GetReplicationConfiguration";
+    /// Read who pays for requests.
+    GetBucketRequestPayment: BucketRef = "s3:GetBucketRequestPayment";
+    /// Read the bucket's tags.
+    GetBucketTagging: BucketRef = "s3:GetBucketTagging";
+    /// Read the bucket's website.
+    GetBucketWebsite: BucketRef = "s3:GetBucketWebsite";
+    /// List uploads in progress.
+    ListBucketMultipartUploads: BucketRef = "s3:ListBucketMultipartUploads";
+    /// Read an object or its metadata; the source of a copy.
+    GetObject: ObjectRef = "s3:GetObject" on OnRevision;
+    /// Read who may do what by the object's access control list.
+    GetObjectAcl: ObjectRef = "s3:GetObjectAcl" on OnRevision;
+    /// Read an object's parts and checksum without the object.
+    GetObjectAttributes: ObjectRef = "s3:GetObjectAttributes" on OnRevision;
+    /// Read whether a legal hold keeps the object.
+    GetObjectLegalHold: ObjectRef = "s3:GetObjectLegalHold" on OnRevision;
+    /// Read until when the object is kept.
+    GetObjectRetention: ObjectRef = "s3:GetObjectRetention" on OnRevision;
+    /// Read the object's tags.
+    GetObjectTagging: ObjectRef = "s3:GetObjectTagging" on OnRevision;
+    /// Write an object: put, the target of a copy, and every step of a multipart upload but abort.
+    PutObject: ObjectRef = "s3:PutObject";
+    /// Delete an object.
+    DeleteObject: ObjectRef = "s3:DeleteObject";
+    /// Abort an upload.
+    AbortMultipartUpload: ObjectRef = "s3:AbortMultipartUpload";
+    /// List an upload's parts.
+    ListMultipartUploadParts: ObjectRef = "s3:ListMultipartUploadParts";
+    /// Enable or suspend versioning.
+    PutBucketVersioning: BucketRef = "s3:PutBucketVersioning";
+    /// Enable object lock, or change the default retention.
+    PutBucketObjectLockConfiguration: BucketRef = "s3:PutBucketObjectLockConfiguration";
+    /// Replace or remove the bucket's tags.
+    PutBucketTagging: BucketRef = "s3:PutBucketTagging";
+    /// Replace or remove the lifecycle rules.
+    PutLifecycleConfiguration: BucketRef = "s3:PutLifecycleConfiguration";
+    /// Replace or remove the default encryption.
+    PutEncryptionConfiguration: BucketRef = "s3:PutEncryptionConfiguration";
+    /// Set the payer of requests.
+    PutBucketRequestPayment: BucketRef = "s3:PutBucketRequestPayment";
+    /// Set transfer acceleration.
+    PutAccelerateConfiguration: BucketRef = "s3:PutAccelerateConfiguration";
+    /// Replace or remove an analytics configuration.
+    PutAnalyticsConfiguration: BucketRef = "s3:PutAnalyticsConfiguration";
+    /// Replace or remove a metrics configuration.
+    PutMetricsConfiguration: BucketRef = "s3:PutMetricsConfiguration";
+    /// Replace or remove a configuration of tiering.
+    PutIntelligentTieringConfiguration: BucketRef = "s3:PutIntelligentTieringConfiguration";
+    /// Read the bucket's tags through S3 Control.
+    S3ListTagsForResource: BucketRef = "s3:ListTagsForResource";
+    /// Add tags to the bucket through S3 Control.
+    S3TagResource: BucketRef = "s3:TagResource";
+    /// Remove tags from the bucket through S3 Control.
+    S3UntagResource: BucketRef = "s3:UntagResource";
+    /// Read a named version.
+    GetObjectVersion: ObjectRef = "s3:GetObjectVersion" on OnRevision;
+    /// Read the access control list of a named version.
+    GetObjectVersionAcl: ObjectRef = "s3:GetObjectVersionAcl" on OnRevision;
+    /// Read the parts and checksum of a named version.
+    GetObjectVersionAttributes: ObjectRef = "s3:GetObjectVersionAttributes" on OnRevision;
+    /// Read the tags of a named version.
+    GetObjectVersionTagging: ObjectRef = "s3:GetObjectVersionTagging" on OnRevision;
+    /// Replace the object's tags.
+    PutObjectTagging: ObjectRef = "s3:PutObjectTagging" on OnRevision;
+    /// Replace the tags of a named version.
+    PutObjectVersionTagging: ObjectRef = "s3:PutObjectVersionTagging" on OnRevision;
+    /// Remove the object's tags.
+    DeleteObjectTagging: ObjectRef = "s3:DeleteObjectTagging" on OnRevision;
+    /// Remove the tags of a named version.
+    DeleteObjectVersionTagging: ObjectRef = "s3:DeleteObjectVersionTagging" on OnRevision;
+    /// Remove a named version for good.
+    DeleteObjectVersion: ObjectRef = "s3:DeleteObjectVersion";
+    /// Set the retention of a version.
+    PutObjectRetention: ObjectRef = "s3:PutObjectRetention" on OnRevision;
+    /// Set or lift the legal hold of a version.
+    PutObjectLegalHold: ObjectRef = "s3:PutObjectLegalHold" on OnRevision;
+    /// Shorten or ignore a retention in governance mode.
+    BypassGovernanceRetention: ObjectRef = "s3:BypassGovernanceRetention";
+    /// Make an archived version readable.
+    RestoreObject: ObjectRef = "s3:RestoreObject" on OnRevision;
+    /// Replace the bucket's policy.
+    PutBucketPolicy: BucketRef = "s3:PutBucketPolicy";
+    /// Remove the bucket's policy.
+    DeleteBucketPolicy: BucketRef = "s3:DeleteBucketPolicy";
+    /// Replace the bucket's access control list.
+    PutBucketAcl: BucketRef = "s3:PutBucketAcl";
+    /// Replace or remove the ownership controls.
+    PutBucketOwnershipControls: BucketRef = "s3:PutBucketOwnershipControls";
+    /// Replace or remove the bucket's public access block.
+    PutBucketPublicAccessBlock: BucketRef = "s3:PutBucketPublicAccessBlock";
+    /// Read the tenant's public access block.
+    GetAccountPublicAccessBlock: AccountId = "s3:GetAccountPublicAccessBlock";
+    /// Replace or remove the tenant's public access block.
+    PutAccountPublicAccessBlock: AccountId = "s3:PutAccountPublicAccessBlock";
+    /// Replace or remove the CORS rules.
+    PutBucketCors: BucketRef = "s3:PutBucketCORS";
+    /// Replace the bucket's website.
+    PutBucketWebsite: BucketRef = "s3:PutBucketWebsite";
+    /// Remove the bucket's website.
+    DeleteBucketWebsite: BucketRef = "s3:DeleteBucketWebsite";
+    /// Set the target of the bucket's access logs.
+    PutBucketLogging: BucketRef = "s3:PutBucketLogging";
+    /// Replace the object's access control list.
+    PutObjectAcl: ObjectRef = "s3:PutObjectAcl" on OnRevision;
+    /// Replace the access control list of a named version.
+    PutObjectVersionAcl: ObjectRef = "s3:PutObjectVersionAcl" on OnRevision;
+}

@@ -1,0 +1,68 @@
+//! A parsed policy.
+
+use std::collections::BTreeMap;
+
+use super::keys::KnowledgeLevel;
+use super::principal::PolicyPrincipal;
+use super::statement::{ElementList, PolicyStatement};
+use super::{ConditionKey, EntityId, NamedPrincipal, PolicyError, PolicyKind, parse, public};
+
+/// A parsed policy.
+#[derive(Clone, Debug)]
+pub struct Policy {
+    pub(super) statements: Vec<PolicyStatement>,
+}
+
+impl Policy {
+    /// Parses and validates.
+    ///
+    /// # Errors
+    /// [`PolicyError`].
+    pub fn parse(text: &str, kind: PolicyKind<'_>) -> Result<Self, PolicyError> {
+        Ok(Self { statements: parse::statements(text, kind)? })
+    }
+
+    /// Denies everything to everyone. It stands in for a stored policy that cannot be read.
+    pub fn deny_all() -> Self {
+        let statement = PolicyStatement {
+            sid: Some("UnreadablePolicy".to_owned()),
+            is_allow: false,
+            actions: ElementList::everything(),
+            resources: ElementList::everything(),
+            resources_need: KnowledgeLevel::Caller,
+            principals: None,
+            conditions: Vec::new(),
+        };
+        Self { statements: vec![statement] }
+    }
+
+    /// The principals that the policy names, each once.
+    pub fn principals(&self) -> Vec<NamedPrincipal> {
+        let lists = self.statements.iter().filter_map(|statement| statement.principals.as_ref());
+        let mut distinct = Vec::new();
+        for named in lists.flat_map(|list| &list.items).filter_map(PolicyPrincipal::named) {
+            if !distinct.contains(&named) {
+                distinct.push(named);
+            }
+        }
+        distinct
+    }
+
+    /// Ties the ARNs of users and roles to ids, so that a new entity of the same name inherits no allow.
+    #[must_use]
+    pub fn bind(mut self, ids: &BTreeMap<String, EntityId>) -> Self {
+        let lists = self.statements.iter_mut().filter_map(|it| it.principals.as_mut());
+        lists.flat_map(|list| &mut list.items).for_each(|principal| principal.bind(ids));
+        self
+    }
+
+    /// Whether the policy grants public access, by the rules of AWS's public access block.
+    pub fn is_public(&self) -> bool {
+        self.statements.iter().any(public::is_public)
+    }
+
+    /// Every key that the conditions and variables read.
+    pub fn condition_keys(&self) -> Vec<&ConditionKey> {
+        self.statements.iter().flat_map(PolicyStatement::keys).map(|key| &key.name).collect()
+    }
+}
