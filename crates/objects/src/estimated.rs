@@ -85,6 +85,8 @@ impl Engine {
             return Err(PutError::TooLarge);
         }
         let bytes = self.read_back(to, &first, kept).await?.chain(one(surplus.freeze()));
+        // An inline body must release its memory budget before the second one waits for some.
+        let _blob = (!matches!(first.bytes, TakenBytes::Inline { .. })).then_some(first);
         // A seal id seals one body.
         let key = to.key.map(|_| BodyKey::random(self.inner.runtime.entropy.as_ref()));
         let failed = Arc::new(Mutex::new(None));

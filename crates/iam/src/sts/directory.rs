@@ -38,8 +38,9 @@ impl Iam {
             account.ok_or_else(|| denied("The tenant of --ldap-tenant does not exist"))?;
         let mut groups = Vec::new();
         for name in &user.groups {
-            groups
-                .extend(find_named::<Group>(&*self.kv, account, name).await?.map(|it| it.head.id));
+            let found = find_named::<Group>(&*self.kv, account, name).await?.map(|it| it.head);
+            // The look-up ignores a final slash, which would let `admins/` pass for `admins`.
+            groups.extend(found.filter(|it| it.name.eq_ignore_ascii_case(name)).map(|it| it.id));
         }
         groups.sort_unstable();
         groups.dedup();

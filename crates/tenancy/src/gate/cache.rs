@@ -100,8 +100,8 @@ impl ResourceRules {
 #[derive(Default)]
 pub(super) struct GateCache {
     tenants: BoundedMap<AccountId, Arc<TenantState>>,
-    /// With the identity revision that they were read at; `None` for a revoked key.
-    pub(super) grants: BoundedMap<AccessKeyId, (Option<Revision>, Option<Arc<Grants>>)>,
+    /// With the identity revision that they were read at.
+    pub(super) grants: BoundedMap<AccessKeyId, (Revision, Arc<Grants>)>,
     /// By the revision of the policy's own record, so all holders share one parsed copy.
     pub(super) managed: BoundedMap<PolicyRef, (Option<Revision>, NamedPolicy)>,
     /// By the revision of the directory entry.

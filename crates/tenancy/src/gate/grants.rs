@@ -71,7 +71,7 @@ impl Gate {
             return Ok(Some(Arc::new(Grants::root(principal.account))));
         }
         match self.cache.grants.get(&principal.access_key) {
-            Some((read_at, grants)) if read_at == revision => Ok(grants),
+            Some((read_at, grants)) if Some(read_at) == revision => Ok(Some(grants)),
             _ => Box::pin(self.load_grants(principal)).await,
         }
     }
@@ -86,10 +86,11 @@ impl Gate {
             CredentialKind::Temporary(session) => reader.session(session).await?,
             _ => reader.key(&principal.access_key).await?,
         };
-        let grants = grants.map(Arc::new);
-        let entry = (Some(tenant.revision), grants.clone());
+        // A revocation is not cached: a program of format 1 enables a key without raising the revision.
+        let Some(grants) = grants.map(Arc::new) else { return Ok(None) };
+        let entry = (tenant.revision, grants.clone());
         self.cache.grants.insert(principal.access_key.clone(), entry, reader.text_bytes);
-        Ok(grants)
+        Ok(Some(grants))
     }
 }
 
