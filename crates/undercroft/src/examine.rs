@@ -83,6 +83,7 @@ fn setup(config: ServerConfig, peers: Vec<NodeAddress>) -> anyhow::Result<Machin
         config
             .tables_listen
             .map(|wanted| port("--tables-listen", wanted.address, wanted.is_asked, true)),
+        config.website.website_listen.map(|address| port("--website-listen", address, true, true)),
         config.admin_listen.map(|address| port("--admin-listen", address, true, false)),
     ];
     let tls = config.tls.options(&config.meta, Default::default())?;
