@@ -73,6 +73,12 @@ class Acls(Shared):
         self.s3.put_object(Bucket=self.enforced, Key="k", ACL="private")
         with self.refused(400, "AccessControlListNotSupported"):
             self.s3.put_object(Bucket=self.enforced, Key="k", ACL="public-read")
+        at = {"Bucket": self.enforced, "Key": "k"}
+        shown = self.s3.get_object_acl(**at)
+        same = {"Owner": shown["Owner"], "Grants": shown["Grants"]}
+        self.s3.put_object_acl(**at, AccessControlPolicy=same)
+        with self.refused(400, "AccessControlListNotSupported"):
+            self.s3.put_object_acl(**at, AccessControlPolicy=same | {"Grants": []})
 
     def test_the_writer_owns_its_objects_and_uploads(self) -> None:
         self.allow("Allow", "s3:PutObject")

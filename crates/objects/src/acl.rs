@@ -53,6 +53,7 @@ impl Engine {
     }
 
     /// Replaces the grants of a version with those that `acl_for` gives for its owner, and gives its name. The owner never changes.
+    /// Under enforced ownership it accepts only the private ACL, and writes nothing.
     ///
     /// # Errors
     /// [`Failure::AccessDenied`] when `acl_for` gives no ACL of that owner, [`Failure::NotFinalized`], or those of a read of the version.
@@ -61,9 +62,14 @@ impl Engine {
         proof: impl Into<VersionProof<PutObjectAcl>>,
         acl_for: impl Fn(Option<AccountId>) -> Option<Acl>,
     ) -> Result<Option<VersionName>, GetError> {
-        self.require_format_2(FEATURE).await?;
         let target = proof.into().into_target();
         let bucket = &target.object.bucket;
+        if is_enforced(bucket) {
+            let name = self.find_permitted(&target).await?.shown_name();
+            let is_same = acl_for(Some(bucket.owner)) == Some(Acl::private(bucket.owner));
+            return if is_same { Ok(name) } else { Err(Failure::AccessDenied.into()) };
+        }
+        self.require_format_2(FEATURE).await?;
         let changed = self.update_object(&target, |object| {
             let owner = object.acl.as_ref().map_or(Some(bucket.owner), |acl| acl.owner);
             let acl =

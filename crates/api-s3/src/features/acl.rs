@@ -101,6 +101,23 @@ impl RequestedAcl {
         if sharing.ownership == ObjectOwnership::BucketOwnerEnforced {
             return Err(not_supported());
         }
+        let requested = Self::read(call).await?;
+        requested.check_grantees(call, sharing).await?;
+        Ok(requested)
+    }
+
+    /// Reads the one ACL that an object under enforced ownership takes: the document that GetObjectAcl gives. `s3cmd cp` sends it back.
+    pub(crate) async fn of_restatement(call: &mut Call, owner: AccountId) -> ApiResult<Self> {
+        if Self::from_headers(&call.headers)?.is_some() {
+            return Err(not_supported());
+        }
+        let requested = Self::read(call).await?;
+        let is_same =
+            requested.to_acl(Some(owner), owner).is_ok_and(|it| it == Acl::private(owner));
+        if is_same { Ok(requested) } else { Err(not_supported()) }
+    }
+
+    async fn read(call: &mut Call) -> ApiResult<Self> {
         let in_headers = Self::from_headers(&call.headers)?;
         let verify = |headers: &HeaderMap, bytes: &[u8]| {
             checksum_value(headers)?.map_or(Ok(()), |declared| check_checksum(&declared, bytes))
@@ -110,17 +127,15 @@ impl RequestedAcl {
             Code::MalformedXml => Code::MalformedAcl.into(),
             _ => error,
         })?;
-        let requested = match (in_headers, document) {
-            (Some(requested), None) => requested,
-            (None, Some(document)) => Self::from_document(&document)?,
-            (Some(_), Some(_)) => return Err(Code::UnexpectedContent.into()),
+        match (in_headers, document) {
+            (Some(requested), None) => Ok(requested),
+            (None, Some(document)) => Self::from_document(&document),
+            (Some(_), Some(_)) => Err(Code::UnexpectedContent.into()),
             (None, None) => {
                 let error = ApiError::new(Code::MissingSecurityHeader);
-                return Err(error.detail("MissingHeaderName", HEADER));
+                Err(error.detail("MissingHeaderName", HEADER))
             }
-        };
-        requested.check_grantees(call, sharing).await?;
-        Ok(requested)
+        }
     }
 
     fn from_document(root: &Element) -> ApiResult<Self> {
