@@ -362,7 +362,7 @@ impl Way {
             .gate
             .authorize(&self.client.principal, name, &RequestContext::default())
             .await
-            .expect("allowed");
+            .map_err(denied)?;
         match self.engine.create_bucket(proof).await {
             Ok(_) | Err(CreateBucketError::OwnedByYou) => Ok(()),
             Err(CreateBucketError::Failure(failure)) => Err(no(failure)),
