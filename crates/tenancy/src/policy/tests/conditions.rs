@@ -40,7 +40,6 @@ const CONDITIONS: &str = "
     StringNotLike t:word x* yes
     StringEqualsIfExists t:none x yes
     StringEqualsIfExists t:word x no
-    ForAnyValue:StringEqualsIfExists t:none x no
     NumericEquals t:n 10.0 yes
     NumericNotEquals t:n 10 no
     NumericLessThan t:n 9 no
@@ -105,13 +104,19 @@ fn each_condition_means_the_same_in_an_allow_and_in_a_deny() {
 }
 
 #[test]
-fn several_values_without_a_set_operator_count_against_the_caller() {
-    let changes = json!({ "Condition": { "StringEquals": { "t:set": "a" } } });
-    let identities = [
-        vec![own_policy("Allow", changes.clone())],
-        vec![allow_all(), own_policy("Deny", changes)],
-    ];
-    assert_eq!(identities.map(|identity| TestCase { identity, ..case() }.is_allowed()), [false; 2]);
+fn ambiguous_conditions_count_against_the_caller() {
+    // Several values without a set operator, and no value with contradicting operators.
+    for (operator, key) in
+        [("StringEquals", "t:set"), ("ForAnyValue:StringEqualsIfExists", "t:none")]
+    {
+        let changes = json!({ "Condition": { operator: { key: "a" } } });
+        let identities = [
+            vec![own_policy("Allow", changes.clone())],
+            vec![allow_all(), own_policy("Deny", changes)],
+        ];
+        let allowed = identities.map(|identity| TestCase { identity, ..case() }.is_allowed());
+        assert_eq!(allowed, [false; 2], "{operator}");
+    }
 }
 
 #[test]
