@@ -112,7 +112,7 @@ mod tests {
             ("GET /v1/keys", "", "ListKeys { tenant: None }"),
             ("GET /v1/keys?x=1&tenant=a%2Db", "", r#"ListKeys { tenant: Some("a-b") }"#),
             ("GET /v1/keys", r#"{"tenant": "a"}"#, r#"ListKeys { tenant: Some("a") }"#),
-            ("POST /v1/tenants/%61cme", "", r#"CreateTenant { tenant: "acme" }"#),
+            ("POST /v1/tenants/%61cme", "", r#"CreateTenant { tenant: "acme", email: None }"#),
             (
                 "POST /v1/rotations",
                 r#"{"keyring": true}"#,

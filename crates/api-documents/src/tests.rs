@@ -115,7 +115,7 @@ impl Bench {
     }
 
     async fn answer(&self, request: Request<Full<Bytes>>) -> Answer {
-        let peer = Peer { address: ([192, 0, 2, 1], 1).into(), is_tls: false };
+        let peer = Peer { address: ([192, 0, 2, 1], 1).into(), is_tls: false, tls: None };
         let reply = self.pipeline.handle(request, peer).await;
         let tag = reply.headers().get(header::ETAG).and_then(|tag| tag.to_str().ok());
         let (status, tag) = (reply.status().as_u16(), tag.unwrap_or_default().to_owned());

@@ -83,7 +83,7 @@ async fn send<B>(service: &Pipeline, request: Request<B>) -> (StatusCode, Json)
 where
     B: Body<Data = Bytes> + Send + 'static,
 {
-    let peer = Peer { address: ([192, 0, 2, 1], 1).into(), is_tls: false };
+    let peer = Peer { address: ([192, 0, 2, 1], 1).into(), is_tls: false, tls: None };
     let reply = service.handle(request, peer).await;
     let status = reply.status();
     let body = reply.into_body().collect().await.expect("a body").to_bytes();

@@ -9,7 +9,7 @@ use http::{HeaderMap, header};
 use objects::{BodyError, ChecksumAlgorithm, ChecksumValue};
 use parking_lot::Mutex;
 use tenancy::policy::KeyValues;
-use tenancy::{Principal, RequestContext};
+use tenancy::{AclUse, Principal, RequestContext};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use types::{BucketName, ObjectKey, PartNumber, UploadId};
 
@@ -101,6 +101,15 @@ pub(crate) struct CallHead {
     pub(crate) query: Query,
     /// Its headers.
     pub(crate) headers: HeaderMap,
+    /// Set if the request has a record in an access log.
+    pub(crate) acl_uses: Option<AclUses>,
+}
+
+/// Whether a request has relied on ACLs or set one: in its bucket, and in the source of a copy.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct AclUses {
+    pub(crate) target: AclUse,
+    pub(crate) source: AclUse,
 }
 
 /// A request for an operation. It dereferences to its head.
@@ -134,6 +143,7 @@ impl Call {
         request: Admitted,
         verified: Option<Verified>,
         wire: Wire,
+        acl_uses: Option<AclUses>,
     ) -> Self {
         let Admitted {
             operation, target, query, headers, claim, context, payload, body_len, ..
@@ -145,7 +155,8 @@ impl Call {
         let body = RequestBody::new(wire, payload, body_len.unwrap_or(0), signer, idle);
         let principal = verified.map(|verified| verified.principal);
         let signature = claim.as_ref().map(SignatureFacts::of);
-        let head = CallHead { operation, principal, signature, context, target, query, headers };
+        let head =
+            CallHead { operation, principal, signature, context, target, query, headers, acl_uses };
         Self { has_length: body_len.is_some(), ..Self::assemble(shared, head, Some(body)) }
     }
 
@@ -172,6 +183,13 @@ impl Call {
             form: Mutex::new(None),
             body: Mutex::new(None),
             has_length: false,
+        }
+    }
+
+    /// Records for the access log that the request sets an ACL.
+    pub(crate) fn note_new_acl(&self) {
+        if let Some(uses) = &self.acl_uses {
+            uses.target.mark();
         }
     }
 

@@ -107,6 +107,12 @@ impl<'a> RequestKeys<'a> {
         self.needs_late.load(Ordering::Relaxed)
     }
 
+    /// The access log's flag for the bucket that the decision is about.
+    pub(crate) fn acl_use(&self) -> Option<&'a tenancy::AclUse> {
+        let uses = self.head.acl_uses.as_ref()?;
+        Some(if matches!(self.scope, KeyScope::Source(_)) { &uses.source } else { &uses.target })
+    }
+
     /// The keys of the connection and the signature.
     fn of_request(&self, key: &str) -> Option<Cow<'a, str>> {
         let CallHead { headers, signature, context, .. } = self.head;
@@ -115,6 +121,7 @@ impl<'a> RequestKeys<'a> {
             "aws:referer" => text("referer"),
             "aws:useragent" => text("user-agent"),
             "aws:requestedregion" => Some(self.region.into()),
+            "s3:tlsversion" => context.tls_version.map(|version| version.number().into()),
             "s3:authtype" => signature.map(|facts| facts.auth_type.into()),
             "s3:signatureversion" => signature
                 .map(|facts| if facts.is_version_2 { "AWS" } else { "AWS4-HMAC-SHA256" }.into()),

@@ -126,7 +126,7 @@ codes! {
     SlowDown = 503 "SlowDown" "Please reduce your request rate.";
     TooManyConfigurations = 400 "TooManyConfigurations" "The bucket has the most configurations of this kind that it can have.";
     UnexpectedContent = 400 "UnexpectedContent" "This request does not support content";
-    UnresolvableGrantByEmailAddress = 400 "UnresolvableGrantByEmailAddress" "Tenants have no e-mail addresses. Name the grantee by the twelve digits of its account.";
+    UnresolvableGrantByEmailAddress = 400 "UnresolvableGrantByEmailAddress" "No tenant has this e-mail address. Name the grantee by the twelve digits of its account.";
     // 507 is in no SDK's list of statuses to retry, and MinIO's clients know this code.
     StorageFull = 507 "XMinioStorageFull" "Storage backend has reached its minimum free drive threshold. Please delete a few objects to proceed.";
     XAmzContentSha256Mismatch = 400 "XAmzContentSHA256Mismatch" "The provided 'x-amz-content-sha256' header does not match what was computed.";

@@ -74,7 +74,8 @@ impl Call {
         entries: Vec<(ObjectKey, RequestKeys<'_>)>,
     ) -> ApiResult<Vec<ApiResult<Authorized<A>>>> {
         let (context, bucket) = (self.expecting(EXPECTED_OWNER)?, self.bucket()?.clone());
-        let requester = Requester::new(self.principal.as_ref(), &context);
+        let acl_use = self.acl_uses.as_ref().map(|uses| &uses.target);
+        let requester = Requester { acl_use, ..Requester::new(self.principal.as_ref(), &context) };
         let answers = self.shared.config.gate.authorize_entries(requester, bucket, entries);
         let answers = answers.instrument(authorization()).await.map_err(mapping::refusal)?;
         Ok(answers.into_iter().map(|answer| answer.map_err(mapping::refusal)).collect())
@@ -204,7 +205,7 @@ impl Call {
         context: &'a RequestContext,
         keys: &'a RequestKeys<'a>,
     ) -> Requester<'a> {
-        Requester { caller: self.principal.as_ref().into(), context, keys }
+        Requester { caller: self.principal.as_ref().into(), context, keys, acl_use: keys.acl_use() }
     }
 
     /// The bucket and the key.

@@ -16,7 +16,7 @@ use tokio::sync::Semaphore;
 use crate::access_log::{LoggedRequest, RequestDoor};
 use crate::address::{Domains, Target, clip};
 use crate::body::Broken;
-use crate::call::{Call, Shared, TREE_MAX_BYTES};
+use crate::call::{AclUses, Call, Shared, TREE_MAX_BYTES};
 use crate::config::S3Config;
 use crate::cors::BucketCors;
 use crate::dispatch;
@@ -60,10 +60,12 @@ impl Face for Service {
         Box::pin(async move {
             let (parts, body) = request.into_parts();
             let logged = self.begin_access_log(&parts, exchange).await;
-            let mut reply = self.run(&parts, body, exchange).await.unwrap_or_else(|error| {
-                exchange.set_error_code(error.code().as_str());
-                self.refusal(&parts, &error, exchange.info().id.as_str())
-            });
+            let acl_uses = logged.as_ref().map(LoggedRequest::acl_uses);
+            let mut reply =
+                self.run(&parts, body, acl_uses, exchange).await.unwrap_or_else(|error| {
+                    exchange.set_error_code(error.code().as_str());
+                    self.refusal(&parts, &error, exchange.info().id.as_str())
+                });
             if BucketCors::concerns(&parts)
                 && let Ok(target) = self.target(&parts)
                 && let Some(bucket) = target.bucket()
@@ -124,6 +126,7 @@ impl Service {
         &self,
         parts: &Parts,
         body: IncomingBody,
+        acl_uses: Option<AclUses>,
         exchange: &mut Exchange,
     ) -> ApiResult<Reply> {
         if parts.method == Method::OPTIONS {
@@ -141,13 +144,13 @@ impl Service {
             request_checks::verify(&self.verifier, parts, &admitted, &exchange.pacer()).await?;
         let wire = body.map_err(|_| Broken).boxed_unsync();
         if admitted.operation == Operation::PostObject {
-            let request = Call::new(self.shared.clone(), admitted, verified, wire);
+            let request = Call::new(self.shared.clone(), admitted, verified, wire, acl_uses);
             return Box::pin(self.run_form(request, parts.uri.path(), exchange)).await;
         }
         let principal = verified.as_ref().map(|verified| &verified.principal);
         admit(exchange, principal).await?;
         misdirected::check_buckets(&self.shared.config, principal, &admitted).await?;
-        dispatch::perform(Call::new(self.shared.clone(), admitted, verified, wire)).await
+        dispatch::perform(Call::new(self.shared.clone(), admitted, verified, wire, acl_uses)).await
     }
 
     /// A form names its signer and its key in its body, so its fields are read before admission.

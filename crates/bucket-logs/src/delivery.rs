@@ -73,8 +73,12 @@ pub(crate) async fn deliver(
     // The bytes cross no client's connection, so a policy that requires TLS admits them.
     let context = RequestContext { is_secure: true, ..RequestContext::at(now) };
     let subject = Subject::new(None, SubjectKind::Service(SERVICE_PRINCIPAL));
-    let requester =
-        Requester { caller: Caller::Unsigned(Some(&subject)), context: &context, keys: &keys };
+    let requester = Requester {
+        caller: Caller::Unsigned(Some(&subject)),
+        context: &context,
+        keys: &keys,
+        acl_use: None,
+    };
     let proof = config
         .gate
         .authorize_request::<PutObject>(requester, (logging.target.clone(), key))

@@ -120,6 +120,21 @@ class AccessLogs(LogCase):
         self.assertNotIn(url.rpartition("X-Amz-Signature=")[2][:64], str(record) + audit_text())
         self.assertRegex(self.keys(Bucket=self.target)[0], f"^log/{STAMP}$")
 
+    def test_records_say_whether_an_acl_was_required(self) -> None:
+        self.allow_delivery(self.bucket, self.target)
+        self.log_to(self.bucket, self.target)
+        self.s3.delete_bucket_ownership_controls(Bucket=self.bucket)
+        other, where, grant = boto(OTHER), {"Bucket": self.bucket, "Key": "k"}, f"id={OTHER_ACCOUNT}"
+        required = [self.put("k", GrantRead=grant), self.s3.put_bucket_acl(Bucket=self.bucket, GrantRead=grant)]
+        required += [other.head_object(**where), other.list_objects_v2(Bucket=self.bucket)]
+        statement = {"Effect": "Allow", "Principal": {"AWS": OTHER_ACCOUNT}, "Action": "s3:GetObject"}
+        policy = {"Version": "2012-10-17", "Statement": [statement | {"Resource": f"arn:aws:s3:::{self.bucket}/*"}]}
+        self.s3.put_bucket_policy(Bucket=self.bucket, Policy=json.dumps(policy))
+        others = [other.head_object(**where), self.s3.list_objects_v2(Bucket=self.bucket), self.put("j", ACL="bucket-owner-full-control")]
+        for expected, replies in [("Yes", required), ("-", others)]:
+            for reply in replies:
+                self.assert_record(id_of(reply), acl_required=expected, tls="-", cipher="-")
+
     def test_batches_and_forms_name_their_keys(self) -> None:
         self.allow_delivery(self.bucket, self.target)
         self.log_to(self.bucket, self.target)

@@ -142,12 +142,32 @@ class Commands(common.Case):
         root.create_bucket(Bucket=bucket)
         root.put_object(Bucket=bucket, Key="k", ACL="public-read")
         Path("limit.json").write_bytes(policy("Allow", "s3:Get*"))
-        self.assertRegex(text("tenant set acme --limit limit.json"), r"(?s) on +yes\n.*s3:Get\*")
+        self.assertRegex(text("tenant set acme --limit limit.json"), r"(?s) on +yes\b.*s3:Get\*")
         with self.refused(403, "AccessDenied"):
             root.put_object(Bucket=bucket, Key="k")
         text("tenant set acme --no-limit")
         root.put_object(Bucket=bucket, Key="k")
         self.assertEqual([ask("tenant show acme")[field] for field in ["uses_acls", "limit"]], [True, None])
+
+    def test_an_acl_names_a_tenant_by_its_address(self) -> None:
+        text("tenant create granting")
+        text("tenant set granting --acls on")
+        reader = ask("tenant create reading --email Reader@Example.com")
+        self.assertEqual(reader["email"], "reader@example.com")
+        self.assertIn(reader["tenant"], refusal("tenant set granting --email READER@example.com"))
+        self.assertIn("NAME@DOMAIN", refusal("tenant create third --email third"))
+        owner, other = (client(ask(f"key create --root --tenant {name}")) for name in ["granting", "reading"])
+        bucket, grant = common.unique(), 'emailAddress="reader@EXAMPLE.com"'
+        owner.create_bucket(Bucket=bucket, GrantRead=grant)
+        owner.put_object(Bucket=bucket, Key="k", GrantRead=grant)
+        self.assertEqual(other.list_objects_v2(Bucket=bucket)["KeyCount"], 1)
+        grants = [{"Grantee": {"Type": "AmazonCustomerByEmail", "EmailAddress": "reader@example.com"}, "Permission": "WRITE"}]
+        owner.put_bucket_acl(Bucket=bucket, AccessControlPolicy={"Owner": owner.list_buckets()["Owner"], "Grants": grants})
+        self.assertEqual([grant["Grantee"]["ID"] for grant in owner.get_bucket_acl(Bucket=bucket)["Grants"]], [reader["tenant"]])
+        text("tenant set reading --no-email")
+        other.get_object(Bucket=bucket, Key="k")
+        with self.refused(400, "UnresolvableGrantByEmailAddress"):
+            owner.put_object_acl(Bucket=bucket, Key="k", GrantRead=grant)
 
     def test_mistakes_change_nothing_and_say_what_to_do(self) -> None:
         self.assertIn("undercroft policy list", refusal("user create erin --policy readwirte"))

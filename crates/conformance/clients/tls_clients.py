@@ -52,6 +52,31 @@ def round_trip(s3: Any, bucket: str, key: str, size: int) -> None:
     assert s3.get_object(Bucket=bucket, Key=key)["Body"].read() == content
 
 
+def handshakes_reach_policies_and_logs(s3: Any) -> None:
+    """A policy admits anonymous readers from TLS 1.3 on, and the bucket's access log names each handshake."""
+    s3.delete_public_access_block(Bucket="boto")
+    allow = {"Effect": "Allow", "Resource": "arn:aws:s3:::boto/*"}
+    read = {"Principal": "*", "Action": "s3:GetObject", "Condition": {"NumericGreaterThan": {"s3:TlsVersion": "1.2"}}}
+    deliver = {"Principal": {"Service": "logging.s3.amazonaws.com"}, "Action": "s3:PutObject"}
+    s3.put_bucket_policy(Bucket="boto", Policy=json.dumps({"Version": "2012-10-17", "Statement": [allow | read, allow | deliver]}))
+    s3.put_bucket_logging(Bucket="boto", BucketLoggingStatus={"LoggingEnabled": {"TargetBucket": "boto", "TargetPrefix": "log/"}})
+    missing = []
+    for version, expected in [(ssl.TLSVersion.TLSv1_2, 403), (ssl.TLSVersion.TLSv1_3, 200)]:
+        context = ssl.create_default_context(cafile=os.environ["AWS_CA_BUNDLE"])
+        context.maximum_version = version
+        connection = connect("UC_ENDPOINT", context)
+        missing.append(f" {connection.sock.cipher()[0]} - {connection.host}:{connection.port} {connection.sock.version()} ")
+        assert status(connection, "/boto/size-5") == expected, version
+    s3.put_bucket_logging(Bucket="boto", BucketLoggingStatus={})
+    deadline = time.monotonic() + PATIENCE_S
+    while missing:
+        assert time.monotonic() < deadline, missing
+        time.sleep(0.05)
+        for entry in s3.list_objects_v2(Bucket="boto", Prefix="log/").get("Contents", []):
+            text = s3.get_object(Bucket="boto", Key=entry["Key"])["Body"].read().decode()
+            missing = [fields for fields in missing if fields not in text]
+
+
 def strict(context: ssl.SSLContext) -> None:
     context.verify_flags |= ssl.VERIFY_X509_STRICT
     assert status(connect("UC_ADMIN", context), "/livez") == 200
@@ -60,6 +85,7 @@ def strict(context: ssl.SSLContext) -> None:
     # Over TLS, boto3 sends a body in unsigned aws-chunked framing with a checksum in its trailer.
     for size in (0, 5, common.MIB + 1):
         round_trip(s3, "boto", f"size-{size}", size)
+    handshakes_reach_policies_and_logs(s3)
     tables = boto3.client("dynamodb")
     tables.create_table(
         TableName="notes",

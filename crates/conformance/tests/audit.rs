@@ -42,12 +42,12 @@ fn serve_webhook(listener: TcpListener) -> Receiver<String> {
 fn a_rotating_file_has_every_kind_of_event_and_no_secret() {
     let scratch = Scratch::with_other_account();
     let folder = scratch.folder("audit");
-    let launch = Launch::dev(&scratch).arg(format!("--audit-log={}/log", folder.display()));
+    let launch = Launch::light(&scratch).arg(format!("--audit-log={}/log", folder.display()));
     let launch = launch.arg("--audit-file-size=4KiB").arg("--audit-files-kept=1000");
     let server = started(&launch.arg("--bucket-log-interval=100ms"));
     let script = Client::script("audit.py", &server, &scratch).args(&["Audit", "AccessLogs"]);
     let finished = script.env("UC_AUDIT", &folder.display().to_string()).succeed();
-    assert!(finished.stdout.contains("ran 7 failed 0"), "{finished}");
+    assert!(finished.stdout.contains("ran 8 failed 0"), "{finished}");
     server.await_log("allow s3:PutObject for the service logging.s3.amazonaws.com");
     let metrics = get(server.admin(), "/metrics").expect("metrics").text();
     assert!(metric(&metrics, "undercroft_bucket_log_lost_records_total", &[]) > Some(0.0));
@@ -80,7 +80,7 @@ fn a_listed_webhook_gets_the_narrow_scope_and_a_shutdown_delivers_both_logs() {
     let address = listener.local_addr().expect("an address");
     let token = scratch.path().join("token");
     std::fs::write(&token, "hook-token\n").expect("written");
-    let launch = Launch::dev(&scratch).arg(format!("--audit-log=http://{address}/in"));
+    let launch = Launch::light(&scratch).arg(format!("--audit-log=http://{address}/in"));
     let launch = launch.arg(format!("--audit-token-file={}", token.display()));
     let refused = launch.start().expect_err("the webhook is not listed");
     assert!(refused.said.contains(&format!("--allow-outbound {address}")), "{}", refused.said);

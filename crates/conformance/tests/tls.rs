@@ -64,7 +64,7 @@ const PKCS8: &str = "genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-384 -out
 #[test]
 fn clients_trust_the_self_signed_certificate() {
     let scratch = Scratch::new();
-    let server = start(&scratch, "--tls-self-signed --domain s3.test");
+    let server = start(&scratch, "--tls-self-signed --domain s3.test --bucket-log-interval 100ms");
     server.await_log(&format!("export AWS_CA_BUNDLE={}", scratch.path().join(OWN_CA).display()));
     let script = Client::script("tls_clients.py", &server, &scratch);
     script.arg("strict").env("AWS_CA_BUNDLE", OWN_CA).succeed();

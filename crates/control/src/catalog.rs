@@ -188,7 +188,11 @@ mod tests {
             let tenant = || json!({ "tenant": "x" });
             self.fleet(tenants::ListTenants, "tenants", Value::Null);
             self.fleet(tenants::ShowTenant { tenant: x() }, "show_tenant", tenant());
-            self.fleet(tenants::CreateTenant { tenant: x() }, "create_tenant", tenant());
+            self.fleet(
+                tenants::CreateTenant { tenant: x(), email: None },
+                "create_tenant",
+                tenant(),
+            );
             self.fleet(tenants::RemoveTenant { tenant: x() }, "remove_tenant", tenant());
             self.fleet(keys::ListKeys { tenant: None }, "keys", json!({ "tenant": null }));
             let arguments = json!({ "tenant": "x", "label": "y" });

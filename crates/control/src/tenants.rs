@@ -9,6 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tenancy::access_keys::AccessKeys;
 use tenancy::account::{self, Account, NoTenant, Tenant, TenantError, TenantSettings};
+use tenancy::{EmailAddress, InvalidEmail};
 use types::{AccountId, ErrorKind, UnixMillis};
 
 use crate::handles::Control;
@@ -30,6 +31,9 @@ pub struct ShowTenant {
 pub struct CreateTenant {
     /// The tenant's name or account number.
     pub tenant: String,
+    /// The e-mail address by which ACLs may name it. Case does not matter, and no other tenant may have it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub email: Option<String>,
 }
 
 /// Changes the settings of a tenant. Those that are not given stay as they are.
@@ -44,6 +48,12 @@ pub struct SetTenant {
     /// Removes the limit.
     #[serde(default)]
     pub no_limit: bool,
+    /// The e-mail address by which ACLs may name it. Case does not matter, and no other tenant may have it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub email: Option<String>,
+    /// Removes the e-mail address. Existing grants stay, because they hold the account.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub no_email: bool,
 }
 
 /// Removes a tenant. Refused while it has buckets, tables, identities or access keys.
@@ -69,6 +79,8 @@ pub struct TenantInfo {
     pub uses_acls: bool,
     /// The text of the operator's limit on it.
     pub limit: Option<String>,
+    /// The e-mail address by which ACLs may name it, in lower case.
+    pub email: Option<String>,
 }
 
 /// An operation on tenants failed.
@@ -77,8 +89,13 @@ pub enum TenantsError {
     /// The text is neither a name nor an account number.
     #[error(transparent)]
     Malformed(#[from] NoTenant),
+    /// The text is not an e-mail address.
+    #[error(transparent)]
+    Email(#[from] InvalidEmail),
     /// The change names no setting, or contradicts itself.
-    #[error("say what to change: `uses_acls`, or one of `limit` and `no_limit`")]
+    #[error(
+        "say what to change: `uses_acls`, one of `limit` and `no_limit`, or one of `email` and `no_email`"
+    )]
     NoChange,
     /// The tenant is unknown, exists already, or is not empty.
     #[error(transparent)]
@@ -91,7 +108,7 @@ pub enum TenantsError {
 impl OperationError for TenantsError {
     fn kind(&self) -> ErrorKind {
         match self {
-            Self::Malformed(_) | Self::NoChange => ErrorKind::Invalid,
+            Self::Malformed(_) | Self::Email(_) | Self::NoChange => ErrorKind::Invalid,
             Self::Tenant(error) => error.kind(),
             Self::Store(error) => error.kind(),
         }
@@ -199,7 +216,10 @@ impl Operation for CreateTenant {
     type Error = TenantsError;
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
-        control.tenants().create(&self.tenant).await
+        let (tenant, Control { kv, runtime, writer, .. }) = (self.tenant.parse()?, control);
+        let settings =
+            TenantSettings { email: parse_email(self.email.as_deref())?, ..Default::default() };
+        Ok(account::create_with(&**kv, runtime, writer, &tenant, &settings).await?.into())
     }
 }
 
@@ -210,14 +230,20 @@ impl Operation for SetTenant {
     type Error = TenantsError;
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
-        let Self { tenant, uses_acls, limit, no_limit } = self;
-        if matches!((uses_acls, &limit, no_limit), (None, None, false) | (_, Some(_), true)) {
+        let Self { tenant, uses_acls, limit, no_limit, email, no_email } = self;
+        let email = parse_email(email.as_deref())?;
+        let (sets_limit, sets_email) = (no_limit || limit.is_some(), no_email || email.is_some());
+        let contradicts = (no_limit && limit.is_some()) || (no_email && email.is_some());
+        if contradicts || !(uses_acls.is_some() || sets_limit || sets_email) {
             return Err(TenantsError::NoChange);
         }
         let change = |settings: &mut TenantSettings| {
             settings.uses_acls = uses_acls.unwrap_or(settings.uses_acls);
-            if no_limit || limit.is_some() {
+            if sets_limit {
                 settings.limit.clone_from(&limit);
+            }
+            if sets_email {
+                settings.email.clone_from(&email);
             }
         };
         let (id, Control { kv, runtime, writer, .. }) =
@@ -237,10 +263,22 @@ impl Operation for RemoveTenant {
     }
 }
 
+fn parse_email(text: Option<&str>) -> Result<Option<EmailAddress>, InvalidEmail> {
+    text.map(str::parse).transpose()
+}
+
 impl From<Account> for TenantInfo {
     fn from(account: Account) -> Self {
         let name = account.name.map(|name| name.to_string());
-        let TenantSettings { uses_acls, limit, .. } = account.settings;
-        Self { tenant: account.id, name, created_at_ms: account.created_at_ms, uses_acls, limit }
+        let TenantSettings { uses_acls, limit, email, .. } = account.settings;
+        let email = email.map(|email| email.to_string());
+        Self {
+            tenant: account.id,
+            name,
+            created_at_ms: account.created_at_ms,
+            uses_acls,
+            limit,
+            email,
+        }
     }
 }

@@ -21,7 +21,7 @@ pub use error_codes::code_of;
 pub use guesses::{GuessPacer, PasswordAttempt};
 pub use gzip::decode_gzip;
 pub use idle::Idle;
-pub use listener::{HYPER_MAX_HEADERS, Limits, Listener, Peer, serve};
+pub use listener::{HYPER_MAX_HEADERS, Limits, Listener, Peer, TlsFacts, serve};
 pub use percent::percent_decode;
 pub use pipeline::{
     ACCESS_LOG_TARGETS, Api, BrokenBody, Exchange, ExchangeEnd, Face, IncomingBody,

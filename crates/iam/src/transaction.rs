@@ -110,7 +110,7 @@ impl<'t> Transaction<'t> {
     ) -> Pending<'a, ()> {
         Box::pin(async move {
             let Actor::Signed { principal, context } = self.actor else { return Ok(()) };
-            let requester = Requester { caller: principal.into(), context, keys };
+            let requester = Requester { caller: principal.into(), context, keys, acl_use: None };
             let resource = IamResource { owner: self.account, arn: arn.to_owned(), trust: None };
             match self.iam.gate.authorize_iam(requester, action, resource).await {
                 Ok(()) => Ok(()),

@@ -1,4 +1,5 @@
-//! Accounts, which are tenants: `/tenants/{account}`, JSON. One may have a name: `/tenant-names/{name}` says whose it is.
+//! Accounts, which are tenants: `/tenants/{account}`, JSON. One may have a name and an e-mail address: `/tenant-names/{name}` and
+//! `/tenant-names/{address}` say whose they are.
 
 use std::fmt;
 use std::str::FromStr;
@@ -12,7 +13,7 @@ use types::{AccountId, BatchId, ErrorKind, Revision, TenantName, UnixMillis};
 
 use crate::policy::acl::PublicAccessBlock;
 use crate::policy::{Policy, PolicyError, PolicyKind};
-use crate::{control, damaged, formats};
+use crate::{EmailAddress, control, damaged, formats};
 
 const ALL: &str = "/tenants/";
 /// The gate reads a tenant's record with every request, so its limit stays short.
@@ -44,6 +45,9 @@ pub struct TenantSettings {
     pub limit: Option<String>,
     /// The public access block over all of the tenant's buckets.
     pub public_access_block: Option<PublicAccessBlock>,
+    /// The address by which ACLs may name the tenant. No other tenant has it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub email: Option<EmailAddress>,
 }
 
 impl TenantSettings {
@@ -77,6 +81,9 @@ pub enum TenantError {
     /// There is one already.
     #[error("there is a tenant {0} already")]
     Exists(Tenant),
+    /// Another tenant has the e-mail address.
+    #[error("tenant {1} has the address {0}: choose another, or remove it there with --no-email")]
+    EmailTaken(EmailAddress, AccountId),
     /// It has something.
     #[error("tenant {0} still has {1}: nothing was removed")]
     NotEmpty(Tenant, &'static str),
@@ -105,7 +112,9 @@ impl TenantError {
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Unknown(_) => ErrorKind::NotFound,
-            Self::Exists(_) | Self::NotEmpty(..) | Self::NeedsFormat2 => ErrorKind::Conflict,
+            Self::Exists(_) | Self::EmailTaken(..) | Self::NotEmpty(..) | Self::NeedsFormat2 => {
+                ErrorKind::Conflict
+            }
             Self::InvalidLimit(_) => ErrorKind::Invalid,
             Self::Contended => ErrorKind::Unavailable,
             Self::Kv(error) => error.kind(),
@@ -192,6 +201,57 @@ pub async fn named(kv: &dyn Kv, name: &TenantName) -> Result<Option<AccountId>, 
     Ok(found.and_then(|found| owner_of_name(&found.value)))
 }
 
+/// The account that has this e-mail address.
+///
+/// # Errors
+/// Those of the store.
+pub async fn with_email(kv: &dyn Kv, email: &EmailAddress) -> Result<Option<AccountId>, KvError> {
+    Ok(email_entry(kv, email).await?.0)
+}
+
+/// The holder of an address, and the revision of its entry. An older program drops the address from a record that it rewrites and leaves
+/// the entry, so an entry counts only if the tenant's record agrees.
+async fn email_entry(
+    kv: &dyn Kv,
+    email: &EmailAddress,
+) -> Result<(Option<AccountId>, Option<Revision>), KvError> {
+    let Some(entry) = kv.get(&name_key(email)?).await? else { return Ok((None, None)) };
+    let id = owner_of_name(&entry.value).ok_or_else(|| damaged("a tenant's address"))?;
+    let found = find(kv, id).await?;
+    let agrees = found.is_some_and(|(account, _)| account.settings.email.as_ref() == Some(email));
+    Ok((agrees.then_some(id), Some(entry.revision)))
+}
+
+/// Validates the settings that differ from `before`, and adds the entries of a changed address to `batch`.
+async fn plan_settings(
+    kv: &dyn Kv,
+    batch: &mut Batch,
+    before: &TenantSettings,
+    Account { id, settings, .. }: &Account,
+) -> Result<(), TenantError> {
+    if let Some(text) = settings.limit.as_ref().filter(|_| settings.limit != before.limit) {
+        validate_limit(text).map_err(TenantError::InvalidLimit)?;
+    }
+    if settings != before && !formats::is_format_2(kv).await? {
+        return Err(TenantError::NeedsFormat2);
+    }
+    if settings.email == before.email {
+        return Ok(());
+    }
+    if let Some(email) = &before.email {
+        batch.write(Write::Delete(name_key(email)?));
+    }
+    if let Some(email) = &settings.email {
+        let (holder, revision) = email_entry(kv, email).await?;
+        if let Some(holder) = holder.filter(|holder| holder != id) {
+            return Err(TenantError::EmailTaken(email.clone(), holder));
+        }
+        let key = name_key(email)?;
+        batch.unchanged(key.clone(), revision).put(key, id.to_string().into_bytes());
+    }
+    Ok(())
+}
+
 /// Whose a name is, by the value of its record: the digits of the account, and nothing else.
 pub fn owner_of_name(stored: &[u8]) -> Option<AccountId> {
     std::str::from_utf8(stored).ok()?.parse().ok()
@@ -223,6 +283,20 @@ pub async fn create(
     writer: &BatchIds,
     tenant: &Tenant,
 ) -> Result<Account, TenantError> {
+    create_with(kv, runtime, writer, tenant, &TenantSettings::default()).await
+}
+
+/// [`create`] with settings.
+///
+/// # Errors
+/// [`TenantError`].
+pub async fn create_with(
+    kv: &dyn Kv,
+    runtime: &Runtime,
+    writer: &BatchIds,
+    tenant: &Tenant,
+    settings: &TenantSettings,
+) -> Result<Account, TenantError> {
     const NUMBERS: u64 = 1_000_000_000_000;
     kv::transact(runtime, || async {
         let (number, name) = match tenant {
@@ -237,9 +311,10 @@ pub async fn create(
             id,
             created_at_ms: runtime.clock.now(),
             name,
-            settings: TenantSettings::default(),
+            settings: settings.clone(),
         };
         let mut batch = Batch::default();
+        plan_settings(kv, &mut batch, &TenantSettings::default(), &account).await?;
         control::put(&mut batch, record_key(id)?, None, &account)?;
         if let Some(name) = &account.name {
             let key = name_key(name)?;
@@ -277,14 +352,8 @@ pub async fn change_settings(
         if account.settings == before {
             return Ok(Some(account));
         }
-        let limit = &account.settings.limit;
-        if let Some(text) = limit.as_ref().filter(|_| *limit != before.limit) {
-            validate_limit(text).map_err(TenantError::InvalidLimit)?;
-        }
-        if !formats::is_format_2(kv).await? {
-            return Err(TenantError::NeedsFormat2);
-        }
         let mut batch = Batch::default();
+        plan_settings(kv, &mut batch, &before, &account).await?;
         control::put(&mut batch, record_key(id)?, Some(revision), &account)?;
         Ok(commit_known(kv, writer(), batch).await?.map(|_| account))
     })
@@ -356,6 +425,9 @@ where
         if let Some(name) = &account.name {
             batch.write(Write::Delete(name_key(name)?));
         }
+        if let Some(email) = &account.settings.email {
+            batch.write(Write::Delete(name_key(email)?));
+        }
         Ok(commit_known(kv, writer(), batch).await?.map(drop))
     })
     .await
@@ -378,6 +450,7 @@ pub(crate) fn record_key(id: AccountId) -> Result<Key, KvError> {
     Ok(kv::control::TENANT.key(&[&id])?)
 }
 
-fn name_key(name: &TenantName) -> Result<Key, KvError> {
+/// The key of a name or an e-mail address.
+fn name_key(name: &impl fmt::Display) -> Result<Key, KvError> {
     Ok(kv::control::TENANT_NAME.key(&[name])?)
 }

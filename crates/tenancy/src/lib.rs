@@ -9,6 +9,7 @@ pub mod action;
 pub mod audit;
 mod credentials;
 pub mod directory;
+mod email;
 pub mod formats;
 mod gate;
 pub mod identity;
@@ -23,7 +24,8 @@ pub mod sharing;
 use kv::{InvalidKey, Key, KvError};
 
 pub use credentials::{AccessKey, CredentialKind, Credentials, MadeKey, Principal, Secret};
-pub use gate::TableCase;
+pub use email::{EmailAddress, InvalidEmail};
+pub use gate::{AclUse, TableCase};
 pub use gate::{
     Caller, ExplainedCaller, Explanation, Gate, KeyUse, Refusal, Requester, Resource, UploadProof,
 };

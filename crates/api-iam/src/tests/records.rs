@@ -76,6 +76,35 @@ async fn the_last_use_is_stored_without_a_new_revision_and_goes_with_its_key() {
 }
 
 #[tokio::test]
+async fn an_address_belongs_to_the_one_tenant_whose_record_has_it() {
+    let bench = Bench::of_format(2).await;
+    let Bench { kv, runtime, writer, .. } = &bench;
+    let email: tenancy::EmailAddress = "ann@example.com".parse().unwrap();
+    let settings = TenantSettings { email: Some(email.clone()), ..Default::default() };
+    let [first, second] = ["first", "second"].map(|name| name.parse::<Tenant>().unwrap());
+    let create = |tenant| account::create_with(&**kv, runtime, writer, tenant, &settings);
+    let holder = || async { account::with_email(&**kv, &email).await.unwrap() };
+    let mut record = create(&first).await.unwrap();
+    assert!(
+        matches!(create(&second).await, Err(TenantError::EmailTaken(_, id)) if id == record.id)
+    );
+    assert_eq!(holder().await, Some(record.id));
+
+    // An older program rewrites the record without the address.
+    record.settings.email = None;
+    let (_, revision) = account::find(&**kv, record.id).await.unwrap().unwrap();
+    let (key, mut batch) = (kv::control::TENANT.key(&[&record.id]).unwrap(), kv::Batch::default());
+    kv::control::put(&mut batch, key, Some(revision), &record).unwrap();
+    kv::commit_known(&**kv, writer(), batch).await.unwrap().unwrap();
+    assert_eq!(holder().await, None);
+    let id = create(&second).await.unwrap().id;
+    assert_eq!(holder().await, Some(id));
+
+    account::delete(&**kv, runtime, writer, &second, |_| async { Ok(false) }).await.unwrap();
+    assert_eq!(kv.get(&kv::control::TENANT_NAME.key(&[&email]).unwrap()).await.unwrap(), None);
+}
+
+#[tokio::test]
 async fn a_tenant_with_identities_is_not_deleted() {
     let bench = Bench::of_format(2).await;
     let (Bench { kv, runtime, writer, .. }, tenant) = (&bench, Tenant::Number(ACCOUNT));

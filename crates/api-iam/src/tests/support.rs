@@ -166,7 +166,7 @@ impl Bench {
                 .unwrap();
         }
         let request = http::Request::from_parts(head, Full::new(Bytes::from(form)));
-        let peer = Peer { address: ([127, 0, 0, 1], 1).into(), is_tls: true };
+        let peer = Peer { address: ([127, 0, 0, 1], 1).into(), is_tls: true, tls: None };
         let (head, body) = self.pipeline.handle(request, peer).await.into_parts();
         let body = body.collect().await.unwrap().to_bytes();
         Answer { status: head.status.as_u16(), body: String::from_utf8(body.to_vec()).unwrap() }

@@ -16,6 +16,7 @@ use tenancy::policy::SubjectKind;
 
 use self::record::{AccessRecord, ReplyFacts};
 use crate::address::Target;
+use crate::call::AclUses;
 use crate::config::S3Config;
 use crate::copy_source;
 use crate::reply::Reply;
@@ -29,7 +30,10 @@ pub(crate) enum RequestDoor<'a> {
 }
 
 /// A request whose records wait for the facts of its reply.
-pub(crate) struct LoggedRequest(Arc<OnceLock<ReplyFacts>>);
+pub(crate) struct LoggedRequest {
+    facts: Arc<OnceLock<ReplyFacts>>,
+    acl_uses: AclUses,
+}
 
 impl LoggedRequest {
     /// Arranges the records of a request: for its bucket, and for the source of a copy. `None` when neither logs.
@@ -57,14 +61,21 @@ impl LoggedRequest {
             return None;
         }
         let (logs, facts) = (logs.clone(), Arc::new(OnceLock::new()));
-        let logged = Self(facts.clone());
+        let acl_uses = AclUses::default();
+        let logged = Self { facts: facts.clone(), acl_uses: acl_uses.clone() };
         exchange.observe_end(move |end| {
             for (source, record) in records {
+                let record = record.with_acl_uses(&acl_uses);
                 let lines = record.to_lines(&source.bucket, facts.get(), end);
                 logs.append(source, record.time, &lines);
             }
         });
         Some(logged)
+    }
+
+    /// The flags that the request's operation sets for `aclRequired`.
+    pub(crate) fn acl_uses(&self) -> AclUses {
+        self.acl_uses.clone()
     }
 
     /// Adds the requester's name and the facts of `reply`.
@@ -75,6 +86,6 @@ impl LoggedRequest {
         };
         // The record names a root by its account, as it does when the key was revoked meanwhile.
         let requester = subject.filter(|subject| subject.kind != SubjectKind::Root);
-        self.0.get_or_init(|| ReplyFacts::new(requester.map(|it| it.to_string()), reply));
+        self.facts.get_or_init(|| ReplyFacts::new(requester.map(|it| it.to_string()), reply));
     }
 }

@@ -1,7 +1,7 @@
 //! One line in AWS's server access log format (<https://docs.aws.amazon.com/AmazonS3/latest/userguide/LogFormat.html>).
 
 use front::signature::Query;
-use front::{ExchangeEnd, RequestInfo};
+use front::{ExchangeEnd, RequestInfo, TlsFacts};
 use http::StatusCode;
 use http::header::{self, HeaderMap, HeaderValue};
 use http::request::Parts;
@@ -10,6 +10,7 @@ use types::{ObjectKey, UnixMillis};
 
 use super::RequestDoor;
 use super::escape::{bare, quoted, without_secrets};
+use crate::call::AclUses;
 use crate::dates::http_date;
 use crate::query::encode_url;
 use crate::reply::{BatchDelete, Reply};
@@ -34,6 +35,7 @@ pub(super) struct AccessRecord {
     /// The length of the payload of an upload.
     uploaded_bytes: Option<u64>,
     is_copy_source: bool,
+    has_used_acl: bool,
 }
 
 /// The fields that are known when the reply begins.
@@ -115,6 +117,7 @@ impl AccessRecord {
             host: bare(bytes(headers, "host")),
             uploaded_bytes: uploaded_bytes.or_else(|| number(headers, "content-length")),
             is_copy_source: false,
+            has_used_acl: false,
         }
     }
 
@@ -128,6 +131,12 @@ impl AccessRecord {
     pub(super) fn of_copy_source(self) -> Self {
         let (request_uri, host) = (ABSENT.to_owned(), ABSENT.to_owned());
         Self { request_uri, host, is_copy_source: true, ..self }
+    }
+
+    /// Takes `aclRequired` from the flag of the record's own bucket.
+    pub(super) fn with_acl_uses(self, uses: &AclUses) -> Self {
+        let flag = if self.is_copy_source { &uses.source } else { &uses.target };
+        Self { has_used_acl: flag.is_marked(), ..self }
     }
 
     /// The request's line, and one for each key of DeleteObjects. `reply` is `None` when the client has left before it.
@@ -156,7 +165,7 @@ impl AccessRecord {
         lines
     }
 
-    /// Cipher suite, TLS version, access point and `aclRequired` are always `-`.
+    /// The access point is always `-`.
     fn to_line(
         &self,
         bucket: &BucketRef,
@@ -195,12 +204,12 @@ impl AccessRecord {
             &self.version,
             &self.host_id,
             self.signature_version,
-            ABSENT,
+            self.info.tls.and_then(TlsFacts::cipher_name).unwrap_or(ABSENT),
             self.authentication,
             &self.host,
+            &or_absent(self.info.tls.map(|tls| format!("TLSv{}", tls.version.number()))),
             ABSENT,
-            ABSENT,
-            ABSENT,
+            if self.has_used_acl { "Yes" } else { ABSENT },
         ];
         fields.join(" ") + "\n"
     }

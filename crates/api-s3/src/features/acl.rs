@@ -3,6 +3,7 @@
 //! The canonical id of a tenant is the twelve digits of its account.
 
 use http::HeaderMap;
+use tenancy::EmailAddress;
 use tenancy::policy::acl::{Acl, GRANTS_MAX, Grant, Grantee, ObjectOwnership, Permission};
 use tenancy::sharing::BucketSharing;
 use types::AccountId;
@@ -66,21 +67,70 @@ pub(crate) enum RequestedAcl {
     /// `x-amz-acl`.
     Canned(CannedAcl),
     /// `x-amz-grant-*`, or a document with the id of the owner that it names.
-    Explicit { owner: Option<String>, grants: Vec<Grant> },
+    Explicit { owner: Option<String>, grants: RequestedGrants },
+}
+
+/// The grants of a request: at most [`GRANTS_MAX`].
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct RequestedGrants {
+    resolved: Vec<Grant>,
+    by_email: Vec<(EmailAddress, Permission)>,
+}
+
+/// A grantee as a request names it.
+enum GranteeName {
+    Resolved(Grantee),
+    Email(EmailAddress),
+}
+
+impl From<Vec<Grant>> for RequestedGrants {
+    fn from(resolved: Vec<Grant>) -> Self {
+        Self { resolved, by_email: Vec::new() }
+    }
+}
+
+impl RequestedGrants {
+    fn len(&self) -> usize {
+        self.resolved.len() + self.by_email.len()
+    }
+
+    fn add(&mut self, grantee: GranteeName, permission: Permission) -> ApiResult<()> {
+        if self.len() == GRANTS_MAX {
+            let message = format!("An ACL can have at most {GRANTS_MAX} grants.");
+            return Err(ApiError::with(Code::MalformedAcl, message));
+        }
+        match grantee {
+            GranteeName::Resolved(grantee) => self.resolved.push(Grant { grantee, permission }),
+            GranteeName::Email(email) => self.by_email.push((email, permission)),
+        }
+        Ok(())
+    }
+
+    /// Replaces each e-mail address by its tenant's account. The answer reveals the tenants' addresses, so authorize the ACL first.
+    pub(crate) async fn resolve(self, call: &Call) -> ApiResult<Vec<Grant>> {
+        let mut grants = self.resolved;
+        for (email, permission) in self.by_email {
+            let found = Box::pin(call.shared.config.gate.tenant_with_email(&email)).await;
+            let found = found.map_err(mapping::refusal)?;
+            let account = found.ok_or_else(|| unresolvable(&email.to_string()))?;
+            grants.push(Grant { grantee: Grantee::Account(account), permission });
+        }
+        Ok(grants)
+    }
 }
 
 impl RequestedAcl {
     /// Reads `x-amz-acl` or `x-amz-grant-*`.
     pub(crate) fn from_headers(headers: &HeaderMap) -> ApiResult<Option<Self>> {
-        let mut grants = Vec::new();
+        let mut grants = RequestedGrants::default();
         for (permission, _, header) in PERMISSIONS {
             for value in headers.get_all(header) {
                 for text in value.to_str().unwrap_or_default().split(',') {
-                    add(&mut grants, Grant { grantee: header_grantee(header, text)?, permission })?;
+                    grants.add(header_grantee(header, text)?, permission)?;
                 }
             }
         }
-        match (only_header(headers, HEADER)?.filter(|name| !name.is_empty()), grants.is_empty()) {
+        match (only_header(headers, HEADER)?.filter(|name| !name.is_empty()), grants.len() == 0) {
             (None, true) => Ok(None),
             (None, false) => Ok(Some(Self::Explicit { owner: None, grants })),
             (Some(_), false) => Err(ApiError::with(
@@ -101,9 +151,21 @@ impl RequestedAcl {
         if sharing.ownership == ObjectOwnership::BucketOwnerEnforced {
             return Err(not_supported());
         }
-        let requested = Self::read(call).await?;
+        call.note_new_acl();
+        let requested = Self::read(call).await?.resolve_emails(call).await?;
         requested.check_grantees(call, sharing).await?;
         Ok(requested)
+    }
+
+    /// Whether it needs [`Self::resolve_emails`].
+    pub(crate) fn has_emails(&self) -> bool {
+        matches!(self, Self::Explicit { grants, .. } if !grants.by_email.is_empty())
+    }
+
+    /// See [`RequestedGrants::resolve`].
+    pub(crate) async fn resolve_emails(self, call: &Call) -> ApiResult<Self> {
+        let Self::Explicit { owner, grants } = self else { return Ok(self) };
+        Ok(Self::Explicit { owner, grants: grants.resolve(call).await?.into() })
     }
 
     /// Reads the one ACL that an object under enforced ownership takes: the document that GetObjectAcl gives. `s3cmd cp` sends it back.
@@ -165,7 +227,7 @@ impl RequestedAcl {
             return Err(ApiError::with(Code::AccessDenied, message));
         }
         let Self::Explicit { grants, .. } = self else { return Ok(()) };
-        for grant in grants {
+        for grant in &grants.resolved {
             let Grantee::Account(account) = grant.grantee else { continue };
             if !call.shared.config.gate.has_tenant(account).await.map_err(mapping::refusal)? {
                 return Err(invalid_id(&account.to_string()));
@@ -179,11 +241,14 @@ impl RequestedAcl {
         match self {
             Self::Canned(CannedAcl::Group(group, _)) => group.is_public(),
             Self::Canned(_) => false,
-            Self::Explicit { grants, .. } => grants.iter().any(|grant| grant.grantee.is_public()),
+            Self::Explicit { grants, .. } => {
+                grants.resolved.iter().any(|grant| grant.grantee.is_public())
+            }
         }
     }
 
-    /// The ACL of a resource of `owner` in a bucket of `bucket_owner`. A document that names another owner is refused.
+    /// The ACL of a resource of `owner` in a bucket of `bucket_owner`. Refuses a document that names another owner, and
+    /// unresolved e-mail addresses, which only a bucket without ACLs leaves.
     pub(crate) fn to_acl(
         &self,
         owner: Option<AccountId>,
@@ -196,7 +261,10 @@ impl RequestedAcl {
                 let message = "Access Denied: an ACL cannot change the owner.";
                 return Err(ApiError::with(Code::AccessDenied, message));
             }
-            Self::Explicit { grants, .. } => return Ok(Acl { owner, grants: grants.clone() }),
+            Self::Explicit { .. } if self.has_emails() => return Err(not_supported()),
+            Self::Explicit { grants, .. } => {
+                return Ok(Acl { owner, grants: grants.resolved.clone() });
+            }
             Self::Canned(CannedAcl::Group(grantee, permissions)) => permissions
                 .iter()
                 .map(|&permission| Grant { grantee: *grantee, permission })
@@ -218,31 +286,28 @@ pub(crate) fn not_supported() -> ApiError {
     ApiError::new(Code::AccessControlListNotSupported)
 }
 
-fn add(grants: &mut Vec<Grant>, grant: Grant) -> ApiResult<()> {
-    if grants.len() == GRANTS_MAX {
-        let message = format!("An ACL can have at most {GRANTS_MAX} grants.");
-        return Err(ApiError::with(Code::MalformedAcl, message));
-    }
-    grants.push(grant);
-    Ok(())
-}
-
 /// Reads `id="…"`, `uri="…"` or `emailAddress="…"`; the quotes are optional.
-fn header_grantee(header: &'static str, text: &str) -> ApiResult<Grantee> {
+fn header_grantee(header: &'static str, text: &str) -> ApiResult<GranteeName> {
     let (kind, value) = text.split_once('=').unwrap_or_default();
     let value = value.trim().trim_matches('"');
     match kind.trim().to_ascii_lowercase().as_str() {
         "id" => account(value),
         "uri" => group(value),
-        "emailaddress" => Err(unresolvable(value)),
-        _ => {
-            Err(ApiError::argument(header, clip(text), "A grantee must be id=\"…\" or uri=\"…\"."))
-        }
+        "emailaddress" => email(value),
+        _ => Err(ApiError::argument(
+            header,
+            clip(text),
+            "A grantee must be id=\"…\", uri=\"…\" or emailAddress=\"…\".",
+        )),
     }
 }
 
-fn account(id: &str) -> ApiResult<Grantee> {
-    id.parse().map(Grantee::Account).map_err(|_| invalid_id(id))
+fn account(id: &str) -> ApiResult<GranteeName> {
+    id.parse().map(Grantee::Account).map(GranteeName::Resolved).map_err(|_| invalid_id(id))
+}
+
+fn email(address: &str) -> ApiResult<GranteeName> {
+    address.parse().map(GranteeName::Email).map_err(|_| unresolvable(address))
 }
 
 fn invalid_id(id: &str) -> ApiError {
@@ -250,8 +315,11 @@ fn invalid_id(id: &str) -> ApiError {
     ApiError::argument("CanonicalUser/ID", clip(id), message)
 }
 
-fn group(uri: &str) -> ApiResult<Grantee> {
-    let found = GROUPS.iter().find(|(_, known)| *known == uri).map(|(group, _)| *group);
+fn group(uri: &str) -> ApiResult<GranteeName> {
+    let found = GROUPS
+        .iter()
+        .find(|(_, known)| *known == uri)
+        .map(|(group, _)| GranteeName::Resolved(*group));
     found.ok_or_else(|| ApiError::argument("Group/URI", clip(uri), "Invalid group uri"))
 }
 
@@ -264,8 +332,8 @@ fn field<'e>(parent: &'e Element, name: &str) -> ApiResult<Option<&'e str>> {
 }
 
 /// Reads an element whose children are `Grant` elements.
-pub(crate) fn read_grants(list: &Element) -> ApiResult<Vec<Grant>> {
-    let mut grants = Vec::new();
+pub(crate) fn read_grants(list: &Element) -> ApiResult<RequestedGrants> {
+    let mut grants = RequestedGrants::default();
     for grant in &list.children {
         let grantee = grant.children.iter().find(|child| child.name == "Grantee");
         let word = field(grant, "Permission")?;
@@ -280,10 +348,10 @@ pub(crate) fn read_grants(list: &Element) -> ApiResult<Vec<Grant>> {
         let grantee = match names {
             (Some(id), None, _) => account(id)?,
             (None, Some(uri), None) => group(uri)?,
-            (None, None, Some(address)) => return Err(unresolvable(address)),
+            (None, None, Some(address)) => email(address)?,
             _ => return Err(Code::MalformedAcl.into()),
         };
-        add(&mut grants, Grant { grantee, permission })?;
+        grants.add(grantee, permission)?;
     }
     Ok(grants)
 }

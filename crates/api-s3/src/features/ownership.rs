@@ -11,17 +11,27 @@ use crate::call::Call;
 use crate::error::ApiResult;
 
 const PRIVATE: RequestedAcl = RequestedAcl::Canned(CannedAcl::Private);
+const HAND_OVER: RequestedAcl =
+    RequestedAcl::Canned(CannedAcl::BucketOwner(Permission::FullControl));
 
 /// The ACL of the object that `proof` lets the caller write; `None` when the bucket's owner owns every object.
 pub(super) async fn of_write(call: &Call, proof: &Authorized<PutObject>) -> ApiResult<Option<Acl>> {
     let (bucket, writer) = (&proof.resource().bucket, proof.principal().map(|it| it.account));
-    let Some(requested) = RequestedAcl::from_headers(&call.headers)? else {
-        let has_acls = bucket.sharing.ownership != ObjectOwnership::BucketOwnerEnforced;
+    let has_acls = bucket.sharing.ownership != ObjectOwnership::BucketOwnerEnforced;
+    let Some(mut requested) = RequestedAcl::from_headers(&call.headers)? else {
         return has_acls.then(|| PRIVATE.to_acl(writer, bucket.owner)).transpose();
     };
+    let (has_emails, held) = (requested.has_emails(), held_by(writer));
+    if has_emails && has_acls {
+        permission::on_new_object::<PutObjectAcl>(call, Some(&held)).await?;
+        requested = requested.resolve_emails(call).await?;
+    }
     let Some(acl) = resolve(&requested, writer, bucket)? else { return Ok(None) };
-    if acl != PRIVATE.to_acl(writer, bucket.owner)? {
-        permission::on_new_object::<PutObjectAcl>(call, Some(&held_by(writer))).await?;
+    if !has_emails && acl != PRIVATE.to_acl(writer, bucket.owner)? {
+        permission::on_new_object::<PutObjectAcl>(call, Some(&held)).await?;
+    }
+    if requested != HAND_OVER {
+        call.note_new_acl();
     }
     requested.check_grantees(call, bucket.sharing).await?;
     Ok(Some(acl))
@@ -40,8 +50,7 @@ fn resolve(
     bucket: &BucketRef,
 ) -> ApiResult<Option<Acl>> {
     let acl = requested.to_acl(writer, bucket.owner)?;
-    let hands_over =
-        *requested == RequestedAcl::Canned(CannedAcl::BucketOwner(Permission::FullControl));
+    let hands_over = *requested == HAND_OVER;
     match bucket.sharing.ownership {
         ObjectOwnership::BucketOwnerEnforced => {
             let is_idle = hands_over || acl.grants == Acl::private(bucket.owner).grants;

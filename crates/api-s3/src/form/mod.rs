@@ -120,7 +120,9 @@ impl PostedForm {
             format!("{scheme}://{host}{}/{}", path.trim_end_matches('/'), encode_url(key.as_str()));
         let (operation, query, target) =
             (request.operation, request.query.clone(), Target::Object(bucket, key));
-        let head = CallHead { operation, principal, signature, context, target, query, headers };
+        let acl_uses = request.acl_uses.clone();
+        let head =
+            CallHead { operation, principal, signature, context, target, query, headers, acl_uses };
         let mut call = Call::assemble(request.shared.clone(), head, None);
         *call.form.get_mut() = Some(Box::new(FormUpload { fields, reader, lengths, location }));
         Ok(call)

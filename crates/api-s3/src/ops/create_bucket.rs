@@ -9,6 +9,7 @@ use tenancy::action::{self, Action, CreateBucket, Unconditional};
 use tenancy::policy::KeyValues;
 use tenancy::policy::acl::Acl;
 use tenancy::sharing::BucketAccess;
+use types::BucketName;
 
 use super::bucket_acl::parse_ownership;
 use super::strict_document::fields;
@@ -35,6 +36,7 @@ impl<A: Action> Action for OnNewBucket<A> {
 
 pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
     let name = call.bucket()?.clone();
+    check_labels(&name)?;
     let early = call.may_early::<CreateBucket>(name.clone(), call.context).await?;
     let tags = read_configuration(&mut call).await?;
     let proof = match early {
@@ -55,6 +57,17 @@ pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
     let mut reply = Reply::empty(StatusCode::OK);
     reply.set(header::LOCATION, &format!("/{name}"));
     Ok(reply)
+}
+
+/// As on AWS, no label of a new name begins or ends with a hyphen, because DNS forbids that. Existing buckets with such names stay usable.
+fn check_labels(name: &BucketName) -> ApiResult<()> {
+    if [".-", "-."].iter().any(|pair| name.as_str().contains(pair)) {
+        let message = "The specified bucket is not valid: a hyphen cannot be next to a period.";
+        return Err(
+            ApiError::with(Code::InvalidBucketName, message).detail("BucketName", name.as_str())
+        );
+    }
+    Ok(())
 }
 
 /// As on AWS, each setting of the new bucket needs the permission that would change it later.
@@ -94,12 +107,13 @@ async fn requested_access(call: &Call, bucket: &NewBucket) -> ApiResult<BucketAc
         require::<action::PutBucketOwnershipControls>(call).await?;
     }
     let Some(requested) = RequestedAcl::from_headers(&call.headers)? else { return Ok(access) };
-    let acl = requested.to_acl(Some(bucket.owner), bucket.owner)?;
-    if acl == Acl::private(bucket.owner) {
+    let (owner, private) = (bucket.owner, Acl::private(bucket.owner));
+    if !requested.has_emails() && requested.to_acl(Some(owner), owner)? == private {
         return Ok(access);
     }
     require::<action::PutBucketAcl>(call).await?;
-    access.acl = Some(acl);
+    let requested = requested.resolve_emails(call).await?;
+    access.acl = Some(requested.to_acl(Some(owner), owner)?);
     let sharing = access.sharing(bucket.tenant.public_access_block);
     if access.has_idle_grants() {
         return Err(Code::InvalidBucketAclWithOwnership.into());
@@ -159,6 +173,12 @@ fn check_configuration<'e>(
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_new_name_has_no_hyphen_next_to_a_period() {
+        let is_valid = |name| check_labels(&BucketName::new(name).expect(name)).is_ok();
+        assert_eq!(["a--b.c-d", "a.-b", "a-.b"].map(is_valid), [true, false, false]);
+    }
 
     #[test]
     fn the_location_must_be_this_region() {

@@ -42,7 +42,10 @@ pub(super) async fn put_bucket_logging(mut call: Call) -> ApiResult<Reply> {
     }
     let document = strict_document::read(&mut call, ROOT, DOCUMENT_MAX_BYTES).await?;
     let [enabled] = fields(&document, ["LoggingEnabled"])?;
-    let logging = enabled.map(read_logging).transpose()?;
+    let logging = match enabled {
+        Some(enabled) => Some(read_logging(&call, enabled).await?),
+        None => None,
+    };
     if let Some(logging) = &logging {
         check_target(&call, owner, logging).await?;
     }
@@ -76,11 +79,11 @@ async fn check_target(call: &Call, owner: AccountId, logging: &BucketLogging) ->
         let message = "Target grants not allowed for bucket owner enforced buckets. Remove them, and use the target's bucket policy.";
         return Err(ApiError::with(Code::AccessControlListNotSupported, message));
     }
-    let grants = RequestedAcl::Explicit { owner: None, grants: logging.grants.clone() };
+    let grants = RequestedAcl::Explicit { owner: None, grants: logging.grants.clone().into() };
     grants.check_grantees(call, target.sharing).await
 }
 
-fn read_logging(enabled: &Element) -> ApiResult<BucketLogging> {
+async fn read_logging(call: &Call, enabled: &Element) -> ApiResult<BucketLogging> {
     let names = ["TargetBucket", "TargetPrefix", "TargetGrants", "TargetObjectKeyFormat"];
     let [target, prefix, grants, key_format] = fields(enabled, names)?;
     let target = text(target)?;
@@ -92,6 +95,7 @@ fn read_logging(enabled: &Element) -> ApiResult<BucketLogging> {
         return Err(ApiError::with(Code::InvalidArgument, message));
     }
     let grants = grants.map(acl::read_grants).transpose()?.unwrap_or_default();
+    let grants = grants.resolve(call).await?;
     let is_of_acls = |permission| matches!(permission, Permission::ReadAcp | Permission::WriteAcp);
     // The owner's own grant takes one place in the ACL of a log.
     if grants.len() >= GRANTS_MAX || grants.iter().any(|grant| is_of_acls(grant.permission)) {

@@ -405,11 +405,13 @@ fn a_presigned_url_lives_as_long_as_it_says() {
         let at = UnixMillis(NOW.0.saturating_add_signed(offset * 1000));
         assert_eq!(check_at(&parts, at).is_ok(), fine, "{offset} s");
     }
+    let mut expired = Sketch::new(Means::Query, "GET", "/abc/k");
+    expired.expires = "0".to_owned();
+    assert_eq!(expired.refused().code(), Code::AccessDenied);
     for (expires, fine) in [
         ("1", true),
         ("604800", true),
         ("604801", false),
-        ("0", false),
         ("-1", false),
         ("x", false),
         ("", false),

@@ -123,8 +123,16 @@ impl WebsiteFace {
             query: head.uri.query(),
         };
         let context = info.context(self.shared.config.runtime.clock.now());
-        let visit =
-            PageVisit { shared: &self.shared, head, context, bucket, rules: &rules, request };
+        let acl_uses = logged.as_ref().map(LoggedRequest::acl_uses);
+        let visit = PageVisit {
+            shared: &self.shared,
+            head,
+            context,
+            acl_uses,
+            bucket,
+            rules: &rules,
+            request,
+        };
         match visit.page().await {
             Ok(reply) => Ok(reply),
             Err(error) => {

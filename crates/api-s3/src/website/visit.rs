@@ -13,7 +13,7 @@ use types::BucketName;
 
 use super::error_page;
 use crate::address::{Target, parse_key};
-use crate::call::{Call, CallHead, Shared};
+use crate::call::{AclUses, Call, CallHead, Shared};
 use crate::dispatch;
 use crate::error::{ApiError, ApiResult, Code};
 use crate::ops::Operation;
@@ -37,6 +37,7 @@ pub(super) struct PageVisit<'a> {
     pub(super) shared: &'a Arc<Shared>,
     pub(super) head: &'a Parts,
     pub(super) context: RequestContext,
+    pub(super) acl_uses: Option<AclUses>,
     pub(super) bucket: &'a BucketName,
     pub(super) rules: &'a WebsiteRules,
     pub(super) request: PageRequest<'a>,
@@ -114,6 +115,7 @@ impl PageVisit<'_> {
             target,
             query,
             headers,
+            acl_uses: self.acl_uses.clone(),
         };
         dispatch::perform(Call::assemble(self.shared.clone(), head, None)).await.map_err(|error| {
             match error.code() {

@@ -90,6 +90,7 @@ impl Row for TenantInfo {
             readable("created_at_ms", cell(&self.created_at_ms)),
             ("acls", if self.uses_acls { "on" } else { "off" }.to_owned()),
             ("has_limit", cell(&self.limit.is_some())),
+            ("email", cell(&self.email)),
         ]
     }
 }

@@ -20,6 +20,9 @@ pub enum TenantCommand {
     Create {
         /// Its name, or the number of its account.
         tenant: String,
+        /// The e-mail address by which ACLs may name it. No other tenant may have it.
+        #[arg(long, value_name = "ADDRESS")]
+        email: Option<String>,
         #[command(flatten)]
         call: CallArgs,
     },
@@ -64,6 +67,12 @@ pub struct SettingArgs {
     /// Removes the limit.
     #[arg(long, conflicts_with = "limit")]
     no_limit: bool,
+    /// The e-mail address by which ACLs may name it. No other tenant may have it.
+    #[arg(long, value_name = "ADDRESS")]
+    email: Option<String>,
+    /// Removes the e-mail address. Existing grants stay.
+    #[arg(long, conflicts_with = "email")]
+    no_email: bool,
 }
 
 /// `key`.
@@ -151,15 +160,17 @@ impl TenantCommand {
     pub(crate) fn run(self) -> anyhow::Result<()> {
         match self {
             Self::List(call) => call.run(tenants::ListTenants),
-            Self::Create { tenant, call } => call.run(tenants::CreateTenant { tenant }),
+            Self::Create { tenant, email, call } => {
+                call.run(tenants::CreateTenant { tenant, email })
+            }
             Self::Show { tenant, call } => call.run(tenants::ShowTenant { tenant }),
             Self::Set {
                 tenant,
-                settings: SettingArgs { acls: uses_acls, limit, no_limit },
+                settings: SettingArgs { acls: uses_acls, limit, no_limit, email, no_email },
                 call,
             } => {
                 let limit = limit.as_deref().map(document::read).transpose()?;
-                call.run(tenants::SetTenant { tenant, uses_acls, limit, no_limit })
+                call.run(tenants::SetTenant { tenant, uses_acls, limit, no_limit, email, no_email })
             }
             Self::Delete { tenant, call } => call.run(tenants::RemoveTenant { tenant }),
         }

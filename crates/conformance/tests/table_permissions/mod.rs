@@ -225,7 +225,7 @@ impl TablesWorld {
                 .expect("signed");
         }
         let request = http::Request::from_parts(head, Full::new(Bytes::from(body)));
-        let peer = Peer { address: ([192, 0, 2, 1], 1).into(), is_tls: false };
+        let peer = Peer { address: ([192, 0, 2, 1], 1).into(), is_tls: false, tls: None };
         let reply = face.handle(request, peer).await;
         let status = reply.status().as_u16();
         let body = reply.into_body().collect().await.expect("a body").to_bytes();

@@ -20,7 +20,7 @@ use tokio::sync::{Semaphore, watch};
 use super::handshake::handshake;
 use super::stalled::IdleIo;
 use super::transport::Transport;
-use super::{BoxError, HYPER_MAX_HEADERS, Limits, http2};
+use super::{BoxError, HYPER_MAX_HEADERS, Limits, TlsFacts, http2};
 
 /// Bytes that an HTTP/1.1 connection reads or writes in one call, and may keep in memory in each direction.
 const BUFFER_BYTES: usize = 64 << 10;
@@ -57,14 +57,16 @@ impl ConnectionServer {
     /// Serves `stream` until the client closes it, a limit ends it, or it is drained.
     pub(super) async fn serve<A, F, B>(&self, stream: TcpStream, answer: A) -> Result<(), BoxError>
     where
-        A: Fn(Request<Incoming>) -> F + Send + Sync + 'static,
+        A: Fn(Request<Incoming>, Option<TlsFacts>) -> F + Send + Sync + 'static,
         F: Future<Output = Response<B>> + Send + 'static,
         B: Body<Data = Bytes, Error: Into<BoxError>> + Send + 'static,
     {
         stream.set_nodelay(true)?;
         let socket = IdleIo::new(stream, self.clock.clone(), self.limits.write_idle);
+        // Both transports get one type of closure, so that the HTTP/1.1 server is compiled once.
+        let answer_with = |facts: Option<TlsFacts>| move |request| answer(request, facts);
         let Some(tls) = &self.tls else {
-            return self.serve_http1(Transport::Plain(socket), answer).await;
+            return self.serve_http1(Transport::Plain(socket), answer_with(None)).await;
         };
         // The TLS futures are boxed, so that a plain connection does not carry their size.
         let handshake = Box::pin(handshake(socket, tls.clone(), &*self.clock, &self.limits));
@@ -72,6 +74,7 @@ impl ConnectionServer {
             stream = handshake => stream?,
             () = self.drain_begins() => return Ok(()),
         };
+        let answer = answer_with(TlsFacts::of(stream.get_ref().1));
         match stream.get_ref().1.alpn_protocol() {
             Some(b"h2") => self.serve_http2(Transport::Tls(stream), erased(answer)).await,
             None | Some(b"http/1.1" | b"http/1.0") => {

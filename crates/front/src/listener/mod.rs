@@ -8,6 +8,7 @@ mod handshake;
 mod http2;
 mod stalled;
 mod stream_watch;
+mod tls_facts;
 mod transport;
 
 use std::io::{self, Write as _};
@@ -26,6 +27,7 @@ use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinSet;
 
 use connection::ConnectionServer;
+pub use tls_facts::TlsFacts;
 
 /// Most headers of a request that hyper takes by default.
 pub const HYPER_MAX_HEADERS: usize = 100;
@@ -78,6 +80,8 @@ pub struct Peer {
     pub address: SocketAddr,
     /// Whether this connection uses TLS.
     pub is_tls: bool,
+    /// The result of its handshake.
+    pub tls: Option<TlsFacts>,
 }
 
 /// Limits of a listener.
@@ -148,9 +152,10 @@ pub async fn serve<A, F, B>(
             continue;
         };
         let address = SocketAddr::new(address.ip().to_canonical(), address.port());
-        let (server, answer, peer) = (server.clone(), answer.clone(), Peer { address, is_tls });
+        let (server, answer) = (server.clone(), answer.clone());
+        let answer = move |request, tls| answer(request, Peer { address, is_tls, tls });
         connections.spawn(async move {
-            if let Err(error) = server.serve(stream, move |request| answer(request, peer)).await {
+            if let Err(error) = server.serve(stream, answer).await {
                 tracing::debug!(%error, peer = %address, "a connection failed");
             }
             drop(permit);

@@ -25,6 +25,7 @@ use super::slow::SlowLog;
 use super::timing::{Marks, Phases};
 use crate::bodies::Busy;
 use crate::guesses::{GuessLedger, GuessPacer};
+use crate::listener::TlsFacts;
 
 /// What the pipeline knows of a request before a face reads it.
 #[derive(Clone, Copy, Debug)]
@@ -35,6 +36,8 @@ pub struct RequestInfo {
     pub client: IpAddr,
     /// Whether the client used TLS, to this server or to a trusted proxy.
     pub is_secure: bool,
+    /// The client's handshake; `None` without TLS and behind a trusted proxy.
+    pub tls: Option<TlsFacts>,
 }
 
 impl RequestInfo {
@@ -42,7 +45,8 @@ impl RequestInfo {
     pub fn context(&self, time: UnixMillis) -> RequestContext {
         let (source, is_secure) = (Some(self.client), self.is_secure);
         let request_id = Some(self.id.number());
-        RequestContext { source, is_secure, time, expected_owner: None, request_id }
+        let tls_version = self.tls.map(|tls| tls.version);
+        RequestContext { source, is_secure, tls_version, time, expected_owner: None, request_id }
     }
 }
 

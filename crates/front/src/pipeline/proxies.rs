@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use http::{HeaderMap, HeaderName};
 
-use crate::listener::Peer;
+use crate::listener::{Peer, TlsFacts};
 
 const FORWARDED_FOR: HeaderName = HeaderName::from_static("x-forwarded-for");
 const FORWARDED_PROTO: HeaderName = HeaderName::from_static("x-forwarded-proto");
@@ -82,6 +82,13 @@ impl TrustedProxies {
         (client, scheme.map_or(peer.is_tls, |scheme| scheme.eq_ignore_ascii_case(b"https")))
     }
 
+    /// The client's handshake. That of a proxy says nothing about its client.
+    pub(super) fn client_tls(&self, peer: &Peer, headers: &HeaderMap) -> Option<TlsFacts> {
+        let forwards =
+            || headers.contains_key(FORWARDED_FOR) || headers.contains_key(FORWARDED_PROTO);
+        peer.tls.filter(|_| !(self.trusts(peer.address.ip().to_canonical()) && forwards()))
+    }
+
     fn trusts(&self, address: IpAddr) -> bool {
         self.0.iter().any(|range| range.contains(address))
     }
@@ -135,7 +142,8 @@ mod tests {
         }
         headers.insert(FORWARDED_PROTO, schemes.parse().expect("a value"));
         let address = SocketAddr::new(peer.parse().expect("an address"), 1);
-        let (client, is_secure) = proxies.resolve(&Peer { address, is_tls: false }, &headers);
+        let (client, is_secure) =
+            proxies.resolve(&Peer { address, is_tls: false, tls: None }, &headers);
         (client.to_string(), is_secure)
     }
 

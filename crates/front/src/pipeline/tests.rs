@@ -130,7 +130,7 @@ async fn send(address: SocketAddr, line: &str, headers: &str, body: &[u8]) -> St
 }
 
 fn peer() -> Peer {
-    Peer { address: ([192, 0, 2, 1], 1).into(), is_tls: false }
+    Peer { address: ([192, 0, 2, 1], 1).into(), is_tls: false, tls: None }
 }
 
 fn get(path: &str, tenant: Option<usize>) -> Request<Empty<Bytes>> {

@@ -195,7 +195,9 @@ impl Claim {
             Validity::Around { signed_at } if now > signed_at + SKEW_MAX_SECONDS => {
                 Err(SignatureError::Stale(self.date().to_owned()))
             }
-            Validity::From { signed_at, lifetime } if now > signed_at + lifetime => {
+            Validity::From { signed_at, lifetime }
+                if lifetime == 0 || now > signed_at + lifetime =>
+            {
                 Err(expired(signed_at + lifetime, Some(lifetime)))
             }
             Validity::Until { end } if now > end => Err(expired(end, None)),
@@ -228,8 +230,8 @@ impl Claim {
             return Err(Malformed::Algorithm);
         }
         let lifetime = match only("X-Amz-Expires")?.parse::<i64>() {
-            Ok(seconds @ 1..=LIFETIME_MAX_SECONDS) => seconds.unsigned_abs(),
-            Ok(..=0) => return Err(Malformed::LifetimeTooShort),
+            Ok(seconds @ 0..=LIFETIME_MAX_SECONDS) => seconds.unsigned_abs(),
+            Ok(..0) => return Err(Malformed::LifetimeTooShort),
             Ok(_) => return Err(Malformed::LifetimeTooLong),
             Err(_) => return Err(Malformed::LifetimeNotNumber),
         };

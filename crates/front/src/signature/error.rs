@@ -80,8 +80,8 @@ pub enum Malformed {
     /// `X-Amz-Expires` is not a number.
     #[error("X-Amz-Expires should be a number")]
     LifetimeNotNumber,
-    /// `X-Amz-Expires` is less than 1.
-    #[error("X-Amz-Expires must be positive")]
+    /// `X-Amz-Expires` is negative.
+    #[error("X-Amz-Expires must be non-negative")]
     LifetimeTooShort,
     /// `X-Amz-Expires` exceeds a week.
     #[error(

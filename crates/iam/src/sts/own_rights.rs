@@ -45,7 +45,7 @@ impl Iam {
         let arn = format!("arn:aws:sts::{}:federated-user/{name}", caller.account);
         let guest = IamResource { owner: caller.account, arn, trust: None };
         let keys = tags.condition_keys();
-        let requester = Requester { caller: caller.into(), context, keys: &keys };
+        let requester = Requester { caller: caller.into(), context, keys: &keys, acl_use: None };
         self.require_action::<GetFederationToken>(requester, &guest).await?;
         if !tags.pairs.is_empty() {
             self.require_action::<TagSession>(requester, &guest).await?;

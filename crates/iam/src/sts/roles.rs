@@ -141,7 +141,7 @@ impl Iam {
         }
         let trust = role.as_ref().map(|role| role.trust.clone());
         let resource = IamResource { owner, arn: arn.to_owned(), trust };
-        let requester = Requester { caller, context, keys: &keys };
+        let requester = Requester { caller, context, keys: &keys, acl_use: None };
         self.require_action::<A>(requester, &resource).await?;
         let role = role.ok_or_else(|| denial(A::NAME, arn))?;
         if !request.tags.pairs.is_empty() {

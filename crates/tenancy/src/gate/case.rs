@@ -7,7 +7,7 @@ use types::{AccessKeyId, AccountId};
 
 use super::cache::{ResourceRules, TenantState};
 use super::grants::Grants;
-use super::{Gate, Refusal, Requester};
+use super::{AclUse, Gate, Refusal, Requester};
 use crate::action::{Action, Dependence};
 use crate::audit::{AuditEvent, AuditSink};
 use crate::policy::acl::ObjectOwnership;
@@ -106,6 +106,22 @@ impl Case {
         }
     }
 
+    /// Marks `flag` if an allowed request would be denied without ACLs.
+    fn note_acl_use(
+        &self,
+        flag: Option<&AclUse>,
+        circumstances: (&RequestContext, &dyn ConditionKeys),
+        question: Question<'_>,
+    ) {
+        let (Some(flag), Some(grants)) = (flag, self.grants.as_deref()) else { return };
+        let request = self.request(grants, (circumstances.0, circumstances.1), question);
+        let mut policies = self.policies(grants);
+        if policies.acls.take().is_some() && decide(&request, &policies).decision == Decision::Deny
+        {
+            flag.mark();
+        }
+    }
+
     /// Decides and reports. Returns the rest of the decision if that needs the object.
     pub(super) fn require(
         &self,
@@ -125,6 +141,7 @@ impl Case {
                 keys: self.copy_keys(requester.keys),
                 access_key: access_key.cloned(),
                 audit: gate.audit.clone(),
+                acl_use: requester.acl_use.cloned(),
             }))),
             (decision, _) => {
                 self.report(
@@ -134,7 +151,11 @@ impl Case {
                     question,
                     verdict,
                 );
-                if decision == Decision::Allow { Ok(None) } else { Err(Refusal::AccessDenied) }
+                if decision != Decision::Allow {
+                    return Err(Refusal::AccessDenied);
+                }
+                self.note_acl_use(requester.acl_use, (requester.context, requester.keys), question);
+                Ok(None)
             }
         }
     }
@@ -206,6 +227,7 @@ pub(crate) struct PendingDecision {
     keys: KeyValues,
     access_key: Option<AccessKeyId>,
     audit: Option<Arc<dyn AuditSink>>,
+    acl_use: Option<AclUse>,
 }
 
 impl PendingDecision {
@@ -216,7 +238,7 @@ impl PendingDecision {
 
     /// Decides on this revision. Reports a denial, and a permission if it `is_final`.
     pub(crate) fn conclude(&self, facts: ObjectFacts<'_>, is_final: bool) -> bool {
-        let Self { case, action, arn, context, keys, access_key, audit } = self;
+        let Self { case, action, arn, context, keys, access_key, audit, acl_use } = self;
         let question = Question { action, arn, object: ObjectState::Read(facts) };
         let verdict = match case.admit(context) {
             Ok(grants) => {
@@ -226,6 +248,9 @@ impl PendingDecision {
         };
         if is_final || verdict.decision != Decision::Allow {
             case.report(audit.as_deref(), access_key.as_ref(), context, question, verdict);
+        }
+        if is_final && verdict.decision == Decision::Allow {
+            case.note_acl_use(acl_use.as_ref(), (context, keys), question);
         }
         verdict.decision == Decision::Allow
     }

@@ -46,7 +46,7 @@ impl Gate {
         keys: &dyn ConditionKeys,
     ) -> Result<Explanation, Refusal> {
         let root = caller.account().map(stand_in).transpose()?;
-        let requester = Requester { caller: root.as_ref().into(), context, keys };
+        let requester = Requester { caller: root.as_ref().into(), context, keys, acl_use: None };
         let mut case = self.case_of_arn(requester.caller, action, arn).await?;
         let snapshot = self.kv.snapshot().await?;
         let reader = |account| GrantsReader::new(&*snapshot, &self.cache, account);

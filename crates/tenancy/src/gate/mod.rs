@@ -2,6 +2,7 @@
 //!
 //! A request costs one look-up: of the resource's record and the caller's tenant together. Their revisions validate the caches.
 
+mod acl_use;
 mod cache;
 mod case;
 mod explain;
@@ -28,6 +29,7 @@ use crate::audit::{AuditSink, ChangeEvent};
 use crate::policy::{ConditionKeys, Decision, KeyValues, RequestContext, Subject};
 use crate::{Authorized, BucketRef, ObjectRef, Principal};
 
+pub use acl_use::AclUse;
 pub(crate) use case::PendingDecision;
 pub use explain::{ExplainedCaller, Explanation};
 pub use key_uses::KeyUse;
@@ -100,13 +102,15 @@ pub struct Requester<'a> {
     pub context: &'a RequestContext,
     /// The condition keys of the request.
     pub keys: &'a dyn ConditionKeys,
+    /// The gate marks it when only an ACL allows the request. That takes a second evaluation.
+    pub acl_use: Option<&'a AclUse>,
 }
 
 impl<'a> Requester<'a> {
     /// For a request that has no condition keys of its own.
     pub fn new(caller: impl Into<Caller<'a>>, context: &'a RequestContext) -> Self {
         static NO_KEYS: KeyValues = KeyValues::new();
-        Self { caller: caller.into(), context, keys: &NO_KEYS }
+        Self { caller: caller.into(), context, keys: &NO_KEYS, acl_use: None }
     }
 }
 
@@ -280,6 +284,17 @@ impl Gate {
     /// Those of the store.
     pub async fn has_tenant(&self, account: types::AccountId) -> Result<bool, Refusal> {
         Ok(account::find(self.kv.as_ref(), account).await?.is_some())
+    }
+
+    /// The tenant that has this e-mail address.
+    ///
+    /// # Errors
+    /// Those of the store.
+    pub async fn tenant_with_email(
+        &self,
+        email: &crate::EmailAddress,
+    ) -> Result<Option<types::AccountId>, Refusal> {
+        Ok(account::with_email(self.kv.as_ref(), email).await?)
     }
 
     /// Whether a principal acts for this tenant.

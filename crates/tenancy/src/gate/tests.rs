@@ -308,7 +308,8 @@ async fn a_decision_that_needs_the_object_keeps_the_requests_keys_and_is_audited
     tenant.set_bucket_policy(statement).await;
     let (context, mut keys) = (RequestContext::at(NOW), KeyValues::new());
     keys.push("aws:referer", "home");
-    let requester = Requester { caller: (&ann).into(), context: &context, keys: &keys };
+    let requester =
+        Requester { caller: (&ann).into(), context: &context, keys: &keys, acl_use: None };
     let proof = tenant.gate.authorize_request::<GetObject>(requester, object()).await;
     let (_, check) = proof.expect("the object decides").into_object();
     drop(keys);

@@ -15,12 +15,33 @@ pub struct RequestContext {
     pub source: Option<IpAddr>,
     /// Whether the client used TLS (`aws:SecureTransport`).
     pub is_secure: bool,
+    /// The client's version of TLS (`s3:TlsVersion`); unknown behind a proxy.
+    pub tls_version: Option<TlsVersion>,
     /// When the request arrived (`aws:CurrentTime`).
     pub time: UnixMillis,
     /// The caller's own condition (`x-amz-expected-bucket-owner`): the gate denies access to a resource of any other account.
     pub expected_owner: Option<AccountId>,
     /// The request's id, for the audit log. Replies spell it as 16 hexadecimal capitals.
     pub request_id: Option<u64>,
+}
+
+/// A version of TLS that the server accepts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TlsVersion {
+    /// TLS 1.2.
+    Tls12,
+    /// TLS 1.3.
+    Tls13,
+}
+
+impl TlsVersion {
+    /// `1.2` or `1.3`.
+    pub fn number(self) -> &'static str {
+        match self {
+            Self::Tls12 => "1.2",
+            Self::Tls13 => "1.3",
+        }
+    }
 }
 
 impl RequestContext {

@@ -23,7 +23,7 @@ mod subject;
 mod tests;
 mod variable;
 
-pub use context::{ConditionKey, ConditionKeys, KeyValues, RequestContext};
+pub use context::{ConditionKey, ConditionKeys, KeyValues, RequestContext, TlsVersion};
 pub use decide::{decide, may_allow};
 pub use document::Policy;
 pub use json::PolicyError;
