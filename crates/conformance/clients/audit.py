@@ -11,7 +11,8 @@ from pathlib import Path
 from typing import Any
 
 import sigv4
-from common import OTHER, OTHER_ACCOUNT, REGION, ROOT, Case, ask, boto, main, request, signed, unique
+from cases import Case, main
+from common import OTHER, OTHER_ACCOUNT, REGION, ROOT, ask, boto, request, signed, unique
 
 FIELDS = """owner bucket time ip requester id operation key uri status code sent size total turn_around referer agent version
 host_id signature cipher authentication host tls access_point acl_required""".split()

@@ -11,7 +11,8 @@ import tempfile
 import time
 from typing import Any
 
-from common import Case, boto, main, md5, unique
+from cases import Case, main
+from common import boto, md5, unique
 from s3_web import INDEX, WEBSITE, publish
 
 LIMIT_S = 120

@@ -21,7 +21,8 @@ from collections.abc import Callable, Iterable, Mapping
 from typing import NoReturn
 
 import dataset
-from common import HOST, KIB, MIB, PART_MIN, ROOT, request
+import pace
+from common import HOST, KIB, MIB, PART_MIN, ROOT, noise, request
 from sigv4 import UNSIGNED, Response, Wire
 
 BUCKET = dataset.BUCKET
@@ -110,10 +111,10 @@ class Writer(Hand):
     def body(self) -> bytes:
         kind = self.chance.random()
         if kind < 0.3:
-            return self.chance.randbytes(self.chance.randrange(0, 8 * KIB))
+            return noise(self.chance, self.chance.randrange(0, 8 * KIB))
         if kind < 0.93:
-            return self.chance.randbytes(self.chance.randrange(9 * KIB, 600 * KIB))
-        return self.chance.randbytes(self.chance.randrange(3 * MIB, 6 * MIB))
+            return noise(self.chance, self.chance.randrange(9 * KIB, 600 * KIB))
+        return noise(self.chance, self.chance.randrange(3 * MIB, 6 * MIB))
 
     def change(self, key: Key, body: bytes | None, ask: Callable[[], Response | None]) -> None:
         """Writes `body`; `ask` gives the last answer, or None when it came to nothing before."""
@@ -153,7 +154,7 @@ class Writer(Hand):
         if kind < 0.1:
             self.change(key, None, lambda: self.ask("DELETE", key.name))
         elif kind < 0.12:
-            bodies = [self.chance.randbytes(PART_MIN), self.chance.randbytes(200 * KIB)]
+            bodies = [noise(self.chance, PART_MIN), noise(self.chance, 200 * KIB)]
             self.change(key, b"".join(bodies), lambda: self.parts(key, bodies))
         else:
             body = self.body()
@@ -161,8 +162,11 @@ class Writer(Hand):
 
     def work(self) -> None:
         while self.run.goes_on():
+            refusals = self.run.figures["slow_downs"]
             self.step()
-            time.sleep(self.chance.random() * 0.2)
+            # Tests limit the count of refusals, so a refused writer keeps the full pace.
+            pause = pace.pause if self.run.figures["slow_downs"] == refusals else time.sleep
+            pause(self.chance.random() * 0.2)
 
 
 class Reader(Hand):
@@ -210,7 +214,7 @@ class Reader(Hand):
     def work(self) -> None:
         while self.run.goes_on():
             self.chance.choice([self.read_base, self.read_base, self.read_changing])()
-            time.sleep(self.chance.random() * 0.1)
+            pace.pause(self.chance.random() * 0.1)
 
 
 def guarded(hand: Writer | Reader) -> None:

@@ -14,6 +14,7 @@ from concurrent.futures import ThreadPoolExecutor
 import boto3
 from botocore.config import Config
 
+import pace
 from common import KIB, REGION, data
 
 TABLE, ITEMS, ITEM_BYTES = "cold", 300, 300 * KIB
@@ -58,7 +59,7 @@ def work(seed: int, stop: str) -> float:
         began = time.monotonic()
         (get if seed else put)(chance.randrange(ITEMS))
         slowest = max(slowest, time.monotonic() - began)
-        time.sleep(chance.random() * 0.2)
+        pace.pause(chance.random() * 0.2)
     return slowest
 
 

@@ -2,7 +2,7 @@
 
     dataset.py fill PREFIX           writes them
     dataset.py check PREFIX          every one must read back byte for byte, in every way of reading
-    dataset.py many COUNT            writes so many objects of 100 KiB, for their weight alone
+    dataset.py many COUNT            writes so many objects of one size, for their weight alone
     dataset.py survey PREFIX         each reads back byte for byte or fails clearly; never wrong bytes
 """
 
@@ -11,17 +11,21 @@ import random
 import sys
 import xml.etree.ElementTree as xml
 from collections.abc import Iterable
-from concurrent.futures import ThreadPoolExecutor
 
-from common import HOST, KIB, MIB, PART_MIN, ROOT, data, request
+from common import HOST, KIB, MIB, PART_MIN, ROOT, SOAK, data, request
 from sigv4 import UNSIGNED, Response, Wire
 
 BUCKET = "dataset"
 NAMESPACE = "{http://s3.amazonaws.com/doc/2006-03-01/}"
 INLINE = [0, 1, 100, 8 * KIB]
-SIZES = INLINE + [8 * KIB + 1, 64 * KIB, 192 * KIB + 1, 777_777, 3 * MIB, 3 * MIB + 1, 6 * MIB + 13]
+SIZES = INLINE + [8 * KIB + 1, 64 * KIB, 192 * KIB + 1, 777_777, 3 * MIB, 3 * MIB + 1]
 SMALL = 30
-PARTS = {"two": [PART_MIN, 11], "three": [PART_MIN + 1, PART_MIN + MIB + 7, 300 * KIB]}
+PARTS = {"two": [PART_MIN, 11]}
+RANGES = 4 if SOAK else 1
+MANY_BYTES = (100 if SOAK else 24) * KIB
+if SOAK:
+    SIZES += [6 * MIB + 13]
+    PARTS |= {"three": [PART_MIN + 1, PART_MIN + MIB + 7, 300 * KIB]}
 
 
 def contents(prefix: str) -> tuple[dict[str, bytes], dict[str, list[bytes]]]:
@@ -65,10 +69,12 @@ def fill(prefix: str) -> None:
 
 
 def many(count: int) -> None:
+    from concurrent.futures import ThreadPoolExecutor
+
     def write(numbers: Iterable[int]) -> None:
         with Wire(HOST) as wire:
             for n in numbers:
-                must(ask(wire, "PUT", f"many/{n}", body=data(100 * KIB, n)))
+                must(ask(wire, "PUT", f"many/{n}", body=data(MANY_BYTES, n)))
 
     with Wire(HOST) as wire:
         created = ask(wire, "PUT", "")
@@ -104,7 +110,7 @@ class Reader:
         chance = random.Random(5)
         for key, body in (whole | {key: b"".join(bodies) for key, bodies in parts.items()}).items():
             self.read(key, body, 200)
-            for _ in range(4 if len(body) > 8 * KIB else 1):
+            for _ in range(4 if len(body) > 192 * KIB else RANGES if len(body) > 8 * KIB else 1):
                 if body:
                     first = chance.randrange(len(body))
                     last = min(len(body) - 1, first + chance.randrange(2 * MIB))

@@ -107,7 +107,7 @@ def main() -> None:
             missing = {"check": check, "refused": refused, "empty": empty}[step](written)
     with open(path, "w", encoding="ascii") as file:
         json.dump(written, file)
-    print(json.dumps({"objects": len(written), "bytes": sum(len(body(n)) for n in written), "missing": missing}))
+    print(json.dumps({"objects": len(written), "bytes": sum(SIZES[n % len(SIZES)] for n in written), "missing": missing}))
 
 
 if __name__ == "__main__":

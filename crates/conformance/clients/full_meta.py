@@ -17,6 +17,8 @@ from sigv4 import UNSIGNED, Response, Wire
 
 BUCKET, CLIENTS, BYTES = "small", 8, 8000
 REFILLS_MAX = 3
+# User metadata near its limit makes each record a quarter larger, so that fewer requests fill the store.
+PADDING = {"x-amz-meta-padding": random.Random(0).randbytes(1000).hex()}
 
 
 def body(number: int) -> bytes:
@@ -24,7 +26,7 @@ def body(number: int) -> bytes:
 
 
 def put(wire: Wire, number: int) -> Response:
-    return wire.ask(request("PUT", f"/{BUCKET}/{number:08}", body=body(number)).sign(ROOT, UNSIGNED))
+    return wire.ask(request("PUT", f"/{BUCKET}/{number:08}", (), PADDING, body(number)).sign(ROOT, UNSIGNED))
 
 
 def is_full(answer: Response) -> bool:
@@ -83,10 +85,11 @@ def check(written: list[int]) -> None:
 
 def empty(written: list[int]) -> list[int]:
     kept, gone = written[::100], [number for at, number in enumerate(written) if at % 100]
+    client = boto()
 
     def delete(part: list[int]) -> None:
         keys = [{"Key": f"{number:08}"} for number in part]
-        answer = boto().delete_objects(Bucket=BUCKET, Delete={"Objects": keys, "Quiet": True})
+        answer = client.delete_objects(Bucket=BUCKET, Delete={"Objects": keys, "Quiet": True})
         assert not answer.get("Errors"), answer["Errors"][:3]
 
     with ThreadPoolExecutor(CLIENTS) as clients:

@@ -10,7 +10,8 @@ import threading
 import time
 from collections.abc import Callable, Container
 
-from common import HOST, KIB, MIB, ROOT, Case, data, main, request, server_status, signed
+from cases import Case, main
+from common import HOST, KIB, MIB, ROOT, data, request, server_status, signed
 from sigv4 import UNSIGNED, Request, Response, Wire
 
 MEMORY_LIMIT_KIB = 512 * KIB
@@ -349,14 +350,14 @@ class Crowds(Hostile):
         eventually(nothing_of_it, "the crowd is gone and has left nothing")
 
     def test_uploads_that_stall_cost_no_memory(self) -> None:
-        wires = []
+        wires, body = [], data(3 * MIB)
         try:
             for n in range(200):
                 wire = Wire(HOST, timeout_s=20)
                 wires.append(wire)
                 wire.send_head(self.put_request(f"stalled/{n}", 64 * MIB))
                 wire.socket.setblocking(False)
-                left = memoryview(data(3 * MIB))
+                left = memoryview(body)
                 while left:
                     try:
                         left = left[wire.socket.send(left) :]

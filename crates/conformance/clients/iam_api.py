@@ -10,7 +10,8 @@ import boto3
 import sigv4
 from botocore.config import Config
 from botocore.exceptions import ClientError
-from common import ENDPOINT, OTHER, REGION, ROOT, ask, boto, main, request, unique
+from cases import main
+from common import ENDPOINT, OTHER, REGION, ROOT, ask, boto, request, unique
 
 READONLY = "arn:aws:iam::aws:policy/readonly"
 ADMIN = "arn:aws:iam::aws:policy/admin"

@@ -9,7 +9,7 @@ The journal has a line when an operation begins and one when it was acknowledged
 if nothing that began after it was acknowledged has been acknowledged itself; anything else is a lost or a
 resurrected write. STATE carries what was found from one round to the next: digest, length and ETag of each key.
 With UC_SAY_503 in the environment, answers that say "come again" are reported, too. With UC_PAUSE_S, each thread
-pauses that long between operations.
+pauses that long between operations, or longer (`pace.py`).
 """
 
 import base64
@@ -25,7 +25,8 @@ import xml.etree.ElementTree as xml
 from collections.abc import Iterable, Mapping
 from typing import NoReturn
 
-from common import HOST, KIB, MIB, PART_MIN, ROOT, request
+import pace
+from common import HOST, KIB, MIB, PART_MIN, ROOT, SOAK, noise, request
 from sigv4 import UNSIGNED, Response, Wire
 
 BUCKET = "load"
@@ -33,6 +34,8 @@ ABSENT = "absent"
 THREADS = 6
 SAY_503 = "UC_SAY_503" in os.environ
 PAUSE_S = float(os.environ.get("UC_PAUSE_S", "0"))
+# A paced load is the background of another scenario: in `make test` it has half as many large bodies and uploads.
+IS_LIGHT = PAUSE_S > 0 and not SOAK
 NAMESPACE = "{http://s3.amazonaws.com/doc/2006-03-01/}"
 
 
@@ -98,11 +101,11 @@ class Writer:
         kind = self.chance.random()
         if kind < 0.55:
             size = self.chance.randrange(0, 8 * KIB + 2)
-        elif kind < 0.92:
+        elif kind < (0.96 if IS_LIGHT else 0.92):
             size = self.chance.randrange(8 * KIB, 400 * KIB)
         else:
             size = self.chance.randrange(MIB, 4 * MIB)
-        return self.chance.randbytes(size)
+        return noise(self.chance, size)
 
     def key(self) -> str:
         if self.chance.random() < 0.2:
@@ -150,7 +153,7 @@ class Writer:
 
     def multipart(self) -> None:
         key = f"parts/{self.number}/{self.chance.randrange(3)}"
-        bodies = [self.chance.randbytes(PART_MIN), self.chance.randbytes(self.chance.randrange(1, 200 * KIB))]
+        bodies = [noise(self.chance, size) for size in (PART_MIN, self.chance.randrange(1, 200 * KIB))]
         started = self.ask("POST", key, [("uploads", "")])
         if not started:
             return
@@ -179,12 +182,12 @@ class Writer:
             self.ask("DELETE", key, upload)
 
     def run(self) -> None:
-        operations = [self.put] * 14 + [self.delete] * 2 + [self.copy] * 2
-        operations += [self.delete_batch, self.multipart, self.abort]
+        operations = [self.put] * 14 + [self.delete] * 2 + [self.copy] * 2 + [self.delete_batch, self.abort]
+        operations = operations * (2 if IS_LIGHT else 1) + [self.multipart]
         try:
             while True:
                 self.chance.choice(operations)()
-                time.sleep(PAUSE_S)
+                pace.pause(PAUSE_S)
         except Gone:
             pass
 

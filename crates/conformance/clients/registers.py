@@ -17,6 +17,7 @@ import time
 import urllib.parse
 from collections.abc import Iterator
 
+import pace
 from common import KIB, ROOT
 from load import Journal
 from sigv4 import Request, Response, Wire
@@ -72,7 +73,10 @@ class Client:
             self.journal.write(key=key, did=did, len=found, began=began, ended=ended, told=told)
         if not told and status != 503:
             print(f"{self.host}: {did} {key}: {answer}", file=sys.stderr, flush=True)
-        time.sleep(self.chance.random() * (0.02 if told else 1))
+        if told:
+            pace.pause(self.chance.random() * 0.02)
+        else:
+            time.sleep(self.chance.random())
 
     def run(self) -> None:
         while not os.path.exists(self.stop):

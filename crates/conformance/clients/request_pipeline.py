@@ -11,7 +11,8 @@ from botocore.auth import SigV4Auth
 from botocore.awsrequest import AWSRequest
 from botocore.credentials import Credentials
 
-from common import REGION, ROOT, main
+from cases import main
+from common import REGION, ROOT
 
 TABLES = os.environ["UC_TABLES"]
 TOKEN, TENANT = os.environ["UC_TOKEN"], os.environ["UC_TENANT"]

@@ -9,7 +9,8 @@ import urllib.request
 from collections.abc import Iterable, Mapping
 from typing import Any
 
-from common import HOST, OTHER, ROOT, Case, ask, boto, data, main, request, signed, unique
+from cases import Case, main
+from common import HOST, OTHER, ROOT, ask, boto, data, request, signed, unique
 from sigv4 import STREAMING, UNSIGNED, UNSIGNED_TRAILER, Identity, Request, Response
 
 DAY = 86_400

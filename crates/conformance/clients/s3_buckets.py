@@ -4,7 +4,8 @@ import datetime
 import threading
 from typing import Any
 
-from common import OTHER, OTHER_ACCOUNT, PART_MIN, Case, boto, data, main, unique
+from cases import Case, main
+from common import OTHER, OTHER_ACCOUNT, PART_MIN, boto, data, unique
 
 
 class Buckets(Case):

@@ -10,7 +10,8 @@ import awscrt.checksums as crt
 from botocore.exceptions import ClientError
 
 import sigv4
-from common import KIB, MIB, PART_MIN, ROOT, Case, ask, boto, data, main, request, signed
+from cases import Case, main
+from common import KIB, MIB, PART_MIN, ROOT, ask, boto, data, request, signed
 
 ALGORITHMS = {
     "CRC32": lambda body: zlib.crc32(body).to_bytes(4, "big"),

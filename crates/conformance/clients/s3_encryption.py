@@ -7,7 +7,8 @@ import hashlib
 import pathlib
 from typing import Any
 
-from common import KIB, PART_MIN, Case, data, main, signed, unique
+from cases import Case, main
+from common import KIB, PART_MIN, data, signed, unique
 
 SSE = "x-amz-server-side-encryption"
 KEY, OTHER_KEY = data(32, 1), data(32, 2)

@@ -5,7 +5,8 @@ import hashlib
 import xml.etree.ElementTree as xml
 from collections.abc import Iterable
 
-from common import HOST, MIB, ROOT, Case, ask, main, request, signed, unique
+from cases import Case, main
+from common import HOST, MIB, ROOT, ask, request, signed, unique
 from sigv4 import Response, Wire
 
 

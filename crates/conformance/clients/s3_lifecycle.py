@@ -5,7 +5,8 @@ from datetime import UTC, datetime, timedelta
 from email.utils import format_datetime
 from typing import Any
 
-from common import OTHER, Case, boto, main, unique
+from cases import Case, main
+from common import OTHER, boto, unique
 
 PAST = datetime(2020, 1, 1, tzinfo=UTC)
 FUTURE = datetime(2200, 1, 1, tzinfo=UTC)

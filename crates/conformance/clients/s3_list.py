@@ -4,7 +4,8 @@ import random
 from collections.abc import Iterable
 from typing import Any
 
-from common import MIB, Case, data, main, signed, unique
+from cases import Case, main
+from common import MIB, data, put_all, signed, unique
 
 ODD = [
     "a",
@@ -272,8 +273,7 @@ class Changing(Case):
         bucket = unique()
         self.s3.create_bucket(Bucket=bucket)
         names = [f"{random.Random(n).randrange(10**6):06}/{n}" for n in range(1234)]
-        for name in names:
-            self.s3.put_object(Bucket=bucket, Key=name, Body=b"")
+        put_all(bucket, ((name, [], b"") for name in names))
         self.assertEqual(self.keys(Bucket=bucket), utf8(names))
         first = self.s3.list_objects_v2(Bucket=bucket)
         self.assertEqual((first["KeyCount"], first["IsTruncated"]), (1000, True))

@@ -7,7 +7,8 @@ from typing import Any
 from unittest import mock
 
 import boto3
-from common import ENDPOINT, OTHER_ACCOUNT, REGION, ROOT, Case, main, md5, signed, unique
+from cases import Case, main
+from common import ENDPOINT, OTHER_ACCOUNT, REGION, ROOT, md5, signed, unique
 
 NOW = datetime.now(timezone.utc).replace(microsecond=0)
 SOON, LATER = NOW + timedelta(days=1), NOW + timedelta(days=2)

@@ -8,7 +8,8 @@ import os
 from collections.abc import Iterable, Mapping
 
 import botocore.session
-from common import HOST, ROOT, Case, ask, main, request, unique
+from cases import Case, main
+from common import HOST, ROOT, ask, request, unique
 from sigv4 import Response
 
 DOMAIN = "store.example"

@@ -6,7 +6,8 @@ import threading
 from collections.abc import Callable, Iterable
 from typing import Any
 
-from common import KIB, MIB, PART_MIN, Case, boto, data, main, md5, signed
+from cases import Case, main
+from common import KIB, MIB, PART_MIN, SOAK, boto, data, md5, put_all, signed
 
 
 class Uploads(Case):
@@ -355,8 +356,7 @@ class Uploads(Case):
     def test_many_parts(self) -> None:
         # More than a page of parts; the sizes are only limited when parts are completed.
         up = self.begin("many")
-        for number in range(1, 1006):
-            self.part(up, number, b"%d" % number)
+        put_all(self.bucket, (("many", self.of(up, partNumber=n), b"%d" % n) for n in range(1, 1006)))
         first = self.s3.list_parts(**up)
         self.assertEqual((len(first["Parts"]), first["IsTruncated"]), (1000, True))
         rest = self.s3.list_parts(**up, PartNumberMarker=first["NextPartNumberMarker"])
@@ -364,7 +364,7 @@ class Uploads(Case):
         self.s3.abort_multipart_upload(**up)
 
     def test_a_hundred_real_parts(self) -> None:
-        bodies = [data(PART_MIN + n % 3, n % 4) for n in range(40)]
+        bodies = [data(PART_MIN + n % 3, n % 4) for n in range(40 if SOAK else 12)]
         self.whole("hundred", bodies)
         whole = b"".join(bodies)
         self.same(self.read("hundred"), whole)

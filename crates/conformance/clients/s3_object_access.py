@@ -5,7 +5,8 @@ from typing import Any
 
 import boto3
 from botocore.config import Config
-from common import ENDPOINT, MIB, OTHER, OTHER_ACCOUNT, ROOT, Case, ask, boto, data, main, md5, request, unique
+from cases import Case, main
+from common import ENDPOINT, MIB, OTHER, OTHER_ACCOUNT, ROOT, ask, boto, data, md5, request, unique
 from sigv4 import Identity, Response
 
 TAGGING = "<Tagging><TagSet><Tag><Key>a</Key><Value>b c</Value></Tag></TagSet></Tagging>"

@@ -5,7 +5,8 @@ import random
 import threading
 from typing import Any
 
-from common import KIB, MIB, Case, boto, data, main, md5, request, ask, signed, unique
+from cases import Case, main
+from common import KIB, MIB, boto, data, md5, request, ask, signed, unique
 
 # Around every border there is: inline, frame, stripe of three, shard file.
 SIZES = [0, 1, 2, 100, 4 * KIB, 8 * KIB - 1, 8 * KIB, 8 * KIB + 1, 64 * KIB - 1, 64 * KIB, 64 * KIB + 1]

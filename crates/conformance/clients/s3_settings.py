@@ -7,7 +7,8 @@ from typing import Any
 
 import boto3
 
-from common import ENDPOINT, OTHER, PART_MIN, REGION, ROOT, Case, boto, data, main, signed, unique
+from cases import Case, main
+from common import ENDPOINT, OTHER, PART_MIN, REGION, ROOT, boto, data, signed, unique
 
 
 class Settings(Case):

@@ -6,7 +6,8 @@ from datetime import datetime, timedelta, timezone
 from typing import Any
 
 import boto3
-from common import ENDPOINT, OTHER, OTHER_ACCOUNT, REGION, ROOT, Case, ask, boto, main, request, signed, unique
+from cases import Case, main
+from common import ENDPOINT, OTHER, OTHER_ACCOUNT, REGION, ROOT, ask, boto, request, signed, unique
 from sigv4 import Identity, Response
 
 OPEN = dict.fromkeys(("BlockPublicAcls", "IgnorePublicAcls", "BlockPublicPolicy", "RestrictPublicBuckets"), False)

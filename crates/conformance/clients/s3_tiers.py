@@ -6,7 +6,7 @@ from datetime import UTC, datetime, timedelta
 from email.utils import parsedate_to_datetime
 from typing import Any
 
-from common import Case, main
+from cases import Case, main
 
 BODY = b"ice" * 10_000
 

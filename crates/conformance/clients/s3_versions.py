@@ -5,7 +5,8 @@ from typing import Any
 
 import boto3
 
-from common import ENDPOINT, KIB, OTHER, REGION, ROOT, Case, boto, data, main, signed, unique
+from cases import Case, main
+from common import ENDPOINT, KIB, OTHER, REGION, ROOT, boto, data, signed, unique
 
 FOREIGN_ID = "J_OZAfQyIV9A8LxVtTgWURQa8T2ABEUb"
 

@@ -6,7 +6,8 @@ import os
 import urllib.parse
 from typing import Any, NamedTuple
 
-from common import HOST, Case, main, signed, unique
+from cases import Case, main
+from common import HOST, signed, unique
 
 WEBSITE = urllib.parse.urlsplit(os.environ["UC_WEBSITE"]).netloc
 APP = "https://app.example.com"

@@ -19,7 +19,8 @@ import boto3
 import sigv4
 from botocore.config import Config
 from botocore.exceptions import ClientError
-from common import ENDPOINT, HOST, OTHER, OTHER_ACCOUNT, REGION, ROOT, Case, ask, boto, main, request, signed, unique
+from cases import Case, main
+from common import ENDPOINT, HOST, OTHER, OTHER_ACCOUNT, REGION, ROOT, ask, boto, request, signed, unique
 
 Keys = dict[str, Any]
 ROOT_KEYS = {"AccessKeyId": ROOT.key_id, "SecretAccessKey": ROOT.secret}

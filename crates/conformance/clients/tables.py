@@ -21,7 +21,8 @@ from botocore.config import Config
 from botocore.credentials import Credentials
 from botocore.exceptions import ClientError
 
-from common import REGION, ROOT, main, unique
+from cases import main
+from common import REGION, ROOT, unique
 
 TABLES = os.environ["UC_TABLES"]
 TOKEN, TENANT = os.environ["UC_TOKEN"], os.environ["UC_TENANT"]

@@ -48,3 +48,4 @@ pub use registers::Registers;
 pub use scratch::Scratch;
 pub use server::{Launch, Refused, Server};
 pub use tenant::Tenant;
+pub use upkeep::back_off;

@@ -8,11 +8,13 @@ use std::time::{Duration, Instant};
 use serde_json::Value;
 
 use crate::clients::{Client, Running};
-use crate::scratch::Scratch;
+use crate::scratch::{Scratch, hurry};
 use crate::server::Server;
 
 /// Longest time without one acknowledgement. A deadline of the server is much shorter.
 const STALL: Duration = Duration::from_secs(120);
+/// Clients keep their full pace this long after a wait for them, because the next step of a test is usually a fault.
+const HURRY: Duration = Duration::from_secs(1);
 
 /// A load that was begun. It goes on until its server is gone.
 #[derive(Debug)]
@@ -21,6 +23,7 @@ pub struct Load {
     journal: PathBuf,
     said: PathBuf,
     state: PathBuf,
+    scratch: PathBuf,
 }
 
 impl Load {
@@ -35,7 +38,7 @@ impl Load {
         let script = Client::script("load.py", server, scratch).arg("run").arg(journal.display());
         // The pause leaves processor time to the servers while a test waits for their timeouts.
         let child = script.env("UC_SAY_503", "1").env("UC_PAUSE_S", "0.05").spawn_to(&said);
-        Self { child, journal, said, state }
+        Self { child, journal, said, state, scratch: scratch.path().to_owned() }
     }
 
     /// How many operations were acknowledged until now.
@@ -60,7 +63,7 @@ impl Load {
         Duration::from_secs_f64(slowest)
     }
 
-    /// Waits until so many more operations were acknowledged.
+    /// Waits until so many more operations were acknowledged. Meanwhile all background clients of its folder have their full pace.
     ///
     /// # Panics
     /// When it ends before, or nothing is acknowledged for two minutes.
@@ -69,7 +72,8 @@ impl Load {
         let wanted = found + more;
         let mut changed_at = Instant::now();
         while found < wanted {
-            std::thread::sleep(Duration::from_millis(20));
+            hurry(&self.scratch, HURRY);
+            std::thread::sleep(Duration::from_millis(50));
             let now = self.acknowledged();
             if now > found {
                 (found, changed_at) = (now, Instant::now());

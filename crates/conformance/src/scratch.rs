@@ -1,6 +1,7 @@
 //! A folder that a test has to itself, on a real disk, gone when the test is.
 
 use std::path::{Path, PathBuf};
+use std::time::{Duration, SystemTime};
 
 use tempfile::TempDir;
 
@@ -55,6 +56,21 @@ impl Scratch {
         std::fs::create_dir_all(&path).expect("a folder in the scratch folder can be made");
         path
     }
+
+    /// Gives the background clients of this folder their full pace for `time` from now. Otherwise they are slow: see `clients/pace.py`.
+    ///
+    /// # Panics
+    /// When its file cannot be written.
+    pub fn hurry(&self, time: Duration) {
+        hurry(self.path(), time);
+    }
+}
+
+/// [`Scratch::hurry`] for the scratch folder at this path.
+pub(crate) fn hurry(scratch: &Path, time: Duration) {
+    let file = std::fs::File::options().create(true).append(true).open(scratch.join("hurry"));
+    let set = file.and_then(|file| file.set_modified(SystemTime::now() + time));
+    set.expect("a file in the scratch folder can be written");
 }
 
 impl Default for Scratch {

@@ -35,6 +35,12 @@ impl Launch {
         Self::subcommand(scratch, "dev").arg("--dir").arg(scratch.data().display().to_string())
     }
 
+    /// [`Self::dev`] for tests whose claim does not concern replicas: `make test` keeps the metadata in a single store, which takes less
+    /// processor time. `make soak` has all five replicas.
+    pub fn light(scratch: &Scratch) -> Self {
+        Self::dev(scratch).arg(format!("--metadata-replicas={}", soak::size(1, 5)))
+    }
+
     /// `undercroft serve` with one `--data` for each of `drives` (names inside `scratch`).
     pub fn serve(scratch: &Scratch, drives: &[&str]) -> Self {
         let path = |name: &str| scratch.path().join(name).display().to_string();
@@ -214,7 +220,19 @@ impl Server {
     /// # Panics
     /// When it does not start.
     pub fn start(scratch: &Scratch) -> Self {
-        match Launch::dev(scratch).start() {
+        Self::start_as(&Launch::dev(scratch))
+    }
+
+    /// The same with [`Launch::light`].
+    ///
+    /// # Panics
+    /// When it does not start.
+    pub fn start_light(scratch: &Scratch) -> Self {
+        Self::start_as(&Launch::light(scratch))
+    }
+
+    fn start_as(launch: &Launch) -> Self {
+        match launch.start() {
             Ok(server) => server,
             Err(refused) => panic!("no start, {}:\n{}", refused.status, refused.said),
         }

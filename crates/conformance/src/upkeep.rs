@@ -20,6 +20,12 @@ const FINDINGS: [&str; 5] = [
     "undercroft_repaired_copies_total",
 ];
 
+/// Sleeps between two polls of a wait that started at `begin`: longer as the wait goes on, because each poll costs the server time.
+pub fn back_off(begin: Instant) {
+    let (shortest, longest) = (Duration::from_millis(20), Duration::from_millis(400));
+    std::thread::sleep((begin.elapsed() / 5).clamp(shortest, longest));
+}
+
 impl Server {
     /// A metric of the admin face, summed over its labels; 0 when there is none.
     ///
@@ -62,7 +68,7 @@ impl Server {
         let (begin, mut rests) = (Instant::now(), 0);
         // Twice in a row: between a step that was under way and the round that was asked for it rests for a moment.
         while rests < 2 {
-            std::thread::sleep(Duration::from_millis(20));
+            back_off(begin);
             let workers = self.workers();
             let worker = &workers[name];
             let is_idle = worker["state"] == "idle" && steps(worker) > before;
@@ -84,7 +90,7 @@ impl Server {
             }
             let log = || self.log();
             assert!(begin.elapsed() < limit, "not well in {limit:?}: {health:#}\n{}", log());
-            std::thread::sleep(Duration::from_millis(50));
+            back_off(begin);
         }
     }
 

@@ -8,12 +8,18 @@ fn script(name: &str, at_least: u32) {
 
 /// Runs a script; it must have run at least so many tests, none failed, none skipped.
 fn script_with_domain(name: &str, at_least: u32, domain: Option<&str>) {
-    script_with_flag(name, at_least, domain, "--kms-keys=one");
+    script_on(name, at_least, domain, |scratch| Launch::light(scratch).arg("--kms-keys=one"));
 }
 
-fn script_with_flag(name: &str, at_least: u32, domain: Option<&str>, flag: &str) {
+/// For scripts whose races and reads after writes must also hold with replicated metadata.
+fn script_on_replicas(name: &str, at_least: u32) {
+    let launch = |scratch: &Scratch| Launch::dev(scratch).arg("--kms-keys=one");
+    script_on(name, at_least, Some("localhost"), launch);
+}
+
+fn script_on(name: &str, at_least: u32, domain: Option<&str>, launch: fn(&Scratch) -> Launch) {
     let scratch = Scratch::with_other_account();
-    let launch = Launch::dev(&scratch).arg(flag);
+    let launch = launch(&scratch);
     let started = match domain {
         Some(domain) => launch.arg(format!("--domain={domain}")).start(),
         None => launch.start(),
@@ -38,7 +44,7 @@ fn buckets() {
 
 #[test]
 fn objects() {
-    script("s3_objects.py", 35);
+    script_on_replicas("s3_objects.py", 35);
 }
 
 #[test]
@@ -63,7 +69,8 @@ fn locks_and_tags() {
 
 #[test]
 fn object_acls_and_forms() {
-    script_with_flag("s3_object_access.py", 9, None, "--signature-v2-headers");
+    let launch = |scratch: &Scratch| Launch::light(scratch).arg("--signature-v2-headers");
+    script_on("s3_object_access.py", 9, None, launch);
 }
 
 #[test]
@@ -93,7 +100,7 @@ fn encryption() {
 
 #[test]
 fn versions() {
-    script("s3_versions.py", 11);
+    script_on_replicas("s3_versions.py", 11);
 }
 
 #[test]

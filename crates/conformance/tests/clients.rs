@@ -21,7 +21,7 @@ fn text(path: &Path) -> String {
 #[test]
 fn aws_cli() {
     let scratch = Scratch::new();
-    let server = Server::start(&scratch);
+    let server = Server::start_light(&scratch);
     let run = |args: &[&str]| aws(&server, &scratch, args).succeed().stdout;
     let tree = scratch.path().join("tree");
     write_tree(&tree, 1);
@@ -97,7 +97,7 @@ fn aws_cli_moves_more_than_the_server_holds_in_memory() {
 #[test]
 fn rclone() {
     let scratch = Scratch::new();
-    let server = Server::start(&scratch);
+    let server = Server::start_light(&scratch);
     let run = |args: &[&str]| {
         Client::system_program("rclone", &server, &scratch)
             .env("RCLONE_CONFIG_UC_TYPE", "s3")
@@ -143,7 +143,7 @@ fn rclone() {
 #[test]
 fn s3cmd() {
     let scratch = Scratch::new();
-    let server = Server::start(&scratch);
+    let server = Server::start_light(&scratch);
     let host = server.s3().trim_start_matches("http://").to_owned();
     let config = scratch.path().join("s3cfg");
     let root = conformance::ROOT;
@@ -196,7 +196,7 @@ fn s3cmd() {
 #[test]
 fn restic() {
     let scratch = Scratch::new();
-    let server = Server::start(&scratch);
+    let server = Server::start_light(&scratch);
     let start = |args: &[&str]| {
         Client::system_program("restic", &server, &scratch)
             .env("RESTIC_REPOSITORY", &format!("s3:{}/backup", server.s3()))

@@ -13,6 +13,7 @@ fn run(class: &str) {
     python.env("PATH", std::env::var_os("PATH").unwrap_or_default());
     python.env("HOME", scratch.folder("home")).env("TMPDIR", scratch.folder("tmp"));
     python.env("AWS_EC2_METADATA_DISABLED", "true").env("UC_BINARY", server_binary());
+    python.env("PYTHONPATH", here.join("clients/startup"));
     let ended = python.output().expect("Python starts: run `cargo xtask setup`");
     assert!(ended.status.success(), "{}", String::from_utf8_lossy(&ended.stderr));
 }

@@ -5,7 +5,7 @@
 
 use std::time::{Duration, Instant};
 
-use conformance::{Client, Launch, Load, Scratch, Server, meta};
+use conformance::{Client, Launch, Load, Scratch, Server, back_off, meta};
 use serde_json::Value;
 
 use crate::lifecycle::await_status;
@@ -60,7 +60,7 @@ fn await_replicas(server: &Server, state: &str, count: usize) {
     while replicas(server, state).len() != count {
         let health = || format!("{:#}\n{}", server.health(), server.log());
         assert!(begin.elapsed() < LIMIT, "there are not {count} in state {state}: {}", health());
-        std::thread::sleep(Duration::from_millis(50));
+        back_off(begin);
     }
 }
 
@@ -76,7 +76,7 @@ fn await_unwell(server: &Server, name: &str) {
             return;
         }
         assert!(begin.elapsed() < LIMIT, "{name} is well: {health:#}\n{}", server.log());
-        std::thread::sleep(Duration::from_millis(50));
+        back_off(begin);
     }
 }
 

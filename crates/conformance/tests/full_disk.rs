@@ -90,6 +90,10 @@ fn full_metadata_refuses_writes_takes_deletes_and_goes_on() {
     let server = launch.start().unwrap_or_else(|refused| panic!("{}", refused.said));
     let step = |name| step_of("full_meta.py", &server, &scratch, name);
     await_status(&server, "healthy");
+    if !soak::is_on() {
+        // Large items bring the store part of the way in few requests.
+        Client::script("cold_table.py", &server, &scratch).arg("fill").succeed();
+    }
     let filled = step("fill");
     assert!(filled["bytes"].as_u64() > Some(50 << 20), "{filled}");
     await_health(&server, |health| {

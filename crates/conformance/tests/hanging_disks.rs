@@ -5,7 +5,8 @@
 use std::time::{Duration, Instant};
 
 use conformance::{
-    Churn, Client, HangingDisk, Launch, Load, Machine, Place, Scratch, Server, check_churn, get,
+    Churn, Client, HangingDisk, Launch, Load, Machine, Place, Scratch, Server, back_off,
+    check_churn, get,
 };
 use serde_json::Value;
 
@@ -27,7 +28,7 @@ fn await_health<T>(server: &Server, find: impl Fn(&Value) -> Option<T>) -> T {
             return found;
         }
         assert!(begin.elapsed() < LIMIT, "{health:#}\n{}", server.log());
-        std::thread::sleep(Duration::from_millis(100));
+        back_off(begin);
     }
 }
 
@@ -133,6 +134,7 @@ fn a_machine_whose_own_replica_hangs_uses_those_of_others() {
         let (server, disk) = &running[machines.iter().position(is_home).expect("its machine")];
         let churn = Churn::start(&format!("churn-{state}"), server, &clients);
         dataset(server, "check", "base");
+        clients.hurry(Duration::from_secs(2));
         disk.hang("drive/meta");
         await_problem(server, "degraded", &drive.id);
         dataset(server, "fill", state);

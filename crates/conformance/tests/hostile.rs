@@ -4,9 +4,9 @@
 use conformance::{Client, Scratch, Server};
 
 /// Runs one class of `clients/hostile.py`.
-fn group(name: &str) {
+fn group(name: &str, start: fn(&Scratch) -> Server) {
     let scratch = Scratch::with_other_account();
-    let mut server = Server::start(&scratch);
+    let mut server = start(&scratch);
     Client::script("hostile.py", &server, &scratch).arg(name).succeed();
     assert!(server.is_up(), "the server is gone: {}", server.log());
     let peak = server.peak_memory_mib();
@@ -18,20 +18,20 @@ fn group(name: &str) {
 
 #[test]
 fn bodies_that_are_not_what_was_said() {
-    group("Bodies");
+    group("Bodies", Server::start_light);
 }
 
 #[test]
 fn clients_that_vanish() {
-    group("Vanishing");
+    group("Vanishing", Server::start);
 }
 
 #[test]
 fn requests_that_are_none() {
-    group("Nonsense");
+    group("Nonsense", Server::start_light);
 }
 
 #[test]
 fn too_many_and_too_slow() {
-    group("Crowds");
+    group("Crowds", Server::start);
 }

@@ -5,7 +5,7 @@ use std::os::unix::fs::PermissionsExt as _;
 use std::process::Command;
 use std::time::{Duration, Instant};
 
-use conformance::{Client, Launch, Scratch, Server, get, metric, server_binary};
+use conformance::{Client, Launch, Scratch, Server, back_off, get, metric, server_binary};
 use serde_json::Value;
 
 fn started(launch: &Launch) -> Server {
@@ -22,7 +22,7 @@ pub(crate) fn await_health(server: &Server, is_wanted: impl Fn(&Value) -> bool) 
             return health;
         }
         assert!(begin.elapsed() < Duration::from_secs(180), "{health:#}");
-        std::thread::sleep(Duration::from_millis(50));
+        back_off(begin);
     }
 }
 
@@ -45,7 +45,7 @@ pub(crate) fn await_page(server: &Server, path: &str, is_wanted: impl Fn(&str) -
             return text;
         }
         assert!(begin.elapsed() < Duration::from_secs(180), "{status}: {text}");
-        std::thread::sleep(Duration::from_millis(50));
+        back_off(begin);
     }
 }
 
@@ -145,7 +145,7 @@ fn sigterm_finishes_what_is_under_way() {
 #[test]
 fn sigterm_does_not_wait_for_ever() {
     let scratch = Scratch::new();
-    let mut server = Server::start(&scratch);
+    let mut server = Server::start_light(&scratch);
     let stalled = Client::script("inflight.py", &server, &scratch).arg("stall");
     let mut stalled = stalled.spawn();
     let status = server.wait(Duration::from_secs(90));
@@ -169,20 +169,17 @@ fn credentials_are_made_once_private_and_random() {
         let field = |name: &str| keys["keys"][0][name].as_str().unwrap_or_default().to_owned();
         let (id, secret) = (field("access_key_id"), field("secret_access_key"));
         assert!(id.len() >= 16 && secret.len() >= 32, "{text}");
-        let check = |server: &Server, secret: &str| {
-            Client::python_program("aws", server, &scratch)
-                .env("AWS_ACCESS_KEY_ID", &id)
-                .env("AWS_SECRET_ACCESS_KEY", secret)
-                .args(&["s3", "ls"])
-                .run()
-                .success()
+        let status = |server: &Server, secret: &str| {
+            let client = Client::script("value.py", server, &scratch).args(&["put", "text"]);
+            let client = client.env("AWS_ACCESS_KEY_ID", &id).env("AWS_SECRET_ACCESS_KEY", secret);
+            client.succeed().report()["status"].clone()
         };
-        assert!(check(&server, &secret));
-        assert!(!check(&server, "another-secret-that-is-long-enough-too"));
+        assert_eq!(status(&server, &secret), 200);
+        assert_eq!(status(&server, "another-secret-that-is-long-enough-too"), 403);
         server.stop();
         let server = started(&launch);
         assert_eq!(std::fs::read_to_string(&file).expect("still there"), text);
-        assert!(check(&server, &secret));
+        assert_eq!(status(&server, &secret), 200);
         let data = server.log();
         assert!(!data.contains("minioadmin"));
         server.stop();

@@ -61,9 +61,17 @@ fn await_repaired(server: &Server) {
     println!("repaired in {:?}", begin.elapsed());
 }
 
+/// Lets the clients work at their full pace.
+fn work_for(scratch: &Scratch, time: Duration) {
+    scratch.hurry(time);
+    std::thread::sleep(time);
+}
+
 fn lose_two(scratch: &Scratch, server: &Server, churn: &mut Churn, two: &[u64]) {
     let names: Vec<String> = two.iter().map(|n| format!("node-{}", n + 1)).collect();
     println!("losing {names:?}");
+    scratch.hurry(Duration::from_secs(2));
+    std::thread::sleep(Duration::from_millis(300));
     for (at_once, number) in [true, false].into_iter().zip(two) {
         remove(scratch, *number, at_once);
     }
@@ -87,7 +95,7 @@ fn two_of_five_lost_or_damaged_again_and_again() {
     let server = Server::start(&scratch);
     Client::script("dataset.py", &server, &scratch).args(&["fill", "base"]).succeed();
     let mut churn = Churn::start(CHURN, &server, &scratch);
-    std::thread::sleep(Duration::from_secs(3));
+    work_for(&scratch, Duration::from_secs(3));
 
     let first = luck.pick(2, 5);
     lose_two(&scratch, &server, &mut churn, &first);
@@ -99,11 +107,11 @@ fn two_of_five_lost_or_damaged_again_and_again() {
         let mut rot = Rot::new(luck.next_u64());
         rot.remember(&a);
         rot.remember(&b);
-        std::thread::sleep(Duration::from_secs(2));
+        work_for(&scratch, Duration::from_secs(2));
         spoil(&mut rot, &a, &b);
         spoil(&mut rot, &b, &a);
         // What is damaged is read, too, before anybody has looked for it.
-        std::thread::sleep(Duration::from_secs(2));
+        work_for(&scratch, Duration::from_secs(2));
         churn.assert_unhurt("damage to two nodes");
         await_repaired(&server);
         churn.assert_unhurt("the repair of damage");

@@ -48,19 +48,20 @@ fn machines_come_fail_return_and_go_and_clients_lose_nothing() {
     let registers = Registers::start_in_a_table(&servers[1..], &clients, &tenant);
     // Meanwhile all keys are replaced, those that every machine has to have among them.
     machines[1].ask(&["key", "rotate", "--keyring"]);
+    let some = soak::size(100, 200);
     let mut load = Load::start("one", &servers[3], &clients);
-    load.await_more(200);
+    load.await_more(some);
     let mut killed = servers.remove(0);
     killed.kill9();
     let lost = Instant::now();
     load.await_more(20);
     println!("clients go on {:?} after the loss of a machine", lost.elapsed());
-    load.await_more(200);
+    load.await_more(some);
     load.assert_at_most_unavailable();
     dataset(&servers[0], &clients, &["check", "base"]);
     servers.insert(0, killed.restart());
     machines[1].await_settled(3, 4);
-    load.await_more(200);
+    load.await_more(some);
     machines[1].await_answer(&["key", "rotations"], |all| *all == serde_json::json!([]));
     let (answered, others) = registers.finish();
     println!("a table answered {answered} requests in one order, and {others} not");
@@ -87,7 +88,7 @@ fn machines_come_fail_return_and_go_and_clients_lose_nothing() {
     }
     println!("a machine was emptied in {:?}", gone.elapsed());
     servers.remove(1).kill9();
-    load.await_more(100);
+    load.await_more(some / 2);
     load.assert_at_most_unavailable();
     machines[0].await_settled(3, 3);
     dataset(&servers[0], &clients, &["check", "base"]);

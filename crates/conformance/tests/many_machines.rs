@@ -9,6 +9,8 @@ use conformance::{Churn, Client, Machine, Place, Scratch, Server, check_churn};
 use crate::lifecycle::await_health;
 
 const LIMIT: Duration = Duration::from_secs(240);
+/// Time for slow clients to reach their full pace.
+const WARM_UP: Duration = Duration::from_millis(400);
 
 /// Machines, and the server of each.
 struct Fleet {
@@ -66,27 +68,31 @@ fn eight_machines_bear_losses_and_changes_and_clients_notice_none() {
     println!("eight machines and two gateways after {:?}", begin.elapsed());
     let mut churns =
         [("one", 0), ("two", 1)].map(|(name, front)| Churn::start(name, &fronts[front], &clients));
-    let mut go_on = |after: &str| {
-        std::thread::sleep(Duration::from_secs(5));
+    let mut go_on = |after: &str, seconds: u64| {
+        std::thread::sleep(Duration::from_secs(soak::size(seconds, 5)) - WARM_UP);
+        // A change that follows at once meets clients at their full pace.
+        clients.hurry(3 * WARM_UP);
+        std::thread::sleep(WARM_UP);
         churns.iter_mut().for_each(|churn| churn.assert_unhurt(after));
         println!("{after} after {:?}", begin.elapsed());
     };
-    go_on("a quiet time");
+    go_on("a quiet time", 2);
 
     // It takes connections, and answers nobody.
     fleet.servers[5].freeze();
-    go_on("a machine froze");
+    go_on("a machine froze", 5);
     fleet.servers[5].wake();
-    go_on("it goes on");
+    go_on("it goes on", 2);
 
     // Writes during the freeze may lack a shard. Like an operator, wait until two losses are safe again.
     fleet.machines[0].await_settled(5, 8);
     for server in fronts.iter().chain(&fleet.servers[..1]) {
         await_health(server, |health| health["drives_may_be_lost_now"] == 2);
     }
+    go_on("two losses are safe", 1);
     fleet.servers[2].kill9();
     fleet.servers[3].kill9();
-    go_on("two machines were killed");
+    go_on("two machines were killed", 5);
     let wiped = &fleet.machines[2];
     let drive = wiped.home.path().join("drive");
     std::fs::remove_dir_all(&drive).expect("it is there");
@@ -95,12 +101,12 @@ fn eight_machines_bear_losses_and_changes_and_clients_notice_none() {
     fleet.servers[2] = accepting.start().expect("it starts with an empty drive");
     fleet.servers[3] = fleet.machines[3].start();
     fleet.machines[0].await_settled(5, 8);
-    go_on("one was wiped, and both are back");
+    go_on("one was wiped, and both are back", 2);
 
     let ninth = fleet.machines[0].invite(Place::Here);
     fleet.join(ninth);
     fleet.machines[0].await_settled(5, 9);
-    go_on("a ninth has come");
+    go_on("a ninth has come", 2);
     let leaving = fleet.machines[0].node();
     fleet.machines[1].ask(&["node", "drain", &leaving]);
     let drained = Instant::now();
@@ -111,7 +117,7 @@ fn eight_machines_bear_losses_and_changes_and_clients_notice_none() {
     }
     fleet.servers.remove(0).kill9();
     fleet.machines.remove(0);
-    go_on("the first was drained and is gone");
+    go_on("the first was drained and is gone", 3);
 
     let figures = churns.map(Churn::finish);
     // Those under way when something was killed: each of six writers has one.
@@ -138,15 +144,19 @@ fn a_drive_of_twice_the_size_holds_twice_the_data_and_no_more_moves_than_has_to(
         println!("skipped: this system lets us mount nothing");
         return;
     }
-    let sized = |machine: Machine, mib| machine.with_a_drive_of(mib).expect("it was possible");
+    let replicas = soak::size(3, 5);
+    let sized = |mut machine: Machine, mib| {
+        machine.launch = machine.launch.arg(format!("--metadata-replicas={replicas}"));
+        machine.with_a_drive_of(mib).expect("it was possible")
+    };
     let mut fleet = Fleet::new(|machine| sized(machine, 1024));
     for _ in 1..6 {
         let next = fleet.machines[0].invite(Place::Here);
         fleet.join(sized(next, 1024));
     }
-    fleet.machines[0].await_settled(5, 6);
+    fleet.machines[0].await_settled(replicas, 6);
     fleet.machines[0].ask(&["class", "set", "STANDARD", "2+1"]);
-    dataset(&fleet.servers[0], &clients, &["many", "2000"]);
+    dataset(&fleet.servers[0], &clients, &["many", soak::size("1500", "2000")]);
     fleet.rebalance();
     let moved = |fleet: &Fleet| -> u64 {
         let done = |server: &Server| server.workers()["rebalance"]["done"].as_u64().unwrap_or(0);
@@ -159,7 +169,7 @@ fn a_drive_of_twice_the_size_holds_twice_the_data_and_no_more_moves_than_has_to(
     let double = fleet.machines[0].invite(Place::Here);
     fleet.join(sized(double, 2048));
     let double = fleet.machines[6].node();
-    fleet.machines[0].await_settled(5, 7);
+    fleet.machines[0].await_settled(replicas, 7);
     let begin = Instant::now();
     let used = loop {
         fleet.rebalance();

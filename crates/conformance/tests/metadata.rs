@@ -5,7 +5,7 @@
 use std::path::PathBuf;
 use std::time::{Duration, Instant};
 
-use conformance::{Client, Launch, Noise, Scratch, Server, check, meta};
+use conformance::{Client, Launch, Noise, Scratch, Server, back_off, check, meta};
 use serde_json::Value;
 
 use crate::lifecycle::await_health;
@@ -47,7 +47,7 @@ fn await_members(server: &Server, wanted: &[(&str, usize)]) {
             return;
         }
         assert!(begin.elapsed() < LIMIT, "not {wanted:?}: {health:#}\n{}", server.log());
-        std::thread::sleep(Duration::from_millis(50));
+        back_off(begin);
     }
 }
 
@@ -106,7 +106,7 @@ fn any_two_folders_may_go_while_running_and_then_another_two() {
         while !two.iter().zip(&before).all(is_new) {
             let health = || format!("{:#}\n{}", server.health(), server.log());
             assert!(begin.elapsed() < LIMIT, "no new replicas: {}", health());
-            std::thread::sleep(Duration::from_millis(50));
+            back_off(begin);
         }
         script("dataset.py", &server, &scratch, &["check", "kept"]);
         server.quiesce(LIMIT);
@@ -204,7 +204,7 @@ fn drives_that_are_away_for_a_while_come_back_with_their_replicas() {
     let begin = Instant::now();
     while server.health()["drives_may_be_lost_now"] != 0 {
         assert!(begin.elapsed() < LIMIT, "{:#}", server.health());
-        std::thread::sleep(Duration::from_millis(50));
+        back_off(begin);
     }
     script("outage.py", &server, &scratch, &["back"]);
     for name in ["a", "b"] {
@@ -458,7 +458,7 @@ fn more_drives_bring_more_replicas() {
                 break;
             }
             assert!(begin.elapsed() < LIMIT, "{drives} drives: {health:#}\n{}", server.log());
-            std::thread::sleep(Duration::from_millis(50));
+            back_off(begin);
         }
         // Files that are made longer than what is in them do not count as such.
         let health = server.health();

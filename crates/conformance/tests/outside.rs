@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use conformance::{Client, Launch, Load, Noise, Scratch, Server, check, get, meta};
+use conformance::{Client, Launch, Load, Noise, Scratch, Server, back_off, check, get, meta};
 use serde_json::{Value, json};
 
 use crate::lifecycle::await_health;
@@ -174,7 +174,7 @@ fn await_tables(postgres: &servers::Postgres, server: &Server, scratch: &Scratch
             )
         };
         assert!(begin.elapsed() < LIMIT, "{}\n{}", late(), server.log());
-        std::thread::sleep(Duration::from_millis(50));
+        back_off(begin);
     }
     assert_eq!(sql(postgres, "SELECT unreadable FROM mirror_state"), "0");
     let nodes = "SELECT string_agg(path, ' ' ORDER BY path) FROM nodes";

@@ -3,7 +3,7 @@
 
 use std::time::{Duration, Instant};
 
-use conformance::{Client, Launch, Scratch, Server, check};
+use conformance::{Client, Launch, Scratch, Server, back_off, check};
 
 use crate::lifecycle::await_status;
 
@@ -25,7 +25,7 @@ fn await_up(server: &Server, wanted: usize) {
             return;
         }
         assert!(begin.elapsed() < Duration::from_secs(20), "{health:#}\n{}", server.log());
-        std::thread::sleep(Duration::from_millis(50));
+        back_off(begin);
     }
 }
 

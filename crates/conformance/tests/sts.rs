@@ -24,7 +24,7 @@ fn directory() -> Slapd {
 fn launch(scratch: &Scratch, url: &str) -> Launch {
     let password = scratch.path().join("ldap.password");
     std::fs::write(&password, "reads\n").expect("it is written");
-    Launch::dev(scratch)
+    Launch::light(scratch)
         .arg(format!("--ldap-url={url}"))
         .arg(format!("--ldap-tenant={}", OTHER.account))
         .arg("--ldap-bind-dn=cn=reader,cn=example")

@@ -41,7 +41,7 @@ fn boto3_and_the_plain_api() {
 #[test]
 fn aws_cli() {
     let scratch = Scratch::new();
-    let server = Server::start(&scratch);
+    let server = Server::start_light(&scratch);
     let run = |args: &[&str]| {
         let client = Client::python_program("aws", &server, &scratch).arg("dynamodb");
         client.args(args).succeed().stdout
@@ -69,7 +69,7 @@ fn aws_cli() {
 #[tokio::test]
 async fn aws_sdk_for_rust() {
     let scratch = Scratch::new();
-    let server = Server::start(&scratch);
+    let server = Server::start_light(&scratch);
     let credentials =
         Credentials::new(ROOT.access_key_id, ROOT.secret_access_key, None, None, "test");
     let config = aws_sdk_dynamodb::Config::builder()
@@ -129,11 +129,10 @@ async fn aws_sdk_for_rust() {
 /// acknowledged is there once, and no money is made or lost.
 #[test]
 fn kills_lose_no_count_and_no_money() {
-    const ROUNDS: u32 = 8;
     let (scratch, mut luck) = (Scratch::new(), Noise::of_this_run());
     let mut server = Server::start(&scratch);
     let mut journals: Vec<String> = Vec::new();
-    for round in 0..ROUNDS {
+    for round in 0..soak::rounds(3, 8) {
         let journal = scratch.path().join(format!("journal-{round}"));
         journals.push(journal.display().to_string());
         let load = Client::script("table_load.py", &server, &scratch);

@@ -5,7 +5,7 @@ use conformance::{Client, Launch, Scratch, get};
 /// Runs a script, which must pass this many tests, against a server with a website listener and a website domain.
 fn script(name: &str, tests: u32) -> String {
     let scratch = Scratch::with_other_account();
-    let launch = Launch::dev(&scratch)
+    let launch = Launch::light(&scratch)
         .arg("--website-listen=127.0.0.1:0")
         .arg("--website-domain=web.localhost");
     let server = launch.start().unwrap_or_else(|refused| panic!("{}", refused.said));
@@ -36,6 +36,6 @@ fn a_browser_uploads_from_another_origin() {
 fn a_website_domain_that_no_listener_would_serve_is_refused() {
     let scratch = Scratch::with_other_account();
     let refused =
-        Launch::dev(&scratch).arg("--website-domain=localhost").start().expect_err("no start");
+        Launch::light(&scratch).arg("--website-domain=localhost").start().expect_err("no start");
     assert!(refused.said.contains("--website-listen"), "{}", refused.said);
 }
