@@ -144,17 +144,13 @@ fn a_drive_of_twice_the_size_holds_twice_the_data_and_no_more_moves_than_has_to(
         println!("skipped: this system lets us mount nothing");
         return;
     }
-    let replicas = soak::size(3, 5);
-    let sized = |mut machine: Machine, mib| {
-        machine.launch = machine.launch.arg(format!("--metadata-replicas={replicas}"));
-        machine.with_a_drive_of(mib).expect("it was possible")
-    };
+    let sized = |machine: Machine, mib| machine.with_a_drive_of(mib).expect("it was possible");
     let mut fleet = Fleet::new(|machine| sized(machine, 1024));
     for _ in 1..6 {
         let next = fleet.machines[0].invite(Place::Here);
         fleet.join(sized(next, 1024));
     }
-    fleet.machines[0].await_settled(replicas, 6);
+    fleet.machines[0].await_settled(5, 6);
     fleet.machines[0].ask(&["class", "set", "STANDARD", "2+1"]);
     dataset(&fleet.servers[0], &clients, &["many", soak::size("1500", "2000")]);
     fleet.rebalance();
@@ -169,7 +165,7 @@ fn a_drive_of_twice_the_size_holds_twice_the_data_and_no_more_moves_than_has_to(
     let double = fleet.machines[0].invite(Place::Here);
     fleet.join(sized(double, 2048));
     let double = fleet.machines[6].node();
-    fleet.machines[0].await_settled(replicas, 7);
+    fleet.machines[0].await_settled(5, 7);
     let begin = Instant::now();
     let used = loop {
         fleet.rebalance();
