@@ -11,6 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import boto3
+import cases
 import common
 import sigv4
 from botocore.exceptions import ClientError
@@ -46,7 +47,7 @@ def client(key: dict[str, str]) -> Any:
     return common.boto(sigv4.Identity(key["access_key_id"], key["secret_access_key"]))
 
 
-class Commands(common.Case):
+class Commands(cases.Case):
     def setUp(self) -> None:
         self.put("k", b"text")
 
@@ -181,4 +182,4 @@ class Commands(common.Case):
 
 
 if __name__ == "__main__":
-    common.main()
+    cases.main()
