@@ -13,14 +13,14 @@
 
 use std::ops::Range;
 
-use aws_lc_rs::aead::{AES_256_GCM, Aad, LessSafeKey, Nonce, UnboundKey};
 use aws_lc_rs::hkdf::{HKDF_SHA256, Prk};
 use types::limits::FRAME_BYTES;
+use zeroize::Zeroizing;
 
 use crate::OpenError;
+use crate::gcm::GcmKey;
+pub use crate::gcm::TAG_BYTES;
 
-/// Bytes that sealing adds to each frame.
-pub const TAG_BYTES: usize = 16;
 /// Plaintext bytes in a full frame.
 pub const PLAIN_FRAME_BYTES: usize = FRAME_BYTES - TAG_BYTES;
 const LABEL: &[u8] = b"undercroft frames 1";
@@ -38,7 +38,7 @@ pub fn plain_range(stored: &Range<u64>, plain_len: u64) -> Range<u64> {
 
 /// Seals and opens the frames of one body.
 pub struct FrameCipher {
-    key: LessSafeKey,
+    key: GcmKey,
     seal_id: [u8; 16],
     plain_len: u64,
 }
@@ -50,8 +50,10 @@ impl FrameCipher {
     /// Never: HKDF yields up to 8 KiB.
     pub fn new(data_key: &[u8; 32], seal_id: [u8; 16], plain_len: u64) -> Self {
         let (secret, info) = (Prk::new_less_safe(HKDF_SHA256, data_key), [LABEL, &seal_id]);
-        let key = secret.expand(&info, &AES_256_GCM).expect("HKDF yields 32 bytes");
-        Self { key: LessSafeKey::new(UnboundKey::from(key)), seal_id, plain_len }
+        let mut key = Zeroizing::new([0; 32]);
+        let derived = secret.expand(&info, HKDF_SHA256).and_then(|output| output.fill(&mut *key));
+        derived.expect("HKDF yields 32 bytes");
+        Self { key: GcmKey::new(&key), seal_id, plain_len }
     }
 
     /// The stored length of the body.
@@ -77,10 +79,8 @@ impl FrameCipher {
     /// Unless `plain` has the frame's length and `sealed` has [`TAG_BYTES`] more.
     pub fn seal(&self, index: u64, plain: &[u8], sealed: &mut [u8]) {
         assert_eq!(plain.len(), self.frame_len(index), "the plaintext fills the frame");
-        let ((nonce, associated), (text, tag)) =
-            (self.inputs(index), sealed.split_at_mut(plain.len()));
-        let done = self.key.seal_out_of_place_scatter(nonce, associated, plain, text, &[], tag);
-        done.expect("the buffer fits the frame");
+        let (nonce, associated) = self.inputs(index);
+        self.key.seal((nonce, &associated), plain, sealed);
     }
 
     /// Opens frame `index` from `sealed` into the start of `room`.
@@ -88,11 +88,9 @@ impl FrameCipher {
     /// # Errors
     /// [`OpenError::Damaged`] unless `sealed` is this frame of this body.
     pub fn open(&self, index: u64, sealed: &[u8], room: &mut [u8]) -> Result<(), OpenError> {
-        let (text, tag) = sealed.split_last_chunk::<TAG_BYTES>().ok_or(OpenError::Damaged)?;
         let plain = room.get_mut(..self.frame_len(index)).ok_or(OpenError::Damaged)?;
         let (nonce, associated) = self.inputs(index);
-        let opened = self.key.open_separate_gather(nonce, associated, text, tag, plain);
-        opened.map_err(|_| OpenError::Damaged)
+        self.key.open((nonce, &associated), sealed, plain)
     }
 
     /// Opens frame `index`, which lies at the start of `room`, where it is.
@@ -102,16 +100,16 @@ impl FrameCipher {
     pub fn open_in_place(&self, index: u64, room: &mut [u8]) -> Result<(), OpenError> {
         let frame = room.get_mut(..self.frame_len(index) + TAG_BYTES).ok_or(OpenError::Damaged)?;
         let (nonce, associated) = self.inputs(index);
-        self.key.open_in_place(nonce, associated, frame).map(|_| ()).map_err(|_| OpenError::Damaged)
+        self.key.open_in_place((nonce, &associated), frame)
     }
 
-    fn inputs(&self, index: u64) -> (Nonce, Aad<[u8; 25]>) {
+    fn inputs(&self, index: u64) -> ([u8; 12], [u8; 25]) {
         let (mut nonce, mut associated) = ([0; 12], [0; 25]);
         nonce[4..].copy_from_slice(&index.to_be_bytes());
         associated[..16].copy_from_slice(&self.seal_id);
         associated[16..24].copy_from_slice(&index.to_be_bytes());
         associated[24] = u8::from(self.frame_len(index.saturating_add(1)) == 0);
-        (Nonce::assume_unique_for_key(nonce), Aad::from(associated))
+        (nonce, associated)
     }
 }
 

@@ -10,6 +10,7 @@
 
 mod customer;
 pub mod frames;
+mod gcm;
 pub mod hex;
 mod keyring;
 mod part;
