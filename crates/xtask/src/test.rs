@@ -19,8 +19,15 @@ use serde::Deserialize;
 /// Programs that run at a time.
 const LANES: usize = 3;
 
-/// Tests that the longest program runs at a time, at least: they mostly wait for processes.
-const CONFORMANCE_THREADS: usize = 3;
+/// The tests of these crates mostly wait for processes, elections and deadlines.
+const MOSTLY_WAITING: [&str; 3] = ["conformance", "kv-raft", "kv-etcd"];
+
+/// Tests that such a program runs at a time, at least.
+const WAITING_THREADS: usize = 4;
+
+/// Makes glibc keep large freed buffers. Faulting them in again takes up to half of the time of tests that move bytes.
+const MALLOC_TUNING: &str =
+    "glibc.malloc.mmap_threshold=33554432:glibc.malloc.trim_threshold=268435456";
 
 /// The longest programs, longest first: they begin first, so that none of them is left alone at the end.
 const LONGEST: [&str; 9] = [
@@ -46,9 +53,9 @@ pub(crate) struct TestArgs {
     /// Seed of a soak, to repeat what one has found. [default: random]
     #[arg(long, requires = "soak")]
     seed: Option<u64>,
-    /// Also run `cargo xtask verify`, on processor time that the tests leave idle.
+    /// Compile all targets with clippy, and deny its warnings.
     #[arg(long)]
-    verify: bool,
+    clippy: bool,
 }
 
 /// One line of cargo's messages, as far as it counts here.
@@ -89,9 +96,12 @@ impl Program {
         is_test.then(|| Self { name: format!("{package}/{}", target.name), dir, executable })
     }
 
+    fn package(&self) -> &str {
+        self.name.split('/').next().unwrap_or_default()
+    }
+
     fn rank(&self) -> usize {
-        let package = self.name.split('/').next();
-        LONGEST.iter().position(|long| package == Some(long)).unwrap_or(LONGEST.len())
+        LONGEST.iter().position(|long| self.package() == *long).unwrap_or(LONGEST.len())
     }
 }
 
@@ -99,7 +109,7 @@ impl Program {
 pub(crate) fn run(root: &Path, args: &TestArgs) -> anyhow::Result<()> {
     let (installed, built) = std::thread::scope(|scope| {
         let installing = scope.spawn(|| crate::setup::run(root));
-        let built = build(root);
+        let built = build(root, args.clippy);
         (installing.join(), built)
     });
     installed.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
@@ -114,11 +124,6 @@ pub(crate) fn run(root: &Path, args: &TestArgs) -> anyhow::Result<()> {
     let waiting = Mutex::new(VecDeque::from(programs));
     let failed = Mutex::new(Vec::new());
     std::thread::scope(|scope| {
-        scope.spawn(|| {
-            if args.verify && !verify(root) {
-                lock(&failed).push(Failure { name: "verify".to_owned(), panics: String::new() });
-            }
-        });
         for _ in 0..LANES {
             scope.spawn(|| {
                 while let Some(program) = next(&waiting) {
@@ -159,15 +164,6 @@ fn panics(output: &str) -> String {
     starts.flat_map(panic).map(cut).collect()
 }
 
-/// Runs `verify` at the lowest priority; whether it passed.
-fn verify(root: &Path) -> bool {
-    let status = std::env::current_exe().and_then(|xtask| {
-        Command::new("nice").args(["-n", "19"]).arg(xtask).arg("verify").current_dir(root).status()
-    });
-    let status = status.inspect_err(|error| eprintln!("verify does not run: {error}"));
-    status.is_ok_and(|status| status.success())
-}
-
 fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(std::sync::PoisonError::into_inner)
 }
@@ -182,18 +178,14 @@ fn random_seed() -> u64 {
 }
 
 /// Compiles all test programs; compiler messages go to the terminal.
-fn build(root: &Path) -> anyhow::Result<Vec<Program>> {
+fn build(root: &Path, with_clippy: bool) -> anyhow::Result<Vec<Program>> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
-    command.args([
-        "test",
-        "--workspace",
-        "--profile=quick",
-        "--lib",
-        "--bins",
-        "--tests",
-        "--no-run",
-    ]);
+    command.args(["build", "--workspace", "--profile=quick", "--lib", "--bins", "--tests"]);
+    if with_clippy {
+        // Cargo keeps the output of each wrapper apart, so no crate passes as checked because plain rustc has built it.
+        command.env("RUSTC_WORKSPACE_WRAPPER", root.join(".cargo/clippy.sh")).arg("--all-targets");
+    }
     command.args(["--message-format", "json-render-diagnostics"]).current_dir(root);
     let output = command.stderr(Stdio::inherit()).output().context("cargo does not run")?;
     if !output.status.success() {
@@ -209,9 +201,15 @@ fn execute(program: Program, filter: Option<&str>, seed: Option<u64>) -> Option<
     let started = Instant::now();
     let mut command = Command::new(&program.executable);
     command.args(filter).current_dir(&program.dir).env("CARGO_MANIFEST_DIR", &program.dir);
-    if program.rank() == 0 && std::env::var_os("RUST_TEST_THREADS").is_none() {
+    // The clients that conformance starts keep their defaults.
+    if program.package() != "conformance" {
+        command.env("GLIBC_TUNABLES", MALLOC_TUNING);
+    }
+    if MOSTLY_WAITING.contains(&program.package())
+        && std::env::var_os("RUST_TEST_THREADS").is_none()
+    {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
-        command.env("RUST_TEST_THREADS", cores.max(CONFORMANCE_THREADS).to_string());
+        command.env("RUST_TEST_THREADS", cores.max(WAITING_THREADS).to_string());
     }
     if let Some(seed) = seed {
         command.env("SOAK_SEED", seed.to_string());
