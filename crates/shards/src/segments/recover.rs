@@ -136,8 +136,9 @@ fn load_one(
             drive.disk.remove(&path).map_err(|e| OpenError::io("remove", &path, &e))?;
         }
         Loaded::Open(scan) => {
-            if scan.skipped > 0 {
-                tracing::warn!(path = %path.display(), bytes = scan.skipped, "torn records left out");
+            let bytes = scan.torn_bytes(number);
+            if bytes > 0 {
+                tracing::warn!(path = %path.display(), bytes, "torn records left out");
             }
             let segment = add_scanned(drive, segments, number, salt, &scan);
             dead.extend(scan.deletes.iter().map(|(_, record)| (segment.clone(), *record)));

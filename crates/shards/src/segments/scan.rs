@@ -1,6 +1,6 @@
 //! Reading a segment without its footer: record by record, and on past what is damaged.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 
 use bytes::Bytes;
@@ -33,10 +33,18 @@ pub(crate) struct Scan {
     /// End of the last record.
     pub(crate) end: u64,
     /// Bytes before `end` that are no record.
-    pub(crate) skipped: u64,
+    skipped: u64,
 }
 
 impl Scan {
+    /// The skipped bytes of segment `number` that its deletes do not explain: a deleted shard may leave a hole.
+    pub(crate) fn torn_bytes(&self, number: u64) -> u64 {
+        let found: BTreeSet<u32> = self.shards.iter().map(|shard| shard.number).collect();
+        let dead = self.deletes.iter().map(|(_, dead)| dead);
+        let holes = dead.filter(|dead| dead.segment == number && !found.contains(&dead.number));
+        self.skipped.saturating_sub(holes.map(|dead| u64::from(dead.bytes)).sum())
+    }
+
     /// The shard records by id.
     pub(crate) fn entries(&self) -> BTreeMap<ShardId, IndexEntry> {
         self.shards.iter().map(|entry| (entry.header.id, *entry)).collect()
@@ -199,5 +207,36 @@ impl Window<'_> {
             Some(have) if have >= len => Ok(self.bytes.slice(from..from + len)),
             _ => Err(io::ErrorKind::UnexpectedEof.into()),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use types::{BlobId, CopyId, SessionId};
+
+    use super::*;
+
+    #[test]
+    fn only_the_holes_of_deleted_shards_are_not_torn() {
+        let blob = BlobId { session: SessionId::new(1), sequence: 1 };
+        let id = ShardId { blob, index: 0, copy: CopyId::new(1) };
+        let header = ShardHeader {
+            id,
+            data_shards: 1,
+            parity_shards: 0,
+            blob_len: 1,
+            payload_len: 1,
+            home: 0,
+        };
+        let delete = |segment, number, bytes| (id, DeadRecord { segment, number, bytes });
+        let (punched, still_whole, elsewhere) =
+            (delete(7, 0, 100), delete(7, 1, 20), delete(6, 0, 3));
+        let scan = |skipped| Scan {
+            shards: vec![IndexEntry { header, number: 1, offset: 0 }],
+            deletes: vec![punched, still_whole, elsewhere],
+            skipped,
+            ..Scan::default()
+        };
+        assert_eq!([100, 164].map(|skipped| scan(skipped).torn_bytes(7)), [0, 64]);
     }
 }
