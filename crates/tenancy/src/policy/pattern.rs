@@ -191,6 +191,8 @@ impl ArnPattern {
         match (self.fields.as_slice(), self.rest.0.as_slice()) {
             ([], [PatternPart::Text(name)]) => return arn == name,
             ([], [PatternPart::Text(start), PatternPart::Many]) => return arn.starts_with(start),
+            // Resolving a variable allocates.
+            ([], [PatternPart::Text(start), ..]) if !arn.starts_with(start) => return false,
             _ => {}
         }
         let matches = |pattern: &TextPattern, text: &str| {
