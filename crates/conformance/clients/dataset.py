@@ -2,7 +2,7 @@
 
     dataset.py fill PREFIX           writes them
     dataset.py check PREFIX          every one must read back byte for byte, in every way of reading
-    dataset.py many COUNT            writes so many objects of one size, for their weight alone
+    dataset.py many COUNT            writes so many objects of 100 KiB, for their weight alone
     dataset.py survey PREFIX         each reads back byte for byte or fails clearly; never wrong bytes
 """
 
@@ -22,7 +22,6 @@ SIZES = INLINE + [8 * KIB + 1, 64 * KIB, 192 * KIB + 1, 777_777, 3 * MIB, 3 * MI
 SMALL = 30
 PARTS = {"two": [PART_MIN, 11]}
 RANGES = 4 if SOAK else 1
-MANY_BYTES = (100 if SOAK else 24) * KIB
 if SOAK:
     SIZES += [6 * MIB + 13]
     PARTS |= {"three": [PART_MIN + 1, PART_MIN + MIB + 7, 300 * KIB]}
@@ -74,7 +73,7 @@ def many(count: int) -> None:
     def write(numbers: Iterable[int]) -> None:
         with Wire(HOST) as wire:
             for n in numbers:
-                must(ask(wire, "PUT", f"many/{n}", body=data(MANY_BYTES, n)))
+                must(ask(wire, "PUT", f"many/{n}", body=data(100 * KIB, n)))
 
     with Wire(HOST) as wire:
         created = ask(wire, "PUT", "")

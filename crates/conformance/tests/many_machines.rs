@@ -152,7 +152,7 @@ fn a_drive_of_twice_the_size_holds_twice_the_data_and_no_more_moves_than_has_to(
     }
     fleet.machines[0].await_settled(5, 6);
     fleet.machines[0].ask(&["class", "set", "STANDARD", "2+1"]);
-    dataset(&fleet.servers[0], &clients, &["many", soak::size("1500", "2000")]);
+    dataset(&fleet.servers[0], &clients, &["many", "2000"]);
     fleet.rebalance();
     let moved = |fleet: &Fleet| -> u64 {
         let done = |server: &Server| server.workers()["rebalance"]["done"].as_u64().unwrap_or(0);
