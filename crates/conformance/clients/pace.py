@@ -8,7 +8,9 @@ import time
 
 from common import SOAK
 
-SLOWDOWN = 6
+SLOWDOWN = 3
+# Slow clients all rest during the same half of each period. The server then sees a quiet time, and stops throttling its workers.
+PERIOD_S = 3
 
 
 def is_hurried() -> bool:
@@ -19,8 +21,10 @@ def is_hurried() -> bool:
 
 
 def pause(seconds: float) -> None:
-    """Sleeps between two requests: this long at the full pace, otherwise up to SLOWDOWN times as long."""
+    """Sleeps between two requests: this long at the full pace, otherwise SLOWDOWN times as long and until the end of a rest."""
     for _ in range(SLOWDOWN):
         time.sleep(seconds)
         if is_hurried():
             return
+    while time.monotonic() % PERIOD_S < PERIOD_S / 2 and not is_hurried():
+        time.sleep(0.05)

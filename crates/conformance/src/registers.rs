@@ -3,6 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
+use std::time::{Duration, Instant};
 
 use serde_json::Value;
 use sim::{Content, Event, What};
@@ -11,6 +12,10 @@ use crate::clients::{Client, Running};
 use crate::scratch::Scratch;
 use crate::server::Server;
 use crate::tenant::Tenant;
+use crate::upkeep::back_off;
+
+/// Longest time until the first request is in the journal.
+const START_LIMIT: Duration = Duration::from_secs(120);
 
 /// Some that were begun.
 #[derive(Debug)]
@@ -22,7 +27,7 @@ pub struct Registers {
 }
 
 impl Registers {
-    /// Begins, with clients of each of `servers`, at least one.
+    /// Begins, with clients of each of `servers`, at least one, and waits for their first request.
     ///
     /// # Panics
     /// When they cannot be started.
@@ -53,7 +58,14 @@ impl Registers {
         script = script.arg(journal.display()).arg(stop.display());
         let script = servers.iter().fold(script, |script, server| script.arg(endpoint(server)));
         let script = env.iter().fold(script, |script, (name, value)| script.env(name, value));
-        Self { child: script.spawn_to(&said), journal, stop, said }
+        let (mut child, begin) = (script.spawn_to(&said), Instant::now());
+        // A fault must not precede the creation of their bucket or table.
+        while journal.metadata().map_or(0, |found| found.len()) == 0 {
+            let is_running = child.ended().is_none() && begin.elapsed() < START_LIMIT;
+            assert!(is_running, "the clients do not begin: {:?}", std::fs::read_to_string(&said));
+            back_off(begin);
+        }
+        Self { child, journal, stop, said }
     }
 
     /// Ends them. How many requests were answered, and how many were not.

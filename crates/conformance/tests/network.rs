@@ -56,7 +56,7 @@ fn whoever_is_cut_off_serves_nothing_stale_and_the_others_go_on() {
     // Of all of them, also of the one that is cut off.
     let registers = Registers::start(&servers, &clients);
     // The full pace lasts through the election, when a stale answer is most likely.
-    let before_cut = Duration::from_secs(soak::size(1, 3));
+    let before_cut = Duration::from_secs(3);
     clients.hurry(before_cut + Duration::from_secs(4));
     std::thread::sleep(before_cut);
     network.cut(cut + 1);
