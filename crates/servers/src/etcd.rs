@@ -98,6 +98,8 @@ fn spawn(arguments: &[String]) -> Child {
     // `setpriv` makes the system end the member with the thread that started it.
     let mut command = Command::new("setpriv");
     command.args(["--pdeathsig", "KILL", etcd]).args(arguments);
+    // Idle threads of Go's scheduler spin, and its collector runs often on a small heap.
+    command.env("GOMAXPROCS", "1").env("GOGC", "400");
     command.stdin(Stdio::null()).stdout(Stdio::null()).stderr(Stdio::null());
     command.spawn().expect("setpriv and etcd are there: `cargo xtask setup` installs them")
 }
@@ -133,7 +135,7 @@ impl Etcd {
     }
 
     fn spawn(count: usize, extra: &[&str]) -> Self {
-        let dir = tempfile::Builder::new().prefix("uc-etcd").tempdir().expect("a directory");
+        let dir = soak::scratch();
         let ports = free_ports(2 * count);
         let (clients, peers) = ports.split_at(count);
         let url = |port: &u16| format!("http://127.0.0.1:{port}");

@@ -1,4 +1,4 @@
-//! Real servers of other people's for tests and measurements: PostgreSQL, etcd, OpenLDAP and Pebble as the system's packages have them
+//! Real servers of other people's for tests: PostgreSQL, etcd, OpenLDAP and Pebble as the system's packages have them
 //! (`cargo xtask setup` brings them), each in a directory of its own that goes away. They end with the value that
 //! stands for them, and with this process, however that ends. It is not linked into the product.
 // A test program stands outside of the product's runtime: it has a clock, processes and files of its own.

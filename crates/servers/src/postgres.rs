@@ -1,9 +1,10 @@
 //! A real PostgreSQL: Debian's package, in a temporary directory, on a unix socket there.
 
-use std::io;
+use std::io::{self, Write as _};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Child, ChildStdin, Command, Stdio};
+use std::sync::LazyLock;
 
 /// Starts what follows, waits for the end of its own input, and ends what it started.
 const KEEPER: &str =
@@ -46,11 +47,39 @@ fn command(program: &str) -> Vec<String> {
         .collect()
 }
 
-fn run(mut words: Vec<String>, arguments: &[&str], dir: &Path) {
-    words.extend(arguments.iter().map(|text| (*text).to_owned()));
-    let program = words.remove(0);
-    let done = Command::new(program).args(&words).current_dir(dir).output().expect("runs");
+/// An empty directory that belongs to the server's user.
+fn home() -> tempfile::TempDir {
+    let dir = soak::scratch();
+    if is_root() {
+        std::os::unix::fs::chown(dir.path(), Some(NOBODY), Some(NOBODY)).expect("is ours");
+    }
+    dir
+}
+
+/// Runs a program in `dir` and returns its output.
+fn run(words: &[String], arguments: &[&str], dir: &Path) -> Vec<u8> {
+    let mut command = Command::new(&words[0]);
+    let done = command.args(&words[1..]).args(arguments).current_dir(dir).output().expect("runs");
     assert!(done.status.success(), "{words:?}: {}", String::from_utf8_lossy(&done.stderr));
+    done.stdout
+}
+
+/// A tar archive of a new data directory. `initdb` takes a second, so each process runs it once.
+static NEW_DATA: LazyLock<Vec<u8>> = LazyLock::new(|| {
+    let dir = home();
+    let access = ["--auth=trust", "--username=uc"];
+    let format = ["--no-locale", "--encoding=UTF8", "--wal-segsize=1"];
+    let arguments = [&["--no-sync", "-D", "data"][..], &access, &format].concat();
+    run(&command("initdb"), &arguments, dir.path());
+    run(&["tar".to_owned()], &["-cf", "-", "data"], dir.path())
+});
+
+fn unpack(archive: &[u8], dir: &Path) {
+    let mut command = Command::new("tar");
+    command.args(["-xpf", "-"]).current_dir(dir).stdin(Stdio::piped());
+    let mut tar = command.spawn().expect("tar runs");
+    let written = tar.stdin.take().expect("is piped").write_all(archive);
+    assert!(tar.wait().expect("tar ends").success(), "tar failed; its input: {written:?}");
 }
 
 impl Postgres {
@@ -59,21 +88,8 @@ impl Postgres {
     /// # Panics
     /// When it is not installed, or does not start.
     pub fn start() -> Self {
-        Self::start_with(&["--encoding=UTF8"])
-    }
-
-    /// Makes one with these arguments of `initdb`, and starts it.
-    ///
-    /// # Panics
-    /// As [`Self::start`].
-    pub fn start_with(arguments: &[&str]) -> Self {
-        let dir = tempfile::Builder::new().prefix("uc-pg").tempdir().expect("a directory");
-        if is_root() {
-            std::os::unix::fs::chown(dir.path(), Some(NOBODY), Some(NOBODY)).expect("is ours");
-        }
-        let data = dir.path().join("data").display().to_string();
-        let fixed = ["--no-sync", "--auth=trust", "--username=uc", "--no-locale", "-D", &data];
-        run(command("initdb"), &[&fixed, arguments].concat(), dir.path());
+        let dir = home();
+        unpack(&NEW_DATA, dir.path());
         let mut server = Self { dir, keeper: None };
         server.resume(&[]);
         server

@@ -1,4 +1,4 @@
-//! How much of a long search a run of the tests makes.
+//! How much of a long search a run of the tests makes, and where it keeps its files.
 //!
 //! `make test` makes a share of each search, with a fixed seed. `make soak` makes all of it, with a random seed that it prints.
 //! Only tests use this crate.
@@ -14,6 +14,10 @@ use std::str::FromStr;
 
 /// Seed of `make test`.
 const FIXED_SEED: u64 = 20_261_223;
+
+/// The file system in memory, and the free bytes that it needs to take the files of all tests.
+const MEMORY: &str = "/dev/shm";
+const MEMORY_MIN_BYTES: u64 = 4 << 30;
 
 /// The value of a variable.
 ///
@@ -54,6 +58,20 @@ pub fn cases(one_in: u64) -> impl Iterator<Item = u64> {
 /// Whether a search over numbered cases makes this one: each in a soak, else one in `one_in`, at equal distances.
 pub fn makes(case: u64, one_in: u64) -> bool {
     is_on() || case % one_in.max(1) == FIXED_SEED % one_in.max(1)
+}
+
+/// A temporary directory for a test that syncs often and does not depend on the file system.
+///
+/// `make test` puts it in memory if there is room, which saves the kernel's work for each sync. `make soak` puts it on a disk.
+///
+/// # Panics
+/// When the directory cannot be created.
+pub fn scratch() -> tempfile::TempDir {
+    let free = rustix::fs::statvfs(MEMORY).map_or(0, |room| room.f_bavail * room.f_frsize);
+    let mut builder = tempfile::Builder::new();
+    builder.prefix("uc-");
+    let in_memory = (!is_on() && free >= MEMORY_MIN_BYTES).then(|| builder.tempdir_in(MEMORY));
+    in_memory.and_then(Result::ok).unwrap_or_else(|| builder.tempdir().expect("a directory"))
 }
 
 #[cfg(test)]

@@ -8,10 +8,10 @@ use super::workspace::Workspace;
 const CRATES: &[(&str, u32, &str)] = &[
     ("types", 0, ""),
     ("runtime", 0, "types"),
-    ("servers", 0, ""),
     ("soak", 0, ""),
     ("settings", 0, ""),
     ("md5-lanes", 0, ""),
+    ("servers", 1, "soak"),
     ("container", 1, "settings"),
     ("otlp", 1, "types runtime"),
     ("outbound", 1, "runtime"),
