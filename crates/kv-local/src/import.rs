@@ -241,7 +241,7 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn a_store_that_was_filled_goes_on_from_there_and_is_the_same_after_a_restart() {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = soak::scratch();
         let mut store = open(dir.path()).expect("opens");
         let mut watcher = store.watch(&key("/"), Revision(0)).await.expect("watches");
         let mut import = store.import().await.expect("begins");
@@ -282,7 +282,7 @@ mod tests {
     #[tokio::test(flavor = "multi_thread")]
     async fn a_store_whose_filling_was_given_up_serves_nothing_and_is_not_opened() {
         for applied in [false, true] {
-            let dir = tempfile::tempdir().expect("a directory");
+            let dir = soak::scratch();
             let store = open(dir.path()).expect("opens");
             let mut import = store.import().await.expect("begins");
             if applied {
@@ -300,7 +300,7 @@ mod tests {
 
     #[tokio::test(flavor = "multi_thread")]
     async fn what_cannot_be_finished_says_so() {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = soak::scratch();
         let store = open(dir.path()).expect("opens");
         let mut import = store.import().await.expect("begins");
         import.apply(vec![event("/a", Some("1"), 30)]).await.expect("applies");
@@ -309,7 +309,7 @@ mod tests {
         assert!(store.get(&key("/a")).await.is_err());
 
         for session_only in [true, false] {
-            let dir = tempfile::tempdir().expect("a directory");
+            let dir = soak::scratch();
             let store = open(dir.path()).expect("opens");
             store.open_session(SESSION, "x", UnixMillis(1)).await.expect("a session");
             if !session_only {
@@ -319,7 +319,7 @@ mod tests {
             commit(&store, 2, "/b").await.expect("goes on as before");
         }
 
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = soak::scratch();
         let store = open(dir.path()).expect("opens");
         let mut import = store.import().await.expect("begins");
         store.close(std::time::Duration::from_secs(60)).await.expect("closes");

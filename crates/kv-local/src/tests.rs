@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::io::{BufRead, BufReader};
+use std::os::unix::fs::FileExt as _;
 use std::path::PathBuf;
 use std::process::{Command, Stdio};
 
@@ -95,7 +96,7 @@ async fn must(store: &Lsm, sequence: u64, batch: Batch) -> Revision {
 async fn conforms() {
     let dirs = Mutex::new(Vec::new());
     kv_testing::conformance::run(|| async {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = soak::scratch();
         let store = open(dir.path());
         dirs.lock().push(dir);
         store as Arc<dyn Kv>
@@ -107,7 +108,7 @@ async fn conforms() {
 async fn histories_are_linearizable() {
     let mut dirs = Vec::new();
     linear::run_until_refused(|| {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = soak::scratch();
         let store = open(dir.path());
         dirs.push(dir);
         store
@@ -436,10 +437,26 @@ fn files(dir: &Path, found: &mut Vec<PathBuf>) {
     }
 }
 
+/// The bytes of a file without the zeroes at its end, of which a journal has 64 MiB.
+fn used_bytes(path: &Path) -> Vec<u8> {
+    let file = std::fs::File::open(path).expect("opens");
+    let (zeroes, mut block) = (vec![0; 1 << 16], vec![0; 1 << 16]);
+    let mut bytes = Vec::new();
+    for at in (0..file.metadata().expect("has a length").len()).step_by(block.len()) {
+        let len = file.read_at(&mut block, at).expect("reads");
+        if block[..len] != zeroes[..len] {
+            bytes.resize(at as usize, 0);
+            bytes.extend_from_slice(&block[..len]);
+        }
+    }
+    bytes.truncate(bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1));
+    bytes
+}
+
 /// Every file of a closed store, damaged in the middle: never a wrong value, never a panic.
 #[tokio::test(flavor = "multi_thread")]
 async fn damaged_files_give_errors_and_no_wrong_values() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = soak::scratch();
     let options = LsmOptions { memtable_bytes: 64 << 10, ..LsmOptions::default() };
     let store = Lsm::open(dir.path(), Runtime::real(), options.clone()).expect("opens");
     store.open_session(SESSION, "", UnixMillis(0)).await.expect("a session");
@@ -451,20 +468,19 @@ async fn damaged_files_give_errors_and_no_wrong_values() {
     files(&dir.path().join("fjall"), &mut all);
     let (mut refused, mut read) = (0, 0);
     for path in all {
-        let good = std::fs::read(&path).expect("reads");
-        let used = good.iter().rposition(|byte| *byte != 0).unwrap_or(0);
+        let good = used_bytes(&path);
+        let used = good.len().saturating_sub(1);
         if used == 0 || path.ends_with("lock") {
             continue;
         }
         for at in [0, used / 2, used] {
-            let copy = tempfile::tempdir().expect("a directory");
+            let copy = soak::scratch();
             let mut copying = Command::new("cp");
             copying.arg("-r").arg(dir.path().join("fjall")).arg(copy.path());
             assert!(copying.status().expect("copies").success());
             let inside = path.strip_prefix(dir.path()).expect("is inside");
-            let mut bad = good.clone();
-            bad[at] ^= 0x40;
-            std::fs::write(copy.path().join(inside), bad).expect("writes");
+            let bad = std::fs::File::options().write(true).open(copy.path().join(inside));
+            bad.expect("opens").write_all_at(&[good[at] ^ 0x40], at as u64).expect("writes");
             let Ok(store) = Lsm::open(copy.path(), Runtime::real(), options.clone()) else {
                 refused += 1;
                 continue;
@@ -490,13 +506,7 @@ fn contents(dir: &Path) -> BTreeMap<PathBuf, Vec<u8>> {
     let mut all = Vec::new();
     files(dir, &mut all);
     all.retain(|path| !path.ends_with("lock"));
-    let read = |path: PathBuf| {
-        let mut bytes = std::fs::read(&path).expect("reads");
-        let used = bytes.iter().rposition(|byte| *byte != 0).map_or(0, |last| last + 1);
-        bytes.truncate(used);
-        (path, bytes)
-    };
-    all.into_iter().map(read).collect()
+    all.into_iter().map(|path| (path.clone(), used_bytes(&path))).collect()
 }
 
 fn directories(dir: &Path, found: &mut Vec<PathBuf>) {
@@ -528,7 +538,7 @@ async fn has_all(store: &Lsm, what: &str) {
 /// when what was removed is put back.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_store_that_lacks_something_is_whole_or_refused_and_loses_nothing() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = soak::scratch();
     let options = LsmOptions { memtable_bytes: 64 << 10, ..LsmOptions::default() };
     let open = |dir: &Path| Lsm::open(dir, Runtime::real(), options.clone());
     let store = open(dir.path()).expect("opens");
@@ -542,7 +552,7 @@ async fn a_store_that_lacks_something_is_whole_or_refused_and_loses_nothing() {
     directories(&dir.path().join("fjall"), &mut all);
     let mut missing = Vec::new();
     for path in all {
-        let at = tempfile::tempdir().expect("a directory");
+        let at = soak::scratch();
         copy(&dir.path().join("fjall"), at.path());
         let inside = path.strip_prefix(dir.path()).expect("is inside");
         let what = format!("without {}", inside.display());

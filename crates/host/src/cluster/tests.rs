@@ -19,11 +19,7 @@ struct Place {
 
 impl Place {
     fn new() -> Self {
-        Self {
-            root: tempfile::tempdir().expect("a directory"),
-            replicas: None,
-            speaks: version::SPEAKS,
-        }
+        Self { root: soak::scratch(), replicas: None, speaks: version::SPEAKS }
     }
 
     fn path(&self, name: &str) -> PathBuf {

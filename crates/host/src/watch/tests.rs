@@ -24,7 +24,7 @@ struct Place {
 
 impl Place {
     async fn new(is_dev: bool) -> Self {
-        let root = tempfile::tempdir().expect("a directory");
+        let root = soak::scratch();
         let mode = if is_dev {
             Mode::Dev { dir: root.path().to_owned(), nodes: Some(3) }
         } else {

@@ -13,7 +13,7 @@ async fn three_replicas_in_memory_conform() {
 async fn three_real_replicas_conform() {
     let dirs = Mutex::new(Vec::new());
     kv_testing::conformance::run(|| async {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = soak::scratch();
         let store = Raft::create(real(dir.path(), 3), Runtime::real()).await.expect("is made");
         dirs.lock().push(dir);
         store as Arc<dyn Kv>

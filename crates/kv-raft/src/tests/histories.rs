@@ -145,6 +145,7 @@ impl Nodes {
             }
             assert!(self.clock.monotonic() < patience, "clients get no further");
         };
+        println!("{summary:?}");
         self.faults.heal();
         for store in &self.stores {
             close(store).await;
@@ -157,7 +158,7 @@ impl Nodes {
 async fn three_nodes_under_faults_are_linearizable() {
     let nodes = Nodes::start(3, 11).await;
     let doors = nodes.doors();
-    let summary = nodes.run(doors, 6000, 11).await;
+    let summary = nodes.run(doors, soak::size(3000, 6000), 11).await;
     assert!(summary.committed > 500, "{summary:?}");
 }
 
@@ -169,7 +170,7 @@ async fn clients_of_three_nodes_under_faults_are_linearizable() {
     let options =
         RemoteOptions { deadline: Duration::from_secs(5), patience: Duration::from_secs(1) };
     let doors = (0..2).map(|_| ways.client(options) as Arc<dyn Kv>).collect();
-    let summary = nodes.run(doors, 8000, 14).await;
+    let summary = nodes.run(doors, soak::size(4000, 8000), 14).await;
     assert!(summary.committed > 500, "{summary:?}");
 }
 
@@ -203,7 +204,7 @@ async fn three_nodes_go_on_while_the_disk_of_the_leader_hangs() {
 async fn five_nodes_under_faults_are_linearizable() {
     let nodes = Nodes::start(5, 12).await;
     let doors = nodes.doors();
-    let summary = nodes.run(doors, 4000, 12).await;
+    let summary = nodes.run(doors, soak::size(2000, 4000), 12).await;
     assert!(summary.committed > 300, "{summary:?}");
 }
 

@@ -129,7 +129,7 @@ async fn an_old_copy_of_a_directory_is_found_out() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn one_that_is_left_begins_again_when_it_is_forced_to() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = soak::scratch();
     let mut options = real(dir.path(), 3);
     // For the opens without a majority, whose calls fail at the deadline.
     let impatient =

@@ -100,6 +100,22 @@ async fn resolve(store: &dyn Kv, id: BatchId, batch: &Batch) -> Outcome {
     .await
 }
 
+/// Sends three batches at once; returns the ids of those whose outcome is unknown.
+async fn commit_while_away(client: &Client, counter: &Key) -> Vec<BatchId> {
+    let commit = |id| async move {
+        match in_time("commit", client.store.commit(id, add(counter))).await {
+            Ok(Outcome::Unknown) => Some(id),
+            Ok(other) => panic!("a commit was {other:?} while the server was away"),
+            Err(error) => {
+                assert_eq!(error.kind(), ErrorKind::Unavailable, "{error:?}");
+                None
+            }
+        }
+    };
+    let commits = (0..3).map(|_| commit(client.next_id()));
+    futures::future::join_all(commits).await.into_iter().flatten().collect()
+}
+
 async fn nothing_is_served_and_everything_comes_back(store: Arc<dyn Kv>, switch: &dyn Switch) {
     let client = Client::open(store.clone(), 1, Profile::default()).await;
     let (key, counter) = (path("/w/key"), path("/counter"));
@@ -111,27 +127,24 @@ async fn nothing_is_served_and_everything_comes_back(store: Arc<dyn Kv>, switch:
 
     switch.take_away().await;
     is_refused("get", store.get(&key)).await;
-    is_refused("multi-get", store.multi_get(std::slice::from_ref(&key))).await;
-    let range = KeyRange::prefix(&path("/w/"));
-    is_refused("scan", store.scan(&range, 10, kv::Direction::Forward)).await;
-    is_refused("revision", store.revision()).await;
-    is_refused("snapshot", store.snapshot()).await;
-    is_refused("sessions", store.sessions()).await;
-    let other = SessionId::new(0xaaaa);
-    is_refused("open session", store.open_session(other, "away", UnixMillis(1))).await;
-    // A snapshot may answer from what is at hand, but then with what it always showed.
-    if let Ok(found) = in_time("a snapshot's get", snapshot.get(&key)).await {
-        assert_eq!(found.map(|found| found.value).as_deref(), Some(&b"before"[..]));
-    }
-    let mut doubtful = Vec::new();
-    for _ in 0..3 {
-        let id = client.next_id();
-        match in_time("commit", store.commit(id, add(&counter))).await {
-            Ok(Outcome::Unknown) => doubtful.push(id),
-            Ok(other) => panic!("a commit was {other:?} while the server was away"),
-            Err(error) => assert_eq!(error.kind(), ErrorKind::Unavailable, "{error:?}"),
+    // Each call may wait for the store's deadline, so they wait together.
+    let (range, other) = (KeyRange::prefix(&path("/w/")), SessionId::new(0xaaaa));
+    let old_read = async {
+        // A snapshot may answer from what is at hand, but then with what it always showed.
+        if let Ok(found) = in_time("a snapshot's get", snapshot.get(&key)).await {
+            assert_eq!(found.map(|found| found.value).as_deref(), Some(&b"before"[..]));
         }
-    }
+    };
+    let (doubtful, ..) = futures::join!(
+        commit_while_away(&client, &counter),
+        is_refused("multi-get", store.multi_get(std::slice::from_ref(&key))),
+        is_refused("scan", store.scan(&range, 10, kv::Direction::Forward)),
+        is_refused("revision", store.revision()),
+        is_refused("snapshot", store.snapshot()),
+        is_refused("sessions", store.sessions()),
+        is_refused("open session", store.open_session(other, "away", UnixMillis(1))),
+        old_read,
+    );
 
     switch.bring_back().await;
     let found = again("get", || store.get(&key)).await;

@@ -33,7 +33,7 @@ pub(super) async fn revisions_rise_and_are_the_values(client: &Client) {
 }
 
 pub(super) async fn a_batch_is_all_or_nothing_to_readers(client: &Client) {
-    const ROUNDS: u64 = 60;
+    let rounds: u64 = soak::size(30, 60);
     let keys = [path("/x"), data(&[b"y"]), data(&[b"z"])];
     let write = |round: u64| {
         let mut batch = Batch::default();
@@ -49,14 +49,14 @@ pub(super) async fn a_batch_is_all_or_nothing_to_readers(client: &Client) {
             loop {
                 let found = client.store.multi_get(&keys).await.expect("the store answers");
                 assert!(found.iter().all(|one| *one == found[0]), "torn: {found:?}");
-                if found[0].as_ref().is_some_and(|one| one.value == ROUNDS.to_be_bytes()[..]) {
+                if found[0].as_ref().is_some_and(|one| one.value == rounds.to_be_bytes()[..]) {
                     return;
                 }
                 tokio::task::yield_now().await;
             }
         }
     });
-    for round in 1..=ROUNDS {
+    for round in 1..=rounds {
         client.must(write(round)).await;
     }
     reader.await.expect("reads never see half a batch");
@@ -126,7 +126,7 @@ pub(super) async fn a_repeated_batch_has_its_first_outcome(client: &Client) {
 
 pub(super) async fn a_batch_repeated_in_flight_commits_once(client: &Client) {
     let counter = path("/counter");
-    for round in 1..=20 {
+    for round in 1..=soak::size(8, 20) {
         let id = client.next_id();
         let outcomes = at_once(8, |_| {
             let (client, counter) = (client.clone(), counter.clone());

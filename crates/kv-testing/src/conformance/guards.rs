@@ -95,19 +95,20 @@ pub(super) async fn at_most_counts_the_batch_itself(client: &Client) {
 }
 
 pub(super) async fn racing_increments_are_exact(client: &Client) {
-    const EACH: u64 = 6;
+    // Each increment costs a conflict of every other racer.
+    let (racers, each) = soak::size((12, 3), (RACERS, 6));
     let key = path("/number");
-    at_once(RACERS, |_| {
+    at_once(racers, |_| {
         let (client, key) = (client.clone(), key.clone());
         async move {
-            for _ in 0..EACH {
+            for _ in 0..each {
                 increment(&client, &key).await;
             }
         }
     })
     .await;
     let number = client.value(&key).await.as_deref().and_then(decode_counter);
-    assert_eq!(number, Some((RACERS * EACH) as i64));
+    assert_eq!(number, Some((racers * each) as i64));
 }
 
 /// Reads, adds one, and puts under the guard that nothing changed in between, until that succeeds.
@@ -197,13 +198,13 @@ pub(super) async fn racing_adds_stop_at_the_limit(client: &Client) {
 }
 
 pub(super) async fn sessions_race_as_writers_do(client: &Client) {
-    const EACH: u64 = 5;
+    let each: u64 = soak::size(2, 5);
     let (number, counter) = (path("/number"), path("/counter"));
     at_once(12, |racer| {
         let (client, number, counter) = (client.clone(), number.clone(), counter.clone());
         async move {
             let own = client.another(racer).await;
-            for _ in 0..EACH {
+            for _ in 0..each {
                 increment(&own, &number).await;
                 let mut batch = Batch::default();
                 batch.write(Write::Add(counter.clone(), racer as i64));
@@ -213,6 +214,6 @@ pub(super) async fn sessions_race_as_writers_do(client: &Client) {
     })
     .await;
     let value = async |key| client.value(key).await.as_deref().and_then(decode_counter);
-    assert_eq!(value(&number).await, Some((12 * EACH) as i64));
-    assert_eq!(value(&counter).await, Some((0..12).sum::<i64>() * EACH as i64));
+    assert_eq!(value(&number).await, Some((12 * each) as i64));
+    assert_eq!(value(&counter).await, Some((0..12).sum::<i64>() * each as i64));
 }

@@ -8,7 +8,6 @@ use types::Revision;
 
 use super::{Client, data};
 
-const BATCHES: usize = 1500;
 const KEYS: u64 = 24;
 
 /// What the store should be.
@@ -145,7 +144,8 @@ pub(super) async fn random_batches_agree_with_a_map(client: &Client) {
     let mut model = Model::default();
     let mut last = client.store.revision().await.expect("the store answers");
     let everything = KeyRange::new(data(&[b"m"]), data(&[b"p"])).expect("a range");
-    for number in 0..BATCHES {
+    let batches = soak::size(250, 1500);
+    for number in 0..batches {
         let batch = Maker { client, model: &model }.batch();
         let failing = batch.guards.iter().position(|guard| !model.holds(guard, &batch.writes));
         match (client.commit(batch.clone()).await, failing) {
@@ -157,7 +157,7 @@ pub(super) async fn random_batches_agree_with_a_map(client: &Client) {
             }
             other => panic!("batch {number}: {other:?} of {batch:?}"),
         }
-        if number % 50 == 0 || number + 1 == BATCHES {
+        if number % 50 == 0 || number + 1 == batches {
             let page = client.store.scan(&everything, 4096, Direction::Forward).await;
             let entries = page.expect("the store answers").entries;
             let found = entries.iter().map(|entry| (&entry.key, (&entry.value, entry.revision)));

@@ -27,8 +27,9 @@ async fn fill(client: &Client, count: usize) -> Vec<Key> {
 }
 
 pub(super) async fn pages_join_to_the_whole_range(client: &Client) {
-    let keys = fill(client, 300).await;
-    for limit in [1, 2, 7, 99, 299, 300, 301, 4096] {
+    let count = soak::size(60, 300);
+    let keys = fill(client, count).await;
+    for limit in [1, 2, 7, count / 3 - 1, count - 1, count, count + 1, 4096] {
         for direction in [Direction::Forward, Direction::Backward] {
             let mut found = pages(&*client.store, &under(b"k"), limit, direction).await;
             if direction == Direction::Backward {
@@ -81,7 +82,7 @@ pub(super) async fn what_was_acknowledged_is_seen(client: &Client) {
         let client = client.clone();
         async move {
             let key = data(&[b"own", &[writer as u8]]);
-            for round in 0u64..20 {
+            for round in 0u64..soak::size(3, 20) {
                 let revision = client.put(&key, round.to_be_bytes().to_vec()).await;
                 let found = client.get(&key).await.expect("was acknowledged");
                 assert_eq!(
@@ -103,7 +104,7 @@ async fn everything(reader: &dyn Reader, range: &KeyRange) -> Vec<Entry> {
 }
 
 pub(super) async fn snapshots_stand_still(client: &Client) {
-    let keys = fill(client, 120).await;
+    let keys = fill(client, soak::size(30, 120)).await;
     let reader = client.store.snapshot().await.expect("a snapshot");
     let newest = client.store.revision().await.expect("the store answers");
     assert_eq!(reader.revision(), newest);
@@ -159,9 +160,9 @@ pub(super) async fn snapshots_stand_still_while_much_changes(client: &Client) {
         batch.put(key.clone(), 0u64.to_be_bytes().to_vec());
     }
     client.must(batch).await;
-    let writer = churn(client, &keys, 60);
+    let writer = churn(client, &keys, soak::size(24, 60));
     let mut held = Vec::new();
-    for number in 0..12u64 {
+    for number in 0..soak::size(6u64, 12) {
         let life = std::time::Duration::from_secs(600);
         let reader = if number.is_multiple_of(2) {
             client.store.snapshot().await.expect("a snapshot")
@@ -208,7 +209,7 @@ pub(super) async fn a_page_is_of_one_revision(client: &Client) {
         batch.put(key.clone(), 0u64.to_be_bytes().to_vec());
     }
     client.must(batch).await;
-    let writer = churn(client, &keys, 80);
+    let writer = churn(client, &keys, soak::size(30, 80));
     let mut pages = 0;
     while !writer.is_finished() || pages < 10 {
         for direction in [Direction::Forward, Direction::Backward] {
@@ -248,7 +249,7 @@ pub(super) async fn visits_are_scans(client: &Client) {
 pub(super) async fn visits_that_seek_are_filtered_scans(client: &Client) {
     let keys = fill(client, 800).await;
     let reader = client.store.snapshot().await.expect("a snapshot");
-    for round in 0..40 {
+    for round in 0..soak::size(6, 40) {
         // Per key: go on, or seek to some key behind it: near, far, between two, or out of the range.
         let seeks: Vec<Option<Key>> = (0..keys.len())
             .map(|index| match client.below(4 + round % 3) {

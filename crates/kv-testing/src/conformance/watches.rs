@@ -39,7 +39,7 @@ pub(super) async fn changes_come_once_and_in_order(client: &Client) {
         let client = client.clone();
         async move {
             let mut revisions = Vec::new();
-            for round in 0..10 {
+            for round in 0..soak::size(4, 10) {
                 let mut batch = Batch::default();
                 batch.put(path(&format!("/w/{writer}/b")), format!("{round}"));
                 batch.put(path(&format!("/w/{writer}/a")), format!("{round}"));

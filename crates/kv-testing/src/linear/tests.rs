@@ -607,7 +607,7 @@ fn block_on<T>(future: impl Future<Output = T>) -> T {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig::with_cases(2500))]
+    #![proptest_config(ProptestConfig::with_cases(soak::size(600, 2500)))]
 
     #[test]
     fn tiny_histories_are_judged_as_the_definition_says(
@@ -625,7 +625,7 @@ proptest! {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { max_shrink_iters: 0, ..ProptestConfig::with_cases(40) })]
+    #![proptest_config(ProptestConfig { max_shrink_iters: 0, ..ProptestConfig::with_cases(soak::size(12, 40)) })]
 
     #[test]
     fn long_histories_are_accepted_and_a_wrong_read_is_found(

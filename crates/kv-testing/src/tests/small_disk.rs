@@ -89,8 +89,9 @@ struct Filled {
 impl Filled {
     async fn new(store: Arc<dyn Kv>) -> Self {
         store.open_session(SESSION, "test", UnixMillis(1)).await.expect("a session");
-        let entropy = SimEntropy::new(7);
-        let noise = (0..1 << 17).flat_map(|_| entropy.nonzero_u64().to_be_bytes()).collect();
+        let mut noise = vec![0; MIB as usize];
+        SimEntropy::new(7).fill(&mut noise);
+        let noise = Bytes::from(noise);
         let (sequence, next) = (AtomicU64::new(1), AtomicU64::new(0));
         Self { store, sequence, next, noise, clock: Runtime::real().clock }
     }

@@ -73,7 +73,7 @@ fn power_fails(grown: &(SimDisk, Model), seed: u64, after: u64) -> bool {
 
 #[test]
 fn the_power_fails_at_every_call() {
-    for seed in 0..12 {
+    for seed in 0..soak::size(4, 12) {
         let (grown, mut after) = (grown(seed), 0);
         while power_fails(&grown, seed, after) {
             after += 1;

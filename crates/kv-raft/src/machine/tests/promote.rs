@@ -77,7 +77,7 @@ impl Interposer for Faulty {
 
 /// Has a machine with 50 entries take a snapshot of 200; what the fault has hit, and how far the next open is.
 async fn install(model: &Model, sender: &Machine, fault: Fault) -> (Option<Call>, u64) {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = soak::scratch();
     let disk = Arc::new(Faulty::default());
     let faulty = Interposed::new(RealDisk, disk.clone());
     let opened = Machine::open_fjall(faulty, dir.path(), &Runtime::simulated(1), options());
@@ -166,7 +166,7 @@ fn a_replica_in_which_something_is_missing_is_refused_as_it_is() {
         }),
     ];
     for (what, remove) in without {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = soak::scratch();
         let machine = on_disk(dir.path());
         machine.apply_group(model.entries(1..=5)).expect("applies");
         machine.handle().persist().expect("persists");
@@ -185,7 +185,7 @@ fn a_replica_in_which_something_is_missing_is_refused_as_it_is() {
 
 #[test]
 fn a_replica_whose_first_start_was_interrupted_begins_again() {
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = soak::scratch();
     drop(on_disk(dir.path()));
     std::fs::remove_file(dir.path().join("current")).expect("removes");
     let machine = on_disk(dir.path());

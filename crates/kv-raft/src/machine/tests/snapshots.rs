@@ -51,7 +51,7 @@ async fn a_snapshot_makes_any_machine_what_its_sender_is() {
     sender.apply_group(model.entries(1..=903)).expect("applies");
     let all = chunks(&sender);
     assert!(all.len() > 4 && all.iter().all(|chunk| chunk.len() < 800 << 10), "bounded chunks");
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = soak::scratch();
     let mut middle = on_disk(dir.path());
     middle.apply_group(model.entries(1..=77)).expect("applies");
     let staged = receive(&middle, &all).expect("arrives");
@@ -75,7 +75,7 @@ async fn a_snapshot_makes_any_machine_what_its_sender_is() {
 #[tokio::test(flavor = "multi_thread")]
 async fn readers_of_the_machine_that_was_replaced_read_on() {
     let model = Model::new();
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = soak::scratch();
     let mut machine = on_disk(dir.path());
     machine.apply_group(model.entries(1..=120)).expect("applies");
     let handle = machine.handle();
@@ -118,7 +118,7 @@ fn a_snapshot_that_is_not_whole_is_refused_and_leaves_nothing() {
     let sender = in_memory(&MemoryPlace::default());
     sender.apply_group(model.entries(1..=400)).expect("applies");
     let whole = chunks(&sender);
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = soak::scratch();
     let machine = on_disk(dir.path());
     machine.apply_group(model.entries(1..=7)).expect("applies");
     let mut broken: Vec<(&str, Vec<Bytes>)> = vec![
@@ -179,14 +179,14 @@ fn a_crash_on_the_way_in_leaves_one_whole_machine() {
     let sender = in_memory(&MemoryPlace::default());
     sender.apply_group(model.entries(1..=200)).expect("applies");
     let all = chunks(&sender);
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = soak::scratch();
     let machine = on_disk(dir.path());
     machine.apply_group(model.entries(1..=50)).expect("applies");
     let mut receiving = machine.handle().receive().expect("begins");
     receiving.chunk(&all[0]).expect("is stored");
     receiving.chunk(&all[1]).expect("is stored");
     // As a crash would leave it: the files of the staged machine are there when the process is not.
-    let crashed = tempfile::tempdir().expect("a directory");
+    let crashed = soak::scratch();
     let copy = |to: &Path| copy_at_rest(dir.path(), to);
     copy(crashed.path());
     std::fs::write(crashed.path().join("current.new"), b"{\"v\":1,\"mach").expect("writes");
@@ -202,11 +202,11 @@ fn a_crash_on_the_way_in_leaves_one_whole_machine() {
         receiving.chunk(chunk).expect("is stored");
     }
     let staged = receiving.finish().expect("is whole");
-    let crashed = tempfile::tempdir().expect("a directory");
+    let crashed = soak::scratch();
     copy(crashed.path());
     assert!(model.check(&on_disk(crashed.path())).expect("is whole") <= 50);
     // Named: the new one, although the old one's files are still there.
-    let crashed = tempfile::tempdir().expect("a directory");
+    let crashed = soak::scratch();
     copy(crashed.path());
     std::fs::write(crashed.path().join("current"), b"{\"v\":1,\"machine\":2}\n").expect("writes");
     assert_eq!(model.check(&on_disk(crashed.path())), Ok(200));
@@ -218,13 +218,13 @@ fn a_crash_on_the_way_in_leaves_one_whole_machine() {
 #[test]
 fn a_machine_that_lost_what_was_durable_is_refused() {
     let model = Model::new();
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = soak::scratch();
     let machine = on_disk(dir.path());
     machine.apply_group(model.entries(1..=3)).expect("applies");
     machine.handle().persist().expect("persists");
     drop(machine);
     // A second machine gets further, and lends its mark to the first.
-    let further = tempfile::tempdir().expect("a directory");
+    let further = soak::scratch();
     let machine = on_disk(further.path());
     machine.apply_group(model.entries(1..=5)).expect("applies");
     machine.handle().persist().expect("persists");
@@ -319,7 +319,7 @@ async fn a_snapshot_to_be_sent_costs_no_sync() {
 fn what_is_of_a_newer_format_is_refused_and_left_as_it_is() {
     let (runtime, disk) = (runtime::Runtime::simulated(1), runtime::disk::RealDisk);
     let disk: std::sync::Arc<dyn runtime::disk::Disk> = std::sync::Arc::new(disk);
-    let dir = tempfile::tempdir().expect("a directory");
+    let dir = soak::scratch();
     drop(on_disk(dir.path()));
     let current = dir.path().join("current");
     let newer = b"{\"v\":2,\"it\":\"has other fields\"}";

@@ -36,7 +36,7 @@ impl StoreBuilder<TypeConfig, LogStore, Machine, tempfile::TempDir> for OnDisk {
     async fn build(
         &self,
     ) -> Result<(tempfile::TempDir, LogStore, Machine), StorageError<TypeConfig>> {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = soak::scratch();
         let machine = on_disk(&dir.path().join("machine"));
         Ok((dir, log(), machine))
     }

@@ -112,7 +112,7 @@ async fn a_backup_restores_to_the_byte_whatever_the_engines() {
         let source = make(from);
         fill(&*source.store, 1500).await;
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = soak::scratch();
         let path = dir.path().join("backup");
         let mut told = Progress::default();
         let mut hear = |progress| told = progress;
@@ -284,7 +284,7 @@ async fn a_restore_that_breaks_off_leaves_no_store_that_looks_whole() {
     let made = to_file(&*golden_store().await, &shared, &path).await.expect("is made");
     let (mut refused, mut empty) = (0, 0);
     for after in 0.. {
-        let dir = tempfile::tempdir().expect("a directory");
+        let dir = soak::scratch();
         let store = open(dir.path());
         disk.inject(Fault { call: None, after, error: io::ErrorKind::Other, forever: false });
         let result = restored(&disk, &path, &*store).await;

@@ -38,7 +38,7 @@ fn make(engine: Engine) -> Made {
     match engine {
         Engine::Memory => Made { store: Memory::new(), _dir: None },
         Engine::Lsm => {
-            let dir = tempfile::tempdir().expect("a directory");
+            let dir = soak::scratch();
             Made { store: open(dir.path()), _dir: Some(dir) }
         }
     }
