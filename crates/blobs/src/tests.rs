@@ -17,7 +17,7 @@ use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt};
 use parking_lot::Mutex;
 use placement::{Drive, DriveRole, DriveTier};
-use runtime::{Runtime, SimClock, SimEntropy};
+use runtime::{Entropy as _, Runtime, SimClock, SimEntropy};
 use types::NodeId;
 
 use super::*;
@@ -132,7 +132,9 @@ impl Bench {
 
 /// Bytes that repeat at no power of two.
 fn pattern(len: usize) -> Vec<u8> {
-    (0..len as u32).map(|i| (i.wrapping_mul(2_654_435_761) >> 15) as u8 ^ (i % 251) as u8).collect()
+    let mut bytes = vec![0; len];
+    SimEntropy::new(1).fill(&mut bytes);
+    bytes
 }
 
 /// `bytes` in pieces of `piece`.
@@ -148,6 +150,7 @@ async fn collect(stream: OutputStream) -> Result<Vec<u8>, ReadError> {
 }
 
 fn assert_same(got: &[u8], expected: &[u8]) {
-    let differ = got.iter().zip(expected).position(|(a, b)| a != b);
-    assert_eq!((got.len(), differ), (expected.len(), None));
+    let differ = || got.iter().zip(expected).position(|(a, b)| a != b);
+    let (len, wanted) = (got.len(), expected.len());
+    assert!(got == expected, "{len} of {wanted} bytes, first difference at {:?}", differ());
 }

@@ -406,7 +406,7 @@ mod tests {
     }
 
     proptest! {
-        #![proptest_config(ProptestConfig::with_cases(96))]
+        #![proptest_config(ProptestConfig::with_cases(soak::size(48, 96)))]
 
         #[test]
         fn the_fast_path_equals_the_slow_reference(

@@ -122,6 +122,8 @@ pub(crate) fn invert(mut matrix: Vec<Vec<u8>>) -> Option<Vec<Vec<u8>>> {
 /// above.
 #[cfg(test)]
 pub(crate) mod reference {
+    use std::sync::LazyLock;
+
     /// Schoolbook multiplication: shift, add, reduce by 0x11D.
     pub(crate) fn slow_mul(a: u8, b: u8) -> u8 {
         let mut product: u16 = 0;
@@ -138,9 +140,11 @@ pub(crate) mod reference {
         product as u8
     }
 
-    /// By trying every element.
+    /// By trying every element, once.
     fn slow_inv(a: u8) -> u8 {
-        (1..=255).find(|&b| slow_mul(a, b) == 1).expect("every element but zero has an inverse")
+        static INVERSES: LazyLock<Vec<Option<u8>>> =
+            LazyLock::new(|| (0..=255).map(|a| (1..=255).find(|&b| slow_mul(a, b) == 1)).collect());
+        INVERSES[usize::from(a)].expect("every element but zero has an inverse")
     }
 
     /// The factors of the parity rows of a Cauchy matrix.

@@ -40,11 +40,11 @@ fn len(disk: &SimDisk, path: &Path) -> u64 {
 
 #[tokio::test]
 async fn a_damaged_footer_costs_a_scan_and_nothing_else() {
-    let (disk, _) = sealed_drive().await;
-    let size = len(&disk, &segments(&disk)[0]);
+    let (sealed, headers) = sealed_drive().await;
+    let size = len(&sealed, &segments(&sealed)[0]);
     // Trailer, tables, pages: the footer is the last 9 KiB or so.
     for offset in (size - 9000..size).step_by(97) {
-        let (disk, headers) = sealed_drive().await;
+        let disk = sealed.fork(offset);
         assert!(disk.corrupt(&segments(&disk)[0], offset, 0x10));
         let store = open(&disk, 1).expect("opened");
         for header in &headers {

@@ -66,7 +66,7 @@ async fn run(after: u64, error: io::ErrorKind, close: bool) -> bool {
 }
 
 async fn run_all(error: io::ErrorKind) {
-    for after in soak::cases(4) {
+    for after in soak::cases(7) {
         if !run(after, error, true).await {
             assert!(after > 80, "only {after} calls");
             break;

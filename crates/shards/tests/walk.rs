@@ -9,7 +9,7 @@ use shards::{Compacted, ScrubBudget, ShardError, Store};
 
 const SEEDS: u64 = 3;
 /// `make test` fails one call in so many. The number is prime to the 2 and 3 by which the cases vary.
-const ONE_IN: u64 = 5;
+const ONE_IN: u64 = 7;
 
 async fn add(store: &Store, model: &mut Model, sequence: u64, len: u64) {
     let header = shard(1 + sequence % 2, sequence, len);
@@ -221,7 +221,7 @@ async fn every_sync_and_every_write_fails_once_with_other_dice() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn deletes_race_with_compaction_until_the_power_fails() {
     let grown = grown(11).await;
-    for after in 0..160 {
+    for after in (0..160).filter(|after| soak::makes(*after, 2)) {
         let (disk, mut model) = (grown.0.fork(after), grown.1.clone());
         let store = open(&disk, 1).expect("opened");
         let error = io::ErrorKind::Other;

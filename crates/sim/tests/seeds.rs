@@ -5,7 +5,7 @@ use std::thread;
 use sim::{Plan, replay, run};
 
 /// Lives in `make test`, and in `make soak`.
-const SEEDS: [u64; 2] = [150, 20_000];
+const SEEDS: [u64; 2] = [75, 20_000];
 
 #[test]
 fn all_is_well() {
@@ -29,7 +29,7 @@ fn all_is_well() {
 
 #[test]
 fn a_seed_is_a_life() {
-    for seed in 0..20 {
+    for seed in 0..soak::size(8, 20) {
         let [first, second] = [(); 2].map(|()| run(seed, Plan::default()));
         assert_eq!((first.steps, first.hash), (second.steps, second.hash), "seed {seed}");
     }

@@ -60,6 +60,8 @@ mod tests {
     }
 
     proptest! {
+        #![proptest_config(ProptestConfig::with_cases(soak::size(64, 256)))]
+
         #[test]
         fn a_combined_crc_is_that_of_the_whole(
             parts in prop::collection::vec(prop::collection::vec(any::<u8>(), 0..300), 0..8)
@@ -74,12 +76,12 @@ mod tests {
 
     #[test]
     fn a_crc_of_more_than_four_gib_combines() {
-        // 2^33 zero bytes: doubling a run of zeroes 13 times from 1 MiB.
+        // 2^33 zero bytes: doubling a run of zeroes 9 times from 16 MiB.
         let algorithm = ChecksumAlgorithm::Crc64Nvme;
-        let zeroes = vec![0; 1 << 20];
-        let by_parts = vec![(crc(algorithm, &zeroes), 1_u64 << 20); 1 << 13];
-        let mut doubled = (crc(algorithm, &zeroes), 1_u64 << 20);
-        for _ in 0..13 {
+        let zeroes = vec![0; 1 << 24];
+        let by_parts = vec![(crc(algorithm, &zeroes), 1_u64 << 24); 1 << 9];
+        let mut doubled = (crc(algorithm, &zeroes), 1_u64 << 24);
+        for _ in 0..9 {
             let twice = combine(algorithm, &[doubled.clone(), doubled.clone()]).expect("a CRC");
             doubled = (twice, doubled.1 * 2);
         }

@@ -146,7 +146,7 @@ async fn a_lazy_read_touches_no_drive_before_the_first_poll() {
 }
 
 proptest! {
-    #![proptest_config(ProptestConfig { cases: 96, ..ProptestConfig::default() })]
+    #![proptest_config(ProptestConfig { cases: soak::size(48, 96), ..ProptestConfig::default() })]
 
     #[test]
     fn any_range_of_any_blob(

@@ -7,6 +7,8 @@ use crate::world::{ALL, Disks, Machine, cut_after};
 const SEEDS: u64 = 2;
 /// `make test` cuts the power at one in so many calls, `make soak` at each.
 const ONE_IN: u64 = 6;
+/// `make test` thins the cuts of a long deed out to about so many, for each state of the disk and each fate of a commit.
+const CUTS: u64 = 10;
 /// Calls on the disk within which it fails again.
 const AGAIN_WITHIN: u64 = 97;
 
@@ -64,11 +66,14 @@ fn walk(deed: Deed) {
     };
     let (disk, kv) = play(Cut::Never, 0);
     for seed in 0..SEEDS {
-        let calls = (0..=disk).filter(|call| soak::makes(call + seed, ONE_IN));
+        let calls = (0..=disk).filter(|call| soak::makes(call + seed, ONE_IN.max(disk / CUTS)));
         calls.for_each(|call| _ = play(Cut::Disk(call), seed));
     }
     for call in 0..=kv {
-        [false, true].into_iter().for_each(|is_done| _ = play(Cut::Kv(call, is_done), call));
+        let is_made = |is_done: &bool| soak::makes(call + u64::from(*is_done), kv / CUTS);
+        for is_done in [false, true].into_iter().filter(is_made) {
+            play(Cut::Kv(call, is_done), call);
+        }
     }
     println!("{deed:?}: {disk} calls on disks x {SEEDS} states, {kv} on the metadata store x 2");
 }

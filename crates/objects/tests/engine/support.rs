@@ -67,7 +67,7 @@ impl World {
 
     /// With so many drives, each on a node of its own.
     pub async fn sized(drives: u64, wrap: impl FnOnce(Arc<dyn Kv>) -> Arc<dyn Kv>) -> Self {
-        let (dir, runtime) = (TempDir::new().expect("a directory"), Runtime::real());
+        let (dir, runtime) = (soak::scratch(), Runtime::real());
         let meta = dir.path().join("meta");
         std::fs::create_dir_all(&meta).expect("a directory");
         let options = LsmOptions { reserve_bytes: 0, ..LsmOptions::default() };

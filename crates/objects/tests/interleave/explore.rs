@@ -8,10 +8,12 @@ use crate::play::{Chooser, Scene, Step, Trace, play};
 
 /// Schedules of one scene that are too many to be called exhaustive.
 const SCHEDULES_MAX: usize = 200_000;
-/// `make test` plays so many schedules of a scene one after the other, and then as many random ones; `make soak` plays all.
-const SHARE: usize = 30;
+/// `make test` plays so many schedules of a scene one after the other, and then random ones; `make soak` plays all.
+const SHARE: usize = 12;
+/// Random schedules that follow. They differ from the first step on, the others only in their last steps.
+const RANDOM_SHARE: usize = 20;
 /// `make test` plays one in so many of the random schedules of a scene.
-const SAMPLE_ONE_IN: u64 = 16;
+const SAMPLE_ONE_IN: u64 = 24;
 
 /// Follows a list of choices, then takes the first each time.
 struct Replay {
@@ -122,8 +124,8 @@ pub fn exhaust(scene: &Scene) -> usize {
     let mut choices = Vec::new();
     for count in 1..=SCHEDULES_MAX {
         if count > SHARE && !soak::is_on() {
-            play_random(scene, SHARE as u64);
-            return count - 1 + SHARE;
+            play_random(scene, RANDOM_SHARE as u64);
+            return SHARE + RANDOM_SHARE;
         }
         let trace = run(scene, &mut Replay { choices, at: 0 });
         match next(&trace) {

@@ -82,7 +82,7 @@ impl Object {
     }
 
     fn bytes(&self) -> Vec<u8> {
-        self.parts.iter().flat_map(|part| part.bytes()).collect()
+        self.parts.iter().map(|part| part.bytes()).collect::<Vec<_>>().concat()
     }
 }
 

@@ -72,7 +72,7 @@ pub fn shard(session: u64, sequence: u64, payload_len: u64) -> ShardHeader {
 
 /// The frames that the shard with this header has in all tests.
 pub fn frames(header: &ShardHeader) -> Vec<Frame> {
-    let mut block = vec![0; FRAME_BYTES];
+    let mut block = vec![0; FRAME_BYTES.min(header.payload_len as usize)];
     SimEntropy::new(header.id.copy.get() ^ header.id.blob.sequence).fill(&mut block);
     let block = Bytes::from(block);
     (0..header.frames())
