@@ -9,7 +9,6 @@ use tenancy::action::{self, Action, CreateBucket, Unconditional};
 use tenancy::policy::KeyValues;
 use tenancy::policy::acl::Acl;
 use tenancy::sharing::BucketAccess;
-use types::BucketName;
 
 use super::bucket_acl::parse_ownership;
 use super::strict_document::fields;
@@ -36,7 +35,6 @@ impl<A: Action> Action for OnNewBucket<A> {
 
 pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
     let name = call.bucket()?.clone();
-    check_labels(&name)?;
     let early = call.may_early::<CreateBucket>(name.clone(), call.context).await?;
     let tags = read_configuration(&mut call).await?;
     let proof = match early {
@@ -57,17 +55,6 @@ pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
     let mut reply = Reply::empty(StatusCode::OK);
     reply.set(header::LOCATION, &format!("/{name}"));
     Ok(reply)
-}
-
-/// As on AWS, no label of a new name begins or ends with a hyphen, because DNS forbids that. Existing buckets with such names stay usable.
-fn check_labels(name: &BucketName) -> ApiResult<()> {
-    if [".-", "-."].iter().any(|pair| name.as_str().contains(pair)) {
-        let message = "The specified bucket is not valid: a hyphen cannot be next to a period.";
-        return Err(
-            ApiError::with(Code::InvalidBucketName, message).detail("BucketName", name.as_str())
-        );
-    }
-    Ok(())
 }
 
 /// As on AWS, each setting of the new bucket needs the permission that would change it later.
@@ -173,12 +160,6 @@ fn check_configuration<'e>(
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn a_new_name_has_no_hyphen_next_to_a_period() {
-        let is_valid = |name| check_labels(&BucketName::new(name).expect(name)).is_ok();
-        assert_eq!(["a--b.c-d", "a.-b", "a-.b"].map(is_valid), [true, false, false]);
-    }
 
     #[test]
     fn the_location_must_be_this_region() {
