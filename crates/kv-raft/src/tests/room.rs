@@ -7,16 +7,17 @@ use super::*;
 const ROOM: u64 = 64 << 20;
 const RESERVE: u64 = 8 << 20;
 
-/// Takes room on a disk until so much is left.
+/// Resizes a filler until `left` bytes are free. It never removes the filler: a measurement in between would find an empty disk.
 fn fill(disk: &SimDisk, left: u64) {
     let path = std::path::Path::new("/filler");
-    if disk.exists(path).expect("answers") {
-        disk.remove(path).expect("is removed");
+    let file = disk.open(path, true).or_else(|_| disk.create(path)).expect("opens");
+    let (len, available) =
+        (file.len().expect("answers"), disk.space(path).expect("answers").available);
+    if available <= left {
+        return file.set_len(len - (left - available)).expect("shrinks");
     }
-    let available = disk.space(path).expect("answers").available;
-    let file = disk.create(path).expect("is made");
     let bytes = vec![7; usize::try_from(available - left).expect("is small")];
-    file.write_at(&[std::io::IoSlice::new(&bytes)], 0).expect("fits");
+    file.write_at(&[std::io::IoSlice::new(&bytes)], len).expect("fits");
 }
 
 /// Looks at the disks, as the supervisor does from time to time.
