@@ -1,28 +1,18 @@
 //! Translates the errors of `front::signature` into the codes of DynamoDB.
 
-use front::signature::{Malformed, SignatureError};
+use front::signature::{SignatureError, SignatureErrorClass};
 
 use crate::error::{ApiError, Code};
 
 impl From<SignatureError> for ApiError {
     fn from(error: SignatureError) -> Self {
-        let code = match &error {
-            SignatureError::Missing => Code::MissingToken,
-            SignatureError::SessionToken | SignatureError::UnknownKey => Code::UnknownClient,
-            SignatureError::ExpiredToken => Code::ExpiredToken,
-            SignatureError::Throttled => Code::Throttling,
-            SignatureError::Malformed(
-                Malformed::Service(_) | Malformed::Terminator | Malformed::ScopeDate,
-            )
-            | SignatureError::Stale(_)
-            | SignatureError::Premature(_)
-            | SignatureError::Expired { .. }
-            | SignatureError::Mismatch => Code::InvalidSignature,
-            SignatureError::Ambiguous
-            | SignatureError::UnsupportedScheme(_)
-            | SignatureError::InvalidHeader(_)
-            | SignatureError::Malformed(_)
-            | SignatureError::UnsignedHeaders(_) => Code::IncompleteSignature,
+        let code = match error.class() {
+            SignatureErrorClass::Missing => Code::MissingToken,
+            SignatureErrorClass::UnknownClient => Code::UnknownClient,
+            SignatureErrorClass::ExpiredToken => Code::ExpiredToken,
+            SignatureErrorClass::Throttled => Code::Throttling,
+            SignatureErrorClass::Invalid => Code::InvalidSignature,
+            SignatureErrorClass::Incomplete => Code::IncompleteSignature,
         };
         Self::new(code, error)
     }

@@ -2,7 +2,7 @@
 
 use std::fmt::Display;
 
-use front::signature::{Malformed, SignatureError};
+use front::signature::{SignatureError, SignatureErrorClass};
 use front::{BodyError, Busy};
 use http::StatusCode;
 use iam::IamError;
@@ -129,23 +129,13 @@ impl From<Refusal> for ApiError {
 
 impl From<SignatureError> for ApiError {
     fn from(error: SignatureError) -> Self {
-        let code = match &error {
-            SignatureError::Missing => Code::MissingAuthenticationToken,
-            SignatureError::SessionToken | SignatureError::UnknownKey => Code::InvalidClientTokenId,
-            SignatureError::ExpiredToken => Code::ExpiredToken,
-            SignatureError::Throttled => Code::Throttling,
-            SignatureError::Malformed(
-                Malformed::Service(_) | Malformed::Terminator | Malformed::ScopeDate,
-            )
-            | SignatureError::Stale(_)
-            | SignatureError::Premature(_)
-            | SignatureError::Expired { .. }
-            | SignatureError::Mismatch => Code::SignatureDoesNotMatch,
-            SignatureError::Ambiguous
-            | SignatureError::UnsupportedScheme(_)
-            | SignatureError::InvalidHeader(_)
-            | SignatureError::Malformed(_)
-            | SignatureError::UnsignedHeaders(_) => Code::IncompleteSignature,
+        let code = match error.class() {
+            SignatureErrorClass::Missing => Code::MissingAuthenticationToken,
+            SignatureErrorClass::UnknownClient => Code::InvalidClientTokenId,
+            SignatureErrorClass::ExpiredToken => Code::ExpiredToken,
+            SignatureErrorClass::Throttled => Code::Throttling,
+            SignatureErrorClass::Invalid => Code::SignatureDoesNotMatch,
+            SignatureErrorClass::Incomplete => Code::IncompleteSignature,
         };
         Self::new(code, error)
     }

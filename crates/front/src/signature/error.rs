@@ -56,6 +56,47 @@ pub enum SignatureError {
     Mismatch,
 }
 
+/// The errors of authentication that AWS's JSON and query protocols tell apart. S3 has finer ones.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum SignatureErrorClass {
+    /// The request is not signed.
+    Missing,
+    /// The access key or the session token is unknown.
+    UnknownClient,
+    /// The session has ended.
+    ExpiredToken,
+    /// The client's address has failed too often.
+    Throttled,
+    /// The signature is complete, but wrong or out of date.
+    Invalid,
+    /// The signature lacks a part or cannot be parsed.
+    Incomplete,
+}
+
+impl SignatureError {
+    /// The class under which DynamoDB, IAM and STS report it.
+    pub fn class(&self) -> SignatureErrorClass {
+        match self {
+            Self::Missing => SignatureErrorClass::Missing,
+            Self::SessionToken | Self::UnknownKey => SignatureErrorClass::UnknownClient,
+            Self::ExpiredToken => SignatureErrorClass::ExpiredToken,
+            Self::Throttled => SignatureErrorClass::Throttled,
+            Self::Malformed(
+                Malformed::Service(_) | Malformed::Terminator | Malformed::ScopeDate,
+            )
+            | Self::Stale(_)
+            | Self::Premature(_)
+            | Self::Expired { .. }
+            | Self::Mismatch => SignatureErrorClass::Invalid,
+            Self::Ambiguous
+            | Self::UnsupportedScheme(_)
+            | Self::InvalidHeader(_)
+            | Self::Malformed(_)
+            | Self::UnsignedHeaders(_) => SignatureErrorClass::Incomplete,
+        }
+    }
+}
+
 /// What is wrong with the text of a claim.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
