@@ -7,7 +7,8 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use types::UnixMillis;
 
-use super::{IdentityResult, RemovedIdentity, TenantScope};
+use super::{IdentityError, IdentityResult, RemovedIdentity, TenantScope};
+use crate::trail::without_secret;
 
 tenant_operations! {
     /// Lists a tenant's OIDC providers.
@@ -24,19 +25,19 @@ tenant_operations! {
     /// Removes an OIDC provider.
     RemoveProvider("remove_provider") -> RemovedIdentity {
         /// The issuer's URL, or the provider's ARN.
-        name: String,
+        name: IssuerUrl,
     }
 }
 
 /// The URL of an issuer.
-#[derive(Serialize, Deserialize, JsonSchema)]
+#[derive(PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(transparent)]
 pub struct IssuerUrl(pub String);
 
 /// A URL with a password is refused, but the request is logged first.
 impl fmt::Debug for IssuerUrl {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        crate::trail::without_secret(&self.0).fmt(f)
+        without_secret(&self.0).fmt(f)
     }
 }
 
@@ -72,8 +73,13 @@ impl CreateProvider {
 
 impl RemoveProvider {
     async fn perform(self, scope: TenantScope<'_>) -> IdentityResult<RemovedIdentity> {
+        if without_secret(&self.name.0) != self.name.0 {
+            // The error of a look-up would repeat the URL in the log.
+            let message = "no provider's URL has a user or a query: `undercroft provider list` shows the URLs";
+            return Err(IdentityError::Unknown(message.to_owned()));
+        }
         let removed =
-            scope.iam.get(&scope.actor, EntityKind::Provider.named(&self.name)).await?.arn;
+            scope.iam.get(&scope.actor, EntityKind::Provider.named(&self.name.0)).await?.arn;
         scope.iam.delete(&scope.actor, EntityKind::Provider.named(&removed)).await?;
         Ok(RemovedIdentity { removed })
     }
@@ -83,4 +89,24 @@ fn describe(identity: Identity) -> Option<ProviderInfo> {
     let IdentityRecord::Provider(it) = identity.record else { return None };
     let (arn, created_at_ms) = (identity.arn, it.head.created_at_ms);
     Some(ProviderInfo { url: it.url, arn, client_ids: it.client_ids, created_at_ms })
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use crate::identities::trust::TrustSpec;
+
+    use super::*;
+
+    #[test]
+    fn a_logged_request_hides_the_password_in_an_issuer() {
+        let url = "https://ann:hunter2@idp.example";
+        let remove: RemoveProvider = serde_json::from_value(json!({ "name": url })).expect("valid");
+        let trust: TrustSpec =
+            serde_json::from_value(json!({ "trust_provider": url })).expect("valid");
+        for logged in [format!("{remove:?}"), format!("{trust:?}")] {
+            assert!(logged.contains("(hidden)") && !logged.contains("hunter2"), "{logged}");
+        }
+    }
 }

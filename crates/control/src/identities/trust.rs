@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tenancy::identity::{Entity as _, OidcProvider, User};
 
+use super::providers::IssuerUrl;
 use super::{IdentityError, IdentityResult, TenantScope};
 
 /// The callers that may assume a role: a trust policy, or the names from which the server writes one.
@@ -18,7 +19,7 @@ pub struct TrustSpec {
     /// Tenants whose users and roles may assume the role if their own policies allow it.
     pub trust_tenants: Vec<String>,
     /// The URL of an OIDC provider of the role's tenant.
-    pub trust_provider: Option<String>,
+    pub trust_provider: Option<IssuerUrl>,
     /// Patterns for the claim `sub` of that provider's tokens.
     pub trust_subjects: Vec<String>,
 }
@@ -63,7 +64,7 @@ impl TrustSpec {
                 return Err(IdentityError::Invalid(message.to_owned()));
             }
         };
-        let found = OidcProvider::find(&*scope.control.kv, scope.account, url).await?;
+        let found = OidcProvider::find(&*scope.control.kv, scope.account, &url.0).await?;
         let provider = found.ok_or_else(|| {
             IdentityError::Unknown(format!(
                 "tenant {} has no OIDC provider {url:?}: register it with `undercroft provider create`",

@@ -36,7 +36,9 @@ impl ProviderCommand {
                 of.run(|tenant| CreateProvider { url: IssuerUrl(url), client_ids, tenant })
             }
             Self::List(of) => of.run(|tenant| ListProviders { tenant }),
-            Self::Delete { url: name, of } => of.run(|tenant| RemoveProvider { name, tenant }),
+            Self::Delete { url, of } => {
+                of.run(|tenant| RemoveProvider { name: IssuerUrl(url), tenant })
+            }
         }
     }
 }

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
+use control::identities::providers::IssuerUrl;
 use control::identities::roles::{CreateRole, ListRoles, RemoveRole, ShowRole, UpdateRole};
 use control::identities::trust::TrustSpec;
 
@@ -79,7 +80,7 @@ impl RoleArgs {
             trust: self.trust.as_deref().map(document::read).transpose()?,
             trust_users: self.trust_user,
             trust_tenants: self.trust_tenant,
-            trust_provider: self.trust_provider,
+            trust_provider: self.trust_provider.map(IssuerUrl),
             trust_subjects: self.trust_subject,
         })
     }
