@@ -50,6 +50,8 @@ struct Shared {
     is_dev: bool,
     /// The directory of everything: where it is gone, nothing is made anew in it.
     home: PathBuf,
+    /// The start of the newest look that found a drive in place.
+    confirmed_at: Duration,
     /// Where metadata has replicas on the drives: it is told what became of those.
     keeper: Option<Arc<Keeper>>,
     /// What operators want.
@@ -68,6 +70,8 @@ struct Watched {
     next_look: Duration,
     /// The last look had doubts.
     is_doubtful: bool,
+    /// When it was last taken out of service.
+    lost_at: Duration,
 }
 
 enum Task {
@@ -127,6 +131,7 @@ impl DriveWatch {
                 true => meta.parent().unwrap_or(meta).to_owned(),
                 false => meta.to_owned(),
             },
+            confirmed_at: Duration::ZERO,
             keeper: cluster.keeper.clone(),
             orders: DriveOrders::new(cluster, drives.iter().map(|drive| drive.id)),
             sweep: Box::new(sweep),
@@ -156,10 +161,14 @@ impl Worker for DriveWatch {
         let mut pause = INTERVAL;
         self.drives.extend(self.shared.orders.take_new());
         for drive in &mut self.drives {
-            has_returned |= drive.go_on(&self.shared, now);
+            has_returned |= drive.go_on(&mut self.shared, now);
             if drive.task.as_ref().is_some_and(|(_, since)| now < *since + SLOW) {
                 pause = POLL;
             }
+        }
+        // A refill waits for a look at the other drives.
+        if self.drives.iter().any(|drive| drive.lost_at == now) {
+            self.round_asked();
         }
         let is_due = self.sweep_again_at.is_some_and(|at| at <= now);
         if has_returned || is_due {
@@ -176,21 +185,22 @@ impl Worker for DriveWatch {
 
 impl Watched {
     fn new(id: DriveId, node: NodeId, path: PathBuf) -> Self {
-        Self { id, node, path, task: None, next_look: Duration::ZERO, is_doubtful: false }
+        let (next_look, lost_at) = (Duration::ZERO, Duration::ZERO);
+        Self { id, node, path, task: None, next_look, is_doubtful: false, lost_at }
     }
 
     /// Takes what has come of the task under way, if anything has, or begins a look if it is time. Does not block.
     /// Whether the drive has come back into service.
-    fn go_on(&mut self, shared: &Shared, now: Duration) -> bool {
+    fn go_on(&mut self, shared: &mut Shared, now: Duration) -> bool {
         let Some((task, since)) = &mut self.task else {
             if self.next_look <= now {
                 self.look(shared, now);
             }
             return false;
         };
-        let (is_slow, mut has_returned) = (now >= *since + SLOW, false);
+        let (began, is_slow, mut has_returned) = (*since, now >= *since + SLOW, false);
         let ended = match task {
-            Task::Look(answer) => taken(answer).map(|seen| self.seen(shared, seen, now)),
+            Task::Look(answer) => taken(answer).map(|seen| self.seen(shared, seen, began, now)),
             Task::Close(answer) => taken(answer).map(|_| self.rest(now, Duration::ZERO)),
             Task::Restore(answer) => taken(answer).map(|done| self.restored(shared, done, now)),
             Task::Open(answer) => taken(answer).map(|opened| {
@@ -218,11 +228,13 @@ impl Watched {
         self.task = Some((Task::Look(looked), now));
     }
 
-    fn seen(&mut self, shared: &Shared, seen: Option<Sight>, now: Duration) {
+    fn seen(&mut self, shared: &mut Shared, seen: Option<Sight>, began: Duration, now: Duration) {
         self.rest(now, INTERVAL);
         // Without an answer there are no threads, which was logged.
         let Some(sight) = seen else { return };
-        let others = shared.carrier.drives().iter().any(|id| *id != self.id);
+        // When all drives vanish together, those whose look is late are still in service. They do not count.
+        let others = shared.confirmed_at > self.lost_at
+            && shared.carrier.drives().iter().any(|id| *id != self.id);
         let heals = shared.is_dev && sight.has_home && others;
         let may_refill = heals || shared.orders.may_refill(self.id);
         let is_attached = shared.carrier.store_of(self.id).is_some();
@@ -231,6 +243,7 @@ impl Watched {
         let was_doubtful = std::mem::take(&mut self.is_doubtful);
         match judge(expected, is_attached, &sight, may_refill, lacks) {
             Verdict::Fine => {
+                shared.confirmed_at = shared.confirmed_at.max(began);
                 shared.places.say(self.id, None);
             }
             Verdict::Doubtful(why) => {
@@ -296,6 +309,7 @@ impl Watched {
     fn lose(&mut self, shared: &Shared, why: String, now: Duration) {
         tracing::error!(drive = %self.id, path = %self.path.display(), "drive lost: {why}");
         shared.places.say(self.id, Some(why));
+        self.lost_at = now;
         if let Some(store) = shared.carrier.detach(self.id) {
             self.task = Some((Task::Close(shared.maker.close(store)), now));
         }

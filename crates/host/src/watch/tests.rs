@@ -207,9 +207,20 @@ async fn a_lost_or_damaged_identity_is_written_again() {
 #[tokio::test]
 async fn when_all_is_gone_nothing_is_made_anew() {
     let mut place = Place::new(true).await;
+    place.look_around().await;
     for name in ["meta", "node-1", "node-2", "node-3"] {
         std::fs::rename(place.path(name), place.path(&format!("away-{name}"))).expect("moved");
     }
+    // The look at the third drive is late, so it stays in service while the others are lost and looked at again.
+    let (late, answer) = oneshot::channel();
+    place.watch.drives[2].task = Some((Task::Look(answer), Duration::ZERO));
+    place.until("two away", |place| !place.attached(1) && !place.attached(2)).await;
+    for _ in 0..3 {
+        place.until("a look starts", |place| place.watch.drives[0].task.is_some()).await;
+        place.until("it ends", |place| place.watch.drives[0].task.is_none()).await;
+    }
+    assert!(!place.path("node-1").exists());
+    drop(late);
     place.until("all away", |place| (1..=3).all(|node| !place.attached(node))).await;
     place.look_around().await;
     assert!((1..=3).all(|node| !place.path(&format!("node-{node}")).exists()));
