@@ -15,7 +15,8 @@ use super::draw::Draw;
 
 const DIR: &str = "/log";
 const STAMP: Stamp = Stamp { cluster: [1; 16], replica: [2; 16] };
-const OPTIONS: LogOptions = LogOptions { segment_bytes: 900, recent_bytes: 0, sparse_bytes: 200 };
+const OPTIONS: LogOptions =
+    LogOptions { segment_bytes: 900, recent_bytes: 0, sparse_bytes: 200, blank_bytes: 4096 };
 /// Salt and offset under which the byte targets are read.
 const SALT: u64 = 0;
 

@@ -164,7 +164,7 @@ impl LogError {
     }
 }
 
-fn is_full(error: &io::Error) -> bool {
+pub(super) fn is_full(error: &io::Error) -> bool {
     use io::ErrorKind::{QuotaExceeded, StorageFull};
     [StorageFull, QuotaExceeded].contains(&error.kind())
 }

@@ -12,6 +12,8 @@ pub const RECORD_BYTES: usize = 64;
 pub const ALIGN_BYTES: usize = 8;
 /// Longest payload of an entry.
 pub const PAYLOAD_MAX_BYTES: usize = 64 << 20;
+/// Most zeroes that a writer puts behind its last record.
+pub const BLANK_MAX_BYTES: u64 = 256 << 10;
 
 const MAGIC: [u8; 4] = *b"UCrl";
 const VERSION: u8 = 1;

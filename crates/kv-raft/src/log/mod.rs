@@ -2,7 +2,7 @@
 //! is queued.
 //!
 //! Votes, truncations and purges are records among the entries, so that one write and one sync cover all of them in
-//! the order in which they were asked for, and no crash can leave one without the other. Nothing in a file is ever
+//! the order in which they were asked for, and no crash can leave one without the other. No record is ever
 //! changed; a log that is cut grows. Each segment begins with all that the earlier ones add up to, and so they can
 //! go as soon as their entries are purged.
 //!
@@ -58,11 +58,19 @@ pub struct LogOptions {
     pub recent_bytes: usize,
     /// For one entry in this many bytes it is known where it stands.
     pub sparse_bytes: u64,
+    /// Zeroes that a small group writes behind itself when it extends the file. The next groups overwrite them, so their
+    /// syncs need not write the file's length and blocks.
+    pub blank_bytes: u64,
 }
 
 impl Default for LogOptions {
     fn default() -> Self {
-        Self { segment_bytes: 64 << 20, recent_bytes: 8 << 20, sparse_bytes: 64 << 10 }
+        Self {
+            segment_bytes: 64 << 20,
+            recent_bytes: 8 << 20,
+            sparse_bytes: 64 << 10,
+            blank_bytes: format::BLANK_MAX_BYTES,
+        }
     }
 }
 
@@ -73,7 +81,7 @@ pub struct LogStatus {
     pub segments: usize,
     /// Syncs of files since the log was opened.
     pub syncs: u64,
-    /// Bytes written since the log was opened.
+    /// Bytes of headers and records written since the log was opened.
     pub written_bytes: u64,
     /// Bytes of payloads among them.
     pub payload_bytes: u64,

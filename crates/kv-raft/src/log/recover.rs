@@ -11,7 +11,7 @@ use runtime::disk::{Disk, File};
 use super::error::OpenError;
 use super::format::{HEADER_BYTES, Header, Op, Record, Stamp, State, Tag, Undecodable};
 use super::memory::{Index, Place, Segment};
-use super::scan::{self, Scan, ScanError};
+use super::scan::{self, Rest, Scan, ScanError};
 
 /// Bytes that are written back at once.
 const CHUNK_BYTES: u64 = 1 << 20;
@@ -33,6 +33,8 @@ pub(super) struct Tail {
     pub(super) end: u64,
     /// Of the last record, or of the header.
     pub(super) tag: Tag,
+    /// The file may have zeroes from `end` up to here.
+    pub(super) blank_end: u64,
 }
 
 /// Path of a segment's file.
@@ -197,7 +199,7 @@ impl Replay<'_> {
         }
         match self.done.last() {
             Some((before, scan)) => {
-                if scan.sealed != Some(number) || scan.torn {
+                if scan.sealed != Some(number) || scan.rest != Rest::Nothing {
                     let what = "what was written before the next segment does not verify";
                     return Err(OpenError::damaged(&before.path, scan.end, what));
                 }
@@ -288,7 +290,7 @@ impl Replay<'_> {
         let Some((segment, scan)) = self.done.last() else {
             return Err(OpenError::Missing { dir: self.dir.to_owned() });
         };
-        let tail = Tail { segment: segment.clone(), end: scan.end, tag: scan.tag };
+        let tail = Tail { segment: segment.clone(), end: scan.end, tag: scan.tag, blank_end: 0 };
         let segments = self.done.into_iter().map(|(segment, _)| (segment.number, segment));
         Ok(Recovered {
             state: self.state,
@@ -302,7 +304,7 @@ impl Replay<'_> {
 
 fn settle_end(segment: &Segment, scan: &Scan) -> Result<(), OpenError> {
     let failed = |call| move |e: io::Error| OpenError::io(call, &segment.path, &e);
-    if scan.torn {
+    if scan.rest == Rest::Torn {
         tracing::warn!(
             path = %segment.path.display(), at = scan.end,
             "the end of the raft log was torn; what was never acknowledged is cut off"

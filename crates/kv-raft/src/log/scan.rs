@@ -10,8 +10,8 @@ use std::io;
 use runtime::disk::File;
 
 use super::format::{
-    ALIGN_BYTES, HEADER_BYTES, Header, Op, RECORD_BYTES, Record, Tag, Undecodable, decode_header,
-    decode_record, payload_sum,
+    ALIGN_BYTES, BLANK_MAX_BYTES, HEADER_BYTES, Header, Op, RECORD_BYTES, Record, Tag, Undecodable,
+    decode_header, decode_record, payload_sum,
 };
 
 const CHUNK_BYTES: usize = 1 << 20;
@@ -31,10 +31,18 @@ pub(super) struct Scan {
     pub(super) has_records: bool,
     /// Number of the successor, if the last record is a seal.
     pub(super) sealed: Option<u64>,
-    /// Whether anything stands behind the last whole record.
-    pub(super) torn: bool,
+    pub(super) rest: Rest,
     /// Where a record stands that was written when the first broken one was durable.
     pub(super) damaged: Option<u64>,
+}
+
+/// What follows the last whole record.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Rest {
+    Nothing,
+    /// Only zeroes, and no more than the writer puts ahead of its groups.
+    Blank,
+    Torn,
 }
 
 /// Why a segment could not be read.
@@ -104,7 +112,7 @@ pub(super) fn scan(
         tag_before: tag,
         has_records: false,
         sealed: None,
-        torn: false,
+        rest: Rest::Nothing,
         damaged: None,
     };
     while let Some((record, tag)) = whole_record(&mut window, salt, &scan)? {
@@ -117,14 +125,23 @@ pub(super) fn scan(
         (scan.tag_before, scan.tag) = (scan.tag, tag);
         scan.has_records = true;
     }
-    scan.torn = scan.end < window.len;
-    if scan.torn {
+    scan.rest = rest(&mut window, scan.end)?;
+    if scan.rest == Rest::Torn {
         scan.damaged = later_group(&mut window, salt, scan.end)?;
     }
     if !scan.has_records {
         scan.group = 0;
     }
     Ok(scan)
+}
+
+fn rest(window: &mut Window<'_>, from: u64) -> io::Result<Rest> {
+    let is_zero = |bytes: &[u8]| bytes.iter().all(|byte| *byte == 0);
+    Ok(match window.len.saturating_sub(from) {
+        0 => Rest::Nothing,
+        len if len <= BLANK_MAX_BYTES && window.get(from, len)?.is_some_and(is_zero) => Rest::Blank,
+        _ => Rest::Torn,
+    })
 }
 
 /// The record at the end of the scan, if all of it is there and it continues what is before it.

@@ -9,7 +9,7 @@ use runtime::Entropy;
 use runtime::disk::{Disk, File, Lock};
 use tokio::sync::watch;
 
-use super::error::{LogError, OpenError};
+use super::error::{LogError, OpenError, is_full};
 use super::format::{
     ALIGN_BYTES, EntryId, HEADER_BYTES, Header, Op, RECORD_BYTES, Record, Stamp, State, Tag,
     encode_header, encode_record, payload_sum,
@@ -20,6 +20,9 @@ use super::{LogOptions, Shared, Task, Work};
 
 /// A group ends here even when more is queued.
 const GROUP_BYTES: u64 = 8 << 20;
+
+/// The log writes blank bytes twice. That pays only if at least this many groups fit into them.
+const GROUPS_PER_BLANK_MIN: u64 = 8;
 
 const LOCK_FILE: &str = "lock";
 
@@ -89,6 +92,8 @@ struct Group<'a> {
     /// For each head.
     payloads: Vec<&'a [u8]>,
     ops: Vec<(Op, Place)>,
+    /// Zeroes behind the last record.
+    blank: Vec<u8>,
 }
 
 impl<'a> Group<'a> {
@@ -99,11 +104,12 @@ impl<'a> Group<'a> {
             heads: Vec::new(),
             payloads: Vec::new(),
             ops: Vec::new(),
+            blank: Vec::new(),
         }
     }
 
     fn add(&mut self, op: Op, payload: &'a [u8]) {
-        let Tail { segment, end, tag } = &mut self.tail;
+        let Tail { segment, end, tag, .. } = &mut self.tail;
         let record = Record {
             op,
             before: *tag,
@@ -124,6 +130,17 @@ impl<'a> Group<'a> {
         self.add(Op::Entry { id: entry.id, kind: entry.kind }, &entry.payload);
     }
 
+    /// Ends the group with zeroes if it is small and extends the file. They stop where the segment is full, so that a seal
+    /// ends its file.
+    fn add_blank(&mut self, options: &LogOptions) {
+        let Tail { end, blank_end, .. } = self.tail;
+        if end > blank_end && self.len() <= options.blank_bytes / GROUPS_PER_BLANK_MIN {
+            let len = options.blank_bytes.min(options.segment_bytes.saturating_sub(end));
+            self.blank = vec![0; len as usize];
+            self.tail.blank_end = end + len;
+        }
+    }
+
     /// Writes it and syncs.
     fn write(&self) -> Result<(), Failure> {
         const ZEROES: [u8; ALIGN_BYTES] = [0; ALIGN_BYTES];
@@ -138,7 +155,19 @@ impl<'a> Group<'a> {
         }
         let file: &dyn File = &*self.tail.segment.file;
         file.write_at(&buffers, self.begin).map_err(|e| ("write", e))?;
+        self.write_blank(file).map_err(|e| ("write", e))?;
         file.sync().map_err(|e| ("sync", e))
+    }
+
+    /// Writes the zeroes, and ignores a full disk: the records do not need them, and a purge must still succeed.
+    fn write_blank(&self, file: &dyn File) -> io::Result<()> {
+        if self.blank.is_empty() {
+            return Ok(());
+        }
+        match file.write_at(&[IoSlice::new(&self.blank)], self.tail.end) {
+            Err(error) if is_full(&error) => Ok(()),
+            written => written,
+        }
     }
 
     fn len(&self) -> u64 {
@@ -206,6 +235,7 @@ impl Writer {
         if group.heads.is_empty() {
             return Ok(());
         }
+        group.add_blank(&self.options);
         self.put(&group)?;
         self.written(&group, tasks.last().map_or(0, |task| task.number));
         if group.ops.iter().any(|(op, _)| matches!(op, Op::Purge(_))) {
@@ -264,7 +294,7 @@ impl Writer {
         let mut seal = Group::new(&self.tail);
         seal.add(Op::Seal { next: number }, &[]);
         self.put(&seal)?;
-        self.tail = Tail { segment: segment.clone(), end: HEADER_BYTES as u64, tag };
+        self.tail = Tail { segment: segment.clone(), end: HEADER_BYTES as u64, tag, blank_end: 0 };
         let mut inner = self.shared.inner.lock();
         inner.segments.insert(number, segment);
         inner.status.segments = inner.segments.len();
@@ -306,7 +336,12 @@ impl Writer {
         }
         group.add(Op::Mark, &[]);
         if let Err(error) = self.put(&group) {
-            tracing::warn!(%error, "the raft log was closed without a mark");
+            return tracing::warn!(%error, "the raft log was closed without a mark");
+        }
+        let Tail { segment, end, blank_end, .. } = &self.tail;
+        if blank_end > end {
+            // The next start cuts the zeroes if this fails or is lost.
+            let _ = segment.file.set_len(*end);
         }
     }
 

@@ -93,6 +93,37 @@ fn what_is_queued_travels_together() {
 }
 
 #[test]
+fn small_groups_overwrite_zeroes_and_a_closed_log_has_none() {
+    let disk = disk();
+    let (log, mut model) = (create(&disk), Model::default());
+    let path = Path::new(DIR).join("0000000000000001.log");
+    let file_len = |disk: &SimDisk| contents(disk, &path).len();
+    one_by_one(&mut model, &log, vec![Act::Vote(vote(1))]);
+    let blank_end = 512 + 64 + SMALL.blank_bytes as usize;
+    for index in 0..5 {
+        one_by_one(&mut model, &log, vec![Act::Append(entry(1, index, 40))]);
+        assert_eq!(file_len(&disk), blank_end);
+    }
+    let (cut, records_end) = (disk.fork(1), 512 + 64 + 5 * (64 + 40));
+    let recovered = open(&cut, 1).expect("opened");
+    model.clone().check(&recovered, "after a power cut");
+    assert_eq!(file_len(&cut), records_end);
+    log.close_blocking();
+    assert_eq!(file_len(&disk), records_end + 64, "the mark ends the file");
+}
+
+#[test]
+fn a_disk_without_room_for_the_zeroes_takes_the_records() {
+    let disk = SimDisk::new(64 << 10, 1);
+    let options = LogOptions { segment_bytes: 1 << 20, blank_bytes: 128 << 10, ..SMALL };
+    let (files, runtime) = (Arc::new(disk.clone()), Runtime::simulated(1));
+    let log = Log::create(files, &runtime, Path::new(DIR), STAMP, options).expect("created");
+    let mut model = Model::default();
+    one_by_one(&mut model, &log, vec![Act::Vote(vote(1)), Act::Append(entry(1, 0, 40))]);
+    model.check(&open(&disk.fork(1), 1).expect("opened"), "after a power cut");
+}
+
+#[test]
 fn old_entries_come_from_files_and_memory_is_bounded() {
     let log = create(&disk());
     let mut model = Model::default();

@@ -16,7 +16,7 @@ pub(super) const STAMP: Stamp =
 
 /// Small segments, little memory, and a place noted for every few entries.
 pub(super) const SMALL: LogOptions =
-    LogOptions { segment_bytes: 4096, recent_bytes: 2000, sparse_bytes: 700 };
+    LogOptions { segment_bytes: 4096, recent_bytes: 2000, sparse_bytes: 700, blank_bytes: 1600 };
 
 pub(super) fn create(disk: &SimDisk) -> Log {
     let disk: Arc<dyn Disk> = Arc::new(disk.clone());

@@ -122,7 +122,7 @@ async fn the_library_s_suite_passes_from_memory() {
 
 #[tokio::test]
 async fn the_library_s_suite_passes_from_files() {
-    let options = LogOptions { segment_bytes: 700, recent_bytes: 0, sparse_bytes: 200 };
+    let options = LogOptions { segment_bytes: 700, recent_bytes: 0, sparse_bytes: 200, ..SMALL };
     Suite::test_all(Builder(options)).await.expect("passes");
 }
 

@@ -6,6 +6,7 @@ use std::io;
 
 use runtime::disk::{Call, Fault, SimDisk};
 
+use super::super::format::HEADER_BYTES;
 use super::super::{Log, LogError, OpenError};
 use super::model::*;
 
@@ -210,24 +211,26 @@ fn a_full_disk_is_named_and_nothing_acknowledged_is_lost() {
     drop(log);
 }
 
-/// A file that was cut off at any length in its last group.
+/// A file that was cut off at any length in its last group, or has only zeroes from there on.
 #[test]
 fn a_torn_group_is_cut_wherever_it_is_torn() {
     let disk = SimDisk::new(64 << 20, 3);
     let (log, mut model) = (create(&disk), Model::default());
     assert!(model.burst(&log, vec![Act::Vote(vote(1)), Act::Append(entry(1, 0, 40))]));
-    let before = contents(&disk, &std::path::Path::new(DIR).join("0000000000000001.log")).len();
+    let records_end = |log: &Log| HEADER_BYTES + log.status().written_bytes as usize;
+    let before = records_end(&log);
     let rest: Vec<Act> = (1..4).map(|n| Act::Append(entry(1, n, 30))).collect();
     let acked = model.acked;
     assert!(model.burst(&log, rest));
+    let end = records_end(&log);
     disk.crash(1);
     drop(log);
     let path = std::path::Path::new(DIR).join("0000000000000001.log");
-    let len = contents(&disk, &path).len();
-    for cut in before..=len {
+    for (cut, zeroes) in (before..=end).flat_map(|cut| [(cut, 0), (cut, 400)]) {
         let copy = disk.fork(1);
         let file = runtime::disk::Disk::open(&copy, &path, true).expect("opened");
         file.set_len(cut as u64).expect("cut");
+        file.set_len(cut as u64 + zeroes).expect("extended");
         file.sync().expect("synced");
         let mut model = model.clone();
         model.acked = acked;
@@ -235,7 +238,9 @@ fn a_torn_group_is_cut_wherever_it_is_torn() {
         model.check(&log, "torn");
         copy.crash(1);
         drop(log);
-        assert_eq!(model.acked, acked + (cut - before) / 96, "{cut}");
+        // Each record ends with two zeroes of padding.
+        let whole = (cut - before + zeroes.min(2) as usize) / 96;
+        assert_eq!(model.acked, acked + whole, "{cut}, {zeroes} zeroes");
         // Nothing of it comes back.
         settle(&copy, &mut model, 5);
     }
