@@ -16,7 +16,7 @@ from common import HOST, ROOT, boto, request
 from sigv4 import UNSIGNED, Response, Wire
 
 BUCKET, CLIENTS, BYTES = "small", 8, 8000
-REFILLS_MAX = 3
+REFILLS_MAX = 10
 # User metadata near its limit makes each record a quarter larger, so that fewer requests fill the store.
 PADDING = {"x-amz-meta-padding": random.Random(0).randbytes(1000).hex()}
 

@@ -96,13 +96,14 @@ fn full_metadata_refuses_writes_takes_deletes_and_goes_on() {
     }
     let filled = step("fill");
     assert!(filled["bytes"].as_u64() > Some(50 << 20), "{filled}");
+    // A late merge can end both the refusals and the warning; the step then fills the store again.
     await_health(&server, |health| {
+        step("refused");
         health["status"] == "degraded" && health["problems"].to_string().contains("nearly full")
     });
-    step("refused");
     step("empty");
     step("written");
-    server.await_healthy(LIMIT);
+    await_status(&server, "healthy");
     assert!(!server.log().contains("panicked at"), "{}", server.log());
     server.stop();
 }

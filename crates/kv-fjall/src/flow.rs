@@ -235,7 +235,7 @@ mod tests {
 
     fn write(library: &Library, space: &Space, number: u64) -> Result<(), KvError> {
         let mut batch = library.batch();
-        batch.insert(space, &number.to_be_bytes(), [number as u8; VALUE_BYTES]);
+        batch.insert(space, number.to_be_bytes(), [number as u8; VALUE_BYTES]);
         batch.commit()
     }
 
@@ -279,8 +279,8 @@ mod tests {
         for round in 1..=2u8 {
             let (library, spaces) = open(dir.path(), &["state"]);
             let mut batch = library.batch();
-            batch.remove(&spaces[0], &0u64.to_be_bytes());
-            batch.insert(&spaces[0], &1u64.to_be_bytes(), [round]);
+            batch.remove(&spaces[0], 0u64.to_be_bytes());
+            batch.insert(&spaces[0], 1u64.to_be_bytes(), [round]);
             batch.commit().expect("writes");
             library.persist().expect("flushes");
             write(&library, &spaces[0], 3).expect("writes");

@@ -11,6 +11,7 @@ mod cache;
 mod flow;
 mod journal;
 mod layout;
+mod next_merge;
 pub mod reader;
 pub mod reads;
 mod reclaim;
@@ -25,6 +26,7 @@ use std::time::Duration;
 use fjall::compaction::Leveled;
 use fjall::{Database, Keyspace, KeyspaceCreateOptions};
 use kv::KvError;
+use kv::engine::Headroom;
 use parking_lot::{Condvar, Mutex};
 use runtime::disk::Disk;
 use types::Revision;
@@ -279,9 +281,8 @@ impl Library {
     ///
     /// # Errors
     /// Those of [`Room::reclaim`], and when a worker has failed.
-    pub fn reclaim(&self, refresh: &dyn Fn()) -> Result<(), KvError> {
-        self.flow.write_out()?;
-        self.room.reclaim(refresh)
+    pub fn reclaim(&self, headroom: Headroom, refresh: &dyn Fn()) -> Result<(), KvError> {
+        self.room.reclaim(headroom, &|| self.flow.write_out(), refresh)
     }
 
     /// What `space` holds now. Only for the writing thread, and only while it is not writing.
@@ -331,14 +332,19 @@ pub struct Batch {
 }
 
 impl Batch {
+    /// Makes room for `count` more changes.
+    pub fn reserve(&mut self, count: usize) {
+        self.changes.reserve(count);
+    }
+
     /// Puts a value.
-    pub fn insert(&mut self, space: &Space, key: &[u8], value: impl AsRef<[u8]>) {
-        let value = Some(value.as_ref().into());
+    pub fn insert(&mut self, space: &Space, key: impl Into<Slice>, value: impl Into<Slice>) {
+        let value = Some(value.into());
         self.changes.push(Change { space: space.index, key: key.into(), value });
     }
 
     /// Removes a key.
-    pub fn remove(&mut self, space: &Space, key: &[u8]) {
+    pub fn remove(&mut self, space: &Space, key: impl Into<Slice>) {
         self.changes.push(Change { space: space.index, key: key.into(), value: None });
     }
 

@@ -13,10 +13,14 @@
 //! All integers are big-endian. A batch's slot is its sequence modulo [`WINDOW_SLOTS`].
 //! Not here: what sessions and outcomes mean, see `kv::engine`.
 
+use std::io::Read as _;
+
 use bytes::Bytes;
 use kv::engine::{Memo, SessionRecord, WINDOW_SLOTS};
 use kv::{Key, KvError, SessionInfo, Versioned};
 use types::{BatchId, Revision, SessionId, UnixMillis};
+
+use crate::Slice;
 
 /// The format record of stores that this code reads and writes.
 pub const FORMAT: [u8; 8] = *b"UCKV\0\0\0\x01";
@@ -47,12 +51,14 @@ pub fn damaged(what: &str) -> KvError {
     ))
 }
 
-/// A value with its revision in front.
-pub fn encode_value(revision: Revision, value: &[u8]) -> Vec<u8> {
-    let mut bytes = Vec::with_capacity(PREFIX_LEN + value.len());
-    bytes.extend_from_slice(&revision.0.to_be_bytes());
-    bytes.extend_from_slice(value);
-    bytes
+/// A value with its revision in front, in the buffer that the library keeps.
+///
+/// # Panics
+/// Never: the two parts have the length that is read.
+pub fn encode_value(revision: Revision, value: &[u8]) -> Slice {
+    let prefix = revision.0.to_be_bytes();
+    let encoded = Slice::from_reader(&mut prefix.chain(value), PREFIX_LEN + value.len());
+    encoded.expect("memory can be read")
 }
 
 /// Splits what [`encode_value`] made.

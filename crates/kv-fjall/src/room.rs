@@ -14,11 +14,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use fjall::compaction::Leveled;
-use fjall::{AbstractTree as _, Database, Keyspace};
+use fjall::{AbstractTree as _, Database, Keyspace, Readable as _};
 use kv::KvError;
+use kv::engine::Headroom;
 use runtime::disk::Disk;
 
-use super::{Durability, failure};
+use super::{Durability, failure, next_merge};
 
 /// Memtables whose tables one merge of the first level may take.
 const MERGED_MEMTABLES: u64 = 8;
@@ -30,6 +31,10 @@ const DELETED_MEMTABLES: u64 = 4;
 const SNAPSHOTS_PER_ROUND: usize = 10_000;
 /// The size of tables in a store whose configuration does not say it, in bytes: the library's own default.
 const USUAL_TABLE_BYTES: u64 = 64 << 20;
+/// While all writes are taken, a reclaim merges only if one record in so many is a deletion: its merges cost room at first.
+const RECORDS_PER_DELETION: u64 = 100;
+/// What a table spends on a record apart from its key and value, in bytes.
+const RECORD_OVERHEAD_BYTES: u64 = 16;
 const LEVELS: usize = 7;
 
 /// See the module.
@@ -42,6 +47,8 @@ pub(super) struct Room {
     dir: PathBuf,
     /// What merges and deletes may need, in bytes, as of the last [`Self::measure`].
     merges: AtomicU64,
+    /// The library's sequence number at the start of the last reclaim that was not put off.
+    reclaimed_at: AtomicU64,
 }
 
 /// What changes when tables are merged or moved.
@@ -69,6 +76,10 @@ fn shape(space: &Keyspace) -> Shape {
     }
 }
 
+fn unmerged(error: fjall::LsmError) -> KvError {
+    failure("cannot merge tables", error.into())
+}
+
 /// The most that one merge of a keyspace writes, in bytes.
 fn merge_bytes(space: &Keyspace, memtable_bytes: u64) -> u64 {
     let merged = MERGED_MEMTABLES * memtable_bytes + MERGED_TABLES * table_bytes(space);
@@ -83,7 +94,8 @@ impl Room {
         disk: Arc<dyn Disk>,
         dir: PathBuf,
     ) -> Self {
-        let room = Self { database, spaces, durability, disk, dir, merges: AtomicU64::new(0) };
+        let (merges, reclaimed_at) = (AtomicU64::new(0), AtomicU64::new(0));
+        let room = Self { database, spaces, durability, disk, dir, merges, reclaimed_at };
         room.measure();
         room
     }
@@ -139,43 +151,105 @@ impl Room {
     /// # Errors
     /// [`KvError::Full`] when a step finds no room. The store is then to be opened again: that removes what the step
     /// has left.
-    pub(super) fn reclaim(&self, refresh: &dyn Fn()) -> Result<(), KvError> {
+    pub(super) fn reclaim(
+        &self,
+        headroom: Headroom,
+        flush: &dyn Fn() -> Result<(), KvError>,
+        refresh: &dyn Fn(),
+    ) -> Result<(), KvError> {
+        flush()?;
+        let now = self.database.snapshot().seqno();
         self.forget_versions(refresh)?;
+        // A reader keeps all tables that were merged since it began, so more merges would only take room.
+        if self.watermark() < self.reclaimed_at.load(Ordering::Relaxed) {
+            return Ok(());
+        }
+        self.reclaimed_at.store(now, Ordering::Relaxed);
+        let is_short = headroom < Headroom::Enough;
         for (space, memtable_bytes) in &self.spaces {
-            // Every level above the last one is too large for it, and goes down.
-            let sinking =
-                Leveled::default().with_l0_threshold(0).with_table_target_size(table_bytes(space));
-            loop {
-                let available = self.disk.space(&self.dir).map_or(0, |space| space.available);
-                if available < merge_bytes(space, *memtable_bytes) {
-                    break;
-                }
-                let before = shape(space);
-                let watermark = self.database.supervisor.snapshot_tracker.get_seqno_safe_to_gc();
-                let merged = space.tree.compact(Arc::new(sinking.clone()), watermark);
-                merged.map_err(|e| failure("cannot merge tables", e.into()))?;
+            let (deletions, records) = (space.tree.tombstone_count(), space.tree.approximate_len());
+            let is_worthwhile = is_short || deletions * RECORDS_PER_DELETION > records as u64;
+            if !is_worthwhile || !self.sink_until_stuck(space, *memtable_bytes, refresh)? {
+                continue;
+            }
+            // The library's steps skip a table whose first or last key lies beyond those of the level below.
+            if space.tree.tombstone_count() > 0
+                && (self.available() >= space.tree.disk_space()
+                    || (is_short && self.live_records_fit(space, flush, refresh)?))
+            {
+                space.tree.major_compact(table_bytes(space), self.watermark()).map_err(unmerged)?;
                 self.forget_versions(refresh)?;
-                if shape(space) == before {
-                    self.merge_whole(space, refresh)?;
-                    break;
-                }
             }
         }
         self.measure();
         Ok(())
     }
 
-    /// Merges all tables of a keyspace that still has deletions, if there is room for it. The library's steps leave a table
-    /// where it is whose first or last key lies beyond those of the level below.
-    fn merge_whole(&self, space: &Keyspace, refresh: &dyn Fn()) -> Result<(), KvError> {
-        let available = self.disk.space(&self.dir).map_or(0, |space| space.available);
-        if space.tree.tombstone_count() == 0 || available < space.tree.disk_space() {
-            return Ok(());
+    /// Sinks tables step by step. Returns true when a step changes nothing, false when room or the steps run out.
+    fn sink_until_stuck(
+        &self,
+        space: &Keyspace,
+        memtable_bytes: u64,
+        refresh: &dyn Fn(),
+    ) -> Result<bool, KvError> {
+        // Steady writes would keep an unbounded loop busy, and other replicas wait for their turn.
+        for _ in 0..LEVELS * space.tree.table_count() {
+            let reserved = merge_bytes(space, memtable_bytes);
+            if self.available() < reserved {
+                break;
+            }
+            if !self.sink(space, reserved, refresh)? {
+                return Ok(true);
+            }
         }
-        let watermark = self.database.supervisor.snapshot_tracker.get_seqno_safe_to_gc();
-        let merged = space.tree.major_compact(table_bytes(space), watermark);
-        merged.map_err(|e| failure("cannot merge tables", e.into()))?;
-        self.forget_versions(refresh)
+        Ok(false)
+    }
+
+    fn available(&self) -> u64 {
+        self.disk.space(&self.dir).map_or(0, |space| space.available)
+    }
+
+    /// No reader needs a version that was replaced before this sequence number.
+    fn watermark(&self) -> u64 {
+        self.database.supervisor.snapshot_tracker.get_seqno_safe_to_gc()
+    }
+
+    /// Merges or moves tables one level down, if that writes at most the `reserved` bytes or half of the free room.
+    /// Returns whether anything changed.
+    fn sink(&self, space: &Keyspace, reserved: u64, refresh: &dyn Fn()) -> Result<bool, KvError> {
+        let (limit, watermark) = (reserved.max(self.available() / 2), self.watermark());
+        let least = next_merge::table_bytes_within(space, limit, watermark).map_err(unmerged)?;
+        let Some(least) = least else { return Ok(false) };
+        // With this threshold, every level above the last one is too large.
+        let sinking = Leveled::default().with_l0_threshold(0);
+        let sinking = sinking.with_table_target_size(least.max(table_bytes(space)));
+        let before = shape(space);
+        space.tree.compact(Arc::new(sinking), watermark).map_err(unmerged)?;
+        self.forget_versions(refresh)?;
+        Ok(shape(space) != before)
+    }
+
+    /// Whether a merge of all tables would write at most half of the free room; deletes need the other half meanwhile.
+    /// Reads the records, up to that size.
+    fn live_records_fit(
+        &self,
+        space: &Keyspace,
+        flush: &dyn Fn() -> Result<(), KvError>,
+        refresh: &dyn Fn(),
+    ) -> Result<bool, KvError> {
+        let snapshot = self.database.snapshot();
+        let (counted_at, mut left) = (snapshot.seqno(), self.available() / 2);
+        for record in snapshot.iter(space) {
+            let (key, value) = record.into_inner().map_err(|e| failure("cannot read", e))?;
+            let bytes = (key.len() + value.len()) as u64 + RECORD_OVERHEAD_BYTES;
+            let Some(rest) = left.checked_sub(bytes) else { return Ok(false) };
+            left = rest;
+        }
+        drop(snapshot);
+        // The merge drops what the count skipped only if the deletions are in tables, and no reader is older.
+        flush()?;
+        self.forget_versions(refresh)?;
+        Ok(self.watermark() >= counted_at)
     }
 
     /// Removes the tables that only earlier versions of the store have, unless a reader still uses them.
@@ -185,12 +259,138 @@ impl Room {
         supervisor.snapshot_tracker.publish(supervisor.seqno.next());
         refresh();
         (0..SNAPSHOTS_PER_ROUND).for_each(|_| drop(self.database.snapshot()));
-        let watermark = supervisor.snapshot_tracker.get_seqno_safe_to_gc();
+        let watermark = self.watermark();
         for (space, _) in &self.spaces {
             let mut versions = space.tree.get_version_history_lock();
             let removed = versions.maintenance(space.path(), watermark);
             removed.map_err(|e| failure("cannot remove tables", e.into()))?;
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::ops::Range;
+    use std::path::Path;
+
+    use runtime::disk::{Interposed, Interposer, RealDisk};
+    use runtime::{Entropy as _, SimEntropy};
+
+    use super::*;
+    use crate::{Library, Settings, Space};
+
+    const MIB: u64 = 1 << 20;
+    /// 256 records take one MiB.
+    const VALUE_BYTES: usize = 4096;
+
+    /// Reports 4 MiB of free room, whatever is stored.
+    struct TightDisk;
+
+    impl Interposer for TightDisk {
+        fn space(&self, _: &dyn Disk, _: &Path) -> std::io::Result<runtime::disk::Space> {
+            Ok(runtime::disk::Space { total: 1 << 30, available: 4 * MIB })
+        }
+    }
+
+    /// A store whose last level holds the records `1..=count`. The library merges at most 3.1 MiB of it at a time.
+    struct Bed {
+        library: Library,
+        space: Space,
+        _dir: tempfile::TempDir,
+    }
+
+    impl Bed {
+        fn new(count: u32) -> Self {
+            let dir = tempfile::tempdir().expect("a directory");
+            let settings = Settings {
+                cache_bytes: MIB,
+                threads: 1,
+                durability: Durability::OnPersist,
+                keyspaces: &[("records", MIB / 4)],
+                table_bytes: MIB / 16,
+            };
+            let disk: Arc<dyn Disk> = Interposed::new(RealDisk, Arc::new(TightDisk));
+            let (library, mut spaces) = Library::open(&disk, dir.path(), &settings).expect("opens");
+            let bed = Self { library, space: spaces.remove(0), _dir: dir };
+            let (noise, mut value) = (SimEntropy::new(7), [0; VALUE_BYTES]);
+            for number in 1..=count {
+                noise.fill(&mut value);
+                let mut batch = bed.library.batch();
+                batch.insert(&bed.space, number.to_be_bytes(), value);
+                batch.commit().expect("commits");
+            }
+            assert!(bed.reclaim() >= u64::from(count / 256));
+            bed
+        }
+
+        fn delete(&self, numbers: Range<u32>) {
+            let mut batch = self.library.batch();
+            numbers.for_each(|number| batch.remove(&self.space, number.to_be_bytes()));
+            batch.commit().expect("commits");
+        }
+
+        /// Reclaims, and returns the size of the tables in MiB.
+        fn reclaim(&self) -> u64 {
+            self.reclaim_with(Headroom::Low)
+        }
+
+        fn reclaim_with(&self, headroom: Headroom) -> u64 {
+            self.library.reclaim(headroom, &|| {}).expect("reclaims");
+            self.space.keyspace.tree.disk_space() / MIB
+        }
+    }
+
+    #[test]
+    fn deletions_that_cover_many_tables_free_them() {
+        let bed = Bed::new(3072);
+        bed.delete(10..1546);
+        assert_eq!(bed.reclaim(), 6);
+        assert_eq!(bed.space.prefix(&[]).count(), 1536);
+    }
+
+    #[test]
+    fn deletions_beyond_the_last_level_free_a_store_that_exceeds_the_free_room() {
+        let bed = Bed::new(2048);
+        bed.delete(0..1793);
+        assert_eq!(bed.reclaim(), 1);
+        assert_eq!(bed.space.prefix(&[]).count(), 256);
+    }
+
+    #[test]
+    fn a_merge_waits_until_its_result_fits() {
+        let bed = Bed::new(3072);
+        // One table of deletions covers 10 MiB, and frees 2 of them.
+        let mut batch = bed.library.batch();
+        (10..2570_u32).step_by(5).for_each(|number| batch.remove(&bed.space, number.to_be_bytes()));
+        batch.commit().expect("commits");
+        assert_eq!(bed.reclaim(), 12);
+        // These lie in another level, so that merge would still write 8 MiB; one of all tables writes 2.4.
+        bed.delete(10..2470);
+        assert_eq!(bed.reclaim(), 12);
+        bed.delete(2470..2900);
+        assert_eq!(bed.reclaim(), 0);
+    }
+
+    #[test]
+    fn an_old_reader_puts_reclaims_off() {
+        let bed = Bed::new(1024);
+        let reader = bed.library.database.snapshot();
+        bed.reclaim();
+        bed.delete(10..1000);
+        assert_eq!(bed.reclaim(), 4);
+        drop(reader);
+        assert_eq!(bed.reclaim(), 0);
+    }
+
+    #[test]
+    fn few_deletions_start_no_merge_while_all_writes_are_taken() {
+        let bed = Bed::new(1024);
+        let deletions = || bed.space.keyspace.tree.tombstone_count();
+        bed.delete(10..15);
+        bed.reclaim_with(Headroom::Enough);
+        assert_eq!(deletions(), 5);
+        bed.delete(15..500);
+        assert_eq!((bed.reclaim_with(Headroom::Enough), deletions()), (2, 0));
     }
 }

@@ -11,7 +11,7 @@ use kv::engine::{Decided, Demand, Done, Group, Headroom, Memo, closed};
 use kv::{KvError, Outcome};
 use kv_fjall::Reclaimer;
 use runtime::Thread;
-use runtime::disk::Lock;
+use runtime::disk::{Lock, Space};
 use types::BatchId;
 
 use super::Shared;
@@ -74,8 +74,7 @@ impl Committer {
             self.shared.snapshots.expire(self.shared.clock.monotonic());
             if requests.is_empty() {
                 self.open_again();
-                let headroom = self.headroom();
-                self.reclaim(headroom);
+                self.reclaim(self.space());
             } else {
                 target = requests.len();
                 self.commit(requests);
@@ -98,12 +97,12 @@ impl Committer {
         }
         let Some(view) = self.shared.view.read().clone() else { return };
         let Some(store) = self.store.clone() else { return };
-        let low = self.headroom();
+        let space = self.space();
+        let low = self.room.headroom(space);
         if low == Headroom::Enough {
-            self.note_room()
-        } else {
-            self.reclaim(low)
+            self.note_room();
         }
+        self.reclaim(space);
         let table = self.shared.sessions.read();
         let mut group = Group::new(&*view, &*table);
         let evaluate = |Request { demand, reply, .. }| {
@@ -200,7 +199,7 @@ impl Committer {
         self.answer(requests.into_iter().map(refuse).collect());
     }
 
-    fn headroom(&self) -> Headroom {
-        self.store.as_ref().map_or(Headroom::Enough, |store| self.room.headroom(store))
+    fn space(&self) -> Option<Space> {
+        self.room.space(self.store.as_ref()?)
     }
 }

@@ -4,9 +4,9 @@
 use std::time::Duration;
 
 use kv::KvError;
-use kv::engine::Headroom;
 use kv::engine::queue::Shut;
 use kv_fjall::reader::Shown as _;
+use runtime::disk::Space;
 
 use super::committer::Committer;
 use super::store::Store;
@@ -43,14 +43,12 @@ impl Shared {
 }
 
 impl Committer {
-    /// Begins to reclaim room beside what goes on, while little is left.
-    pub(super) fn reclaim(&mut self, headroom: Headroom) {
-        let Some(store) = self.store.clone().filter(|_| headroom < Headroom::Enough) else {
-            return;
-        };
-        let shared = self.shared.clone();
+    /// Starts a reclaim in the background while the status warns about `space`, so that deletes end the warning.
+    pub(super) fn reclaim(&mut self, space: Option<Space>) {
+        let Some(store) = self.room.warning(space).and_then(|_| self.store.clone()) else { return };
+        let (shared, headroom) = (self.shared.clone(), self.room.headroom(space));
         let begun = self.reclaimer.begin(move || {
-            let reclaimed = store.reclaim(&|| shared.refresh(&store));
+            let reclaimed = store.reclaim(headroom, &|| shared.refresh(&store));
             if let Err(error) = reclaimed {
                 tracing::warn!(%error, "deleted metadata did not give its room back");
                 if let KvError::Full(why) = error {

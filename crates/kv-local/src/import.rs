@@ -65,10 +65,14 @@ impl Room {
         Some(Space { total, available })
     }
 
-    /// How much room is left.
-    pub(super) fn headroom(&self, store: &Store) -> Headroom {
-        let space = self.space(store);
+    /// How much room is left, given a result of [`Self::space`].
+    pub(super) fn headroom(&self, space: Option<Space>) -> Headroom {
         space.map_or(Headroom::Enough, |space| Headroom::of(space.available, self.reserve_bytes))
+    }
+
+    /// The warning for operators while the file system is full or nearly so, given a result of [`Self::space`].
+    pub(super) fn warning(&self, space: Option<Space>) -> Option<String> {
+        space.and_then(|space| headroom::warning(space.available, space.total, self.reserve_bytes))
     }
 }
 
@@ -109,7 +113,7 @@ impl LsmImport {
     }
 
     fn write(&self, batch: StoreBatch) -> Result<(), KvError> {
-        if self.room.headroom(&self.store) < Headroom::Enough {
+        if self.room.headroom(self.room.space(&self.store)) < Headroom::Enough {
             return Err(KvError::Full(format!(
                 "the file system of {} has less room left than is kept in reserve",
                 self.room.dir.display()

@@ -42,7 +42,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use kv::engine::queue::{Bounds, Queue, Request, Shut};
-use kv::engine::{self, Demand, Done, History, Seen, SessionTable, headroom};
+use kv::engine::{self, Demand, Done, History, Seen, SessionTable};
 use kv::{
     Batch, Direction, Import, Key, KeyRange, Kv, KvError, KvStatus, Outcome, Page, Reader,
     SessionInfo, Versioned, Watcher,
@@ -51,7 +51,7 @@ use kv_fjall::reader::{Shown as _, Snapshots};
 use kv_fjall::reads::{Extent, ReadPool, disk_hangs};
 use kv_fjall::{Reclaimer, View};
 use parking_lot::{Mutex, RwLock};
-use runtime::disk::{Disk, RealDisk, Space};
+use runtime::disk::{Disk, RealDisk};
 use runtime::{BlockingPool, Clock, Runtime, Thread, spawn_thread, timeout};
 use tokio::sync::watch;
 use types::{BatchId, Revision, SessionId, UnixMillis};
@@ -382,9 +382,8 @@ impl Kv for Lsm {
         let store = self.shared.store.lock().clone().ok_or_else(|| self.shared.why_unread())?;
         let room = self.room.clone();
         let measure = move || {
-            let (space, reserve) = (room.space(&store), room.reserve_bytes);
-            let warn = |space: Space| headroom::warning(space.available, space.total, reserve);
-            store.disk_bytes().map(|bytes| (bytes, space.and_then(warn)))
+            let warning = room.warning(room.space(&store));
+            store.disk_bytes().map(|bytes| (bytes, warning))
         };
         if self.measurer.is_late(HANGS_AFTER) || self.shared.reads.is_late(HANGS_AFTER) {
             return Err(disk_hangs());

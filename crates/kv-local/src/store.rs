@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use kv::engine::{Decided, Memo, SessionRecord, SessionTable};
+use kv::engine::{Decided, Headroom, Memo, SessionRecord, SessionTable};
 use kv::{Event, KvError, Versioned};
 use kv_fjall::record::{
     FORMAT, FORMAT_KEY, IMPORT_KEY, OUTCOME_KEYS, REVISION_KEY, SESSION_KEYS, damaged,
@@ -142,7 +142,7 @@ impl Store {
             prefix.extend_from_slice(&record.info.id.to_bytes());
             for item in self.meta.prefix(&prefix) {
                 let (key, _) = item?;
-                batch.inner.remove(&self.meta, &key);
+                batch.inner.remove(&self.meta, key);
                 if batch.inner.change_count() >= FORGET_ITEMS {
                     std::mem::replace(&mut batch, self.batch()).commit()?;
                 }
@@ -168,8 +168,8 @@ impl Store {
     }
 
     /// See [`Library::reclaim`].
-    pub(super) fn reclaim(&self, refresh: &dyn Fn()) -> Result<(), KvError> {
-        self.library.reclaim(refresh)
+    pub(super) fn reclaim(&self, headroom: Headroom, refresh: &dyn Fn()) -> Result<(), KvError> {
+        self.library.reclaim(headroom, refresh)
     }
 
     /// Bytes on disk.
@@ -236,12 +236,12 @@ impl StoreBatch {
     /// Puts a session.
     fn put_session(&mut self, record: &SessionRecord) {
         let key = session_key(record.info.id);
-        self.inner.insert(&self.store.meta, &key, encode_session(record));
+        self.inner.insert(&self.store.meta, key, encode_session(record));
     }
 
     /// Puts an outcome.
     pub(super) fn put_outcome(&mut self, id: types::BatchId, memo: Memo) {
-        self.inner.insert(&self.store.meta, &outcome_key(id), encode_outcome(memo, id.sequence));
+        self.inner.insert(&self.store.meta, outcome_key(id), encode_outcome(memo, id.sequence));
     }
 
     /// Writes all of it to the journal, syncs that, and only then lets it be seen.

@@ -47,6 +47,13 @@ pub(super) fn remedy(error: &tokio_postgres::Error) -> Remedy {
     }
 }
 
+/// Whether the server ended a statement that ran, or waited for a lock, too long.
+pub(super) fn is_timeout(error: &tokio_postgres::Error) -> bool {
+    error
+        .code()
+        .is_some_and(|code| [SqlState::QUERY_CANCELED, SqlState::LOCK_NOT_AVAILABLE].contains(code))
+}
+
 /// An error for people, in one line and with its causes. None of them holds what was sent.
 pub(super) fn describe(error: &tokio_postgres::Error) -> String {
     if let Some(db) = error.as_db_error() {

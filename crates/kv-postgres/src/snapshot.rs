@@ -102,7 +102,8 @@ impl Snapshot {
             // Its transaction cannot be taken up again on another connection.
             drop(self.slot.lock().take());
             match errors::remedy(&error) {
-                errors::Remedy::Repeat => KvError::SnapshotExpired,
+                // A new snapshot would only wait as long again.
+                errors::Remedy::Repeat if !errors::is_timeout(&error) => KvError::SnapshotExpired,
                 _ => errors::error(&error),
             }
         })

@@ -354,8 +354,7 @@ impl Raft {
     /// Whether a replica of this process votes and is well: then it answers here. Without one only other processes can, and
     /// one that only follows may lack much.
     pub fn answers(&self) -> bool {
-        let is_well =
-            |replica: &Arc<Replica>| replica.machine.failure().is_none() && !replica.is_stalled();
+        let is_well = |replica: &Arc<Replica>| !replica.machine.is_over() && !replica.is_stalled();
         let replicas = self.shared.open_replicas();
         replicas.iter().any(|replica| self.shared.is_voter(replica.id) && is_well(replica))
     }
@@ -644,11 +643,11 @@ impl Kv for Raft {
     }
 
     async fn sessions(&self) -> Result<Vec<SessionInfo>, KvError> {
-        self.shared.fresh().await?.machine.sessions()
+        self.shared.at_fresh(|_, machine| machine.sessions()).await
     }
 
     async fn revision(&self) -> Result<Revision, KvError> {
-        self.shared.fresh().await?.machine.revision()
+        self.shared.at_fresh(|_, machine| machine.revision()).await
     }
 
     async fn status(&self) -> Result<KvStatus, KvError> {

@@ -52,12 +52,15 @@ impl Nearest {
         None
     }
 
-    /// Makes a call that is safe to repeat on another node.
-    async fn ask<'a, T>(&'a self, call: impl Fn(&'a dyn Kv) -> BoxFuture<'a, T>) -> T {
-        if let Some(result) = self.while_here(call(&*self.here)).await {
-            return result;
+    /// Makes a call that is safe to repeat on another node, and repeats it there if the local replica stops during it.
+    async fn ask<'a, T>(
+        &'a self,
+        call: impl Fn(&'a dyn Kv) -> BoxFuture<'a, Result<T, KvError>>,
+    ) -> Result<T, KvError> {
+        match self.while_here(call(&*self.here)).await {
+            Some(result) if result.is_ok() || is_here(&self.here, &self.others) => result,
+            _ => call(&*self.others).await,
         }
-        call(&*self.others).await
     }
 
     async fn commit_nearest(&self, id: BatchId, batch: Batch) -> Result<Outcome, KvError> {

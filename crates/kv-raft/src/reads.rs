@@ -13,7 +13,7 @@ use kv_fjall::reader::Shown;
 use kv_fjall::reads::{Extent, disk_hangs, is_disk_hang};
 
 use super::ids::ReplicaId;
-use super::machine::NotRead;
+use super::machine::{MachineHandle, NotRead};
 use super::replica::Replica;
 use super::shared::Shared;
 
@@ -82,9 +82,7 @@ impl Shared {
         extent: Extent,
         read: impl FnOnce(&dyn Shown) -> Result<T, KvError> + Send + 'static,
     ) -> Option<T> {
-        if !self.has_another(than) {
-            return None;
-        }
+        self.another(than)?;
         let second = self.fresh_but(Some(than)).await.ok()?;
         second.machine.read(extent, read).await.ok()
     }
@@ -110,14 +108,31 @@ impl Shared {
         Ok(found)
     }
 
-    /// A snapshot of one replica. What it cannot read is an error of that snapshot; the next one is of another replica.
+    /// Calls the machine of an up-to-date replica, and that of another one if the first stops just then.
+    pub(super) async fn at_fresh<T>(
+        &self,
+        call: impl Fn(ReplicaId, &MachineHandle) -> Result<T, KvError>,
+    ) -> Result<T, KvError> {
+        let first = self.fresh().await?;
+        let result = call(first.id, &first.machine);
+        if result.is_ok() || self.another(first.id).is_none() {
+            return result;
+        }
+        let second = Box::pin(self.fresh_but(Some(first.id))).await?;
+        call(second.id, &second.machine)
+    }
+
+    /// A snapshot of one replica. It expires when that replica stops or stalls, and the next one is of another replica.
     pub(super) async fn snapshot(
         self: &Arc<Self>,
         life: Duration,
     ) -> Result<Box<dyn Reader>, KvError> {
-        let replica = self.fresh().await?;
-        let inner = replica.machine.snapshot(life)?;
-        Ok(Box::new(Minding { inner, replica: replica.id, shared: Arc::downgrade(self) }))
+        let open = |replica, machine: &MachineHandle| {
+            let inner = machine.snapshot(life)?;
+            Ok(Box::new(Minding { inner, replica, shared: Arc::downgrade(self) })
+                as Box<dyn Reader>)
+        };
+        self.at_fresh(open).await
     }
 
     /// Resolves once this replica is stalled and a retry could use another one.
@@ -125,15 +140,16 @@ impl Shared {
         loop {
             self.setup.runtime.clock.sleep(LATE).await;
             let is_stalled = self.replica(id).is_some_and(|replica| replica.is_stalled());
-            if is_stalled && (self.setup.options.peers.is_some() || self.has_another(id)) {
+            if is_stalled && (self.setup.options.peers.is_some() || self.another(id).is_some()) {
                 return;
             }
         }
     }
 
-    fn has_another(&self, than: ReplicaId) -> bool {
-        let leader = self.leader.borrow().clone();
-        leader.is_some_and(|leader| self.readable(&leader, Some(than)).is_some())
+    /// The best replica to read besides this one. It needs no leader, because the failure of one starts an election.
+    fn another(&self, than: ReplicaId) -> Option<Arc<Replica>> {
+        let leader = self.leader.borrow().as_ref().map(|leader| leader.id);
+        self.readable(leader, Some(than))
     }
 
     /// Stops a replica that cannot read what another one can, if that leaves a majority.
@@ -151,9 +167,7 @@ impl Shared {
         error: &KvError,
         again: impl FnOnce(&dyn Shown) -> Result<(), KvError> + Send + 'static,
     ) {
-        let leader = self.leader.borrow().clone();
-        let other = leader.and_then(|leader| self.readable(&leader, Some(id)));
-        let (Some(replica), Some(other)) = (self.replica(id), other) else { return };
+        let (Some(replica), Some(other)) = (self.replica(id), self.another(id)) else { return };
         let read =
             self.within(self.setup.options.deadline, other.machine.read(Extent::Range, again));
         if matches!(read.await, Some(Ok(()))) {
@@ -179,12 +193,15 @@ impl Minding {
         let found = tokio::select! {
             biased;
             found = read => found,
-            () = shared.stalls(self.replica) => return Err(disk_hangs()),
+            () = shared.stalls(self.replica) => return Err(KvError::SnapshotExpired),
         };
         if let Err(error @ (KvError::Corrupt(_) | KvError::Unavailable(_))) = &found
             && !is_disk_hang(error)
         {
             shared.mistrust(self.replica, error, again).await;
+            if shared.replica(self.replica).is_none_or(|replica| replica.machine.is_over()) {
+                return Err(KvError::SnapshotExpired);
+            }
         }
         found
     }

@@ -416,11 +416,14 @@ impl Replica {
         self.machine.set_short(self.is_short());
     }
 
-    /// Begins to reclaim room, if too little is left and its last reclaim is long enough ago; says whether it did.
+    /// Begins to reclaim room, if its file system is nearly full and its last reclaim is long enough ago; says whether it did.
     pub(super) fn reclaim(&self) -> bool {
-        let machine = self.machine.clone();
-        let begun = self.is_short().then(|| self.reclaimer.begin(move || machine.reclaim()));
-        begun.flatten().map(Thread::detach).is_some()
+        let (machine, headroom) = (self.machine.clone(), self.headroom());
+        let reclaim = move || machine.reclaim(headroom);
+        self.room_warning()
+            .and_then(|_| self.reclaimer.begin(reclaim))
+            .map(Thread::detach)
+            .is_some()
     }
 
     /// Whether it is reclaiming room.
@@ -428,10 +431,10 @@ impl Replica {
         self.reclaimer.is_running()
     }
 
-    /// While its file system has too little room, has the log let go of all that a snapshot has. A few large entries are
+    /// While its file system is nearly full, has the log let go of all that a snapshot has. A few large entries are
     /// kept for followers that lag otherwise, and can be as many bytes as the records.
     pub(super) async fn shorten_log(&self) {
-        if !self.is_short() {
+        if self.room_warning().is_none() {
             return;
         }
         let (snapshot, purged) = {
@@ -454,15 +457,20 @@ impl Replica {
 
     /// Whether its file system has less room than is to stay free.
     pub(super) fn is_short(&self) -> bool {
-        let headroom = self.room().map(|room| Headroom::of(room, self.reserve_bytes));
-        headroom.is_some_and(|headroom| headroom < Headroom::Enough)
+        self.headroom() < Headroom::Enough
+    }
+
+    fn headroom(&self) -> Headroom {
+        self.room().map_or(Headroom::Enough, |room| Headroom::of(room, self.reserve_bytes))
     }
 
     /// What operators are to know of it: why it has stopped, or that its file system is nearly full.
     pub(super) fn trouble(&self) -> Option<String> {
-        if let Some(failure) = self.failure() {
-            return Some(failure.why);
-        }
+        self.failure().map(|failure| failure.why).or_else(|| self.room_warning())
+    }
+
+    /// The warning while its file system is full or nearly so. Reclaims continue for as long, so that deletes end it.
+    fn room_warning(&self) -> Option<String> {
         let total = self.seen.lock().space?.total;
         headroom::warning(self.room()?, total, self.reserve_bytes)
     }

@@ -393,7 +393,7 @@ impl Shared {
                 return None;
             }
         };
-        let replica = self.readable(leader, not)?;
+        let replica = self.readable(Some(leader.id), not)?;
         if replica.applied() >= Some(index) {
             return Some(replica);
         }
@@ -419,15 +419,17 @@ impl Shared {
         None
     }
 
-    /// As [`Self::nearest`], of those that have not failed, and not this one. One that is late is read only when there is
-    /// no other.
-    pub(super) fn readable(&self, leader: &Leader, not: Option<ReplicaId>) -> Option<Arc<Replica>> {
+    /// As [`Self::nearest`], of those that still run, and not this one. One that is late is read only when there is no other.
+    pub(super) fn readable(
+        &self,
+        leader: Option<ReplicaId>,
+        not: Option<ReplicaId>,
+    ) -> Option<Arc<Replica>> {
         let replicas = self.replicas.read();
-        let is_well = |replica: &&Arc<Replica>| {
-            Some(replica.id) != not && replica.machine.failure().is_none()
-        };
+        let is_well =
+            |replica: &&Arc<Replica>| Some(replica.id) != not && !replica.machine.is_over();
         let is_prompt = |replica: &&Arc<Replica>| is_well(replica) && !replica.is_late();
-        if let Some(leads) = replicas.get(&leader.id).filter(is_prompt) {
+        if let Some(leads) = leader.and_then(|id| replicas.get(&id)).filter(is_prompt) {
             return Some(leads.clone());
         }
         let well = replicas.values().filter(is_well);

@@ -29,6 +29,9 @@ use crate::{
     Batch, BatchTooLarge, Event, Guard, Key, KeyRange, KvError, Outcome, SessionInfo, Write,
 };
 
+/// A count may lie, so a list reserves memory for at most this many items before it has read them.
+const RESERVED_ITEMS_MAX: usize = 64;
+
 /// Writes stored forms.
 pub struct Out(pub BytesMut);
 
@@ -256,7 +259,11 @@ impl In {
     /// As many as are counted. What is not there cannot be counted into memory: each takes a byte at least.
     pub fn all<T>(&mut self, mut one: impl FnMut(&mut Self) -> Option<T>) -> Option<Vec<T>> {
         let count = self.count().filter(|count| *count <= self.0.len())?;
-        (0..count).map(|_| one(self)).collect()
+        let mut items = Vec::with_capacity(count.min(RESERVED_ITEMS_MAX));
+        for _ in 0..count {
+            items.push(one(self)?);
+        }
+        Some(items)
     }
 
     /// Nothing, or what there is.

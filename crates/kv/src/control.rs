@@ -4,7 +4,7 @@
 //! the kind of a key ([`kind_of`]), so the check knows every record. A JSON record is an object whose field `v` is
 //! [`FORMAT_VERSION`]; [`read`] and [`put`] load and store it. The crate that owns a record defines what it means.
 
-use std::fmt::Display;
+use std::fmt::{Display, Write as _};
 
 use serde::de::{DeserializeOwned, IgnoredAny};
 use serde::{Deserialize, Serialize};
@@ -19,6 +19,8 @@ const CURRENT_PREFIX: &[u8] = br#"{"v":1,"#;
 
 /// A part of a path that differs from record to record.
 const ANY: &str = "*";
+/// Few paths are longer, so most are built in one allocation.
+const USUAL_PATH_BYTES: usize = 96;
 
 /// One kind of control record.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -145,7 +147,7 @@ impl ControlKind {
 
     /// The path up to the first place without a part, and whether there is one.
     fn fill(&self, parts: &[&dyn Display]) -> Result<(String, bool), InvalidKey> {
-        let (mut path, mut parts) = (String::new(), parts.iter());
+        let (mut path, mut parts) = (String::with_capacity(USUAL_PATH_BYTES), parts.iter());
         for piece in self.path.split('/').skip(1) {
             path.push('/');
             if piece != ANY {
@@ -153,11 +155,11 @@ impl ControlKind {
                 continue;
             }
             let Some(part) = parts.next() else { return Ok((path, true)) };
-            let part = part.to_string();
-            if part.is_empty() || part.contains('/') {
+            let start = path.len();
+            write!(path, "{part}").map_err(|_| InvalidKey)?;
+            if path.len() == start || path[start..].contains('/') {
                 return Err(InvalidKey);
             }
-            path.push_str(&part);
         }
         if parts.next().is_some() { Err(InvalidKey) } else { Ok((path, false)) }
     }

@@ -2,6 +2,7 @@
 //! delay, lose or refuse calls. Every call is passed on as it is unless the [`Interposer`] says otherwise.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use parking_lot::RwLock;
@@ -9,7 +10,7 @@ use types::{BatchId, Revision, SessionId, UnixMillis};
 
 use crate::{
     Batch, Direction, Import, Key, KeyRange, Kv, KvError, KvStatus, Outcome, Page, Reader,
-    SessionInfo, Versioned, Watcher,
+    SessionInfo, Step, Versioned, Watcher,
 };
 
 /// A call that is about to be passed on.
@@ -48,6 +49,78 @@ pub trait Interposer: Send + Sync + 'static {
     /// Answers which sessions there are.
     async fn sessions(&self, inner: &dyn Kv) -> Result<Vec<SessionInfo>, KvError> {
         inner.sessions().await
+    }
+
+    /// Wraps a new snapshot.
+    fn snapshot(&self, inner: Box<dyn Reader>) -> Box<dyn Reader> {
+        inner
+    }
+}
+
+/// Lets one read of a snapshot fail, as when its replica stops. A visit shows its entries first.
+#[derive(Default)]
+pub struct SnapshotLoss {
+    /// Reads up to and including the one that fails; 0 when none will.
+    countdown: Arc<AtomicU32>,
+}
+
+impl SnapshotLoss {
+    /// Makes the read with this number fail. The next read of any snapshot has number 1.
+    pub fn at_read(&self, number: u32) {
+        self.countdown.store(number, Ordering::Relaxed);
+    }
+
+    /// Cancels the loss, and returns whether it has happened.
+    pub fn finish(&self) -> bool {
+        self.countdown.swap(0, Ordering::Relaxed) == 0
+    }
+}
+
+impl Interposer for SnapshotLoss {
+    fn snapshot(&self, inner: Box<dyn Reader>) -> Box<dyn Reader> {
+        Box::new(LossySnapshot { inner, countdown: self.countdown.clone() })
+    }
+}
+
+struct LossySnapshot {
+    inner: Box<dyn Reader>,
+    countdown: Arc<AtomicU32>,
+}
+
+impl LossySnapshot {
+    fn count<T>(&self, result: Result<T, KvError>) -> Result<T, KvError> {
+        let down = |left: u32| left.checked_sub(1);
+        match self.countdown.fetch_update(Ordering::Relaxed, Ordering::Relaxed, down) {
+            Ok(1) => Err(KvError::SnapshotExpired),
+            _ => result,
+        }
+    }
+}
+
+#[async_trait::async_trait]
+impl Reader for LossySnapshot {
+    fn revision(&self) -> Revision {
+        self.inner.revision()
+    }
+
+    async fn get(&self, key: &Key) -> Result<Option<Versioned>, KvError> {
+        self.count(self.inner.get(key).await)
+    }
+
+    async fn multi_get(&self, keys: &[Key]) -> Result<Vec<Option<Versioned>>, KvError> {
+        self.count(self.inner.multi_get(keys).await)
+    }
+
+    async fn scan(&self, range: &KeyRange, limit: usize, way: Direction) -> Result<Page, KvError> {
+        self.count(self.inner.scan(range, limit, way).await)
+    }
+
+    async fn visit(
+        &self,
+        range: &KeyRange,
+        visit: &mut (dyn for<'a> FnMut(&'a [u8], &'a [u8], Revision) -> Step + Send),
+    ) -> Result<(), KvError> {
+        self.count(self.inner.visit(range, visit).await)
     }
 }
 
@@ -97,12 +170,12 @@ impl Kv for Interposed {
 
     async fn snapshot(&self) -> Result<Box<dyn Reader>, KvError> {
         self.by.before(Call::Snapshot).await?;
-        self.inner().snapshot().await
+        Ok(self.by.snapshot(self.inner().snapshot().await?))
     }
 
     async fn snapshot_for(&self, life: Duration) -> Result<Box<dyn Reader>, KvError> {
         self.by.before(Call::Snapshot).await?;
-        self.inner().snapshot_for(life).await
+        Ok(self.by.snapshot(self.inner().snapshot_for(life).await?))
     }
 
     async fn import(&self) -> Result<Box<dyn Import>, KvError> {

@@ -33,7 +33,9 @@ mod key;
 pub mod lease;
 pub mod line;
 pub mod memory;
+mod new_keys;
 pub mod remote;
+mod snapshot;
 pub mod sql;
 mod transact;
 pub mod transfer;
@@ -48,6 +50,8 @@ pub use batch::{Batch, BatchTooLarge, Guard, Write, decode_counter, encode_count
 pub use commit_known::{commit_known, commit_repeating};
 pub use cursor::Cursor;
 pub use key::{CONTROL_SPACE, DATA_SPACE, InvalidKey, Key, KeyRange, decode_text, encode_text};
+pub use new_keys::NewKeyRun;
+pub use snapshot::read_snapshot;
 pub use transact::{Attempt, Contended, transact, transact_with};
 
 /// A value and the revision of the batch that put it.
@@ -147,8 +151,8 @@ pub enum KvError {
     /// The watched revision is no longer in the history: read afresh, then watch from there.
     #[error("the history before revision {0} is gone; read afresh")]
     Compacted(Revision),
-    /// A snapshot outlived its bound.
-    #[error("the snapshot has expired; take a new one")]
+    /// A snapshot outlived its bound, or lost its replica or connection. [`read_snapshot`] takes a new one.
+    #[error("the snapshot of the metadata has expired or lost its replica; try again")]
     SnapshotExpired,
 }
 

@@ -136,20 +136,22 @@ impl Engine {
 
     /// Searches a bucket for an object, a delete marker or a noncurrent version.
     async fn refuse_objects(&self, home: Home) -> Result<(), DeleteBucketError> {
-        let mut is_empty = true;
-        let mut visit = |_: &[u8], _: &[u8], _| {
-            is_empty = false;
-            Step::Stop
-        };
-        let reader = self.inner.kv.snapshot().await.map_err(Failure::from)?;
-        for range in [
-            object::range(home, ""),
-            version::marker_range(home, ""),
-            version::noncurrent_range(home, ""),
-        ] {
-            reader.visit(&range, &mut visit).await.map_err(Failure::from)?;
-        }
-        if is_empty { Ok(()) } else { Err(DeleteBucketError::NotEmpty) }
+        let search = kv::read_snapshot(&*self.inner.kv, |reader| async move {
+            let mut is_empty = true;
+            let mut visit = |_: &[u8], _: &[u8], _| {
+                is_empty = false;
+                Step::Stop
+            };
+            for range in [
+                object::range(home, ""),
+                version::marker_range(home, ""),
+                version::noncurrent_range(home, ""),
+            ] {
+                reader.visit(&range, &mut visit).await?;
+            }
+            Ok::<_, Failure>(is_empty)
+        });
+        if search.await? { Ok(()) } else { Err(DeleteBucketError::NotEmpty) }
     }
 
     /// The account's buckets that begin with `prefix` and lie behind `after`, in order of name, at most `max`

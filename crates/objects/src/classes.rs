@@ -291,15 +291,17 @@ impl Engine {
         {
             return Ok(table.clone());
         }
-        let mut table = Table::new();
-        let mut visit = |key: &[u8], value: &[u8], _| {
-            if let Some(name) = class::parse_key(key) {
-                table.insert(name, Class::decode(value));
-            }
-            Step::Next
-        };
-        self.inner.kv.snapshot().await?.visit(&class::range(), &mut visit).await?;
-        let table = Arc::new(table);
+        let read = kv::read_snapshot(&*self.inner.kv, |reader| async move {
+            let mut table = Table::new();
+            let mut visit = |key: &[u8], value: &[u8], _| {
+                if let Some(name) = class::parse_key(key) {
+                    table.insert(name, Class::decode(value));
+                }
+                Step::Next
+            };
+            reader.visit(&class::range(), &mut visit).await.map(|()| table)
+        });
+        let table = Arc::new(read.await?);
         *classes.table.lock() = Some((now, table.clone()));
         Ok(table)
     }

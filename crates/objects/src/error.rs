@@ -332,6 +332,19 @@ impl From<Failure> for CopyError {
     }
 }
 
+/// Lets an operation's error end a `kv::read_snapshot`.
+macro_rules! from_kv {
+    ($($error:ty),*) => {$(
+        impl From<KvError> for $error {
+            fn from(error: KvError) -> Self {
+                Failure::Kv(error).into()
+            }
+        }
+    )*};
+}
+
+from_kv!(UploadError, CompleteError);
+
 /// Lets an operation's error end a `kv::transact`.
 macro_rules! from_contended {
     ($($error:ty),*) => {$(

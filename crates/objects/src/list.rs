@@ -3,7 +3,7 @@
 
 use std::borrow::Cow;
 
-use kv::{KeyRange, Step};
+use kv::{KeyRange, Reader, Step};
 use tenancy::Authorized;
 use tenancy::action::ListBucket;
 use tracing::Instrument as _;
@@ -53,30 +53,45 @@ impl Engine {
         range: Option<KeyRange>,
         walk: &mut Walk<'_>,
     ) -> Result<Vec<T>, Failure> {
-        let reader = self.inner.kv.snapshot().await?;
-        reader.get(&bucket::key(home)).await?.ok_or(Failure::NoSuchBucket)?;
-        let Some(range) = range else { return Ok(Vec::new()) };
-        let (mut entries, mut damaged) = (Vec::new(), None);
-        let mut take = |key: &[u8], value: &[u8]| {
-            let (name, id) = T::parse_key(key)?;
-            Ok(match walk.take(&name) {
-                Taken::Full => Step::Stop,
-                Taken::Prefix(prefix) => Step::SeekTo(T::range(home, &prefix).end().clone()),
-                Taken::Entry => {
-                    entries.push(T::decode(name.into_owned(), id, value)?);
-                    Step::Next
-                }
-            })
-        };
-        let mut visit = |key: &[u8], value: &[u8], _| {
-            take(key, value).unwrap_or_else(|error: Undecodable| {
-                damaged = Some(error);
-                Step::Stop
-            })
-        };
-        reader.visit(&range, &mut visit).instrument(spans::metadata_read()).await?;
-        damaged.map_or(Ok(entries), |error| Err(error.into()))
+        let (start, range) = (&*walk, range.as_ref());
+        let read = kv::read_snapshot(&*self.inner.kv, |reader| async move {
+            let mut walk = start.clone();
+            read_entries(&*reader, home, range, &mut walk).await.map(|entries| (entries, walk))
+        });
+        let (entries, end) = read.await?;
+        *walk = end;
+        Ok(entries)
     }
+}
+
+async fn read_entries<T: Listable>(
+    reader: &dyn Reader,
+    home: Home,
+    range: Option<&KeyRange>,
+    walk: &mut Walk<'_>,
+) -> Result<Vec<T>, Failure> {
+    reader.get(&bucket::key(home)).await?.ok_or(Failure::NoSuchBucket)?;
+    let Some(range) = range else { return Ok(Vec::new()) };
+    let (mut entries, mut damaged) = (Vec::new(), None);
+    let mut take = |key: &[u8], value: &[u8]| {
+        let (name, id) = T::parse_key(key)?;
+        Ok(match walk.take(&name) {
+            Taken::Full => Step::Stop,
+            Taken::Prefix(prefix) => Step::SeekTo(T::range(home, &prefix).end().clone()),
+            Taken::Entry => {
+                entries.push(T::decode(name.into_owned(), id, value)?);
+                Step::Next
+            }
+        })
+    };
+    let mut visit = |key: &[u8], value: &[u8], _| {
+        take(key, value).unwrap_or_else(|error: Undecodable| {
+            damaged = Some(error);
+            Step::Stop
+        })
+    };
+    reader.visit(range, &mut visit).instrument(spans::metadata_read()).await?;
+    damaged.map_or(Ok(entries), |error| Err(error.into()))
 }
 
 /// An entry of a listing: an object or an upload.
@@ -118,6 +133,7 @@ pub(crate) fn cut(text: &str) -> &[u8] {
 }
 
 /// The rules of a page, whatever is listed: which keys are rolled up, where a page begins, when it is full. Pure.
+#[derive(Clone)]
 pub(crate) struct Walk<'a> {
     pub(crate) prefix: &'a str,
     delimiter: Option<&'a str>,

@@ -90,27 +90,38 @@ impl Engine {
         proof: Authorized<ListBucketVersions>,
         request: VersionsRequest,
     ) -> Result<VersionPage, Failure> {
-        let (home, list) = (Home::of(proof.into_resource().id), &request.list);
-        let reader = self.inner.kv.snapshot().await?;
-        let bucket = BucketState::from_look_up(home, reader.get(&bucket::key(home)).await?)?;
-        let walk = Walk::new(&list.prefix, list.delimiter.as_deref(), list.max);
-        let start = match (walk.first(list.after.as_deref()), request.after_version) {
-            (None, _) => return Ok(VersionPage::default()),
-            (Some(Begin::Behind(key)), Some(name)) if key.len() <= limits::OBJECT_KEY_MAX_BYTES => {
-                PageStart::Within(key, resume_id(&*reader, Place { home, key }, name).await?)
-            }
-            (Some(begin), _) => PageStart::Between(begin),
-        };
-        let sources: &[VersionSource] = match bucket.flags.versioning {
-            Versioning::Off => &[VersionSource::Objects],
-            _ => &[VersionSource::Objects, VersionSource::Markers, VersionSource::Noncurrent],
-        };
-        let mut merge = VersionMerge { home, walk, start, rows: Vec::new() };
-        for &source in sources {
-            merge.add(&*reader, source).instrument(spans::metadata_read()).await?;
-        }
-        Ok(merge.into_page())
+        let (home, request) = (Home::of(proof.into_resource().id), &request);
+        kv::read_snapshot(&*self.inner.kv, |reader| async move {
+            read_page(&*reader, home, request).await
+        })
+        .await
     }
+}
+
+async fn read_page(
+    reader: &dyn Reader,
+    home: Home,
+    request: &VersionsRequest,
+) -> Result<VersionPage, Failure> {
+    let list = &request.list;
+    let bucket = BucketState::from_look_up(home, reader.get(&bucket::key(home)).await?)?;
+    let walk = Walk::new(&list.prefix, list.delimiter.as_deref(), list.max);
+    let start = match (walk.first(list.after.as_deref()), request.after_version) {
+        (None, _) => return Ok(VersionPage::default()),
+        (Some(Begin::Behind(key)), Some(name)) if key.len() <= limits::OBJECT_KEY_MAX_BYTES => {
+            PageStart::Within(key, resume_id(reader, Place { home, key }, name).await?)
+        }
+        (Some(begin), _) => PageStart::Between(begin),
+    };
+    let sources: &[VersionSource] = match bucket.flags.versioning {
+        Versioning::Off => &[VersionSource::Objects],
+        _ => &[VersionSource::Objects, VersionSource::Markers, VersionSource::Noncurrent],
+    };
+    let mut merge = VersionMerge { home, walk, start, rows: Vec::new() };
+    for &source in sources {
+        merge.add(reader, source).instrument(spans::metadata_read()).await?;
+    }
+    Ok(merge.into_page())
 }
 
 /// The id below which a listing resumes after the version `name`. A deleted null version has left no position, so `None` lists its

@@ -187,8 +187,9 @@ impl Engine {
                 return Ok(Attempt::Retry((object, body, None)));
             }
             let KeyState { bucket, head } = displaced.key;
-            if head.is_none() {
-                new_keys.extend(bucket, runtime.clock.monotonic());
+            match head {
+                None => new_keys.extend(bucket, runtime.clock.monotonic()),
+                Some(_) => new_keys.end(place.home.bucket()),
             }
             Ok(Attempt::Done(self.result_of(place, &bucket, object).await))
         })

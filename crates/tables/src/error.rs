@@ -257,6 +257,12 @@ pub enum TransactError {
     Failure(#[from] Failure),
 }
 
+impl From<KvError> for TransactError {
+    fn from(error: KvError) -> Self {
+        Failure::from(error).into()
+    }
+}
+
 /// Why no changes were read.
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum StreamError {

@@ -17,7 +17,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
-use kv::engine::Base as _;
+use kv::engine::{Base as _, Headroom};
 use kv::{Direction, Key, KeyRange, KvError, Page, Versioned};
 use kv_fjall::reader::{Cursor, Show, Shown};
 use kv_fjall::record::damaged;
@@ -348,10 +348,11 @@ pub(super) struct DiskStore {
 impl MachineStore for DiskStore {
     fn write(&self, changes: Changes) -> Result<(), KvError> {
         let mut batch = self.library.batch();
+        batch.reserve(changes.len());
         for (key, value) in changes {
             match value {
-                Some(value) => batch.insert(&self.space, &key, value),
-                None => batch.remove(&self.space, &key),
+                Some(value) => batch.insert(&self.space, key, value),
+                None => batch.remove(&self.space, key),
             }
         }
         batch.commit()
@@ -383,8 +384,8 @@ impl MachineStore for DiskStore {
         self.library.spare_bytes()
     }
 
-    fn reclaim(&self, refresh: &dyn Fn()) -> Result<(), KvError> {
-        self.library.reclaim(refresh)
+    fn reclaim(&self, headroom: Headroom, refresh: &dyn Fn()) -> Result<(), KvError> {
+        self.library.reclaim(headroom, refresh)
     }
 
     fn flush(&self) -> Result<(), KvError> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use kv::engine::{History, Seen, closed};
+use kv::engine::{Headroom, History, Seen, closed};
 use kv::{KvError, Reader, SessionInfo};
 use kv_fjall::reader::Shown;
 use kv_fjall::reads::Extent;
@@ -169,6 +169,11 @@ impl MachineHandle {
         self.shared.fail(error);
     }
 
+    /// Whether the machine has closed or stopped.
+    pub(in super::super) fn is_over(&self) -> bool {
+        matches!(&*self.shared.face.read(), Face::Closed | Face::Failed(_))
+    }
+
     /// Waits until the machine has closed or stopped.
     pub(in super::super) async fn over(&self) {
         // The sender lives as long as this handle.
@@ -205,10 +210,10 @@ impl MachineHandle {
 
     /// Has what was deleted give its room back. Blocks for seconds. When there is no room for that either, the replica
     /// stops, and is opened again.
-    pub(in super::super) fn reclaim(&self) {
+    pub(in super::super) fn reclaim(&self, headroom: Headroom) {
         let store = self.shared.state.lock().as_ref().map(|state| state.store.clone());
         let Some(store) = store else { return };
-        if let Err(error) = store.reclaim(&|| self.shared.refresh()) {
+        if let Err(error) = store.reclaim(headroom, &|| self.shared.refresh()) {
             tracing::warn!(%error, "deleted metadata did not give its room back");
             self.shared.fail(&error);
         }

@@ -41,12 +41,13 @@ impl Versions {
     fn write(&mut self, changes: &Changes) {
         self.batch += 1;
         for (key, value) in changes {
-            let version = Version { batch: self.batch, value: value.clone().map(Bytes::from) };
-            let versions = self.keys.entry(key.clone()).or_default();
+            let version =
+                Version { batch: self.batch, value: value.clone().map(Bytes::from_owner) };
+            let versions = self.keys.entry(key.to_vec()).or_default();
             versions.push(version);
             prune(versions, &self.held);
             if versions.is_empty() {
-                self.keys.remove(key);
+                self.keys.remove(&**key);
             }
         }
     }
@@ -111,8 +112,8 @@ impl Content {
     fn settle(&mut self, batches: usize) {
         for (key, value) in self.tail.drain(..batches).flatten() {
             match value {
-                Some(value) => drop(self.durable.insert(key, value)),
-                None => drop(self.durable.remove(&key)),
+                Some(value) => drop(self.durable.insert(key.to_vec(), value.to_vec())),
+                None => drop(self.durable.remove(&*key)),
             }
         }
     }
@@ -148,7 +149,7 @@ impl MemoryPlace {
         let left = SimEntropy::new(seed).nonzero_u64() % (content.tail.len() as u64 + 1);
         content.settle(left as usize);
         let durable = std::mem::take(&mut content.durable);
-        let changes = durable.iter().map(|(key, value)| (key.clone(), Some(value.clone())));
+        let changes = durable.iter().map(|(key, value)| (key.into(), Some(value.into())));
         let mut versions = Versions::default();
         versions.write(&changes.collect());
         let (faults, floor) = (Faults::default(), content.floor);
@@ -183,9 +184,9 @@ impl MemoryPlace {
 
     /// What is stored under a key is something else from here on, and no batch has made it so.
     #[cfg(test)]
-    pub(crate) fn tamper(&self, key: &[u8], stored: Vec<u8>) {
+    pub(crate) fn tamper(&self, key: &[u8], stored: kv_fjall::Slice) {
         if let Some((_, content)) = &self.0.lock().current {
-            content.lock().versions.write(&vec![(key.to_vec(), Some(stored))]);
+            content.lock().versions.write(&vec![(key.into(), Some(stored))]);
         }
     }
 }

@@ -17,6 +17,7 @@
 
 use bytes::{Buf, BufMut};
 use kv::KvError;
+use kv_fjall::Slice;
 use kv_fjall::record::damaged;
 use openraft::vote::RaftLeaderId as _;
 use types::{BatchId, Revision, SessionId};
@@ -132,20 +133,20 @@ pub(crate) fn log_id(input: &mut &[u8]) -> Option<Option<LogId>> {
 type Leader = openraft::type_config::alias::CommittedLeaderIdOf<TypeConfig>;
 
 /// The key of a session.
-pub(super) fn session_key(id: SessionId) -> Vec<u8> {
+pub(super) fn session_key(id: SessionId) -> Slice {
     own(&kv_fjall::record::session_key(id))
 }
 
 /// The key of an outcome.
-pub(super) fn outcome_key(id: BatchId) -> Vec<u8> {
+pub(super) fn outcome_key(id: BatchId) -> Slice {
     own(&kv_fjall::record::outcome_key(id))
 }
 
-fn own(key: &[u8]) -> Vec<u8> {
-    let mut own = Vec::with_capacity(1 + key.len());
-    own.push(OWN);
-    own.extend_from_slice(key);
-    own
+fn own<const LEN: usize>(key: &[u8; LEN]) -> Slice {
+    const { assert!(LEN < 16) };
+    let mut own = [OWN; 16];
+    own[1..=LEN].copy_from_slice(key);
+    own[..=LEN].into()
 }
 
 #[cfg(test)]

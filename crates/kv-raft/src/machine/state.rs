@@ -74,7 +74,7 @@ fn begin(store: &dyn MachineStore) -> Result<(), KvError> {
     if !is_empty {
         return Err(damaged("the replica has records and none that says their format"));
     }
-    store.write(vec![(FORMAT_KEY.to_vec(), Some(FORMAT.to_vec()))])
+    store.write(vec![(FORMAT_KEY.into(), Some(FORMAT.into()))])
 }
 
 fn sessions(view: &dyn MachineView) -> Result<SessionTable, KvError> {
@@ -106,29 +106,30 @@ fn remember(table: &mut SessionTable, key: &[u8], value: &[u8]) -> Result<(), Kv
 
 /// What is written with each change: how far the machine is, and who its members are where that has changed.
 pub(super) fn marks(applied: &Applied, membership: Option<&StoredMembership>) -> Changes {
-    let mut changes = vec![(APPLIED_KEY.to_vec(), Some(applied.encode()))];
+    let mut changes = vec![(APPLIED_KEY.into(), Some(applied.encode().into()))];
     if let Some(membership) = membership {
-        changes.push((MEMBERSHIP_KEY.to_vec(), Some(encode_membership(membership))));
+        changes.push((MEMBERSHIP_KEY.into(), Some(encode_membership(membership).into())));
     }
     changes
 }
 
 /// Appends what a group has come to.
 pub(super) fn put_decided(changes: &mut Changes, decided: &Decided, table: &SessionTable) {
+    changes.reserve(decided.records.len() + decided.outcomes.len());
     for (key, record) in &decided.records {
         let stored =
             record.as_ref().map(|Versioned { value, revision }| encode_value(*revision, value));
-        changes.push((key.as_bytes().to_vec(), stored));
+        changes.push((key.as_bytes().into(), stored));
     }
     for (id, memo) in &decided.outcomes {
         let session = decided.sessions.get(&id.session);
         // Those of a session whose outcomes are forgotten within the same group.
         if session.is_none_or(|record| id.sequence >= record.floor) {
-            changes.push((outcome_key(*id), Some(encode_outcome(*memo, id.sequence).to_vec())));
+            changes.push((outcome_key(*id), Some(encode_outcome(*memo, id.sequence).into())));
         }
     }
     for record in decided.sessions.values() {
-        changes.push((session_key(record.info.id), Some(encode_session(record))));
+        changes.push((session_key(record.info.id), Some(encode_session(record).into())));
         for id in table.outcomes(record.info.id).filter(|id| id.sequence < record.floor) {
             changes.push((outcome_key(id), None));
         }
@@ -154,7 +155,7 @@ pub(super) fn put_imported(changes: &mut Changes, applied: &mut Applied, events:
     for Event { key, value, revision } in events {
         applied.revision = applied.revision.max(revision);
         debug_assert_ne!(key.as_bytes().first(), Some(&OWN));
-        changes.push((key.as_bytes().to_vec(), value.map(|value| encode_value(revision, &value))));
+        changes.push((key.as_bytes().into(), value.map(|value| encode_value(revision, &value))));
     }
 }
 
@@ -163,7 +164,7 @@ pub(super) fn put_sessions(changes: &mut Changes, sessions: Vec<SessionInfo>) ->
     let mut table = SessionTable::default();
     for info in sessions {
         let record = SessionRecord::without_outcomes(info);
-        changes.push((session_key(record.info.id), Some(encode_session(&record))));
+        changes.push((session_key(record.info.id), Some(encode_session(&record).into())));
         table.put(record);
     }
     table

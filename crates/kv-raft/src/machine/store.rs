@@ -3,8 +3,9 @@
 
 use std::sync::Arc;
 
-use kv::engine::Base;
+use kv::engine::{Base, Headroom};
 use kv::{Key, KeyRange, KvError};
+use kv_fjall::Slice;
 use kv_fjall::reader::{Show, Shown};
 use types::Revision;
 
@@ -12,7 +13,7 @@ use super::memory::MemoryStore;
 use super::record::Applied;
 
 /// Changes that are made together: values to put, `None` to remove. Of a key that comes twice, the later counts.
-pub(super) type Changes = Vec<(Vec<u8>, Option<Vec<u8>>)>;
+pub(super) type Changes = Vec<(Slice, Option<Slice>)>;
 
 /// The state of one machine, between an open and the end of the process or its replacement by a snapshot. Calls block.
 ///
@@ -53,7 +54,7 @@ pub(super) trait MachineStore: Send + Sync + 'static {
     ///
     /// # Errors
     /// As those of [`Self::write`]: the store is to be opened again.
-    fn reclaim(&self, refresh: &dyn Fn()) -> Result<(), KvError> {
+    fn reclaim(&self, _: Headroom, refresh: &dyn Fn()) -> Result<(), KvError> {
         refresh();
         Ok(())
     }

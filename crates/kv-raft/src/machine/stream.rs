@@ -207,7 +207,7 @@ impl Incoming {
             }
             self.newest = key.to_vec();
             self.hasher.add(key, stored);
-            changes.push((key.to_vec(), Some(stored.to_vec())));
+            changes.push((key.into(), Some(stored.into())));
         }
         Some(changes)
     }
@@ -248,7 +248,7 @@ mod tests {
     fn golden_chunks() {
         let place = super::super::MemoryPlace::default();
         let store = super::super::store::MachinePlace::open(&place).expect("opens");
-        let records = [(b"k".to_vec(), Some(b"v".to_vec())), (b"kk".to_vec(), Some(Vec::new()))];
+        let records = [("k".into(), Some("v".into())), ("kk".into(), Some("".into()))];
         store.write(records.to_vec()).expect("writes");
         let point = Point { applied: Applied::default(), membership: Default::default() };
         let mut outgoing = Outgoing::new(store.view(types::Revision(0)), &point, "c");

@@ -38,9 +38,10 @@ async fn a_replica_whose_records_are_ahead_of_its_log_comes_back_as_what_it_was(
         // Its log hangs, and the others go on.
         bed.disks[number].stall(Some(Call::Write));
         write(20).await;
-        until("it applies what its log has not", async || victim.is_overtaken()).await;
-        let applied = victim.applied();
-        assert!(last_durable(&bed, name) < applied);
+        until("it applies what its log has not", async || {
+            victim.is_overtaken() && last_durable(&bed, name) < victim.applied()
+        })
+        .await;
 
         // Its process is killed. What it applied is in the system's cache, if it was not written out by itself.
         store.shared.let_go(name);

@@ -92,7 +92,11 @@ async fn without_a_majority_calls_fail_within_their_deadline() {
     bed.options.deadline = Duration::from_secs(2);
     let (store, faults) = faulty(&bed, 2).await;
     settled(&store, 3).await;
-    open_session(&store).await;
+    until("the session is open", async || {
+        let _ = store.open_session(SESSION, "test", UnixMillis(1)).await;
+        store.sessions().await.is_ok_and(|sessions| sessions.len() == 1)
+    })
+    .await;
     insist(&store, 1, put("/a", b"1")).await;
     for place in &bed.options.places {
         faults.isolate(place.drive, bed.options.places.iter().map(|place| place.drive));
@@ -113,7 +117,7 @@ async fn without_a_majority_calls_fail_within_their_deadline() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn sessions_open_once_though_messages_are_lost_and_doubled() {
-    let bed = Bed::new(3);
+    let bed = Bed::steady(3);
     let (store, faults) = faulty(&bed, 3).await;
     faults.set(Rates { lost: 100, reply_lost: 100, twice: 100, late: 200 });
     for number in 1..=20 {

@@ -11,10 +11,15 @@ use super::*;
 
 /// Three replicas or more that have settled, with a session.
 async fn settled_bed(replicas: u64) -> (Bed, Arc<Raft>) {
-    let bed = Bed::new(replicas);
+    settle(Bed::new(replicas)).await
+}
+
+async fn settle(bed: Bed) -> (Bed, Arc<Raft>) {
     let store = bed.create().await;
     open_session(&store).await;
-    settled(&store, replicas as usize).await;
+    settled(&store, bed.disks.len()).await;
+    // A follower that has applied nothing does not count for the majority that continues without a failed replica.
+    level(&store).await;
     (bed, store)
 }
 
@@ -129,7 +134,7 @@ async fn a_replica_that_differs_and_is_needed_stays() {
 /// Under load no two replicas are at one entry when one is looked at after the other.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn replicas_are_compared_while_much_is_written() {
-    let bed = Bed::new(3);
+    let bed = Bed::steady(3);
     let store = bed.create().await;
     // So much that it takes a while to be read.
     let mut import = store.import().await.expect("begins");
@@ -198,10 +203,74 @@ async fn a_snapshot_that_cannot_be_read_is_followed_by_one_that_can() {
     let (leading, _) = leading_and_not(&bed, &store);
     fail(&bed, leading, unreadable("/a"));
     let broken = store.snapshot().await.expect("answers");
-    assert!(broken.get(&key("/a")).await.is_err(), "another replica may not have that revision");
+    let lost = broken.get(&key("/a")).await;
+    assert!(
+        matches!(lost, Err(KvError::SnapshotExpired)),
+        "others may lack its revision: {lost:?}"
+    );
     let next = store.snapshot().await.expect("answers");
     let found = next.get(&key("/a")).await.expect("reads").expect("is there");
     assert_eq!(found.value[..], *b"1");
+    close(&store).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_read_starts_over_when_the_disk_of_its_snapshot_fills() {
+    let (bed, store) = settle(Bed::steady(3)).await;
+    must(&store, 1, put("/a", b"1")).await;
+    let (bed, store, runs) = (&bed, &store, &AtomicU64::new(0));
+    let read = kv::read_snapshot(&**store, |reader| async move {
+        if runs.fetch_add(1, Ordering::Relaxed) == 0 {
+            let replica = store.shared.fresh().await?;
+            let error = std::io::ErrorKind::StorageFull;
+            let fault = Fault { call: Some(Call::Sync), after: 0, error, forever: true };
+            bed.disks[bed.number(replica.id.drive)].inject(fault);
+            must(store, 2, put("/a", b"2")).await;
+            until("its files are closed", async || !replica.machine.is_open()).await;
+        }
+        reader.get(&key("/a")).await
+    });
+    assert_eq!(read.await.expect("reads").expect("is there").value[..], *b"2");
+    close(store).await;
+}
+
+/// Reads in every way until `stop`. Each read must succeed.
+async fn read_until(store: Arc<Raft>, stop: Arc<AtomicBool>) {
+    let (a, all) = (&key("/a"), &KeyRange::prefix(&key("/")));
+    while !stop.load(Ordering::Relaxed) {
+        store.get(a).await.expect("get");
+        store.scan(all, 10, Direction::Forward).await.expect("scan");
+        store.revision().await.expect("revision");
+        store.sessions().await.expect("sessions");
+        let read = kv::read_snapshot(&*store, |reader| async move {
+            reader.get(a).await?;
+            reader.scan(all, 10, Direction::Forward).await
+        });
+        assert_eq!(read.await.expect("snapshot").entries.len(), 1);
+    }
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn no_read_fails_while_one_leader_after_another_stops() {
+    let mut bed = Bed::new(3);
+    bed.options.deadline = Duration::from_secs(80);
+    let store = bed.create().await;
+    open_session(&store).await;
+    must(&store, 1, put("/a", b"1")).await;
+    for _ in 0..3 {
+        settled(&store, 3).await;
+        let replica = store.shared.fresh().await.expect("answers");
+        let stop = Arc::new(AtomicBool::new(false));
+        let readers: Vec<_> =
+            (0..8).map(|_| tokio::spawn(read_until(store.clone(), stop.clone()))).collect();
+        value(&store, "/a").await;
+        store.shared.let_go(replica.id).expect("is open").stop().await;
+        stop.store(true, Ordering::Relaxed);
+        drop(replica);
+        for reader in readers {
+            reader.await.expect("no read fails");
+        }
+    }
     close(&store).await;
 }
 

@@ -77,7 +77,7 @@ fn write(store: &Arc<Raft>, committed: &Arc<watch::Sender<u64>>) -> watch::Sende
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_new_replica_catches_up_with_one_snapshot_while_much_is_written() {
-    let mut bed = Bed::new(3);
+    let mut bed = Bed::steady(3);
     bed.options.snapshot_entries = ENTRIES;
     // Far less than is written while the snapshot travels.
     bed.options.held_bytes = 4 << 10;

@@ -113,6 +113,10 @@ async fn an_old_copy_of_a_directory_is_found_out() {
     let store = bed.open().await;
     write_and_read(&store, &mut sequence).await;
     settled(&store, 3).await;
+    // The copy is old only if its replica has synced more since.
+    all_durable(&store).await;
+    write_and_read(&store, &mut sequence).await;
+    all_durable(&store).await;
     close(&store).await;
     // Somebody puts yesterday's copy of the drive in place.
     let mut options = bed.options.clone();

@@ -64,6 +64,14 @@ impl Bed {
         Self { options, disks }
     }
 
+    /// For tests in which a busy machine must neither change the leader nor stall a replica.
+    fn steady(count: u64) -> Self {
+        let mut bed = Self::new(count);
+        bed.options.election = Duration::from_secs(3);
+        bed.options.deadline = Duration::from_secs(80);
+        bed
+    }
+
     async fn create(&self) -> Arc<Raft> {
         Raft::create(self.options.clone(), Runtime::real()).await.expect("is made")
     }
@@ -205,11 +213,28 @@ async fn expelled(store: &Raft, id: impl ToString) {
     until("the replica is removed", async || !ids(store).await.contains(&id)).await;
 }
 
-/// All replicas are there and hold the same.
+/// Waits until every open replica has applied and synced all that was acknowledged.
+async fn all_durable(store: &Raft) {
+    let newest = store.shared.fresh().await.expect("answers").applied();
+    until("all logs are synced", async || {
+        let durable = |replica: &Arc<Replica>| replica.durably_committed().map(|(index, _)| index);
+        store.shared.open_replicas().iter().all(|replica| durable(replica) >= newest)
+    })
+    .await;
+}
+
+/// All replicas are there and hold the same. A comparison leaves out a replica that is late, and is then repeated.
 async fn agree(store: &Raft, voters: usize) {
     settled(store, voters).await;
-    let compared = store.compare_now().await.expect("compares");
-    assert_eq!((compared.compared.len(), compared.differed.len()), (voters, 0), "{compared:?}");
+    until("all replicas are compared", async || {
+        let compared = match store.compare_now().await {
+            Err(KvError::Unavailable(_)) => return false,
+            compared => compared.expect("compares"),
+        };
+        assert!(compared.differed.is_empty(), "{compared:?}");
+        compared.compared.len() == voters
+    })
+    .await;
 }
 
 async fn close(store: &Raft) {

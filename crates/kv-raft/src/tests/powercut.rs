@@ -125,7 +125,9 @@ impl Cluster {
         let count = self.count();
         let is_up = |state| matches!(state, MemberState::Leader | MemberState::Follower);
         let whole = |status: &KvStatus| {
-            status.members.len() == count && status.members.iter().all(|one| is_up(one.state))
+            status.members.len() == count
+                && status.members.iter().all(|one| is_up(one.state))
+                && status.members.iter().any(|one| one.state == MemberState::Leader)
         };
         self.wait("all replicas are there again", whole).await;
     }

@@ -83,8 +83,7 @@ async fn replicas_come_to_those_that_join_and_outlive_the_first_one() {
     machines.want(&[0, 1, 2], 3);
     machines.reach(0, &[0, 1, 2]).await;
     must(&machines.stores[1], 2, put("/b", b"2")).await;
-    let compared = machines.stores[1].compare_now().await.expect("compares");
-    assert_eq!((compared.compared.len(), compared.differed.len()), (3, 0), "{compared:?}");
+    agree(&machines.stores[1], 3).await;
     assert_eq!(value(&machines.stores[2], "/a").await.as_deref(), Some(&b"1"[..]));
     assert_eq!(value(&machines.stores[2], "/b").await.as_deref(), Some(&b"2"[..]));
     machines.stop(0).await;

@@ -13,13 +13,6 @@ fn patient() -> Bed {
     bed
 }
 
-/// The same for tests in which a busy machine must not change the leader.
-fn steady() -> Bed {
-    let mut bed = patient();
-    bed.options.election = Duration::from_secs(3);
-    bed
-}
-
 fn is_stalled(store: &Raft, id: ReplicaId) -> bool {
     store.shared.replica(id).is_some_and(|replica| replica.is_stalled())
 }
@@ -70,7 +63,7 @@ async fn a_leader_whose_syncs_hang_is_relieved_and_comes_back() {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_follower_whose_disk_hangs_is_waited_for() {
-    let bed = steady();
+    let bed = Bed::steady(3);
     let store = bed.create().await;
     settled(&store, 3).await;
     let before = ids(&store).await;
@@ -102,7 +95,7 @@ async fn a_follower_whose_disk_hangs_is_waited_for() {
 /// Nothing is written, and so no log says that the disk hangs.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn reads_go_round_a_leader_whose_records_hang() {
-    let bed = steady();
+    let bed = Bed::steady(3);
     let store = bed.create().await;
     open_session(&store).await;
     must(&store, 1, put("/a", b"1")).await;
@@ -129,11 +122,13 @@ async fn reads_go_round_a_leader_whose_records_hang() {
 /// All are on one disk, say: no other leader would do better.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn when_all_disks_hang_nothing_is_changed() {
-    let bed = steady();
+    let bed = Bed::steady(3);
     let store = bed.create().await;
     open_session(&store).await;
     must(&store, 1, put("/a", b"1")).await;
     settled(&store, 3).await;
+    // A leader whose log lags behind the others would hand over.
+    all_durable(&store).await;
     let (before, leads) = (ids(&store).await, leader(&store));
     bed.disks.iter().for_each(|disk| disk.stall(None));
     let commit = tokio::spawn({

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv::interpose::{Interposed, SnapshotLoss};
 use kv::line::{Line, Peers, Wire};
 use kv::memory::Memory;
 use kv::remote::{Client, KEYS_MAX, RemoteOptions};
@@ -184,6 +185,18 @@ async fn a_snapshot_ends_with_its_line_and_survives_callers_that_give_up() {
     assert!(matches!(snapshot.get(&key("/a")).await, Err(KvError::SnapshotExpired)));
     doors.bring_back().await;
     assert!(matches!(snapshot.get(&key("/a")).await, Err(KvError::SnapshotExpired)));
+}
+
+#[tokio::test]
+async fn a_read_whose_snapshot_is_lost_starts_over_on_another_node() {
+    let (store, losses) = (Memory::new(), [(); 3].map(|()| Arc::new(SnapshotLoss::default())));
+    let nodes =
+        losses.iter().map(|loss| Interposed::new(store.clone(), loss.clone()) as Arc<dyn Kv>);
+    let client = Doors::new(nodes, 0).client(RemoteOptions::default());
+    losses.iter().for_each(|loss| loss.at_read(1));
+    let read = kv::read_snapshot(&*client, |reader| async move { reader.get(&key("/a")).await });
+    assert!(matches!(read.await, Err(KvError::SnapshotExpired)));
+    assert!(losses.iter().all(|loss| loss.finish()), "each node was tried");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -23,6 +23,7 @@ const SESSION: SessionId = SessionId::new(1);
 const WRITERS: u64 = 8;
 const BATCH: u64 = 32;
 const VALUE_BYTES: usize = 4000;
+const REFILLS_MAX: usize = 3;
 const MIB: u64 = 1 << 20;
 /// More than any step needs on a busy machine.
 const LIMIT: Duration = Duration::from_secs(120);
@@ -195,7 +196,15 @@ fn left(dir: &Path) -> u64 {
 /// Fills a store, deletes most of it, and goes on.
 async fn fill_and_empty(dir: &Path, store: Arc<dyn Kv>, least_mib: u64) {
     let store = Filled::new(store).await;
-    let (written, refusals) = store.fill().await;
+    let (mut written, mut refusals) = store.fill().await;
+    // A merge can end the shortage between a refusal and the look at the status.
+    for _ in 0..REFILLS_MAX {
+        if !refusals.iter().any(|refusal| refusal.is_shown) {
+            let (more, later) = store.fill().await;
+            written.extend(more);
+            refusals.extend(later);
+        }
+    }
     let mib = (written.len() * VALUE_BYTES) as u64 / MIB;
     println!("{mib} MiB were written, {} MiB are left", left(dir) / MIB);
     assert!(refusals.iter().all(|refusal| refusal.why.contains("Full(")), "{refusals:?}");
@@ -268,6 +277,56 @@ fn take_room(dir: &Path, but: u64) -> PathBuf {
         bytes -= len;
     }
     path
+}
+
+/// The size of the library's tables at or below `path`.
+fn table_bytes(path: &Path) -> u64 {
+    match std::fs::read_dir(path) {
+        Ok(entries) => entries.flatten().map(|entry| table_bytes(&entry.path())).sum(),
+        Err(_) if path.parent().is_some_and(|dir| dir.ends_with("tables")) => {
+            path.metadata().map_or(0, |file| file.len())
+        }
+        Err(_) => 0,
+    }
+}
+
+/// Deleted records end the warning about a nearly full file system, although the store never refused a write.
+async fn end_the_warning(dir: &Path, store: Arc<dyn Kv>, reserve: u64) {
+    let store = Filled::new(store).await;
+    let written = store.await_room(10).await;
+    store.delete(&written).await;
+    let begun = store.clock.monotonic();
+    let pause = async || {
+        assert!(store.clock.monotonic() < begun + LIMIT, "{} bytes are left", left(dir));
+        store.clock.sleep(Duration::from_millis(50)).await;
+    };
+    while table_bytes(dir) < 7 * MIB {
+        pause().await;
+    }
+    // The warning begins at 2 % of the file system, 8 MiB, above the reserve.
+    take_room(dir, reserve + 4 * MIB);
+    while left(dir) < reserve + 8 * MIB || store.shows_trouble().await {
+        pause().await;
+    }
+    store.close().await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn deletes_end_the_warning_of_one_store() {
+    let name = "tests::small_disk::deletes_end_the_warning_of_one_store";
+    let Some(dir) = on_small_disk(name, 400) else { return };
+    let store = Lsm::open(&dir.join("meta"), Runtime::real(), lsm_options()).expect("opens");
+    end_the_warning(&dir, store, lsm_options().reserve_bytes).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn deletes_end_the_warning_of_a_replica() {
+    let name = "tests::small_disk::deletes_end_the_warning_of_a_replica";
+    let Some(dir) = on_small_disk(name, 400) else { return };
+    let options = raft_options(&dir, 1);
+    let reserve = options.reserve_bytes;
+    let store = Raft::create(options, Runtime::real()).await.expect("is made");
+    end_the_warning(&dir, store, reserve).await;
 }
 
 /// Others take the room that a store without a reserve needs. When they give it back, all goes on, and nothing that was

@@ -1,6 +1,7 @@
 //! One group of batches: guards evaluated in order against what is stored and what the earlier batches of
 //! the group changed, and the writes that come of it. Pure but for the reads; the engine makes it real.
 
+use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Bound;
 
@@ -325,17 +326,14 @@ impl<'a, B: Base> Group<'a, B> {
 
     /// What is known of a key, read if need be.
     fn cell(&mut self, key: &Key) -> Result<&Cell, Refused> {
-        if !self.cells.contains_key(key) {
-            let found = self.base.peek(key, KEEP_BYTES).map_err(Refused::Unreadable)?;
-            let (revision, value) = match found {
-                Some((revision, value)) => (Some(revision), value),
-                None => (None, None),
-            };
-            self.cells.insert(key.clone(), Cell { revision, value, dirty: false });
+        match self.cells.entry(key.clone()) {
+            Entry::Occupied(known) => Ok(known.into_mut()),
+            Entry::Vacant(place) => {
+                let found = self.base.peek(key, KEEP_BYTES).map_err(Refused::Unreadable)?;
+                let (revision, value) = found.unzip();
+                Ok(place.insert(Cell { revision, value: value.flatten(), dirty: false }))
+            }
         }
-        self.cells
-            .get(key)
-            .ok_or_else(|| KvError::Corrupt("a cell that was put is gone".to_owned()).into())
     }
 
     fn counter(&mut self, key: &Key) -> Result<i64, Refused> {

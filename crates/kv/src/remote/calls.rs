@@ -88,7 +88,7 @@ impl Shared {
     }
 
     /// Another node is asked first, unless another call has already seen to that.
-    fn pass_over(&self, node: NodeId) {
+    pub(super) fn pass_over(&self, node: NodeId) {
         let mut nodes = self.nodes.lock();
         if nodes.all.get(nodes.first) == Some(&node) {
             nodes.first = (nodes.first + 1) % nodes.all.len();
@@ -141,7 +141,7 @@ impl Shared {
         &self,
         question: &Question,
         deadline: Duration,
-    ) -> Result<(Answer, Box<dyn Line>), KvError> {
+    ) -> Result<(Answer, NodeLine), KvError> {
         let mut call = self.call(question, deadline);
         while let Some((answer, line)) = call.next().await {
             match answer {
@@ -152,6 +152,12 @@ impl Shared {
         }
         Err(call.unavailable())
     }
+}
+
+/// An open line, and the node at its other end.
+pub(super) struct NodeLine {
+    pub(super) node: NodeId,
+    pub(super) line: Box<dyn Line>,
 }
 
 /// A call under way.
@@ -183,7 +189,7 @@ impl Drop for Call<'_> {
 impl Call<'_> {
     /// The next answer of a node, and the line that it came over; `None` when there is no time left. One that is
     /// [`KvError::Unavailable`] says something of that node, and the caller may want to hear the next.
-    pub(super) async fn next(&mut self) -> Option<(Result<Answer, KvError>, Box<dyn Line>)> {
+    pub(super) async fn next(&mut self) -> Option<(Result<Answer, KvError>, NodeLine)> {
         loop {
             let left = self.deadline.saturating_sub(self.shared.runtime.clock.monotonic());
             if left.is_zero() || self.shared.is_closed() {
@@ -216,7 +222,7 @@ impl Call<'_> {
         &mut self,
         node: NodeId,
         patience: Duration,
-    ) -> Result<(Result<Answer, KvError>, Box<dyn Line>), String> {
+    ) -> Result<(Result<Answer, KvError>, NodeLine), String> {
         let Self { shared, question, is_doubtful, .. } = self;
         let was_doubtful = *is_doubtful;
         let asking = async {
@@ -225,7 +231,7 @@ impl Call<'_> {
             *is_doubtful = true;
             let answer = exchange(&mut *line, question.clone()).await?;
             *is_doubtful = was_doubtful;
-            Ok((answer, line))
+            Ok((answer, NodeLine { node, line }))
         };
         let answer = shared.within(patience, asking).await;
         answer.unwrap_or_else(|| Err("it did not answer in time".to_owned()))

@@ -7,10 +7,9 @@ use bytes::Bytes;
 use tokio::sync::{mpsc, oneshot};
 use types::{Revision, limits};
 
-use super::calls::Shared;
+use super::calls::{NodeLine, Shared};
 use super::message::{Answer, KEYS_MAX, Question};
 use super::{exchange, mismatched};
-use crate::line::Line;
 use crate::{Direction, Key, KeyRange, KvError, Page, Reader, Versioned};
 
 /// A question of the snapshot, and where its answer goes.
@@ -43,22 +42,26 @@ impl RemoteReader {
 }
 
 /// Has the line until the reader is dropped. The callers have not: one that gives up would leave an answer behind for the
-/// next.
-async fn hold(shared: Arc<Shared>, mut line: Box<dyn Line>, mut asked: mpsc::Receiver<Asked>) {
+/// next. When the snapshot is lost, the next call goes to another node, because this one's replica may be stalled.
+async fn hold(shared: Arc<Shared>, to: NodeLine, mut asked: mpsc::Receiver<Asked>) {
+    let NodeLine { node, mut line } = to;
     loop {
         let next = tokio::select! {
             next = asked.recv() => next,
             () = shared.closing() => return,
         };
         let Some((question, reply)) = next else { return };
-        let patience = shared.options.deadline;
-        match shared.within(patience, exchange(&mut *line, question)).await {
-            Some(Ok(answer)) => {
+        let answer = shared.within(shared.options.deadline, exchange(&mut *line, question)).await;
+        match answer.unwrap_or_else(|| Err("it did not answer in time".to_owned())) {
+            Ok(Err(KvError::SnapshotExpired)) => return shared.pass_over(node),
+            Ok(answer) => {
                 // A caller that has gone does not want its answer.
                 let _ = reply.send(answer);
             }
-            Some(Err(why)) => return tracing::debug!(why, "a snapshot on another node is lost"),
-            None => return tracing::debug!("a snapshot on another node does not answer"),
+            Err(why) => {
+                tracing::debug!(%node, why, "a snapshot on another node is lost");
+                return shared.pass_over(node);
+            }
         }
     }
 }

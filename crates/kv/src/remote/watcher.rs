@@ -69,7 +69,7 @@ impl Following {
     async fn attach(&self) -> Result<Box<dyn Line>, KvError> {
         let question = Question::Watch(self.prefix.clone(), self.after);
         match self.shared.ask(&question, self.shared.deadline()).await? {
-            (Answer::Events(events), line) if events.is_empty() => Ok(line),
+            (Answer::Events(events), to) if events.is_empty() => Ok(to.line),
             _ => Err(mismatched()),
         }
     }

@@ -2,6 +2,7 @@
 //! in one batch, however many they are.
 
 use std::collections::HashMap;
+use std::sync::Arc;
 
 use blobs::digest::{self, ChecksumAlgorithm, ChecksumKind, ChecksumValue};
 use kv::{Guard, Reader, Step, Versioned};
@@ -41,19 +42,19 @@ impl Engine {
         let place = UploadPlace::of(object, upload);
         let target = Place { home: place.home, key: &place.key };
         let committer = Committer::new(self, target.current_key());
-        kv::transact(&self.inner.runtime, || async {
-            let reader = self.inner.kv.snapshot().await.map_err(Failure::from)?;
-            let found = Found::look(reader.as_ref(), &place, target).await?;
+        let (place, request, read_check, committer) = (&place, &request, &read_check, &committer);
+        let attempt = |reader: Arc<dyn Reader>| async move {
+            let found = Found::look(reader.as_ref(), place, target).await?;
             let Some((upload, upload_revision)) = found.upload else {
-                let object = made_before(&found.key, &place, &request)?;
-                check_key(&object, &request, false)?;
+                let object = made_before(&found.key, place, request)?;
+                check_key(&object, request, false)?;
                 return Ok(Some(self.result_of(target, &found.key.bucket, object).await));
             };
-            proof::apply_to_current(&read_check, &found.key)?;
+            proof::apply_to_current(read_check, &found.key)?;
             request.conditions.check(found.key.etag())?;
-            let listed = Listed::read(reader.as_ref(), &place, &request).await?;
-            let mut object = self.object_from(&place, &upload, &request, &listed)?;
-            check_key(&object, &request, object.checksum.is_some())?;
+            let listed = Listed::read(reader.as_ref(), place, request).await?;
+            let mut object = self.object_from(place, &upload, request, &listed)?;
+            check_key(&object, request, object.checksum.is_some())?;
             object.lock = self.lock_for_write(&found.key.bucket, upload.lock, true).await?;
             let Some(displaced) = self.read_displaced(target, found.key).await? else {
                 return Ok(None);
@@ -77,8 +78,9 @@ impl Engine {
                 return Ok(None);
             }
             Ok(Some(self.result_of(target, &displaced.key.bucket, object).await))
-        })
-        .await
+        };
+        let attempt = || Box::pin(kv::read_snapshot(&*self.inner.kv, attempt));
+        kv::transact(&self.inner.runtime, attempt).await
     }
 
     fn object_from(
@@ -181,7 +183,7 @@ impl Listed {
             Step::Next
         };
         let range = part::range(place.home, place.id);
-        reader.visit(&range, &mut visit).await.map_err(Failure::from)?;
+        reader.visit(&range, &mut visit).await?;
         if let Some(error) = wrong {
             return Err(error);
         }

@@ -1,6 +1,6 @@
 //! ListParts.
 
-use kv::Cursor;
+use kv::{Cursor, Reader};
 use tenancy::UploadProof;
 use tenancy::action::ListMultipartUploadParts;
 use types::{PartNumber, UploadId, limits};
@@ -25,9 +25,21 @@ impl Engine {
         after: u16,
         max: usize,
     ) -> Result<PartPage, UploadError> {
-        let place = UploadPlace::of_proof(proof.into(), upload);
-        let reader = self.inner.kv.snapshot().await.map_err(Failure::from)?;
-        let found = reader.get(&place.record_key()).await.map_err(Failure::from)?;
+        let place = &UploadPlace::of_proof(proof.into(), upload);
+        kv::read_snapshot(&*self.inner.kv, |reader| async move {
+            self.read_part_page(&*reader, place, after, max).await
+        })
+        .await
+    }
+
+    async fn read_part_page(
+        &self,
+        reader: &dyn Reader,
+        place: &UploadPlace,
+        after: u16,
+        max: usize,
+    ) -> Result<PartPage, UploadError> {
+        let found = reader.get(&place.record_key()).await?;
         let Upload { checksum, class, initiated, initiator, acl, .. } = place.admit(found)?.0;
         let bucket = self.read_bucket(place.home).await?;
         let abort_date = self.abort_date_of(&bucket, &place.key, initiated).await;
@@ -35,15 +47,15 @@ impl Engine {
         let mut page =
             PartPage { initiator, owner, checksum, class, abort_date, ..PartPage::default() };
         let max = max.min(limits::LIST_PAGE_MAX_KEYS);
-        let all = part::range(place.home, upload);
+        let all = part::range(place.home, place.id);
         let range = match after {
             0 => Some(all),
-            _ => all.starting_at(part::key(place.home, upload, after).successor()),
+            _ => all.starting_at(part::key(place.home, place.id, after).successor()),
         };
         let Some(range) = range.filter(|_| max > 0) else { return Ok(page) };
         // One entry more than the page shows whether another page follows.
-        let mut parts = Cursor::new(&*reader, range).page_entries(max + 1);
-        while let Some(entry) = parts.next().await.map_err(Failure::from)? {
+        let mut parts = Cursor::new(reader, range).page_entries(max + 1);
+        while let Some(entry) = parts.next().await? {
             if page.parts.len() == max {
                 page.next = page.parts.last().map(|part| part.number.get());
                 break;

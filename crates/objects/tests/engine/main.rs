@@ -18,6 +18,7 @@ mod fsck;
 mod hooked;
 mod listing;
 mod locks;
+mod lost_snapshots;
 mod multipart;
 mod new_keys;
 mod objects;

@@ -7,7 +7,8 @@
 use std::sync::Arc;
 
 use keys::TenantKeys;
-use kv::{Batch, Entry, Guard, Key, Write};
+use kv::{Batch, Entry, Guard, Key, NewKeyRun, Write};
+use parking_lot::Mutex;
 use runtime::Runtime;
 use tenancy::TableRef;
 use types::Revision;
@@ -37,6 +38,8 @@ pub(crate) struct CachedTable {
     pub(super) runtime: Runtime,
     /// What is left of its throughput: those of the same table have the same.
     pub(super) buckets: Arc<Buckets>,
+    /// The latest writes at this revision that created their items.
+    pub(super) new_items: Mutex<NewKeyRun>,
 }
 
 impl CachedTable {
@@ -50,7 +53,18 @@ impl CachedTable {
     ) -> Self {
         let (key, revision) = (record.key.clone(), record.revision);
         let (table, buckets) = (Arc::new(table), Arc::default());
-        Self { place, table, key, revision, tenant, runtime, buckets }
+        Self { place, table, key, revision, tenant, runtime, buckets, new_items: Mutex::default() }
+    }
+
+    /// Whether the next put probably creates its item.
+    pub(super) fn expects_new_item(&self) -> bool {
+        self.new_items.lock().predicts(self.runtime.clock.monotonic())
+    }
+
+    /// Extends the run of new items, or ends it.
+    pub(super) fn count_write(&self, has_created: bool) {
+        let (now, mut run) = (self.runtime.clock.monotonic(), self.new_items.lock());
+        *run = if has_created { run.extended(now) } else { NewKeyRun::default() };
     }
 
     /// Its items.

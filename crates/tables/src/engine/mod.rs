@@ -419,6 +419,7 @@ impl Inner {
             revision: found.revision,
             tenant,
             runtime: self.config.runtime.clone(),
+            new_items: Mutex::default(),
         });
         if all.len() >= KNOWN_MAX {
             // Not what was taken of bounded throughput, as long as there is room.

@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
-use kv::{Attempt, Batch, Guard, Key, KvError, Versioned};
+use kv::{Attempt, Batch, Guard, Key, KvError, Reader, Versioned};
 use tenancy::action::{
     ConditionCheckItem, DeleteItem, GetItem, PartiQLDelete, PartiQLInsert, PartiQLSelect,
     PartiQLUpdate, PutItem, UpdateItem,
@@ -334,19 +334,8 @@ impl Inner {
         let of_tables = tables.values().map(|known| &known.key);
         let keys = of_tables.chain(more).chain(places.iter().flatten());
         let keys: Vec<Key> = keys.cloned().collect();
-        let reader = self.config.kv.snapshot().await.map_err(Failure::from)?;
-        let (mut records, mut bytes) = (HashMap::new(), 0);
-        for keys in keys.chunks(READS_MAX) {
-            let found = reader.multi_get(keys).await.map_err(Failure::from)?;
-            for (key, found) in keys.iter().zip(found) {
-                let Some(found) = found else { continue };
-                bytes += found.value.len();
-                records.insert(key.clone(), found);
-            }
-            if bytes > STORED_MAX_BYTES {
-                return Err(TransactError::TooLarge);
-            }
-        }
+        let read = |reader| read_records(reader, &keys);
+        let records = kv::read_snapshot(&*self.config.kv, read).await?;
         let is_current = |known: &Arc<CachedTable>| {
             records.get(&known.key).map(|found: &Versioned| found.revision) == Some(known.revision)
         };
@@ -504,4 +493,23 @@ fn all_or_reasons<T>(done: Vec<Result<T, WriteError>>) -> Result<Vec<T>, Transac
         return Ok(all);
     }
     Err(TransactError::Cancelled((0..count).map(|at| reasons.remove(&at)).collect()))
+}
+
+/// The records under `keys` that exist.
+async fn read_records(
+    reader: Arc<dyn Reader>,
+    keys: &[Key],
+) -> Result<HashMap<Key, Versioned>, TransactError> {
+    let (mut records, mut bytes) = (HashMap::new(), 0);
+    for keys in keys.chunks(READS_MAX) {
+        for (key, found) in keys.iter().zip(reader.multi_get(keys).await?) {
+            let Some(found) = found else { continue };
+            bytes += found.value.len();
+            records.insert(key.clone(), found);
+        }
+        if bytes > STORED_MAX_BYTES {
+            return Err(TransactError::TooLarge);
+        }
+    }
+    Ok(records)
 }

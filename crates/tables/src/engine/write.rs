@@ -4,7 +4,7 @@ use std::collections::HashSet;
 use std::sync::Arc;
 
 use futures::future::join_all;
-use kv::{Attempt, Batch, Guard, Key, Write, decode_counter};
+use kv::{Attempt, Batch, Guard, Key, Versioned, Write, decode_counter};
 use tenancy::action::{BatchWriteItem, DeleteItem, PutItem, UpdateItem};
 use tenancy::{Authorized, TableRef};
 use types::limits;
@@ -63,6 +63,9 @@ pub(super) enum Mutation {
     /// Only evaluates the condition on the item with this key.
     Check(Item),
 }
+
+/// What each change to an item found and left.
+type Outcomes = Vec<Result<Written, WriteError>>;
 
 pub(super) type Wanted = Arc<Change>;
 /// `None` when the table is not as it was: it is to be asked again.
@@ -295,7 +298,10 @@ impl Inner {
         known: &mut Arc<CachedTable>,
         at: &Key,
         changes: &[Wanted],
-    ) -> Result<Option<Vec<Result<Written, WriteError>>>, Failure> {
+    ) -> Result<Option<Outcomes>, Failure> {
+        if let Some(done) = self.write_new(known, at, changes).await? {
+            return Ok(Some(done));
+        }
         kv::transact_with(&self.config.runtime, known, |known| async move {
             let found = self.config.kv.multi_get(&[known.key.clone(), at.clone()]).await?;
             let [table, item] = found.as_slice() else { return Err(Failure::Damaged) };
@@ -308,33 +314,65 @@ impl Inner {
                 }
                 return Ok(Attempt::Done(None));
             }
-            let revision = item.as_ref().map(|item| item.revision);
-            let old = item.as_ref().map(|item| known.open(at, &item.value).map(Arc::new));
-            let old = old.transpose()?;
-            let (new, done) = carry_out(changes, &known.table, old.clone());
-            // Changes that take each other back are told all the same.
-            let is_told = known.table.settings.stream().is_some()
-                && done.iter().flatten().any(|written| written.old != written.new);
-            if new == old && !is_told {
-                return Ok(Attempt::Done(Some(done)));
-            }
-            let mut batch = Batch::default();
-            known.guard(&mut batch);
-            let (old, new) = (old.as_deref(), new.as_deref());
-            let growth = known.change(&mut batch, at, revision, old, new)?;
-            known.grow(&mut batch, growth);
-            for Written { old, new, .. } in done.iter().flatten() {
-                known.tell(&mut batch, old.as_deref(), new.as_deref(), false)?;
-            }
-            if !self.commit(batch).await? {
-                return Ok(Attempt::Retry(known));
-            }
-            if new.is_none() {
-                self.forget_collection(known, at).await;
-            }
-            Ok(Attempt::Done(Some(done)))
+            Ok(match self.write_over(known, at, item.as_ref(), changes).await? {
+                Some(done) => Attempt::Done(Some(done)),
+                None => Attempt::Retry(known),
+            })
         })
         .await
+    }
+
+    /// Commits puts without a read if their item is probably new. `None` when nothing was written.
+    async fn write_new(
+        &self,
+        known: &CachedTable,
+        at: &Key,
+        changes: &[Wanted],
+    ) -> Result<Option<Outcomes>, Failure> {
+        let is_put =
+            |change: &Wanted| matches!(change.mutation, Mutation::Put(_) | Mutation::Insert(_));
+        if !changes.iter().all(is_put) || !known.expects_new_item() {
+            return Ok(None);
+        }
+        let done = self.write_over(known, at, None, changes).await?;
+        // If every condition failed, no commit has verified the prediction.
+        Ok(done.filter(|done| done.iter().any(Result::is_ok)))
+    }
+
+    /// Makes changes to the item `stored`, and commits them if they change anything. `None` after a conflict.
+    async fn write_over(
+        &self,
+        known: &CachedTable,
+        at: &Key,
+        stored: Option<&Versioned>,
+        changes: &[Wanted],
+    ) -> Result<Option<Outcomes>, Failure> {
+        let old = stored.map(|item| known.open(at, &item.value).map(Arc::new)).transpose()?;
+        let (new, done) = carry_out(changes, &known.table, old.clone());
+        // The stream records each change, even if a later one reverts it.
+        let is_told = known.table.settings.stream().is_some()
+            && done.iter().flatten().any(|written| written.old != written.new);
+        if new == old && !is_told {
+            known.count_write(false);
+            return Ok(Some(done));
+        }
+        let mut batch = Batch::default();
+        known.guard(&mut batch);
+        let (old, new) = (old.as_deref(), new.as_deref());
+        let growth = known.change(&mut batch, at, stored.map(|item| item.revision), old, new)?;
+        known.grow(&mut batch, growth);
+        for Written { old, new, .. } in done.iter().flatten() {
+            known.tell(&mut batch, old.as_deref(), new.as_deref(), false)?;
+        }
+        let is_committed = self.commit(batch).await?;
+        known.count_write(is_committed && old.is_none());
+        if !is_committed {
+            return Ok(None);
+        }
+        if new.is_none() {
+            self.forget_collection(known, at).await;
+        }
+        Ok(Some(done))
     }
 
     /// Removes the counter of a partition that has nothing any more, once an item has gone from it. When that fails, a zero stays.
@@ -368,7 +406,7 @@ fn carry_out(
     changes: &[Wanted],
     table: &Arc<Table>,
     old: Option<Arc<Item>>,
-) -> (Option<Arc<Item>>, Vec<Result<Written, WriteError>>) {
+) -> (Option<Arc<Item>>, Outcomes) {
     let mut now = old;
     let mut done = Vec::with_capacity(changes.len());
     for change in changes {

@@ -72,12 +72,18 @@ impl Gate {
         }
         match self.cache.grants.get(&principal.access_key) {
             Some((read_at, grants)) if Some(read_at) == revision => Ok(Some(grants)),
-            _ => Box::pin(self.load_grants(principal)).await,
+            _ => {
+                let load = |snapshot| self.load_grants(snapshot, principal);
+                Box::pin(kv::read_snapshot(&*self.kv, load)).await
+            }
         }
     }
 
-    async fn load_grants(&self, principal: &Principal) -> Result<Option<Arc<Grants>>, KvError> {
-        let snapshot = self.kv.snapshot().await?;
+    async fn load_grants(
+        &self,
+        snapshot: Arc<dyn Reader>,
+        principal: &Principal,
+    ) -> Result<Option<Arc<Grants>>, KvError> {
         let mut reader = GrantsReader::new(&*snapshot, &self.cache, principal.account);
         let Some(tenant) = snapshot.get(&account::record_key(principal.account)?).await? else {
             return Ok(None);

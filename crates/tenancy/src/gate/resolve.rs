@@ -126,7 +126,9 @@ impl Resource for TableRef {
         let (tenant, found) = gate.look_up(caller, Some(&key)).await?;
         let mut case = gate.case(caller, tenant, owner).await?;
         case.rules = found.map(|found| gate.cache.table(key, &found));
-        case.table_arn = format!("arn:aws:dynamodb:{}:{owner}:table/{name}", gate.region);
+        case.table_arn =
+            ["arn:aws:dynamodb:", &gate.region, ":", &owner.to_string(), ":table/", name.as_str()]
+                .concat();
         if let Some(part) = part {
             case.table_arn.extend(["/", &part]);
         }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use kv::interpose::{Interposed, SnapshotLoss};
 use kv::{Batch, Key, Kv, Outcome, Write, control};
 use parking_lot::Mutex;
 use runtime::SimEntropy;
@@ -319,4 +320,16 @@ async fn a_decision_that_needs_the_object_keeps_the_requests_keys_and_is_audited
     let allowed = "true s3:GetObject: Statement[0] (Open) of the bucket policy";
     assert_eq!(*tenant.audit.0.lock(), [allowed]);
     assert!(!check.allows(ObjectFacts::default));
+}
+
+#[tokio::test]
+async fn a_user_is_authorized_although_the_snapshot_with_the_policies_is_lost() {
+    let (mut tenant, loss) = (TestTenant::new().await, Arc::new(SnapshotLoss::default()));
+    let (_, ann) = tenant.user(inline(document("Allow", "s3:PutObject"))).await;
+    for number in 1..=3 {
+        tenant.gate = Gate::new(Interposed::new(tenant.kv.clone(), loss.clone()));
+        loss.at_read(number);
+        assert!(tenant.may_put(&ann).await);
+        assert!(loss.finish());
+    }
 }

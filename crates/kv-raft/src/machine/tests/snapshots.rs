@@ -333,7 +333,7 @@ fn what_is_of_a_newer_format_is_refused_and_left_as_it_is() {
     assert_eq!(machines(dir.path()), ["machine-1"]);
     let place = MemoryPlace::default();
     drop(in_memory(&place));
-    place.tamper(super::super::record::FORMAT_KEY, b"UCRM\0\0\0\x02".to_vec());
+    place.tamper(super::super::record::FORMAT_KEY, b"UCRM\0\0\0\x02".into());
     let Err(KvError::Unavailable(why)) = Machine::memory(&place, &runtime, options()) else {
         panic!("a newer format is no damage")
     };

@@ -26,6 +26,7 @@ use crate::value::{Item, Value};
 mod check;
 mod indexes;
 mod model;
+mod new_items;
 mod sealing;
 mod streams;
 mod throughput;

@@ -1,5 +1,7 @@
 //! Several items as one.
 
+use kv::interpose::{Interposed, SnapshotLoss};
+
 use super::*;
 
 /// What a transaction does to `n` of the item with this key, if that is at least `least`.
@@ -85,4 +87,21 @@ async fn transactions_say_what_is_in_their_way_and_are_repeatable() {
     transact((0..40).map(put).collect(), None).await.expect("it is made");
     let described = bench.engine.describe_table(bench.may("music")).await.expect("is there");
     assert_eq!(described.items, 42);
+}
+
+#[tokio::test]
+async fn a_transaction_that_loses_its_snapshot_is_done_once() {
+    let (mut bench, loss) = (Bench::new().await, Arc::new(SnapshotLoss::default()));
+    let kv = Interposed::new(bench.kv.clone(), loss.clone());
+    bench.engine = Engine::new(EngineConfig { kv, ..bench.engine.inner.config.clone() });
+    bench.create("music", &plain()).await;
+    bench.put(item([("pk", text("a")), ("n", number(1))])).await;
+    loss.at_read(1);
+    bench.engine.transact_write(vec![add(&bench, "a", 7, 0)], None).await.expect("it is done");
+    assert!(loss.finish());
+    loss.at_read(1);
+    let get = vec![(bench.may("music"), item([("pk", text("a"))]))];
+    let found = bench.engine.transact_get(get).await.expect("it is read");
+    assert!(loss.finish());
+    assert_eq!(found, [Some(item([("pk", text("a")), ("n", number(8))]))]);
 }
