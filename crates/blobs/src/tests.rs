@@ -6,6 +6,7 @@ mod limits;
 mod local;
 mod rebuild;
 mod round_trip;
+mod sealed;
 mod slow;
 mod writing;
 

@@ -3,12 +3,12 @@
 //! than something stale. There are five drives, so that two lost ones are felt by the metadata alone.
 #![allow(clippy::disallowed_methods)] // A test has a clock of its own.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use conformance::{Client, Launch, Load, Scratch, Server, back_off, meta};
+use conformance::{Client, Launch, Load, Scratch, Server, meta};
 use serde_json::Value;
 
-use crate::lifecycle::await_status;
+use crate::lifecycle::{await_health, await_status};
 
 const LIMIT: Duration = Duration::from_secs(120);
 const DRIVES: [&str; 5] = ["a", "b", "c", "d", "e"];
@@ -41,12 +41,11 @@ fn list<'a>(of: &'a Value, name: &str) -> &'a [Value] {
 }
 
 /// Names of the drives whose replicas are in this state.
-fn replicas(server: &Server, state: &str) -> Vec<String> {
-    let health = server.health();
+fn replicas(health: &Value, state: &str) -> Vec<String> {
     let members = list(&health["metadata"], "members").iter();
     let ids = members.filter(|member| member["state"] == state).map(|member| &member["drive"]);
     let drives: Vec<&Value> =
-        list(&health, "nodes").iter().flat_map(|n| list(n, "drives")).collect();
+        list(health, "nodes").iter().flat_map(|n| list(n, "drives")).collect();
     let name = |id: &Value| {
         let drive = drives.iter().find(|drive| &drive["id"] == id).expect("a drive of the health");
         let path = drive["path"].as_str().expect("a path");
@@ -55,34 +54,25 @@ fn replicas(server: &Server, state: &str) -> Vec<String> {
     ids.map(name).collect()
 }
 
-fn await_replicas(server: &Server, state: &str, count: usize) {
-    let begin = Instant::now();
-    while replicas(server, state).len() != count {
-        let health = || format!("{:#}\n{}", server.health(), server.log());
-        assert!(begin.elapsed() < LIMIT, "there are not {count} in state {state}: {}", health());
-        back_off(begin);
-    }
+/// Waits for a leader and two followers, and returns that report. A replica shows as down during a slow sync.
+fn await_voters(server: &Server) -> Value {
+    await_health(server, |health| {
+        replicas(health, "leader").len() == 1 && replicas(health, "follower").len() == 2
+    })
 }
 
 /// Waits until the server has noticed that a drive takes nothing new.
 fn await_unwell(server: &Server, name: &str) {
-    let begin = Instant::now();
-    loop {
-        let health = server.health();
-        let mut drives = list(&health, "nodes").iter().flat_map(|node| list(node, "drives"));
+    await_health(server, |health| {
+        let mut drives = list(health, "nodes").iter().flat_map(|node| list(node, "drives"));
         let is_it =
             |drive: &&Value| drive["path"].as_str().is_some_and(|path| path.ends_with(name));
-        if drives.find(is_it).is_some_and(|drive| drive["state"] != "up") {
-            return;
-        }
-        assert!(begin.elapsed() < LIMIT, "{name} is well: {health:#}\n{}", server.log());
-        back_off(begin);
-    }
+        drives.find(is_it).is_some_and(|drive| drive["state"] != "up")
+    });
 }
 
 fn await_three(server: &Server) {
-    await_replicas(server, "leader", 1);
-    await_replicas(server, "follower", 2);
+    await_voters(server);
     server.await_healthy(LIMIT);
 }
 
@@ -104,11 +94,10 @@ fn one_fails(state: &str) {
     await_three(&server);
     let mut load = Load::start("fails", &server, &scratch);
     load.await_more(SOME);
-    let drive = replicas(&server, state).swap_remove(0);
+    let drive = replicas(&await_voters(&server), state).swap_remove(0);
     println!("the disk of the {state} fails: {drive}");
     server.fail_disks(&scratch, &[&drive]);
-    await_replicas(&server, "down", 1);
-    assert_eq!(replicas(&server, "down"), [drive]);
+    await_health(&server, |health| replicas(health, "down") == [drive.as_str()]);
     load.await_more(SOME);
     script("dataset.py", &server, &scratch, &["check", "kept"]);
     load.assert_unharmed();
@@ -146,7 +135,7 @@ fn a_full_disk_with_the_leading_replica_stops_nobody() {
     await_three(&server);
     let mut load = Load::start("full", &server, &scratch);
     load.await_more(SOME);
-    let drive = replicas(&server, "leader").swap_remove(0);
+    let drive = replicas(&await_voters(&server), "leader").swap_remove(0);
     println!("the disk of the leader is full: {drive}");
     server.fill_disk(&scratch, &drive);
     // Its replica stops, or goes on for a while in files that were made long enough before.
@@ -158,8 +147,7 @@ fn a_full_disk_with_the_leading_replica_stops_nobody() {
 
     // The room comes back, and with it the replica, under the load.
     server.free_disk(&scratch, &drive);
-    await_replicas(&server, "down", 0);
-    await_replicas(&server, "follower", 2);
+    await_voters(&server);
     load.await_more(SOME);
     load.assert_unharmed();
     assert!(!server.log().contains("panicked at"), "{}", server.log());
@@ -181,9 +169,14 @@ fn with_two_of_three_disks_failing_nothing_is_answered() {
     let mut server = started(&launch);
     script("outage.py", &server, &scratch, &["fill"]);
     await_three(&server);
-    let (leaders, followers) = (replicas(&server, "leader"), replicas(&server, "follower"));
+    let voters = await_voters(&server);
+    let (leaders, followers) = (replicas(&voters, "leader"), replicas(&voters, "follower"));
     server.fail_disks(&scratch, &[&leaders[0], &followers[0]]);
-    await_replicas(&server, "down", 2);
+    // A replica notices its disk's failure when it writes.
+    let write = Client::script("value.py", &server, &scratch).args(&["put", "unsure"]);
+    let write = write.spawn_to(&scratch.path().join("write.said"));
+    await_health(&server, |health| replicas(health, "down").len() == 2);
+    drop(write);
     script("outage.py", &server, &scratch, &["gone", "5"]);
     let health = server.health();
     assert_eq!(

@@ -8,6 +8,8 @@ use std::time::{Duration, Instant};
 
 use conformance::{Churn, Client, Damage, Noise, Rot, Scratch, Server, check, check_churn};
 
+use crate::lifecycle::await_health;
+
 /// For everything that was lost or damaged to be whole again.
 const REPAIR_LIMIT: Duration = Duration::from_secs(180);
 /// Rounds of damage, each to another two drives: in `make test`, and in `make soak`.
@@ -67,11 +69,18 @@ fn work_for(scratch: &Scratch, time: Duration) {
     std::thread::sleep(time);
 }
 
+/// A write leaves out the shard of a slow drive. Like an operator, waits until two losses are safe.
+fn await_full_margin(server: &Server) {
+    await_health(server, |health| health["drives_may_be_lost_now"] == 2);
+}
+
 fn lose_two(scratch: &Scratch, server: &Server, churn: &mut Churn, two: &[u64]) {
     let names: Vec<String> = two.iter().map(|n| format!("node-{}", n + 1)).collect();
     println!("losing {names:?}");
     scratch.hurry(Duration::from_secs(2));
     std::thread::sleep(Duration::from_millis(300));
+    await_full_margin(server);
+    scratch.hurry(Duration::from_secs(2));
     for (at_once, number) in [true, false].into_iter().zip(two) {
         remove(scratch, *number, at_once);
     }
@@ -108,6 +117,7 @@ fn two_of_five_lost_or_damaged_again_and_again() {
         rot.remember(&a);
         rot.remember(&b);
         work_for(&scratch, Duration::from_secs(2));
+        await_full_margin(&server);
         spoil(&mut rot, &a, &b);
         spoil(&mut rot, &b, &a);
         // What is damaged is read, too, before anybody has looked for it.

@@ -6,6 +6,8 @@ use std::time::{Duration, Instant};
 
 use conformance::{Client, Load, Machine, Place, Registers, Scratch, Server, Tenant};
 
+use crate::lifecycle::await_health;
+
 const LIMIT: Duration = Duration::from_secs(120);
 
 fn dataset(server: &Server, scratch: &Scratch, args: &[&str]) {
@@ -41,6 +43,7 @@ fn machines_come_fail_return_and_go_and_clients_lose_nothing() {
 
     // What was written on one machine is spread over all of them, so that any may be lost.
     servers[0].finish_round("rebalance", LIMIT);
+    await_health(&servers[0], |health| health["drives_may_be_lost_now"] == 1);
     let commands = crate::admin_api::identity_commands(&machines[1], &servers[2], &clients);
     commands.arg("Commands.test_a_revocation_holds_on_the_next_request").succeed();
     // A key that is made on one machine is known on all, and so are the keys of what is sealed.

@@ -86,10 +86,11 @@ fn eight_machines_bear_losses_and_changes_and_clients_notice_none() {
 
     // Writes during the freeze may lack a shard. Like an operator, wait until two losses are safe again.
     fleet.machines[0].await_settled(5, 8);
-    for server in fronts.iter().chain(&fleet.servers[..1]) {
+    go_on("the replicas have settled", 1);
+    for server in fleet.servers[..1].iter().chain(&fronts) {
         await_health(server, |health| health["drives_may_be_lost_now"] == 2);
     }
-    go_on("two losses are safe", 1);
+    clients.hurry(2 * WARM_UP);
     fleet.servers[2].kill9();
     fleet.servers[3].kill9();
     go_on("two machines were killed", 5);

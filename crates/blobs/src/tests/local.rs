@@ -34,7 +34,8 @@ async fn blobs_of_all_sizes_survive_the_loss_of_two_drives_of_five() {
         carrier.clone(),
         layout(5),
         geometry("3+2"),
-        Runtime::real(),
+        // The clock stands still, so that a slow sync leaves no shard behind.
+        Runtime { clock: Arc::new(runtime::SimClock::default()), ..Runtime::real() },
         SessionId::new(5),
         64 << 20,
     );
