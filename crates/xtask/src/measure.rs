@@ -30,6 +30,9 @@ pub(crate) struct MeasureArgs {
     /// A former Undercroft binary, measured as one more column.
     #[arg(long, value_name = "BINARY")]
     former: Option<PathBuf>,
+    /// Keeps the cluster of --binary in format 1, which encrypts no object: the peers do not encrypt either.
+    #[arg(long)]
+    unencrypted: bool,
     /// Peers to measure in turns with Undercroft. Repeatable, or with commas.
     #[arg(long, value_name = "PEER", value_delimiter = ',', num_args = 1.., ignore_case = true)]
     against: Vec<PeerKind>,
@@ -65,6 +68,13 @@ pub(crate) struct MeasureArgs {
     background: bool,
 }
 
+impl MeasureArgs {
+    /// Further flags for the server of `--binary`.
+    fn own_flags(&self) -> &'static [&'static str] {
+        if self.unencrypted { &["--speaks=1"] } else { &[] }
+    }
+}
+
 /// Builds, installs, measures and prints.
 pub(crate) fn run(root: &Path, args: &MeasureArgs) -> anyhow::Result<()> {
     let dir = root.join(&args.dir);
@@ -88,8 +98,9 @@ pub(crate) fn run(root: &Path, args: &MeasureArgs) -> anyhow::Result<()> {
         }
     };
     if args.background {
+        let flags = args.own_flags();
         let server =
-            servers::start_undercroft(&binary, &dir.join("undercroft"), args.nodes, false)?;
+            servers::start_undercroft(&binary, &dir.join("undercroft"), args.nodes, flags)?;
         return background::measure(&binary, &server, &server.data_dir(), &args.duration);
     }
     let mut programs = vec![ServerProgram::Undercroft];

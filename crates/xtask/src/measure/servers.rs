@@ -101,13 +101,13 @@ pub(super) fn start_undercroft(
     binary: &Path,
     dir: &Path,
     drives: u16,
-    has_tls: bool,
+    flags: &[&str],
 ) -> anyhow::Result<RunningServer> {
     let key = AccessKey::random()?;
     let mut command = Command::new(binary);
     command.args(["dev", "--dir=data", "--log-level=warn", &format!("--nodes={drives}")]);
     command.args(["s3", "tables", "admin"].map(|face| format!("--{face}-listen=127.0.0.1:0")));
-    command.args(has_tls.then_some("--tls-self-signed"));
+    command.args(flags);
     command.env("UNDERCROFT_ACCESS_KEY_ID", &key.id);
     command.env("UNDERCROFT_SECRET_ACCESS_KEY", &key.secret);
     let process = ServerProcess::start(&mut command, dir, &[], &[])?;

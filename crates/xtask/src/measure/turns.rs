@@ -77,7 +77,9 @@ fn restart(
     progress: &mut TableProgress,
 ) -> anyhow::Result<ShardGeometry> {
     let dir = |program: &ServerProgram| plan.dir.join(program.title().to_lowercase());
-    let (drives, has_tls) = (row.setup.drives(plan.args.nodes), row.setup == ServerSetup::Tls);
+    let drives = row.setup.drives(plan.args.nodes);
+    let tls = (row.setup == ServerSetup::Tls).then_some("--tls-self-signed");
+    let flags = [plan.args.own_flags(), tls.as_slice()].concat();
     let ready = |server: RunningServer| {
         let probe: Vec<&str> = PROBE.split(' ').collect();
         server.process.retry(|| bench(plan.generator, &server, &probe))?;
@@ -89,7 +91,7 @@ fn restart(
         let program = &plan.programs[kept.column];
         kept.server.is_some() && program.starts_slowly() && program.runs(row)
     });
-    let first = ready(start_undercroft(plan.generator, &dir(&plan.programs[0]), drives, has_tls)?)?;
+    let first = ready(start_undercroft(plan.generator, &dir(&plan.programs[0]), drives, &flags)?)?;
     let geometry = first.geometry()?;
     servers.push(fresh(0, Some(first)));
     for (column, program) in plan.programs.iter().enumerate().filter(|(_, one)| one.runs(row)) {
@@ -97,7 +99,7 @@ fn restart(
             ServerProgram::Undercroft => continue,
             _ if servers.iter().any(|kept| kept.column == column) => continue,
             ServerProgram::Former(binary) => {
-                start_undercroft(binary, &dir(program), drives, has_tls)
+                start_undercroft(binary, &dir(program), drives, tls.as_slice())
             }
             ServerProgram::Peer(peer) => peer.start(&dir(program), geometry),
         };
