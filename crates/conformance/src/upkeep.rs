@@ -9,7 +9,7 @@ use crate::server::Server;
 use crate::{get, metric, post};
 
 /// The workers that put things right. What one finds is work for those behind it.
-const KEEPERS: [&str; 5] = ["scrub", "sweep", "repair", "repair-census", "collect"];
+const KEEPERS: [&str; 6] = ["repair-filer", "scrub", "sweep", "repair", "repair-census", "collect"];
 
 /// Figures that rise when one of them has found something.
 const FINDINGS: [&str; 5] = [
@@ -17,7 +17,7 @@ const FINDINGS: [&str; 5] = [
     "undercroft_scrub_missing_total",
     "undercroft_scrub_orphans_total",
     "undercroft_repair_operations_total",
-    "undercroft_repaired_copies_total",
+    "undercroft_repaired_blobs_total",
 ];
 
 /// Sleeps between two polls of a wait that started at `begin`: longer as the wait goes on, because each poll costs the server time.

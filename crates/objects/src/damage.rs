@@ -1,7 +1,7 @@
 //! What reads found damaged, on its way to becoming repair tasks; and the census of tasks.
 //!
-//! A read only notes a blob here; a worker files the tasks, a few at a time, each blob once in a while. Not here:
-//! how tasks are filed and what becomes of them (`repair`).
+//! A read only notes a blob here; a worker files the tasks, a few at a time, each blob once in a while. It drops the
+//! notes about a drive that has returned. Not here: how tasks are filed and what becomes of them (`repair`).
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::ops::{ControlFlow, Range};
@@ -11,9 +11,10 @@ use std::time::Duration;
 
 use blobs::{Damage, DamageKind, Held, OnDamage, Relocate};
 use futures::FutureExt as _;
+use net::DriveState;
 use parking_lot::Mutex;
 use runtime::{Progress, Worker};
-use types::{BlobId, CopyId};
+use types::{BlobId, CopyId, DriveId};
 
 use crate::engine::Engine;
 use crate::error::Failure;
@@ -48,13 +49,13 @@ struct State {
 
 struct Found {
     home: Home,
-    copies: BTreeMap<(u8, CopyId), Fault>,
+    copies: BTreeMap<(u8, CopyId), (Fault, DriveId)>,
 }
 
 impl Found {
     fn finding(&self, blob: BlobId) -> Finding {
         let copies = self.copies.iter();
-        let copies = copies.map(|(&(index, copy), &fault)| Missed { index, copy, fault });
+        let copies = copies.map(|(&(index, copy), &(fault, _))| Missed { index, copy, fault });
         Finding { home: self.home, blob, reason: Reason::Read, copies: copies.collect() }
     }
 }
@@ -70,16 +71,32 @@ pub(crate) fn missed(damage: Damage) -> Missed {
 }
 
 impl DamageQueue {
-    fn note(&self, home: Home, id: BlobId, missed: Missed, now: Duration) {
+    fn note(&self, home: Home, id: BlobId, damage: Damage, now: Duration) {
         let mut state = self.state.lock();
         let quiet = state.filed.get(&id).is_some_and(|&at| now < at + QUIET);
         let room = state.waiting.len() < WAITING_MAX;
         if !quiet && (room || state.waiting.contains_key(&id)) {
             let fresh = || Found { home, copies: BTreeMap::new() };
             let found = state.waiting.entry(id).or_insert_with(fresh);
-            let fault = found.copies.entry((missed.index, missed.copy)).or_insert(missed.fault);
-            *fault = missed.fault.min(*fault);
+            let Missed { index, copy, fault } = missed(damage);
+            let (worst, _) =
+                found.copies.entry((index, copy)).or_insert((fault, damage.copy.drive));
+            *worst = fault.min(*worst);
         }
+    }
+
+    fn len(&self) -> usize {
+        self.state.lock().waiting.len()
+    }
+
+    /// Drops the notes that only say that a drive was away, if it answers again. The sweep after its return finds what it
+    /// lacks. Filing them would report a whole cluster as degraded for up to ten minutes.
+    fn drop_returned(&self, states: &HashMap<DriveId, DriveState>) {
+        let answers = |drive| matches!(states.get(&drive), Some(DriveState::Up | DriveState::Full));
+        self.state.lock().waiting.retain(|_, found| {
+            found.copies.retain(|_, (fault, drive)| *fault != Fault::Away || !answers(*drive));
+            !found.copies.is_empty()
+        });
     }
 
     /// This blob has been repaired: what is found from now on is news.
@@ -141,7 +158,7 @@ impl Engine {
             }
             tracing::debug!(blob = %id, ?damage, "a shard could not be read");
             let now = engine.inner.runtime.clock.monotonic();
-            engine.inner.damage.note(home, id, missed(damage), now);
+            engine.inner.damage.note(home, id, damage, now);
         });
         let engine = self.clone();
         let relocate: Relocate = Arc::new(move |id| {
@@ -159,11 +176,13 @@ impl Engine {
 /// Files repair tasks for what reads have found.
 pub(crate) struct Filer {
     engine: Engine,
+    /// Blobs that a requested round has yet to file, without a rest between its steps.
+    requested: usize,
 }
 
 impl Filer {
     pub(crate) fn new(engine: Engine) -> Self {
-        Self { engine }
+        Self { engine, requested: 0 }
     }
 }
 
@@ -183,9 +202,14 @@ impl Worker for Filer {
 
     async fn step(&mut self) -> Result<Progress, String> {
         let inner = &self.engine.inner;
+        if inner.damage.len() > 0 {
+            inner.damage.drop_returned(&self.engine.drive_states().await);
+        }
         let taken = inner.damage.take(inner.runtime.clock.monotonic());
+        self.requested = self.requested.saturating_sub(taken.len()).min(inner.damage.len());
         let findings: Vec<Finding> = taken.iter().map(|(id, found)| found.finding(*id)).collect();
         match self.engine.file_repair(&findings).await {
+            Ok(_) if self.requested > 0 => Ok(Progress::More),
             Ok(_) => Ok(Progress::Idle(INTERVAL)),
             // What does not decode will not do so next time either.
             Err(failure @ Failure::Damaged(_)) => Err(failure.to_string()),
@@ -194,6 +218,10 @@ impl Worker for Filer {
                 Err(failure.to_string())
             }
         }
+    }
+
+    fn round_asked(&mut self) {
+        self.requested = self.engine.inner.damage.len();
     }
 }
 

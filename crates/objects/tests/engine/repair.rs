@@ -205,13 +205,13 @@ async fn a_task_that_names_a_whole_copy_changes_nothing() {
     let mut crew = Crew::of(&world.engine);
     let content = bytes(LARGE, 1);
     world.put("a", &content).await;
-    // Noted by reads while a drive is away, which is back before anybody looks.
+    // The task is filed while a drive is away, and the drive returns before the repair.
     for drive in 1..=5 {
         let away = world.carrier.detach(DriveId::new(drive)).expect("a drive");
         assert_eq!(world.get("a").await, Some(content.clone()));
+        crew.run("repair-filer").await;
         world.carrier.attach(DriveId::new(drive), away);
     }
-    crew.run("repair-filer").await;
     assert_eq!(world.check().await.repairs.len(), 1);
     let before = blobs(&world).await;
     crew.run("repair").await;
@@ -219,6 +219,44 @@ async fn a_task_that_names_a_whole_copy_changes_nothing() {
     all_is_whole(&world).await;
     let metrics = world.engine.metrics_snapshot();
     assert_eq!((metrics.under_replicated, metrics.repaired_bytes), (0, 0));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn reads_without_a_drive_file_no_task_after_its_return() {
+    let world = World::new().await;
+    let content = bytes(LARGE, 1);
+    world.put("a", &content).await;
+    for drive in 1..=5 {
+        let away = world.carrier.detach(DriveId::new(drive)).expect("a drive");
+        assert_eq!(world.get("a").await, Some(content.clone()));
+        world.carrier.attach(DriveId::new(drive), away);
+    }
+    assert!(world.engine.metrics_snapshot().degraded_reads > 0);
+    Crew::of(&world.engine).run("repair-filer").await;
+    assert_eq!(world.check().await.repairs.len(), 0);
+    assert_eq!(world.engine.metrics_snapshot().under_replicated, 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_requested_round_files_all_damage_that_reads_have_met() {
+    // More blobs than one step files.
+    const COUNT: usize = 40;
+    let mut world = World::new().await;
+    // While the clock stands still no read is hedged, so each read meets the deleted shard.
+    let runtime = Runtime { clock: Arc::new(SimClock::default()), ..Runtime::real() };
+    world.engine.stop().await;
+    world.engine = world.engine_with(|config| config.runtime = runtime).await;
+    for n in 0..COUNT {
+        world.put(&format!("o{n}"), &bytes(20_000, n as u64)).await;
+    }
+    for blob in blobs(&world).await {
+        Harm::Delete.to(&world, &blob, 0).await;
+    }
+    for n in 0..COUNT {
+        assert_eq!(world.get(&format!("o{n}")).await, Some(bytes(20_000, n as u64)));
+    }
+    Crew::of(&world.engine).run("repair-filer").await;
+    assert_eq!(world.engine.metrics_snapshot().repair_tasks, COUNT as u64);
 }
 
 #[tokio::test(flavor = "multi_thread")]
