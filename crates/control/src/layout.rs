@@ -161,7 +161,8 @@ async fn check_no_metadata(control: &Control, drive: DriveId) -> Result<(), Layo
         return Err(LayoutChangeError::HasStore { drive, dir: dir.clone() });
     }
     let mut here = members.iter().filter(|member| member.drive == drive);
-    if here.any(|member| !matches!(member.state, MemberState::Learner | MemberState::Down)) {
+    // A learner counts too: while the membership changes, the status shows voters as learners.
+    if here.any(|member| member.state != MemberState::Down) {
         return Err(LayoutChangeError::HasReplica(drive));
     }
     Ok(())
