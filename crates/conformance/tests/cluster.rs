@@ -26,6 +26,30 @@ fn cluster_file(scratch: &Scratch, region: &str) {
     std::fs::write(scratch.path().join("cluster.toml"), text).expect("written");
 }
 
+/// Waits until so many machines of one process serve.
+fn await_serving(process: &Server, machines: usize) {
+    await_health(process, |_| {
+        process.log().matches("a machine of this process serves").count() == machines
+    });
+}
+
+#[test]
+fn a_signal_ends_a_process_in_which_a_machine_still_starts() {
+    let scratch = Scratch::new();
+    cluster_file(&scratch, "region");
+    let (launch, disk) = Launch::of_file(&scratch, "cluster.toml").on_disks_that_may_hang(&scratch);
+    let all = started(&launch);
+    await_serving(&all, 4);
+    all.stop();
+    disk.hang("node-4/meta/keyring.json");
+    let mut all = started(&launch);
+    await_serving(&all, 3);
+    all.sigterm();
+    let status = all.wait(std::time::Duration::from_secs(120));
+    assert_eq!(status.and_then(|status| status.code()), Some(130), "{}", all.log());
+    all.await_log("ending during the start");
+}
+
 #[test]
 fn a_file_is_enough_to_start_a_cluster() {
     let scratch = Scratch::new();
@@ -84,6 +108,7 @@ fn a_file_is_enough_to_start_a_cluster() {
         std::thread::sleep(std::time::Duration::from_millis(200));
     }
     await_health(&all, |health| health["geometry"] == "1+2");
+    await_serving(&all, 4);
     all.stop();
     let all = started(&of_file(""));
     all.await_log("3 drives, 1+2;");

@@ -77,7 +77,7 @@ pub(crate) async fn run(
     service: ServiceNotifier,
 ) -> anyhow::Result<()> {
     process::prepare();
-    let guard = signals::guard_start().context(NO_SIGNALS)?;
+    let guard = signals::guard_start(config.shares_process).context(NO_SIGNALS)?;
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     let clock = clock::open(&*disk, &config.meta);
     let runtime = Runtime { clock: clock.clone(), ..Runtime::real() };
@@ -383,7 +383,7 @@ async fn serve_engine(
     serve_control_socket(config, control, stopped);
     let signals = Signals::listen().context(NO_SIGNALS)?;
     start.guard.inspect(|guard| guard.abort());
-    announce(start.service, &banner);
+    announce(config, start.service, &banner);
     let served = until_asked(signals, engine.fenced(), clients, admin, stop, start).await;
     workers.stop();
     served
@@ -757,7 +757,11 @@ const ONE_REPLICA: &str =
     "metadata has one replica: if its drive is lost, so is every object. See --metadata-replicas.";
 
 /// Tells systemd and the operator that the listeners serve.
-fn announce(service: &ServiceNotifier, banner: &str) {
+fn announce(config: &ServerConfig, service: &ServiceNotifier, banner: &str) {
+    // Only one machine of a process has a banner.
+    if config.shares_process {
+        tracing::info!(meta = %config.meta.display(), "a machine of this process serves");
+    }
     service.status("Serving");
     service.ready();
     say(banner);

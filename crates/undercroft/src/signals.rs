@@ -55,13 +55,15 @@ impl Signals {
     }
 }
 
-/// Lets a signal end the first process of a container during its start, until the caller aborts the handle. The kernel ends any
-/// other process, but drops the signals that process 1 does not handle.
+/// Lets a signal end the process during the start of a machine, until the caller aborts the handle.
+///
+/// The kernel does that itself, with two exceptions. It drops the signals that process 1 of a container does not handle. And
+/// when machines share a process, the first one that serves has installed handlers for all.
 ///
 /// # Errors
 /// When the handlers cannot be installed.
-pub(crate) fn guard_start() -> std::io::Result<Option<AbortHandle>> {
-    if std::process::id() != 1 {
+pub(crate) fn guard_start(shares_process: bool) -> std::io::Result<Option<AbortHandle>> {
+    if std::process::id() != 1 && !shares_process {
         return Ok(None);
     }
     let mut signals = Signals::listen()?;

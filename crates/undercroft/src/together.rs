@@ -46,7 +46,7 @@ pub(crate) async fn run(
         if at != front {
             (config.s3_listen, config.tables_listen, config.admin_listen) = (None, None, None);
         }
-        config.share_memory(count);
+        config.share_process(count);
         config.metrics = Some(metrics.clone());
         configs.push(config);
     }

@@ -77,6 +77,8 @@ pub(crate) struct ServerConfig {
     pub(crate) admin_token: Option<Secret>,
     /// What has been counted, where something else in this process has begun to.
     pub(crate) metrics: Option<MetricsHandle>,
+    /// Whether other machines run in this process.
+    pub(crate) shares_process: bool,
     /// File of access keys.
     pub(crate) credentials: PathBuf,
     /// Whether that is one of the operator's own, which is copied nowhere.
@@ -201,8 +203,9 @@ impl ServerConfig {
         Ok(config)
     }
 
-    /// Divides the memory budget among the `machines` of this process.
-    pub(crate) fn share_memory(&mut self, machines: usize) {
+    /// Makes this one of the `machines` of a process, which divide the memory budget.
+    pub(crate) fn share_process(&mut self, machines: usize) {
+        self.shares_process = machines > 1;
         self.memory = self.memory.shared_by(machines);
         self.wishes.memory = self.memory.metadata();
     }
@@ -234,6 +237,7 @@ impl ServerConfig {
             geometry: None,
             admin_token: server.admin_token,
             metrics: None,
+            shares_process: false,
             has_own_credentials: server.credentials.is_some(),
             credentials: server.credentials.unwrap_or_else(|| home.join(KEYS)),
             pair: server.keys.pair()?,
