@@ -1,10 +1,9 @@
 //! Machines of a cluster: each a process with a folder of its own, on loopback or on a host of a [`Network`].
 
-use std::net::{Ipv4Addr, TcpListener, UdpSocket};
-use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use serde_json::Value;
+use servers::free_port;
 
 use crate::meta::run_undercroft;
 use crate::{Launch, MetaOutput, Network, Scratch, Server};
@@ -48,22 +47,6 @@ impl Place<'_> {
             Place::Host(network, host) => launch.listening(&network.front(host)),
         }
     }
-}
-
-/// A port that is free, and that nobody else is given: the system takes those of connections, and of listeners that name none, from 32768 on.
-fn free_port() -> u16 {
-    const FIRST: u32 = 10_000;
-    const COUNT: u32 = 20_000;
-    static TRIED: AtomicU32 = AtomicU32::new(0);
-    let port = |_| {
-        let tried = TRIED.fetch_add(1, Ordering::Relaxed);
-        let port = FIRST + (std::process::id().wrapping_mul(101).wrapping_add(tried)) % COUNT;
-        u16::try_from(port).ok().filter(|port| {
-            let address = (Ipv4Addr::LOCALHOST, *port);
-            TcpListener::bind(address).is_ok() && UdpSocket::bind(address).is_ok()
-        })
-    };
-    (0..COUNT).find_map(port).expect("a port is free")
 }
 
 /// A machine: a folder with its drive `drive`, and with `meta`, where it keeps what it knows of the cluster.

@@ -1,7 +1,7 @@
 //! Real members of etcd, on free ports of the loopback.
 
 use std::io::{Read as _, Write as _};
-use std::net::{SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
@@ -111,13 +111,6 @@ pub struct Etcd {
     dir: tempfile::TempDir,
 }
 
-/// Ports that were free a moment ago.
-fn free_ports(count: usize) -> Vec<u16> {
-    let bind = |_| TcpListener::bind("127.0.0.1:0").expect("a port is free");
-    let listeners: Vec<TcpListener> = (0..count).map(bind).collect();
-    listeners.iter().map(|one| one.local_addr().expect("is bound").port()).collect()
-}
-
 impl Etcd {
     /// Starts so many members with these additional arguments, and waits until one answers.
     ///
@@ -136,7 +129,7 @@ impl Etcd {
 
     fn spawn(count: usize, extra: &[&str]) -> Self {
         let dir = soak::scratch();
-        let ports = free_ports(2 * count);
+        let ports = (0..2 * count).map(|_| crate::free_port()).collect::<Vec<_>>();
         let (clients, peers) = ports.split_at(count);
         let url = |port: &u16| format!("http://127.0.0.1:{port}");
         let named = peers.iter().enumerate().map(|(i, port)| format!("m{i}={}", url(port)));

@@ -6,10 +6,12 @@
 
 mod etcd;
 mod pebble;
+mod ports;
 mod postgres;
 mod slapd;
 
 pub use etcd::{Etcd, Member};
 pub use pebble::Pebble;
+pub use ports::free_port;
 pub use postgres::Postgres;
 pub use slapd::Slapd;

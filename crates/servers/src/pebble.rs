@@ -20,7 +20,7 @@ pub struct Pebble {
 }
 
 fn reserve() -> (TcpListener, SocketAddr) {
-    let listener = TcpListener::bind("127.0.0.1:0").expect("a port is free");
+    let listener = TcpListener::bind(("127.0.0.1", crate::free_port())).expect("a port is free");
     let address = listener.local_addr().expect("it is bound");
     (listener, address)
 }

@@ -82,7 +82,7 @@ const CRATES: &[(&str, u32, &str)] = &[
     (
         "conformance",
         11,
-        "types runtime soak shards kv kv-raft tenancy objects tables api-s3 api-dynamodb sim",
+        "types runtime soak servers shards kv kv-raft tenancy objects tables api-s3 api-dynamodb sim",
     ),
 ];
 
