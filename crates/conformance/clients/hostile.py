@@ -336,7 +336,10 @@ class Crowds(Hostile):
             for n in range(700):  # more than the server answers at a time: each waits for its body
                 wires.append(Wire(HOST, timeout_s=60))
                 wires[-1].send_head(self.put_request(f"crowd/{n}", 100))
-            answer = signed("GET", f"/{self.bucket}/kept")
+            # The crowd may not have taken all places yet.
+            deadline = time.monotonic() + 20
+            while (answer := signed("GET", f"/{self.bucket}/kept")).status == 200 and time.monotonic() < deadline:
+                time.sleep(0.1)
             self.assert_refused_raw(answer, 503, "SlowDown")
         finally:
             for wire in wires:

@@ -36,6 +36,8 @@ def half_get() -> Wire:
     wire = Wire(HOST)
     wire.socket.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 65536)
     wire.send_head(request("GET", f"/{BUCKET}/before").sign(ROOT))
+    # The request is under way only once its answer has begun.
+    assert wire.socket.recv(1, socket.MSG_PEEK)
     return wire
 
 

@@ -3,7 +3,7 @@
     load.py run JOURNAL            writes from several threads until the server is gone
     load.py check JOURNAL STATE    compares what was written with what was acknowledged, and the whole listing
     load.py check-all STATE        compares everything with what was there before
-    load.py tamper lose|replace    breaks the promise, to see that the check notices
+    load.py tamper HOW JOURNAL     loses or replaces an acknowledged object, to see that the check notices
 
 The journal has a line when an operation begins and one when it was acknowledged. A value may be there afterwards
 if nothing that began after it was acknowledged has been acknowledged itself; anything else is a lost or a
@@ -306,9 +306,11 @@ def check_all(state_path: str) -> NoReturn:
     told(state_path, wrong, after)
 
 
-def tamper(how: str) -> None:
+def tamper(how: str, journal_path: str) -> None:
+    by_key, _, _ = operations(journal_path)
+    promised = {key for key, ops in by_key.items() if ABSENT not in allowed(ABSENT, ops)}
     with Wire(HOST) as wire:
-        key = min(key for key, (size, _) in listing(wire).items() if size > 0)
+        key = min(key for key, (size, _) in listing(wire).items() if size > 0 and key in promised)
         if how == "lose":
             answer = wire.ask(request("DELETE", f"/{BUCKET}/{key}").sign(ROOT))
         else:

@@ -44,7 +44,7 @@ class Client:
 
     def __init__(self, host: str, journal: Journal, numbers: Iterator[int], stop: str) -> None:
         self.host, self.journal, self.numbers, self.stop = host, journal, numbers, stop
-        self.chance, self.wire = random.Random(), None
+        self.chance, self.wire, self.must_put = random.Random(), None, False
 
     def ask(self, method: str, path: str, body: bytes = b"") -> Response | None:
         """The answer; None when there was none."""
@@ -61,13 +61,15 @@ class Client:
 
     def step(self) -> None:
         number = next(self.numbers)
-        key, kind = f"key-{number // PER_KEY}", self.chance.random()
+        key, kind = f"key-{number // PER_KEY}", 0 if self.must_put else self.chance.random()
         did = "put" if kind < 0.4 else "delete" if kind < 0.5 else "get"
         body = self.body(number) if did == "put" else b""
         began = time.monotonic_ns()
         answer = self.ask(did.upper(), f"{self.base}/{key}", body)
         ended, status = time.monotonic_ns(), answer.status if answer else None
         told = status in (200, 201, 204) or (did == "get" and status == 404)
+        # A read without an answer leaves no trace in the journal, so a write follows it.
+        self.must_put = did == "get" and not told
         found = self.seen(body) if did == "put" else self.seen(answer.body) if did == "get" and status == 200 else None
         if told or did != "get":
             self.journal.write(key=key, did=did, len=found, began=began, ended=ended, told=told)

@@ -94,7 +94,9 @@ fn the_check_after_a_kill_notices_a_lost_and_a_false_value() {
             script.arg("check-all").arg(state.display()).run()
         };
         assert!(check_all().success());
-        Client::script("load.py", &server, &scratch).args(&["tamper", how]).succeed();
+        Client::script("load.py", &server, &scratch)
+            .args(&["tamper", how, &journal_text])
+            .succeed();
         let later = check_all();
         assert!(!later.success(), "{how} was not noticed by a later look: {later}");
         std::fs::remove_file(&state).expect("the state can be removed");

@@ -21,10 +21,19 @@ fn step(server: &Server, scratch: &Scratch, name: &str) -> Client {
     Client::script("formats.py", server, scratch).arg(name)
 }
 
-fn is_finalize_pending(scratch: &Scratch) -> bool {
-    let status = ask(scratch, &["status"]).json();
-    assert_eq!(status["status"], "healthy", "{status:#}");
-    status["notes"].to_string().contains("upgrade finalize")
+/// Polls `status` until it is healthy and has, or lacks, the note. A busy server may be late with either.
+fn await_finalize_note(scratch: &Scratch, is_pending: bool) {
+    let began = Instant::now();
+    loop {
+        let status: Value = serde_json::from_str(&ask(scratch, &["status"]).stdout).expect("JSON");
+        let has_note = status["notes"].to_string().contains("upgrade finalize");
+        assert!(is_pending || !has_note, "{status:#}");
+        if status["status"] == "healthy" && has_note == is_pending {
+            return;
+        }
+        assert!(began.elapsed() < LIMIT, "{status:#}");
+        conformance::back_off(began);
+    }
 }
 
 fn await_sealing(server: &Server, scratch: &Scratch) -> Value {
@@ -56,10 +65,10 @@ fn a_store_of_format_1_is_finalized_versioned_and_sealed() {
     ask(&scratch, &["upgrade", "seal"]).refused("upgrade finalize");
     let versions = ask(&scratch, &["upgrade", "status"]).json();
     assert_eq!((&versions["cluster"], &versions["possible"]), (&1.into(), &2.into()));
-    assert!(is_finalize_pending(&scratch));
+    await_finalize_note(&scratch, true);
 
     assert_eq!(ask(&scratch, &["upgrade", "finalize"]).json()["cluster"], 2);
-    assert!(!is_finalize_pending(&scratch));
+    await_finalize_note(&scratch, false);
     // The upload began in format 1, so its object is not sealed.
     Client::script("golden.py", &server, &scratch).arg("finish").succeed();
     let before = step(&server, &scratch, "version").succeed().report();

@@ -296,6 +296,7 @@ fn backup_wipe_restore() {
     script("dataset.py", &server, &scratch, &["check", "kept"]);
     verify(&scratch);
     meta(&scratch, &["holds", "--remove", &hold, "--dir", &dir]).succeeded();
+    server.quiesce(LIMIT);
     server.stop();
     check(&scratch, &["--dir".to_owned(), dir]).assert_spotless();
 }
@@ -451,20 +452,20 @@ fn more_drives_bring_more_replicas() {
     for (drives, replicas) in [(2, 1), (3, 3), (5, 5)] {
         let server = started(&Launch::serve(&scratch, &DRIVES[..drives]));
         let begin = Instant::now();
-        loop {
+        let (health, bytes) = loop {
             let health = server.health();
             let voters = members(&health, "leader") + members(&health, "follower");
-            if health["metadata"]["replicas"] == replicas && voters.max(1) == replicas {
-                break;
+            let all = health["metadata"]["members"].as_array().into_iter().flatten();
+            // A replica's size is measured in the background.
+            let bytes: Vec<u64> = all.filter_map(|member| member["disk_bytes"].as_u64()).collect();
+            let has_all = health["metadata"]["replicas"] == replicas && voters.max(1) == replicas;
+            if has_all && bytes.is_empty() == (replicas == 1) {
+                break (health, bytes);
             }
             assert!(begin.elapsed() < LIMIT, "{drives} drives: {health:#}\n{}", server.log());
             back_off(begin);
-        }
+        };
         // Files that are made longer than what is in them do not count as such.
-        let health = server.health();
-        let members = health["metadata"]["members"].as_array().cloned().unwrap_or_default();
-        let bytes: Vec<u64> = members.iter().filter_map(|m| m["disk_bytes"].as_u64()).collect();
-        assert_eq!(bytes.is_empty(), replicas == 1, "{health:#}");
         assert!(bytes.iter().all(|bytes| (1..32 << 20).contains(bytes)), "{health:#}");
         script("dataset.py", &server, &scratch, &["fill", &format!("of-{drives}")]);
         for earlier in [2, 3, 5].into_iter().filter(|earlier| *earlier <= drives) {
@@ -479,7 +480,9 @@ fn set_aside(scratch: &Scratch) -> Vec<PathBuf> {
     let dir = scratch.data().display().to_string();
     let status = meta(scratch, &["status", "--json", "--dir", &dir]).json();
     let shown = status["set_aside"].as_array().cloned().unwrap_or_default();
-    assert!(shown.iter().all(|aside| aside["bytes"].as_u64() > Some(0)), "{status:#}");
+    // The older of two may be half removed.
+    let has_size = |aside: &Value| aside["bytes"].as_u64() > Some(0);
+    assert!(shown.is_empty() || shown.iter().any(has_size), "{status:#}");
     shown.iter().map(|aside| aside["path"].as_str().expect("a path").into()).collect()
 }
 

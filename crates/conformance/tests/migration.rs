@@ -103,7 +103,8 @@ fn moments(scratch: &Scratch) -> Vec<Moment<'_>> {
     let grown = |bytes: u64| (1..=5).any(|node| bytes_below(&replica(scratch, node)) > bytes);
     vec![
         ("the store is opened", Box::new(|| single(scratch).join("lock").exists())),
-        ("the move is marked", Box::new(|| marker(scratch).contains("moving_to_replicas"))),
+        // Either `moving_to_replicas` or the later marker: a starved test can miss the whole move.
+        ("the move is marked", Box::new(|| marker(scratch).contains("replicas"))),
         ("there is one replica", Box::new(move || (1..=5).any(has))),
         ("there are all replicas", Box::new(move || (1..=5).all(has))),
         ("records were copied", Box::new(move || grown(60_000))),

@@ -5,6 +5,7 @@ use std::net::TcpListener;
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::Path;
 use std::process::Command;
+use std::time::Instant;
 
 use conformance::{Client, Launch, MetaOutput, Scratch, Server, server_binary};
 
@@ -23,6 +24,18 @@ fn run_as(program: &Path, scratch: &Scratch, line: &str, variables: &[(&str, &st
 
 fn run(scratch: &Scratch, line: &str) -> MetaOutput {
     run_as(server_binary(), scratch, line, &[])
+}
+
+/// Repeats a readiness probe while a busy server answers 503, as an orchestrator does.
+fn when_ready(probe: impl Fn() -> MetaOutput) -> MetaOutput {
+    let begin = Instant::now();
+    loop {
+        let output = probe();
+        if !output.stderr.contains("is not ready: 503") || begin.elapsed().as_secs() > 60 {
+            return output.succeeded();
+        }
+        conformance::back_off(begin);
+    }
 }
 
 fn launch(scratch: &Scratch, line: &str) -> Launch {
@@ -86,7 +99,7 @@ fn one_file_starts_the_server_and_leads_commands_to_it() {
     );
     let admin = server.admin().strip_prefix("https://").expect("TLS");
     assert_eq!(
-        run(&scratch, &format!("health --admin-listen {admin}")).succeeded().stdout,
+        when_ready(|| run(&scratch, &format!("health --admin-listen {admin}"))).stdout,
         "ready\n"
     );
     server.stop();
@@ -115,8 +128,8 @@ fn minios_command_line_starts_a_server_that_passes_its_health_checks() {
     };
     let live = format!("-f {}/minio/health/live", server.s3());
     link("curl", &live).succeeded();
-    link("mc", "ready local").succeeded();
-    run(&scratch, "health").succeeded();
+    when_ready(|| link("mc", "ready local"));
+    when_ready(|| run(&scratch, "health"));
     assert_refused(&link("curl", &format!("{}/one", server.s3())), &["not curl"]);
     assert_refused(&link("mc", "mb local/three"), &["not mc", "UNDERCROFT_BUCKETS"]);
     server.stop();

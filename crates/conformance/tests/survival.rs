@@ -112,6 +112,7 @@ fn damaged_shards_give_no_wrong_byte() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch);
     script("dataset.py", &server, &scratch, &["fill", "whole"]);
+    await_status(&server, "healthy");
     server.stop();
     for node in ["node-1", "node-5"] {
         assert!(flip_bits(&scratch.data().join(node), 2000) > 0, "nothing to damage");
@@ -119,6 +120,11 @@ fn damaged_shards_give_no_wrong_byte() {
     let server = Server::start(&scratch);
     // Two drives with damage everywhere: everything still reads back.
     script("dataset.py", &server, &scratch, &["check", "whole"]);
+    // Their replicas are damaged too. While those have a vote, a third loss leaves no majority.
+    await_health(&server, |health| {
+        let members = health["metadata"]["members"].as_array();
+        members.is_some_and(|all| all.len() >= 3 && all.iter().all(|one| one["state"] != "down"))
+    });
     server.stop();
     assert!(flip_bits(&scratch.data().join("node-3"), 2000) > 0, "nothing to damage");
     let mut server = Server::start(&scratch);

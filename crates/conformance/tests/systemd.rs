@@ -39,7 +39,9 @@ impl TestManager {
 fn a_server_reports_its_phases_and_pings_while_its_disks_hang() {
     let scratch = Scratch::new();
     let (launch, disk) = Launch::dev(&scratch).arg("--nodes=1").on_disks_that_may_hang(&scratch);
-    let (manager, mut server) = TestManager::start(&scratch, launch.env("WATCHDOG_USEC", "200000"));
+    // The socket holds ten messages: faster pings could fill it, and crowd out the last message.
+    let (manager, mut server) =
+        TestManager::start(&scratch, launch.env("WATCHDOG_USEC", "2000000"));
     assert_eq!(manager.await_message("READY=1"), "READY=1\nSTATUS=Serving\n");
     disk.hang("data");
     get(server.admin(), "/health").expect("an answer");

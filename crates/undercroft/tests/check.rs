@@ -142,7 +142,7 @@ fn exchange(a: &Path, b: &Path) {
 
 #[test]
 fn a_killed_store_is_clean_and_stays_as_it_is() {
-    let temporary = tempfile::tempdir().expect("a directory");
+    let temporary = soak::scratch();
     let dir = temporary.path().join("data");
     let text = dir.display().to_string();
     let server = Server::start(&dir);
@@ -174,7 +174,7 @@ fn a_killed_store_is_clean_and_stays_as_it_is() {
 
 #[test]
 fn damage_is_told_apart() {
-    let temporary = tempfile::tempdir().expect("a directory");
+    let temporary = soak::scratch();
     let dir = temporary.path().join("data");
     let server = Server::start(&dir);
     server.fill("300KiB");
@@ -248,7 +248,7 @@ fn damage_is_told_apart() {
 
 #[test]
 fn what_is_lost_is_said() {
-    let temporary = tempfile::tempdir().expect("a directory");
+    let temporary = soak::scratch();
     let dir = temporary.path().join("data");
     let server = Server::start(&dir);
     server.fill("5MiB");
@@ -301,7 +301,7 @@ fn what_is_lost_is_said() {
 
 #[test]
 fn what_cannot_be_checked_is_code_3() {
-    let temporary = tempfile::tempdir().expect("a directory");
+    let temporary = soak::scratch();
     let nothing = temporary.path().join("nothing").display().to_string();
     for arguments in [&["--dir", &nothing][..], &["--data", &nothing], &[], &["--no-such-flag"]] {
         assert_eq!(check_plainly(arguments).status.code(), Some(3), "{arguments:?}");

@@ -83,6 +83,8 @@ fn nobody_else_may_read_what_is_stored() {
     let dir = temporary.path().join("data");
     let server = Server::start(&dir, 1024);
     assert!(server.health().starts_with("HTTP/1.1 200"));
+    // A running server renames files under the walk.
+    drop(server);
     assert!(assert_private(&dir) > 5, "there are files");
 }
 

@@ -17,6 +17,9 @@ async fn raw(server: &Server, bytes: &[u8]) -> String {
     let mut connection = server.connect().await;
     connection.write(bytes).await;
     let mut answer = Vec::new();
+    // Silence counts only once the answer has begun.
+    let first = tokio::io::AsyncReadExt::read_buf(&mut connection.stream, &mut answer);
+    let _ = tokio::time::timeout(Duration::from_secs(60), first).await;
     let all = async {
         while let Ok(1..) =
             tokio::io::AsyncReadExt::read_buf(&mut connection.stream, &mut answer).await

@@ -70,7 +70,8 @@ async fn a_server_that_says_nothing_is_unavailable_within_the_deadline() {
 async fn connections_that_went_silent_are_left() {
     let server = Server::start();
     let proxy = Proxy::start(server.socket()).await;
-    let bench = Bench::new(door(&proxy.url("s"), Duration::from_secs(6)).await).await;
+    // A frozen connection holds the store's row for 5 s.
+    let bench = Bench::new(door(&proxy.url("s"), Duration::from_secs(10)).await).await;
     bench.must_add("/n").await;
     let after = bench.store.revision().await.expect("answers");
     let mut watcher = bench.store.watch(&key("/n"), after).await.expect("watches");
@@ -238,6 +239,8 @@ async fn two_processes_are_linearizable() {
 #[tokio::test(flavor = "multi_thread")]
 async fn histories_stay_linearizable_while_the_server_crashes() {
     let mut server = Server::start();
+    // Creating the schema can take longer than the short deadline.
+    drop(open(&server.url("s")).await);
     let mut doors: Vec<Arc<dyn Kv>> = Vec::new();
     for _ in 0..2 {
         doors.push(door(&server.url("s"), Duration::from_secs(1)).await);

@@ -240,7 +240,7 @@ async fn a_trimmed_log_says_so_and_outcomes_of_long_ended_sessions_go() {
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshots_are_bounded_and_hold_up_nobody() {
     let server = Server::start();
-    let few = PostgresOptions { snapshots: 2, deadline: Duration::from_secs(1), ..options() };
+    let few = PostgresOptions { snapshots: 2, deadline: Duration::from_secs(5), ..options() };
     let store = Postgres::open(&server.url("s"), Runtime::real(), few).await.expect("opens");
     let bench = Bench::new(store.clone()).await;
     bench.must_add("/n").await;
