@@ -170,6 +170,9 @@ fn metadata_replicas_leave_their_drives_before_these_can_be_removed() {
         ask(&["drive", "remove", id]).refused("still has a replica of the metadata");
         ask(&["drive", "drain", id]).succeeded();
         await_removal(id);
+        let now = server.health()["metadata"]["members"].clone();
+        let mut running = now.as_array().into_iter().flatten().filter(|one| one["state"] != "down");
+        assert!(running.all(|one| one["drive"] != id), "its replica still runs: {now:#}");
         let drive = drives.as_array().expect("a list").iter().find(|drive| drive["id"] == id);
         let path = scratch.path().join(drive.expect("listed")["path"].as_str().expect("a path"));
         std::fs::rename(&path, path.with_extension("pulled")).expect("moved");

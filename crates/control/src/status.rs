@@ -99,8 +99,9 @@ fn draining(control: &Control, on_duty: &NodeStatus, report: &Report) -> Vec<Dra
         let left_bytes = on_duty.draining.get(&drive).copied();
         let time_left_ms =
             left_bytes.zip(rate).map(|(left, rate)| (left as f64 / rate * 1000.0) as u64);
-        let mut voters = report.metadata.members.iter().filter(|one| one.is_voter && one.is_up);
-        let has_replica = voters.any(|voter| voter.drive == drive.to_string());
+        // Learners count, as they do for `drive remove`.
+        let mut running = report.metadata.members.iter().filter(|member| member.is_up);
+        let has_replica = running.any(|member| member.drive == drive.to_string());
         DrainProgress { drive, left_bytes, time_left_ms, has_replica }
     };
     control.engine.draining().into_keys().map(progress).collect()
