@@ -1,5 +1,5 @@
-//! The ledger of one batch: it keeps references, garbage records and counters in step with what changes, so that
-//! every operation does so in the same way.
+//! The ledger of one batch: it makes every change to a version, and keeps references, garbage records and counters
+//! in step with it, so that every operation does so in the same way.
 
 use std::collections::{BTreeMap, BTreeSet};
 
