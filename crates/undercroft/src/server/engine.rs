@@ -1,0 +1,127 @@
+//! Starts the object engine on an open cluster, and stops it when the services have ended.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use anyhow::{Context, bail};
+use host::cluster::Cluster;
+use host::node::ClusterSync;
+use host::places::{META_INSIDE, Mode};
+use host::secrets::{self, KeyPlaces};
+use kv::lease::BatchIds;
+use membership::Records;
+use membership::nodes;
+use net::{Routes, ShardTransport};
+use objects::{Engine, EngineConfig, UpkeepOptions};
+use runtime::disk::Disk;
+use runtime::{Runtime, Throttle};
+use types::{BatchId, SessionId};
+
+use super::Start;
+use super::peers::clock_check;
+use super::services::serve_engine;
+use crate::config::ServerConfig;
+use crate::listeners::EarlyListeners;
+
+/// Part of the time that background work may take while clients are served.
+const BACKGROUND_SHARE: f64 = 0.2;
+
+pub(super) async fn serve(
+    config: &mut ServerConfig,
+    start: &Start<'_>,
+    disk: &dyn Disk,
+    is_marked: bool,
+    early: EarlyListeners,
+) -> anyhow::Result<()> {
+    let Start { cluster, runtime, .. } = *start;
+    let entropy = &*runtime.entropy;
+    let root = cluster.root_account();
+    let used = tenancy::account::any(&*cluster.kv).await.context("the accounts cannot be read")?;
+    let places = KeyPlaces {
+        path: &config.credentials,
+        copies: if config.has_own_credentials {
+            Vec::new()
+        } else {
+            copies(cluster, secrets::COPY)
+        },
+        is_unused: !used,
+        is_lost: used && !is_marked,
+    };
+    let keys = secrets::load(&places, config.pair.take(), root, entropy, disk)?;
+    let followed = followed(config, start).await?;
+    clock_check(config, start).compare_at_first_start().await;
+    let carrier: Arc<dyn ShardTransport> = match &followed {
+        Some(followed) => followed.routes.clone(),
+        None => cluster.carrier.clone(),
+    };
+    let engine = start_engine(config, cluster, runtime, carrier).await?;
+    let served = serve_engine(config, start, followed, keys, engine.clone(), early).await;
+    engine.stop().await;
+    served
+}
+
+/// What this machine follows of the others, with the way to their drives.
+async fn followed(config: &ServerConfig, start: &Start<'_>) -> anyhow::Result<Option<ClusterSync>> {
+    let Start { cluster, node: Some(node), runtime, .. } = *start else { return Ok(None) };
+    let id = cluster.node.context("this machine has no drive")?;
+    if let Some(named) = config.named.id.filter(|named| *named != id) {
+        bail!(
+            "the drives of this machine belong to node {id}: it cannot be machine {}",
+            named.get()
+        );
+    }
+    let followed = ClusterSync {
+        node: node.clone(),
+        id,
+        cluster: cluster.record.id.parse().context("the cluster's id is damaged")?,
+        routes: Arc::new(Routes::new(cluster.carrier.clone())),
+        keeper: cluster.keeper.clone(),
+        replicas: config.wishes.replicas,
+        geometry: config.geometry,
+    };
+    // Nothing is written by this.
+    let writer: BatchIds = Arc::new(|| BatchId { session: SessionId::new(0), sequence: 0 });
+    let records = Records::new(cluster.kv.clone(), runtime.clone(), writer);
+    let nodes = nodes::list(&records).await.context("the nodes of the cluster cannot be read")?;
+    followed.route(&cluster.layout, &nodes);
+    Ok(Some(followed))
+}
+
+/// Where copies of a file of secrets are: on each drive that is here.
+fn copies(cluster: &Cluster, name: &str) -> Vec<PathBuf> {
+    let open = cluster.carrier.drives();
+    let paths = open.into_iter().filter_map(|drive| cluster.places.get(drive).path);
+    paths.map(|path| path.join(META_INSIDE).join(name)).collect()
+}
+
+async fn start_engine(
+    config: &ServerConfig,
+    cluster: &Cluster,
+    runtime: &Runtime,
+    carrier: Arc<dyn ShardTransport>,
+) -> anyhow::Result<Engine> {
+    let command = match config.mode {
+        Mode::Dev { .. } => "dev",
+        Mode::Serve { .. } => "serve",
+    };
+    let engine = EngineConfig {
+        kv: cluster.kv.clone(),
+        carrier,
+        layout: cluster.layout.clone(),
+        geometry: cluster.geometry,
+        runtime: runtime.clone(),
+        region: config.region.clone(),
+        label: cluster
+            .owner()
+            .label(&format!("undercroft {command}, process {}", std::process::id())),
+        memory_budget_bytes: config.memory.body_bytes(),
+        throttle: Arc::new(Throttle::new(runtime.clock.clone(), BACKGROUND_SHARE)),
+        keys: config.kms.sources()?,
+        upkeep: UpkeepOptions {
+            scrub_pass: config.scrub_pass,
+            out_after: config.repair_after,
+            day: config.lifecycle_day.unwrap_or(UpkeepOptions::default().day),
+        },
+    };
+    Engine::start(engine).await.context("the object engine does not start")
+}

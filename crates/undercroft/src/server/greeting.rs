@@ -1,0 +1,124 @@
+//! What a start prints.
+
+use std::io::Write as _;
+
+use erasure::Geometry;
+use host::cluster::Cluster;
+use host::keyring::Secrets;
+use host::metadata::Store;
+use host::places::Mode;
+use host::secrets::{KeyOrigin, Keys};
+use objects::Engine;
+use systemd::ServiceNotifier;
+
+use crate::banner::Banner;
+use crate::config::ServerConfig;
+use crate::listeners::Listeners;
+
+/// What `undercroft init` says at its end.
+pub(super) fn made(cluster: &Cluster) -> String {
+    format!(
+        "Cluster {} is made, and this machine is its first. Start it with undercroft serve and the same options; then let the \
+         others join: undercroft token create\n",
+        cluster.record.id
+    )
+}
+
+/// How new objects are cut that ask for nothing else: by the storage class STANDARD, or as the file says that it is to be.
+pub(super) async fn geometry_of_new(config: &ServerConfig, engine: &Engine) -> Geometry {
+    let classes = engine.storage_classes().await.unwrap_or_default();
+    let is_open = classes.iter().any(|class| class.follows_drives);
+    let drives = engine.layout().room(|_| true);
+    let of_file = config.geometry.filter(|asked| is_open && asked.total() <= drives);
+    of_file.unwrap_or_else(|| engine.standard_geometry())
+}
+
+pub(super) fn banner(
+    config: &ServerConfig,
+    cluster: &Cluster,
+    keys: &Keys,
+    listeners: &Listeners,
+    (engine, geometry): (&Engine, Geometry),
+    secrets: &Secrets,
+) -> String {
+    let is_dev = matches!(config.mode, Mode::Dev { .. });
+    let bears = cluster.metadata_bears();
+    let (metadata, metadata_warning) = metadata_line(config, cluster);
+    let metadata_bears = bears;
+    let banner = Banner {
+        tables: listeners.tables_address(),
+        keyring: &config.keyring,
+        is_keyring_missing: secrets.keychain.keyring().is_none(),
+        s3: listeners.s3_address(),
+        website: listeners.website_address(),
+        admin: listeners.admin_address(),
+        tls: listeners.tls.as_ref(),
+        region: &config.region,
+        metadata,
+        metadata_warning,
+        metadata_bears,
+        credentials: &config.credentials,
+        key: &keys.first,
+        origin: keys.origin,
+        show_secret: is_dev && keys.origin != KeyOrigin::Environment,
+        geometry: geometry.to_string(),
+        drives: cluster.layout.drives.len(),
+        missing: cluster.missing(),
+        refilled: cluster.refilling(),
+        parity: engine.least_parity(cluster.record.parity()).min(geometry.parity()),
+        has_others: cluster.has_others(),
+        notes: cluster.notes.iter().chain(&cluster.shared_disks).cloned().collect(),
+    };
+    banner.text()
+}
+
+/// Where metadata is, and what to know about that.
+fn metadata_line(config: &ServerConfig, cluster: &Cluster) -> (String, Option<String>) {
+    let meta = config.meta.display();
+    match (&cluster.store, &cluster.keeper) {
+        (Store::Outside(_, url), _) => (url.clone(), None),
+        (Store::Replicas(_), _) if cluster.has_others() => {
+            ("replicas on drives of the machines".to_owned(), None)
+        }
+        (Store::Replicas(_), Some(keeper)) => {
+            let (wanted, bears) = (keeper.wanted(), cluster.metadata_bears().unwrap_or(0));
+            if wanted == 1 {
+                return ("one replica on a drive".to_owned(), Some(ONE_REPLICA.to_owned()));
+            }
+            let may_be_lost = match bears == wanted / 2 {
+                true => format!("any {bears} may be lost"),
+                false => format!("{bears} more may be lost"),
+            };
+            (format!("{wanted} replicas on drives; {may_be_lost}"), None)
+        }
+        _ => {
+            let warning = format!(
+                "metadata has one replica. If {meta} is lost, so is every object,\nwhatever the redundancy of the data. \
+                 Keep it on your safest disk and back it up (undercroft meta backup)."
+            );
+            (format!("{meta}, one replica (see below)"), Some(warning))
+        }
+    }
+}
+
+const ONE_REPLICA: &str =
+    "metadata has one replica: if its drive is lost, so is every object. See --metadata-replicas.";
+
+/// Tells systemd and the operator that the listeners serve.
+pub(super) fn announce(config: &ServerConfig, service: &ServiceNotifier, banner: &str) {
+    // Only one machine of a process has a banner.
+    if config.shares_process {
+        tracing::info!(meta = %config.meta.display(), "a machine of this process serves");
+    }
+    service.status("Serving");
+    service.ready();
+    say(banner);
+}
+
+/// A closed standard output is no reason not to serve.
+pub(super) fn say(text: &str) {
+    // On a terminal, the log lines of the start come first.
+    runtime::off_the_runtime(logging::flush);
+    let mut out = std::io::stdout().lock();
+    let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());
+}

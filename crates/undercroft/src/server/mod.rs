@@ -1,0 +1,185 @@
+//! `dev` and `serve`: builds the graph of handles, serves, and takes it down again in order.
+//!
+//! [`run`] opens the cluster, `engine` starts the object engine on it, and `services` starts everything that stands on the engine.
+
+mod engine;
+mod greeting;
+mod health;
+mod peers;
+mod records;
+mod services;
+mod shutdown;
+
+use std::sync::Arc;
+
+use anyhow::{Context, bail};
+use api_admin::MetricsHandle;
+use control::metadata::CHANGES_WAIT;
+use host::clock;
+use host::cluster::{CLOSE_DEADLINE, Cluster, Opener};
+use host::forming::ClusterForming;
+use host::metadata::MARKER;
+use host::node::{Node, NodeFiles};
+use host::places::Mode;
+use kv::Kv as _;
+use kv::transfer::Switch;
+use membership::nodes::Role;
+use otlp::Exporter;
+use runtime::disk::{Disk, RealDisk};
+use runtime::{ProvenClock, Runtime};
+use systemd::ServiceNotifier;
+use tokio::task::AbortHandle;
+
+use self::engine::serve;
+pub(crate) use self::shutdown::CutOff;
+use crate::auditing::Auditing;
+use crate::config::{Purpose, ServerConfig};
+use crate::listeners::EarlyListeners;
+use crate::process;
+use crate::signals;
+use crate::traces::export;
+
+const NO_SIGNALS: &str = "signals cannot be received";
+
+const VERSION: &str = env!("CARGO_PKG_VERSION");
+
+/// Serves until a signal asks to end; or makes a cluster, and ends. `traces` sends what is told of requests.
+///
+/// # Errors
+/// When it may not or cannot start; the message is for a person.
+pub(crate) async fn run(
+    mut config: ServerConfig,
+    traces: Option<Exporter>,
+    service: ServiceNotifier,
+) -> anyhow::Result<()> {
+    process::prepare();
+    let guard = signals::guard_start(config.shares_process).context(NO_SIGNALS)?;
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+    let clock = clock::open(&*disk, &config.meta);
+    let runtime = Runtime { clock: clock.clone(), ..Runtime::real() };
+    // The recorder comes first: a listener's pipeline keeps handles of its metrics.
+    let metrics = config.metrics.take().map_or_else(|| MetricsHandle::install(VERSION), Ok)?;
+    process::report_memory(&config.memory);
+    let auditing = Auditing::start(&config.audit, &disk, &runtime)?;
+    let early = EarlyListeners::bind(&config, disk.clone(), &runtime, auditing.sink()).await?;
+    form_cluster(&config, &disk, &runtime).await?;
+    let home = NodeFiles::new(disk.clone(), &config.meta);
+    let node = Node::open(home, config.reach.take(), config.named, runtime.clone()).await?;
+    check_identity(&config, node.as_deref())?;
+    early.check_ports(
+        &config,
+        node.as_ref().is_none_or(|node| node.roles().contains(&Role::Gateway)),
+    )?;
+    let opener = Opener {
+        mode: &config.mode,
+        meta: &config.meta,
+        wishes: &config.wishes,
+        runtime: runtime.clone(),
+        disk: disk.clone(),
+        node: node.clone(),
+        stores: config.keep_free.options(),
+        speaks: config.named.speaks,
+    };
+    // Before it is written anew.
+    let marker = config.meta.join(MARKER);
+    let is_marked = disk.exists(&marker);
+    let is_marked = is_marked.with_context(|| format!("cannot look for {}", marker.display()))?;
+    service.status("Starting: opening the drives and the metadata");
+    let mut cluster = opener.open().await?;
+    let first = cluster.kv.clone();
+    let front = Switch::new(first.clone(), runtime.clock.clone(), CHANGES_WAIT);
+    cluster.kv = front.clone();
+    report_open(&cluster);
+    let start = Start {
+        cluster: &cluster,
+        front: &front,
+        runtime: &runtime,
+        clock: &clock,
+        node: node.as_ref(),
+        metrics: &metrics,
+        service: &service,
+        guard: guard.as_ref(),
+        auditing: &auditing,
+    };
+    let traces = traces.map(|traces| export(traces, &cluster));
+    let served = serve(&mut config, &start, &*disk, is_marked, early).await;
+    auditing.close().await;
+    if let Some(traces) = traces {
+        traces.finish().await;
+    }
+    if let Some(node) = &node {
+        node.end().await;
+    }
+    let closed = cluster.close().await;
+    if !Arc::ptr_eq(&front.store(), &first) {
+        // Moved while it ran: the cluster has closed where it was.
+        front.close(CLOSE_DEADLINE).await.context("closing the metadata store")?;
+    }
+    served.and(closed)
+}
+
+fn report_open(cluster: &Cluster) {
+    let (drives, missing) = (cluster.layout.drives.len(), cluster.missing());
+    tracing::info!(cluster = %cluster.record.id, new = cluster.is_new, drives, missing, "cluster open");
+    let notes = cluster.notes.iter().chain(&cluster.shared_disks);
+    notes.for_each(|note| tracing::warn!("{note}"));
+}
+
+/// With `--join`, waits until this machine is a node or may found the cluster. The admin listener answers `/livez` meanwhile.
+async fn form_cluster(
+    config: &ServerConfig,
+    disk: &Arc<dyn Disk>,
+    runtime: &Runtime,
+) -> anyhow::Result<()> {
+    let (Mode::Serve { data, .. }, Some(reach)) = (&config.mode, &config.reach) else {
+        return Ok(());
+    };
+    let (urls, secret) = (&config.join, config.join_secret.as_ref());
+    ClusterForming { urls, secret, reach, data, meta: &config.meta, disk, runtime }.run().await
+}
+
+/// Refuses a start as another machine than this is, and one that would make a cluster beside the one that it is to belong to.
+fn check_identity(config: &ServerConfig, node: Option<&Node>) -> anyhow::Result<()> {
+    let (known, named) = (node.and_then(Node::id), config.named.id);
+    let meta = config.meta.display();
+    match (known, named) {
+        (Some(known), Some(named)) if known != named => {
+            bail!("{meta} says that this machine is node {known}, and not {named}")
+        }
+        (None, Some(named)) if config.purpose == Purpose::Member => bail!(
+            "machine {named} belongs to no cluster yet: {meta} does not say so. Make the cluster with undercroft init on \
+             its first machine; on each other one, undercroft join with a token of it (undercroft token create)",
+            named = named.get()
+        ),
+        (None, _) if !config.has_drives() => bail!(
+            "there is no --data, and {meta} does not say that this machine belongs to a cluster: only one that has \
+             joined can do without drives (undercroft join)"
+        ),
+        _ => Ok(()),
+    }
+}
+
+/// What a start has opened.
+#[derive(Clone, Copy)]
+struct Start<'a> {
+    cluster: &'a Cluster,
+    /// Its records, so that the store behind them can be exchanged.
+    front: &'a Arc<Switch>,
+    runtime: &'a Runtime,
+    /// The clock of `runtime`, which can be confirmed.
+    clock: &'a Arc<ProvenClock>,
+    /// This machine, where it is one of several.
+    node: Option<&'a Arc<Node>>,
+    metrics: &'a MetricsHandle,
+    service: &'a ServiceNotifier,
+    /// See [`signals::guard_start`].
+    guard: Option<&'a AbortHandle>,
+    auditing: &'a Auditing,
+}
+
+impl Start<'_> {
+    /// Whether this machine is for that. One that is alone is for everything.
+    fn has_role(&self, role: Role) -> bool {
+        self.node.is_none_or(|node| node.roles().contains(&role))
+    }
+}

@@ -1,0 +1,158 @@
+//! This machine's part in the cluster: the operators' handles, and the workers that it shares with its peers.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use anyhow::{Context, bail};
+use control::health::HealthSource;
+use control::{Control, Membership, MetadataStore};
+use host::clock::ClockCheck;
+use host::cluster::Cluster;
+use host::keyring::{Alone, KeyringRotation, OtherMachines, Secrets};
+use host::latest::Latest;
+use host::metadata::{Store, Whereabouts, replica_dir, single_dir};
+use host::node::{ClusterSync, Sweeps, SyncWorker};
+use host::node::{DeadSessionReaper, Others, Part, StatusServer, UpkeepLease, shared};
+use host::watch::DriveOrders;
+use kv::lease::Lease;
+use membership::Records;
+use membership::nodes::Role;
+use objects::Engine;
+use runtime::{Worker, Workers};
+
+use super::{Start, VERSION};
+use crate::config::ServerConfig;
+use crate::identities::Identities;
+
+const STILL_SINGLE: &str = "the metadata is still in a single store, which other machines cannot use: its move to \
+     replicas failed, as the log says, and the next start tries again";
+
+/// How long the node that looks after the cluster's data may be silent before another one does.
+const UPKEEP_TERM: Duration = Duration::from_secs(10);
+
+/// What this process offers to operators.
+pub(super) struct Offers {
+    pub(super) source: Arc<dyn HealthSource>,
+    pub(super) orders: DriveOrders,
+    pub(super) whereabouts: Whereabouts,
+    pub(super) secrets: Secrets,
+    /// Runs the workers of this process.
+    pub(super) workers: Arc<Workers>,
+    /// One node of the cluster runs these.
+    pub(super) table_workers: Vec<Box<dyn Worker>>,
+    pub(super) identities: Identities,
+}
+
+/// Takes part in the cluster, if there are other machines: from here on they reach this one, and one of all does the work
+/// behind the scenes. Returns the handles for operators, and the workers of this process.
+pub(super) async fn take_part(
+    config: &ServerConfig,
+    start: &Start<'_>,
+    followed: Option<ClusterSync>,
+    engine: &Engine,
+    sweeps: &Sweeps,
+    offers: Offers,
+) -> anyhow::Result<(Control, Vec<Box<dyn Worker>>)> {
+    let Start { cluster, runtime, .. } = *start;
+    let (kv, owner, clock) = (cluster.kv.clone(), cluster.owner(), runtime.clock.clone());
+    let duty = UpkeepLease::new(clock.clone());
+    let (writer, keychain) = (offers.secrets.writer.clone(), offers.secrets.keychain.clone());
+    let records = Records::new(kv.clone(), runtime.clone(), writer.clone());
+    let (others, files) = (others(followed.as_ref(), &records), offers.secrets.files.clone());
+    let keyring =
+        KeyringRotation::new(offers.secrets, records.clone(), kv.clone(), runtime.clone(), others);
+    let (keyring, known) = (Arc::new(keyring), records.clone());
+    let teller = StatusServer::new(offers.workers, duty.clone(), engine.clone(), files, known);
+    let mut control = Control {
+        kv: kv.clone(),
+        runtime: runtime.clone(),
+        engine: engine.clone(),
+        iam: offers.identities.iam,
+        gate: offers.identities.gate,
+        owner,
+        root_account: cluster.root_account(),
+        writer: writer.clone(),
+        health: offers.source,
+        node_status: teller.clone(),
+        version: VERSION,
+        drives: offers.orders,
+        keyring: keyring.clone(),
+        clock: clock_check(config, start),
+        store: metadata_store(config, start, offers.whereabouts),
+        membership: None,
+    };
+    let mut workers = engine.workers();
+    workers.extend(offers.table_workers.into_iter().chain(keyring.workers()));
+    workers.extend([Box::new(control.clock.clone()), control.iam.key_use_worker()]);
+    let Some(followed) = followed else { return Ok((control, workers)) };
+    let part = Part {
+        id: followed.id,
+        cluster: followed.cluster,
+        records: &records,
+        keychain: keychain.clone(),
+        drives: cluster.carrier.clone(),
+        history: match &cluster.store {
+            Store::Replicas(raft) => Some(raft.history()),
+            Store::Outside(..) => None,
+            Store::Single(_) => bail!("{STILL_SINGLE}"),
+        },
+        keys: (!config.has_own_credentials).then(|| config.credentials.clone()),
+        join_secret: config.join_secret.clone(),
+        teller,
+        memory_bytes: config.memory.peer_bytes(),
+    };
+    let (node, id) = (followed.node.clone(), followed.id);
+    let invitations = node.begin(part).await?;
+    keyring.fetch_if_missing().await;
+    let lease =
+        Lease::new(kv.clone(), clock, writer, "upkeep", &owner.label("upkeep"), UPKEEP_TERM);
+    let lease = start.has_role(Role::Control).then_some(lease.context("the lease has no name")?);
+    workers.push(Box::new(DeadSessionReaper::new(node.clone(), kv.clone(), config.repair_after)));
+    let mut workers = shared(workers, lease, &duty);
+    let (engine, sweeps, known) = (engine.clone(), sweeps.clone(), records.clone());
+    workers.push(Box::new(SyncWorker::new(followed, engine, kv, known, keychain, sweeps)));
+    let last_nodes = Latest::new(runtime.clock.clone());
+    control.membership = Some(Membership { node, id, records, invitations, last_nodes });
+    Ok((control, workers))
+}
+
+/// The machines beside this one, as far as keyrings go.
+fn others(followed: Option<&ClusterSync>, records: &Records) -> Box<dyn OtherMachines> {
+    match followed {
+        Some(ClusterSync { node, .. }) => {
+            Box::new(Others { node: node.clone(), records: records.clone() })
+        }
+        None => Box::new(Alone),
+    }
+}
+
+fn metadata_store(
+    config: &ServerConfig,
+    start: &Start<'_>,
+    whereabouts: Whereabouts,
+) -> MetadataStore {
+    let Start { cluster, front, .. } = *start;
+    MetadataStore {
+        cluster: cluster.record.id.clone(),
+        speaks: config.named.speaks,
+        switch: front.clone(),
+        whereabouts,
+        dir: config.meta.clone(),
+        local_dirs: local_stores(config, cluster),
+        disk: cluster.maker.disk().clone(),
+    }
+}
+
+/// Where metadata may be on this machine.
+fn local_stores(config: &ServerConfig, cluster: &Cluster) -> Vec<PathBuf> {
+    let drives = cluster.layout.drives.iter();
+    let replicas =
+        drives.filter_map(|drive| Some(replica_dir(&cluster.places.get(drive.id).path?)));
+    replicas.chain([single_dir(&config.meta)]).collect()
+}
+
+pub(super) fn clock_check(config: &ServerConfig, start: &Start<'_>) -> ClockCheck {
+    let disk = start.cluster.maker.disk().clone();
+    ClockCheck::new(start.clock.clone(), disk, &config.meta, start.node.cloned())
+}

@@ -1,0 +1,53 @@
+//! The records that a start writes before it serves.
+
+use std::sync::Arc;
+
+use anyhow::Context;
+use host::keyring::Secrets;
+use host::secrets::Keys;
+use kv::lease::BatchIds;
+use objects::Engine;
+use tenancy::Credentials;
+
+use super::Start;
+use crate::buckets;
+use crate::config::ServerConfig;
+use crate::identities::Identities;
+
+/// Brings the records up to date with this start: accounts, holds and the buckets of the settings.
+pub(super) async fn prepare_records(
+    config: &ServerConfig,
+    start: &Start<'_>,
+    keys: &Keys,
+    engine: &Engine,
+) -> anyhow::Result<(Secrets, Identities)> {
+    let secrets = secrets(config, start, &keys.credentials, engine.clone()).await?;
+    if let Err(error) = engine.drop_ended_holds().await {
+        tracing::warn!(%error, "holds on collection that have ended stay listed");
+    }
+    let identities =
+        Identities::new(config, start.cluster, start.runtime, &secrets, start.auditing)?;
+    let (gate, now) = (identities.gate.clone(), start.runtime.clock.now());
+    buckets::make(&config.buckets, &keys.first, gate, engine, now).await?;
+    config.kms.create_keys(engine, keys.first.account).await?;
+    Ok((secrets, identities))
+}
+
+/// Records the accounts of the configuration, and opens the sealed keys of the other accounts.
+async fn secrets(
+    config: &ServerConfig,
+    start: &Start<'_>,
+    credentials: &Credentials,
+    engine: Engine,
+) -> anyhow::Result<Secrets> {
+    let Start { cluster, runtime, .. } = *start;
+    for account in credentials.accounts() {
+        let (id, now) = (engine.next_batch_id(), runtime.clock.now());
+        let made = tenancy::account::ensure(&*cluster.kv, id, account, now).await;
+        made.context("the accounts cannot be recorded")?;
+    }
+    let (path, bucket_keys) = (config.keyring.clone(), engine.bucket_keys().clone());
+    let files = cluster.keyring_files(path, config.has_own_keyring, bucket_keys);
+    let writer: BatchIds = Arc::new(move || engine.next_batch_id());
+    Secrets::open(cluster.kv.clone(), runtime, writer, credentials.clone(), files).await
+}

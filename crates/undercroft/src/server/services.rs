@@ -1,0 +1,164 @@
+//! Starts the workers and listeners that stand on the object engine.
+
+use std::sync::Arc;
+
+use anyhow::Context;
+use api_admin::AdminFace;
+use api_s3::{HealthCheck, S3Config, S3Limits, WebsiteConfig};
+use bucket_logs::{BucketLogs, BucketLogsConfig};
+use control::Control;
+use control::socket::ControlSocket;
+use host::cluster::Cluster;
+use host::metadata::Whereabouts;
+use host::node::{ClusterSync, Sweeps};
+use host::places::Mode;
+use host::secrets::Keys;
+use host::secrets::admin_token;
+use host::watch::DriveWatch;
+use membership::nodes::Role;
+use objects::Engine;
+use runtime::Workers;
+use tenancy::Credentials;
+use tokio::sync::watch;
+use tokio::task::JoinSet;
+
+use super::greeting::{announce, banner, geometry_of_new, made, say};
+use super::health::{health_check, health_source};
+use super::peers::{Offers, take_part};
+use super::records::prepare_records;
+use super::shutdown::until_asked;
+use super::{NO_SIGNALS, Start, VERSION};
+use crate::config::{Purpose, ServerConfig};
+use crate::identities::Identities;
+use crate::listeners::{EarlyListeners, until};
+use crate::signals::Signals;
+use crate::tables::{self, Faces};
+use crate::{process, running};
+
+pub(super) async fn serve_engine(
+    config: &ServerConfig,
+    start: &Start<'_>,
+    followed: Option<ClusterSync>,
+    keys: Keys,
+    engine: Engine,
+    early: EarlyListeners,
+) -> anyhow::Result<()> {
+    let Start { cluster, runtime, .. } = *start;
+    let (secrets, identities) = prepare_records(config, start, &keys, &engine).await?;
+    let (metrics, throttle) = (start.metrics.clone(), engine.throttle().clone());
+    let (tables, table_workers) = tables::engine(cluster, runtime, &secrets, throttle);
+    let listeners =
+        early.bind_rest(config, start.has_role(Role::Gateway), tables.is_some()).await?;
+    let workers = Arc::new(Workers::new(runtime.clock.clone()));
+    let whereabouts = Whereabouts::new(cluster.metadata_location(&config.meta));
+    let source = health_source(start, &engine, &whereabouts, &workers, &secrets);
+    let geometry = geometry_of_new(config, &engine).await;
+    let banner = banner(config, cluster, &keys, &listeners, (&engine, geometry), &secrets);
+    let sweeps = Sweeps::new(engine.clone());
+    workers.start(metrics.upkeep());
+    let watch = drive_watch(config, cluster, sweeps.clone());
+    let given = (config.admin_token.clone(), &*config.meta);
+    let token = admin_token::find(given.0, given.1, &**cluster.maker.disk(), &*runtime.entropy)?;
+    let access_keys = secrets.access_keys.clone();
+    let offers = Offers {
+        source: source.clone(),
+        orders: watch.orders(),
+        whereabouts,
+        secrets,
+        workers: workers.clone(),
+        table_workers,
+        identities: identities.clone(),
+    };
+    let (control, upkeep) = take_part(config, start, followed, &engine, &sweeps, offers).await?;
+    if config.purpose == Purpose::Make {
+        say(&made(cluster));
+        return Ok(());
+    }
+    upkeep.into_iter().for_each(|worker| workers.start(worker));
+    workers.start(watch);
+    let control = Arc::new(control);
+    // Ends with this function.
+    let mut following = JoinSet::new();
+    following.spawn(async move { access_keys.follow().await });
+    let (stop, stopped) = watch::channel(false);
+    let health = health_check(source.clone());
+    let s3_config = s3_config(config, start, &identities, keys.credentials, engine.clone(), health);
+    let of_tables = tables
+        .map(|tables| Faces::new(config, tables, &s3_config, control.tenants(), token.clone()));
+    let face = AdminFace {
+        health: source,
+        workers: workers.clone(),
+        metrics,
+        executor: control.clone(),
+        token,
+        version: VERSION,
+    };
+    let _registered = running::register(&config.meta, &listeners);
+    let (clients, admin) = listeners.serve(s3_config, of_tables, face, &workers, &stopped);
+    serve_control_socket(config, control, stopped);
+    let signals = Signals::listen().context(NO_SIGNALS)?;
+    start.guard.inspect(|guard| guard.abort());
+    announce(config, start.service, &banner);
+    let served = until_asked(signals, engine.fenced(), clients, admin, stop, start).await;
+    workers.stop();
+    served
+}
+
+fn serve_control_socket(
+    config: &ServerConfig,
+    control: Arc<Control>,
+    stopped: watch::Receiver<bool>,
+) {
+    match ControlSocket::open(&config.meta, control.store.disk.clone()) {
+        Ok(socket) => drop(tokio::spawn(socket.serve(control, until(stopped)))),
+        Err(error) => {
+            tracing::warn!(%error, "no control socket: `undercroft meta` works when this is stopped")
+        }
+    }
+}
+
+fn drive_watch(config: &ServerConfig, cluster: &Cluster, sweeps: Sweeps) -> DriveWatch {
+    let is_dev = matches!(config.mode, Mode::Dev { .. });
+    DriveWatch::new(cluster, is_dev, &config.meta, move || sweeps.ask())
+}
+
+fn s3_config(
+    config: &ServerConfig,
+    start: &Start<'_>,
+    identities: &Identities,
+    credentials: Credentials,
+    engine: Engine,
+    health: HealthCheck,
+) -> S3Config {
+    let Start { runtime, .. } = *start;
+    let bucket_logs = BucketLogs::new(BucketLogsConfig {
+        engine: engine.clone(),
+        gate: identities.gate.clone(),
+        runtime: runtime.clone(),
+        region: config.region.clone(),
+        interval: config.audit.bucket_log_interval,
+    });
+    S3Config {
+        bucket_logs: Some(bucket_logs),
+        other_faces: vec![identities.face(config, runtime, &credentials)],
+        engine,
+        gate: identities.gate.clone(),
+        credentials,
+        region: config.region.clone(),
+        any_region: config.any_region,
+        domains: config.domains.clone(),
+        signature_version_2: config.signature_version_2,
+        signature_version_2_headers: config.signature_version_2_headers,
+        health,
+        trusted_proxies: config.trusted_proxies.clone(),
+        runtime: runtime.clone(),
+        website: WebsiteConfig { domains: config.website.website_domain.clone(), listener: None },
+        limits: S3Limits {
+            max_connections: process::connections_max(&config.memory),
+            xml_memory_bytes: config.memory.listing_bytes(),
+            page_memory_bytes: config.memory.listing_bytes(),
+            slow_request: config.slow_request,
+            ..S3Limits::default()
+        },
+    }
+}

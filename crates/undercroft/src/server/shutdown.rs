@@ -1,0 +1,55 @@
+//! Waits for a reason to end, then drains the listeners.
+
+use anyhow::{Context, bail};
+use tokio::sync::watch;
+use tokio::task::{JoinError, JoinHandle, JoinSet};
+
+use super::Start;
+use crate::signals::Signals;
+
+/// The others took this process for gone, and have ended what it was writing. It has to start again.
+#[derive(Debug, thiserror::Error)]
+#[error(
+    "this machine was cut off for so long that the others went on without it; what it had acknowledged is kept. It starts again"
+)]
+pub(crate) struct CutOff;
+
+/// Runs both servers until a signal or until `cut_off` resolves, then lets them drain; before that another machine leads the
+/// metadata, so that clients of the others do not wait. A server that ends by itself ends the process.
+pub(super) async fn until_asked(
+    signals: Signals,
+    cut_off: impl Future<Output = ()>,
+    mut clients: JoinSet<anyhow::Result<&'static str>>,
+    mut admin: JoinHandle<Result<(), JoinError>>,
+    stop: watch::Sender<bool>,
+    start: &Start<'_>,
+) -> anyhow::Result<()> {
+    let is_cut_off = tokio::select! {
+        () = signals.asked_to_end(start.runtime.clock.clone()) => false,
+        () = cut_off => true,
+        Some(ended) = clients.join_next() => {
+            bail!("the listener for {} ended by itself", ended.context("a listener failed")??);
+        }
+        ended = &mut admin => {
+            ended.context("the admin listener failed")??;
+            bail!("the admin listener ended by itself");
+        }
+    };
+    match is_cut_off {
+        true => start.service.status("Cut off from the other machines: starting again"),
+        false => start.service.stopping(),
+    }
+    start.cluster.hand_over().await;
+    // Nobody listens only when both have ended already.
+    let _ = stop.send(true);
+    while let Some(ended) = clients.join_next().await {
+        ended.context("a listener failed while it drained")??;
+    }
+    admin.await.context("the admin listener failed while it drained")??;
+    if is_cut_off {
+        tracing::warn!("cut off from the others: starting again");
+        return Err(CutOff.into());
+    }
+    tracing::info!("ended; everything that was acknowledged is kept");
+    Ok(())
+}
