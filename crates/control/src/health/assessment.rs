@@ -67,6 +67,7 @@ pub fn assess(report: &Report) -> Assessment {
     let (worker_problems, mut notes) = workers(&report.workers);
     notes.extend(report.notes.iter().cloned());
     problems.extend(worker_problems);
+    problems.extend(report.problems.iter().cloned());
     let of_records = data_and_metadata_bear(report, lost);
     let of_keyring = report.keyring.drives_may_be_lost(&report.nodes).unwrap_or(u32::MAX);
     problems.extend(report.keyring.problem(of_keyring < of_records));

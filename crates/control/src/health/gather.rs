@@ -18,6 +18,7 @@ use placement::Drive;
 use runtime::{Clock, Workers};
 use types::{DriveId, NodeId};
 
+use super::checks::{HealthCheck, HealthChecks};
 use super::keyring::{KeyringReport, holding_drives};
 use super::report::{
     DriveReport, HealthSource, MemberReport, MetadataReport, NodeReport, RedundancyReport,
@@ -57,6 +58,7 @@ pub struct ServerHealth {
     keyring: Arc<KeyringFiles>,
     /// The last answer of each other node about its copies of the keyring.
     keyring_holders: Mutex<BTreeMap<NodeId, Option<KeyringHolders>>>,
+    checks: HealthChecks,
 }
 
 /// A drive, how it is, and whether it has said so just now.
@@ -81,6 +83,7 @@ impl ServerHealth {
             parity: Latest::new(clock.clone()),
             epoch: Latest::new(clock.clone()),
             node: node.map(Arc::downgrade).unwrap_or_default(),
+            checks: HealthChecks::new(clock.clone()),
             clock,
             kv: cluster.kv.clone(),
             places: cluster.places.clone(),
@@ -91,6 +94,12 @@ impl ServerHealth {
             keyring,
             keyring_holders: Mutex::default(),
         }
+    }
+
+    /// Adds the findings of `check` to every report. The check must not own this value or `Control`: the cycle would
+    /// keep the drives locked when the server restarts itself.
+    pub fn add_check(&self, check: impl HealthCheck) {
+        self.checks.add(Arc::new(check));
     }
 
     /// The status of each drive, from a fresh probe: a report shows a drive that was removed just before it.
@@ -229,6 +238,16 @@ impl ServerHealth {
 #[async_trait::async_trait]
 impl HealthSource for ServerHealth {
     async fn report(&self) -> Report {
+        let (mut report, found) = tokio::join!(self.storage_report(), self.checks.findings());
+        report.problems.extend(found.problems);
+        report.notes.extend(found.notes);
+        report.gauges.extend(found.gauges);
+        report
+    }
+}
+
+impl ServerHealth {
+    async fn storage_report(&self) -> Report {
         let others = self.ask_others(self.engine.layout().epoch);
         let (drives, (mut metadata, commits, syncs), parity, (damage, is_layout_stale), is_blocked) = tokio::join!(
             self.look_at_drives(),
@@ -255,6 +274,7 @@ impl HealthSource for ServerHealth {
                 smallest_margin: margin.map(u32::from),
                 is_uncounted: figures.smallest_margin.is_none() || is_layout_stale,
             },
+            problems: Vec::new(),
             notes: self.shared_disks.clone(),
             workers: self.workers.states(),
             objects: Some(figures.objects),

@@ -1,12 +1,14 @@
 //! The health of a server: [`ServerHealth`] gathers a [`Report`] of facts, [`assess`] judges it, and [`Health`] is the reply that operators read.
 
 mod assessment;
+mod checks;
 mod gather;
 mod keyring;
 mod reply;
 mod report;
 
 pub use assessment::{Assessment, Readiness, Status, assess, readiness};
+pub use checks::{Findings, HealthCheck};
 pub(crate) use gather::PATIENCE;
 pub use gather::ServerHealth;
 pub use keyring::KeyringReport;
