@@ -18,7 +18,7 @@ use crate::nodes::{self, Node, NodeState};
 use crate::records::{self, Records};
 
 /// The newest version that this release speaks. It rises with each release that writes or says something new.
-pub const SPEAKS: u32 = 2;
+pub const SPEAKS: u32 = 3;
 /// The version of a store without the record.
 pub const FIRST: u32 = 1;
 const KIND: ControlKind = control::VERSION;

@@ -14,6 +14,18 @@ struct ClusterVersion {
 /// # Errors
 /// Those of the store.
 pub async fn is_format_2(kv: &dyn Kv) -> Result<bool, KvError> {
+    uses_at_least(kv, 2).await
+}
+
+/// Whether the cluster uses format 3 or a later one.
+///
+/// # Errors
+/// Those of the store.
+pub async fn is_format_3(kv: &dyn Kv) -> Result<bool, KvError> {
+    uses_at_least(kv, 3).await
+}
+
+async fn uses_at_least(kv: &dyn Kv, format: u32) -> Result<bool, KvError> {
     let found = control::read::<ClusterVersion>(kv, &control::VERSION.key(&[])?).await?;
-    Ok(found.is_some_and(|(version, _)| version.uses >= 2))
+    Ok(found.is_some_and(|(version, _)| version.uses >= format))
 }
