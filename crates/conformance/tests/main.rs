@@ -26,6 +26,7 @@ mod memory;
 mod metadata;
 mod migration;
 mod network;
+mod operator;
 mod outside;
 mod reencode;
 mod request_pipeline;

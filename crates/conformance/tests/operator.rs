@@ -1,0 +1,57 @@
+//! A model of an operator drives real `serve` processes: see `clients/operator_model`.
+
+use std::path::Path;
+use std::process::Command;
+
+use conformance::{Scratch, server_binary};
+
+fn play(args: &[&str]) {
+    let (here, scratch) = (Path::new(env!("CARGO_MANIFEST_DIR")), Scratch::new());
+    let mut python = Command::new(here.join("../../.venv/bin/python"));
+    python.args(["-B", "-m", "operator_model", "--seed", &soak::seed().to_string()]).args(args);
+    python.current_dir(here.join("clients")).env_clear();
+    python.env("TMPDIR", scratch.path()).env("UC_BINARY", server_binary());
+    python.envs(std::env::var_os("UC_FORMER_BINARY").map(|path| ("UC_FORMER_BINARY", path)));
+    let ended = python.output().expect("Python starts: run `cargo xtask setup`");
+    println!("{}", String::from_utf8_lossy(&ended.stdout));
+    assert!(ended.status.success(), "{}", String::from_utf8_lossy(&ended.stderr));
+}
+
+fn play_steps(shape: &str, steps: &str) {
+    play(&["--shape", shape, "--steps", steps]);
+}
+
+#[test]
+fn random_clusters_survive_random_accidents() {
+    play(&["--rounds", &soak::rounds(3, 100).to_string(), "--at-once", soak::size("1", "3")]);
+}
+
+#[test]
+fn a_lone_node_starts_without_its_first_drive() {
+    play_steps("5+url", "lose_first_drive");
+}
+
+#[test]
+fn three_machines_of_four_drives_survive_one() {
+    play_steps("4,4,4", "lose_machine");
+}
+
+#[test]
+fn a_backup_outlives_two_replaced_drives() {
+    play_steps("3", "backup,replace_drives_in_turn,restore");
+}
+
+#[test]
+fn a_restore_on_one_member_leaves_one_cluster() {
+    play_steps("2,2,2,2", "backup,restore");
+}
+
+#[test]
+fn health_admits_what_forced_removals_lose() {
+    play_steps("4", "remove_too_many_drives");
+}
+
+#[test]
+fn a_mixed_cluster_serves_rolls_back_and_is_finalized() {
+    play_steps("2,2,2+keyring+former", "upgrade,lose_first_drive");
+}
