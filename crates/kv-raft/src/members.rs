@@ -58,6 +58,18 @@ pub(super) enum Step {
     Relieve(ReplicaId),
 }
 
+impl std::fmt::Display for Step {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        match self {
+            Self::SetVoters(voters) => write!(f, "the number of voters becomes {}", voters.len()),
+            Self::Forget(id) => write!(f, "the one on drive {} leaves", id.drive),
+            Self::Make(drive) => write!(f, "drive {drive} gets one"),
+            Self::Add(id) => write!(f, "the one on drive {} catches up", id.drive),
+            Self::Relieve(id) => write!(f, "the one on drive {} hands over the lead", id.drive),
+        }
+    }
+}
+
 fn majority(of: usize) -> usize {
     of / 2 + 1
 }

@@ -564,7 +564,7 @@ impl Supervisor {
     }
 
     async fn carry_out(&mut self, step: Step, picture: &Picture) {
-        tracing::info!(?step, "the metadata replicas change");
+        tracing::info!("the metadata replicas change: {step}");
         if let Step::Make(drive) = step
             && self.places().iter().all(|place| place.drive != drive)
         {
@@ -616,7 +616,7 @@ impl Supervisor {
         };
         if let Some(why) = failed {
             tracing::warn!(
-                ?step,
+                %step,
                 why,
                 "a change of the metadata replicas failed, and is tried again"
             );

@@ -22,6 +22,9 @@ const QUIET: [(&str, LevelFilter); 5] = [
     ("openraft", LevelFilter::ERROR),
 ];
 
+/// Logs an error for each call to a replica that has stopped, also at a clean shutdown. The engine reports real failures.
+const STOPPED_REPLICA: &str = "openraft::raft::raft_inner";
+
 type ReloadableTargets = reload::Layer<Targets, Registry>;
 
 /// The bounds that `--access-log` sets for the level of access lines.
@@ -84,6 +87,7 @@ fn targets(filter: &LogFilter, access: &AccessLevel) -> Targets {
     Targets::new()
         .with_default(filter.default)
         .with_targets(QUIET.map(|(target, limit)| (target, limit.min(filter.level_of(target)))))
+        .with_target(STOPPED_REPLICA, LevelFilter::OFF)
         .with_targets(filter.modules.clone())
         .with_targets(access.targets.iter().map(|target| (*target, access_level(target))))
         .with_target(runtime::SPANS, LevelFilter::OFF)
@@ -126,6 +130,7 @@ mod tests {
         assert!(enables("debug", None, "hyper::proto", Level::WARN));
         assert!(!enables("debug", None, "hyper::proto", Level::INFO));
         assert!(!enables("error", None, "hyper::proto", Level::WARN));
+        assert!(!enables("info", None, STOPPED_REPLICA, Level::ERROR));
         assert!(enables("error,openraft=debug", None, "openraft::core", Level::DEBUG));
         assert!(!enables("trace,spans=trace", None, runtime::SPANS, Level::ERROR));
     }
