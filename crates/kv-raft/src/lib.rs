@@ -19,7 +19,7 @@
 //! | `disks.rs`, `stalls.rs` | calls to disks that may hang; noticing that one does |
 //! | `room.rs` | free space under the replicas, and which batches it admits |
 //! | `nearest.rs` | a process that may get a replica of its own, or lose it |
-//! | `offline.rs` | beginning again with one replica that is left |
+//! | `offline.rs`, `inspect.rs` | beginning again with one replica that is left; reading a stopped one |
 //!
 //! **Commits.** One task takes what is queued, up to three groups under way. A group whose leader is deposed, or whose
 //! answer is lost, is proposed again within the deadline: outcomes are told apart by batch id. What may have been
@@ -47,6 +47,7 @@ mod handover;
 mod identity;
 mod ids;
 mod import;
+mod inspect;
 pub mod log;
 mod machine;
 mod members;
@@ -102,6 +103,7 @@ use transport::{LocalTransport, Transport};
 pub use aside::SetAside;
 pub use identity::{Found, Identity, Refusal};
 pub use ids::{HistoryId, ReplicaId, ReplicaNode};
+pub use inspect::StoppedReplica;
 pub use nearest::Nearest;
 pub use options::{Place, RaftOptions, Site, Surveyed, Volatile};
 

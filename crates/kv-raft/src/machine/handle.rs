@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use kv::engine::{Headroom, History, Seen, closed};
-use kv::{KvError, Reader, SessionInfo};
+use kv::{Key, KvError, Reader, SessionInfo, Versioned};
 use kv_fjall::reader::Shown;
 use kv_fjall::reads::Extent;
 use runtime::off_the_runtime;
@@ -94,6 +94,11 @@ impl MachineHandle {
     /// Whether a group of entries has been applying for at least `limit`.
     pub(in super::super) fn is_apply_late(&self, limit: Duration) -> bool {
         self.shared.applier.is_late(limit)
+    }
+
+    /// Reads one record on the caller's thread.
+    pub(in super::super) fn get_blocking(&self, key: &Key) -> Result<Option<Versioned>, KvError> {
+        self.shared.view()?.get(key)
     }
 
     /// A reader of what is applied now.

@@ -309,6 +309,11 @@ impl Machine {
         Ok(Self { shared: Arc::new(shared) })
     }
 
+    /// The membership that it has applied.
+    pub(super) fn membership(&self) -> super::types::StoredMembership {
+        self.shared.state.lock().as_ref().map(|state| state.membership.clone()).unwrap_or_default()
+    }
+
     /// For everybody else.
     pub(super) fn handle(&self) -> MachineHandle {
         MachineHandle::new(self.shared.clone())
