@@ -28,6 +28,7 @@ mod migration;
 mod network;
 mod operator;
 mod outside;
+mod recovery;
 mod reencode;
 mod request_pipeline;
 mod settings;

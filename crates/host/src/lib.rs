@@ -19,6 +19,7 @@ pub mod metadata;
 pub mod node;
 pub mod places;
 pub mod records;
+pub mod recovery;
 pub mod secrets;
 mod system_files;
 pub mod watch;

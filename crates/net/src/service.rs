@@ -13,14 +13,16 @@ pub enum Service {
     Cluster,
     /// Who is alive, and what each says of itself.
     Gossip,
+    /// The newest restore of the metadata that each node knows.
+    Restores,
 }
 
 /// What hosts that are no node yet call for, and nothing else.
 pub(crate) const JOIN: &str = "undercroft.Join";
 
 impl Service {
-    const ALL: [Self; 5] =
-        [Self::Shards, Self::Replicas, Self::Records, Self::Cluster, Self::Gossip];
+    const ALL: [Self; 6] =
+        [Self::Shards, Self::Replicas, Self::Records, Self::Cluster, Self::Gossip, Self::Restores];
 
     /// As gRPC and ALPN name it.
     pub(crate) const fn name(self) -> &'static str {
@@ -30,6 +32,7 @@ impl Service {
             Self::Records => "undercroft.Records",
             Self::Cluster => "undercroft.Cluster",
             Self::Gossip => "undercroft.Gossip",
+            Self::Restores => "undercroft.Restores",
         }
     }
 

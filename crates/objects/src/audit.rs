@@ -17,7 +17,6 @@ use net::{ShardError, ShardId};
 use types::{BucketId, DriveId, Revision, SessionId, UnixMillis};
 
 use crate::check::{self, Copies, Counts, Problem, Unnamed};
-use crate::commit::Verdict;
 use crate::engine::Engine;
 use crate::error::Failure;
 use crate::schema::blob::{self, Blob};
@@ -49,7 +48,9 @@ pub struct Strays {
     pub in_flight: Tally,
     /// Of writer sessions that have ended, or replaced by a repair: collection takes them, if it may.
     pub collectable: Tally,
-    /// Of writer sessions that nobody knows: kept until somebody says that they have ended.
+    /// Copies of shards that their blob has nowhere else. Collection keeps them.
+    pub usable: Tally,
+    /// Written after the backup that was restored: kept until an operator has agreed.
     pub unknown: Tally,
     /// These sessions.
     pub unknown_sessions: BTreeSet<SessionId>,
@@ -96,10 +97,11 @@ impl Engine {
         let revision = reader.revision();
         drop(reader);
         let strays = self.strays(&copies).await?;
-        let Strays { in_flight, collectable, unknown, .. } = &strays;
-        counts.orphan_shards = in_flight.shards + collectable.shards + unknown.shards;
-        counts.kept_orphan_shards = unknown.shards;
-        counts.bytes_unnamed = in_flight.bytes + collectable.bytes + unknown.bytes;
+        let Strays { in_flight, usable, collectable, unknown, .. } = &strays;
+        counts.orphan_shards =
+            in_flight.shards + collectable.shards + unknown.shards + usable.shards;
+        counts.kept_orphan_shards = unknown.shards + usable.shards;
+        counts.bytes_unnamed = in_flight.bytes + collectable.bytes + unknown.bytes + usable.bytes;
         Ok(Audit { revision, counts, away, strays })
     }
 
@@ -138,11 +140,17 @@ impl Engine {
         let mut strays = Strays::default();
         // As they are now: a session that had ended before its blob is looked up below will never commit.
         let sessions = self.inner.kv.sessions().await?;
-        let ended: HashMap<SessionId, bool> =
+        let mut ended: HashMap<SessionId, bool> =
             sessions.into_iter().map(|session| (session.id, session.ended.is_some())).collect();
+        let switch = self.inner.kv.get(&hold::switch_key()).await?;
+        let switch = switch.and_then(|found| Switch::decode(&found.value).ok());
+        if let Some(Switch { orphans: Orphans::Off, adoption: Some(adoption), .. }) = switch {
+            ended.retain(|session, has_ended| !(*has_ended && adoption.writers.contains(session)));
+        }
         for Unnamed { drive, id, bytes } in copies.unnamed() {
             match self.is_named_now(drive, id).await? {
                 None | Some(Named::Here) => {}
+                Some(Named::Usable) => strays.usable.add(bytes),
                 Some(Named::NotThisCopy) => strays.collectable.add(bytes),
                 Some(Named::NoRecord) => match ended.get(&id.blob.session) {
                     Some(true) => strays.collectable.add(bytes),
@@ -164,9 +172,16 @@ impl Engine {
         let Some(found) = self.inner.kv.get(&blob::key(home, id.blob)).await? else {
             return Ok(Some(Named::NoRecord));
         };
-        let copies = Blob::decode(&found.value)?.location.copies;
-        let named = copies.iter().any(|c| (c.index, c.copy, c.drive) == (id.index, id.copy, drive));
-        Ok(Some(if named { Named::Here } else { Named::NotThisCopy }))
+        let location = Blob::decode(&found.value)?.location;
+        let named = location
+            .copies
+            .iter()
+            .any(|c| (c.index, c.copy, c.drive) == (id.index, id.copy, drive));
+        Ok(Some(match named {
+            true => Named::Here,
+            false if self.could_use(&location, &header).await => Named::Usable,
+            false => Named::NotThisCopy,
+        }))
     }
 
     /// Declares writer sessions ended that nobody knows, so that their copies without a record may be collected, and
@@ -189,21 +204,19 @@ impl Engine {
             }
             self.inner.kv.end_session(*session).await?;
         }
-        self.allow_orphans().await
+        kv::transact(&self.inner.runtime, || self.allow_orphans()).await
     }
 
-    async fn allow_orphans(&self) -> Result<(), Failure> {
+    async fn allow_orphans(&self) -> Result<Option<()>, Failure> {
         let key = hold::switch_key();
         let reason = "reconciled".to_owned();
-        let switch = Switch { v: 1, orphans: Orphans::On, reason };
         let found = self.inner.kv.get(&key).await?;
+        let adoption = found.as_ref().and_then(|found| Switch::decode(&found.value).ok()?.adoption);
+        let switch = Switch { v: 1, orphans: Orphans::On, reason, adoption };
         let mut batch = Batch::default();
         batch.unchanged(key.clone(), found.map(|found| found.revision));
         batch.put(key, switch.encode());
-        match self.commit_once(batch).await? {
-            Verdict::Committed(_) => Ok(()),
-            Verdict::Conflict(_) => Err(Failure::Contended),
-        }
+        Ok(self.commit_once(batch).await?.is_committed().then_some(()))
     }
 }
 
@@ -211,5 +224,6 @@ impl Engine {
 enum Named {
     Here,
     NotThisCopy,
+    Usable,
     NoRecord,
 }

@@ -164,8 +164,16 @@ impl Engine {
         let relocate: Relocate = Arc::new(move |id| {
             let engine = engine.clone();
             async move {
+                let is_adopting = engine.is_adopting();
                 let found = engine.inner.kv.get(&blob::key(home, id)).await.ok()??;
-                Some(Blob::decode(&found.value).ok()?.location.shard_copies())
+                let mut location = Blob::decode(&found.value).ok()?.location;
+                if is_adopting {
+                    location.copies =
+                        [engine.find_copies(&location).await, location.copies].concat();
+                    location.copies.sort_by_key(|copy| copy.index);
+                    location.copies.dedup_by_key(|copy| copy.index);
+                }
+                Some(location.shard_copies())
             }
             .boxed()
         });

@@ -79,7 +79,7 @@ pub use list_versions::{ListedVersion, VersionEntry, VersionPage, VersionsReques
 pub use lock::LockError;
 pub use model::*;
 pub use proof::{VersionProof, WriteProof};
-pub use repair::Remaining;
+pub use repair::{AdoptError, AdoptedPage, Remaining};
 pub use schema::bucket::Versioning;
 pub use schema::lock::{DefaultRetention, ObjectLock, Retention, RetentionMode, RetentionPeriod};
 pub use schema::logging::{BucketLogging, LogKeyFormat};

@@ -56,6 +56,8 @@ pub(crate) struct Shared {
     pub(crate) draining: Mutex<BTreeMap<DriveId, u64>>,
     /// There are repairs that can be done now: nothing is moved meanwhile.
     pub(crate) repairing: AtomicBool,
+    /// See [`Engine::is_adopting`].
+    pub(crate) adopting: AtomicBool,
     /// Copies to be deleted, because no record will ever name them.
     pub(crate) void: Arc<VoidQueue>,
     /// Drives that are not as they should be, and since when.
@@ -80,6 +82,7 @@ impl Shared {
             drive_returned: Notify::new(),
             draining: Mutex::default(),
             repairing: AtomicBool::new(false),
+            adopting: AtomicBool::new(false),
             void,
             absences: Absences::default(),
             refills: Refills::default(),

@@ -60,7 +60,7 @@ fn main() -> ExitCode {
                 return check::usage(usage);
             }
             eprintln!("undercroft: {error:#}");
-            if error.is::<CutOff>() {
+            if error.is::<CutOff>() || error.is::<host::recovery::Superseded>() {
                 eprintln!("undercroft: it could not start again: {}", start_again());
             }
             ExitCode::FAILURE

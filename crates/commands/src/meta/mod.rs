@@ -12,6 +12,7 @@ use clap::{Args, Subcommand};
 use control::client;
 use control::metadata::{self, Backup, ForcePlan, KeepOrphans, RemoveHold, RestorePlan, Verify};
 use tenancy::Secret;
+use types::NodeId;
 
 use crate::check::{self, CheckArgs};
 use crate::output::{WithText, print, progress};
@@ -20,6 +21,9 @@ use crate::store::{RequestScope, StoreArgs};
 /// The reason that `reconcile --hold-back` records.
 const SET_BACK: &str = "metadata that was set back to an older state (reconcile --hold-back)";
 
+const LOST: &str = "Machines that you declare lost must stay off: if they still run, they may acknowledge writes \
+                    that the restored cluster never sees.";
+
 /// What can be done with metadata.
 #[derive(Debug, Subcommand)]
 pub enum MetaCommand {
@@ -27,7 +31,8 @@ pub enum MetaCommand {
     Status(PlainArgs),
     /// Writes a consistent copy of all metadata into a new file, and verifies it. The store may be running.
     Backup(BackupArgs),
-    /// Puts metadata back from a backup, or makes a new start from a single replica. The store must be stopped.
+    /// Puts metadata back from a backup, or makes a new start from a single replica. Stop all machines first,
+    /// and run it on one of them.
     Restore(RestoreArgs),
     /// Checks every record, every reference, every counter, and that each blob's copies are there.
     Verify(VerifyArgs),
@@ -81,7 +86,7 @@ pub struct RestoreArgs {
     /// A backup that `undercroft meta backup` made.
     #[arg(
         value_name = "FILE",
-        required_unless_present = "force_from",
+        required_unless_present_any = ["force_from", "lost"],
         conflicts_with = "force_from"
     )]
     file: Option<PathBuf>,
@@ -89,6 +94,10 @@ pub struct RestoreArgs {
     /// the others had is lost, the newest writes that were acknowledged among it.
     #[arg(long, value_name = "REPLICA")]
     force_from: Option<PathBuf>,
+    /// A machine that is lost for good, so that the restore does not wait for it. Repeat it for each one. Without a
+    /// backup or --force-from, it applies to the restore that waits on this machine.
+    #[arg(long, value_name = "ID", value_parser = crate::values::node_id)]
+    lost: Vec<NodeId>,
     /// How many replicas are made: 1, 3 or 5. [default: as for a first start]
     #[arg(long, value_name = "N", conflicts_with = "force_from")]
     metadata_replicas: Option<usize>,
@@ -179,23 +188,29 @@ async fn backup(BackupArgs { file, retain, plain }: BackupArgs) -> anyhow::Resul
 }
 
 async fn restore(args: RestoreArgs) -> anyhow::Result<()> {
-    let RestoreArgs { file, force_from, metadata_replicas, yes, plain } = args;
+    let RestoreArgs { file, force_from, lost, metadata_replicas, yes, plain } = args;
     let place = plain.store.resolve()?;
     let accept = |warnings: &[String], question| {
         warnings.iter().for_each(|warning| eprintln!("{warning}"));
-        if warnings.is_empty() || yes || confirmed(question)? {
+        if !lost.is_empty() {
+            eprintln!("{LOST}");
+        }
+        if (warnings.is_empty() && lost.is_empty()) || yes || confirmed(question)? {
             Ok(())
         } else {
             bail!("nothing was changed")
         }
     };
     if let Some(replica) = force_from {
-        let plan = ForcePlan::new(&place, &replica).await?;
+        let plan = ForcePlan::new(&place, &replica, &lost).await?;
         accept(&plan.warnings, "Go on?")?;
         return print(&plan.execute().await?, plain.json);
     }
-    let file = file.context("give a backup, or --force-from REPLICA")?;
-    let plan = RestorePlan::new(&place, &file, metadata_replicas).await?;
+    let Some(file) = file else {
+        accept(&[], "Go on without them?")?;
+        return print(&metadata::declare_lost(&place, lost).await?, plain.json);
+    };
+    let plan = RestorePlan::new(&place, &file, metadata_replicas, &lost).await?;
     accept(&plan.warnings, "Restore?")?;
     print(&plan.execute(&progress).await?, plain.json)
 }
@@ -222,7 +237,7 @@ async fn reconcile(
         print(&metadata::keep_orphans(&place, request).await?, plain.json)?;
         return Ok(ExitCode::SUCCESS);
     }
-    let orphans = metadata::find_orphans(&place).await?;
+    let orphans = metadata::find_orphans(&place, &progress).await?;
     print(&orphans, plain.json)?;
     if !yes && !confirmed("Collect them, and let orphans be collected again?")? {
         eprintln!("Nothing was changed: what no record names is kept.");

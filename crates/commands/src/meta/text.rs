@@ -4,7 +4,7 @@ use std::fmt::{self, Write as _};
 use std::path::Path;
 
 use control::metadata::{
-    BackupSummary, CopySummary, ForcedReplica, HoldInfo, HoldList, MetadataSurvey,
+    BackupSummary, CopySummary, ForcedReplica, HoldInfo, HoldList, LostMachines, MetadataSurvey,
     OrphanCollection, OrphanReport, OrphansKept, RemovedHold, Restored, SetAsideReplica,
     StoreDetails,
 };
@@ -122,9 +122,16 @@ impl Render for Restored {
         )?;
         self.put_aside.iter().try_for_each(|path| writeln!(out, "Put aside: {path}"))?;
         out.write_str(
-            "Next: start the store, bring your copy of keyring.json if `undercroft status` misses it, and run `undercroft meta verify`. Shards of what was written after the backup are kept \
+            "Next: start every machine, bring your copy of keyring.json if `undercroft status` misses it, and run `undercroft meta verify`. Shards of what was written after the backup are kept \
              until `undercroft meta reconcile` has shown them and you have agreed.\n",
         )
+    }
+}
+
+impl Render for LostMachines {
+    fn render(&self, out: &mut String) -> fmt::Result {
+        writeln!(out, "Next: start this machine. Once it serves, take the lost machines out:")?;
+        self.lost.iter().try_for_each(|id| writeln!(out, "  undercroft node remove {id} --forced"))
     }
 }
 
@@ -133,7 +140,7 @@ impl Render for ForcedReplica {
         writeln!(out, "{} counts now, at revision {}.", self.replica, self.revision)?;
         self.put_aside.iter().try_for_each(|path| writeln!(out, "Put aside: {path}"))?;
         out.write_str(
-            "Next: start the store. It recreates the other replicas; then run `undercroft meta verify`. Shards of what the \
+            "Next: start every machine. That recreates the other replicas; then run `undercroft meta verify`. Shards of what the \
              replica does not know of are kept until `undercroft meta reconcile` has shown them and you have agreed.\n",
         )
     }

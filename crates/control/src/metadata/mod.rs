@@ -5,6 +5,7 @@
 //!
 //! Not here: the formats of backups and the copying of records (`kv::transfer`).
 
+mod adoption;
 mod backup;
 mod copy;
 mod error;
@@ -15,6 +16,7 @@ mod restore;
 mod status;
 mod verify;
 
+pub use adoption::ShardSearch;
 pub use backup::{Backup, BackupSummary, backup};
 pub use copy::{CopiedAtRest, CopySummary, copy, parse_location};
 pub use error::MetadataError;
@@ -24,7 +26,7 @@ pub use orphans::{
     FindOrphans, KeepOrphans, OrphanCollection, OrphanReport, OrphansKept, OrphansReleased,
     ReleaseOrphans, ShardTally, find_orphans, keep_orphans, release_orphans,
 };
-pub use restore::{ForcePlan, ForcedReplica, RestorePlan, Restored};
+pub use restore::{ForcePlan, ForcedReplica, LostMachines, RestorePlan, Restored, declare_lost};
 pub use status::{
     GetMetadataStatus, MetadataStatus, MetadataSurvey, SetAsideReplica, StoreDetails, survey,
 };

@@ -3,14 +3,14 @@
 //! Shards written after that state are orphans: no record names them. [`KeepOrphans`] stops their collection (a restore does the same), [`FindOrphans`] counts them, and
 //! [`ReleaseOrphans`] resumes collection once the operator has agreed.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use host::cluster::on_thread;
 use host::records::commit_alone;
 use kv::{Batch, Kv};
 use objects::schema::Record as _;
-use objects::schema::hold::{self, Orphans, Switch};
+use objects::schema::hold::{self, Adoption, Orphans, Switch};
 use objects::{Audit, Tally};
 use runtime::Runtime;
 use serde::{Deserialize, Serialize};
@@ -18,7 +18,7 @@ use tokio::runtime::Handle;
 use types::{DriveId, Revision, SessionId};
 
 use super::error::{MetadataError, Outcome as _};
-use super::with_stopped;
+use super::{ShardSearch, with_stopped};
 use crate::client;
 use crate::handles::Control;
 use crate::operation::{Operation, Progress};
@@ -70,11 +70,14 @@ pub struct OrphanReport {
     pub revision: Revision,
     /// Shards of requests in flight.
     pub in_flight: ShardTally,
-    /// Shards of writers that have ended.
+    /// Copies of shards that their blob has nowhere else. They are never collected.
+    #[serde(default)]
+    pub usable: ShardTally,
+    /// Spare copies, and the remains of failed writes.
     pub collectable: ShardTally,
-    /// Shards of writers that the records do not know.
+    /// Shards that were written after the backup.
     pub unknown: ShardTally,
-    /// Those unknown writers.
+    /// Their writers.
     pub sessions: BTreeSet<SessionId>,
     /// Drives that did not answer.
     pub drives_away: Vec<DriveId>,
@@ -83,7 +86,7 @@ pub struct OrphanReport {
 }
 
 /// A number of shards and their size.
-#[derive(Debug, Serialize, Deserialize)]
+#[derive(Debug, Serialize, Deserialize, Default)]
 pub struct ShardTally {
     /// The number.
     pub shards: u64,
@@ -110,7 +113,7 @@ pub async fn keep_orphans(
         Some(kept) => Ok(kept),
         None => {
             with_stopped(place, async |store| {
-                keep(&store.kv(), request.reason, &place.runtime).await
+                keep(&store.kv(), request.reason, false, &place.runtime).await
             })
             .await
         }
@@ -121,8 +124,11 @@ pub async fn keep_orphans(
 ///
 /// # Errors
 /// When the store is stopped, or its records cannot be read.
-pub async fn find_orphans(place: &StorePlace) -> Result<OrphanReport, MetadataError> {
-    client::call(&place.meta, &FindOrphans, &|_| {}).await?.ok_or(MetadataError::Stopped)
+pub async fn find_orphans(
+    place: &StorePlace,
+    progress: &Progress,
+) -> Result<OrphanReport, MetadataError> {
+    client::call(&place.meta, &FindOrphans, progress).await?.ok_or(MetadataError::Stopped)
 }
 
 /// Lets a running store collect the orphans in `report`.
@@ -143,7 +149,7 @@ impl Operation for KeepOrphans {
     type Error = MetadataError;
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
-        keep(&control.kv, self.reason, &control.runtime).await
+        keep(&control.kv, self.reason, false, &control.runtime).await
     }
 }
 
@@ -152,7 +158,8 @@ impl Operation for FindOrphans {
     type Reply = OrphanReport;
     type Error = MetadataError;
 
-    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+    async fn run(self, control: &Control, progress: &Progress) -> Result<Self::Reply, Self::Error> {
+        ShardSearch::new(control).finished(progress).await?;
         let (engine, executor) = (control.engine.clone(), Handle::current());
         // The audit's future is not `Send`.
         let audit = on_thread("meta-audit", move || executor.block_on(engine.audit(&mut |_| {})));
@@ -173,13 +180,30 @@ impl Operation for ReleaseOrphans {
     }
 }
 
+/// Stops the collection of orphans, and begins a search for moved shards. A restore also ends all writer sessions.
 pub(super) async fn keep(
     kv: &Arc<dyn Kv>,
     reason: String,
+    is_restore: bool,
     runtime: &Runtime,
 ) -> Result<OrphansKept, MetadataError> {
-    let switch = Switch { v: 1, orphans: Orphans::Off, reason };
     let found = kv.get(&hold::switch_key()).await?;
+    let former = found.as_ref().and_then(|found| Switch::decode(&found.value).ok()?.adoption);
+    let mut adoption = former.unwrap_or_default();
+    adoption = Adoption {
+        id: runtime.entropy.nonzero_u64(),
+        is_first_start: adoption.is_first_start || is_restore,
+        cursors: BTreeMap::new(),
+        searched: BTreeSet::new(),
+        ..adoption
+    };
+    for session in kv.sessions().await?.into_iter().filter(|session| session.ended.is_none()) {
+        adoption.writers.insert(session.id);
+        if is_restore {
+            kv.end_session(session.id).await?;
+        }
+    }
+    let switch = Switch { v: 1, orphans: Orphans::Off, reason, adoption: Some(adoption) };
     let mut batch = Batch::default();
     batch.unchanged(hold::switch_key(), found.map(|found| found.revision));
     batch.put(hold::switch_key(), switch.encode());
@@ -206,6 +230,7 @@ impl From<Audit> for OrphanReport {
             text: describe(&audit),
             revision: audit.revision,
             in_flight: tally(&audit.strays.in_flight),
+            usable: tally(&audit.strays.usable),
             collectable: tally(&audit.strays.collectable),
             unknown: tally(&audit.strays.unknown),
             sessions: audit.strays.unknown_sessions,
@@ -218,16 +243,18 @@ fn describe(Audit { revision, strays, away, .. }: &Audit) -> String {
     let line = |tally: &Tally, what: &str| {
         format!("  {} shards, {} bytes: {what}\n", tally.shards, tally.bytes)
     };
-    let writers = strays.unknown_sessions.len();
-    let unknown = format!(
-        "of {writers} unknown writers, which wrote after the backup was made; they are kept until you agree"
-    );
     let mut text =
         format!("As of revision {}, on the drives and named by no record:\n", revision.0);
     text += &line(&strays.in_flight, "of requests that are under way; they are left alone");
+    text += &line(
+        &strays.collectable,
+        "spare copies and the remains of failed writes; no object needs them",
+    );
     text +=
-        &line(&strays.collectable, "of writers that have ended; collection takes them once it may");
-    text += &line(&strays.unknown, &unknown);
+        &line(&strays.unknown, "written after the backup was made; they are kept until you agree");
+    if strays.usable.shards > 0 {
+        text += &line(&strays.usable, "of blobs that lack them; they are kept even if you agree");
+    }
     text += "Objects written after the backup are among them: once collected, nothing brings them back.\n";
     if !away.is_empty() {
         text += &format!(

@@ -7,13 +7,14 @@ use std::sync::Arc;
 
 use host::cluster::{CLOSE_DEADLINE, Remake, Target};
 use host::metadata::{Engine, MetadataUrl, Wishes};
+use host::recovery::RestoreOrigin;
 use kv::Kv;
 use kv::transfer::{Summary, read_record, restore, verify_file};
 use objects::schema::Record as _;
 use objects::schema::hold::{self, Orphans, Switch};
 use placement::Layout;
 use serde::Serialize;
-use types::Revision;
+use types::{NodeId, Revision};
 
 use super::error::{MetadataError, Outcome as _};
 use super::{displayed, orphans, record_progress, require_stopped};
@@ -31,6 +32,7 @@ pub struct RestorePlan<'a> {
     wishes: Wishes,
     summary: Summary,
     remake: Remake<'a>,
+    origin: Option<RestoreOrigin>,
 }
 
 /// Metadata restored from a backup.
@@ -53,6 +55,7 @@ pub struct ForcePlan<'a> {
     place: &'a StorePlace,
     dir: PathBuf,
     remake: Remake<'a>,
+    origin: Option<RestoreOrigin>,
 }
 
 /// A replica that is now the only valid one.
@@ -75,6 +78,7 @@ impl<'a> RestorePlan<'a> {
         place: &'a StorePlace,
         file: &'a Path,
         replicas: Option<usize>,
+        lost: &[NodeId],
     ) -> Result<Self, MetadataError> {
         require_stopped(place).await?;
         let summary = verify_file(&*place.disk, file).or_outcome(UNCHANGED)?;
@@ -82,7 +86,8 @@ impl<'a> RestorePlan<'a> {
         let matches = remake.check_cluster(&summary.header.cluster);
         matches.or_outcome("the backup is of other drives; nothing was changed")?;
         let wishes = Wishes { replicas, url: place.wishes.url.clone(), ..Wishes::default() };
-        let plan = Self { warnings: Vec::new(), place, file, wishes, summary, remake };
+        let origin = find_origin(place, lost).await?;
+        let plan = Self { warnings: Vec::new(), place, file, wishes, summary, remake, origin };
         Ok(Self { warnings: plan.find_risks()?, ..plan })
     }
 
@@ -90,10 +95,16 @@ impl<'a> RestorePlan<'a> {
     ///
     /// # Errors
     /// [`MetadataError`]; its message names the directories that were renamed.
-    pub async fn execute(self, progress: &Progress) -> Result<Restored, MetadataError> {
+    pub async fn execute(mut self, progress: &Progress) -> Result<Restored, MetadataError> {
         let (header, runtime) = (&self.summary.header, &self.place.runtime);
         let target = self.remake.prepare(&header.cluster, &self.wishes, runtime).await;
-        let target = target.or_outcome(UNCHANGED)?;
+        let mut target = target.or_outcome(UNCHANGED)?;
+        if let Target::Local { is_shared, .. } = &mut target {
+            *is_shared = self.origin.is_some();
+        }
+        if let Some(origin) = &mut self.origin {
+            origin.begin(&self.remake, runtime)?;
+        }
         let put_aside = displayed(&self.remake.put_aside(runtime, None)?);
         self.fill(target, progress).await.or_outcome(format!(
             "the metadata was not restored; restore it again. What was there is kept under new names: [{}]",
@@ -105,7 +116,7 @@ impl<'a> RestorePlan<'a> {
 
     fn find_risks(&self) -> Result<Vec<String>, MetadataError> {
         let (remake, revision) = (&self.remake, self.summary.header.revision);
-        let mut risks = Vec::new();
+        let mut risks = Vec::from_iter(self.origin.as_ref().and_then(cluster_warning));
         let in_the_way = displayed(&remake.in_the_way()).join(", ");
         if !in_the_way.is_empty() {
             risks.push(format!(
@@ -120,12 +131,14 @@ impl<'a> RestorePlan<'a> {
                  the backup (revision {revision}) is not in the restored one."
             ));
         }
-        let missing = self.layout()?.map(|layout| remake.missing(&layout)).unwrap_or_default();
+        let mut layout = self.layout()?.unwrap_or_else(Layout::empty);
+        layout.drives.retain(|drive| self.origin.as_ref().is_none_or(|it| it.node() == drive.node));
+        let missing = remake.missing(&layout);
         if !missing.is_empty() {
             risks.push(format!(
-                "The backup is of more drives than were found: {} are missing. The metadata gets fewer replicas, or none, \
-                 without them, and what they have of old metadata is not put aside, so a later start with them is refused \
-                 until that is removed. Mount or name them first, unless they are lost.",
+                "The backup knows drives of this machine that were not found: {} are missing. That is fine if they \
+                 were removed or lost since: the next start looks for their shards on the other drives. Otherwise \
+                 mount or name them first.",
                 missing.join(", ")
             ));
         }
@@ -145,14 +158,21 @@ impl<'a> RestorePlan<'a> {
         let (header, StorePlace { disk, runtime, .. }) = (&self.summary.header, self.place);
         let store = self.remake.make(&header.cluster, target, runtime).await?;
         let reason = format!("restored from a backup as of revision {}", header.revision);
-        let switch = Switch { v: 1, orphans: Orphans::Off, reason };
+        let switch = Switch { v: 1, orphans: Orphans::Off, reason: reason.clone(), adoption: None };
         let on_top = vec![(hold::switch_key(), switch.encode())];
         let mut progress = record_progress("restore", runtime, progress);
-        let restored = restore(&**disk, self.file, &*store.kv(), on_top, &mut progress).await;
+        let restored = async {
+            restore(&**disk, self.file, &*store.kv(), on_top, &mut progress).await?;
+            orphans::keep(&store.kv(), reason, true, runtime).await
+        }
+        .await;
         let closed = store.close(CLOSE_DEADLINE).await;
         restored?;
         closed?;
-        Ok(self.remake.mark(&header.cluster, store.engine())?)
+        Ok(match &self.origin {
+            Some(origin) => origin.finish(&self.remake, store.engine(), runtime),
+            None => self.remake.mark(&header.cluster, store.engine()),
+        }?)
     }
 }
 
@@ -161,7 +181,11 @@ impl<'a> ForcePlan<'a> {
     ///
     /// # Errors
     /// When the store is running, or the directory holds no replica.
-    pub async fn new(place: &'a StorePlace, replica: &Path) -> Result<Self, MetadataError> {
+    pub async fn new(
+        place: &'a StorePlace,
+        replica: &Path,
+        lost: &[NodeId],
+    ) -> Result<Self, MetadataError> {
         require_stopped(place).await?;
         let remake = Remake::begin(&place.disk, &place.mode, &place.meta)?;
         let dir = remake.replica(replica)?;
@@ -177,14 +201,19 @@ impl<'a> ForcePlan<'a> {
                 "Its records were moved to {to} once: what was written since is not in it, and is not used any more."
             ));
         }
-        Ok(Self { warnings, place, dir, remake })
+        let origin = find_origin(place, lost).await?;
+        warnings.extend(origin.as_ref().and_then(cluster_warning));
+        Ok(Self { warnings, place, dir, remake, origin })
     }
 
     /// Makes the replica the only valid one, with the collection of orphans stopped.
     ///
     /// # Errors
     /// [`MetadataError`]; its message names the directories that were renamed.
-    pub async fn execute(self) -> Result<ForcedReplica, MetadataError> {
+    pub async fn execute(mut self) -> Result<ForcedReplica, MetadataError> {
+        if let Some(origin) = &mut self.origin {
+            origin.begin(&self.remake, &self.place.runtime)?;
+        }
         let (Self { remake, dir, .. }, runtime) = (&self, &self.place.runtime);
         let put_aside = displayed(&remake.put_aside(runtime, Some(dir))?);
         let (cluster, renamed) = (remake.cluster().unwrap_or_default(), put_aside.join(", "));
@@ -202,7 +231,7 @@ impl<'a> ForcePlan<'a> {
             let alone = remake.open_alone(dir, history, runtime).await?;
             let kv: Arc<dyn Kv> = alone.clone();
             let reason = format!("a new beginning from the replica in {} alone", dir.display());
-            let kept = orphans::keep(&kv, reason, runtime).await;
+            let kept = orphans::keep(&kv, reason, true, runtime).await;
             let closed = alone.close(CLOSE_DEADLINE).await;
             let revision = kept?.revision;
             closed?;
@@ -212,7 +241,47 @@ impl<'a> ForcePlan<'a> {
             "it has not come to its end: carry out the same command again. The other replicas were renamed: [{renamed}]"
         ))?;
         remake.unmove(dir)?;
-        remake.mark(cluster, Engine::Replicas(history))?;
+        match &self.origin {
+            Some(origin) => origin.finish(remake, Engine::Replicas(history), runtime)?,
+            None => remake.mark(cluster, Engine::Replicas(history))?,
+        }
         Ok(ForcedReplica { replica: dir.display().to_string(), revision, put_aside })
     }
+}
+
+/// Machines that a restore does not wait for.
+#[derive(Debug, Serialize)]
+pub struct LostMachines {
+    /// Their ids.
+    pub lost: Vec<NodeId>,
+}
+
+/// Lets the restore that waits on this stopped machine go on without the `lost` machines.
+///
+/// # Errors
+/// When a machine serves, or no restore waits here.
+pub async fn declare_lost(
+    place: &StorePlace,
+    lost: Vec<NodeId>,
+) -> Result<LostMachines, MetadataError> {
+    let _locks = Remake::begin(&place.disk, &place.mode, &place.meta)?;
+    find_origin(place, &lost).await?.map(RestoreOrigin::declare_lost).transpose()?;
+    Ok(LostMachines { lost })
+}
+
+async fn find_origin(
+    place: &StorePlace,
+    lost: &[NodeId],
+) -> Result<Option<RestoreOrigin>, MetadataError> {
+    let origin = RestoreOrigin::find(&place.disk, &place.mode, &place.meta, lost)?;
+    if let Some(origin) = &origin {
+        origin.require_stopped_peers(&place.runtime).await?;
+    }
+    Ok(origin)
+}
+
+fn cluster_warning(origin: &RestoreOrigin) -> Option<String> {
+    let peers = origin.peers().join(", ");
+    (!peers.is_empty()).then(|| format!("This sets the whole cluster back. The other machines put their metadata aside when they reach this one: \
+             {peers}. Do not restore on them."))
 }

@@ -4,6 +4,7 @@ use host::cluster::on_thread;
 use serde::{Deserialize, Serialize};
 use tokio::runtime::Handle;
 
+use super::ShardSearch;
 use super::error::MetadataError;
 use crate::check::{Document, RunningStore};
 use crate::handles::Control;
@@ -29,7 +30,8 @@ impl Operation for Verify {
     type Reply = Verification;
     type Error = MetadataError;
 
-    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+    async fn run(self, control: &Control, progress: &Progress) -> Result<Self::Reply, Self::Error> {
+        ShardSearch::new(control).finished(progress).await?;
         let store = RunningStore {
             engine: control.engine.clone(),
             kv: control.kv.clone(),

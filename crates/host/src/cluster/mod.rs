@@ -16,6 +16,7 @@ mod plan;
 mod refusal;
 mod remade;
 mod remake;
+mod restored;
 mod store;
 mod survey;
 
@@ -44,6 +45,7 @@ pub use offline::{
 pub use places::{Place, Places};
 pub(crate) use refusal::Refusal;
 pub use remake::{Remake, Target};
+pub(crate) use restored::note_dirs;
 pub use survey::{Found, look_at};
 
 use crate::metadata::{self, Keeper, Location, SessionOwner, Unclear, Wishes, end_sessions_of};
@@ -144,6 +146,7 @@ impl Opener<'_> {
         let kv = self.records(store);
         let known = self.check_node(&*kv).await?;
         let by = known.map_or(SessionOwner::FirstStart, SessionOwner::Node);
+        self.update_restored(&kv, by).await.context("updating the restored records")?;
         let mut control = Control::new(kv.clone(), self.runtime.clone(), by);
         let stored_layout = control.layout().await?;
         let (record, is_new) = match control.record().await? {

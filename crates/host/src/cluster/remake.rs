@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
 use kv_local::Lsm;
-use kv_raft::{HistoryId, Raft, RaftOptions};
+use kv_raft::{HistoryId, Raft, RaftOptions, StoppedReplica};
 use placement::{Drive, Layout};
 use runtime::Runtime;
 use runtime::disk::Disk;
@@ -21,6 +21,7 @@ use super::survey::{self, Seen};
 use super::{CLOSE_DEADLINE, cannot};
 use crate::memory::MetadataMemory;
 use crate::metadata::Wishes;
+use crate::metadata::restore_note::{FormerMetadata, SharedStore};
 use crate::metadata::{self, Engine, Marker, Store, Survey, outside, replica_dir, single_dir};
 use crate::places::Mode;
 
@@ -44,6 +45,8 @@ pub enum Target {
         places: Vec<kv_raft::Place>,
         /// Replicas.
         wanted: usize,
+        /// Set for a node, which needs replicas even if it has only one.
+        is_shared: bool,
     },
 }
 
@@ -144,8 +147,54 @@ impl<'a> Remake<'a> {
         runtime: &Runtime,
         kept: Option<&Path>,
     ) -> anyhow::Result<Vec<PathBuf>> {
+        let mut dirs = self.in_the_way();
+        dirs.retain(|dir| Some(dir.as_path()) != kept);
+        self.rename_all(dirs, runtime)
+    }
+
+    /// Renames the replicas of other histories, so that their drives can take new ones. One that stays is never opened.
+    pub(crate) fn put_aside_other_histories(&self, kept: HistoryId, runtime: &Runtime) {
+        for (dir, _) in self.survey.histories().filter(|(_, history)| *history != kept) {
+            match self.rename_all(vec![dir.to_owned()], runtime) {
+                Ok(_) => tracing::warn!(
+                    "{} is from before the restore, and was put aside",
+                    dir.display()
+                ),
+                Err(error) => tracing::warn!("{error:#}"),
+            }
+        }
+    }
+
+    /// Adds the store that this machine uses, and what its replicas know, to `former`. Blocks.
+    pub(crate) fn add_former(&self, former: &mut FormerMetadata, runtime: &Runtime) {
+        let marked = self.survey.marked().and_then(SharedStore::of);
+        former.stores.extend(marked.clone());
+        for (dir, history) in self.survey.histories() {
+            let store = SharedStore::History(history.to_string());
+            if marked.as_ref().is_some_and(|marked| *marked != store) {
+                continue;
+            }
+            former.stores.insert(store.clone());
+            let read = self.alone(dir).and_then(|(place, cluster)| {
+                Ok(StoppedReplica::read(
+                    &place,
+                    cluster,
+                    &kv::control::AUTHORITY.key(&[])?,
+                    runtime,
+                )?)
+            });
+            match read {
+                Ok(replica) => former.add(store, replica),
+                Err(error) => {
+                    tracing::warn!("{} does not tell who votes: {error:#}", dir.display())
+                }
+            }
+        }
+    }
+
+    fn rename_all(&self, dirs: Vec<PathBuf>, runtime: &Runtime) -> anyhow::Result<Vec<PathBuf>> {
         let mut renamed = Vec::new();
-        for dir in self.in_the_way().into_iter().filter(|dir| Some(dir.as_path()) != kept) {
+        for dir in dirs {
             let name = dir.file_name().and_then(|name| name.to_str()).unwrap_or("metadata");
             let now = runtime.clock.now().0;
             let aside = dir.with_file_name(format!("{name}.put-aside-{now}"));
@@ -173,7 +222,11 @@ impl<'a> Remake<'a> {
         let Some(url) = &wishes.url else {
             let places = self.places();
             let wanted = metadata::wanted(places.len(), wishes.replicas);
-            return Ok(Target::Local { wanted: wanted.map_err(Refusal::Unclear)?, places });
+            return Ok(Target::Local {
+                wanted: wanted.map_err(Refusal::Unclear)?,
+                places,
+                is_shared: false,
+            });
         };
         let store = outside::open(url, Some(cluster), runtime.clone()).await?;
         let kv = store.kv();
@@ -202,11 +255,11 @@ impl<'a> Remake<'a> {
         target: Target,
         runtime: &Runtime,
     ) -> anyhow::Result<Store> {
-        let (places, wanted) = match target {
+        let (places, wanted, is_shared) = match target {
             Target::Outside(store) => return Ok(store),
-            Target::Local { places, wanted } => (places, wanted),
+            Target::Local { places, wanted, is_shared } => (places, wanted, is_shared),
         };
-        if wanted == 1 {
+        if wanted == 1 && !is_shared {
             self.disk.create_dir_all(self.meta).with_context(|| cannot("make", self.meta))?;
             let single = single_dir(self.meta);
             let store = Lsm::open(&single, runtime.clone(), MetadataMemory::default().single());

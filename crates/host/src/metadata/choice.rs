@@ -71,10 +71,10 @@ pub enum Unclear {
          bring back the drives and start again; if they are lost, restore a backup (undercroft meta restore)"
     )]
     NoReplica,
-    /// `meta restore --force-from` was cut short.
+    /// A restore was cut short, or waits for other machines.
     #[error(
-        "a new beginning from one replica of the metadata was begun and has not come to its end. Nothing was changed. \
-         Carry out undercroft meta restore --force-from again"
+        "a restore of the metadata has not come to its end. Nothing was changed. If `undercroft meta restore` was \
+         interrupted, run it again; if it succeeded, start the machines of the cluster"
     )]
     BeginningAgain,
     /// The marker tells of the single store, and it is not there.

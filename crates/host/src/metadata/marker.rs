@@ -50,7 +50,7 @@ pub enum Engine {
     },
     /// In replicas on the drives, of this history: those of another one are of before a restore, and do not count.
     Replicas(HistoryId),
-    /// A new beginning from one replica is under way: nothing may start before it has come to its end.
+    /// A restore is under way: nothing may start before it has come to its end.
     BeginningAgain,
     /// In somebody else's store: its URL without a password.
     Outside(String),

@@ -10,6 +10,7 @@ pub mod moved;
 pub mod outside;
 mod owner;
 mod replicas;
+pub(crate) mod restore_note;
 mod survey;
 mod url;
 

@@ -146,6 +146,14 @@ impl Survey {
         Some(found.identity.as_ref()?.id.drive)
     }
 
+    /// The directory and history of each readable replica of this cluster whose records were not moved away.
+    pub(crate) fn histories(&self) -> impl Iterator<Item = (&Path, HistoryId)> {
+        self.replicas.iter().filter(|replica| replica.moved.is_none()).filter_map(|replica| {
+            let identity = replica.identity.as_ref()?;
+            (self.cluster() == Some(&identity.cluster)).then_some((&*replica.dir, identity.history))
+        })
+    }
+
     /// Directories of all replicas that were found.
     pub(crate) fn replica_dirs(&self) -> Vec<PathBuf> {
         self.replicas.iter().map(|replica| replica.dir.clone()).collect()

@@ -4,6 +4,7 @@
 mod directory;
 mod files;
 mod joining;
+mod restores;
 mod serving;
 mod session_reaper;
 mod status;
@@ -53,7 +54,7 @@ pub use worker_status::{WorkerActivity, WorkerProgress, WorkerStatus};
 const CLOSE: Duration = Duration::from_secs(2);
 
 /// A host, as nodes are named for people.
-fn label_of(host: &str) -> String {
+pub(crate) fn label_of(host: &str) -> String {
     let is_fine = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-' | '_');
     host.chars().take(63).map(|c| if is_fine(c) { c } else { '-' }).collect()
 }

@@ -57,6 +57,7 @@ pub(crate) struct Services {
     pub records: Arc<Later>,
     pub cluster: Arc<Later>,
     pub(crate) gossip: Arc<Later>,
+    pub(crate) restores: Arc<Later>,
     pub join: Arc<JoinLater>,
 }
 
@@ -70,6 +71,7 @@ impl Services {
             .with(Service::Records, self.records.clone())
             .with(Service::Cluster, self.cluster.clone())
             .with(Service::Gossip, self.gossip.clone())
+            .with(Service::Restores, self.restores.clone())
             .with_join(self.join.clone())
     }
 }

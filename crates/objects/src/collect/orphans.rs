@@ -8,6 +8,7 @@
 //! A shard whose record exists and does not name it is the rest of a repair: one that failed, or one that replaced it.
 //! It is not deleted, but filed, in a batch that raises the revision of the blob's record: a repair that was about
 //! to name it will conflict, and a read that has found it in an old hint is waited for as always.
+//! It stays as long as the copy that the record names in its place is missing.
 
 use std::collections::HashMap;
 
@@ -82,10 +83,14 @@ impl OrphanJudge {
             });
         };
         let copy = CopyPlace { index: header.id.index, drive, copy: header.id.copy };
-        if Blob::decode(&found.value)?.location.copies.contains(&copy) {
+        let location = Blob::decode(&found.value)?.location;
+        if location.copies.contains(&copy) {
             return Ok(Orphan::Named);
         }
-        if !self.on || engine.inner.upkeep.is_in_repair(blob) {
+        if !self.on
+            || engine.inner.upkeep.is_in_repair(blob)
+            || engine.could_use(&location, header).await
+        {
             return Ok(Orphan::Kept);
         }
         let record = Garbage { copies: vec![copy], ..Garbage::filed(home, engine.now()) };

@@ -9,6 +9,7 @@
 //! Copies of whole blobs that should be on other drives are moved by the same means ([`rebalance`]), once nothing is
 //! left to be made whole.
 
+mod adopt;
 mod file;
 mod moves;
 mod plan;
@@ -31,6 +32,7 @@ use types::{BlobId, DriveId};
 use crate::engine::Engine;
 use crate::error::Failure;
 
+pub use adopt::{AdoptError, AdoptedPage};
 pub(crate) use file::{Finding, replace_tasks};
 use queue::{Queue, Queued};
 pub(crate) use rebalance::Rebalancer;

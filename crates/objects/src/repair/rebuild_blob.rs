@@ -200,7 +200,7 @@ impl Engine {
         join_all(looks).await
     }
 
-    async fn presence(&self, drive: DriveId, shard: ShardId) -> Seen {
+    pub(super) async fn presence(&self, drive: DriveId, shard: ShardId) -> Seen {
         let asked = self.inner.carrier.presence(drive, vec![shard]);
         let answer = tokio::select! {
             biased;
@@ -216,7 +216,7 @@ impl Engine {
     }
 
     /// Reads one copy as a scrub does: from the disk, where it is.
-    async fn verified(&self, drive: DriveId, shard: ShardId) -> Seen {
+    pub(super) async fn verified(&self, drive: DriveId, shard: ShardId) -> Seen {
         let before = ShardId { copy: CopyId::new(shard.copy.get().saturating_sub(1)), ..shard };
         let budget = ScrubBudget { bytes: 1, shards: 1 };
         let slice = tokio::select! {

@@ -3,9 +3,11 @@
 //! Control records with JSON values, because people read and write them: `/holds/{id}` is a [`Hold`], where the id
 //! is 16 hexadecimal digits; `/collection` is a [`Switch`]. Whatever cannot be read holds everything back.
 
+use std::collections::{BTreeMap, BTreeSet};
+
 use kv::{Key, KeyRange, control};
 use serde::{Deserialize, Serialize};
-use types::{Revision, SessionId, UnixMillis};
+use types::{DriveId, NodeId, Revision, SessionId, UnixMillis};
 
 use super::codec::json_record;
 
@@ -48,6 +50,27 @@ pub struct Switch {
     pub orphans: Orphans,
     /// For people.
     pub reason: String,
+    /// Present from a restore until the store is reconciled and all drives are searched.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub adoption: Option<Adoption>,
+}
+
+/// The progress of the search for shards that moved after a backup.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(default)]
+pub struct Adoption {
+    /// A random number that tells one search from the next.
+    pub id: u64,
+    /// Set until a start has updated the records of machines and drives.
+    pub is_first_start: bool,
+    /// Machines that have not started since the restore. They may have drives that the layout lacks.
+    pub awaited: BTreeSet<NodeId>,
+    /// For each drive under way, the session and sequence of the last blob that was searched.
+    pub cursors: BTreeMap<DriveId, (SessionId, u64)>,
+    /// Drives that were searched to their end.
+    pub searched: BTreeSet<DriveId>,
+    /// Sessions that were open in the backup, and so may have written after it.
+    pub writers: BTreeSet<SessionId>,
 }
 
 const HOLDS: &str = "/holds/";
@@ -103,7 +126,8 @@ mod tests {
         let json = r#"{"v":1,"revision":7,"reason":"backup","created_at_ms":5,"until_ms":9,"session":"000000000000000a"}"#;
         assert_eq!(hold.encode(), json);
         assert_eq!(Hold::decode(json.as_bytes()), Ok(hold));
-        let switch = Switch { v: 1, orphans: Orphans::Off, reason: "restored".to_owned() };
+        let switch =
+            Switch { v: 1, orphans: Orphans::Off, reason: "restored".to_owned(), adoption: None };
         let json = r#"{"v":1,"orphans":"off","reason":"restored"}"#;
         assert_eq!(switch.encode(), json);
         assert_eq!(Switch::decode(json.as_bytes()), Ok(switch));

@@ -85,7 +85,8 @@ async fn what_a_restore_leaves_is_kept_until_it_is_settled() {
     // As metadata does that was restored: the switch is off, and nobody knows who wrote these two.
     let session = SessionId::new(99);
     world.kv.open_session(session, "restore", UnixMillis(0)).await.expect("opened");
-    let switch = Switch { v: 1, orphans: Orphans::Off, reason: "restored".to_owned() };
+    let switch =
+        Switch { v: 1, orphans: Orphans::Off, reason: "restored".to_owned(), adoption: None };
     let mut batch = Batch::default();
     batch.put(hold::switch_key(), switch.encode());
     world.kv.commit(BatchId { session, sequence: 1 }, batch).await.expect("committed");

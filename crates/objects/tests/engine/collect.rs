@@ -484,7 +484,7 @@ async fn orphans_go_when_their_session_has_ended() {
     }
     // After a restore, nothing goes until somebody has said so.
     let set = |orphans| {
-        let switch = Switch { v: 1, orphans, reason: "a test".to_owned() };
+        let switch = Switch { v: 1, orphans, reason: "a test".to_owned(), adoption: None };
         let mut batch = Batch::default();
         batch.put(hold::switch_key(), switch.encode());
         batch

@@ -2,6 +2,7 @@
 #![allow(clippy::disallowed_methods, missing_docs, unreachable_pub, reason = "tests")]
 
 mod access;
+mod adoption;
 mod audit;
 mod backlog;
 mod buckets;

@@ -1,12 +1,15 @@
 //! The sources of `/health`, `status` and the gauges.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use control::Control;
 use control::health::{HealthSource, ServerHealth, readiness};
+use control::metadata::ShardSearch;
 use host::keyring::Secrets;
 use host::metadata::Whereabouts;
 use objects::Engine;
-use runtime::Workers;
+use runtime::{Worker, Workers};
 
 use super::Start;
 
@@ -31,4 +34,16 @@ pub(super) fn health_check(source: Arc<dyn HealthSource>) -> api_s3::HealthCheck
         let source = source.clone();
         Box::pin(async move { readiness(&source.report().await).takes_writes })
     })
+}
+
+/// Adds the search for shards that follows a restore to `workers` and to `health`.
+pub(super) async fn with_shard_search(
+    workers: Vec<Box<dyn Worker>>,
+    control: &Control,
+    health: &ServerHealth,
+    patience: Duration,
+) -> Vec<Box<dyn Worker>> {
+    let search = ShardSearch::new(control);
+    health.add_check(search.clone());
+    search.with_worker(workers, control.membership.as_ref().map(|it| it.id), patience).await
 }

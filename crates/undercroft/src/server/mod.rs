@@ -21,6 +21,7 @@ use host::forming::ClusterForming;
 use host::metadata::MARKER;
 use host::node::{Node, NodeFiles};
 use host::places::Mode;
+use host::recovery::RestoreFence;
 use kv::Kv as _;
 use kv::transfer::Switch;
 use membership::nodes::Role;
@@ -28,6 +29,7 @@ use otlp::Exporter;
 use runtime::disk::{Disk, RealDisk};
 use runtime::{ProvenClock, Runtime};
 use systemd::ServiceNotifier;
+use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
 
 use self::engine::serve;
@@ -48,9 +50,24 @@ const VERSION: &str = env!("CARGO_PKG_VERSION");
 /// # Errors
 /// When it may not or cannot start; the message is for a person.
 pub(crate) async fn run(
+    config: ServerConfig,
+    traces: Option<Exporter>,
+    service: ServiceNotifier,
+) -> anyhow::Result<()> {
+    let (passed, fence) = oneshot::channel::<Option<RestoreFence>>();
+    let superseded = async { Some(fence.await.ok()??.superseded().await) };
+    tokio::select! {
+        served = Box::pin(run_machine(config, traces, service, passed)) => served,
+        // Requests do not drain: whatever they wrote would be lost.
+        Some(superseded) = superseded => Err(superseded.into()),
+    }
+}
+
+async fn run_machine(
     mut config: ServerConfig,
     traces: Option<Exporter>,
     service: ServiceNotifier,
+    passed: oneshot::Sender<Option<RestoreFence>>,
 ) -> anyhow::Result<()> {
     process::prepare();
     let guard = signals::guard_start(config.shares_process).context(NO_SIGNALS)?;
@@ -66,10 +83,8 @@ pub(crate) async fn run(
     let home = NodeFiles::new(disk.clone(), &config.meta);
     let node = Node::open(home, config.reach.take(), config.named, runtime.clone()).await?;
     check_identity(&config, node.as_deref())?;
-    early.check_ports(
-        &config,
-        node.as_ref().is_none_or(|node| node.roles().contains(&Role::Gateway)),
-    )?;
+    let is_gateway = node.as_ref().is_none_or(|node| node.roles().contains(&Role::Gateway));
+    early.check_ports(&config, is_gateway)?;
     let opener = Opener {
         mode: &config.mode,
         meta: &config.meta,
@@ -85,6 +100,7 @@ pub(crate) async fn run(
     let is_marked = disk.exists(&marker);
     let is_marked = is_marked.with_context(|| format!("cannot look for {}", marker.display()))?;
     service.status("Starting: opening the drives and the metadata");
+    drop(passed.send(RestoreFence::pass(&opener).await?));
     let mut cluster = opener.open().await?;
     let first = cluster.kv.clone();
     let front = Switch::new(first.clone(), runtime.clock.clone(), CHANGES_WAIT);

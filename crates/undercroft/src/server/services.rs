@@ -23,7 +23,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::greeting::{announce, banner, geometry_of_new, made, say};
-use super::health::{health_check, health_source};
+use super::health::{health_check, health_source, with_shard_search};
 use super::peers::{Offers, take_part};
 use super::records::prepare_records;
 use super::shutdown::until_asked;
@@ -74,6 +74,7 @@ pub(super) async fn serve_engine(
         say(&made(cluster));
         return Ok(());
     }
+    let upkeep = with_shard_search(upkeep, &control, &source, config.repair_after).await;
     upkeep.into_iter().for_each(|worker| workers.start(worker));
     workers.start(watch);
     let control = Arc::new(control);

@@ -1,0 +1,190 @@
+//! The procedure of docs/recovery.md, after drives and machines have changed since the backup.
+#![allow(clippy::disallowed_methods)] // A test has a clock, threads and files of its own.
+
+use std::time::{Duration, Instant};
+
+use conformance::{
+    Client, Launch, Machine, MetaOutput, Place, Scratch, Server, back_off, undercroft,
+};
+use serde_json::{Value, json};
+
+const LIMIT: Duration = Duration::from_secs(180);
+
+fn objects(server: &Server, action: &str, bucket: &str) {
+    Client::script("recovery.py", server, &Scratch::new()).args(&[action, bucket]).succeed();
+}
+
+fn until(what: &str, holds: impl Fn() -> bool) {
+    let begin = Instant::now();
+    while !holds() {
+        assert!(begin.elapsed() < LIMIT, "still waiting until {what}");
+        back_off(begin);
+    }
+}
+
+/// Starts them concurrently, because each may wait for the others.
+fn start_all(machines: &[&Machine]) -> Vec<Server> {
+    std::thread::scope(|scope| {
+        let starts: Vec<_> =
+            machines.iter().map(|machine| scope.spawn(|| machine.start())).collect();
+        starts.into_iter().map(|start| start.join().expect("it starts")).collect()
+    })
+}
+
+/// Three machines with the bucket `kept`, and the path of their backup.
+fn backed_up_cluster() -> ([Machine; 3], Vec<Server>, String) {
+    let first = Machine::first(Place::Here);
+    let mut servers = vec![first.start()];
+    let (second, third) = (first.invite(Place::Here), first.invite(Place::Here));
+    servers.extend(start_all(&[&second, &third]));
+    let machines = [first, second, third];
+    machines.iter().for_each(|machine| machine.await_settled(3, 3));
+    objects(&servers[0], "put", "kept");
+    let file = machines[0].home.path().join("backup").display().to_string();
+    machines[0].ask(&["meta", "backup", &file]);
+    (machines, servers, file)
+}
+
+fn restore(machine: &Machine, args: &[&str]) -> MetaOutput {
+    machine.try_ask(&[&["meta", "restore", "--yes", "--data", "drive"], args].concat())
+}
+
+/// Starts the machine, and kills it once its log has `text`. Its marker must still refuse the metadata then.
+fn assert_waits(machine: &Machine, text: &str) {
+    let log = machine.home.path().join("waiting.log");
+    let launch = machine.launch.clone().arg(format!("--log-to={}", log.display()));
+    let says = || std::fs::read_to_string(&log).is_ok_and(|log| log.contains(text));
+    assert!(launch.start_and_kill_when(LIMIT, says), "{:?}", std::fs::read_to_string(&log));
+    let marker = std::fs::read_to_string(machine.home.path().join("meta/engine.json"));
+    assert!(marker.expect("a marker").contains("beginning-again"));
+}
+
+fn assert_one_store(servers: &[Server], bucket: &str) {
+    objects(&servers[0], "put", bucket);
+    for server in servers {
+        objects(server, "get", &format!("kept,{bucket}"));
+    }
+}
+
+#[test]
+fn a_restore_adopts_the_shards_of_replaced_and_drained_drives() {
+    let scratch = Scratch::new();
+    let run = |args: &[&str]| undercroft(&scratch, &[args, &["--meta", "meta", "--json"]].concat());
+    let start = |launch: Launch| launch.start().expect("it starts");
+    let mut server = start(Launch::serve(&scratch, &["a", "b", "c"]));
+    objects(&server, "put", "kept");
+    run(&["meta", "backup", "backup"]).succeeded();
+    objects(&server, "put", "later");
+    run(&["key", "rotate", "--keyring"]).succeeded();
+    for name in ["b", "c"] {
+        server.stop();
+        let path = scratch.path().join(name);
+        std::fs::remove_dir_all(&path).expect("a drive can be removed");
+        let accept = format!("--accept-empty={}", path.display());
+        server = start(Launch::serve(&scratch, &["a", "b", "c"]).arg(accept));
+        server.quiesce(LIMIT);
+    }
+    server.stop();
+    let server = start(Launch::serve(&scratch, &["a", "b", "c", "d"]));
+    let identity = std::fs::read(scratch.path().join("a/drive.json")).expect("a drive");
+    let identity: Value = serde_json::from_slice(&identity).expect("JSON");
+    let first = identity["drive"].as_str().expect("an id");
+    run(&["drive", "drain", first]).succeeded();
+    until("the drive is empty", || run(&["drive", "remove", first]).status.success());
+    until("the rotation has ended", || run(&["key", "rotations"]).json() == json!([]));
+    server.stop();
+
+    run(&["meta", "restore", "backup", "--yes", "--data=b", "--data=c", "--data=d"]).succeeded();
+    let server = start(Launch::serve(&scratch, &["b", "c", "d"]));
+    objects(&server, "get", "kept");
+    objects(&server, "absent", "later");
+    assert_eq!(run(&["meta", "verify"]).json()["status"], "clean");
+    server.await_healthy(LIMIT);
+    let asks_to_reconcile = || server.health().to_string().contains("meta reconcile");
+    until("health asks to reconcile", asks_to_reconcile);
+    let found = run(&["meta", "reconcile", "--yes"]).json();
+    assert!(found["unknown"]["shards"].as_u64() >= Some(5 * 3), "five later objects: {found:#}");
+    until("health stops asking", || !asks_to_reconcile());
+    server.quiesce(LIMIT);
+    objects(&server, "get", "kept");
+    assert_eq!(run(&["meta", "verify"]).json()["status"], "clean");
+}
+
+#[test]
+fn a_restore_fences_the_former_majority_that_started_first() {
+    let ([first, second, third], mut servers, file) = backed_up_cluster();
+    objects(&servers[1], "put", "later");
+    servers.remove(0).stop();
+    restore(&first, &[&file]).refused("Stop all machines first");
+    drop(servers);
+    restore(&first, &[&file]).succeeded();
+    assert_waits(&first, "the restore waits for machines");
+
+    let mut servers = start_all(&[&second, &third]);
+    let restored = first.start();
+    servers.iter_mut().for_each(|server| server.await_new_start("starts again to follow it"));
+    servers.push(restored);
+    [&first, &second, &third].iter().for_each(|machine| machine.await_settled(3, 3));
+    assert_one_store(&servers, "after");
+    objects(&servers[1], "absent", "later");
+    assert_eq!(second.ask(&["meta", "verify"])["status"], "clean");
+    let found = third.ask(&["meta", "reconcile", "--yes"]);
+    assert!(found["unknown"]["shards"].as_u64() >= Some(5 * 3), "{found:#}");
+    assert!(!servers[2].log().contains("ReplicaId"), "{}", servers[2].log());
+}
+
+#[test]
+fn a_restore_on_a_new_machine_keeps_the_present_members() {
+    let ([first, second, third], mut servers, file) = backed_up_cluster();
+    let (fourth, gone) = (first.invite(Place::Here), third.node());
+    servers.push(fourth.start());
+    servers.remove(2).stop();
+    until("it is removed", || {
+        first.try_ask(&["node", "remove", &gone, "--forced"]).status.success()
+    });
+    until("its shards are rebuilt", || first.try_ask(&["meta", "verify"]).status.success());
+    let members = [&first, &second, &fourth];
+    for machine in members {
+        let facts = || std::fs::read_to_string(machine.home.path().join("meta/node.json"));
+        until("all know of the removal", || facts().is_ok_and(|facts| !facts.contains(&gone)));
+    }
+    drop(servers);
+
+    restore(&fourth, &[&file]).succeeded();
+    let servers = start_all(&members);
+    members.iter().for_each(|machine| machine.await_settled(3, 3));
+    assert_eq!(first.ask(&["meta", "verify"])["status"], "clean");
+    let nodes = first.ask(&["node", "list"]);
+    let left = nodes.as_array().expect("a list").iter().find(|node| node["id"] == *gone);
+    assert!(left.expect("it is listed").to_string().contains("banned"), "{nodes:#}");
+    servers[2].await_healthy(LIMIT);
+    objects(&servers[2], "get", "kept");
+}
+
+#[test]
+fn two_restores_and_a_forced_replica_each_leave_one_store() {
+    let ([first, second, third], servers, file) = backed_up_cluster();
+    drop(servers);
+    restore(&first, &[&file]).succeeded();
+    restore(&second, &[&file]).succeeded();
+    // These two have a majority of the former voters, so the third may come late.
+    let mut servers = start_all(&[&first, &second]);
+    let waits = || {
+        servers[0].health()["problems"]
+            .to_string()
+            .contains(&format!("waits for machine {}", third.node()))
+    };
+    until("health names the late machine", waits);
+    servers.push(third.start());
+    [&first, &second, &third].iter().for_each(|machine| machine.await_settled(3, 3));
+    assert_one_store(&servers[..2], "after");
+    drop(servers);
+
+    restore(&third, &["--force-from", "drive"]).succeeded();
+    assert_waits(&third, "--lost ID");
+    restore(&third, &["--lost", "77"]).refused("none of the other machines");
+    restore(&third, &["--lost", &first.node(), "--lost", &second.node()]).succeeded();
+    let servers = [third.start(), first.start(), second.start()];
+    third.await_settled(3, 3);
+    objects(&servers[0], "get", "kept");
+}

@@ -1,0 +1,157 @@
+//! A machine's first start on restored metadata: the records still describe the machines and drives of the backup.
+//!
+//! Machines that have joined since are registered, and those that have left are banned, which an operator can undo.
+//! Drives that their machine is not given leave the layout. The usual start then admits the drives that the layout lacks.
+
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use anyhow::Context as _;
+use kv::lease::BatchIds;
+use kv::{Batch, Kv, control};
+use membership::nodes::{self, NodeError, NodeFacts, NodeState};
+use membership::{Records, version};
+use net::NodeAddress;
+use objects::schema::hold::{Switch, switch_key};
+use placement::Drive;
+use runtime::disk::Disk;
+use types::{BatchId, NodeId, SessionId};
+
+use super::Opener;
+use super::survey::{self, Seen};
+use crate::metadata::SessionOwner;
+use crate::metadata::restore_note::{ClusterRestore, RestoreNote};
+use crate::node::{everything, label_of};
+use crate::places::{META_INSIDE, Mode};
+use crate::records::read_layout;
+
+/// The metadata directory, and the directory for metadata on each drive of `cluster` that is present.
+pub(crate) fn note_dirs(
+    disk: &Arc<dyn Disk>,
+    mode: &Mode,
+    meta: &Path,
+    cluster: &str,
+) -> anyhow::Result<Vec<PathBuf>> {
+    let seen = survey::look(disk, survey::slots(&**disk, mode, None)?);
+    let ours = seen.iter().filter(|seen| seen.identity().is_some_and(|it| it.cluster == cluster));
+    let dirs = ours.map(|seen| seen.slot.path.join(META_INSIDE)).filter(|dir| dir != meta);
+    Ok([meta.to_owned()].into_iter().chain(dirs).collect())
+}
+
+impl Opener<'_> {
+    /// Updates restored records; changes nothing at any other start. Several machines may run it at once.
+    pub(super) async fn update_restored(
+        &self,
+        kv: &Arc<dyn Kv>,
+        by: SessionOwner,
+    ) -> anyhow::Result<()> {
+        let switch =
+            kv.get(&switch_key()).await?.and_then(|it| control::parse::<Switch>(&it.value));
+        let Some(adoption) = switch.and_then(|switch| switch.adoption) else { return Ok(()) };
+        let own = self.node_id();
+        if !adoption.is_first_start && !own.is_some_and(|id| adoption.awaited.contains(&id)) {
+            return Ok(());
+        }
+        let (session, sequence) =
+            (SessionId::new(self.runtime.entropy.nonzero_u64()), AtomicU64::new(1));
+        kv.open_session(session, &by.control_label(), self.runtime.clock.now()).await?;
+        let writer: BatchIds = Arc::new(move || BatchId {
+            session,
+            sequence: sequence.fetch_add(1, Ordering::Relaxed),
+        });
+        let cluster = self.node.as_ref().and_then(|node| node.cluster()).unwrap_or_default();
+        let dirs = note_dirs(&self.disk, self.mode, self.meta, &cluster)?;
+        let note = own.map_or(Ok(None), |id| RestoreNote::newest(&*self.disk, &dirs, id))?;
+        let restore = note.map(|note| note.restore).filter(|_| adoption.is_first_start);
+        let mut departed = BTreeSet::new();
+        if let Some(restore) = &restore {
+            let records = Records::new(kv.clone(), self.runtime.clone(), writer.clone());
+            departed = update_machines(&records, restore, version::used(&**kv).await?).await?;
+        }
+        let seen = survey::look(&self.disk, survey::slots(&*self.disk, self.mode, None)?);
+        let has_left = |drive: &Drive| {
+            let is_own =
+                matches!(self.mode, Mode::Serve { .. }) && own.is_none_or(|id| id == drive.node);
+            departed.contains(&drive.node) || (is_own && !is_given(drive, &seen))
+        };
+        kv::transact(&self.runtime, || async {
+            let batch = changes(&**kv, restore.as_ref(), &has_left).await?;
+            anyhow::Ok(kv::commit_known(&**kv, writer(), batch).await?)
+        })
+        .await?;
+        kv.end_session(session).await?;
+        Ok(())
+    }
+}
+
+/// Whether the drive is present, or its directory is given and holds no other drive.
+fn is_given(drive: &Drive, seen: &[Seen]) -> bool {
+    seen.iter().any(|seen| match seen.identity() {
+        Some(identity) => identity.drive == drive.id,
+        None => seen.slot.hint == drive.path_hint,
+    })
+}
+
+/// Returns the machines that have left since the backup.
+async fn update_machines(
+    records: &Records,
+    restore: &ClusterRestore,
+    speaks: u32,
+) -> anyhow::Result<BTreeSet<NodeId>> {
+    for (id, url) in &restore.machines {
+        // The machine corrects these facts when it starts.
+        let address: NodeAddress = url.parse()?;
+        let (name, zone) = (label_of(&address.host), String::new());
+        let facts = NodeFacts { name, addresses: vec![address], zone, roles: everything(), speaks };
+        let state = match nodes::register(records, *id, facts).await {
+            Err(NodeError::Taken { state, .. }) => state,
+            registered => registered?.state,
+        };
+        if state == NodeState::Joining || (*id == restore.origin && state == NodeState::Banned) {
+            nodes::enable(records, *id).await?;
+        }
+    }
+    let mut departed = nodes::list(records).await?;
+    departed.retain(|node| !restore.machines.contains_key(&node.id));
+    for node in departed.iter().filter(|node| node.state.is_trusted()) {
+        tracing::warn!(node = %node.id, "a machine has left the cluster since the backup, and is banned");
+        if let Err(NodeError::LastActive(_)) = nodes::ban(records, node.id).await {
+            nodes::enable(records, restore.origin).await?;
+        }
+        nodes::ban(records, node.id).await?;
+    }
+    Ok(departed.into_iter().map(|node| node.id).collect())
+}
+
+async fn changes(
+    kv: &dyn Kv,
+    restore: Option<&ClusterRestore>,
+    has_left: &(dyn Fn(&Drive) -> bool + Sync),
+) -> anyhow::Result<Batch> {
+    let mut batch = Batch::default();
+    let found = control::read::<Switch>(kv, &switch_key()).await?;
+    let (mut switch, revision) = found.context("the record of the restore is gone")?;
+    if let Some(adoption) = switch.adoption.as_mut().filter(|adoption| adoption.is_first_start) {
+        adoption.is_first_start = false;
+        adoption.awaited = restore.iter().flat_map(|it| it.machines.keys().copied()).collect();
+    }
+    control::put(&mut batch, switch_key(), Some(revision), &switch)?;
+    let key = control::AUTHORITY.key(&[])?;
+    if let Some(authority) = restore.and_then(|restore| restore.authority.clone())
+        && kv.get(&key).await?.is_none()
+    {
+        batch.unchanged(key.clone(), None).put(key, authority.into_bytes());
+    }
+    if let Some((mut layout, revision)) = read_layout(kv).await? {
+        for Drive { id, path_hint, .. } in layout.drives.clone().into_iter().filter(has_left) {
+            tracing::warn!(
+                "drive {id} ({path_hint}) of the backup has left the cluster. If it still has data, name it in --data"
+            );
+            layout = layout.without_drive(id)?;
+        }
+        control::put(&mut batch, control::LAYOUT.key(&[])?, Some(revision), &layout)?;
+    }
+    Ok(batch)
+}

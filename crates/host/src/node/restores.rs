@@ -1,0 +1,33 @@
+//! What the fencing of a restore needs of a node before any record can be read.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use net::{Answer, Link, Service};
+use types::NodeId;
+
+use super::Node;
+
+impl Node {
+    /// The URLs of the machines that it knows, itself included.
+    pub(crate) fn machines(&self) -> BTreeMap<NodeId, String> {
+        let own = self.id().map(|id| (id, self.reach.url.clone()));
+        let all = self.directory.addresses().into_iter().chain(own);
+        all.map(|(id, url)| (id, url.to_string())).collect()
+    }
+
+    /// Admits and calls these machines too, until the records say which ones there are.
+    pub(crate) fn add_machines(&self, machines: &BTreeMap<NodeId, String>) {
+        let others = machines.iter().filter(|(id, _)| Some(**id) != self.id());
+        let added = others.filter_map(|(id, url)| Some((*id, url.parse().ok()?)));
+        self.directory.replace(added.chain(self.directory.addresses()).collect(), None);
+    }
+
+    pub(crate) fn answer_restores(&self, answer: Arc<dyn Answer>) {
+        self.services.restores.set(answer);
+    }
+
+    pub(crate) fn restore_link(&self, peer: NodeId) -> Option<Arc<dyn Link>> {
+        self.directory.link(peer, Service::Restores).ok()
+    }
+}
