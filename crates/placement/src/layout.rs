@@ -23,6 +23,19 @@ pub struct Layout {
     pub groups: u32,
     /// Corrections for the fullest drives, applied in order.
     pub overrides: Vec<Override>,
+    /// The drives that left last, oldest first. A start admits neither them nor their empty mount points.
+    pub removed: Vec<RemovedDrive>,
+}
+
+/// A drive that has left the layout.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct RemovedDrive {
+    /// The drive's identity.
+    pub id: DriveId,
+    /// The node that it was attached to.
+    pub node: NodeId,
+    /// Where it was last mounted.
+    pub path_hint: String,
 }
 
 /// One drive.
@@ -118,10 +131,18 @@ impl Layout {
     pub const GROUPS_DEFAULT: u32 = 1 << 14;
     /// Most drives.
     pub const DRIVES_MAX: usize = 1 << 16;
+    /// Most removed drives that are remembered.
+    const REMOVED_MAX: usize = 128;
 
     /// No drives yet, epoch 0, the default number of groups.
     pub fn empty() -> Self {
-        Self { epoch: 0, drives: Vec::new(), groups: Self::GROUPS_DEFAULT, overrides: Vec::new() }
+        Self {
+            epoch: 0,
+            drives: Vec::new(),
+            groups: Self::GROUPS_DEFAULT,
+            overrides: Vec::new(),
+            removed: Vec::new(),
+        }
     }
 
     /// Checks what the fields' documentation promises.
@@ -160,6 +181,13 @@ impl Layout {
         self.drives.iter().filter(|drive| drive.state == DriveRole::Active)
     }
 
+    /// The drives that keep their copies: the active ones, and those that are disabled for a while.
+    pub fn staying(&self) -> impl Iterator<Item = &Drive> {
+        self.drives
+            .iter()
+            .filter(|drive| matches!(drive.state, DriveRole::Active | DriveRole::Disabled))
+    }
+
     /// Whether its drives belong to more than one tier.
     pub fn has_tiers(&self) -> bool {
         self.drives.iter().zip(self.drives.iter().skip(1)).any(|(a, b)| a.tier != b.tier)
@@ -179,6 +207,7 @@ impl Layout {
     /// [`LayoutError::DuplicateDrive`], [`LayoutError::TooManyDrives`].
     pub fn with_drive(&self, drive: Drive) -> Result<Self, LayoutError> {
         let mut next = self.next();
+        next.removed.retain(|removed| removed.id != drive.id);
         next.drives.push(drive);
         next.check()?;
         Ok(next)
@@ -189,8 +218,14 @@ impl Layout {
     /// # Errors
     /// [`LayoutError::NoSuchDrive`].
     pub fn without_drive(&self, id: DriveId) -> Result<Self, LayoutError> {
-        self.drive(id).ok_or(LayoutError::NoSuchDrive(id))?;
+        let drive = self.drive(id).ok_or(LayoutError::NoSuchDrive(id))?;
         let mut next = self.next();
+        next.removed.push(RemovedDrive {
+            id,
+            node: drive.node,
+            path_hint: drive.path_hint.clone(),
+        });
+        next.removed.drain(..next.removed.len().saturating_sub(Self::REMOVED_MAX));
         next.drives.retain(|drive| drive.id != id);
         next.overrides.retain(|change| change.from != id && change.to != id);
         Ok(next)
@@ -244,7 +279,19 @@ impl Layout {
         tier: DriveTier,
         up: impl Fn(DriveId) -> bool,
     ) -> Vec<DriveId> {
-        rank::place_group(self, group, count, tier, up)
+        self.place_within(group, count, usize::MAX, tier, up)
+    }
+
+    /// As [`Self::place_group`], but no zone gets more than `zone_limit` copies while another can take them.
+    pub fn place_within(
+        &self,
+        group: u32,
+        count: usize,
+        zone_limit: usize,
+        tier: DriveTier,
+        up: impl Fn(DriveId) -> bool,
+    ) -> Vec<DriveId> {
+        rank::place_group(self, group, count, zone_limit, tier, up)
     }
 
     /// Whether `count` copies can be placed on distinct drives while these drives are `up`.
@@ -271,24 +318,28 @@ struct Wire {
     drives: Vec<Drive>,
     #[serde(default)]
     overrides: Vec<Override>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    removed: Vec<RemovedDrive>,
 }
 
 const WIRE_VERSION: u32 = 1;
 
 impl From<Layout> for Wire {
-    fn from(Layout { epoch, drives, groups, overrides }: Layout) -> Self {
-        Self { v: WIRE_VERSION, epoch, groups, drives, overrides }
+    fn from(Layout { epoch, drives, groups, overrides, removed }: Layout) -> Self {
+        Self { v: WIRE_VERSION, epoch, groups, drives, overrides, removed }
     }
 }
 
 impl TryFrom<Wire> for Layout {
     type Error = LayoutError;
 
-    fn try_from(Wire { v, epoch, groups, drives, overrides }: Wire) -> Result<Self, LayoutError> {
+    fn try_from(
+        Wire { v, epoch, groups, drives, overrides, removed }: Wire,
+    ) -> Result<Self, LayoutError> {
         if v != WIRE_VERSION {
             return Err(LayoutError::UnknownVersion(v));
         }
-        let layout = Self { epoch, drives, groups, overrides };
+        let layout = Self { epoch, drives, groups, overrides, removed };
         layout.check()?;
         Ok(layout)
     }

@@ -41,6 +41,7 @@ pub(crate) fn place_group(
     layout: &Layout,
     group: u32,
     count: usize,
+    zone_limit: usize,
     tier: DriveTier,
     up: impl Fn(DriveId) -> bool,
 ) -> Vec<DriveId> {
@@ -60,7 +61,7 @@ pub(crate) fn place_group(
         }));
         candidates[first..].sort_by(Candidate::order);
     }
-    let mut chosen = spread(&candidates, count);
+    let mut chosen = spread(&candidates, count, zone_limit);
     let tier_of = |id| candidates.iter().find(|c| c.drive.id == id).map(|c| c.drive.tier);
     for change in layout.overrides.iter().filter(|change| change.group == group) {
         if tier_of(change.to) == tier_of(change.from) && !chosen.contains(&change.to) {
@@ -97,8 +98,8 @@ impl Candidate<'_> {
 }
 
 /// Takes `count` of the ordered candidates; each time the first on a least used node, and of those
-/// in a least used zone.
-fn spread(candidates: &[Candidate<'_>], count: usize) -> Vec<DriveId> {
+/// in a least used zone. Zones that have reached `zone_limit` come last.
+fn spread(candidates: &[Candidate<'_>], count: usize, zone_limit: usize) -> Vec<DriveId> {
     let mut nodes: BTreeMap<NodeId, usize> = BTreeMap::new();
     let mut zones: BTreeMap<&str, usize> = BTreeMap::new();
     let mut left: Vec<&Drive> = candidates.iter().map(|candidate| candidate.drive).collect();
@@ -106,7 +107,8 @@ fn spread(candidates: &[Candidate<'_>], count: usize) -> Vec<DriveId> {
     while chosen.len() < count {
         let used = |drive: &Drive| {
             let node = nodes.get(&drive.node).copied().unwrap_or(0);
-            (node, zones.get(drive.zone.as_str()).copied().unwrap_or(0))
+            let zone = zones.get(drive.zone.as_str()).copied().unwrap_or(0);
+            (zone >= zone_limit, node, zone)
         };
         let best = left.iter().enumerate().min_by_key(|(_, drive)| used(drive));
         let Some(place) = best.map(|(place, _)| place) else { break };
