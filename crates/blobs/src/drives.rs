@@ -8,11 +8,12 @@ use erasure::Geometry;
 use futures::future::join_all;
 use net::{DriveState, ShardTransport};
 use parking_lot::{Mutex, RwLock};
-use placement::{DriveTier, Layout};
+use placement::DriveTier;
 use runtime::Clock;
 use types::{BlobId, DriveId};
 
 use crate::error::StoreError;
+use crate::topology::Topology;
 
 /// Once enough shards have taken a step, the others have this long to follow, or are left behind.
 const GRACE: Duration = Duration::from_secs(2);
@@ -30,31 +31,6 @@ pub struct BlobSpec {
     pub geometry: Option<Geometry>,
     /// The tier whose drives placement prefers.
     pub tier: DriveTier,
-}
-
-/// A layout, and how new blobs are cut for it.
-pub struct Topology {
-    /// The drives.
-    pub layout: Layout,
-    /// The geometry of blobs whose class names none.
-    pub geometry: Geometry,
-}
-
-impl Topology {
-    /// How a blob is cut of which this was `asked`, while so many drives take shards. `None`: it cannot be stored.
-    fn fitting(&self, asked: BlobSpec, drives: usize) -> Option<Geometry> {
-        match asked.geometry {
-            Some(asked) => asked.narrowed(drives),
-            None => self.geometry.fitting(drives),
-        }
-    }
-
-    /// How it is cut while all drives are there.
-    pub fn wanted(&self, asked: BlobSpec) -> Geometry {
-        // Drives may have left since it was asked.
-        let narrowed = asked.geometry.and_then(|asked| asked.narrowed(self.layout.room(|_| true)));
-        narrowed.unwrap_or(self.geometry)
-    }
 }
 
 /// The drives of the layout that counts and, remembered for a moment, how they are.
@@ -129,12 +105,11 @@ impl Drives {
         let known = self.known().await;
         let (topology, layout) = (&known.topology, &known.topology.layout);
         let usable = |drive| known.up.contains(&drive) && !failed.contains(&drive);
-        let room = layout.room(usable);
-        let Some(geometry) = topology.fitting(asked, room) else {
-            let would_fit = topology.fitting(asked, room + known.full).is_some();
+        let Some(geometry) = topology.writable(asked, usable) else {
+            let would_fit = topology.fitting(asked, layout.room(usable) + known.full).is_some();
             return Err(if would_fit { StoreError::Full } else { StoreError::TooFewDrives });
         };
-        let drives = layout.place(blob, geometry.total(), asked.tier, usable);
+        let drives = topology.place(layout.group_of(blob), geometry, asked.tier, usable);
         Ok(Choice {
             geometry,
             drives,
@@ -153,8 +128,8 @@ impl Drives {
         used: &HashSet<DriveId>,
     ) -> Option<DriveId> {
         let usable = |drive| choice.up.contains(&drive) && !failed.contains(&drive);
-        let layout = &choice.topology.layout;
-        let order = layout.place(choice.blob, choice.geometry.total(), choice.tier, usable);
+        let group = choice.topology.layout.group_of(choice.blob);
+        let order = choice.topology.place(group, choice.geometry, choice.tier, usable);
         order.into_iter().find(|drive| !used.contains(drive))
     }
 

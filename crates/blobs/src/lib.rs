@@ -19,6 +19,7 @@ mod rebuild;
 mod sealer;
 mod slabs;
 mod spans;
+mod topology;
 mod void;
 mod writers;
 
@@ -44,9 +45,10 @@ use types::limits::FRAME_BYTES;
 use types::{BlobId, BucketId, CopyId, DriveId, SessionId};
 
 pub use budget::{Budget, Busy, Held};
-pub use drives::{BlobSpec, Topology};
+pub use drives::BlobSpec;
 pub use error::{BodyError, ReadError, StoreError};
 pub use rebuild::{Made, Rebuild};
+pub use topology::{Topology, default_geometry};
 pub use void::{VoidCopy, VoidQueue};
 
 use crate::digest::Hasher;
@@ -160,7 +162,7 @@ impl BlobStore {
             drives: Drives::new(
                 carrier.clone(),
                 runtime.clock.clone(),
-                Topology { layout, geometry },
+                Topology::new(layout, geometry),
             ),
             carrier,
             budget: Budget::new(memory_budget_bytes, runtime.clock.clone()),

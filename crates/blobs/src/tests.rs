@@ -8,6 +8,7 @@ mod rebuild;
 mod round_trip;
 mod sealed;
 mod slow;
+mod topology;
 mod writing;
 
 use std::future::Future;

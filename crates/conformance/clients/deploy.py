@@ -145,7 +145,6 @@ class Chart(unittest.TestCase):
         for values, reason in [
             ({"existingSecret": ""}, "no default secrets"),
             ({"replicas": 2}, "no majority"),
-            ({"drives": {"count": 3}}, "does not tolerate the loss of a pod"),
             ({"replica": 3}, "replica"),
             ({"settings": {"join-secret": "x"}}, "belongs in existingSecret"),
             ({"settings": {"tls-self-signed": True}}, "the probes would fail"),

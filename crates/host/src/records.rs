@@ -233,7 +233,7 @@ impl Control {
             let mut record = this.record().await?.ok_or(RecordError::Missing)?;
             let stored = this.layout().await?;
             let layout = change(stored.as_ref().unwrap_or(&Layout::empty()))?;
-            let geometry = Geometry::default_for(layout.active().count());
+            let geometry = objects::default_geometry(&layout);
             let mut batch = Batch::default();
             if stored.as_ref() != Some(&layout) {
                 control::put(&mut batch, key(control::LAYOUT)?, this.layout_revision, &layout)

@@ -213,6 +213,14 @@ impl Engine {
         self.topology().wanted(BlobSpec { geometry, ..BlobSpec::default() })
     }
 
+    /// The smallest kind of domain that the cluster should survive and that objects of `geometry` do not.
+    pub fn fatal_domain(&self, geometry: Geometry) -> Option<placement::DomainKind> {
+        let topology = self.topology();
+        topology.fatal_domain(
+            topology.wanted(BlobSpec { geometry: Some(geometry), ..BlobSpec::default() }),
+        )
+    }
+
     /// Whether the objects of this class need a restore. Reads nothing.
     pub(crate) fn is_archive(&self, class: &StorageClass) -> bool {
         ARCHIVES.contains(&class.as_str()) && {

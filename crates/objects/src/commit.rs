@@ -95,8 +95,7 @@ impl<'a> Committer<'a> {
         body: &mut TakenBytes,
     ) -> Result<Verdict, Failure> {
         let TakenBytes::Blob(pending) = body else { return self.commit(ledger.finish()).await };
-        let wanted = self.engine.inner.blobs.wanted(pending.blob().asked);
-        ledger.record_blob(pending.home, pending.blob(), wanted);
+        ledger.record_blob(pending.home, pending.blob(), &self.engine.topology());
         self.commit_blob(ledger.finish(), pending).await
     }
 

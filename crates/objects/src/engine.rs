@@ -263,7 +263,8 @@ impl Engine {
     /// made once more elsewhere, and what cannot be deleted there now is found by the scrub of that drive.
     pub fn set_layout(&self, layout: Layout, geometry: Geometry) -> bool {
         let epoch = layout.epoch;
-        let Some(former) = self.inner.blobs.replace_topology(Topology { layout, geometry }) else {
+        let Some(former) = self.inner.blobs.replace_topology(Topology::new(layout, geometry))
+        else {
             return false;
         };
         if former.layout.epoch != epoch {

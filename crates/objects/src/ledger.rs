@@ -3,9 +3,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use blobs::StoredBlob;
+use blobs::{StoredBlob, Topology};
 use bytes::Bytes;
-use erasure::Geometry;
 use kv::{Batch, Guard, Key, Write};
 use tenancy::ObjectRef;
 use types::{BlobId, Revision, UnixMillis, VersionId};
@@ -366,10 +365,10 @@ impl Ledger {
     }
 
     /// Records a blob just written, and what repair has to do about it.
-    pub(crate) fn record_blob(&mut self, home: Home, stored: &StoredBlob, wanted: Geometry) {
+    pub(crate) fn record_blob(&mut self, home: Home, stored: &StoredBlob, topology: &Topology) {
         let record = blob::Blob { location: BlobLocation::of(stored), created_at: self.now };
         self.put(blob::key(home, stored.id), record.encode());
-        let reason = match degraded(stored, wanted) {
+        let reason = match degraded(stored, topology) {
             Some(reason) => reason,
             None => return,
         };
@@ -415,11 +414,13 @@ impl Ledger {
 }
 
 /// What a blob just written lacks, if anything.
-pub(crate) fn degraded(stored: &StoredBlob, wanted: Geometry) -> Option<Reason> {
+pub(crate) fn degraded(stored: &StoredBlob, topology: &Topology) -> Option<Reason> {
     if !stored.missing.is_empty() {
         Some(Reason::DegradedWrite)
-    } else if stored.geometry.total() < wanted.total() {
+    } else if stored.geometry.total() < topology.wanted(stored.asked).total() {
         Some(Reason::SmallGeometry)
+    } else if BlobLocation::of(stored).is_exposed(topology) {
+        Some(Reason::DegradedWrite)
     } else {
         None
     }

@@ -64,6 +64,7 @@ mod web;
 
 pub use archive::{ArchiveError, RestoreResult};
 pub use audit::{Audit, Strays, Tally};
+pub use blobs::default_geometry;
 pub use blobs::digest::{ChecksumAlgorithm, ChecksumKind, ChecksumValue};
 pub use bucket_keys::KeySources;
 pub use capacity::BucketCapacity;
@@ -79,7 +80,7 @@ pub use list_versions::{ListedVersion, VersionEntry, VersionPage, VersionsReques
 pub use lock::LockError;
 pub use model::*;
 pub use proof::{VersionProof, WriteProof};
-pub use repair::{AdoptError, AdoptedPage, Remaining};
+pub use repair::{AdoptError, AdoptedPage, Remaining, has_spare_room};
 pub use schema::bucket::Versioning;
 pub use schema::lock::{DefaultRetention, ObjectLock, Retention, RetentionMode, RetentionPeriod};
 pub use schema::logging::{BucketLogging, LogKeyFormat};
@@ -91,5 +92,5 @@ pub use sealing::{CustomerKey, EncryptionRequest, SealError};
 pub use sharing::{ReadsBucketAccess, SharingError};
 pub use stored_settings::{StoredSetting, StoredSettingError};
 pub use tags::{BUCKET_TAGS_MAX, ReadsBucketTags, TagBucketError};
-pub use upkeep::UpkeepOptions;
+pub use upkeep::{RepairWaits, UpkeepOptions};
 pub use versioning::VersioningError;

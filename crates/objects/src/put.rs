@@ -251,7 +251,7 @@ impl Engine {
 
     /// Counts a blob that has been committed.
     pub(crate) fn note_written(&self, blob: &StoredBlob) {
-        if degraded(blob, self.inner.blobs.wanted(blob.asked)).is_some() {
+        if degraded(blob, &self.topology()).is_some() {
             tracing::info!(blob = %blob.id, missing = ?blob.missing, geometry = %blob.geometry,
                 "a write was degraded; a repair task is filed");
             self.inner.figures.degraded_writes.fetch_add(1, Ordering::Relaxed);

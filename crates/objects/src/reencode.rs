@@ -1,5 +1,5 @@
 //! Encoding blobs again that were written with a smaller geometry than was wanted, because too few drives were up; or
-//! with a larger one than there is room for, now that a drive is to leave.
+//! with a larger one than there is room for, now that a drive leaves; or with one that does not survive a machine or zone.
 //!
 //! A blob's geometry never changes: its bytes are written as a new blob, and then its owners (versions, and parts of
 //! uploads) are switched over to that one, each by a guarded batch of its own in which nothing else about it
@@ -17,10 +17,9 @@ use blobs::digest::Hasher;
 use blobs::{BlobSpec, StoredBlob};
 use futures::{SinkExt as _, StreamExt as _};
 use kv::{Cursor, Direction, Guard};
-use net::DriveState;
 use placement::DriveRole;
 use runtime::Urgency;
-use types::{BlobId, DriveId, UploadId, VersionId};
+use types::{BlobId, UploadId, VersionId};
 
 use crate::body::Pending;
 use crate::commit::Verdict;
@@ -63,19 +62,8 @@ struct Move<'a> {
 type Switch = Option<Ledger>;
 
 impl Engine {
-    /// Whether enough drives are up for what a blob should have been, of which this was `asked`.
-    pub(crate) fn may_reencode(
-        &self,
-        asked: BlobSpec,
-        is_up: impl Fn(DriveId) -> Option<DriveState>,
-    ) -> bool {
-        let topology = self.topology();
-        let room = topology.layout.room(|drive| is_up(drive) == Some(DriveState::Up));
-        room >= topology.wanted(asked).total()
-    }
-
-    /// Encodes a blob again, and removes its repair tasks, if that gives it more shards or takes it off drives that are
-    /// draining. Whether that is done; else it is to be tried again later.
+    /// Encodes a blob again, and removes its repair tasks, if that gives it more shards, spreads it better or takes it
+    /// off drives that leave. Whether that is done; else it is to be tried again later.
     ///
     /// # Errors
     /// As the metadata store has them; what has been done is kept.
@@ -101,7 +89,10 @@ impl Engine {
             let drive = topology.layout.drive(copy.drive);
             drive.is_some_and(|drive| drive.state == DriveRole::Draining)
         });
-        if new.geometry.total() <= location.geometry.total() && !leaves {
+        let spreads =
+            location.is_exposed(&topology) && !BlobLocation::of(&new).is_exposed(&topology);
+        let is_wider = new.geometry.total() > location.geometry.total();
+        if !(is_wider || leaves || spreads || topology.is_too_wide(location.geometry)) {
             return Ok(false);
         }
         let pending = Some(&mut pending);
@@ -115,7 +106,11 @@ impl Engine {
         let mut ledger = Ledger::new(self.now());
         // A copy that was made meanwhile has the old blob, too, and is to be switched another time.
         ledger.guard(Guard::EmptyRange(reference::range(home, Target::Blob(id))));
-        replace_tasks(&mut ledger, home, id, &tasks, None);
+        // A backup still needs the shards that the old blob lacks.
+        if tasks.iter().all(|stored| stored.task.missed.is_empty()) || !self.keeps_retired().await?
+        {
+            replace_tasks(&mut ledger, home, id, &tasks, None);
+        }
         Ok(self.commit_once(ledger.finish()).await?.is_committed())
     }
 
@@ -194,7 +189,7 @@ impl Engine {
     }
 
     /// Whether there is an owner that can be switched.
-    async fn has_owner(&self, home: Home, old: &BlobLocation) -> Result<bool, Failure> {
+    pub(crate) async fn has_owner(&self, home: Home, old: &BlobLocation) -> Result<bool, Failure> {
         let range = reference::range(home, Target::Blob(old.id));
         let page = self.inner.kv.scan(&range, PAGE_OWNERS, Direction::Forward).await?;
         for entry in &page.entries {
@@ -232,8 +227,7 @@ impl Engine {
                 return Ok(ControlFlow::Continue(()));
             };
             if moving.pending.is_some() {
-                let wanted = self.inner.blobs.wanted(moving.new.asked);
-                ledger.record_blob(moving.home, &moving.new, wanted);
+                ledger.record_blob(moving.home, &moving.new, &self.topology());
             } else {
                 // Collection rests on it that what has no reference never gets one again.
                 let range = reference::range(moving.home, Target::Blob(moving.new.id));

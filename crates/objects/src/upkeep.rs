@@ -36,6 +36,22 @@ impl Default for UpkeepOptions {
     }
 }
 
+/// Blobs that repair and rebalancing could not help in their last rounds.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[serde(default)]
+pub struct RepairWaits {
+    /// They lack shards, or have a narrower geometry than they should.
+    pub repairs: u64,
+    /// They are wider than the layout, and wait for a new drive before they give up parity.
+    pub postponed: u64,
+    /// They must leave a draining drive, or be spread over machines or zones.
+    pub moves: u64,
+    /// The running pass has yet to spread them.
+    pub exposed: u64,
+    /// Badly spread blobs that only a hold keeps, and when they were counted.
+    pub held: Option<(u64, types::UnixMillis)>,
+}
+
 /// What the workers know of each other.
 pub(crate) struct Shared {
     /// Blobs that are being repaired or encoded again now: copies of them that no record names yet are not orphans.
@@ -50,6 +66,9 @@ pub(crate) struct Shared {
     pub(crate) sweeps: AtomicU64,
     /// A pass over all blobs was asked for that brings them to where they should be.
     pub(crate) rebalance_asked: Notify,
+    /// Set when a blob was seen that rebalancing should spread.
+    pub(crate) saw_exposed: AtomicBool,
+    pub(crate) waits: Mutex<RepairWaits>,
     /// A drive has come back, for which copies may have waited that are to move.
     pub(crate) drive_returned: Notify,
     /// Bytes that are left on drives that are being emptied, by the last pass that looked.
@@ -79,6 +98,8 @@ impl Shared {
             sweep_asked: Notify::new(),
             sweeps: AtomicU64::new(0),
             rebalance_asked: Notify::new(),
+            saw_exposed: AtomicBool::new(false),
+            waits: Mutex::default(),
             drive_returned: Notify::new(),
             draining: Mutex::default(),
             repairing: AtomicBool::new(false),
@@ -181,6 +202,18 @@ impl Engine {
         shared.sweeps.fetch_add(1, Ordering::AcqRel);
         shared.sweep_asked.notify_one();
         shared.repair_filed.notify_one();
+    }
+
+    /// What this process's workers wait with. Current only on the node with the upkeep lease.
+    pub fn repair_waits(&self) -> RepairWaits {
+        *self.inner.upkeep.waits.lock()
+    }
+
+    /// Tells rebalancing if it should spread this blob.
+    pub(crate) fn note_spread(&self, blob: &crate::schema::BlobLocation) {
+        if blob.is_exposed(&self.topology()) {
+            self.inner.upkeep.saw_exposed.store(true, Ordering::Release);
+        }
     }
 
     /// Whether the copies on `drive` count as lost for good: it is not in the layout, or out of it, or has been away

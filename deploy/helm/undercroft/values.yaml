@@ -22,8 +22,7 @@ drives:
   size: 100Gi
   # Default: the cluster's default class.
   storageClass: ""
-  # With 3 or 4 pods of more than 2 drives, one pod holds more shards of an object than the default geometry may lose.
-  # Set this to confirm that you will run `undercroft class set STANDARD` before you store data.
+  # Has no effect: the default geometry tolerates the loss of a pod. Accepted so that existing values stay valid.
   customGeometry: false
 
 # Settings by their names in docs/settings.md, such as {region: eu-central-1, domain: [s3.example.com]}.

@@ -14,7 +14,7 @@ use membership::nodes::{self, Node as Recorded, Role};
 use membership::tokens::CERTIFICATE_LIFE;
 use net::{Deadlines, RemoteTransport, RouteTable, Routes, Service, ShardTransport};
 use objects::{ClassError, Engine};
-use placement::Layout;
+use placement::{FailureDomains, Layout};
 use runtime::{Progress, Worker};
 use tenancy::Keychain;
 use types::{ClusterId, NodeId, Revision, StorageClass, UnixMillis};
@@ -71,12 +71,26 @@ impl ClusterSync {
                 if drive.node == self.id { own } else { node.map_or(own, |n| &n.facts.roles) };
             roles.contains(&Role::Metadata)
         };
-        let sites: Vec<_> =
-            layout.drives.iter().filter(takes_replicas).filter_map(site_of).collect();
-        // What was asked for may be too much for as many drives as there are now.
-        let count = wanted(sites.len(), self.replicas).or_else(|_| wanted(sites.len(), None));
-        keeper.spread(sites, count.unwrap_or(1));
+        let drives =
+            || layout.drives.iter().filter(takes_replicas).filter(|it| site_of(it).is_some());
+        keeper.spread(
+            drives().filter_map(site_of).collect(),
+            voters(drives().collect(), self.replicas),
+        );
     }
+}
+
+/// The number of metadata replicas for `drives`. Unless an operator has `asked` for one, it is lowered until no machine or
+/// zone needs to hold a majority: five replicas on 6+1+1 drives would not survive the first machine.
+fn voters(drives: Vec<&placement::Drive>, asked: Option<usize>) -> usize {
+    // What was asked for may be too much for as many drives as there are now.
+    if let (Some(_), Ok(count)) = (asked, wanted(drives.len(), asked)) {
+        return count;
+    }
+    let usual = wanted(drives.len(), None).unwrap_or(1);
+    let levels = FailureDomains::of(drives.into_iter());
+    let survives = |count: &usize| levels.iter().all(|level| level.width(count / 2) >= *count);
+    (1..=usual).rev().step_by(2).find(survives).unwrap_or(usual)
 }
 
 /// Asks for passes over all records that find what is missing. Wherever one is asked for, the node that looks after the
@@ -141,7 +155,7 @@ impl SyncWorker {
             return Ok(());
         }
         self.followed.route(&layout, &nodes);
-        let geometry = Geometry::default_for(layout.active().count());
+        let geometry = objects::default_geometry(&layout);
         self.engine.set_layout(layout, geometry);
         self.cut_as_asked().await?;
         self.layout = Some(revision);

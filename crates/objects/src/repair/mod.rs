@@ -16,6 +16,7 @@ mod plan;
 mod queue;
 mod rebalance;
 mod rebuild_blob;
+mod retired;
 
 use std::collections::{HashSet, VecDeque};
 use std::sync::Arc;
@@ -36,7 +37,7 @@ pub use adopt::{AdoptError, AdoptedPage};
 pub(crate) use file::{Finding, replace_tasks};
 use queue::{Queue, Queued};
 pub(crate) use rebalance::Rebalancer;
-pub use rebalance::Remaining;
+pub use rebalance::{Remaining, has_spare_room};
 use rebuild_blob::{Doubt, Look, Mended, Now};
 pub(crate) use rebuild_blob::{Job, TURN};
 
@@ -77,6 +78,9 @@ pub(crate) struct Repairer {
     /// Whether the queue has given out all tasks of this round.
     round_over: bool,
     lost: HashSet<BlobId>,
+    postponed: HashSet<BlobId>,
+    /// When the last round ended.
+    ended: Duration,
     doubts: Mutex<Vec<Doubt>>,
     bytes: u64,
 }
@@ -97,6 +101,8 @@ impl Repairer {
             reencoded: false,
             round_over: false,
             lost: HashSet::new(),
+            postponed: HashSet::new(),
+            ended: Duration::ZERO,
             doubts: Mutex::default(),
             bytes: 0,
         }
@@ -180,7 +186,8 @@ impl Repairer {
             self.follow(tasks.unwrap_or_default()).await?;
         } else if let Some(job) = self.reencodes.pop_front() {
             if self.engine.reencode(job.home, job.id()).await? {
-                (self.changed, self.reencoded) = (true, true);
+                self.reencoded = true;
+                self.forget(job.id());
             } else {
                 self.queue.rest(job.id(), self.monotonic());
             }
@@ -216,8 +223,18 @@ impl Repairer {
         if std::mem::take(&mut self.changed) {
             self.engine.take_census().await?;
         }
+        self.count_waits();
         self.rest_until = Some(self.monotonic() + ROUND);
         Ok(Progress::Idle(LOOK))
+    }
+
+    fn count_waits(&mut self) {
+        let waiting = self.queue.waiting(self.ended).filter(|blob| !self.lost.contains(blob));
+        let (postponed, others): (HashSet<BlobId>, _) =
+            waiting.partition(|blob| self.postponed.contains(blob));
+        (self.postponed, self.ended) = (postponed, self.monotonic());
+        let mut waits = self.engine.inner.upkeep.waits.lock();
+        (waits.repairs, waits.postponed) = (others.len() as u64, self.postponed.len() as u64);
     }
 
     /// Looks at the blobs of some tasks, in one turn. The jobs that are left: small ones and large ones.
@@ -233,8 +250,14 @@ impl Repairer {
                 continue;
             }
             match look {
+                Ok(Look::Postponed) if self.postponed.len() < LOST_MAX => {
+                    self.postponed.insert(queued.blob)
+                }
+                _ => self.postponed.remove(&queued.blob),
+            };
+            match look {
                 Ok(Look::Done) => self.forget(queued.blob),
-                Ok(Look::Wait) => {
+                Ok(Look::Wait | Look::Postponed) => {
                     self.found(queued.blob);
                     self.queue.rest(queued.blob, self.monotonic());
                 }
@@ -306,10 +329,8 @@ impl Repairer {
 
     fn wait_for_reencode(&mut self, job: Job) {
         let known = self.reencodes.iter().any(|other| other.id() == job.id());
-        let asked = job.blob.location.asked;
-        if !self.engine.may_reencode(asked, |drive| self.now.states.get(&drive).copied()) {
-            self.queue.rest(job.id(), self.monotonic());
-        } else if !known && self.reencodes.len() < REENCODES_MAX {
+        self.found(job.id());
+        if !known && self.reencodes.len() < REENCODES_MAX {
             self.reencodes.push_back(job);
         }
     }

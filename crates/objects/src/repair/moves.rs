@@ -15,7 +15,8 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
 use blobs::Topology;
-use placement::{Drive, DriveRole, DriveTier, Layout};
+use erasure::Geometry;
+use placement::{Drive, DriveRole, DriveTier};
 use types::DriveId;
 
 use crate::schema::BlobLocation;
@@ -29,12 +30,12 @@ const ANSWERS_MAX: usize = 1 << 16;
 pub(super) struct Balance {
     topology: Arc<Topology>,
     /// The same, but that drives on which somebody works keep their share: it is theirs again soon.
-    layout: Layout,
+    enabled: Topology,
     drives: HashMap<DriveId, Drive>,
     /// Drives whose copies count as lost: nothing is wanted there.
     out: Arc<HashSet<DriveId>>,
-    /// By placement group, number of copies and tier.
-    answers: HashMap<(u32, usize, DriveTier), Arc<[DriveId]>>,
+    /// By placement group, geometry and tier.
+    answers: HashMap<(u32, Geometry, DriveTier), Arc<[DriveId]>>,
     loads: HashMap<DriveId, Load>,
 }
 
@@ -55,7 +56,7 @@ pub(super) struct Moves {
     /// Copies that should move and cannot now: no drive takes them.
     pub(super) stuck: usize,
     /// It is to be cut anew: there are fewer drives than it has shards, and one is to leave; or it has too few shards, and
-    /// need not: see [`Balance::is_short`].
+    /// need not: see [`Balance::is_short`]; or no move lets it survive a machine or zone.
     pub(super) is_recut: bool,
 }
 
@@ -66,7 +67,8 @@ impl Balance {
         let mut layout = topology.layout.clone();
         let disabled = layout.drives.iter_mut().filter(|drive| drive.state == DriveRole::Disabled);
         disabled.for_each(|drive| drive.state = DriveRole::Active);
-        Self { topology, layout, drives, out, answers: HashMap::new(), loads: HashMap::new() }
+        let enabled = Topology::new(layout, topology.geometry);
+        Self { topology, enabled, drives, out, answers: HashMap::new(), loads: HashMap::new() }
     }
 
     /// Takes note of a blob.
@@ -110,14 +112,28 @@ impl Balance {
     /// Whether each copy is where placement wants one, and nothing else is wanted of the blob.
     pub(super) fn is_in_place(&mut self, blob: &BlobLocation) -> bool {
         let wanted = self.wanted(blob);
-        !self.is_short(blob) && blob.copies.iter().all(|copy| wanted.contains(&copy.drive))
+        !self.is_urgent(blob) && blob.copies.iter().all(|copy| wanted.contains(&copy.drive))
+    }
+
+    /// Whether more than balance is at stake: the blob must leave a drive, or could be safer.
+    pub(super) fn is_urgent(&self, blob: &BlobLocation) -> bool {
+        self.is_short(blob) || blob.is_exposed(&self.topology) || !self.leaving(blob).is_empty()
+    }
+
+    /// The shards on draining drives.
+    pub(super) fn leaving(&self, blob: &BlobLocation) -> Vec<u8> {
+        blob.copies
+            .iter()
+            .filter(|copy| self.is_draining(copy.drive))
+            .map(|copy| copy.index)
+            .collect()
     }
 
     /// What is to be done about a blob that lacks nothing; `takes` says whether a drive takes copies now. The moves count
     /// as done: see [`Self::undo`].
     pub(super) fn moves(&mut self, blob: &BlobLocation, takes: impl Fn(DriveId) -> bool) -> Moves {
         let (wanted, bytes) = (self.wanted(blob), blob.shard_bytes() as i64);
-        let mut drives: Vec<DriveId> = blob.copies.iter().map(|copy| copy.drive).collect();
+        let mut drives = blob.copy_drives();
         let mut moves = Moves::default();
         while let Some(step) = self.next_step(blob, &drives, &wanted, &takes) {
             let Some(copy) = blob.copies.get(step.at) else { break };
@@ -130,10 +146,13 @@ impl Balance {
         let is_due = |to: DriveId| self.lacks(to) || self.distance(blob, to) < farthest;
         let waits = |to: &&DriveId| !drives.contains(to) && is_due(**to) && !takes(**to);
         let is_short = self.is_short(blob);
-        moves.stuck = leaving + wanted.iter().filter(waits).count() + usize::from(is_short);
+        let is_exposed = self.topology.is_exposed(blob.asked, blob.geometry, &drives);
+        moves.stuck =
+            leaving + wanted.iter().filter(waits).count() + usize::from(is_short || is_exposed);
         let has_room = || self.topology.layout.room(&takes) > blob.geometry.total();
-        moves.is_recut =
-            (is_short && has_room()) || (leaving > 0 && wanted.len() < blob.copies.len());
+        moves.is_recut = (is_short && has_room())
+            || (leaving > 0 && wanted.len() < blob.copies.len())
+            || self.topology.is_misshapen(blob.asked, blob.geometry, &drives);
         moves
     }
 
@@ -157,6 +176,14 @@ impl Balance {
         }
     }
 
+    /// Counts these moves as done.
+    pub(super) fn apply(&mut self, blob: &BlobLocation, shards: &[(u8, DriveId)]) {
+        for (index, to) in shards {
+            let from = blob.copies.iter().filter(|copy| copy.index == *index);
+            from.for_each(|from| self.shift(from.drive, *to, blob.shard_bytes() as i64));
+        }
+    }
+
     /// The most useful move that is justified.
     fn next_step(
         &self,
@@ -165,29 +192,31 @@ impl Balance {
         wanted: &[DriveId],
         takes: &impl Fn(DriveId) -> bool,
     ) -> Option<Step> {
-        let (best, bytes) = (self.exposure(wanted), blob.shard_bytes() as i64);
+        let (best, bytes) = (self.exposure(blob, wanted), blob.shard_bytes() as i64);
         let is_free = |drive: &DriveId| !drives.contains(drive) && takes(*drive);
         let free: Vec<DriveId> = wanted.iter().copied().filter(is_free).collect();
         let leaving = drives.iter().any(|drive| self.is_draining(*drive));
-        let spare = match free.is_empty() && leaving {
+        let now = self.exposure(blob, drives).beyond(best);
+        let spare = match free.is_empty() && (leaving || now.excess > 0) {
             true => self.topology.layout.active().map(|drive| drive.id).filter(is_free).collect(),
             false => Vec::new(),
         };
-        let now = self.exposure(drives).beyond(best);
         let mut steps = Vec::new();
         for (at, from) in drives.iter().enumerate() {
             let is_lost = self.out.contains(from) || !self.drives.contains_key(from);
-            if wanted.contains(from) || is_lost {
+            let has_moved = blob.copies.get(at).is_none_or(|copy| copy.drive != *from);
+            if wanted.contains(from) || is_lost || has_moved {
                 continue;
             }
             let leaves = self.is_draining(*from);
-            for &to in if leaves && free.is_empty() { &spare } else { &free } {
+            for &to in if free.is_empty() { &spare } else { &free } {
                 let after = drives.iter().map(|drive| if drive == from { to } else { *drive });
-                let exposure = self.exposure(&after.collect::<Vec<_>>()).beyond(best);
+                let exposure = self.exposure(blob, &after.collect::<Vec<_>>()).beyond(best);
                 let gain = self.surplus_of(*from) - self.surplus_of(to);
                 let farther = self.distance(blob, to) - self.distance(blob, *from);
                 let balances = farther == 0 && self.lacks(to) && gain > bytes;
-                if leaves || exposure < now || (exposure == now && (farther < 0 || balances)) {
+                let improves = exposure < now || (exposure == now && (farther < 0 || balances));
+                if leaves || exposure.excess < now.excess || (improves && !free.is_empty()) {
                     steps.push(Step { at, to, leaves, exposure, farther, gain });
                 }
             }
@@ -198,26 +227,27 @@ impl Balance {
     }
 
     fn wanted(&mut self, blob: &BlobLocation) -> Arc<[DriveId]> {
-        let layout = &self.layout;
-        let question @ (group, count, tier) =
-            (layout.group_of(blob.id), blob.geometry.total(), blob.asked.tier);
+        let question @ (group, geometry, tier) =
+            (self.enabled.layout.group_of(blob.id), blob.geometry, blob.asked.tier);
         if let Some(answer) = self.answers.get(&question) {
             return answer.clone();
         }
-        let answer = layout.place_group(group, count, tier, |drive| !self.out.contains(&drive));
+        let answer = self.enabled.place(group, geometry, tier, |drive| !self.out.contains(&drive));
         if self.answers.len() >= ANSWERS_MAX {
             self.answers.clear();
         }
         self.answers.entry(question).or_insert(answer.into()).clone()
     }
 
-    fn exposure(&self, drives: &[DriveId]) -> Exposure {
+    fn exposure(&self, blob: &BlobLocation, drives: &[DriveId]) -> Exposure {
+        let excess = self.topology.excess(blob.geometry, drives);
         let drives: Vec<&Drive> = drives.iter().filter_map(|id| self.drives.get(id)).collect();
         let most = |is_beside: fn(&Drive, &Drive) -> bool| {
             let beside = |one: &&Drive| drives.iter().filter(|other| is_beside(one, other)).count();
             drives.iter().map(beside).max().unwrap_or(0)
         };
         Exposure {
+            excess,
             node: most(|one, other| one.node == other.node),
             zone: most(|one, other| one.zone == other.zone),
         }
@@ -263,6 +293,8 @@ struct Step {
 /// How many copies of a blob may be lost at one blow: with a node, and with a zone.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Exposure {
+    /// See [`Topology::excess`]. Unlike the maxima, it falls with each move out of one of several crowded domains.
+    excess: usize,
     node: usize,
     zone: usize,
 }
@@ -272,7 +304,7 @@ impl Exposure {
     fn beyond(self, best: Self) -> Self {
         let (node, zone) =
             (self.node.saturating_sub(best.node), self.zone.saturating_sub(best.zone));
-        Self { node, zone }
+        Self { node, zone, ..self }
     }
 }
 
@@ -280,7 +312,7 @@ impl Exposure {
 mod tests {
     use std::collections::BTreeSet;
 
-    use erasure::{Geometry, Matrix};
+    use erasure::Matrix;
     use placement::Layout;
     use types::{BlobId, CopyId, NodeId, SessionId};
 
@@ -339,7 +371,7 @@ mod tests {
 
     /// Does all moves; the bytes that moved, and those that were announced.
     fn rebalance(blobs: &mut [BlobLocation], layout: &Layout) -> (u64, u64) {
-        let topology = Topology { layout: layout.clone(), geometry: blobs[0].geometry };
+        let topology = Topology::new(layout.clone(), blobs[0].geometry);
         let mut balance = Balance::new(Arc::new(topology), Arc::default());
         blobs.iter().for_each(|blob| balance.weigh(blob));
         let (mut moved, announced) = (0, balance.bytes_to_move());
@@ -458,7 +490,7 @@ mod tests {
         let leaving = |drive: &mut Drive| drive.state = DriveRole::Draining;
         let drained = all.with_change(DriveId::new(3), leaving).expect("there");
         let too_wide = &blobs(&all, "3+2")[0];
-        let topology = Topology { layout: drained.clone(), geometry: too_wide.geometry };
+        let topology = Topology::new(drained.clone(), too_wide.geometry);
         let mut balance = Balance::new(Arc::new(topology), Arc::default());
         let expected = Moves { shards: vec![], stuck: 1, is_recut: true };
         assert_eq!(balance.moves(too_wide, |_| true), expected);
@@ -488,7 +520,7 @@ mod tests {
         {
             let blob = &blobs(&layout, was)[0];
             let geometry = is.parse().expect("a geometry");
-            let topology = Topology { layout: layout.clone(), geometry };
+            let topology = Topology::new(layout.clone(), geometry);
             let mut balance = Balance::new(Arc::new(topology), Arc::default());
             assert_eq!(balance.is_in_place(blob), !is_recut, "{was} {is}");
             assert_eq!(balance.moves(blob, |_| true).is_recut, is_recut, "{was} {is}");
@@ -499,7 +531,7 @@ mod tests {
     #[test]
     fn what_has_fewer_shards_than_were_asked_for_is_cut_anew_when_there_is_room() {
         let layout = layout((1..=4).map(|id| drive(id, id, 10)));
-        let topology = Topology { layout: layout.clone(), geometry: Geometry::default_for(4) };
+        let topology = Topology::new(layout.clone(), Geometry::default_for(4));
         let mut balance = Balance::new(Arc::new(topology), Arc::default());
         for (was, asked, is_recut) in
             [("1+2", "2+2", true), ("2+2", "2+2", false), ("2+2", "8+2", false)]

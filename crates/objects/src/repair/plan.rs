@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use net::DriveState;
-use placement::{DriveRole, Layout};
+use placement::{DriveRole, FailureDomains, Layout};
 use types::{CopyId, DriveId, NodeId};
 
 use crate::schema::repair::Fault;
@@ -57,13 +57,13 @@ impl Plan {
 
 impl Drives<'_> {
     /// Whether a new copy may be put on this drive.
-    fn takes(&self, drive: DriveId) -> bool {
+    pub(super) fn takes(&self, drive: DriveId) -> bool {
         let is_active = self.layout.drive(drive).is_some_and(|d| d.state == DriveRole::Active);
         is_active && self.states.get(&drive) == Some(&DriveState::Up)
     }
 
     /// Whether the copies on this drive count as lost.
-    fn is_out(&self, drive: DriveId) -> bool {
+    pub(super) fn is_out(&self, drive: DriveId) -> bool {
         self.out.contains(&drive) || self.layout.drive(drive).is_none()
     }
 
@@ -143,12 +143,17 @@ fn place(
         }
     }
     let order = if homeless.is_empty() { Vec::new() } else { drives.in_order(blob) };
+    let levels = FailureDomains::of(drives.layout.staying());
+    let zone_limit =
+        FailureDomains::zone_limit(&levels, blob.geometry.total(), blob.geometry.parity());
+    let zone = |drive: DriveId| drives.layout.drive(drive).map(|drive| &drive.zone);
     for index in homeless {
+        let in_zone = |drive| held.iter().filter(|other| zone(**other) == zone(drive)).count();
         let on_node = |drive: DriveId| {
             held.iter().filter(|other| drives.node(**other) == drives.node(drive)).count()
         };
         let free = order.iter().filter(|drive| !held.contains(*drive));
-        match free.copied().min_by_key(|drive| on_node(*drive)) {
+        match free.copied().min_by_key(|drive| (in_zone(*drive) >= zone_limit, on_node(*drive))) {
             Some(drive) => {
                 held.insert(drive);
                 plan.make.push((index, drive));

@@ -75,6 +75,11 @@ impl Queue {
         }
     }
 
+    /// The blobs that could not be helped and were not due before `since`: a round drops the others or renews them.
+    pub(super) fn waiting(&self, since: Duration) -> impl Iterator<Item = &BlobId> {
+        self.resting.iter().filter(move |(_, rest)| rest.until > since).map(|(blob, _)| blob)
+    }
+
     /// This blob needs no rest any more.
     pub(super) fn forget(&mut self, blob: BlobId) {
         self.resting.remove(&blob);

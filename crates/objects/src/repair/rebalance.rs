@@ -8,6 +8,9 @@
 //! on there after a restart. Copies that could not move are looked after by another pass: when a drive returns, and once in
 //! a while.
 //!
+//! A pass also begins when a sweep or a repair sees a blob that does not survive a machine or zone although it could. Every
+//! start asks for a sweep, so this finds the blobs of older releases, too.
+//!
 //! A process may have a stale layout, so a drive's absence from the layout never proves that its copies are useless. Such
 //! copies are rebuilt elsewhere and committed as usual; the drive's own scrub later finds what could not be deleted there.
 
@@ -18,7 +21,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use kv::{Batch, Key};
-use net::DriveState;
+use net::{DriveState, DriveStatus};
 use parking_lot::Mutex;
 use placement::DriveRole;
 use runtime::{Gauge, Progress, Urgency, Worker};
@@ -26,6 +29,7 @@ use types::{BlobId, DriveId, Token};
 
 use super::moves::{Balance, Moves};
 use super::rebuild_blob::{Doubt, Mended, Ready};
+use super::retired::pack;
 use super::{Job, SMALL_AT_ONCE, SMALL_BYTES};
 use crate::engine::Engine;
 use crate::error::Failure;
@@ -39,10 +43,16 @@ const LOOK: Duration = Duration::from_secs(1);
 const PAGE: u64 = 2000;
 /// Where a pass is, is recorded at least this often.
 const SAVE_EVERY: Duration = Duration::from_secs(10);
-/// When another pass looks after copies that could not move.
+/// When another pass looks after copies that could not move: the pause doubles up to [`AGAIN`].
+const AGAIN_MIN: Duration = Duration::from_secs(4);
 const AGAIN: Duration = Duration::from_secs(60);
 /// It rests this many times as long as the last one took to go over the records.
 const REST: u32 = 10;
+
+/// Whether a drive can take `bytes` of optional work and still keep a fiftieth of its size for clients.
+pub fn has_spare_room(status: &DriveStatus, bytes: u64) -> bool {
+    status.state == DriveState::Up && status.room_bytes >= bytes + status.capacity_bytes / 50
+}
 
 /// Moves copies.
 pub(crate) struct Rebalancer {
@@ -52,6 +62,8 @@ pub(crate) struct Rebalancer {
     /// The epoch whose pass is over, and when there is another one all the same.
     over: Option<(u64, Duration)>,
     is_asked: bool,
+    /// The last pause between passes that left copies; zero if the last pass left none.
+    pause: Duration,
     bytes: u64,
     /// Bytes moved and to be moved, of the last pass.
     last: Option<(u64, u64)>,
@@ -71,7 +83,13 @@ struct Pass {
     least_parity: usize,
     /// There are others.
     has_short: bool,
-    states: HashMap<DriveId, DriveState>,
+    /// Exposed blobs that it has yet to reach.
+    exposed: u64,
+    /// Urgent blobs that it could not help.
+    blocked: u64,
+    /// Exposed blobs that only a hold keeps.
+    held: u64,
+    states: HashMap<DriveId, DriveStatus>,
     looked: Duration,
     saved: Duration,
     /// Time that it took to go over the records.
@@ -107,12 +125,13 @@ impl Engine {
     /// Whether anything would be missed without this drive: a blob that something refers to has a copy there. A drive that
     /// is to leave the layout is first made draining, and left there until this is false. A write that began under an
     /// older layout may make it true again until it ends. Blobs without references may still lie there: they never get
-    /// another one, and wait for collection alone. Goes over blob records up to the first that is needed.
+    /// another one, and count only while a hold keeps them. Goes over blob records up to the first that is needed.
     ///
     /// # Errors
     /// As the metadata store has them.
     pub async fn is_needed(&self, drive: DriveId) -> Result<bool, Failure> {
         let (mut homes, mut from) = (Homes::default(), None);
+        let keeps_retired = self.keeps_retired().await?;
         loop {
             let mut there = Vec::new();
             let mut look = |token, blob: BlobLocation| {
@@ -124,7 +143,7 @@ impl Engine {
             for (token, blob) in there {
                 // One whose bucket nobody knows counts.
                 let Some(home) = homes.find(self, token, &blob).await? else { return Ok(true) };
-                if self.is_referenced(home, Target::Blob(blob.id)).await? {
+                if keeps_retired || self.is_referenced(home, Target::Blob(blob.id)).await? {
                     return Ok(true);
                 }
             }
@@ -162,6 +181,7 @@ impl Rebalancer {
             pass: None,
             over: None,
             is_asked: false,
+            pause: Duration::ZERO,
             bytes: 0,
             last: None,
             doubts: Mutex::default(),
@@ -205,7 +225,13 @@ impl Rebalancer {
         let topology = engine.topology();
         // While the drive was offline, other tiers may have filled in for it.
         let is_asked = is_asked || by_repair || (has_returned && topology.layout.has_tiers());
+        // After a pass that left copies, the next one comes anyway.
+        let saw_exposed = upkeep.saw_exposed.swap(false, Ordering::AcqRel);
+        let is_asked = is_asked || (saw_exposed && self.pause.is_zero());
         let epoch = topology.layout.epoch;
+        if has_returned || self.over.is_some_and(|(over, _)| over != epoch) {
+            self.pause = Duration::ZERO;
+        }
         let is_resting = self.over.is_some_and(|(over, again)| over == epoch && now < again);
         if is_resting && !is_asked && !has_returned {
             return Ok(None);
@@ -216,6 +242,8 @@ impl Rebalancer {
         // Where others know of a later layout, this one says nothing any more.
         let is_old = record.epoch > epoch;
         if is_old || (is_over && !is_asked && record.left == 0 && !drains) {
+            // Another node may have finished what this one left.
+            (self.pause, upkeep.waits.lock().moves) = (Duration::ZERO, 0);
             self.over = Some((epoch, if is_old { now + LOOK } else { Duration::MAX }));
             return Ok(None);
         }
@@ -230,6 +258,9 @@ impl Rebalancer {
             record,
             least_parity: topology.geometry.parity(),
             has_short: false,
+            exposed: 0,
+            blocked: 0,
+            held: 0,
             balance: Balance::new(topology, out),
             stage: Stage::Weigh(None),
             waiting: VecDeque::new(),
@@ -253,17 +284,20 @@ impl Rebalancer {
 
     /// Does a piece of a pass. Whether there is more.
     async fn advance(&mut self, pass: &mut Pass) -> Result<bool, Failure> {
+        let began = self.now();
         if pass.waiting.is_empty() {
-            let began = self.now();
             match std::mem::replace(&mut pass.stage, Stage::End) {
                 Stage::Weigh(from) => self.weigh(pass, from).await?,
                 Stage::Move(from) => self.find(pass, from).await?,
                 Stage::End => return Ok(false),
             }
-            pass.reading += self.now().saturating_sub(began);
         } else {
             self.move_some(pass).await?;
         }
+        if !pass.has_moved {
+            pass.reading += self.now().saturating_sub(began);
+        }
+        self.engine.inner.upkeep.waits.lock().exposed = pass.exposed;
         if !matches!(pass.stage, Stage::Weigh(_)) {
             *self.engine.inner.upkeep.draining.lock() = pass.balance.draining();
         }
@@ -276,9 +310,13 @@ impl Rebalancer {
     /// Adds up what is where, and what is wanted where, for a page of blobs.
     async fn weigh(&self, pass: &mut Pass, from: Option<Key>) -> Result<(), Failure> {
         let _turn = self.engine.inner.throttle.turn(Urgency::Upkeep).await;
+        let topology = self.engine.topology();
         let mut weigh = |_, blob: BlobLocation| {
             pass.balance.weigh(&blob);
-            match pass.balance.is_short(&blob) {
+            pass.exposed += u64::from(blob.is_exposed(&topology));
+            let is_misshapen =
+                topology.is_misshapen(blob.asked, blob.geometry, &blob.copy_drives());
+            match is_misshapen || pass.balance.is_short(&blob) {
                 true => pass.has_short = true,
                 false => pass.least_parity = pass.least_parity.min(blob.geometry.parity()),
             }
@@ -299,11 +337,11 @@ impl Rebalancer {
         self.look_at_drives(pass).await;
         let _turn = self.engine.inner.throttle.turn(Urgency::Upkeep).await;
         let Pass { balance, states, waiting, record, .. } = pass;
-        let takes = |drive| states.get(&drive) == Some(&DriveState::Up);
+        let takes = |drive| is_up(states, drive);
         let mut look = |token, blob: BlobLocation| {
             if !balance.is_in_place(&blob) {
                 let moves = balance.moves(&blob, takes);
-                if moves.is_recut || !moves.shards.is_empty() {
+                if balance.is_urgent(&blob) || !moves.shards.is_empty() {
                     waiting.push_back(Task { token, blob, moves });
                 } else {
                     record.left += moves.stuck as u64;
@@ -322,22 +360,20 @@ impl Rebalancer {
     }
 
     /// How the drives are that may take copies.
-    async fn takers(&self) -> HashMap<DriveId, DriveState> {
-        let (mut states, topology) = (self.engine.drive_states().await, self.engine.topology());
-        states.retain(|drive, _| {
-            let drive = topology.layout.drive(*drive);
-            drive.is_some_and(|drive| drive.state == DriveRole::Active)
-        });
-        states
+    async fn takers(&self) -> HashMap<DriveId, DriveStatus> {
+        let statuses = self.engine.drive_statuses().await.into_iter();
+        let active = statuses.filter(|(drive, _)| drive.state == DriveRole::Active);
+        active.map(|(drive, status)| (drive.id, status)).collect()
     }
 
     /// Moves what waits: some small blobs together, or a large one.
     async fn move_some(&mut self, pass: &mut Pass) -> Result<(), Failure> {
         let is_small = |task: &&Task| task.blob.len <= SMALL_BYTES && !task.moves.is_recut;
         let small = pass.waiting.iter().take(SMALL_AT_ONCE).take_while(is_small).count();
-        let tasks: Vec<Task> = pass.waiting.drain(..small.max(1)).collect();
+        let mut tasks: Vec<Task> = pass.waiting.drain(..small.max(1)).collect();
         let mut ready = Vec::with_capacity(tasks.len());
-        for task in &tasks {
+        self.look_at_drives(pass).await;
+        for task in &mut tasks {
             ready.push(self.prepare(pass, task).await?);
         }
         let (tasks, jobs): (Vec<&Task>, Vec<Job>) =
@@ -350,7 +386,12 @@ impl Rebalancer {
         for (task, mended) in tasks.into_iter().zip(mended) {
             match mended {
                 Ok(Mended::Yes { bytes, .. }) => self.note_moved(pass, task, bytes),
-                Ok(Mended::Again | Mended::No | Mended::Lost) => pass.keep(task),
+                Ok(Mended::Again | Mended::Lost) => pass.keep(task),
+                Ok(Mended::No) => {
+                    pass.blocked +=
+                        u64::from(task.moves.stuck == 0 && pass.balance.is_urgent(&task.blob));
+                    pass.keep(task);
+                }
                 Err(failure) => failed = Err(failure),
             }
         }
@@ -358,28 +399,68 @@ impl Rebalancer {
     }
 
     /// What is to be done for a task now. `None`: it is done, or left for another pass.
-    async fn prepare(&mut self, pass: &mut Pass, task: &Task) -> Result<Option<Job>, Failure> {
-        let (engine, blob) = (self.engine.clone(), &task.blob);
-        let Some(home) = self.homes.find(&engine, task.token, blob).await? else {
+    async fn prepare(&mut self, pass: &mut Pass, task: &mut Task) -> Result<Option<Job>, Failure> {
+        let engine = self.engine.clone();
+        let Some(home) = self.homes.find(&engine, task.token, &task.blob).await? else {
             pass.keep(task);
             return Ok(None);
         };
-        pass.record.left += task.moves.stuck as u64;
-        if task.moves.is_recut && engine.reencode(home, blob.id).await? {
-            pass.record.left -= task.moves.stuck as u64;
-            pass.balance.recut(blob);
-            self.note_moved(pass, task, blob.shard_bytes() * blob.copies.len() as u64);
-            return Ok(None);
+        let is_exposed = task.blob.is_exposed(&engine.topology());
+        pass.exposed = pass.exposed.saturating_sub(is_exposed.into());
+        if task.moves.stuck > 0 && pass.balance.is_urgent(&task.blob) {
+            let blob = &task.blob;
+            if self.may_recut(pass, task) && engine.reencode(home, blob.id).await? {
+                self.note_moved(pass, task, blob.shard_bytes() * blob.copies.len() as u64);
+                self.retire(pass, task).await?;
+            } else if !engine.has_owner(home, blob).await? {
+                self.retire(pass, task).await?;
+            }
+            pass.blocked += u64::from(task.moves.stuck > 0);
         }
+        pass.record.left += task.moves.stuck as u64;
         if task.moves.shards.is_empty() {
             return Ok(None);
         }
-        match engine.ready_to_move(home, blob, &task.moves.shards).await? {
+        match engine.ready_to_move(home, &task.blob, &task.moves.shards).await? {
             Ready::Now(job) => return Ok(Some(*job)),
             Ready::Later => pass.keep(task),
             Ready::Gone => {}
         }
         Ok(None)
+    }
+
+    /// A blob that is only exposed waits until the wanted geometry can be written without filling the drives.
+    fn may_recut(&self, pass: &Pass, Task { blob, moves, .. }: &Task) -> bool {
+        let topology = self.engine.topology();
+        let wanted = topology.wanted(blob.asked);
+        let bytes = blob.len / wanted.data() as u64;
+        let has_room = |drive| pass.states.get(&drive).is_some_and(|it| has_spare_room(it, bytes));
+        let is_due = pass.balance.is_short(blob) || !pass.balance.leaving(blob).is_empty();
+        let fits = || {
+            let group = topology.layout.group_of(blob.id);
+            let drives = topology.place(group, wanted, blob.asked.tier, has_room);
+            drives.len() == wanted.total() && topology.excess(wanted, &drives) == 0
+        };
+        moves.is_recut && (is_due || fits())
+    }
+
+    /// Plans again for a blob without owners: its shards only leave draining drives, and only for a backup.
+    async fn retire(
+        &self,
+        pass: &mut Pass,
+        Task { blob, moves, .. }: &mut Task,
+    ) -> Result<(), Failure> {
+        pass.balance.undo(blob, &std::mem::take(moves).shards);
+        if !self.engine.keeps_retired().await? {
+            pass.balance.recut(blob);
+            return Ok(());
+        }
+        let (topology, leaving) = (self.engine.topology(), pass.balance.leaving(blob));
+        moves.shards = pack(blob, &leaving, &topology.layout, |drive| is_up(&pass.states, drive));
+        moves.stuck = leaving.len() - moves.shards.len();
+        pass.balance.apply(blob, &moves.shards);
+        pass.held += 1;
+        Ok(())
     }
 
     fn note_moved(&mut self, pass: &mut Pass, task: &Task, bytes: u64) {
@@ -419,7 +500,12 @@ impl Rebalancer {
             );
         }
         let now = self.now();
-        let rest = AGAIN.max(pass.reading * REST);
+        self.pause =
+            if left == 0 { Duration::ZERO } else { (self.pause * 2).clamp(AGAIN_MIN, AGAIN) };
+        let rest = if left == 0 { AGAIN } else { self.pause }.max(pass.reading * REST);
+        let mut waits = self.engine.inner.upkeep.waits.lock();
+        (waits.moves, waits.exposed) = (pass.blocked, 0);
+        waits.held = (pass.held > 0).then(|| (pass.held, self.engine.now()));
         // Whether there is cause for another is looked up then.
         self.over = Some((epoch, now + rest));
         self.last = Some(pass.round());
@@ -448,6 +534,10 @@ impl Engine {
         let is_now = record.ended_at_ms.is_some() && record.epoch == self.topology().layout.epoch;
         Ok(record.least_parity.filter(|_| is_now))
     }
+}
+
+fn is_up(states: &HashMap<DriveId, DriveStatus>, drive: DriveId) -> bool {
+    states.get(&drive).is_some_and(|status| status.state == DriveState::Up)
 }
 
 impl Pass {

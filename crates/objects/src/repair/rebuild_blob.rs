@@ -18,12 +18,14 @@ use types::{BlobId, CopyId, DriveId, Revision};
 use super::file::{self, Finding, Stored, replace_tasks, task_for};
 use super::plan::{Drives, Plan, Seen, plan};
 use super::queue::Queued;
+use super::retired::pack;
 use crate::commit::Verdict;
 use crate::damage;
 use crate::engine::Engine;
 use crate::error::{Failure, ReadError};
 use crate::ledger::Ledger;
 use crate::schema::blob::{self, Blob};
+use crate::schema::reference::Target;
 use crate::schema::repair::{Fault, Missed, Reason};
 use crate::schema::{BlobLocation, CopyPlace, Home, Record as _};
 
@@ -49,11 +51,13 @@ pub(super) enum Look {
     Done,
     /// It cannot be helped now; a drive may come back.
     Wait,
+    /// Re-encoding would make it no safer, so a new drive has some time to come.
+    Postponed,
     /// It cannot be helped, whatever drive of the layout comes back.
     Lost(Box<Job>),
     /// Shards are to be made.
     Mend(Box<Job>),
-    /// All is whole, but the blob is to be encoded again.
+    /// The blob is to be encoded again, and enough drives are up for that.
     Reencode(Box<Job>),
 }
 
@@ -147,19 +151,63 @@ impl Engine {
         let needed = job.blob.location.geometry.data();
         let plan = &job.plan;
         if plan.is_whole() {
-            return self.settled(job).await;
+            return self.settled(job, &drives).await;
         }
         Ok(match plan.readable >= needed {
-            true if plan.make.is_empty() => Look::Wait,
+            true if plan.make.is_empty() => self.without_free_drive(job, &seen, &drives).await?,
             true => Look::Mend(job),
             false if plan.readable + plan.away >= needed => Look::Wait,
-            false => Look::Lost(job),
+            false if self.is_referenced(*home, Target::Blob(*blob)).await? => Look::Lost(job),
+            false => {
+                tracing::warn!(%blob, "a blob that no object uses is lost: an older backup may need it");
+                self.remove_tasks(&job).await?;
+                Look::Done
+            }
+        })
+    }
+
+    /// Decides about a readable blob whose missing shards have no drive. It waits, unless the layout is too small for it.
+    async fn without_free_drive(
+        &self,
+        mut job: Box<Job>,
+        seen: &[(CopyPlace, Seen)],
+        drives: &Drives<'_>,
+    ) -> Result<Look, Failure> {
+        let (topology, blob) = (self.topology(), &job.blob.location);
+        if !topology.is_too_wide(blob.geometry) {
+            return Ok(Look::Wait);
+        }
+        let takes = |drive| drives.takes(drive);
+        if !self.has_owner(job.home, blob).await? {
+            let mut lost = job.plan.wait.clone();
+            for (place, seen) in seen.iter().filter(|(place, _)| !drives.is_out(place.drive)) {
+                lost.retain(|index| (*index, *seen) != (place.index, Seen::Away));
+            }
+            job.plan.make = pack(blob, &lost, drives.layout, takes);
+            let is_useful = !job.plan.make.is_empty() && self.keeps_retired().await?;
+            return Ok(if is_useful { Look::Mend(job) } else { Look::Wait });
+        }
+        let margin = blob.geometry.parity().checked_sub(job.plan.wait.len());
+        // A wrong clock only changes how long a new drive is awaited.
+        let age =
+            |stored: &Stored| Duration::from_millis(self.now().0.abs_diff(stored.task.filed_at.0));
+        let is_recent = job.tasks.iter().all(|stored| age(stored) < self.inner.options.out_after);
+        Ok(match topology.writable(blob.asked, takes) {
+            Some(new) if Some(new.parity()) > margin => Look::Reencode(job),
+            new if new != Some(topology.wanted(blob.asked)) => Look::Wait,
+            _ if is_recent => Look::Postponed,
+            _ => Look::Reencode(job),
         })
     }
 
     /// Nothing is wrong with the shards: the tasks go, but for the wish for another geometry.
-    async fn settled(&self, job: Box<Job>) -> Result<Look, Failure> {
-        if job.reason_left(&self.inner.blobs).is_none() {
+    async fn settled(&self, job: Box<Job>, drives: &Drives<'_>) -> Result<Look, Failure> {
+        let (topology, blob) = (self.topology(), &job.blob.location);
+        // A hold may keep a blob without owners for weeks.
+        if job.reason_left(&self.inner.blobs).is_none()
+            || (!self.has_owner(job.home, blob).await? && self.keeps_retired().await?)
+        {
+            self.note_spread(blob);
             self.remove_tasks(&job).await?;
             let mut named = job.tasks.iter().flat_map(|stored| &stored.task.copies);
             // Reads that find corrupt what the disk has whole would file it again at once, again and again.
@@ -168,7 +216,12 @@ impl Engine {
             }
             return Ok(Look::Done);
         }
-        Ok(Look::Reencode(job))
+        let writable = topology.writable(blob.asked, |drive| drives.takes(drive));
+        Ok(if writable == Some(topology.wanted(blob.asked)) {
+            Look::Reencode(job)
+        } else {
+            Look::Wait
+        })
     }
 
     /// Removes the tasks of a blob, unless they have changed: then they are looked at again.
@@ -376,10 +429,11 @@ impl Engine {
     ) -> Result<Mended, Failure> {
         let mut tasks = job.tasks.clone();
         for _ in 0..COMMITS_MAX {
-            let (ledger, whole) = self.batch(job, &tasks, made.copies());
+            let (ledger, location, whole) = self.batch(job, &tasks, made.copies());
             made.release();
             match self.commit_once(ledger.finish()).await {
                 Ok(Verdict::Committed(_)) => {
+                    self.note_spread(&location);
                     let bytes = job.blob.location.shard_bytes() * made.copies().len() as u64;
                     return Ok(Mended::Yes { bytes, whole });
                 }
@@ -413,9 +467,14 @@ impl Engine {
         self.inner.blobs.remove(blob, made.copies()).await;
     }
 
-    /// The batch that puts new copies in their places, its first guard the blob's record; and whether nothing is
-    /// left to do then.
-    fn batch(&self, job: &Job, tasks: &[Stored], new: &[ShardCopy]) -> (Ledger, bool) {
+    /// The batch that puts new copies in their places, its first guard the blob's record; the new location; and
+    /// whether nothing is left to do then.
+    fn batch(
+        &self,
+        job: &Job,
+        tasks: &[Stored],
+        new: &[ShardCopy],
+    ) -> (Ledger, BlobLocation, bool) {
         let mut location = job.blob.location.clone();
         let is_replaced = |place: &CopyPlace| new.iter().any(|copy| copy.index == place.index);
         let replaced = location.copies.iter().copied().filter(is_replaced).collect();
@@ -443,7 +502,7 @@ impl Engine {
         let whole = task.missed.is_empty();
         let left = (!whole || small.is_some()).then_some((margin, &task));
         replace_tasks(&mut ledger, job.home, job.id(), tasks, left);
-        (ledger, whole)
+        (ledger, location, whole)
     }
 
     /// Puts the task of a blob that cannot be made whole in front of all others.

@@ -109,6 +109,16 @@ fn geometry(data: u32, parity: u32) -> Option<Geometry> {
 }
 
 impl BlobLocation {
+    /// The drive of each copy.
+    pub(crate) fn copy_drives(&self) -> Vec<DriveId> {
+        self.copies.iter().map(|copy| copy.drive).collect()
+    }
+
+    /// Whether a move or a re-encoding would let it survive a machine or zone.
+    pub(crate) fn is_exposed(&self, topology: &blobs::Topology) -> bool {
+        topology.is_exposed(self.asked, self.geometry, &self.copy_drives())
+    }
+
     pub(crate) fn to_wire(&self) -> Wire {
         let (asked_data, asked_parity, asked_tier) = asked_to_numbers(self.asked);
         Wire {

@@ -122,6 +122,7 @@ impl Sweep {
         let mut note = |token, location| blobs.push((token, location));
         let next = engine.visit_blobs(round.from.as_ref(), self.size.get(), &mut note).await?;
         let count = blobs.len();
+        blobs.iter().for_each(|(_, blob)| engine.note_spread(blob));
         let Looked { losses, silent, error } = engine.losses(blobs, PATIENCE).await;
         silent.into_iter().for_each(|drive| round.refills.lacks(drive));
         self.size.took(self.now().saturating_sub(began));

@@ -32,6 +32,7 @@ mod scrub;
 mod sealed_upkeep;
 mod sealing;
 mod sharing;
+mod spreading;
 mod support;
 mod tiers;
 mod transitions;

@@ -47,9 +47,6 @@ timeoutSeconds: 5
 {{- if and (lt $pods $running) (ne $pods (int .Values.drainedTo)) -}}
 {{- fail (printf "this would lower replicas from %d to %d and take their data offline: set replicas=%d, or drain and remove those nodes first and set drainedTo=%d" $running $pods $running $pods) -}}
 {{- end -}}
-{{- if and (has $pods (list 3 4)) (gt (int .Values.drives.count) 2) (not .Values.drives.customGeometry) -}}
-{{- fail "with 3 or 4 pods of more than 2 drives, the default geometry does not tolerate the loss of a pod: use 5 pods or fewer drives, or set drives.customGeometry and run `undercroft class set STANDARD 6+3` before you store data" -}}
-{{- end -}}
 {{- if and .Values.serviceMonitor.enabled .Values.tls.existingSecret (not .Values.serviceMonitor.tlsConfig) -}}
 {{- fail "Prometheus cannot verify the pods' certificate by their addresses: set serviceMonitor.tlsConfig.serverName" -}}
 {{- end -}}

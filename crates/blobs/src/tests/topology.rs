@@ -1,0 +1,98 @@
+//! Default geometries and placements against the loss of each machine and zone.
+
+use std::collections::BTreeMap;
+
+use erasure::Geometry;
+use placement::{DomainKind, Drive, DriveRole, DriveTier, Layout};
+use runtime::{Entropy as _, SimEntropy};
+use types::{DriveId, NodeId};
+
+use crate::{BlobSpec, Topology, default_geometry};
+
+/// Each machine is its zone and its number of drives.
+fn topology(machines: impl IntoIterator<Item = (u64, u64)>) -> Topology {
+    let mut layout = Layout::empty();
+    for (node, (zone, drives)) in (1..).zip(machines) {
+        layout.drives.extend((0..drives).map(|drive| Drive {
+            id: DriveId::new(node * 100 + drive),
+            node: NodeId::new(node),
+            zone: zone.to_string(),
+            tier: DriveTier::ALL[(node * drive % 3) as usize],
+            capacity_bytes: (1 + (node + drive) % 7) << 40,
+            state: DriveRole::Active,
+            path_hint: String::new(),
+        }));
+    }
+    let geometry = default_geometry(&layout);
+    Topology::new(layout, geometry)
+}
+
+/// The drives of each domain.
+fn domains(layout: &Layout, name: fn(&Drive) -> String) -> Vec<Vec<DriveId>> {
+    let mut all: BTreeMap<String, Vec<DriveId>> = BTreeMap::new();
+    layout.drives.iter().for_each(|drive| all.entry(name(drive)).or_default().push(drive.id));
+    all.into_values().collect()
+}
+
+fn survives(geometry: Geometry, drives: &[DriveId], domains: &[Vec<DriveId>]) -> bool {
+    let left = |lost: &Vec<DriveId>| drives.iter().filter(|drive| !lost.contains(drive)).count();
+    drives.len() == geometry.total() && domains.iter().all(|lost| left(lost) >= geometry.data())
+}
+
+#[test]
+fn the_default_geometry_follows_the_machines() {
+    for (machines, expected) in [
+        (&[12][..], "8+2"),
+        (&[4, 4], "6+2"),
+        (&[1, 1, 1], "2+1"),
+        (&[2, 1, 1], "2+1"),
+        (&[2, 2, 2], "4+2"),
+        (&[3, 3, 3], "6+3"),
+        (&[4, 4, 4], "6+3"),
+        (&[6, 1, 1], "2+2"),
+        (&[4, 4, 4, 4], "6+2"),
+        (&[6, 6, 6, 6, 6], "8+2"),
+    ] {
+        let found = topology(machines.iter().map(|drives| (0, *drives))).geometry;
+        assert_eq!(found.to_string(), expected, "{machines:?}");
+    }
+}
+
+#[test]
+fn every_write_survives_a_machine_and_a_zone_even_while_another_is_offline() {
+    for seed in 0..soak::size(200, 5000) {
+        let entropy = SimEntropy::new(seed);
+        let below = |end: u64| entropy.nonzero_u64() % end;
+        let zones = 1 + below(5);
+        let topology = topology((0..3 + below(7)).map(|_| (below(zones), 1 + below(6))));
+        let mut all = domains(&topology.layout, |drive| drive.zone.clone());
+        if all.len() < 3 {
+            all.clear();
+        }
+        all.extend(domains(&topology.layout, |drive| drive.node.to_string()));
+        let asked = BlobSpec::default();
+        assert_eq!(topology.writable(asked, |_| true), Some(topology.geometry), "seed {seed}");
+        for offline in all.iter().chain([&Vec::new()]) {
+            let up = |drive| !offline.contains(&drive);
+            let geometry = topology.writable(asked, up).expect("writes go on");
+            let drives = topology.place(below(1000) as u32, geometry, asked.tier, up);
+            assert!(survives(geometry, &drives, &all), "seed {seed}: {geometry} on {drives:?}");
+            assert!(!topology.is_exposed(asked, geometry, &drives), "seed {seed}");
+            // Only a narrower blob gets a repair task.
+            assert!(geometry == topology.geometry || geometry.total() < topology.geometry.total());
+        }
+    }
+}
+
+#[test]
+fn a_chosen_geometry_that_cannot_survive_a_zone_stays_and_survives_a_machine() {
+    let topology = topology([(0, 1); 8].into_iter().chain([(1, 4), (2, 4)]));
+    let geometry: Geometry = "8+2".parse().expect("a geometry");
+    let asked = BlobSpec { geometry: Some(geometry), ..BlobSpec::default() };
+    assert_eq!(topology.writable(asked, |_| true), Some(geometry));
+    assert_eq!(topology.fatal_domain(geometry), Some(DomainKind::Zone));
+    let drives = topology.place(0, geometry, asked.tier, |_| true);
+    assert!(survives(geometry, &drives, &domains(&topology.layout, |it| it.node.to_string())));
+    assert!(!topology.is_exposed(asked, geometry, &drives));
+    assert!(topology.is_exposed(BlobSpec::default(), geometry, &drives));
+}
