@@ -91,6 +91,7 @@ fn describe() {
         "Drives that may be lost now without losing data"
     );
     describe_counter!("undercroft_repair_operations_total", "Repair tasks filed");
+    describe_gauge!("undercroft_repair_waiting_blobs", "Blobs whose repair or move cannot proceed");
     describe_gauge!("undercroft_node_disk_usage_bytes", "Bytes of live shards, by node and drive");
     describe_gauge!(
         "undercroft_node_disk_capacity_bytes",

@@ -1,8 +1,8 @@
 //! Operations on storage classes.
 
 use erasure::InvalidGeometry;
-use objects::{ClassError, Failure};
-use placement::DriveTier;
+use objects::{ClassError, Engine, Failure};
+use placement::{DomainKind, DriveTier};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use types::{BucketName, ErrorKind, InvalidName, StorageClass};
@@ -56,6 +56,9 @@ pub struct ClassInfo {
     #[serde(default)]
     #[schemars(with = "String")]
     pub tier: DriveTier,
+    /// A warning if its objects do not survive the loss of a drive, machine or zone.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub note: Option<String>,
 }
 
 /// A bucket's default storage class.
@@ -150,6 +153,22 @@ impl Operation for SetBucketClass {
     }
 }
 
+/// Warns of a chosen geometry that does not survive what the default one does.
+pub(crate) fn geometry_warning(engine: &Engine, class: &objects::ClassInfo) -> Option<String> {
+    let (objects::ClassInfo { name, geometry, .. }, default) = (class, engine.geometry());
+    let domain = match engine.fatal_domain(*geometry) {
+        _ if class.follows_drives => return None,
+        _ if geometry.parity() == 0 && default.parity() > 0 => "drive",
+        Some(DomainKind::Machine) => "machine",
+        Some(DomainKind::Zone) => "zone",
+        None => return None,
+    };
+    Some(format!(
+        "objects of class {name} ({geometry}) do not survive the loss of one {domain}: new ones do after \
+         `undercroft class set {name} {default}`"
+    ))
+}
+
 async fn list(control: &Control) -> Result<Vec<ClassInfo>, ClassesError> {
     let classes = control.engine.storage_classes().await.map_err(ClassError::from)?;
     let classes = classes.into_iter().map(|class| ClassInfo {
@@ -157,6 +176,7 @@ async fn list(control: &Control) -> Result<Vec<ClassInfo>, ClassesError> {
         geometry: class.geometry.to_string(),
         follows_drives: class.follows_drives,
         tier: class.tier,
+        note: geometry_warning(&control.engine, &class),
     });
     Ok(classes.collect())
 }

@@ -25,6 +25,7 @@ mod operation;
 mod place;
 mod protocol;
 pub mod registry;
+pub mod repair_waits;
 pub mod rotations;
 pub mod sealing;
 pub mod socket;

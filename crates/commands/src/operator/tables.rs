@@ -27,6 +27,11 @@ const ROOT: &str = "(root)";
 pub(crate) trait Row: Serialize {
     /// The column headings and cells, the same columns for every value.
     fn cells(&self) -> Vec<(&'static str, String)>;
+
+    /// A warning to print below a list.
+    fn warning(&self) -> Option<&str> {
+        None
+    }
 }
 
 /// Implements [`Row`] with one column for each of the fields.
@@ -67,12 +72,26 @@ columns!(ChangedDrive: id, wanted);
 columns!(NewDrive: id, node, wanted, path);
 columns!(TokenInfo: id, label, expires_at_ms, used_by);
 columns!(RevokedToken: revoked);
-columns!(ClassInfo: name, geometry, follows_drives, tier);
 columns!(BucketClass: bucket, class);
 columns!(KmsKeyInfo: name, tenant, is_enabled, created_at_ms);
 columns!(RewrappedKeys: bucket_keys, wrapped_by);
 columns!(RotationInfo: of, state, began_at_ms);
 columns!(ClockStatus: now_ms, certain_ms, is_believed);
+
+impl Row for ClassInfo {
+    fn cells(&self) -> Vec<(&'static str, String)> {
+        vec![
+            ("name", cell(&self.name)),
+            ("geometry", cell(&self.geometry)),
+            ("follows_drives", cell(&self.follows_drives)),
+            ("tier", cell(&self.tier)),
+        ]
+    }
+
+    fn warning(&self) -> Option<&str> {
+        self.note.as_deref()
+    }
+}
 
 impl Row for ListedNode {
     fn cells(&self) -> Vec<(&'static str, String)> {
@@ -138,7 +157,10 @@ single_rows!(KmsKeyInfo, RewrappedKeys);
 
 impl<R: Row> Render for Vec<R> {
     fn render(&self, out: &mut String) -> fmt::Result {
-        table(self, out)
+        table(self, out)?;
+        self.iter()
+            .filter_map(Row::warning)
+            .try_for_each(|text| writeln!(out, "\nWarning: {text}."))
     }
 }
 
@@ -175,7 +197,15 @@ impl Render for ChangedNode {
 
 impl Render for ChangedDrive {
     fn render(&self, out: &mut String) -> fmt::Result {
-        row_with_note(self, self.note.as_deref(), out)
+        row_with_note(self, self.note.as_deref(), out)?;
+        if self.wanted.is_none() {
+            writeln!(
+                out,
+                "\nTake its directory out of --data; a start ignores it. To use this drive again, or a new disk in \
+                 its place, run `undercroft drive add DIR`."
+            )?;
+        }
+        Ok(())
     }
 }
 

@@ -49,6 +49,9 @@ pub struct NodeStatus {
     /// Bytes that are left on drives that are being emptied, as far as it knows.
     #[serde(default)]
     pub draining: BTreeMap<DriveId, u64>,
+    /// The blobs that its repair and rebalancing cannot help now.
+    #[serde(default)]
+    pub waits: objects::RepairWaits,
     /// The time that its clock shows; none from a node of the first release.
     #[serde(default)]
     now_ms: Option<UnixMillis>,
@@ -116,6 +119,7 @@ impl StatusServer {
             has_duty: self.duty.is_ours(),
             workers,
             draining: draining.filter_map(|(drive, left)| Some((drive, left?))).collect(),
+            waits: self.engine.repair_waits(),
             now_ms: Some(self.duty.clock.now()),
             smallest_margin: figures.smallest_margin.flatten(),
             unrecoverable: Some(figures.unrecoverable),

@@ -6,6 +6,7 @@ use std::time::Duration;
 use control::Control;
 use control::health::{HealthSource, ServerHealth, readiness};
 use control::metadata::ShardSearch;
+use control::repair_waits::RepairCheck;
 use host::keyring::Secrets;
 use host::metadata::Whereabouts;
 use objects::Engine;
@@ -25,6 +26,7 @@ pub(super) fn health_source(
     let keyring = secrets.files.clone();
     let health =
         ServerHealth::new(start.cluster, engine.clone(), whereabouts, workers, start.node, keyring);
+    health.add_check(RepairCheck::new(engine.clone(), start.node));
     Arc::new(health)
 }
 

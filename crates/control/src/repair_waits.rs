@@ -1,0 +1,111 @@
+//! Tells health why repair or rebalancing waits, and which chosen geometries do not survive a machine or zone.
+//!
+//! The node with the upkeep lease counts the blobs that wait. Each node names the obstacles from its own view of the
+//! drives.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use host::node::Node;
+use net::{DriveState, DriveStatus};
+use objects::{Engine, RepairWaits};
+use placement::{Drive, DriveRole};
+
+use crate::classes::geometry_warning;
+use crate::health::{Findings, HealthCheck};
+
+/// Shorter than a report waits, so that a silent peer does not make the findings late.
+const PEER_PATIENCE: Duration = Duration::from_millis(400);
+/// Drives that one sentence names.
+const NAMED_MAX: usize = 6;
+
+/// The health check of repair and rebalancing.
+pub struct RepairCheck {
+    engine: Engine,
+    /// Weak, because the node's listener holds the health source.
+    node: Weak<Node>,
+}
+
+impl RepairCheck {
+    /// `node` is absent on a machine without peers.
+    pub fn new(engine: Engine, node: Option<&Arc<Node>>) -> Self {
+        Self { engine, node: node.map(Arc::downgrade).unwrap_or_default() }
+    }
+
+    async fn waits_on_peer(&self) -> Option<RepairWaits> {
+        let statuses = self.node.upgrade()?.peer_statuses(PEER_PATIENCE).await;
+        statuses.into_values().find(|status| status.has_duty).map(|status| status.waits)
+    }
+
+    async fn backup_note(&self, waits: RepairWaits) -> Option<String> {
+        let (blobs, counted_at) = waits.held?;
+        let holds = self.engine.holds().await.ok()?;
+        holds.iter().any(|(_, hold)| hold.created_at_ms <= counted_at).then(|| {
+            format!(
+                "{blobs} blob(s) that only older backups need were cut for other drives, and survive fewer failures \
+                 than current objects: make a new backup with `undercroft meta backup`"
+            )
+        })
+    }
+}
+
+#[async_trait::async_trait]
+impl HealthCheck for RepairCheck {
+    async fn findings(&self) -> Option<Findings> {
+        let engine = &self.engine;
+        let (waits, classes) = tokio::join!(self.waits_on_peer(), engine.storage_classes());
+        let waits = waits.unwrap_or_else(|| engine.repair_waits());
+        let RepairWaits { repairs, postponed, moves, exposed, .. } = waits;
+        let mut found = Findings::default();
+        if repairs + moves > 0 {
+            let why = obstacles(&engine.drive_statuses().await);
+            let kinds = [(repairs, "repair"), (moves, "move or re-encoding")];
+            for (count, what) in kinds.into_iter().filter(|(count, _)| *count > 0) {
+                found.problems.push(format!("the {what} of {count} blob(s) waits: {why}"));
+            }
+        }
+        if postponed > 0 {
+            found.problems.push(format!(
+                "the repair of {postponed} blob(s) waits: they have more shards than there are drives. Add a drive \
+                 to keep their parity; otherwise they are re-encoded after --repair-after"
+            ));
+        }
+        if exposed > 0 && moves == 0 {
+            found.notes.push(format!(
+                "up to {exposed} blob(s) are being moved or re-encoded to survive the loss of a machine or zone"
+            ));
+        }
+        found.notes.extend(self.backup_note(waits).await);
+        found.notes.extend(classes.iter().flatten().filter_map(|it| geometry_warning(engine, it)));
+        found.gauges.push(("undercroft_repair_waiting_blobs", repairs + postponed + moves));
+        Some(found)
+    }
+}
+
+/// The drives that take no shards, and the remedy for each kind.
+fn obstacles(drives: &[(Drive, DriveStatus)]) -> String {
+    const OFFLINE: &str = "offline or failing. Bring them back, replace them (`undercroft drive replace ID`), add a \
+                           drive, or give them up (`undercroft drive remove ID --forced`)";
+    const FULL: &str = "short of space. Add a drive to their machines, or free space";
+    const DISABLED: &str = "disabled. Enable them (`undercroft drive enable ID`)";
+    let obstacle = |drive: &Drive, status: &DriveStatus| match (drive.state, status.state) {
+        (DriveRole::Metadata | DriveRole::Out, _) => None,
+        (DriveRole::Disabled, _) => Some(DISABLED),
+        (_, DriveState::Away | DriveState::Suspect) => Some(OFFLINE),
+        (DriveRole::Draining, _) => None,
+        _ => (!objects::has_spare_room(status, 0) || status.missing_bytes > 0).then_some(FULL),
+    };
+    let sentence = |kind| {
+        let found = drives.iter().filter(|(drive, status)| obstacle(drive, status) == Some(kind));
+        let ids: Vec<String> = found.map(|(drive, _)| drive.id.to_string()).collect();
+        let more = if ids.len() > NAMED_MAX { " and others" } else { "" };
+        Some(format!("drive(s) {}{more} are {kind}", ids.chunks(NAMED_MAX).next()?.join(", ")))
+    };
+    let sentences: Vec<_> = [OFFLINE, FULL, DISABLED].into_iter().filter_map(sentence).collect();
+    if sentences.is_empty() {
+        return "the last attempt failed, or found too few drives with enough space. It is repeated; if this lasts, \
+                see the log or add a drive"
+            .to_owned();
+    }
+    sentences.join("; ")
+}
