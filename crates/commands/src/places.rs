@@ -14,17 +14,31 @@ pub const DEV_DIR: &str = "./undercroft-data";
 /// The directories of `serve`'s drives, absolute and in the order given, and that of its metadata.
 ///
 /// # Errors
-/// When a path cannot be made absolute.
+/// When a path cannot be made absolute, or looks like a list.
 pub fn serve_places(
     data: &[PathBuf],
     meta: Option<&Path>,
 ) -> anyhow::Result<(Vec<PathBuf>, PathBuf)> {
+    if let Some(list) = data.iter().find(|path| is_list(path)) {
+        anyhow::bail!(
+            "{} looks like a list of drives: repeat --data for each one. If the comma is part of the name, create \
+             the directory first",
+            list.display()
+        );
+    }
     let data = data.iter().map(|path| absolute(path)).collect::<anyhow::Result<Vec<_>>>()?;
     let meta = match meta {
         Some(meta) => absolute(meta)?,
         None => default_meta(&data),
     };
     Ok((data, meta))
+}
+
+/// Whether a part of the path that does not exist has a comma.
+fn is_list(path: &Path) -> bool {
+    let has_comma =
+        |dir: &&Path| dir.file_name().is_some_and(|it| it.to_string_lossy().contains(','));
+    path.ancestors().filter(has_comma).any(|dir| matches!(dir.try_exists(), Ok(false)))
 }
 
 /// One spelling for each place, without a slash at the end: the layout remembers drives by it.

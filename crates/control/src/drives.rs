@@ -21,7 +21,8 @@ use crate::operation::{Operation, OperationError, Progress};
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ListDrives;
 
-/// Makes an empty directory a drive of the machine that receives the request, without a restart.
+/// Makes an empty directory a drive of the machine that receives the request, without a restart. A removed drive returns
+/// with its shards.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct AddDrive {
     /// The directory's absolute path.
@@ -219,7 +220,8 @@ impl Operation for AddDrive {
         let first = || control.engine.layout().drives.first().map(|drive| drive.node);
         let node = member.map(|member| member.id).or_else(first).ok_or(DrivesError::NoNodeId)?;
         let tier = allowed_tier(control, self.tier.unwrap_or_default()).await?;
-        let mut drive = Drive { tier, ..control.drives.make(&self.path, node).await? };
+        let mut drive =
+            Drive { tier, ..control.drives.make(&self.path, node, control.engine.layout()).await? };
         if let Some(member) = member {
             member.node.zone().clone_into(&mut drive.zone);
         }

@@ -1,9 +1,9 @@
 //! The file system under a directory: its kind, its mount options, and its free bytes and inodes.
 
 use std::io;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
-use host::cluster::{MountEntry, mount_of};
+use host::cluster::{MountEntry, disk_of, mount_of};
 use runtime::disk::{Disk as _, RealDisk, Space};
 use shards::StoreOptions;
 
@@ -29,23 +29,14 @@ pub(crate) struct FileSystemFacts {
 
 pub(crate) fn gather(path: &Path, device: u64) -> io::Result<FileSystemFacts> {
     let figures = rustix::fs::statvfs(path)?;
-    let number = format!("{}:{}", rustix::fs::major(device), rustix::fs::minor(device));
+    let mount = mount_of(&RealDisk, path);
     Ok(FileSystemFacts {
-        disk: whole_device(&number).unwrap_or(number),
-        mount: mount_of(&RealDisk, path),
+        disk: disk_of(&RealDisk, mount.as_ref(), device),
+        mount,
         space: RealDisk.space(path)?,
         inodes: figures.f_files,
         free_inodes: figures.f_favail,
     })
-}
-
-/// Partitions of one disk get the same name.
-fn whole_device(number: &str) -> Option<String> {
-    let mut device = PathBuf::from("/sys/dev/block").join(number).canonicalize().ok()?;
-    if device.join("partition").exists() {
-        device.pop();
-    }
-    Some(device.file_name()?.to_string_lossy().into_owned())
 }
 
 pub(crate) fn judge(
@@ -152,8 +143,12 @@ mod tests {
             ("fuse.sshfs", "rw", false, Level::Warning, "locks"),
             ("exfat", "rw", false, Level::Warning, "private"),
         ] {
-            let mount =
-                MountEntry { point: "/m".into(), kind: kind.into(), options: vec![option.into()] };
+            let mount = MountEntry {
+                point: "/m".into(),
+                kind: kind.into(),
+                source: String::new(),
+                options: vec![option.into()],
+            };
             judge_mount("/m", &mount, is_dev).assert_is(level, words);
         }
     }

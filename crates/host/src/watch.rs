@@ -159,7 +159,13 @@ impl Worker for DriveWatch {
         let now = self.shared.maker.runtime().clock.monotonic();
         let mut has_returned = false;
         let mut pause = INTERVAL;
-        self.drives.extend(self.shared.orders.take_new());
+        for new in self.shared.orders.take_new() {
+            match self.drives.iter_mut().find(|known| known.id == new.id) {
+                // A removed drive may return at another path.
+                Some(known) => known.path = new.path,
+                None => self.drives.push(new),
+            }
+        }
         for drive in &mut self.drives {
             has_returned |= drive.go_on(&mut self.shared, now);
             if drive.task.as_ref().is_some_and(|(_, since)| now < *since + SLOW) {

@@ -22,6 +22,7 @@ mod segments;
 mod shard;
 mod sink;
 mod store;
+mod system_entries;
 
 pub use error::OpenError;
 pub use frame::Frame;
@@ -32,3 +33,4 @@ pub use shard::{
 };
 pub use sink::ShardSink;
 pub use store::{Store, StoreOptions};
+pub use system_entries::is_system_entry;

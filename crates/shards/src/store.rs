@@ -11,7 +11,7 @@ use parking_lot::Mutex;
 use runtime::disk::Disk;
 use runtime::{Runtime, Thread, spawn_thread};
 use tokio::sync::{Semaphore, oneshot, watch};
-use types::{RefillId, limits};
+use types::{NodeId, RefillId, limits};
 
 use crate::cache::{OpenFile, OpenFiles, ReadFailure, Trouble};
 use crate::codec::RECORD_HEADER_BYTES;
@@ -117,6 +117,13 @@ pub(crate) struct Core {
     calls: Arc<Semaphore>,
 }
 
+fn lock_error(dir: &Path, error: &std::io::Error) -> OpenError {
+    match error.kind() {
+        std::io::ErrorKind::WouldBlock => OpenError::Locked { dir: dir.to_owned() },
+        _ => OpenError::io("lock", dir, error),
+    }
+}
+
 impl Store {
     /// Makes `dir` (made if absent) a drive, durably.
     ///
@@ -142,6 +149,23 @@ impl Store {
         identity::write(&*disk, dir, new, Some(refill))
     }
 
+    /// Gives the closed drive at `dir` to another node. `prepare` runs first, under the drive's lock. Blocks.
+    ///
+    /// # Errors
+    /// As [`Store::open`].
+    pub fn reassign(
+        disk: &dyn Disk,
+        dir: &Path,
+        node: NodeId,
+        prepare: impl FnOnce() -> std::io::Result<()>,
+    ) -> Result<(), OpenError> {
+        let absent = || OpenError::NotFormatted { dir: dir.to_owned() };
+        let (identity, refill) = identity::read_with_refill(disk, dir)?.ok_or_else(absent)?;
+        let _lock = disk.lock(&dir.join("lock")).map_err(|error| lock_error(dir, &error))?;
+        prepare().map_err(|error| OpenError::io("prepare", dir, &error))?;
+        identity::replace(disk, dir, &Identity { node, ..identity }, refill)
+    }
+
     /// Who the drive at `dir` is; `None` when it was never formatted, or is not mounted.
     ///
     /// # Errors
@@ -163,10 +187,7 @@ impl Store {
     ) -> Result<Arc<Self>, OpenError> {
         let absent = || OpenError::NotFormatted { dir: dir.to_owned() };
         let (identity, refill) = identity::read_with_refill(&*disk, dir)?.ok_or_else(absent)?;
-        let lock = disk.lock(&dir.join("lock")).map_err(|error| match error.kind() {
-            std::io::ErrorKind::WouldBlock => OpenError::Locked { dir: dir.to_owned() },
-            _ => OpenError::io("lock", dir, &error),
-        })?;
+        let lock = disk.lock(&dir.join("lock")).map_err(|error| lock_error(dir, &error))?;
         let failed = |call| move |e: std::io::Error| OpenError::io(call, dir, &e);
         let cache = Arc::new(OpenFiles::new(options.open_files));
         let drive = Drive::new(disk, runtime, dir, identity.drive, lock, options);

@@ -86,6 +86,8 @@ pub enum DriveCommand {
     /// Lists all drives of the cluster.
     List(CallArgs),
     /// Makes an empty directory a drive of this machine, without a restart. Name it with --data from the next start on.
+    ///
+    /// A removed drive of this cluster, also one of a removed machine, returns with its shards.
     Add {
         /// The directory, on a file system of its own.
         #[arg(value_name = "DIR")]

@@ -16,6 +16,7 @@ mod plan;
 mod refusal;
 mod remade;
 mod remake;
+mod removed;
 mod restored;
 mod store;
 mod survey;
@@ -38,7 +39,7 @@ use types::{AccountId, DriveId, NodeId, SessionId};
 
 pub use crate::detached::on_thread;
 pub(crate) use maker::Maker;
-pub use mounts::{MountEntry, mount_of};
+pub use mounts::{MountEntry, disk_of, mount_of};
 pub use offline::{
     AtRest, SNAPSHOT_LIFE, drive_dirs, metadata_at_rest, metadata_found, metadata_set_aside,
 };
@@ -161,6 +162,7 @@ impl Opener<'_> {
         let seen = survey::look(&self.disk, slots);
         let layout = stored_layout.clone().unwrap_or_else(Layout::empty);
         self.check_store(store, &record.id, &layout, &seen).await?;
+        let (seen, notes) = removed::leave_out(&layout, known, seen);
         let plan = plan::plan(&part_of(&layout, known), &record.id, seen, self.refill())?;
         let drives = layout.drives.len() + plan.join.len();
         metadata::wanted(drives, self.wishes.replicas).map_err(Refusal::Unclear)?;
@@ -170,7 +172,7 @@ impl Opener<'_> {
         let mut maker =
             Maker::new(self.disk.clone(), self.runtime.clone(), record.id.clone(), remade);
         maker.options = self.stores.clone();
-        let mut opening = Opening::new(maker);
+        let mut opening = Opening { notes, ..Opening::new(maker) };
         let layout = self.open_drives(layout, plan, names, &mut opening)?;
         let node = known.or_else(|| self.serve_node(&layout));
         if self.node.is_some() || matches!(store, metadata::Store::Outside(..)) {
@@ -178,7 +180,7 @@ impl Opener<'_> {
             end_former(&*kv, owner(node, &layout), control.session()).await?;
         }
         let Opening { maker, places, stores, notes, refilled } = opening;
-        if stores.is_empty() && self.has_drives() {
+        if stores.is_empty() && self.has_drives() && !part_of(&layout, known).drives.is_empty() {
             return Err(Refusal::NothingLeft { drives: layout.drives.len(), notes }.into());
         }
         let zone = self.zone();
@@ -289,11 +291,11 @@ impl Opener<'_> {
         let Mode::Serve { data, .. } = self.mode else { return Vec::new() };
         let shared = mounts::shared(&*self.disk, data.iter().map(PathBuf::as_path));
         let say = |drives: Vec<&Path>| {
+            let device = |path: &Path| self.disk.device(path).ok();
+            let is_one = drives.windows(2).all(|pair| device(pair[0]) == device(pair[1]));
+            let what = if is_one { "file system: if its disk" } else { "disk or pool: if it" };
             let drives: Vec<_> = drives.iter().map(|path| path.display().to_string()).collect();
-            format!(
-                "{} are on one file system: if its disk is lost, they are lost together.",
-                drives.join(", ")
-            )
+            format!("{} are on one {what} is lost, they are lost together.", drives.join(", "))
         };
         shared.into_iter().map(say).collect()
     }

@@ -22,6 +22,8 @@ pub struct MountEntry {
     pub point: PathBuf,
     /// Its type, such as `ext4` or `fuse.sshfs`.
     pub kind: String,
+    /// What is mounted, such as a device or a ZFS dataset.
+    pub source: String,
     /// The options of the mount and of the file system.
     pub options: Vec<String>,
 }
@@ -31,14 +33,43 @@ pub fn mount_of(disk: &dyn Disk, path: &Path) -> Option<MountEntry> {
     innermost_mount(&read(disk, Path::new(MOUNTED)).ok()?, &resolved(path, LINKS_MAX))
 }
 
+/// Names the disk or pool under a file system. The `device` number alone does not: each partition, logical volume,
+/// Btrfs subvolume and ZFS dataset has its own.
+pub fn disk_of(disk: &dyn Disk, mount: Option<&MountEntry>, device: u64) -> String {
+    let number = format!("{}:{}", rustix::fs::major(device), rustix::fs::minor(device));
+    match mount.map(|mount| (mount.kind.as_str(), mount.source.as_str())) {
+        Some(("zfs", dataset)) => format!("pool {}", dataset.split('/').next().unwrap_or(dataset)),
+        Some(("btrfs" | "bcachefs", source)) => {
+            let node = resolved(Path::new(source), LINKS_MAX);
+            let entry = node.file_name().map(|name| Path::new("/sys/class/block").join(name));
+            entry.and_then(|entry| whole_device(disk, &entry)).unwrap_or_else(|| source.to_owned())
+        }
+        _ => whole_device(disk, &Path::new("/sys/dev/block").join(&number)).unwrap_or(number),
+    }
+}
+
+/// Follows an `entry` of sysfs from a partition to its disk, and from a mapped device to the only one below it.
+fn whole_device(disk: &dyn Disk, entry: &Path) -> Option<String> {
+    let mut device = entry.canonicalize().ok()?;
+    if device.join("partition").exists() {
+        device.pop();
+    }
+    let below = device.join("slaves");
+    match disk.list(&below).as_deref() {
+        Ok([only]) => whole_device(disk, &below.join(&only.name)),
+        _ => Some(device.file_name()?.to_string_lossy().into_owned()),
+    }
+}
+
 /// Of two mounts at one point, the later one hides the earlier one.
 fn innermost_mount(mounted: &str, path: &Path) -> Option<MountEntry> {
     let parse = |line: &str| {
         let (mount, file_system) = line.split_once(" - ")?;
         let (mut mount, mut file_system) = (mount.split(' '), file_system.split(' '));
         let (point, kind) = (unescaped(mount.nth(4)?), file_system.next()?.to_owned());
-        let options = mount.next()?.split(',').chain(file_system.nth(1)?.split(','));
-        Some(MountEntry { point, kind, options: options.map(str::to_owned).collect() })
+        let source = file_system.next()?.to_owned();
+        let options = mount.next()?.split(',').chain(file_system.next()?.split(','));
+        Some(MountEntry { point, kind, source, options: options.map(str::to_owned).collect() })
     };
     let above = mounted.lines().filter_map(parse).filter(|mount| path.starts_with(&mount.point));
     above.max_by_key(|mount| mount.point.as_os_str().len())
@@ -53,15 +84,18 @@ pub(super) fn unmounted(disk: &dyn Disk, path: &Path) -> Option<PathBuf> {
     missing_mount(&listed, &mounted, &path)
 }
 
-/// Drives of which several are on one file system, which is lost as a whole.
+/// Drives of which several are on one disk or pool, which is lost as a whole.
 pub(super) fn shared<'a>(
     disk: &dyn Disk,
     drives: impl Iterator<Item = &'a Path>,
 ) -> Vec<Vec<&'a Path>> {
-    let mut by_device: BTreeMap<u64, Vec<&Path>> = BTreeMap::new();
+    let mut by_device: BTreeMap<String, Vec<&Path>> = BTreeMap::new();
     for path in drives {
         if let Ok(Some(device)) = disk.device(path) {
-            by_device.entry(device).or_default().push(path);
+            by_device
+                .entry(disk_of(disk, mount_of(disk, path).as_ref(), device))
+                .or_default()
+                .push(path);
         }
     }
     by_device.into_values().filter(|drives| drives.len() > 1).collect()
@@ -153,6 +187,30 @@ mod tests {
         assert_eq!(mount("/mnt/ab").point, Path::new("/"));
         let MountEntry { kind, options, .. } = mount("/mnt/a/drive");
         assert_eq!((&*kind, &*options.join(",")), ("nfs4", "ro,noatime,hard"));
+    }
+
+    #[test]
+    fn subvolumes_and_datasets_name_their_disk_or_pool() {
+        let name = |file_system: &str, device| {
+            let mount =
+                innermost_mount(&format!("1 1 0:1 / / rw - {file_system} rw"), Path::new("/a"));
+            disk_of(&runtime::disk::RealDisk, mount.as_ref(), device)
+        };
+        assert_eq!(name("btrfs /dev/one", 41), name("btrfs /dev/one", 42));
+        assert_ne!(name("btrfs /dev/one", 41), name("btrfs /dev/two", 42));
+        assert_eq!([name("zfs tank/a/b", 41), name("zfs tank", 42)], ["pool tank"; 2]);
+        assert_ne!(name("tmpfs tmpfs", 41), name("tmpfs tmpfs", 42));
+    }
+
+    #[test]
+    fn a_logical_volume_on_a_partition_names_its_disk() {
+        let (disk, sys) = (runtime::disk::RealDisk, tempfile::tempdir().expect("a directory"));
+        for dir in ["sda/sda2/partition", "dm-0/slaves"] {
+            disk.create_dir_all(&sys.path().join(dir)).expect("made");
+        }
+        std::os::unix::fs::symlink("../../sda/sda2", sys.path().join("dm-0/slaves/sda2"))
+            .expect("a link");
+        assert_eq!(whole_device(&disk, &sys.path().join("dm-0")).as_deref(), Some("sda"));
     }
 
     #[test]

@@ -57,9 +57,9 @@ impl Seen {
 
 /// Nodes of a new `dev` cluster.
 const DEV_NODES: u16 = 5;
-/// What may be in a directory that counts as empty: a file system's own, ours beside a drive, and what a
+/// What may be in a directory that counts as empty: ours beside a drive, and what a
 /// crash leaves behind in the middle of making a drive.
-const HARMLESS: [&str; 4] = ["lost+found", META_INSIDE, "credentials.json", "drive.json.tmp"];
+const HARMLESS: [&str; 3] = [META_INSIDE, "credentials.json", "drive.json.tmp"];
 
 /// Where drives are or may be, in a stable order.
 ///
@@ -113,7 +113,7 @@ pub fn look_at(disk: &Arc<dyn Disk>, path: &Path) -> Found {
     match Store::identity(disk.clone(), path) {
         Ok(Some(identity)) => Found::Drive(identity),
         Ok(None) => match list(&**disk, path) {
-            Ok(names) => match names.into_iter().find(|name| !HARMLESS.contains(&name.as_str())) {
+            Ok(names) => match names.into_iter().find(|name| !is_harmless(name)) {
                 Some(name) => Found::Other(name),
                 None => match mounts::unmounted(&**disk, path) {
                     Some(point) => Found::Unreadable(not_mounted(&point)),
@@ -124,6 +124,10 @@ pub fn look_at(disk: &Arc<dyn Disk>, path: &Path) -> Found {
         },
         Err(error) => Found::Unreadable(error.to_string()),
     }
+}
+
+fn is_harmless(name: &str) -> bool {
+    HARMLESS.contains(&name) || shards::is_system_entry(name)
 }
 
 fn not_mounted(point: &Path) -> String {

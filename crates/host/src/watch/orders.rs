@@ -6,12 +6,14 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use placement::{Drive, DriveRole, DriveTier, Layout};
-use shards::OpenError;
+use runtime::disk::Disk;
+use shards::{OpenError, Store};
 use types::{DriveId, ErrorKind, NodeId};
 
 use super::Watched;
 use crate::cluster::{Cluster, Found, Maker, Place, Places, look_at, on_thread};
 use crate::metadata::Keeper;
+use crate::places::META_INSIDE;
 
 /// See the module. Cheap to clone.
 #[derive(Clone)]
@@ -26,8 +28,13 @@ pub struct DriveOrders {
 #[derive(Debug, thiserror::Error)]
 pub enum NewDriveError {
     /// The directory is a drive already.
-    #[error("{} is a drive of another machine or cluster", .0.display())]
+    #[error("{} is a drive of another cluster", .0.display())]
     Foreign(PathBuf),
+    /// The layout has the drive on another node.
+    #[error(
+        "drive {0} still belongs to node {1}: first remove the drive or that node, with --forced"
+    )]
+    OnOtherNode(DriveId, NodeId),
     /// The directory holds the named entry.
     #[error("{} is not empty (there is {entry:?}): nothing was changed", path.display())]
     NotEmpty {
@@ -56,9 +63,11 @@ impl NewDriveError {
     /// What the caller must do.
     pub fn kind(&self) -> ErrorKind {
         match self {
-            Self::Foreign(_) | Self::NotEmpty { .. } | Self::Unusable { .. } | Self::Format(_) => {
-                ErrorKind::Invalid
-            }
+            Self::Foreign(_)
+            | Self::OnOtherNode(..)
+            | Self::NotEmpty { .. }
+            | Self::Unusable { .. }
+            | Self::Format(_) => ErrorKind::Invalid,
             Self::NoThread => ErrorKind::Unavailable,
         }
     }
@@ -86,23 +95,36 @@ impl DriveOrders {
         }
     }
 
-    /// Makes the directory at `path` a drive of this `node`. The layout does not have it yet.
+    /// Makes the directory at `path` a drive of this `node`. The `layout` does not have it yet. A drive that has left
+    /// the layout keeps its id and its shards.
     ///
     /// # Errors
     /// When there is something in it, or the disk fails.
-    pub async fn make(&self, path: &Path, node: NodeId) -> Result<Drive, NewDriveError> {
+    pub async fn make(
+        &self,
+        path: &Path,
+        node: NodeId,
+        layout: Layout,
+    ) -> Result<Drive, NewDriveError> {
         let (maker, path) = (self.maker.clone(), path.to_owned());
-        let made = on_thread("drive-make", move || make(&maker, &path, node));
-        made.await.map_err(|_| NewDriveError::NoThread)?
+        let removed = layout.removed.clone();
+        let made = on_thread("drive-make", move || make(&maker, &path, node, &layout));
+        let drive = made.await.map_err(|_| NewDriveError::NoThread)??;
+        // A place that had a replica gets no new one without this.
+        if let Some(keeper) = &self.keeper
+            && removed.iter().any(|removed| removed.id == drive.id)
+        {
+            keeper.replace(drive.id);
+        }
+        Ok(drive)
     }
 
     /// A drive that was made, and that the layout has, comes into service within seconds.
     pub fn admit(&self, id: DriveId, node: NodeId, path: PathBuf) {
         self.places.set(id, Place { path: Some(path.clone()), trouble: None });
         let mut asked = self.asked();
-        if asked.own.insert(id) {
-            asked.new.push(Watched::new(id, node, path));
-        }
+        asked.own.insert(id);
+        asked.new.push(Watched::new(id, node, path));
     }
 
     /// Lets a lost drive be made anew once its place is empty; whether it is one of this machine.
@@ -145,15 +167,24 @@ impl DriveOrders {
     }
 }
 
-fn make(maker: &Maker, path: &Path, node: NodeId) -> Result<Drive, NewDriveError> {
+fn make(maker: &Maker, path: &Path, node: NodeId, layout: &Layout) -> Result<Drive, NewDriveError> {
     let unusable = |why| NewDriveError::Unusable { path: path.to_owned(), why };
     let id = match look_at(maker.disk(), path) {
         Found::Empty => {
             let id = DriveId::new(maker.runtime().entropy.nonzero_u64());
             maker.make(path, id, node)?.drive
         }
-        // A crash, or somebody else, came between this and the layout.
+        // It was removed, or a crash came between making it and recording it.
         Found::Drive(identity) if identity.cluster == maker.cluster() && identity.node == node => {
+            identity.drive
+        }
+        Found::Drive(identity) if identity.cluster == maker.cluster() => {
+            if let Some(drive) = layout.drive(identity.drive).filter(|drive| drive.node != node) {
+                return Err(NewDriveError::OnOtherNode(drive.id, drive.node));
+            }
+            // A start must not find the other machine's identity and stale replica here.
+            let disk = &**maker.disk();
+            Store::reassign(disk, path, node, || set_meta_aside(disk, path, identity.node))?;
             identity.drive
         }
         Found::Drive(_) => return Err(NewDriveError::Foreign(path.to_owned())),
@@ -172,4 +203,18 @@ fn make(maker: &Maker, path: &Path, node: NodeId) -> Result<Drive, NewDriveError
         state: DriveRole::Active,
         path_hint: path.display().to_string(),
     })
+}
+
+/// Renames the drive's `meta`. It is not deleted, because an operator may have kept a backup or a keyring there.
+fn set_meta_aside(disk: &dyn Disk, drive: &Path, former: NodeId) -> std::io::Result<()> {
+    let meta = drive.join(META_INSIDE);
+    if disk.exists(&meta)? {
+        let aside = meta.with_extension(format!("former-{former}"));
+        disk.rename(&meta, &aside)?;
+        tracing::warn!(
+            "{} has the files of the drive's former machine: delete it",
+            aside.display()
+        );
+    }
+    disk.sync_dir(drive)
 }

@@ -211,7 +211,7 @@ const KNOWN: [&str; 9] = [
     "temp",
     QUARANTINE,
     "meta",
-    "lost+found",
+    "credentials.json",
 ];
 
 /// Where damaged files are put aside.
@@ -237,7 +237,9 @@ impl Check<'_> {
     /// Names at the top, leftovers, and what was put aside.
     fn names(&mut self) {
         for entry in self.list("") {
-            if !KNOWN.contains(&entry.name.as_str()) && entry.name != "credentials.json" {
+            let is_ours =
+                KNOWN.contains(&entry.name.as_str()) || entry.name.starts_with("meta.former-");
+            if !is_ours && !crate::is_system_entry(&entry.name) {
                 self.problem(Trouble::UnknownName, &entry.name, "this is not of our making");
             }
         }
