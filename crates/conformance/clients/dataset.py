@@ -2,7 +2,8 @@
 
     dataset.py fill PREFIX           writes them
     dataset.py check PREFIX          every one must read back byte for byte, in every way of reading
-    dataset.py many COUNT            writes so many objects of 100 KiB, for their weight alone
+    dataset.py many COUNT            writes so many objects of 100 KiB
+    dataset.py check-many COUNT      reads those back
     dataset.py survey PREFIX         each reads back byte for byte or fails clearly; never wrong bytes
 """
 
@@ -82,6 +83,13 @@ def many(count: int) -> None:
         list(writers.map(write, [range(first, count, 8) for first in range(8)]))
 
 
+def check_many(count: int) -> None:
+    with Wire(HOST) as wire:
+        for n in range(count):
+            answer = ask(wire, "GET", f"many/{n}")
+            assert answer.status == 200 and answer.body == data(100 * KIB, n), (n, answer.status)
+
+
 class Reader:
     def __init__(self, strict: bool) -> None:
         self.strict, self.whole, self.failed, self.failed_keys = strict, 0, 0, set()
@@ -130,5 +138,7 @@ if __name__ == "__main__":
         fill(sys.argv[2])
     elif sys.argv[1] == "many":
         many(int(sys.argv[2]))
+    elif sys.argv[1] == "check-many":
+        check_many(int(sys.argv[2]))
     else:
         Reader(sys.argv[1] == "check").everything(sys.argv[2])

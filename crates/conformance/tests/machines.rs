@@ -76,7 +76,7 @@ fn machines_come_fail_return_and_go_and_clients_lose_nothing() {
     let hold = machines[0].ask(&["meta", "backup", &backup])["hold"].clone();
     machines[0].ask(&["key", "rotate", "--tenant", "acme"]);
     machines[0].assert_records_decode();
-    // As long as it stands nothing is collected, and no drive gets empty.
+    // As long as it stands nothing is collected.
     machines[0].ask(&["meta", "holds", "--remove", hold.as_str().expect("an id")]);
 
     // The second one is to go: its data moves, and then it is taken out.

@@ -14,6 +14,7 @@ mod failing_disks;
 mod formats;
 mod full_disk;
 mod fuzz_smoke;
+mod geometry;
 mod hanging_disks;
 mod hostile;
 mod keys;
