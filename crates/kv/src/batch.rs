@@ -5,6 +5,9 @@ use types::{Revision, limits};
 
 use crate::{Key, KeyRange};
 
+/// No record has this key: see [`Batch::use_reserve`].
+const RESERVE_MARK: &str = "/reserve";
+
 /// A condition that must hold when the batch commits.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Guard {
@@ -112,6 +115,18 @@ impl Batch {
             Some(revision) => Guard::Revision(key, revision),
             None => Guard::Absent(key),
         })
+    }
+
+    /// Lets a nearly full store take this batch, because it leads to free space or revokes access. The mark is a guard
+    /// that always holds, so every engine and every release can carry it.
+    pub fn use_reserve(&mut self) -> &mut Self {
+        self.guards.extend(Key::control(RESERVE_MARK).ok().map(Guard::Absent));
+        self
+    }
+
+    pub(crate) fn uses_reserve(&self) -> bool {
+        let is_mark = |key: &Key| key.as_bytes() == RESERVE_MARK.as_bytes();
+        self.guards.iter().any(|guard| matches!(guard, Guard::Absent(key) if is_mark(key)))
     }
 
     /// Bytes of its keys and values, those of guards among them.

@@ -67,6 +67,8 @@ kinds! {
     COLLECTION: "/collection", Json;
     /// A table that was deleted and still has records.
     DROPPED_TABLE: "/dropped-tables/*", Empty;
+    /// The bytes that holds keep from collection.
+    HELD_BYTES: "/held-bytes", Json;
     /// What holds collection back.
     HOLD: "/holds/*", Json;
     /// A user, group, role, managed policy or OIDC provider: by account, kind and id.
@@ -77,6 +79,10 @@ kinds! {
     KEY_ROTATION: "/key-rotations/*", Json;
     /// Which keys the keyring must have.
     KEYRING: "/keyring", Json;
+    /// The keys in the operator's copy of the keyring.
+    KEYRING_COPY: "/keyring-copy", Json;
+    /// The last backup of the metadata, and the deadline of the next.
+    LAST_BACKUP: "/last-backup", Json;
     /// The drives of a cluster.
     LAYOUT: "/layout", Json;
     /// Changes whenever the holder of a lease renews it.

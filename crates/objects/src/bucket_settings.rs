@@ -174,6 +174,7 @@ impl Engine {
         let found = found.ok_or(Failure::NoSuchBucket)?;
         let mut ledger = Ledger::new(self.now());
         ledger.bucket_unchanged(home, found.revision);
+        ledger.use_reserve();
         Ok((Bucket::decode(&found.value)?, ledger))
     }
 }

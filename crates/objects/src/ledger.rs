@@ -111,6 +111,11 @@ impl Ledger {
         self.batch.guard(guard);
     }
 
+    /// See [`Batch::use_reserve`]. It adds a guard.
+    pub(crate) fn use_reserve(&mut self) {
+        self.batch.use_reserve();
+    }
+
     pub(crate) fn put(&mut self, key: Key, value: Bytes) {
         self.batch.put(key, value);
     }
@@ -158,6 +163,7 @@ impl Ledger {
     ) -> Result<VersionName, Failure> {
         let (id, lineage) = self.displace(place, displaced, marker.version, true)?;
         self.enter(place, &Version::Marker(marker).placed(id, lineage), true);
+        self.use_reserve();
         Ok(lineage.name(id))
     }
 
@@ -252,6 +258,7 @@ impl Ledger {
         self.destroy(place, old, waiver)?;
         if let Some(successor) = successor {
             self.leave(place, &successor);
+            self.use_reserve();
             let id = successor.version.id();
             let null_version = old.version.lineage().null_version.filter(|null| *null != id);
             let lineage =

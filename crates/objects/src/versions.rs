@@ -284,6 +284,7 @@ impl Engine {
             let mut ledger = Ledger::new(self.now());
             ledger.bucket_unchanged(place.home, found.bucket.revision);
             ledger.update(place, &found.object, found.revision, found.is_head);
+            ledger.use_reserve();
             Ok(committer.commit(ledger.finish()).await?.is_committed().then_some(found))
         })
         .await

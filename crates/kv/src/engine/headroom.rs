@@ -1,14 +1,34 @@
 //! Headroom on the file system under an engine, against a reserve that merges and deletes need: long before the file
 //! system is full, batches that do not make the store smaller are refused, so that deletes always find room.
+//!
+//! Some batches grow the store a little and still must pass, because they lead out of a full store or revoke access.
+//! Tenants can send those without limit, so they get only the first half of the reserve.
 
 use std::collections::BTreeSet;
 
+use crate::control::{self, ControlKind};
 use crate::{Batch, Guard, Key, KvError, Write, lease};
 
 /// Bytes that a batch may put for each key that it removes, and still make the store smaller.
 const PUT_BYTES_PER_DELETE: usize = 1024;
 /// Below this share of the reserve no batch is taken, as a divisor.
 const LAST_SHARE: u64 = 4;
+/// Below this share of the reserve tenants add no record, as a divisor.
+const SCARCE_SHARE: u64 = 2;
+/// The records that an operator adds on the way out of a full store. No tenant can add one.
+const OPERATOR_KINDS: [ControlKind; 11] = [
+    control::CLUSTER,
+    control::COLLECTION,
+    control::HELD_BYTES,
+    control::HOLD,
+    control::JOIN_TOKEN,
+    control::KEYRING_COPY,
+    control::LAST_BACKUP,
+    control::LAYOUT,
+    control::NODE,
+    control::REBALANCE,
+    control::SWEEP,
+];
 /// Operators are warned before the reserve is reached: when this share of the file system's size is left above it, as a
 /// divisor, but not more than the reserve once more.
 const WARNING_SHARE: u64 = 50;
@@ -18,7 +38,9 @@ const WARNING_SHARE: u64 = 50;
 pub enum Headroom {
     /// No batch is taken; sessions still end.
     None,
-    /// Only batches that make the store smaller are taken.
+    /// A batch must shrink the store, or only replace control records and add those of operators.
+    Scarce,
+    /// A batch may also add any control record, or carry the mark of [`Batch::use_reserve`].
     Low,
     /// Enough.
     Enough,
@@ -34,6 +56,8 @@ impl Headroom {
     pub fn of(available: u64, reserve: u64) -> Self {
         if available < reserve / LAST_SHARE {
             Self::None
+        } else if available < reserve / SCARCE_SHARE {
+            Self::Scarce
         } else if available < reserve {
             Self::Low
         } else {
@@ -48,11 +72,32 @@ impl Headroom {
     pub fn check(self, batch: &Batch) -> Result<(), KvError> {
         let fits = match self {
             Self::Enough => true,
-            Self::Low => shrinks(batch) || lease::is_renewal(batch),
+            Self::Low => {
+                shrinks(batch) || batch.uses_reserve() || writes_control(batch, |_, _| true)
+            }
+            Self::Scarce => {
+                let is_bounded =
+                    |key: &Key, kind| OPERATOR_KINDS.contains(&kind) || replaces(batch, key);
+                shrinks(batch) || lease::is_renewal(batch) || writes_control(batch, is_bounded)
+            }
             Self::None => false,
         };
         if fits { Ok(()) } else { Err(full()) }
     }
+}
+
+/// Whether a batch puts nothing but control records that `is_allowed` accepts.
+fn writes_control(batch: &Batch, is_allowed: impl Fn(&Key, ControlKind) -> bool) -> bool {
+    let fits = |write: &Write| match write {
+        Write::Put(key, _) => control::kind_of(key).is_some_and(|kind| is_allowed(key, kind)),
+        Write::Delete(_) | Write::DeleteRange(_) => true,
+        Write::PutStamped(..) | Write::Add(..) => false,
+    };
+    !batch.writes.is_empty() && batch.writes.iter().all(fits)
+}
+
+fn replaces(batch: &Batch, key: &Key) -> bool {
+    batch.guards.iter().any(|guard| matches!(guard, Guard::Revision(read, _) if read == key))
 }
 
 /// Whether a batch makes the store smaller: it removes at least as many keys as it puts new ones, and what it puts is
@@ -98,11 +143,11 @@ pub fn as_usual(available: u64, needed: u64, reserve: u64) -> u64 {
 pub fn warning(room: u64, total: u64, reserve: u64) -> Option<String> {
     let what = match Headroom::of(room, reserve) {
         Headroom::None => "its file system is full, and nothing is written any more: make room",
-        Headroom::Low => {
-            "its file system is nearly full, and only deletes are taken: make room, or delete something"
+        Headroom::Scarce | Headroom::Low => {
+            "its file system is nearly full, and it takes no new objects or items: make room, or delete something"
         }
         Headroom::Enough if room - reserve < (total / WARNING_SHARE).min(reserve) => {
-            "its file system is nearly full: soon only deletes will be taken"
+            "its file system is nearly full: soon it will take no new objects or items"
         }
         Headroom::Enough => return None,
     };
@@ -141,6 +186,7 @@ mod tests {
         ];
         for (what, batch) in taken {
             assert!(Headroom::Low.check(&batch).is_ok(), "{what}");
+            assert!(Headroom::Scarce.check(&batch).is_ok(), "{what}");
             assert!(Headroom::None.check(&batch).is_err(), "{what}");
         }
         let refused = [
@@ -162,6 +208,28 @@ mod tests {
     }
 
     #[test]
+    fn tenants_cannot_use_up_the_room_that_operators_need() {
+        let put = |path: &str, read: Option<u64>| {
+            let mut batch = Batch::default();
+            batch.unchanged(key(path), read.map(types::Revision)).put(key(path), "{}");
+            batch
+        };
+        for (batch, least) in [
+            (put("/holds/1", None), Headroom::Scarce),
+            (put("/layout", Some(1)), Headroom::Scarce),
+            (put("/leases/upkeep/beat", None), Headroom::Scarce),
+            (put("/access-keys/OLD", Some(1)), Headroom::Scarce),
+            (put("/access-keys/NEW", None), Headroom::Low),
+            (put("/marker", None).use_reserve().clone(), Headroom::Low),
+            (put("/object", Some(1)).put(key("/layout"), "{}").clone(), Headroom::Enough),
+        ] {
+            for room in [Headroom::None, Headroom::Scarce, Headroom::Low, Headroom::Enough] {
+                assert_eq!(room.check(&batch).is_ok(), room >= least, "{room:?}: {batch:?}");
+            }
+        }
+    }
+
+    #[test]
     fn rooms_with_unlike_needs_compare() {
         let reserve = 256 * MIB;
         for needed in [0, 100 * MIB, reserve, 1000 * MIB, 5000 * MIB] {
@@ -172,6 +240,7 @@ mod tests {
                 before = room;
                 let expected = match available {
                     _ if available < reserve / 4 => Headroom::None,
+                    _ if room < reserve / 2 => Headroom::Scarce,
                     _ if available < real => Headroom::Low,
                     _ => Headroom::Enough,
                 };

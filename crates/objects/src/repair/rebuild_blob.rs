@@ -429,7 +429,9 @@ impl Engine {
     ) -> Result<Mended, Failure> {
         let mut tasks = job.tasks.clone();
         for _ in 0..COMMITS_MAX {
-            let (ledger, location, whole) = self.batch(job, &tasks, made.copies());
+            let (mut ledger, location, whole) = self.batch(job, &tasks, made.copies());
+            // A new drive relieves the full ones only if shards can move.
+            ledger.use_reserve();
             made.release();
             match self.commit_once(ledger.finish()).await {
                 Ok(Verdict::Committed(_)) => {
