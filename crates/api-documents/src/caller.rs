@@ -69,7 +69,10 @@ impl Shared {
         let caller = self.is_operator(token).then_some(Caller::Operator);
         let key_id = token.split_once('.').map_or("", |(id, _)| id);
         pacer.settle(key_id, caller.is_none()).await.map_err(|_| SignatureError::Throttled)?;
-        caller.ok_or_else(|| Problem::unauthorized("this token is unknown"))
+        caller.ok_or_else(|| match self.config.credentials.lacks_keyring() {
+            true => SignatureError::NoKeyring.into(),
+            false => Problem::unauthorized("this token is unknown"),
+        })
     }
 
     /// Receives the body, which the signature covers, and verifies the signature.
@@ -111,6 +114,10 @@ impl From<SignatureError> for Problem {
             SignatureError::Throttled => {
                 let status = http::StatusCode::TOO_MANY_REQUESTS;
                 return Self::new(status, "throttled", error.to_string());
+            }
+            SignatureError::NoKeyring => {
+                let status = http::StatusCode::SERVICE_UNAVAILABLE;
+                return Self::new(status, "unavailable", error.to_string());
             }
             SignatureError::ExpiredToken => "this session token has expired".to_owned(),
             SignatureError::UnknownKey => "this access key is unknown".to_owned(),

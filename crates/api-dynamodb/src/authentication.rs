@@ -10,6 +10,7 @@ impl From<SignatureError> for ApiError {
             SignatureErrorClass::Missing => Code::MissingToken,
             SignatureErrorClass::UnknownClient => Code::UnknownClient,
             SignatureErrorClass::ExpiredToken => Code::ExpiredToken,
+            SignatureErrorClass::Unavailable => Code::Unavailable,
             SignatureErrorClass::Throttled => Code::Throttling,
             SignatureErrorClass::Invalid => Code::InvalidSignature,
             SignatureErrorClass::Incomplete => Code::IncompleteSignature,

@@ -133,6 +133,7 @@ impl From<SignatureError> for ApiError {
             SignatureErrorClass::Missing => Code::MissingAuthenticationToken,
             SignatureErrorClass::UnknownClient => Code::InvalidClientTokenId,
             SignatureErrorClass::ExpiredToken => Code::ExpiredToken,
+            SignatureErrorClass::Unavailable => Code::ServiceUnavailable,
             SignatureErrorClass::Throttled => Code::Throttling,
             SignatureErrorClass::Invalid => Code::SignatureDoesNotMatch,
             SignatureErrorClass::Incomplete => Code::IncompleteSignature,

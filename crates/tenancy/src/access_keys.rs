@@ -431,7 +431,10 @@ impl AccessKeys {
     pub async fn load(&self) -> Result<(), KvError> {
         match self.keychain.keyring() {
             Some(keyring) => self.load_with(&keyring).await.map(drop),
-            None => Ok(()),
+            None => {
+                self.credentials.note_missing_keyring();
+                Ok(())
+            }
         }
     }
 

@@ -3,6 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::fmt;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use keys::{Keyring, TokenHash};
 use parking_lot::RwLock;
@@ -124,6 +125,7 @@ pub struct Credentials {
     /// With the revision that says so; without a key where it cannot be used.
     made: Arc<RwLock<HashMap<AccessKeyId, Known>>>,
     sessions: Arc<SessionTokens>,
+    lacks_keyring: Arc<AtomicBool>,
 }
 
 type Known = (Revision, Option<MadeKey>);
@@ -201,6 +203,15 @@ impl Credentials {
         made.filter(|made| made.token.is_of(token)).map(|made| made.key.clone())
     }
 
+    /// Whether the recorded keys are still sealed because the keyring is missing. An unknown key may be valid then.
+    pub fn lacks_keyring(&self) -> bool {
+        self.lacks_keyring.load(Ordering::Acquire)
+    }
+
+    pub(crate) fn note_missing_keyring(&self) {
+        self.lacks_keyring.store(true, Ordering::Release);
+    }
+
     /// The accounts that have a key in the configuration.
     pub fn accounts(&self) -> impl Iterator<Item = AccountId> + '_ {
         let accounts: BTreeSet<_> = self.given.values().map(|k| k.account).collect();
@@ -217,6 +228,7 @@ impl Credentials {
             }
         }
         *made = keys;
+        self.lacks_keyring.store(false, Ordering::Release);
     }
 
     /// This is what the records had of a key at `revision`: `None` when it could not be used. News of before is no news.

@@ -93,6 +93,7 @@ pub(super) fn refusal(error: SignatureError, means: Means, now: UnixMillis) -> A
         SignatureError::Malformed(fault) => malformed(&fault, means),
         SignatureError::SessionToken => Code::InvalidToken.into(),
         SignatureError::ExpiredToken => Code::ExpiredToken.into(),
+        SignatureError::NoKeyring => ApiError::with(Code::ServiceUnavailable, error.to_string()),
         SignatureError::Throttled => ApiError::with(Code::SlowDown, error.to_string()),
         SignatureError::UnsignedHeaders(mut names) => {
             names.sort_unstable();

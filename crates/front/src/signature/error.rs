@@ -49,6 +49,9 @@ pub enum SignatureError {
     /// No account has the access key.
     #[error("The security token included in the request is invalid.")]
     UnknownKey,
+    /// The key may be valid, but this process cannot open its secret.
+    #[error("The server lacks its keyring, so it cannot verify this key. Try again later.")]
+    NoKeyring,
     /// Another secret signed the request, or the request has changed since.
     #[error(
         "The request signature we calculated does not match the signature you provided. Check your AWS Secret Access Key and signing method. Consult the service documentation for details."
@@ -67,6 +70,8 @@ pub enum SignatureErrorClass {
     ExpiredToken,
     /// The client's address has failed too often.
     Throttled,
+    /// The server cannot verify the key now.
+    Unavailable,
     /// The signature is complete, but wrong or out of date.
     Invalid,
     /// The signature lacks a part or cannot be parsed.
@@ -80,6 +85,7 @@ impl SignatureError {
             Self::Missing => SignatureErrorClass::Missing,
             Self::SessionToken | Self::UnknownKey => SignatureErrorClass::UnknownClient,
             Self::ExpiredToken => SignatureErrorClass::ExpiredToken,
+            Self::NoKeyring => SignatureErrorClass::Unavailable,
             Self::Throttled => SignatureErrorClass::Throttled,
             Self::Malformed(
                 Malformed::Service(_) | Malformed::Terminator | Malformed::ScopeDate,

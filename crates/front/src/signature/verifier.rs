@@ -143,11 +143,13 @@ impl Verifier {
         token: Option<&str>,
         now: UnixMillis,
     ) -> Result<AccessKey, SignatureError> {
+        let lacks_keyring = self.credentials.lacks_keyring();
+        let unknown = |error| if lacks_keyring { SignatureError::NoKeyring } else { error };
         let Some(token) = token.filter(|token| !token.is_empty()) else {
-            return self.credentials.find(id).ok_or(SignatureError::UnknownKey);
+            return self.credentials.find(id).ok_or_else(|| unknown(SignatureError::UnknownKey));
         };
         self.credentials.find_session(id, token, now).map_err(|error| match error {
-            TokenError::Invalid => SignatureError::SessionToken,
+            TokenError::Invalid => unknown(SignatureError::SessionToken),
             TokenError::Expired => SignatureError::ExpiredToken,
         })
     }
@@ -210,14 +212,14 @@ pub async fn paced<T>(
     verdict: Result<T, SignatureError>,
     signer: fn(&T) -> &Principal,
 ) -> Result<T, SignatureError> {
-    use SignatureError::{Mismatch, SessionToken, UnknownKey};
+    use SignatureError::{Mismatch, NoKeyring, SessionToken, UnknownKey};
     if verdict.as_ref().is_ok_and(|it| signer(it).credential != CredentialKind::Configured) {
         return verdict;
     }
     if let Err(error) = &verdict {
         pacer.note_failure(matches!(error, Mismatch).then_some(key_id));
     }
-    if matches!(verdict, Ok(_) | Err(Mismatch | SessionToken | UnknownKey)) {
+    if matches!(verdict, Ok(_) | Err(Mismatch | NoKeyring | SessionToken | UnknownKey)) {
         pacer.settle(key_id, verdict.is_err()).await.map_err(|_| SignatureError::Throttled)?;
     }
     verdict
