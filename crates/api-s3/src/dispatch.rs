@@ -76,10 +76,20 @@ async fn say_what_is_missing(call: &Call, error: ApiError) -> ApiError {
     }
     let len = call.headers.get(header::CONTENT_LENGTH).and_then(|len| len.to_str().ok());
     let len = len.and_then(|len| len.parse().ok()).unwrap_or(0);
-    let Some(Shortage { drives, bytes }) = call.engine().shortage(len).await else { return error };
-    let message = format!(
-        "{} {drives} drives have too little room for it: {bytes} bytes are missing on the fullest.",
-        error.message()
-    );
+    let holds = call.engine().backup_holds().await.unwrap_or_default();
+    let mut message = match holds.first() {
+        // The hold's reason has a path of the operator's, which tenants must not see.
+        Some((id, _)) => format!(
+            "Storage backend has reached its minimum free drive threshold. Deleting objects frees no space on the \
+             drives while hold {id:016x} keeps them for a backup: the operator can add drives, or end holds with \
+             `undercroft meta holds`."
+        ),
+        None => error.message().to_string(),
+    };
+    if let Some(Shortage { drives, bytes }) = call.engine().shortage(len).await {
+        message += &format!(
+            " {drives} drives have too little room for it: {bytes} bytes are missing on the fullest."
+        );
+    }
     ApiError::with(Code::StorageFull, message)
 }

@@ -68,7 +68,7 @@ pub use blobs::default_geometry;
 pub use blobs::digest::{ChecksumAlgorithm, ChecksumKind, ChecksumValue};
 pub use bucket_keys::KeySources;
 pub use capacity::BucketCapacity;
-pub use collect::{Orphan, OrphanJudge};
+pub use collect::{HeldCount, Orphan, OrphanJudge};
 pub use create_bucket::BucketSetup;
 pub use delete::{DeleteConditions, DeleteOutcome, DeleteRequest};
 pub use engine::{Engine, EngineConfig, EngineMetrics, Shortage};

@@ -66,6 +66,17 @@ impl Engine {
         Ok(holds)
     }
 
+    /// The holds of backups that have not ended, the oldest first.
+    ///
+    /// # Errors
+    /// As [`Self::holds`].
+    pub async fn backup_holds(&self) -> Result<Vec<(u64, Hold)>, Failure> {
+        let (mut holds, now) = (self.holds().await?, self.inner.runtime.clock.certain());
+        holds.retain(|(_, hold)| hold.until_ms > now && hold.session.is_none());
+        holds.sort_by_key(|(_, hold)| hold.revision);
+        Ok(holds)
+    }
+
     /// Gives a hold another end. Whether it is still there.
     ///
     /// # Errors

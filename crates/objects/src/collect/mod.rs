@@ -24,6 +24,7 @@ mod batch;
 mod blobs;
 mod compact;
 mod copies;
+mod held;
 mod holds;
 mod orphans;
 mod pages;
@@ -39,6 +40,7 @@ use parking_lot::Mutex;
 use runtime::{Gauge, Progress, Urgency, Worker};
 
 pub(crate) use compact::Compactor;
+pub use held::HeldCount;
 pub use orphans::{Orphan, OrphanJudge};
 
 use crate::engine::Engine;
