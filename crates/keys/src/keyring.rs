@@ -121,6 +121,18 @@ impl Keyring {
         self.keys.iter().map(|(_, part)| part).find(|part| part.id() == id)
     }
 
+    /// The names of all keys, the oldest first.
+    pub fn ids(&self) -> impl Iterator<Item = KeyId> {
+        self.keys.iter().map(|(_, part)| part.id())
+    }
+
+    /// Whether both keyrings have the key of this name, with the same secret. It does not take constant time.
+    pub fn shares(&self, other: &Self, id: KeyId) -> bool {
+        self.find(id)
+            .zip(other.find(id))
+            .is_some_and(|(ours, theirs)| ours.expose() == theirs.expose())
+    }
+
     /// Opens a key that one of these has wrapped.
     ///
     /// # Errors

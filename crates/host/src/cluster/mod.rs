@@ -41,7 +41,8 @@ pub use crate::detached::on_thread;
 pub(crate) use maker::Maker;
 pub use mounts::{MountEntry, disk_of, mount_of};
 pub use offline::{
-    AtRest, SNAPSHOT_LIFE, drive_dirs, metadata_at_rest, metadata_found, metadata_set_aside,
+    AtRest, SNAPSHOT_LIFE, drive_dirs, metadata_at_rest, metadata_found, metadata_refusal,
+    metadata_set_aside,
 };
 pub use places::{Place, Places};
 pub(crate) use refusal::Refusal;

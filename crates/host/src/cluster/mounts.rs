@@ -61,6 +61,13 @@ fn whole_device(disk: &dyn Disk, entry: &Path) -> Option<String> {
     }
 }
 
+impl MountEntry {
+    /// Whether a reboot or the removal of a container loses its files.
+    pub fn is_volatile(&self) -> bool {
+        ["tmpfs", "ramfs", "devtmpfs", "overlay"].contains(&self.kind.as_str())
+    }
+}
+
 /// Of two mounts at one point, the later one hides the earlier one.
 fn innermost_mount(mounted: &str, path: &Path) -> Option<MountEntry> {
     let parse = |line: &str| {

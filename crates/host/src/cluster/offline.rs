@@ -185,6 +185,24 @@ pub fn metadata_found(
     Ok(single.into_iter().chain(replicas).collect())
 }
 
+/// Why a start with these wishes would open no metadata store; opens nothing.
+///
+/// # Errors
+/// When a directory or the marker cannot be read.
+pub fn metadata_refusal(
+    disk: &Arc<dyn Disk>,
+    mode: &Mode,
+    meta: &Path,
+    wishes: &Wishes,
+    is_node: bool,
+) -> anyhow::Result<Option<Unclear>> {
+    let seen = survey::look(disk, survey::slots(&**disk, mode, None)?);
+    let at: Vec<_> = seen.iter().map(|s| (s.slot.path.as_path(), s.identity())).collect();
+    let refusal = Survey::new(disk, meta, &at)?.choose(wishes, None).err();
+    // The replicas of a node may all be on its peers.
+    Ok(refusal.filter(|why| !is_node || matches!(why, Unclear::OtherEngine { .. })))
+}
+
 /// Metadata replicas that were lost and set aside on the drives that are here.
 ///
 /// # Errors

@@ -89,6 +89,10 @@ impl KeyringCopies {
         Self { own_file, drives, disk, clock, files: Mutex::default() }
     }
 
+    pub(super) fn open_drives(&self) -> Vec<OpenDrive> {
+        (self.drives)()
+    }
+
     pub(super) fn has_own_file(&self) -> bool {
         self.own_file.is_some()
     }

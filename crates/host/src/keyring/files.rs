@@ -1,7 +1,7 @@
 //! Keeps the keyring of a running server and its files in step. A keyring is durable before the process uses it.
 
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
+use std::sync::{Arc, Mutex, PoisonError};
 
 use bucket_keys::BucketKeys;
 use keys::Keyring;
@@ -12,11 +12,14 @@ use types::ErrorKind;
 
 use super::copies::{DriveList, KeyringCopies, KeyringHolders};
 use super::places;
+use super::traces::KeyringTraces;
 
 /// The keyring's file on this machine, and its copies.
 pub struct KeyringFiles {
     path: PathBuf,
     copies: KeyringCopies,
+    traces: KeyringTraces,
+    fault: Mutex<Option<String>>,
     bucket_keys: BucketKeys,
     disk: Arc<dyn Disk>,
     runtime: Runtime,
@@ -54,7 +57,8 @@ impl KeyringFiles {
     ) -> Self {
         let own_file = is_own.then(|| path.clone());
         let copies = KeyringCopies::new(own_file, drives, disk.clone(), runtime.clock.clone());
-        Self { path, copies, bucket_keys, disk, runtime }
+        let (traces, fault) = (KeyringTraces::default(), Mutex::default());
+        Self { path, copies, traces, fault, bucket_keys, disk, runtime }
     }
 
     /// The file's path.
@@ -65,6 +69,23 @@ impl KeyringFiles {
     /// Whether the operator named the file, so that the drives have no copies.
     pub fn is_own(&self) -> bool {
         self.copies.has_own_file()
+    }
+
+    /// While the process lacks the keyring: why the file does not serve. `None` if it is absent.
+    pub fn fault(&self) -> Option<String> {
+        self.fault.lock().unwrap_or_else(PoisonError::into_inner).clone()
+    }
+
+    /// The keyrings on the drives, although the operator named a file. Does not block.
+    pub fn leftovers(&self) -> Vec<PathBuf> {
+        let (mut found, own) = (self.traces.leftovers(), std::path::absolute(&self.path).ok());
+        found.retain(|path| std::path::absolute(path).ok() != own);
+        found
+    }
+
+    /// The directories of the open drives.
+    pub fn drive_dirs(&self) -> Vec<PathBuf> {
+        self.copies.open_drives().into_iter().map(|drive| drive.path).collect()
     }
 
     /// The keychain that these files feed.
@@ -96,6 +117,7 @@ impl KeyringFiles {
                     break;
                 }
             }
+            self.note_fault();
             return Ok(());
         }
         places::read(&self.path)?;
@@ -106,6 +128,23 @@ impl KeyringFiles {
             None => Keyring::random(&*self.runtime.entropy),
         };
         self.adopt(keyring).await.map(drop)
+    }
+
+    /// Call this after the file's keyring was offered to [`Self::keep`].
+    pub(super) fn note_fault(&self) {
+        if self.keychain().keyring().is_some() {
+            return;
+        }
+        let stale = |_| {
+            format!(
+                "{} lacks the keys in use: it is stale since a rotation, or belongs to another cluster. Replace it with the \
+             copy that was saved last, or after a restore with that of the backup's time",
+                self.path.display()
+            )
+        };
+        let fault = places::read(&self.path)
+            .map_or_else(|error| Some(format!("{error:#}")), |found| found.map(stale));
+        *self.fault.lock().unwrap_or_else(PoisonError::into_inner) = fault;
     }
 
     /// The keyrings in the file and its copies.
@@ -138,6 +177,8 @@ impl KeyringFiles {
     pub(super) async fn spread(&self) {
         if let Some(keyring) = self.keychain().keyring() {
             self.copies.spread(&keyring).await;
+            let (drives, clock) = (self.copies.open_drives(), &*self.runtime.clock);
+            self.traces.refresh(drives, (&keyring, self.is_own()), &self.disk, clock).await;
         }
     }
 

@@ -9,6 +9,7 @@ mod places;
 mod rotation;
 #[cfg(test)]
 mod tests;
+mod traces;
 
 use std::sync::Arc;
 
@@ -22,8 +23,9 @@ use tenancy::{Credentials, Keychain};
 pub use copies::KeyringHolders;
 pub(crate) use copies::{DriveMount, OpenDrive};
 pub use files::{KeyringFiles, RenewError};
-pub use places::{COPY, read, usable};
+pub use places::{COPY, parse, read, usable, write_copy};
 pub use rotation::{Alone, KeyringProgress, KeyringRotation, OtherMachines};
+pub use traces::{keyrings_on, last_key_ids};
 
 /// The keyring, and the secrets that it opens.
 pub struct Secrets {

@@ -18,6 +18,31 @@ pub fn read(path: &Path) -> anyhow::Result<Option<Keyring>> {
     private_file(path, &[]).read()
 }
 
+/// Reads a keyring's text, also after a password manager or a page has added a code fence or typographic characters.
+///
+/// # Errors
+/// When it is no keyring. The message never quotes the text.
+pub fn parse(text: &str) -> anyhow::Result<Keyring> {
+    // The rules for pasted TOML fit: a keyring has only plain strings and numbers.
+    let text = zeroize::Zeroizing::new(settings::toml_text(text.as_bytes())?);
+    anyhow::ensure!(!text.trim().is_empty(), "it is empty");
+    match serde_json::from_str::<serde::de::IgnoredAny>(&text) {
+        Ok(_) => Ok(Keyring::parse(&text)?),
+        Err(error) if error.is_eof() => anyhow::bail!("its end is missing"),
+        Err(error) => {
+            anyhow::bail!("it is not JSON at line {}, column {}", error.line(), error.column())
+        }
+    }
+}
+
+/// Writes an operator's copy, durably and with mode 600.
+///
+/// # Errors
+/// When the disk fails.
+pub fn write_copy(path: &Path, keyring: &Keyring, disk: &dyn Disk) -> anyhow::Result<()> {
+    private_file(path, &[]).write(&keyring.to_text(), disk)
+}
+
 /// The usable keyrings in the file at `path` and in its `copies`: the file's first, then the newest copy.
 pub fn usable(path: &Path, copies: &[PathBuf]) -> Vec<Keyring> {
     let file = private_file(path, copies);
@@ -45,5 +70,5 @@ pub(super) fn has_newest_keys(keyring: &Keyring, other: &Keyring) -> bool {
 }
 
 fn private_file<'a>(path: &'a Path, copies: &'a [PathBuf]) -> PrivateFile<'a, Keyring> {
-    PrivateFile { path, copies, what: "a keyring", parse: |text| Ok(Keyring::parse(text)?) }
+    PrivateFile { path, copies, what: "a keyring", parse }
 }

@@ -62,7 +62,8 @@ pub enum KeyringProgress {
 
 /// See the module.
 pub struct KeyringRotation {
-    files: Arc<KeyringFiles>,
+    /// The keyring's file and its copies.
+    pub files: Arc<KeyringFiles>,
     /// The keys of the tenants' data.
     pub keychain: Keychain,
     /// Those that were made while the cluster ran.
@@ -158,6 +159,7 @@ impl KeyringRotation {
                     break;
                 }
             }
+            files.note_fault();
         }
         let (spare, revision, since) = keychain.spare().await?;
         let is_due = self.runtime.clock.certain().0 >= since.0 + self.spare_kept.as_millis() as u64;

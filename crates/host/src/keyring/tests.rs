@@ -194,7 +194,7 @@ async fn the_operators_own_file_has_no_copies_and_is_watched() {
     let files = machine.start(Some("safe/keys.json")).await;
     let apart = KeyringHolders { drives: Vec::new(), is_off_the_drives: true };
     assert_eq!(files.holders(), apart);
-    assert!(!machine.path("a/meta").exists());
+    assert!(!machine.path("a/meta").join(COPY).exists());
     fs::rename(files.path(), machine.path("a/keys.json")).expect("moved");
     files.spread().await;
     assert_eq!(files.holders(), KeyringHolders::default());

@@ -1,7 +1,7 @@
 //! Files of secrets: readable by their owner alone, and with copies on the drives, so that whoever loses the directory that they are in has
 //! them still.
 
-use std::io::{ErrorKind, Write as _};
+use std::io::{ErrorKind, Read as _, Write as _};
 use std::os::unix::fs::{MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
@@ -114,8 +114,10 @@ impl<T> PrivateFile<'_, T> {
                 mode & 0o777
             );
         }
+        let mut bytes = Vec::new();
+        (&file).read_to_end(&mut bytes).with_context(|| format!("{shown} cannot be read"))?;
         let text =
-            std::io::read_to_string(file).with_context(|| format!("{shown} cannot be read"))?;
+            settings::plain_text(&bytes).with_context(|| format!("{shown} cannot be read"))?;
         let content =
             (self.parse)(&text).with_context(|| format!("{shown} is not {}", self.what))?;
         Ok(Some(Found { text, content, changed }))

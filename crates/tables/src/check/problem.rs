@@ -70,8 +70,10 @@ impl ProblemKind {
     pub fn severity(self) -> Severity {
         match self {
             Self::UnknownRecord | Self::ExpiryStale => Severity::Note,
-            Self::KeyringMissing => Severity::Damaged,
-            Self::KeysLost | Self::TableUnreadable | Self::ItemUnreadable => Severity::Lost,
+            Self::KeyringMissing
+            | Self::KeysLost
+            | Self::TableUnreadable
+            | Self::ItemUnreadable => Severity::Lost,
             _ => Severity::Record,
         }
     }

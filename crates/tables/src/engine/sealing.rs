@@ -45,7 +45,7 @@ pub fn sealed_so_far(rotation: &Rotation) -> String {
         None => "begins".to_owned(),
         Some(Some((Kind::Item, percent))) => format!("items, {percent} %"),
         Some(Some((_, percent))) => format!("an index, {percent} %"),
-        Some(None) => "changes that streams tell".to_owned(),
+        Some(None) => "the records of its stream".to_owned(),
     }
 }
 

@@ -218,6 +218,16 @@ impl Keychain {
         Ok(known.zip(self.keyring()).is_some_and(|((known, _), ours)| known.is_whole_in(&ours)))
     }
 
+    /// The keys that a copy of the keyring must have to open all data, now and after a rotation in progress.
+    ///
+    /// # Errors
+    /// When the store does not answer.
+    pub async fn needed_keys(&self) -> Result<Vec<KeyId>, KvError> {
+        let Some((known, _)) = self.known().await? else { return Ok(Vec::new()) };
+        let pairs = [known.in_use].into_iter().chain(known.next);
+        Ok(pairs.flat_map(|pair| [pair.cluster, pair.control]).chain(known.former).collect())
+    }
+
     /// Whether this is the cluster's keyring, and no worse than the one that this process has.
     ///
     /// # Errors

@@ -51,7 +51,7 @@ const CRATES: &[(&str, u32, &str)] = &[
         "host",
         7,
         "types runtime keys erasure placement shards net kv kv-local kv-raft kv-postgres \
-         kv-etcd tenancy bucket-keys objects membership",
+         kv-etcd tenancy bucket-keys objects membership settings",
     ),
     (
         "control",
