@@ -77,6 +77,19 @@ tests:
           - {labels: '{alertname="UndercroftObjectsUnrecoverable"}', value: 1}
           - {labels: '{alertname="UndercroftServerErrors"}', value: 1}
 
+  - name: a stale copy of the keyring, and backups that fail on one machine
+    interval: 1m
+    input_series:
+      - {series: 'undercroft_keyring_copy_stale{job="undercroft",instance="a"}', values: 1x20}
+      - {series: 'undercroft_backup_failing{job="undercroft",instance="a"}', values: 0x20}
+      - {series: 'undercroft_backup_failing{job="undercroft",instance="b"}', values: 1x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="UndercroftKeyringCopyStale"}', value: 1}
+          - {labels: '{alertname="UndercroftBackupFailing"}', value: 1}
+
   - name: service discovery drops every pod
     interval: 1m
     input_series:

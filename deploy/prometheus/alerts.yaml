@@ -88,14 +88,28 @@ groups:
         labels: {severity: critical}
         annotations:
           summary: "Drive {{ $labels.drive }} of {{ $labels.node }} takes no new data."
-          description: Add drives, grow the volume, or delete objects.
+          description: Add drives, grow the volume, or delete objects. Run undercroft status first, because backups keep deleted objects.
       - alert: UndercroftDriveFillingUp
         expr: min by (namespace, job, node, drive) (undercroft_node_disk_available_bytes / (undercroft_node_disk_capacity_bytes > 0)) < 0.15
         for: 30m
         labels: {severity: warning}
         annotations:
           summary: "Drive {{ $labels.drive }} of {{ $labels.node }} has {{ $value | humanizePercentage }} free."
-          description: Add drives, grow the volume, or delete objects.
+          description: Add drives, grow the volume, or delete objects. Run undercroft status first, because backups keep deleted objects.
+      - alert: UndercroftKeyringCopyStale
+        expr: max by (namespace, job) (undercroft_keyring_copy_stale) == 1
+        for: 15m
+        labels: {severity: critical}
+        annotations:
+          summary: "The saved copy of the keyring does not open the data of {{ $labels.job }}."
+          description: Run undercroft key save FILE, and store the file off the machines.
+      - alert: UndercroftBackupFailing
+        expr: max by (namespace, job) (undercroft_backup_failing) == 1
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Scheduled backups of {{ $labels.job }} fail or are overdue."
+          description: Run undercroft status on the machines with --backup-dir for the cause.
       - alert: UndercroftCorruptionFound
         expr: sum by (namespace, job) (increase(undercroft_scrub_corrupt_total[1h])) > 0
         labels: {severity: warning}

@@ -120,6 +120,12 @@ fn describe() {
         "undercroft_lifecycle_actions_total",
         "Actions of lifecycle rules, by result"
     );
+    describe_gauge!("undercroft_keyring_saved", "1 while the saved copy has the keys in use");
+    describe_gauge!("undercroft_keyring_copy_stale", "1 if the keyring changed since it was saved");
+    describe_gauge!("undercroft_backup_failing", "1 while scheduled backups fail or are overdue");
+    describe_gauge!("undercroft_backup_last_timestamp_seconds", "Time of the last backup, or 0");
+    describe_gauge!("undercroft_backup_holds", "Holds that keep deleted data for backups");
+    describe_gauge!("undercroft_backup_held_bytes", "Bytes on the drives that only holds keep");
     describe_gauge!("undercroft_worker_state", "1 for the state that the worker is in");
     describe_counter!("undercroft_worker_steps_total", "Steps that the worker has ended");
     describe_counter!("undercroft_worker_errors_total", "Steps of the worker that failed");

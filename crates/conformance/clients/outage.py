@@ -3,6 +3,7 @@
     outage.py fill        writes them
     outage.py back        they are there as they were, and others are taken
     outage.py keyless WHY while their key cannot be had: reads and writes get 503 with this reason
+    outage.py unverified  while the keyring is missing: a recorded key gets 503, and is not called unknown
     outage.py gone SECONDS
                           while the metadata is gone: everything waits so long at least, and hears 503 and why; nothing
                           is answered, whole or stale
@@ -50,6 +51,10 @@ def keyless(reason: str) -> None:
     must(ask("GET", "refused"), 404)
 
 
+def unverified() -> None:
+    assert b"cannot verify this key" in must(ask("GET"), 503).body
+
+
 def gone(least_s: str) -> None:
     # Nothing of what is kept is written to: nobody can say whether these come to something later.
     asked = [("GET", KEY), ("HEAD", KEY), ("GET", KEY + "-large"), ("GET", "never-written"), ("GET", "")]
@@ -70,5 +75,5 @@ def gone(least_s: str) -> None:
 
 
 if __name__ == "__main__":
-    {"fill": fill, "back": back, "keyless": keyless, "gone": gone}[sys.argv[1]](*sys.argv[2:])
+    {"fill": fill, "back": back, "keyless": keyless, "unverified": unverified, "gone": gone}[sys.argv[1]](*sys.argv[2:])
     print(json.dumps({"done": sys.argv[1]}))

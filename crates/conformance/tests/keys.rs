@@ -14,11 +14,11 @@ use crate::lifecycle::{await_health, await_status};
 
 const TOKEN: &str = "token-of-the-mock";
 
-fn started(launch: &Launch) -> Server {
+pub(crate) fn started(launch: &Launch) -> Server {
     launch.start().unwrap_or_else(|refused| panic!("{}", refused.said))
 }
 
-fn outage(server: &Server, scratch: &Scratch, args: &[&str]) {
+pub(crate) fn outage(server: &Server, scratch: &Scratch, args: &[&str]) {
     Client::script("outage.py", server, scratch).args(args).succeed();
 }
 

@@ -2,6 +2,7 @@
 
 mod admin_api;
 mod audit;
+mod backups;
 mod boto3;
 mod clients;
 mod clocks;
@@ -17,6 +18,7 @@ mod fuzz_smoke;
 mod geometry;
 mod hanging_disks;
 mod hostile;
+mod keyring;
 mod keys;
 mod lifecycle;
 mod logs;

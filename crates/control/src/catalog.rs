@@ -1,6 +1,7 @@
 //! The list of all operations.
 
 use crate::identities::{attachments, explain, groups, policies, providers, roles, users};
+use crate::keyring_copy::{ConfirmKeyringCopy, ExportKeyring};
 use crate::operation::Entry;
 use crate::operation::Method::{Delete, Get, Post};
 use crate::{
@@ -87,6 +88,8 @@ pub static OPERATIONS: &[Entry] = &[
     Entry::routed::<sealing::StartSealing>(Post, "/v1/sealing"),
     Entry::routed::<logs::GetLogLevel>(Get, "/v1/log/level"),
     Entry::routed::<logs::SetLogLevel>(Post, "/v1/log/level"),
+    Entry::local::<ExportKeyring>(),
+    Entry::local::<ConfirmKeyringCopy>(),
     Entry::local::<metadata::GetMetadataStatus>(),
     Entry::local::<metadata::Backup>(),
     Entry::local::<metadata::Verify>(),
@@ -229,6 +232,8 @@ mod tests {
                 ("create_user_key", json!({ "user": "x" })),
                 ("create_provider", json!({ "url": "x", "client_ids": ["y"] })),
                 ("explain", json!({ "caller": "x", "action": "y", "resource": "z" })),
+                ("export_keyring", json!({ "file": "x" })),
+                ("confirm_keyring_copy", json!({ "file": "x", "text": "y" })),
                 ("set_tenant", json!({ "tenant": "x" })),
             ] {
                 for name in names.split(' ') {

@@ -1,7 +1,7 @@
 //! The handles of a running server that operations act on.
 
 use std::collections::BTreeMap;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use host::clock::ClockCheck;
@@ -99,6 +99,12 @@ pub struct NoCluster;
 impl Control {
     pub(crate) fn membership(&self) -> Result<&Membership, NoCluster> {
         self.membership.as_ref().ok_or(NoCluster)
+    }
+
+    /// The drive or the metadata directory in which the absolute `path` lies. Follows no links.
+    pub(crate) fn store_dir_around(&self, path: &Path) -> Option<PathBuf> {
+        let dirs = self.keyring.files.drive_dirs().into_iter().chain([self.store.dir.clone()]);
+        dirs.filter_map(|dir| std::path::absolute(dir).ok()).find(|dir| path.starts_with(dir))
     }
 
     /// The status of every node that answers in time, including this one.

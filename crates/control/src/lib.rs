@@ -6,6 +6,7 @@
 //!
 //! Not here: HTTP (crate `api-admin`), flags and printing (crate `commands`).
 
+pub mod backups;
 mod catalog;
 pub mod check;
 pub mod classes;
@@ -15,6 +16,7 @@ pub mod drives;
 mod handles;
 pub mod health;
 pub mod identities;
+pub mod keyring_copy;
 pub mod keys;
 pub mod kms;
 mod layout;
@@ -34,6 +36,7 @@ pub mod tenants;
 pub mod tokens;
 mod trail;
 pub mod upgrade;
+pub mod words;
 pub mod workers;
 
 pub use catalog::OPERATIONS;

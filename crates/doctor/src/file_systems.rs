@@ -91,7 +91,8 @@ fn judge_room(place: &str, space: Space, stores: &StoreOptions) -> DoctorFinding
     let share = (space.total as f64 * (1.0 - stores.high_watermark).max(0.0)) as u64;
     let reserve = share.max(stores.min_free_bytes);
     let free = format!("{place} has {} of {} free", size(space.available), size(space.total));
-    let advice = "delete data, use a larger disk or another drive, or lower --keep-free";
+    let advice = "use a larger disk or another drive, lower --keep-free, or delete data; deleting frees nothing while \
+        `undercroft meta holds` lists the hold of a backup";
     // The threshold at which the server reports itself degraded.
     let low = (1_u64 << 30).clamp(space.total / 50, space.total / 20);
     match space.available.saturating_sub(reserve) {

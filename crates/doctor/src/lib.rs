@@ -9,7 +9,9 @@ mod certificates;
 mod clock;
 mod directories;
 mod file_systems;
+mod keyring;
 mod limits;
+mod metadata;
 mod peers;
 mod ports;
 mod private_files;
@@ -22,6 +24,7 @@ use std::time::Duration;
 
 use front::tls::PemFiles;
 use futures::future::join_all;
+use host::metadata::Wishes;
 use host::node::Reach;
 use host::places::Mode;
 use net::NodeAddress;
@@ -50,6 +53,12 @@ pub struct MachineSetup {
     pub peers: Vec<NodeAddress>,
     /// The file of access keys and the keyring.
     pub key_files: Vec<PathBuf>,
+    /// The keyring's file.
+    pub keyring: PathBuf,
+    /// Whether the operator named that file, so that a start ignores the copies on the drives.
+    pub has_own_keyring: bool,
+    /// The settings of the metadata store.
+    pub wishes: Wishes,
     /// The operator's TLS certificates.
     pub certificates: Vec<PemFiles>,
 }
@@ -103,10 +112,17 @@ async fn examine_machine(
         peers::gather(&setup.peers, local, &node, &server, limit),
         certificates::gather(&setup.certificates, limit),
     );
+    let (keyring, refusal) = tokio::join!(
+        keyring::gather(setup, &drives, limit),
+        metadata::refusal(setup, &server, reach.is_some(), limit),
+    );
     let is_dev = matches!(setup.mode, Mode::Dev { .. });
     let mut findings = server::judge(&server);
     findings.extend(directories::judge(&directories, is_dev, &setup.stores));
     findings.extend(private_files::judge(&private_files));
+    findings
+        .extend(keyring.iter().flat_map(|facts| keyring::judge(facts, &server, !peers.is_empty())));
+    findings.extend(refusal);
     findings.push(clock::judge(&clock, !peers.is_empty()));
     findings.extend(limits.iter().flat_map(|facts| limits::judge(facts, setup.budget_bytes)));
     findings.extend(ports.iter().map(ports::judge));

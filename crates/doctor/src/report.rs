@@ -160,10 +160,7 @@ pub(crate) fn size(bytes: u64) -> String {
 
 /// Rounds down to the largest unit of which there are at least two.
 pub(crate) fn span(time: Duration) -> String {
-    let units = [(86_400_u64, "days"), (3600, "hours"), (60, "minutes")];
-    let unit = units.into_iter().find(|(seconds, _)| time.as_secs() >= 2 * seconds);
-    let (seconds, name) = unit.unwrap_or((1, "seconds"));
-    format!("{} {name}", time.as_secs() / seconds)
+    control::words::span(time.as_secs())
 }
 
 #[cfg(test)]

@@ -149,6 +149,17 @@ impl Lease {
         Ok(Some(Held { key: holder_key, revision, until: begun + self.term }))
     }
 
+    /// Extends `held` without a write, for a holder that knows of no rival. `None` if a rival has taken the lease. One
+    /// may take it at any time now, and only [`Held::guard`] protects against that.
+    ///
+    /// # Errors
+    /// When the store does not answer.
+    pub async fn prolong(&self, held: Held) -> Result<Option<Held>, KvError> {
+        let until = self.clock.monotonic() + self.term;
+        let holder = self.kv.get(&held.key).await?;
+        Ok(holder.filter(|holder| holder.revision == held.revision).map(|_| Held { until, ..held }))
+    }
+
     /// Gives the lease back, so that the next one need not wait.
     ///
     /// # Errors

@@ -95,7 +95,10 @@ fn setup(config: ServerConfig, peers: Vec<NodeAddress>) -> anyhow::Result<Machin
         ports: ports.into_iter().flatten().collect(),
         reach: config.reach,
         peers,
-        key_files: vec![config.credentials, config.keyring],
+        key_files: vec![config.credentials, config.keyring.clone()],
+        keyring: config.keyring,
+        has_own_keyring: config.has_own_keyring,
+        wishes: config.wishes,
         certificates: tls.map(|tls| tls.files).unwrap_or_default(),
     })
 }

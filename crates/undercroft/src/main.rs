@@ -1,6 +1,7 @@
 //! The `undercroft` program: configuration, roles, wiring, command line. No logic of storage.
 
 mod auditing;
+mod backups;
 mod banner;
 mod bench_s3;
 mod bench_tables;

@@ -16,11 +16,12 @@ pub(super) fn backup(file: &Path, summary: &BackupSummary) -> String {
     let BackupSummary { records, revision, bytes, hold, retain_s, .. } = summary;
     let (file, revision) = (file.display(), revision.0);
     let hold = hold.as_ref().map(|hold| {
-        format!("Shards that it names are kept for {retain_s} s (hold {hold}; see undercroft meta holds).\n")
+        let time = control::words::span(*retain_s);
+        format!("Deleted objects are kept for {time}, and free no space until then (hold {hold}; see undercroft meta holds).\n")
     });
     format!(
         "{file}: {records} records as of revision {revision}, {bytes} bytes, verified.\n{}\
-         The keyring is not in the backup, and no object can be read without it: keep a copy of keyring.json elsewhere.\n",
+         The keyring is not in the backup, and no object can be read without it: keep a copy of keyring.json elsewhere (undercroft key save).\n",
         hold.unwrap_or_default()
     )
 }

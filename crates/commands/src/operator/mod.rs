@@ -4,6 +4,7 @@ mod cluster;
 mod document;
 mod identities;
 mod join;
+mod keyring;
 mod kms;
 mod logs;
 mod status;
@@ -58,7 +59,7 @@ pub enum OperatorCommand {
     /// Registers the OIDC providers whose tokens roles may trust. Asks a running server.
     #[command(subcommand)]
     Provider(ProviderCommand),
-    /// Makes, lists, disables and removes access keys. Asks a running server.
+    /// Makes, lists, disables and removes access keys; saves and rotates the keyring. Asks a running server.
     #[command(subcommand)]
     Key(KeyCommand),
     /// Creates, lists, disables and enables the keys of SSE-KMS. Asks a running server.
@@ -128,16 +129,20 @@ impl CallArgs {
     }
 
     fn run_for_reply<O: Operation<Reply: Render>>(self, request: O) -> anyhow::Result<O::Reply> {
-        let meta = self.store.resolve_running(self.scope)?.meta;
+        let reply = self.ask(&request)?;
+        output::print(&reply, self.json)?;
+        Ok(reply)
+    }
+
+    fn ask<O: Operation>(&self, request: &O) -> anyhow::Result<O::Reply> {
+        let meta = self.store.clone().resolve_running(self.scope)?.meta;
         let reply =
-            process::single_thread()?.block_on(client::call(&meta, &request, &output::progress))?;
-        let reply = reply.with_context(|| {
+            process::single_thread()?.block_on(client::call(&meta, request, &output::progress))?;
+        reply.with_context(|| {
             let others = running::metadata_dirs().into_iter();
             let others: String =
                 others.map(|meta| format!("; one runs with --meta {}", meta.display())).collect();
             format!("no server is running here: {} has no control socket{others}", meta.display())
-        })?;
-        output::print(&reply, self.json)?;
-        Ok(reply)
+        })
     }
 }

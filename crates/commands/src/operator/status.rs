@@ -2,8 +2,9 @@
 
 use std::fmt::{self, Write as _};
 
-use control::health::{DriveCondition, MetadataHealth, ReplicaState};
+use control::health::{BackupHealth, DriveCondition, MetadataHealth, ReplicaState};
 use control::status::{ClusterStatus, DrainProgress};
+use control::words::span;
 use control::workers::{WorkerActivity, WorkerProgress, WorkerStatus};
 
 use crate::output::{Render, cell};
@@ -23,6 +24,7 @@ impl Render for ClusterStatus {
         let (geometry, margin) = (&health.geometry, health.drives_may_be_lost_now);
         writeln!(out, "Geometry:  {geometry}; {margin} more may be lost now")?;
         writeln!(out, "Metadata:  {}", metadata(&health.metadata))?;
+        health.backups.iter().try_for_each(|it| writeln!(out, "Backup:    {}", backups(it)))?;
         let lacking = health.under_replicated;
         if lacking > 0 {
             writeln!(out, "Redundancy is being restored: {lacking} blobs lack some of theirs.")?;
@@ -41,6 +43,20 @@ fn metadata(metadata: &MetadataHealth) -> String {
         1 => format!("{engine}, 1 replica"),
         count => format!("{engine}, {count} replicas ({up} up)"),
     }
+}
+
+fn backups(backups: &BackupHealth) -> String {
+    let age = backups.last_age_s.map(|age| format!("{} ago", span(age)));
+    let age = age.unwrap_or_else(|| {
+        "none on record (see `undercroft meta backup` and --backup-dir)".to_owned()
+    });
+    let holds = match (backups.holds, &backups.oldest_hold) {
+        (_, None) => return age,
+        (1, Some(id)) => format!("hold {id} keeps"),
+        (count, Some(_)) => format!("{count} holds keep"),
+    };
+    let amount = backups.held_bytes.map(|held| format!("{} of ", bytes(held))).unwrap_or_default();
+    format!("{age}; {holds} {amount}deleted data (see `undercroft meta holds`)")
 }
 
 fn drain(drain: &DrainProgress) -> String {

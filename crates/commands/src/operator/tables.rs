@@ -175,6 +175,23 @@ impl Render for NodeWithDrives {
 impl Render for UpgradeStatus {
     fn render(&self, out: &mut String) -> fmt::Result {
         table([self], out)?;
+        let Self { cluster, possible, .. } = self;
+        match cluster < possible {
+            true => writeln!(
+                out,
+                "\nThe cluster uses format {cluster}. `undercroft upgrade finalize` switches it to {possible} for good."
+            ),
+            false => writeln!(
+                out,
+                "\nThe cluster uses format {cluster}, the newest that all its machines support."
+            ),
+        }?;
+        if *possible >= 2 {
+            writeln!(
+                out,
+                "From format 2 on, no new object can be read without the keyring: keep a copy (`undercroft key save FILE`)."
+            )?;
+        }
         if self.unseen_gateways > 0 {
             let count = self.unseen_gateways;
             writeln!(

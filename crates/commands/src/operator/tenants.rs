@@ -6,10 +6,17 @@ use clap::builder::BoolishValueParser;
 use clap::{Args, Subcommand};
 use control::{keys, rotations, tenants};
 
+use super::keyring::SaveArgs;
 use super::{CallArgs, document};
 
 const ROOT_NOTICE: &str = "Notice: this is a key of the tenant's root, which may do everything in the tenant. Prefer the key of a user: \
     `undercroft user create NAME --policy readwrite`, then `undercroft key create --user NAME`. With --root this notice is not shown.";
+
+const NO_KEYS: &str = "No keys were made with `undercroft key create`. The first root key is not listed: it is in \
+    credentials.json in the metadata directory (with `dev`, in --dir), unless the server got it from --credentials or \
+    UNDERCROFT_ACCESS_KEY_ID.";
+const SAVE_AGAIN: &str = "\nThe keyring has new keys, and your copy of it stops opening the data within seconds. Save it \
+    again now: `undercroft key save FILE`.";
 
 /// `tenant`.
 #[derive(Debug, Subcommand)]
@@ -134,6 +141,8 @@ pub enum KeyCommand {
     },
     /// Lists the keys that are being replaced, and how far that is.
     Rotations(CallArgs),
+    /// Writes a verified copy of the keyring, without which no data can be read. Health reports when the copy is stale.
+    Save(SaveArgs),
 }
 
 /// The keys to rotate.
@@ -146,7 +155,7 @@ pub struct ScopeArgs {
     /// Those of all tenants' tables.
     #[arg(long)]
     all_tenants: bool,
-    /// Those in keyring.json, and with them those of all tenants. Your copy of the file stops opening objects and tables: copy the file again
+    /// Those in keyring.json, and with them those of all tenants. Your copy of the file stops opening objects and tables: run `key save`
     /// at once, and keep the former copy for as long as you keep backups from before.
     #[arg(long)]
     keyring: bool,
@@ -194,14 +203,29 @@ impl KeyCommand {
                 }
                 Ok(())
             }
-            Self::List { tenant, call } => call.run(keys::ListKeys { tenant }),
+            Self::List { tenant, call } => {
+                if call.run_for_reply(keys::ListKeys { tenant })?.is_empty() {
+                    eprintln!("{NO_KEYS}");
+                }
+                Ok(())
+            }
             Self::Disable { id, call } => call.run(keys::DisableKey { id }),
             Self::Enable { id, call } => call.run(keys::EnableKey { id }),
             Self::Delete { id, call } => call.run(keys::RemoveKey { id }),
             Self::Rotate { scope: ScopeArgs { tenant, all_tenants, keyring }, call } => {
-                call.run(rotations::Rotate { tenant, all_tenants, keyring })
+                call.run(rotations::Rotate { tenant, all_tenants, keyring })?;
+                if keyring {
+                    eprintln!("{SAVE_AGAIN}");
+                }
+                Ok(())
             }
-            Self::Rotations(call) => call.run(rotations::ListRotations),
+            Self::Rotations(call) => {
+                if call.run_for_reply(rotations::ListRotations)?.is_empty() {
+                    eprintln!("No rotation is in progress.");
+                }
+                Ok(())
+            }
+            Self::Save(args) => args.run(),
         }
     }
 }

@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use super::document::{Document, DriveOutcome, Problem, Verdict};
+use crate::words::size;
 
 /// Problems of one kind that are shown.
 const SHOWN: usize = 20;
@@ -117,7 +118,15 @@ fn one(problem: &Problem, out: &mut String) -> std::fmt::Result {
 
 fn conclusion(document: &Document, out: &mut String) -> std::fmt::Result {
     let counts = document.counts();
+    let no_keyring = tables::check::ProblemKind::KeyringMissing.name();
     match document.status {
+        Verdict::Lost if document.problems.iter().any(|problem| problem.kind == no_keyring) => {
+            writeln!(
+                out,
+                "\nSealed objects and tables cannot be read: no keyring that was found opens them. They are lost unless \
+             you bring the keyring back. See above, also for other damage."
+            )
+        }
         Verdict::Clean => writeln!(out, "\nClean: everything verifies."),
         Verdict::Damaged => writeln!(
             out,
@@ -143,20 +152,6 @@ fn printable(text: &str) -> String {
     text.chars()
         .flat_map(|c| if c.is_control() { c.escape_default().collect() } else { vec![c] })
         .collect()
-}
-
-fn size(bytes: u64) -> String {
-    const UNITS: [&str; 4] = ["KiB", "MiB", "GiB", "TiB"];
-    let mut value = bytes as f64;
-    let mut unit = "bytes";
-    for next in UNITS {
-        if value < 1024.0 {
-            break;
-        }
-        value /= 1024.0;
-        unit = next;
-    }
-    if unit == "bytes" { format!("{bytes} bytes") } else { format!("{value:.1} {unit}") }
 }
 
 #[cfg(test)]

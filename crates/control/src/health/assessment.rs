@@ -71,7 +71,6 @@ pub fn assess(report: &Report) -> Assessment {
     let of_records = data_and_metadata_bear(report, lost);
     let of_keyring = report.keyring.drives_may_be_lost(&report.nodes).unwrap_or(u32::MAX);
     problems.extend(report.keyring.problem(of_keyring < of_records));
-    notes.extend(report.keyring.note());
     let unreadable = is_beyond_parity || unrecoverable > 0 || report.keyring.blocks_objects;
     let broken = unreadable || up == 0 || !report.metadata.available;
     let status = match (broken, problems.is_empty()) {

@@ -25,6 +25,8 @@ pub struct Findings {
     pub notes: Vec<String>,
     /// Gauges by full metric name. A gauge that is left out keeps its last value.
     pub gauges: Vec<(&'static str, u64)>,
+    /// Set by the check of backups alone.
+    pub backups: Option<super::BackupHealth>,
 }
 
 /// The registered checks.
@@ -57,6 +59,7 @@ impl HealthChecks {
             all.problems.extend(found.problems);
             all.notes.extend(found.notes);
             all.gauges.extend(found.gauges);
+            all.backups = all.backups.or(found.backups);
         }
         all
     }

@@ -156,6 +156,7 @@ impl ServerHealth {
             path: self.keyring.path().display().to_string(),
             is_missing,
             blocks_objects: is_missing && is_blocked,
+            fault: self.keyring.fault(),
             is_own: self.keyring.is_own(),
             drives: holding_drives(self.keyring.holders(), &others, nodes),
         }
@@ -242,6 +243,7 @@ impl HealthSource for ServerHealth {
         report.problems.extend(found.problems);
         report.notes.extend(found.notes);
         report.gauges.extend(found.gauges);
+        report.add_backups(found.backups);
         report
     }
 }
@@ -275,6 +277,7 @@ impl ServerHealth {
                 is_uncounted: figures.smallest_margin.is_none() || is_layout_stale,
             },
             problems: Vec::new(),
+            backups: None,
             notes: self.shared_disks.clone(),
             workers: self.workers.states(),
             objects: Some(figures.objects),

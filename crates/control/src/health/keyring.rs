@@ -15,6 +15,8 @@ pub struct KeyringReport {
     pub path: String,
     /// Set when this process lacks the keyring.
     pub is_missing: bool,
+    /// Why the file does not serve then; `None` if it is absent.
+    pub fault: Option<String>,
     /// Set when it lacks the keyring and the cluster seals objects, which the process then can neither write nor read.
     pub blocks_objects: bool,
     /// Set when the operator named the file, so that this machine's drives have no copies.
@@ -37,6 +39,11 @@ impl KeyringReport {
     /// The problem, if any; `is_weakest` says that the keyring bears fewer losses than data and metadata.
     pub(super) fn problem(&self, is_weakest: bool) -> Option<String> {
         let path = &self.path;
+        if let Some(fault) = self.fault.as_ref().filter(|_| self.is_missing) {
+            return Some(format!(
+                "this machine cannot use its keyring, so sealed objects and tables cannot be written or read here: {fault}"
+            ));
+        }
         match (self.is_missing, is_weakest, self.is_own) {
             (true, ..) => Some(format!(
                 "the keyring is missing on this machine, so sealed objects and tables cannot be written or read here: \
@@ -50,13 +57,6 @@ impl KeyringReport {
             ),
             (false, false, _) => None,
         }
-    }
-
-    pub(super) fn note(&self) -> Option<String> {
-        let path = &self.path;
-        (self.is_own && !self.is_missing).then(|| {
-            format!("the drives have no copy of the keyring {path}: keep one, because no object can be read without it")
-        })
     }
 }
 

@@ -1,6 +1,7 @@
 //! The health of a server: [`ServerHealth`] gathers a [`Report`] of facts, [`assess`] judges it, and [`Health`] is the reply that operators read.
 
 mod assessment;
+mod backups;
 mod checks;
 mod gather;
 mod keyring;
@@ -8,6 +9,7 @@ mod reply;
 mod report;
 
 pub use assessment::{Assessment, Readiness, Status, assess, readiness};
+pub use backups::BackupHealth;
 pub use checks::{Findings, HealthCheck};
 pub(crate) use gather::PATIENCE;
 pub use gather::ServerHealth;

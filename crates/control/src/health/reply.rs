@@ -40,6 +40,8 @@ pub struct HealthSummary {
     pub unrecoverable: u64,
     /// The metadata store.
     pub metadata: MetadataHealth,
+    /// Backups and their holds; `null` until the metadata has answered.
+    pub backups: Option<super::BackupHealth>,
 }
 
 /// The health of a node.
@@ -142,6 +144,7 @@ impl HealthSummary {
             geometry: report.redundancy.geometry.clone(),
             under_replicated: report.redundancy.under_replicated,
             unrecoverable: report.redundancy.unrecoverable,
+            backups: report.backups.clone(),
             metadata: MetadataHealth {
                 engine: metadata.engine.clone(),
                 replicas: metadata.replicas,

@@ -32,6 +32,8 @@ pub struct Report {
     pub redundancy: RedundancyReport,
     /// The keyring and its copies.
     pub keyring: KeyringReport,
+    /// Backups and their holds; `None` until the metadata has answered.
+    pub backups: Option<super::BackupHealth>,
     /// The problems that the registered checks found.
     pub problems: Vec<String>,
     /// Sentences that are good to know and no problem.

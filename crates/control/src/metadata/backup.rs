@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use host::cluster::AtRest;
+use host::records::commit_alone;
 use kv::transfer::{Summary, backup_file};
 use runtime::Runtime;
 use serde::{Deserialize, Serialize};
@@ -10,6 +11,7 @@ use types::{Revision, UnixMillis};
 
 use super::error::{MetadataError, Outcome as _};
 use super::{holds, record_progress, with_stopped};
+use crate::backups::last;
 use crate::client;
 use crate::handles::Control;
 use crate::operation::{Operation, Progress};
@@ -18,7 +20,8 @@ use crate::place::StorePlace;
 /// The longest time that writing a backup may take. The hold of an interrupted backup expires this much later than requested.
 const WRITING_MAX_S: u64 = 24 * 3600;
 
-const NO_HOLD: &str = "no hold, no backup";
+const NO_HOLD: &str =
+    "no backup was made, because its hold cannot be recorded (--retain 0 makes one without a hold)";
 const NO_BACKUP: &str = "no backup was made, and no file of that name";
 const HOLD_ENDS_LATE: &str =
     "the backup was made, but its hold may end up to a day late: see `undercroft meta holds`";
@@ -107,7 +110,15 @@ impl Operation for Backup {
                 }
             }
         }
-        Ok(self.summary(written.or_outcome(NO_BACKUP)?, hold))
+        let written = written.or_outcome(NO_BACKUP)?;
+        let recorded = async {
+            if let Some(batch) = last::recording(&*control.kv, &self.file, now, None).await? {
+                kv::commit_known(&*control.kv, (control.writer)(), batch).await?;
+            }
+            Ok(())
+        };
+        recorded.await.unwrap_or_else(warn_unrecorded);
+        Ok(self.summary(written, hold))
     }
 }
 
@@ -140,7 +151,15 @@ impl Backup {
                 holds::end_at(&kv, hold, until, runtime).await.or_outcome(HOLD_ENDS_LATE)?;
             }
         }
-        Ok(self.summary(written.or_outcome(NO_BACKUP)?, hold))
+        let written = written.or_outcome(NO_BACKUP)?;
+        let recorded = async {
+            if let Some(batch) = last::recording(&*kv, &self.file, now, None).await? {
+                commit_alone(kv.clone(), runtime.clone(), batch).await?;
+            }
+            Ok(())
+        };
+        recorded.await.unwrap_or_else(warn_unrecorded);
+        Ok(self.summary(written, hold))
     }
 
     fn reason(&self) -> String {
@@ -164,6 +183,11 @@ impl Backup {
             retain_s: self.retain_s,
         }
     }
+}
+
+/// The backup is good without its record, which a full store refuses.
+fn warn_unrecorded(error: MetadataError) {
+    tracing::warn!(%error, "the backup was made, but `status` will not show its age");
 }
 
 fn expiry(runtime: &Runtime, seconds: u64) -> UnixMillis {

@@ -1,11 +1,13 @@
 //! Work that one node does for the whole cluster, such as repair: the node that has the lease does it. Two at once would do no
 //! harm, as their commits are guarded, and would do everything twice.
 
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Arc, Mutex, PoisonError, Weak};
 use std::time::Duration;
 
 use kv::lease::{Held, Lease};
 use runtime::{Clock, Gauge, Progress, Worker};
+
+use super::Node;
 
 /// How often a node that has not got the lease asks whether it has.
 const LOOK: Duration = Duration::from_secs(1);
@@ -36,6 +38,7 @@ pub fn shared(
     all: Vec<Box<dyn Worker>>,
     lease: Option<Lease>,
     duty: &UpkeepLease,
+    node: Weak<Node>,
 ) -> Vec<Box<dyn Worker>> {
     let wrap = |worker: Box<dyn Worker>| -> Box<dyn Worker> {
         match worker.is_local() {
@@ -45,13 +48,14 @@ pub fn shared(
     };
     let mut workers: Vec<Box<dyn Worker>> = all.into_iter().map(wrap).collect();
     if let Some(lease) = lease {
-        workers.push(Box::new(Tending { lease, duty: duty.clone() }));
+        workers.push(Box::new(Tending { lease, duty: duty.clone(), node }));
     }
     workers
 }
 
 struct Tending {
     lease: Lease,
+    node: Weak<Node>,
     duty: UpkeepLease,
 }
 
@@ -66,7 +70,15 @@ impl Worker for Tending {
     }
 
     async fn step(&mut self) -> Result<Progress, String> {
-        let held = self.lease.tend().await.map_err(|error| error.to_string())?;
+        let is_alone =
+            self.node.upgrade().is_some_and(|node| node.directory.addresses().is_empty());
+        let before = self.duty.held.lock().unwrap_or_else(PoisonError::into_inner).clone();
+        let held = match before.filter(|_| is_alone) {
+            // Each renewal costs a sync on every replica, and no peer is there to read it.
+            Some(held) => self.lease.prolong(held).await,
+            None => self.lease.tend().await,
+        };
+        let held = held.map_err(|error| error.to_string())?;
         let had = self.duty.is_ours();
         if held.is_some() && !had {
             tracing::info!("this node looks after the cluster's data from now on");
@@ -141,7 +153,7 @@ mod tests {
         let all: [Box<dyn Worker>; 2] =
             [true, false].map(|is_local| Box::new(Counting { is_local }) as Box<dyn Worker>);
         let duty = UpkeepLease::new(Arc::new(SimClock::default()));
-        let mut workers = shared(all.into(), None, &duty);
+        let mut workers = shared(all.into(), None, &duty, Weak::new());
         assert_eq!(workers[0].step().await, Ok(Progress::More));
         assert_eq!(workers[1].step().await, Ok(Progress::Idle(LOOK)));
     }

@@ -20,7 +20,7 @@ use crate::{Kv, SessionInfo};
 /// How long a snapshot may take to be read. What it shows is kept on disk so long, and no longer.
 pub(super) const SNAPSHOT_LIFE: Duration = Duration::from_secs(24 * 3600);
 /// What is behind the name of a backup that is not whole yet.
-const PART_SUFFIX: &str = ".part";
+pub const PART_SUFFIX: &str = ".part";
 
 /// Takes the bytes of a backup, in order.
 #[async_trait::async_trait]
@@ -124,7 +124,7 @@ pub async fn backup_file(
     path: &Path,
     on_progress: OnProgress<'_>,
 ) -> Result<Summary, TransferError> {
-    let mut file = BackupFile::create(disk, path)?;
+    let mut file = off_the_runtime(|| BackupFile::create(disk, path))?;
     let sent = match backup(kv, cluster, made_at, &mut file, on_progress).await {
         // The sink is the file: say which.
         Err(TransferError::Sink(source)) => return Err(file.failed("write", source)),
@@ -172,6 +172,16 @@ impl BackupFile {
             Ok(()) => Ok(this),
             Err(e) => Err(this.failed("empty", e)),
         }
+    }
+
+    /// Writes the next bytes. Blocks.
+    ///
+    /// # Errors
+    /// The disk's.
+    pub fn append(&mut self, bytes: &[u8]) -> io::Result<()> {
+        self.file.write_at(&[io::IoSlice::new(bytes)], self.at)?;
+        self.at += bytes.len() as u64;
+        Ok(())
     }
 
     fn failed(&self, doing: &'static str, source: io::Error) -> TransferError {
@@ -223,9 +233,6 @@ impl Drop for BackupFile {
 #[async_trait::async_trait]
 impl Sink for BackupFile {
     async fn put(&mut self, bytes: Bytes) -> io::Result<()> {
-        let at = self.at;
-        off_the_runtime(|| self.file.write_at(&[io::IoSlice::new(&bytes)], at))?;
-        self.at += bytes.len() as u64;
-        Ok(())
+        off_the_runtime(|| self.append(&bytes))
     }
 }

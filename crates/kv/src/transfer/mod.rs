@@ -16,7 +16,7 @@ mod hash;
 mod restore;
 mod switch;
 
-pub use backup::{BackupFile, Sink, backup, backup_file};
+pub use backup::{BackupFile, PART_SUFFIX, Sink, backup, backup_file};
 pub use copy::{Copied, Copy, CopyProgress, Phase, is_mark};
 pub use digest::{Difference, Digest, compare, digest};
 pub use format::{Header, Summary};

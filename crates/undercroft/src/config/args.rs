@@ -180,6 +180,9 @@ pub(crate) struct ServerArgs {
         value_parser = secret
     )]
     pub(crate) metadata: Option<Secret>,
+    /// Scheduled backups.
+    #[command(flatten)]
+    pub(crate) backups: crate::backups::BackupArgs,
     /// In which time every byte of every drive is read and verified once: 90s, 30m, 12h or 14d. 0 is as fast as
     /// clients' requests let it.
     #[arg(

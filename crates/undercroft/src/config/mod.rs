@@ -119,6 +119,8 @@ pub(crate) struct ServerConfig {
     pub(crate) signature_version_2_headers: bool,
     /// See [`DevArgs::lifecycle_day`].
     pub(crate) lifecycle_day: Option<Duration>,
+    /// See [`ServerArgs::backups`].
+    pub(crate) backups: Option<control::backups::BackupSchedule>,
     /// See [`ServerArgs::scrub_pass`].
     pub(crate) scrub_pass: Duration,
     /// See [`ServerArgs::repair_after`].
@@ -261,6 +263,7 @@ impl ServerConfig {
             signature_version_2: !server.refuse_signature_v2,
             signature_version_2_headers: server.signature_v2_headers,
             lifecycle_day: None,
+            backups: server.backups.schedule()?,
             scrub_pass: server.scrub_pass,
             repair_after: server.repair_after,
             keep_free: server.keep_free,

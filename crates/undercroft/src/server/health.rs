@@ -4,15 +4,18 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use control::Control;
-use control::health::{HealthSource, ServerHealth, readiness};
 use control::metadata::ShardSearch;
 use control::repair_waits::RepairCheck;
+use control::backups::{BackupCheck, BackupWorker};
+use control::health::{HealthSource, ServerHealth, readiness};
+use control::keyring_copy::KeyringCheck;
 use host::keyring::Secrets;
 use host::metadata::Whereabouts;
 use objects::Engine;
 use runtime::{Worker, Workers};
 
 use super::Start;
+use crate::config::ServerConfig;
 
 /// The health of this process. Each part of the server that can need attention adds its check here.
 pub(super) fn health_source(
@@ -28,6 +31,18 @@ pub(super) fn health_source(
         ServerHealth::new(start.cluster, engine.clone(), whereabouts, workers, start.node, keyring);
     health.add_check(RepairCheck::new(engine.clone(), start.node));
     Arc::new(health)
+}
+
+/// Adds the checks of the saved keyring and of backups, and returns the worker that makes the backups.
+pub(super) fn watch_copies(
+    config: &ServerConfig,
+    control: &Control,
+    health: &ServerHealth,
+) -> BackupWorker {
+    let worker = BackupWorker::new(control, config.backups.clone());
+    health.add_check(KeyringCheck::new(control));
+    health.add_check(BackupCheck::new(control, &worker));
+    worker
 }
 
 /// What health checks on the S3 listener are answered from: the judgement of `GET /readyz`.

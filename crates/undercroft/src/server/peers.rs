@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
+use control::backups::HeldBytesCounter;
 use control::health::HealthSource;
 use control::{Control, Membership, MetadataStore};
 use host::clock::ClockCheck;
@@ -82,9 +83,7 @@ pub(super) async fn take_part(
         store: metadata_store(config, start, offers.whereabouts),
         membership: None,
     };
-    let mut workers = engine.workers();
-    workers.extend(offers.table_workers.into_iter().chain(keyring.workers()));
-    workers.extend([Box::new(control.clock.clone()), control.iam.key_use_worker()]);
+    let mut workers = upkeep_workers(&control, offers.table_workers);
     let Some(followed) = followed else { return Ok((control, workers)) };
     let part = Part {
         id: followed.id,
@@ -109,12 +108,20 @@ pub(super) async fn take_part(
         Lease::new(kv.clone(), clock, writer, "upkeep", &owner.label("upkeep"), UPKEEP_TERM);
     let lease = start.has_role(Role::Control).then_some(lease.context("the lease has no name")?);
     workers.push(Box::new(DeadSessionReaper::new(node.clone(), kv.clone(), config.repair_after)));
-    let mut workers = shared(workers, lease, &duty);
+    let mut workers = shared(workers, lease, &duty, Arc::downgrade(&node));
     let (engine, sweeps, known) = (engine.clone(), sweeps.clone(), records.clone());
     workers.push(Box::new(SyncWorker::new(followed, engine, kv, known, keychain, sweeps)));
     let last_nodes = Latest::new(runtime.clock.clone());
     control.membership = Some(Membership { node, id, records, invitations, last_nodes });
     Ok((control, workers))
+}
+
+fn upkeep_workers(control: &Control, of_tables: Vec<Box<dyn Worker>>) -> Vec<Box<dyn Worker>> {
+    let mut workers = control.engine.workers();
+    workers.extend(of_tables.into_iter().chain(control.keyring.workers()));
+    workers.extend([Box::new(control.clock.clone()), control.iam.key_use_worker()]);
+    workers.push(Box::new(HeldBytesCounter::new(control)));
+    workers
 }
 
 /// The machines beside this one, as far as keyrings go.

@@ -23,7 +23,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::greeting::{announce, banner, geometry_of_new, made, say};
-use super::health::{health_check, health_source, with_shard_search};
+use super::health::{health_check, health_source, watch_copies, with_shard_search};
 use super::peers::{Offers, take_part};
 use super::records::prepare_records;
 use super::shutdown::until_asked;
@@ -77,6 +77,7 @@ pub(super) async fn serve_engine(
     let upkeep = with_shard_search(upkeep, &control, &source, config.repair_after).await;
     upkeep.into_iter().for_each(|worker| workers.start(worker));
     workers.start(watch);
+    workers.start(watch_copies(config, &control, &source));
     let control = Arc::new(control);
     // Ends with this function.
     let mut following = JoinSet::new();

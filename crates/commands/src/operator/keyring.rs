@@ -1,0 +1,89 @@
+//! `undercroft key save`.
+
+use std::fmt::{self, Write as _};
+use std::path::{Path, PathBuf};
+
+use anyhow::{Context as _, ensure};
+use clap::Args;
+use control::keyring_copy::{ConfirmKeyringCopy, ExportKeyring, KeyringText, SavedKeyring};
+use host::cluster::mount_of;
+use host::keyring;
+use runtime::disk::RealDisk;
+
+use super::{CallArgs, document};
+use crate::output::{self, Render};
+use crate::places::absolute;
+
+/// `key save`.
+#[derive(Debug, Args)]
+pub struct SaveArgs {
+    /// The copy, apart from the drives and from the backups. With - the keyring goes to standard output, and counts as
+    /// saved after `key save --existing -`.
+    file: PathBuf,
+    /// Writes nothing: verifies and records a copy that you made by other means. With - it reads standard input.
+    #[arg(long)]
+    existing: bool,
+    #[command(flatten)]
+    call: CallArgs,
+}
+
+impl SaveArgs {
+    pub(super) fn run(self) -> anyhow::Result<()> {
+        let is_piped = self.file == Path::new("-");
+        let file = if is_piped { self.file } else { resolved(&self.file)? };
+        if !self.existing {
+            let KeyringText(text) = self.call.ask(&ExportKeyring { file: file.clone() })?;
+            if is_piped {
+                eprintln!(
+                    "Once the copy is stored, feed it to `undercroft key save --existing -`."
+                );
+                return output::write(text.as_bytes());
+            }
+            write(&file, &text)?;
+        }
+        if !is_piped && mount_of(&RealDisk, &file).is_some_and(|mount| mount.is_volatile()) {
+            eprintln!(
+                "Warning: {} is in memory or inside a container. Move it to a lasting place.",
+                file.display()
+            );
+        }
+        let text = KeyringText(document::read_as("keyring", &file)?);
+        self.call.run(ConfirmKeyringCopy { file, text })
+    }
+}
+
+/// Follows links, because a link to the original is no copy. A missing directory may be an unmounted disk.
+fn resolved(file: &Path) -> anyhow::Result<PathBuf> {
+    let file = absolute(file)?;
+    let (dir, name) = file.parent().zip(file.file_name()).context("name a file for the copy")?;
+    let resolved = file.canonicalize().or_else(|_| dir.canonicalize().map(|dir| dir.join(name)));
+    resolved.with_context(|| format!("cannot use the directory {}", dir.display()))
+}
+
+/// Replaces a file only if that loses no key.
+fn write(file: &Path, text: &str) -> anyhow::Result<()> {
+    let new = keyring::parse(text)?;
+    if file.exists() {
+        let old = document::read_as("keyring", file).and_then(|text| keyring::parse(&text));
+        ensure!(
+            old.is_ok_and(|old| old.ids().all(|id| new.shares(&old, id))),
+            "{} holds something else, or keys that older backups may need. Nothing was changed: choose another name",
+            file.display()
+        );
+    }
+    keyring::write_copy(file, &new, &RealDisk)
+}
+
+impl Render for SavedKeyring {
+    fn render(&self, out: &mut String) -> fmt::Result {
+        writeln!(out, "{}: verified, it opens all data of this cluster.", self.file.display())?;
+        writeln!(out, "Keep it private, off this machine, and apart from the backups.")?;
+        if !self.is_recorded {
+            writeln!(
+                out,
+                "The cluster records copies only after `undercroft upgrade finalize`: repeat this then."
+            )?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,95 @@
+//! The keyring: whether a start would find the current one, and whether its file lasts.
+
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use host::cluster::{Found, look_at, mount_of};
+use host::keyring::{self, COPY};
+use host::places::META_INSIDE;
+use runtime::disk::{Disk, RealDisk};
+
+use crate::MachineSetup;
+use crate::probe::TimeLimit;
+use crate::report::DoctorFinding;
+use crate::report::FindingTopic::Secrets;
+use crate::server::ServerFacts;
+
+pub(crate) struct KeyringFacts {
+    path: PathBuf,
+    /// Why a start would have no keyring.
+    fault: Option<String>,
+    /// The kind of file system under the operator's own file, if it does not last.
+    volatile: Option<String>,
+    /// Keyrings on the drives, although the operator named a file.
+    leftovers: Vec<PathBuf>,
+}
+
+/// `None` when a disk hangs, which has a finding already.
+pub(crate) async fn gather(
+    setup: &MachineSetup,
+    drives: &[PathBuf],
+    limit: TimeLimit,
+) -> Option<KeyringFacts> {
+    let path = std::path::absolute(&setup.keyring).ok()?;
+    let (is_own, drives) = (setup.has_own_keyring, drives.to_vec());
+    limit.blocking(move || inspect(path, is_own, &drives)).await
+}
+
+fn inspect(path: PathBuf, is_own: bool, drives: &[PathBuf]) -> KeyringFacts {
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+    let copies = drives.iter().filter(|_| !is_own).map(|drive| drive.join(META_INSIDE).join(COPY));
+    let usable = keyring::usable(&path, &copies.collect::<Vec<_>>());
+    let needed: Vec<_> =
+        drives.iter().flat_map(|drive| keyring::last_key_ids(&*disk, drive)).collect();
+    let has_data = drives.iter().any(|drive| matches!(look_at(&disk, drive), Found::Drive(_)));
+    let shown = path.display();
+    let fault = match keyring::read(&path) {
+        _ if usable.iter().any(|found| needed.iter().all(|id| found.find(*id).is_some())) => None,
+        Ok(None) => has_data.then(|| format!("the keyring {shown} is missing")),
+        Ok(Some(_)) => Some(format!(
+            "the keyring {shown} lacks keys that the server last used: it is stale, or of another cluster"
+        )),
+        Err(error) => Some(format!("the keyring cannot be used: {error:#}")),
+    };
+    let mount = mount_of(&*disk, &path).filter(|mount| is_own && mount.is_volatile());
+    let leftovers =
+        drives.iter().filter(|_| is_own).flat_map(|drive| keyring::keyrings_on(&*disk, drive));
+    let leftovers = leftovers.filter(|file| *file != path).collect();
+    KeyringFacts { path, fault, volatile: mount.map(|mount| mount.kind), leftovers }
+}
+
+pub(crate) fn judge(
+    facts: &KeyringFacts,
+    server: &ServerFacts,
+    has_peers: bool,
+) -> Vec<DoctorFinding> {
+    let fault = facts.fault.as_ref().map(|fault| match server {
+        ServerFacts::Running { .. } => Secrets.warning(
+            fault,
+            "give this command the server's --keyring; otherwise run `undercroft key save FILE` before the server stops",
+        ),
+        _ if has_peers => Secrets.warning(
+            fault,
+            "a start fetches it from another machine; if none has it, put your saved copy there with mode 600",
+        ),
+        _ => Secrets.error(
+            fault,
+            "no sealed object or table can be read: put your saved copy there with mode 600, or name it with --keyring",
+        ),
+    });
+    let volatile = facts.volatile.as_ref().map(|kind| {
+        let path = facts.path.display();
+        Secrets.warning(
+            format!("the keyring {path} is on {kind}: a reboot or a new container loses it, and all data with it"),
+            "move it to a lasting disk, unless every start gets it from a saved copy (`undercroft key save FILE`)",
+        )
+    });
+    let leftovers = facts.leftovers.iter().map(|file| {
+        let advice = match facts.fault {
+            Some(_) => "keep it: it may be the keyring that you need",
+            None => "save the keyring, delete this file, and run `undercroft key rotate --keyring`",
+        };
+        Secrets.warning(format!("despite --keyring, a drive holds {}", file.display()), advice)
+    });
+    fault.into_iter().chain(volatile).chain(leftovers).collect()
+}
