@@ -4,11 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use control::Control;
-use control::metadata::ShardSearch;
-use control::repair_waits::RepairCheck;
 use control::backups::{BackupCheck, BackupWorker};
 use control::health::{HealthSource, ServerHealth, readiness};
 use control::keyring_copy::KeyringCheck;
+use control::metadata::ShardSearch;
+use control::repair_waits::RepairCheck;
 use host::keyring::Secrets;
 use host::metadata::Whereabouts;
 use objects::Engine;
