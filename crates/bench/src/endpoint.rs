@@ -6,10 +6,9 @@ use std::{fmt, io};
 
 use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
-use rustls::crypto::aws_lc_rs::default_provider;
-use rustls::pki_types::pem::PemObject as _;
-use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::{ClientConfig, RootCertStore};
+use outbound::TrustedRoots;
+use rustls::ClientConfig;
+use rustls::pki_types::ServerName;
 use serde::{Serialize, Serializer};
 use tokio::io::{AsyncRead, AsyncWrite, BufReader};
 use tokio::net::TcpStream;
@@ -52,12 +51,9 @@ impl Endpoint {
     /// # Errors
     /// [`InvalidEndpoint::NoRoots`].
     pub fn trusting(self, pem: &[u8]) -> Result<Self, InvalidEndpoint> {
-        let mut roots = RootCertStore::empty();
-        roots.add_parsable_certificates(CertificateDer::pem_slice_iter(pem).map_while(Result::ok));
-        let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()));
-        let builder = builder.with_safe_default_protocol_versions().ok();
-        let builder = builder.filter(|_| !roots.is_empty()).ok_or(InvalidEndpoint::NoRoots)?;
-        let config = builder.with_root_certificates(roots).with_no_client_auth();
+        let mut roots = TrustedRoots::empty();
+        let config = roots.add_pem(pem).and_then(|()| roots.into_config());
+        let config = config.map_err(|_| InvalidEndpoint::NoRoots)?;
         Ok(Self { tls: Some(Arc::new(config)), ..self })
     }
 

@@ -1,7 +1,7 @@
 //! The other nodes: whether their names resolve, their ports accept connections, and the running server gets answers from them.
 
 use std::collections::BTreeMap;
-use std::net::{TcpStream, ToSocketAddrs as _};
+use std::net::ToSocketAddrs as _;
 use std::path::Path;
 use std::sync::Arc;
 
@@ -10,6 +10,8 @@ use futures::future::join_all;
 use host::node::{NodeFiles, Reach};
 use membership::nodes::NodeState;
 use net::{NodeAddress, Transport};
+use outbound::dial::connect_tcp;
+use runtime::RealClock;
 use runtime::disk::RealDisk;
 
 use crate::probe::TimeLimit;
@@ -89,22 +91,25 @@ pub(crate) async fn gather(
         peers.remove(&own.url.to_string());
     }
     join_all(peers.into_iter().map(|(url, is_up)| async move {
-        let owned = url.clone();
-        let contact = limit.blocking(move || contact(&owned)).await.unwrap_or(PeerContact::Late);
+        let contact = limit.wait(contact(&url, limit)).await.unwrap_or(PeerContact::Late);
         PeerFacts { url, contact, is_up }
     }))
     .await
 }
 
-fn contact(url: &str) -> PeerContact {
+async fn contact(url: &str, limit: TimeLimit) -> PeerContact {
     let address = match url.parse::<NodeAddress>() {
         Ok(address) => address,
         Err(error) => return PeerContact::Unresolved(error.to_string()),
     };
-    match (address.host.as_str(), address.port).to_socket_addrs() {
+    let target = (address.host.clone(), address.port);
+    let Some(resolved) = limit.blocking(move || target.to_socket_addrs()).await else {
+        return PeerContact::Late;
+    };
+    match resolved {
         Err(error) => PeerContact::Unresolved(error.to_string()),
         Ok(_) if address.transport == Transport::Quic => PeerContact::Untested,
-        Ok(found) => match TcpStream::connect(found.as_slice()) {
+        Ok(found) => match connect_tcp(found.as_slice(), &RealClock::new()).await {
             Ok(_) => PeerContact::Accepts,
             Err(error) => PeerContact::Refused(error.to_string()),
         },

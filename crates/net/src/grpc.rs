@@ -19,6 +19,7 @@ use hyper::server::conn::http2 as server;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use hyper_util::server::graceful::GracefulConnection;
+use outbound::dial::connect_tcp;
 use runtime::Clock;
 use rustls::pki_types::ServerName;
 use rustls::server::Acceptor;
@@ -68,7 +69,8 @@ impl GrpcLink {
         let uri = format!("https://{}/{service}/Call", name.to_str());
         let uri = uri.parse().map_err(|_| IdentityError::Malformed("the node's name"))?;
         config.alpn_protocols = vec![PROTOCOL.to_vec()];
-        let dialer = Dialer { address, name, tls: TlsConnector::from(Arc::new(config)) };
+        let tls = TlsConnector::from(Arc::new(config));
+        let dialer = Dialer { address, name, tls, clock: clock.clone() };
         Ok(Self { connection: Reused::new(dialer, clock), uri })
     }
 }
@@ -82,6 +84,7 @@ struct Dialer {
     address: NodeAddress,
     name: ServerName<'static>,
     tls: TlsConnector,
+    clock: Arc<dyn Clock>,
 }
 
 #[async_trait::async_trait]
@@ -90,8 +93,7 @@ impl Dial for Dialer {
 
     async fn dial(&self) -> Result<Self::Connection, LinkError> {
         let NodeAddress { host, port, .. } = &self.address;
-        let tcp = TcpStream::connect((host.as_str(), *port)).await.map_err(unreached)?;
-        tcp.set_nodelay(true).map_err(unreached)?;
+        let tcp = connect_tcp((host.as_str(), *port), &*self.clock).await.map_err(unreached)?;
         let stream = self.tls.connect(self.name.clone(), tcp).await.map_err(unreached)?;
         let (sender, connection) = client::Builder::new(TokioExecutor::new())
             .timer(TokioTimer::new())

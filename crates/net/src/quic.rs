@@ -8,6 +8,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
+use outbound::dial::first_to_answer;
 use quinn::congestion::CubicConfig;
 use quinn::crypto::rustls::{HandshakeData, QuicClientConfig, QuicServerConfig};
 use quinn::{
@@ -56,7 +57,7 @@ impl QuicLink {
         let config = QuicClientConfig::try_from(config).map_err(unusable)?;
         let mut config = ClientConfig::new(Arc::new(config));
         config.transport_config(Arc::new(transport(0)));
-        let dialer = Dialer { address, name, config };
+        let dialer = Dialer { address, name, config, clock: clock.clone() };
         Ok(Self { connection: Reused::new(dialer, clock) })
     }
 }
@@ -65,6 +66,20 @@ struct Dialer {
     address: NodeAddress,
     name: ServerName<'static>,
     config: ClientConfig,
+    clock: Arc<dyn Clock>,
+}
+
+impl Dialer {
+    async fn connect(&self, to: SocketAddr) -> io::Result<Connection> {
+        let from = match to {
+            SocketAddr::V4(_) => SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)),
+            SocketAddr::V6(_) => SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0)),
+        };
+        // A socket for each connection; it goes with it.
+        let endpoint = endpoint(from, None)?;
+        let connecting = endpoint.connect_with(self.config.clone(), to, &self.name.to_str());
+        Ok(connecting.map_err(io::Error::other)?.await?)
+    }
 }
 
 #[async_trait::async_trait]
@@ -74,16 +89,8 @@ impl Dial for Dialer {
     async fn dial(&self) -> Result<Connection, LinkError> {
         let NodeAddress { host, port, .. } = &self.address;
         let found = tokio::net::lookup_host((host.as_str(), *port)).await;
-        let to = found.map_err(unreached)?.next();
-        let to = to.ok_or_else(|| unreached("the host has no address"))?;
-        let from = match to {
-            SocketAddr::V4(_) => SocketAddr::from((Ipv4Addr::UNSPECIFIED, 0)),
-            SocketAddr::V6(_) => SocketAddr::from((Ipv6Addr::UNSPECIFIED, 0)),
-        };
-        // A socket for each connection; it goes with it.
-        let endpoint = endpoint(from, None).map_err(unreached)?;
-        let connecting = endpoint.connect_with(self.config.clone(), to, &self.name.to_str());
-        connecting.map_err(unreached)?.await.map_err(unreached)
+        let found = found.map_err(unreached)?.collect();
+        first_to_answer(found, &*self.clock, |to| self.connect(to)).await.map_err(unreached)
     }
 
     fn is_open(connection: &Connection) -> bool {

@@ -9,9 +9,9 @@ use http::{Request, StatusCode, header};
 use http_body_util::Full;
 use hyper::client::conn::http1;
 use hyper_util::rt::TokioIo;
+use outbound::dial::connect_tcp;
 use prost::Message as _;
 use runtime::Clock;
-use tokio::net::TcpStream;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 
@@ -158,7 +158,7 @@ impl Exporter {
     }
 
     async fn post(&self, body: Bytes) -> Result<(), PostError> {
-        let stream = TcpStream::connect(&self.endpoint.address).await?;
+        let stream = connect_tcp(self.endpoint.address.as_str(), &*self.clock).await?;
         let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
         let request = Request::post(&self.endpoint.path)
             .header(header::HOST, &self.endpoint.address)

@@ -13,8 +13,10 @@ use runtime::{Clock, timeout};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
-use crate::wire::{TlsClient, TrustedRoots, exchange};
-use crate::{AllowedHost, Endpoint, HttpReply, OutboundError, OutboundGuard, TargetUrl};
+use crate::wire::{TlsClient, exchange};
+use crate::{
+    AllowedHost, Endpoint, HttpReply, OutboundError, OutboundGuard, TargetUrl, TrustedRoots,
+};
 
 /// The system's bundle of authorities on Debian and Alpine, on Red Hat, and on SUSE.
 const SYSTEM_ROOTS: [&str; 3] = [
@@ -103,7 +105,7 @@ impl OutboundClient {
         &self,
         endpoint: &Endpoint,
     ) -> Result<Box<dyn OutboundStream>, OutboundError> {
-        let stream = self.guard.connect(endpoint).await?;
+        let stream = self.guard.connect(endpoint, &*self.clock).await?;
         if endpoint.is_tls { self.start_tls(endpoint, stream).await } else { Ok(Box::new(stream)) }
     }
 

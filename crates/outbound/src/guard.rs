@@ -4,9 +4,11 @@ use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 
+use runtime::Clock;
 use tokio::net::{TcpStream, lookup_host};
 
 use crate::address::forbidden_kind;
+use crate::dial::connect_tcp;
 use crate::target::host_and_port;
 use crate::{Endpoint, MalformedTarget, OutboundError};
 
@@ -71,15 +73,17 @@ impl OutboundGuard {
     ///
     /// # Errors
     /// A refusal, or [`OutboundError::Failed`].
-    pub async fn connect(&self, endpoint: &Endpoint) -> Result<TcpStream, OutboundError> {
+    pub async fn connect(
+        &self,
+        endpoint: &Endpoint,
+        clock: &dyn Clock,
+    ) -> Result<TcpStream, OutboundError> {
         self.check(endpoint)?;
         let failed = |error: io::Error| OutboundError::Failed(endpoint.clone(), error);
         let resolved = lookup_host((endpoint.host.as_str(), endpoint.port)).await;
         let addresses: Vec<SocketAddr> = resolved.map_err(failed)?.collect();
         self.check_addresses(endpoint, addresses.iter().map(SocketAddr::ip))?;
-        let stream = TcpStream::connect(addresses.as_slice()).await.map_err(failed)?;
-        stream.set_nodelay(true).map_err(failed)?;
-        Ok(stream)
+        connect_tcp(addresses.as_slice(), clock).await.map_err(failed)
     }
 }
 

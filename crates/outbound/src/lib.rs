@@ -4,19 +4,24 @@
 //! address, and connects to a checked one, so a name that changes its address gains nothing. The [`OutboundClient`] adds TLS, a deadline
 //! and a limit for the reply. It follows no redirect and uses no proxy.
 //!
-//! Not here: retries and caches. [`wire`] has the unguarded parts, which the crate `vault` shares.
+//! Not here: retries and caches. Other clients share the unguarded parts: [`dial`], [`saved`], [`wire`] and
+//! [`TrustedRoots`].
 
 mod address;
 mod client;
+pub mod dial;
 mod guard;
+pub mod saved;
 mod target;
 #[cfg(test)]
 mod tests;
+mod trust;
 pub mod wire;
 
 pub use client::{CallLimits, OutboundClient, OutboundOptions, OutboundStream};
 pub use guard::{AllowedHost, OutboundGuard};
 pub use target::{Endpoint, MalformedTarget, TargetUrl};
+pub use trust::TrustedRoots;
 pub use wire::HttpReply;
 
 /// A call was refused or failed. No message quotes the path or the query of a URL, which may hold a secret.
