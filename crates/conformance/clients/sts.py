@@ -261,7 +261,7 @@ class WebIdentities(StsCase):
     def setUp(self) -> None:
         self.provider = Provider()
         arn = self.iam.create_open_id_connect_provider(Url=self.provider.url, ClientIDList=["app"])["OpenIDConnectProviderArn"]
-        name = self.provider.name
+        name, self.provider_arn = self.provider.name, arn
         condition = {"StringEquals": {f"{name}:aud": "app"}, "ForAnyValue:StringEquals": {f"{name}:groups": "staff"}}
         trust = policy({"Action": "sts:AssumeRoleWithWebIdentity", "Principal": {"Federated": arn}, "Condition": condition})
         self.role_arn = self.role(trust, allow("s3:GetObject", self.objects(f"${{{name}:sub}}/*")))["Arn"]
@@ -289,6 +289,53 @@ class WebIdentities(StsCase):
             self.role_arn = self.role(trust, allow("s3:GetObject", self.objects(f"${{{key}}}/*")))["Arn"]
             self.assertEqual(self.readable(self.assume(provider.token(iss=url))["Credentials"]), ["blue"])
             self.fails(403, "AccessDenied", self.assume, token=provider.token(iss=url, sub="red"))
+
+    def test_a_deny_sees_session_tags_of_every_form(self) -> None:
+        trust = policy({"Action": ["sts:AssumeRoleWithWebIdentity", "sts:TagSession"], "Principal": {"Federated": self.provider_arn}})
+        reads = {"Action": "s3:GetObject", "Resource": self.objects("blue/*")}
+        no_guests = reads | {"Effect": "Deny", "Condition": {"StringEquals": {"aws:PrincipalTag/kind": "guest"}}}
+        self.role_arn = self.role(trust, policy(reads, no_guests))["Arn"]
+        claim, nested = "https://aws.amazon.com/tags", {"principal_tags": {"kind": ["guest"]}}
+        flat = {f"{claim}/principal_tags/kind": "guest", f"{claim}/transitive_tag_keys": ["kind"]}
+        self.assertEqual(self.readable(self.assume(self.provider.token())["Credentials"]), ["blue"])
+        for claims in [flat, {claim: nested}, {claim: [nested]}, flat | {claim: nested}]:
+            self.assertEqual(self.readable(self.assume(self.provider.token(**claims))["Credentials"]), [], claims)
+        for claims in [{claim: json.dumps(nested)}, {f"{claim}/principal_tags/kind": {"is": "guest"}}]:
+            self.fails(400, "InvalidIdentityToken", self.assume, token=self.provider.token(**claims))
+        for claims in [flat | {f"{claim}/transitive_tag_keys": ["absent"]}, {claim: nested, f"{claim}/principal_tags/kind": "staff"}]:
+            self.fails(400, "ValidationError", self.assume, token=self.provider.token(**claims))
+
+    def test_a_condition_sees_nested_claims(self) -> None:
+        condition = {"ForAnyValue:StringEquals": {f"{self.provider.name}:realm_access.roles": "storage"}}
+        trust = policy({"Action": "sts:AssumeRoleWithWebIdentity", "Principal": {"Federated": self.provider_arn}, "Condition": condition})
+        self.role_arn = self.role(trust, allow("s3:GetObject"))["Arn"]
+        self.assume(self.provider.token(realm_access={"roles": ["mail", "storage"]}))
+        self.fails(403, "AccessDenied", self.assume, token=self.provider.token(realm_access={"roles": ["mail"]}))
+
+    def test_a_role_cannot_trust_all_customers_of_a_shared_issuer(self) -> None:
+        def trust(operator: str, claim: str, value: str | list[str], issuer: str = "token.actions.githubusercontent.com") -> str:
+            principal = {"Federated": self.provider_arn.replace(self.provider.name, issuer)}
+            return policy({"Action": "sts:AssumeRoleWithWebIdentity", "Principal": principal, "Condition": {operator: {f"{issuer}:{claim}": value}}})
+
+        name = self.role_arn.rpartition("/")[2]
+        for narrow in [
+            trust("StringLike", "sub", "repo:acme/*"),
+            trust("ForAllValues:StringEquals", "sub", "repo:acme/app:ref:refs/heads/main"),
+            trust("StringLike", "job_workflow_ref", "acme/workflows/*"),
+        ]:
+            self.iam.update_assume_role_policy(RoleName=name, PolicyDocument=narrow)
+        for wide in [
+            trust("StringEquals", "aud", "sts.amazonaws.com"),
+            trust("StringEquals", "aud", "app", "gitlab.com/"),
+            trust("StringLike", "aud", "https://vercel.com/*", "oidc.vercel.com"),
+            trust("StringLike", "sub", ["repo:acme/*", "*"]),
+            trust("StringLike", "sub", "repo:*:ref:refs/heads/main"),
+            trust("StringNotEquals", "sub", "repo:acme/app"),
+            trust("StringLikeIfExists", "job_workflow_ref", "acme/*"),
+            trust("Null", "sub", "false"),
+        ]:
+            self.fails(400, "MalformedPolicyDocument", self.iam.create_role, RoleName=unique(), AssumeRolePolicyDocument=wide)
+            self.fails(400, "MalformedPolicyDocument", self.iam.update_assume_role_policy, RoleName=name, PolicyDocument=wide)
 
     def test_bad_tokens(self) -> None:
         token = self.provider.token
@@ -330,6 +377,12 @@ class Directory(Case):
         iam.delete_group_policy(GroupName="Readers", PolicyName="p")
         with self.refused(403, "AccessDenied"):
             s3.get_object(Bucket=bucket, Key="ada/k")
+
+    def test_a_group_with_a_space_is_mapped_and_any_name_is_lowered(self) -> None:
+        client("iam", OTHER_KEYS).create_group(GroupName="storage")
+        status, keys = self.log_in("Ömer", "omer's")
+        self.assertEqual(status, 200, keys)
+        self.assertEqual(client("sts", keys).get_caller_identity()["Arn"], f"arn:aws:sts::{OTHER_ACCOUNT}:federated-user/ldap:ömer")
 
     def test_bad_logins(self) -> None:
         for name, password in [("ada", "wrong"), ("ada", ""), ("a*", "ada's"), ("ada)(uid=*", "ada's"), ("eve", "ada's")]:

@@ -11,6 +11,8 @@ fn directory() -> Slapd {
         ("Ada (R&D)", "uid: Ada\nuserPassword: ada's"),
         ("bob", "uid: bob\nuserPassword: bob's"),
         ("readers", "member: cn=Ada (R&D),cn=example"),
+        ("omer", "uid:: w5ZtZXI=\nuserPassword: omer's"),
+        ("S3 Admins", "member: cn=omer,cn=example"),
         ("unmapped", "member: cn=bob,cn=example"),
     ];
     let entry =
@@ -23,7 +25,7 @@ fn directory() -> Slapd {
 
 fn launch(scratch: &Scratch, url: &str) -> Launch {
     let password = scratch.path().join("ldap.password");
-    std::fs::write(&password, "reads\n").expect("it is written");
+    std::fs::write(&password, "\u{feff}reads\r\n").expect("it is written");
     Launch::light(scratch)
         .arg(format!("--ldap-url={url}"))
         .arg(format!("--ldap-tenant={}", OTHER.account))
@@ -31,6 +33,7 @@ fn launch(scratch: &Scratch, url: &str) -> Launch {
         .arg(format!("--ldap-bind-password-file={}", password.display()))
         .arg("--ldap-user-base=cn=example")
         .arg("--ldap-user-filter=(&(objectClass=entry)(!(cn=read*))(uid=%s))")
+        .arg("--ldap-group-map=s3 admins=storage")
         .arg("--ldap-group-base=cn=example")
 }
 
@@ -57,7 +60,7 @@ fn script(slapd: &Slapd, url: &str, cases: &[&str], tests: u32) {
 #[test]
 fn sessions_of_keys_roles_web_identities_and_ldap_users() {
     let slapd = directory();
-    script(&slapd, &slapd.url(), &[], 13);
+    script(&slapd, &slapd.url(), &[], 17);
 }
 
 #[test]

@@ -259,7 +259,10 @@ impl Transaction<'_> {
     pub(crate) fn trust_policy<'a>(&'a self, text: &'a str) -> Pending<'a, StoredPolicy> {
         Box::pin(async move {
             validation::size(quotas::TRUST_POLICY_SIZE, &[text])?;
-            Ok(StoredPolicy::validate(&*self.iam.kv, text, PolicyKind::Trust).await?.0)
+            let (stored, policy) =
+                StoredPolicy::validate(&*self.iam.kv, text, PolicyKind::Trust).await?;
+            policy.check_shared_issuers()?;
+            Ok(stored)
         })
     }
 }

@@ -21,6 +21,7 @@ const EXTENDED_RESPONSE: u8 = 0x78;
 const START_TLS: &[u8] = b"1.3.6.1.4.1.1466.20037";
 /// The most that a server may send on one connection.
 const RECEIVED_MAX_BYTES: usize = 1 << 20;
+const DIAGNOSTIC_MAX_CHARS: usize = 300;
 
 /// An entry that a search has found.
 #[derive(Debug, PartialEq, Eq)]
@@ -46,16 +47,15 @@ impl<S: OutboundStream> LdapConnection<S> {
     /// Returns the stream, on which the handshake begins.
     pub(super) async fn start_tls(mut self) -> io::Result<S> {
         self.send(EXTENDED_REQUEST, &element(0x80, START_TLS)).await?;
-        require_success(result_code(self.receive().await?, EXTENDED_RESPONSE)?, "StartTLS")?;
+        LdapResult::parse(self.receive().await?, EXTENDED_RESPONSE)?.require_success("StartTLS")?;
         Ok(self.stream)
     }
 
-    /// Returns the server's result code.
-    pub(super) async fn bind(&mut self, dn: &str, password: &[u8]) -> io::Result<usize> {
+    pub(super) async fn bind(&mut self, dn: &str, password: &[u8]) -> io::Result<LdapResult> {
         let fields =
             [element(INTEGER, &[3]), element(OCTETS, dn.as_bytes()), element(0x80, password)];
         self.send(BIND_REQUEST, &fields.concat()).await?;
-        result_code(self.receive().await?, BIND_RESPONSE)
+        LdapResult::parse(self.receive().await?, BIND_RESPONSE)
     }
 
     /// Searches the subtree of `base`. It follows no referral, and fails if the server truncates the result.
@@ -83,7 +83,7 @@ impl<S: OutboundStream> LdapConnection<S> {
                 (SEARCH_ENTRY, entry) => entries.push(parse_entry(&entry).ok_or_else(malformed)?),
                 (SEARCH_REFERENCE, _) => {}
                 done => {
-                    require_success(result_code(done, SEARCH_DONE)?, "a search")?;
+                    LdapResult::parse(done, SEARCH_DONE)?.require_success("a search")?;
                     return Ok(entries);
                 }
             }
@@ -122,16 +122,33 @@ impl<S: OutboundStream> LdapConnection<S> {
     }
 }
 
-pub(super) fn require_success(code: usize, what: &str) -> io::Result<()> {
-    match code {
-        0 => Ok(()),
-        _ => Err(io::Error::other(format!("{what} failed with LDAP result code {code}"))),
-    }
+/// The server's verdict on one operation.
+pub(super) struct LdapResult {
+    pub(super) code: usize,
+    diagnostic: String,
 }
 
-fn result_code((tag, content): (u8, Vec<u8>), expected: u8) -> io::Result<usize> {
-    let code = ElementReader(&content).take(ENUMERATED);
-    code.filter(|code| tag == expected && !code.is_empty()).map(ber::number).ok_or_else(malformed)
+impl LdapResult {
+    fn parse((tag, content): (u8, Vec<u8>), expected: u8) -> io::Result<Self> {
+        let mut fields = ElementReader(&content);
+        let code = fields.take(ENUMERATED).filter(|code| tag == expected && !code.is_empty());
+        let code = code.map(ber::number).ok_or_else(malformed)?;
+        let text = fields.take(OCTETS).and_then(|_matched_dn| fields.take(OCTETS));
+        let text = String::from_utf8_lossy(text.unwrap_or_default());
+        let printable = text.chars().filter(|letter| !letter.is_control());
+        Ok(Self { code, diagnostic: printable.take(DIAGNOSTIC_MAX_CHARS).collect() })
+    }
+
+    pub(super) fn require_success(self, what: &str) -> io::Result<()> {
+        let Self { code, diagnostic } = self;
+        let colon = if diagnostic.is_empty() { "" } else { ": " };
+        match code {
+            0 => Ok(()),
+            _ => Err(io::Error::other(format!(
+                "{what} failed with LDAP result code {code}{colon}{diagnostic}"
+            ))),
+        }
+    }
 }
 
 fn parse_entry(content: &[u8]) -> Option<FoundEntry> {
@@ -162,7 +179,17 @@ mod tests {
         let (ours, mut theirs) = tokio::io::duplex(1024);
         theirs.write_all(reply).await.unwrap();
         theirs.shutdown().await.unwrap();
-        LdapConnection::new(ours).bind("cn=a", b"b").await.ok()
+        LdapConnection::new(ours).bind("cn=a", b"b").await.ok().map(|result| result.code)
+    }
+
+    #[test]
+    fn a_failure_quotes_the_diagnostic_text() {
+        let reply = (BIND_RESPONSE, b"\x0a\x01\x08\x04\x00\x04\x09use TLS\n\0".to_vec());
+        let error = LdapResult::parse(reply, BIND_RESPONSE).unwrap().require_success("a bind");
+        assert_eq!(
+            error.unwrap_err().to_string(),
+            "a bind failed with LDAP result code 8: use TLS"
+        );
     }
 
     #[tokio::test]

@@ -10,6 +10,7 @@ use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
+use outbound::saved::plain_text;
 use outbound::{Endpoint, OutboundClient, OutboundStream};
 use runtime::disk::Disk;
 use runtime::{Clock, timeout};
@@ -17,7 +18,7 @@ use tenancy::account::Tenant;
 use tokio::sync::Semaphore;
 use zeroize::Zeroizing;
 
-use self::connection::{FoundEntry, LdapConnection, require_success};
+use self::connection::{FoundEntry, LdapConnection};
 use self::filter::FilterValues;
 pub use self::options::LdapOptions;
 
@@ -52,7 +53,7 @@ pub struct DirectoryUser {
     pub name: String,
     /// The distinguished name.
     pub dn: String,
-    /// The names of the user's groups.
+    /// The names of the user's groups, after `ldap-group-map`.
     pub groups: Vec<String>,
 }
 
@@ -95,6 +96,7 @@ pub struct LdapDirectory {
     bind: (String, Zeroizing<Vec<u8>>),
     users: DirectorySearch,
     groups: DirectorySearch,
+    group_map: Vec<(String, String)>,
     client: OutboundClient,
     clock: Arc<dyn Clock>,
     turns: Semaphore,
@@ -128,7 +130,18 @@ impl LdapDirectory {
             let tenant = options.ldap_tenant.clone().ok_or("set `ldap-tenant`")?;
             let (client, clock) = (client.clone(), clock.clone());
             let turns = Semaphore::new(CONNECTIONS_MAX);
-            Ok(Self { tenant, endpoint, uses_starttls, bind, users, groups, client, clock, turns })
+            Ok(Self {
+                tenant,
+                endpoint,
+                uses_starttls,
+                bind,
+                users,
+                groups,
+                group_map: options.ldap_group_map.clone(),
+                client,
+                clock,
+                turns,
+            })
         };
         options.ldap_url.as_deref().map(build).transpose().map_err(LdapError::Settings)
     }
@@ -161,9 +174,10 @@ impl LdapDirectory {
     }
 
     async fn connect(&self) -> io::Result<Connection> {
-        let Self { client, endpoint, .. } = self;
+        let Self { client, endpoint, clock, .. } = self;
         let stream = if self.uses_starttls {
-            let plain = client.guard().connect(endpoint).await.map_err(io::Error::other)?;
+            let plain =
+                client.guard().connect(endpoint, &**clock).await.map_err(io::Error::other)?;
             client.start_tls(endpoint, LdapConnection::new(plain).start_tls().await?).await
         } else {
             client.connect(endpoint).await
@@ -180,26 +194,39 @@ impl LdapDirectory {
         self.bind_for_searches(connection).await?;
         let found = self.users.run(connection, FilterValues { name, dn: "" }).await?;
         let Ok([FoundEntry { dn, values }]) = <[_; 1]>::try_from(found) else { return Ok(None) };
-        let code = connection.bind(&dn, password.as_bytes()).await?;
-        if dn.is_empty() || REJECTIONS.contains(&code) {
+        let result = connection.bind(&dn, password.as_bytes()).await?;
+        if dn.is_empty() || REJECTIONS.contains(&result.code) {
             return Ok(None);
         }
-        require_success(code, "the user's bind")?;
+        result.require_success("the user's bind")?;
         // A directory matches many spellings of a name, and a policy must see only one.
         let unnamed = || io::Error::other("the user lacks the attribute of `ldap-user-attribute`");
         let name = values.into_iter().min().ok_or_else(unnamed)?;
         self.bind_for_searches(connection).await?;
         let groups = self.groups.run(connection, FilterValues { name: &name, dn: &dn }).await?;
-        let groups = groups.into_iter().flat_map(|group| group.values).collect();
-        Ok(Some(DirectoryUser { name: name.to_ascii_lowercase(), dn, groups }))
+        let groups = groups.into_iter().flat_map(|group| group.values);
+        let groups = groups.flat_map(|group| self.iam_groups(group)).collect();
+        Ok(Some(DirectoryUser { name: lower_case(&name), dn, groups }))
     }
 
     async fn bind_for_searches(&self, connection: &mut Connection) -> io::Result<()> {
-        require_success(
-            connection.bind(&self.bind.0, &self.bind.1).await?,
-            "the bind of `ldap-bind-dn`",
-        )
+        let result = connection.bind(&self.bind.0, &self.bind.1).await?;
+        result.require_success("the bind of `ldap-bind-dn`")
     }
+
+    /// The IAM groups that `ldap-group-map` gives for an LDAP group, or else the group's own name.
+    fn iam_groups(&self, group: String) -> Vec<String> {
+        let lower = lower_case(&group);
+        let entries = self.group_map.iter().filter(|(from, _)| lower_case(from) == lower);
+        let mapped: Vec<_> = entries.map(|(_, to)| to.clone()).collect();
+        if mapped.is_empty() { vec![group] } else { mapped }
+    }
+}
+
+/// Lowers only the true capital of a letter. Unicode also lowers the Kelvin sign to `k`, which would merge two users.
+fn lower_case(name: &str) -> String {
+    let lower = |letter: char| letter.to_lowercase().find(|it| it.to_uppercase().eq([letter]));
+    name.chars().map(|letter| lower(letter).unwrap_or(letter)).collect()
 }
 
 /// The server, and whether the connection begins with StartTLS.
@@ -218,7 +245,16 @@ fn read_password(disk: &dyn Disk, path: &Path) -> io::Result<Zeroizing<Vec<u8>>>
     let file = disk.open(path, false)?;
     let mut bytes = Zeroizing::new(vec![0; file.len()?.min(PASSWORD_MAX_BYTES as u64) as usize]);
     file.read_exact_at(&mut bytes, 0)?;
+    let mut bytes = plain_text(&bytes);
     let end = bytes.iter().position(|byte| b"\r\n".contains(byte)).unwrap_or(bytes.len());
     bytes.truncate(end);
     if bytes.is_empty() { Err(io::Error::other("the file has no password")) } else { Ok(bytes) }
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn names_are_lowered_without_merging_different_letters() {
+        assert_eq!(super::lower_case("ÖMer-Я ß\u{212a}İ"), "ömer-я ß\u{212a}İ");
+    }
 }

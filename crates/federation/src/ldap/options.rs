@@ -70,4 +70,15 @@ pub struct LdapOptions {
         default_value = "cn"
     )]
     pub(super) ldap_group_attribute: String,
+
+    /// Gives an LDAP group the policies of an IAM group of another name, as in "S3 Admins=admins". Repeatable, or with commas
+    #[arg(long, value_name = "LDAP=IAM", env = "UNDERCROFT_LDAP_GROUP_MAP", value_delimiter = ',', value_parser = group_pair)]
+    pub(super) ldap_group_map: Vec<(String, String)>,
+}
+
+fn group_pair(text: &str) -> Result<(String, String), &'static str> {
+    let pair =
+        text.rsplit_once('=').map(|(from, to)| (from.trim().to_owned(), to.trim().to_owned()));
+    pair.filter(|(from, to)| !from.is_empty() && !to.is_empty() && !to.contains(' '))
+        .ok_or("give the LDAP group, `=` and the IAM group, as in \"S3 Admins=admins\"")
 }

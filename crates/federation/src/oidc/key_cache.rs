@@ -136,6 +136,12 @@ impl ProviderKeys {
         let cause = match self.client.get(&url, LIMITS).await {
             Err(error) if error.is_refusal() => return Err(error.to_string()),
             Err(error) => error.to_string(),
+            Ok(reply) if matches!(reply.status.as_u16(), 401 | 403) => {
+                format!(
+                    "status {}; it must be public (for Kubernetes, see docs/sts.md)",
+                    reply.status
+                )
+            }
             Ok(reply) if !reply.status.is_success() => format!("status {}", reply.status),
             Ok(reply) => match serde_json::from_slice(&reply.body) {
                 Ok(document) => return Ok(document),

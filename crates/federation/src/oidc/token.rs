@@ -16,8 +16,16 @@ const EXPANDED_MAX_BYTES: usize = 64 << 10;
 /// The provider's clock may be this far ahead.
 const SKEW_SECONDS: f64 = 300.0;
 const TAGS_CLAIM: &str = "https://aws.amazon.com/tags";
+const FLAT_TAG_PREFIX: &str = "https://aws.amazon.com/tags/principal_tags/";
+const FLAT_TRANSITIVE_CLAIM: &str = "https://aws.amazon.com/tags/transitive_tag_keys";
 const SOURCE_IDENTITY_CLAIM: &str = "https://aws.amazon.com/source_identity";
 const MALFORMED: OidcError = OidcError::Invalid("The ID token provided is not a valid JWT");
+const UNREADABLE_TAGS: OidcError =
+    OidcError::Invalid("The token's session tags have neither the nested nor the flattened form");
+const TOO_LARGE: OidcError =
+    OidcError::Invalid("The token's claims and tags exceed 64 KiB: have the provider send fewer");
+
+type ClaimMembers<'v> = Vec<(&'v str, &'v Value)>;
 
 /// A token that is well-formed, but not verified.
 pub struct WebToken<'a> {
@@ -103,17 +111,51 @@ impl<'a> WebToken<'a> {
         // Condition keys ignore case, so `SUB` must not add a value to `sub`.
         let is_set =
             |name: &str| ["sub", "aud", "oaud"].iter().any(|it| it.eq_ignore_ascii_case(name));
-        claims.extend(expand(self.claims.iter().filter(|(name, _)| !is_set(name)), &mut room)?);
-        let of_tags = |name| self.claims.get(TAGS_CLAIM).and_then(|tags| tags.get(name));
-        let tags = of_tags("principal_tags").and_then(Value::as_object).into_iter().flatten();
-        Ok(WebIdentity {
-            subject: subject.to_owned(),
-            audience,
-            claims,
-            tags: expand(tags, &mut room)?,
-            transitive_keys: of_tags("transitive_tag_keys").map(texts).unwrap_or_default(),
-            source_identity: self.text(SOURCE_IDENTITY_CLAIM).map(str::to_owned),
-        })
+        for (name, value) in
+            self.claims.iter().filter(|(name, _)| !is_set(name) && *name != TAGS_CLAIM)
+        {
+            flatten(name, value, &mut claims, &mut room)?;
+        }
+        let (tags, transitive_keys) = self.session_tags()?;
+        let mut tags = expand(tags, &mut room)?;
+        // A provider may send both forms. STS refuses a key with two different values.
+        tags.sort_unstable();
+        tags.dedup();
+        let source_identity =
+            self.claims.get(SOURCE_IDENTITY_CLAIM).and_then(|it| texts(it).into_iter().next());
+        let subject = subject.to_owned();
+        Ok(WebIdentity { subject, audience, claims, tags, transitive_keys, source_identity })
+    }
+
+    /// The tags and the transitive keys of AWS's nested and flattened forms. A tag that cannot be read refuses the
+    /// token, because a policy may deny by it.
+    fn session_tags(&self) -> Result<(ClaimMembers<'_>, Vec<String>), OidcError> {
+        let flat = self
+            .claims
+            .iter()
+            .filter_map(|(name, it)| Some((name.strip_prefix(FLAT_TAG_PREFIX)?, it)));
+        let mut tags: ClaimMembers<'_> = flat.collect();
+        let mut transitive = self.claims.get(FLAT_TRANSITIVE_CLAIM).map(texts).unwrap_or_default();
+        for nested in self.claims.get(TAGS_CLAIM).map_or(&[][..], elements) {
+            if !nested.is_object() {
+                return Err(UNREADABLE_TAGS);
+            }
+            for members in elements(&nested["principal_tags"]) {
+                let members = members.as_object().ok_or(UNREADABLE_TAGS)?;
+                tags.extend(members.iter().map(|(name, value)| (name.as_str(), value)));
+            }
+            transitive.extend(texts(&nested["transitive_tag_keys"]));
+        }
+        if tags
+            .iter()
+            .flat_map(|(_, value)| elements(value))
+            .any(|it| it.is_object() || it.is_array())
+        {
+            return Err(UNREADABLE_TAGS);
+        }
+        transitive.sort_unstable();
+        transitive.dedup();
+        Ok((tags, transitive))
     }
 
     fn check_time(&self, now: f64) -> Result<(), OidcError> {
@@ -144,22 +186,44 @@ fn expand<'v>(
     for (name, value) in members {
         for text in texts(value) {
             let bytes = size_of::<(String, String)>() + name.as_ref().len() + text.len();
-            *room = room.checked_sub(bytes).ok_or(OidcError::Invalid(
-                "The token's claims and tags exceed 64 KiB: have the provider send fewer",
-            ))?;
+            *room = room.checked_sub(bytes).ok_or(TOO_LARGE)?;
             pairs.push((name.as_ref().to_owned(), text));
         }
     }
     Ok(pairs)
 }
 
+/// Adds a claim to `claims`. The members of an object get names such as `realm_access.roles`. The JSON parser has
+/// bounded the depth.
+fn flatten(
+    name: &str,
+    value: &Value,
+    claims: &mut Vec<(String, String)>,
+    room: &mut usize,
+) -> Result<(), OidcError> {
+    claims.extend(expand([(name, value)], room)?);
+    for (member, value) in value.as_object().into_iter().flatten() {
+        *room = room.checked_sub(name.len()).ok_or(TOO_LARGE)?;
+        flatten(&format!("{name}.{member}"), value, claims, room)?;
+    }
+    Ok(())
+}
+
+/// The elements of a list, or a single value.
+fn elements(value: &Value) -> &[Value] {
+    match value {
+        Value::Null => &[],
+        Value::Array(values) => values,
+        single => std::slice::from_ref(single),
+    }
+}
+
 /// A scalar, or the scalars of a list, as text.
 fn texts(value: &Value) -> Vec<String> {
-    let values = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
     let text = |value: &Value| match value {
         Value::String(text) => Some(text.clone()),
         Value::Number(_) | Value::Bool(_) => Some(value.to_string()),
         Value::Null | Value::Array(_) | Value::Object(_) => None,
     };
-    values.iter().filter_map(text).collect()
+    elements(value).iter().filter_map(text).collect()
 }

@@ -46,7 +46,7 @@ impl Iam {
         groups.dedup();
         if groups.is_empty() {
             return Err(denied(
-                "No IAM group of the tenant is named like one of the user's LDAP groups",
+                "No IAM group of the tenant is named like one of the user's LDAP groups: see --ldap-group-map",
             ));
         }
         // GetFederationToken takes no name with a colon, so no guest can pose as this user.

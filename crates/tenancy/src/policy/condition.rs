@@ -72,6 +72,11 @@ impl KeyCondition {
         self.operands.iter().flat_map(ConditionOperand::keys).chain([&self.key])
     }
 
+    /// Whether it holds for a key with one value only if that value matches an operand.
+    pub(super) fn restricts_value(&self) -> bool {
+        self.set != SetOperator::Absence && !self.is_negated
+    }
+
     /// Whether it holds only for a request that has the key with one of the operands as a value.
     pub(super) fn requires_match(&self) -> bool {
         let needs_key = matches!(self.set, SetOperator::Single | SetOperator::ForAnyValue);

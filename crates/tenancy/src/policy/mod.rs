@@ -17,6 +17,7 @@ mod principal;
 mod public;
 mod request;
 mod s3_actions;
+mod shared_issuers;
 mod statement;
 mod subject;
 #[cfg(test)]

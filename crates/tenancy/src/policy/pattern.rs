@@ -77,6 +77,11 @@ impl TextPattern {
         Some(rest)
     }
 
+    /// The text before its first wildcard or variable.
+    pub(super) fn fixed_start(&self) -> &str {
+        if let Some(PatternPart::Text(text)) = self.0.first() { text } else { "" }
+    }
+
     /// The keys of its variables.
     pub(super) fn keys(&self) -> impl Iterator<Item = &PolicyKey> {
         self.0.iter().filter_map(|part| match part {
