@@ -1,8 +1,11 @@
-//! Obtains a certificate from an ACME CA (RFC 8555), stores it, and renews it at two thirds of its lifetime.
+//! Obtains a certificate from an ACME CA (RFC 8555), stores it, and renews it at two thirds of its lifetime, or
+//! earlier on the CA's advice.
 //!
 //! The server never waits for the CA: until the first certificate arrives, the resolver serves those of the other sources.
 
+mod advice;
 mod challenges;
+mod client;
 mod order;
 mod schedule;
 
@@ -12,15 +15,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
+use outbound::TrustedRoots;
 use runtime::{Progress, Worker};
-use rustls::RootCertStore;
-use rustls::pki_types::CertificateDer;
-use rustls::pki_types::pem::PemObject as _;
+use types::UnixMillis;
 
 use super::certificate::Certificate;
 use super::{Shared, Source, TlsError};
+use advice::RenewalAdvice;
 use challenges::Challenges;
-use order::OrderError;
+use order::{CertificateOrder, OrderError};
 use schedule::OrderSchedule;
 
 /// The worker looks at the wall clock at least this often: it may jump, and a machine may sleep.
@@ -58,9 +61,8 @@ impl Acme {
         shared: Shared,
     ) -> Result<Self, TlsError> {
         if let Some(path) = &options.root_file {
-            let root = CertificateDer::from_pem_slice(&shared.files.read(path).await?).ok();
-            let added = root.and_then(|root| RootCertStore::empty().add(root).ok());
-            added.ok_or_else(|| TlsError::AcmeRoot(path.clone()))?;
+            let pem = shared.files.read(path).await?;
+            TrustedRoots::empty().add_pem(&pem).map_err(|_| TlsError::AcmeRoot(path.clone()))?;
         }
         // Each CA has a directory of its own, so a move from staging to production reuses nothing.
         let hash = digest(&SHA256, options.directory_url.as_bytes());
@@ -85,16 +87,23 @@ impl Acme {
             Some(address) => Challenges::http(address, self.shared.clock.clone()).await?,
             None => Challenges::TlsAlpn(Arc::clone(&self.shared.resolver)),
         };
-        let schedule = OrderSchedule::default();
-        Ok(AcmeRenewal { acme: self, challenges, schedule, unsaved: None, failure: None })
+        let (schedule, order, advice) = Default::default();
+        Ok(AcmeRenewal {
+            acme: self,
+            challenges,
+            schedule,
+            order,
+            advice,
+            unsaved: None,
+            failure: None,
+        })
     }
 
-    /// Zero when there is no certificate for all domains.
-    fn until_renewal(&self) -> Duration {
+    /// The certificate in use, if it lists all domains.
+    fn current(&self) -> Option<Certificate> {
         let lists_all =
             |current: &Certificate| self.options.domains.iter().all(|d| current.lists(d));
-        let current = self.shared.resolver.get(Source::Acme).filter(lists_all);
-        current.map_or(Duration::ZERO, |current| current.until_renewal(self.shared.clock.now()))
+        self.shared.resolver.get(Source::Acme).filter(lists_all)
     }
 }
 
@@ -103,6 +112,8 @@ pub(super) struct AcmeRenewal {
     acme: Acme,
     challenges: Challenges,
     schedule: OrderSchedule,
+    order: CertificateOrder,
+    advice: RenewalAdvice,
     /// A certificate that is in use but not yet on disk. A failing disk must not cause more orders.
     unsaved: Option<String>,
     /// Why the latest order failed. Each step reports it until an order succeeds, so that `/health` shows it.
@@ -112,13 +123,14 @@ pub(super) struct AcmeRenewal {
 impl AcmeRenewal {
     async fn renew(&mut self) -> Result<(), OrderError> {
         let Shared { resolver, clock, .. } = &self.acme.shared;
-        let ordered = order::order(&self.acme, &self.challenges).await;
+        let ordered = self.order.attempt(&self.acme, &self.challenges).await;
         self.challenges.clear();
         let pem = ordered?;
         let certificate = Certificate::parse_bundle(&self.acme.certificate_file, pem.as_bytes());
         let certificate = certificate.map_err(|_| OrderError::UnusableCertificate)?;
         self.schedule.succeeded(clock.monotonic(), certificate.lifetime());
         resolver.set(Source::Acme, certificate);
+        self.advice = RenewalAdvice::default();
         self.unsaved = Some(pem);
         Ok(())
     }
@@ -134,7 +146,14 @@ impl AcmeRenewal {
     }
 
     fn until_next_order(&self) -> Duration {
-        self.acme.until_renewal().max(self.schedule.pause(self.acme.shared.clock.monotonic()))
+        let (now, monotonic) = (self.acme.shared.clock.now(), self.acme.shared.clock.monotonic());
+        let by_age = self.acme.current().map_or(Duration::ZERO, |it| it.until_renewal(now));
+        let until = |at: UnixMillis| Duration::from_millis(at.0.saturating_sub(now.0));
+        // To a wall clock that is far ahead, all advice looks due.
+        let is_plausible = self.acme.current().is_some_and(|it| it.is_valid_at(now));
+        let by_advice = self.advice.renew_at.filter(|_| is_plausible).map_or(Duration::MAX, until);
+        let by_age = by_age.max(self.schedule.pause(monotonic));
+        by_age.min(by_advice.max(self.schedule.pause_if_advised(monotonic)))
     }
 }
 
@@ -153,10 +172,14 @@ impl Worker for AcmeRenewal {
     }
 
     async fn step(&mut self) -> Result<Progress, String> {
+        if let Some(current) = self.acme.current() {
+            self.advice.refresh(&self.acme, &current).await;
+        }
         if self.until_next_order().is_zero() {
             self.failure = self.renew().await.err().map(|error| {
                 let now = self.acme.shared.clock.monotonic();
-                self.schedule.failed(now, error.counts_against_rate_limits());
+                let asked = self.order.take_asked_pause();
+                self.schedule.failed(now, error.counts_against_rate_limits(), asked);
                 let url = &self.acme.options.directory_url;
                 format!("no certificate from {url}: {error}; the current certificate stays in use")
             });
@@ -169,6 +192,6 @@ impl Worker for AcmeRenewal {
     }
 
     fn round_asked(&mut self) {
-        self.schedule = OrderSchedule::default();
+        (self.schedule, self.advice) = Default::default();
     }
 }

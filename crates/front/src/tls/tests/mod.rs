@@ -1,5 +1,6 @@
 //! Tests of the certificates, and of the connections that use them.
 
+mod acme;
 mod certificates;
 mod connections;
 
