@@ -101,6 +101,25 @@ tests:
         exp_samples:
           - {labels: '{alertname="UndercroftClusterDown"}', value: 1}
 
+  - name: certificates and Vault's token run out
+    interval: 1m
+    input_series:
+      - {series: 'undercroft_certificates_expiring{job="undercroft",instance="a"}', values: 0x20 1x20}
+      - {series: 'undercroft_certificates_invalid{job="undercroft",instance="a"}', values: 0x20 1x20}
+      - {series: 'undercroft_vault_token_expiring{job="undercroft",instance="a"}', values: 0x20 1x20}
+      - {series: 'undercroft_vault_failing{job="undercroft",instance="a"}', values: 0x20 1x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 20m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 40m
+        exp_samples:
+          - {labels: '{alertname="UndercroftCertificateExpiring"}', value: 1}
+          - {labels: '{alertname="UndercroftCertificateInvalid"}', value: 1}
+          - {labels: '{alertname="UndercroftVaultTokenExpiring"}', value: 1}
+          - {labels: '{alertname="UndercroftVaultFailing"}', value: 1}
+
   - name: a full and rotting drive
     interval: 1m
     input_series:

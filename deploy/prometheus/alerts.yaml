@@ -116,6 +116,34 @@ groups:
         annotations:
           summary: "Scrub found damaged shards in {{ $labels.job }}."
           description: Repair rebuilds them. Find the drive in the log, and check its disk.
+      - alert: UndercroftCertificateExpiring
+        expr: undercroft_certificates_expiring > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A certificate of {{ $labels.instance }} expires soon."
+          description: GET /health on its admin listener names the certificate and the remedy.
+      - alert: UndercroftCertificateInvalid
+        expr: undercroft_certificates_invalid > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "A certificate of {{ $labels.instance }} has expired or is not valid yet."
+          description: GET /health on its admin listener names the certificate and the remedy.
+      - alert: UndercroftVaultTokenExpiring
+        expr: undercroft_vault_token_expiring > 0
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "Vault's token on {{ $labels.instance }} ends soon despite renewal."
+          description: Put a new periodic token into the file of vault-token-file.
+      - alert: UndercroftVaultFailing
+        expr: undercroft_vault_failing > 0
+        for: 6m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} gets no keys from Vault."
+          description: GET /health on its admin listener has Vault's answer.
       - alert: UndercroftWorkerFailing
         expr: avg_over_time(undercroft_worker_state{state="failed"}[10m]) > 0.5
         for: 30m

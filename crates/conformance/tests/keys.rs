@@ -2,7 +2,7 @@
 #![allow(clippy::disallowed_methods)] // A test has files, threads and sockets of its own.
 
 use std::fs;
-use std::io::{Read as _, Write as _};
+use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::{TcpListener, TcpStream};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -68,14 +68,21 @@ fn mock_vault(is_sealed: Arc<AtomicBool>) -> String {
 }
 
 fn answer(stream: TcpStream, is_sealed: bool) -> Option<()> {
-    let bytes = std::io::BufReader::new(&stream).bytes().map_while(Result::ok);
-    let request: String = bytes.map(char::from).take_while(|letter| *letter != '}').collect();
-    let (head, body) = request.split_once("\r\n\r\n")?;
-    let body: Value = serde_json::from_str(&format!("{body}}}")).ok()?;
+    let mut reader = BufReader::new(&stream);
+    let lines = (&mut reader).lines().map_while(Result::ok);
+    let head: String = lines.take_while(|line| !line.is_empty()).collect();
+    let body = match head.starts_with("GET") {
+        true => Value::Null,
+        false => serde_json::Deserializer::from_reader(reader).into_iter().next()?.ok()?,
+    };
     let (status, reply) = if is_sealed {
         (503, json!({ "errors": ["Vault is sealed"] }))
     } else if !head.contains(TOKEN) {
         (403, json!({ "errors": ["permission denied"] }))
+    } else if head.starts_with("GET /v1/auth/token/lookup-self ") {
+        (200, json!({ "data": { "ttl": 9, "period": 86_400, "renewable": true } }))
+    } else if head.starts_with("POST /v1/auth/token/renew-self ") {
+        (200, json!({ "auth": { "lease_duration": 86_400 } }))
     } else if head.starts_with("POST /v1/transit/encrypt/undercroft ") {
         let ciphertext = format!("vault:v1:{}", body["plaintext"].as_str()?);
         (200, json!({ "data": { "ciphertext": ciphertext } }))
@@ -110,5 +117,26 @@ fn objects_wait_for_a_sealed_vault_and_can_leave_it() {
 
     let server = started(&plain());
     outage(&server, &scratch, &["back"]);
+    server.stop();
+}
+
+#[test]
+fn health_follows_vaults_token_without_any_request() {
+    let scratch = Scratch::new();
+    fs::write(scratch.path().join("token"), "expired").expect("written");
+    let address = format!("--vault-address={}", mock_vault(Arc::default()));
+    let server =
+        started(&Launch::serve(&scratch, &["a"]).arg(address).arg("--vault-token-file=token"));
+    await_health(&server, |health| health["problems"].to_string().contains("permission denied"));
+    assert_eq!(server.metric("undercroft_vault_failing"), 1.0);
+
+    fs::write(scratch.path().join("token"), TOKEN).expect("written");
+    let tomorrow = std::time::UNIX_EPOCH.elapsed().expect("after 1970").as_secs_f64() + 86_000.0;
+    await_health(&server, |health| {
+        conformance::post(server.admin(), "/workers/vault/run").expect("an answer");
+        !health["problems"].to_string().contains("Vault")
+            && server.metric("undercroft_vault_token_expiry_timestamp_seconds") > tomorrow
+    });
+    assert_eq!(server.metric("undercroft_vault_failing"), 0.0);
     server.stop();
 }

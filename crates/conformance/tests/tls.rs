@@ -199,6 +199,39 @@ fn a_certificate_is_exchanged_under_load() {
     server.stop();
 }
 
+#[test]
+fn health_reports_a_certificate_that_expires_while_the_server_runs() {
+    let scratch = Scratch::new();
+    let issue = |seconds: u64| {
+        let end = std::time::UNIX_EPOCH.elapsed().expect("after 1970").as_secs() + seconds;
+        let mut params = rcgen::CertificateParams::default();
+        params.not_after = rcgen::date_time_ymd(1970, 1, 1) + Duration::from_secs(end);
+        let key = rcgen::KeyPair::generate().expect("a key");
+        let pem = key.serialize_pem() + &params.self_signed(&key).expect("signed").pem();
+        std::fs::write(scratch.path().join("tls.pem"), pem).expect("written");
+        format!("undercroft_tls_certificate_expiry_timestamp_seconds {end}")
+    };
+    let first_end = issue(4);
+    let launch = Launch::serve(&scratch, &["a"]).arg("--tls-cert=tls.pem");
+    let launch = launch.arg(format!("--node-url={}", Place::Here.url()));
+    let server = launch.start().unwrap_or_else(|refused| panic!("{}", refused.said));
+    let await_page = |path: &str, text: &str| {
+        let (begin, options) = (Instant::now(), format!("--insecure {}{path}", server.admin()));
+        while !curl(&server, &scratch, &options).succeed().stdout.contains(text) {
+            assert!(begin.elapsed() < Duration::from_secs(60), "{path} lacks {text}");
+            conformance::back_off(begin);
+        }
+    };
+    server.await_log("a TLS certificate has expired");
+    await_page("/health", "tls.pem expired");
+    await_page("/metrics", &first_end);
+    await_page("/metrics", "undercroft_certificates_invalid 1");
+    await_page("/metrics", "undercroft_node_certificate_expiry_timestamp_seconds");
+    await_page("/metrics", &issue(30 * 86_400));
+    await_page("/metrics", "undercroft_certificates_invalid 0");
+    server.stop();
+}
+
 fn acme_options(pebble: &Pebble) -> String {
     let (url, root) = (pebble.directory_url(), pebble.https_root());
     format!(

@@ -188,6 +188,7 @@ impl fmt::Debug for PendingKey {
 pub struct Identity {
     node: NodeId,
     renew_at: UnixMillis,
+    pub(crate) expires_at: UnixMillis,
     pem: Zeroizing<String>,
 }
 
@@ -223,8 +224,8 @@ impl Identity {
             return Err(IdentityError::Malformed("a node's and its authority's certificate"));
         };
         let node = node_of(own).ok_or(IdentityError::Malformed("the node's name"))?;
-        let renew_at = renew_at(own, authority)?;
-        let identity = Self { node, renew_at, pem: Zeroizing::new(pem.to_owned()) };
+        let (renew_at, expires_at) = renewal_and_expiry(own, authority)?;
+        let identity = Self { node, renew_at, expires_at, pem: Zeroizing::new(pem.to_owned()) };
         identity.certified_key()?;
         Ok(identity)
     }
@@ -278,11 +279,11 @@ pub(crate) fn node_of(certificate: &CertificateDer<'_>) -> Option<NodeId> {
     names.next().is_none().then_some(node)
 }
 
-/// When two thirds of the life of `own` are over, which `authority` must have issued.
-fn renew_at(
+/// The moments at which two thirds and all of the life of `own` are over. `authority` must have issued it.
+fn renewal_and_expiry(
     own: &CertificateDer<'_>,
     authority: &CertificateDer<'_>,
-) -> Result<UnixMillis, IdentityError> {
+) -> Result<(UnixMillis, UnixMillis), IdentityError> {
     let own = EndEntityCert::try_from(own).map_err(unusable)?;
     let anchors = [webpki::anchor_from_trusted_cert(authority).map_err(unusable)?];
     let algorithms = aws_lc_rs::default_provider().signature_verification_algorithms.all;
@@ -301,7 +302,8 @@ fn renew_at(
     };
     judged(Duration::from_secs(begins)).map_err(unusable)?;
     let issued = begins + BACKDATED.as_secs();
-    Ok(UnixMillis((issued + ends.saturating_sub(issued) / 3 * 2) * 1000))
+    let renewal = issued + ends.saturating_sub(issued) / 3 * 2;
+    Ok((UnixMillis(renewal * 1000), UnixMillis(ends * 1000)))
 }
 
 fn certificates(pem: &str) -> Result<Vec<CertificateDer<'static>>, IdentityError> {

@@ -21,7 +21,7 @@ use rustls::{
     CertificateError, ClientConfig, ConfigBuilder, DigitallySignedStruct, Error, RootCertStore,
     ServerConfig, SignatureScheme, WantsVerifier,
 };
-use types::NodeId;
+use types::{NodeId, UnixMillis};
 
 use crate::fingerprint::Fingerprint;
 use crate::identity::{Identity, IdentityError, node_of, unusable};
@@ -36,6 +36,7 @@ pub struct Tls {
     node: NodeId,
     roots: Arc<RootCertStore>,
     own: Arc<Own>,
+    expires_at: Arc<RwLock<UnixMillis>>,
     pub(crate) server: Arc<ServerConfig>,
     pub(crate) client: Arc<ClientConfig>,
     /// For hosts that join, who show no certificate.
@@ -63,7 +64,8 @@ impl Tls {
         let mut client = client.with_client_cert_resolver(own.clone());
         client.resumption = Resumption::disabled();
         let (server, client, joining) = (Arc::new(server), Arc::new(client), Arc::new(joining));
-        Ok(Self { node: identity.node(), roots, own, server, client, joining })
+        let expires_at = Arc::new(RwLock::new(identity.expires_at));
+        Ok(Self { node: identity.node(), roots, own, expires_at, server, client, joining })
     }
 
     /// Shows the certificate of `identity` from the next connection on, for all clones; those that live go on. It must be
@@ -77,7 +79,13 @@ impl Tls {
         }
         let renewed = Arc::new(identity.certified_key()?);
         *self.own.0.write() = renewed;
+        *self.expires_at.write() = identity.expires_at;
         Ok(())
+    }
+
+    /// The end of the certificate that this node shows.
+    pub fn expires_at(&self) -> UnixMillis {
+        *self.expires_at.read()
     }
 }
 

@@ -4,10 +4,11 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
-use bucket_keys::{KeyName, KeySources};
+use bucket_keys::KeyName;
 use clap::Args;
 use control::kms::{self, KmsError};
 use objects::{Engine, Failure};
+use runtime::Runtime;
 use runtime::disk::RealDisk;
 use types::AccountId;
 use vault::{VaultAddress, VaultOptions, VaultTransit};
@@ -41,19 +42,19 @@ pub(crate) struct KmsArgs {
 const SYSTEM_ROOTS: &str = "/etc/ssl/certs/ca-certificates.crt";
 
 impl KmsArgs {
-    /// The key service of these settings. The keyring comes later, from its file.
-    pub(crate) fn sources(&self) -> anyhow::Result<KeySources> {
+    /// The client for Vault, if these settings name one.
+    pub(crate) fn vault(&self, runtime: &Runtime) -> anyhow::Result<Option<Arc<VaultTransit>>> {
         let (address, token_file) =
             match (self.vault_address.clone(), self.vault_token_file.clone()) {
                 (Some(address), Some(token_file)) => (address, token_file),
-                (None, None) => return Ok(KeySources::default()),
+                (None, None) => return Ok(None),
                 _ => bail!("set both `vault-address` and `vault-token-file`, or neither"),
             };
         let (mount, key) = (self.vault_mount.clone(), self.vault_key.clone());
         let (ca_file, is_decrypt_only) = (self.vault_ca_file.clone(), self.vault_decrypt_only);
         let options = VaultOptions { address, token_file, ca_file, mount, key, is_decrypt_only };
-        let transit = VaultTransit::new(options, Arc::new(RealDisk))?;
-        Ok(KeySources { keyring: None, service: Some(Arc::new(transit)) })
+        let transit = VaultTransit::new(options, Arc::new(RealDisk), runtime.clock.clone())?;
+        Ok(Some(Arc::new(transit)))
     }
 
     /// Creates the keys of the setting `kms-keys`.

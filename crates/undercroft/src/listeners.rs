@@ -6,7 +6,7 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use api_admin::{AdminFace, AdminServer};
 use api_s3::S3Config;
-use front::tls::{PreferredHttp, Tls};
+use front::tls::{PreferredHttp, ServedCertificates, Tls};
 use front::{Listener, PipelineConfig};
 use futures::future::BoxFuture;
 use runtime::disk::Disk;
@@ -90,6 +90,11 @@ impl EarlyListeners {
             }
         }
         Ok(())
+    }
+
+    /// The certificates of all listeners; none without TLS.
+    pub(crate) fn certificates(&self) -> ServedCertificates {
+        self.tls.as_ref().map(Tls::certificates).unwrap_or_default()
     }
 
     async fn listen(&self, address: SocketAddr, http: PreferredHttp) -> std::io::Result<Listener> {

@@ -1,16 +1,18 @@
 //! A client of the transit engine of HashiCorp Vault and compatible servers, as a [`bucket_keys::KeyService`].
 //!
-//! Calls are rare, so each opens a connection of its own and reads the token file again: an agent may have renewed the token.
+//! Calls are rare, so each opens a connection of its own and reads the token file again: an agent may have replaced the token.
 //!
-//! Not here: caching and deadlines (crate `bucket-keys`), logging in to Vault and renewing tokens.
+//! Not here: caching (crate `bucket-keys`), and logging in to Vault.
 
 mod address;
 #[cfg(test)]
 mod tests;
 mod transit;
+mod watch;
 
 pub use address::VaultAddress;
 pub use transit::{VaultOptions, VaultTransit};
+pub use watch::{TokenLife, VaultCondition, VaultWatch};
 
 /// The settings for Vault cannot be used. No message quotes a value, which may be a misplaced secret.
 #[derive(Debug, thiserror::Error)]

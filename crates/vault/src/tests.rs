@@ -2,9 +2,12 @@
 #![allow(clippy::disallowed_methods, reason = "tests prepare files")]
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bucket_keys::{KeyService as _, ServiceCiphertext};
 use runtime::disk::RealDisk;
+use runtime::{SimClock, Worker as _};
+use serde_json::{Value, json};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 
@@ -14,6 +17,7 @@ use crate::*;
 struct MockVault {
     listener: TcpListener,
     options: VaultOptions,
+    clock: Arc<SimClock>,
     _dir: tempfile::TempDir,
 }
 
@@ -31,18 +35,19 @@ impl MockVault {
             is_decrypt_only: false,
         };
         std::fs::write(&options.token_file, "first\n").expect("written");
-        Self { listener, options, _dir: dir }
+        Self { listener, options, clock: Arc::default(), _dir: dir }
     }
 
     fn client(&self) -> VaultTransit {
-        VaultTransit::new(self.options.clone(), Arc::new(RealDisk)).expect("valid settings")
+        VaultTransit::new(self.options.clone(), Arc::new(RealDisk), self.clock.clone())
+            .expect("valid settings")
     }
 
     /// Reads one request, sends `reply`, and returns the request.
     async fn answer(&self, reply: &str) -> String {
         let (mut stream, _) = self.listener.accept().await.expect("a connection");
         let mut request = Vec::new();
-        while !request.ends_with(b"}") {
+        while !request.ends_with(if request.starts_with(b"GET") { b"\r\n\r\n" } else { b"}" }) {
             assert_ne!(stream.read_buf(&mut request).await.expect("a request"), 0);
         }
         // The client may stop reading a reply that is too long.
@@ -65,7 +70,7 @@ async fn calls_use_the_current_token_and_the_key_of_the_ciphertext() {
     assert!(request.contains("x-vault-token: first\r\n"), "{request}");
     assert!(request.ends_with(r#"{"plaintext":"a2V5"}"#), "{request}");
 
-    std::fs::write(&mock.options.token_file, "second").expect("written");
+    std::fs::write(&mock.options.token_file, "\u{feff}second\r\n").expect("written");
     let wrapped = ServiceCiphertext { key: "old".to_owned(), ..wrapped.expect("encrypted") };
     let decrypted = reply(200, r#"{"data":{"plaintext":"a2V5"}}"#);
     let (plaintext, request) = tokio::join!(client.decrypt(&wrapped), mock.answer(&decrypted));
@@ -106,7 +111,7 @@ async fn unusable_settings_are_refused_at_the_start() {
     let refusal = |change: fn(&mut VaultOptions)| {
         let mut options = mock.options.clone();
         change(&mut options);
-        VaultTransit::new(options, Arc::new(RealDisk)).err().expect("refused")
+        VaultTransit::new(options, Arc::new(RealDisk), mock.clock.clone()).err().expect("refused")
     };
     assert!(matches!(refusal(|it| it.key = "a/b".to_owned()), SettingsError::Name));
     assert!(matches!(refusal(|it| it.mount = "a/../b".to_owned()), SettingsError::Name));
@@ -116,4 +121,83 @@ async fn unusable_settings_are_refused_at_the_start() {
     assert!(matches!(refusal(with_tls), SettingsError::CaFile(_)));
     std::fs::write(&mock.options.token_file, "two\nlines").expect("written");
     assert!(matches!(refusal(|_| ()), SettingsError::TokenFile(_)));
+}
+
+/// Runs one step of the worker, in which Vault expects these calls and gives these replies.
+async fn watch(
+    mock: &MockVault,
+    client: &Arc<VaultTransit>,
+    calls: &[(&str, &str)],
+) -> VaultCondition {
+    let serve = async {
+        for (path, reply) in calls {
+            let request = mock.answer(reply).await;
+            assert!(request.contains(path), "{path}: {request}");
+        }
+    };
+    let mut worker = VaultWatch(client.clone());
+    let (stepped, ()) = tokio::join!(worker.step(), serve);
+    assert_eq!(stepped.err(), client.condition().failure);
+    client.condition()
+}
+
+fn data(data: Value) -> String {
+    reply(200, &json!({ "data": data }).to_string())
+}
+
+#[tokio::test]
+async fn the_token_is_renewed_and_its_end_is_foreseen() {
+    let mock = MockVault::new().await;
+    let (client, works) =
+        (Arc::new(mock.client()), data(json!({ "ciphertext": "c", "plaintext": "" })));
+    for (token, lease, expected) in [
+        (json!({ "ttl": 0, "creation_ttl": 0 }), None, None),
+        (json!({ "ttl": 950, "period": 1000, "renewable": true }), None, Some((950, true, false))),
+        (
+            json!({ "ttl": 50, "period": 1000, "renewable": true }),
+            Some(1000),
+            Some((1000, true, false)),
+        ),
+        (
+            json!({ "ttl": 50, "creation_ttl": 1000, "renewable": true }),
+            Some(49),
+            Some((49, false, true)),
+        ),
+        (json!({ "ttl": 500, "creation_ttl": 1000 }), None, Some((500, false, false))),
+    ] {
+        let (token, renewed) =
+            (data(token), reply(200, &json!({ "auth": { "lease_duration": lease } }).to_string()));
+        let mut calls = vec![("GET /v1/auth/token/lookup-self ", &*token)];
+        calls.extend(lease.map(|_| ("POST /v1/auth/token/renew-self ", &*renewed)));
+        calls.extend([("/encrypt/", &*works), ("/decrypt/", &*works)]);
+        let life = watch(&mock, &client, &calls).await.token;
+        assert_eq!(
+            life.map(|it| (it.remaining.as_secs(), it.is_periodic, it.is_expiring)),
+            expected
+        );
+    }
+    mock.clock.advance(Duration::from_secs(501));
+    assert_eq!(client.condition().token.expect("known").remaining, Duration::ZERO);
+    let replaced = [("lookup", &*reply(403, "")), ("encrypt", &*works), ("decrypt", &*works)];
+    assert_eq!(watch(&mock, &client, &replaced).await.token, None);
+}
+
+#[tokio::test]
+async fn a_refused_key_is_a_failure_and_a_refused_lookup_is_not() {
+    let mock = MockVault::new().await;
+    let (client, works) =
+        (Arc::new(mock.client()), data(json!({ "ciphertext": "c", "plaintext": "" })));
+    let denied = reply(403, "");
+    let dead = watch(&mock, &client, &[("lookup", &denied), ("encrypt", &denied)]).await;
+    assert_eq!(dead.failure.as_deref(), Some("Vault answered encrypt with status 403"));
+    let narrow =
+        watch(&mock, &client, &[("lookup", &denied), ("encrypt", &works), ("decrypt", &works)])
+            .await;
+    assert!(narrow.failure.is_none() && narrow.renewal_failure.is_some(), "{narrow:?}");
+
+    let former = ServiceCiphertext { key: "former".to_owned(), ciphertext: "c".to_owned() };
+    assert!(tokio::join!(client.decrypt(&former), mock.answer(&denied)).0.is_err());
+    assert!(client.condition().failure.is_some());
+    mock.clock.advance(Duration::from_secs(300));
+    assert_eq!(client.condition().failure, None);
 }

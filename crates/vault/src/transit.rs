@@ -3,21 +3,26 @@
 use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bucket_keys::{KeyService, ServiceCiphertext, ServiceError};
 use http::header::{CONTENT_TYPE, HOST};
-use http::{Request, StatusCode};
-use outbound::HttpReply;
-use outbound::wire::{TlsClient, TrustedRoots, exchange, read_token};
+use http::{Method, Request, StatusCode};
+use outbound::dial::connect_tcp;
+use outbound::wire::{TlsClient, exchange, read_token};
+use outbound::{HttpReply, TrustedRoots};
+use parking_lot::Mutex;
 use runtime::disk::Disk;
+use runtime::{Clock, timeout};
 use serde_json::{Value, json};
-use tokio::net::TcpStream;
 use zeroize::Zeroizing;
 
+use crate::watch::VaultObservations;
 use crate::{SettingsError, VaultAddress};
 
+const DEADLINE: Duration = Duration::from_secs(5);
 /// Vault's replies have a few hundred bytes.
 pub(crate) const REPLY_MAX_BYTES: usize = 64 * 1024;
 /// Bounds the record of a bucket's keys. The ciphertext of a 4096-bit RSA key has 700 bytes.
@@ -48,6 +53,8 @@ pub struct VaultTransit {
     options: VaultOptions,
     tls: Option<TlsClient>,
     disk: Arc<dyn Disk>,
+    pub(crate) clock: Arc<dyn Clock>,
+    pub(crate) observed: Mutex<VaultObservations>,
 }
 
 impl VaultTransit {
@@ -55,7 +62,11 @@ impl VaultTransit {
     ///
     /// # Errors
     /// [`SettingsError`].
-    pub fn new(options: VaultOptions, disk: Arc<dyn Disk>) -> Result<Self, SettingsError> {
+    pub fn new(
+        options: VaultOptions,
+        disk: Arc<dyn Disk>,
+        clock: Arc<dyn Clock>,
+    ) -> Result<Self, SettingsError> {
         if !is_name(&options.key) || !options.mount.split('/').all(is_name) {
             return Err(SettingsError::Name);
         }
@@ -66,19 +77,51 @@ impl VaultTransit {
             roots.into_client()
         };
         let tls = options.address.0.endpoint().is_tls.then(client).transpose();
-        Ok(Self { tls: tls.map_err(SettingsError::CaFile)?, options, disk })
+        let tls = tls.map_err(SettingsError::CaFile)?;
+        Ok(Self { tls, options, disk, clock, observed: Mutex::default() })
     }
 
     /// Sends `request` on a new connection. Vault's address has its own rule, so the guard of `outbound` does not apply.
     async fn send(&self, request: Request<String>) -> io::Result<HttpReply> {
         let endpoint = self.options.address.0.endpoint();
-        let stream = TcpStream::connect((endpoint.host.as_str(), endpoint.port)).await?;
-        stream.set_nodelay(true)?;
+        let stream = connect_tcp((endpoint.host.as_str(), endpoint.port), &*self.clock).await?;
         let stream = match &self.tls {
             Some(tls) => tls.start(&endpoint.host, stream).await?,
             None => Box::new(stream),
         };
         exchange(stream, request.map(Into::into), REPLY_MAX_BYTES).await
+    }
+
+    /// Posts `body` to `/v1/PATH`, or gets that path. `verb` names the call in errors.
+    pub(crate) async fn ask(
+        &self,
+        verb: &str,
+        path: &str,
+        body: Option<Value>,
+    ) -> Result<Value, ServiceError> {
+        let VaultOptions { address, token_file, .. } = &self.options;
+        let token = read_token(&*self.disk, token_file, "").map_err(|error| {
+            ServiceError(format!("the file of Vault's token cannot be used: {error}"))
+        })?;
+        let request = Request::builder()
+            .method(if body.is_some() { Method::POST } else { Method::GET })
+            .uri(format!("/v1/{path}"))
+            .header(HOST, address.0.authority())
+            .header(CONTENT_TYPE, "application/json")
+            .header("x-vault-request", "true")
+            .header("x-vault-token", token)
+            .body(body.map(|body| body.to_string()).unwrap_or_default())
+            .map_err(|error| ServiceError(format!("the request to Vault is malformed: {error}")))?;
+        let sent = timeout(&*self.clock, DEADLINE, Box::pin(self.send(request))).await;
+        let HttpReply { status, body: reply, .. } = sent
+            .unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()))
+            .map_err(|error| ServiceError(format!("the connection to Vault failed: {error}")))?;
+        let reply: Value = serde_json::from_slice(&reply).unwrap_or_default();
+        if status != StatusCode::OK {
+            let (code, said) = (status.as_u16(), quoted_errors(&reply));
+            return Err(ServiceError(format!("Vault answered {verb} with status {code}{said}")));
+        }
+        Ok(reply)
     }
 
     /// Posts `body` to `/v1/MOUNT/VERB/KEY`, and returns the field `wanted` of the reply's `data`.
@@ -89,26 +132,10 @@ impl VaultTransit {
         body: Value,
         wanted: &str,
     ) -> Result<Zeroizing<String>, ServiceError> {
-        let VaultOptions { address, token_file, mount, .. } = &self.options;
-        let token = read_token(&*self.disk, token_file, "").map_err(|error| {
-            ServiceError(format!("the file of Vault's token cannot be used: {error}"))
+        let path = format!("{}/{verb}/{key}", self.options.mount);
+        let mut reply = self.ask(verb, &path, Some(body)).await.inspect_err(|error| {
+            self.observed.lock().failed_call = Some((self.clock.monotonic(), error.to_string()));
         })?;
-        let request = Request::post(format!("/v1/{mount}/{verb}/{key}"))
-            .header(HOST, address.0.authority())
-            .header(CONTENT_TYPE, "application/json")
-            .header("x-vault-request", "true")
-            .header("x-vault-token", token)
-            .body(body.to_string())
-            .map_err(|error| ServiceError(format!("the request to Vault is malformed: {error}")))?;
-        let HttpReply { status, body: reply, .. } = self
-            .send(request)
-            .await
-            .map_err(|error| ServiceError(format!("the connection to Vault failed: {error}")))?;
-        let mut reply: Value = serde_json::from_slice(&reply).unwrap_or_default();
-        if status != StatusCode::OK {
-            let (code, said) = (status.as_u16(), quoted_errors(&reply));
-            return Err(ServiceError(format!("Vault answered {verb} with status {code}{said}")));
-        }
         match reply.get_mut("data").and_then(|data| data.get_mut(wanted)).map(Value::take) {
             Some(Value::String(text)) => Ok(Zeroizing::new(text)),
             _ => Err(unusable(wanted)),
@@ -145,7 +172,7 @@ impl KeyService for VaultTransit {
     }
 }
 
-fn unusable(field: &str) -> ServiceError {
+pub(crate) fn unusable(field: &str) -> ServiceError {
     ServiceError(format!("Vault's reply has no usable `{field}`"))
 }
 

@@ -1,19 +1,22 @@
 //! A chain with its private key, parsed from PEM, and what its first certificate says about names and lifetime.
 
 use std::net::IpAddr;
-use std::path::Path;
+use std::ops::Deref;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
+use outbound::saved::strict_pem;
 use rustls::crypto::aws_lc_rs::sign::any_supported_type;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::sign::CertifiedKey;
 use types::UnixMillis;
+use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
 use x509_parser::time::ASN1Time;
 
-use super::TlsError;
+use super::{TlsError, ValidityPeriod};
 
 /// The contents of a PEM file, and its path for messages.
 #[derive(Clone, Copy)]
@@ -23,9 +26,13 @@ pub(super) struct Pem<'a> {
 }
 
 impl Pem<'_> {
-    /// Editors on Windows begin a file with a byte order mark.
-    fn text(&self) -> &[u8] {
-        self.bytes.strip_prefix(b"\xEF\xBB\xBF").unwrap_or(self.bytes)
+    fn text(&self) -> Result<impl Deref<Target = Vec<u8>>, TlsError> {
+        let text = strict_pem(self.bytes);
+        // Every DER structure that holds a key or a certificate is a sequence.
+        if text.is_empty() && self.bytes.first() == Some(&0x30) {
+            return Err(TlsError::Binary(self.path.to_owned()));
+        }
+        Ok(text)
     }
 }
 
@@ -35,8 +42,8 @@ pub(super) struct Certificate {
     pub(super) key: Arc<CertifiedKey>,
     /// DNS names in lower case, wildcards, and IP addresses.
     names: Vec<String>,
-    not_before: UnixMillis,
-    not_after: UnixMillis,
+    pub(super) file: PathBuf,
+    pub(super) validity: ValidityPeriod,
 }
 
 impl Certificate {
@@ -44,13 +51,14 @@ impl Certificate {
     pub(super) fn parse(chain: Pem<'_>, key: Pem<'_>) -> Result<Self, TlsError> {
         let no_certificate = || TlsError::Certificate(chain.path.to_owned());
         let certificates: Result<Vec<_>, _> =
-            CertificateDer::pem_slice_iter(chain.text()).collect();
+            CertificateDer::pem_slice_iter(&chain.text()?).collect();
         let certificates = certificates.map_err(|_| no_certificate())?;
         let leaf = certificates.first().ok_or_else(no_certificate)?.clone();
         let (_, leaf) = x509_parser::parse_x509_certificate(&leaf).map_err(|_| no_certificate())?;
-        let private = PrivateKeyDer::from_pem_slice(key.text()).ok();
+        let private = PrivateKeyDer::from_pem_slice(&key.text()?).ok();
         let private = private.and_then(|private| any_supported_type(&private).ok());
         let private = private.ok_or_else(|| TlsError::Key(key.path.to_owned()))?;
+        let validity = validity(&leaf, &certificates);
         let certified = CertifiedKey::new(certificates, private);
         certified.keys_match().map_err(|error| match error {
             rustls::Error::InconsistentKeys(_) => {
@@ -63,8 +71,8 @@ impl Certificate {
         Ok(Self {
             key: Arc::new(certified),
             names: names.filter_map(name_text).collect(),
-            not_before: unix_millis(leaf.validity().not_before),
-            not_after: unix_millis(leaf.validity().not_after),
+            file: chain.path.to_owned(),
+            validity,
         })
     }
 
@@ -87,17 +95,30 @@ impl Certificate {
     }
 
     pub(super) fn lifetime(&self) -> Duration {
-        Duration::from_millis(self.not_after.0.saturating_sub(self.not_before.0))
+        self.validity.length()
     }
 
     /// The time from `now` until two thirds of the lifetime have passed; zero afterwards.
     pub(super) fn until_renewal(&self, now: UnixMillis) -> Duration {
-        let remaining = Duration::from_millis(self.not_after.0.saturating_sub(now.0));
+        let remaining = Duration::from_millis(self.validity.not_after.0.saturating_sub(now.0));
         remaining.saturating_sub(self.lifetime() / 3)
     }
 
     pub(super) fn is_valid_at(&self, now: UnixMillis) -> bool {
-        (self.not_before.0..=self.not_after.0).contains(&now.0)
+        (self.validity.not_before..=self.validity.not_after).contains(&now)
+    }
+}
+
+/// A certificate ends with its issuer at the latest. The rest of the chain does not count: clients may have another
+/// path to a root.
+fn validity(leaf: &X509Certificate<'_>, chain: &[CertificateDer<'_>]) -> ValidityPeriod {
+    let chain = chain.iter().filter_map(|der| x509_parser::parse_x509_certificate(der).ok());
+    let issuers = chain.filter(|(_, it)| it.subject().as_raw() == leaf.issuer().as_raw());
+    let issuer_end = issuers.map(|(_, it)| unix_millis(it.validity().not_after)).max();
+    let own_end = unix_millis(leaf.validity().not_after);
+    ValidityPeriod {
+        not_before: unix_millis(leaf.validity().not_before),
+        not_after: issuer_end.map_or(own_end, |end| end.min(own_end)),
     }
 }
 

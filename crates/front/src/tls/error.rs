@@ -21,6 +21,11 @@ pub enum TlsError {
          intermediates"
     )]
     Certificate(PathBuf),
+    /// A file is DER or PKCS#12.
+    #[error(
+        "{0} is binary, not PEM; convert it with `openssl x509 -inform der`, `openssl pkey -inform der` or `openssl pkcs12 -nodes`"
+    )]
+    Binary(PathBuf),
     /// A file has no key, or one of an unsupported kind.
     #[error(
         "{0} holds no usable private key; give an unencrypted PEM key (PKCS#8, PKCS#1 or SEC1; RSA of at least 2048 bits, ECDSA \

@@ -13,6 +13,7 @@ mod resolver;
 mod self_signed;
 #[cfg(test)]
 mod tests;
+mod validity;
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -30,7 +31,9 @@ use files::SmallFiles;
 use reload::FileReload;
 pub use reload::PemFiles;
 use resolver::{ACME_PROTOCOL, Resolver, Source};
+pub use resolver::{ServedCertificate, ServedCertificates};
 use self_signed::SelfSigned;
+pub use validity::{ValidityPeriod, ValidityState};
 
 /// Where the certificates come from. The sources can be combined.
 #[derive(Clone, Debug)]
@@ -57,6 +60,7 @@ pub enum PreferredHttp {
 /// TLS for all listeners of a process.
 pub struct Tls {
     config: ServerConfig,
+    served: ServedCertificates,
     reload: Option<FileReload>,
     self_signed: Option<SelfSigned>,
     acme: Option<Acme>,
@@ -84,7 +88,8 @@ impl Tls {
         let resolver = Arc::new(Resolver::default());
         let config = base_config(resolver.clone())?;
         let shared = Shared { resolver, files: SmallFiles::new(disk, clock.clone()), clock };
-        let mut tls = Self { config, reload: None, self_signed: None, acme: None };
+        let served = ServedCertificates(shared.resolver.clone());
+        let mut tls = Self { config, served, reload: None, self_signed: None, acme: None };
         if !files.is_empty() {
             tls.reload = Some(FileReload::load(files, shared.clone()).await?);
         }
@@ -107,6 +112,11 @@ impl Tls {
         config.alpn_protocols = protocols.map(Vec::from).to_vec();
         config.alpn_protocols.extend(self.acme.is_some().then(|| ACME_PROTOCOL.to_vec()));
         Arc::new(config)
+    }
+
+    /// The certificates in use, now and later.
+    pub fn certificates(&self) -> ServedCertificates {
+        self.served.clone()
     }
 
     /// The file that clients must trust to accept the self-signed certificate, if there is one.

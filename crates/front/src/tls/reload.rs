@@ -11,7 +11,7 @@ use aws_lc_rs::digest::{Context, SHA256};
 use runtime::{Progress, Worker};
 
 use super::certificate::{Certificate, Pem};
-use super::{Shared, Source, TlsError};
+use super::{Shared, Source, TlsError, ValidityState};
 
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -39,6 +39,7 @@ struct WatchedPair {
     seen: Fingerprint,
     /// What was last installed or rejected.
     handled: Fingerprint,
+    state: ValidityState,
 }
 
 /// The digest of both files, or the error that reading them gave.
@@ -56,8 +57,10 @@ impl FileReload {
         for (index, files) in all.into_iter().enumerate() {
             let contents = read(&files, &shared).await;
             let (source, seen) = (Source::Files(index), fingerprint(&contents));
-            let pair = WatchedPair { source, files, handled: seen.clone(), seen };
+            let state = ValidityState::Valid;
+            let mut pair = WatchedPair { source, files, handled: seen.clone(), seen, state };
             pair.install(&contents?, &shared)?;
+            pair.watch_expiry(&shared);
             pairs.push(pair);
         }
         Ok(Self { pairs, shared })
@@ -83,14 +86,25 @@ impl WatchedPair {
     fn install(&self, contents: &Contents, shared: &Shared) -> Result<(), TlsError> {
         let chain = Pem { path: &self.files.chain, bytes: &contents.chain };
         let key = Pem { path: &self.files.key, bytes: &contents.key };
-        let certificate = Certificate::parse(chain, key)?;
-        // This machine's clock may be the one that is wrong, so the certificate is served.
-        if !certificate.is_valid_at(shared.clock.now()) {
-            let file = chain.path.display();
-            tracing::warn!(%file, "a TLS certificate has expired or is not valid yet; clients will refuse it");
-        }
-        shared.resolver.set(self.source, certificate);
+        shared.resolver.set(self.source, Certificate::parse(chain, key)?);
         Ok(())
+    }
+
+    /// Warns once for each change. This machine's clock may be the one that is wrong, so the certificate stays in use.
+    fn watch_expiry(&mut self, shared: &Shared) {
+        let Some(certificate) = shared.resolver.get(self.source) else { return };
+        let (state, _) = certificate.validity.judge(shared.clock.now());
+        if std::mem::replace(&mut self.state, state) == state {
+            return;
+        }
+        let file = self.files.chain.display();
+        match state {
+            ValidityState::Valid => {}
+            ValidityState::Expiring => tracing::warn!(%file, "a TLS certificate expires soon"),
+            ValidityState::Premature | ValidityState::Expired => {
+                tracing::warn!(%file, "a TLS certificate has expired or is not valid yet; clients will refuse it");
+            }
+        }
     }
 }
 
@@ -124,6 +138,7 @@ impl Worker for FileReload {
     async fn step(&mut self) -> Result<Progress, String> {
         for pair in &mut self.pairs {
             pair.poll(&self.shared).await;
+            pair.watch_expiry(&self.shared);
         }
         Ok(Progress::Idle(POLL_INTERVAL))
     }

@@ -1,12 +1,14 @@
 //! Holds the current certificates, and picks one for each handshake by the name that the client asks for (SNI).
 
 use std::collections::BTreeMap;
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use parking_lot::RwLock;
 use rustls::server::{ClientHello, ResolvesServerCert};
 use rustls::sign::CertifiedKey;
 
+use super::ValidityPeriod;
 use super::certificate::Certificate;
 
 /// The ALPN protocol of a TLS-ALPN-01 validation (RFC 8737).
@@ -26,6 +28,37 @@ pub(super) struct Resolver {
     certificates: RwLock<BTreeMap<Source, Certificate>>,
     /// The answers to pending TLS-ALPN-01 challenges, by domain.
     pub(super) challenges: RwLock<BTreeMap<String, Arc<CertifiedKey>>>,
+}
+
+/// A live view of the certificates that the listeners show.
+#[derive(Clone, Debug, Default)]
+pub struct ServedCertificates(pub(super) Arc<Resolver>);
+
+/// One certificate of the listeners.
+#[derive(Clone, Debug)]
+pub struct ServedCertificate {
+    /// The file of its chain.
+    pub file: PathBuf,
+    /// The name of the worker that renews it; `None` if the operator does.
+    pub renewed_by: Option<&'static str>,
+    /// Its time.
+    pub validity: ValidityPeriod,
+}
+
+impl ServedCertificates {
+    /// The current certificates, in the order of preference.
+    pub fn list(&self) -> Vec<ServedCertificate> {
+        let describe = |(source, certificate): (&Source, &Certificate)| ServedCertificate {
+            file: certificate.file.clone(),
+            renewed_by: match source {
+                Source::Files(_) => None,
+                Source::Acme => Some("tls-acme"),
+                Source::SelfSigned => Some("tls-self-signed"),
+            },
+            validity: certificate.validity,
+        };
+        self.0.certificates.read().iter().map(describe).collect()
+    }
 }
 
 impl Resolver {

@@ -148,6 +148,11 @@ impl Node {
         self.facts().as_ref().map(|facts| facts.node)
     }
 
+    /// The end of its certificate, once it has one.
+    pub fn certificate_expiry(&self) -> Option<types::UnixMillis> {
+        self.directory.tls().map(|tls| tls.expires_at())
+    }
+
     /// The number of machines that it knows of, itself included.
     pub(crate) fn known_machines(&self) -> usize {
         let others = |facts: &Facts| facts.peers.keys().filter(|id| **id != facts.node).count();

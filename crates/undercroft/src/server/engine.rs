@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::{Context, bail};
+use bucket_keys::KeySources;
 use host::cluster::Cluster;
 use host::node::ClusterSync;
 use host::places::{META_INSIDE, Mode};
@@ -13,8 +14,8 @@ use membership::Records;
 use membership::nodes;
 use net::{Routes, ShardTransport};
 use objects::{Engine, EngineConfig, UpkeepOptions};
+use runtime::Throttle;
 use runtime::disk::Disk;
-use runtime::{Runtime, Throttle};
 use types::{BatchId, SessionId};
 
 use super::Start;
@@ -54,7 +55,7 @@ pub(super) async fn serve(
         Some(followed) => followed.routes.clone(),
         None => cluster.carrier.clone(),
     };
-    let engine = start_engine(config, cluster, runtime, carrier).await?;
+    let engine = start_engine(config, start, carrier).await?;
     let served = serve_engine(config, start, followed, keys, engine.clone(), early).await;
     engine.stop().await;
     served
@@ -96,10 +97,10 @@ fn copies(cluster: &Cluster, name: &str) -> Vec<PathBuf> {
 
 async fn start_engine(
     config: &ServerConfig,
-    cluster: &Cluster,
-    runtime: &Runtime,
+    start: &Start<'_>,
     carrier: Arc<dyn ShardTransport>,
 ) -> anyhow::Result<Engine> {
+    let Start { cluster, runtime, expiring, .. } = *start;
     let command = match config.mode {
         Mode::Dev { .. } => "dev",
         Mode::Serve { .. } => "serve",
@@ -116,7 +117,8 @@ async fn start_engine(
             .label(&format!("undercroft {command}, process {}", std::process::id())),
         memory_budget_bytes: config.memory.body_bytes(),
         throttle: Arc::new(Throttle::new(runtime.clock.clone(), BACKGROUND_SHARE)),
-        keys: config.kms.sources()?,
+        // The keyring comes later, from its file.
+        keys: KeySources { keyring: None, service: expiring.vault.clone().map(|it| it as _) },
         upkeep: UpkeepOptions {
             scrub_pass: config.scrub_pass,
             out_after: config.repair_after,

@@ -25,11 +25,13 @@ pub(super) fn health_source(
     workers: &Arc<Workers>,
     secrets: &Secrets,
 ) -> Arc<ServerHealth> {
+    let expiry = start.expiring.watch(start.node, workers);
     let (whereabouts, workers) = (whereabouts.clone(), workers.clone());
     let keyring = secrets.files.clone();
     let health =
         ServerHealth::new(start.cluster, engine.clone(), whereabouts, workers, start.node, keyring);
     health.add_check(RepairCheck::new(engine.clone(), start.node));
+    health.add_check(expiry);
     Arc::new(health)
 }
 

@@ -3,6 +3,7 @@
 //! [`run`] opens the cluster, `engine` starts the object engine on it, and `services` starts everything that stands on the engine.
 
 mod engine;
+mod expiry;
 mod greeting;
 mod health;
 mod peers;
@@ -33,6 +34,7 @@ use tokio::sync::oneshot;
 use tokio::task::AbortHandle;
 
 use self::engine::serve;
+use self::expiry::ExpiringCredentials;
 pub(crate) use self::shutdown::CutOff;
 use crate::auditing::Auditing;
 use crate::config::{Purpose, ServerConfig};
@@ -79,6 +81,7 @@ async fn run_machine(
     process::report_memory(&config.memory);
     let auditing = Auditing::start(&config.audit, &disk, &runtime)?;
     let early = EarlyListeners::bind(&config, disk.clone(), &runtime, auditing.sink()).await?;
+    let expiring = ExpiringCredentials::new(&config, &early, &runtime)?;
     form_cluster(&config, &disk, &runtime).await?;
     let home = NodeFiles::new(disk.clone(), &config.meta);
     let node = Node::open(home, config.reach.take(), config.named, runtime.clone()).await?;
@@ -116,6 +119,7 @@ async fn run_machine(
         service: &service,
         guard: guard.as_ref(),
         auditing: &auditing,
+        expiring: &expiring,
     };
     let traces = traces.map(|traces| export(traces, &cluster));
     let served = serve(&mut config, &start, &*disk, is_marked, early).await;
@@ -191,6 +195,7 @@ struct Start<'a> {
     /// See [`signals::guard_start`].
     guard: Option<&'a AbortHandle>,
     auditing: &'a Auditing,
+    expiring: &'a ExpiringCredentials,
 }
 
 impl Start<'_> {

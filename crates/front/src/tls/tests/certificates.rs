@@ -106,11 +106,42 @@ async fn one_windows_file_may_hold_key_and_chain() {
 }
 
 #[tokio::test]
+async fn files_may_be_utf_16_indented_or_have_any_line_ends() {
+    let (machine, issued) = (Machine::new(), issue(&["a.test"]));
+    let forms: [fn(&str) -> String; 3] = [
+        |pem| pem.chars().flat_map(|letter| [letter, '\0']).collect(),
+        |pem| format!("pem: |\n{pem}").replace('\n', "\n    "),
+        |pem| pem.replace('\n', "\r"),
+    ];
+    for saved in forms {
+        let files = machine.write("a", &saved(&issued.chain), &saved(&issued.key)).await;
+        let tls = machine.load(vec![files], &[]).await.expect("loaded");
+        assert_eq!(served(&tls, None), issued.der);
+    }
+}
+
+#[tokio::test]
+async fn a_certificate_ends_with_its_issuer() {
+    let (machine, key) = (Machine::new(), rcgen::KeyPair::generate().expect("a key"));
+    let mut issuer = rcgen::CertificateParams::default();
+    issuer.distinguished_name.push(rcgen::DnType::CommonName, "issuer");
+    issuer.not_after = rcgen::date_time_ymd(2000, 1, 1);
+    let signer = rcgen::Issuer::from_params(&issuer, &key);
+    let chain =
+        [rcgen::CertificateParams::default().signed_by(&key, &signer), issuer.self_signed(&key)];
+    let chain = chain.map(|made| made.expect("signed").pem()).concat();
+    let files = machine.write("a", &chain, &key.serialize_pem()).await;
+    let tls = machine.load(vec![files], &[]).await.expect("loaded");
+    assert_eq!(tls.certificates().list()[0].validity.not_after.seconds(), 946_684_800);
+}
+
+#[tokio::test]
 async fn errors_name_the_file() {
     let (machine, one, other) = (Machine::new(), issue(&["a.test"]), issue(&["a.test"]));
     let cut_off = one.chain.clone() + &other.chain[..100];
     for (chain, key, expected) in [
         ("", one.key.as_str(), "/etc/a.crt holds no complete"),
+        ("0\u{2}\u{1}", one.key.as_str(), "/etc/a.crt is binary, not PEM"),
         (cut_off.as_str(), one.key.as_str(), "/etc/a.crt holds no complete"),
         (one.chain.as_str(), one.chain.as_str(), "/etc/a.key holds no usable private key"),
         (one.chain.as_str(), other.key.as_str(), "the key in /etc/a.key does not belong"),
