@@ -2,6 +2,7 @@
 
 use front::signature::{
     Claim, Malformed, Means, SKEW_MAX_SECONDS, SignatureError, Verified, Verifier,
+    expected_s3_request,
 };
 use http::HeaderMap;
 use http::request::Parts;
@@ -66,10 +67,18 @@ pub(crate) async fn verify(
     let verified =
         front::signature::paced(pacer, claim.access_key(), verified, |it| &it.principal).await;
     verified.map(Some).map_err(|error| {
-        let is_mismatch = error == SignatureError::Mismatch;
+        let is_mismatch =
+            matches!(error, SignatureError::Mismatch | SignatureError::AbsentHeader(_));
         let error = refusal(error, claim.means(), request.context.time);
         let error = error.detail("AWSAccessKeyId", clip(claim.access_key()));
-        if is_mismatch { error.detail("SignatureProvided", clip(claim.signature())) } else { error }
+        if !is_mismatch {
+            return error;
+        }
+        let error = error.detail("SignatureProvided", clip(claim.signature()));
+        match expected_s3_request(claim, head, &request.query, &request.headers) {
+            Some(text) => error.detail("CanonicalRequest", text),
+            None => error,
+        }
     })
 }
 
@@ -120,6 +129,9 @@ pub(super) fn refusal(error: SignatureError, means: Means, now: UnixMillis) -> A
             error.detail("Expires", iso8601(end)).detail("ServerTime", iso8601(now))
         }
         SignatureError::UnknownKey => Code::InvalidAccessKeyId.into(),
+        SignatureError::AbsentHeader(_) => {
+            ApiError::with(Code::SignatureDoesNotMatch, error.to_string())
+        }
         SignatureError::Mismatch => Code::SignatureDoesNotMatch.into(),
     }
 }

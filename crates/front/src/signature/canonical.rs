@@ -12,6 +12,11 @@ use super::{Query, Service, hex};
 
 /// Holds the canonical request of most requests without growing.
 const USUAL_BYTES: usize = 1024;
+const ACCEPT_ENCODING: &str = "accept-encoding";
+/// The beginnings of the headers whose values a refusal repeats.
+const SHOWN_HEADERS: [&str; 8] =
+    ["accept", "amz-sdk-", "content-", "expect", "host", "if-", "range", "x-amz-"];
+const SHOWN_MAX_CHARS: usize = 8192;
 
 /// The parts of a request that a signature covers.
 pub(super) struct CanonicalRequest<'a> {
@@ -27,31 +32,68 @@ pub(super) struct CanonicalRequest<'a> {
     pub(super) payload: &'a [u8],
 }
 
-/// Where a client of S3 departs from the specification. Each variant signs the same method, key, parameters and headers.
+/// A departure of a client or a proxy from the specification. No variant changes what the request reads or writes.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Variant {
     /// The client signs the path as it sends it, with reserved characters unescaped.
     raw_path: bool,
     /// The client does not sort the values of a repeated parameter.
     unsorted_values: bool,
+    /// The client has signed this `Accept-Encoding`, which a proxy has replaced or removed.
+    accept_encoding: Option<&'static str>,
 }
 
 impl CanonicalRequest<'_> {
     /// The specified form, then the variants that can differ from it for this request.
     pub(super) fn variants(&self) -> impl Iterator<Item = Variant> {
-        let all = [(false, false), (true, false), (false, true), (true, true)].into_iter();
-        let all = all.map(|(raw_path, unsorted_values)| Variant { raw_path, unsorted_values });
+        let all = [None, Some("identity"), Some("gzip")].into_iter().flat_map(|accept_encoding| {
+            [(false, false), (true, false), (false, true), (true, true)].map(
+                |(raw_path, unsorted_values)| Variant {
+                    raw_path,
+                    unsorted_values,
+                    accept_encoding,
+                },
+            )
+        });
         all.filter(|variant| {
             let is_s3 = self.service == Service::S3;
             let has_odd_path = || is_s3 && !self.head.uri.path().bytes().all(is_plain_in_path);
             let has_unsorted_values = || is_s3 && self.parameters(true) != self.parameters(false);
-            (!variant.raw_path || has_odd_path())
+            let signs_encoding = || self.signed_names().any(|name| name == ACCEPT_ENCODING);
+            (variant.accept_encoding.is_none() || signs_encoding())
+                && (!variant.raw_path || has_odd_path())
                 && (!variant.unsorted_values || has_unsorted_values())
         })
     }
 
     /// The SHA-256 of the canonical request; `None` when a signed header is missing.
     pub(super) fn hash(&self, variant: Variant) -> Option<Digest> {
+        self.text(variant, |_| true).map(|text| digest(&SHA256, &text))
+    }
+
+    /// The first signed header that has not arrived, unless a variant stands in for it.
+    pub(super) fn absent_header(&self) -> Option<&str> {
+        let variant = Variant { accept_encoding: Some(""), ..Variant::default() };
+        self.signed_names().find(|name| self.write_values(&mut Vec::new(), name, variant).is_none())
+    }
+
+    /// The text for a client to compare with its own. A stranger can ask for it, so it hides each header that may hold
+    /// a secret, such as one that a proxy has added.
+    pub(super) fn for_client(&self) -> Option<String> {
+        let is_shown = |name: &str| {
+            SHOWN_HEADERS.iter().any(|start| name.starts_with(start))
+                && !name.ends_with("-token")
+                && !name.ends_with("-key")
+        };
+        let text = self.text(Variant::default(), is_shown)?;
+        Some(String::from_utf8_lossy(&text).chars().take(SHOWN_MAX_CHARS).collect())
+    }
+
+    fn signed_names(&self) -> impl Iterator<Item = &str> {
+        self.signed_headers.split(';')
+    }
+
+    fn text(&self, variant: Variant, is_shown: impl Fn(&str) -> bool) -> Option<Vec<u8>> {
         let mut text = Vec::with_capacity(USUAL_BYTES);
         text.extend_from_slice(self.head.method.as_str().as_bytes());
         text.push(b'\n');
@@ -65,13 +107,19 @@ impl CanonicalRequest<'_> {
             escape(&mut text, value.bytes(), is_unreserved);
         }
         text.push(b'\n');
-        for name in self.signed_headers.split(';') {
-            self.write_header(&mut text, name)?;
+        for name in self.signed_names() {
+            text.extend_from_slice(name.as_bytes());
+            text.push(b':');
+            match is_shown(name) {
+                true => self.write_values(&mut text, name, variant)?,
+                false => text.extend_from_slice(b"(hidden)"),
+            }
+            text.push(b'\n');
         }
         for part in [b"\n", self.signed_headers.as_bytes(), b"\n", self.payload] {
             text.extend_from_slice(part);
         }
-        Some(digest(&SHA256, &text))
+        Some(text)
     }
 
     /// S3 escapes the decoded path and keeps every segment, because `a/../b` is a key. The other services resolve dot segments and escape
@@ -99,17 +147,21 @@ impl CanonicalRequest<'_> {
         pairs
     }
 
-    fn write_header(&self, text: &mut Vec<u8>, name: &str) -> Option<()> {
+    fn write_values(&self, text: &mut Vec<u8>, name: &str, variant: Variant) -> Option<()> {
         let mut values = self.head.headers.get_all(name).iter();
-        let first = values.next().or_else(|| self.url_headers?.get(name))?;
-        text.extend_from_slice(name.as_bytes());
-        text.push(b':');
-        self.write_value(text, first);
-        for value in values {
-            text.push(b',');
-            self.write_value(text, value);
+        let first = values.next().or_else(|| self.url_headers?.get(name));
+        match (name, first, variant.accept_encoding) {
+            (ACCEPT_ENCODING, _, Some(signed)) => text.extend_from_slice(signed.as_bytes()),
+            // A proxy answers this header itself, and HTTP defines only one value.
+            ("expect", None, _) => text.extend_from_slice(b"100-continue"),
+            _ => {
+                self.write_value(text, first?);
+                for value in values {
+                    text.push(b',');
+                    self.write_value(text, value);
+                }
+            }
         }
-        text.push(b'\n');
         Some(())
     }
 

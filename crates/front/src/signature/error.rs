@@ -57,6 +57,11 @@ pub enum SignatureError {
         "The request signature we calculated does not match the signature you provided. Check your AWS Secret Access Key and signing method. Consult the service documentation for details."
     )]
     Mismatch,
+    /// The signature covers this header, which the request lacks.
+    #[error(
+        "The request signature we calculated does not match the signature you provided. The signed header '{0}' did not arrive; a proxy may have removed it."
+    )]
+    AbsentHeader(String),
 }
 
 /// The errors of authentication that AWS's JSON and query protocols tell apart. S3 has finer ones.
@@ -93,6 +98,7 @@ impl SignatureError {
             | Self::Stale(_)
             | Self::Premature(_)
             | Self::Expired { .. }
+            | Self::AbsentHeader(_)
             | Self::Mismatch => SignatureErrorClass::Invalid,
             Self::Ambiguous
             | Self::UnsupportedScheme(_)

@@ -27,7 +27,7 @@ pub use client::{Scope, sign_request};
 pub use error::{Malformed, SignatureError, SignatureErrorClass};
 pub use form::{FormCredential, SignedForm};
 pub use query::{InvalidQuery, Query};
-pub use verifier::{Verified, Verifier, paced};
+pub use verifier::{Verified, Verifier, expected_s3_request, paced};
 
 /// The only algorithm of Version 4 that the server verifies.
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";

@@ -97,16 +97,7 @@ impl Verifier {
         now: UnixMillis,
     ) -> Result<Verified, SignatureError> {
         let key = self.find_signer(claim, url_headers, now)?;
-        let (payload, url_headers) = match claim.means() {
-            Means::Header => (only_header(&head.headers, "x-amz-content-sha256")?, None),
-            Means::Query => (Some("UNSIGNED-PAYLOAD"), Some(url_headers)),
-            Means::QueryOfVersion2 | Means::HeaderOfVersion2 => (None, None),
-        };
-        let payload = payload.ok_or(SignatureError::Mismatch)?.as_bytes();
-        let (service, signed_headers) = (claim.service(), claim.signed_headers());
-        let request =
-            CanonicalRequest { service, head, query, url_headers, signed_headers, payload };
-        self.verify(claim, key, &request)
+        self.verify(claim, key, &s3_request(claim, head, query, url_headers)?)
     }
 
     /// Verifies a claim of Version 2, whose time the caller has checked. It must sign one of `texts`; see [`version_2::Signed::text`].
@@ -166,10 +157,13 @@ impl Verifier {
             cached.unwrap_or_else(|| Arc::new(SigningKey::derive(&key.secret, claim.scope())));
         let signature = request
             .variants()
-            .map_while(|variant| request.hash(variant))
+            .filter_map(|variant| request.hash(variant))
             .map(|hash| signing_key.sign(ALGORITHM, claim.date(), &[hex::digits(hash.as_ref())]))
             .find(|signature| is_same(signature, claim.signature().as_bytes()))
-            .ok_or(SignatureError::Mismatch)?;
+            .ok_or_else(|| match request.absent_header() {
+                Some(name) => SignatureError::AbsentHeader(format!("{name:.128}")),
+                None => SignatureError::Mismatch,
+            })?;
         if !is_cached {
             self.signing_keys.insert(claim.credential(), signing_key.clone());
         }
@@ -212,17 +206,46 @@ pub async fn paced<T>(
     verdict: Result<T, SignatureError>,
     signer: fn(&T) -> &Principal,
 ) -> Result<T, SignatureError> {
-    use SignatureError::{Mismatch, NoKeyring, SessionToken, UnknownKey};
+    use SignatureError::{AbsentHeader, Mismatch, NoKeyring, SessionToken, UnknownKey};
     if verdict.as_ref().is_ok_and(|it| signer(it).credential != CredentialKind::Configured) {
         return verdict;
     }
     if let Err(error) = &verdict {
-        pacer.note_failure(matches!(error, Mismatch).then_some(key_id));
+        pacer.note_failure(matches!(error, Mismatch | AbsentHeader(_)).then_some(key_id));
     }
-    if matches!(verdict, Ok(_) | Err(Mismatch | NoKeyring | SessionToken | UnknownKey)) {
+    if matches!(
+        verdict,
+        Ok(_) | Err(Mismatch | AbsentHeader(_) | NoKeyring | SessionToken | UnknownKey)
+    ) {
         pacer.settle(key_id, verdict.is_err()).await.map_err(|_| SignatureError::Throttled)?;
     }
     verdict
+}
+
+/// The canonical request that [`Verifier::verify_s3`] expects, without secrets, for the reply to a mismatch.
+pub fn expected_s3_request(
+    claim: &Claim,
+    head: &Parts,
+    query: &Query,
+    url_headers: &HeaderMap,
+) -> Option<String> {
+    s3_request(claim, head, query, url_headers).ok()?.for_client()
+}
+
+fn s3_request<'a>(
+    claim: &'a Claim,
+    head: &'a Parts,
+    query: &'a Query,
+    url_headers: &'a HeaderMap,
+) -> Result<CanonicalRequest<'a>, SignatureError> {
+    let (payload, url_headers) = match claim.means() {
+        Means::Header => (only_header(&head.headers, "x-amz-content-sha256")?, None),
+        Means::Query => (Some("UNSIGNED-PAYLOAD"), Some(url_headers)),
+        Means::QueryOfVersion2 | Means::HeaderOfVersion2 => (None, None),
+    };
+    let payload = payload.ok_or(SignatureError::Mismatch)?.as_bytes();
+    let (service, signed_headers) = (claim.service(), claim.signed_headers());
+    Ok(CanonicalRequest { service, head, query, url_headers, signed_headers, payload })
 }
 
 fn principal_of(key: AccessKey) -> Principal {

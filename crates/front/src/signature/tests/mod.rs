@@ -2,6 +2,7 @@
 
 mod examples;
 mod oracle;
+mod proxies;
 mod refusals;
 
 use http::Request;

@@ -19,7 +19,10 @@ fn a_changed_request_is_refused() {
     assert_eq!(verify(&head(example()), b"x", IAM), Err(SignatureError::Mismatch));
     let mut less = head(example());
     less.headers.remove("content-type");
-    assert_eq!(verify(&less, b"", IAM), Err(SignatureError::Mismatch));
+    assert_eq!(
+        verify(&less, b"", IAM),
+        Err(SignatureError::AbsentHeader("content-type".to_owned()))
+    );
     let token = example().header("x-amz-security-token", "x");
     assert_eq!(refusal(token), SignatureError::SessionToken);
 }
