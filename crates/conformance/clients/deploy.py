@@ -98,6 +98,22 @@ class Chart(unittest.TestCase):
             self.assertEqual(len(of_kind(documents, "ServiceMonitor")), "serviceMonitor" in values)
             self.assertEqual(of_kind(documents, "Secret"), [])
 
+    def test_a_pod_can_mount_files_and_see_the_address_of_its_clients(self) -> None:
+        import kubernetes_validate
+
+        volume, mount = {"name": "vault", "secret": {"secretName": "vault"}}, {"name": "vault", "mountPath": "/vault"}
+        of_pod = {"serviceAccountName": "store", "automountServiceAccountToken": True, "initContainers": [{"name": "agent", "image": "agent"}]}
+        service = {"type": "LoadBalancer", "externalTrafficPolicy": "Local", "loadBalancerSourceRanges": ["192.0.2.0/24"]}
+        for tls in ("", "certificate"):
+            documents = render(of_pod | {"extraVolumes": [volume], "extraVolumeMounts": [mount], "service": service, "tls": {"existingSecret": tls}})
+            self.check_wiring(documents)
+            [stateful] = of_kind(documents, "StatefulSet")
+            kubernetes_validate.validate(stateful, "1.30", strict=True)
+            pod = stateful["spec"]["template"]["spec"]
+            self.assertEqual((pod["volumes"][-1], pod["containers"][0]["volumeMounts"][-1]), (volume, mount))
+            self.assertLessEqual(of_pod.items(), pod.items())
+            self.assertLessEqual(service.items(), of_kind(documents, "Service")[0]["spec"].items())
+
     def check_wiring(self, documents: list[dict[str, Any]]) -> None:
         [stateful] = (document["spec"] for document in of_kind(documents, "StatefulSet"))
         pod, labels = stateful["template"]["spec"], stateful["template"]["metadata"]["labels"]
@@ -147,6 +163,7 @@ class Chart(unittest.TestCase):
             ({"replicas": 2}, "no majority"),
             ({"replica": 3}, "replica"),
             ({"settings": {"join-secret": "x"}}, "belongs in existingSecret"),
+            ({"service": {"externalTrafficPolicy": "Local"}}, "NodePort or LoadBalancer"),
             ({"settings": {"tls-self-signed": True}}, "the probes would fail"),
             ({"tls": {"existingSecret": "tls"}, "serviceMonitor": {"enabled": True}}, "serverName"),
         ]:

@@ -29,6 +29,16 @@ drives:
 settings: {}
 # Further variables, such as UNDERCROFT_METADATA from a Secret.
 extraEnv: []
+# Further volumes of the pod and their mounts, for the files that settings name: tokens, passwords, certificates, a keyring.
+extraVolumes: []
+extraVolumeMounts: []
+# Containers that run before the server. With `restartPolicy: Always` one keeps running, as Vault Agent must.
+initContainers: []
+
+# An existing ServiceAccount. Default: that of the namespace.
+serviceAccountName: ""
+# The server never calls Kubernetes' API; Vault's injector needs the token.
+automountServiceAccountToken: false
 
 tls:
   # A Secret of type kubernetes.io/tls. It turns on HTTPS for S3, tables and the admin listener.
@@ -36,6 +46,9 @@ tls:
 
 service:
   type: ClusterIP
+  # For NodePort and LoadBalancer: `Local` keeps the client's address, which aws:SourceIp and the slowing of guesses need.
+  externalTrafficPolicy: ""
+  loadBalancerSourceRanges: []
   annotations: {}
 
 serviceMonitor:

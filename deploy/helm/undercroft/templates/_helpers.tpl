@@ -50,6 +50,9 @@ timeoutSeconds: 5
 {{- if and .Values.serviceMonitor.enabled .Values.tls.existingSecret (not .Values.serviceMonitor.tlsConfig) -}}
 {{- fail "Prometheus cannot verify the pods' certificate by their addresses: set serviceMonitor.tlsConfig.serverName" -}}
 {{- end -}}
+{{- if and .Values.service.externalTrafficPolicy (eq .Values.service.type "ClusterIP") -}}
+{{- fail "service.externalTrafficPolicy needs service.type NodePort or LoadBalancer" -}}
+{{- end -}}
 {{- range $name, $_ := .Values.settings -}}
 {{- if has $name (list "data" "join" "node-url" "node-listen" "s3-listen" "tables-listen" "admin-listen" "tls-cert" "tls-key") -}}
 {{- fail (printf "remove settings.%s: the chart derives it from other values" $name) -}}

@@ -11,6 +11,11 @@ metadata:
   {{- end }}
 spec:
   type: {{ .Values.service.type }}
+  {{- range $field := list "externalTrafficPolicy" "loadBalancerSourceRanges" }}
+  {{- with get $.Values.service $field }}
+  {{- dict $field . | toYaml | nindent 2 }}
+  {{- end }}
+  {{- end }}
   selector:
     {{- include "undercroft.labels" . | nindent 4 }}
   ports:

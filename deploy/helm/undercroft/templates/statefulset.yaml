@@ -33,11 +33,11 @@ spec:
     spec:
       # The variables of a Service named undercroft would look like settings.
       enableServiceLinks: false
-      automountServiceAccountToken: false
+      automountServiceAccountToken: {{ default false .Values.automountServiceAccountToken }}
       terminationGracePeriodSeconds: 45
       securityContext:
         {{- toYaml .Values.podSecurityContext | nindent 8 }}
-      {{- range $field := list "imagePullSecrets" "nodeSelector" "tolerations" "priorityClassName" }}
+      {{- range $field := list "imagePullSecrets" "nodeSelector" "tolerations" "priorityClassName" "serviceAccountName" "initContainers" }}
       {{- with get $.Values $field }}
       {{- dict $field . | toYaml | nindent 6 }}
       {{- end }}
@@ -134,13 +134,23 @@ spec:
             {{- end }}
             {{- if $tls }}
             - {name: tls, mountPath: /tls, readOnly: true}
+            {{- end }}
+            {{- with .Values.extraVolumeMounts }}
+            {{- toYaml . | nindent 12 }}
+            {{- end }}
+      {{- if or $tls .Values.extraVolumes }}
       volumes:
+        {{- if $tls }}
         - name: tls
           secret:
             secretName: {{ quote $tls }}
             # 0440: the server reads the key through fsGroup.
             defaultMode: 288
-            {{- end }}
+        {{- end }}
+        {{- with .Values.extraVolumes }}
+        {{- toYaml . | nindent 8 }}
+        {{- end }}
+      {{- end }}
   volumeClaimTemplates:
     {{- range $drives }}
     - metadata:
