@@ -36,6 +36,8 @@ pub struct AdminFace {
     pub executor: Arc<dyn Executor>,
     /// The token that these operations need.
     pub token: OperatorToken,
+    /// Lets other machines steer workers without the token.
+    pub steers_without_token: bool,
     /// The program's version.
     pub version: &'static str,
 }
@@ -61,6 +63,9 @@ impl Face for Router {
     ) -> BoxFuture<'a, Response> {
         Box::pin(async move {
             let (head, body) = request.into_parts();
+            if let Some(path) = without_credentials(head.uri.path()) {
+                exchange.set_target(path);
+            }
             self.dispatch(&head, body, exchange).await.unwrap_or_else(|problem| {
                 exchange.set_error_code(problem.error);
                 problem.response()
@@ -112,7 +117,8 @@ impl Router {
             Action::OpenApi => json(StatusCode::OK, &openapi::document(face()?.version)),
             Action::Workers => json(StatusCode::OK, &workers::list(&face()?.workers)),
             Action::Steer(order) => {
-                guards::check_not_from_page(head)?;
+                let is_local = exchange.info().is_local;
+                face()?.authorize_steering(head, is_local, &exchange.pacer()).await?;
                 let steered = workers::steer(&face()?.workers, &percent_decode(parameter)?, *order);
                 json(StatusCode::OK, &steered.map_err(Problem::unknown_worker)?)
             }
@@ -134,6 +140,21 @@ impl Router {
 }
 
 impl AdminFace {
+    async fn authorize_steering(
+        &self,
+        head: &Parts,
+        is_local: bool,
+        pacer: &front::GuessPacer,
+    ) -> Result<(), Problem> {
+        if is_local || self.steers_without_token {
+            let verdict = guards::check_not_from_page(head);
+            if verdict.is_ok() || !head.headers.contains_key(header::AUTHORIZATION) {
+                return verdict;
+            }
+        }
+        self.authenticate(head, pacer).await
+    }
+
     async fn authenticate(&self, head: &Parts, pacer: &front::GuessPacer) -> Result<(), Problem> {
         let given = head.headers.get(header::AUTHORIZATION).and_then(|value| value.to_str().ok());
         let given = given.and_then(|value| value.strip_prefix("Bearer "));
@@ -185,6 +206,15 @@ impl AdminFace {
         let text = self.metrics.render(&self.health.report().await);
         reply::text_as(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", text)
     }
+}
+
+/// The path for the logs, if it may quote a URL with a password or a query, however often that was escaped.
+fn without_credentials(path: &str) -> Option<String> {
+    let lower = path.to_ascii_lowercase();
+    let has = |marks: &[&str]| marks.iter().any(|mark| lower.contains(mark));
+    let is_suspect = has(&["%3f", "%25"]) || (has(&[":", "%3a"]) && has(&["@", "%40"]));
+    let (plain, _) = path.split_once([':', '%', '@']).filter(|_| is_suspect)?;
+    Some(format!("{}/(hidden)", plain.rsplit_once('/')?.0))
 }
 
 /// 405 if another method has the path, else 404.

@@ -1,6 +1,6 @@
 //! The admin listener: health, metrics, the background workers, and the operators' API with its OpenAPI document.
 //!
-//! Requests without a token can read figures and steer workers, and reach no object, key or secret. The paths under `/v1` need the operators' token; they are the routes of
+//! Requests without a token can read figures, steer workers from this machine, and reach no object, key or secret. The paths under `/v1` need the operators' token; they are the routes of
 //! [`control::OPERATIONS`].
 //!
 //! Not here: what the operations do (crate `control`), and connections (crate `front`).

@@ -55,7 +55,10 @@ fn operation(route: &Route, schemas: &mut SchemaGenerator) -> Value {
     match &route.action {
         Action::Operation(_, _, arguments) => describe_arguments(&mut operation, arguments),
         _ => {
-            operation["security"] = json!([]);
+            operation["security"] = match route.action {
+                Action::Steer(_) => json!([{ "token": [] }, {}]),
+                _ => json!([]),
+            };
             if let Some(name) = route.parameter() {
                 operation["parameters"] =
                     json!([parameter(name, "path", true, &json!({ "type": "string" }))]);

@@ -129,7 +129,15 @@ async fn health_metrics_index_and_strangers() {
     let server = AdminServer::start(listener, PipelineConfig::new(Runtime::real())).expect("bound");
     let token = OperatorToken::new(Secret::new(TOKEN)).expect("long enough");
     let (health, executor) = (source.clone(), source.clone());
-    let face = AdminFace { health, workers, metrics: handle, executor, token, version: "9.9.9" };
+    let face = AdminFace {
+        health,
+        workers,
+        metrics: handle,
+        executor,
+        token,
+        steers_without_token: false,
+        version: "9.9.9",
+    };
     let address = server.address();
     // While a process starts it lives, and nothing is known of it.
     let (code, body) = ask(address, "GET /livez").await;

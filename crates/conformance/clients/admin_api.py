@@ -106,7 +106,7 @@ def the_validation_can_fail(api: Api) -> None:
 
 def access(api: Api) -> None:
     for route, operation in api.operations.items():
-        needs_token = operation.get("security", api.document["security"]) != []
+        needs_token = operation.get("security", api.document["security"]) == [{"token": []}]
         assert needs_token == (" /v1/" in route), route
         if needs_token:
             api.call(route, "scrub", token=None, expect=401)

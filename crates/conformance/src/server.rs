@@ -90,7 +90,8 @@ impl Launch {
         for arg in self.args.iter_mut().filter(|arg| arg.contains("-listen=")) {
             *arg = arg.replace("127.0.0.1", ip);
         }
-        self.env("PATH", &crate::disks::paths())
+        // The test steers the workers from outside that host.
+        self.env("PATH", &crate::disks::paths()).env("UNDERCROFT_STEER_WITHOUT_TOKEN", "true")
     }
 
     /// One more variable.

@@ -31,6 +31,7 @@ mod migration;
 mod network;
 mod operator;
 mod outside;
+mod proxied;
 mod recovery;
 mod reencode;
 mod request_pipeline;

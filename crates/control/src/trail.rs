@@ -68,9 +68,10 @@ fn is_change(name: &str) -> bool {
     !READS.contains(&name) && route.is_none_or(|route| route.method != Method::Get)
 }
 
-/// Hides a URL that has a user or a query.
+/// Hides a URL that has a user or a query, even if it lacks its scheme.
 pub(crate) fn without_secret(text: &str) -> &str {
-    if text.contains("://") && text.contains(['@', '?']) { "(hidden)" } else { text }
+    let is_url = text.contains("://") || (text.contains(':') && !text.contains("arn:"));
+    if is_url && text.contains(['@', '?']) { "(hidden)" } else { text }
 }
 
 /// Pairs such as `tenant="acme" name="alice"`, with each value as JSON.

@@ -21,6 +21,7 @@ use crate::records::{self, Records};
 pub const SPEAKS: u32 = 3;
 /// The version of a store without the record.
 pub const FIRST: u32 = 1;
+const RECORDS_BEGINNING: u32 = 3;
 const KIND: ControlKind = control::VERSION;
 
 #[derive(Serialize, Deserialize)]
@@ -28,6 +29,9 @@ struct Stored {
     v: u32,
     uses: u32,
     since_ms: UnixMillis,
+    /// The version with which the cluster began, from [`RECORDS_BEGINNING`] on.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    began_with: Option<u32>,
 }
 
 /// Why the cluster goes on using what it uses.
@@ -86,6 +90,15 @@ pub async fn used(kv: &dyn Kv) -> Result<u32, KvError> {
     Ok(recorded(kv).await?.0)
 }
 
+/// The version with which the cluster began; `None` if that was 1 or 2. A default that a release changes can follow it.
+///
+/// # Errors
+/// Those of the store.
+pub async fn began_with(kv: &dyn Kv) -> Result<Option<u32>, KvError> {
+    let found = control::read::<Stored>(kv, &records::key(KIND)?).await?;
+    Ok(found.and_then(|(stored, _)| stored.began_with))
+}
+
 /// The newest version that this process, which supports `speaks`, and all these nodes support. Banned and removed nodes
 /// do not count.
 pub fn common(nodes: &[Node], speaks: u32) -> u32 {
@@ -97,7 +110,8 @@ pub fn common(nodes: &[Node], speaks: u32) -> u32 {
 /// # Errors
 /// As [`control::put`].
 pub fn create(batch: &mut Batch, uses: u32, now: UnixMillis) -> Result<(), KvError> {
-    let stored = Stored { v: control::FORMAT_VERSION, uses, since_ms: now };
+    let began_with = (uses >= RECORDS_BEGINNING).then_some(uses);
+    let stored = Stored { v: control::FORMAT_VERSION, uses, since_ms: now, began_with };
     control::put(batch, records::key(KIND)?, None, &stored)
 }
 
@@ -124,7 +138,8 @@ pub async fn finalize(records: &Records, speaks: u32, along: &Batch) -> Result<u
             batch.unchanged(nodes::key(node.id)?, Some(*revision));
         }
         // A node that joins or starts meanwhile relies on this record.
-        let stored = Stored { v: control::FORMAT_VERSION, uses: newest, since_ms: records.now() };
+        let (since_ms, began_with) = (records.now(), began_with(records.kv()).await?);
+        let stored = Stored { v: control::FORMAT_VERSION, uses: newest, since_ms, began_with };
         control::put(&mut batch, records::key(KIND)?, revision, &stored)?;
         Ok(records.commit(batch).await?.then_some(newest))
     })

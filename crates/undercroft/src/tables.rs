@@ -75,6 +75,7 @@ pub(crate) async fn bind(
 pub(crate) struct Faces {
     pipeline: Pipeline,
     max_connections: usize,
+    idle_timeout: Duration,
 }
 
 impl Faces {
@@ -117,7 +118,8 @@ impl Faces {
             audit: gate.audit_sink(),
             ..PipelineConfig::new(runtime.clone())
         };
-        Self { pipeline: Pipeline::new(plain, pipeline).with_face(dynamodb), max_connections }
+        let pipeline = Pipeline::new(plain, pipeline).with_face(dynamodb);
+        Self { pipeline, max_connections, idle_timeout: config.idle_timeout }
     }
 
     /// Serves until `stopped`, then lets requests end.
@@ -128,7 +130,7 @@ impl Faces {
             max_age: None,
             max_head_bytes: 64 * 1024,
             max_headers: front::HYPER_MAX_HEADERS,
-            header_timeout: Duration::from_secs(60),
+            header_timeout: self.idle_timeout,
             write_idle: Duration::from_secs(60),
             drain: Duration::from_secs(8),
         };

@@ -34,6 +34,8 @@ pub struct RequestInfo {
     pub id: RequestId,
     /// The client's address: the peer's, or the one that trusted proxies report. IPv4 is never mapped into IPv6.
     pub client: IpAddr,
+    /// Whether the request came directly from loopback, through no proxy.
+    pub is_local: bool,
     /// Whether the client used TLS, to this server or to a trusted proxy.
     pub is_secure: bool,
     /// The client's handshake; `None` without TLS and behind a trusted proxy.

@@ -170,7 +170,8 @@ impl Pipeline {
         let Route { face, instruments } = claimed.unwrap_or(&self.default);
         let (client, is_secure) = self.config.trusted_proxies.resolve(&peer, &head.headers);
         let tls = self.config.trusted_proxies.client_tls(&peer, &head.headers);
-        let info = RequestInfo { id: self.request_ids.next(), client, is_secure, tls };
+        let is_local = self.config.trusted_proxies.is_local(&peer, &head.headers);
+        let info = RequestInfo { id: self.request_ids.next(), client, is_local, is_secure, tls };
         let mut exchange = Exchange::begin(instruments.clone(), info, &head, face.is_probe(&head));
 
         let is_http2 = head.version >= Version::HTTP_2;

@@ -89,6 +89,17 @@ impl TrustedProxies {
         peer.tls.filter(|_| !(self.trusts(peer.address.ip().to_canonical()) && forwards()))
     }
 
+    /// Whether a program on this machine has sent the request itself. Any sign of a proxy, trusted or not, denies that.
+    pub(super) fn is_local(&self, peer: &Peer, headers: &HeaderMap) -> bool {
+        let address = peer.address.ip().to_canonical();
+        let is_of_proxy = |name: &str| {
+            name.starts_with("x-forwarded-") || matches!(name, "forwarded" | "via" | "x-real-ip")
+        };
+        address.is_loopback()
+            && !self.trusts(address)
+            && !headers.keys().map(HeaderName::as_str).any(is_of_proxy)
+    }
+
     fn trusts(&self, address: IpAddr) -> bool {
         self.0.iter().any(|range| range.contains(address))
     }
@@ -114,6 +125,16 @@ mod tests {
     use http::HeaderValue;
 
     use super::*;
+
+    #[test]
+    fn only_a_loopback_peer_that_is_no_proxy_is_local() {
+        let proxies = TrustedProxies::from_iter(["127.0.0.2".parse().unwrap()]);
+        let local = ["127.0.0.1:1", "[::1]:1", "127.0.0.2:1", "192.0.2.1:1"].map(|address| {
+            let peer = Peer { address: address.parse().unwrap(), is_tls: false, tls: None };
+            proxies.is_local(&peer, &HeaderMap::new())
+        });
+        assert_eq!(local, [true, true, false, false]);
+    }
 
     #[test]
     fn ranges_contain_their_addresses() {

@@ -165,6 +165,14 @@ pub(crate) struct ServerArgs {
         value_parser = secret
     )]
     pub(crate) admin_token: Option<Secret>,
+    /// Lets other machines pause, resume and run workers without that token. [default: false, but true for a store that
+    /// began with format 1 or 2]
+    #[arg(long, value_name = "BOOL", env = "UNDERCROFT_STEER_WITHOUT_TOKEN", value_parser = clap::builder::BoolishValueParser::new())]
+    pub(crate) steer_without_token: Option<bool>,
+    /// Closes a connection for S3, websites or tables that sends no request for this long. Keep it above the idle time
+    /// of a proxy.
+    #[arg(long, value_name = "TIME", env = "UNDERCROFT_IDLE_TIMEOUT", default_value = "60s", value_parser = idle_time)]
+    pub(crate) idle_timeout: Duration,
     /// How many replicas of the metadata there are, on distinct drives: 1, 3 or 5. [default: as many as bear the losses
     /// that data bears: 3 from three drives on, 5 from five; a single store with fewer]
     #[arg(long, value_name = "N", env = "UNDERCROFT_METADATA_REPLICAS")]
@@ -281,6 +289,11 @@ impl KeepFree {
 }
 
 /// Parses the flags of one command.
+fn idle_time(text: &str) -> Result<Duration, String> {
+    let idle = Some(time(text)?).filter(|idle| (1..=3600).contains(&idle.as_secs()));
+    idle.ok_or_else(|| "give a time from 1s to 1h".to_owned())
+}
+
 #[cfg(test)]
 pub(super) fn parse<'a, A: Args>(
     flags: impl IntoIterator<Item = &'a str>,

@@ -75,6 +75,10 @@ pub(crate) struct ServerConfig {
     pub(crate) geometry: Option<Geometry>,
     /// The operators' token, if one was given.
     pub(crate) admin_token: Option<Secret>,
+    /// See [`ServerArgs::steer_without_token`].
+    pub(crate) steer_without_token: Option<bool>,
+    /// See [`ServerArgs::idle_timeout`].
+    pub(crate) idle_timeout: Duration,
     /// What has been counted, where something else in this process has begun to.
     pub(crate) metrics: Option<MetricsHandle>,
     /// Whether other machines run in this process.
@@ -238,6 +242,8 @@ impl ServerConfig {
             named: Named { id: None, speaks: server.speaks },
             geometry: None,
             admin_token: server.admin_token,
+            steer_without_token: server.steer_without_token,
+            idle_timeout: server.idle_timeout,
             metrics: None,
             shares_process: false,
             has_own_credentials: server.credentials.is_some(),

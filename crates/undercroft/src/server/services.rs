@@ -93,6 +93,7 @@ pub(super) async fn serve_engine(
         metrics,
         executor: control.clone(),
         token,
+        steers_without_token: steers_without_token(config, cluster).await,
         version: VERSION,
     };
     let _registered = running::register(&config.meta, &listeners);
@@ -117,6 +118,21 @@ fn serve_control_socket(
             tracing::warn!(%error, "no control socket: `undercroft meta` works when this is stopped")
         }
     }
+}
+
+/// A store of an earlier release keeps that release's behaviour, because its operator's scripts may rely on it.
+async fn steers_without_token(config: &ServerConfig, cluster: &Cluster) -> bool {
+    let is_open = match config.steer_without_token {
+        Some(is_open) => is_open,
+        None => matches!(membership::version::began_with(&*cluster.kv).await, Ok(None)),
+    };
+    if is_open && config.admin_listen.is_some() {
+        tracing::warn!(
+            "any client of the admin listener can pause repair: give your scripts the operators' token, then set \
+             --steer-without-token=false"
+        );
+    }
+    is_open
 }
 
 fn drive_watch(config: &ServerConfig, cluster: &Cluster, sweeps: Sweeps) -> DriveWatch {
@@ -159,6 +175,7 @@ fn s3_config(
             max_connections: process::connections_max(&config.memory),
             xml_memory_bytes: config.memory.listing_bytes(),
             page_memory_bytes: config.memory.listing_bytes(),
+            header_timeout: config.idle_timeout,
             slow_request: config.slow_request,
             ..S3Limits::default()
         },
