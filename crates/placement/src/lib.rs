@@ -5,11 +5,13 @@
 //! health or free space beyond the `up` function that it is handed, and it is a rule for *new*
 //! copies: where the copies of a blob are is recorded with the blob.
 
+mod census;
 mod domains;
 mod layout;
 mod rank;
 mod tier;
 
+pub use census::{DriveDomains, ShardCensus, ShardGroup, ShardSpread, Tolerance};
 pub use domains::{DomainKind, DomainSizes, FailureDomains};
 pub use layout::{Drive, DriveRole, Layout, LayoutError, Override, RemovedDrive};
 pub use tier::{DriveTier, UnknownTier};
