@@ -184,7 +184,6 @@ impl AdminFace {
 
     async fn health(&self) -> Response {
         let health = Health::new(&self.health.report().await, self.version);
-        // A degraded server still serves everything, so a load balancer must keep it.
         let code = match health.summary.status {
             Status::Healthy | Status::Degraded => StatusCode::OK,
             Status::Unhealthy => StatusCode::SERVICE_UNAVAILABLE,

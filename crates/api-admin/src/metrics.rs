@@ -86,10 +86,7 @@ fn describe() {
     describe_gauge!("undercroft_health", "2 healthy, 1 degraded, 0 unhealthy");
     describe_gauge!("undercroft_objects_total", "Objects in all buckets");
     describe_gauge!("undercroft_objects_under_replicated", "Blobs that lack some of their shards");
-    describe_gauge!(
-        "undercroft_drives_may_be_lost",
-        "Drives that may be lost now without losing data"
-    );
+    describe_tolerance();
     describe_counter!("undercroft_repair_operations_total", "Repair tasks filed");
     describe_gauge!("undercroft_repair_waiting_blobs", "Blobs whose repair or move cannot proceed");
     describe_gauge!("undercroft_node_disk_usage_bytes", "Bytes of live shards, by node and drive");
@@ -133,6 +130,24 @@ fn describe() {
     describe_gauge!("undercroft_worker_rate", "Units per second over the last minute");
 }
 
+fn describe_tolerance() {
+    for (name, help) in [
+        ("undercroft_drives_may_be_lost", "Drives that may be lost now without losing data"),
+        ("undercroft_machines_may_be_lost", "Machines that may be lost now without an outage"),
+        ("undercroft_zones_may_be_lost", "Zones that may be lost now without an outage"),
+        ("undercroft_machines", "Machines whose drives are to take new data"),
+        ("undercroft_zones", "Zones whose drives are to take new data"),
+        ("undercroft_objects_unreadable", "Object versions with too few shards on present drives"),
+        ("undercroft_blobs_exposed", "Blobs that should survive one machine or zone and would not"),
+        (
+            "undercroft_census_counting",
+            "1 while no loss is allowed because shards are being counted",
+        ),
+    ] {
+        ::metrics::describe_gauge!(name, help);
+    }
+}
+
 fn record_drives(report: &Report) {
     use ::metrics::gauge;
     for node in &report.nodes {
@@ -172,7 +187,15 @@ fn record(report: &Report) {
         health::Status::Unhealthy => 0.0,
     };
     gauge!("undercroft_health").set(health);
-    gauge!("undercroft_drives_may_be_lost").set(f64::from(assessment.drives_may_be_lost_now));
+    gauge!("undercroft_drives_may_be_lost").set(f64::from(assessment.may_be_lost.drives));
+    gauge!("undercroft_machines_may_be_lost").set(f64::from(assessment.may_be_lost.machines));
+    gauge!("undercroft_zones_may_be_lost").set(f64::from(assessment.may_be_lost.zones));
+    let [machines, zones] = report.redundancy.active_domains;
+    gauge!("undercroft_machines").set(machines as f64);
+    gauge!("undercroft_zones").set(zones as f64);
+    gauge!("undercroft_objects_unreadable").set(report.redundancy.unreadable_objects as f64);
+    gauge!("undercroft_blobs_exposed").set(report.redundancy.exposed_blobs() as f64);
+    gauge!("undercroft_census_counting").set(f64::from(u8::from(report.redundancy.is_uncounted)));
     let under_replicated = report.redundancy.under_replicated as f64;
     gauge!("undercroft_objects_under_replicated").set(under_replicated);
     gauge!("undercroft_objects_unrecoverable").set(report.redundancy.unrecoverable as f64);
@@ -211,7 +234,7 @@ fn record_worker(name: &'static str, state: &WorkerState) {
 
 #[cfg(test)]
 mod tests {
-    use control::health::{DriveReport, DriveState, MetadataReport, NodeReport, RedundancyReport};
+    use control::health::{DriveReport, DriveState, MetadataReport, NodeReport};
     use runtime::{Activity, Gauge};
     use types::{DriveId, NodeId, UnixMillis};
 
@@ -249,7 +272,6 @@ mod tests {
         Report {
             nodes: vec![NodeReport { id: NodeId::new(1), name: "node-1".to_owned(), drives }],
             metadata: MetadataReport { available: true, ..MetadataReport::default() },
-            redundancy: RedundancyReport { drives_may_be_lost: 1, ..RedundancyReport::default() },
             workers: [("scrub", scrub)].into(),
             objects: Some(4),
             counters: vec![("undercroft_repair_operations_total", 5)],

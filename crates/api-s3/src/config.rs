@@ -30,6 +30,8 @@ pub struct S3Config {
     pub signature_version_2_headers: bool,
     /// What the health checks of MinIO's clients are answered from.
     pub health: HealthCheck,
+    /// Whether this machine may stop, for `?maintenance=true` of those checks.
+    pub may_stop: HealthCheck,
     /// Peers whose `X-Forwarded-For` and `X-Forwarded-Proto` count.
     pub trusted_proxies: TrustedProxies,
     /// Clock and entropy.

@@ -11,11 +11,10 @@ use objects::Engine;
 use runtime::Clock;
 use tokio::sync::Mutex;
 
-use crate::error::{ApiError, ApiResult};
 use crate::query::Query;
 use crate::reply::Reply;
 
-/// Whether the cluster serves reads and writes, as `GET /health` on the admin listener judges it.
+/// Answers one question about the health of the cluster.
 pub type HealthCheck = Arc<dyn Fn() -> BoxFuture<'static, bool> + Send + Sync>;
 
 /// How long a judgement is cached: the request is unsigned, and judging may ask every drive.
@@ -35,26 +34,26 @@ pub(crate) fn metadata_check(engine: Engine) -> HealthCheck {
 pub(crate) struct Health {
     reads: CachedCheck,
     writes: CachedCheck,
+    may_stop: CachedCheck,
 }
 
 impl Health {
-    pub(crate) fn new(reads: HealthCheck, writes: HealthCheck, clock: Arc<dyn Clock>) -> Self {
-        Self {
-            reads: CachedCheck { check: reads, clock: clock.clone(), last: Mutex::default() },
-            writes: CachedCheck { check: writes, clock, last: Mutex::default() },
-        }
+    pub(crate) fn new([reads, writes, may_stop]: [HealthCheck; 3], clock: Arc<dyn Clock>) -> Self {
+        let cached = |check| CachedCheck { check, clock: clock.clone(), last: Mutex::default() };
+        Self { reads: cached(reads), writes: cached(writes), may_stop: cached(may_stop) }
     }
 
     /// The answer to a health check; `None` for any other request.
-    pub(crate) async fn answer(&self, parts: &Parts) -> Option<ApiResult<Reply>> {
+    pub(crate) async fn answer(&self, parts: &Parts) -> Option<Reply> {
         let is_healthy = match asked(parts)? {
             Asked::Process => true,
             Asked::Reads => self.reads.is_healthy().await,
             Asked::Cluster => self.writes.is_healthy().await,
-            Asked::Maintenance => return Some(Err(ApiError::unbuilt("?maintenance"))),
+            Asked::Maintenance if self.may_stop.is_healthy().await => true,
+            Asked::Maintenance => return Some(Reply::empty(StatusCode::PRECONDITION_FAILED)),
         };
         let status = if is_healthy { StatusCode::OK } else { StatusCode::SERVICE_UNAVAILABLE };
-        Some(Ok(Reply::empty(status)))
+        Some(Reply::empty(status))
     }
 
     /// Whether [`Self::answer`] takes the request.
@@ -94,7 +93,7 @@ enum Asked {
     Reads,
     /// Whether the cluster serves reads and writes.
     Cluster,
-    /// Whether an operator may stop this machine. Neither check can tell.
+    /// Whether an operator may stop this machine.
     Maintenance,
 }
 
@@ -158,10 +157,11 @@ mod tests {
             let call = counted.fetch_add(1, Ordering::Relaxed);
             Box::pin(async move { call == 0 })
         });
-        let health = Health::new(Arc::new(|| Box::pin(async { true })), check, clock.clone());
+        let yes: HealthCheck = Arc::new(|| Box::pin(async { true }));
+        let health = Health::new([yes.clone(), check, yes], clock.clone());
         let ask = async || {
             let reply = health.answer(&parts("GET", "/minio/health/ready")).await;
-            reply.and_then(Result::ok).expect("an answer").status.as_u16()
+            reply.expect("an answer").status.as_u16()
         };
         for _ in 0..5 {
             assert_eq!(ask().await, 200);
@@ -170,6 +170,6 @@ mod tests {
         clock.advance(VALID);
         assert_eq!(ask().await, 503);
         let reads = health.answer(&parts("GET", "/minio/health/cluster/read")).await;
-        assert_eq!(reads.and_then(Result::ok).expect("an answer").status, StatusCode::OK);
+        assert_eq!(reads.expect("an answer").status, StatusCode::OK);
     }
 }

@@ -110,7 +110,8 @@ impl Service {
         let limits = &config.limits;
         let clock = config.runtime.clock.clone();
         let reads = metadata_check(config.engine.clone());
-        let health = Health::new(reads, config.health.clone(), clock.clone());
+        let health =
+            Health::new([reads, config.health.clone(), config.may_stop.clone()], clock.clone());
         let pages = Pages::new(limits.page_memory_bytes, clock, limits.admission_wait);
         Self {
             cors: BucketCors::new(&config),
@@ -134,7 +135,7 @@ impl Service {
         }
         if let Some(reply) = self.health.answer(parts).await {
             describe(exchange, "HealthCheck", &Target::Service);
-            return reply;
+            return Ok(reply);
         }
         let context = exchange.info().context(self.shared.config.runtime.clock.now());
         let admitted = request_checks::check(parts, context, &self.policy)?;

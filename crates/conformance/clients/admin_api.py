@@ -233,6 +233,7 @@ def drives(api: Api, directory: str) -> None:
     assert api.call("POST /v1/drives/{id}/tier", drive, {"tier": "cold"})["tier"] == "cold"
     assert [d["id"] for d in api.call("GET /v1/drives") if d["tier"] == "cold"] == [drive]
     api.call("POST /v1/drives/{id}/tier", drive, {"tier": "icy"}, expect=400)
+    assert api.call("GET /v1/drives/{id}/loss", drive)["savable_objects"] == 0
     api.call("POST /v1/drives/{id}/replace", drive)
     api.call("POST /v1/drives/{id}/remove", drive, expect=409)
     for order, role in [("disable", "disabled"), ("enable", "active"), ("drain", "draining")]:
@@ -252,6 +253,9 @@ def nodes_and_tokens(api: Api) -> None:
     assert api.call("POST /v1/sealing")["began_at_ms"] == api.call("GET /v1/sealing")["began_at_ms"]
     absent, running = (node["id"] for node in sorted(api.call("GET /v1/nodes"), key=lambda node: node["is_up"]))
     assert api.call("GET /v1/nodes/{id}", running)["drives"]
+    assert not api.call("GET /v1/nodes/{id}/ok-to-stop", running)["ok_to_stop"]
+    api.call("GET /v1/nodes/{id}/ok-to-stop", NO_ID, expect=404)
+    assert api.call("GET /v1/nodes/{id}/loss", absent)["lost_objects"] == 0
     api.call("GET /v1/nodes/{id}", NO_ID, expect=404)
     api.call("GET /v1/nodes/{id}", "x", expect=400)
     for order, state in [("enable", "active"), ("drain", "draining"), ("disable", "disabled"), ("ban", "banned"), ("remove", "removed")]:

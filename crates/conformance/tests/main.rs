@@ -17,6 +17,7 @@ mod full_disk;
 mod fuzz_smoke;
 mod geometry;
 mod hanging_disks;
+mod health;
 mod hostile;
 mod keyring;
 mod keys;

@@ -5,8 +5,8 @@ use crate::keyring_copy::{ConfirmKeyringCopy, ExportKeyring};
 use crate::operation::Entry;
 use crate::operation::Method::{Delete, Get, Post};
 use crate::{
-    classes, clock, drives, keys, kms, logs, metadata, nodes, rotations, sealing, status, tenants,
-    tokens, upgrade,
+    classes, clock, drives, keys, kms, logs, losses, metadata, nodes, rotations, sealing, status,
+    tenants, tokens, upgrade,
 };
 
 /// Every operation. A line here gives it a message on the control socket and, with a route, a path in the admin API and in the OpenAPI document.
@@ -14,6 +14,8 @@ pub static OPERATIONS: &[Entry] = &[
     Entry::routed::<status::GetStatus>(Get, "/v1/status"),
     Entry::routed::<nodes::ListNodes>(Get, "/v1/nodes"),
     Entry::routed::<nodes::ShowNode>(Get, "/v1/nodes/{id}"),
+    Entry::routed::<losses::OkToStop>(Get, "/v1/nodes/{id}/ok-to-stop"),
+    Entry::routed::<losses::CountNodeLoss>(Get, "/v1/nodes/{id}/loss"),
     Entry::routed::<nodes::EnableNode>(Post, "/v1/nodes/{id}/enable"),
     Entry::routed::<nodes::DrainNode>(Post, "/v1/nodes/{id}/drain"),
     Entry::routed::<nodes::DisableNode>(Post, "/v1/nodes/{id}/disable"),
@@ -21,6 +23,7 @@ pub static OPERATIONS: &[Entry] = &[
     Entry::routed::<nodes::RemoveNode>(Post, "/v1/nodes/{id}/remove"),
     Entry::routed::<drives::ListDrives>(Get, "/v1/drives"),
     Entry::routed::<drives::AddDrive>(Post, "/v1/drives"),
+    Entry::routed::<losses::CountDriveLoss>(Get, "/v1/drives/{id}/loss"),
     Entry::routed::<drives::EnableDrive>(Post, "/v1/drives/{id}/enable"),
     Entry::routed::<drives::DrainDrive>(Post, "/v1/drives/{id}/drain"),
     Entry::routed::<drives::DisableDrive>(Post, "/v1/drives/{id}/disable"),
@@ -146,7 +149,10 @@ mod tests {
             self.fleet(nodes::DisableNode { id }, "node", order("disable".into()));
             self.fleet(nodes::BanNode { id }, "node", order("ban".into()));
             self.fleet(nodes::RemoveNode { id, forced: true }, "node", remove(true));
+            self.fleet(losses::OkToStop { id: None }, "ok_to_stop", json!({ "id": null }));
+            self.fleet(losses::CountNodeLoss { id }, "node_loss", json!({ "id": hex }));
             let id = DriveId::new(10);
+            self.fleet(losses::CountDriveLoss { id }, "drive_loss", json!({ "id": hex }));
             self.fleet(drives::ListDrives, "drives", Value::Null);
             self.fleet(
                 drives::AddDrive { path: "/a".into(), tier: None },

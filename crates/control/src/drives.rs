@@ -332,7 +332,7 @@ pub(crate) fn listed(control: &Control, report: &Report) -> Vec<DriveInfo> {
     control.engine.layout().drives.into_iter().map(info).collect()
 }
 
-fn find(control: &Control, id: DriveId) -> Result<Drive, DrivesError> {
+pub(crate) fn find(control: &Control, id: DriveId) -> Result<Drive, DrivesError> {
     control.engine.layout().drive(id).cloned().ok_or(DrivesError::Unknown(id))
 }
 

@@ -10,7 +10,7 @@ use placement::{DriveRole, Layout, LayoutError};
 use types::{DriveId, ErrorKind};
 
 use crate::handles::Control;
-use crate::health::Report;
+use crate::losses;
 use crate::operation::OperationError;
 
 /// The layout was not changed.
@@ -50,12 +50,12 @@ pub enum LayoutChangeError {
         /// The metadata directory.
         dir: PathBuf,
     },
-    /// Redundancy is reduced for the given reason, and some objects depend on the drive.
+    /// This many objects have reduced redundancy and depend on the drive.
     #[error(
-        "{0}: without this one objects would be lost that can be saved. Wait until `undercroft status` says that a drive \
-         may be lost"
+        "{0} objects would be lost that can still be saved, because they wait for repair or for another drive. Nothing \
+         was changed: drain this one, or wait until `undercroft status` says that it may be lost"
     )]
-    Needed(String),
+    Needed(u64),
     /// The drive's contents could not be counted.
     #[error("what it has is not known")]
     Uncounted(#[from] Failure),
@@ -122,22 +122,26 @@ pub(crate) async fn check_removal(
         for drive in drives {
             check_empty(control, *drive).await?;
         }
+        return Ok(());
     }
-    let mut needed = 0;
+    let mut is_present = false;
     for drive in drives {
-        let is_present = control.engine.look_at_drive(*drive).await.state != DriveState::Away;
-        needed += usize::from(is_present && control.engine.is_needed(*drive).await?);
+        is_present |= control.engine.look_at_drive(*drive).await.state != DriveState::Away;
     }
-    match why_needed(control, drives, needed).await {
-        Some(why) => Err(LayoutChangeError::Needed(why)),
-        None => Ok(()),
+    if !is_present {
+        return Ok(());
+    }
+    match losses::count(control, drives).await?.savable_objects {
+        0 => Ok(()),
+        objects => Err(LayoutChangeError::Needed(objects)),
     }
 }
 
-/// A warning if some objects become unreadable when these disabled drives are switched off.
+/// A warning if the cluster cannot do without these disabled drives.
 pub(crate) async fn shutdown_warning(control: &Control, drives: &[DriveId]) -> Option<String> {
-    let why = why_needed(control, drives, drives.len()).await?;
-    Some(format!("Do not switch it off yet: {why}, and some objects cannot be read without it."))
+    let report = losses::counted_report(control).await;
+    let reasons = report.reasons_to_keep(&drives.iter().copied().collect());
+    (!reasons.is_empty()).then(|| format!("Do not switch it off yet: {}.", reasons.join("; ")))
 }
 
 async fn check_empty(control: &Control, drive: DriveId) -> Result<(), LayoutChangeError> {
@@ -166,24 +170,4 @@ async fn check_no_metadata(control: &Control, drive: DriveId) -> Result<(), Layo
         return Err(LayoutChangeError::HasReplica(drive));
     }
     Ok(())
-}
-
-/// Names the current loss of redundancy, if it makes objects unreadable without `count` of `these` drives.
-async fn why_needed(control: &Control, these: &[DriveId], count: usize) -> Option<String> {
-    if count == 0 {
-        return None;
-    }
-    let Report { nodes, redundancy, .. } = control.health.report().await;
-    let drives = nodes.iter().flat_map(|node| &node.drives);
-    let others = drives.filter(|drive| !these.contains(&drive.id));
-    let lost = others.filter(|drive| drive.is_lost() || drive.is_silent).count();
-    if lost + count <= redundancy.bearable() as usize {
-        None
-    } else if lost > 0 {
-        Some(format!("{lost} other drives are away or being refilled"))
-    } else if redundancy.is_uncounted {
-        Some("redundancy is still being counted".to_owned())
-    } else {
-        redundancy.smallest_margin.map(|_| "objects wait for repair".to_owned())
-    }
 }

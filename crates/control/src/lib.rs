@@ -21,6 +21,7 @@ pub mod keys;
 pub mod kms;
 mod layout;
 pub mod logs;
+pub mod losses;
 pub mod metadata;
 pub mod nodes;
 mod operation;

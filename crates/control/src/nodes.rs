@@ -276,7 +276,7 @@ pub(crate) fn listed(nodes: Vec<Node>, statuses: &BTreeMap<NodeId, NodeStatus>) 
         .collect()
 }
 
-fn drives_of(control: &Control, node: NodeId) -> Vec<DriveId> {
+pub(crate) fn drives_of(control: &Control, node: NodeId) -> Vec<DriveId> {
     let drives = control.engine.layout().drives.into_iter();
     drives.filter(|drive| drive.node == node).map(|drive| drive.id).collect()
 }

@@ -39,6 +39,31 @@ pub struct ClusterStatus {
     pub work: Vec<WorkerStatus>,
 }
 
+impl ClusterStatus {
+    /// The further losses that the cluster tolerates. It names machines and zones only if there are several.
+    pub fn tolerance_in_words(&self) -> String {
+        let Self { health, nodes, .. } = self;
+        let has_zones = nodes.windows(2).any(|pair| pair[0].node.zone != pair[1].node.zone);
+        let mut kinds = vec![(health.drives_may_be_lost_now, "drive")];
+        kinds.extend((nodes.len() > 1).then_some((health.machines_may_be_lost_now, "machine")));
+        kinds.extend(has_zones.then_some((health.zones_may_be_lost_now, "zone")));
+        let (mut some, mut none) = (Vec::new(), Vec::new());
+        for (count, kind) in kinds {
+            match count {
+                0 => none.push(format!("no {kind}")),
+                1 => some.push(format!("1 {kind}")),
+                _ => some.push(format!("{count} {kind}s")),
+            }
+        }
+        match (some.join(" or "), none.join(" and ")) {
+            (some, none) if some.is_empty() || none.is_empty() => {
+                format!("{some}{none} may be lost now")
+            }
+            (some, none) => format!("{some} may be lost now, but {none}"),
+        }
+    }
+}
+
 /// The progress of emptying a drive.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct DrainProgress {

@@ -18,6 +18,7 @@ mod private_files;
 mod probe;
 mod report;
 mod server;
+mod single_store;
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -118,6 +119,7 @@ async fn examine_machine(
     );
     let is_dev = matches!(setup.mode, Mode::Dev { .. });
     let mut findings = server::judge(&server);
+    findings.extend(single_store::examine(&setup.meta, &server, limit).await);
     findings.extend(directories::judge(&directories, is_dev, &setup.stores));
     findings.extend(private_files::judge(&private_files));
     findings

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use control::client;
-use control::health::Status;
+use control::health::{HealthSummary, Status};
 use control::nodes::ListedNode;
 use control::status::GetStatus;
 
@@ -25,6 +25,8 @@ pub(crate) enum ServerFacts {
 pub(crate) struct ServerAnswer {
     status: Status,
     problems: Vec<String>,
+    warnings: Vec<String>,
+    tolerance: String,
     pub(crate) nodes: Vec<ListedNode>,
 }
 
@@ -56,8 +58,9 @@ async fn ask(meta: &Path, limit: TimeLimit) -> Result<ServerFacts, String> {
     let Some(peer) = peer else { return Ok(ServerFacts::Stopped) };
     let answer = match limit.wait(client::call(meta, &GetStatus, &|_| {})).await {
         Some(Ok(Some(reply))) => {
-            let (status, problems) = (reply.health.status, reply.health.problems);
-            Ok(ServerAnswer { status, problems, nodes: reply.nodes })
+            let tolerance = reply.tolerance_in_words();
+            let HealthSummary { status, problems, warnings, .. } = reply.health;
+            Ok(ServerAnswer { status, problems, warnings, tolerance, nodes: reply.nodes })
         }
         Some(Ok(None)) => return Ok(ServerFacts::Stopped),
         Some(Err(error)) => Err(error.to_string()),
@@ -92,8 +95,10 @@ pub(crate) fn judge(facts: &ServerFacts) -> Vec<DoctorFinding> {
         Status::Unhealthy => Server.error(problem, advice),
         Status::Healthy | Status::Degraded => Server.warning(problem, advice),
     };
-    let running = Server.ok(format!("{name} runs and answers"));
-    std::iter::once(running).chain(answer.problems.iter().map(problem)).collect()
+    let running = Server.ok(format!("{name} runs and answers; {}", answer.tolerance));
+    let warnings =
+        answer.warnings.iter().map(|risk| Server.warning(risk, "do so, or accept the risk"));
+    std::iter::once(running).chain(answer.problems.iter().map(problem)).chain(warnings).collect()
 }
 
 #[cfg(test)]
@@ -108,9 +113,17 @@ mod tests {
             [(Status::Degraded, Level::Warning), (Status::Unhealthy, Level::Error)]
         {
             let problems = vec!["a drive is away".to_owned()];
-            let findings = running(Ok(ServerAnswer { status, problems, nodes: Vec::new() }));
+            let (warnings, tolerance) = (vec!["one replica".to_owned()], String::new());
+            let findings = running(Ok(ServerAnswer {
+                status,
+                problems,
+                warnings,
+                tolerance,
+                nodes: Vec::new(),
+            }));
             findings[0].assert_is(Level::Ok, "process 7");
             findings[1].assert_is(level, "a drive is away");
+            findings[2].assert_is(Level::Warning, "one replica");
         }
         running(Err("late".into()))[0].assert_is(Level::Error, "restart it");
         judge(&ServerFacts::Stopped)[0].assert_is(Level::Ok, "no server");

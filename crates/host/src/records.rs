@@ -103,16 +103,8 @@ pub struct ClusterRecord {
     pub created_at_ms: UnixMillis,
     /// The account of keys that name none.
     pub root_account: AccountId,
-    /// Every geometry that blobs were ever cut by: old blobs keep theirs when drives are added.
+    /// Every default geometry that the cluster has had. Older releases judge health by it.
     pub(crate) geometries: Vec<String>,
-}
-
-impl ClusterRecord {
-    /// Drives that may be lost while all are there: the smallest parity of any geometry ever used.
-    pub fn parity(&self) -> usize {
-        let parities = self.geometries.iter().filter_map(|text| text.parse().ok());
-        parities.map(Geometry::parity).min().unwrap_or(0)
-    }
 }
 
 /// That the records of a store are elsewhere now: in a store of somebody else's that was left, for it has no directory
@@ -343,14 +335,6 @@ pub async fn read_layout(kv: &dyn Kv) -> Result<Option<(Layout, Revision)>, Reco
     Ok(Some((layout, found.revision)))
 }
 
-/// How many drives any blob bears by the geometries that were ever used; `None` without a record.
-///
-/// # Errors
-/// When it cannot be read or understood.
-pub async fn read_parity(kv: &dyn Kv) -> Result<Option<usize>, RecordError> {
-    Ok(read_record(kv).await?.map(|(record, _)| record.parity()))
-}
-
 /// The batch that makes programs of format 1 refuse this store. `upgrade finalize` commits it with the new version.
 ///
 /// # Errors
@@ -413,20 +397,6 @@ fn key(kind: ControlKind) -> Result<Key, RecordError> {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn parity_is_the_least_of_all_geometries() {
-        let record = |geometries: &[&str]| ClusterRecord {
-            v: 1,
-            id: "0".repeat(32),
-            created_at_ms: UnixMillis(0),
-            root_account: AccountId::new(1).expect("small"),
-            geometries: geometries.iter().map(|g| (*g).to_owned()).collect(),
-        };
-        assert_eq!(record(&["1+0", "3+2"]).parity(), 0);
-        assert_eq!(record(&["3+2", "8+2"]).parity(), 2);
-        assert_eq!(record(&[]).parity(), 0);
-    }
 
     #[tokio::test]
     async fn a_store_that_was_left_says_where_its_records_are() {

@@ -194,14 +194,17 @@ impl Engine {
         .await
     }
 
-    /// How many drives may be lost while all are there, when `parity` is what holds without storage classes: the least
-    /// parity that any of them asks for or has ever asked for, if that is less. As far as this process knows.
-    pub fn least_parity(&self, parity: usize) -> usize {
+    /// The demands of `STANDARD` and of each class with a geometry, as this process last read them.
+    pub(crate) fn class_specs(&self) -> BTreeMap<StorageClass, BlobSpec> {
+        let mut specs = BTreeMap::from([(StorageClass::STANDARD, BlobSpec::default())]);
         let table = self.inner.classes.table.lock();
-        let classes = table.iter().flat_map(|(_, table)| table.values().flatten());
-        let parities =
-            classes.flat_map(|class| &class.geometries).map(|geometry| geometry.parity());
-        parities.min().map_or(parity, |least| least.min(parity))
+        for (name, class) in table.iter().flat_map(|(_, table)| table.iter()) {
+            if let Ok(Class { geometry: geometry @ Some(_), tier, .. }) = class {
+                let tier = tier.or_else(|| foreign_tier(name)).unwrap_or_default();
+                specs.insert(name.clone(), BlobSpec { geometry: *geometry, tier });
+            }
+        }
+        specs
     }
 
     /// How new objects are cut whose bucket and request name no class. As far as this process knows.

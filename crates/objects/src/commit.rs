@@ -201,6 +201,7 @@ impl Engine {
             match commit.instrument(spans::metadata_commit()).await {
                 Ok(Outcome::Committed(revision)) => {
                     self.inner.reads.saw(revision);
+                    self.note_shards(&batch, revision);
                     note();
                     filed.into_iter().for_each(|filed| self.note_filed(filed));
                     return Ok(Verdict::Committed(revision));

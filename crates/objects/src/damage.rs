@@ -274,11 +274,10 @@ impl Worker for Census {
         let clock = &self.engine.inner.runtime.clock;
         let began = clock.monotonic();
         let sweeps = self.engine.inner.upkeep.sweeps.load(Ordering::Acquire);
-        if self.engine.removal_loss().is_some() && sweeps == self.sweeps && began < self.due {
+        if sweeps == self.sweeps && began < self.due {
             return Ok(Progress::Idle(INTERVAL));
         }
         self.engine.take_census().await.map_err(|e| e.to_string())?;
-        self.engine.count_removal_loss().await.map_err(|e| e.to_string())?;
         let now = clock.monotonic();
         let took = now.saturating_sub(began);
         // One slow census may have waited for an election; two show a large store.

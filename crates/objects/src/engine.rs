@@ -27,9 +27,9 @@ use crate::damage::{self, DamageQueue};
 use crate::error::Failure;
 use crate::expiry::{ExpiryState, LifecycleWorker};
 use crate::formats::SeenFormat;
-use crate::margin::least;
 use crate::new_keys::NewKeyRuns;
 use crate::read_horizon::{self, OpenReads};
+use crate::recent::ShardJournal;
 use crate::repair;
 use crate::retention_clock::{ClockRecorder, RetentionClock};
 use crate::schema::counter::Counter;
@@ -79,7 +79,7 @@ pub struct EngineMetrics {
     /// Repair tasks that wait now, in the whole store, by the last census; at least 1 when one was filed since.
     pub under_replicated: u64,
     /// How many more drives the most endangered blob bears of those that wait for repair. The outer `None` until the
-    /// first census after the start or after the removal of a drive, the inner one when none waits.
+    /// first census after the start, the inner one when none waits.
     pub smallest_margin: Option<Option<u8>>,
     /// Repair tasks filed by this engine.
     pub repair_tasks: u64,
@@ -138,6 +138,7 @@ pub(crate) struct Inner {
     pub(crate) runtime: Runtime,
     pub(crate) reads: Arc<OpenReads>,
     pub(crate) damage: DamageQueue,
+    pub(crate) journal: parking_lot::Mutex<ShardJournal>,
     pub(crate) gates: Gates,
     pub(crate) retention_clock: RetentionClock,
     pub(crate) new_keys: NewKeyRuns,
@@ -171,7 +172,8 @@ impl Engine {
         let EngineConfig { kv, carrier, layout, geometry, runtime, region, label, .. } = config;
         let session = SessionId::new(runtime.entropy.nonzero_u64());
         kv.open_session(session, &label, runtime.clock.now()).await?;
-        let reads = Arc::new(OpenReads::new(kv.revision().await?));
+        let revision = kv.revision().await?;
+        let reads = Arc::new(OpenReads::new(revision));
         let blobs = BlobStore::new(
             carrier.clone(),
             layout,
@@ -193,6 +195,7 @@ impl Engine {
             runtime,
             reads,
             damage: DamageQueue::default(),
+            journal: ShardJournal::new(revision).into(),
             gates: Gates::default(),
             retention_clock: RetentionClock::default(),
             new_keys: NewKeyRuns::default(),
@@ -384,10 +387,6 @@ impl Engine {
         let figures = &self.inner.figures;
         let smallest_margin = self.inner.upkeep.margins.smallest();
         let waits = u64::from(smallest_margin.flatten().is_some());
-        let removal = self.removal_loss();
-        let waits = waits.max(removal.map_or(0, |loss| loss.blobs));
-        let smallest_margin =
-            smallest_margin.zip(removal).map(|(filed, loss)| least(filed, loss.margin));
         let counter = |which: Counter| figures.counters[which as usize].load(Ordering::Relaxed);
         EngineMetrics {
             objects: counter(Counter::Objects),

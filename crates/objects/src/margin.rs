@@ -22,7 +22,7 @@ struct Known {
 }
 
 /// The smaller one, where there are two.
-pub(crate) fn least(left: Option<u8>, right: Option<u8>) -> Option<u8> {
+fn least(left: Option<u8>, right: Option<u8>) -> Option<u8> {
     left.into_iter().chain(right).min()
 }
 

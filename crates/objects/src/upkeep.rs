@@ -15,7 +15,6 @@ use types::{BlobId, DriveId};
 use crate::engine::Engine;
 use crate::margin::Margins;
 use crate::refills::Refills;
-use crate::removed::RemovedDrives;
 use crate::scan::TokenIndex;
 
 /// How the background workers behave.
@@ -85,8 +84,6 @@ pub(crate) struct Shared {
     pub(crate) refills: Refills,
     /// What the most endangered blob bears.
     pub(crate) margins: Margins,
-    /// Blobs that lost copies with removed drives.
-    pub(crate) removed: RemovedDrives,
 }
 
 impl Shared {
@@ -108,7 +105,6 @@ impl Shared {
             absences: Absences::default(),
             refills: Refills::default(),
             margins: Margins::default(),
-            removed: RemovedDrives::default(),
         }
     }
 

@@ -50,8 +50,9 @@ pub(crate) struct Banner<'a> {
     pub(crate) missing: usize,
     /// Those that were lost, and are being refilled.
     pub(crate) refilled: usize,
-    /// Drives that may be lost when all are there.
-    pub(crate) parity: usize,
+    /// Drives that may be lost now before an object is; `None` while the shards are being counted.
+    pub(crate) data_bears: Option<usize>,
+    pub(crate) unreadable_objects: u64,
     /// Whether there are other machines. Then what the cluster bears, and the keyring that it has, are known only after
     /// this.
     pub(crate) has_others: bool,
@@ -113,8 +114,7 @@ impl Banner<'_> {
 
     fn write_warnings(&self, out: &mut String) -> std::fmt::Result {
         if self.has_others {
-            let note =
-                "`undercroft status` says how the cluster is, and how many drives may be lost.";
+            let note = "`undercroft status` says how the cluster is, and how many drives, machines and zones may be lost.";
             writeln!(out, "NOTE: {note}")?;
             return self.notes.iter().try_for_each(|note| writeln!(out, "NOTE: {note}"));
         }
@@ -129,26 +129,22 @@ impl Banner<'_> {
         if let Some(warning) = &self.metadata_warning {
             writeln!(out, "WARNING: {warning}")?;
         }
-        if self.parity == 0 {
+        let (lost, unreadable) = (self.missing + self.refilled, self.unreadable_objects);
+        if unreadable > 0 {
+            writeln!(
+                out,
+                "WARNING: {unreadable} object(s) cannot be read until their drives return. Nothing is deleted meanwhile."
+            )?;
+        } else if lost > 0 {
+            let state = if self.refilled == 0 { "missing" } else { "missing or being refilled" };
+            let verdict = self.left().map_or_else(String::new, |left| {
+                format!(" Everything can be read; {left} more may be lost.")
+            });
+            writeln!(out, "DEGRADED: {lost} of {} drives {state}.{verdict}", self.drives)?;
+        } else if self.data_bears == Some(0) {
             writeln!(
                 out,
                 "WARNING: data has no redundancy: the loss of one drive loses objects for good."
-            )?;
-        }
-        let lost = self.missing + self.refilled;
-        if lost > self.parity {
-            writeln!(
-                out,
-                "WARNING: more drives are missing than the redundancy covers: objects above 8 KiB may be unreadable"
-            )?;
-            writeln!(out, "until the drives return. Nothing is deleted meanwhile.")?;
-        } else if lost > 0 {
-            writeln!(
-                out,
-                "DEGRADED: {lost} of {} drives {}. Everything can be read; {} more may be lost.",
-                self.drives,
-                if self.refilled == 0 { "missing" } else { "missing or being refilled" },
-                self.left()
             )?;
         }
         self.notes.iter().try_for_each(|note| writeln!(out, "NOTE: {note}"))
@@ -166,19 +162,22 @@ impl Banner<'_> {
     }
 
     /// Drives that may still be lost now.
-    fn left(&self) -> usize {
-        let left = self.parity.saturating_sub(self.missing + self.refilled);
-        self.metadata_bears.map_or(left, |bears| bears.min(left))
+    fn left(&self) -> Option<usize> {
+        Some(self.data_bears?.min(self.metadata_bears.unwrap_or(usize::MAX)))
     }
 
     fn bearable(&self) -> String {
         if self.has_others {
             return "on all machines".to_owned();
         }
-        match (self.parity, self.missing + self.refilled) {
-            (0, _) => "no drive may be lost".to_owned(),
-            (parity, 0) => format!("any {parity} may be lost"),
-            _ => format!("{} more may be lost", self.left()),
+        match (self.left(), self.missing + self.refilled) {
+            (None, _) => "`undercroft status` says how many may be lost".to_owned(),
+            (Some(0), 0) if self.data_bears > Some(0) => {
+                "the drive with the metadata must not be lost".to_owned()
+            }
+            (Some(0), 0) => "no drive may be lost".to_owned(),
+            (Some(left), 0) => format!("any {left} may be lost"),
+            (Some(left), _) => format!("{left} more may be lost"),
         }
     }
 
@@ -266,7 +265,8 @@ mod tests {
             drives: 5,
             missing,
             refilled,
-            parity,
+            data_bears: Some(parity.saturating_sub(missing + refilled)),
+            unreadable_objects: if missing > parity { 7 } else { 0 },
             has_others: false,
             notes: vec!["Drive x is missing.".to_owned()],
         };
@@ -295,7 +295,7 @@ mod tests {
     #[test]
     fn what_is_missing_is_said_in_words() {
         assert!(text(false, KeyOrigin::File, 1, 2).contains("1 more may be lost"));
-        assert!(text(false, KeyOrigin::File, 3, 2).contains("may be unreadable"));
+        assert!(text(false, KeyOrigin::File, 3, 2).contains("7 object(s) cannot be read"));
         let refilled = text_of(false, KeyOrigin::File, [0, 2], 2);
         assert!(refilled.contains("2 of 5 drives missing or being refilled"), "{refilled}");
         assert!(refilled.contains("0 more may be lost"), "{refilled}");

@@ -211,7 +211,7 @@ async fn health_checks_of_minio_and_a_bucket_of_that_name() {
         }
     }
     let maintenance = Request::new("GET", "/minio/health/cluster?maintenance=true");
-    server.send(&maintenance).await.refused(501, "NotImplemented");
+    server.send(&maintenance).await.ok(412);
     let put = Request::new("PUT", "/minio/health/live").body(b"x");
     server.send(&put).await.refused(404, "NoSuchBucket");
     server.send(&Request::new("GET", "/minio/health")).await.refused(404, "NoSuchBucket");

@@ -112,6 +112,7 @@ impl Server {
             signature_version_2: true,
             signature_version_2_headers: false,
             health: Arc::new(|| Box::pin(async { true })),
+            may_stop: Arc::new(|| Box::pin(async { false })),
             trusted_proxies: "127.0.0.1".parse().into_iter().collect(),
             runtime,
             limits,

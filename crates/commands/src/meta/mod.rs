@@ -264,7 +264,7 @@ async fn copy(CopyArgs { from, to, metadata_replicas, plain }: CopyArgs) -> anyh
 }
 
 /// Asks the operator. Without a terminal the answer is no.
-fn confirmed(question: &str) -> anyhow::Result<bool> {
+pub(crate) fn confirmed(question: &str) -> anyhow::Result<bool> {
     if !std::io::stdin().is_terminal() {
         eprintln!("{question} There is no terminal to answer on: give --yes to agree.");
         return Ok(false);

@@ -8,7 +8,7 @@ use anyhow::Context as _;
 use clap::{Args, Subcommand};
 use control::drives::DriveTier;
 use control::health::Status;
-use control::{classes, clock, drives, nodes, sealing, status, tokens, upgrade};
+use control::{classes, clock, drives, losses, nodes, sealing, status, tokens, upgrade};
 use types::{DriveId, JoinTokenId, NodeId};
 
 use super::CallArgs;
@@ -52,6 +52,14 @@ pub enum NodeCommand {
     List(CallArgs),
     /// Shows one machine, with its drives.
     Show(OneNode),
+    /// Says whether the others serve all reads and writes if a machine stops now. The exit code is 0 if so, else 1.
+    OkToStop {
+        /// Its id, as `node list` shows it, or its number in cluster.toml. [default: this machine]
+        #[arg(value_parser = crate::values::node_id)]
+        id: Option<NodeId>,
+        #[command(flatten)]
+        call: CallArgs,
+    },
     /// Lets a machine serve (again).
     Enable(OneNode),
     /// Moves all data of a machine to the others. It goes on serving meanwhile; `status` shows how much is left.
@@ -64,7 +72,7 @@ pub enum NodeCommand {
     Remove {
         #[command(flatten)]
         node: OneNode,
-        /// Gives up what its drives still have. What has too few copies elsewhere is lost.
+        /// Gives up what its drives still have. Counts the objects that this loses first, and asks on a terminal.
         #[arg(long)]
         forced: bool,
     },
@@ -117,7 +125,7 @@ pub enum DriveCommand {
     Remove {
         #[command(flatten)]
         drive: OneDrive,
-        /// Gives up what it still has. What has too few copies elsewhere is lost.
+        /// Gives up what it still has. Counts the objects that this loses first, and asks on a terminal.
         #[arg(long)]
         forced: bool,
     },
@@ -232,7 +240,13 @@ impl NodeCommand {
             Self::Enable(OneNode { id, call }) => call.run(nodes::EnableNode { id }),
             Self::Drain(OneNode { id, call }) => call.run(nodes::DrainNode { id }),
             Self::Disable(OneNode { id, call }) => call.run(nodes::DisableNode { id }),
-            Self::Ban(OneNode { id, call }) => call.run(nodes::BanNode { id }),
+            Self::Ban(OneNode { id, call }) => {
+                call.give_up(losses::CountNodeLoss { id }, nodes::BanNode { id })
+            }
+            Self::OkToStop { id, call } => call.ok_to_stop(id),
+            Self::Remove { node: OneNode { id, call }, forced: true } => {
+                call.give_up(losses::CountNodeLoss { id }, nodes::RemoveNode { id, forced: true })
+            }
             Self::Remove { node, forced } => {
                 node.call.run(nodes::RemoveNode { id: node.id, forced })
             }
@@ -259,9 +273,11 @@ impl DriveCommand {
             Self::Tier { drive, tier } => {
                 drive.call.run(drives::SetDriveTier { id: drive.id, tier })
             }
-            Self::Replace(OneDrive { id, call }) => {
-                call.on_one_machine().run(drives::ReplaceDrive { id })
-            }
+            Self::Replace(OneDrive { id, call }) => call
+                .on_one_machine()
+                .give_up(losses::CountDriveLoss { id }, drives::ReplaceDrive { id }),
+            Self::Remove { drive: OneDrive { id, call }, forced: true } => call
+                .give_up(losses::CountDriveLoss { id }, drives::RemoveDrive { id, forced: true }),
             Self::Remove { drive, forced } => {
                 drive.call.run(drives::RemoveDrive { id: drive.id, forced })
             }

@@ -7,6 +7,7 @@ mod join;
 mod keyring;
 mod kms;
 mod logs;
+mod losses;
 mod status;
 mod tables;
 mod tenants;

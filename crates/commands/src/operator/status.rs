@@ -21,27 +21,37 @@ impl Render for ClusterStatus {
         let up = drives.iter().filter(|drive| drive.state == DriveCondition::Up).count();
         let used = bytes(drives.iter().map(|drive| drive.used_bytes).sum());
         writeln!(out, "Drives:    {} ({up} up), {used} used", drives.len())?;
-        let (geometry, margin) = (&health.geometry, health.drives_may_be_lost_now);
-        writeln!(out, "Geometry:  {geometry}; {margin} more may be lost now")?;
+        writeln!(out, "Geometry:  {}", health.geometry)?;
+        writeln!(out, "Tolerance: {}", self.tolerance_in_words())?;
         writeln!(out, "Metadata:  {}", metadata(&health.metadata))?;
         health.backups.iter().try_for_each(|it| writeln!(out, "Backup:    {}", backups(it)))?;
-        let lacking = health.under_replicated;
-        if lacking > 0 {
-            writeln!(out, "Redundancy is being restored: {lacking} blobs lack some of theirs.")?;
+        if health.under_replicated > 0 {
+            writeln!(out, "Repair:    {}", repair(work))?;
         }
         let mut lines = draining.iter().map(drain).chain(work.iter().filter_map(round));
         lines.try_for_each(|line| writeln!(out, "{line}"))?;
+        health.warnings.iter().try_for_each(|warning| writeln!(out, "Warning: {warning}"))?;
         health.notes.iter().try_for_each(|note| writeln!(out, "Note: {note}"))
     }
 }
 
+/// Claims progress only while the worker writes shards.
+fn repair(work: &[WorkerStatus]) -> String {
+    let mut running = work.iter().filter(|worker| worker.state == WorkerActivity::Running);
+    match running.find(|worker| worker.name == "repair" && worker.rate_per_second >= 1.0) {
+        Some(worker) => format!("rebuilds {} a second", bytes(worker.rate_per_second as u64)),
+        None => "rebuilds nothing at the moment".to_owned(),
+    }
+}
+
 fn metadata(metadata: &MetadataHealth) -> String {
-    let engine = cell(&metadata.engine);
-    let up = metadata.members.iter().filter(|member| member.state != ReplicaState::Down).count();
-    match metadata.members.len() {
-        0 => engine,
-        1 => format!("{engine}, 1 replica"),
-        count => format!("{engine}, {count} replicas ({up} up)"),
+    let MetadataHealth { engine, path, members, .. } = metadata;
+    let up = members.iter().filter(|member| member.state != ReplicaState::Down).count();
+    match members.len() {
+        0 if engine == "lsm" => format!("a single copy, in {path}"),
+        0 => path.clone(),
+        1 => "1 replica, on a drive".to_owned(),
+        count => format!("{count} replicas on drives ({up} up)"),
     }
 }
 
@@ -142,9 +152,9 @@ mod tests {
         assert_eq!(
             text,
             "The cluster is degraded.\n  * drive 7 (a) is away\nMachines:  2 (1 answer)\n\
-             Drives:    2 (1 up), 1.5 KiB used\nGeometry:  2+1; 0 more may be lost now\n\
-             Metadata:  raft, 2 replicas (1 up)\n\
-             Redundancy is being restored: 9 blobs lack some of theirs.\n\
+             Drives:    2 (1 up), 1.5 KiB used\nGeometry:  2+1\nTolerance: no drive and no machine may be lost now\n\
+             Metadata:  2 replicas on drives (1 up)\n\
+             Repair:    rebuilds nothing at the moment\n\
              Drive 0000000000000001 is being emptied: what is left is being counted\n\
              Drive 0000000000000002 is being emptied: nothing is left; take it out with `drive remove`\n\
              Drive 0000000000000003 is being emptied: 2.0 KiB left, 116 min\n\

@@ -1,6 +1,7 @@
 //! Judging a report: healthy, degraded or unhealthy, and why in words. Pure.
 
 use net::DriveState;
+use placement::Tolerance;
 use runtime::Activity;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -24,10 +25,11 @@ pub enum Status {
 pub struct Assessment {
     /// The judgement.
     pub status: Status,
-    /// How many more drives may be lost before data of some object cannot be read, or the metadata or the keyring is lost:
-    /// the smallest of the three.
-    pub drives_may_be_lost_now: u32,
-    /// One sentence for each thing that is not as it should be.
+    /// The further losses that data, new writes, metadata and keyring all tolerate.
+    pub may_be_lost: Tolerance,
+    /// One sentence for each risk that follows from the operator's choices. These leave the status as it is.
+    pub warnings: Vec<String>,
+    /// One sentence for each problem.
     pub problems: Vec<String>,
     /// One sentence for each thing that is good to know and no problem: workers that rest or fail, drives on one disk.
     pub notes: Vec<String>,
@@ -37,29 +39,12 @@ pub struct Assessment {
 
 /// Judges `report`.
 pub fn assess(report: &Report) -> Assessment {
-    let drives = || report.nodes.iter().flat_map(|node| &node.drives);
-    let up = drives().filter(|drive| drive.state == DriveState::Up).count();
-    let lost = drives().filter(|drive| drive.is_lost()).count() as u32;
-    let mut problems = drive_problems(drives());
-    let is_beyond_parity = lost > report.redundancy.drives_may_be_lost;
-    if is_beyond_parity {
-        problems.push(BEYOND_PARITY.to_owned());
-    }
+    let up = report.drives().filter(|drive| drive.state == DriveState::Up).count();
+    let mut problems = drive_problems(report.drives());
     if up == 0 {
         problems.push("no drive takes writes".to_owned());
     }
-    let unrecoverable = report.redundancy.unrecoverable;
-    if unrecoverable > 0 {
-        let what = "blob(s) have too few whole shards to be read; the log names their objects";
-        problems.push(format!("{unrecoverable} {what}"));
-    }
-    if report.redundancy.is_uncounted {
-        problems.push("redundancy is being counted after a start or a change of drives".to_owned());
-    }
-    if report.redundancy.under_replicated > 0 {
-        let count = report.redundancy.under_replicated;
-        problems.push(format!("{count} blob(s) have lost some of their redundancy"));
-    }
+    problems.extend(report.redundancy.problems());
     if !report.metadata.available {
         problems.push("the metadata store does not answer".to_owned());
     }
@@ -68,10 +53,10 @@ pub fn assess(report: &Report) -> Assessment {
     notes.extend(report.notes.iter().cloned());
     problems.extend(worker_problems);
     problems.extend(report.problems.iter().cloned());
-    let of_records = data_and_metadata_bear(report, lost);
+    let of_records = report.records_tolerance().drives;
     let of_keyring = report.keyring.drives_may_be_lost(&report.nodes).unwrap_or(u32::MAX);
     problems.extend(report.keyring.problem(of_keyring < of_records));
-    let unreadable = is_beyond_parity || unrecoverable > 0 || report.keyring.blocks_objects;
+    let unreadable = report.redundancy.unreadable_objects > 0 || report.keyring.blocks_objects;
     let broken = unreadable || up == 0 || !report.metadata.available;
     let status = match (broken, problems.is_empty()) {
         (true, _) => Status::Unhealthy,
@@ -79,17 +64,15 @@ pub fn assess(report: &Report) -> Assessment {
         (false, true) => Status::Healthy,
     };
     let metadata_warning = metadata_warning(report);
-    let drives_may_be_lost_now = of_records.min(of_keyring);
-    Assessment { status, drives_may_be_lost_now, problems, notes, metadata_warning }
-}
-
-/// The drives that may be lost after the `lost` ones, as far as data and metadata go.
-fn data_and_metadata_bear(report: &Report, lost: u32) -> u32 {
-    let drives = report.nodes.iter().flat_map(|node| &node.drives);
-    let silent = drives.filter(|drive| drive.is_silent && !drive.is_lost()).count() as u32;
-    let of_data = report.redundancy.bearable().saturating_sub(lost + silent);
-    let of_metadata = report.metadata.drives_may_be_lost().map(|left| left.saturating_sub(silent));
-    of_metadata.map_or(of_data, |bearable| bearable.min(of_data))
+    let warnings = metadata_warning.iter().cloned().chain(report.redundancy.warnings()).collect();
+    Assessment {
+        status,
+        may_be_lost: report.tolerance(),
+        warnings,
+        problems,
+        notes,
+        metadata_warning,
+    }
 }
 
 /// While this one rests, nothing that was lost is made again.
@@ -109,9 +92,6 @@ fn workers(workers: &WorkerReports) -> (Vec<String>, Vec<String>) {
     }
     (problems, notes)
 }
-
-const BEYOND_PARITY: &str = "more drives are away or being refilled than the parity covers: some objects cannot be read until drives \
-     return";
 
 /// What this process can do for clients now.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -155,9 +135,9 @@ fn drive_problems<'a>(drives: impl Iterator<Item = &'a DriveReport>) -> Vec<Stri
 
 fn metadata_warning(report: &Report) -> Option<String> {
     let path = &report.metadata.path;
-    let is_one = report.metadata.replicas <= 1 && !report.metadata.is_outside;
+    let is_one = report.metadata.replicas == 1 && !report.metadata.is_outside;
     is_one
-        .then(|| format!("metadata has one replica, in {path}: if it is lost, so is every object"))
+        .then(|| format!("metadata has one replica, in {path}: if it is lost, so is every object. Back it up with `undercroft meta backup`"))
 }
 
 /// Replicas that do not answer, are being filled, or are not there.
@@ -169,14 +149,14 @@ fn metadata_problems(metadata: &MetadataReport) -> Vec<String> {
                 (true, true, None) => return None,
                 (false, ..) => "does not answer",
                 (true, false, _) => "is being filled",
-                (true, true, Some(_)) => "is not as it should be",
+                (true, true, Some(_)) => "needs attention",
             };
             let why = member.trouble.iter().fold(String::new(), |_, why| format!(": {why}"));
             Some(format!("the metadata replica on drive {} {what}{why}", member.drive))
         })
         .collect();
     let trouble = metadata.trouble.iter();
-    problems.extend(trouble.map(|why| format!("the metadata store is not as it should be: {why}")));
+    problems.extend(trouble.map(|why| format!("the metadata store needs attention: {why}")));
     let voters = members().filter(|member| member.is_voter).count() as u32;
     if voters > 0 && voters < metadata.wanted {
         problems.push(format!("metadata has {voters} of {} replicas", metadata.wanted));
@@ -190,12 +170,11 @@ mod tests {
 
     use runtime::{Gauge, WorkerState};
     use serde_json::{Value, json};
-    use types::{DriveId, NodeId, UnixMillis};
+    use types::{DriveId, UnixMillis};
 
     use super::*;
-    use crate::health::{
-        DriveCondition, Health, MemberReport, NodeReport, RedundancyReport, ReplicaState,
-    };
+    use crate::health::testing::{cluster, drives, set_state};
+    use crate::health::{DriveCondition, Health, MemberReport, ReplicaState};
 
     fn health_json(report: &Report, version: &str) -> (Status, Value) {
         let health = Health::new(report, version);
@@ -222,12 +201,12 @@ mod tests {
         for (holders, may_be_lost) in [(0, 0), (1, 0), (2, 1), (3, 2), (5, 2)] {
             report.keyring.drives = Some((1..=holders).map(DriveId::new).collect());
             let judged = assess(&report);
-            assert_eq!(judged.drives_may_be_lost_now, may_be_lost);
+            assert_eq!(judged.may_be_lost.drives, may_be_lost);
             assert_eq!(judged.status == Status::Healthy, may_be_lost == 2, "{judged:?}");
         }
         report.keyring.drives = Some(vec![DriveId::new(1), DriveId::new(2)]);
         report.nodes[0].drives[0].state = DriveState::Away;
-        assert_eq!(assess(&report).drives_may_be_lost_now, 0);
+        assert_eq!(assess(&report).may_be_lost.drives, 0);
     }
 
     #[test]
@@ -240,48 +219,15 @@ mod tests {
         assert!(assess(&report).status == Status::Unhealthy && !readiness(&report).serves);
     }
 
-    fn report(states: &[DriveState], parity: u32) -> Report {
-        let node = |(index, state): (usize, &DriveState)| NodeReport {
-            id: NodeId::new(index as u64 + 1),
-            name: format!("node-{}", index + 1),
-            drives: vec![DriveReport {
-                id: DriveId::new(index as u64 + 1),
-                path: format!("node-{}", index + 1),
-                state: *state,
-                is_refilling: false,
-                is_silent: false,
-                trouble: None,
-                capacity_bytes: 100,
-                available_bytes: 50,
-                room_bytes: 45,
-                missing_bytes: 0,
-                used_bytes: 10,
-                shards: 3,
-                quarantine_bytes: 0,
-            }],
-        };
-        Report {
-            nodes: states.iter().enumerate().map(node).collect(),
-            metadata: MetadataReport {
-                engine: "lsm".to_owned(),
-                replicas: 1,
-                available: true,
-                disk_bytes: 7,
-                path: "meta".to_owned(),
-                ..MetadataReport::default()
-            },
-            redundancy: RedundancyReport {
-                geometry: "3+2".to_owned(),
-                drives_may_be_lost: parity,
-                ..RedundancyReport::default()
-            },
-            keyring: Default::default(),
-            notes: Vec::new(),
-            workers: WorkerReports::new(),
-            objects: Some(4),
-            counters: Vec::new(),
-            gauges: Vec::new(),
-        }
+    /// A server with a single metadata store, and blobs that have a shard on each drive.
+    fn report(states: &[DriveState], parity: usize) -> Report {
+        let count = states.len();
+        let mut report = Report { machines: None, ..cluster(count as u64, 1) };
+        (report.metadata.is_outside, report.metadata.replicas) = (false, 1);
+        (1..).zip(states).for_each(|(number, state)| set_state(&mut report, number, *state));
+        let group = report.redundancy.domains.group(count - parity, drives(1..=count as u64));
+        report.redundancy.groups.push(group);
+        report
     }
 
     #[test]
@@ -292,12 +238,11 @@ mod tests {
             ([Up, Up, Up, Up, Away], Status::Degraded, 1),
             ([Up, Up, Up, Full, Suspect], Status::Degraded, 2),
             ([Up, Up, Up, Away, Away], Status::Degraded, 0),
-            ([Up, Up, Away, Away, Away], Status::Unhealthy, 0),
             ([Full, Full, Full, Full, Full], Status::Unhealthy, 2),
         ] {
             let assessment = assess(&report(&states, 2));
             assert_eq!(
-                (assessment.status, assessment.drives_may_be_lost_now),
+                (assessment.status, assessment.may_be_lost.drives),
                 (status, left),
                 "{states:?}"
             );
@@ -311,13 +256,13 @@ mod tests {
         let mut tired = report(&[DriveState::Up; 5], 2);
         tired.redundancy.under_replicated = 3;
         for margin in [1, 0] {
-            tired.redundancy.smallest_margin = Some(margin);
+            tired.redundancy.groups.push(tired.redundancy.domains.anywhere(margin as usize));
             let assessment = assess(&tired);
-            let told = (assessment.status, assessment.drives_may_be_lost_now);
+            let told = (assessment.status, assessment.may_be_lost.drives);
             assert_eq!(told, (Status::Degraded, margin));
         }
         let mut torn = tired.clone();
-        torn.redundancy.unrecoverable = 1;
+        (torn.redundancy.unrecoverable, torn.redundancy.unreadable_objects) = (1, 1);
         assert_eq!(assess(&torn).status, Status::Unhealthy);
         assert!(assess(&torn).problems.iter().any(|p| p.starts_with("1 blob(s) have too few")));
         tired.metadata.available = false;
@@ -332,16 +277,14 @@ mod tests {
             let mut report = report(&[DriveState::Up; 5], 2);
             let nodes = report.nodes.iter_mut().take(count);
             nodes.for_each(|node| node.drives[0].is_refilling = true);
+            report.redundancy.lost = drives(1..=count as u64);
             report
         };
-        for (count, status, left) in [
-            (0, Status::Healthy, 2),
-            (1, Status::Degraded, 1),
-            (2, Status::Degraded, 0),
-            (3, Status::Unhealthy, 0),
-        ] {
+        for (count, status, left) in
+            [(0, Status::Healthy, 2), (1, Status::Degraded, 1), (2, Status::Degraded, 0)]
+        {
             let assessment = assess(&refilling(count));
-            let told = (assessment.status, assessment.drives_may_be_lost_now);
+            let told = (assessment.status, assessment.may_be_lost.drives);
             assert_eq!(told, (status, left), "{count}: {:?}", assessment.problems);
         }
         let (_, shown) = health_json(&refilling(1), "1.2.3");
@@ -349,7 +292,8 @@ mod tests {
         assert_eq!(shown["nodes"][0]["drives"][0]["state"], "refilling");
         // One of them is away besides.
         let mut both = refilling(2);
-        both.nodes[4].drives[0].state = DriveState::Away;
+        set_state(&mut both, 5, DriveState::Away);
+        both.redundancy.unreadable_objects = 4;
         assert_eq!(assess(&both).status, Status::Unhealthy);
         assert!(readiness(&both).takes_writes, "other objects are served");
     }
@@ -359,7 +303,7 @@ mod tests {
         let mut filling = report(&[DriveState::Up; 5], 2);
         filling.nodes[0].drives[0].room_bytes = 4;
         let assessment = assess(&filling);
-        assert_eq!((assessment.status, assessment.drives_may_be_lost_now), (Status::Degraded, 2));
+        assert_eq!((assessment.status, assessment.may_be_lost.drives), (Status::Degraded, 2));
         assert_eq!(assessment.problems, ["drive 0000000000000001 (node-1) is nearly full"]);
         filling.nodes[0].drives[0].missing_bytes = 1;
         let (status, shown) = health_json(&filling, "1.2.3");
@@ -374,11 +318,12 @@ mod tests {
         let mut fresh = report(&[DriveState::Up; 5], 2);
         fresh.redundancy.is_uncounted = true;
         let assessment = assess(&fresh);
-        assert_eq!((assessment.status, assessment.drives_may_be_lost_now), (Status::Degraded, 0));
+        assert_eq!((assessment.status, assessment.may_be_lost.drives), (Status::Degraded, 0));
         let mut silent = report(&[DriveState::Up; 5], 2);
         silent.nodes[0].drives[0].is_silent = true;
+        silent.redundancy.lost = drives([1]);
         let assessment = assess(&silent);
-        assert_eq!((assessment.status, assessment.drives_may_be_lost_now), (Status::Degraded, 1));
+        assert_eq!((assessment.status, assessment.may_be_lost.drives), (Status::Degraded, 1));
         assert!(assessment.problems[0].contains("did not answer in time"));
         silent.metadata.available = false;
         let none = Readiness { serves: false, takes_writes: false };
@@ -387,7 +332,7 @@ mod tests {
 
     fn replicas(states: &[(ReplicaState, bool, bool)]) -> Vec<MemberReport> {
         let member = |(n, (state, is_voter, is_up)): (usize, &(ReplicaState, bool, bool))| {
-            let (id, drive) = (format!("{n}.1"), n.to_string());
+            let (id, drive) = (format!("{n}.1"), DriveId::new(n as u64 + 1).to_string());
             let (state, is_voter, is_up) = (*state, *is_voter, *is_up);
             MemberReport { id, drive, state, is_voter, is_up, ..MemberReport::default() }
         };
@@ -408,7 +353,7 @@ mod tests {
         };
         let told = |members: &[_], parity| {
             let assessment = of(members, parity);
-            (assessment.status, assessment.drives_may_be_lost_now)
+            (assessment.status, assessment.may_be_lost.drives)
         };
         assert_eq!(told(&[leader, up, up, up, up], 2), (Status::Healthy, 2));
         assert_eq!(told(&[leader, up, up, up, down], 2), (Status::Degraded, 1));
@@ -416,14 +361,16 @@ mod tests {
         assert_eq!(told(&[leader, up, down, down, down], 2), (Status::Degraded, 0));
         assert_eq!(told(&[leader, up, up, up, up], 1), (Status::Healthy, 1));
         let healing = of(&[leader, up, up, up, new], 2);
-        assert_eq!((healing.status, healing.drives_may_be_lost_now), (Status::Degraded, 1));
-        let told =
-            ["the metadata replica on drive 4 is being filled", "metadata has 4 of 5 replicas"];
+        assert_eq!((healing.status, healing.may_be_lost.drives), (Status::Degraded, 1));
+        let told = [
+            "the metadata replica on drive 0000000000000005 is being filled",
+            "metadata has 4 of 5 replicas",
+        ];
         assert_eq!(healing.problems, told);
         let mut single = report(&[DriveState::Up; 2], 1);
-        assert_eq!(assess(&single).drives_may_be_lost_now, 1, "on a disk of its own");
+        assert_eq!(assess(&single).may_be_lost.drives, 1, "on a disk of its own");
         single.metadata.is_in_a_drive = true;
-        assert_eq!(assess(&single).drives_may_be_lost_now, 0);
+        assert_eq!(assess(&single).may_be_lost.drives, 0);
         single.metadata =
             MetadataReport { is_outside: true, available: true, ..MetadataReport::default() };
         assert_eq!(assess(&single).metadata_warning, None);

@@ -1,7 +1,7 @@
 //! Gathers the report of a running server within a second. A part that does not answer in time appears in its last known state.
 
-use std::collections::{BTreeMap, HashMap};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
 use futures::future::join_all;
@@ -10,51 +10,56 @@ use host::keyring::{KeyringFiles, KeyringHolders};
 use host::latest::Latest;
 use host::metadata::{Keeper, Whereabouts};
 use host::node::{Node, PeerDamage, damage_of_others};
-use host::records::{read_layout, read_parity};
+use host::records::read_layout;
 use kv::{Kv, KvStatus};
 use net::{DriveState, DriveStatus};
-use objects::{Engine, Failure};
-use placement::Drive;
+use objects::{DriveOutage, Engine, Failure};
+use placement::{Drive, DriveDomains, DriveRole};
 use runtime::{Clock, Workers};
+use tokio::sync::Notify;
 use types::{DriveId, NodeId};
 
+use super::census::{CensusState, ClusterView, PassConditions};
+use super::census_worker;
 use super::checks::{HealthCheck, HealthChecks};
 use super::keyring::{KeyringReport, holding_drives};
+use super::redundancy::RedundancyReport;
 use super::report::{
-    DriveReport, HealthSource, MemberReport, MetadataReport, NodeReport, RedundancyReport,
-    ReplicaState, Report,
+    DriveReport, HealthSource, MemberReport, MetadataReport, NodeReport, ReplicaState, Report,
 };
+use super::tolerance::MachinesReport;
 
 /// How long a report waits for drives and metadata.
 pub(crate) const PATIENCE: Duration = Duration::from_millis(700);
+/// How long a report waits for a pass that it has requested. That suffices for a small store.
+const CENSUS_PATIENCE: Duration = Duration::from_millis(200);
 
 /// Stands in for a drive whose first look has not ended: it is silent, and not known to be away.
 const UNSEEN: DriveStatus = DriveStatus { state: DriveState::Up, ..DriveStatus::AWAY };
 
 /// The health of a running server.
 pub struct ServerHealth {
-    engine: Engine,
+    pub(super) engine: Engine,
     workers: Arc<Workers>,
-    kv: Arc<dyn Kv>,
+    pub(super) kv: Arc<dyn Kv>,
     places: Arc<Places>,
     whereabouts: Whereabouts,
     /// Where there are replicas.
     keeper: Option<Arc<Keeper>>,
     /// Drives that are lost together.
     shared_disks: Vec<String>,
-    clock: Arc<dyn Clock>,
+    pub(super) clock: Arc<dyn Clock>,
     /// How each drive was.
     drives: Mutex<HashMap<DriveId, Latest<DriveStatus>>>,
     /// How the metadata store was; `None` when it said that it cannot answer.
     store: Latest<Option<KvStatus>>,
-    /// What [`least_parity`] has come to.
-    parity: Latest<usize>,
+    census: Mutex<CensusState>,
+    /// Signals the end of a pass of the census.
+    pub(super) counted: Notify,
     /// Epoch of the layout in the records.
     epoch: Latest<u64>,
     /// The way to other machines. Weak, because the node's listener holds this value.
     node: Weak<Node>,
-    /// The least parity of any geometry that was in use before this start: it holds until the records have answered.
-    former_parity: usize,
     keyring: Arc<KeyringFiles>,
     /// The last answer of each other node about its copies of the keyring.
     keyring_holders: Mutex<BTreeMap<NodeId, Option<KeyringHolders>>>,
@@ -80,7 +85,8 @@ impl ServerHealth {
             workers,
             drives: Mutex::default(),
             store: Latest::new(clock.clone()),
-            parity: Latest::new(clock.clone()),
+            census: Mutex::default(),
+            counted: Notify::new(),
             epoch: Latest::new(clock.clone()),
             node: node.map(Arc::downgrade).unwrap_or_default(),
             checks: HealthChecks::new(clock.clone()),
@@ -90,7 +96,6 @@ impl ServerHealth {
             whereabouts,
             keeper: cluster.keeper.clone(),
             shared_disks: cluster.shared_disks.clone(),
-            former_parity: cluster.record.parity(),
             keyring,
             keyring_holders: Mutex::default(),
         }
@@ -119,23 +124,91 @@ impl ServerHealth {
         join_all(self.engine.layout().drives.into_iter().map(look)).await
     }
 
-    /// How many drives may be lost while all are there and whole, as far as geometries go.
-    async fn bearable(&self) -> usize {
-        let (engine, kv) = (self.engine.clone(), self.kv.clone());
-        let parity =
-            self.parity.try_ask(PATIENCE, async move { least_parity(&engine, &*kv).await });
-        let parity = parity.await.value().unwrap_or(self.former_parity);
-        self.engine.least_parity(parity.min(self.engine.geometry().parity()))
+    /// The damage that other machines report.
+    async fn ask_others(&self) -> PeerDamage {
+        let Some(node) = self.node.upgrade() else { return PeerDamage::default() };
+        damage_of_others(&node, PATIENCE).await
     }
 
-    /// The damage that other machines report, and whether one has published a layout later than `epoch`.
-    async fn ask_others(&self, epoch: u64) -> (PeerDamage, bool) {
-        let Some(node) = self.node.upgrade() else { return (PeerDamage::default(), false) };
-        let kv = self.kv.clone();
-        let stored = async move { Some(read_layout(&*kv).await.ok()??.0.epoch) };
-        let (damage, stored) =
-            tokio::join!(damage_of_others(&node, PATIENCE), self.epoch.try_ask(PATIENCE, stored));
-        (damage, stored.value() > Some(epoch))
+    /// The epoch of the stored layout. Also refreshes the storage classes, which another machine may have changed.
+    async fn stored_epoch(&self) -> Option<u64> {
+        let (engine, kv) = (self.engine.clone(), self.kv.clone());
+        let stored = async move {
+            let (_, layout) = tokio::join!(engine.storage_classes(), read_layout(&*kv));
+            Some(layout.ok()??.0.epoch)
+        };
+        self.epoch.try_ask(PATIENCE, stored).await.value()
+    }
+
+    pub(super) fn census(&self) -> MutexGuard<'_, CensusState> {
+        self.census.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Evaluates the census against the current state of the cluster, and says whether a pass is due.
+    pub(super) async fn look_at_census(&self) -> (RedundancyReport, bool) {
+        let (drives, peers) = tokio::join!(self.look_at_drives(), self.ask_others());
+        let view = self.view(&drives, &peers);
+        self.census().judge(&view, self.clock.monotonic())
+    }
+
+    /// Evaluates the census, and wakes its worker if a pass is due.
+    async fn redundancy(&self, view: &ClusterView) -> RedundancyReport {
+        let judge = || self.census().judge(view, self.clock.monotonic());
+        let (counted, (report, is_due)) = (self.counted.notified(), judge());
+        let may_run =
+            || self.workers.states().get(census_worker::NAME).is_some_and(|it| !it.paused);
+        let claim = || !std::mem::replace(&mut self.census().is_running, true);
+        if is_due && may_run() && claim() && self.workers.run_now(census_worker::NAME).is_ok() {
+            runtime::timeout(&*self.clock, CENSUS_PATIENCE, counted).await;
+            return judge().0;
+        }
+        report
+    }
+
+    fn view(&self, drives: &[Seen], peers: &PeerDamage) -> ClusterView {
+        let (layout, figures) = (self.engine.layout(), self.engine.metrics_snapshot());
+        let those = |is: fn(&Seen) -> bool| -> BTreeSet<DriveId> {
+            drives.iter().filter(|seen| is(seen)).map(|(drive, ..)| drive.id).collect()
+        };
+        let away = those(|(_, status, _)| status.state == DriveState::Away);
+        let refilling = those(|(_, status, _)| status.refill.is_some());
+        let doubtful = those(|(drive, _, is_now)| !is_now || drive.state == DriveRole::Out);
+        let machines: BTreeSet<_> = layout.active().map(|drive| drive.node).collect();
+        let zones: BTreeSet<_> = layout.active().map(|drive| &drive.zone).collect();
+        // The nodes of `dev` are folders of one machine.
+        let is_cluster = self.node.strong_count() > 0;
+        let own = Some(self.engine.recent_shards());
+        ClusterView {
+            lost: &(&away | &refilling) | &doubtful,
+            forecast: self.engine.forecast(&away),
+            active_domains: if is_cluster { [machines.len(), zones.len()] } else { [1, 1] },
+            conditions: PassConditions {
+                epoch: layout.epoch,
+                domains: DriveDomains::of(&layout),
+                outage: DriveOutage { away, refilling },
+            },
+            recent: peers.recent_shards.values().cloned().chain([own]).collect(),
+            answering: peers.recent_shards.keys().copied().collect(),
+            silent: peers.silent.clone(),
+            tasks: figures.under_replicated,
+            margin: figures
+                .smallest_margin
+                .flatten()
+                .into_iter()
+                .chain(peers.smallest_margin)
+                .min(),
+            unrecoverable: peers.unrecoverable.unwrap_or(figures.unrecoverable),
+        }
+    }
+
+    fn machines(&self, peers: &PeerDamage) -> Option<MachinesReport> {
+        let this = self.node.upgrade()?.id();
+        let holds = |it: &KeyringHolders| it.is_off_the_drives || !it.drives.is_empty();
+        let others = peers.keyring_holders.iter().filter(|(_, it)| it.as_ref().is_none_or(holds));
+        let here = this.filter(|_| holds(&self.keyring.holders()));
+        let with_keyring = others.map(|(id, _)| *id).chain(here).collect();
+        let active_drives = self.engine.layout().active().map(|drive| drive.id).collect();
+        Some(MachinesReport { this, with_keyring, active_drives })
     }
 
     /// Whether this process lacks the keyring while the cluster seals objects.
@@ -250,32 +323,27 @@ impl HealthSource for ServerHealth {
 
 impl ServerHealth {
     async fn storage_report(&self) -> Report {
-        let others = self.ask_others(self.engine.layout().epoch);
-        let (drives, (mut metadata, commits, syncs), parity, (damage, is_layout_stale), is_blocked) = tokio::join!(
+        let epoch = self.engine.layout().epoch;
+        let (drives, (mut metadata, commits, syncs), stored_epoch, damage, is_blocked) = tokio::join!(
             self.look_at_drives(),
             self.metadata(),
-            self.bearable(),
-            others,
+            self.stored_epoch(),
+            self.ask_others(),
             self.is_sealing_blocked()
         );
         let nodes = self.nodes(&drives);
         without_lost_drives(&mut metadata, &nodes);
         let figures = self.engine.metrics_snapshot();
         let scrub = self.engine.scrub_metrics();
-        let margin =
-            figures.smallest_margin.flatten().into_iter().chain(damage.smallest_margin).min();
+        let mut redundancy = self.redundancy(&self.view(&drives, &damage)).await;
+        redundancy.geometry = self.engine.standard_geometry().to_string();
+        redundancy.is_uncounted |= stored_epoch > Some(epoch);
         Report {
             keyring: self.keyring(&nodes, &damage, is_blocked),
             nodes,
             metadata,
-            redundancy: RedundancyReport {
-                geometry: self.engine.standard_geometry().to_string(),
-                drives_may_be_lost: u32::try_from(parity).unwrap_or(u32::MAX),
-                under_replicated: figures.under_replicated.max(u64::from(margin.is_some())),
-                unrecoverable: damage.unrecoverable.unwrap_or(figures.unrecoverable),
-                smallest_margin: margin.map(u32::from),
-                is_uncounted: figures.smallest_margin.is_none() || is_layout_stale,
-            },
+            redundancy,
+            machines: self.machines(&damage),
             problems: Vec::new(),
             backups: None,
             notes: self.shared_disks.clone(),
@@ -306,16 +374,6 @@ impl ServerHealth {
                 ("undercroft_delete_markers", figures.markers),
             ],
         }
-    }
-}
-
-/// The least parity of any blob, by what the records say now; `None` when they do not.
-async fn least_parity(engine: &Engine, kv: &dyn Kv) -> Option<usize> {
-    // Classes that were changed elsewhere count, too.
-    engine.storage_classes().await.ok()?;
-    match engine.surveyed_parity().await.ok()? {
-        Some(parity) => Some(parity),
-        None => read_parity(kv).await.ok()?,
     }
 }
 

@@ -2,21 +2,30 @@
 
 mod assessment;
 mod backups;
+mod census;
+mod census_worker;
 mod checks;
 mod gather;
 mod keyring;
+mod redundancy;
 mod reply;
 mod report;
+#[cfg(test)]
+mod testing;
+mod tolerance;
 
 pub use assessment::{Assessment, Readiness, Status, assess, readiness};
 pub use backups::BackupHealth;
+pub use census_worker::CensusWorker;
 pub use checks::{Findings, HealthCheck};
 pub(crate) use gather::PATIENCE;
 pub use gather::ServerHealth;
 pub use keyring::KeyringReport;
 pub use net::DriveState;
+pub use redundancy::{Exposure, RedundancyReport};
 pub use reply::{DriveHealth, Health, HealthSummary, MetadataHealth, NodeHealth, Replica};
 pub use report::{
     DriveCondition, DriveReport, HealthSource, MemberReport, MetadataReport, NodeCondition,
-    NodeReport, RedundancyReport, ReplicaState, Report, WorkerReports,
+    NodeReport, ReplicaState, Report, WorkerReports,
 };
+pub use tolerance::MachinesReport;

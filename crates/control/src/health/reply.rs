@@ -28,10 +28,22 @@ pub struct HealthSummary {
     pub version: String,
     /// One sentence for each problem; empty when healthy.
     pub problems: Vec<String>,
+    /// One sentence for each risk that follows from the operator's choices and does not affect `status`.
+    #[serde(default)]
+    pub warnings: Vec<String>,
     /// One sentence for each notable fact that does not affect `status`.
     pub notes: Vec<String>,
     /// How many more drives may fail before an object or the metadata becomes unreadable.
     pub drives_may_be_lost_now: u32,
+    /// How many more machines may fail while the others serve all reads and writes.
+    #[serde(default)]
+    pub machines_may_be_lost_now: u32,
+    /// The same for zones. Machines without a zone share one.
+    #[serde(default)]
+    pub zones_may_be_lost_now: u32,
+    /// Versions of objects with too few shards on the drives that are present.
+    #[serde(default)]
+    pub unreadable_objects: u64,
     /// Data and parity shards of new objects of the standard class, such as `3+2`.
     pub geometry: String,
     /// Blobs that lack some of their shards.
@@ -99,6 +111,10 @@ pub struct MetadataHealth {
     pub path: String,
     /// How many more drives may fail before the metadata is unavailable; `null` if it does not depend on drives.
     pub drives_may_be_lost_now: Option<u32>,
+    /// The same for machines.
+    pub machines_may_be_lost_now: Option<u32>,
+    /// The same for zones.
+    pub zones_may_be_lost_now: Option<u32>,
     /// Its replicas on drives.
     pub members: Vec<Replica>,
     /// Set when the metadata has a single replica.
@@ -135,12 +151,18 @@ impl Health {
 impl HealthSummary {
     pub(crate) fn new(report: &Report, version: &str) -> Self {
         let (assessment, metadata) = (assess(report), &report.metadata);
+        let of_metadata = report.metadata_tolerance();
+        let limited = |count| (count < u32::MAX).then_some(count);
         Self {
             status: assessment.status,
             version: version.to_owned(),
             problems: assessment.problems,
+            warnings: assessment.warnings,
             notes: assessment.notes,
-            drives_may_be_lost_now: assessment.drives_may_be_lost_now,
+            drives_may_be_lost_now: assessment.may_be_lost.drives,
+            machines_may_be_lost_now: assessment.may_be_lost.machines,
+            zones_may_be_lost_now: assessment.may_be_lost.zones,
+            unreadable_objects: report.redundancy.unreadable_objects,
             geometry: report.redundancy.geometry.clone(),
             under_replicated: report.redundancy.under_replicated,
             unrecoverable: report.redundancy.unrecoverable,
@@ -151,7 +173,9 @@ impl HealthSummary {
                 available: metadata.available,
                 disk_bytes: metadata.disk_bytes,
                 path: metadata.path.clone(),
-                drives_may_be_lost_now: metadata.drives_may_be_lost(),
+                drives_may_be_lost_now: limited(of_metadata.drives),
+                machines_may_be_lost_now: limited(of_metadata.machines),
+                zones_may_be_lost_now: limited(of_metadata.zones),
                 members: metadata.members.iter().cloned().map(Replica::from).collect(),
                 warning: assessment.metadata_warning,
             },

@@ -10,6 +10,8 @@ use serde::{Deserialize, Serialize};
 use types::{DriveId, NodeId};
 
 use super::keyring::KeyringReport;
+use super::redundancy::RedundancyReport;
+use super::tolerance::MachinesReport;
 
 /// Produces a report for each request. It never fails: it reports a part that does not answer as away or unavailable.
 #[async_trait::async_trait]
@@ -30,6 +32,8 @@ pub struct Report {
     pub metadata: MetadataReport,
     /// What the data can bear.
     pub redundancy: RedundancyReport,
+    /// `None` on a server that other machines cannot join.
+    pub machines: Option<MachinesReport>,
     /// The keyring and its copies.
     pub keyring: KeyringReport,
     /// Backups and their holds; `None` until the metadata has answered.
@@ -46,6 +50,13 @@ pub struct Report {
     pub counters: Vec<(&'static str, u64)>,
     /// Gauges of the process, by full metric name.
     pub gauges: Vec<(&'static str, u64)>,
+}
+
+impl Report {
+    /// The drives of all nodes.
+    pub fn drives(&self) -> impl Iterator<Item = &DriveReport> {
+        self.nodes.iter().flat_map(|node| &node.drives)
+    }
 }
 
 /// A node.
@@ -117,11 +128,6 @@ pub struct DriveReport {
 }
 
 impl DriveReport {
-    /// Whether objects cannot count on what it had.
-    pub fn is_lost(&self) -> bool {
-        self.state == DriveState::Away || self.is_refilling
-    }
-
     /// Its condition as operators see it.
     pub fn condition(&self) -> DriveCondition {
         match self.state {
@@ -208,16 +214,6 @@ impl MetadataReport {
         };
         (count(|member| member.is_voter), count(|member| member.is_voter && member.is_up))
     }
-
-    /// How many drives may be lost now without losing the majority of the replicas, or the only store; `None` when
-    /// drives do not matter to it.
-    pub fn drives_may_be_lost(&self) -> Option<u32> {
-        let (voters, up) = self.voters();
-        if voters == 0 {
-            return self.is_in_a_drive.then_some(0);
-        }
-        Some(up.saturating_sub(voters / 2 + 1))
-    }
 }
 
 /// A replica of the metadata.
@@ -281,30 +277,4 @@ pub enum ReplicaState {
     /// It does not answer.
     #[default]
     Down,
-}
-
-/// What the data can bear.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct RedundancyReport {
-    /// How new blobs are cut: `3+2`.
-    pub geometry: String,
-    /// Drives that may be lost with every drive present: the smallest parity of any geometry in use.
-    pub drives_may_be_lost: u32,
-    /// Blobs that have fewer shards than their geometry says.
-    pub under_replicated: u64,
-    /// Blobs that have fewer whole shards than it takes to read them.
-    pub unrecoverable: u64,
-    /// How many more drives the most endangered of the blobs bears that wait for repair; `None` when none waits.
-    pub smallest_margin: Option<u32>,
-    /// Set from the start, or from a change of the drives, until this process has counted the blobs that wait for repair.
-    pub is_uncounted: bool,
-}
-
-impl RedundancyReport {
-    /// How many drives may be lost while all in the layout are present and whole. A blob may wait for repair because of
-    /// a drive that is lost now, or because of another one: this assumes another one.
-    pub fn bearable(&self) -> u32 {
-        let margin = if self.is_uncounted { Some(0) } else { self.smallest_margin };
-        margin.map_or(self.drives_may_be_lost, |left| left.min(self.drives_may_be_lost))
-    }
 }

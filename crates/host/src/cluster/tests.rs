@@ -216,11 +216,12 @@ async fn lost_metadata_is_refused_and_nothing_is_made() {
 async fn new_drives_join_and_old_blobs_keep_the_promise_small() {
     let place = Place::new();
     let one = place.serve(&["a"]).await.expect("a first start");
-    assert_eq!((one.geometry.to_string().as_str(), one.record.parity()), ("1+0", 0));
+    assert_eq!(one.geometry.to_string(), "1+0");
     let epoch = one.layout.epoch;
     close(one).await;
     let three = place.serve(&["a", "b", "c"]).await.expect("two join");
-    assert_eq!((three.geometry.to_string().as_str(), three.record.parity()), ("2+1", 0));
+    assert_eq!(three.geometry.to_string(), "2+1");
+    assert_eq!(three.record.geometries, ["1+0", "2+1"]);
     assert!(three.layout.epoch > epoch);
     // One of them: that metadata has moved to replicas.
     assert_eq!((three.notes.len(), three.layout.nodes().len()), (3, 1), "{:?}", three.notes);

@@ -1,7 +1,7 @@
 //! What nodes tell each other of how they are: which of them looks after the cluster's data, and how far that is. Asked
 //! when an operator asks. And the cluster's keyring, for those that have none.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -10,7 +10,7 @@ use kv::KvError;
 use membership::Records;
 use membership::nodes::{self, NodeState};
 use net::{Answer, Call, LinkError, Message, Service};
-use objects::Engine;
+use objects::{Engine, RecentShards};
 use runtime::{Clock, Workers};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -58,6 +58,9 @@ pub struct NodeStatus {
     /// Smallest margin of the repair tasks that it has filed or counted.
     #[serde(default)]
     smallest_margin: Option<u8>,
+    /// Where it has put shards since its start; absent in releases without a census of shards.
+    #[serde(default)]
+    recent_shards: Option<RecentShards>,
     /// Blobs that its repair worker found unreadable; absent in the first release.
     #[serde(default)]
     unrecoverable: Option<u64>,
@@ -71,6 +74,10 @@ pub struct NodeStatus {
 pub struct PeerDamage {
     /// Smallest margin of any of their repair tasks.
     pub smallest_margin: Option<u8>,
+    /// Where each node that answered has put shards; `None` from an older release.
+    pub recent_shards: BTreeMap<NodeId, Option<RecentShards>>,
+    /// The nodes that did not answer.
+    pub silent: BTreeSet<NodeId>,
     /// Unreadable blobs, if one of these nodes holds the upkeep lease.
     pub unrecoverable: Option<u64>,
     /// The places that hold the keyring, for each node that answered; `None` from an older release.
@@ -81,7 +88,10 @@ pub struct PeerDamage {
 pub async fn damage_of_others(node: &Node, patience: Duration) -> PeerDamage {
     let answers = node.peer_statuses(patience).await;
     let on_duty = answers.values().find(|status| status.has_duty);
+    let known = node.directory.addresses().into_keys();
     PeerDamage {
+        recent_shards: answers.iter().map(|(id, it)| (*id, it.recent_shards.clone())).collect(),
+        silent: known.filter(|id| !answers.contains_key(id)).collect(),
         smallest_margin: answers.values().filter_map(|status| status.smallest_margin).min(),
         unrecoverable: on_duty.and_then(|status| status.unrecoverable),
         keyring_holders: answers.into_iter().map(|(id, it)| (id, it.keyring_holders)).collect(),
@@ -122,6 +132,7 @@ impl StatusServer {
             waits: self.engine.repair_waits(),
             now_ms: Some(self.duty.clock.now()),
             smallest_margin: figures.smallest_margin.flatten(),
+            recent_shards: Some(self.engine.recent_shards()),
             unrecoverable: Some(figures.unrecoverable),
             keyring_holders: Some(self.keyring.holders()),
         }

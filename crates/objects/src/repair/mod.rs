@@ -312,7 +312,9 @@ impl Repairer {
 
     async fn lost(&mut self, job: &Job) -> Result<(), Failure> {
         self.queue.rest(job.id(), self.monotonic());
-        if self.lost.len() < LOST_MAX && self.lost.insert(job.id()) {
+        if !self.engine.is_live(job.home.token(), job.id()).await? {
+            self.found(job.id());
+        } else if self.lost.len() < LOST_MAX && self.lost.insert(job.id()) {
             self.count_lost();
             let owners = self.engine.owners_for_people(job.home, job.id()).await?;
             tracing::error!(blob = %job.id(), bytes = job.blob.location.len, %owners,

@@ -522,18 +522,6 @@ impl Engine {
         let drives = drives.filter(|drive| drive.state == DriveRole::Draining);
         drives.map(|drive| (drive.id, known.get(&drive.id).copied())).collect()
     }
-
-    /// The least parity of any blob that there was when the copies had been brought to where the present layout wants them;
-    /// `None` while that is under way. Blobs that were written since are cut as new ones are, or wait for repair.
-    ///
-    /// # Errors
-    /// As the metadata store has them.
-    pub async fn surveyed_parity(&self) -> Result<Option<usize>, Failure> {
-        let Some(found) = self.inner.kv.get(&schema::key()).await? else { return Ok(None) };
-        let record = schema::Progress::decode(&found.value)?;
-        let is_now = record.ended_at_ms.is_some() && record.epoch == self.topology().layout.epoch;
-        Ok(record.least_parity.filter(|_| is_now))
-    }
 }
 
 fn is_up(states: &HashMap<DriveId, DriveStatus>, drive: DriveId) -> bool {

@@ -46,8 +46,8 @@ mod web;
 pub use blobs::BlobSpec;
 pub use codec::{Record, Undecodable};
 pub use etag::Etag;
-pub(crate) use key::kind_range;
 pub use key::{Home, kind_of};
+pub(crate) use key::{kind_range, range as prefix_range};
 pub use location::{BlobLocation, CopyPlace};
 
 /// From this byte behind the token on, records are those of tables.

@@ -156,8 +156,6 @@ async fn a_class_that_changes_or_goes_leaves_its_objects_alone() {
     let world = world().await;
     let engine = &world.engine;
     let standard = StorageClass::STANDARD;
-    // Objects keep their geometry: what any class ever asked for counts.
-    assert_eq!((engine.least_parity(2), engine.least_parity(0)), (1, 0));
     let content = bytes(LARGE, 1);
     world.try_put("old", of("SAFE", &content)).await.expect("a put");
     let safe = NewUpload { class: Some(class("SAFE")), ..NewUpload::default() };

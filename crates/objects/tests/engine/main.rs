@@ -34,6 +34,7 @@ mod sealing;
 mod sharing;
 mod spreading;
 mod support;
+mod survey;
 mod tiers;
 mod transitions;
 mod uploads;

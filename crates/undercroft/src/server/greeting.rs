@@ -2,6 +2,7 @@
 
 use std::io::Write as _;
 
+use control::health::{CensusWorker, RedundancyReport};
 use erasure::Geometry;
 use host::cluster::Cluster;
 use host::keyring::Secrets;
@@ -25,7 +26,7 @@ pub(super) fn made(cluster: &Cluster) -> String {
 }
 
 /// How new objects are cut that ask for nothing else: by the storage class STANDARD, or as the file says that it is to be.
-pub(super) async fn geometry_of_new(config: &ServerConfig, engine: &Engine) -> Geometry {
+async fn geometry_of_new(config: &ServerConfig, engine: &Engine) -> Geometry {
     let classes = engine.storage_classes().await.unwrap_or_default();
     let is_open = classes.iter().any(|class| class.follows_drives);
     let drives = engine.layout().room(|_| true);
@@ -33,12 +34,29 @@ pub(super) async fn geometry_of_new(config: &ServerConfig, engine: &Engine) -> G
     of_file.unwrap_or_else(|| engine.standard_geometry())
 }
 
+/// The banner's facts about the data.
+pub(super) struct DataFacts {
+    geometry: Geometry,
+    /// `None` in a large store, and with other machines, which this one cannot ask yet.
+    counted: Option<RedundancyReport>,
+}
+
+pub(super) async fn data_facts(
+    config: &ServerConfig,
+    cluster: &Cluster,
+    engine: &Engine,
+    census: &mut CensusWorker,
+) -> DataFacts {
+    let counted = if cluster.has_others() { None } else { census.count_at_start().await };
+    DataFacts { geometry: geometry_of_new(config, engine).await, counted }
+}
+
 pub(super) fn banner(
     config: &ServerConfig,
     cluster: &Cluster,
     keys: &Keys,
     listeners: &Listeners,
-    (engine, geometry): (&Engine, Geometry),
+    DataFacts { geometry, counted }: DataFacts,
     secrets: &Secrets,
 ) -> String {
     let is_dev = matches!(config.mode, Mode::Dev { .. });
@@ -65,7 +83,10 @@ pub(super) fn banner(
         drives: cluster.layout.drives.len(),
         missing: cluster.missing(),
         refilled: cluster.refilling(),
-        parity: engine.least_parity(cluster.record.parity()).min(geometry.parity()),
+        data_bears: counted
+            .as_ref()
+            .map(|data| geometry.parity().min(data.tolerance().drives as usize)),
+        unreadable_objects: counted.map_or(0, |data| data.unreadable_objects),
         has_others: cluster.has_others(),
         notes: cluster.notes.iter().chain(&cluster.shared_disks).cloned().collect(),
     };

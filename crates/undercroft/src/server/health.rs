@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use control::Control;
 use control::backups::{BackupCheck, BackupWorker};
-use control::health::{HealthSource, ServerHealth, readiness};
 use control::keyring_copy::KeyringCheck;
+use control::health::{HealthSource, Report, ServerHealth};
 use control::metadata::ShardSearch;
 use control::repair_waits::RepairCheck;
 use host::keyring::Secrets;
@@ -47,11 +47,14 @@ pub(super) fn watch_copies(
     worker
 }
 
-/// What health checks on the S3 listener are answered from: the judgement of `GET /readyz`.
-pub(super) fn health_check(source: Arc<dyn HealthSource>) -> api_s3::HealthCheck {
+/// A health check of the S3 listener, which answers with the verdict of `judge`.
+pub(super) fn health_check(
+    source: Arc<dyn HealthSource>,
+    judge: fn(&Report) -> bool,
+) -> api_s3::HealthCheck {
     Arc::new(move || {
         let source = source.clone();
-        Box::pin(async move { readiness(&source.report().await).takes_writes })
+        Box::pin(async move { judge(&source.report().await) })
     })
 }
 

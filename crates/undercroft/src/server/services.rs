@@ -4,9 +4,10 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use api_admin::AdminFace;
-use api_s3::{HealthCheck, S3Config, S3Limits, WebsiteConfig};
+use api_s3::{S3Config, S3Limits, WebsiteConfig};
 use bucket_logs::{BucketLogs, BucketLogsConfig};
 use control::Control;
+use control::health::{CensusWorker, HealthSource, readiness};
 use control::socket::ControlSocket;
 use host::cluster::Cluster;
 use host::metadata::Whereabouts;
@@ -22,8 +23,8 @@ use tenancy::Credentials;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::greeting::{announce, banner, geometry_of_new, made, say};
 use super::health::{health_check, health_source, watch_copies, with_shard_search};
+use super::greeting::{announce, banner, data_facts, made, say};
 use super::peers::{Offers, take_part};
 use super::records::prepare_records;
 use super::shutdown::until_asked;
@@ -52,8 +53,9 @@ pub(super) async fn serve_engine(
     let workers = Arc::new(Workers::new(runtime.clock.clone()));
     let whereabouts = Whereabouts::new(cluster.metadata_location(&config.meta));
     let source = health_source(start, &engine, &whereabouts, &workers, &secrets);
-    let geometry = geometry_of_new(config, &engine).await;
-    let banner = banner(config, cluster, &keys, &listeners, (&engine, geometry), &secrets);
+    let mut census = CensusWorker::new(&source);
+    let data = data_facts(config, cluster, &engine, &mut census).await;
+    let banner = banner(config, cluster, &keys, &listeners, data, &secrets);
     let sweeps = Sweeps::new(engine.clone());
     workers.start(metrics.upkeep());
     let watch = drive_watch(config, cluster, sweeps.clone());
@@ -78,12 +80,13 @@ pub(super) async fn serve_engine(
     upkeep.into_iter().for_each(|worker| workers.start(worker));
     workers.start(watch);
     workers.start(watch_copies(config, &control, &source));
+    workers.start(census);
     let control = Arc::new(control);
     // Ends with this function.
     let mut following = JoinSet::new();
     following.spawn(async move { access_keys.follow().await });
     let (stop, stopped) = watch::channel(false);
-    let health = health_check(source.clone());
+    let health = source.clone();
     let s3_config = s3_config(config, start, &identities, keys.credentials, engine.clone(), health);
     let of_tables = tables
         .map(|tables| Faces::new(config, tables, &s3_config, control.tenants(), token.clone()));
@@ -146,7 +149,7 @@ fn s3_config(
     identities: &Identities,
     credentials: Credentials,
     engine: Engine,
-    health: HealthCheck,
+    health: Arc<dyn HealthSource>,
 ) -> S3Config {
     let Start { runtime, .. } = *start;
     let bucket_logs = BucketLogs::new(BucketLogsConfig {
@@ -167,7 +170,8 @@ fn s3_config(
         domains: config.domains.clone(),
         signature_version_2: config.signature_version_2,
         signature_version_2_headers: config.signature_version_2_headers,
-        health,
+        health: health_check(health.clone(), |report| readiness(report).takes_writes),
+        may_stop: health_check(health, |report| report.reasons_not_to_stop(None).is_empty()),
         trusted_proxies: config.trusted_proxies.clone(),
         runtime: runtime.clone(),
         website: WebsiteConfig { domains: config.website.website_domain.clone(), listener: None },

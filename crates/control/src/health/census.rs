@@ -1,0 +1,258 @@
+//! This process's knowledge of where the shards lie, and the rules for when it must count them again.
+//!
+//! A pass over the blob records (`census_worker`) covers every commit up to the revision at which it began. Each
+//! running process reports its later commits (`objects::RecentShards`). A machine that falls silent or restarts takes
+//! that report with it, so nothing may be lost until a pass has begun after that and ended.
+//!
+//! The groups may name blobs that have moved or were deleted. So they only raise the suspicion that objects are
+//! unreadable: a pass confirms it, and reports each such object as soon as it finds it.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use objects::{ClassForecast, DriveOutage, RecentShards};
+use placement::{DriveDomains, ShardGroup};
+use types::{DriveId, NodeId, Revision};
+
+use super::redundancy::{Exposure, RedundancyReport};
+
+/// The cluster as one report sees it.
+#[derive(Default)]
+pub(super) struct ClusterView {
+    pub(super) conditions: PassConditions,
+    /// The drives of the outage, and those that are late or banned.
+    pub(super) lost: BTreeSet<DriveId>,
+    pub(super) forecast: Vec<ClassForecast>,
+    pub(super) active_domains: [usize; 2],
+    /// One for each process that answered; `None` from an older release.
+    pub(super) recent: Vec<Option<RecentShards>>,
+    pub(super) answering: BTreeSet<NodeId>,
+    pub(super) silent: BTreeSet<NodeId>,
+    /// The number of repair tasks, including those of deleted objects.
+    pub(super) tasks: u64,
+    /// Their smallest margin.
+    pub(super) margin: Option<u8>,
+    pub(super) unrecoverable: u64,
+}
+
+/// The facts by which a pass judges blobs.
+#[derive(Clone, Default, PartialEq, Eq)]
+pub(super) struct PassConditions {
+    pub(super) epoch: u64,
+    pub(super) domains: DriveDomains,
+    pub(super) outage: DriveOutage,
+}
+
+/// The result of a pass.
+#[derive(Default)]
+pub(super) struct PassResult {
+    pub(super) number: u64,
+    pub(super) conditions: PassConditions,
+    pub(super) revision: Revision,
+    pub(super) groups: Vec<ShardGroup>,
+    /// Blobs that wait for repair or lack a shard.
+    pub(super) lacking: u64,
+    pub(super) unreadable_objects: u64,
+    pub(super) exposure: [Exposure; 2],
+}
+
+/// See the module. Times are on the monotonic clock.
+#[derive(Default)]
+pub(super) struct CensusState {
+    /// Those of the last report.
+    conditions: PassConditions,
+    is_suspected: bool,
+    /// For each other machine that is silent, the number of the first pass that covers all its commits.
+    peers: BTreeMap<NodeId, Option<u64>>,
+    /// The number of the next pass.
+    next: u64,
+    /// Set from the request of a pass to its end.
+    pub(super) is_running: bool,
+    /// Unreadable objects that the running pass has found.
+    pub(super) found: u64,
+    last: Option<PassResult>,
+    ended: Duration,
+    /// The durations of the last two passes.
+    took: [Duration; 2],
+}
+
+impl CensusState {
+    /// Evaluates the census against `view`, and says whether a pass is due.
+    pub(super) fn judge(&mut self, view: &ClusterView, now: Duration) -> (RedundancyReport, bool) {
+        self.observe(view);
+        let PassConditions { epoch, domains, outage } = &view.conditions;
+        let mut report = RedundancyReport {
+            domains: domains.clone(),
+            lost: view.lost.clone(),
+            forecast: view.forecast.clone(),
+            active_domains: view.active_domains,
+            under_replicated: view.tasks,
+            unrecoverable: view.unrecoverable,
+            unreadable_objects: self.found.max(view.unrecoverable),
+            is_uncounted: true,
+            ..RedundancyReport::default()
+        };
+        let Some(last) = &self.last else { return (report, true) };
+        let is_later = |at: fn(&RecentShards) -> Revision| {
+            view.recent.iter().any(|it| it.as_ref().is_none_or(|it| at(it) > last.revision))
+        };
+        let recent = || view.recent.iter().flatten();
+        let margin = view.margin.filter(|_| is_later(|recent| recent.damaged));
+        report.groups.clone_from(&last.groups);
+        report.groups.extend(recent().flat_map(|recent| recent.after(last.revision)));
+        report.groups.extend(margin.map(|margin| domains.anywhere(margin.into())));
+        report.under_replicated = last.lacking.max(margin.map_or(0, |_| view.tasks.max(1)));
+        report.unrecoverable = view.unrecoverable.min(report.under_replicated);
+        report.exposure = last.exposure;
+
+        let gone = &outage.away | &outage.refilling;
+        let is_short = |group: &ShardGroup| domains.spare(group, &gone).is_none();
+        let still_unreadable = match last.groups.iter().any(is_short) {
+            true => last.unreadable_objects,
+            false => 0,
+        };
+        report.unreadable_objects = match still_unreadable.max(self.found) {
+            0 => report.unrecoverable,
+            counted => counted,
+        };
+        self.is_suspected = report.groups.iter().any(is_short);
+        report.is_uncounted = last.conditions.epoch != *epoch
+            || recent().any(|recent| recent.since > last.revision)
+            || self.peers.values().flatten().any(|first| *first > last.number)
+            || (self.is_suspected && last.conditions.outage != *outage);
+
+        let is_changed = is_later(|recent| recent.changed) || !view.silent.is_empty();
+        let rest = self.rest(is_changed && (self.is_suspected || report.can_improve()));
+        let is_due = report.is_uncounted || now >= self.ended + rest;
+        (report, is_due)
+    }
+
+    fn observe(&mut self, view: &ClusterView) {
+        if self.conditions != view.conditions {
+            (self.conditions, self.found) = (view.conditions.clone(), 0);
+        }
+        for node in view.answering.union(&view.silent) {
+            self.peers.entry(*node).or_default();
+        }
+        for (node, first) in &mut self.peers {
+            *first = (!view.answering.contains(node)).then_some(first.unwrap_or(self.next));
+        }
+    }
+
+    /// The pause after a pass. While another pass would tell more, a large store spends 2 % of its time on passes.
+    fn rest(&self, would_tell_more: bool) -> Duration {
+        // One slow pass may have waited for an election; two show a large store.
+        let took = self.took[0].min(self.took[1]);
+        match would_tell_more {
+            true => Duration::from_secs(1) + took * (took.as_secs() * 5).clamp(4, 50) as u32,
+            false => Duration::from_secs(60) + took * 1000,
+        }
+    }
+
+    /// Starts a pass. The caller then reads the revision.
+    pub(super) fn begin(&mut self) -> PassResult {
+        let number = self.next;
+        (self.next, self.is_running) = (number + 1, true);
+        PassResult { number, conditions: self.conditions.clone(), ..PassResult::default() }
+    }
+
+    /// Notes the progress of a pass. Returns `false` if its result would be useless, so that it must begin again.
+    pub(super) fn advance(&mut self, pass: &PassResult) -> bool {
+        if pass.conditions == self.conditions {
+            self.found = pass.unreadable_objects;
+            return true;
+        }
+        pass.conditions.epoch == self.conditions.epoch && !self.is_suspected
+    }
+
+    pub(super) fn end(&mut self, pass: PassResult, began: Duration, now: Duration) {
+        (self.last, self.is_running, self.found) = (Some(pass), false, 0);
+        (self.ended, self.took) = (now, [self.took[1], now.saturating_sub(began)]);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::testing::{drives, layout};
+    use super::*;
+
+    const NOW: Duration = Duration::ZERO;
+
+    /// Three machines of one drive, and a census of 2+1 blobs at revision 10.
+    fn counted() -> (CensusState, ClusterView) {
+        let mut view = ClusterView { answering: [NodeId::new(2)].into(), ..ClusterView::default() };
+        view.conditions.domains = DriveDomains::of(&layout(3, 1));
+        let mut state = CensusState::default();
+        assert!(is_counting(&mut state, &view));
+        let pass = state.begin();
+        finish(&mut state, pass);
+        assert!(!is_counting(&mut state, &view));
+        (state, view)
+    }
+
+    fn finish(state: &mut CensusState, pass: PassResult) {
+        let groups = vec![pass.conditions.domains.group(2, drives(1..=3))];
+        state.end(PassResult { groups, revision: Revision(10), ..pass }, NOW, NOW);
+    }
+
+    fn is_counting(state: &mut CensusState, view: &ClusterView) -> bool {
+        let (report, is_due) = state.judge(view, NOW);
+        assert_eq!(report.is_uncounted, is_due);
+        is_due
+    }
+
+    #[test]
+    fn only_a_pass_that_began_after_a_machine_fell_silent_covers_its_writes() {
+        let (mut state, mut view) = counted();
+        let early = state.begin();
+        view.answering.clear();
+        assert!(is_counting(&mut state, &view));
+        finish(&mut state, early);
+        assert!(is_counting(&mut state, &view));
+        let late = state.begin();
+        finish(&mut state, late);
+        assert!(!is_counting(&mut state, &view));
+    }
+
+    #[test]
+    fn a_restarted_machine_or_a_new_layout_needs_a_pass() {
+        let (mut state, mut view) = counted();
+        for (since, expected) in [(11, true), (10, false)] {
+            let mut recent = RecentShards::default();
+            recent.since = Revision(since);
+            view.recent = vec![Some(recent)];
+            assert_eq!(is_counting(&mut state, &view), expected);
+        }
+        view.conditions.epoch += 1;
+        assert!(is_counting(&mut state, &view));
+    }
+
+    #[test]
+    fn objects_are_unreadable_from_the_first_finding_until_their_drives_return() {
+        let (mut state, mut view) = counted();
+        let outdated = state.begin();
+        view.conditions.outage.away = drives(1..=2);
+        assert!(is_counting(&mut state, &view) && !state.advance(&outdated));
+        assert_eq!(state.judge(&view, NOW).0.unreadable_objects, 0, "they may have moved");
+        let pass = PassResult { unreadable_objects: 7, ..state.begin() };
+        assert!(state.advance(&pass));
+        assert_eq!(state.judge(&view, NOW).0.unreadable_objects, 7);
+        finish(&mut state, pass);
+        assert_eq!(state.judge(&view, NOW).0.unreadable_objects, 7);
+        view.conditions.outage.away = drives(1..=1);
+        assert_eq!(state.judge(&view, NOW).0.unreadable_objects, 0);
+    }
+
+    #[test]
+    fn repair_tasks_count_until_a_pass_has_seen_that_their_blobs_are_deleted() {
+        let (mut state, mut view) = counted();
+        (view.tasks, view.margin) = (5, Some(0));
+        for (filed, expected) in [(11, (5, 0)), (10, (0, 1))] {
+            let mut recent = RecentShards::default();
+            recent.damaged = Revision(filed);
+            view.recent = vec![Some(recent)];
+            let (report, _) = state.judge(&view, NOW);
+            assert_eq!((report.under_replicated, report.tolerance().drives), expected);
+        }
+    }
+}

@@ -1,0 +1,150 @@
+//! The worker `shard-census`: reads all blob records whenever `census` finds a pass due.
+
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use kv::Key;
+use objects::{Engine, Failure, ObjectCount};
+use placement::ShardCensus;
+use runtime::{Gauge, Progress, Worker};
+use types::ErrorKind;
+
+use super::census::{PassConditions, PassResult};
+use super::gather::ServerHealth;
+use super::redundancy::RedundancyReport;
+
+pub(super) const NAME: &str = "shard-census";
+/// How often the worker looks at the cluster by itself. Every report looks too, and wakes it.
+const LOOK_EVERY: Duration = Duration::from_secs(15);
+/// The pause while the metadata is unavailable.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
+/// The pages, and the time, that a start spends on its first count.
+const AT_START: (usize, Duration) = (20, Duration::from_secs(5));
+
+/// Counts where the shards lie.
+pub struct CensusWorker {
+    /// Weak, because the health owns the workers.
+    health: Weak<ServerHealth>,
+    pass: Option<Pass>,
+    is_asked: bool,
+    blobs: u64,
+}
+
+#[derive(Default)]
+struct Pass {
+    result: PassResult,
+    began: Duration,
+    from: Option<Key>,
+    census: ShardCensus,
+    unreadable: ObjectCount,
+}
+
+impl CensusWorker {
+    /// The worker that `health` needs.
+    pub fn new(health: &Arc<ServerHealth>) -> Self {
+        Self { health: Arc::downgrade(health), pass: None, is_asked: false, blobs: 0 }
+    }
+
+    /// Counts a small store at once. Returns `None` for a larger one, with which the worker continues.
+    pub async fn count_at_start(&mut self) -> Option<RedundancyReport> {
+        let (health, (pages, limit)) = (self.health.upgrade()?, AT_START);
+        let count = async {
+            for _ in 0..pages {
+                if !matches!(self.step().await, Ok(Progress::More)) {
+                    break;
+                }
+            }
+        };
+        runtime::timeout(&*health.clock, limit, count).await?;
+        Some(health.look_at_census().await.0).filter(|report| !report.is_uncounted)
+    }
+
+    /// Reads one page, and returns whether more follow. After an error it reads the same page again.
+    async fn advance(&mut self, health: &ServerHealth) -> Result<bool, Failure> {
+        let Some(pass) = &mut self.pass else {
+            let mut result = health.census().begin();
+            result.revision = health.kv.revision().await?;
+            self.pass = Some(Pass { result, began: health.clock.monotonic(), ..Pass::default() });
+            self.is_asked = false;
+            return Ok(true);
+        };
+        self.blobs += pass.read_page(&health.engine).await?;
+        if !health.census().advance(&pass.result) {
+            self.pass = None;
+        }
+        let Some(pass) = self.pass.take_if(|pass| pass.from.is_none()) else { return Ok(true) };
+        let result = PassResult { groups: pass.census.into_groups(), ..pass.result };
+        health.census().end(result, pass.began, health.clock.monotonic());
+        health.counted.notify_waiters();
+        Ok(self.is_asked)
+    }
+}
+
+impl Pass {
+    /// Returns the number of blobs. A call that fails or is cancelled changes nothing.
+    async fn read_page(&mut self, engine: &Engine) -> Result<u64, Failure> {
+        let PassConditions { domains, outage, .. } = &self.result.conditions;
+        let (blobs, next) = engine.live_blobs(self.from.as_ref()).await?;
+        let mut unreadable = Vec::new();
+        for blob in &blobs {
+            if !engine.is_readable(blob, domains, outage).await {
+                unreadable.push(blob);
+            }
+        }
+        unreadable.into_iter().for_each(|blob| self.unreadable.add(blob));
+        for blob in &blobs {
+            let group = blob.group(domains);
+            let is_whole = group.spread.shards == blob.location.geometry.total();
+            self.result.lacking += u64::from(blob.has_task || !is_whole);
+            let survives = group.spread.survives_machine_and_zone();
+            for (exposure, survives) in self.result.exposure.iter_mut().zip(survives) {
+                let count = match blob.location.asked.geometry {
+                    Some(_) => &mut exposure.chosen,
+                    None => &mut exposure.by_default,
+                };
+                *count += u64::from(is_whole && !survives);
+            }
+            self.census.add(group);
+        }
+        (self.from, self.result.unreadable_objects) = (next, self.unreadable.total());
+        Ok(blobs.len() as u64)
+    }
+}
+
+#[async_trait::async_trait]
+impl Worker for CensusWorker {
+    fn name(&self) -> &'static str {
+        NAME
+    }
+
+    fn about(&self) -> &'static str {
+        "Counts where the shards lie, so that health knows which drives, machines and zones may be lost."
+    }
+
+    fn is_local(&self) -> bool {
+        true
+    }
+
+    async fn step(&mut self) -> Result<Progress, String> {
+        let Some(health) = self.health.upgrade() else { return Ok(Progress::Idle(LOOK_EVERY)) };
+        let is_running = health.census().is_running;
+        if !is_running && !health.look_at_census().await.1 && !self.is_asked {
+            return Ok(Progress::Idle(LOOK_EVERY));
+        }
+        match self.advance(&health).await {
+            Ok(true) => Ok(Progress::More),
+            Ok(false) => Ok(Progress::Idle(LOOK_EVERY)),
+            // Health reports that by itself.
+            Err(error) if error.kind() == ErrorKind::Unavailable => Ok(Progress::Idle(RETRY_AFTER)),
+            Err(error) => Err(error.to_string()),
+        }
+    }
+
+    fn round_asked(&mut self) {
+        self.is_asked = true;
+    }
+
+    fn gauge(&self) -> Gauge {
+        Gauge { done: self.blobs, round: None, unit: "blobs" }
+    }
+}
