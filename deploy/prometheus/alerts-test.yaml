@@ -22,6 +22,24 @@ tests:
       - {expr: &firing 'count by (alertname) (ALERTS{alertstate="firing"})', eval_time: 13m, exp_samples: []}
       - {expr: *firing, eval_time: 65m, exp_samples: []}
 
+  - name: unreadable objects, and no machine or zone to spare, of which two are too few to expect one
+    interval: 1m
+    input_series:
+      - {series: 'up{job="undercroft",instance="a"}', values: 1x140}
+      - {series: 'undercroft_objects_unreadable{job="undercroft",instance="a"}', values: 0x70 7x70}
+      - {series: 'undercroft_machines{job="undercroft",instance="a"}', values: 2x70 3x70}
+      - {series: 'undercroft_machines_may_be_lost{job="undercroft",instance="a"}', values: 0x140}
+      - {series: 'undercroft_zones{job="undercroft",instance="a"}', values: 2x70 3x70}
+      - {series: 'undercroft_zones_may_be_lost{job="undercroft",instance="a"}', values: 0x140}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 65m, exp_samples: []}
+      - expr: *firing
+        eval_time: 135m
+        exp_samples:
+          - {labels: '{alertname="UndercroftObjectsUnreadable"}', value: 1}
+          - {labels: '{alertname="UndercroftNoMachineToSpare"}', value: 1}
+          - {labels: '{alertname="UndercroftNoZoneToSpare"}', value: 1}
+
   - name: a lost node, which two others report
     interval: 1m
     input_series:

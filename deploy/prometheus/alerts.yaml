@@ -50,6 +50,13 @@ groups:
         annotations:
           summary: "The metadata replica on drive {{ $labels.drive }} does not answer."
           description: Stop no other node until undercroft meta status shows every replica.
+      - alert: UndercroftObjectsUnreadable
+        expr: max by (namespace, job) (undercroft_objects_unreadable) > 0
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $value }} objects of {{ $labels.job }} cannot be read."
+          description: Run undercroft status, and bring back the drives that are away or were removed.
       - alert: UndercroftObjectsUnrecoverable
         expr: max by (namespace, job) (undercroft_objects_unrecoverable) > 0
         for: 1m
@@ -66,6 +73,20 @@ groups:
         annotations:
           summary: "The loss of one more drive of {{ $labels.job }} would lose data."
           description: Bring back or replace the missing drives, and stop no other node.
+      - alert: UndercroftNoMachineToSpare
+        expr: max by (namespace, job) (undercroft_machines_may_be_lost and undercroft_machines > 2) == 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} would not survive the loss of one more machine."
+          description: Run undercroft status for the reason, and undercroft node ok-to-stop before you stop a node.
+      - alert: UndercroftNoZoneToSpare
+        expr: max by (namespace, job) (undercroft_zones_may_be_lost and undercroft_zones > 2) == 0
+        for: 1h
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} would not survive the loss of one more zone."
+          description: Run undercroft status for the reason, and undercroft node ok-to-stop before you stop a node.
       - alert: UndercroftRepairStalled
         expr: >-
           max by (namespace, job) (undercroft_objects_under_replicated) > 0
