@@ -1,4 +1,4 @@
-//! Tells health why repair or rebalancing waits, and which chosen geometries do not survive a machine or zone.
+//! Tells health why repair or rebalancing waits.
 //!
 //! The node with the upkeep lease counts the blobs that wait. Each node names the obstacles from its own view of the
 //! drives.
@@ -11,7 +11,6 @@ use net::{DriveState, DriveStatus};
 use objects::{Engine, RepairWaits};
 use placement::{Drive, DriveRole};
 
-use crate::classes::geometry_warning;
 use crate::health::{Findings, HealthCheck};
 
 /// Shorter than a report waits, so that a silent peer does not make the findings late.
@@ -53,8 +52,7 @@ impl RepairCheck {
 impl HealthCheck for RepairCheck {
     async fn findings(&self) -> Option<Findings> {
         let engine = &self.engine;
-        let (waits, classes) = tokio::join!(self.waits_on_peer(), engine.storage_classes());
-        let waits = waits.unwrap_or_else(|| engine.repair_waits());
+        let waits = self.waits_on_peer().await.unwrap_or_else(|| engine.repair_waits());
         let RepairWaits { repairs, postponed, moves, exposed, .. } = waits;
         let mut found = Findings::default();
         if repairs + moves > 0 {
@@ -76,7 +74,6 @@ impl HealthCheck for RepairCheck {
             ));
         }
         found.notes.extend(self.backup_note(waits).await);
-        found.notes.extend(classes.iter().flatten().filter_map(|it| geometry_warning(engine, it)));
         found.gauges.push(("undercroft_repair_waiting_blobs", repairs + postponed + moves));
         Some(found)
     }

@@ -7,7 +7,7 @@ use api_admin::AdminFace;
 use api_s3::{S3Config, S3Limits, WebsiteConfig};
 use bucket_logs::{BucketLogs, BucketLogsConfig};
 use control::Control;
-use control::health::{CensusWorker, HealthSource, readiness};
+use control::health::{CensusWorker, readiness};
 use control::socket::ControlSocket;
 use host::cluster::Cluster;
 use host::metadata::Whereabouts;
@@ -86,8 +86,7 @@ pub(super) async fn serve_engine(
     let mut following = JoinSet::new();
     following.spawn(async move { access_keys.follow().await });
     let (stop, stopped) = watch::channel(false);
-    let health = source.clone();
-    let s3_config = s3_config(config, start, &identities, keys.credentials, engine.clone(), health);
+    let s3_config = s3_config(config, start, &identities, keys.credentials, &control);
     let of_tables = tables
         .map(|tables| Faces::new(config, tables, &s3_config, control.tenants(), token.clone()));
     let face = AdminFace {
@@ -148,9 +147,9 @@ fn s3_config(
     start: &Start<'_>,
     identities: &Identities,
     credentials: Credentials,
-    engine: Engine,
-    health: Arc<dyn HealthSource>,
+    control: &Control,
 ) -> S3Config {
+    let (engine, health) = (control.engine.clone(), control.health.clone());
     let Start { runtime, .. } = *start;
     let bucket_logs = BucketLogs::new(BucketLogsConfig {
         engine: engine.clone(),
