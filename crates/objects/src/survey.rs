@@ -146,6 +146,10 @@ impl Engine {
                 found.insert(place.index);
             }
         }
+        if found.len() < geometry.data() && self.is_adopting() {
+            let moved = self.find_copies(&blob.location).await.into_iter();
+            found.extend(moved.filter(|it| !outage.away.contains(&it.drive)).map(|it| it.index));
+        }
         found.len() >= geometry.data()
     }
 }

@@ -39,6 +39,8 @@ pub(super) struct ClusterView {
 #[derive(Clone, Default, PartialEq, Eq)]
 pub(super) struct PassConditions {
     pub(super) epoch: u64,
+    /// Set after a restore, while the records may name places that their shards have left.
+    pub(super) is_adopting: bool,
     pub(super) domains: DriveDomains,
     pub(super) outage: DriveOutage,
 }
@@ -80,7 +82,7 @@ impl CensusState {
     /// Evaluates the census against `view`, and says whether a pass is due.
     pub(super) fn judge(&mut self, view: &ClusterView, now: Duration) -> (RedundancyReport, bool) {
         self.observe(view);
-        let PassConditions { epoch, domains, outage } = &view.conditions;
+        let PassConditions { epoch, is_adopting, domains, outage } = &view.conditions;
         let mut report = RedundancyReport {
             domains: domains.clone(),
             lost: view.lost.clone(),
@@ -117,6 +119,7 @@ impl CensusState {
         };
         self.is_suspected = report.groups.iter().any(is_short);
         report.is_uncounted = last.conditions.epoch != *epoch
+            || last.conditions.is_adopting != *is_adopting
             || recent().any(|recent| recent.since > last.revision)
             || self.peers.values().flatten().any(|first| *first > last.number)
             || (self.is_suspected && last.conditions.outage != *outage);
@@ -124,6 +127,7 @@ impl CensusState {
         let is_changed = is_later(|recent| recent.changed) || !view.silent.is_empty();
         let rest = self.rest(is_changed && (self.is_suspected || report.can_improve()));
         let is_due = report.is_uncounted || now >= self.ended + rest;
+        report.is_uncounted |= *is_adopting;
         (report, is_due)
     }
 
@@ -224,6 +228,19 @@ mod tests {
             assert_eq!(is_counting(&mut state, &view), expected);
         }
         view.conditions.epoch += 1;
+        assert!(is_counting(&mut state, &view));
+    }
+
+    #[test]
+    fn nothing_may_be_lost_until_a_pass_follows_the_search_after_a_restore() {
+        let (mut state, mut view) = counted();
+        view.conditions.is_adopting = true;
+        assert!(is_counting(&mut state, &view));
+        let during = state.begin();
+        finish(&mut state, during);
+        let (report, is_due) = state.judge(&view, NOW);
+        assert!(report.is_uncounted && !is_due);
+        view.conditions.is_adopting = false;
         assert!(is_counting(&mut state, &view));
     }
 

@@ -184,6 +184,7 @@ impl ServerHealth {
             active_domains: if is_cluster { [machines.len(), zones.len()] } else { [1, 1] },
             conditions: PassConditions {
                 epoch: layout.epoch,
+                is_adopting: self.engine.is_adopting(),
                 domains: DriveDomains::of(&layout),
                 outage: DriveOutage { away, refilling },
             },

@@ -10,7 +10,7 @@ use types::DriveId;
 const DOMAINS_MIN: usize = 3;
 
 pub(super) const COUNTING: &str =
-    "redundancy is being counted after a start or a change of drives or machines";
+    "redundancy is being counted after a start, a restore, or a change of drives or machines";
 
 /// The facts about the data.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

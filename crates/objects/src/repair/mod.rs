@@ -187,6 +187,7 @@ impl Repairer {
         } else if let Some(job) = self.reencodes.pop_front() {
             if self.engine.reencode(job.home, job.id()).await? {
                 self.reencoded = true;
+                self.bytes += job.blob.location.len;
                 self.forget(job.id());
             } else {
                 self.queue.rest(job.id(), self.monotonic());

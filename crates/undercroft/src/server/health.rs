@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use control::Control;
 use control::backups::{BackupCheck, BackupWorker};
-use control::keyring_copy::KeyringCheck;
 use control::health::{HealthSource, Report, ServerHealth};
+use control::keyring_copy::KeyringCheck;
 use control::metadata::ShardSearch;
 use control::repair_waits::RepairCheck;
 use host::keyring::Secrets;

@@ -23,8 +23,8 @@ use tenancy::Credentials;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use super::health::{health_check, health_source, watch_copies, with_shard_search};
 use super::greeting::{announce, banner, data_facts, made, say};
+use super::health::{health_check, health_source, watch_copies, with_shard_search};
 use super::peers::{Offers, take_part};
 use super::records::prepare_records;
 use super::shutdown::until_asked;
