@@ -162,7 +162,8 @@ impl Operation for ListNodes {
     type Error = NodesError;
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
-        let nodes = nodes::list(&control.membership()?.records).await?;
+        let Some(member) = &control.membership else { return Ok(of_lone_server(control)) };
+        let nodes = nodes::list(&member.records).await?;
         Ok(listed(nodes, &control.node_statuses().await))
     }
 }
@@ -274,6 +275,21 @@ pub(crate) fn listed(nodes: Vec<Node>, statuses: &BTreeMap<NodeId, NodeStatus>) 
     nodes
         .map(|node| ListedNode { is_up: statuses.contains_key(&node.id), node: node.into() })
         .collect()
+}
+
+/// A server without peers has no records of nodes, but its drives name them.
+fn of_lone_server(control: &Control) -> Vec<ListedNode> {
+    let ids: BTreeSet<_> = control.engine.layout().drives.iter().map(|drive| drive.node).collect();
+    let node = |id| NodeInfo {
+        id,
+        name: "localhost".to_owned(),
+        zone: String::new(),
+        roles: Role::ALL.into(),
+        state: NodeState::Active,
+        urls: Vec::new(),
+        since_ms: UnixMillis(0),
+    };
+    ids.into_iter().map(|id| ListedNode { node: node(id), is_up: true }).collect()
 }
 
 pub(crate) fn drives_of(control: &Control, node: NodeId) -> Vec<DriveId> {

@@ -93,7 +93,7 @@ impl NodeState {
 #[derive(Debug, thiserror::Error)]
 pub enum NodeError {
     /// Another one has, or had, this id.
-    #[error("node id {id} is taken by `{name}`, which is {}: choose another id", state.name())]
+    #[error("node id {id} is taken by `{name}`, which is {}. An id is never used twice: give this machine a new one in cluster.toml", state.name())]
     Taken {
         /// The id.
         id: NodeId,

@@ -84,7 +84,7 @@ async fn an_id_is_never_used_again() {
     assert_eq!([first.is_ok(), second.is_ok()].iter().filter(|won| **won).count(), 1);
     remove(&bed.records, id, false).await.expect("goes");
     let refused = register(&bed.records, id, facts).await.expect_err("is refused");
-    let said = "node id 0000000000000005 is taken by `host-5`, which is removed: choose another id";
+    let said = "node id 0000000000000005 is taken by `host-5`, which is removed. An id is never used twice: give this machine a new one in cluster.toml";
     assert_eq!(refused.to_string(), said);
 }
 
