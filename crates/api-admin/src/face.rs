@@ -166,7 +166,7 @@ impl AdminFace {
         if is_valid {
             return Ok(());
         }
-        let message = "show the operators' token: Authorization: Bearer TOKEN (admin.token in the metadata directory)";
+        let message = "show the operators' token: Authorization: Bearer TOKEN (`undercroft secret admin-token` prints it)";
         Err(Problem::new(StatusCode::UNAUTHORIZED, "unauthorized", message))
     }
 

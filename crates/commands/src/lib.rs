@@ -10,5 +10,6 @@ pub mod output;
 pub mod places;
 pub mod process;
 pub mod running;
+pub mod secret;
 mod store;
 pub mod values;

@@ -1,12 +1,13 @@
 //! The directories and files of a store, from the flags that name some of them.
 
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use anyhow::Context as _;
-use host::metadata::{MARKER, SINGLE};
-use host::node::FACTS;
-use host::places::{META_INSIDE, Mode};
-use host::secrets::KEYS;
+use host::cluster::{drive_dirs, metadata_directory};
+use host::home::{HomePaths, KEYRING, KEYS};
+use host::places::Mode;
+use runtime::disk::{Disk, RealDisk};
 
 /// The default directory of `dev`.
 pub const DEV_DIR: &str = "./undercroft-data";
@@ -27,10 +28,8 @@ pub fn serve_places(
         );
     }
     let data = data.iter().map(|path| absolute(path)).collect::<anyhow::Result<Vec<_>>>()?;
-    let meta = match meta {
-        Some(meta) => absolute(meta)?,
-        None => default_meta(&data),
-    };
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+    let meta = metadata_directory(&disk, &data, meta.map(absolute).transpose()?);
     Ok((data, meta))
 }
 
@@ -48,9 +47,6 @@ pub fn absolute(path: &Path) -> anyhow::Result<PathBuf> {
         .with_context(|| format!("{} is no usable path", path.display()))
 }
 
-/// Name of the file of the keyring.
-const KEYRING: &str = "keyring.json";
-
 /// Where the keyring of a store is, if nothing else is said.
 pub fn keyring_at(mode: &Mode, meta: &Path) -> PathBuf {
     match mode {
@@ -59,15 +55,17 @@ pub fn keyring_at(mode: &Mode, meta: &Path) -> PathBuf {
     }
 }
 
-/// What makes a directory inside a drive the metadata directory: every drive may have one with a replica.
-const META_SIGNS: [&str; 4] = [MARKER, SINGLE, KEYS, FACTS];
-
-/// The order of `--data` may change from start to start: an existing one wins over the first.
-fn default_meta(data: &[PathBuf]) -> PathBuf {
-    let mut inside = data.iter().map(|dir| dir.join(META_INSIDE));
-    let first = inside.clone().next().unwrap_or_else(|| PathBuf::from(META_INSIDE));
-    let is_home = |meta: &PathBuf| META_SIGNS.iter().any(|sign| meta.join(sign).exists());
-    inside.find(is_home).unwrap_or(first)
+/// The default places of a machine's own files.
+///
+/// # Errors
+/// When the directory of `dev` cannot be listed.
+pub fn home_paths(mode: &Mode, meta: &Path) -> anyhow::Result<HomePaths> {
+    let drives = drive_dirs(&RealDisk, mode, None)?.into_iter().map(|(path, _)| path).collect();
+    let keys = match mode {
+        Mode::Dev { dir, .. } => Some(dir.join(KEYS)),
+        Mode::Serve { .. } => None,
+    };
+    Ok(HomePaths { home: meta.to_owned(), drives, keys, ..HomePaths::default() })
 }
 
 #[cfg(test)]
@@ -78,10 +76,11 @@ mod tests {
 
     #[test]
     fn metadata_is_found_again_when_the_order_changes() {
+        let default_meta = |data: &[PathBuf]| serve_places(data, None).expect("absolute").1;
         let root = tempfile::tempdir().expect("a directory");
         let (a, b) = (root.path().join("a"), root.path().join("b"));
         assert_eq!(default_meta(&[a.clone(), b.clone()]), a.join("meta"));
-        for sign in META_SIGNS {
+        for sign in ["engine.json", "kv", KEYS, "node.json"] {
             std::fs::create_dir_all(b.join("meta/replica")).expect("made");
             assert_eq!(default_meta(&[b.clone(), a.clone()]), b.join("meta"));
             std::fs::create_dir_all(a.join("meta").join(sign)).expect("made");

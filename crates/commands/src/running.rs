@@ -2,31 +2,70 @@
 
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::mpsc;
+use std::time::Duration;
 
 use anyhow::bail;
 use control::client::is_listening;
 use control::registry::{RunningServer, ServerRegistry};
+use host::cluster::on_thread;
+use host::places::META_INSIDE;
 use rustix::process::geteuid;
 use settings::refusal;
 
-use crate::places::DEV_DIR;
+use crate::places::{DEV_DIR, absolute};
 
-/// The servers that this user has registered.
+/// A directory that takes longer counts as hanging, and the next one is tried.
+const PROBE_PATIENCE: Duration = Duration::from_secs(3);
+
+/// The servers that this user has registered in `XDG_RUNTIME_DIR`.
 pub fn servers() -> Vec<RunningServer> {
-    registry().map(|registry| registry.list()).unwrap_or_default()
+    runtime_registry().map(|registry| registry.list()).unwrap_or_default()
 }
 
 /// The metadata directories of the registered servers, and of a `dev` that runs in the working directory.
 pub fn metadata_dirs() -> Vec<PathBuf> {
-    let dirs = servers().into_iter().map(|server| server.meta);
     // Another user's directory, as in /tmp, could lead a command to that user's socket.
     let is_own = |dir: &PathBuf| dir.metadata().is_ok_and(|dir| dir.uid() == geteuid().as_raw());
-    let dev = Some(Path::new(DEV_DIR).join("meta")).filter(is_own);
-    let dirs = dirs.chain(dev).filter(|dir| is_listening(dir));
-    let mut dirs: Vec<_> = dirs.filter_map(|dir| dir.canonicalize().ok()).collect();
+    let dev = Some(Path::new(DEV_DIR).join("meta")).filter(|dir| is_own(dir) && is_listening(dir));
+    // Without a runtime directory, that `dev` wins over other servers.
+    let servers = if dev.is_some() { servers() } else { registry().list() };
+    let mut dirs: Vec<_> = servers.into_iter().map(|server| server.meta).collect();
+    let dev = dev.and_then(|dev| dev.canonicalize().ok());
+    if dev.is_some() && !dirs.iter().any(|dir| dir.canonicalize().ok() == dev) {
+        dirs.extend(dev);
+    }
     dirs.sort();
     dirs.dedup();
     dirs
+}
+
+/// A directory with a control socket of the server that uses `meta` or one of `drives`, even if their disks are dead.
+pub fn socket_dir(meta: Option<&Path>, drives: &[PathBuf]) -> Option<PathBuf> {
+    let inside = drives.iter().map(|drive| drive.join(META_INSIDE));
+    let named = meta.map(Path::to_owned).into_iter().chain(inside);
+    let named: Vec<_> = named.filter_map(|dir| absolute(&dir).ok()).collect();
+    let registered = server_of(&named).into_iter().flat_map(|it| [it.meta, it.socket_dir]);
+    registered.chain(named).find(|dir| {
+        let (dir, (sender, answer)) = (dir.clone(), mpsc::channel());
+        drop(on_thread("probe", move || sender.send(is_listening(&dir))));
+        answer.recv_timeout(PROBE_PATIENCE).unwrap_or(false)
+    })
+}
+
+/// The registered server that has, or had, a socket in one of `dirs`. Touches no drive.
+pub(crate) fn server_of(dirs: &[PathBuf]) -> Option<RunningServer> {
+    let all = [servers(), temporary_registry().list()].concat();
+    let uses = |server: &RunningServer, dir: &PathBuf| {
+        [&server.meta, &server.socket_dir].contains(&dir)
+            || server.drives.iter().any(|drive| drive.join(META_INSIDE) == *dir)
+    };
+    dirs.iter().find_map(|dir| {
+        // A drive may have moved from one server to another. Its own socket decides then.
+        let mut users = all.iter().filter(|server| uses(server, dir));
+        let first = users.next()?;
+        users.all(|other| other == first).then(|| first.clone())
+    })
 }
 
 /// The single candidate, if there is any.
@@ -49,8 +88,16 @@ pub fn admin_variable() -> Option<String> {
     std::env::var_os("UNDERCROFT_ADMIN_LISTEN")?.into_string().ok()
 }
 
-/// The registry in the user's runtime directory, if there is such a directory.
-pub fn registry() -> Option<ServerRegistry> {
+/// The registry in the user's runtime directory, else in the directory for temporary files.
+pub fn registry() -> ServerRegistry {
+    runtime_registry().unwrap_or_else(temporary_registry)
+}
+
+fn temporary_registry() -> ServerRegistry {
+    ServerRegistry::new(&std::env::temp_dir())
+}
+
+fn runtime_registry() -> Option<ServerRegistry> {
     let dir = PathBuf::from(std::env::var_os("XDG_RUNTIME_DIR")?);
     dir.is_absolute().then(|| ServerRegistry::new(&dir))
 }

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use anyhow::bail;
 use clap::Args;
 use control::StorePlace;
-use control::client::is_listening;
 use host::metadata::{MetadataUrl, Wishes};
 use host::places::Mode;
 use runtime::Runtime;
@@ -16,7 +15,7 @@ use tenancy::Secret;
 use types::NodeId;
 
 use crate::machine::{Machine, machines_of};
-use crate::places::serve_places;
+use crate::places::{absolute, serve_places};
 use crate::running;
 
 const HOW_TO_NAME: &str =
@@ -75,7 +74,9 @@ impl StoreArgs {
     pub(crate) fn resolve_running(mut self, scope: RequestScope) -> anyhow::Result<StorePlace> {
         if let Some(config) = self.config.as_ref().filter(|_| self.node.is_none()) {
             let mut machines = machines_of(config, None, self.meta.as_deref())?;
-            machines.retain(|machine| is_listening(&machine.meta));
+            machines.retain(|machine| {
+                running::socket_dir(Some(&machine.meta), &machine.data).is_some()
+            });
             if scope == RequestScope::Cluster {
                 machines.truncate(1);
             }
@@ -96,7 +97,8 @@ impl StoreArgs {
             || [&self.meta, &self.dir, &self.config].iter().any(|path| path.is_some())
     }
 
-    /// The store that the settings name, with absolute paths.
+    /// The store that the settings name, with absolute paths. If it runs and its metadata directory is away, another
+    /// directory with a control socket stands in.
     ///
     /// # Errors
     /// When they name none, or a path or the URL is not usable.
@@ -116,11 +118,17 @@ impl StoreArgs {
         let (mode, meta) = match self.dir {
             Some(dir) => {
                 let meta = dir.join("meta");
+                let meta = running::socket_dir(Some(&meta), &[]).unwrap_or(meta);
                 // No node more than there is.
                 (Mode::Dev { dir, nodes: Some(0) }, meta)
             }
             None => {
-                let (data, meta) = serve_places(&self.data, self.meta.as_deref())?;
+                let data = self.data.iter().map(|path| absolute(path));
+                let data = data.collect::<anyhow::Result<Vec<_>>>()?;
+                let meta = match running::socket_dir(self.meta.as_deref(), &data) {
+                    Some(meta) => meta,
+                    None => serve_places(&data, self.meta.as_deref())?.1,
+                };
                 (Mode::Serve { data, accept_empty: Vec::new() }, meta)
             }
         };

@@ -264,7 +264,8 @@ class Clusters(ProcessCase):
 
         # The first node keeps a drive and loses its identity.
         first.kill()
-        (first.root / "data/meta/node.json").unlink()
+        for name in ("node.json", "machine.copy.json"):
+            (first.root / "data/meta" / name).unlink()
         self.assertIn("replace the machine with all its volumes", run(*first.command(), env=first.env).stderr)
 
         # The first node loses its volume while all are stopped.

@@ -24,6 +24,7 @@ mod keys;
 mod lifecycle;
 mod logs;
 mod loss_and_rot;
+mod machine_files;
 mod machines;
 mod many_machines;
 mod memory;

@@ -321,7 +321,7 @@ fn losing_the_metadata_directory_changes_nobodys_keys() {
     // Without any copy they are not made anew.
     lose();
     for name in &DRIVES[2..] {
-        let copy = scratch.path().join(name).join("meta/credentials.copy.json");
+        let copy = scratch.path().join(name).join("meta/machine.copy.json");
         std::fs::remove_file(copy).expect("a copy");
     }
     let Err(refused) = launch.start() else { panic!("it made new keys") };

@@ -293,6 +293,8 @@ impl Operation for RemoveDrive {
         let id = find(control, self.id)?.id;
         layout::check_removal(control, &[id], self.forced).await?;
         layout::publish(control, |stored| stored.without_drive(id)).await?;
+        // The operator may pull the disk at once. The worker repeats and reports a failure.
+        let _ = control.drives.files().refresh().await;
         Ok(ChangedDrive { id, wanted: None, note: None })
     }
 }

@@ -11,13 +11,14 @@
 use std::fs::{DirBuilder, File, TryLockError};
 use std::io::{self, Read as _, Write as _};
 use std::net::SocketAddr;
-use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _};
+use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-const ENTRY_MAX_BYTES: u64 = 16 << 10;
+const ENTRY_MAX_BYTES: u64 = 1 << 20;
 const EXTENSION: &str = "json";
+const SOCKET_EXTENSION: &str = "d";
 
 /// The entry of a running server.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -30,6 +31,12 @@ pub struct RunningServer {
     pub is_tls: bool,
     /// `UNDERCROFT_ADMIN_LISTEN` in its environment, which a flag may have overridden.
     pub admin_variable: Option<String>,
+    /// The drives that it started with; absolute.
+    #[serde(default)]
+    pub drives: Vec<PathBuf>,
+    /// A directory in the registry with another control socket, which depends on no drive.
+    #[serde(skip)]
+    pub socket_dir: PathBuf,
 }
 
 /// The directory of the entries.
@@ -63,11 +70,15 @@ impl ServerRegistry {
         // Listing removes stale entries.
         self.list();
         let new = self.dir.join(std::process::id().to_string());
-        let (mut file, path) = (File::create(&new)?, new.with_extension(EXTENSION));
+        let mut private = File::options();
+        private.write(true).create(true).truncate(true).mode(0o600);
+        let (mut file, path) = (private.open(&new)?, new.with_extension(EXTENSION));
         file.try_lock()?;
         file.write_all(&serde_json::to_vec(server)?)?;
         std::fs::rename(&new, &path)?;
-        Ok(RegistryEntry { path, _locked: file })
+        let entry = RegistryEntry { path, _locked: file };
+        DirBuilder::new().mode(0o700).recursive(true).create(entry.socket_dir())?;
+        Ok(entry)
     }
 
     /// The servers that run now, sorted by directory; none if the registry cannot be read or trusted.
@@ -90,19 +101,35 @@ impl ServerRegistry {
     }
 }
 
+impl RegistryEntry {
+    /// See [`RunningServer::socket_dir`].
+    pub fn socket_dir(&self) -> PathBuf {
+        self.path.with_extension(SOCKET_EXTENSION)
+    }
+}
+
 impl Drop for RegistryEntry {
     fn drop(&mut self) {
         // On failure the next listing removes the file.
-        let _ = runtime::off_the_runtime(|| std::fs::remove_file(&self.path));
+        let _ = runtime::off_the_runtime(|| remove(&self.path));
     }
+}
+
+fn remove(entry: &Path) -> io::Result<()> {
+    let socket = std::fs::remove_dir_all(entry.with_extension(SOCKET_EXTENSION));
+    std::fs::remove_file(entry).and(socket)
 }
 
 fn read_if_alive(path: &Path) -> Option<RunningServer> {
     let file = File::open(path).ok()?;
     match file.try_lock_shared() {
-        Err(TryLockError::WouldBlock) => serde_json::from_reader(file.take(ENTRY_MAX_BYTES)).ok(),
+        Err(TryLockError::WouldBlock) => {
+            let server =
+                serde_json::from_reader(io::BufReader::new(file.take(ENTRY_MAX_BYTES))).ok()?;
+            Some(RunningServer { socket_dir: path.with_extension(SOCKET_EXTENSION), ..server })
+        }
         Err(TryLockError::Error(_)) => None,
-        Ok(()) => std::fs::remove_file(path).ok().and(None),
+        Ok(()) => remove(path).ok().and(None),
     }
 }
 
@@ -117,8 +144,14 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let registry = ServerRegistry::new(dir.path());
         let admin = ([127, 0, 0, 1], 1).into();
-        let server =
-            RunningServer { meta: "/m".into(), admin, is_tls: false, admin_variable: None };
+        let server = RunningServer {
+            meta: "/m".into(),
+            admin,
+            is_tls: false,
+            admin_variable: None,
+            drives: vec!["/a".into()],
+            socket_dir: registry.dir.join(format!("{}.d", std::process::id())),
+        };
         let entry = registry.register(&server).expect("registered");
         let stale = registry.dir.join("0.json");
         std::fs::copy(&entry.path, &stale).expect("copied");

@@ -1,6 +1,7 @@
 //! The server's end of the control socket. Only the owner of the metadata directory can connect, so requests carry no token.
 
 use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,8 +12,7 @@ use serde_json::Value;
 use tenancy::RequestContext;
 use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
 use tokio::net::{UnixListener, UnixStream};
-use tokio::sync::mpsc;
-use tokio::task::JoinSet;
+use tokio::sync::{Semaphore, mpsc, watch};
 
 use crate::catalog::OPERATIONS;
 use crate::handles::Control;
@@ -20,70 +20,111 @@ use crate::operation::{Progress, Request};
 use crate::protocol::{Line, SOCKET, decode, short_path};
 
 const REQUEST_MAX_BYTES: u64 = 16 << 20;
-/// Requests that run at once; the server closes further connections.
-const REQUESTS_MAX: usize = 8;
+/// Connections at once; the server closes further ones. A command makes two: it probes the socket first.
+const REQUESTS_MAX: usize = 16;
 /// The pause after a failed `accept`.
 const ACCEPT_PAUSE: Duration = Duration::from_secs(1);
 
 /// The listening socket. Dropping it removes its file.
-pub struct ControlSocket {
+pub(crate) struct ControlSocket {
     listener: UnixListener,
-    path: PathBuf,
+    file: SocketFile,
     disk: Arc<dyn Disk>,
 }
 
+#[derive(Clone)]
+pub(crate) struct SocketFile {
+    path: PathBuf,
+    inode: (u64, u64),
+}
+
 impl ControlSocket {
-    /// Listens in the metadata directory `meta`. The caller holds the store's locks, so an existing socket file is stale and is replaced.
-    ///
-    /// # Errors
-    /// When the socket cannot be created.
-    pub fn open(meta: &Path, disk: Arc<dyn Disk>) -> io::Result<Self> {
-        let path = meta.join(SOCKET);
-        disk.create_dir_all(meta)?;
+    /// Listens in `dir`. The caller holds the store's locks, so an existing socket file is stale and is replaced. Blocks.
+    pub(crate) fn open(dir: &Path, disk: Arc<dyn Disk>) -> io::Result<Self> {
+        let path = dir.join(SOCKET);
         match disk.remove(&path) {
             Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
             _ => {}
         }
-        let listener = bind(meta)?;
+        let listener = bind(dir)?;
         rustix::fs::chmod(&path, Mode::RUSR | Mode::WUSR)?;
-        Ok(Self { listener, path, disk })
+        Ok(Self { listener, file: SocketFile { inode: inode(&path)?, path }, disk })
     }
 
-    /// Serves requests until `shutdown` resolves.
-    pub async fn serve(self, control: Arc<Control>, shutdown: impl Future<Output = ()> + Send) {
-        let mut tasks = JoinSet::new();
-        tokio::pin!(shutdown);
-        loop {
-            let accepted = tokio::select! {
-                accepted = self.listener.accept() => accepted,
-                () = &mut shutdown => break,
-            };
-            while tasks.try_join_next().is_some() {}
-            match accepted {
-                Ok(_) if tasks.len() >= REQUESTS_MAX => {}
-                Ok((stream, _)) => {
-                    let control = control.clone();
-                    tasks.spawn(async move {
-                        if let Err(error) = answer(stream, &control).await {
-                            tracing::debug!(%error, "a client of the control socket disconnected");
-                        }
-                    });
-                }
-                Err(error) => {
-                    tracing::warn!(%error, "the control socket cannot accept a connection");
-                    control.runtime.clock.sleep(ACCEPT_PAUSE).await;
-                }
-            }
-        }
-        tasks.shutdown().await;
+    pub(crate) fn file(&self) -> SocketFile {
+        self.file.clone()
     }
 }
 
 impl Drop for ControlSocket {
     fn drop(&mut self) {
         // On failure the next start removes the file.
-        let _ = runtime::off_the_runtime(|| self.disk.remove(&self.path));
+        runtime::off_the_runtime(|| {
+            self.file.is_in_place().then(|| self.disk.remove(&self.file.path))
+        });
     }
+}
+
+impl SocketFile {
+    /// Whether the path still leads to the socket. Blocks.
+    pub(crate) fn is_in_place(&self) -> bool {
+        inode(&self.path).is_ok_and(|found| found == self.inode)
+    }
+}
+
+fn inode(path: &Path) -> io::Result<(u64, u64)> {
+    path.metadata().map(|file| (file.dev(), file.ino()))
+}
+
+/// Answers the connections of all sockets. A request outlives its socket, whose drive it may remove.
+#[derive(Clone)]
+pub(crate) struct SocketServer {
+    pub(crate) control: Arc<Control>,
+    turns: Arc<Semaphore>,
+    stopped: watch::Receiver<bool>,
+}
+
+impl SocketServer {
+    pub(crate) fn new(control: Arc<Control>, stopped: watch::Receiver<bool>) -> Self {
+        Self { control, turns: Arc::new(Semaphore::new(REQUESTS_MAX)), stopped }
+    }
+
+    /// Never returns.
+    pub(crate) async fn accept(&self, socket: &ControlSocket) {
+        loop {
+            match socket.listener.accept().await {
+                Ok((stream, _)) => self.start_answer(stream),
+                Err(error) => {
+                    tracing::warn!(%error, "the control socket cannot accept a connection");
+                    self.control.runtime.clock.sleep(ACCEPT_PAUSE).await;
+                }
+            }
+        }
+    }
+
+    fn start_answer(&self, stream: UnixStream) {
+        let Ok(turn) = self.turns.clone().try_acquire_owned() else { return };
+        let control = self.control.clone();
+        spawn_until(self.stopped.clone(), async move {
+            if let Err(error) = answer(stream, &control).await {
+                tracing::debug!(%error, "a client of the control socket disconnected");
+            }
+            drop(turn);
+        });
+    }
+}
+
+/// Runs `task` until it ends or `stopped` turns true.
+pub(crate) fn spawn_until(
+    mut stopped: watch::Receiver<bool>,
+    task: impl Future<Output = ()> + Send + 'static,
+) {
+    tokio::spawn(async move {
+        tokio::select! {
+            () = task => {}
+            _ = runtime::until(&mut stopped, |stop| *stop) => {}
+        }
+    });
 }
 
 fn bind(meta: &Path) -> io::Result<UnixListener> {
@@ -154,6 +195,7 @@ mod tests {
         for meta in [dir.path().join("meta"), dir.path().join("long/".repeat(60)).join("meta")] {
             let absent = connect(&meta).await.expect_err("no listener").kind();
             assert_eq!(absent, ErrorKind::NotFound);
+            disk.create_dir_all(&meta).expect("made");
             let socket = ControlSocket::open(&meta, disk.clone()).expect("listens");
             let (connected, accepted) = tokio::join!(connect(&meta), socket.listener.accept());
             connected.expect("connects");

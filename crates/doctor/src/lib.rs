@@ -25,6 +25,7 @@ use std::time::Duration;
 
 use front::tls::PemFiles;
 use futures::future::join_all;
+use host::home::HomePaths;
 use host::metadata::Wishes;
 use host::node::Reach;
 use host::places::Mode;
@@ -42,6 +43,10 @@ pub struct MachineSetup {
     pub mode: Mode,
     /// The metadata directory.
     pub meta: PathBuf,
+    /// The directory with the control socket of the running server, else the metadata directory.
+    pub socket_dir: PathBuf,
+    /// The places of the machine's own files.
+    pub files: HomePaths,
     /// The room that stays free on each drive.
     pub stores: StoreOptions,
     /// The server's memory budget.
@@ -99,8 +104,8 @@ async fn examine_machine(
     limit: TimeLimit,
 ) -> Vec<DoctorFinding> {
     let (server, node, drives) = tokio::join!(
-        server::gather(&setup.meta, limit),
-        peers::recorded(&setup.meta, limit),
+        server::gather(&setup.socket_dir, limit),
+        peers::recorded(setup.files.clone(), limit),
         directories::drives_of(&setup.mode, limit),
     );
     let reach = setup.reach.as_ref().or(node.reach.as_ref());

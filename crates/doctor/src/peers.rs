@@ -2,11 +2,11 @@
 
 use std::collections::BTreeMap;
 use std::net::ToSocketAddrs as _;
-use std::path::Path;
 use std::sync::Arc;
 
 use control::nodes::ListedNode;
 use futures::future::join_all;
+use host::home::{HomePaths, MachineFiles};
 use host::node::{NodeFiles, Reach};
 use membership::nodes::NodeState;
 use net::{NodeAddress, Transport};
@@ -46,15 +46,15 @@ pub(crate) struct PeerFacts {
 }
 
 /// Empty on a machine that is no node, or whose metadata directory hangs.
-pub(crate) async fn recorded(meta: &Path, limit: TimeLimit) -> RecordedNode {
-    let files = NodeFiles::new(Arc::new(RealDisk), meta);
-    match limit.blocking(move || files.read()).await {
+pub(crate) async fn recorded(paths: HomePaths, limit: TimeLimit) -> RecordedNode {
+    let read = move || NodeFiles(MachineFiles::load(Arc::new(RealDisk), paths)?).read();
+    match limit.blocking(read).await {
         Some(Ok(Some((facts, _)))) => {
             let peers = facts.addresses().into_values().collect();
             RecordedNode { reach: Some(facts.reach()), peers, damage: None }
         }
         Some(Err(error)) => {
-            let advice = "run this as the server's user; if the file is damaged, restore it or join the machine again";
+            let advice = "run this as the server's user; if the file is damaged, delete it, and a start takes the copy on a drive";
             RecordedNode {
                 damage: Some(Nodes.error(format!("{error:#}"), advice)),
                 ..RecordedNode::default()

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use futures::future::join_all;
 use host::places::META_INSIDE;
-use host::{keyring, secrets};
+use host::{home, keyring};
 use rustix::fs::Access;
 
 use crate::MachineSetup;
@@ -16,7 +16,7 @@ use crate::report::FindingTopic::Secrets;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum SecretKind {
-    /// The server refuses to start while others may use the file.
+    /// The server refuses the file while all users may read it.
     Checked,
     /// The server made the file for itself.
     Own,
@@ -38,10 +38,12 @@ pub(crate) async fn gather(
     limit: TimeLimit,
 ) -> Vec<PrivateFileFacts> {
     let copies = |drive: &PathBuf| {
-        [secrets::COPY, keyring::COPY].map(|name| drive.join(META_INSIDE).join(name))
+        [home::COPY, home::OLD_KEYS_COPY, keyring::COPY]
+            .map(|name| drive.join(META_INSIDE).join(name))
     };
     let in_meta =
-        [secrets::admin_token::FILE, host::node::CERTIFICATE].map(|name| setup.meta.join(name));
+        [home::ADMIN_TOKEN, home::CERTIFICATE, "tls/ca-key.pem", "tls/self-signed-key.pem"]
+            .map(|name| setup.meta.join(name));
     let own = in_meta.into_iter().chain(drives.iter().flat_map(copies));
     let all = (setup.key_files.iter().map(|path| (path.clone(), SecretKind::Checked)))
         .chain(own.map(|path| (path, SecretKind::Own)))
@@ -97,8 +99,10 @@ fn judge_one(file: &PrivateFileFacts) -> Option<DoctorFinding> {
     };
     let advice = format!("{remedy}, and replace the secrets if others may have read them");
     match file.kind {
-        SecretKind::Checked => (mode & 0o077 != 0)
-            .then(|| Secrets.error(format!("{message}: a start is refused"), advice)),
+        SecretKind::Checked if mode & 0o007 != 0 => {
+            Some(Secrets.error(format!("{message}: the server does not use it"), advice))
+        }
+        SecretKind::Checked => (mode & 0o020 != 0).then(|| Secrets.warning(message, advice)),
         SecretKind::Own => (mode & 0o077 != 0).then(|| Secrets.warning(message, advice)),
         SecretKind::Shared => (mode & 0o007 != 0).then(|| Secrets.warning(message, advice)),
     }
@@ -113,7 +117,9 @@ mod tests {
     fn open_files_weigh_by_their_kind() {
         for (kind, mode, level, words) in [
             (SecretKind::Checked, Ok(0o600), Level::Ok, "private"),
-            (SecretKind::Checked, Ok(0o640), Level::Error, "chmod 600 /k"),
+            (SecretKind::Checked, Ok(0o440), Level::Ok, "private"),
+            (SecretKind::Checked, Ok(0o660), Level::Warning, "mode 660"),
+            (SecretKind::Checked, Ok(0o644), Level::Error, "chmod 600 /k"),
             (SecretKind::Own, Ok(0o640), Level::Warning, "mode 640"),
             (SecretKind::Shared, Ok(0o640), Level::Ok, "private"),
             (SecretKind::Shared, Ok(0o644), Level::Warning, "or group, run `chmod 640 /k`"),

@@ -2,7 +2,7 @@
 //! [`runtime::ProvenClock`] says how that works, this page brings it the evidence, and remembers in `clock.json` of the
 //! metadata directory what was certain when the machine ended.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
@@ -13,11 +13,10 @@ use serde::{Deserialize, Serialize};
 use types::UnixMillis;
 
 use crate::cluster::on_thread;
-use crate::metadata::{read_file, write_file};
+use crate::home::{CLOCK as FILE, MachineFiles};
 use crate::node::{Node, times_of_others};
+use crate::small_file::read_text;
 
-/// Its name in the metadata directory.
-const FILE: &str = "clock.json";
 const VERSION: u32 = 1;
 /// How often it looks, and remembers the time.
 const INTERVAL: Duration = Duration::from_secs(60);
@@ -30,9 +29,9 @@ struct Stored {
     certain_ms: UnixMillis,
 }
 
-/// The clock of this machine, which goes on from what `meta` remembers.
-pub fn open(disk: &dyn Disk, meta: &Path) -> Arc<ProvenClock> {
-    let last = remembered(disk, meta).unwrap_or_else(|error| {
+/// The clock of this machine, which goes on from what `files` remember.
+pub fn open(files: &MachineFiles) -> Arc<ProvenClock> {
+    let last = parse(files.get(FILE).as_deref()).unwrap_or_else(|error| {
         tracing::warn!("the time of the last run is not known: {error:#}");
         None
     });
@@ -44,15 +43,18 @@ pub fn open(disk: &dyn Disk, meta: &Path) -> Arc<ProvenClock> {
 /// # Errors
 /// When the file cannot be read or is damaged.
 pub fn remembered(disk: &dyn Disk, meta: &Path) -> anyhow::Result<Option<UnixMillis>> {
-    let Some(text) = read_file(disk, &meta.join(FILE))? else { return Ok(None) };
+    parse(read_text(disk, &meta.join(FILE))?.as_deref())
+}
+
+fn parse(text: Option<&String>) -> anyhow::Result<Option<UnixMillis>> {
+    let Some(text) = text else { return Ok(None) };
     let stored: Stored =
-        serde_json::from_slice(&text).with_context(|| format!("{FILE} is damaged"))?;
+        serde_json::from_str(text).with_context(|| format!("{FILE} is damaged"))?;
     Ok(Some(stored.certain_ms))
 }
 
-fn remember(disk: &dyn Disk, meta: &Path, certain: UnixMillis) -> anyhow::Result<()> {
-    let text = serde_json::to_vec(&Stored { v: VERSION, certain_ms: certain })?;
-    write_file(disk, meta, FILE, &text).with_context(|| format!("{FILE} cannot be written"))
+fn remember(files: &MachineFiles, certain: UnixMillis) -> anyhow::Result<()> {
+    files.put(FILE, &serde_json::to_string(&Stored { v: VERSION, certain_ms: certain })?)
 }
 
 /// Bounds a clock without a history by the median of the other machines' clocks.
@@ -74,28 +76,22 @@ fn agrees(now: UnixMillis, others: &[UnixMillis]) -> bool {
 #[derive(Clone)]
 pub struct ClockCheck {
     clock: Arc<ProvenClock>,
-    disk: Arc<dyn Disk>,
-    meta: PathBuf,
+    files: MachineFiles,
     node: Option<Arc<Node>>,
     /// Serialises writes of the file.
     writing: Arc<Mutex<()>>,
 }
 
 impl ClockCheck {
-    /// For the machine whose metadata directory is `meta`; `node` is the way to others, if there may be some.
-    pub fn new(
-        clock: Arc<ProvenClock>,
-        disk: Arc<dyn Disk>,
-        meta: &Path,
-        node: Option<Arc<Node>>,
-    ) -> Self {
-        Self { clock, disk, meta: meta.to_path_buf(), node, writing: Arc::default() }
+    /// For the machine of these `files`; `node` is the way to others, if there may be some.
+    pub fn new(clock: Arc<ProvenClock>, files: MachineFiles, node: Option<Arc<Node>>) -> Self {
+        Self { clock, files, node, writing: Arc::default() }
     }
 
     /// Takes the known time from the other machines, if this one remembers none and has no time server.
     pub async fn compare_at_first_start(&self) {
         let Some(node) = &self.node else { return };
-        let has_history = matches!(remembered(&*self.disk, &self.meta), Ok(Some(_)));
+        let has_history = matches!(parse(self.files.get(FILE).as_deref()), Ok(Some(_)));
         if !has_history && is_synchronised() != Some(true) {
             adopt_median(&self.clock, times_of_others(node).await);
         }
@@ -117,10 +113,10 @@ impl ClockCheck {
 
     /// Stores the certain time, on a thread of its own because the disk may hang.
     async fn store(&self) -> anyhow::Result<()> {
-        let Self { clock, disk, meta, writing, .. } = self.clone();
+        let Self { clock, files, writing, .. } = self.clone();
         let written = on_thread("clock", move || {
             let _alone = writing.lock().unwrap_or_else(PoisonError::into_inner);
-            remember(&*disk, &meta, clock.settle())
+            remember(&files, clock.settle())
         });
         written.await?
     }
@@ -170,20 +166,21 @@ mod tests {
 
     #[test]
     fn the_time_of_the_last_run_is_remembered() {
-        let (disk, meta) = (SimDisk::new(1 << 20, 1), Path::new("/meta"));
-        assert_eq!(remembered(&disk, meta).expect("nothing yet"), None);
+        let (disk, meta) = (Arc::new(SimDisk::new(1 << 20, 1)), Path::new("/meta"));
+        let files = || MachineFiles::in_directory(disk.clone(), meta).expect("read");
+        assert_eq!(remembered(&*disk, meta).expect("nothing yet"), None);
         let week = Duration::from_secs(7 * 24 * 3600);
-        let now = open(&disk, meta).now();
-        assert!(open(&disk, meta).doubtful().is_none(), "a first start believes its clock");
+        let now = open(&files()).now();
+        assert!(open(&files()).doubtful().is_none(), "a first start believes its clock");
         let long_ago = UnixMillis(now.0 - week.as_millis() as u64);
-        remember(&disk, meta, long_ago).expect("written");
-        let clock = open(&disk, meta);
+        remember(&files(), long_ago).expect("written");
+        let clock = open(&files());
         assert!(clock.doubtful().is_some_and(|ahead| ahead >= week), "{:?}", clock.doubtful());
         assert!(clock.certain().0 < now.0 - 6 * 24 * 3600 * 1000);
         clock.confirm();
         assert!(clock.doubtful().is_none());
-        write_file(&disk, meta, FILE, b"{").expect("written");
-        assert!(remembered(&disk, meta).is_err());
+        files().put(FILE, "{").expect("written");
+        assert!(remembered(&*disk, meta).is_err());
     }
 
     #[test]
@@ -202,7 +199,7 @@ mod tests {
         for (others, is_doubted) in
             [(vec![], false), (vec![now, far, now], false), (vec![far, now, far], true)]
         {
-            let clock = open(&SimDisk::new(1 << 20, 1), Path::new("/meta"));
+            let clock = ProvenClock::new(Arc::new(RealClock::new()), None);
             adopt_median(&clock, others);
             assert_eq!(clock.doubtful().is_some(), is_doubted);
         }

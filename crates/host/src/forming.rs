@@ -17,8 +17,9 @@ use runtime::Runtime;
 use runtime::disk::Disk;
 
 use crate::cluster::{Found, look_at};
+use crate::home;
 use crate::metadata::{replica_dir, single_dir, write_file};
-use crate::node::{NodeFiles, Reach, become_node, exchange, reply_to};
+use crate::node::{Facts, Reach, become_node, exchange, reply_to};
 
 /// The pause between two rounds doubles from the first value to the second.
 const PAUSE_MIN: Duration = Duration::from_millis(100);
@@ -69,7 +70,7 @@ impl ClusterForming<'_> {
     /// When this machine has data of its own, lacks the secret, cannot listen or write, or the cluster keeps refusing its tokens.
     pub async fn run(&self) -> anyhow::Result<()> {
         let Some(founder) = self.urls.first() else { return Ok(()) };
-        if NodeFiles::new(self.disk.clone(), self.meta).read()?.is_some() {
+        if home::read_public(&**self.disk, self.meta, self.data, home::FACTS)?.is_some() {
             return Ok(());
         }
         if let Err(error) = check_empty(self.disk, self.data, self.meta) {
@@ -282,7 +283,8 @@ impl Join for WaitingDoor {
 /// # Errors
 /// Names what it has.
 pub fn check_empty(disk: &Arc<dyn Disk>, data: &[PathBuf], meta: &Path) -> anyhow::Result<()> {
-    if let Some((facts, _)) = NodeFiles::new(disk.clone(), meta).read()? {
+    if let Some(text) = home::read_public(&**disk, meta, data, home::FACTS)? {
+        let facts: Facts = serde_json::from_str(&text).context("node.json is not usable")?;
         bail!("this machine is node {} of cluster {} already", facts.node, facts.cluster);
     }
     let replicas = data.iter().map(|dir| replica_dir(dir));

@@ -1,7 +1,7 @@
 //! This machine: its drives, its metadata store, its peers and its secrets.
 //!
 //! [`cluster`] opens the drives and the store that [`metadata`] chooses; [`watch`] supervises the drives while the server runs. [`node`] connects the
-//! machine to its peers and applies the cluster's changes to it. [`secrets`] and [`keyring`] keep the private files, and [`clock`] decides whether
+//! machine to its peers and applies the cluster's changes to it. [`home`], [`secrets`] and [`keyring`] keep its own files, and [`clock`] decides whether
 //! the machine's time can be trusted. [`limits`] reads how much memory and how many cores the process may use, and [`memory`]
 //! divides that memory. [`forming`] joins or founds a cluster unattended.
 //!
@@ -11,6 +11,7 @@ pub mod clock;
 pub mod cluster;
 mod detached;
 pub mod forming;
+pub mod home;
 pub mod keyring;
 pub mod latest;
 pub mod limits;
@@ -21,5 +22,6 @@ pub mod places;
 pub mod records;
 pub mod recovery;
 pub mod secrets;
+mod small_file;
 mod system_files;
 pub mod watch;

@@ -5,6 +5,9 @@ use std::path::PathBuf;
 /// Name of the metadata directory inside a drive's directory.
 pub const META_INSIDE: &str = "meta";
 
+/// Name of the single store's directory, in the metadata directory.
+pub const SINGLE: &str = "kv";
+
 /// How the command names the drives: `dev` and `serve` differ in defaults and in messages.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Mode {

@@ -34,8 +34,8 @@ pub(crate) struct Banner<'a> {
     pub(crate) metadata_warning: Option<String>,
     /// Drives that may be lost before metadata is; `None` when drives do not matter to it.
     pub(crate) metadata_bears: Option<usize>,
-    /// The file of keys.
-    pub(crate) credentials: &'a Path,
+    /// The file of keys, or the command that prints it.
+    pub(crate) credentials: String,
     /// The key to start with.
     pub(crate) key: &'a AccessKey,
     /// Where it is from.
@@ -182,7 +182,7 @@ impl Banner<'_> {
     }
 
     fn credentials_line(&self) -> String {
-        let file = self.credentials.display();
+        let file = &self.credentials;
         match self.origin {
             KeyOrigin::Environment => format!("{} from the settings", self.key.id),
             KeyOrigin::File => file.to_string(),
@@ -198,7 +198,7 @@ impl Banner<'_> {
             let place = match self.origin {
                 KeyOrigin::Environment => "as in the settings".to_owned(),
                 KeyOrigin::File | KeyOrigin::Generated => {
-                    format!("from {}", self.credentials.display())
+                    format!("from {}", self.credentials)
                 }
             };
             writeln!(out, "  export AWS_ACCESS_KEY_ID={}", self.key.id)?;
@@ -257,7 +257,7 @@ mod tests {
             metadata: "5 replicas".to_owned(),
             metadata_warning: (parity == 0).then(|| "one store".to_owned()),
             metadata_bears: Some(parity.saturating_sub(missing)),
-            credentials: Path::new("credentials.json"),
+            credentials: "credentials.json".to_owned(),
             key: &key,
             origin,
             show_secret,

@@ -5,6 +5,7 @@ use clap::{CommandFactory as _, Parser, Subcommand};
 use commands::check::CheckArgs;
 use commands::meta::MetaCommand;
 use commands::operator::{JoinArgs, OperatorCommand, StatusArgs};
+use commands::secret::SecretArgs;
 use settings::Shell;
 
 use crate::bench_s3::BenchS3Args;
@@ -66,6 +67,8 @@ pub(crate) enum Command {
     /// Looks after metadata: its state, backups, verification, moving it elsewhere. The store may be running.
     #[command(subcommand)]
     Meta(MetaCommand),
+    /// Prints this machine's admin token or its access keys. The server may be running or stopped.
+    Secret(SecretArgs),
     /// Measures an S3 or DynamoDB endpoint, ours or another's.
     #[command(subcommand)]
     Bench(BenchCommand),

@@ -87,7 +87,11 @@ fn setup(config: ServerConfig, peers: Vec<NodeAddress>) -> anyhow::Result<Machin
         config.admin_listen.map(|address| port("--admin-listen", address, true, false)),
     ];
     let tls = config.tls.options(&config.meta, Default::default())?;
+    let files = config.home_paths()?;
+    let socket_dir = commands::running::socket_dir(Some(&config.meta), &files.drives);
     Ok(MachineSetup {
+        socket_dir: socket_dir.unwrap_or_else(|| config.meta.clone()),
+        files,
         mode: config.mode,
         meta: config.meta,
         stores: config.keep_free.options(),

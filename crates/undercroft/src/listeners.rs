@@ -6,7 +6,7 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use api_admin::{AdminFace, AdminServer};
 use api_s3::S3Config;
-use front::tls::{PreferredHttp, ServedCertificates, Tls};
+use front::tls::{OwnFiles, PreferredHttp, ServedCertificates, Tls};
 use front::{Listener, PipelineConfig};
 use futures::future::BoxFuture;
 use runtime::disk::Disk;
@@ -38,6 +38,7 @@ impl EarlyListeners {
     pub(crate) async fn bind(
         config: &ServerConfig,
         disk: Arc<dyn Disk>,
+        own: Arc<dyn OwnFiles>,
         runtime: &Runtime,
         audit: Option<Arc<dyn AuditSink>>,
     ) -> anyhow::Result<Self> {
@@ -49,7 +50,7 @@ impl EarlyListeners {
         let domains = [config.domains.as_slice(), &config.website.website_domain].concat();
         let names = tls::machine_names(addresses.into_iter().flatten(), &domains, &*disk);
         if let Some(options) = config.tls.options(&config.meta, names)? {
-            early.tls = Some(Tls::load(options, disk, runtime.clock.clone()).await?);
+            early.tls = Some(Tls::load_from(options, disk, own, runtime.clock.clone()).await?);
         }
         early.admin = early.start_admin(config, admin).await.ok();
         Ok(early)

@@ -107,6 +107,7 @@ fn run(mut command: Command, resolved: &ResolvedSettings) -> anyhow::Result<Exit
         Command::Doctor(args) => return args.run(),
         Command::Meta(command) => return meta::run(command),
         Command::Join(args) => operator::join(args)?,
+        Command::Secret(args) => args.run()?,
         Command::Status(args) => return args.run(),
         Command::Health(args) => args.run(resolved)?,
         Command::Config(command) => command.run(resolved)?,

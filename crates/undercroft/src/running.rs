@@ -1,25 +1,26 @@
 //! Registers a server in the user's runtime directory, where commands find it.
 
-use std::path::Path;
+use std::path::PathBuf;
 
+use commands::places::absolute;
 use commands::running::{admin_variable, registry};
 use control::registry::{RegistryEntry, RunningServer};
+use host::home::HomePaths;
 
 use crate::listeners::Listeners;
 
-/// Registers this process, if the user has a runtime directory and the process has an admin listener.
-pub(crate) fn register(meta: &Path, listeners: &Listeners) -> Option<RegistryEntry> {
+/// Registers this process, if it has an admin listener.
+pub(crate) fn register(paths: &HomePaths, listeners: &Listeners) -> Option<RegistryEntry> {
     let server = RunningServer {
-        meta: std::path::absolute(meta).ok()?,
+        meta: absolute(&paths.home).ok()?,
+        drives: paths.drives.iter().filter_map(|drive| absolute(drive).ok()).collect(),
+        socket_dir: PathBuf::new(),
         admin: listeners.admin_address()?,
         is_tls: listeners.tls.is_some(),
         admin_variable: admin_variable(),
     };
-    let registry = registry()?;
-    let entry = runtime::off_the_runtime(|| registry.register(&server));
+    let entry = runtime::off_the_runtime(|| registry().register(&server));
     entry
-        .inspect_err(
-            |error| tracing::info!(%error, "commands cannot find this server by XDG_RUNTIME_DIR"),
-        )
+        .inspect_err(|error| tracing::info!(%error, "commands need --data to find this server"))
         .ok()
 }

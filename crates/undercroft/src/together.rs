@@ -52,7 +52,10 @@ pub(crate) async fn run(
     }
     service.expect_servers(configs.len());
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
-    let is_member = |config: &ServerConfig| disk.exists(&config.meta.join(FACTS)).unwrap_or(false);
+    let is_member = |config: &ServerConfig| {
+        let drives = config.home_paths().map(|paths| paths.drives).unwrap_or_default();
+        matches!(host::home::read_public(&*disk, &config.meta, &drives, FACTS), Ok(Some(_)))
+    };
     let (mut members, mut others): (Vec<_>, Vec<_>) = configs.into_iter().partition(is_member);
     if members.is_empty() {
         // Whoever keeps data can be the first.

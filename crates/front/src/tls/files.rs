@@ -15,15 +15,35 @@ const MAX_BYTES: u64 = 1 << 20;
 /// One for each source of certificates.
 const THREADS: usize = 3;
 
+/// Stores the keys and certificates that this process makes. Calls may block.
+pub trait OwnFiles: Send + Sync + 'static {
+    /// The bytes of a file; `NotFound` for an absent one.
+    fn read(&self, path: &Path) -> io::Result<Vec<u8>>;
+
+    /// Replaces a file durably and in one step.
+    fn replace(&self, path: &Path, bytes: &[u8]) -> io::Result<()>;
+}
+
+impl OwnFiles for Arc<dyn Disk> {
+    fn read(&self, path: &Path) -> io::Result<Vec<u8>> {
+        read(&**self, path)
+    }
+
+    fn replace(&self, path: &Path, bytes: &[u8]) -> io::Result<()> {
+        replace(&**self, path, bytes)
+    }
+}
+
 #[derive(Clone)]
 pub(super) struct SmallFiles {
     disk: Arc<dyn Disk>,
+    own: Arc<dyn OwnFiles>,
     pool: BlockingPool,
 }
 
 impl SmallFiles {
-    pub(super) fn new(disk: Arc<dyn Disk>, clock: Arc<dyn Clock>) -> Self {
-        Self { disk, pool: BlockingPool::new(clock, THREADS) }
+    pub(super) fn new(disk: Arc<dyn Disk>, own: Arc<dyn OwnFiles>, clock: Arc<dyn Clock>) -> Self {
+        Self { disk, own, pool: BlockingPool::new(clock, THREADS) }
     }
 
     /// Opens the path each time, and so follows a symbolic link that was swapped.
@@ -33,17 +53,19 @@ impl SmallFiles {
         bytes.map_err(|error| TlsError::Read(path.to_owned(), error))
     }
 
+    /// Reads a file that [`Self::replace`] wrote.
     pub(super) async fn read_if_exists(&self, path: &Path) -> Result<Option<Vec<u8>>, TlsError> {
-        match self.read(path).await {
-            Err(TlsError::Read(_, error)) if error.kind() == ErrorKind::NotFound => Ok(None),
-            bytes => bytes.map(Some),
+        let (own, owned) = (self.own.clone(), path.to_owned());
+        match self.run(move || own.read(&owned)).await {
+            Err(error) if error.kind() == ErrorKind::NotFound => Ok(None),
+            bytes => bytes.map(Some).map_err(|error| TlsError::Read(path.to_owned(), error)),
         }
     }
 
     /// After a crash the file has its old contents or its new ones.
     pub(super) async fn replace(&self, path: &Path, bytes: &[u8]) -> Result<(), TlsError> {
-        let (disk, owned, bytes) = (self.disk.clone(), path.to_owned(), bytes.to_vec());
-        let replaced = self.run(move || replace(&*disk, &owned, &bytes)).await;
+        let (own, owned, bytes) = (self.own.clone(), path.to_owned(), bytes.to_vec());
+        let replaced = self.run(move || own.replace(&owned, &bytes)).await;
         replaced.map_err(|error| TlsError::Write(path.to_owned(), error))
     }
 

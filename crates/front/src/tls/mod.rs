@@ -27,6 +27,7 @@ use rustls::version::{TLS12, TLS13};
 use acme::Acme;
 pub use acme::AcmeOptions;
 pub use error::TlsError;
+pub use files::OwnFiles;
 use files::SmallFiles;
 use reload::FileReload;
 pub use reload::PemFiles;
@@ -44,7 +45,7 @@ pub struct TlsOptions {
     pub acme: Option<AcmeOptions>,
     /// The DNS names and IP addresses of a self-signed certificate; empty for none.
     pub self_signed_names: Vec<String>,
-    /// The directory for the keys and certificates that this process makes. The process's umask must keep new files private.
+    /// The directory for the keys and certificates that this process makes.
     pub directory: PathBuf,
 }
 
@@ -84,10 +85,23 @@ impl Tls {
         disk: Arc<dyn Disk>,
         clock: Arc<dyn Clock>,
     ) -> Result<Self, TlsError> {
+        Self::load_from(options, disk.clone(), Arc::new(disk), clock).await
+    }
+
+    /// As [`Self::load`], with the files of [`TlsOptions::directory`] in `own`.
+    ///
+    /// # Errors
+    /// As [`Self::load`].
+    pub async fn load_from(
+        options: TlsOptions,
+        disk: Arc<dyn Disk>,
+        own: Arc<dyn OwnFiles>,
+        clock: Arc<dyn Clock>,
+    ) -> Result<Self, TlsError> {
         let TlsOptions { files, acme, self_signed_names: names, directory } = options;
         let resolver = Arc::new(Resolver::default());
         let config = base_config(resolver.clone())?;
-        let shared = Shared { resolver, files: SmallFiles::new(disk, clock.clone()), clock };
+        let shared = Shared { resolver, files: SmallFiles::new(disk, own, clock.clone()), clock };
         let served = ServedCertificates(shared.resolver.clone());
         let mut tls = Self { config, served, reload: None, self_signed: None, acme: None };
         if !files.is_empty() {

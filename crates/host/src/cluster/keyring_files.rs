@@ -3,17 +3,21 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use bucket_keys::BucketKeys;
+use objects::Engine;
 
 use super::Cluster;
 use crate::keyring::{DriveMount, KeyringFiles, OpenDrive};
 
 impl Cluster {
     /// The keyring's file at `path`. It gets no copies on the drives if it `is_own`: the operator named it.
-    pub fn keyring_files(&self, path: PathBuf, is_own: bool, keys: BucketKeys) -> KeyringFiles {
+    pub fn keyring_files(&self, path: PathBuf, is_own: bool, engine: Engine) -> KeyringFiles {
         let (carrier, places) = (self.carrier.clone(), self.places.clone());
+        let keys = engine.bucket_keys().clone();
         let drives = move || -> Vec<OpenDrive> {
+            let layout = engine.layout();
             let open = |id| {
+                // A removed drive stays open for a while, and gets no secrets.
+                layout.drive(id)?;
                 let store: Arc<dyn DriveMount> = carrier.store_of(id)?;
                 Some(OpenDrive { id, path: places.get(id).path?, mount: Arc::downgrade(&store) })
             };
@@ -21,5 +25,6 @@ impl Cluster {
         };
         let (disk, runtime) = (self.maker.disk().clone(), self.maker.runtime().clone());
         KeyringFiles::new(path, is_own, Box::new(drives), keys, disk, runtime)
+            .in_home(self.maker.files())
     }
 }

@@ -13,6 +13,7 @@ use types::{DriveId, NodeId, RefillId};
 
 use super::remade::Remade;
 use crate::detached::on_thread;
+use crate::home::MachineFiles;
 
 /// See the module. Cheap to clone.
 #[derive(Clone)]
@@ -40,6 +41,11 @@ impl Maker {
     /// The disk that the drives are on.
     pub fn disk(&self) -> &Arc<dyn Disk> {
         &self.disk
+    }
+
+    /// The machine's own files.
+    pub fn files(&self) -> &MachineFiles {
+        &self.remade.files
     }
 
     /// The cluster's id.

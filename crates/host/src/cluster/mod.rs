@@ -7,7 +7,9 @@
 //! Not here: supervising drives while the process runs ([`crate::watch`]).
 
 mod keyring_files;
+mod machine_files;
 mod maker;
+mod membership_check;
 mod mounts;
 mod names;
 mod offline;
@@ -28,7 +30,7 @@ use std::time::Duration;
 
 use anyhow::Context;
 use erasure::Geometry;
-use kv::{Direction, KeyRange, Kv, KvError};
+use kv::{Kv, KvError};
 use membership::nodes::Role;
 use net::LocalTransport;
 use placement::{Drive, DriveRole, DriveTier, Layout, LayoutError};
@@ -38,6 +40,7 @@ use shards::{OpenError, Store, StoreOptions};
 use types::{AccountId, DriveId, NodeId, SessionId};
 
 pub use crate::detached::on_thread;
+pub use machine_files::{CopyKeeper, metadata_directory};
 pub(crate) use maker::Maker;
 pub use mounts::{MountEntry, disk_of, mount_of};
 pub use offline::{
@@ -50,6 +53,7 @@ pub use remake::{Remake, Target};
 pub(crate) use restored::note_dirs;
 pub use survey::{Found, look_at};
 
+use crate::home::MachineFiles;
 use crate::metadata::{self, Keeper, Location, SessionOwner, Unclear, Wishes, end_sessions_of};
 use crate::node::Node;
 use crate::places::Mode;
@@ -98,6 +102,8 @@ pub struct Opener<'a> {
     pub mode: &'a Mode,
     /// The metadata directory.
     pub meta: &'a Path,
+    /// The machine's own files.
+    pub files: MachineFiles,
     /// How metadata is to be kept.
     pub wishes: &'a Wishes,
     /// Clock and entropy.
@@ -169,7 +175,7 @@ impl Opener<'_> {
         metadata::wanted(drives, self.wishes.replicas).map_err(Refusal::Unclear)?;
         // Before the first drive is made: without the marker, a first start that was cut short looks like this.
         self.mark(store, &record.id)?;
-        let remade = Remade::read(self.disk.clone(), self.meta);
+        let remade = Remade::read(self.files.clone());
         let mut maker =
             Maker::new(self.disk.clone(), self.runtime.clone(), record.id.clone(), remade);
         maker.options = self.stores.clone();
@@ -337,7 +343,7 @@ impl Opener<'_> {
             self.wait_for(kv).await?;
         }
         check_format(kv, self.speaks).await?;
-        if known.is_none() && has_nodes(kv).await? {
+        if known.is_none() && !self.needs_no_identity(kv).await? {
             return Err(Refusal::NoNode { meta: self.meta.to_owned() }.into());
         }
         Ok(known)
@@ -345,10 +351,12 @@ impl Opener<'_> {
 
     /// Waits for the records, which need a majority of their replicas: after a power cut machines come back one by one.
     async fn wait_for(&self, kv: &dyn Kv) -> anyhow::Result<()> {
+        let mut refusals = 0;
         loop {
             match kv.revision().await {
                 Ok(_) => return Ok(()),
                 Err(KvError::Unavailable(why)) => {
+                    let why = self.check_admitted(&mut refusals).await?.unwrap_or(why);
                     tracing::warn!(
                         why,
                         "the metadata does not answer yet; waiting for other machines"
@@ -589,14 +597,6 @@ fn merged(
         };
     }
     Ok(merged)
-}
-
-/// Whether the records tell of machines that belong together.
-async fn has_nodes(kv: &dyn Kv) -> anyhow::Result<bool> {
-    let nodes =
-        KeyRange::prefix(&kv::control::NODE.prefix(&[]).context("a control key is malformed")?);
-    let found = kv.scan(&nodes, 1, Direction::Forward).await.context("reading the nodes")?;
-    Ok(!found.entries.is_empty())
 }
 
 /// What is said of a drive that was made anew.

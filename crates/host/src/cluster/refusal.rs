@@ -45,6 +45,25 @@ pub(crate) enum Refusal {
         /// The metadata directory.
         meta: PathBuf,
     },
+    /// The only machine of a cluster has lost its identity, and with it its address.
+    #[error(
+        "this machine is the only node of its cluster, and its node.json is lost. Nothing was changed. Start it with \
+         --node-url {url}: it then gets a new certificate"
+    )]
+    NoUrl {
+        /// Its last address.
+        url: String,
+    },
+    /// The other machines refuse this one.
+    #[error(
+        "this machine, node {id}, was removed from its cluster or banned: the other machines refuse it. Nothing was \
+         changed. `undercroft node show {id}` on one of them says which. A removed machine can only join as a new node, \
+         with empty drives, an empty metadata directory and another id"
+    )]
+    ShutOut {
+        /// Its id.
+        id: types::NodeId,
+    },
     /// The metadata store is in use or cannot be read.
     #[error("the metadata in {} cannot be opened: {error}. Nothing was changed. {advice}", meta.display())]
     Metadata {

@@ -3,24 +3,19 @@
 //! one.
 
 use std::collections::BTreeMap;
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::{Mutex, PoisonError};
 
-use runtime::disk::Disk;
 use serde::{Deserialize, Serialize};
 use shards::Identity;
 use types::DriveId;
 
-use crate::metadata::{read_file, write_file};
+use crate::home::{MachineFiles, REMADE as NAME};
 
-/// Its name in the metadata directory.
-const NAME: &str = "remade.json";
 const VERSION: u32 = 1;
 
 /// See the module.
 pub(super) struct Remade {
-    disk: Arc<dyn Disk>,
-    meta: PathBuf,
+    pub(super) files: MachineFiles,
     /// [`Identity::created_at_ms`] of the disk that counts, for drives that were made again.
     made_at_ms: Mutex<BTreeMap<DriveId, u64>>,
 }
@@ -33,16 +28,14 @@ struct Stored {
 
 impl Remade {
     /// What the metadata directory says. A file that cannot be read is logged, and says nothing.
-    pub(super) fn read(disk: Arc<dyn Disk>, meta: &Path) -> Self {
-        let known = read_file(&*disk, &meta.join(NAME)).and_then(|bytes| {
-            let stored = bytes.map(|bytes| serde_json::from_slice::<Stored>(&bytes)).transpose()?;
-            Ok(stored.filter(|stored| stored.v == VERSION).map(|stored| stored.made_at_ms))
-        });
+    pub(super) fn read(files: MachineFiles) -> Self {
+        let stored = files.get(NAME).map(|text| serde_json::from_str::<Stored>(&text)).transpose();
+        let known = stored.map(|it| it.filter(|it| it.v == VERSION).map(|it| it.made_at_ms));
         let known = known.unwrap_or_else(|error| {
             tracing::warn!("which drives were made again is not known: {error:#}");
             None
         });
-        Self { disk, meta: meta.to_owned(), made_at_ms: Mutex::new(known.unwrap_or_default()) }
+        Self { files, made_at_ms: Mutex::new(known.unwrap_or_default()) }
     }
 
     /// Records this disk as the current one of its drive. If the file cannot be written, only this process knows: the
@@ -51,8 +44,8 @@ impl Remade {
         let mut known = self.made_at_ms.lock().unwrap_or_else(PoisonError::into_inner);
         known.insert(identity.drive, identity.created_at_ms);
         let stored = Stored { v: VERSION, made_at_ms: known.clone() };
-        let text = serde_json::to_vec_pretty(&stored).map_err(std::io::Error::from);
-        if let Err(error) = text.and_then(|text| write_file(&*self.disk, &self.meta, NAME, &text)) {
+        let text = serde_json::to_string_pretty(&stored).map_err(anyhow::Error::from);
+        if let Err(error) = text.and_then(|text| self.files.put(NAME, &text)) {
             tracing::warn!(drive = %identity.drive, %error,
                 "cannot write {NAME}: do not mount the former disk of this drive again");
         }
@@ -71,6 +64,11 @@ mod tests {
     use types::NodeId;
 
     use super::*;
+    use crate::small_file::write_file;
+
+    fn read(meta: &std::path::Path) -> Remade {
+        Remade::read(MachineFiles::in_directory(std::sync::Arc::new(RealDisk), meta).expect("read"))
+    }
 
     #[test]
     fn the_former_disk_of_a_drive_is_known_after_a_restart() {
@@ -80,10 +78,10 @@ mod tests {
             let (cluster, node) = ("c1".to_owned(), NodeId::new(1));
             Identity { v: 1, cluster, drive: DriveId::new(drive), node, created_at_ms }
         };
-        let remade = Remade::read(Arc::new(RealDisk), &meta);
+        let remade = read(&meta);
         assert!(!remade.is_former(&made(1, 5)) && !meta.exists());
         remade.set(&made(1, 9));
-        let again = Remade::read(Arc::new(RealDisk), &meta);
+        let again = read(&meta);
         for remade in [remade, again] {
             assert!(remade.is_former(&made(1, 5)));
             assert!(!remade.is_former(&made(1, 9)) && !remade.is_former(&made(2, 5)));
@@ -92,7 +90,8 @@ mod tests {
         let golden = "{\n  \"v\": 1,\n  \"made_at_ms\": {\n    \"0000000000000001\": 9\n  }\n}";
         assert_eq!(text, golden);
         // No directory can be made below a file.
-        let unwritable = Remade::read(Arc::new(RealDisk), &meta.join(NAME).join("meta"));
+        let unwritable = read(&meta.join("file/meta"));
+        write_file(&RealDisk, &meta, "file", b"").expect("written");
         unwritable.set(&made(1, 9));
         assert!(unwritable.is_former(&made(1, 5)));
     }

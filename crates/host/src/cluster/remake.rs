@@ -278,7 +278,18 @@ impl<'a> Remake<'a> {
     /// When the disk fails: it says which store counts then.
     pub fn mark(&self, cluster: &str, engine: Engine) -> anyhow::Result<()> {
         let former = Marker::read(&**self.disk, self.meta)?;
-        Ok(Marker::new(cluster, engine).replace(&**self.disk, self.meta, former.as_ref())?)
+        Marker::new(cluster, engine).replace(&**self.disk, self.meta, former.as_ref())?;
+        self.copy_marker();
+        Ok(())
+    }
+
+    fn copy_marker(&self) {
+        let drives: Vec<_> = self.seen.iter().map(|seen| seen.slot.path.clone()).collect();
+        if let Err(error) = crate::home::copy_marker(&**self.disk, self.meta, &drives) {
+            tracing::warn!(
+                "a drive keeps its old copy of engine.json until the next start: {error:#}"
+            );
+        }
     }
 
     /// Writes down again what was there before, because nothing came of what was begun.
@@ -289,7 +300,9 @@ impl<'a> Remake<'a> {
         match self.survey.marker() {
             Some(former) => former.write(&**self.disk, self.meta),
             None => metadata::remove_marker(&**self.disk, self.meta),
-        }
+        }?;
+        self.copy_marker();
+        Ok(())
     }
 
     /// The replica at `path`, which is its directory or its drive's.

@@ -50,6 +50,8 @@ impl Place {
         Opener {
             mode,
             meta: &meta,
+            files: crate::home::MachineFiles::in_directory(Arc::new(RealDisk), &meta)
+                .expect("read"),
             wishes: &wishes,
             runtime,
             disk,
@@ -243,6 +245,8 @@ async fn metadata_may_be_inside_a_drive() {
         let opener = Opener {
             mode: &mode,
             meta: &meta,
+            files: crate::home::MachineFiles::in_directory(Arc::new(RealDisk), &meta)
+                .expect("read"),
             wishes: &wishes,
             runtime,
             disk,
@@ -359,6 +363,8 @@ async fn a_move_to_replicas_that_stops_at_any_step_is_done_again() {
         let opener = Opener {
             mode: &mode,
             meta: &meta,
+            files: crate::home::MachineFiles::in_directory(Arc::new(RealDisk), &meta)
+                .expect("read"),
             wishes: &wishes,
             runtime,
             disk,

@@ -5,7 +5,7 @@
 //! watched in their place. Each file is checked on a thread of its own, because a drive may hang.
 
 use std::collections::HashMap;
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::Duration;
 
@@ -19,6 +19,7 @@ use types::DriveId;
 
 use super::places::{self, COPY};
 use crate::detached::on_thread;
+use crate::home::lies_in;
 use crate::places::META_INSIDE;
 
 /// The longest wait for the drives. A slower drive counts once its thread has ended.
@@ -201,11 +202,6 @@ impl WatchedFile {
         }
         places::write(&self.path, keyring, disk)
     }
-}
-
-fn lies_in(file: &Path, drive: &Path) -> bool {
-    let (file, drive) = (std::path::absolute(file), std::path::absolute(drive));
-    matches!((file, drive), (Ok(file), Ok(drive)) if file.starts_with(&drive))
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

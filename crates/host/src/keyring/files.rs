@@ -1,6 +1,7 @@
 //! Keeps the keyring of a running server and its files in step. A keyring is durable before the process uses it.
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bucket_keys::BucketKeys;
@@ -13,6 +14,7 @@ use types::ErrorKind;
 use super::copies::{DriveList, KeyringCopies, KeyringHolders};
 use super::places;
 use super::traces::KeyringTraces;
+use crate::home::{KEYRING, MARKER, MachineFiles};
 
 /// The keyring's file on this machine, and its copies.
 pub struct KeyringFiles {
@@ -23,6 +25,10 @@ pub struct KeyringFiles {
     bucket_keys: BucketKeys,
     disk: Arc<dyn Disk>,
     runtime: Runtime,
+    /// Set when the file lies in the metadata directory, whose disk may go.
+    home: Option<MachineFiles>,
+    /// [`MachineFiles::home_arrivals`] when the file was last known to be current.
+    written_at: AtomicU64,
 }
 
 /// A rotation of the keyring did not start.
@@ -58,7 +64,23 @@ impl KeyringFiles {
         let own_file = is_own.then(|| path.clone());
         let copies = KeyringCopies::new(own_file, drives, disk.clone(), runtime.clock.clone());
         let (traces, fault) = (KeyringTraces::default(), Mutex::default());
-        Self { path, copies, traces, fault, bucket_keys, disk, runtime }
+        Self {
+            path,
+            copies,
+            traces,
+            fault,
+            bucket_keys,
+            disk,
+            runtime,
+            home: None,
+            written_at: AtomicU64::new(0),
+        }
+    }
+
+    /// Lets a default file follow the metadata directory of `files`.
+    pub(crate) fn in_home(self, files: &MachineFiles) -> Self {
+        let is_inside = !self.is_own() && self.path == files.path(KEYRING);
+        Self { home: is_inside.then(|| files.clone()), ..self }
     }
 
     /// The file's path.
@@ -163,11 +185,7 @@ impl KeyringFiles {
     }
 
     async fn adopt(&self, keyring: Keyring) -> anyhow::Result<bool> {
-        if !matches!(places::read(&self.path), Ok(Some(kept)) if kept.to_text() == keyring.to_text())
-        {
-            places::write(&self.path, &keyring, &*self.disk)?;
-            tracing::info!("wrote the keyring to {}", self.path.display());
-        }
+        self.store(&keyring)?;
         let is_adopted = self.keychain().adopt(keyring).await?;
         self.spread().await;
         Ok(is_adopted)
@@ -182,6 +200,35 @@ impl KeyringFiles {
         }
     }
 
+    /// Writes the file again after its disk has returned or was replaced.
+    pub(super) fn follow_home(&self) {
+        let arrivals = self.home.as_ref().and_then(MachineFiles::home_arrivals);
+        if let (Some(arrivals), Some(keyring)) = (arrivals, self.keychain().keyring())
+            && self.written_at.swap(arrivals, Ordering::Relaxed) != arrivals
+            && let Err(error) = self.store(&keyring)
+        {
+            tracing::warn!("only the copies have the keyring: {error:#}");
+        }
+    }
+
+    /// Makes `keyring` durable: in the file, or in a copy while the file's disk is away.
+    fn store(&self, keyring: &Keyring) -> anyhow::Result<()> {
+        let exists =
+            |path: &Path| runtime::off_the_runtime(|| self.disk.exists(path).unwrap_or(false));
+        let mut path = self.path.clone();
+        if self.home.as_ref().is_some_and(|home| !exists(&home.path(MARKER))) {
+            self.written_at.store(0, Ordering::Relaxed);
+            let copy = self.copies.paths().into_iter().find(|copy| exists(copy));
+            path =
+                copy.ok_or_else(|| anyhow::anyhow!("{} and its copies are away", path.display()))?;
+        }
+        if !matches!(places::read(&path), Ok(Some(kept)) if kept.to_text() == keyring.to_text()) {
+            places::write(&path, keyring, &*self.disk)?;
+            tracing::info!("wrote the keyring to {}", path.display());
+        }
+        Ok(())
+    }
+
     /// Creates new keys, stores them, and announces them as the next ones.
     ///
     /// # Errors
@@ -193,7 +240,7 @@ impl KeyringFiles {
             return Err(RotationError::UnderWay.into());
         }
         let renewed = keyring.renewed(&*self.runtime.entropy);
-        places::write(&self.path, &renewed, &*self.disk).map_err(RenewError::File)?;
+        self.store(&renewed).map_err(RenewError::File)?;
         keychain.announce(renewed).await?;
         self.spread().await;
         Ok(())

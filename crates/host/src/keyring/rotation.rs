@@ -149,6 +149,7 @@ impl KeyringRotation {
         let (files, keychain) = (&self.files, &self.keychain);
         // First, because it needs no metadata.
         files.spread().await;
+        files.follow_home();
         if !keychain.is_current().await? {
             // An operator may have put it there, or a drive with a copy may have returned.
             let here = if keychain.keyring().is_none() { files.usable() } else { files.in_file() };

@@ -1,21 +1,19 @@
 //! `engine.json` in the metadata directory: which store the records are in. A start writes it before anything depends
-//! on it, and replaces it in one step. It holds nothing that cannot be found out again from the drives, unless the
-//! records are in somebody else's store.
+//! on it, and replaces it in one step. The drives have copies of it ([`crate::home`]).
 
 use std::io::ErrorKind;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use kv_raft::HistoryId;
 use runtime::disk::Disk;
 use serde::{Deserialize, Serialize};
 
-/// Its name in the metadata directory.
-pub const MARKER: &str = "engine.json";
+pub use crate::home::MARKER;
+pub use crate::small_file::read_file;
+pub(crate) use crate::small_file::write_file;
 
 const VERSION: u32 = 1;
-/// Longest marker that is read.
-const MAX_BYTES: u64 = 64 << 10;
 
 /// What the marker says.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -94,6 +92,19 @@ impl Marker {
                 path.display()
             )
         })
+    }
+
+    /// The marker that counts when the metadata directory may be new or stale. A copy of one that names the single
+    /// store does not: that store was lost with its directory.
+    pub(super) fn current(
+        disk: &dyn Disk,
+        meta: &Path,
+        drives: &[PathBuf],
+    ) -> anyhow::Result<Option<Self>> {
+        let own = Self::read(disk, meta)?;
+        let copied = crate::home::read_public(disk, meta, drives, MARKER)?;
+        let copied = copied.and_then(|text| Self::parse(text.as_bytes()).ok());
+        Ok(copied.filter(|marker| !matches!(marker.engine, Engine::Single { .. })).or(own))
     }
 
     fn parse(bytes: &[u8]) -> anyhow::Result<Self> {
@@ -178,54 +189,6 @@ pub(crate) fn remove(disk: &dyn Disk, meta: &Path) -> anyhow::Result<()> {
         _ => disk.sync_dir(meta),
     };
     removed.with_context(|| format!("cannot remove {}", path.display()))
-}
-
-/// A small file, if it is there.
-///
-/// # Errors
-/// When it cannot be read, or is not small.
-pub fn read_file(disk: &dyn Disk, path: &Path) -> anyhow::Result<Option<Vec<u8>>> {
-    runtime::off_the_runtime(|| {
-        let cannot = || format!("cannot read {}", path.display());
-        let file = match disk.open(path, false) {
-            Ok(file) => file,
-            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-            Err(error) => return Err(error).with_context(cannot),
-        };
-        let len = file.len().with_context(cannot)?;
-        if len > MAX_BYTES {
-            bail!("{} is {len} bytes long, and no file of ours", path.display());
-        }
-        let mut bytes = vec![0; usize::try_from(len).unwrap_or(0)];
-        file.read_exact_at(&mut bytes, 0).with_context(cannot)?;
-        Ok(Some(bytes))
-    })
-}
-
-/// Puts a small file there, in one step.
-///
-/// # Errors
-/// When the disk fails.
-pub(crate) fn write_file(
-    disk: &dyn Disk,
-    dir: &Path,
-    name: &str,
-    bytes: &[u8],
-) -> std::io::Result<()> {
-    runtime::off_the_runtime(|| {
-        disk.create_dir_all(dir)?;
-        let (path, unfinished) = (dir.join(name), dir.join(format!("{name}.new")));
-        match disk.remove(&unfinished) {
-            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
-        let file = disk.create(&unfinished)?;
-        file.write_at(&[std::io::IoSlice::new(bytes)], 0)?;
-        file.sync()?;
-        drop(file);
-        disk.rename(&unfinished, &path)?;
-        disk.sync_dir(dir)
-    })
 }
 
 #[cfg(test)]

@@ -26,6 +26,7 @@ use types::SessionId;
 
 use crate::memory::MetadataMemory;
 
+pub use crate::places::SINGLE;
 pub use choice::wanted;
 pub(crate) use choice::{REPLICAS_MAX, Unclear, odd_at_most, other_engine};
 pub use convert::copy_at_rest;
@@ -40,9 +41,6 @@ pub use replicas::{Keeper, replica_dir};
 pub use survey::set_aside;
 pub(crate) use survey::{Survey, Which};
 pub use url::{Foreign, MetadataUrl};
-
-/// Name of the single store's directory.
-pub const SINGLE: &str = "kv";
 
 /// How a person wants metadata to be kept.
 #[derive(Clone, Debug, Default)]

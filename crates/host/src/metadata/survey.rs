@@ -56,12 +56,17 @@ impl Survey {
         let single = single_dir(meta);
         let identities = || drives.iter().filter_map(|(path, found)| Some((path, (*found)?)));
         let replicas = drives.iter().filter_map(|(path, _)| replica(disk, path).transpose());
+        let replicas: Vec<Replica> = replicas.collect::<anyhow::Result<_>>()?;
+        // The copies of the marker may be older than a move.
+        let is_moved = replicas.iter().any(|replica| replica.moved.is_some());
+        let copies: Vec<_> =
+            identities().filter(|_| !is_moved).map(|(path, _)| path.to_path_buf()).collect();
         Ok(Self {
-            marker: Marker::read(&**disk, meta)?,
+            marker: Marker::current(&**disk, meta, &copies)?,
             has_single: has_content(&**disk, &single)?,
             single_moved: moved::read(&**disk, &single)?,
             single,
-            replicas: replicas.collect::<anyhow::Result<_>>()?,
+            replicas,
             first_drive: identities().next().map(|(path, _)| (*path).to_owned()),
             drive_cluster: identities().next().map(|(_, identity)| identity.cluster.clone()),
             drives: drives.len(),

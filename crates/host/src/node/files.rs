@@ -3,23 +3,15 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::path::{Path, PathBuf};
-use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
 use membership::nodes::Role;
 use net::{Identity, NodeAddress};
-use runtime::disk::Disk;
 use serde::{Deserialize, Serialize};
 use types::NodeId;
-use zeroize::Zeroizing;
 
-use crate::metadata::{read_file, write_file};
+use crate::home::{CERTIFICATE, FACTS, MachineFiles};
 
-/// Its name: whoever has it is a node.
-pub const FACTS: &str = "node.json";
-/// The name of the file with the node's certificate and private key.
-pub const CERTIFICATE: &str = "node.pem";
 const VERSION: u32 = 1;
 
 /// `node.json`: who it is, and where the others were last.
@@ -101,38 +93,25 @@ impl Reach {
 
 /// The two files.
 #[derive(Clone)]
-pub struct NodeFiles {
-    disk: Arc<dyn Disk>,
-    meta: PathBuf,
-}
+pub struct NodeFiles(pub MachineFiles);
 
 impl NodeFiles {
-    /// In this metadata directory.
-    pub fn new(disk: Arc<dyn Disk>, meta: &Path) -> Self {
-        Self { disk, meta: meta.to_owned() }
-    }
-
-    /// The disk that it is on.
-    pub fn disk(&self) -> &Arc<dyn Disk> {
-        &self.disk
-    }
-
     /// What is there; `None` on a machine that is no node of a cluster of several.
     ///
     /// # Errors
     /// When it cannot be read or understood.
     pub fn read(&self) -> anyhow::Result<Option<(Facts, Identity)>> {
-        let path = self.meta.join(FACTS);
-        let Some(bytes) = read_file(&*self.disk, &path)? else { return Ok(None) };
+        let path = self.0.path(FACTS);
+        let Some(text) = self.0.get(FACTS) else { return Ok(None) };
         let unusable = || format!("{} is not usable", path.display());
-        let facts: Facts = serde_json::from_slice(&bytes).with_context(unusable)?;
+        let facts: Facts = serde_json::from_str(&text).with_context(unusable)?;
         if facts.v != VERSION {
             bail!("{} has version {}: use a newer program", path.display(), facts.v);
         }
-        let path = self.meta.join(CERTIFICATE);
-        let pem = read_file(&*self.disk, &path)?.map(Zeroizing::new);
+        let path = self.0.path(CERTIFICATE);
+        let pem = self.0.get(CERTIFICATE);
         let pem = pem.with_context(|| format!("{} is missing", path.display()))?;
-        let pem = std::str::from_utf8(&pem).ok().and_then(|pem| Identity::from_pem(pem).ok());
+        let pem = Identity::from_pem(&pem).ok();
         let identity = pem.with_context(|| format!("{} is not usable", path.display()))?;
         if identity.node() != facts.node {
             bail!("{} is the certificate of another node", path.display());
@@ -154,7 +133,7 @@ impl NodeFiles {
     /// # Errors
     /// When the disk fails.
     pub(crate) fn write_identity(&self, identity: &Identity) -> anyhow::Result<()> {
-        self.put(CERTIFICATE, identity.to_pem().as_bytes())
+        self.0.put(CERTIFICATE, &identity.to_pem())
     }
 
     /// Keeps what is known of the others now.
@@ -162,12 +141,7 @@ impl NodeFiles {
     /// # Errors
     /// When the disk fails.
     pub(crate) fn write_facts(&self, facts: &Facts) -> anyhow::Result<()> {
-        self.put(FACTS, &serde_json::to_vec_pretty(facts)?)
-    }
-
-    fn put(&self, name: &str, bytes: &[u8]) -> anyhow::Result<()> {
-        write_file(&*self.disk, &self.meta, name, bytes)
-            .with_context(|| format!("cannot write {}", self.meta.join(name).display()))
+        self.0.put(FACTS, &serde_json::to_string_pretty(facts)?)
     }
 }
 
@@ -198,7 +172,8 @@ mod tests {
 
     #[test]
     fn a_node_knows_itself_again() {
-        let home = NodeFiles::new(Arc::new(SimDisk::new(1 << 20, 1)), Path::new("/meta"));
+        let disk = std::sync::Arc::new(SimDisk::new(1 << 20, 1));
+        let home = NodeFiles(MachineFiles::in_directory(disk, "/meta".as_ref()).expect("read"));
         assert!(home.read().expect("reads").is_none());
         let url = "grpc://127.0.0.1:7400".parse().expect("a URL");
         let reach = Reach { url, listen: None, zone: "a".to_owned(), roles: everything() };

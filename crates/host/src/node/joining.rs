@@ -3,11 +3,10 @@
 //! ([`crate::forming`]).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::{Path, PathBuf};
+use std::path::Path;
 use std::sync::Arc;
 use std::time::Duration;
 
-use anyhow::Context as _;
 use bytes::Bytes;
 use kv_raft::HistoryId;
 use membership::Records;
@@ -27,8 +26,8 @@ use tokio::sync::OnceCell;
 use types::{ClusterId, NodeId, UnixMillis};
 
 use super::files::{Facts, NodeFiles, Reach, everything};
-use crate::metadata::{Engine, Marker, read_file, write_file};
-use crate::secrets::KEYS;
+use crate::home::{KEYS, MachineFiles};
+use crate::metadata::{Engine, Marker};
 
 /// Validity and label of the tokens that the join secret buys.
 const SECRET_TOKEN_VALIDITY: Duration = Duration::from_secs(300);
@@ -143,9 +142,8 @@ pub(super) struct Door {
     /// This node, which is among those that a new one is told of.
     pub(super) own: (NodeId, NodeAddress),
     /// The file of access keys, if new nodes get it.
-    pub(super) keys: Option<PathBuf>,
+    pub(super) keys: Option<zeroize::Zeroizing<String>>,
     pub(super) secret: Option<JoinSecret>,
-    pub(super) disk: Arc<dyn Disk>,
 }
 
 impl Door {
@@ -185,13 +183,6 @@ impl Door {
             speaks: knock.speaks,
         };
         let request = JoinRequest { node: knock.node, facts, csr: knock.csr };
-        // Before the token is used up.
-        let keys = match &self.keys {
-            Some(path) => read_file(&*self.disk, path).map_err(|error| format!("{error:#}"))?,
-            None => None,
-        };
-        let keys = keys.map(String::from_utf8).transpose();
-        let keys = keys.map_err(|_| "the access keys are no text".to_owned())?;
         let tokens = self.invitations.tokens().await.map_err(|error| error.to_string())?;
         let joined = tokens.redeem(&token, &request).await;
         let joined = joined.map_err(|error| error.to_string())?;
@@ -213,7 +204,7 @@ impl Door {
             certificate: joined.certificate,
             history: self.history.map(|history| history.to_string()),
             peers,
-            keys,
+            keys: self.keys.as_deref().cloned(),
         })
     }
 }
@@ -268,6 +259,7 @@ pub async fn become_node(
     named: Option<NodeId>,
 ) -> anyhow::Result<NodeId> {
     let clock: Arc<dyn Clock> = Arc::new(RealClock::new());
+    let files = MachineFiles::in_directory(disk.clone(), meta)?;
     let (key, csr) = Identity::request()?;
     let welcome = knock(token, reach, named, &csr, &clock).await?;
     let identity = key.complete(&welcome.certificate)?;
@@ -276,13 +268,13 @@ pub async fn become_node(
         Marker::new(&welcome.cluster, Engine::Replicas(history)).write(&**disk, meta)?;
     }
     if let Some(keys) = welcome.keys
-        && read_file(&**disk, &meta.join(KEYS))?.is_none()
+        && files.get(KEYS).is_none()
     {
-        write_file(&**disk, meta, KEYS, keys.as_bytes()).context("the keys cannot be written")?;
+        files.put(KEYS, &keys)?;
     }
     let mut facts = Facts::new(&welcome.cluster, welcome.node, reach);
     facts.peers = welcome.peers;
-    NodeFiles::new(disk.clone(), meta).write(&facts, &identity)?;
+    NodeFiles(files).write(&facts, &identity)?;
     Ok(welcome.node)
 }
 

@@ -13,7 +13,6 @@ mod upkeep_lease;
 mod worker_status;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::path::PathBuf;
 use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 use std::time::Duration;
 
@@ -27,8 +26,8 @@ use membership::secret::JoinSecret;
 use membership::tokens::CERTIFICATE_LIFE;
 use membership::{Records, authority};
 use net::{
-    Answer, Facts as Told, Gossip, Identity, Listener, ServeLimits, Service, ShardServer,
-    ShardTransport,
+    Answer, Facts as Told, Gossip, Identity, LinkError, Listener, Refusal, ServeLimits, Service,
+    ShardServer, ShardTransport,
 };
 use runtime::Runtime;
 use tenancy::Keychain;
@@ -36,11 +35,12 @@ use tokio::task::JoinHandle;
 use types::{ClusterId, NodeId};
 
 use directory::{Directory, Lines, URL};
-use files::Facts;
+pub(crate) use files::Facts;
 use joining::Door;
 use serving::{ForRecords, ForReplicas, Services};
 
-pub use files::{CERTIFICATE, FACTS, NodeFiles, Reach, everything};
+pub use crate::home::{CERTIFICATE, FACTS};
+pub use files::{NodeFiles, Reach, everything};
 pub use joining::{Invitations, become_node};
 pub(crate) use joining::{exchange, reply_to};
 pub use session_reaper::DeadSessionReaper;
@@ -73,8 +73,8 @@ pub struct Part<'a> {
     pub drives: Arc<dyn ShardTransport>,
     /// Of the metadata's replicas, if there are some.
     pub history: Option<HistoryId>,
-    /// The file of access keys, which new nodes get; none where an operator hands out one of his own.
-    pub keys: Option<PathBuf>,
+    /// Whether new nodes get the file of access keys; not where the operator names one.
+    pub shares_keys: bool,
     /// Machines that prove this secret get a join token.
     pub join_secret: Option<JoinSecret>,
     /// Tells others how this node is.
@@ -179,6 +179,18 @@ impl Node {
         self.facts().as_ref().map(|facts| facts.cluster.clone())
     }
 
+    /// The number of peers that refuse this node's calls, and the number of all peers.
+    pub(crate) async fn refusing_peers(&self) -> (usize, usize) {
+        let ask = |peer| async move {
+            let link = self.directory.link(peer, Service::Cluster).ok()?;
+            runtime::timeout(&*self.runtime.clock, CLOSE, exchange(&*link, Vec::new())).await?.err()
+        };
+        let errors =
+            futures::future::join_all(self.directory.addresses().into_keys().map(ask)).await;
+        let is_refusal = |error: &&LinkError| matches!(error, LinkError::Refused(Refusal::Banned));
+        (errors.iter().flatten().filter(is_refusal).count(), errors.len())
+    }
+
     /// The way to the replicas of other nodes.
     pub(crate) fn peers(&self) -> Arc<dyn Peers> {
         Lines::new(self.directory.clone(), Service::Replicas)
@@ -210,7 +222,7 @@ impl Node {
             keychain,
             drives,
             history,
-            keys,
+            shares_keys,
             join_secret,
             teller,
             memory_bytes,
@@ -246,9 +258,8 @@ impl Node {
             cluster: cluster.to_string(),
             history,
             own: (id, self.reach.url.clone()),
-            keys,
+            keys: self.home.0.get(crate::home::KEYS).filter(|_| shares_keys),
             secret: join_secret,
-            disk: self.home.disk().clone(),
         }));
         Ok(invitations)
     }

@@ -1,6 +1,6 @@
 //! Access keys: from the settings, from a private file, or made once at random. Never a default.
 
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use anyhow::{Context, bail};
 use runtime::{Entropy, disk::Disk};
@@ -9,6 +9,7 @@ use tenancy::{AccessKey, Credentials, Secret};
 use types::{AccessKeyId, AccountId};
 
 use super::private_file::{PrivateFile, without_content};
+use crate::home::{KEYS, MachineFiles, check_private};
 
 /// Names of the environment's pair.
 const ID_VARIABLE: &str = "UNDERCROFT_ACCESS_KEY_ID";
@@ -78,24 +79,16 @@ pub fn check_secret(secret: &str, min_chars: usize) -> anyhow::Result<()> {
 
 /// Where the file of keys is, and what may be done when it is absent.
 pub struct KeyPlaces<'a> {
-    /// The file.
-    pub path: &'a Path,
-    /// Its copies, one on each drive: whoever loses the file with its directory still has the keys that everybody uses.
-    /// None when the file is one of the operator's own.
-    pub copies: Vec<PathBuf>,
+    /// The machine's files, which have the default one.
+    pub files: &'a MachineFiles,
+    /// The file that the operator named. It has no copies.
+    pub own: Option<&'a Path>,
     /// Whether nobody has used this cluster yet: then keys may be made.
     pub is_unused: bool,
-    /// Whether all of the file's directory was lost. Else nobody but a person has removed the file, who may do with the
-    /// pair in the environment.
-    pub is_lost: bool,
 }
 
-/// Name of a copy, in the metadata directory of a drive.
-pub const COPY: &str = "credentials.copy.json";
-
-/// All keys: the environment's pair for the root account and those of the file. Where both are absent, or the file was
-/// lost with its directory, it is made again from the newest of its copies; with none, and nobody who has keys of this cluster, a random pair is written to
-/// it, durable before anybody is told of it.
+/// All keys: the environment's pair for the root account, and those of the file. Where both are absent in a cluster
+/// that was never used, the file gets a random pair.
 ///
 /// # Errors
 /// When the file is readable by others, cannot be understood, or cannot be written; when there are no keys, and there
@@ -107,24 +100,25 @@ pub fn load(
     entropy: &dyn Entropy,
     disk: &dyn Disk,
 ) -> anyhow::Result<Keys> {
-    let file = PrivateFile {
-        path: places.path,
-        copies: &places.copies,
-        what: "a file of access keys",
-        parse,
-    };
+    let default = places.files.path(KEYS);
+    let (path, what) = (places.own.unwrap_or(&default), "a file of access keys");
+    let file = PrivateFile { path, copies: &[], what, parse };
     let from_pair = pair.map(|KeyPair { id, secret }| AccessKey {
         kind: tenancy::CredentialKind::Configured,
         account: root,
         id,
         secret,
     });
-    let mut found = file.read()?;
-    if found.is_none() && (from_pair.is_none() || places.is_lost) {
-        found = file.bring_back(disk)?;
-    }
+    check_private(path)?;
+    let found = match places.own {
+        Some(_) => file.read()?,
+        None => {
+            let keys = places.files.get(KEYS).map(|text| parse(&text)).transpose();
+            keys.with_context(|| format!("{} is not {what}", path.display()))?
+        }
+    };
     if found.is_none() && from_pair.is_none() && !places.is_unused {
-        bail!(no_keys(places));
+        bail!(no_keys(path));
     }
     let (origin, keys) = match (from_pair, found) {
         (Some(key), file) => {
@@ -134,23 +128,26 @@ pub fn load(
             (KeyOrigin::Environment, keys)
         }
         (None, Some(keys)) => (KeyOrigin::File, keys),
-        (None, None) => (KeyOrigin::Generated, vec![generate(&file, root, entropy, disk)?]),
+        (None, None) => {
+            let (key, text) = generate(root, entropy)?;
+            match places.own {
+                Some(_) => file.write(&text, disk)?,
+                None => places.files.put(KEYS, &text)?,
+            }
+            (KeyOrigin::Generated, vec![key])
+        }
     };
-    file.spread(disk);
     let first = if origin == KeyOrigin::Environment { keys.last() } else { keys.first() };
-    let first = first.cloned().with_context(|| format!("{} has no keys", places.path.display()))?;
+    let first = first.cloned().with_context(|| format!("{} has no keys", path.display()))?;
     Ok(Keys { credentials: Credentials::new(keys), first, origin })
 }
 
-fn no_keys(places: &KeyPlaces<'_>) -> String {
-    let copies: Vec<_> = places.copies.iter().map(|copy| copy.display().to_string()).collect();
-    let or_in = if copies.is_empty() { "" } else { ", and neither are copies of it: " };
+fn no_keys(path: &Path) -> String {
     format!(
-        "there are no access keys: {} is not there{or_in}{}. Nothing was started, and no new keys were made, because this \
+        "there are no access keys: {} is not there, and no drive has a copy. Nothing was started, and no new keys were made, because this \
          cluster is in use and its clients have keys. Bring the file back (mount its disk, or name it with --credentials), \
          or give keys in {ID_VARIABLE} and {SECRET_VARIABLE}",
-        places.path.display(),
-        copies.join(", ")
+        path.display(),
     )
 }
 
@@ -182,12 +179,8 @@ fn parse(text: &str) -> anyhow::Result<Vec<AccessKey>> {
     Ok(keys)
 }
 
-fn generate(
-    file: &PrivateFile<'_, Vec<AccessKey>>,
-    account: AccountId,
-    entropy: &dyn Entropy,
-    disk: &dyn Disk,
-) -> anyhow::Result<AccessKey> {
+/// A new key, and the text of its file.
+fn generate(account: AccountId, entropy: &dyn Entropy) -> anyhow::Result<(AccessKey, String)> {
     let key = AccessKey::random(account, entropy);
     let entry = KeyEntry {
         account,
@@ -195,8 +188,7 @@ fn generate(
         secret_access_key: key.secret.expose().to_owned(),
     };
     let text = serde_json::to_string_pretty(&KeyFile { v: 1, keys: vec![entry] })?;
-    file.write(&format!("{text}\n"), disk)?;
-    Ok(key)
+    Ok((key, text + "\n"))
 }
 
 #[cfg(test)]
@@ -220,16 +212,9 @@ mod tests {
     }
 
     fn load_from(path: &Path, pair: Option<KeyPair>) -> anyhow::Result<Keys> {
-        load_with(path, &[], true, pair)
-    }
-
-    fn load_with(
-        path: &Path,
-        copies: &[PathBuf],
-        is_unused: bool,
-        pair: Option<KeyPair>,
-    ) -> anyhow::Result<Keys> {
-        let places = KeyPlaces { path, copies: copies.to_vec(), is_unused, is_lost: false };
+        let home = path.parent().expect("a directory");
+        let files = MachineFiles::in_directory(std::sync::Arc::new(RealDisk), home)?;
+        let places = KeyPlaces { files: &files, own: None, is_unused: true };
         load(&places, pair, root(), &RealEntropy, &RealDisk)
     }
 
@@ -254,46 +239,13 @@ mod tests {
     }
 
     #[test]
-    fn whoever_loses_the_file_has_its_copies_and_never_gets_other_keys() {
+    fn the_file_of_an_operator_is_not_made_in_a_cluster_that_has_clients() {
         let dir = tempfile::tempdir().expect("a directory");
-        let path = dir.path().join("meta/credentials.json");
-        let copies = ["a", "b", "c"].map(|drive| dir.path().join(drive).join("meta").join(COPY));
-        let made = load_with(&path, &copies, true, None).expect("made");
-        let text = std::fs::read_to_string(&path).expect("the file");
-        for copy in &copies {
-            assert_eq!(std::fs::read_to_string(copy).expect("a copy"), text);
-            assert_eq!(std::fs::metadata(copy).expect("there").mode() & 0o777, 0o600);
-        }
-        // Keys change while a drive is away: its copy is older then.
-        let changed = text.replacen("UC", "VC", 1);
-        write(&path, &changed, 0o600);
-        let old = std::fs::metadata(&copies[0]).expect("there").modified().expect("a time");
-        load_with(&path, &copies[1..], false, None).expect("loaded");
-        let later = old + std::time::Duration::from_secs(60);
-        for copy in &copies[1..] {
-            let file = std::fs::File::options().write(true).open(copy).expect("opens");
-            file.set_modified(later).expect("set");
-        }
-        write(&copies[2], "damaged", 0o600);
-        std::fs::remove_dir_all(dir.path().join("meta")).expect("removed");
-        let found = load_with(&path, &copies, false, None).expect("brought back");
-        assert_ne!(found.first.id, made.first.id);
-        assert_eq!(std::fs::read_to_string(&path).expect("the file"), changed);
-        for copy in &copies {
-            assert_eq!(std::fs::read_to_string(copy).expect("a copy"), changed, "up to date again");
-        }
-        // An operator's own file has no copies, and is not made in a cluster that has clients.
-        std::fs::remove_file(&path).expect("removed");
-        let refused = load_with(&path, &[], false, None).err().expect("refused").to_string();
-        assert!(refused.contains("no new keys were made") && !path.exists(), "{refused}");
-        load_with(&path, &copies, false, given()).expect("the environment's");
-        assert!(!path.exists(), "who gives a pair may have removed the file for good");
-        // Others have keys in it, too.
-        let places =
-            KeyPlaces { path: &path, copies: copies.to_vec(), is_unused: false, is_lost: true };
-        let keys = load(&places, given(), root(), &RealEntropy, &RealDisk).expect("both");
-        assert_eq!((keys.origin, path.exists()), (KeyOrigin::Environment, true));
-        assert!(keys.credentials.find(found.first.id.as_str()).is_some());
+        let files = MachineFiles::in_directory(std::sync::Arc::new(RealDisk), dir.path());
+        let (files, path) = (files.expect("read"), dir.path().join("own.json"));
+        let places = KeyPlaces { files: &files, own: Some(&path), is_unused: false };
+        let refused = load(&places, None, root(), &RealEntropy, &RealDisk).err().expect("refused");
+        assert!(refused.to_string().contains("no new keys were made") && !path.exists());
     }
 
     #[test]

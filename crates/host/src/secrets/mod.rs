@@ -4,10 +4,7 @@ pub mod admin_token;
 mod credentials;
 mod private_file;
 
-pub use credentials::{
-    COPY, KeyOrigin, KeyPair, KeyPlaces, Keys, SECRET_MIN_CHARS, check_secret, load,
-};
+pub use credentials::{KeyOrigin, KeyPair, KeyPlaces, Keys, SECRET_MIN_CHARS, check_secret, load};
 pub(crate) use private_file::PrivateFile;
 
-/// Name of the file of access keys.
-pub const KEYS: &str = "credentials.json";
+pub use crate::home::KEYS;

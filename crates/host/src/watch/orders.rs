@@ -12,6 +12,7 @@ use types::{DriveId, ErrorKind, NodeId};
 
 use super::Watched;
 use crate::cluster::{Cluster, Found, Maker, Place, Places, look_at, on_thread};
+use crate::home::MachineFiles;
 use crate::metadata::Keeper;
 use crate::places::META_INSIDE;
 
@@ -145,6 +146,11 @@ impl DriveOrders {
         if let Some(keeper) = &self.keeper {
             keeper.follow(layout);
         }
+    }
+
+    /// The machine's own files, which follow its drives.
+    pub fn files(&self) -> &MachineFiles {
+        self.maker.files()
     }
 
     /// Whether a refill was asked for.

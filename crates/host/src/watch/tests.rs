@@ -37,6 +37,8 @@ impl Place {
         let opener = Opener {
             mode: &mode,
             meta: &meta,
+            files: crate::home::MachineFiles::in_directory(Arc::new(RealDisk), &meta)
+                .expect("read"),
             wishes: &wishes,
             runtime,
             disk,

@@ -12,6 +12,7 @@ use anyhow::bail;
 use api_admin::MetricsHandle;
 use commands::places::{absolute, keyring_at};
 use erasure::Geometry;
+use host::home::HomePaths;
 use host::limits::MachineLimits;
 use host::memory::MemoryBudget;
 use host::metadata::MetadataUrl;
@@ -214,6 +215,18 @@ impl ServerConfig {
         self.shares_process = machines > 1;
         self.memory = self.memory.shared_by(machines);
         self.wishes.memory = self.memory.metadata();
+    }
+
+    /// The places of the machine's own files.
+    ///
+    /// # Errors
+    /// When the directory of `dev` cannot be listed.
+    pub(crate) fn home_paths(&self) -> anyhow::Result<HomePaths> {
+        let mut paths = commands::places::home_paths(&self.mode, &self.meta)?;
+        (paths.keyring, paths.has_key_pair) = (Some(self.keyring.clone()), self.pair.is_some());
+        paths.operator_files.extend(self.has_own_keyring.then(|| self.keyring.clone()));
+        paths.operator_files.extend(self.has_own_credentials.then(|| self.credentials.clone()));
+        Ok(paths)
     }
 
     /// Whether this machine has any.

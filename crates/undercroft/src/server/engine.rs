@@ -1,13 +1,12 @@
 //! Starts the object engine on an open cluster, and stops it when the services have ended.
 
-use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::{Context, bail};
 use bucket_keys::KeySources;
 use host::cluster::Cluster;
 use host::node::ClusterSync;
-use host::places::{META_INSIDE, Mode};
+use host::places::Mode;
 use host::secrets::{self, KeyPlaces};
 use kv::lease::BatchIds;
 use membership::Records;
@@ -31,7 +30,6 @@ pub(super) async fn serve(
     config: &mut ServerConfig,
     start: &Start<'_>,
     disk: &dyn Disk,
-    is_marked: bool,
     early: EarlyListeners,
 ) -> anyhow::Result<()> {
     let Start { cluster, runtime, .. } = *start;
@@ -39,18 +37,13 @@ pub(super) async fn serve(
     let root = cluster.root_account();
     let used = tenancy::account::any(&*cluster.kv).await.context("the accounts cannot be read")?;
     let places = KeyPlaces {
-        path: &config.credentials,
-        copies: if config.has_own_credentials {
-            Vec::new()
-        } else {
-            copies(cluster, secrets::COPY)
-        },
+        files: cluster.maker.files(),
+        own: config.has_own_credentials.then_some(&*config.credentials),
         is_unused: !used,
-        is_lost: used && !is_marked,
     };
     let keys = secrets::load(&places, config.pair.take(), root, entropy, disk)?;
     let followed = followed(config, start).await?;
-    clock_check(config, start).compare_at_first_start().await;
+    clock_check(start).compare_at_first_start().await;
     let carrier: Arc<dyn ShardTransport> = match &followed {
         Some(followed) => followed.routes.clone(),
         None => cluster.carrier.clone(),
@@ -86,13 +79,6 @@ async fn followed(config: &ServerConfig, start: &Start<'_>) -> anyhow::Result<Op
     let nodes = nodes::list(&records).await.context("the nodes of the cluster cannot be read")?;
     followed.route(&cluster.layout, &nodes);
     Ok(Some(followed))
-}
-
-/// Where copies of a file of secrets are: on each drive that is here.
-fn copies(cluster: &Cluster, name: &str) -> Vec<PathBuf> {
-    let open = cluster.carrier.drives();
-    let paths = open.into_iter().filter_map(|drive| cluster.places.get(drive).path);
-    paths.map(|path| path.join(META_INSIDE).join(name)).collect()
 }
 
 async fn start_engine(

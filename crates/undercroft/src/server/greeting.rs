@@ -75,7 +75,10 @@ pub(super) fn banner(
         metadata,
         metadata_warning,
         metadata_bears,
-        credentials: &config.credentials,
+        credentials: match cluster.maker.files().is_home_sealed() && !config.has_own_credentials {
+            true => "`undercroft secret credentials`".to_owned(),
+            false => config.credentials.display().to_string(),
+        },
         key: &keys.first,
         origin: keys.origin,
         show_secret: is_dev && keys.origin != KeyOrigin::Environment,

@@ -4,6 +4,7 @@
 
 mod engine;
 mod expiry;
+mod files;
 mod greeting;
 mod health;
 mod peers;
@@ -19,7 +20,7 @@ use control::metadata::CHANGES_WAIT;
 use host::clock;
 use host::cluster::{CLOSE_DEADLINE, Cluster, Opener};
 use host::forming::ClusterForming;
-use host::metadata::MARKER;
+use host::home::MachineFiles;
 use host::node::{Node, NodeFiles};
 use host::places::Mode;
 use host::recovery::RestoreFence;
@@ -74,16 +75,18 @@ async fn run_machine(
     process::prepare();
     let guard = signals::guard_start(config.shares_process).context(NO_SIGNALS)?;
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
-    let clock = clock::open(&*disk, &config.meta);
+    let files = files::load(&config, &disk)?;
+    let clock = clock::open(&files);
     let runtime = Runtime { clock: clock.clone(), ..Runtime::real() };
     // The recorder comes first: a listener's pipeline keeps handles of its metrics.
     let metrics = config.metrics.take().map_or_else(|| MetricsHandle::install(VERSION), Ok)?;
     process::report_memory(&config.memory);
     let auditing = Auditing::start(&config.audit, &disk, &runtime)?;
-    let early = EarlyListeners::bind(&config, disk.clone(), &runtime, auditing.sink()).await?;
+    let tls = Arc::new(files::TlsFiles(files.clone()));
+    let early = EarlyListeners::bind(&config, disk.clone(), tls, &runtime, auditing.sink()).await?;
     let expiring = ExpiringCredentials::new(&config, &early, &runtime)?;
-    form_cluster(&config, &disk, &runtime).await?;
-    let home = NodeFiles::new(disk.clone(), &config.meta);
+    form_cluster(&config, &files, &disk, &runtime).await?;
+    let home = NodeFiles(files.clone());
     let node = Node::open(home, config.reach.take(), config.named, runtime.clone()).await?;
     check_identity(&config, node.as_deref())?;
     let is_gateway = node.as_ref().is_none_or(|node| node.roles().contains(&Role::Gateway));
@@ -91,6 +94,7 @@ async fn run_machine(
     let opener = Opener {
         mode: &config.mode,
         meta: &config.meta,
+        files,
         wishes: &config.wishes,
         runtime: runtime.clone(),
         disk: disk.clone(),
@@ -98,10 +102,6 @@ async fn run_machine(
         stores: config.keep_free.options(),
         speaks: config.named.speaks,
     };
-    // Before it is written anew.
-    let marker = config.meta.join(MARKER);
-    let is_marked = disk.exists(&marker);
-    let is_marked = is_marked.with_context(|| format!("cannot look for {}", marker.display()))?;
     service.status("Starting: opening the drives and the metadata");
     drop(passed.send(RestoreFence::pass(&opener).await?));
     let mut cluster = opener.open().await?;
@@ -122,7 +122,7 @@ async fn run_machine(
         expiring: &expiring,
     };
     let traces = traces.map(|traces| export(traces, &cluster));
-    let served = serve(&mut config, &start, &*disk, is_marked, early).await;
+    let served = serve(&mut config, &start, &*disk, early).await;
     auditing.close().await;
     if let Some(traces) = traces {
         traces.finish().await;
@@ -148,6 +148,7 @@ fn report_open(cluster: &Cluster) {
 /// With `--join`, waits until this machine is a node or may found the cluster. The admin listener answers `/livez` meanwhile.
 async fn form_cluster(
     config: &ServerConfig,
+    files: &MachineFiles,
     disk: &Arc<dyn Disk>,
     runtime: &Runtime,
 ) -> anyhow::Result<()> {
@@ -155,7 +156,8 @@ async fn form_cluster(
         return Ok(());
     };
     let (urls, secret) = (&config.join, config.join_secret.as_ref());
-    ClusterForming { urls, secret, reach, data, meta: &config.meta, disk, runtime }.run().await
+    ClusterForming { urls, secret, reach, data, meta: &config.meta, disk, runtime }.run().await?;
+    files.reload()
 }
 
 /// Refuses a start as another machine than this is, and one that would make a cluster beside the one that it is to belong to.

@@ -79,7 +79,7 @@ pub(super) async fn take_part(
         version: VERSION,
         drives: offers.orders,
         keyring: keyring.clone(),
-        clock: clock_check(config, start),
+        clock: clock_check(start),
         store: metadata_store(config, start, offers.whereabouts),
         membership: None,
     };
@@ -96,7 +96,7 @@ pub(super) async fn take_part(
             Store::Outside(..) => None,
             Store::Single(_) => bail!("{STILL_SINGLE}"),
         },
-        keys: (!config.has_own_credentials).then(|| config.credentials.clone()),
+        shares_keys: !config.has_own_credentials,
         join_secret: config.join_secret.clone(),
         teller,
         memory_bytes: config.memory.peer_bytes(),
@@ -104,6 +104,8 @@ pub(super) async fn take_part(
     let (node, id) = (followed.node.clone(), followed.id);
     let invitations = node.begin(part).await?;
     keyring.fetch_if_missing().await;
+    // Sealed copies waited for the keyring. Their worker repeats and reports a failure.
+    let _ = cluster.maker.files().refresh().await;
     let lease =
         Lease::new(kv.clone(), clock, writer, "upkeep", &owner.label("upkeep"), UPKEEP_TERM);
     let lease = start.has_role(Role::Control).then_some(lease.context("the lease has no name")?);
@@ -159,7 +161,7 @@ fn local_stores(config: &ServerConfig, cluster: &Cluster) -> Vec<PathBuf> {
     replicas.chain([single_dir(&config.meta)]).collect()
 }
 
-pub(super) fn clock_check(config: &ServerConfig, start: &Start<'_>) -> ClockCheck {
-    let disk = start.cluster.maker.disk().clone();
-    ClockCheck::new(start.clock.clone(), disk, &config.meta, start.node.cloned())
+pub(super) fn clock_check(start: &Start<'_>) -> ClockCheck {
+    let files = start.cluster.maker.files().clone();
+    ClockCheck::new(start.clock.clone(), files, start.node.cloned())
 }

@@ -7,6 +7,7 @@ use host::keyring::Secrets;
 use host::secrets::Keys;
 use kv::lease::BatchIds;
 use objects::Engine;
+use runtime::Workers;
 use tenancy::Credentials;
 
 use super::Start;
@@ -20,8 +21,17 @@ pub(super) async fn prepare_records(
     start: &Start<'_>,
     keys: &Keys,
     engine: &Engine,
+    workers: &Workers,
 ) -> anyhow::Result<(Secrets, Identities)> {
     let secrets = secrets(config, start, &keys.credentials, engine.clone()).await?;
+    let Start { cluster, runtime, .. } = *start;
+    // New access keys must be durable before their account is: a cluster with accounts never makes keys.
+    workers.start(cluster.keep_copies(engine.clone(), secrets.files.clone()).await?);
+    for account in keys.credentials.accounts() {
+        let (id, now) = (engine.next_batch_id(), runtime.clock.now());
+        let made = tenancy::account::ensure(&*cluster.kv, id, account, now).await;
+        made.context("the accounts cannot be recorded")?;
+    }
     if let Err(error) = engine.drop_ended_holds().await {
         tracing::warn!(%error, "holds on collection that have ended stay listed");
     }
@@ -33,7 +43,7 @@ pub(super) async fn prepare_records(
     Ok((secrets, identities))
 }
 
-/// Records the accounts of the configuration, and opens the sealed keys of the other accounts.
+/// Opens the keyring, and the access keys that are sealed under it.
 async fn secrets(
     config: &ServerConfig,
     start: &Start<'_>,
@@ -41,13 +51,8 @@ async fn secrets(
     engine: Engine,
 ) -> anyhow::Result<Secrets> {
     let Start { cluster, runtime, .. } = *start;
-    for account in credentials.accounts() {
-        let (id, now) = (engine.next_batch_id(), runtime.clock.now());
-        let made = tenancy::account::ensure(&*cluster.kv, id, account, now).await;
-        made.context("the accounts cannot be recorded")?;
-    }
-    let (path, bucket_keys) = (config.keyring.clone(), engine.bucket_keys().clone());
-    let files = cluster.keyring_files(path, config.has_own_keyring, bucket_keys);
+    let files =
+        cluster.keyring_files(config.keyring.clone(), config.has_own_keyring, engine.clone());
     let writer: BatchIds = Arc::new(move || engine.next_batch_id());
     Secrets::open(cluster.kv.clone(), runtime, writer, credentials.clone(), files).await
 }

@@ -1,15 +1,17 @@
 //! Starts the workers and listeners that stand on the object engine.
 
+use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::Context;
 use api_admin::AdminFace;
 use api_s3::{S3Config, S3Limits, WebsiteConfig};
 use bucket_logs::{BucketLogs, BucketLogsConfig};
-use control::Control;
 use control::health::{CensusWorker, readiness};
-use control::socket::ControlSocket;
+use control::registry::RegistryEntry;
+use control::sockets::ControlSockets;
 use host::cluster::Cluster;
+use host::home::MachineFiles;
 use host::metadata::Whereabouts;
 use host::node::{ClusterSync, Sweeps};
 use host::places::Mode;
@@ -31,7 +33,7 @@ use super::shutdown::until_asked;
 use super::{NO_SIGNALS, Start, VERSION};
 use crate::config::{Purpose, ServerConfig};
 use crate::identities::Identities;
-use crate::listeners::{EarlyListeners, until};
+use crate::listeners::EarlyListeners;
 use crate::signals::Signals;
 use crate::tables::{self, Faces};
 use crate::{process, running};
@@ -45,12 +47,12 @@ pub(super) async fn serve_engine(
     early: EarlyListeners,
 ) -> anyhow::Result<()> {
     let Start { cluster, runtime, .. } = *start;
-    let (secrets, identities) = prepare_records(config, start, &keys, &engine).await?;
+    let workers = Arc::new(Workers::new(runtime.clock.clone()));
+    let (secrets, identities) = prepare_records(config, start, &keys, &engine, &workers).await?;
     let (metrics, throttle) = (start.metrics.clone(), engine.throttle().clone());
     let (tables, table_workers) = tables::engine(cluster, runtime, &secrets, throttle);
     let listeners =
         early.bind_rest(config, start.has_role(Role::Gateway), tables.is_some()).await?;
-    let workers = Arc::new(Workers::new(runtime.clock.clone()));
     let whereabouts = Whereabouts::new(cluster.metadata_location(&config.meta));
     let source = health_source(start, &engine, &whereabouts, &workers, &secrets);
     let mut census = CensusWorker::new(&source);
@@ -59,8 +61,8 @@ pub(super) async fn serve_engine(
     let sweeps = Sweeps::new(engine.clone());
     workers.start(metrics.upkeep());
     let watch = drive_watch(config, cluster, sweeps.clone());
-    let given = (config.admin_token.clone(), &*config.meta);
-    let token = admin_token::find(given.0, given.1, &**cluster.maker.disk(), &*runtime.entropy)?;
+    let files = cluster.maker.files();
+    let token = admin_token::find(config.admin_token.clone(), files, &*runtime.entropy)?;
     let access_keys = secrets.access_keys.clone();
     let offers = Offers {
         source: source.clone(),
@@ -98,9 +100,9 @@ pub(super) async fn serve_engine(
         steers_without_token: steers_without_token(config, cluster).await,
         version: VERSION,
     };
-    let _registered = running::register(&config.meta, &listeners);
+    let registered = running::register(files.paths(), &listeners);
     let (clients, admin) = listeners.serve(s3_config, of_tables, face, &workers, &stopped);
-    serve_control_socket(config, control, stopped);
+    ControlSockets::start(control, socket_dirs(config, files, registered.as_ref()), stopped).await;
     let signals = Signals::listen().context(NO_SIGNALS)?;
     start.guard.inspect(|guard| guard.abort());
     announce(config, start.service, &banner);
@@ -109,16 +111,18 @@ pub(super) async fn serve_engine(
     served
 }
 
-fn serve_control_socket(
+/// Lists the directories that get a control socket. The drives of `dev` share a disk, so they need none.
+fn socket_dirs(
     config: &ServerConfig,
-    control: Arc<Control>,
-    stopped: watch::Receiver<bool>,
-) {
-    match ControlSocket::open(&config.meta, control.store.disk.clone()) {
-        Ok(socket) => drop(tokio::spawn(socket.serve(control, until(stopped)))),
-        Err(error) => {
-            tracing::warn!(%error, "no control socket: `undercroft meta` works when this is stopped")
-        }
+    files: &MachineFiles,
+    registered: Option<&RegistryEntry>,
+) -> impl Fn() -> Vec<PathBuf> + use<> {
+    let (files, in_registry) = (files.clone(), registered.map(RegistryEntry::socket_dir));
+    let is_dev = matches!(config.mode, Mode::Dev { .. });
+    move || {
+        let own =
+            files.directories().into_iter().filter(|dir| !is_dev || *dir == files.paths().home);
+        own.chain(in_registry.clone()).collect()
     }
 }
 

@@ -35,7 +35,8 @@ impl Machine {
     }
 
     fn files(&self) -> SmallFiles {
-        SmallFiles::new(self.disk.clone(), self.clock.clone())
+        let disk: Arc<dyn runtime::disk::Disk> = self.disk.clone();
+        SmallFiles::new(disk.clone(), Arc::new(disk), self.clock.clone())
     }
 
     async fn write(&self, name: &str, chain: &str, key: &str) -> PemFiles {

@@ -67,7 +67,8 @@ impl Server {
         let tls = tls.expect("loaded");
         tls.start().await.expect("started");
         let ca_file = tls.self_signed_ca_file().expect("a CA");
-        let ca = SmallFiles::new(disk, real).read(&ca_file).await.expect("written");
+        let own: Arc<dyn runtime::disk::Disk> = disk.clone();
+        let ca = SmallFiles::new(disk, Arc::new(own), real).read(&ca_file).await.expect("written");
         let mut roots = RootCertStore::empty();
         roots.add(CertificateDer::from_pem_slice(&ca).expect("PEM")).expect("a root");
         let listener = Listener::bind(

@@ -1,0 +1,107 @@
+//! Brings one directory up to date: the home, or `meta` on a drive. Every call blocks.
+
+use std::io::{self, ErrorKind, IoSlice};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+
+use runtime::disk::{Disk, File};
+
+use super::HomePaths;
+use super::copy::{FileSet, MachineCopy};
+use super::names::{self, COPY, MARKER, OLD_KEYS_COPY};
+use crate::small_file::{TEXT_MAX_BYTES, read_text, write_path};
+
+pub(super) struct CopyPlace<'a> {
+    pub(super) disk: &'a dyn Disk,
+    pub(super) paths: &'a HomePaths,
+    pub(super) dir: &'a Path,
+}
+
+impl CopyPlace<'_> {
+    /// Replaces the copy `found` by `next`, whose files before sealing are `all`. After the first update in a process, a
+    /// file in the home changes only with its copy: an operator's edit must last until the next start.
+    pub(super) fn update(
+        &self,
+        found: Option<&MachineCopy>,
+        next: &MachineCopy,
+        all: &FileSet,
+        is_first: bool,
+    ) -> anyhow::Result<()> {
+        let base = found.filter(|found| found.is_home && !is_first);
+        if next.is_home {
+            self.export(base, next)?;
+        }
+        let is_sealed_now = next.sealed.is_some() && found.is_some_and(|it| it.sealed.is_none());
+        let plain = is_sealed_now.then(|| self.open_to_erase(&self.dir.join(COPY))).flatten();
+        next.write(self.disk, self.dir)?;
+        erase(plain);
+        let was_home = found.is_some_and(|found| found.is_home);
+        for name in names::possible_in(self.disk, self.dir) {
+            let path = if next.is_home { self.paths.file(&name) } else { self.dir.join(&name) };
+            let is_obsolete = match (next.is_home, base) {
+                (false, _) => was_home || all.0.contains_key(&name),
+                (true, _) if name == MARKER || next.files.0.contains_key(&name) => false,
+                (true, None) => true,
+                (true, Some(_)) => read_text(self.disk, &path)?.as_deref() == all.0.get(&name),
+            };
+            if is_obsolete {
+                self.shred(&path)?;
+            }
+        }
+        Ok(self.shred(&self.dir.join(OLD_KEYS_COPY))?)
+    }
+
+    /// Removes all files of the machine from a drive that has left the cluster.
+    pub(super) fn wipe(&self, with_keyring: bool) -> io::Result<()> {
+        let mut all = vec![COPY.to_owned(), OLD_KEYS_COPY.to_owned()];
+        all.extend(names::possible_in(self.disk, self.dir));
+        if with_keyring {
+            all.extend(names::keyrings_in(self.disk, self.dir));
+        }
+        all.iter().try_for_each(|name| self.shred(&self.dir.join(name)))
+    }
+
+    fn export(&self, base: Option<&MachineCopy>, next: &MachineCopy) -> io::Result<()> {
+        for (name, text) in &next.files.0 {
+            let path = self.paths.file(name);
+            let is_unchanged = base.is_some_and(|base| base.files.0.get(name) == Some(text));
+            if is_unchanged || self.paths.is_operators(&path) {
+                continue;
+            }
+            // The code that opens and moves the records writes the marker.
+            let found = read_text(self.disk, &path).ok().flatten();
+            if found.is_none_or(|found| name != MARKER && *found != *text) {
+                write_path(self.disk, &path, text.as_bytes())?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Removes a file and what a crash left of its next version, and overwrites their bytes.
+    fn shred(&self, path: &Path) -> io::Result<()> {
+        let both: [PathBuf; 2] = [path.to_owned(), path.with_added_extension("new")];
+        for path in both.iter().filter(|path| !self.paths.is_operators(path)) {
+            let file = self.open_to_erase(path);
+            match self.disk.remove(path) {
+                Err(error) if error.kind() == ErrorKind::NotFound => continue,
+                removed => removed?,
+            }
+            self.disk.sync_dir(path.parent().unwrap_or(self.dir))?;
+            erase(file);
+        }
+        Ok(())
+    }
+
+    /// `None` for a link: its bytes also belong to another name, such as an operator's backup.
+    fn open_to_erase(&self, path: &Path) -> Option<Box<dyn File>> {
+        path.symlink_metadata().ok().filter(|it| it.is_file() && it.nlink() == 1)?;
+        self.disk.open(path, true).ok()
+    }
+}
+
+/// Overwrites a file that has lost its name. Best effort: a file system or an SSD may keep the old blocks anyway.
+fn erase(file: Option<Box<dyn File>>) {
+    let Some(file) = file else { return };
+    let zeroes = vec![0; file.len().unwrap_or(0).min(TEXT_MAX_BYTES) as usize];
+    let _ = file.write_at(&[IoSlice::new(&zeroes)], 0).and_then(|()| file.sync());
+}

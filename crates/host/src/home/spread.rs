@@ -1,0 +1,333 @@
+//! Keeps the copies of a running server current. Each directory gets a thread of its own, because a drive may hang.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::os::unix::fs::MetadataExt as _;
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Mutex, mpsc};
+use std::time::Duration;
+
+use anyhow::{Context as _, anyhow};
+use keys::Part;
+use runtime::Runtime;
+use shards::Store;
+use types::DriveId;
+
+use super::copy::{CopyOwner, MachineCopy};
+use super::names::MARKER;
+use super::place::CopyPlace;
+use super::{MachineFiles, lies_in, lock};
+use crate::detached::on_thread;
+use crate::places::{META_INSIDE, SINGLE};
+use crate::small_file::read_text;
+
+/// The wait for each further directory, once one has the files.
+const PATIENCE: Duration = Duration::from_secs(5);
+
+/// The drives at one moment.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct DriveSet {
+    /// The drives that this process has open.
+    pub(crate) open: BTreeMap<DriveId, PathBuf>,
+    /// All drives of the layout.
+    pub(crate) members: BTreeSet<DriveId>,
+    /// Set when the keyring is in a place that stays, so that a removed drive may lose it.
+    pub(crate) is_keyring_kept: bool,
+}
+
+/// How secrets lie on the drives.
+pub(crate) enum Sealing {
+    Plain,
+    Under(Part),
+    /// They are to be sealed, and this process lacks the keyring. The drives get no new copies meanwhile.
+    Waiting,
+}
+
+pub(super) struct Spreader {
+    owner: CopyOwner,
+    runtime: Runtime,
+    look: Box<dyn Fn() -> (DriveSet, Sealing) + Send + Sync>,
+    /// The drive whose `meta` is the home, perhaps under another path.
+    home_drive: Option<PathBuf>,
+    /// Every directory that was a drive in this process. Locked for a whole pass.
+    drives: Mutex<BTreeSet<PathBuf>>,
+    states: Mutex<BTreeMap<PathBuf, PlaceState>>,
+}
+
+#[derive(Clone, Copy, Default)]
+struct PlaceState {
+    is_busy: bool,
+    /// Set once this process has written the directory.
+    was_written: bool,
+    /// Set when the last visit left a current copy.
+    is_current: bool,
+    /// Set when the last visit found that this process owns the directory.
+    is_ours: bool,
+    has_failed: bool,
+    /// How often the directory has come into service.
+    arrivals: u64,
+}
+
+/// A directory, and the drive that it lies on.
+#[derive(Clone)]
+struct Target {
+    dir: PathBuf,
+    drive: Option<PathBuf>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Outcome {
+    /// The directory has this generation.
+    Holds(u64),
+    /// Its copy waits for the keyring.
+    Waits,
+    Away,
+    Removed,
+}
+
+impl MachineFiles {
+    /// Starts to keep copies on the drives that `look` reports. The caller holds their locks. Blocks.
+    ///
+    /// # Errors
+    /// When no place takes a file that is only in memory.
+    pub(crate) fn attach(
+        &self,
+        owner: CopyOwner,
+        runtime: Runtime,
+        look: impl Fn() -> (DriveSet, Sealing) + Send + Sync + 'static,
+    ) -> anyhow::Result<()> {
+        let paths = self.paths();
+        let inode = |dir: &Path| dir.metadata().ok().map(|dir| (dir.dev(), dir.ino()));
+        let home = inode(&paths.home);
+        let is_home = |drive: &&PathBuf| home.is_some() && inode(&drive.join(META_INSIDE)) == home;
+        let home_drive = paths.drives.iter().find(is_home).cloned();
+        self.take_marker()?;
+        {
+            // The time orders two starts that had no drive in common.
+            let mut content = self.content();
+            content.generation = runtime.clock.now().0.max(content.generation + 1);
+        }
+        let (look, drives) = (Box::new(look), Mutex::new(paths.drives.iter().cloned().collect()));
+        let states = Mutex::default();
+        self.0.spreader.get_or_init(|| Spreader {
+            owner,
+            runtime,
+            look,
+            home_drive,
+            drives,
+            states,
+        });
+        // A server on full disks must start, so that clients can delete.
+        self.spread().or_else(|error| if self.content().is_unsaved { Err(error) } else { Ok(()) })
+    }
+
+    /// The home and the `meta` directories that were in service at the last pass. Does not block.
+    pub fn directories(&self) -> Vec<PathBuf> {
+        let Some(spreader) = self.0.spreader.get() else { return Vec::new() };
+        let states = lock(&spreader.states);
+        states.iter().filter(|(_, state)| state.is_ours).map(|(dir, _)| dir.clone()).collect()
+    }
+
+    /// A number above 0 that changes whenever the home returns; `None` while it is away. Does not block.
+    pub(crate) fn home_arrivals(&self) -> Option<u64> {
+        let state = *lock(&self.0.spreader.get()?.states).get(&self.paths().home)?;
+        state.is_current.then_some(state.arrivals)
+    }
+
+    /// Brings every copy up to date, and wipes the drives that have left the cluster.
+    ///
+    /// # Errors
+    /// When no place has the current files.
+    pub async fn refresh(&self) -> anyhow::Result<()> {
+        let files = self.clone();
+        on_thread("machine-files", move || files.spread()).await?
+    }
+
+    /// As [`Self::refresh`]. Blocks.
+    pub(super) fn spread(&self) -> anyhow::Result<()> {
+        let spreader = self.spreader()?;
+        let mut known = lock(&spreader.drives);
+        let (drives, sealing) = (spreader.look)();
+        known.extend(drives.open.values().cloned());
+        let (is_waiting, with_keyring) = (self.use_key(sealing), drives.is_keyring_kept);
+        let targets = spreader.targets(&self.paths().home, &known);
+        let visit = move |files: &Self, target: &Target| files.visit(target, &drives, is_waiting);
+        let (mut held, mut removed) = (None, Vec::new());
+        let mut failure = anyhow!("the metadata directory and all drives are away");
+        for (target, outcome) in self.on_each(spreader, targets, false, visit) {
+            match outcome {
+                Ok(Outcome::Holds(generation)) => held = held.max(Some(generation)),
+                Ok(Outcome::Removed) => removed.push(target),
+                Ok(Outcome::Away | Outcome::Waits) => {}
+                Err(error) => failure = error,
+            }
+        }
+        let held = held.ok_or(failure)?;
+        {
+            let mut content = self.content();
+            content.is_unsaved &= held < content.generation;
+        }
+        self.on_each(spreader, removed, true, move |files, target| {
+            files.wipe(target, with_keyring)
+        });
+        Ok(())
+    }
+
+    fn spreader(&self) -> anyhow::Result<&Spreader> {
+        self.0.spreader.get().context("the drives are not open yet")
+    }
+
+    /// Returns whether the drives must wait for a key.
+    fn use_key(&self, sealing: Sealing) -> bool {
+        let mut content = self.content();
+        let key = match sealing {
+            Sealing::Plain => None,
+            Sealing::Under(key) => Some(key),
+            Sealing::Waiting => return content.key.is_none(),
+        };
+        if key.as_ref().map(Part::id) != content.key.as_ref().map(Part::id) {
+            content.key = key;
+            content.generation += 1;
+        }
+        false
+    }
+
+    /// Runs `job` for each target that is not stuck in an earlier one. Waits without limit until the files are safe.
+    fn on_each(
+        &self,
+        spreader: &Spreader,
+        targets: Vec<Target>,
+        mut is_safe: bool,
+        job: impl Fn(&Self, &Target) -> anyhow::Result<Outcome> + Send + Sync + 'static,
+    ) -> Vec<(Target, anyhow::Result<Outcome>)> {
+        let (job, (sender, results)) = (Arc::new(job), mpsc::channel());
+        for target in targets {
+            if spreader.state(&target, |state| std::mem::replace(&mut state.is_busy, true)) {
+                continue;
+            }
+            let (files, job, sender, own) =
+                (self.clone(), job.clone(), sender.clone(), target.clone());
+            let started = runtime::spawn_thread("machine-copy", move || {
+                let outcome = job(&files, &own);
+                files.0.spreader.get().inspect(|spreader| spreader.finish(&own, &outcome));
+                // The pass may have stopped waiting.
+                let _ = sender.send((own, outcome));
+            });
+            match started {
+                Ok(thread) => thread.detach(),
+                Err(error) => spreader.finish(&target, &Err(error.into())),
+            }
+        }
+        drop(sender);
+        let next = || {
+            let done =
+                if is_safe { results.recv_timeout(PATIENCE).ok() } else { results.recv().ok() }?;
+            is_safe |= matches!(done.1, Ok(Outcome::Holds(_)));
+            Some(done)
+        };
+        std::iter::from_fn(next).collect()
+    }
+
+    fn visit(
+        &self,
+        target: &Target,
+        drives: &DriveSet,
+        is_waiting: bool,
+    ) -> anyhow::Result<Outcome> {
+        let (spreader, place) = (self.spreader()?, self.place(target));
+        let (state, is_home) =
+            (spreader.state(target, |state| *state), target.dir == place.paths.home);
+        // Writing would fill the mount point of a disk that has gone.
+        if let Some(drive) = &target.drive {
+            let identity = Store::identity(self.0.disk.clone(), drive).ok().flatten();
+            match identity.filter(|it| it.cluster == spreader.owner.cluster).map(|it| it.drive) {
+                Some(id) if !drives.members.contains(&id) => return Ok(Outcome::Removed),
+                Some(id) if drives.open.get(&id) == Some(drive) => {}
+                _ => return Ok(Outcome::Away),
+            }
+        } else if !place.disk.exists(&target.dir.join(MARKER)).unwrap_or(false) {
+            return Ok(Outcome::Away);
+        }
+        if is_home {
+            self.take_marker()?;
+        } else if is_waiting {
+            return Ok(Outcome::Waits);
+        }
+        let found = MachineCopy::read(place.disk, place.dir).ok().flatten();
+        let content = self.content().clone();
+        let generation = content.generation;
+        match &found {
+            Some(found) if state.is_current && found.generation == generation => {
+                return Ok(Outcome::Holds(generation));
+            }
+            // An operator may be removing the directory right now. The next pass writes the copy.
+            None if state.is_current => return Ok(Outcome::Away),
+            _ => {}
+        }
+        let (owner, files) = (spreader.owner.clone(), content.files.clone());
+        let mut next = MachineCopy { owner, generation, is_home, files, sealed: None };
+        if let (Some(key), Some(_)) = (&content.key, &target.drive) {
+            let keyring = place.paths.keyring.as_ref().context("the keyring has no file")?;
+            next.seal(key, keyring, &*spreader.runtime.entropy)?;
+        }
+        place.update(found.as_ref(), &next, &content.files, !state.was_written)?;
+        Ok(Outcome::Holds(generation))
+    }
+
+    fn wipe(&self, target: &Target, with_keyring: bool) -> anyhow::Result<Outcome> {
+        let place = self.place(target);
+        // The single store stays in use after its drive was removed by force.
+        let has_store =
+            target.dir == place.paths.home && place.disk.exists(&target.dir.join(SINGLE))?;
+        let is_single = |marker: zeroize::Zeroizing<String>| marker.contains("\"single\"");
+        if !(has_store && self.get(MARKER).is_some_and(is_single)) {
+            place.wipe(with_keyring)?;
+        }
+        Ok(Outcome::Removed)
+    }
+
+    /// The marker changes in the home first, because it decides between two stores in one step.
+    fn take_marker(&self) -> anyhow::Result<()> {
+        if let Some(marker) = read_text(&*self.0.disk, &self.path(MARKER))? {
+            self.content().set(MARKER, &marker);
+        }
+        Ok(())
+    }
+
+    fn place<'a>(&'a self, target: &'a Target) -> CopyPlace<'a> {
+        CopyPlace { disk: &*self.0.disk, paths: self.paths(), dir: &target.dir }
+    }
+}
+
+impl Spreader {
+    fn targets(&self, home: &Path, drives: &BTreeSet<PathBuf>) -> Vec<Target> {
+        let around = || drives.iter().rfind(|drive| lies_in(home, drive)).cloned();
+        let first = Target { dir: home.to_owned(), drive: self.home_drive.clone().or_else(around) };
+        let on =
+            |drive: &PathBuf| Target { dir: drive.join(META_INSIDE), drive: Some(drive.clone()) };
+        let others =
+            drives.iter().map(on).filter(|it| it.dir != home && it.drive != self.home_drive);
+        std::iter::once(first).chain(others).collect()
+    }
+
+    fn state<T>(&self, target: &Target, with: impl FnOnce(&mut PlaceState) -> T) -> T {
+        with(lock(&self.states).entry(target.dir.clone()).or_default())
+    }
+
+    fn finish(&self, target: &Target, outcome: &anyhow::Result<Outcome>) {
+        let had_failed = self.state(target, |state| {
+            let had_failed = state.has_failed;
+            state.is_busy = false;
+            let is_current = matches!(outcome, Ok(Outcome::Holds(_)));
+            state.arrivals += u64::from(is_current && !state.is_current);
+            state.is_current = is_current;
+            state.is_ours = !matches!(outcome, Ok(Outcome::Away | Outcome::Removed));
+            state.was_written |= state.is_current;
+            state.has_failed = outcome.is_err() || (had_failed && !state.is_current);
+            had_failed
+        });
+        if let (Err(error), false) = (outcome, had_failed) {
+            let dir = target.dir.display();
+            tracing::warn!("this machine's files in {dir} cannot be updated: {error:#}");
+        }
+    }
+}

@@ -1,0 +1,178 @@
+//! Starts and losses on real directories.
+#![allow(clippy::disallowed_methods, reason = "tests prepare and damage directories")]
+
+use std::fs;
+
+use keys::{Keyring, Purpose};
+use runtime::disk::RealDisk;
+use runtime::{RealEntropy, Runtime};
+use shards::{Identity, Store};
+use tempfile::TempDir;
+use types::{DriveId, NodeId};
+
+use super::*;
+
+const DRIVES: [&str; 3] = ["a", "b", "c"];
+const ACCOUNT: &str = "tls/acme-1/account.json";
+
+struct Machine {
+    root: TempDir,
+    node: NodeId,
+    keyring: Option<Keyring>,
+}
+
+fn disk() -> Arc<dyn Disk> {
+    Arc::new(RealDisk)
+}
+
+fn text(files: &MachineFiles, name: &str) -> Option<String> {
+    files.get(name).as_deref().cloned()
+}
+
+impl Machine {
+    fn new(node: u64) -> Self {
+        let (root, node) = (soak::scratch(), NodeId::new(node));
+        for (drive, name) in (1..).map(DriveId::new).zip(DRIVES) {
+            let identity =
+                Identity { v: 1, cluster: "c".to_owned(), drive, node, created_at_ms: 0 };
+            Store::format(disk(), &root.path().join(name), &identity).expect("a drive");
+        }
+        Self { root, node, keyring: None }
+    }
+
+    fn path(&self, name: &str) -> PathBuf {
+        self.root.path().join(name)
+    }
+
+    fn write(&self, name: &str, text: &str) {
+        write_path(&RealDisk, &self.path(name), text.as_bytes()).expect("written");
+    }
+
+    fn rename(&self, from: &str, to: &str) {
+        fs::rename(self.path(from), self.path(to)).expect("moved");
+    }
+
+    fn use_keyring(&mut self, keyring: Keyring) {
+        self.write("keyring", &keyring.to_text());
+        self.keyring = Some(keyring);
+    }
+
+    fn load(&self) -> anyhow::Result<MachineFiles> {
+        let drives = DRIVES.map(|name| self.path(name)).to_vec();
+        let home = choose_among(&disk(), &drives).expect("a home");
+        let (keyring, operator_files) = (Some(self.path("keyring")), vec![self.path("keyring")]);
+        MachineFiles::load(
+            disk(),
+            HomePaths { home, drives, keyring, operator_files, ..HomePaths::default() },
+        )
+    }
+
+    fn start(&self) -> MachineFiles {
+        let (files, ids) = (self.load().expect("read"), (1..=3).map(DriveId::new));
+        let open = ids.clone().zip(files.paths().drives.clone()).collect();
+        let drives = DriveSet { open, members: ids.collect(), is_keyring_kept: true };
+        let key = self.keyring.as_ref().map(|keyring| keyring.newest(Purpose::Control).clone());
+        let look = move || (drives.clone(), key.clone().map_or(Sealing::Plain, Sealing::Under));
+        let owner = CopyOwner { cluster: "c".to_owned(), node: Some(self.node) };
+        files.attach(owner, Runtime::real(), look).expect("copied");
+        files
+    }
+}
+
+#[test]
+fn a_former_home_that_returns_brings_nothing_stale() {
+    for is_later_home_lost in [false, true] {
+        let machine = Machine::new(1);
+        let files = machine.start();
+        files.put(ACCOUNT, "old").expect("written");
+        machine.rename("a", "away");
+        files.put(CERTIFICATE, "renewed").expect("the other drives take it");
+        machine.start().put(ACCOUNT, "new").expect("written");
+        assert!(!machine.path("a").exists());
+        machine.rename("away", "a");
+        if is_later_home_lost {
+            machine.rename("b", "away");
+        }
+        let files = machine.start();
+        assert_eq!(fs::read_to_string(files.path(ACCOUNT)).expect("there"), "new");
+        assert_eq!(text(&files, CERTIFICATE).as_deref(), Some("renewed"));
+        assert_eq!(machine.path("a/meta").join(ACCOUNT).exists(), is_later_home_lost);
+    }
+}
+
+#[test]
+fn an_operator_edits_and_deletes_in_the_home_but_cannot_lose_the_identity() {
+    let machine = Machine::new(1);
+    let (files, names) = (machine.start(), [KEYS, ADMIN_TOKEN, CERTIFICATE]);
+    names.iter().for_each(|name| files.put(name, "first").expect("written"));
+    machine.write("a/meta/credentials.json", "edited");
+    names[1..].iter().for_each(|name| fs::remove_file(files.path(name)).expect("removed"));
+    files.put(CLOCK, "later").expect("written");
+    machine.start();
+    machine.rename("a", "away");
+    let files = machine.start();
+    let expected = [Some("edited".to_owned()), None, Some("first".to_owned())];
+    assert_eq!(names.map(|name| text(&files, name)), expected);
+}
+
+#[test]
+fn damaged_copies_and_those_of_another_machine_do_not_count() {
+    let (machine, other) = (Machine::new(1), Machine::new(2));
+    machine.start().put(CERTIFICATE, "ours").expect("written");
+    other.start().put(CERTIFICATE, "theirs").expect("written");
+    machine.rename("c", "away");
+    fs::rename(other.path("a"), machine.path("c")).expect("moved");
+    let copy = fs::read_to_string(machine.path("a/meta").join(COPY)).expect("there");
+    machine.write("a/meta/machine.copy.json", &copy.replace("ours", "rotten"));
+    fs::remove_file(machine.path("a/meta/node.pem")).expect("removed");
+    assert_eq!(text(&machine.load().expect("read"), CERTIFICATE).as_deref(), Some("ours"));
+}
+
+#[test]
+fn the_copies_of_an_older_program_are_taken_over() {
+    let machine = Machine::new(1);
+    machine.rename("a", "away");
+    machine.write("b/meta/credentials.copy.json", "{}");
+    machine.write("c/meta/credentials.copy.json", "damaged");
+    machine.start();
+    assert!(!machine.path("c/meta").join(OLD_KEYS_COPY).exists());
+    machine.rename("b", "away-too");
+    assert_eq!(text(&machine.start(), KEYS).as_deref(), Some("{}"));
+}
+
+#[test]
+fn a_marker_that_changed_at_rest_survives_the_home() {
+    let machine = Machine::new(1);
+    machine.write("a/meta/engine.json", "before");
+    let paths = machine.start().paths().clone();
+    machine.write("a/meta/engine.json", "after");
+    copy_marker(&RealDisk, &paths.home, &[machine.path("c")]).expect("copied");
+    machine.rename("a", "away");
+    assert_eq!(text(&machine.start(), MARKER).as_deref(), Some("after"));
+}
+
+#[test]
+fn sealing_follows_the_keyring_also_for_a_drive_that_was_away() {
+    let (mut machine, first) = (Machine::new(1), Keyring::random(&RealEntropy));
+    machine.start().put(KEYS, "a secret").expect("written");
+    fs::hard_link(machine.path("a/meta").join(KEYS), machine.path("saved")).expect("linked");
+    machine.use_keyring(first.clone());
+    assert!(!machine.start().path(KEYS).exists());
+    assert_eq!(fs::read_to_string(machine.path("saved")).expect("there"), "a secret");
+
+    machine.rename("c", "away");
+    let second = first.renewed(&RealEntropy);
+    machine.use_keyring(second.clone());
+    machine.start();
+    machine.rename("away", "c");
+    machine.use_keyring(first.clone());
+    let refused = machine.load().err().expect("a stale keyring").to_string();
+    assert!(refused.contains("older than the last rotation"), "{refused}");
+    machine.use_keyring(second.without(&[first.newest(Purpose::Control).id()]));
+    machine.start();
+
+    machine.rename("a", "away");
+    machine.rename("b", "away-too");
+    machine.keyring = None;
+    assert_eq!(fs::read_to_string(machine.start().path(KEYS)).expect("in plain"), "a secret");
+}

@@ -1,0 +1,80 @@
+//! Reads and replaces whole files.
+
+use std::io::ErrorKind;
+use std::path::Path;
+
+use anyhow::{Context as _, bail};
+use runtime::disk::Disk;
+use zeroize::Zeroizing;
+
+const MAX_BYTES: u64 = 64 << 10;
+/// A file of access keys may be long.
+pub(crate) const TEXT_MAX_BYTES: u64 = 64 << 20;
+
+/// A small file, if it is there.
+///
+/// # Errors
+/// When it cannot be read, or is not small.
+pub fn read_file(disk: &dyn Disk, path: &Path) -> anyhow::Result<Option<Vec<u8>>> {
+    read_at_most(disk, path, MAX_BYTES)
+}
+
+/// The text of a file that may hold secrets, if it is there. It takes the encodings of editors, and leaves damage to
+/// the parser.
+pub(crate) fn read_text(disk: &dyn Disk, path: &Path) -> anyhow::Result<Option<Zeroizing<String>>> {
+    let bytes = read_at_most(disk, path, TEXT_MAX_BYTES)?.map(Zeroizing::new);
+    let text = |bytes: &[u8]| {
+        settings::plain_text(bytes).unwrap_or_else(|_| String::from_utf8_lossy(bytes).into_owned())
+    };
+    Ok(bytes.map(|bytes| Zeroizing::new(text(&bytes))))
+}
+
+fn read_at_most(disk: &dyn Disk, path: &Path, max_bytes: u64) -> anyhow::Result<Option<Vec<u8>>> {
+    runtime::off_the_runtime(|| {
+        let cannot = || format!("cannot read {}", path.display());
+        let file = match disk.open(path, false) {
+            Ok(file) => file,
+            Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
+            Err(error) => return Err(error).with_context(cannot),
+        };
+        let len = file.len().with_context(cannot)?;
+        if len > max_bytes {
+            bail!("{} is {len} bytes long, and no file of ours", path.display());
+        }
+        let mut bytes = vec![0; usize::try_from(len).unwrap_or(0)];
+        file.read_exact_at(&mut bytes, 0).with_context(cannot)?;
+        Ok(Some(bytes))
+    })
+}
+
+/// Puts a small file there, in one step.
+///
+/// # Errors
+/// When the disk fails.
+pub(crate) fn write_file(
+    disk: &dyn Disk,
+    dir: &Path,
+    name: &str,
+    bytes: &[u8],
+) -> std::io::Result<()> {
+    write_path(disk, &dir.join(name), bytes)
+}
+
+/// As [`write_file`].
+pub(crate) fn write_path(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> std::io::Result<()> {
+    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    runtime::off_the_runtime(|| {
+        disk.create_dir_all(dir)?;
+        let unfinished = path.with_added_extension("new");
+        match disk.remove(&unfinished) {
+            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+            _ => {}
+        }
+        let file = disk.create(&unfinished)?;
+        file.write_at(&[std::io::IoSlice::new(bytes)], 0)?;
+        file.sync()?;
+        drop(file);
+        disk.rename(&unfinished, path)?;
+        disk.sync_dir(dir)
+    })
+}
