@@ -17,7 +17,6 @@ use runtime::Runtime;
 use runtime::disk::Disk;
 
 use crate::cluster::{Found, look_at};
-use crate::home;
 use crate::metadata::{replica_dir, single_dir, write_file};
 use crate::node::{Facts, Reach, become_node, exchange, reply_to};
 
@@ -70,7 +69,7 @@ impl ClusterForming<'_> {
     /// When this machine has data of its own, lacks the secret, cannot listen or write, or the cluster keeps refusing its tokens.
     pub async fn run(&self) -> anyhow::Result<()> {
         let Some(founder) = self.urls.first() else { return Ok(()) };
-        if home::read_public(&**self.disk, self.meta, self.data, home::FACTS)?.is_some() {
+        if Facts::at_rest(&**self.disk, self.meta, self.data)?.is_some() {
             return Ok(());
         }
         if let Err(error) = check_empty(self.disk, self.data, self.meta) {
@@ -283,8 +282,7 @@ impl Join for WaitingDoor {
 /// # Errors
 /// Names what it has.
 pub fn check_empty(disk: &Arc<dyn Disk>, data: &[PathBuf], meta: &Path) -> anyhow::Result<()> {
-    if let Some(text) = home::read_public(&**disk, meta, data, home::FACTS)? {
-        let facts: Facts = serde_json::from_str(&text).context("node.json is not usable")?;
+    if let Some(facts) = Facts::at_rest(&**disk, meta, data)? {
         bail!("this machine is node {} of cluster {} already", facts.node, facts.cluster);
     }
     let replicas = data.iter().map(|dir| replica_dir(dir));

@@ -188,7 +188,8 @@ impl<'a> FoundCopies<'a> {
         let path = paths.keyring.as_ref().unwrap_or(&sealed.keyring);
         let unseal = || {
             check_private(path)?;
-            let keyring = Keyring::parse(&read_text(disk, path)?.context("the file is missing")?)?;
+            let text = read_text(disk, path)?.context("the file is missing")?;
+            let keyring = Keyring::parse(&Zeroizing::new(settings::toml_text(text.as_bytes())?))?;
             newest
                 .unseal(&keyring)
                 .context("it is older than the last rotation, or of another cluster")

@@ -25,7 +25,6 @@ pub struct KeyringFiles {
     bucket_keys: BucketKeys,
     disk: Arc<dyn Disk>,
     runtime: Runtime,
-    /// Set when the file lies in the metadata directory, whose disk may go.
     home: Option<MachineFiles>,
     /// [`MachineFiles::home_arrivals`] when the file was last known to be current.
     written_at: AtomicU64,
@@ -79,8 +78,19 @@ impl KeyringFiles {
 
     /// Lets a default file follow the metadata directory of `files`.
     pub(crate) fn in_home(self, files: &MachineFiles) -> Self {
-        let is_inside = !self.is_own() && self.path == files.path(KEYRING);
-        Self { home: is_inside.then(|| files.clone()), ..self }
+        Self { home: Some(files.clone()), ..self }
+    }
+
+    /// The machine's files, if the keyring's file lies among them.
+    fn home_of_file(&self) -> Option<&MachineFiles> {
+        self.home.as_ref().filter(|home| !self.is_own() && self.path == home.path(KEYRING))
+    }
+
+    /// Writes the sealed copies that waited for the keyring. Their worker repeats and reports a failure.
+    pub(super) async fn seal_home(&self) {
+        if let Some(home) = &self.home {
+            let _ = home.refresh().await;
+        }
     }
 
     /// The file's path.
@@ -202,7 +212,7 @@ impl KeyringFiles {
 
     /// Writes the file again after its disk has returned or was replaced.
     pub(super) fn follow_home(&self) {
-        let arrivals = self.home.as_ref().and_then(MachineFiles::home_arrivals);
+        let arrivals = self.home_of_file().and_then(MachineFiles::home_arrivals);
         if let (Some(arrivals), Some(keyring)) = (arrivals, self.keychain().keyring())
             && self.written_at.swap(arrivals, Ordering::Relaxed) != arrivals
             && let Err(error) = self.store(&keyring)
@@ -216,7 +226,7 @@ impl KeyringFiles {
         let exists =
             |path: &Path| runtime::off_the_runtime(|| self.disk.exists(path).unwrap_or(false));
         let mut path = self.path.clone();
-        if self.home.as_ref().is_some_and(|home| !exists(&home.path(MARKER))) {
+        if self.home_of_file().is_some_and(|home| !exists(&home.path(MARKER))) {
             self.written_at.store(0, Ordering::Relaxed);
             let copy = self.copies.paths().into_iter().find(|copy| exists(copy));
             path =

@@ -141,6 +141,7 @@ impl KeyringRotation {
         {
             tracing::warn!("the keyring is still missing: {error:#}");
         }
+        self.files.seal_home().await;
     }
 
     /// Brings the keyring of this machine and its copies up to date.

@@ -96,7 +96,7 @@ impl Marker {
 
     /// The marker that counts when the metadata directory may be new or stale. A copy of one that names the single
     /// store does not: that store was lost with its directory.
-    pub(super) fn current(
+    pub(crate) fn current(
         disk: &dyn Disk,
         meta: &Path,
         drives: &[PathBuf],

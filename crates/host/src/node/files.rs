@@ -3,14 +3,16 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use membership::nodes::Role;
 use net::{Identity, NodeAddress};
+use runtime::disk::Disk;
 use serde::{Deserialize, Serialize};
 use types::NodeId;
 
-use crate::home::{CERTIFICATE, FACTS, MachineFiles};
+use crate::home::{CERTIFICATE, FACTS, MachineFiles, read_public};
 
 const VERSION: u32 = 1;
 
@@ -44,6 +46,25 @@ impl Facts {
         let Reach { url, listen, zone, roles } = reach.clone();
         let (cluster, peers) = (cluster.to_owned(), BTreeMap::new());
         Self { v: VERSION, cluster, node, url, listen, zone, roles, peers }
+    }
+
+    /// Those of a stopped machine, which need no keyring; `None` if it is no node.
+    pub(crate) fn at_rest(
+        disk: &dyn Disk,
+        meta: &Path,
+        drives: &[PathBuf],
+    ) -> anyhow::Result<Option<Self>> {
+        read_public(disk, meta, drives, FACTS)?
+            .map(|text| Self::parse(&text, &meta.join(FACTS)))
+            .transpose()
+    }
+
+    fn parse(text: &str, path: &Path) -> anyhow::Result<Self> {
+        let facts: Self = serde_json::from_str(text).with_context(|| unusable(path))?;
+        if facts.v != VERSION {
+            bail!("{} has version {}: use a newer program", path.display(), facts.v);
+        }
+        Ok(facts)
     }
 
     /// It is reached in this way from now on.
@@ -101,18 +122,13 @@ impl NodeFiles {
     /// # Errors
     /// When it cannot be read or understood.
     pub fn read(&self) -> anyhow::Result<Option<(Facts, Identity)>> {
-        let path = self.0.path(FACTS);
         let Some(text) = self.0.get(FACTS) else { return Ok(None) };
-        let unusable = || format!("{} is not usable", path.display());
-        let facts: Facts = serde_json::from_str(&text).with_context(unusable)?;
-        if facts.v != VERSION {
-            bail!("{} has version {}: use a newer program", path.display(), facts.v);
-        }
+        let facts = Facts::parse(&text, &self.0.path(FACTS))?;
         let path = self.0.path(CERTIFICATE);
         let pem = self.0.get(CERTIFICATE);
         let pem = pem.with_context(|| format!("{} is missing", path.display()))?;
         let pem = Identity::from_pem(&pem).ok();
-        let identity = pem.with_context(|| format!("{} is not usable", path.display()))?;
+        let identity = pem.with_context(|| unusable(&path))?;
         if identity.node() != facts.node {
             bail!("{} is the certificate of another node", path.display());
         }
@@ -143,6 +159,10 @@ impl NodeFiles {
     pub(crate) fn write_facts(&self, facts: &Facts) -> anyhow::Result<()> {
         self.0.put(FACTS, &serde_json::to_string_pretty(facts)?)
     }
+}
+
+fn unusable(path: &Path) -> String {
+    format!("{} is not usable; move it away, and a start takes its copy", path.display())
 }
 
 /// An address, as people write it.

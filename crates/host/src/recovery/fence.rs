@@ -92,7 +92,8 @@ impl RestoreFence {
     fn open(opener: &Opener<'_>, node: Arc<Node>) -> anyhow::Result<Self> {
         let (disk, clock) = (opener.disk.clone(), opener.runtime.clock.clone());
         let dirs = note_dirs(&disk, opener.mode, opener.meta, &node.cluster().unwrap_or_default())?;
-        let store = Marker::read(&*disk, opener.meta)?.and_then(|it| SharedStore::of(&it.engine));
+        let marker = Marker::current(&*disk, opener.meta, &opener.files.paths().drives)?;
+        let store = marker.and_then(|it| SharedStore::of(&it.engine));
         let mut note = node.id().map_or(Ok(None), |id| RestoreNote::newest(&*disk, &dirs, id))?;
         if let Some(note) = note.as_mut().filter(|note| note.stage == RestoreStage::Applied) {
             let here = RestoreNote::read(&*disk, opener.meta).ok().flatten();

@@ -11,12 +11,12 @@ use runtime::Runtime;
 use runtime::disk::Disk;
 use types::NodeId;
 
-use crate::cluster::{Remake, note_dirs};
+use crate::cluster::{Remake, drive_dirs, note_dirs};
 use crate::metadata::Engine;
 use crate::metadata::restore_note::{
     ClusterRestore, FormerMetadata, RestoreNote, RestoreStage, SharedStore,
 };
-use crate::node::{NodeFiles, exchange};
+use crate::node::{Facts, exchange};
 use crate::places::Mode;
 
 const PROBE_PATIENCE: Duration = Duration::from_secs(3);
@@ -44,7 +44,9 @@ impl RestoreOrigin {
         meta: &Path,
         lost: &[NodeId],
     ) -> anyhow::Result<Option<Self>> {
-        let Some((facts, _)) = NodeFiles::new(disk.clone(), meta).read()? else {
+        let drives: Vec<_> =
+            drive_dirs(&**disk, mode, None)?.into_iter().map(|(dir, _)| dir).collect();
+        let Some(facts) = Facts::at_rest(&**disk, meta, &drives)? else {
             ensure!(
                 lost.is_empty(),
                 "--lost is for a cluster, and this machine is alone. Nothing was changed"

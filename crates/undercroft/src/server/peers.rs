@@ -104,8 +104,6 @@ pub(super) async fn take_part(
     let (node, id) = (followed.node.clone(), followed.id);
     let invitations = node.begin(part).await?;
     keyring.fetch_if_missing().await;
-    // Sealed copies waited for the keyring. Their worker repeats and reports a failure.
-    let _ = cluster.maker.files().refresh().await;
     let lease =
         Lease::new(kv.clone(), clock, writer, "upkeep", &owner.label("upkeep"), UPKEEP_TERM);
     let lease = start.has_role(Role::Control).then_some(lease.context("the lease has no name")?);
