@@ -7,6 +7,7 @@ use anyhow::Context;
 use api_admin::AdminFace;
 use api_s3::{S3Config, S3Limits, WebsiteConfig};
 use bucket_logs::{BucketLogs, BucketLogsConfig};
+use control::Control;
 use control::health::{CensusWorker, readiness};
 use control::registry::RegistryEntry;
 use control::sockets::ControlSockets;
