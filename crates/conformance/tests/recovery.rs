@@ -188,3 +188,18 @@ fn two_restores_and_a_forced_replica_each_leave_one_store() {
     third.await_settled(3, 3);
     objects(&servers[0], "get", "kept");
 }
+
+#[test]
+fn machines_can_join_after_the_restore_of_a_backup_from_before_the_cluster() {
+    let first = Machine::first(Place::Here);
+    let alone = Launch::serve(&first.home, &["drive"]).start().expect("it starts");
+    objects(&alone, "put", "kept");
+    first.ask(&["meta", "backup", "backup"]);
+    alone.stop();
+    first.start().stop();
+    // The backup lacks the authority that has signed this machine's certificate.
+    restore(&first, &["backup"]).succeeded();
+    let _restored = first.start();
+    let second = first.invite(Place::Here);
+    objects(&second.start(), "get", "kept");
+}

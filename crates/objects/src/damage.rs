@@ -17,7 +17,7 @@ use runtime::{Progress, Worker};
 use types::{BlobId, CopyId, DriveId};
 
 use crate::engine::Engine;
-use crate::error::Failure;
+use crate::error::{Failure, ReadError};
 use crate::model::OutputStream;
 use crate::repair::Finding;
 use crate::scan;
@@ -134,7 +134,11 @@ impl Engine {
         range: Range<u64>,
     ) -> Result<OutputStream, Failure> {
         let (on_damage, relocate) = self.callbacks(home);
-        Ok(self.inner.blobs.open(blob.to_stored(), range, on_damage, Some(relocate)).await?)
+        match self.inner.blobs.open(blob.to_stored(), range, on_damage, Some(relocate)).await {
+            // Its shards may lie on a machine that has not started since the restore.
+            Err(ReadError::Corrupt) if self.is_adopting() => Err(ReadError::Unavailable.into()),
+            opened => Ok(opened?),
+        }
     }
 
     /// As [`Self::open_blob`], beginning with the first poll; `base` pays for it.

@@ -169,7 +169,9 @@ impl Engine {
         }
         let mut whole = self.whole_among(location.id, self.find_copies(location).await).await;
         whole.push(found);
-        Ok(Some(spread(&location.copies, &whole, location.geometry.data())))
+        let has_room = self.topology().layout.active().count() >= location.geometry.total();
+        let needed = if has_room { location.geometry.data() } else { location.geometry.total() };
+        Ok(Some(spread(&location.copies, &whole, needed)))
     }
 
     /// Reads every frame of `copies`.
@@ -181,8 +183,8 @@ impl Engine {
     }
 }
 
-/// Chooses one copy for each shard, on as many drives as possible. Two shards share a drive only if the blob is
-/// unreadable otherwise, because repair rebuilds a missing shard but never separates two.
+/// Chooses one copy for each shard, on as many drives as possible. Two shards share a drive only if fewer than
+/// `needed` get one of their own, because repair rebuilds a missing shard but never separates two.
 fn spread(named: &[CopyPlace], whole: &[CopyPlace], needed: usize) -> Vec<CopyPlace> {
     let mut by_drive = BTreeMap::new();
     for index in whole.iter().map(|copy| copy.index).collect::<BTreeSet<u8>>() {
