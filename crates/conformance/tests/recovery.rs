@@ -22,6 +22,12 @@ fn until(what: &str, holds: impl Fn() -> bool) {
     }
 }
 
+fn drive_id(scratch: &Scratch, name: &str) -> String {
+    let identity = std::fs::read(scratch.path().join(name).join("drive.json")).expect("a drive");
+    let identity: Value = serde_json::from_slice(&identity).expect("JSON");
+    identity["drive"].as_str().expect("an id").to_owned()
+}
+
 /// Starts them concurrently, because each may wait for the others.
 fn start_all(machines: &[&Machine]) -> Vec<Server> {
     std::thread::scope(|scope| {
@@ -86,9 +92,7 @@ fn a_restore_adopts_the_shards_of_replaced_and_drained_drives() {
     }
     server.stop();
     let server = start(Launch::serve(&scratch, &["a", "b", "c", "d"]));
-    let identity = std::fs::read(scratch.path().join("a/drive.json")).expect("a drive");
-    let identity: Value = serde_json::from_slice(&identity).expect("JSON");
-    let first = identity["drive"].as_str().expect("an id");
+    let first = &drive_id(&scratch, "a");
     run(&["drive", "drain", first]).succeeded();
     until("the drive is empty", || run(&["drive", "remove", first]).status.success());
     until("the rotation has ended", || run(&["key", "rotations"]).json() == json!([]));
@@ -202,4 +206,31 @@ fn machines_can_join_after_the_restore_of_a_backup_from_before_the_cluster() {
     let _restored = first.start();
     let second = first.invite(Place::Here);
     objects(&second.start(), "get", "kept");
+}
+
+#[test]
+fn a_drive_that_returned_after_the_backup_stays_and_a_forgotten_one_rejoins() {
+    let scratch = Scratch::new();
+    let run = |args: &[&str]| undercroft(&scratch, &[args, &["--meta", "meta", "--json"]].concat());
+    let start = |drives: &[&str]| {
+        Launch::serve(&scratch, drives).arg("--metadata-replicas=1").start().expect("it starts")
+    };
+    let count = || run(&["drive", "list"]).json().as_array().map(Vec::len);
+    let server = start(&["a", "b", "c"]);
+    let third = drive_id(&scratch, "c");
+    until("it is removed", || run(&["drive", "remove", &third, "--forced"]).status.success());
+    run(&["meta", "backup", "backup"]).succeeded();
+    let path = scratch.path().join("c");
+    let has_files = || path.join("meta/machine.copy.json").exists();
+    until("it is wiped", || !has_files());
+    until("it is added", || run(&["drive", "add", &path.display().to_string()]).status.success());
+    until("it has the machine's files", has_files);
+    server.stop();
+
+    run(&["meta", "restore", "backup", "--yes", "--data=a", "--data=c"]).succeeded();
+    let server = start(&["a", "c"]);
+    assert_eq!(count(), Some(2));
+    server.stop();
+    let _server = start(&["a", "b", "c"]);
+    assert_eq!(count(), Some(3));
 }

@@ -17,10 +17,11 @@ use net::NodeAddress;
 use objects::schema::hold::{Switch, switch_key};
 use placement::Drive;
 use runtime::disk::Disk;
-use types::{BatchId, NodeId, SessionId};
+use types::{BatchId, DriveId, NodeId, SessionId};
 
 use super::Opener;
 use super::survey::{self, Seen};
+use crate::home::has_copies;
 use crate::metadata::SessionOwner;
 use crate::metadata::restore_note::{ClusterRestore, RestoreNote};
 use crate::node::{everything, label_of};
@@ -74,10 +75,17 @@ impl Opener<'_> {
         let has_left = |drive: &Drive| {
             let is_own =
                 matches!(self.mode, Mode::Serve { .. }) && own.is_none_or(|id| id == drive.node);
-            departed.contains(&drive.node) || (is_own && !is_given(drive, &seen))
+            let mut here = seen.iter().filter_map(Seen::identity);
+            let has_moved_here = here.any(|it| it.drive == drive.id && it.node != drive.node);
+            has_moved_here || departed.contains(&drive.node) || (is_own && !is_given(drive, &seen))
         };
+        // A removal wipes the machine's files from a drive, so one that has them was added again.
+        let has_files =
+            |seen: &&Seen| has_copies(&*self.disk, std::slice::from_ref(&seen.slot.path));
+        let in_use: Vec<DriveId> =
+            seen.iter().filter(has_files).filter_map(|seen| Some(seen.identity()?.drive)).collect();
         kv::transact(&self.runtime, || async {
-            let batch = changes(&**kv, restore.as_ref(), &has_left).await?;
+            let batch = changes(&**kv, restore.as_ref(), &has_left, &in_use).await?;
             anyhow::Ok(kv::commit_known(&**kv, writer(), batch).await?)
         })
         .await?;
@@ -129,6 +137,7 @@ async fn changes(
     kv: &dyn Kv,
     restore: Option<&ClusterRestore>,
     has_left: &(dyn Fn(&Drive) -> bool + Sync),
+    in_use: &[DriveId],
 ) -> anyhow::Result<Batch> {
     let mut batch = Batch::default();
     let found = control::read::<Switch>(kv, &switch_key()).await?;
@@ -145,12 +154,16 @@ async fn changes(
         batch.unchanged(key.clone(), None).put(key, authority.into_bytes());
     }
     if let Some((mut layout, revision)) = read_layout(kv).await? {
+        // The drives that leave here do not count as removed: the operator may only have forgotten to name them.
+        let mut removed = layout.removed.clone();
+        removed.retain(|drive| !in_use.contains(&drive.id));
         for Drive { id, path_hint, .. } in layout.drives.clone().into_iter().filter(has_left) {
             tracing::warn!(
-                "drive {id} ({path_hint}) of the backup has left the cluster. If it still has data, name it in --data"
+                "drive {id} ({path_hint}) is not where the backup has it. It joins again where --data names it"
             );
             layout = layout.without_drive(id)?;
         }
+        layout.removed = removed;
         control::put(&mut batch, control::LAYOUT.key(&[])?, Some(revision), &layout)?;
     }
     Ok(batch)
