@@ -48,7 +48,8 @@ impl Shared {
             Some(token) => {
                 let caller = self.bearer(token, &exchange.pacer()).await?;
                 caller.admit(exchange).await?;
-                (caller, receive(body, BODY_MAX_BYTES, BODY_WAIT, &self.memory).await?)
+                let budget = self.memory.of(exchange.claimant());
+                (caller, receive(body, BODY_MAX_BYTES, BODY_WAIT, &budget).await?)
             }
             None => {
                 let (caller, received) = self.signer(head, body, &exchange.pacer()).await?;
@@ -56,8 +57,13 @@ impl Shared {
                 (caller, received)
             }
         };
-        let (body, held) =
-            decode_gzip(&head.headers, received, BODY_MAX_BYTES, &self.decoding).await?;
+        let (body, held) = decode_gzip(
+            &head.headers,
+            received,
+            BODY_MAX_BYTES,
+            &self.decoding.of(exchange.claimant()),
+        )
+        .await?;
         Ok((caller, body, held))
     }
 
@@ -83,8 +89,10 @@ impl Shared {
         pacer: &GuessPacer,
     ) -> Result<(Caller, (Bytes, Share)), Problem> {
         let now = self.config.runtime.clock.now();
-        let body = async {
-            receive(body, BODY_MAX_BYTES, BODY_WAIT, &self.memory).await.map_err(Problem::from)
+        let body = |tenant| async move {
+            receive(body, BODY_MAX_BYTES, BODY_WAIT, &self.memory.of(tenant))
+                .await
+                .map_err(Problem::from)
         };
         let signed = self.verifier.authenticate(head, Service::DYNAMODB, now, pacer, body);
         let (principal, received) = signed.await?;

@@ -103,7 +103,7 @@ impl Shared {
     ) -> Result<Response, Problem> {
         let (keys, item) = self.find(place, id).await?;
         let item = item.ok_or_else(|| no_entry(id))?;
-        let held = self.memory.reserve(TEXT_FACTOR * item_size(&item)).await;
+        let held = self.memory_for(place).reserve(TEXT_FACTOR * item_size(&item)).await;
         let held = held.map_err(|busy| Problem::from(BodyError::from(busy)))?;
         let text = to_text(&of_item(&item, &keys));
         let tag = etag(&text);
@@ -230,7 +230,10 @@ impl Shared {
         let limit = Some(given.limit()?);
         let selection = Selection { after, limit, ..Selection::default() };
         let found = self.config.engine.scan(proof, None, &selection, identity).await?;
-        let held = self.memory.reserve(TEXT_FACTOR * (found.bytes + 64 * found.looked_at)).await;
+        let held = self
+            .memory_for(place)
+            .reserve(TEXT_FACTOR * (found.bytes + 64 * found.looked_at))
+            .await;
         let held = held.map_err(|busy| Problem::from(BodyError::from(busy)))?;
         let entries = found.items.iter().map(|item| {
             let ids: Vec<String> =

@@ -9,6 +9,7 @@ use front::{Api, Budget, Exchange, Face, IncomingBody, Share};
 use futures::future::BoxFuture;
 use http::request::Parts;
 use http::{Method, Request, StatusCode, header};
+use runtime::Claimant;
 use tenancy::RequestContext;
 use tokio::sync::Semaphore;
 
@@ -39,6 +40,13 @@ pub(crate) struct Shared {
     pub(crate) decoding: Budget,
     pub(crate) verifier: Verifier,
     unfinished: Arc<Semaphore>,
+}
+
+impl Shared {
+    /// The memory that the caller's tenant may hold.
+    pub(crate) fn memory_for(&self, place: &Place) -> Budget {
+        self.memory.of(Claimant::Tenant(place.principal.account))
+    }
 }
 
 impl Face for TablesFace {

@@ -46,7 +46,6 @@ pub struct Service {
     decoding: Budget,
     /// Memory for parsed requests and for replies.
     memory: Budget,
-    memory_bytes: usize,
     verifier: Verifier,
 }
 
@@ -75,7 +74,7 @@ impl Face for Service {
                 }
             };
             // A reply may exceed its estimate. The work is done, so the client gets it even when no memory becomes free.
-            let _ = held.grow(&self.memory, body.len().min(self.memory_bytes)).await;
+            let _ = held.grow(&self.memory.of(exchange.claimant()), body.len()).await;
             reply(status, body, held)
         })
     }
@@ -87,13 +86,12 @@ impl Service {
         let limits = &config.limits;
         let longest = limits.body_max_bytes + KIB;
         let arriving = (limits.memory_bytes / ARRIVING).max(longest);
-        let memory_bytes = limits.memory_bytes;
         let budget =
             |bytes| Budget::new(bytes, config.runtime.clock.clone(), limits.admission_wait);
         let (arriving, decoding, memory) =
-            (budget(arriving), budget(2 * longest), budget(memory_bytes));
+            (budget(arriving), budget(2 * longest), budget(limits.memory_bytes));
         let verifier = Verifier::new(config.credentials.clone());
-        Self { arriving, decoding, memory, memory_bytes, verifier, config: Arc::new(config) }
+        Self { arriving, decoding, memory, verifier, config: Arc::new(config) }
     }
 
     /// Returns the body of the reply. `held` receives the memory for it, or for the error.
@@ -116,11 +114,12 @@ impl Service {
         }
         exchange.admit(Some(principal.account)).await.map_err(|busy| no_body(busy.into()))?;
         let max_bytes = self.config.limits.body_max_bytes;
-        let decoded = decode_gzip(&head.headers, received, max_bytes, &self.decoding).await;
+        let decoded =
+            decode_gzip(&head.headers, received, max_bytes, &self.decoding.of(exchange.claimant()))
+                .await;
         let (body, arrived) = decoded.map_err(no_body)?;
         let wanted = made_of(&body) + ops::reply_bytes(operation);
-        // A request that needs more than the budget takes all of it.
-        let memory = self.memory.reserve(wanted.min(self.memory_bytes)).await;
+        let memory = self.memory.of(exchange.claimant()).reserve(wanted).await;
         *held = memory.map_err(|busy| no_body(busy.into()))?;
         drop(arrived);
         let host = head.headers.get(header::HOST).and_then(|host| host.to_str().ok());
@@ -139,9 +138,9 @@ impl Service {
         pacer: &front::GuessPacer,
     ) -> ApiResult<(Principal, (Bytes, Share))> {
         let limits = &self.config.limits;
-        let body = async {
-            let received = receive(body, limits.body_max_bytes, limits.body_wait, &self.arriving);
-            received.await.map_err(no_body)
+        let body = |tenant| async move {
+            let budget = self.arriving.of(tenant);
+            receive(body, limits.body_max_bytes, limits.body_wait, &budget).await.map_err(no_body)
         };
         self.verifier.authenticate(head, signature::Service::DYNAMODB, now, pacer, body).await
     }

@@ -95,8 +95,9 @@ impl IamFace {
         let context = exchange.info().context(self.config.runtime.clock.now());
         let (principal, (form, _memory)) = match api {
             Some(api) => {
-                let (budget, pacer) = (&self.signed_bodies, exchange.pacer());
-                let body = async {
+                let pacer = exchange.pacer();
+                let body = |tenant| async move {
+                    let budget = &self.signed_bodies.of(tenant);
                     ApiResult::Ok(receive(body, SIGNED_BODY_MAX_BYTES, BODY_WAIT, budget).await?)
                 };
                 let signed =
@@ -123,6 +124,7 @@ impl IamFace {
             operation: operation.name,
             principal,
             context,
+            client: front::client_keys(&head.headers),
             params,
             pacer: exchange.pacer(),
         };

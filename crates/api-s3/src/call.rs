@@ -2,15 +2,15 @@
 
 use std::sync::Arc;
 
-use front::Idle;
 use front::signature::Verified;
+use front::{Budget, Idle, Share};
 use futures::StreamExt;
 use http::{HeaderMap, header};
 use objects::{BodyError, ChecksumAlgorithm, ChecksumValue};
 use parking_lot::Mutex;
+use runtime::Claimant;
 use tenancy::policy::KeyValues;
 use tenancy::{AclUse, Principal, RequestContext};
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use types::{BucketName, ObjectKey, PartNumber, UploadId};
 
 use crate::address::{Target, clip};
@@ -22,7 +22,7 @@ use crate::form::FormUpload;
 use crate::headers::{content_md5, is_chunked};
 use crate::mapping;
 use crate::ops::Operation;
-use crate::pages::Pages;
+use crate::pages::Place;
 use crate::query::Query;
 use crate::request_checks::{Admitted, Payload};
 use crate::xml::Element;
@@ -31,12 +31,12 @@ use crate::xml::Element;
 pub(crate) struct Shared {
     /// What the face is made of.
     pub(crate) config: S3Config,
-    /// Memory for XML documents as text, in KiB.
-    pub(crate) xml_memory: Arc<Semaphore>,
-    /// Memory for their trees, in KiB. Apart from the text's, which slow clients may hold for long.
-    pub(crate) tree_memory: Arc<Semaphore>,
+    /// Memory for XML documents as text.
+    pub(crate) xml_memory: Budget,
+    /// Memory for their trees. Apart from the text's, which slow clients may hold for long.
+    pub(crate) tree_memory: Budget,
     /// Memory for long replies.
-    pub(crate) pages: Pages,
+    pub(crate) page_memory: Budget,
 }
 
 /// Most elements of a document: more than 10,000 parts with a checksum each have.
@@ -49,13 +49,13 @@ pub(crate) const TREE_MAX_BYTES: usize = 2 * ELEMENTS_MAX * TAG_BYTES + 1024;
 /// A body in memory, and its share of that.
 pub(crate) struct WholeBody {
     pub(crate) bytes: Vec<u8>,
-    _memory: OwnedSemaphorePermit,
+    _memory: Share,
 }
 
 /// A document, and its share of the memory for them.
 pub(crate) struct Document {
     root: Element,
-    _memory: OwnedSemaphorePermit,
+    _memory: Share,
 }
 
 impl std::ops::Deref for Document {
@@ -66,23 +66,34 @@ impl std::ops::Deref for Document {
     }
 }
 
-impl Shared {
+impl Call {
+    /// The party whose share of each budget the request uses.
+    pub(crate) fn claimant(&self) -> Claimant {
+        self.principal.as_ref().map_or(Claimant::Anonymous, |it| Claimant::Tenant(it.account))
+    }
+
+    /// A place for a long reply.
+    pub(crate) async fn page_place(&self) -> ApiResult<Place> {
+        Place::reserve(&self.shared.page_memory.of(self.claimant())).await
+    }
+
+    async fn reserve(&self, memory: &Budget, bytes: usize) -> ApiResult<Share> {
+        memory.of(self.claimant()).reserve(bytes).await.map_err(|_| Code::SlowDown.into())
+    }
+
     /// The tree of a document with that root. Its size is known before it is built: small elements take far more
     /// memory than their text does.
     async fn tree(&self, document: &[u8], root: &str) -> ApiResult<Document> {
-        let kibibytes = tree_kibibytes(document)?;
-        let memory = self.tree_memory.clone().acquire_many_owned(kibibytes).await;
-        let _memory = memory.map_err(|_| Code::ServiceUnavailable)?;
+        let _memory = self.reserve(&self.shared.tree_memory, tree_bytes(document)?).await?;
         let root = Element::parse(document, root).map_err(|_| Code::MalformedXml)?;
         Ok(Document { root, _memory })
     }
 }
 
 /// Memory that the tree of `document` may take; `MalformedXML` when no document that S3 knows has as many elements.
-fn tree_kibibytes(document: &[u8]) -> ApiResult<u32> {
+fn tree_bytes(document: &[u8]) -> ApiResult<usize> {
     let tags = document.iter().filter(|b| **b == b'<').count();
-    let kibibytes = u32::try_from((tags * TAG_BYTES).div_ceil(1024)).ok();
-    kibibytes.filter(|_| tags <= 2 * ELEMENTS_MAX).ok_or_else(|| Code::MalformedXml.into())
+    if tags <= 2 * ELEMENTS_MAX { Ok(tags * TAG_BYTES) } else { Err(Code::MalformedXml.into()) }
 }
 
 /// A request without its body. Its signature, if it has one, is verified.
@@ -257,7 +268,7 @@ impl Call {
         check: impl FnOnce(&HeaderMap, &[u8]) -> ApiResult<()>,
     ) -> ApiResult<Option<Document>> {
         let Some(body) = self.whole_body(max_bytes, check).await? else { return Ok(None) };
-        self.shared.tree(&body.bytes, root).await.map(Some)
+        self.tree(&body.bytes, root).await.map(Some)
     }
 
     /// Reads and verifies the body, and lets `check` see its bytes; `None` when it is empty.
@@ -273,10 +284,9 @@ impl Call {
         if body.len() > max_bytes as u64 {
             return Err(Code::MaxMessageLengthExceeded.into());
         }
-        let kibibytes = u32::try_from(body.len() / 1024 + 1).unwrap_or(u32::MAX);
-        let memory = self.shared.xml_memory.clone().acquire_many_owned(kibibytes).await;
-        let _memory = memory.map_err(|_| Code::ServiceUnavailable)?;
-        let mut bytes = Vec::with_capacity(usize::try_from(body.len()).unwrap_or_default());
+        let len = usize::try_from(body.len()).unwrap_or(max_bytes);
+        let _memory = self.reserve(&self.shared.xml_memory, len).await?;
+        let mut bytes = Vec::with_capacity(len);
         while let Some(piece) = body.next().await {
             bytes.extend_from_slice(&piece.map_err(mapping::body)?);
         }
@@ -335,10 +345,9 @@ mod tests {
         let part =
             "<Part><PartNumber>1</PartNumber><ETag>a</ETag><ChecksumCRC32>b</ChecksumCRC32></Part>";
         let longest = format!("<?xml?><C>{}</C>", part.repeat(10_000));
-        let kibibytes = tree_kibibytes(longest.as_bytes()).expect("room");
-        assert!(kibibytes as usize <= TREE_MAX_BYTES / 1024);
+        assert!(tree_bytes(longest.as_bytes()).expect("room") <= TREE_MAX_BYTES);
         let hoard = "<a/>".repeat(2 * ELEMENTS_MAX + 1);
-        assert_eq!(tree_kibibytes(hoard.as_bytes()).map_err(|e| e.code()), Err(Code::MalformedXml));
+        assert_eq!(tree_bytes(hoard.as_bytes()).map_err(|e| e.code()), Err(Code::MalformedXml));
         let taken = std::mem::size_of::<Element>() * 2 + 2 * std::mem::size_of::<usize>();
         assert!(taken <= TAG_BYTES, "{taken}");
     }

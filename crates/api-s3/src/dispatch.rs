@@ -11,6 +11,7 @@ use crate::condition_keys::KeyScope;
 use crate::copy_source;
 use crate::error::{ApiError, ApiResult, Code};
 use crate::ops::Operation;
+use crate::pages::is_listing;
 use crate::reply::Reply;
 use crate::veeam::VeeamDocument;
 
@@ -18,12 +19,12 @@ use crate::veeam::VeeamDocument;
 pub(crate) fn perform(call: Call) -> BoxFuture<'static, ApiResult<Reply>> {
     Box::pin(async move {
         let (operation, witness) = (call.operation, call.without_body());
-        let place = witness.shared.pages.place_for(operation).await?;
+        let place = if is_listing(operation) { Some(witness.page_place().await?) } else { None };
         let answer = match VeeamDocument::read_by(operation, &call) {
             Some(document) => document.answer(operation, call).boxed(),
             None => operation.run(call),
         };
-        let mut reply = match answer.await {
+        let mut reply = match objects::charged_to(witness.claimant(), answer).await {
             Ok(reply) => reply,
             Err(error) => return Err(final_error(&witness, error).boxed().await),
         };

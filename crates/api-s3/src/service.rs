@@ -4,14 +4,13 @@ use std::sync::Arc;
 
 use base64::Engine as _;
 use front::signature::Verifier;
-use front::{Api, Exchange, Face, IncomingBody};
+use front::{Api, Budget, Exchange, Face, IncomingBody};
 use futures::future::BoxFuture;
 use http::header::{self, HeaderName};
 use http::request::Parts;
 use http::{Method, Request, Response, StatusCode};
 use http_body_util::BodyExt as _;
 use tenancy::Principal;
-use tokio::sync::Semaphore;
 
 use crate::access_log::{LoggedRequest, RequestDoor};
 use crate::address::{Domains, Target, clip};
@@ -26,7 +25,7 @@ use crate::headers::BUCKET_REGION;
 use crate::health::{Health, metadata_check};
 use crate::misdirected;
 use crate::ops::Operation;
-use crate::pages::Pages;
+use crate::pages::PAGE_BYTES;
 use crate::reply::{Reply, ReplyBody};
 use crate::request_checks::{self, Policy};
 use crate::s3_control;
@@ -34,7 +33,7 @@ use crate::telemetry::describe;
 
 const HOST_ID: HeaderName = HeaderName::from_static("x-amz-id-2");
 
-/// Less could not hold the longest document that an operation takes, which would then wait for ever.
+/// One tenant's share of this holds the longest document that an operation takes.
 const XML_MEMORY_MIN_BYTES: usize = 16 << 20;
 
 /// Answers requests.
@@ -103,19 +102,18 @@ impl Service {
             version_2_headers: config.signature_version_2_headers,
         };
         let verifier = Verifier::new(config.credentials.clone());
-        let xml_memory = config.limits.xml_memory_bytes.max(XML_MEMORY_MIN_BYTES) / 1024;
-        let tree_memory = xml_memory.max(TREE_MAX_BYTES / 1024);
-        let (xml_memory, tree_memory) =
-            (Arc::new(Semaphore::new(xml_memory)), Arc::new(Semaphore::new(tree_memory)));
         let limits = &config.limits;
         let clock = config.runtime.clock.clone();
         let reads = metadata_check(config.engine.clone());
         let health =
             Health::new([reads, config.health.clone(), config.may_stop.clone()], clock.clone());
-        let pages = Pages::new(limits.page_memory_bytes, clock, limits.admission_wait);
+        let budget = |bytes| Budget::new(bytes, clock.clone(), limits.admission_wait);
+        let xml_memory = budget(limits.xml_memory_bytes.max(XML_MEMORY_MIN_BYTES));
+        let tree_memory = budget(limits.xml_memory_bytes.max(TREE_MAX_BYTES));
+        let page_memory = budget(limits.page_memory_bytes.max(PAGE_BYTES));
         Self {
             cors: BucketCors::new(&config),
-            shared: Arc::new(Shared { config, xml_memory, tree_memory, pages }),
+            shared: Arc::new(Shared { config, xml_memory, tree_memory, page_memory }),
             policy,
             verifier,
             host_id: base64::engine::general_purpose::STANDARD.encode(host_id),

@@ -6,8 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use runtime::Clock;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use runtime::{Claimant, Clock, FairPermit, FairSemaphore};
 
 use super::slabs::{SLAB_BYTES, Slab, SlabPool};
 
@@ -16,6 +15,15 @@ const WAIT: Duration = Duration::from_secs(5);
 /// The grain of the budget.
 const UNIT_BYTES: usize = 1024;
 
+tokio::task_local! {
+    static CLAIMANT: Claimant;
+}
+
+/// Counts the bodies that `request` opens against the share of `claimant`. All other bodies are the server's.
+pub fn charged_to<F: Future>(claimant: Claimant, request: F) -> impl Future<Output = F::Output> {
+    CLAIMANT.scope(claimant, request)
+}
+
 /// The process has no room left for this request.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Busy;
@@ -23,7 +31,7 @@ pub struct Busy;
 /// Bytes of memory that bodies under way may hold together. Cheap to clone.
 #[derive(Clone)]
 pub struct Budget {
-    units: Arc<Semaphore>,
+    units: FairSemaphore,
     total: usize,
     slabs: Arc<SlabPool>,
     clock: Arc<dyn Clock>,
@@ -31,19 +39,14 @@ pub struct Budget {
 
 /// A part of the budget; dropping it gives it back.
 pub struct Held {
-    _permit: OwnedSemaphorePermit,
+    _permit: FairPermit,
 }
 
 impl Budget {
     /// At least one unit.
     pub fn new(bytes: usize, clock: Arc<dyn Clock>) -> Self {
-        let total = (bytes / UNIT_BYTES).clamp(1, Semaphore::MAX_PERMITS.min(u32::MAX as usize));
-        Self {
-            units: Arc::new(Semaphore::new(total)),
-            total,
-            slabs: SlabPool::new(clock.clone()),
-            clock,
-        }
+        let total = (bytes / UNIT_BYTES).clamp(1, u32::MAX as usize);
+        Self { units: FairSemaphore::new(total), total, slabs: SlabPool::new(clock.clone()), clock }
     }
 
     /// Slabs are taken only while less than this is in use. It is below half of the budget, so that slow uploads that sit on slabs
@@ -54,18 +57,19 @@ impl Budget {
 
     /// Bytes that no request holds.
     pub fn available(&self) -> usize {
-        self.units.available_permits() * UNIT_BYTES
+        self.units.available() * UNIT_BYTES
     }
 
     /// Takes `bytes`, in turn, waiting a few seconds at most. A request for more than the whole budget gets
-    /// the whole budget.
+    /// the whole budget, or its tenant's whole share.
     pub async fn acquire(&self, bytes: usize) -> Result<Held, Busy> {
+        let claimant = CLAIMANT.try_with(|claimant| *claimant).unwrap_or_default();
         tokio::select! {
             biased;
-            permit = self.units.clone().acquire_many_owned(self.units_of(bytes)) => {
+            permit = self.units.acquire(claimant, self.units_of(bytes)) => {
                 // Slabs fill at most half of the budget, so only this call can take the room of idle ones.
                 self.slabs.trim(self.available());
-                permit.map(|permit| Held { _permit: permit }).map_err(|_| Busy)
+                Ok(Held { _permit: permit })
             }
             () = self.clock.sleep(WAIT) => Err(Busy),
         }
@@ -100,11 +104,7 @@ impl Budget {
 
     /// Takes `bytes` if half of the budget remains free then: for going faster, not for going on.
     pub fn try_extra(&self, bytes: usize) -> Option<Held> {
-        let units = self.units_of(bytes);
-        if self.units.available_permits() < units as usize + self.total / 2 {
-            return None;
-        }
-        let permit = self.units.clone().try_acquire_many_owned(units).ok()?;
+        let permit = self.units.try_spare(self.units_of(bytes), self.total / 2)?;
         Some(Held { _permit: permit })
     }
 
@@ -117,8 +117,8 @@ impl Budget {
         self.slabs.take(self.try_extra(SLAB_BYTES)?)
     }
 
-    fn units_of(&self, bytes: usize) -> u32 {
-        bytes.div_ceil(UNIT_BYTES).min(self.total) as u32
+    fn units_of(&self, bytes: usize) -> usize {
+        bytes.div_ceil(UNIT_BYTES).min(self.total)
     }
 }
 

@@ -44,7 +44,7 @@ use tracing::Instrument as _;
 use types::limits::FRAME_BYTES;
 use types::{BlobId, BucketId, CopyId, DriveId, SessionId};
 
-pub use budget::{Budget, Busy, Held};
+pub use budget::{Budget, Busy, Held, charged_to};
 pub use drives::BlobSpec;
 pub use error::{BodyError, ReadError, StoreError};
 pub use rebuild::{Made, Rebuild};

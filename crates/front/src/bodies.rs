@@ -7,8 +7,7 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 use http_body::Body;
 use http_body_util::BodyExt as _;
-use runtime::Clock;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
+use runtime::{Claimant, Clock, FairPermit, FairSemaphore};
 
 const KIB: usize = 1024;
 
@@ -17,7 +16,8 @@ const KIB: usize = 1024;
 pub struct Budget {
     clock: Arc<dyn Clock>,
     /// In KiB.
-    free: Arc<Semaphore>,
+    free: FairSemaphore,
+    claimant: Claimant,
     wait: Duration,
 }
 
@@ -28,12 +28,27 @@ pub struct Busy;
 
 /// Part of a [`Budget`]; it is given back when this is dropped.
 #[derive(Debug, Default)]
-pub struct Share(Option<OwnedSemaphorePermit>);
+pub struct Share {
+    permit: Option<FairPermit>,
+    /// The size that was asked for. The permit of a very large request has less.
+    kib: usize,
+}
 
 impl Budget {
     /// A budget of `bytes`, for which a request waits at most `wait`.
     pub fn new(bytes: usize, clock: Arc<dyn Clock>, wait: Duration) -> Self {
-        Self { clock, free: Arc::new(Semaphore::new(bytes.div_ceil(KIB))), wait }
+        Self {
+            clock,
+            free: FairSemaphore::new(bytes.div_ceil(KIB)),
+            claimant: Claimant::Server,
+            wait,
+        }
+    }
+
+    /// The same memory, as far as `claimant` may hold it. Every request of a tenant goes through this.
+    #[must_use]
+    pub fn of(&self, claimant: Claimant) -> Self {
+        Self { claimant, ..self.clone() }
     }
 
     /// So many bytes, as soon as there are.
@@ -41,28 +56,28 @@ impl Budget {
     /// # Errors
     /// [`Busy`].
     pub async fn reserve(&self, bytes: usize) -> Result<Share, Busy> {
-        let kib = u32::try_from(bytes.div_ceil(KIB)).unwrap_or(u32::MAX);
-        tokio::select! {
-            biased;
-            memory = self.free.clone().acquire_many_owned(kib) => memory.map(|memory| Share(Some(memory))).map_err(|_| Busy),
-            () = self.clock.sleep(self.wait) => Err(Busy),
-        }
+        let kib = bytes.div_ceil(KIB);
+        let permit =
+            runtime::timeout(&*self.clock, self.wait, self.free.acquire(self.claimant, kib));
+        Ok(Share { permit: Some(permit.await.ok_or(Busy)?), kib })
     }
 }
 
 impl Share {
     /// Gives back what is more than so many bytes.
     pub fn shrink(&mut self, bytes: usize) {
-        let more = self.bytes().saturating_sub(bytes.next_multiple_of(KIB)) / KIB;
-        drop(self.0.as_mut().and_then(|held| held.split(more)));
+        self.kib = self.kib.min(bytes.div_ceil(KIB));
+        if let Some(permit) = &mut self.permit {
+            permit.shrink(self.kib);
+        }
     }
 
-    /// Takes as much more of a budget as so many bytes need.
+    /// Takes as much more of a budget as so many bytes need, up to a tenant's whole share.
     ///
     /// # Errors
     /// [`Busy`].
     pub async fn grow(&mut self, budget: &Budget, bytes: usize) -> Result<(), Busy> {
-        let more = bytes.saturating_sub(self.bytes());
+        let more = bytes.min(budget.free.tenant_share() * KIB).saturating_sub(self.bytes());
         if more > 0 {
             self.add(budget.reserve(more).await?);
         }
@@ -77,11 +92,12 @@ impl Share {
     }
 
     fn bytes(&self) -> usize {
-        self.0.as_ref().map_or(0, OwnedSemaphorePermit::num_permits) * KIB
+        self.kib * KIB
     }
 
     fn add(&mut self, more: Self) {
-        match (&mut self.0, more.0) {
+        self.kib += more.kib;
+        match (&mut self.permit, more.permit) {
             (Some(have), Some(more)) => have.merge(more),
             (have, more) => *have = have.take().or(more),
         }
@@ -185,11 +201,11 @@ mod tests {
         let busy = receive(body(3), 5000, wait, &budget).await.err();
         assert_eq!(busy, Some(BodyError::Busy(Busy)));
         let sent = held.attach(vec![7; 1000]);
-        assert_eq!(budget.free.available_permits(), 3);
+        assert_eq!(budget.free.available(), 3);
         drop(sent);
         assert!(receive(body(3), 5000, wait, &budget).await.is_ok());
         let long = receive(body(3), 2999, wait, &budget).await.err();
         assert_eq!(long, Some(BodyError::TooLong));
-        assert_eq!(budget.free.available_permits(), 4);
+        assert_eq!(budget.free.available(), 4);
     }
 }

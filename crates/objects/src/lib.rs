@@ -66,8 +66,8 @@ mod web;
 
 pub use archive::{ArchiveError, RestoreResult};
 pub use audit::{Audit, Strays, Tally};
-pub use blobs::default_geometry;
 pub use blobs::digest::{ChecksumAlgorithm, ChecksumKind, ChecksumValue};
+pub use blobs::{charged_to, default_geometry};
 pub use bucket_keys::KeySources;
 pub use capacity::BucketCapacity;
 pub use collect::{HeldCount, Orphan, OrphanJudge};

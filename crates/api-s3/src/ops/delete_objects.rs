@@ -29,7 +29,7 @@ pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
     require_digest(&mut call)?;
     let document = call.document("Delete", DOCUMENT_MAX_BYTES, check_digest).await?;
     let mut order = Order::read(&*document.ok_or(Code::MalformedXml)?)?;
-    let place = call.shared.pages.place().await?;
+    let place = call.page_place().await?;
     let targets: Vec<_> = order.entries.iter().flat_map(|entry| &entry.target).collect();
     let answers = authorize(&call, &targets).await?;
     let requests = order.keep_allowed(answers);

@@ -19,7 +19,7 @@ const MINIMUM_HEADER: &str = "x-amz-transition-default-minimum-object-size";
 
 pub(super) async fn get_bucket_lifecycle_configuration(call: Call) -> ApiResult<Reply> {
     let proof = call.may_bucket::<GetLifecycleConfiguration>().await?;
-    let place = call.shared.pages.place().await?;
+    let place = call.page_place().await?;
     let Some(found) = call.engine().get_lifecycle(proof).await.map_err(mapping::failure)? else {
         let missing = ApiError::new(Code::NoSuchLifecycleConfiguration);
         return Err(missing.detail("BucketName", call.bucket()?.as_str()));

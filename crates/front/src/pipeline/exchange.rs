@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use http::request::Parts;
 use http::{HeaderValue, StatusCode};
-use runtime::{Clock, SPANS};
+use runtime::{Claimant, Clock, SPANS};
 use tenancy::audit::AuditSink;
 use tenancy::{Principal, RequestContext};
 use tracing::Span;
@@ -171,7 +171,7 @@ impl Exchange {
     pub async fn admit(&mut self, tenant: Option<AccountId>) -> Result<(), Busy> {
         self.summary.tenant = tenant;
         self.meter.set_authenticated();
-        self.take_place(false).await
+        self.take_place(tenant.map_or(Claimant::Server, Claimant::Tenant)).await
     }
 
     /// [`Self::admit`] for a request without a signature; those get at most half of the places. If the face refuses it, little of its body is discarded before the connection closes.
@@ -179,7 +179,12 @@ impl Exchange {
     /// # Errors
     /// [`Busy`] when the queue is full or the wait runs out.
     pub async fn admit_anonymous(&mut self) -> Result<(), Busy> {
-        self.take_place(true).await
+        self.take_place(Claimant::Anonymous).await
+    }
+
+    /// The party that pays for the reply: the admitted tenant, or else the callers without a key.
+    pub fn claimant(&self) -> Claimant {
+        self.summary.tenant.map_or(Claimant::Anonymous, Claimant::Tenant)
     }
 
     /// Frees the place of an anonymous request, whose client may never read its refusal.
@@ -187,10 +192,10 @@ impl Exchange {
         self.ticket.take_if(|ticket| ticket.is_anonymous());
     }
 
-    async fn take_place(&mut self, is_anonymous: bool) -> Result<(), Busy> {
+    async fn take_place(&mut self, claimant: Claimant) -> Result<(), Busy> {
         self.client_wait_in_auth = Some(self.meter.waited());
         self.marks.authenticated = Some(self.elapsed());
-        self.ticket = Some(self.instruments.admission.admit(is_anonymous).await?);
+        self.ticket = Some(self.instruments.admission.admit(claimant).await?);
         self.marks.admitted = Some(self.elapsed());
         Ok(())
     }

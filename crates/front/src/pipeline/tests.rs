@@ -247,6 +247,18 @@ async fn anonymous_requests_leave_places_and_the_queue_to_signed_ones() {
 }
 
 #[tokio::test]
+async fn a_tenant_leaves_places_and_a_queue_to_the_others() {
+    let (pipeline, _) = pipeline(Api::S3, |config| config.max_in_flight = 4);
+    let unread = || pipeline.handle(get("/", Some(1)), peer()).now_or_never();
+    let stalled: Vec<_> = std::iter::from_fn(unread).collect();
+    assert_eq!(stalled.len(), 3);
+    let mut queued = [(); 4].map(|()| Box::pin(fetch(&pipeline, "/", Some(1))));
+    assert!(queued.iter_mut().all(|request| request.now_or_never().is_none()));
+    assert_eq!(fetch(&pipeline, "/", Some(1)).await, 503, "its queue is full");
+    assert_eq!(fetch(&pipeline, "/", Some(2)).await, 200);
+}
+
+#[tokio::test]
 async fn metrics_name_a_bounded_number_of_tenants() {
     let recorder = PrometheusBuilder::new().build_recorder();
     let _installed = ::metrics::set_default_local_recorder(&recorder);

@@ -6,6 +6,7 @@ use aws_lc_rs::digest::{SHA256, digest};
 use bytes::Bytes;
 use http::HeaderMap;
 use http::request::Parts;
+use runtime::Claimant;
 use tenancy::{AccessKey, CredentialKind, Credentials, Principal, TokenError};
 use types::UnixMillis;
 
@@ -46,23 +47,26 @@ impl Verifier {
     }
 
     /// Authenticates a request for a service other than S3, in any region. The signature covers the body, which `body` receives; it is
-    /// awaited only when the head names a known key.
+    /// called only when the head names a known key, with that key's tenant.
     ///
     /// # Errors
     /// A [`SignatureError`], or the error of `body`.
-    pub async fn authenticate<E: From<SignatureError>>(
+    pub async fn authenticate<
+        E: From<SignatureError>,
+        F: Future<Output = Result<(Bytes, Share), E>>,
+    >(
         &self,
         head: &Parts,
         service: Service,
         now: UnixMillis,
         pacer: &GuessPacer,
-        body: impl Future<Output = Result<(Bytes, Share), E>>,
+        body: impl FnOnce(Claimant) -> F,
     ) -> Result<(Principal, (Bytes, Share)), E> {
         let claim = Claim::from_header(&head.headers, service)?;
         let id = claim.access_key().to_owned();
         let verified = match self.check_head(head, claim, now) {
             Ok(signed) => {
-                let received = body.await?;
+                let received = body(Claimant::Tenant(signed.key.account)).await?;
                 signed.verify(&received.0).map(|principal| (principal, received))
             }
             Err(error) => Err(error),
