@@ -57,6 +57,16 @@ pub struct RuleFilter {
     pub smaller_than: Option<u64>,
 }
 
+impl RuleFilter {
+    /// Whether it is an `And` that selects every object. Validation refuses that, but stored rules may have one.
+    pub fn is_empty_conjunction(&self) -> bool {
+        self.form == FilterForm::Conjunction
+            && self.key_prefix().is_empty()
+            && self.tags.is_empty()
+            && !self.has_size()
+    }
+}
+
 /// The notation of a filter.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum FilterForm {

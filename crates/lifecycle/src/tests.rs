@@ -50,8 +50,14 @@ fn noncurrent(days: Option<u32>, newer_versions: Option<u32>) -> Option<Noncurre
 /// An enabled rule that expires all objects after 100 days, with a change.
 fn rule(change: impl FnOnce(&mut LifecycleRule)) -> LifecycleRule {
     let mut rule = LifecycleRule { is_enabled: true, expiration: after(100), ..Default::default() };
-    rule.filter.form = FilterForm::Conjunction;
     change(&mut rule);
+    rule
+}
+
+/// [`rule`] with its conditions in `And`.
+fn and(change: impl FnOnce(&mut LifecycleRule)) -> LifecycleRule {
+    let mut rule = rule(change);
+    rule.filter.form = FilterForm::Conjunction;
     rule
 }
 
@@ -87,10 +93,12 @@ fn each_mistake_in_a_rule_has_its_fault() {
         (rule(|r| r.expiration = None), NoAction),
         (rule(|r| r.filter.prefix = Some("a".repeat(1025))), PrefixTooLong),
         (rule(|r| r.filter.tags = vec![tag("", "v")]), TagLimits),
-        (rule(|r| r.filter.tags = vec![tag("k", "1"), tag("k", "2")]), DuplicateTag),
+        (and(|r| r.filter.tags = vec![tag("k", "1"), tag("k", "2")]), DuplicateTag),
+        (and(|_| {}), FewConditions),
+        (and(|r| r.filter.prefix = Some(String::new())), FewConditions),
         (rule(|r| r.filter.smaller_than = Some(0)), EmptySizeRange),
         (
-            rule(|r| (r.filter.larger_than, r.filter.smaller_than) = (Some(5), Some(5))),
+            and(|r| (r.filter.larger_than, r.filter.smaller_than) = (Some(5), Some(5))),
             EmptySizeRange,
         ),
         (rule(|r| r.expiration = after(0)), ZeroDays("Days of an Expiration")),

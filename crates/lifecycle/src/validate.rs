@@ -60,6 +60,10 @@ pub enum RuleFault {
     NoAction,
     #[error("Filter takes one condition. Put several conditions in And.")]
     SeveralConditions,
+    #[error(
+        "And takes two or more conditions. Put a single one directly in Filter; an empty Filter selects all objects."
+    )]
+    FewConditions,
     #[error("Prefix must not be longer than {} bytes.", limits::OBJECT_KEY_MAX_BYTES)]
     PrefixTooLong,
     #[error(
@@ -181,6 +185,7 @@ fn check_filter(filter: &RuleFilter) -> Result<(), RuleFault> {
     let conditions = filter.tags.len() + present.into_iter().filter(|is| *is).count();
     let is_conjunction = filter.form == FilterForm::Conjunction;
     require(is_conjunction || conditions <= 1, RuleFault::SeveralConditions)?;
+    require(!is_conjunction || conditions >= 2, RuleFault::FewConditions)?;
     require(filter.key_prefix().len() <= limits::OBJECT_KEY_MAX_BYTES, RuleFault::PrefixTooLong)?;
     let fits = |(key, value): &(String, String)| {
         (1..=TAG_KEY_MAX_CHARS).contains(&key.chars().count())

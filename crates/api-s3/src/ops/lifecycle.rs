@@ -89,7 +89,7 @@ fn put_error(error: PutLifecycleError) -> ApiError {
 
 fn fault_code(fault: RuleFault) -> Code {
     match fault {
-        RuleFault::SeveralConditions => Code::MalformedXml,
+        RuleFault::SeveralConditions | RuleFault::FewConditions => Code::MalformedXml,
         RuleFault::IdTooLong
         | RuleFault::DuplicateId
         | RuleFault::NewerVersionsRange

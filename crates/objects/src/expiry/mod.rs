@@ -4,6 +4,7 @@
 //! meaning of rules (crate `lifecycle`), and the moving of bytes.
 
 mod apply;
+mod empty_filters;
 mod page;
 mod worker;
 

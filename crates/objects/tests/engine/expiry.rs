@@ -10,8 +10,9 @@ use lifecycle::{
     CurrentExpiration, CurrentTransition, LifecycleRule, LifecycleRules, NoncurrentTiming,
     NoncurrentTransition, RuleTiming,
 };
+use objects::schema::setting::{self, BucketSetting};
 use objects::schema::version::Version;
-use objects::schema::{Home, lifecycle_scan, object};
+use objects::schema::{Home, Record as _, lifecycle_scan, object};
 use objects::*;
 use parking_lot::Mutex;
 use runtime::{Progress, ProvenClock, SimClock, Throttle, Worker};
@@ -246,4 +247,27 @@ async fn current_and_noncurrent_versions_transition_before_they_get_a_marker() {
     ruled.scan_after(1).await.expect("a scan");
     assert!(ruled.history("k").await.starts_with("- 1"));
     ruled.world.check().await;
+}
+
+#[tokio::test]
+async fn a_stored_rule_with_an_empty_and_loads_and_is_found() {
+    let ruled = RuledWorld::new().await;
+    let (world, expiration) = (&ruled.world, Some(CurrentExpiration::At(RuleTiming::Days(1))));
+    let mut rule =
+        LifecycleRule { id: "all".into(), is_enabled: true, expiration, ..Default::default() };
+    ruled.configure(vec![rule.clone()]).await;
+    let bucket = world.engine.buckets_with_rules().await.unwrap()[0];
+    assert_eq!(world.engine.rules_with_empty_and(bucket).await.unwrap(), []);
+
+    rule.filter.form = lifecycle::FilterForm::Conjunction;
+    let rules = LifecycleRules { rules: vec![rule], ..LifecycleRules::default() };
+    let mut batch = Batch::default();
+    batch.put(setting::key(Home::of(bucket), BucketSetting::Lifecycle), rules.encode());
+    commit(world, batch).await;
+    assert_eq!(
+        world.engine.get_lifecycle(world.on_bucket("first").await).await.unwrap(),
+        Some(rules)
+    );
+    let found = world.engine.rules_with_empty_and(bucket).await.unwrap();
+    assert_eq!(found, [(types::BucketName::new("first").unwrap(), "all".to_owned())]);
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use control::Control;
 use control::backups::{BackupCheck, BackupWorker};
-use control::health::{HealthSource, Report, ServerHealth};
+use control::health::{HealthSource, LifecycleCheck, Report, ServerHealth};
 use control::keyring_copy::KeyringCheck;
 use control::metadata::ShardSearch;
 use control::repair_waits::RepairCheck;
@@ -32,6 +32,7 @@ pub(super) fn health_source(
         ServerHealth::new(start.cluster, engine.clone(), whereabouts, workers, start.node, keyring);
     health.add_check(RepairCheck::new(engine.clone(), start.node));
     health.add_check(expiry);
+    health.add_check(LifecycleCheck::new(engine.clone(), start.runtime.clock.clone()));
     Arc::new(health)
 }
 
