@@ -22,6 +22,7 @@ use types::{AccountId, ObjectKey, Revision, UploadId};
 
 use crate::engine::Engine;
 use crate::error::{Failure, UploadError};
+use crate::schema::manifest::{self, Manifest};
 use crate::schema::upload::{self, Upload};
 use crate::schema::{Home, Record as _};
 
@@ -69,10 +70,10 @@ impl UploadPlace {
 }
 
 impl Engine {
-    /// The condition keys of the request that began an upload; none if there is no such upload.
+    /// The condition keys of the request that began an upload, also after its completion.
     ///
     /// # Errors
-    /// [`UploadError::Failure`] only.
+    /// [`UploadError`].
     pub async fn upload_condition_keys(
         &self,
         proof: Authorized<ReadOwnSettings>,
@@ -81,7 +82,11 @@ impl Engine {
     ) -> Result<Vec<(String, String)>, UploadError> {
         let place = UploadPlace::of(ObjectRef { bucket: proof.into_resource(), key }, id);
         match self.find_upload(&place).await {
-            Err(UploadError::NoSuchUpload) => Ok(Vec::new()),
+            Err(UploadError::NoSuchUpload) => {
+                let [found] = self.look([manifest::key(place.home, id)]).await?;
+                let found = found.ok_or(UploadError::NoSuchUpload)?;
+                Ok(Manifest::decode(&found.value).map_err(Failure::from)?.condition_keys)
+            }
             found => Ok(found?.0.condition_keys),
         }
     }

@@ -195,7 +195,9 @@ impl<'a> Checker<'a> {
                 self.tell_lost(&owners, std::slice::from_ref(&(from..to)), &model);
             }
             Some(_) => {}
-            None if Manifest::of(lens, record.completed) != record => {
+            None if Manifest::of(lens, record.completed)
+                != (Manifest { condition_keys: Vec::new(), ..record.clone() }) =>
+            {
                 let message = "The manifest of its parts is not what they add up to.";
                 let owner = self.owners(target, here).await?.into_iter().next();
                 self.problem(ProblemKind::Manifest, owner.map(|owner| owner.subject), message);

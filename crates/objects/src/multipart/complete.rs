@@ -68,7 +68,8 @@ impl Engine {
             });
             ledger.delete(place.record_key());
             ledger.delete(pulse_key);
-            let manifest = Manifest::of(listed.lengths(), object.last_modified);
+            let mut manifest = Manifest::of(listed.lengths(), object.last_modified);
+            manifest.condition_keys = upload.condition_keys;
             ledger.put(manifest::key(place.home, place.id), manifest.encode());
             if listed.left_out > 0 {
                 ledger.file(place.home, Candidate::Remainder(place.id));

@@ -10,8 +10,9 @@ use types::{UnixMillis, UploadId, limits};
 use super::Kind;
 use super::codec::{self, Record, Undecodable};
 use super::key::{self, Home};
+use super::upload::KeyWire;
 
-/// A part set. Everything in it is ascending.
+/// A part set. Its parts are ascending.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Manifest {
     /// When the upload was completed.
@@ -24,6 +25,8 @@ pub struct Manifest {
     pub runs: Vec<(u16, u16)>,
     /// Where every [`CHECKPOINT_PARTS`]th part begins, from the first on: number and offset in bytes.
     pub checkpoints: Vec<(u16, u64)>,
+    /// The condition keys of the upload, for a repeated completion.
+    pub condition_keys: Vec<(String, String)>,
 }
 
 /// Distance of checkpoints in parts: the most part records that a read passes over to find its first.
@@ -42,8 +45,14 @@ pub fn parse_key(key: &[u8]) -> Option<UploadId> {
 impl Manifest {
     /// Of parts in ascending order of number, with their lengths in bytes.
     pub fn of(parts: impl IntoIterator<Item = (u16, u64)>, completed: UnixMillis) -> Self {
-        let mut manifest =
-            Self { completed, len: 0, count: 0, runs: Vec::new(), checkpoints: Vec::new() };
+        let mut manifest = Self {
+            completed,
+            len: 0,
+            count: 0,
+            runs: Vec::new(),
+            checkpoints: Vec::new(),
+            condition_keys: Vec::new(),
+        };
         for (number, len) in parts {
             if (manifest.count as usize).is_multiple_of(CHECKPOINT_PARTS) {
                 manifest.checkpoints.push((number, manifest.len));
@@ -94,6 +103,8 @@ struct Wire {
     /// Distance from the last checkpoint's number and offset, in turns.
     #[prost(uint64, repeated, tag = "5")]
     checkpoints: Vec<u64>,
+    #[prost(message, repeated, tag = "6")]
+    condition_keys: Vec<KeyWire>,
 }
 
 impl Record for Manifest {
@@ -114,12 +125,14 @@ impl Record for Manifest {
             checkpoints.push(offset.saturating_sub(before.1));
             before = (number, offset);
         }
+        let keys = self.condition_keys.iter().cloned();
         let wire = Wire {
             completed_ms: self.completed.0,
             len: self.len,
             count: self.count,
             runs,
             checkpoints,
+            condition_keys: keys.map(|(key, value)| KeyWire { key, value }).collect(),
         };
         codec::seal(1, &wire)
     }
@@ -131,12 +144,14 @@ impl Record for Manifest {
 }
 
 fn from_wire(wire: &Wire) -> Option<Manifest> {
+    let keys = wire.condition_keys.iter().cloned();
     let mut manifest = Manifest {
         completed: UnixMillis(wire.completed_ms),
         len: wire.len,
         count: wire.count,
         runs: Vec::with_capacity(wire.runs.len() / 2),
         checkpoints: Vec::with_capacity(wire.checkpoints.len() / 2),
+        condition_keys: keys.map(|it| (it.key, it.value)).collect(),
     };
     let (mut end, mut count) = (0_u32, 0_u32);
     for run in wire.runs.chunks(2) {

@@ -128,11 +128,11 @@ struct Wire {
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
-struct KeyWire {
+pub(super) struct KeyWire {
     #[prost(string, tag = "1")]
-    key: String,
+    pub(super) key: String,
     #[prost(string, tag = "2")]
-    value: String,
+    pub(super) value: String,
 }
 
 impl Record for Upload {
