@@ -1,4 +1,4 @@
-//! The one table of what S3 has and this server has not built: sub-resources, and headers that ask for a
+//! The one table of what S3 or another store has and this server has not built: sub-resources, and headers that ask for a
 //! feature. Everything in it answers 501 (or the refusal named), never a success that did something else.
 
 use http::{HeaderMap, Method};
@@ -29,6 +29,7 @@ const SUBRESOURCES: &[&str] = &[
     "events",
     "intelligent-tiering",
     "inventory",
+    "lambdaArn",
     "legal-hold",
     "lifecycle",
     "logging",
@@ -61,6 +62,7 @@ const SUBRESOURCES: &[&str] = &[
     "versioning",
     "versions",
     "website",
+    "x-oss-process",
 ];
 
 /// What a header may say without asking for anything.
@@ -79,17 +81,50 @@ const HEADERS: &[(&str, Allowed)] = &[
     ("x-amz-rename-source", Allowed::Never),
     ("x-amz-request-route", Allowed::Never),
     ("x-amz-write-offset-bytes", Allowed::Never),
+    ("x-cos-forbid-overwrite", Allowed::Values(&["false"])),
     ("x-minio-extract", Allowed::Values(&["", "false"])),
     ("x-minio-force-delete", Allowed::Values(&["", "false"])),
+    ("x-oss-forbid-overwrite", Allowed::Values(&["false"])),
 ];
 
 /// Prefixes of headers of which each asks for a feature that is not built.
-const HEADER_PREFIXES: &[&str] = &["x-amz-if-match-", "x-minio-source-"];
+const HEADER_PREFIXES: &[&str] = &[
+    "cf-copy-destination-if-",
+    "x-amz-if-match-",
+    "x-cos-copy-source",
+    "x-goog-copy-source",
+    "x-goog-encryption-",
+    "x-goog-if-",
+    "x-minio-source-",
+    "x-oss-copy-source",
+    "x-tigris-",
+];
+
+/// The APIs that other stores serve on their S3 port: a bucket, and the start of a key up to the API's version.
+const FOREIGN_APIS: [(&str, &str); 3] =
+    [("minio", "admin/v"), ("minio", "kms/v"), ("rustfs", "admin/v")];
 
 /// Checksum headers that carry no value. Any other that is not of a known algorithm would be an integrity check that is
 /// not made.
 const CHECKSUM_HEADERS: &[&str] =
     &["x-amz-checksum-algorithm", "x-amz-checksum-mode", "x-amz-checksum-type"];
+
+/// Refuses a call of another store's API, which would store its secrets as an object.
+pub(crate) fn check_path(path: &str, target: &Target) -> ApiResult<()> {
+    let Target::Object(bucket, key) = target else { return Ok(()) };
+    for (store, api) in FOREIGN_APIS.into_iter().filter(|(store, _)| bucket.as_str() == *store) {
+        let version = key.as_str().strip_prefix(api).and_then(|rest| rest.split_once('/'));
+        let Some((version, _)) = version.filter(|(it, _)| it.parse::<u8>().is_ok()) else {
+            continue;
+        };
+        let start = format!("/{store}/{api}{version}/");
+        // With the bucket in the host name, the path is an ordinary key.
+        if path.starts_with(&start) {
+            return Err(ApiError::unbuilt(&start));
+        }
+    }
+    Ok(())
+}
 
 /// Refuses a query that names something that is not built.
 pub(crate) fn check_query(method: &Method, target: &Target, query: &Query) -> ApiResult<()> {
@@ -108,10 +143,8 @@ pub(crate) fn check_headers(operation: Operation, headers: &HeaderMap) -> ApiRes
         let is_harmless = operation == Operation::DeleteBucket && name == "x-minio-force-delete";
         let is_condition = operation == Operation::DeleteObject
             && [IF_SIZE_HEADER, IF_TIME_HEADER].contains(&name);
-        if !(name.starts_with("x-amz-") || name.starts_with("x-minio-"))
-            || is_harmless
-            || is_condition
-        {
+        // Every read is consistent.
+        if is_harmless || is_condition || name == "x-tigris-consistent" {
             continue;
         }
         let text = value.to_str().unwrap_or("?");

@@ -197,7 +197,7 @@ impl Element {
                 Event::Eof => break,
             }
         }
-        let element = done.filter(|e| open.is_empty() && e.name == root);
+        let element = done.filter(|e| open.is_empty() && is_root(&e.name, root));
         element.ok_or(Malformed)
     }
 
@@ -237,6 +237,17 @@ impl Element {
         }
         Ok(())
     }
+}
+
+/// Whether `name` is `root`, or the name of its shape in AWS's model, which older SDKs send.
+fn is_root(name: &str, root: &str) -> bool {
+    const SHAPES: [(&str, &str); 4] = [
+        ("BucketLifecycleConfiguration", "LifecycleConfiguration"),
+        ("CompletedMultipartUpload", "CompleteMultipartUpload"),
+        ("ObjectLockLegalHold", "LegalHold"),
+        ("ObjectLockRetention", "Retention"),
+    ];
+    name == root || SHAPES.contains(&(name, root))
 }
 
 #[cfg(test)]

@@ -124,6 +124,11 @@ impl Order {
 
 impl Entry {
     fn read(element: &Element) -> Result<Self, Malformed> {
+        // Without its misspelled version or condition, the entry would delete the current object.
+        let known = ["Key", "VersionId", "ETag", "Size", "LastModifiedTime"];
+        if element.children.iter().any(|child| !known.contains(&child.name.as_str())) {
+            return Err(Malformed);
+        }
         let name = element.only("Key")?.filter(|key| !key.is_empty()).ok_or(Malformed)?;
         let version = element.only("VersionId")?.filter(|v| !v.is_empty());
         let conditions = conditions(element)?;

@@ -1,7 +1,7 @@
 //! Finds the signer of a form in its fields.
 
 use front::GuessPacer;
-use front::signature::{FormCredential, Means, SKEW_MAX_SECONDS, SignedForm, Verifier};
+use front::signature::{FormCredential, Means, SignedForm, Verifier};
 use tenancy::Principal;
 use types::UnixMillis;
 
@@ -52,7 +52,7 @@ async fn verify_policy(
                 (FormCredential::Version2(required(fields, "AWSAccessKeyId")?), "Signature", None)
             }
             (true, false) => {
-                let (credential, signed_at) = scope(fields, settings, now)?;
+                let (credential, signed_at) = scope(fields, settings)?;
                 (FormCredential::Version4(credential), "x-amz-signature", Some(signed_at))
             }
         };
@@ -68,11 +68,8 @@ async fn verify_policy(
 }
 
 /// The credential and the time of a form of Version 4, which must agree with each other and with this server.
-fn scope<'f>(
-    fields: &'f FormFields,
-    settings: &Policy,
-    now: UnixMillis,
-) -> ApiResult<(&'f str, UnixMillis)> {
+/// The time may lie ahead: only the policy's expiration limits a form.
+fn scope<'f>(fields: &'f FormFields, settings: &Policy) -> ApiResult<(&'f str, UnixMillis)> {
     let (algorithm, credential) = (required(fields, ALGORITHM)?, required(fields, CREDENTIAL)?);
     if algorithm != "AWS4-HMAC-SHA256" {
         return Err(ApiError::argument(
@@ -82,11 +79,9 @@ fn scope<'f>(
         ));
     }
     let (date, mut elements) = (required(fields, DATE)?, credential.split('/').skip(1));
-    let is_past = |at: &UnixMillis| at.seconds() <= now.seconds() + SKEW_MAX_SECONDS;
-    let Some(signed_at) =
-        parse_basic(date).filter(is_past).filter(|_| elements.next() == date.get(..8))
-    else {
-        let message = "x-amz-date must be like 20300131T120000Z, of the day in x-amz-credential, and not in the future.";
+    let Some(signed_at) = parse_basic(date).filter(|_| elements.next() == date.get(..8)) else {
+        let message =
+            "x-amz-date must be like 20300131T120000Z, and of the day in x-amz-credential.";
         return Err(ApiError::argument(DATE, clip(date), message));
     };
     let (given, region) = (elements.next().unwrap_or_default(), &settings.region);

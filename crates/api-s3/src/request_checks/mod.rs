@@ -23,7 +23,7 @@ use crate::headers::only_header;
 use crate::ops::Operation;
 use crate::query::Query;
 use crate::route::route;
-use crate::{misdirected, parameters, s3_control};
+use crate::{misdirected, not_implemented, parameters, s3_control};
 
 pub(crate) use authentication::verify;
 pub(crate) use form_signature::verify_form;
@@ -85,6 +85,7 @@ pub(crate) fn check(
             (Host::new(name, &policy.domains), target, None)
         }
     };
+    not_implemented::check_path(parts.uri.path(), &target)?;
     let query = Query::parse(parts.uri.query())?;
     check_values(&parts.headers)?;
     let claim = authentication::read_claim(&parts.headers, &query, policy, context.time)?;
