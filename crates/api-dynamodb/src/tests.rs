@@ -637,7 +637,8 @@ async fn sealing_is_told_to_who_asks_for_it() {
     assert_eq!(told["Table"].get("SSEDescription"), None);
     let mut update = json!({ "TableName": "Music", "SSESpecification": { "Enabled": true } });
     let told = fine(&service, "UpdateTable", update.clone()).await;
-    let sealed = json!({ "Status": "ENABLED", "SSEType": "AES256" });
+    let key = "arn:aws:kms:eu-west-1:000000000042:key/aws/dynamodb";
+    let sealed = json!({ "Status": "ENABLED", "SSEType": "KMS", "KMSMasterKeyArn": key });
     assert_eq!(told["TableDescription"]["SSEDescription"], sealed);
     update["SSESpecification"]["KMSMasterKeyId"] = json!("alias/mine");
     let (name, _) = refused(&service, "UpdateTable", update).await;

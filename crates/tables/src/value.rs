@@ -10,6 +10,7 @@ use crate::number::{Number, NumberError};
 
 /// Largest item, in bytes as [`item_size`] counts.
 pub const ITEM_MAX_BYTES: usize = 400 * 1024;
+const NAME_MAX_BYTES: usize = 65_535;
 /// How deep lists and maps may lie in each other, the outermost value counted.
 pub const DEPTH_MAX: usize = 32;
 /// Bytes that a list or a map counts beside what is in it, and each of its members.
@@ -107,6 +108,11 @@ pub enum ValueError {
         "Nesting Levels have exceeded supported limits: Attributes in the item have nested levels beyond supported limit"
     )]
     TooDeep,
+    /// The name of an attribute, or of a member of a map, has 64 KiB or more.
+    #[error(
+        "One or more parameter values were invalid: Attribute name is too large, must be less than 65536 bytes"
+    )]
+    LongName,
 }
 
 impl Kind {
@@ -312,21 +318,21 @@ impl Value {
     }
 }
 
-/// Checks that documents do not lie deeper in each other than [`DEPTH_MAX`].
+/// Checks the lengths of names, and that documents do not lie deeper in each other than [`DEPTH_MAX`].
 ///
 /// # Errors
-/// [`ValueError::TooDeep`].
-pub fn check_depth(item: &Item) -> Result<(), ValueError> {
-    fn fits(value: &Value, levels: usize) -> bool {
-        let Some(below) = levels.checked_sub(1) else { return false };
+/// [`ValueError::TooDeep`] or [`ValueError::LongName`].
+pub fn check_shape(item: &Item) -> Result<(), ValueError> {
+    fn check(name: &str, value: &Value, levels: usize) -> Result<(), ValueError> {
+        let below = levels.checked_sub(1).ok_or(ValueError::TooDeep)?;
         match value {
-            Value::List(members) => members.iter().all(|member| fits(member, below)),
-            Value::Map(members) => members.values().all(|member| fits(member, below)),
-            _ => true,
+            _ if name.len() > NAME_MAX_BYTES => Err(ValueError::LongName),
+            Value::List(members) => members.iter().try_for_each(|it| check("", it, below)),
+            Value::Map(members) => members.iter().try_for_each(|(name, it)| check(name, it, below)),
+            _ => Ok(()),
         }
     }
-    let is_fine = item.values().all(|value| fits(value, DEPTH_MAX));
-    if is_fine { Ok(()) } else { Err(ValueError::TooDeep) }
+    item.iter().try_for_each(|(name, value)| check(name, value, DEPTH_MAX))
 }
 
 /// Bytes that an item counts: names and values.
@@ -377,7 +383,7 @@ mod tests {
     #[test]
     fn documents_lie_in_each_other_so_deep_and_no_deeper() {
         let nested = |levels| (1..levels).fold(Value::Null, |inner, _| Value::List(vec![inner]));
-        let check = |levels| check_depth(&Item::from_iter([("a".to_owned(), nested(levels))]));
+        let check = |levels| check_shape(&Item::from_iter([("a".to_owned(), nested(levels))]));
         assert_eq!(check(DEPTH_MAX), Ok(()));
         assert_eq!(check(DEPTH_MAX + 1), Err(ValueError::TooDeep));
     }

@@ -4,7 +4,6 @@
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 use serde_json::json;
 use tables::UpdateTableError;
 use tables::access::TableAccess;
@@ -22,7 +21,7 @@ use crate::names::NamedTable;
 use crate::validation::Breaches;
 use crate::wire::stream;
 use crate::wire::{
-    RawOnDemand, RawTable, RawThroughput, billing, billing_mode, describe, table_class,
+    MANAGED_KEY, RawOnDemand, RawTable, RawThroughput, billing, billing_mode, describe, table_class,
 };
 use crate::{mapping, names};
 
@@ -74,15 +73,15 @@ impl StreamSpecification {
 pub(super) struct Encryption {
     enabled: bool,
     #[serde(rename = "KMSMasterKeyId")]
-    key: Option<IgnoredAny>,
+    key: Option<String>,
 }
 
 impl Encryption {
     /// Whether it is to be told that items are sealed. They are in any case, under keys of the cluster's own and no others.
     pub(super) fn read(&self) -> ApiResult<bool> {
-        match self.key {
+        match self.key.as_deref().map(|id| id.split_once('/')) {
+            None | Some(Some((_, MANAGED_KEY))) => Ok(self.enabled),
             Some(_) => Err(unbuilt("Encryption under a key of the KMS")),
-            None => Ok(self.enabled),
         }
     }
 }

@@ -341,6 +341,14 @@ pub(crate) struct Described {
     global_secondary_indexes: Vec<Json>,
 }
 
+/// The name that stands for a tenant's keys of tables, like AWS's managed key.
+pub(crate) const MANAGED_KEY: &str = "aws/dynamodb";
+
+fn sealing(call: &Call, table: &Description) -> Json {
+    let key = format!("arn:aws:kms:{}:{}:key/{MANAGED_KEY}", call.config.region, table.owner);
+    json!({ "Status": "ENABLED", "SSEType": "KMS", "KMSMasterKeyArn": key })
+}
+
 /// What there is to say of a table. `status`: `ACTIVE`, or `DELETING` for what is no longer there.
 pub(crate) fn describe(call: &Call, table: &Description, status: &'static str) -> Described {
     let (definition, settings) = (&table.table.definition, &table.table.settings);
@@ -395,9 +403,7 @@ pub(crate) fn describe(call: &Call, table: &Description, status: &'static str) -
         warm_throughput: warm(provisioned),
         billing_mode_summary: billing_summary(&table.table),
         table_class_summary: settings.is_infrequent.then(|| json!({ "TableClass": INFREQUENT })),
-        sealing: settings
-            .tells_sealing
-            .then(|| json!({ "Status": "ENABLED", "SSEType": "AES256" })),
+        sealing: settings.tells_sealing.then(|| sealing(call, table)),
         deletion_protection_enabled: settings.is_protected,
         local_secondary_indexes: definition.local.iter().map(index).collect(),
         on_demand_throughput: on_demand(settings.on_demand_limit),

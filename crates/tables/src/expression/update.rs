@@ -7,7 +7,7 @@ use super::error::{ExpressionError, UpdateError};
 use super::path::{Path, Step, check_apart, check_reserved};
 use super::placeholders::Placeholders;
 use super::syntax::{self, RawAction, Tree};
-use crate::value::{DOCUMENT_BYTES, ITEM_MAX_BYTES, Item, Kind, Value, check_depth, item_size};
+use crate::value::{DOCUMENT_BYTES, ITEM_MAX_BYTES, Item, Kind, Value, check_shape, item_size};
 
 /// Changes of an item. No two of them touch the same place.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -168,7 +168,7 @@ impl Update {
         for of_one in puts.chunk_by_mut(|(one, _), (other, _)| one.parent() == other.parent()) {
             place(&mut new, of_one)?;
         }
-        check_depth(&new)?;
+        check_shape(&new)?;
         if item_size(&new) > ITEM_MAX_BYTES {
             return Err(UpdateError::TooLarge);
         }
