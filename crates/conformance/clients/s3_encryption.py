@@ -118,7 +118,7 @@ class Objects(Case):
     def test_kms_without_a_key_id_and_with_a_context(self) -> None:
         context = b64(b'{"team":"a"}')
         written = self.put("kms", b"x", ServerSideEncryption="aws:kms", SSEKMSEncryptionContext=context)
-        self.assertEqual((written["SSEKMSKeyId"], written["SSEKMSEncryptionContext"]), ("alias/aws/s3", context))
+        self.assertEqual((written["SSEKMSKeyId"].split(":")[5], written["SSEKMSEncryptionContext"]), ("key/aws/s3", context))
         self.assertEqual(self.read("kms"), b"x")
 
 

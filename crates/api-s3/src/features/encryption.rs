@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use bucket_keys::DEFAULT_KEY_ID;
+use bucket_keys::{DEFAULT_KEY_ID, KeyName};
 use objects::{
     ChecksumAlgorithm, ChecksumValue, CustomerKey, EncryptionInfo, EncryptionRequest, KmsOptions,
     SealError,
@@ -106,6 +106,11 @@ pub(crate) fn account_in(key_id: &str) -> Option<AccountId> {
     key_id.strip_prefix("arn:")?.split(':').nth(3)?.parse().ok()
 }
 
+/// The ARN of a key of `owner`, from any spelling of its id.
+pub(crate) fn key_arn(region: &str, owner: AccountId, key_id: &str) -> Option<String> {
+    Some(format!("arn:aws:kms:{region}:{owner}:key/{}", KeyName::resolve(owner, key_id).ok()?))
+}
+
 pub(crate) fn unsigned_named_key() -> ApiError {
     let message = "Requests specifying Server Side Encryption with AWS KMS managed keys require AWS Signature Version 4.";
     ApiError::argument("Authorization", "null", message)
@@ -186,8 +191,13 @@ fn invalid(name: &'static str, message: String) -> ApiError {
     ApiError::with(Code::InvalidArgument, message).detail("ArgumentName", name)
 }
 
-/// Sets the headers that describe the encryption of an object, an upload or a part.
-pub(crate) fn describe(call: &Call, reply: &mut Reply, encryption: Option<&EncryptionInfo>) {
+/// Sets the headers that describe the encryption of an object, an upload or a part in a bucket of `owner`.
+pub(crate) fn describe(
+    call: &Call,
+    owner: AccountId,
+    reply: &mut Reply,
+    encryption: Option<&EncryptionInfo>,
+) {
     match encryption {
         None => {}
         Some(EncryptionInfo::Managed) => reply.set_amz(METHOD, AES256),
@@ -200,7 +210,11 @@ pub(crate) fn describe(call: &Call, reply: &mut Reply, encryption: Option<&Encry
         }
         Some(EncryptionInfo::Named(options)) => {
             reply.set_amz(METHOD, AWS_KMS);
-            reply.set_amz(KEY_ID, &options.key_id);
+            // Clients of Ceph and MinIO expect their bare name back.
+            let id = &options.key_id;
+            let is_alias = id.starts_with("alias/") || id.contains(":alias/");
+            let arn = key_arn(&call.shared.config.region, owner, id).filter(|_| is_alias);
+            reply.set_amz(KEY_ID, arn.as_ref().unwrap_or(id));
             if options.has_bucket_key {
                 reply.set_amz(BUCKET_KEY, "true");
             }

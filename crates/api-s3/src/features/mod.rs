@@ -14,6 +14,7 @@ pub(crate) mod version;
 use objects::{ObjectInfo, WriteOptions, WriteResult};
 use tenancy::Authorized;
 use tenancy::action::{GetObjectLegalHold, GetObjectRetention, GetObjectTagging, PutObject};
+use types::AccountId;
 
 use crate::call::Call;
 use crate::error::ApiResult;
@@ -48,10 +49,15 @@ pub(crate) async fn copy_options(
 }
 
 /// Sets the headers that describe a write.
-pub(crate) fn describe_write(call: &Call, reply: &mut Reply, result: &WriteResult) {
+pub(crate) fn describe_write(
+    call: &Call,
+    owner: AccountId,
+    reply: &mut Reply,
+    result: &WriteResult,
+) {
     version::describe_write(reply, result.version);
     version::describe(reply, "x-amz-copy-source-version-id", result.source_version);
-    encryption::describe(call, reply, result.encryption.as_ref());
+    encryption::describe(call, owner, reply, result.encryption.as_ref());
     expiration::describe(reply, result.expiry.as_ref());
 }
 
@@ -72,9 +78,9 @@ pub(crate) async fn hide_forbidden(call: &Call, info: &mut ObjectInfo) -> ApiRes
 }
 
 /// Sets the headers that describe an object to GET and HEAD.
-pub(crate) fn describe_object(call: &Call, reply: &mut Reply, info: &ObjectInfo) {
+pub(crate) fn describe_object(call: &Call, owner: AccountId, reply: &mut Reply, info: &ObjectInfo) {
     version::describe(reply, version::HEADER, info.version);
-    encryption::describe(call, reply, info.encryption.as_ref());
+    encryption::describe(call, owner, reply, info.encryption.as_ref());
     expiration::describe(reply, info.expiry.as_ref());
     tags::describe(call, reply, &info.tags);
     lock::describe(reply, &info.lock);

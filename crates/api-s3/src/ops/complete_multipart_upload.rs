@@ -22,6 +22,7 @@ const DOCUMENT_MAX_BYTES: usize = 4 << 20;
 pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
     let upload = call.upload_id()?;
     let proof = call.may_continue(upload).await?;
+    let owner = proof.resource().bucket.owner;
     let conditions = write_conditions(&call.headers)?;
     let proof = features::permission::to_compare(&call, proof, &conditions).await?;
     let document =
@@ -50,7 +51,7 @@ pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
     }
     xml.close("CompleteMultipartUploadResult");
     let mut reply = Reply::xml(xml.finish());
-    features::describe_write(&call, &mut reply, &result);
+    features::describe_write(&call, owner, &mut reply, &result);
     Ok(reply)
 }
 

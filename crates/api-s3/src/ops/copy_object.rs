@@ -4,6 +4,7 @@ use objects::{CopyError, CopyHeaders, CopyRequest, GetRequest, Tags, WriteResult
 use tenancy::action::{
     GetObject, GetObjectTagging, GetObjectVersionTagging, PutObject, PutObjectTagging,
 };
+use types::AccountId;
 
 use super::object_reply::checksum_text;
 use crate::address::clip;
@@ -22,6 +23,7 @@ use crate::{copy_source, features, mapping};
 
 pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
     let target = call.may_object::<PutObject>().await?;
+    let owner = target.resource().bucket.owner;
     let mut request = CopyRequest {
         headers: copied_headers(&call)?,
         class: storage_class(&call.headers)?,
@@ -37,7 +39,7 @@ pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
         request.options.tags = Box::pin(kept_tags(&mut call, &request)).await?;
     }
     let result = call.engine().copy_object(source, target, request).await;
-    Ok(copied(&call, "CopyObjectResult", &result.map_err(mapping::copy)?))
+    Ok(copied(&call, owner, "CopyObjectResult", &result.map_err(mapping::copy)?))
 }
 
 /// A copy that keeps tags reads and writes them, and needs both permissions. Returns the tags that these were checked for, or `None` if the
@@ -82,7 +84,7 @@ fn copied_headers(call: &Call) -> ApiResult<CopyHeaders> {
 }
 
 /// The reply to a copy.
-pub(super) fn copied(call: &Call, root: &str, result: &WriteResult) -> Reply {
+pub(super) fn copied(call: &Call, owner: AccountId, root: &str, result: &WriteResult) -> Reply {
     let mut xml = Writer::new();
     xml.open_root(root);
     xml.text("LastModified", &iso8601(result.last_modified));
@@ -96,6 +98,6 @@ pub(super) fn copied(call: &Call, root: &str, result: &WriteResult) -> Reply {
     }
     xml.close(root);
     let mut reply = Reply::xml(xml.finish());
-    features::describe_write(call, &mut reply, result);
+    features::describe_write(call, owner, &mut reply, result);
     reply
 }

@@ -19,6 +19,7 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     let checksum = checksum(&call.headers)?;
     let (headers, class) = (object_headers(&call.headers)?, storage_class(&call.headers)?);
     let proof = call.may_object::<PutObject>().await?;
+    let owner = proof.resource().bucket.owner;
     let options = features::write_options(&call, &proof).await?;
     let condition_keys = call.keys(KeyScope::Operation).of_upload();
     let request = NewUpload { headers, class, checksum, options, condition_keys };
@@ -30,7 +31,7 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     xml.text("UploadId", &upload.id.to_string());
     xml.close("InitiateMultipartUploadResult");
     let mut reply = Reply::xml(xml.finish());
-    features::encryption::describe(&call, &mut reply, upload.encryption.as_ref());
+    features::encryption::describe(&call, owner, &mut reply, upload.encryption.as_ref());
     features::expiration::describe_abort(&mut reply, upload.abort_date.as_ref());
     if let Some((algorithm, kind)) = checksum {
         reply.set_amz("x-amz-checksum-algorithm", checksum_name(algorithm));

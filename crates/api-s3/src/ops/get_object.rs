@@ -16,6 +16,7 @@ use crate::reply::{Reply, ReplyBody};
 pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     let (wanted, overrides) = (Wanted::read(&call)?, Overrides::read(&call.query)?);
     let proof = call.may_version::<GetObject>().await?;
+    let owner = proof.bucket().owner;
     let mut result = call.engine().get_object(proof, wanted.request.clone()).await;
     if let (Err(GetError::PreconditionFailed), Some(whole)) = (&result, &wanted.otherwise) {
         let proof = call.may_version::<GetObject>().await?;
@@ -23,7 +24,7 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     }
     let mut result = result.map_err(|error| mapping::get(error, range_text(&call.headers)))?;
     crate::features::hide_forbidden(&call, &mut result.info).await?;
-    let mut reply = described(&call, &result.info, overrides);
+    let mut reply = described(&call, owner, &result.info, overrides);
     let len = result.info.range.end.saturating_sub(result.info.range.start);
     reply.body = ReplyBody::stream(result.body, len);
     Ok(reply)

@@ -13,6 +13,7 @@ use crate::reply::Reply;
 pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     let (wanted, overrides) = (Wanted::read(&call)?, Overrides::read(&call.query)?);
     let proof = call.may_version::<GetObject>().await?;
+    let owner = proof.bucket().owner;
     let mut result = call.engine().head_object(proof, wanted.request.clone()).await;
     if let (Err(GetError::PreconditionFailed), Some(whole)) = (&result, &wanted.otherwise) {
         let proof = call.may_version::<GetObject>().await?;
@@ -20,5 +21,5 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     }
     let mut info = result.map_err(|error| mapping::get(error, range_text(&call.headers)))?;
     crate::features::hide_forbidden(&call, &mut info).await?;
-    Ok(described(&call, &info, overrides))
+    Ok(described(&call, owner, &info, overrides))
 }

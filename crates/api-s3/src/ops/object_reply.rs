@@ -3,7 +3,7 @@
 use http::StatusCode;
 use http::header::{self, HeaderName, HeaderValue};
 use objects::{ObjectHeaders, ObjectInfo, StoredChecksum, WriteResult};
-use types::StorageClass;
+use types::{AccountId, StorageClass};
 
 use crate::address::clip;
 use crate::call::Call;
@@ -18,13 +18,13 @@ use crate::reply::Reply;
 use crate::xml::Writer;
 
 /// 200 for what a write made.
-pub(super) fn written(call: &Call, result: &WriteResult) -> Reply {
+pub(super) fn written(call: &Call, owner: AccountId, result: &WriteResult) -> Reply {
     let mut reply = Reply::empty(StatusCode::OK);
     reply.set(header::ETAG, &quoted(&result.etag));
     if let Some(checksum) = &result.checksum {
         set_checksum(&mut reply, checksum);
     }
-    features::describe_write(call, &mut reply, result);
+    features::describe_write(call, owner, &mut reply, result);
     reply
 }
 
@@ -55,11 +55,16 @@ pub(super) fn set_checksum(reply: &mut Reply, checksum: &StoredChecksum) {
 }
 
 /// Status and headers of GetObject and HeadObject; the length, too, so that both say the same.
-pub(super) fn described(call: &Call, info: &ObjectInfo, overrides: Overrides) -> Reply {
+pub(super) fn described(
+    call: &Call,
+    owner: AccountId,
+    info: &ObjectInfo,
+    overrides: Overrides,
+) -> Reply {
     let mut reply = Reply::empty(StatusCode::OK);
     let len = info.range.end.saturating_sub(info.range.start);
     set_stored(&mut reply, &info.headers);
-    features::describe_object(call, &mut reply, info);
+    features::describe_object(call, owner, &mut reply, info);
     for (name, value) in overrides.0 {
         reply.headers.insert(name, value);
     }

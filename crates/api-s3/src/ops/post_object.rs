@@ -10,6 +10,7 @@ use objects::{
     PutRequest, WriteConditions, WriteResult,
 };
 use tenancy::action::PutObject;
+use types::AccountId;
 
 use super::object_reply::{quoted, written};
 use crate::call::Call;
@@ -27,6 +28,7 @@ pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
     let (headers, class, digests) =
         (object_headers(&call.headers)?, storage_class(&call.headers)?, digests(&call)?);
     let proof = call.may_object::<PutObject>().await?;
+    let owner = proof.resource().bucket.owner;
     let options = features::write_options(&call, &proof).await?;
     let len = reader.estimated_len();
     if len > lengths.end() + ESTIMATE_ERROR_MAX_BYTES {
@@ -37,7 +39,7 @@ pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
     let (body, conditions) = (limited(reader.into_file(), lengths), WriteConditions::default());
     let request = PutRequest { len, headers, class, digests, conditions, body, options };
     let result = call.engine().put_estimated(proof, request).await.map_err(mapping::put)?;
-    reply(&call, &result, &fields, &location)
+    reply(&call, owner, &result, &fields, &location)
 }
 
 fn digests(call: &Call) -> ApiResult<DeclaredDigests> {
@@ -76,12 +78,13 @@ fn limited(mut file: BodyStream, lengths: RangeInclusive<u64>) -> BodyStream {
 
 fn reply(
     call: &Call,
+    owner: AccountId,
     result: &WriteResult,
     fields: &FormFields,
     location: &str,
 ) -> ApiResult<Reply> {
     let (bucket, key, etag) = (call.bucket()?.as_str(), call.key()?.as_str(), quoted(&result.etag));
-    let mut reply = written(call, result);
+    let mut reply = written(call, owner, result);
     let mut asked =
         ["success_action_redirect", "redirect"].into_iter().filter_map(|name| fields.get(name));
     let query = format!("bucket={bucket}&key={}&etag={}", encode_url(key), encode_url(&etag));

@@ -18,11 +18,12 @@ pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
     let digests = declared_digests(&call.headers, &body)?;
     let conditions = write_conditions(&call.headers)?;
     let proof = call.may_object::<PutObject>().await?;
+    let owner = proof.resource().bucket.owner;
     let proof = features::permission::to_compare(&call, proof, &conditions).await?;
     let options = features::write_options(&call, &proof.writer).await?;
     let len = body.len();
     let body = body.into_stream().await.map_err(mapping::body)?;
     let request = PutRequest { len, headers, class, digests, conditions, body, options };
     let result = call.engine().put_object(proof, request).await.map_err(mapping::put)?;
-    Ok(written(&call, &result))
+    Ok(written(&call, owner, &result))
 }

@@ -17,11 +17,12 @@ pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
     let digests = declared_digests(&call.headers, &body)?;
     let customer_key = encryption::customer_key(&call)?;
     let proof = call.may_continue(upload).await?;
+    let owner = proof.resource().bucket.owner;
     let len = body.len();
     let body = body.into_stream().await.map_err(mapping::body)?;
     let request = PartRequest { upload, number, len, digests, body, customer_key };
     let result = call.engine().put_part(proof, request).await.map_err(mapping::upload)?;
-    let mut reply = written(&call, &result);
+    let mut reply = written(&call, owner, &result);
     // AWS gives the type of an object's checksum, not of a part's.
     reply.headers.remove("x-amz-checksum-type");
     Ok(reply)

@@ -25,9 +25,10 @@ pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
         source_key: encryption::source_key(&call)?,
     };
     let target = call.may_continue(request.upload).await?;
+    let owner = target.resource().bucket.owner;
     let source = call.may_source::<GetObject>().await?;
     let result = call.engine().copy_part(source, target, request).await;
-    Ok(copied(&call, "CopyPartResult", &result.map_err(mapping::copy)?))
+    Ok(copied(&call, owner, "CopyPartResult", &result.map_err(mapping::copy)?))
 }
 
 /// `bytes=first-last`. Here nothing is optional and nothing is ignored.
