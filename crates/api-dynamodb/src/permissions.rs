@@ -59,7 +59,9 @@ impl Call {
         A: Action<Resource = TableRef>,
     {
         let facts = self.engine().facts_for(case, access).await;
-        facts.authorize(case, access, (&self.context, &self.client)).map_err(|error| match error {
+        let answer = facts.authorize(case, access, (&self.context, &self.client));
+        case.pace().await;
+        answer.map_err(|error| match error {
             AccessError::Refused(refusal) => refused(refusal, case.subject(), A::NAME, case.arn()),
             AccessError::Failure(failure) => mapping::failure(failure),
         })

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use iam::{Actor, Iam};
 use runtime::Runtime;
+use tenancy::policy::KeyValues;
 use tenancy::{Credentials, Principal, RequestContext};
 
 use crate::error::{ApiError, ApiResult};
@@ -32,6 +33,8 @@ pub(crate) struct Call {
     /// `None` only for an unsigned operation.
     pub(crate) principal: Option<Principal>,
     pub(crate) context: RequestContext,
+    /// The condition keys of its headers.
+    pub(crate) client: KeyValues,
     pub(crate) params: Params,
     /// For the operations that check a password or a token themselves.
     pub(crate) pacer: front::GuessPacer,
@@ -43,7 +46,11 @@ impl Call {
     }
 
     pub(crate) fn actor(&self) -> ApiResult<Actor> {
-        Ok(Actor::Signed { principal: self.principal()?.clone(), context: self.context })
+        Ok(Actor::Signed {
+            principal: self.principal()?.clone(),
+            context: self.context,
+            client: self.client.clone(),
+        })
     }
 
     pub(crate) fn iam(&self) -> &Iam {

@@ -4,11 +4,13 @@ use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use front::signature::Query;
+use tenancy::policy::KeyValues;
 
 use crate::error::{ApiError, ApiResult, Code};
 
 /// More than the longest request has: 100 client ids and 50 tags.
 const PARAMETERS_MAX: usize = 512;
+const CONTEXT_KEY_MAX_BYTES: usize = 256;
 
 /// Decoded parameters, each name once. They may hold passwords and tokens, so the type has no `Debug`.
 pub(crate) struct Params(BTreeMap<String, String>);
@@ -88,6 +90,23 @@ impl Params {
         }
         let pairs = keys.into_values().zip(values.into_values());
         Ok(pairs.map(|(key, value)| (key.to_owned(), value.to_owned())).collect())
+    }
+
+    /// The list `ContextEntries`.
+    pub(crate) fn context_entries(&self) -> ApiResult<KeyValues> {
+        let mut keys = KeyValues::new();
+        for ((_, number), name) in self.members("ContextEntries", ".ContextKeyName") {
+            if name.len() > CONTEXT_KEY_MAX_BYTES {
+                return Err(invalid(
+                    "ContextKeyName",
+                    format!("have at most {CONTEXT_KEY_MAX_BYTES} bytes"),
+                ));
+            }
+            for value in self.list(&format!("ContextEntries.member.{number}.ContextKeyValues")) {
+                keys.push(name, value);
+            }
+        }
+        Ok(keys)
     }
 
     /// Members by their number. A gap in the numbers drops none of them: a dropped policy would widen a session.

@@ -6,7 +6,6 @@
 use std::borrow::Cow;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use bucket_keys::KeyName;
 use front::signature::{Claim, Means};
 use objects::{EtagCondition, Retention, Tags, VersionName};
 use tenancy::policy::{ConditionKey, ConditionKeys, KeyValues};
@@ -120,7 +119,6 @@ impl<'a> RequestKeys<'a> {
         match key {
             "aws:referer" => text("referer"),
             "aws:useragent" => text("user-agent"),
-            "aws:requestedregion" => Some(self.region.into()),
             "s3:tlsversion" => context.tls_version.map(|version| version.number().into()),
             "s3:authtype" => signature.map(|facts| facts.auth_type.into()),
             "s3:signatureversion" => signature
@@ -161,8 +159,7 @@ impl<'a> RequestKeys<'a> {
         let id = self.header(KEY_ID)?;
         let caller = self.head.principal.as_ref().map(|principal| principal.account);
         let account = encryption::account_in(&id).or(caller)?;
-        let name = KeyName::resolve(account, &id).ok()?;
-        Some(format!("arn:aws:kms:{}:{account}:key/{name}", self.region).into())
+        encryption::key_arn(self.region, account, &id).map(Cow::Owned)
     }
 
     /// The keys of CreateMultipartUpload that the upload's parts and its completion inherit, with their values.

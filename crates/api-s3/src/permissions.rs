@@ -85,8 +85,8 @@ impl Call {
     pub(crate) async fn may_any_object<A: Action<Resource = ObjectRef>>(&self) -> ApiResult<()> {
         let (context, keys) = (self.expecting(EXPECTED_OWNER)?, self.keys(KeyScope::Operation));
         let (gate, requester) = (&self.shared.config.gate, self.requester(&context, &keys));
-        let answers = gate.authorize_each::<A>(requester, self.bucket()?.clone(), []);
-        answers.instrument(authorization()).await.map(drop).map_err(mapping::refusal)
+        let answer = gate.require_any::<A>(requester, self.bucket()?.clone());
+        answer.instrument(authorization()).await.map_err(mapping::refusal)
     }
 
     /// That the caller may do `A`, before the operation has read its document or upload. `None` means that the decision needs the condition

@@ -75,7 +75,7 @@ impl Iam {
         user: Option<&str>,
         label: &str,
     ) -> IamResult<(KeyInfo, NewKey)> {
-        self.retry(&|| {
+        self.retry(actor, &|| {
             Box::pin(async move {
                 let mut tx = self.begin(actor).await?;
                 let holder = tx.holder_to_change(IamAction::CreateAccessKey, user).await?;
@@ -127,16 +127,20 @@ impl Iam {
             KeyChange::SetDisabled(_) => IamAction::UpdateAccessKey,
             KeyChange::Delete => IamAction::DeleteAccessKey,
         };
-        Box::pin(kv::transact(&self.runtime, move || async move {
-            let (key, mut tx) = (parse_id(id)?, self.begin(actor).await?);
-            let holder = tx.holder_to_change(action, user).await?;
-            let staged = self.access_keys.stage_change(&mut tx.batch, &key, change).await?;
-            if staged.listed.account != tx.account || staged.listed.user.as_ref() != holder.id() {
-                return Err(IamError::no_key(id));
-            }
-            tx.staged_key = Some(staged);
-            tx.commit().await
-        }))
+        self.in_turn(
+            actor,
+            kv::transact(&self.runtime, move || async move {
+                let (key, mut tx) = (parse_id(id)?, self.begin(actor).await?);
+                let holder = tx.holder_to_change(action, user).await?;
+                let staged = self.access_keys.stage_change(&mut tx.batch, &key, change).await?;
+                if staged.listed.account != tx.account || staged.listed.user.as_ref() != holder.id()
+                {
+                    return Err(IamError::no_key(id));
+                }
+                tx.staged_key = Some(staged);
+                tx.commit().await
+            }),
+        )
     }
 
     /// A key of the account, and its last use.

@@ -141,7 +141,7 @@ impl Iam {
         let mut keys = request_tags(&new.tags);
         new.boundary.iter().for_each(|boundary| keys.push(BOUNDARY_KEY, boundary));
         let keys = &keys;
-        self.retry(&|| {
+        self.retry(actor, &|| {
             Box::pin(async move {
                 let mut tx = self.begin(actor).await?;
                 let arn = tx.arn(kind, path, name);
@@ -163,7 +163,7 @@ impl Iam {
                     boundary_arn = Some(policy.arn);
                 }
                 tx.require_free(kind, name).await?;
-                kind.quota().check(tx.count(kind).await? + 1)?;
+                tx.require_room(kind).await?;
                 tx.put(&record)?;
                 tx.put_name(&record)?;
                 Ok(tx.commit().await?.map(|()| Identity { arn, record, boundary_arn }))
@@ -184,9 +184,10 @@ impl Iam {
         action: IamAction,
         target: EntityRef<'a>,
     ) -> Pending<'a, Identity> {
-        Box::pin(
-            async move { self.begin(actor).await?.load(action, target, KeyValues::new()).await },
-        )
+        Box::pin(async move {
+            let found = self.begin(actor).await?.load(action, target, KeyValues::new()).await?;
+            self.shown(found).await
+        })
     }
 
     /// Lists the tenant's own entities of a kind whose path begins with `path_prefix`, by name.
@@ -218,7 +219,7 @@ impl Iam {
         };
         new_name.map_or(Ok(()), |name| kind.validate_name(name))?;
         new_path.map_or(Ok(()), validation::path)?;
-        self.retry(&|| {
+        self.retry(actor, &|| {
             Box::pin(async move {
                 let mut tx = self.begin(actor).await?;
                 let mut identity = tx.load(action, target, KeyValues::new()).await?;
@@ -244,7 +245,7 @@ impl Iam {
     /// Deletes an entity that has no dependents.
     pub async fn delete(&self, actor: &Actor, target: EntityRef<'_>) -> IamResult<()> {
         let (kind, action) = (target.kind, target.kind.action("Delete", "")?);
-        self.retry(&|| {
+        self.retry(actor, &|| {
             Box::pin(async move {
                 let mut tx = self.begin(actor).await?;
                 let identity = tx.load_own(action, target, KeyValues::new()).await?;
@@ -355,7 +356,7 @@ impl Transaction<'_> {
                     break;
                 }
                 bytes += found.record.encode()?.len();
-                page.items.push(found);
+                page.items.push(self.iam.shown(found).await?);
             }
             Ok(page)
         })

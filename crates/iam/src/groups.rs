@@ -25,20 +25,24 @@ impl Iam {
         group: &'a str,
         user: &'a str,
     ) -> Pending<'a, ()> {
-        Box::pin(kv::transact(&self.runtime, move || async move {
-            let mut tx = self.begin(actor).await?;
-            let group = tx.load(action, EntityKind::Group.named(group), KeyValues::new()).await?;
-            let mut record = tx.require(EntityKind::User.named(user)).await?.record;
-            if let IdentityRecord::User(user) = &mut record {
-                user.groups.retain(|id| *id != group.head().id);
-                if action == IamAction::AddUserToGroup {
-                    user.groups.push(group.head().id.clone());
+        self.in_turn(
+            actor,
+            kv::transact(&self.runtime, move || async move {
+                let mut tx = self.begin(actor).await?;
+                let group =
+                    tx.load(action, EntityKind::Group.named(group), KeyValues::new()).await?;
+                let mut record = tx.require(EntityKind::User.named(user)).await?.record;
+                if let IdentityRecord::User(user) = &mut record {
+                    user.groups.retain(|id| *id != group.head().id);
+                    if action == IamAction::AddUserToGroup {
+                        user.groups.push(group.head().id.clone());
+                    }
+                    quotas::GROUPS_PER_USER.check(user.groups.len())?;
                 }
-                quotas::GROUPS_PER_USER.check(user.groups.len())?;
-            }
-            tx.put(&record)?;
-            tx.commit().await
-        }))
+                tx.put(&record)?;
+                tx.commit().await
+            }),
+        )
     }
 
     /// A group, and its members without their tags.

@@ -183,20 +183,23 @@ impl Iam {
         (condition_key, policy): (&'a str, &'a str),
         edit: &'a LinkEdit<'a>,
     ) -> Pending<'a, ()> {
-        Box::pin(kv::transact(&self.runtime, move || async move {
-            let (mut tx, mut keys) = (self.begin(actor).await?, KeyValues::new());
-            keys.push(condition_key, policy);
-            let mut record = tx.load(action, holder, keys).await?.record;
-            edit(&mut record, &tx.require(EntityKind::Policy.named(policy)).await?)?;
-            tx.put(&record)?;
-            tx.commit().await
-        }))
+        self.in_turn(
+            actor,
+            kv::transact(&self.runtime, move || async move {
+                let (mut tx, mut keys) = (self.begin(actor).await?, KeyValues::new());
+                keys.push(condition_key, policy);
+                let mut record = tx.load(action, holder, keys).await?.record;
+                edit(&mut record, &tx.require(EntityKind::Policy.named(policy)).await?)?;
+                tx.put(&record)?;
+                tx.commit().await
+            }),
+        )
     }
 
     /// Replaces the trust policy of a role.
     pub async fn set_trust(&self, actor: &Actor, role: &str, text: &str) -> IamResult<()> {
         let (action, target) = (IamAction::UpdateAssumeRolePolicy, EntityKind::Role.named(role));
-        self.retry(&|| {
+        self.retry(actor, &|| {
             Box::pin(async move {
                 let mut tx = self.begin(actor).await?;
                 let mut record = tx.load(action, target, KeyValues::new()).await?.record;
@@ -230,7 +233,7 @@ impl Iam {
         description: &str,
     ) -> IamResult<Identity> {
         let action = IamAction::UpdateRoleDescription;
-        self.change_role(actor, action, role, (Some(description), None)).await
+        self.shown(self.change_role(actor, action, role, (Some(description), None)).await?).await
     }
 
     async fn change_role(

@@ -20,6 +20,7 @@ mod operators;
 mod page;
 mod providers;
 pub mod quotas;
+mod simulation;
 pub mod sts;
 mod transaction;
 mod validation;
@@ -31,7 +32,8 @@ use kv::Kv;
 use kv::lease::BatchIds;
 use runtime::Runtime;
 use tenancy::access_keys::AccessKeys;
-use tenancy::{Gate, Principal, RequestContext};
+use tenancy::policy::KeyValues;
+use tenancy::{Gate, Principal, RequestContext, TenantQueues};
 use types::AccountId;
 
 pub use access_keys::{KeyHolder, KeyInfo};
@@ -42,6 +44,7 @@ pub use managed::{PolicyFilter, PolicyHolder, PolicyUsage, UsageKind};
 pub use model::{EntityKind, EntityRef, Identity, IdentityRecord};
 pub use page::{Page, PageRequest};
 pub use providers::ProviderChange;
+pub use simulation::{SimulationRequest, SimulationResult};
 
 /// The result of an operation.
 pub type IamResult<T> = Result<T, IamError>;
@@ -57,6 +60,8 @@ pub enum Actor {
         principal: Principal,
         /// The client, the transport and the time.
         context: RequestContext,
+        /// The condition keys of the request's headers.
+        client: KeyValues,
     },
 }
 
@@ -79,6 +84,7 @@ pub struct Iam {
     gate: Gate,
     access_keys: AccessKeys,
     federation: Option<Arc<Federation>>,
+    changes: TenantQueues,
 }
 
 impl Iam {
@@ -90,7 +96,15 @@ impl Iam {
         gate: Gate,
         access_keys: AccessKeys,
     ) -> Self {
-        Self { kv, runtime, writer, gate, access_keys, federation: None }
+        Self {
+            kv,
+            runtime,
+            writer,
+            gate,
+            access_keys,
+            federation: None,
+            changes: TenantQueues::default(),
+        }
     }
 
     /// The same engine, whose STS also serves web identities and LDAP users.

@@ -15,7 +15,8 @@ impl Iam {
     pub async fn purge(&self, account: AccountId, target: EntityRef<'_>) -> IamResult<()> {
         let (actor, kind) = (&Actor::Operator(account), target.kind);
         let action = kind.action("Delete", "")?;
-        self.retry(&|| {
+        // It takes no turn, because its steps do.
+        kv::transact(&self.runtime, || {
             Box::pin(async move {
                 let mut tx = self.begin(actor).await?;
                 let identity = tx.load_own(action, target, KeyValues::new()).await?;

@@ -3,6 +3,7 @@
 //! Single records carry no guard. Every change rewrites the tenant's record, so the guard on that record covers all reads.
 
 use std::fmt::Display;
+use std::time::Duration;
 
 use futures::future::BoxFuture;
 use kv::{Batch, Cursor, KeyRange, KvError, Write, commit_known, control};
@@ -23,6 +24,8 @@ use crate::{
 pub(crate) const BOUNDARY_KEY: &str = "iam:PermissionsBoundary";
 /// Records that a scan holds at once.
 pub(crate) const SCAN_ENTRIES: usize = 64;
+/// The longest wait of a change behind the others of its tenant.
+const TURN_WAIT: Duration = Duration::from_secs(30);
 
 /// The helpers return boxed futures, so that no operation compiles their bodies again.
 pub(crate) type Pending<'a, T> = BoxFuture<'a, IamResult<T>>;
@@ -62,12 +65,38 @@ impl Iam {
         })
     }
 
-    /// Repeats `attempt` while it returns `None`, which stands for a conflict.
+    /// Repeats `attempt` while it returns `None`, which stands for a conflict. All changes of a tenant conflict, so
+    /// they take turns, and `attempt` must not make another.
     pub(crate) fn retry<'a, T: Send + 'a>(
         &'a self,
+        actor: &'a Actor,
         attempt: &'a (dyn Fn() -> Pending<'a, Option<T>> + Sync),
     ) -> Pending<'a, T> {
-        Box::pin(kv::transact(&self.runtime, attempt))
+        self.in_turn(actor, kv::transact(&self.runtime, attempt))
+    }
+
+    /// Runs `change` after the earlier changes of the actor's tenant in this process.
+    pub(crate) fn in_turn<'a, T>(
+        &'a self,
+        actor: &'a Actor,
+        change: impl Future<Output = IamResult<T>> + Send + 'a,
+    ) -> Pending<'a, T> {
+        Box::pin(async move {
+            let turn = self.changes.turn(actor.account());
+            let turn = runtime::timeout(&*self.runtime.clock, TURN_WAIT, turn).await;
+            let _turn = turn.ok_or(kv::Contended)?;
+            change.await
+        })
+    }
+
+    /// An entity for a reply: a role's trust policy names its principals as they are today.
+    pub(crate) fn shown(&self, mut identity: Identity) -> Pending<'_, Identity> {
+        Box::pin(async move {
+            if let IdentityRecord::Role(role) = &mut identity.record {
+                role.trust.text = role.trust.shown(&*self.kv).await?;
+            }
+            Ok(identity)
+        })
     }
 
     /// Authorises `action` on an entity, and changes its record. Returns the entity after the change.
@@ -85,7 +114,7 @@ impl Iam {
             tx.put(&identity.record)?;
             Ok(tx.commit().await?.map(|()| identity))
         };
-        Box::pin(kv::transact(&self.runtime, attempt))
+        self.in_turn(actor, kv::transact(&self.runtime, attempt))
     }
 }
 
@@ -109,7 +138,8 @@ impl<'t> Transaction<'t> {
         shown: &'a (dyn Display + Sync),
     ) -> Pending<'a, ()> {
         Box::pin(async move {
-            let Actor::Signed { principal, context } = self.actor else { return Ok(()) };
+            let Actor::Signed { principal, context, client } = self.actor else { return Ok(()) };
+            let keys = &keys.clone().with(client);
             let requester = Requester { caller: principal.into(), context, keys, acl_use: None };
             let resource = IamResource { owner: self.account, arn: arn.to_owned(), trust: None };
             match self.iam.gate.authorize_iam(requester, action, resource).await {
@@ -265,6 +295,21 @@ impl<'t> Transaction<'t> {
         })
     }
 
+    /// Refuses one more entity of a kind beyond its quota. It counts the names only if the tenant's record has no count,
+    /// or one that would refuse.
+    pub(crate) async fn require_room(&mut self, kind: EntityKind) -> IamResult<()> {
+        let count = match self.stored_count(kind).copied() {
+            Some(count) if count < kind.quota().max => count,
+            _ => self.count(kind).await?,
+        };
+        self.revision.account.identity_counts.insert(kind.word().to_owned(), count);
+        kind.quota().check(count + 1)
+    }
+
+    fn stored_count(&mut self, kind: EntityKind) -> Option<&mut usize> {
+        self.revision.account.identity_counts.get_mut(kind.word())
+    }
+
     pub(crate) fn put(&mut self, record: &IdentityRecord) -> Result<(), KvError> {
         let key = record.kind().record_key(self.account, &record.head().id)?;
         self.batch.put(key, record.encode()?);
@@ -274,10 +319,16 @@ impl<'t> Transaction<'t> {
     pub(crate) fn put_name(&mut self, record: &IdentityRecord) -> Result<(), KvError> {
         let entry = NameEntry { v: control::FORMAT_VERSION, id: record.head().id.clone() };
         let key = record.kind().name_key(self.account, &record.head().name)?;
+        if let Some(count) = self.stored_count(record.kind()) {
+            *count = count.saturating_add(1);
+        }
         control::put(&mut self.batch, key, None, &entry)
     }
 
     pub(crate) fn delete_name(&mut self, kind: EntityKind, name: &str) -> Result<(), KvError> {
+        if let Some(count) = self.stored_count(kind) {
+            *count = count.saturating_sub(1);
+        }
         self.batch.write(Write::Delete(kind.name_key(self.account, name)?));
         Ok(())
     }

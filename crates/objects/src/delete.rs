@@ -89,19 +89,28 @@ struct DeleteOrder {
     conditions: DeleteConditions,
     bypasses_governance: bool,
     read_check: ObjectCheck,
+    check: ObjectCheck,
 }
 
 impl DeleteOrder {
     fn new(request: DeleteRequest) -> Self {
-        let (target, name) = request.proof.into_parts();
+        let (target, name, check) = request.proof.into_parts();
         let bypasses_governance = request.bypass.is_some_and(|proof| *proof.resource() == target);
         let read_check = request.reader.map(|proof| proof.into_object().1).unwrap_or_default();
-        Self { target, name, conditions: request.conditions, bypasses_governance, read_check }
+        Self {
+            target,
+            name,
+            conditions: request.conditions,
+            bypasses_governance,
+            read_check,
+            check,
+        }
     }
 
     /// Whether it removes the current object, given that the bucket never had versioning.
     fn is_plain(&self) -> bool {
         matches!(self.name, None | Some(VersionName::Null))
+            && !self.check.is_pending()
             && self.conditions == DeleteConditions::default()
     }
 
@@ -212,6 +221,9 @@ impl Engine {
         let committer = &Committer::new(self, place.current_key());
         kv::transact_with(&self.inner.runtime, (), |()| async move {
             let (key, found) = self.find_version(place, order.name).await?;
+            if order.check.is_pending() && self.is_unversioned(order, &key.bucket).await? {
+                proof::apply_unversioned(&order.check, &Tags::new(), None)?;
+            }
             let adds_marker =
                 order.name.is_none() && key.bucket.flags.versioning != Versioning::Off;
             if order.conditions != DeleteConditions::default() {
@@ -241,6 +253,19 @@ impl Engine {
             Ok(if is_committed { Attempt::Done(outcome) } else { Attempt::Retry(()) })
         })
         .await
+    }
+
+    /// Whether a delete with the version `null` and one without a version would remove the same object.
+    async fn is_unversioned(
+        &self,
+        order: &DeleteOrder,
+        bucket: &BucketState,
+    ) -> Result<bool, Failure> {
+        if bucket.flags.versioning != Versioning::Suspended || order.version_id().is_some() {
+            return Ok(bucket.flags.versioning == Versioning::Off);
+        }
+        let null = self.find_version(Place::of(&order.target), Some(VersionName::Null));
+        Ok(Box::pin(null).await?.1.is_some_and(|null| null.version.object().is_some()))
     }
 
     /// The batch that gives a key of a versioned bucket a delete marker. `None`: the head has changed.

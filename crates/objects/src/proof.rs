@@ -12,6 +12,7 @@ use crate::engine::Engine;
 use crate::error::{Failure, GetError};
 use crate::ledger::Place;
 use crate::model::{ObjectInfo, Tags};
+use crate::schema::bucket::Versioning;
 use crate::schema::seal::EncryptionInfo;
 use crate::schema::version::VersionName;
 use crate::versions::{KeyState, StoredObject};
@@ -32,12 +33,13 @@ impl<A: VersionedAction> From<Authorized<A>> for VersionProof<A> {
 }
 
 impl<A: VersionedAction<Depends = Unconditional>> VersionProof<A> {
-    /// The object and the name of the version.
-    pub(crate) fn into_parts(self) -> (ObjectRef, Option<VersionName>) {
-        match self {
-            Self::Current(proof) => (proof.into_resource(), None),
-            Self::Named(proof, name) => (proof.into_resource(), Some(name)),
-        }
+    /// The object, the name of the version, and the check for [`apply_unversioned`].
+    pub(crate) fn into_parts(self) -> (ObjectRef, Option<VersionName>, ObjectCheck) {
+        let ((object, check), name) = match self {
+            Self::Current(proof) => (proof.into_object(), None),
+            Self::Named(proof, name) => (proof.into_object(), Some(name)),
+        };
+        (object, name, check)
     }
 }
 
@@ -50,7 +52,9 @@ impl<A: VersionedAction<Depends = OnRevision>> VersionProof<A> {
     /// Completes the decision on a revision that the engine has served under another proof.
     #[must_use]
     pub fn allows(self, info: &ObjectInfo) -> bool {
-        apply(self.parts().2, &info.tags, info.acl.as_ref()).is_ok()
+        let (check, acl) = (self.parts().2, info.acl.as_ref());
+        (info.version.is_some() || apply_unversioned(check, &info.tags, acl).is_ok())
+            && apply(check, &info.tags, acl).is_ok()
     }
 
     fn parts(&self) -> (&ObjectRef, Option<VersionName>, &ObjectCheck) {
@@ -124,6 +128,9 @@ impl VersionTarget {
     }
 
     fn admit(&self, found: StoredObject) -> Result<StoredObject, GetError> {
+        if found.bucket.flags.versioning == Versioning::Off {
+            apply_unversioned(&self.check, &found.object.tags, found.object.acl.as_ref())?;
+        }
         apply(&self.check, &found.object.tags, found.object.acl.as_ref())?;
         Ok(found)
     }
@@ -142,6 +149,16 @@ pub(crate) fn apply(check: &ObjectCheck, tags: &Tags, acl: Option<&Acl>) -> Resu
     } else {
         Err(Failure::AccessDenied)
     }
+}
+
+/// Refuses an unversioned object that a policy protects under its other name: with the version `null`, or without.
+pub(crate) fn apply_unversioned(
+    check: &ObjectCheck,
+    tags: &Tags,
+    acl: Option<&Acl>,
+) -> Result<(), Failure> {
+    let facts = ObjectFacts { tags: &pairs(check, tags), acl };
+    if check.refuses_unversioned(facts) { Err(Failure::AccessDenied) } else { Ok(()) }
 }
 
 /// Completes a decision on the key's current object, if it has one.

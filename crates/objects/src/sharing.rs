@@ -84,6 +84,18 @@ impl Engine {
         stored.access.ok_or(Failure::Damaged("bucket access"))
     }
 
+    /// The bucket's policy as [`StoredPolicy::shown`] gives it.
+    ///
+    /// # Errors
+    /// [`Failure`].
+    pub async fn bucket_policy(
+        &self,
+        proof: Authorized<GetBucketPolicy>,
+    ) -> Result<Option<String>, Failure> {
+        let Some(policy) = self.bucket_access(proof).await?.policy else { return Ok(None) };
+        Ok(Some(policy.shown(&*self.inner.kv).await?))
+    }
+
     /// Validates a policy and makes it the bucket's.
     ///
     /// # Errors

@@ -19,9 +19,9 @@ use serde::{Deserialize, Serialize};
 use types::{AccessKeyId, AccountId, ErrorKind, Revision, UnixMillis, limits};
 
 use crate::credentials::{MadeKey, random_secret};
-use crate::identity::{self, IdentityRevision, User};
+use crate::identity::{self, IdentityRevision, SourceKey, User};
 use crate::policy::EntityId;
-use crate::{AccessKey, CredentialKind, Credentials, Keychain, Sealer, Secret, control};
+use crate::{AccessKey, CredentialKind, Credentials, Keychain, Sealer, Secret, control, formats};
 
 const ALL: &str = "/access-keys/";
 /// How long to wait before the records are read again when the store did not answer, or there is no keyring yet.
@@ -48,6 +48,9 @@ struct Record {
     /// The user that it belongs to; `None` for root.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     user: Option<EntityId>,
+    /// Format 3: the number of times that it was enabled again. Sessions of another generation have ended.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    generation: Option<u64>,
 }
 
 /// The part of a [`Record`] that names its tenant.
@@ -196,8 +199,11 @@ impl AccessKeys {
     pub async fn issue_session(
         &self,
         account: AccountId,
-        session: identity::Session,
+        mut session: identity::Session,
     ) -> Result<Result<crate::SessionKey, crate::IssueError>, KvError> {
+        if let Some(SourceKey::Recorded(id)) = session.origin.source_key() {
+            session.key_generation = generation(&*self.kv.snapshot().await?, id).await?;
+        }
         let sealer = self.keychain.sealer().await?;
         Ok(self.credentials.issue_session(
             account,
@@ -233,6 +239,7 @@ impl AccessKeys {
             created_at_ms: self.runtime.clock.now(),
             label: label.to_owned(),
             user,
+            generation: None,
         };
         let stored = control::encode(&record)?;
         batch.guard(sealer.guard());
@@ -258,6 +265,9 @@ impl AccessKeys {
         batch.guard(Guard::Revision(at.clone(), read));
         let stored = match change {
             KeyChange::SetDisabled(is_disabled) => {
+                if record.is_disabled && !is_disabled && formats::is_format_3(&*self.kv).await? {
+                    record.generation = Some(record.generation.unwrap_or(0) + 1);
+                }
                 record.is_disabled = is_disabled;
                 let stored = control::encode(&record)?;
                 batch.put(at.clone(), stored.clone());
@@ -506,6 +516,16 @@ pub(crate) async fn holder(
     let Some(found) = snapshot.get(&key).await? else { return Ok(None) };
     let record: Record = control::decode(&key, &found.value)?;
     Ok((!record.is_disabled).then_some((record.account, record.user)))
+}
+
+/// The generation of a key; `None` for its first.
+pub(crate) async fn generation(
+    snapshot: &dyn Reader,
+    id: &AccessKeyId,
+) -> Result<Option<u64>, KvError> {
+    let key = record_key(id)?;
+    let Some(found) = snapshot.get(&key).await? else { return Ok(None) };
+    Ok(control::decode::<Record>(&key, &found.value)?.generation)
 }
 
 /// What makes a key usable; `None` when it is disabled, or cannot be read.

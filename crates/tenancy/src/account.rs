@@ -1,6 +1,7 @@
 //! Accounts, which are tenants: `/tenants/{account}`, JSON. One may have a name and an e-mail address: `/tenant-names/{name}` and
 //! `/tenant-names/{address}` say whose they are.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
@@ -34,6 +35,10 @@ pub struct Account {
     /// Its settings. Others than the default need format 2.
     #[serde(default, skip_serializing_if = "TenantSettings::is_default")]
     pub settings: TenantSettings,
+    /// The number of identities by kind, where it is known. A program that does not keep these counts drops them, because
+    /// each change to an identity rewrites this record.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub identity_counts: BTreeMap<String, usize>,
 }
 
 /// The settings of a tenant that the gate applies.
@@ -167,6 +172,7 @@ pub async fn ensure(
         return Ok(false);
     }
     let record = Account {
+        identity_counts: BTreeMap::new(),
         v: FORMAT_VERSION,
         id,
         created_at_ms: now,
@@ -307,6 +313,7 @@ pub async fn create_with(
         };
         let Some(id) = number else { return Ok(None) };
         let account = Account {
+            identity_counts: BTreeMap::new(),
             v: FORMAT_VERSION,
             id,
             created_at_ms: runtime.clock.now(),

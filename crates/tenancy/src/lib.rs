@@ -16,6 +16,7 @@ pub mod identity;
 mod keychain;
 pub mod policy;
 mod proof;
+mod queues;
 mod random;
 mod resource;
 mod session_tokens;
@@ -25,13 +26,14 @@ use kv::{InvalidKey, Key, KvError};
 
 pub use credentials::{AccessKey, CredentialKind, Credentials, MadeKey, Principal, Secret};
 pub use email::{EmailAddress, InvalidEmail};
-pub use gate::{AclUse, TableCase};
+pub use gate::{AclUse, SimulatedDecision, SimulatedIdentity, Simulation, TableCase};
 pub use gate::{
     Caller, ExplainedCaller, Explanation, Gate, KeyUse, Refusal, Requester, Resource, UploadProof,
 };
 pub use keychain::{Keychain, Recorded, Rotation, RotationError, Sealer, SeenKeys, Stage};
 pub use policy::RequestContext;
 pub use proof::{Authorized, ObjectCheck};
+pub use queues::TenantQueues;
 pub use resource::{BucketRef, IamResource, NewBucket, ObjectRef, TableAddress, TableRef};
 pub use session_tokens::{IssueError, SessionKey, TokenError};
 

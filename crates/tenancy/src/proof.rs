@@ -20,7 +20,12 @@ impl<A: Action> Authorized<A> {
         resource: A::Resource,
         pending: Option<Box<PendingDecision>>,
     ) -> Self {
-        Self { principal, resource, check: ObjectCheck(pending) }
+        Self { principal, resource, check: ObjectCheck { pending, twin: None } }
+    }
+
+    pub(crate) fn with_twin(mut self, twin: Option<Box<PendingDecision>>) -> Self {
+        self.check.twin = twin;
+        self
     }
 
     /// The signer; `None` for an anonymous caller and for a service.
@@ -52,7 +57,7 @@ impl<A: Action> Authorized<A> {
     /// Takes the object out, with the check that the engine must apply to the revision that it serves or guards.
     pub fn into_object(self) -> (ObjectRef, ObjectCheck)
     where
-        A: Action<Resource = ObjectRef, Depends = OnRevision>,
+        A: Action<Resource = ObjectRef>,
     {
         (self.resource, self.check)
     }
@@ -61,23 +66,33 @@ impl<A: Action> Authorized<A> {
 /// The part of a decision that depends on the stored object.
 #[derive(Debug, Default)]
 #[must_use]
-pub struct ObjectCheck(Option<Box<PendingDecision>>);
+pub struct ObjectCheck {
+    pending: Option<Box<PendingDecision>>,
+    /// A deny of the action that has the same effect on an unversioned object.
+    twin: Option<Box<PendingDecision>>,
+}
 
 impl ObjectCheck {
     /// Whether the caller may proceed with this revision. `facts` runs only if the decision needs it.
     #[must_use]
     pub fn allows<'a>(&self, facts: impl FnOnce() -> ObjectFacts<'a>) -> bool {
-        self.0.as_ref().is_none_or(|pending| pending.finish(facts()))
+        self.pending.as_ref().is_none_or(|pending| pending.finish(facts()))
     }
 
     /// Whether the gate left the decision to the stored object.
     pub fn is_pending(&self) -> bool {
-        self.0.is_some()
+        self.pending.is_some() || self.twin.is_some()
+    }
+
+    /// Whether a policy protects this revision, given that it is unversioned. The audit log gets a refusal.
+    #[must_use]
+    pub fn refuses_unversioned(&self, facts: ObjectFacts<'_>) -> bool {
+        self.twin.as_ref().is_some_and(|twin| !twin.conclude(facts, false))
     }
 
     /// Whether this revision refuses the caller. The audit log gets only a refusal, because [`Self::allows`] must still follow.
     #[must_use]
     pub fn refuses(&self, facts: ObjectFacts<'_>) -> bool {
-        self.0.as_ref().is_some_and(|pending| !pending.conclude(facts, false))
+        self.pending.as_ref().is_some_and(|pending| !pending.conclude(facts, false))
     }
 }

@@ -234,6 +234,7 @@ mod tests {
     fn session(of: &AccessKey, policy: &str) -> Session {
         Session {
             origin: SessionOrigin::Key(SourceKey::Configured(of.id.clone())),
+            key_generation: None,
             issued_at: NOW,
             expires_at: END,
             policies: Some(SessionPolicies { inline: Some(policy.into()), attached: vec![] }),

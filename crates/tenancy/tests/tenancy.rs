@@ -194,11 +194,7 @@ async fn an_account_does_everything_to_its_own_and_nothing_to_others() {
     denied(gate.authorize::<ListBucket>(&other, mine.clone(), plain).await.map(drop));
     denied(gate.authorize::<DeleteBucket>(&other, mine.clone(), &expecting(1)).await.map(drop));
     denied(gate.authorize::<PutObject>(&other, (mine.clone(), key()), plain).await.map(drop));
-    denied(
-        gate.authorize_each::<DeleteObject>(Requester::new(&other, plain), mine.clone(), [key()])
-            .await
-            .map(drop),
-    );
+    denied(gate.require_any::<DeleteObject>(Requester::new(&other, plain), mine.clone()).await);
     // The caller's own condition: another owner than it expects.
     denied(gate.authorize::<ListBucket>(&owner, mine.clone(), &expecting(2)).await.map(drop));
 
@@ -210,8 +206,9 @@ async fn an_account_does_everything_to_its_own_and_nothing_to_others() {
     );
 
     let keys = ["a", "b", "a"].map(|k| ObjectKey::new(k).expect("a key"));
+    let entries = keys.clone().map(|key| (key, tenancy::policy::KeyValues::new())).to_vec();
     let answers =
-        gate.authorize_each(Requester::new(&owner, plain), mine.clone(), keys.clone()).await;
+        gate.authorize_entries(Requester::new(&owner, plain), mine.clone(), entries).await;
     let proofs: Vec<Authorized<DeleteObject>> =
         answers.expect("allowed").into_iter().map(|answer| answer.expect("allowed")).collect();
     assert!(proofs.iter().map(|p| &p.resource().key).eq(&keys));

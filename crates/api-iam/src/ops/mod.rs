@@ -5,6 +5,7 @@ mod entities;
 mod holders;
 mod keys;
 mod policies;
+mod simulation;
 mod wire;
 
 use iam::EntityKind::{Group, Policy, Provider, Role, User};
@@ -45,6 +46,7 @@ operations! {
     DeletePolicy => entities::delete(Policy);
     DeleteOpenIDConnectProvider => entities::delete(Provider);
     GetAccountSummary => entities::summary();
+    SimulatePrincipalPolicy => simulation::of_principal();
 
     TagUser => entities::tag(User);
     TagRole => entities::tag(Role);

@@ -37,7 +37,8 @@ async fn get_session_token(call: &Call) -> ApiResult<Xml> {
 }
 
 async fn get_federation_token(call: &Call) -> ApiResult<Xml> {
-    let (caller, name) = ((call.principal()?, &call.context), call.params.required("Name")?);
+    let (caller, name) =
+        ((call.principal()?, &call.context, &call.client), call.params.required("Name")?);
     let tags = SessionTags { pairs: call.params.tags()?, transitive_keys: Vec::new() };
     let request = session_request(&call.params)?;
     let issued = call.iam().federation_token(caller, name, tags, &request).await?;
@@ -56,12 +57,13 @@ async fn assume_role(call: &Call) -> ApiResult<Xml> {
         },
         ..role_request(params)?
     };
-    let issued = call.iam().assume_role((call.principal()?, &call.context), request).await?;
+    let issued =
+        call.iam().assume_role((call.principal()?, &call.context, &call.client), request).await?;
     Ok(describe(deliver(call, &issued), &issued, ROLE_USER))
 }
 
 async fn with_web_identity(call: &Call) -> ApiResult<Xml> {
-    let (params, context) = (&call.params, &call.context);
+    let (params, context) = (&call.params, (&call.context, &call.client));
     let (role, token) = (params.required("RoleArn")?, params.required("WebIdentityToken")?);
     let assumed =
         call.iam().assume_role_with_web_identity(context, token, role_request(params)?).await;

@@ -150,6 +150,8 @@ impl Fixture {
         let arn = |resource: &str| format!("arn:aws:iam::{ACCOUNT}:{resource}");
         let mut params = vec![
             ("PolicyArn", arn(&format!("policy/{name}"))),
+            ("PolicySourceArn", arn("user/target")),
+            ("ActionNames.member.1", "s3:GetObject".to_owned()),
             ("RoleArn", arn("role/target")),
             ("OpenIDConnectProviderArn", arn(&format!("oidc-provider/{name}.example.com"))),
             ("Url", format!("https://{name}.example.com")),
@@ -195,8 +197,8 @@ impl Fixture {
                 || ["target", "bare"].iter().any(|name| answer.body.contains(&format!("/{name}")));
             assert!(!has_changed && (!shows_ours || service == "sts"), "{cell}: {answer:?}");
         } else {
-            let reads =
-                service == "sts" || operation.starts_with("Get") || operation.starts_with("List");
+            let reads = service == "sts"
+                || ["Get", "List", "Simulate"].iter().any(|it| operation.starts_with(it));
             assert_eq!((has_written, has_changed), (!reads, !reads), "{cell}");
         }
         has_changed

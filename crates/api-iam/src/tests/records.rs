@@ -185,3 +185,29 @@ async fn a_use_stays_visible_until_its_batch_has_committed() {
         }
     }
 }
+
+#[tokio::test]
+async fn the_count_of_identities_follows_every_change_and_returns_after_its_loss() {
+    let (bench, group) = (Bench::of_format(2).await, EntityKind::Group);
+    let count = async || {
+        let (tenant, _) = account::find(&*bench.kv, ACCOUNT).await.unwrap().unwrap();
+        tenant.identity_counts.get("group").copied()
+    };
+    for number in 0..300 {
+        bench.create(&format!("g{number}"), EntitySpec::Group).await;
+    }
+    let refused =
+        bench.iam.create(&OPERATOR, &iam::NewEntity::new("more", EntitySpec::Group)).await;
+    assert!(matches!(refused, Err(iam::IamError::LimitExceeded(_))), "{refused:?}");
+    bench.iam.rename(&OPERATOR, group.named("g0"), Some("renamed"), None).await.unwrap();
+    bench.iam.delete(&OPERATOR, group.named("g1")).await.unwrap();
+    bench.iam.purge(ACCOUNT, group.named("g2")).await.unwrap();
+    assert_eq!(count().await, Some(298));
+
+    let without = format!(r#"{{"v":1,"id":"{ACCOUNT}","created_at_ms":0}}"#);
+    bench.overwrite(&format!("/tenants/{ACCOUNT}"), Some(&without)).await;
+    bench.iam.delete(&OPERATOR, group.named("g3")).await.unwrap();
+    assert_eq!(count().await, None);
+    bench.create("more", EntitySpec::Group).await;
+    assert_eq!(count().await, Some(298));
+}

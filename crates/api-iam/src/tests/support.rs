@@ -131,6 +131,7 @@ impl Bench {
     ) -> Signer {
         let now = self.runtime.clock.now().0;
         let session = Session {
+            key_generation: None,
             origin,
             issued_at: UnixMillis(now - 3_600_000),
             expires_at: UnixMillis(now.saturating_add_signed(seconds * 1000)),

@@ -1,9 +1,7 @@
 //! The operations on a bucket's policy.
 
 use http::{HeaderValue, StatusCode, header};
-use objects::ReadsBucketAccess;
 use tenancy::action::{self, Action};
-use tenancy::identity::StoredPolicy;
 use tenancy::policy::PolicyKind;
 use tenancy::{Authorized, BucketRef};
 
@@ -20,15 +18,17 @@ const POLICY_MAX_BYTES: usize = 20 * 1024;
 const DOCUMENT_MAX_BYTES: usize = 3 * POLICY_MAX_BYTES;
 
 pub(super) async fn get_bucket_policy(call: Call) -> ApiResult<Reply> {
-    let policy = stored_policy(&call, as_owner::<action::GetBucketPolicy>(&call).await?).await?;
-    let mut reply = Reply::xml(policy.text.into_bytes());
+    let proof = as_owner::<action::GetBucketPolicy>(&call).await?;
+    let text = call.engine().bucket_policy(proof).await.map_err(mapping::failure)?;
+    let mut reply = Reply::xml(existing(&call, text)?.into_bytes());
     reply.headers.insert(header::CONTENT_TYPE, HeaderValue::from_static("application/json"));
     Ok(reply)
 }
 
 pub(super) async fn get_bucket_policy_status(call: Call) -> ApiResult<Reply> {
     let proof = call.may_bucket::<action::GetBucketPolicyStatus>().await?;
-    let policy = stored_policy(&call, proof).await?.compile(PolicyKind::Bucket(call.bucket()?));
+    let access = call.engine().bucket_access(proof).await.map_err(mapping::failure)?;
+    let policy = existing(&call, access.policy)?.compile(PolicyKind::Bucket(call.bucket()?));
     let mut xml = Writer::new();
     xml.open_root("PolicyStatus");
     xml.flag("IsPublic", policy.is_public());
@@ -67,13 +67,9 @@ async fn as_owner<A: Action<Resource = BucketRef>>(call: &Call) -> ApiResult<Aut
     Err(ApiError::with(Code::MethodNotAllowed, message))
 }
 
-async fn stored_policy<A: ReadsBucketAccess>(
-    call: &Call,
-    proof: Authorized<A>,
-) -> ApiResult<StoredPolicy> {
-    let missing =
-        ApiError::new(Code::NoSuchBucketPolicy).detail("BucketName", call.bucket()?.as_str());
-    call.engine().bucket_access(proof).await.map_err(mapping::failure)?.policy.ok_or(missing)
+fn existing<T>(call: &Call, policy: Option<T>) -> ApiResult<T> {
+    let bucket = call.bucket()?.as_str();
+    policy.ok_or_else(|| ApiError::new(Code::NoSuchBucketPolicy).detail("BucketName", bucket))
 }
 
 fn too_long() -> ApiError {

@@ -51,6 +51,7 @@ impl<'a> TenantIdentities<'a> {
     /// A session of the role that ends at `expires_at`.
     pub(super) fn session(&self, expires_at: UnixMillis) -> Signer {
         let session = Session {
+            key_generation: None,
             origin: SessionOrigin::Role { role: self.ids[3].clone(), name: "matrix".to_owned() },
             issued_at: UnixMillis(0),
             expires_at,

@@ -30,6 +30,7 @@ pub(super) fn policies(data: &[u8]) {
             action: "s3:GetObject",
             resource,
             owner,
+            region: "us-east-1",
             context: &context,
             keys: &keys,
             object: ObjectState::Unread,

@@ -192,6 +192,7 @@ impl TablesWorld {
         let now = self.runtime.clock.now().0;
         let issue = async |end: u64| {
             let session = Session {
+                key_generation: None,
                 origin: SessionOrigin::Role { role: id.clone(), name: "matrix".to_owned() },
                 issued_at: UnixMillis(end - 3_600_000),
                 expires_at: UnixMillis(end),

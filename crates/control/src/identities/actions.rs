@@ -63,7 +63,7 @@ fn describe(pattern: &str) -> String {
 }
 
 /// The language allows one value in place of a list.
-fn items(value: &Value) -> &[Value] {
+pub(super) fn items(value: &Value) -> &[Value] {
     value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice)
 }
 

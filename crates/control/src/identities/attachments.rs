@@ -5,7 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tenancy::identity::{Group, Role, User};
 
-use super::{IdentityError, IdentityInfo, IdentityResult, TenantScope, actions};
+use super::{IdentityError, IdentityInfo, IdentityResult, TenantScope, warnings};
 
 tenant_operations! {
     /// Attaches a policy to a user, group or role.
@@ -144,7 +144,7 @@ impl PutInlinePolicy {
     async fn perform(self, scope: TenantScope<'_>) -> IdentityResult<ChangedHolder> {
         let (holder, _) = self.holder.find(&scope).await?;
         scope.iam.put_inline(&scope.actor, holder, &self.name, &self.document).await?;
-        let warnings = actions::warnings(&self.document);
+        let warnings = warnings::of_policy(&self.document, scope.control.gate.region());
         Ok(ChangedHolder { warnings, ..self.holder.changed(&scope).await? })
     }
 }

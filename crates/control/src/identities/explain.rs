@@ -9,7 +9,7 @@ use tenancy::policy::{Decision, KeyValues};
 use tenancy::{ExplainedCaller, Refusal, RequestContext, action};
 use types::{AccountId, UnixMillis};
 
-use super::{IdentityError, IdentityResult, TenantScope, actions};
+use super::{IdentityError, IdentityResult, TenantScope, actions, warnings};
 
 /// Beginnings of the condition keys that come from the caller, the resource or the stored object.
 const DERIVED_KEYS: [&str; 9] = [
@@ -52,7 +52,7 @@ pub struct ExplainedRequest {
     pub action: String,
     /// The resource's ARN.
     pub resource: String,
-    /// Unknown actions in the request and in the caller's policies, and ignored arguments.
+    /// Unknown actions and condition keys in the request and in its policies, and ignored arguments.
     pub warnings: Vec<String>,
 }
 
@@ -81,13 +81,23 @@ impl ExplainRequest {
         let (context, keys) = circumstances(&self.context, now, &mut warnings)?;
         for (holder, set) in &policies {
             for (name, text) in scope.documents(holder, set).await? {
-                warnings.extend(actions::warnings(&text).iter().map(|it| format!("{name}: {it}")));
+                let found = warnings::of_policy(&text, gate.region());
+                warnings.extend(found.iter().map(|it| format!("{name}: {it}")));
             }
         }
         let explained =
             Box::pin(gate.explain(&caller, (&action, &resource), &context, &keys)).await;
         let (decision, reason) = match explained {
-            Ok(it) => (it.decision, it.reason),
+            Ok(it) => {
+                let keys = it.unsupplied_keys.iter();
+                warnings
+                    .extend(keys.map(|(name, key)| format!("{name}: {}", warnings::of_key(key))));
+                warnings.extend(
+                    it.unversioned_denial
+                        .map(|by| format!("{by} denies it for an unversioned object")),
+                );
+                (it.decision, it.reason)
+            }
             Err(Refusal::AccessDenied) => {
                 (Decision::Deny, "the resource has no owner that could allow it".to_owned())
             }

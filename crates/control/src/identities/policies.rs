@@ -9,7 +9,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 
 use super::scope::canned_arn;
-use super::{IdentityError, IdentityResult, RemovedIdentity, TenantScope, actions};
+use super::{IdentityError, IdentityResult, RemovedIdentity, TenantScope, warnings};
 
 const CANNED_PREFIX: &str = "arn:aws:iam::aws:";
 
@@ -136,7 +136,11 @@ async fn show(scope: &TenantScope<'_>, arn: &str) -> IdentityResult<PolicyDetail
     let found = describe(scope.iam.get_policy(&scope.actor, arn).await?);
     let damaged = || KvError::Corrupt(format!("{arn} has no version in force"));
     let (policy, document) = found.ok_or_else(damaged)?;
-    let warnings = if policy.is_canned { Vec::new() } else { actions::warnings(&document) };
+    let warnings = if policy.is_canned {
+        Vec::new()
+    } else {
+        warnings::of_policy(&document, scope.control.gate.region())
+    };
     Ok(PolicyDetails { policy, document, warnings })
 }
 

@@ -146,5 +146,6 @@ async fn show(scope: &TenantScope<'_>, name: &str) -> IdentityResult<RoleInfo> {
 
 async fn describe(scope: &TenantScope<'_>, role: Role) -> IdentityResult<RoleInfo> {
     let identity = scope.describe(&role, &role.policies, role.boundary.as_ref()).await?;
-    Ok(RoleInfo { identity, trust: role.trust.text, max_session_s: role.max_session_seconds })
+    let trust = role.trust.shown(&*scope.control.kv).await?;
+    Ok(RoleInfo { identity, trust, max_session_s: role.max_session_seconds })
 }

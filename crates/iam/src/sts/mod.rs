@@ -92,7 +92,8 @@ impl Iam {
         let policies = request.is_narrowed().then_some(policies);
         let issued_at = self.runtime.clock.now();
         let expires_at = UnixMillis((issued_at.seconds() + u64::from(seconds)) * 1000);
-        let session = Session { origin, issued_at, expires_at, policies, tags, claims };
+        let session =
+            Session { key_generation: None, origin, issued_at, expires_at, policies, tags, claims };
         let credentials = self.access_keys.issue_session(account, session).await??;
         let subject = self.caller_identity(&credentials.key.principal()).await?;
         Ok(IssuedSession { credentials, expires_at, subject })

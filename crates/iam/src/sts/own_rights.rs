@@ -4,7 +4,7 @@
 
 use tenancy::action::sts::{GetFederationToken, TagSession};
 use tenancy::identity::{SESSION_MAX_SECONDS, SessionOrigin, SourceKey};
-use tenancy::policy::SubjectKind;
+use tenancy::policy::{KeyValues, SubjectKind};
 use tenancy::{CredentialKind, IamResource, Principal, RequestContext, Requester};
 
 use super::request::{HOUR_SECONDS, check_name, require};
@@ -33,7 +33,7 @@ impl Iam {
     /// [`StsError`].
     pub async fn federation_token(
         &self,
-        (caller, context): (&Principal, &RequestContext),
+        (caller, context, client): (&Principal, &RequestContext, &KeyValues),
         name: &str,
         tags: SessionTags,
         request: &SessionRequest,
@@ -44,7 +44,7 @@ impl Iam {
         let seconds = self.token_seconds(caller, request).await?;
         let arn = format!("arn:aws:sts::{}:federated-user/{name}", caller.account);
         let guest = IamResource { owner: caller.account, arn, trust: None };
-        let keys = tags.condition_keys();
+        let keys = tags.condition_keys().with(client);
         let requester = Requester { caller: caller.into(), context, keys: &keys, acl_use: None };
         self.require_action::<GetFederationToken>(requester, &guest).await?;
         if !tags.pairs.is_empty() {

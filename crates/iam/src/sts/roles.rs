@@ -4,7 +4,7 @@ use federation::WebToken;
 use tenancy::action::Action;
 use tenancy::action::sts::{AssumeRole, AssumeRoleWithWebIdentity, SetSourceIdentity, TagSession};
 use tenancy::identity::{Entity as _, OidcProvider, Role, Session, SessionOrigin, find_named};
-use tenancy::policy::{Subject, SubjectKind};
+use tenancy::policy::{KeyValues, Subject, SubjectKind};
 use tenancy::{Caller, CredentialKind, IamResource, Principal, RequestContext, Requester};
 use types::AccountId;
 
@@ -42,7 +42,7 @@ impl Iam {
     /// [`StsError`].
     pub async fn assume_role(
         &self,
-        (caller, context): (&Principal, &RequestContext),
+        (caller, context, client): (&Principal, &RequestContext, &KeyValues),
         mut request: RoleRequest,
     ) -> Result<IssuedSession, StsError> {
         let is_placeholder = |arn: &str| PLACEHOLDER_ARNS.iter().any(|it| arn.starts_with(it));
@@ -61,7 +61,9 @@ impl Iam {
             };
             inherit(session, &mut request)?;
         }
-        let draft = self.draft_role_session::<AssumeRole>(caller.into(), context, &request).await?;
+        let draft = self
+            .draft_role_session::<AssumeRole>(caller.into(), (context, client), &request)
+            .await?;
         require(!is_chained || draft.seconds <= HOUR_SECONDS, || {
             "The requested DurationSeconds exceeds the 1 hour session limit for roles assumed by role chaining.".to_owned()
         })?;
@@ -74,7 +76,7 @@ impl Iam {
     /// [`StsError`].
     pub async fn assume_role_with_web_identity(
         &self,
-        context: &RequestContext,
+        (context, client): (&RequestContext, &KeyValues),
         token: &str,
         mut request: RoleRequest,
     ) -> Result<WebSession, StsError> {
@@ -105,8 +107,9 @@ impl Iam {
         let holder = Subject::new(None, SubjectKind::WebIdentity(arn.clone()));
         let holder = Subject { claims: keys(|_| true), ..holder };
         let caller = Caller::Unsigned(Some(&holder));
-        let mut draft =
-            self.draft_role_session::<AssumeRoleWithWebIdentity>(caller, context, &request).await?;
+        let mut draft = self
+            .draft_role_session::<AssumeRoleWithWebIdentity>(caller, (context, client), &request)
+            .await?;
         draft.claims.extend(keys(|name| KEPT_CLAIMS.contains(&name)));
         let issued = self.issue(draft, &request.session).await?;
         Ok(WebSession { issued, subject: identity.subject, audience: identity.audience, issuer })
@@ -116,13 +119,13 @@ impl Iam {
     async fn draft_role_session<A: Action<Resource = IamResource>>(
         &self,
         caller: Caller<'_>,
-        context: &RequestContext,
+        (context, client): (&RequestContext, &KeyValues),
         request: &RoleRequest,
     ) -> Result<SessionDraft, StsError> {
         let (owner, arn, role_name) = parse_role_arn(request)?;
         let seconds = request.session.validate(HOUR_SECONDS, ROLE_MAX_SECONDS)?;
         request.tags.validate()?;
-        let mut keys = request.tags.condition_keys();
+        let mut keys = request.tags.condition_keys().with(client);
         let name = request.session_name.clone().unwrap_or_default();
         for (parameter, value, max_chars, more) in [
             ("RoleSessionName", Some(&name), 64, ""),

@@ -29,7 +29,14 @@ async fn limit(world: &World) {
         world.principal.account,
         TenantSettings { limit: Some(LIMIT.to_owned()), ..Default::default() },
     );
-    let account = Account { v: 1, id, created_at_ms: UnixMillis(0), name: None, settings };
+    let account = Account {
+        v: 1,
+        id,
+        created_at_ms: UnixMillis(0),
+        name: None,
+        settings,
+        identity_counts: Default::default(),
+    };
     let key = kv::Key::control(&format!("/tenants/{id}")).expect("a key");
     write(world, key, kv::control::encode(&account).expect("JSON").into()).await;
 }

@@ -123,7 +123,7 @@ impl Engine {
         .await
     }
 
-    /// A table's policy as it was sent, and its revision.
+    /// A table's policy as [`StoredPolicy::shown`] gives it, and its revision.
     ///
     /// # Errors
     /// [`TablePolicyError`].
@@ -135,7 +135,7 @@ impl Engine {
             self.inner.guarded_policy(proof.resource(), ExpectedPolicy::Any).await?;
         let found = found.ok_or(TablePolicyError::NotFound)?;
         let record = control::parse::<TablePolicy>(&found.value).ok_or(Failure::Damaged)?;
-        Ok((record.policy.text, found.revision))
+        Ok((record.policy.shown(&*self.inner.config.kv).await?, found.revision))
     }
 
     /// Removes a table's policy, and returns the revision that it had.

@@ -49,7 +49,7 @@ iam_actions! {
     AddClientIDToOpenIDConnectProvider RemoveClientIDFromOpenIDConnectProvider
     TagOpenIDConnectProvider UntagOpenIDConnectProvider ListOpenIDConnectProviderTags
 
-    GetAccountSummary GetAccountPasswordPolicy ListAccountAliases
+    SimulatePrincipalPolicy GetAccountSummary GetAccountPasswordPolicy ListAccountAliases
     GetLoginProfile DeleteLoginProfile ListMFADevices ListVirtualMFADevices ListSSHPublicKeys
     ListSigningCertificates ListServiceSpecificCredentials ListServerCertificates
     GetInstanceProfile ListInstanceProfiles ListInstanceProfilesForRole ListSAMLProviders

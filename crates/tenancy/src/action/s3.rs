@@ -2,15 +2,18 @@
 
 use types::AccountId;
 
-use super::{VersionedAction, actions};
+use super::{Action as _, VersionedAction, actions};
 use crate::{BucketRef, NewBucket, ObjectRef};
 
 macro_rules! on_versions {
-    ($($name:ident => $on_version:ident;)*) => {$(
-        impl VersionedAction for $name {
+    ($($name:ident => $on_version:ident;)*) => {
+        $(impl VersionedAction for $name {
             type OnVersion = $on_version;
-        }
-    )*};
+        })*
+
+        /// The name of each action on a current version, and of the same on a named one.
+        pub(crate) const VERSION_ACTIONS: &[(&str, &str)] = &[$(($name::NAME, $on_version::NAME)),*];
+    };
 }
 
 on_versions! {

@@ -7,6 +7,7 @@ use types::{AccessKeyId, AccountId};
 
 use super::cache::{ResourceRules, TenantState};
 use super::grants::Grants;
+use super::pace::StepCounter;
 use super::{AclUse, Gate, Refusal, Requester};
 use crate::action::{Action, Dependence};
 use crate::audit::{AuditEvent, AuditSink};
@@ -16,6 +17,9 @@ use crate::policy::{
     ObjectState, Policies, Reason, RequestContext, Subject, Verdict, decide, may_allow,
 };
 use crate::sharing::BucketSharing;
+
+/// [`decide`], or a function that decides by a part of the policies.
+pub(super) type DecisionRule = for<'a> fn(&AccessRequest<'_>, &Policies<'a>) -> Verdict<'a>;
 
 /// An action on an ARN.
 #[derive(Clone, Copy)]
@@ -46,6 +50,8 @@ pub struct Case {
     pub(super) sharing: BucketSharing,
     /// The ARN of a table or of its part.
     pub(super) table_arn: String,
+    pub(super) region: Arc<str>,
+    pub(super) steps: StepCounter,
 }
 
 impl Case {
@@ -74,7 +80,8 @@ impl Case {
 
     /// The caller's grants, or the denial that precedes all policies.
     fn admit(&self, context: &RequestContext) -> Result<&Grants, Verdict<'static>> {
-        let denial = |rule| Verdict { decision: Decision::Deny, reason: Reason::Rule(rule) };
+        let denial =
+            |rule| Verdict { decision: Decision::Deny, reason: Reason::Rule(rule), steps: 0 };
         if context.expected_owner.is_some_and(|owner| owner != self.owner) {
             return Err(denial("the request expects another owner"));
         }
@@ -87,20 +94,40 @@ impl Case {
     }
 
     fn request<'a>(
-        &self,
+        &'a self,
         grants: &'a Grants,
         (context, keys): (&'a RequestContext, &'a dyn ConditionKeys),
         Question { action, arn, object }: Question<'a>,
     ) -> AccessRequest<'a> {
         let (subject, owner) = (&grants.subject, self.owner);
-        AccessRequest { subject, action, resource: arn, owner, context, keys, object }
+        AccessRequest {
+            subject,
+            action,
+            resource: arn,
+            owner,
+            region: &self.region,
+            context,
+            keys,
+            object,
+        }
     }
 
     pub(super) fn decide(&self, requester: Requester<'_>, question: Question<'_>) -> Verdict<'_> {
+        self.decide_by(requester, question, decide)
+    }
+
+    pub(super) fn decide_by(
+        &self,
+        requester: Requester<'_>,
+        question: Question<'_>,
+        rule: DecisionRule,
+    ) -> Verdict<'_> {
         match self.admit(requester.context) {
             Ok(grants) => {
                 let request = self.request(grants, (requester.context, requester.keys), question);
-                decide(&request, &self.policies(grants))
+                let verdict = rule(&request, &self.policies(grants));
+                self.steps.add(verdict.steps);
+                verdict
             }
             Err(denial) => denial,
         }
@@ -133,16 +160,9 @@ impl Case {
         gate.key_uses.note(self, requester, question.action);
         let access_key = requester.caller.principal().map(|principal| &principal.access_key);
         match (verdict.decision, question.object) {
-            (Decision::NeedsObject, ObjectState::Unread) => Ok(Some(Box::new(PendingDecision {
-                case: self.clone(),
-                action: question.action.to_owned(),
-                arn: question.arn.to_owned(),
-                context: *requester.context,
-                keys: self.copy_keys(requester.keys),
-                access_key: access_key.cloned(),
-                audit: gate.audit.clone(),
-                acl_use: requester.acl_use.cloned(),
-            }))),
+            (Decision::NeedsObject, ObjectState::Unread) => {
+                Ok(Some(self.defer(gate, requester, question, decide)))
+            }
             (decision, _) => {
                 self.report(
                     gate.audit.as_deref(),
@@ -160,6 +180,27 @@ impl Case {
         }
     }
 
+    /// Keeps a question until the engine has read the object.
+    pub(super) fn defer(
+        &self,
+        gate: &Gate,
+        requester: Requester<'_>,
+        question: Question<'_>,
+        rule: DecisionRule,
+    ) -> Box<PendingDecision> {
+        Box::new(PendingDecision {
+            case: self.clone(),
+            rule,
+            action: question.action.to_owned(),
+            arn: question.arn.to_owned(),
+            context: *requester.context,
+            keys: self.copy_keys(requester.keys),
+            access_key: requester.caller.principal().map(|it| it.access_key.clone()),
+            audit: gate.audit.clone(),
+            acl_use: requester.acl_use.cloned(),
+        })
+    }
+
     /// Refuses a requester who may act on nothing that begins with the question's ARN.
     pub(super) fn require_any(
         &self,
@@ -174,7 +215,7 @@ impl Case {
                     return Ok(());
                 }
                 let reason = Reason::Rule("no policy allows it for any key");
-                Verdict { decision: Decision::Deny, reason }
+                Verdict { decision: Decision::Deny, reason, steps: 0 }
             }
             Err(denial) => denial,
         };
@@ -190,10 +231,9 @@ impl Case {
 
     /// Every key that a policy of this case reads.
     pub(super) fn condition_keys(&self) -> impl Iterator<Item = &ConditionKey> {
-        let all = self.grants.as_deref().map(|grants| self.policies(grants)).unwrap_or_default();
-        let single = [all.caller_limit, all.owner_limit, all.boundary, all.resource];
-        let lists = all.identity.iter().chain(all.session.unwrap_or_default());
-        single.into_iter().flatten().chain(lists).flat_map(|named| named.policy.condition_keys())
+        let policies =
+            self.grants.as_deref().map(|grants| self.policies(grants)).unwrap_or_default();
+        policies.all().flat_map(|named| named.policy.condition_keys())
     }
 
     pub(super) fn report(
@@ -221,6 +261,7 @@ impl Case {
 /// A decision that waits for the object's tags and ACL.
 pub(crate) struct PendingDecision {
     case: Case,
+    rule: DecisionRule,
     action: String,
     arn: String,
     context: RequestContext,
@@ -238,11 +279,11 @@ impl PendingDecision {
 
     /// Decides on this revision. Reports a denial, and a permission if it `is_final`.
     pub(crate) fn conclude(&self, facts: ObjectFacts<'_>, is_final: bool) -> bool {
-        let Self { case, action, arn, context, keys, access_key, audit, acl_use } = self;
+        let Self { case, rule, action, arn, context, keys, access_key, audit, acl_use } = self;
         let question = Question { action, arn, object: ObjectState::Read(facts) };
         let verdict = match case.admit(context) {
             Ok(grants) => {
-                decide(&case.request(grants, (context, keys), question), &case.policies(grants))
+                rule(&case.request(grants, (context, keys), question), &case.policies(grants))
             }
             Err(denial) => denial,
         };

@@ -8,7 +8,7 @@ use super::case::{Case, Question};
 use super::grants::GrantsReader;
 use super::{Caller, Gate, Refusal, Requester, Resource};
 use crate::identity::{self, Entity as _, Role};
-use crate::policy::{ConditionKeys, Decision, EntityId, ObjectState, RequestContext};
+use crate::policy::{AssumedKeys, ConditionKeys, Decision, EntityId, ObjectState, RequestContext};
 use crate::{BucketRef, CredentialKind, IamResource, Principal, TableAddress, TableRef, action};
 
 /// The caller of an explained request.
@@ -31,6 +31,10 @@ pub struct Explanation {
     pub decision: Decision,
     /// The statement or rule that decided.
     pub reason: String,
+    /// The statement that denies an allowed request if its object is unversioned.
+    pub unversioned_denial: Option<String>,
+    /// The condition keys that no request has, after the name of the resource's policy or the limit that reads them.
+    pub unsupplied_keys: Vec<(String, String)>,
 }
 
 impl Gate {
@@ -46,6 +50,7 @@ impl Gate {
         keys: &dyn ConditionKeys,
     ) -> Result<Explanation, Refusal> {
         let root = caller.account().map(stand_in).transpose()?;
+        let keys = &AssumedKeys(keys);
         let requester = Requester { caller: root.as_ref().into(), context, keys, acl_use: None };
         let mut case = self.case_of_arn(requester.caller, action, arn).await?;
         let snapshot = self.kv.snapshot().await?;
@@ -63,8 +68,26 @@ impl Gate {
         let reads_object = known.is_some_and(|known| known.reads_object);
         let object = if reads_object { ObjectState::Unread } else { ObjectState::Irrelevant };
         let action = known.map_or(action, |known| known.name);
-        let verdict = case.decide(requester, Question { action, arn, object });
-        Ok(Explanation { decision: verdict.decision, reason: verdict.reason.to_string() })
+        let arn = &case.arn_for(action, arn.to_owned());
+        let question = Question { action, arn, object };
+        let verdict = case.decide(requester, question);
+        let twin =
+            case.twin_denial(requester, question).filter(|_| verdict.decision != Decision::Deny);
+        let limits = case.caller_tenant.iter().chain(&case.other_owner).flat_map(|it| &it.limit);
+        let unsupplied =
+            limits.chain(case.rules.iter().flat_map(|it| &it.policy)).flat_map(|named| {
+                named
+                    .policy
+                    .unsupplied_keys()
+                    .into_iter()
+                    .map(|key| (named.name.clone(), key.to_owned()))
+            });
+        Ok(Explanation {
+            decision: verdict.decision,
+            reason: verdict.reason.to_string(),
+            unversioned_denial: twin.map(|reason| reason.to_string()),
+            unsupplied_keys: unsupplied.collect(),
+        })
     }
 
     async fn case_of_arn(
@@ -112,7 +135,7 @@ impl ExplainedCaller {
 }
 
 /// A root principal that only finds the resource and the tenant.
-fn stand_in(account: AccountId) -> Result<Principal, Refusal> {
+pub(super) fn stand_in(account: AccountId) -> Result<Principal, Refusal> {
     let access_key = AccessKeyId::new("EXPLAIN").map_err(|_| Refusal::AccessDenied)?;
     Ok(Principal { account, access_key, credential: CredentialKind::Configured })
 }

@@ -165,6 +165,11 @@ impl<'a> GrantsReader<'a> {
     }
 
     async fn session(&mut self, session: &Session) -> Result<Option<Grants>, KvError> {
+        if let Some(SourceKey::Recorded(id)) = session.origin.source_key()
+            && access_keys::generation(self.snapshot, id).await? != session.key_generation
+        {
+            return Ok(None);
+        }
         let Some(mut grants) = self.origin(&session.origin).await? else { return Ok(None) };
         if let Some(policies) = &session.policies {
             let inline = policies.inline.as_deref();
@@ -186,7 +191,10 @@ impl<'a> GrantsReader<'a> {
         Ok(Some(grants))
     }
 
-    async fn origin(&mut self, origin: &SessionOrigin) -> Result<Option<Grants>, KvError> {
+    pub(super) async fn origin(
+        &mut self,
+        origin: &SessionOrigin,
+    ) -> Result<Option<Grants>, KvError> {
         match origin {
             SessionOrigin::Role { role, name } => self.role(role, name).await,
             SessionOrigin::Key(key) => self.source_key(key).await,

@@ -19,6 +19,7 @@ impl Gate {
     ) -> Result<(), Refusal> {
         let (resource, case) = IamResource::resolve(self, requester.caller, resource).await?;
         let (action, object) = (action.name(), ObjectState::Irrelevant);
-        case.require(self, requester, Question { action, arn: &resource.arn, object }).map(drop)
+        let arn = &case.arn_for(action, resource.arn);
+        case.require(self, requester, Question { action, arn, object }).map(drop)
     }
 }

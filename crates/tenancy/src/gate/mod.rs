@@ -9,10 +9,13 @@ mod explain;
 mod grants;
 mod iam;
 mod key_uses;
+mod pace;
 mod resolve;
+mod simulate;
 mod table;
 #[cfg(test)]
 mod tests;
+mod twins;
 mod upload;
 
 use std::sync::Arc;
@@ -23,17 +26,19 @@ use types::{BucketName, ErrorKind, ObjectKey};
 use self::cache::GateCache;
 use self::case::Case;
 use self::key_uses::KeyUses;
+use self::pace::DecisionPacer;
 use crate::account::{self, Tenant};
 use crate::action::{Action, ReadOwnSettings};
 use crate::audit::{AuditSink, ChangeEvent};
 use crate::policy::{ConditionKeys, Decision, KeyValues, RequestContext, Subject};
-use crate::{Authorized, BucketRef, ObjectRef, Principal};
+use crate::{Authorized, BucketRef, ObjectRef, Principal, TenantQueues};
 
 pub use acl_use::AclUse;
 pub(crate) use case::PendingDecision;
 pub use explain::{ExplainedCaller, Explanation};
 pub use key_uses::KeyUse;
 pub use resolve::Resource;
+pub use simulate::{SimulatedDecision, SimulatedIdentity, Simulation};
 pub use table::TableCase;
 pub use upload::UploadProof;
 
@@ -120,6 +125,7 @@ pub struct Gate {
     kv: Arc<dyn Kv>,
     cache: Arc<GateCache>,
     key_uses: Arc<KeyUses>,
+    costly_decisions: TenantQueues,
     /// The region in the ARNs of tables.
     region: Arc<str>,
     audit: Option<Arc<dyn AuditSink>>,
@@ -128,8 +134,8 @@ pub struct Gate {
 impl Gate {
     /// Over the records of `kv`, in the region `us-east-1`, without an audit log.
     pub fn new(kv: Arc<dyn Kv>) -> Self {
-        let (cache, key_uses) = Default::default();
-        Self { kv, cache, key_uses, region: "us-east-1".into(), audit: None }
+        let (cache, key_uses, costly_decisions) = Default::default();
+        Self { kv, cache, key_uses, costly_decisions, region: "us-east-1".into(), audit: None }
     }
 
     /// The same gate for another region.
@@ -217,25 +223,24 @@ impl Gate {
         resource: <A::Resource as Resource>::Name,
     ) -> Result<bool, Refusal> {
         let (resource, case) = A::Resource::resolve(self, requester.caller, resource).await?;
-        let arn = resource.arn(&case);
-        Ok(case.decide(requester, case::Question::of::<A>(&arn)).decision == Decision::Allow)
+        let arn = case.arn_for(A::NAME, resource.arn(&case));
+        let question = case::Question::of::<A>(&arn);
+        Ok(case.decide(requester, question).decision == Decision::Allow
+            && case.twin_denial(requester, question).is_none())
     }
 
-    /// Looks the bucket up once and gives one answer for each key, in order. Without keys it only tests that an object might be allowed.
+    /// Refuses a requester who may perform `A` on no object of the bucket. It grants nothing.
     ///
     /// # Errors
     /// The bucket is missing or cannot be looked up, or the requester may perform `A` on none of its objects.
-    pub async fn authorize_each<A: Action<Resource = ObjectRef>>(
+    pub async fn require_any<A: Action<Resource = ObjectRef>>(
         &self,
         requester: Requester<'_>,
         bucket: BucketName,
-        keys: impl IntoIterator<Item = ObjectKey>,
-    ) -> Result<Vec<Result<Authorized<A>, Refusal>>, Refusal> {
+    ) -> Result<(), Refusal> {
         let (bucket, case) = BucketRef::resolve(self, requester.caller, bucket).await?;
         let objects = format!("{}/", bucket.arn(&case));
-        case.require_any(self, requester, case::Question::of::<A>(&objects))?;
-        let answer = |key| self.prove(&case, requester, ObjectRef { bucket: bucket.clone(), key });
-        Ok(keys.into_iter().map(answer).collect())
+        case.require_any(self, requester, case::Question::of::<A>(&objects))
     }
 
     /// Looks the bucket up once and gives one answer for each key, in order. Each has condition keys of its own.
@@ -249,11 +254,14 @@ impl Gate {
         entries: Vec<(ObjectKey, impl ConditionKeys)>,
     ) -> Result<Vec<Result<Authorized<A>, Refusal>>, Refusal> {
         let (bucket, case) = BucketRef::resolve(self, requester.caller, bucket).await?;
-        let answers = entries.into_iter().map(|(key, keys)| {
+        let tenant = requester.caller.principal().map_or(bucket.owner, |it| it.account);
+        let (mut answers, mut pacer) = (Vec::new(), DecisionPacer::new(self, tenant));
+        for (key, keys) in entries {
             let object = ObjectRef { bucket: bucket.clone(), key };
-            self.prove(&case, Requester { keys: &keys, ..requester }, object)
-        });
-        Ok(answers.collect())
+            answers.push(self.prove(&case, Requester { keys: &keys, ..requester }, object));
+            pacer.spend(case.steps.take()).await;
+        }
+        Ok(answers)
     }
 
     /// Lets the server read a bucket's CORS rules, website and logging, which it applies for every caller.
@@ -315,8 +323,10 @@ impl Gate {
         requester: Requester<'_>,
         resource: A::Resource,
     ) -> Result<Authorized<A>, Refusal> {
-        let arn = resource.arn(case);
-        let pending = case.require(self, requester, case::Question::of::<A>(&arn))?;
-        Ok(Authorized::new(requester.caller.principal().cloned(), resource, pending))
+        let arn = case.arn_for(A::NAME, resource.arn(case));
+        let question = case::Question::of::<A>(&arn);
+        let pending = case.require(self, requester, question)?;
+        let proof = Authorized::new(requester.caller.principal().cloned(), resource, pending);
+        Ok(proof.with_twin(case.pending_twin(self, requester, question)))
     }
 }

@@ -7,6 +7,7 @@ use types::{AccountId, BucketName, ObjectKey};
 
 use super::cache::{ResourceRules, TenantState};
 use super::case::Case;
+use super::pace::StepCounter;
 use super::{Caller, Gate, Refusal};
 use crate::directory::{self, BucketEntry};
 use crate::sharing::{self, BucketAccess, BucketSharing};
@@ -28,7 +29,7 @@ pub trait Resource: Sized + Send + Sync + std::fmt::Debug {
     fn arn(&self, case: &Case) -> String;
 }
 
-/// The account's own lists, which policies name by `*`.
+/// The account's own lists and settings. `Case::arn_for` gives the ARN of a list.
 impl Resource for AccountId {
     type Name = Self;
 
@@ -160,6 +161,25 @@ fn own_account(caller: Caller<'_>) -> Result<AccountId, Refusal> {
 }
 
 impl Case {
+    /// The resource of `action`. As on AWS, a list of the account is judged on the ARN that stands for all its entries.
+    pub(super) fn arn_for(&self, action: &str, arn: String) -> String {
+        let Self { region, owner, .. } = self;
+        let of_tables = |rest| format!("arn:aws:dynamodb:{region}:{owner}:{rest}");
+        let of_iam = |rest| format!("arn:aws:iam::{owner}:{rest}");
+        match action {
+            _ if arn != "*" => arn,
+            "s3:ListAllMyBuckets" => [S3_ARN, "*"].concat(),
+            "dynamodb:ListStreams" => of_tables("table/*/stream/*"),
+            "dynamodb:ListBackups" | "dynamodb:DescribeBackup" => of_tables("table/*/backup/*"),
+            _ if action.starts_with("dynamodb:") => of_tables("table/*"),
+            "iam:ListInstanceProfiles" | "iam:GetInstanceProfile" => of_iam("instance-profile/"),
+            "iam:ListSAMLProviders" => of_iam("saml-provider/"),
+            "iam:ListServerCertificates" => of_iam("server-certificate/"),
+            "iam:ListVirtualMFADevices" => of_iam("mfa/"),
+            _ => arn,
+        }
+    }
+
     fn owner_tenant(&self) -> Option<&TenantState> {
         self.other_owner.as_deref().or(self.caller_tenant.as_deref())
     }
@@ -202,7 +222,17 @@ impl Gate {
         let is_own = caller.principal().is_some_and(|principal| principal.account == owner);
         let other_owner = if is_own { None } else { Some(self.read_tenant(owner).await?) };
         let (sharing, table_arn) = (BucketSharing::default(), String::new());
-        Ok(Case { grants, caller_tenant, other_owner, owner, rules: None, sharing, table_arn })
+        Ok(Case {
+            grants,
+            caller_tenant,
+            other_owner,
+            owner,
+            rules: None,
+            sharing,
+            table_arn,
+            region: self.region.clone(),
+            steps: StepCounter::default(),
+        })
     }
 
     async fn bucket_rules(

@@ -3,6 +3,7 @@
 use types::TableId;
 
 use super::case::{Case, Question};
+use super::pace::DecisionPacer;
 use super::{Gate, Refusal, Requester, Resource};
 use crate::action::{Action, ReadTableSchema};
 use crate::policy::{ConditionKey, ConditionKeys, RequestContext, Subject};
@@ -55,6 +56,11 @@ impl TableCase<'_> {
     /// Lets the server read the table's record for its own use.
     pub fn own_schema(&self) -> Authorized<ReadTableSchema> {
         Authorized::new(None, self.table.clone(), None)
+    }
+
+    /// Lets other requests run if the decisions on this case were costly. A batch calls it after each.
+    pub async fn pace(&self) {
+        DecisionPacer::new(self.gate, self.principal.account).spend(self.case.steps.take()).await;
     }
 
     /// Decides. `keys_from` is the table whose record supplied condition keys: the proof then holds for no later table of that name.

@@ -70,6 +70,7 @@ fn inline(text: String) -> PolicySet {
 
 fn session(key: &str, origin: SessionOrigin, policy: Option<String>) -> Principal {
     let session = Session {
+        key_generation: None,
         origin,
         issued_at: UnixMillis(0),
         expires_at: UnixMillis(NOW.0 + 1),
@@ -332,4 +333,31 @@ async fn a_user_is_authorized_although_the_snapshot_with_the_policies_is_lost() 
         assert!(tenant.may_put(&ann).await);
         assert!(loss.finish());
     }
+}
+
+#[tokio::test]
+async fn only_a_costly_batch_waits_for_its_tenants_turn() {
+    let (tenant, context) = (TestTenant::new().await, RequestContext::at(NOW));
+    let patterns: Vec<_> = (0..400).map(|it| format!("*/keep{it}/*")).collect();
+    let condition = json!({ "StringLike": { "aws:Referer": patterns } });
+    let deny = json!({ "Effect": "Deny", "Principal": "*", "Action": "*", "Condition": condition });
+    tenant.set_bucket_policy(deny).await;
+    let (root, mut long) = (principal("ROOT", CredentialKind::Configured), KeyValues::new());
+    long.push("aws:Referer", "k".repeat(1000));
+    let batch = |keys| {
+        let (requester, entries) = (Requester::new(&root, &context), vec![(object().1, keys); 10]);
+        tenant.gate.authorize_entries::<PutObject>(requester, bucket(), entries)
+    };
+    let turn = tenant.gate.costly_decisions.turn(account()).await;
+    assert_eq!(batch(KeyValues::new()).await.unwrap().len(), 10);
+    let mut costly = Box::pin(batch(long));
+    for _ in 0..100 {
+        tokio::select! {
+            biased;
+            _ = &mut costly => panic!("it ran out of turn"),
+            () = tokio::task::yield_now() => {}
+        }
+    }
+    drop(turn);
+    assert_eq!(costly.await.unwrap().into_iter().flatten().count(), 10);
 }

@@ -64,7 +64,7 @@ impl Gate {
             return self.prove(&case, requester, object).map(Into::into);
         };
         let reason = Reason::Rule("the caller's tenant may do it to its own uploads");
-        let verdict = Verdict { decision: Decision::Allow, reason };
+        let verdict = Verdict { decision: Decision::Allow, reason, steps: 0 };
         case.report(
             self.audit.as_deref(),
             Some(&principal.access_key),

@@ -10,6 +10,7 @@ mod entities;
 mod provider;
 mod revision;
 mod session;
+mod shown_policy;
 mod stored_policy;
 
 pub use entities::{

@@ -14,6 +14,9 @@ pub const SESSION_MAX_SECONDS: u32 = 129_600;
 pub struct Session {
     /// The source of its rights.
     pub origin: SessionOrigin,
+    /// The generation of the origin's key, which [`crate::access_keys::AccessKeys::issue_session`] sets.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub key_generation: Option<u64>,
     /// The start of its life.
     pub issued_at: UnixMillis,
     /// The end of its life.

@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::cmp::Ordering;
 
 use super::AccessRequest;
+use super::effort::Effort;
 use super::json::{JsonNode, PolicyError};
 use super::keys::{KnowledgeLevel, PolicyKey};
 use super::operand::{BaseOperator, ConditionOperand, OrderTest, boolean};
@@ -84,9 +85,17 @@ impl KeyCondition {
     }
 
     /// AWS leaves several values without a set operator undefined. Here an allow needs all of them to pass, and a deny one.
-    pub(super) fn holds(&self, request: &AccessRequest<'_>, is_in_allow: bool) -> bool {
-        let values = self.key.values(request);
-        let matches = |value: &str| self.operands.iter().any(|it| it.matches(value, request));
+    pub(super) fn holds(
+        &self,
+        request: &AccessRequest<'_>,
+        is_in_allow: bool,
+        effort: &Effort,
+    ) -> bool {
+        let values = self.key.values(request, effort);
+        let matches = |value: &str| {
+            !effort.is_exhausted()
+                && self.operands.iter().any(|it| it.matches(value, request, effort))
+        };
         let passes = |value: &Cow<'_, str>| matches(value) != self.is_negated;
         match self.set {
             SetOperator::Absence => matches(if values.is_empty() { "true" } else { "false" }),

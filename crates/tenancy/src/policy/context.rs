@@ -70,6 +70,11 @@ impl ConditionKey {
         Self { spelled: spelled.to_owned(), lower: spelled.to_ascii_lowercase() }
     }
 
+    /// The whole key as the policy spells it.
+    pub fn spelled(&self) -> &str {
+        &self.spelled
+    }
+
     /// The whole key in lower case, such as `s3:x-amz-acl`.
     pub fn lower(&self) -> &str {
         &self.lower
@@ -85,6 +90,24 @@ impl ConditionKey {
 pub trait ConditionKeys: Sync {
     /// The values of `key`; none when the request does not have it.
     fn values(&self, key: &ConditionKey) -> Vec<Cow<'_, str>>;
+
+    /// Values that replace those of any key, even a global one. No real request has them.
+    fn assumed(&self, _key: &ConditionKey) -> Option<Vec<Cow<'_, str>>> {
+        None
+    }
+}
+
+/// The keys of an explained or simulated request.
+pub(crate) struct AssumedKeys<'a>(pub(crate) &'a dyn ConditionKeys);
+
+impl ConditionKeys for AssumedKeys<'_> {
+    fn values(&self, key: &ConditionKey) -> Vec<Cow<'_, str>> {
+        self.0.values(key)
+    }
+
+    fn assumed(&self, key: &ConditionKey) -> Option<Vec<Cow<'_, str>>> {
+        Some(self.values(key)).filter(|values| !values.is_empty())
+    }
 }
 
 /// Condition keys as pairs of name and value. A name repeats for each of its values.
@@ -102,13 +125,20 @@ impl KeyValues {
         self.0.push((ConditionKey::new(key), value.into()));
     }
 
+    /// These keys and those of `other`.
+    #[must_use]
+    pub fn with(mut self, other: &Self) -> Self {
+        self.0.extend_from_slice(&other.0);
+        self
+    }
+
     /// Copies the values of the `wanted` keys from `source`.
     pub(crate) fn copy<'a>(
         source: &dyn ConditionKeys,
         wanted: impl Iterator<Item = &'a ConditionKey>,
     ) -> Self {
-        let mut copied = Self::new();
-        for key in wanted.collect::<HashSet<_>>() {
+        let (mut copied, mut seen) = (Self::new(), HashSet::new());
+        for key in wanted.filter(|key| seen.insert((key.lower(), key.after(REQUEST_OBJECT_TAG)))) {
             let values = source.values(key).into_iter();
             copied.0.extend(values.map(|value| (key.clone(), value.into_owned())));
         }

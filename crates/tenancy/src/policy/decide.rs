@@ -6,6 +6,7 @@
 use std::cell::Cell;
 
 use super::acl_mapping;
+use super::effort::Effort;
 use super::keys::KnowledgeLevel;
 use super::principal::PrincipalMatch;
 use super::statement::EvaluationPass;
@@ -28,11 +29,8 @@ type PassResult<'a> = Result<Reason<'a>, Reason<'a>>;
 
 /// Decides a request.
 pub fn decide<'a>(request: &AccessRequest<'_>, policies: &Policies<'a>) -> Verdict<'a> {
-    let knows = match request.object {
-        ObjectState::Unread => KnowledgeLevel::Request,
-        ObjectState::Irrelevant | ObjectState::Read(_) => KnowledgeLevel::Object,
-    };
-    let best = favourable_pass(request, policies, knows);
+    let effort = Effort::default();
+    let best = favourable_pass(request, policies, knowledge(request), &effort);
     let (decision, reason) = match evaluate(&best, policies) {
         Err(reason) => (Decision::Deny, reason),
         Ok(reason) if !best.has_guessed.get() => (Decision::Allow, reason),
@@ -41,20 +39,72 @@ pub fn decide<'a>(request: &AccessRequest<'_>, policies: &Policies<'a>) -> Verdi
             Err(_) => (Decision::NeedsObject, Reason::Rule("the object's tags or ACL decide")),
         },
     };
-    Verdict { decision, reason }
+    verdict(decision, reason, &effort)
+}
+
+/// Decides by the explicit denies alone, and allows everything else.
+pub(crate) fn decide_denies<'a>(
+    request: &AccessRequest<'_>,
+    policies: &Policies<'a>,
+) -> Verdict<'a> {
+    let effort = Effort::default();
+    let best = favourable_pass(request, policies, knowledge(request), &effort);
+    let worst = EvaluationPass { favours_caller: false, ..best };
+    let (decision, reason) = match scan(&worst, policies.all()) {
+        Ok(_) => (Decision::Allow, Reason::Rule("no statement denies it")),
+        Err(reason) if worst.has_guessed.get() => (Decision::NeedsObject, reason),
+        Err(reason) => (Decision::Deny, reason),
+    };
+    verdict(decision, reason, &effort)
+}
+
+/// Decides by the caller's own policies and its tenant's limit, as if the resource trusted the caller's account.
+pub(crate) fn decide_identity<'a>(
+    request: &AccessRequest<'_>,
+    policies: &Policies<'a>,
+) -> Verdict<'a> {
+    let effort = Effort::default();
+    let pass = favourable_pass(request, policies, KnowledgeLevel::Object, &effort);
+    let result = CallerSide::scan(&pass, policies).and_then(|caller| {
+        if let Some(limit) = policies.caller_limit {
+            scan(&pass, [limit])?.ok_or(Reason::NoAllow("limit"))?;
+        }
+        caller.complete(PrincipalMatch::Account, Reason::Acl)
+    });
+    match result {
+        Ok(reason) => verdict(Decision::Allow, reason, &effort),
+        Err(reason) => verdict(Decision::Deny, reason, &effort),
+    }
+}
+
+fn knowledge(request: &AccessRequest<'_>) -> KnowledgeLevel {
+    match request.object {
+        ObjectState::Unread => KnowledgeLevel::Request,
+        ObjectState::Irrelevant | ObjectState::Read(_) => KnowledgeLevel::Object,
+    }
+}
+
+/// An evaluation that stopped early may have missed a deny.
+fn verdict<'a>(decision: Decision, reason: Reason<'a>, effort: &Effort) -> Verdict<'a> {
+    let too_costly = Reason::Rule("the policies take too much work for this request");
+    let (decision, reason) =
+        if effort.is_exhausted() { (Decision::Deny, too_costly) } else { (decision, reason) };
+    Verdict { decision, reason, steps: effort.steps() }
 }
 
 /// Whether any resource that begins with `request.resource` might be allowed. `false` is certain, `true` is not.
 pub fn may_allow(request: &AccessRequest<'_>, policies: &Policies<'_>) -> bool {
+    let effort = Effort::default();
     // The face's keys, such as a version id, may differ from one object to the next.
-    let pass = favourable_pass(request, policies, KnowledgeLevel::Caller);
-    evaluate(&EvaluationPass { is_prefix: true, ..pass }, policies).is_ok()
+    let pass = favourable_pass(request, policies, KnowledgeLevel::Caller, &effort);
+    evaluate(&EvaluationPass { is_prefix: true, ..pass }, policies).is_ok() || effort.is_exhausted()
 }
 
 fn favourable_pass<'a>(
     request: &'a AccessRequest<'a>,
     policies: &Policies<'_>,
     knows: KnowledgeLevel,
+    effort: &'a Effort,
 ) -> EvaluationPass<'a> {
     let (has_boundary, has_guessed) = (policies.boundary.is_some(), Cell::new(false));
     EvaluationPass {
@@ -64,6 +114,7 @@ fn favourable_pass<'a>(
         is_prefix: false,
         has_boundary,
         has_guessed,
+        effort,
     }
 }
 

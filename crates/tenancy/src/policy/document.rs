@@ -1,6 +1,6 @@
 //! A parsed policy.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::keys::KnowledgeLevel;
 use super::principal::PolicyPrincipal;
@@ -59,6 +59,12 @@ impl Policy {
     /// Whether the policy grants public access, by the rules of AWS's public access block.
     pub fn is_public(&self) -> bool {
         self.statements.iter().any(public::is_public)
+    }
+
+    /// The keys that the policy reads and that no request to this server has, as the policy spells them.
+    pub fn unsupplied_keys(&self) -> BTreeSet<&str> {
+        let keys = self.statements.iter().flat_map(PolicyStatement::keys);
+        keys.filter(|key| !key.is_supplied()).map(|key| key.name.spelled()).collect()
     }
 
     /// Every key that the conditions and variables read.

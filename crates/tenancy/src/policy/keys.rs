@@ -5,8 +5,11 @@ use std::borrow::Cow;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 
-use super::{AccessRequest, ConditionKey, ObjectState, SubjectKind};
+use super::effort::Effort;
+use super::{AccessRequest, ConditionKey, ObjectState, SubjectKind, supplied};
 
+/// The [`Effort`] of finding one value.
+const VALUE_STEPS: usize = 128;
 const PRINCIPAL_TAG: &str = "aws:principaltag/";
 const EXISTING_OBJECT_TAG: &str = "s3:existingobjecttag/";
 /// Prefixes of keys that describe the caller. Only its session can supply them.
@@ -66,7 +69,26 @@ impl PolicyKey {
     }
 
     /// The key's values in this request; none when it is absent.
-    pub(super) fn values<'a>(&self, request: &AccessRequest<'a>) -> Vec<Cow<'a, str>> {
+    pub(super) fn values<'a>(
+        &self,
+        request: &AccessRequest<'a>,
+        effort: &Effort,
+    ) -> Vec<Cow<'a, str>> {
+        if effort.is_exhausted() {
+            return Vec::new();
+        }
+        let values = request.keys.assumed(&self.name).unwrap_or_else(|| self.look_up(request));
+        effort.spend(values.iter().fold(VALUE_STEPS, |sum, value| sum + VALUE_STEPS + value.len()));
+        values
+    }
+
+    /// Whether any request to this server can have the key.
+    pub(super) fn is_supplied(&self) -> bool {
+        !matches!(self.source, KeySource::Claim | KeySource::Face)
+            || supplied::contains(self.name.lower())
+    }
+
+    fn look_up<'a>(&self, request: &AccessRequest<'a>) -> Vec<Cow<'a, str>> {
         let subject = request.subject;
         let claims = || named(&subject.claims, |key| key.eq_ignore_ascii_case(self.name.lower()));
         match (self.source, request.object) {
@@ -100,9 +122,11 @@ fn global(lower: &str) -> Option<GlobalValue> {
     Some(match lower {
         "aws:sourceip" => |it| Some(it.context.source?.to_canonical().to_string().into()),
         "aws:securetransport" => |it| Some(boolean(it.context.is_secure)),
+        "aws:requestedregion" => |it| Some(it.region.into()),
         "aws:currenttime" => |it| date(it.context.time.seconds() * 1000),
         "aws:epochtime" => |it| Some(it.context.time.seconds().to_string().into()),
         "aws:tokenissuetime" => |it| date(it.subject.token_issued_at?.0),
+        "aws:multifactorauthpresent" => |it| it.subject.token_issued_at.map(|_| boolean(false)),
         "aws:resourceaccount" | "s3:resourceaccount" => |it| Some(it.owner.to_string().into()),
         "aws:userid" => |it| Some(it.subject.user_id().into()),
         "aws:username" => |it| match &it.subject.kind {

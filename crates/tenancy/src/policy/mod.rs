@@ -8,6 +8,7 @@ mod condition;
 mod context;
 mod decide;
 mod document;
+mod effort;
 mod json;
 mod keys;
 mod operand;
@@ -20,12 +21,15 @@ mod s3_actions;
 mod shared_issuers;
 mod statement;
 mod subject;
+mod supplied;
 #[cfg(test)]
 mod tests;
 mod variable;
 
+pub(crate) use context::AssumedKeys;
 pub use context::{ConditionKey, ConditionKeys, KeyValues, RequestContext, TlsVersion};
 pub use decide::{decide, may_allow};
+pub(crate) use decide::{decide_denies, decide_identity};
 pub use document::Policy;
 pub use json::PolicyError;
 pub use parse::PolicyKind;

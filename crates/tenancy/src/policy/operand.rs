@@ -7,8 +7,12 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Iso8601;
 
 use super::AccessRequest;
+use super::effort::Effort;
 use super::keys::{PolicyKey, same_ignoring_case};
 use super::pattern::{ArnPattern, PatternSyntax, TextPattern};
+
+/// The [`Effort`] of parsing a date.
+const DATE_STEPS: usize = 256;
 
 /// Accepts the order of the request's value relative to the policy's.
 pub(super) type OrderTest = fn(Ordering) -> bool;
@@ -74,14 +78,31 @@ impl ConditionOperand {
     }
 
     /// A value of the wrong type matches nothing.
-    pub(super) fn matches(&self, value: &str, request: &AccessRequest<'_>) -> bool {
+    pub(super) fn matches(
+        &self,
+        value: &str,
+        request: &AccessRequest<'_>,
+        effort: &Effort,
+    ) -> bool {
+        let steps = match self {
+            Self::Text(_) => 0,
+            Self::Date(..) => DATE_STEPS + value.len(),
+            _ => value.len(),
+        };
+        if effort.spend(steps).is_none() {
+            return false;
+        }
         match self {
-            Self::Text(pattern) => pattern.resolve(request).is_some_and(|it| it.matches(value)),
-            Self::TextIgnoringCase(pattern) => {
-                let text = pattern.resolve(request).and_then(|it| it.literal());
-                text.is_some_and(|text| same_ignoring_case(&text, value))
+            Self::Text(pattern) => {
+                pattern.resolve(request, effort).is_some_and(|it| it.matches_within(value, effort))
             }
-            Self::Arn(pattern) => pattern.matches(value, request),
+            Self::TextIgnoringCase(pattern) => {
+                let text = pattern.resolve(request, effort).and_then(|it| it.literal());
+                text.is_some_and(|text| {
+                    effort.spend(text.len()).is_some() && same_ignoring_case(&text, value)
+                })
+            }
+            Self::Arn(pattern) => pattern.matches(value, request, effort),
             Self::Number(test, bound) => {
                 number(value).and_then(|value| value.partial_cmp(bound)).is_some_and(test)
             }

@@ -127,7 +127,11 @@ impl StatementParser<'_> {
                 return Err(list.error("Has prohibited field Resource"));
             }
             (Some((list, is_negated)), _) => {
-                ElementList { items: list.one_or_more(|it| self.resource(it))?, is_negated }
+                let restricts = is_allow == is_negated;
+                ElementList {
+                    items: list.one_or_more(|it| self.resource(it, restricts))?,
+                    is_negated,
+                }
             }
         };
         let principals = match choose("Principal", who, not_who)? {
@@ -187,7 +191,8 @@ impl StatementParser<'_> {
         if is_valid { Ok(pattern) } else { Err(node.error("Policy has invalid action")) }
     }
 
-    fn resource(&self, node: &JsonNode<'_>) -> Result<ArnPattern, PolicyError> {
+    /// `restricts` is set if a match counts against the caller.
+    fn resource(&self, node: &JsonNode<'_>, restricts: bool) -> Result<ArnPattern, PolicyError> {
         let text = node.text()?;
         let is_arn = |prefix: &str| {
             text.starts_with(prefix) && (text.matches(':').count() >= 5 || text.ends_with('*'))
@@ -201,7 +206,27 @@ impl StatementParser<'_> {
             PolicyKind::Identity | PolicyKind::Trust => text == "*" || is_arn("arn:"),
         };
         let syntax = PatternSyntax { has_wildcards: true, has_variables: self.has_variables };
-        let pattern = TextPattern::parse(text, syntax).filter(|_| is_valid);
+        let widened = in_every_region(text).filter(|_| restricts);
+        let pattern =
+            TextPattern::parse(widened.as_deref().unwrap_or(text), syntax).filter(|_| is_valid);
         pattern.map(ArnPattern::new).ok_or_else(|| node.error("Policy has invalid resource"))
     }
+}
+
+/// All regions and partitions reach the same resources here, so a restriction that names one must hold in all.
+fn in_every_region(arn: &str) -> Option<String> {
+    let mut fields: Vec<&str> = arn.splitn(5, ':').collect();
+    let [_, partition, service, region, ..] = fields.as_mut_slice() else { return None };
+    // The name of a variable has a colon, so the fields behind one are not those of the ARN.
+    if [*partition, *service, *region].iter().any(|field| field.contains('$')) {
+        return None;
+    }
+    if partition.starts_with("aws-") {
+        *partition = "aws";
+    }
+    if !region.is_empty() && TextPattern::glob(service).matches("dynamodb") && *region != "*" {
+        // Of the services here, only DynamoDB has a region in its ARNs.
+        (*service, *region) = ("dynamodb", "*");
+    }
+    Some(fields.join(":"))
 }

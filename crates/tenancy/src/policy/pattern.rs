@@ -1,8 +1,9 @@
-//! Text with wildcards and variables. A match takes at most the product of both lengths in steps.
+//! Text with wildcards and variables. Every match counts against the [`Effort`] of its decision.
 
 use std::borrow::Cow;
 
 use super::AccessRequest;
+use super::effort::Effort;
 use super::keys::PolicyKey;
 use super::variable::PolicyVariable;
 
@@ -91,12 +92,20 @@ impl TextPattern {
     }
 
     /// Replaces each variable by its value as literal text. `None` when one has no value: such a pattern matches nothing.
-    pub(super) fn resolve(&self, request: &AccessRequest<'_>) -> Option<Cow<'_, Self>> {
+    pub(super) fn resolve(
+        &self,
+        request: &AccessRequest<'_>,
+        effort: &Effort,
+    ) -> Option<Cow<'_, Self>> {
+        effort.spend(self.0.len())?;
         if self.keys().next().is_none() {
             return Some(Cow::Borrowed(self));
         }
         let parts = self.0.iter().map(|part| match part {
-            PatternPart::Variable(variable) => variable.value(request).map(PatternPart::Text),
+            PatternPart::Variable(variable) => {
+                variable.value(request, effort).map(PatternPart::Text)
+            }
+            PatternPart::Text(text) => effort.spend(text.len()).map(|()| part.clone()),
             other => Some(other.clone()),
         });
         Some(Cow::Owned(Self(parts.collect::<Option<_>>()?)))
@@ -112,28 +121,39 @@ impl TextPattern {
     }
 
     /// Matches the whole of `text`. A variable that was not resolved matches nothing.
-    pub(super) fn matches(&self, mut text: &str) -> bool {
+    pub(super) fn matches(&self, text: &str) -> bool {
+        self.matches_within(text, &Effort::default())
+    }
+
+    /// [`Self::matches`] as a part of a decision.
+    pub(super) fn matches_within(&self, mut text: &str, effort: &Effort) -> bool {
         let mut parts = self.0.as_slice();
         // Only the last `*` ever needs to take more.
         let mut retry: Option<(&[PatternPart], &str)> = None;
-        loop {
+        while effort.spend(0).is_some() {
             let step = match parts {
                 [] if text.is_empty() => return true,
                 [PatternPart::Many] => return true,
-                [PatternPart::Many, rest @ ..] => Some(*retry.insert((rest, text))),
+                [PatternPart::Many, rest @ ..] => {
+                    retry = seek(rest, text, effort).map(|text| (rest, text));
+                    retry
+                }
                 [PatternPart::One, rest @ ..] => skip_one(text).map(|text| (rest, text)),
                 [PatternPart::Text(start), rest @ ..] => {
+                    effort.spend(start.len().min(text.len()));
                     text.strip_prefix(start.as_str()).map(|text| (rest, text))
                 }
                 [] | [PatternPart::Variable(_), ..] => None,
             };
             let next = step.or_else(|| {
-                retry = retry.and_then(|(parts, text)| Some((parts, skip_one(text)?)));
+                retry = retry
+                    .and_then(|(parts, text)| Some((parts, seek(parts, skip_one(text)?, effort)?)));
                 retry
             });
             let Some(next) = next else { return false };
             (parts, text) = next;
         }
+        false
     }
 
     /// Whether a text that begins with `prefix` might match. Only `false` is certain.
@@ -145,6 +165,19 @@ impl TextPattern {
             }
             _ => true,
         }
+    }
+}
+
+/// Skips to the first place in `text` where `parts`, which follow a `*`, can begin.
+fn seek<'a>(parts: &[PatternPart], text: &'a str, effort: &Effort) -> Option<&'a str> {
+    match parts {
+        [PatternPart::Text(end)] => text.get(text.len().checked_sub(end.len())?..),
+        [PatternPart::Text(literal), ..] => {
+            let found = text.find(literal.as_str());
+            effort.spend(literal.len() + found.unwrap_or(text.len()))?;
+            text.get(found?..)
+        }
+        _ => Some(text),
     }
 }
 
@@ -191,7 +224,8 @@ impl ArnPattern {
         self.fields.is_empty() && self.rest.literal().is_some()
     }
 
-    pub(super) fn matches(&self, arn: &str, request: &AccessRequest<'_>) -> bool {
+    pub(super) fn matches(&self, arn: &str, request: &AccessRequest<'_>, effort: &Effort) -> bool {
+        effort.spend(0);
         // Most patterns are a name or a prefix, and every request tests them.
         match (self.fields.as_slice(), self.rest.0.as_slice()) {
             ([], [PatternPart::Text(name)]) => return arn == name,
@@ -201,7 +235,7 @@ impl ArnPattern {
             _ => {}
         }
         let matches = |pattern: &TextPattern, text: &str| {
-            pattern.resolve(request).is_some_and(|pattern| pattern.matches(text))
+            pattern.resolve(request, effort).is_some_and(|it| it.matches_within(text, effort))
         };
         let rest = self.fields.iter().try_fold(arn, |arn, field| {
             arn.split_once(':').filter(|(text, _)| matches(field, text)).map(|(_, rest)| rest)
@@ -215,8 +249,14 @@ impl ArnPattern {
     }
 
     /// Whether every ARN that begins with `prefix` matches. Only `true` is certain.
-    pub(super) fn covers(&self, prefix: &str, request: &AccessRequest<'_>) -> bool {
-        matches!(self.rest.0.last(), Some(PatternPart::Many)) && self.matches(prefix, request)
+    pub(super) fn covers(
+        &self,
+        prefix: &str,
+        request: &AccessRequest<'_>,
+        effort: &Effort,
+    ) -> bool {
+        matches!(self.rest.0.last(), Some(PatternPart::Many))
+            && self.matches(prefix, request, effort)
     }
 }
 

@@ -19,6 +19,8 @@ pub struct AccessRequest<'a> {
     pub resource: &'a str,
     /// The account that owns the resource, or would own it; for an object, the owner of its bucket.
     pub owner: AccountId,
+    /// The server's region (`aws:RequestedRegion`).
+    pub region: &'a str,
     /// The client, the transport and the time.
     pub context: &'a RequestContext,
     /// The condition keys that only the face knows.
@@ -86,6 +88,14 @@ pub struct Policies<'a> {
     pub acls: Option<AclRules<'a>>,
 }
 
+impl<'a> Policies<'a> {
+    /// The policies of all layers.
+    pub(crate) fn all(self) -> impl Iterator<Item = &'a NamedPolicy> {
+        let single = [self.caller_limit, self.owner_limit, self.boundary, self.resource];
+        single.into_iter().flatten().chain(self.identity).chain(self.session.unwrap_or_default())
+    }
+}
+
 /// The answer to an [`AccessRequest`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[must_use]
@@ -144,4 +154,6 @@ pub struct Verdict<'a> {
     pub decision: Decision,
     /// Its cause.
     pub reason: Reason<'a>,
+    /// The work that it took, in compared bytes.
+    pub steps: usize,
 }

@@ -3,6 +3,7 @@
 use std::cell::Cell;
 
 use super::condition::KeyCondition;
+use super::effort::Effort;
 use super::keys::{KnowledgeLevel, PolicyKey};
 use super::pattern::{ActionPattern, ArnPattern};
 use super::principal::{PolicyPrincipal, PrincipalMatch};
@@ -48,6 +49,7 @@ pub(super) struct EvaluationPass<'a> {
     pub(super) is_prefix: bool,
     pub(super) has_boundary: bool,
     pub(super) has_guessed: Cell<bool>,
+    pub(super) effort: &'a Effort,
 }
 
 impl PolicyStatement {
@@ -58,7 +60,9 @@ impl PolicyStatement {
 
     /// `None` when the statement does not apply.
     pub(super) fn applies(&self, pass: &EvaluationPass<'_>) -> Option<PrincipalMatch> {
-        if !self.actions.includes(|action| action.matches(pass.request.action)) {
+        if !self.actions.includes(|action| {
+            pass.effort.spend(0).is_some() && action.matches(pass.request.action)
+        }) {
             return None;
         }
         let mut is_certain = self.resources_need <= pass.knows;
@@ -69,7 +73,7 @@ impl PolicyStatement {
         for condition in &self.conditions {
             if condition.needs > pass.knows {
                 is_certain = false;
-            } else if !condition.holds(pass.request, self.is_allow) {
+            } else if !condition.holds(pass.request, self.is_allow, pass.effort) {
                 return None;
             }
         }
@@ -83,16 +87,20 @@ impl PolicyStatement {
         let (request, arn) = (pass.request, pass.request.resource);
         let match_benefits = self.is_allow != self.resources.is_negated;
         self.resources.includes(|pattern| match (pass.is_prefix, match_benefits) {
-            (false, _) => pattern.matches(arn, request),
+            (false, _) => pattern.matches(arn, request, pass.effort),
             (true, true) => pattern.may_match_under(arn),
-            (true, false) => pattern.covers(arn, request),
+            (true, false) => pattern.covers(arn, request, pass.effort),
         })
     }
 
     fn names_caller(&self, pass: &EvaluationPass<'_>) -> Option<PrincipalMatch> {
         let Some(principals) = &self.principals else { return Some(PrincipalMatch::Direct) };
         let (subject, benefits) = (pass.request.subject, self.is_allow != principals.is_negated);
-        let closest = principals.items.iter().filter_map(|it| it.names(subject, benefits)).max();
+        let closest = principals
+            .items
+            .iter()
+            .filter_map(|it| pass.effort.spend(0).and_then(|()| it.names(subject, benefits)))
+            .max();
         if !principals.is_negated {
             return closest;
         }

@@ -1,6 +1,7 @@
 //! Policy variables: `${aws:username}` and `${aws:PrincipalTag/team, 'none'}`.
 
 use super::AccessRequest;
+use super::effort::Effort;
 use super::keys::PolicyKey;
 
 #[derive(Clone, Debug)]
@@ -25,8 +26,8 @@ impl PolicyVariable {
     }
 
     /// `None` when the key has several values, or has none and there is no default.
-    pub(super) fn value(&self, request: &AccessRequest<'_>) -> Option<String> {
-        let mut values = self.key.values(request).into_iter();
+    pub(super) fn value(&self, request: &AccessRequest<'_>, effort: &Effort) -> Option<String> {
+        let mut values = self.key.values(request, effort).into_iter();
         match (values.next(), values.next()) {
             (None, _) => self.default.clone(),
             (Some(value), None) => Some(value.into_owned()),

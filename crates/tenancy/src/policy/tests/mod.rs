@@ -1,6 +1,7 @@
 //! Tests of the language and the decision, over requests that one struct describes.
 
 mod conditions;
+mod effort;
 mod order;
 mod parsing;
 mod properties;
@@ -120,6 +121,7 @@ impl TestCase {
             action,
             resource: arn,
             owner: account(OWNER),
+            region: "us-east-1",
             context,
             keys,
             object,
