@@ -134,6 +134,23 @@ class Commands(cases.Case):
         self.assertIn("inline policy typo of user dave", stored)
         self.assertEqual([ask(explain.replace("dave", caller))["decision"] for caller in ["root", "anonymous"]], ["allow", "deny"])
 
+    def test_a_policy_that_does_less_than_it_says_gets_a_warning(self) -> None:
+        keys = ["jwt:groups", "aws:RequestedRegion", "s3:prefix", "aws:RequestTag/team", "idp.example.com:sub", "localhost:8443:aud"]
+        condition = {"StringEquals": dict.fromkeys(keys, "x")}
+        (created,) = ask("policy create guard", policy("Deny", "s3:*", Condition=condition))["warnings"]
+        self.assertIn("never supplies the condition key jwt:groups", created)
+        self.assertIn('"eu-west-1" grants nothing', text("policy create abroad", policy("Allow", "*", "arn:aws:dynamodb:eu-west-1:*:table/t")))
+        bucket = common.unique()
+        self.s3.create_bucket(Bucket=bucket)
+        explain = f"policy explain --as root --action s3:DeleteObject --resource {bucket}/k"
+        for more, expected in [
+            ({"Condition": condition}, f"the bucket policy: {created}"),
+            ({}, "Statement[0] of the bucket policy denies it for an unversioned object"),
+        ]:
+            denial = policy("Deny", "s3:DeleteObjectVersion", f"arn:aws:s3:::{bucket}/*", Principal="*", **more)
+            self.s3.put_bucket_policy(Bucket=bucket, Policy=denial.decode())
+            self.assertEqual(ask(explain)["warnings"], [expected])
+
     def test_a_key_without_a_user_is_root_within_the_operators_limit(self) -> None:
         created = run("key create --tenant acme --json")
         self.assertIn(b"--user", created.stderr)

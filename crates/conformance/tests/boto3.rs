@@ -38,6 +38,21 @@ fn script_on(name: &str, at_least: u32, domain: Option<&str>, launch: fn(&Scratc
 }
 
 #[test]
+fn permissions_in_all_services() {
+    script("permissions.py", 11);
+}
+
+#[test]
+fn dialects_of_clients() {
+    script("dialects.py", 8);
+}
+
+#[test]
+fn no_tenant_stalls_another() {
+    script_on("neighbours.py", 3, None, |scratch| Launch::light(scratch).arg("--memory=512MiB"));
+}
+
+#[test]
 fn buckets() {
     script("s3_buckets.py", 15);
 }
