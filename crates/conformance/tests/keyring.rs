@@ -84,7 +84,11 @@ fn a_rotation_voids_the_saved_keyring_and_every_tool_says_so() {
     client.env("AWS_SECRET_ACCESS_KEY", field("secret_access_key")).arg("unverified").succeed();
     fs::write(path("own.json"), &text[..40]).expect("written");
     await_health(&server, |it| it["problems"].to_string().contains("its end is missing"));
+    let chmod = |mode| fs::set_permissions(path("own.json"), fs::Permissions::from_mode(mode));
+    chmod(0o644).expect("set");
     fs::write(path("own.json"), &pasted).expect("written");
+    await_health(&server, |it| it["problems"].to_string().contains("chmod"));
+    chmod(0o640).expect("set");
     await_status(&server, "healthy");
     outage(&server, &scratch, &["back"]);
     server.stop();

@@ -121,8 +121,8 @@ impl Banner<'_> {
         if self.is_keyring_missing {
             writeln!(
                 out,
-                "WARNING: {} is missing, the keys that objects and tables are sealed under: they cannot be read or written until it is here.\n\
-                 Bring it back, or a copy of it.",
+                "WARNING: the keyring {} is missing, stale or unreadable; `undercroft status` says which.\n\
+                 Objects and tables cannot be read or written until a current copy is there.",
                 self.keyring.display()
             )?;
         }

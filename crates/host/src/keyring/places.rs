@@ -2,13 +2,16 @@
 
 use std::path::{Path, PathBuf};
 
-use keys::{Keyring, Purpose};
+use keys::{Keyring, KeyringError, Purpose};
 use runtime::disk::Disk;
 
 use crate::secrets::PrivateFile;
 
 /// The name of a copy, in the metadata directory of a drive.
 pub const COPY: &str = "keyring.copy.json";
+
+const FIELDS: &str = "it must have `v`, a whole number, and `keys`, each with a `purpose`, a UUID as `id`, and 64 \
+    hexadecimal digits as `key`";
 
 /// The keyring in the file at `path`, if the file exists.
 ///
@@ -26,8 +29,11 @@ pub fn parse(text: &str) -> anyhow::Result<Keyring> {
     // The rules for pasted TOML fit: a keyring has only plain strings and numbers.
     let text = zeroize::Zeroizing::new(settings::toml_text(text.as_bytes())?);
     anyhow::ensure!(!text.trim().is_empty(), "it is empty");
-    match serde_json::from_str::<serde::de::IgnoredAny>(&text) {
-        Ok(_) => Ok(Keyring::parse(&text)?),
+    match serde_json::from_str::<serde::de::IgnoredAny>(text.trim_end()) {
+        Ok(_) => Keyring::parse(&text).map_err(|error| match error {
+            KeyringError::Malformed => anyhow::anyhow!(FIELDS),
+            error => error.into(),
+        }),
         Err(error) if error.is_eof() => anyhow::bail!("its end is missing"),
         Err(error) => {
             anyhow::bail!("it is not JSON at line {}, column {}", error.line(), error.column())
