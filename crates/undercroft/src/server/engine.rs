@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use anyhow::{Context, bail};
 use bucket_keys::KeySources;
-use host::cluster::Cluster;
 use host::node::ClusterSync;
 use host::places::Mode;
 use host::secrets::{self, KeyPlaces};

@@ -89,8 +89,7 @@ async fn run_machine(
     let home = NodeFiles(files.clone());
     let node = Node::open(home, config.reach.take(), config.named, runtime.clone()).await?;
     check_identity(&config, node.as_deref())?;
-    let is_gateway = node.as_ref().is_none_or(|node| node.roles().contains(&Role::Gateway));
-    early.check_ports(&config, is_gateway)?;
+    early.check_ports(&config, has_role(node.as_ref(), Role::Gateway))?;
     let opener = Opener {
         mode: &config.mode,
         meta: &config.meta,
@@ -203,6 +202,10 @@ struct Start<'a> {
 impl Start<'_> {
     /// Whether this machine is for that. One that is alone is for everything.
     fn has_role(&self, role: Role) -> bool {
-        self.node.is_none_or(|node| node.roles().contains(&role))
+        has_role(self.node, role)
     }
+}
+
+fn has_role(node: Option<&Arc<Node>>, role: Role) -> bool {
+    node.is_none_or(|node| node.roles().contains(&role))
 }

@@ -12,7 +12,6 @@ use control::health::{CensusWorker, readiness};
 use control::registry::RegistryEntry;
 use control::sockets::ControlSockets;
 use host::cluster::Cluster;
-use host::home::MachineFiles;
 use host::metadata::Whereabouts;
 use host::node::{ClusterSync, Sweeps};
 use host::places::Mode;
@@ -34,7 +33,7 @@ use super::shutdown::until_asked;
 use super::{NO_SIGNALS, Start, VERSION};
 use crate::config::{Purpose, ServerConfig};
 use crate::identities::Identities;
-use crate::listeners::EarlyListeners;
+use crate::listeners::{EarlyListeners, Listeners};
 use crate::signals::Signals;
 use crate::tables::{self, Faces};
 use crate::{process, running};
@@ -62,9 +61,8 @@ pub(super) async fn serve_engine(
     let sweeps = Sweeps::new(engine.clone());
     workers.start(metrics.upkeep());
     let watch = drive_watch(config, cluster, sweeps.clone());
-    let files = cluster.maker.files();
+    let (files, access_keys) = (cluster.maker.files(), secrets.access_keys.clone());
     let token = admin_token::find(config.admin_token.clone(), files, &*runtime.entropy)?;
-    let access_keys = secrets.access_keys.clone();
     let offers = Offers {
         source: source.clone(),
         orders: watch.orders(),
@@ -101,9 +99,8 @@ pub(super) async fn serve_engine(
         steers_without_token: steers_without_token(config, cluster).await,
         version: VERSION,
     };
-    let registered = running::register(files.paths(), &listeners);
+    let _registered = serve_commands(config, control, &listeners, stopped.clone()).await;
     let (clients, admin) = listeners.serve(s3_config, of_tables, face, &workers, &stopped);
-    ControlSockets::start(control, socket_dirs(config, files, registered.as_ref()), stopped).await;
     let signals = Signals::listen().context(NO_SIGNALS)?;
     start.guard.inspect(|guard| guard.abort());
     announce(config, start.service, &banner);
@@ -112,18 +109,25 @@ pub(super) async fn serve_engine(
     served
 }
 
-/// Lists the directories that get a control socket. The drives of `dev` share a disk, so they need none.
-fn socket_dirs(
+/// Registers the server and opens its control sockets. The drives of `dev` share a disk, so they need none.
+fn serve_commands(
     config: &ServerConfig,
-    files: &MachineFiles,
-    registered: Option<&RegistryEntry>,
-) -> impl Fn() -> Vec<PathBuf> + use<> {
-    let (files, in_registry) = (files.clone(), registered.map(RegistryEntry::socket_dir));
+    control: Arc<Control>,
+    listeners: &Listeners,
+    stopped: watch::Receiver<bool>,
+) -> impl Future<Output = Option<RegistryEntry>> + use<> {
+    let files = control.drives.files().clone();
+    let registered = running::register(files.paths(), listeners);
+    let in_registry = registered.as_ref().map(RegistryEntry::socket_dir);
     let is_dev = matches!(config.mode, Mode::Dev { .. });
-    move || {
+    let directories = move || -> Vec<PathBuf> {
         let own =
             files.directories().into_iter().filter(|dir| !is_dev || *dir == files.paths().home);
         own.chain(in_registry.clone()).collect()
+    };
+    async move {
+        ControlSockets::start(control, directories, stopped).await;
+        registered
     }
 }
 
