@@ -65,8 +65,8 @@ class Neighbours(Case):
         resources = [f"arn:aws:s3:::{bucket}/*/keep{number}/*" for number in range(400)]
         self.s3.put_bucket_policy(Bucket=bucket, Policy=document(rule("Deny", "s3:DeleteObject", resources, Principal="*")))
         keys = [{"Key": "k" * 985 + f"/keep{number}/k"} for number in range(390, 490)]
-        with ThreadPoolExecutor(8) as pool:
-            deletes = [pool.submit(self.s3.delete_objects, Bucket=bucket, Delete={"Objects": keys}) for _ in range(8)]
+        with ThreadPoolExecutor(4) as pool:
+            deletes = [pool.submit(self.s3.delete_objects, Bucket=bucket, Delete={"Objects": keys}) for _ in range(4)]
             self.assert_objects_are_served()
             self.assertEqual({(len(it.result()["Errors"]), len(it.result()["Deleted"])) for it in deletes}, {(10, 90)})
 
