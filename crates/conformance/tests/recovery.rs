@@ -65,6 +65,16 @@ fn assert_waits(machine: &Machine, text: &str) {
     assert!(marker.expect("a marker").contains("beginning-again"));
 }
 
+/// Waits until all use the restored metadata, with three replicas. A machine may start again meanwhile.
+fn await_restored(machines: &[&Machine]) {
+    for machine in machines {
+        until("it follows the restore", || {
+            machine.try_ask(&["status"]).stdout.contains("meta reconcile")
+        });
+        machine.await_settled(3, 3);
+    }
+}
+
 fn assert_one_store(servers: &[Server], bucket: &str) {
     objects(&servers[0], "put", bucket);
     for server in servers {
@@ -128,7 +138,7 @@ fn a_restore_fences_the_former_majority_that_started_first() {
     let restored = first.start();
     servers.iter_mut().for_each(|server| server.await_new_start("starts again to follow it"));
     servers.push(restored);
-    [&first, &second, &third].iter().for_each(|machine| machine.await_settled(3, 3));
+    await_restored(&[&first, &second, &third]);
     assert_one_store(&servers, "after");
     objects(&servers[1], "absent", "later");
     assert_eq!(second.ask(&["meta", "verify"])["status"], "clean");
@@ -156,7 +166,7 @@ fn a_restore_on_a_new_machine_keeps_the_present_members() {
 
     restore(&fourth, &[&file]).succeeded();
     let servers = start_all(&members);
-    members.iter().for_each(|machine| machine.await_settled(3, 3));
+    await_restored(&members);
     assert_eq!(first.ask(&["meta", "verify"])["status"], "clean");
     let nodes = first.ask(&["node", "list"]);
     let left = nodes.as_array().expect("a list").iter().find(|node| node["id"] == *gone);
@@ -180,7 +190,7 @@ fn two_restores_and_a_forced_replica_each_leave_one_store() {
     };
     until("health names the late machine", waits);
     servers.push(third.start());
-    [&first, &second, &third].iter().for_each(|machine| machine.await_settled(3, 3));
+    await_restored(&[&first, &second, &third]);
     assert_one_store(&servers[..2], "after");
     drop(servers);
 
@@ -189,7 +199,7 @@ fn two_restores_and_a_forced_replica_each_leave_one_store() {
     restore(&third, &["--lost", "77"]).refused("none of the other machines");
     restore(&third, &["--lost", &first.node(), "--lost", &second.node()]).succeeded();
     let servers = [third.start(), first.start(), second.start()];
-    third.await_settled(3, 3);
+    await_restored(&[&first, &second, &third]);
     objects(&servers[0], "get", "kept");
 }
 
@@ -205,7 +215,9 @@ fn machines_can_join_after_the_restore_of_a_backup_from_before_the_cluster() {
     restore(&first, &["backup"]).succeeded();
     let _restored = first.start();
     let second = first.invite(Place::Here);
-    objects(&second.start(), "get", "kept");
+    let joined = second.start();
+    second.await_settled(1, 2);
+    objects(&joined, "get", "kept");
 }
 
 #[test]

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
-use kv_raft::StoppedReplica;
+use kv_raft::{ReplicaId, StoppedReplica};
 use runtime::disk::Disk;
 use serde::{Deserialize, Serialize};
 use types::{NodeId, UnixMillis};
@@ -79,12 +79,12 @@ pub(crate) struct FormerMetadata {
 impl FormerMetadata {
     /// Adds a replica of `store`, whose record is `/authority`.
     pub(crate) fn add(&mut self, store: SharedStore, replica: StoppedReplica) {
-        let mut voters = Vec::new();
-        for (index, sets) in replica.memberships {
-            voters.extend(
-                sets.iter().map(|set| (index, set.iter().map(ToString::to_string).collect())),
-            );
-        }
+        // A joint membership needs a majority of its new set, and always ends in that set.
+        let names = |set: &BTreeSet<ReplicaId>| set.iter().map(ToString::to_string).collect();
+        let memberships = replica.memberships.iter();
+        let voters = memberships
+            .map(|(index, sets)| (*index, sets.last().map_or_else(BTreeSet::new, names)))
+            .collect();
         self.replicas.insert(FormerReplica { store, id: replica.identity.id.to_string(), voters });
         // A key in plain text must not get into another file.
         let record =
