@@ -18,9 +18,19 @@ def step(function: Step) -> Step:
     return function
 
 
+def _may_destroy(cluster: Cluster, what: str) -> int:
+    """The figures cover current objects. If those of the backup tolerate less, `status` must advise a new one."""
+    if cluster.backup:
+        cluster.settle()
+        if any("make a new backup" in note for note in eventually(cluster.any().status)["notes"]):
+            cluster.note("  a new backup, as advised")
+            backup(cluster)
+    return cluster.may_lose(what)
+
+
 @step
 def lose_drives(cluster: Cluster) -> bool:
-    allowed = cluster.may_lose("drives")
+    allowed = _may_destroy(cluster, "drives")
     if allowed:
         lost = cluster.chance.sample(cluster.drives(), cluster.chance.choice((1, allowed)))
         _lose(cluster, lost, restarts=cluster.chance.random() < 0.4, replaces=cluster.chance.random() < 0.6)
@@ -29,7 +39,7 @@ def lose_drives(cluster: Cluster) -> bool:
 
 @step
 def lose_first_drive(cluster: Cluster) -> bool:
-    allowed, machine = cluster.may_lose("drives"), cluster.any()
+    allowed, machine = _may_destroy(cluster, "drives"), cluster.any()
     if allowed:
         _lose(cluster, [(machine, machine.drives[0])], restarts=True, replaces=True)
     return allowed > 0
@@ -38,7 +48,7 @@ def lose_first_drive(cluster: Cluster) -> bool:
 @step
 def replace_drives_in_turn(cluster: Cluster) -> bool:
     machine = cluster.any()
-    if len(machine.drives) < 2 or not cluster.may_lose("drives"):
+    if len(machine.drives) < 2 or not _may_destroy(cluster, "drives"):
         return False
     for path in machine.drives[-2:]:
         _lose(cluster, [(machine, path)], restarts=False, replaces=True)
@@ -116,7 +126,7 @@ def cut_power_of_zone(cluster: Cluster) -> bool:
 
 @step
 def lose_machine(cluster: Cluster) -> bool:
-    allowed = cluster.may_lose("machines")
+    allowed = _may_destroy(cluster, "machines")
     if not allowed:
         return False
     lost = {machine: cluster.node_id(machine) for machine in cluster.shuffled()[:allowed]}
