@@ -28,7 +28,7 @@ fn random_clusters_survive_random_accidents() {
 
 #[test]
 fn a_lone_node_starts_without_its_first_drive() {
-    play_steps("5+url", "lose_first_drive");
+    play_steps("5+url", "lose_first_drive,cut_power");
 }
 
 #[test]

@@ -309,7 +309,12 @@ impl Operation for ReplaceDrive {
         if !control.drives.refill(id) {
             return Err(DrivesError::OnOtherNode(id, node));
         }
-        let note = "It is recreated within seconds if its directory is empty, and repair refills it: see status.";
+        let note = match control.drives.await_refill(id).await {
+            true => "It was recreated, and repair refills it: see status.",
+            false => {
+                "It is recreated once its directory is empty: see status. If the server restarts first, repeat this command."
+            }
+        };
         Ok(NewDrive { id, node, wanted: state, path: path_hint, note: note.to_owned() })
     }
 }

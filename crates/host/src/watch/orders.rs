@@ -10,7 +10,7 @@ use runtime::disk::Disk;
 use shards::{OpenError, Store};
 use types::{DriveId, ErrorKind, NodeId};
 
-use super::Watched;
+use super::{POLL, SLOW, Watched};
 use crate::cluster::{Cluster, Found, Maker, Place, Places, look_at, on_thread};
 use crate::home::MachineFiles;
 use crate::metadata::Keeper;
@@ -139,6 +139,21 @@ impl DriveOrders {
             keeper.replace(drive);
         }
         true
+    }
+
+    /// Waits until the drive is recreated, because a restart forgets the order. Returns `false` if its directory is not
+    /// empty, or if the disk is slow.
+    pub async fn await_refill(&self, drive: DriveId) -> bool {
+        let Some(path) = self.places.get(drive).path else { return false };
+        let (maker, clock) = (self.maker.clone(), &*self.maker.runtime().clock);
+        let recreated = async {
+            let found = on_thread("drive-look", move || look_at(maker.disk(), &path)).await;
+            while matches!(found, Ok(Found::Empty)) && self.may_refill(drive) {
+                clock.sleep(POLL).await;
+            }
+        };
+        runtime::timeout(clock, 2 * SLOW, recreated).await;
+        !self.may_refill(drive)
     }
 
     /// Moves the metadata replicas of a machine without peers off the drives that leave `layout`.
