@@ -145,16 +145,17 @@ mod tests {
     use super::*;
     use crate::FindingLevel as Level;
 
-    #[test]
-    fn a_listening_port_accepts_and_a_closed_one_refuses() {
+    #[tokio::test]
+    async fn a_listening_port_accepts_and_a_closed_one_refuses() {
         let listener = std::net::TcpListener::bind("127.0.0.1:0").expect("bound");
         let open = listener.local_addr().expect("an address");
         let socket = tokio::net::TcpSocket::new_v4().expect("a socket");
         socket.bind(([127, 0, 0, 1], 0).into()).expect("bound");
         let closed = socket.local_addr().expect("an address");
-        assert_eq!(contact(&format!("grpc://{open}")), Accepts);
-        assert_eq!(contact(&format!("quic://{open}")), Untested);
-        assert!(matches!(contact(&format!("grpc://{closed}")), Refused(_)));
+        let limit = TimeLimit(std::time::Duration::from_secs(60));
+        assert_eq!(contact(&format!("grpc://{open}"), limit).await, Accepts);
+        assert_eq!(contact(&format!("quic://{open}"), limit).await, Untested);
+        assert!(matches!(contact(&format!("grpc://{closed}"), limit).await, Refused(_)));
     }
 
     #[test]
