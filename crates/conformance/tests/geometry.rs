@@ -169,10 +169,6 @@ fn a_backup_outlasts_drains_and_leaves_the_store_healthy() {
     ask(&home, &["meta", "restore", "backup", "--yes", "--data", "a", "--data", "b"]).succeeded();
     let server = start(&launch(&["a", "b"]));
     objects(&server, &home, "check-many", "4");
-    // The backup still lists the drives that left.
-    for id in ["c", "d"].map(|name| field_of(&home, name, "id")) {
-        until(&server, |_| ask(&home, &["drive", "remove", &id, "--forced"]).status.success());
-    }
     await_tolerance(&server);
     pull(&server, &home, "b");
     objects(&server, &home, "check-many", "4");
