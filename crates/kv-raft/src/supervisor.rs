@@ -316,7 +316,11 @@ impl Supervisor {
             let member = self.members.iter().find(|(id, _)| id.drive == spot.drive);
             // An answer to what was asked before says nothing of one that has come since.
             let Some((id, _)) = member.filter(|(_, since)| **since <= asked) else { continue };
-            if let Some(why) = spot.misses(*id) {
+            let has_moved = self.shared.setup.options.peers.is_some()
+                && matches!(spot.holds, Holds::Nothing { .. })
+                && membership.nodes().any(|(it, at)| it == id && at.node != spot.node.node);
+            let moved = has_moved.then(|| "its drive has joined another machine".to_owned());
+            if let Some(why) = spot.misses(*id).or(moved) {
                 self.shared.setup.fence.report(*id, why);
             }
         }
