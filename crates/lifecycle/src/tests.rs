@@ -283,7 +283,7 @@ fn a_shortened_day_has_four_ticks() {
 
 #[test]
 fn golden_bytes() {
-    let all = rules([rule(|r| {
+    let all = rules([and(|r| {
         (r.filter.prefix, r.filter.tags) = (Some("p".to_owned()), vec![tag("k", "v")]);
         (r.filter.larger_than, r.filter.smaller_than) = (Some(0), Some(9));
         (r.transitions, r.abort_after_days) = (steps(&[(0, "A")]), Some(7));
