@@ -40,6 +40,7 @@ class Cluster:
         self.machines: list[Machine] = []
         self.backup: tuple[Path, Any] | None = None
         self.journal: list[str] = []
+        self._most_drives = sum(shape.drives)
         self._began = time.monotonic()
         self._machine_numbers, self._file_numbers = itertools.count(1), itertools.count(1)
 
@@ -59,6 +60,12 @@ class Cluster:
         machine = self._new_machine(drives)
         eventually(lambda: machine.attempt("join", "--token", host.ask("token", "create")["token"], *machine.reach()))
         machine.start()
+
+    def add_drive(self, machine: Machine) -> None:
+        path = machine.mount()
+        self.note(f"  adds {machine.name}/{path.name}")
+        machine.ask("drive", "add", path)
+        machine.drives.append(path)
 
     def _new_machine(self, drives: int) -> Machine:
         number = next(self._machine_numbers)
@@ -127,6 +134,7 @@ class Cluster:
 
     def use(self) -> None:
         """Writes through one machine, and reads everything through another."""
+        self._most_drives = max(self._most_drives, len(self.drives()))
         self.ledger.write(self.any())
         self.ledger.verify(self.any())
 
@@ -151,3 +159,5 @@ class Cluster:
         advice = " ".join(status["problems"] + status["notes"])
         if "key save" in advice:
             machine.attempt("key", "save", self.new_file("keyring"))
+        if "Add a drive to keep their parity" in advice and len(self.drives()) < self._most_drives:
+            self.add_drive(min(self.running(), key=lambda candidate: len(candidate.drives)))

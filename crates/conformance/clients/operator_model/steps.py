@@ -162,10 +162,7 @@ def add_drive(cluster: Cluster) -> bool:
     machine = cluster.any()
     if len(machine.drives) == DRIVES_MAX:
         return False
-    path = machine.mount()
-    cluster.note(f"  {_names([(machine, path)])}")
-    machine.ask("drive", "add", path)
-    machine.drives.append(path)
+    cluster.add_drive(machine)
     return True
 
 
@@ -262,25 +259,13 @@ def restore(cluster: Cluster) -> bool:
     cluster.ledger.roll_back(*snapshot)
     cluster.start_all()
     for machine in cluster.machines:
+        eventually(lambda: expect("meta reconcile" in str(status := machine.status()), status))
         cluster.ledger.verify(machine)
-    _remove_departed(cluster, restorer)
     cluster.settle()
     restorer.ask("meta", "verify")
     restorer.ask("meta", "reconcile", "--yes")
     cluster.backup = None
     return True
-
-
-def _remove_departed(cluster: Cluster, machine: Machine) -> None:
-    """The backup names drives and machines that have left since."""
-    nodes = {cluster.node_id(member) for member in cluster.machines}
-    paths = {str(path) for _, path in cluster.drives()}
-    rows = machine.ask("drive", "list")
-    for node in sorted({row["node"] for row in rows} - nodes):
-        machine.ask("node", "remove", node, "--forced")
-    for row in rows:
-        if row["node"] in nodes and row["path"] not in paths:
-            machine.ask("drive", "remove", row["id"], "--forced")
 
 
 @step
