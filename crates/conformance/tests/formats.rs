@@ -1,4 +1,4 @@
-//! Kept data directories of both formats open whole. That of format 1 is upgraded, versioned and sealed.
+//! Kept data directories of all formats open whole. That of format 1 is upgraded, versioned and sealed.
 #![allow(clippy::disallowed_methods)] // A test has a clock of its own.
 
 use std::time::{Duration, Instant};
@@ -93,6 +93,25 @@ fn a_store_of_format_2_opens_whole() {
     let server = started(&scratch);
     step(&server, &scratch, "check").succeed();
     stop_and_check(server, &scratch);
+}
+
+#[test]
+fn a_store_of_format_3_opens_with_its_sealed_secrets() {
+    let scratch = Scratch::new();
+    unpack_golden("format-3.tar.xz", &scratch);
+    let flags = ["--data=data/a", "--data=data/b", "--data=data/c", "--keyring=data/keyring.json"];
+    let run = |words: &[&str]| undercroft(&scratch, &[words, &flags].concat()).succeeded().stdout;
+    let token = run(&["secret", "admin-token"]);
+    assert_eq!(token.trim().len(), 64);
+    let launch = flags.into_iter().fold(Launch::subcommand(&scratch, "serve"), Launch::arg);
+    let server = launch.start().expect("a start");
+    step(&server, &scratch, "check").succeed();
+    crate::lifecycle::await_health(&server, |health| {
+        health["backups"]["last_file"] == "/srv/b.backup"
+    });
+    server.stop();
+    assert_eq!(run(&["secret", "admin-token"]), token);
+    run(&["check"]);
 }
 
 #[test]

@@ -52,6 +52,11 @@ fn health_admits_what_forced_removals_lose() {
 }
 
 #[test]
+fn shards_that_only_a_backup_lacks_do_not_block_repair() {
+    play_steps("2,2,2", "backup,drain_drive,lose_machine");
+}
+
+#[test]
 fn a_mixed_cluster_serves_rolls_back_and_is_finalized() {
     play_steps("2,2,2+keyring+former", "upgrade,lose_first_drive");
 }
