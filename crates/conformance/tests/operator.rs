@@ -53,7 +53,8 @@ fn health_admits_what_forced_removals_lose() {
 
 #[test]
 fn shards_that_only_a_backup_lacks_do_not_block_repair() {
-    play_steps("2,2,2", "backup,drain_drive,lose_machine");
+    // With this seed the lost machine has three of the six shards.
+    play(&["--seed=3", "--shape=2,2,2", "--steps=backup,drain_drive,lose_machine"]);
 }
 
 #[test]

@@ -157,13 +157,15 @@ impl Engine {
             *seen == Seen::Away && drives.layout.drive(place.drive).is_some()
         };
         let returning = seen.iter().filter(may_return).count().min(plan.away);
+        let has_enough = plan.readable + plan.away >= needed;
         Ok(match plan.readable >= needed {
             true if plan.make.is_empty() => self.without_free_drive(job, &seen, &drives).await?,
             true => Look::Mend(job),
             false if plan.readable + returning >= needed => Look::Wait,
             // Only an object waits for a removed drive to be added again.
-            false if self.is_referenced(*home, Target::Blob(*blob)).await? => {
-                if plan.readable + plan.away >= needed { Look::Wait } else { Look::Lost(job) }
+            false if has_enough && self.is_live(home.token(), *blob).await? => Look::Wait,
+            false if !has_enough && self.is_referenced(*home, Target::Blob(*blob)).await? => {
+                Look::Lost(job)
             }
             false => {
                 tracing::warn!(%blob, "a blob that no object uses is lost: an older backup may need it");
