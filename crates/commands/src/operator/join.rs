@@ -49,5 +49,8 @@ pub fn join(args: JoinArgs) -> anyhow::Result<()> {
         "This machine is node {node} of cluster {} now. Start it: undercroft serve{start}",
         token.cluster
     );
+    eprintln!(
+        "If the other machines have --keyring, add it: otherwise the drives get the keyring."
+    );
     Ok(())
 }

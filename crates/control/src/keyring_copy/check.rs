@@ -40,7 +40,9 @@ impl KeyringCheck {
         let (path, leftovers) = (self.files.path().display(), self.files.leftovers());
         if leftovers.is_empty() {
             let is_alone = !is_saved && self.files.holders().is_off_the_drives;
-            return is_alone.then(|| format!("the drives have no copy of the keyring {path}"));
+            return is_alone.then(|| {
+                format!("the drives have no copy of the keyring {path}, as --keyring intends")
+            });
         }
         let files: Vec<_> = leftovers.iter().map(|file| file.display().to_string()).collect();
         Some(format!(

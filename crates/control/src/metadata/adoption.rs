@@ -160,8 +160,8 @@ impl SearchState {
         match (self.present.len(), self.absent.join(", ")) {
             (0, absent) if absent.is_empty() => None,
             (0, absent) => Some(format!(
-                "the search for shards that moved after the backup waits for {absent}: bring them back, or replace or \
-                 remove what is lost"
+                "the search for shards that moved after the backup waits for {absent}: wait if they are starting, \
+                 bring them back, or replace or remove what is lost"
             )),
             (drives, _) => Some(format!(
                 "the metadata was restored, and {drives} drive(s) are still being searched for shards that moved after \
