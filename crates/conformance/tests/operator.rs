@@ -58,6 +58,11 @@ fn shards_that_only_a_backup_lacks_do_not_block_repair() {
 }
 
 #[test]
+fn status_says_how_a_shrunken_server_gets_its_replicas_back() {
+    play_steps("3", "drain_drive");
+}
+
+#[test]
 fn a_mixed_cluster_serves_rolls_back_and_is_finalized() {
     play_steps("2,2,2+keyring+former", "upgrade,lose_first_drive");
 }

@@ -159,5 +159,6 @@ class Cluster:
         advice = " ".join(status["problems"] + status["notes"])
         if "key save" in advice:
             machine.attempt("key", "save", self.new_file("keyring"))
-        if "Add a drive to keep their parity" in advice and len(self.drives()) < self._most_drives:
+        wants_drive = "Add a drive to keep their parity" in advice or "of its own: add a drive" in advice
+        if wants_drive and len(self.drives()) < self._most_drives:
             self.add_drive(min(self.running(), key=lambda candidate: len(candidate.drives)))

@@ -51,6 +51,11 @@ pub fn assess(report: &Report) -> Assessment {
     problems.extend(metadata_problems(&report.metadata));
     let (worker_problems, mut notes) = workers(&report.workers);
     notes.extend(report.notes.iter().cloned());
+    if !report.metadata.members.is_empty()
+        && report.drives().count() < report.metadata.wanted as usize
+    {
+        notes.push("each metadata replica needs a drive of its own: add a drive".to_owned());
+    }
     problems.extend(worker_problems);
     problems.extend(report.problems.iter().cloned());
     let of_records = report.records_tolerance().drives;
