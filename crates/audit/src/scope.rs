@@ -75,7 +75,7 @@ mod tests {
         let all =
             tenancy::action::all().filter_map(|it| Some((it.name, it.name.strip_prefix("iam:")?)));
         for (action, name) in all {
-            let reads = name.starts_with("Get") || name.starts_with("List");
+            let reads = ["Get", "List", "Simulate"].iter().any(|verb| name.starts_with(verb));
             assert_ne!(is_change(action), reads, "{action}");
         }
     }
