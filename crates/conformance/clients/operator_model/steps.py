@@ -261,11 +261,20 @@ def restore(cluster: Cluster) -> bool:
     for machine in cluster.machines:
         eventually(lambda: expect("meta reconcile" in str(status := machine.status()), status))
         cluster.ledger.verify(machine)
+    _remove_departed(cluster, restorer)
     cluster.settle()
     restorer.ask("meta", "verify")
     restorer.ask("meta", "reconcile", "--yes")
     cluster.backup = None
     return True
+
+
+def _remove_departed(cluster: Cluster, machine: Machine) -> None:
+    """The backup may name machines that have left since."""
+    members = {cluster.node_id(member) for member in cluster.machines}
+    for node in sorted({row["node"] for row in machine.ask("drive", "list")} - members):
+        cluster.note(f"  removes {node} again")
+        machine.ask("node", "remove", node, "--forced")
 
 
 @step
