@@ -165,6 +165,13 @@ fn a_lost_metadata_directory_returns_whole_and_a_lone_node_outlives_its_identity
     host.start(flags).stop();
     assert_eq!(files(), before);
 
+    // Only the copy is left, as after a loss during its update.
+    for name in names {
+        fs::remove_file(host.path("meta").join(name)).expect(name);
+    }
+    host.start(flags).stop();
+    assert_eq!(files(), before);
+
     fs::remove_dir_all(host.path("meta")).expect("removed");
     fs::remove_file(host.path("a/meta/machine.copy.json")).expect("removed");
     let refused = host.launch(flags).start().expect_err("no address").said;

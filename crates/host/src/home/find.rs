@@ -85,6 +85,8 @@ pub(super) fn content(disk: &dyn Disk, paths: &HomePaths) -> anyhow::Result<Cont
     let copies = FoundCopies::read(disk, &paths.home, &paths.drives);
     let (copied, key) = copies.open(disk, paths)?;
     let mut files = FileSet::default();
+    // A disk that vanishes during an update may leave only the copy behind. Its files are lost, not deleted.
+    let is_whole = disk.exists(&paths.home.join(MARKER)).unwrap_or(false);
     for name in names::possible_in(disk, &paths.home).iter().chain(copied.0.keys()) {
         let path = paths.file(name);
         if paths.is_operators(&path) {
@@ -99,8 +101,9 @@ pub(super) fn content(disk: &dyn Disk, paths: &HomePaths) -> anyhow::Result<Cont
         };
         let may_delete = match name.as_str() {
             FACTS | CERTIFICATE => false,
-            KEYS => paths.has_key_pair,
-            _ => true,
+            MARKER => true,
+            KEYS => is_whole && paths.has_key_pair,
+            _ => is_whole,
         };
         let current = copies.current(name, in_home.as_deref(), copied.0.get(name), may_delete);
         files.0.extend(current.map(|text| (name.clone(), text.clone())));
