@@ -86,7 +86,8 @@ pub(super) fn content(disk: &dyn Disk, paths: &HomePaths) -> anyhow::Result<Cont
     let (copied, key) = copies.open(disk, paths)?;
     let mut files = FileSet::default();
     // A disk that vanishes during an update may leave only the copy behind. Its files are lost, not deleted.
-    let is_whole = disk.exists(&paths.home.join(MARKER)).unwrap_or(false);
+    let is_whole =
+        !copied.0.contains_key(MARKER) || disk.exists(&paths.home.join(MARKER)).unwrap_or(false);
     for name in names::possible_in(disk, &paths.home).iter().chain(copied.0.keys()) {
         let path = paths.file(name);
         if paths.is_operators(&path) {
