@@ -89,7 +89,7 @@ fn a_restore_adopts_the_shards_of_replaced_and_drained_drives() {
     let start = |launch: Launch| launch.start().expect("it starts");
     let mut server = start(Launch::serve(&scratch, &["a", "b", "c"]));
     objects(&server, "put", "kept");
-    run(&["meta", "backup", "backup"]).succeeded();
+    let backup = run(&["meta", "backup", "backup"]).json();
     objects(&server, "put", "later");
     run(&["key", "rotate", "--keyring"]).succeeded();
     for name in ["b", "c"] {
@@ -119,6 +119,8 @@ fn a_restore_adopts_the_shards_of_replaced_and_drained_drives() {
     let found = run(&["meta", "reconcile", "--yes"]).json();
     assert!(found["unknown"]["shards"].as_u64() >= Some(5 * 3), "five later objects: {found:#}");
     until("health stops asking", || !asks_to_reconcile());
+    // The hold keeps the former copies of moved shards, and every scrub would find them again.
+    run(&["meta", "holds", "--remove", backup["hold"].as_str().expect("an id")]).succeeded();
     server.quiesce(LIMIT);
     objects(&server, "get", "kept");
     assert_eq!(run(&["meta", "verify"]).json()["status"], "clean");
