@@ -1,4 +1,4 @@
-# Alerts for Undercroft; docs/monitoring.md explains each one.
+# Alerts for Undercroft; docs/operate/monitoring.md explains each one.
 #
 # Every node reports the whole cluster, so the rules aggregate over the instances of a job. Give each cluster a job of its own, with
 # "undercroft" in its name.

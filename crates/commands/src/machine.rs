@@ -33,7 +33,7 @@ pub struct MachineArgs {
     /// How other machines reach this one.
     #[command(flatten)]
     reach: ReachArgs,
-    /// A file that says which machines the cluster has, with their drives and addresses (see docs/operations.md), in place of
+    /// A file that says which machines the cluster has, with their drives and addresses (see docs/operate/operations.md), in place of
     /// --data and --node-url.
     #[arg(long, value_name = "FILE", env = "UNDERCROFT_CONFIG", conflicts_with_all = ["data", "node_url"])]
     config: Option<PathBuf>,

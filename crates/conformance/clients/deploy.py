@@ -198,7 +198,7 @@ class Monitoring(unittest.TestCase):
         cases = RULES.with_name("alerts-test.yaml")
         output(tool("promtool"), "check", "rules", RULES)
         output(tool("promtool"), "test", "rules", cases)
-        page = (ROOT / "docs/monitoring.md").read_text()
+        page = (ROOT / "docs/operate/monitoring.md").read_text()
         for alert in re.findall(r"alert: (\w+)", RULES.read_text()):
             self.assertIn(f'alertname="{alert}"', cases.read_text())
             self.assertIn(f"`{alert}`", page)

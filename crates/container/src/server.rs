@@ -152,7 +152,7 @@ fn drives(dir: &str) -> Result<Vec<String>, clap::Error> {
         return Err(refusal(
             "a URL names a drive of a distributed MinIO, and `server` takes only directories of this machine. \
              For tests, run one server on local directories, as in `server /data`. For a cluster, start the first \
-             machine with --node-url and let the others join (docs/cluster.md)",
+             machine with --node-url and let the others join (docs/operate/cluster.md)",
         ));
     }
     expand(dir).map_err(|why| refusal(format!("invalid directory {dir:?}: {why}")))

@@ -17,7 +17,7 @@
 //! defaults every batch within `types::limits` fits. An open probes that the servers take what the options say.
 //!
 //! **Not here**: TLS, and tables, whose items would exceed what etcd is made for. Etcd is for the records of objects in
-//! clusters of modest size: its database ends at 8 GiB. `docs/metadata-etcd.md` says what that means.
+//! clusters of modest size: its database ends at 8 GiB. `docs/operate/etcd.md` says what that means.
 
 mod client;
 mod compaction;

@@ -1,6 +1,6 @@
 //! Every byte that this crate writes, except `drive.json`: encoders, and decoders that never panic.
 //!
-//! The drawings are in `docs/formats.md`. Integers are little-endian, ids big-endian (their own binary form, so
+//! The drawings are in `docs/internals/formats/README.md`. Integers are little-endian, ids big-endian (their own binary form, so
 //! that byte order is their order). Decoders check before they trust: a structure that does not verify is an
 //! [`Undecodable`], whatever the bytes are. What stands in a segment is sealed under the segment's random salt: the
 //! bytes of users stand there too, and none of them may pass for ours. Not here: frames (see [`crate::frame`]) and any file access.

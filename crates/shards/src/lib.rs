@@ -2,7 +2,7 @@
 //!
 //! A shard is one of the `k + m` pieces of a blob: a header and a run of checksummed frames, written once
 //! and never changed. Small shards share append-only segment files; large ones (from
-//! `types::limits::SHARD_FILE_MIN_BYTES` of payload) have a file of their own. See `docs/formats.md` for every byte.
+//! `types::limits::SHARD_FILE_MIN_BYTES` of payload) have a file of their own. See `docs/internals/formats/README.md` for every byte.
 
 mod cache;
 pub mod check;

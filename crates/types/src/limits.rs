@@ -33,7 +33,7 @@ pub const FRAME_BYTES: usize = 64 * 1024;
 /// Shards of one blob, data and parity together.
 pub const SHARDS_MAX: usize = 32;
 /// Objects up to this size are stored inside the key-value store, beside their record.
-/// Measured: see `docs/performance.md`.
+/// Measured: see `docs/reference/performance.md`.
 pub const INLINE_MAX_BYTES: usize = 8 * 1024;
 /// Shards of at least this payload length get a file of their own; smaller ones share segments.
 pub const SHARD_FILE_MIN_BYTES: u64 = 1 << 20;

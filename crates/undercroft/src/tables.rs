@@ -25,7 +25,7 @@ const TOO_MANY: &[u8] = b"HTTP/1.1 503 Slow Down\r\nContent-Type: application/js
 Retry-After: 1\r\nContent-Length: 80\r\n\r\n{\"__type\":\"ServiceUnavailable\",\"message\":\"Too many connections: try again soon\"}";
 
 const TOO_SMALL: &str =
-    "the transactions of etcd are too small for them (see docs/metadata-etcd.md)";
+    "the transactions of etcd are too small for them (see docs/operate/etcd.md)";
 
 /// The engine of tables over the cluster's records, and its workers. `None` where these take no transactions that are large enough: there only
 /// keys are looked after, which tenants may have from before.

@@ -61,9 +61,9 @@ fn the_page_of_settings_has_the_table_of_the_code() {
     let table = text(&undercroft(&["config", "table"], &[]).stdout);
     assert!(
         table.contains("| `s3-listen` |")
-            && include_str!("../../../docs/settings.md").ends_with(&table),
-        "regenerate the table:\n  sed -i '/^| setting | value |/,$d' docs/settings.md && \
-         undercroft config table >> docs/settings.md"
+            && include_str!("../../../docs/reference/settings.md").ends_with(&table),
+        "regenerate the table:\n  sed -i '/^| setting | value |/,$d' docs/reference/settings.md && \
+         undercroft config table >> docs/reference/settings.md"
     );
 }
 

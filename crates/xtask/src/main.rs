@@ -36,7 +36,7 @@ enum Task {
     Setup,
     /// Runs `setup`, builds every test program and runs some of them side by side.
     Test(test::TestArgs),
-    /// Measures the release binary, alone or against peers, and prints the table of docs/performance.md.
+    /// Measures the release binary, alone or against peers, and prints the table of docs/reference/performance.md.
     Measure(measure::MeasureArgs),
     /// Builds the tarball, the .deb, the .rpm, the image and the chart into target/package.
     Package(package::PackageArgs),

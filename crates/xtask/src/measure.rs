@@ -1,4 +1,4 @@
-//! `cargo xtask measure`: the table of `docs/performance.md`, measured on this machine.
+//! `cargo xtask measure`: the table of `docs/reference/performance.md`, measured on this machine.
 //!
 //! Starts Undercroft and its peers on directories of their own, and loads them in turns with
 //! `undercroft bench`. It is not a test: a figure proves nothing about correctness.
@@ -39,7 +39,7 @@ pub(crate) struct MeasureArgs {
     /// The directory of the peers; micromamba installs a missing one there from conda-forge.
     #[arg(long, value_name = "DIR", default_value = ".servers")]
     peers_dir: PathBuf,
-    /// The rows to measure. [default: those of docs/performance.md]
+    /// The rows to measure. [default: those of docs/reference/performance.md]
     #[arg(long, value_name = "ROW", value_delimiter = ',', num_args = 1.., ignore_case = true, value_parser = rows::names())]
     rows: Vec<String>,
     /// Measures only the rows of these setups. [default: all]

@@ -15,7 +15,7 @@ drainedTo: 0
 # An update replaces only the pods from this number on. Lower it step by step to wait for repair after each pod.
 updatePartition: 0
 
-# Kubernetes forbids changes of a StatefulSet's claims: docs/containers.md has the steps for adding drives.
+# Kubernetes forbids changes of a StatefulSet's claims: docs/start/containers.md has the steps for adding drives.
 drives:
   # Volumes for each pod.
   count: 1
@@ -25,7 +25,7 @@ drives:
   # Has no effect: the default geometry tolerates the loss of a pod. Accepted so that existing values stay valid.
   customGeometry: false
 
-# Settings by their names in docs/settings.md, such as {region: eu-central-1, domain: [s3.example.com]}.
+# Settings by their names in docs/reference/settings.md, such as {region: eu-central-1, domain: [s3.example.com]}.
 settings: {}
 # Further variables, such as UNDERCROFT_METADATA from a Secret.
 extraEnv: []

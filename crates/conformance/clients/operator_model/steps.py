@@ -247,7 +247,7 @@ def backup(cluster: Cluster) -> bool:
 
 @step
 def restore(cluster: Cluster) -> bool:
-    """The procedure of docs/recovery.md."""
+    """The procedure of docs/operate/backup-restore.md."""
     cluster.settle()
     if not cluster.backup:
         return False

@@ -55,7 +55,7 @@ pub enum MetadataError {
     SeveralMachines,
     /// The target's transactions are too small for tables.
     #[error(
-        "there are tables, and the transactions of etcd are too small for them (see docs/metadata-etcd.md). Nothing was \
+        "there are tables, and the transactions of etcd are too small for them (see docs/operate/etcd.md). Nothing was \
          changed: delete them first, or choose PostgreSQL"
     )]
     TablesInEtcd,

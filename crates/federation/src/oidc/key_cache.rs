@@ -138,7 +138,7 @@ impl ProviderKeys {
             Err(error) => error.to_string(),
             Ok(reply) if matches!(reply.status.as_u16(), 401 | 403) => {
                 format!(
-                    "status {}; it must be public (for Kubernetes, see docs/sts.md)",
+                    "status {}; it must be public (for Kubernetes, see docs/access/sts.md)",
                     reply.status
                 )
             }

@@ -1,6 +1,6 @@
 //! The bytes of a raft log's segment files: headers and records, without files and without meaning.
 //!
-//! The drawing is in `docs/formats-raft-log.md`. What a sequence of records means is in `state.rs`.
+//! The drawing is in `docs/internals/formats/raft-log.md`. What a sequence of records means is in `state.rs`.
 
 use twox_hash::XxHash3_64;
 

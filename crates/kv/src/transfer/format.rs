@@ -1,4 +1,4 @@
-//! The bytes of a backup file, as drawn in `docs/formats-backup.md`: writing and reading them. Pure: no files, no
+//! The bytes of a backup file, as drawn in `docs/internals/formats/backup.md`: writing and reading them. Pure: no files, no
 //! stores. Nothing is taken on trust: every frame has a checksum that depends on its place, lengths are bounded
 //! before they are believed, and records must come in the order of their keys.
 

@@ -18,7 +18,7 @@ pub(crate) enum ConfigCommand {
     Show(Box<ShowArgs>),
     /// Prints a settings file in which every setting is commented out.
     Template,
-    /// Prints the table of docs/settings.md.
+    /// Prints the table of docs/reference/settings.md.
     #[command(hide = true)]
     Table,
 }

@@ -1,4 +1,4 @@
-//! One outside library, one crate: the table of `docs/dependencies.md` says who may use what, and this rule
+//! One outside library, one crate: the table of `docs/internals/dependencies.md` says who may use what, and this rule
 //! reads the fence from there, so that the page and the check cannot drift apart.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::Violation;
 use super::workspace::Workspace;
 
-const PAGE: &str = "docs/dependencies.md";
+const PAGE: &str = "docs/internals/dependencies.md";
 /// Crates that are nothing but tests, or there for tests alone.
 const TEST_CRATES: [&str; 4] = ["conformance", "kv-testing", "servers", "soak"];
 

@@ -70,7 +70,7 @@ fn an_old_log_opens() {
     assert_eq!(log.state().committed, Some(id(1, 3)));
 }
 
-/// The drawing in `docs/formats-raft-log.md`.
+/// The drawing in `docs/internals/formats/raft-log.md`.
 #[test]
 fn the_drawing_is_right() {
     let u64_at = |bytes: &[u8], at: usize| {
