@@ -102,7 +102,7 @@ spec:
               topologyKey: kubernetes.io/hostname
       containers:
         - name: undercroft
-          image: "undercroft:0.1.0"
+          image: "undercroft:0.3.0"
           imagePullPolicy: IfNotPresent
           args: [serve]
           env:
