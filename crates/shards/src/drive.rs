@@ -32,6 +32,9 @@ const READ_SPOT_BYTES: u64 = 16 << 20;
 /// See [`REFRESH_AFTER`].
 const REFRESH_BYTES: u64 = 32 << 20;
 
+/// Most room that a shard reserves ahead of its bytes, so that uploads which announce much and send little fill no drive.
+const RESERVED_MAX_BYTES: u64 = 4 << 20;
+
 pub(crate) struct Drive {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) runtime: Runtime,
@@ -279,14 +282,21 @@ impl Drive {
         if self.is_suspect() {
             return Err(self.suspected());
         }
+        self.check_room(bytes)?;
+        let reserved = bytes.min(RESERVED_MAX_BYTES);
+        self.reserved.fetch_add(reserved, Ordering::Relaxed);
+        let unreserved = AtomicU64::new(bytes - reserved);
+        Ok(Reservation { drive: self.clone(), bytes: AtomicU64::new(reserved), unreserved })
+    }
+
+    fn check_room(&self, bytes: u64) -> Result<(), ShardError> {
         let space = self.space();
         if self.room_in(space) < bytes {
             *self.refused_at.lock() = self.runtime.clock.monotonic();
             self.refused.fetch_min(bytes, Ordering::Relaxed);
             return Err(ShardError::Full { drive: self.id, available: space.available });
         }
-        self.reserved.fetch_add(bytes, Ordering::Relaxed);
-        Ok(Reservation { drive: self.clone(), bytes: AtomicU64::new(bytes) })
+        Ok(())
     }
 
     /// Bytes that may be written before the reserve is touched, which is never given to shards.
@@ -374,10 +384,26 @@ fn is_full(error: &io::Error) -> bool {
 /// Room promised to a shard that is being written; given back when dropped.
 pub(crate) struct Reservation {
     drive: Arc<Drive>,
+    /// The room for the shard's end.
     bytes: AtomicU64,
+    /// The bytes before that end which are not written yet.
+    unreserved: AtomicU64,
 }
 
 impl Reservation {
+    /// Takes room for the next write of `bytes`. Fails when the rest of the shard no longer fits. May wait.
+    pub(crate) fn advance(&self, bytes: u64) -> Result<(), ShardError> {
+        let (drive, rest) = (&self.drive, self.unreserved.load(Ordering::Relaxed));
+        if drive.room_in(drive.space()) < rest {
+            // The estimate knows no deletes and no abandoned shards.
+            drive.look();
+            drive.check_room(rest)?;
+        }
+        self.unreserved.fetch_sub(bytes.min(rest), Ordering::Relaxed);
+        drive.written.fetch_add(bytes.min(rest), Ordering::Relaxed);
+        Ok(())
+    }
+
     /// The bytes are on the disk now: they are promised no more.
     pub(crate) fn spent(&self) {
         let bytes = self.bytes.swap(0, Ordering::Relaxed);

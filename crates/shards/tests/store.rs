@@ -279,6 +279,24 @@ async fn a_full_drive_refuses_new_shards_and_takes_deletes() {
 }
 
 #[tokio::test]
+async fn a_stalled_shard_leaves_its_room_to_others_and_then_spares_the_reserve() {
+    let disk = sim_drive(40 << 20, 1);
+    let options = StoreOptions { high_watermark: 0.5, ..options() };
+    let store = open_with(&disk, 1, options).expect("opened");
+    let (slow, quick) = (shard(1, 1, 16 << 20), shard(1, 2, 10 << 20));
+    let mut stalled = store.create(slow).expect("it fits");
+    put(&store, &quick).await.expect("the stalled shard holds little");
+    let resumed = async {
+        for chunk in frames(&slow).chunks(5) {
+            stalled.write(chunk.to_vec()).await?;
+        }
+        stalled.commit().await
+    };
+    assert!(matches!(resumed.await, Err(ShardError::Full { .. })));
+    assert_whole(&store, &quick).await;
+}
+
+#[tokio::test]
 async fn the_refusal_of_an_oversized_shard_expires() {
     let (disk, clock) = (Arc::new(sim_drive(8 << 20, 1)), Arc::new(runtime::SimClock::default()));
     let runtime = runtime::Runtime { clock: clock.clone(), ..runtime::Runtime::simulated(1) };

@@ -184,9 +184,10 @@ impl LargeFile {
             gather.copy(&frame.checksum.to_le_bytes());
         }
         let (blocks, rest) = gather.blocks_and_rest();
+        let bytes = blocks.iter().map(|slice| slice.len() as u64).sum();
+        self.reservation.advance(bytes)?;
         write_direct(output.file.as_ref(), &blocks, output.written)
             .map_err(|error| self.files.drive.write_failed("write", &output.path, &error))?;
-        let bytes = blocks.iter().map(|slice| slice.len() as u64).sum();
         output.written += bytes;
         self.files.early_sync.wrote(bytes);
         rest.clone_into(&mut output.rest);
