@@ -90,6 +90,7 @@ impl Shared {
     ) -> Result<(Caller, (Bytes, Share)), Problem> {
         let now = self.config.runtime.clock.now();
         let body = |tenant| async move {
+            body.claim_connection(tenant).map_err(front::BodyError::Busy)?;
             receive(body, BODY_MAX_BYTES, BODY_WAIT, &self.memory.of(tenant))
                 .await
                 .map_err(Problem::from)

@@ -139,6 +139,7 @@ impl Service {
     ) -> ApiResult<(Principal, (Bytes, Share))> {
         let limits = &self.config.limits;
         let body = |tenant| async move {
+            body.claim_connection(tenant).map_err(|busy| no_body(busy.into()))?;
             let budget = self.arriving.of(tenant);
             receive(body, limits.body_max_bytes, limits.body_wait, &budget).await.map_err(no_body)
         };

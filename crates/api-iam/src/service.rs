@@ -97,6 +97,7 @@ impl IamFace {
             Some(api) => {
                 let pacer = exchange.pacer();
                 let body = |tenant| async move {
+                    body.claim_connection(tenant).map_err(front::BodyError::Busy)?;
                     let budget = &self.signed_bodies.of(tenant);
                     ApiResult::Ok(receive(body, SIGNED_BODY_MAX_BYTES, BODY_WAIT, budget).await?)
                 };

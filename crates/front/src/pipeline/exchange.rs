@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use http::request::Parts;
 use http::{HeaderValue, StatusCode};
-use runtime::{Claimant, Clock, SPANS};
+use runtime::{Claimant, Clock, FairSemaphore, SPANS};
 use tenancy::audit::AuditSink;
 use tenancy::{Principal, RequestContext};
 use tracing::Span;
@@ -195,6 +195,7 @@ impl Exchange {
     async fn take_place(&mut self, claimant: Claimant) -> Result<(), Busy> {
         self.client_wait_in_auth = Some(self.meter.waited());
         self.marks.authenticated = Some(self.elapsed());
+        self.meter.claim_connection(claimant)?;
         self.ticket = Some(self.instruments.admission.admit(claimant).await?);
         self.marks.admitted = Some(self.elapsed());
         Ok(())
@@ -205,6 +206,7 @@ impl Exchange {
         info: RequestInfo,
         head: &Parts,
         is_probe: bool,
+        connections: Option<FairSemaphore>,
     ) -> Self {
         instruments.metrics.begin();
         let watch = |sink| Box::new(AuditWatch::new(sink, info.context(instruments.clock.now())));
@@ -212,7 +214,7 @@ impl Exchange {
             info,
             summary: Summary::new(instruments.api, head, is_probe),
             span: if is_probe { Span::none() } else { root_span(head, info.id) },
-            meter: Arc::new(Meter::new(instruments.api, instruments.clock.clone())),
+            meter: Arc::new(Meter::new(instruments.api, instruments.clock.clone(), connections)),
             started: instruments.clock.monotonic(),
             marks: Marks::default(),
             phases: None,

@@ -2,18 +2,20 @@
 //! discards the rest for a bounded time, so that the client sees the refusal and not a reset connection.
 
 use std::pin::Pin;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt as _;
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::BodyExt as _;
 use http_body_util::combinators::UnsyncBoxBody;
-use runtime::Clock;
+use runtime::{Claimant, Clock, FairPermit, FairSemaphore};
 
 use super::face::Api;
+use crate::bodies::Busy;
 
 /// Most bytes that the server discards of an authenticated request. Many clients send the whole body before they read the answer.
 const LINGER_MAX_BYTES: u64 = types::limits::PUT_MAX_BYTES;
@@ -35,10 +37,13 @@ pub(super) struct Meter {
     waited_us: AtomicU64,
     was_polled: AtomicBool,
     is_authenticated: AtomicBool,
+    connections: Option<FairSemaphore>,
+    /// Held until the reply has left and the body is read or discarded.
+    connection: OnceLock<Result<FairPermit, Busy>>,
 }
 
 impl Meter {
-    pub(super) fn new(api: Api, clock: Arc<dyn Clock>) -> Self {
+    pub(super) fn new(api: Api, clock: Arc<dyn Clock>, connections: Option<FairSemaphore>) -> Self {
         Self {
             api,
             clock,
@@ -46,7 +51,23 @@ impl Meter {
             waited_us: AtomicU64::new(0),
             was_polled: AtomicBool::new(false),
             is_authenticated: AtomicBool::new(false),
+            connections,
+            connection: OnceLock::new(),
         }
+    }
+
+    /// Counts the request's connection or HTTP/2 stream against `claimant`. Only the first call counts.
+    pub(super) fn claim_connection(&self, claimant: Claimant) -> Result<(), Busy> {
+        let Some(all) = self.connections.as_ref().filter(|_| claimant != Claimant::Server) else {
+            return Ok(());
+        };
+        let claim = || all.acquire(claimant, 1).now_or_never().ok_or(Busy);
+        self.connection.get_or_init(claim).as_ref().map(|_| ()).map_err(|busy| *busy)
+    }
+
+    /// Whether the tenant has more connections than its share, so that this one must close at once.
+    pub(super) fn is_surplus(&self) -> bool {
+        matches!(self.connection.get(), Some(Err(Busy)))
     }
 
     pub(super) fn bytes(&self) -> u64 {
@@ -85,6 +106,14 @@ impl IncomingBody {
     {
         let inner = (!body.is_end_stream()).then(|| body.map_err(|_| BrokenBody).boxed_unsync());
         Self { inner, expects_continue, is_http2, meter, waiting_since: None }
+    }
+
+    /// Counts the connection against `tenant`. For faces that wait for the body before admission.
+    ///
+    /// # Errors
+    /// [`Busy`] when the tenant's requests hold its whole share of the listener's connections.
+    pub fn claim_connection(&self, tenant: Claimant) -> Result<(), Busy> {
+        self.meter.claim_connection(tenant)
     }
 
     fn stop_waiting(&mut self) {
@@ -138,7 +167,7 @@ impl Drop for IncomingBody {
         self.stop_waiting();
         let Some(inner) = self.inner.take() else { return };
         let is_withheld = self.expects_continue && !self.meter.was_polled();
-        if inner.is_end_stream() || is_withheld {
+        if inner.is_end_stream() || is_withheld || self.meter.is_surplus() {
             return;
         }
         let Ok(runtime) = tokio::runtime::Handle::try_current() else { return };
@@ -172,7 +201,6 @@ async fn discard<B: Body<Data = Bytes> + Unpin>(mut body: B, meter: Arc<Meter>) 
 
 #[cfg(test)]
 mod tests {
-    use futures::FutureExt as _;
     use http_body_util::StreamBody;
     use runtime::SimClock;
 
@@ -181,7 +209,7 @@ mod tests {
     /// Seconds until the server drops a client that sends `bytes` each second for `seconds`, and then stalls.
     fn dropped_after(is_authenticated: bool, bytes: usize, seconds: u64) -> Option<u64> {
         let clock = Arc::new(SimClock::default());
-        let meter = Arc::new(Meter::new(Api::S3, clock.clone()));
+        let meter = Arc::new(Meter::new(Api::S3, clock.clone(), None));
         if is_authenticated {
             meter.set_authenticated();
         }
@@ -201,7 +229,7 @@ mod tests {
     #[test]
     fn an_http2_body_that_stops_before_the_end_of_its_stream_is_broken() {
         let collected = |is_http2| {
-            let meter = Arc::new(Meter::new(Api::Documents, Arc::new(SimClock::default())));
+            let meter = Arc::new(Meter::new(Api::Documents, Arc::new(SimClock::default()), None));
             let frames = futures::stream::empty::<Result<Frame<Bytes>, BrokenBody>>();
             let body = IncomingBody::new(StreamBody::new(frames), false, is_http2, meter);
             body.collect().now_or_never().map(|collected| collected.map(drop))

@@ -30,7 +30,7 @@ use futures::future::BoxFuture;
 use http::header::{self, HeaderName, HeaderValue};
 use http::{Method, Request, Response, Version};
 use http_body::Body;
-use runtime::{Runtime, Throttle};
+use runtime::{FairSemaphore, Runtime, Throttle};
 use tenancy::audit::AuditSink;
 use tracing::Instrument as _;
 
@@ -90,6 +90,8 @@ impl PipelineConfig {
 pub struct Pipeline {
     config: PipelineConfig,
     admission: Arc<Admission>,
+    /// The tenants' shares of the listener's connections.
+    connections: Option<FairSemaphore>,
     request_ids: RequestIds,
     default: Route,
     others: Vec<Route>,
@@ -127,7 +129,7 @@ impl Pipeline {
         let guesses = Arc::new(GuessLedger::new(config.runtime.clock.clone()));
         let default = Route::new(Box::new(face), &config, &admission, guesses);
         let request_ids = RequestIds::new(&*config.runtime.entropy);
-        Self { config, admission, request_ids, default, others: Vec::new() }
+        Self { config, admission, connections: None, request_ids, default, others: Vec::new() }
     }
 
     /// Adds a face for the requests that it [claims](Face::claims). All faces share the admission limit.
@@ -146,12 +148,13 @@ impl Pipeline {
 
     /// Serves `listener` until `shutdown`, then drains it. `too_many` is the whole HTTP reply for connections beyond the limit.
     pub fn serve(
-        self,
+        mut self,
         listener: Listener,
         limits: Limits,
         too_many: &'static [u8],
         shutdown: BoxFuture<'static, ()>,
     ) -> BoxFuture<'static, ()> {
+        self.connections = Some(FairSemaphore::new(limits.max_connections));
         let (clock, pipeline) = (self.config.runtime.clock.clone(), Arc::new(self));
         let answer = move |request, peer| {
             let pipeline = pipeline.clone();
@@ -172,7 +175,8 @@ impl Pipeline {
         let tls = self.config.trusted_proxies.client_tls(&peer, &head.headers);
         let is_local = self.config.trusted_proxies.is_local(&peer, &head.headers);
         let info = RequestInfo { id: self.request_ids.next(), client, is_local, is_secure, tls };
-        let mut exchange = Exchange::begin(instruments.clone(), info, &head, face.is_probe(&head));
+        let (is_probe, connections) = (face.is_probe(&head), self.connections.clone());
+        let mut exchange = Exchange::begin(instruments.clone(), info, &head, is_probe, connections);
 
         let is_http2 = head.version >= Version::HTTP_2;
         let expects_continue = !is_http2 && head.headers.contains_key(header::EXPECT);
@@ -201,7 +205,8 @@ impl Pipeline {
         }
         // The client got no `100 Continue`. It either withholds its body, which leaves the connection unusable, or has none: then aws-cli
         // misreads the next reply on the connection and waits for a minute.
-        if expects_continue && !exchange.meter().was_polled() {
+        let lacks_continue = expects_continue && !exchange.meter().was_polled();
+        if lacks_continue || (!is_http2 && exchange.meter().is_surplus()) {
             headers.insert(header::CONNECTION, HeaderValue::from_static("close"));
         }
         OutgoingBody::attach(response, is_head, exchange)

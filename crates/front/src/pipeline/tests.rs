@@ -358,3 +358,26 @@ async fn only_the_servers_own_slowness_is_logged() {
     drop(abandoned);
     assert!(log.take().contains("status=0 ms=1500.0 gate_ms"));
 }
+
+#[tokio::test]
+async fn stalled_bodies_of_one_tenant_leave_connections_to_others() {
+    let address = listen(Api::S3, |_| {}).await;
+    let begin = async |tenant: u64| {
+        let mut stream = TcpStream::connect(address).await.expect("a connection");
+        let fields = format!("tenant: {tenant}\r\nExpect: 100-continue\r\nContent-Length: 1");
+        let head = format!("PUT /read HTTP/1.1\r\nHost: a\r\n{fields}\r\n\r\n");
+        stream.write_all(head.as_bytes()).await.expect("sent");
+        let mut status = [0; 12];
+        stream.read_exact(&mut status).await.expect("a status line");
+        (status, stream)
+    };
+    let mut stalled = Vec::new();
+    for _ in 0..12 {
+        stalled.push(begin(1).await);
+    }
+    assert!(stalled.iter().all(|(status, _)| status == b"HTTP/1.1 100"));
+    let (status, mut surplus) = begin(1).await;
+    assert_eq!(&status, b"HTTP/1.1 503");
+    surplus.read_to_end(&mut Vec::new()).await.expect("the server closes it");
+    assert_eq!(&begin(2).await.0, b"HTTP/1.1 100");
+}
