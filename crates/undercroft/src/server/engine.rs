@@ -18,7 +18,7 @@ use types::{BatchId, SessionId};
 
 use super::Start;
 use super::peers::clock_check;
-use super::services::serve_engine;
+use super::serving::serve_engine;
 use crate::config::ServerConfig;
 use crate::listeners::EarlyListeners;
 

@@ -4,20 +4,16 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use control::Control;
-use control::backups::{BackupCheck, BackupWorker};
-use control::health::{HealthSource, LifecycleCheck, Report, ServerHealth};
-use control::keyring_copy::KeyringCheck;
+use control::health::{HealthSource, Report, ServerHealth};
 use control::metadata::ShardSearch;
-use control::repair_waits::RepairCheck;
 use host::keyring::Secrets;
 use host::metadata::Whereabouts;
 use objects::Engine;
 use runtime::{Worker, Workers};
 
 use super::Start;
-use crate::config::ServerConfig;
 
-/// The health of this process. Each part of the server that can need attention adds its check here.
+/// The health of this process. Services add their checks to it.
 pub(super) fn health_source(
     start: &Start<'_>,
     engine: &Engine,
@@ -30,22 +26,8 @@ pub(super) fn health_source(
     let keyring = secrets.files.clone();
     let health =
         ServerHealth::new(start.cluster, engine.clone(), whereabouts, workers, start.node, keyring);
-    health.add_check(RepairCheck::new(engine.clone(), start.node));
     health.add_check(expiry);
-    health.add_check(LifecycleCheck::new(engine.clone(), start.runtime.clock.clone()));
     Arc::new(health)
-}
-
-/// Adds the checks of the saved keyring and of backups, and returns the worker that makes the backups.
-pub(super) fn watch_copies(
-    config: &ServerConfig,
-    control: &Control,
-    health: &ServerHealth,
-) -> BackupWorker {
-    let worker = BackupWorker::new(control, config.backups.clone());
-    health.add_check(KeyringCheck::new(control));
-    health.add_check(BackupCheck::new(control, &worker));
-    worker
 }
 
 /// A health check of the S3 listener, which answers with the verdict of `judge`.

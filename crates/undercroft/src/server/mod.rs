@@ -1,6 +1,7 @@
 //! `dev` and `serve`: builds the graph of handles, serves, and takes it down again in order.
 //!
-//! [`run`] opens the cluster, `engine` starts the object engine on it, and `services` starts everything that stands on the engine.
+//! [`run`] opens the cluster, `engine` starts the object engine on it, and `serving` starts the listeners and the
+//! `services` that stand on the engines.
 
 mod engine;
 mod expiry;
@@ -10,6 +11,7 @@ mod health;
 mod peers;
 mod records;
 mod services;
+mod serving;
 mod shutdown;
 
 use std::sync::Arc;

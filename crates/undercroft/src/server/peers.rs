@@ -1,11 +1,10 @@
 //! This machine's part in the cluster: the operators' handles, and the workers that it shares with its peers.
 
 use std::path::PathBuf;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use anyhow::{Context, bail};
-use control::backups::HeldBytesCounter;
 use control::health::HealthSource;
 use control::{Control, Membership, MetadataStore};
 use host::clock::ClockCheck;
@@ -13,7 +12,7 @@ use host::cluster::Cluster;
 use host::keyring::{Alone, KeyringRotation, OtherMachines, Secrets};
 use host::latest::Latest;
 use host::metadata::{Store, Whereabouts, replica_dir, single_dir};
-use host::node::{ClusterSync, Sweeps, SyncWorker};
+use host::node::{ClusterSync, Node, Sweeps, SyncWorker};
 use host::node::{DeadSessionReaper, Others, Part, StatusServer, UpkeepLease, shared};
 use host::watch::DriveOrders;
 use kv::lease::Lease;
@@ -40,13 +39,29 @@ pub(super) struct Offers {
     pub(super) secrets: Secrets,
     /// Runs the workers of this process.
     pub(super) workers: Arc<Workers>,
-    /// One node of the cluster runs these.
-    pub(super) table_workers: Vec<Box<dyn Worker>>,
     pub(super) identities: Identities,
 }
 
-/// Takes part in the cluster, if there are other machines: from here on they reach this one, and one of all does the work
-/// behind the scenes. Returns the handles for operators, and the workers of this process.
+/// The background work that a machine has because of its peers.
+pub(super) struct PeerDuties {
+    node: Weak<Node>,
+    lease: Option<Lease>,
+    duty: UpkeepLease,
+    reaper: DeadSessionReaper,
+    sync: SyncWorker,
+}
+
+impl PeerDuties {
+    /// Adds these duties to `workers`, and ties the workers that are not local to the upkeep lease.
+    pub(super) fn share(self, mut workers: Vec<Box<dyn Worker>>) -> Vec<Box<dyn Worker>> {
+        workers.push(Box::new(self.reaper));
+        let mut workers = shared(workers, self.lease, &self.duty, self.node);
+        workers.push(Box::new(self.sync));
+        workers
+    }
+}
+
+/// Makes the operators' handles. If the cluster can have other machines, they reach this one from here on.
 pub(super) async fn take_part(
     config: &ServerConfig,
     start: &Start<'_>,
@@ -54,7 +69,7 @@ pub(super) async fn take_part(
     engine: &Engine,
     sweeps: &Sweeps,
     offers: Offers,
-) -> anyhow::Result<(Control, Vec<Box<dyn Worker>>)> {
+) -> anyhow::Result<(Control, Option<PeerDuties>)> {
     let Start { cluster, runtime, .. } = *start;
     let (kv, owner, clock) = (cluster.kv.clone(), cluster.owner(), runtime.clock.clone());
     let duty = UpkeepLease::new(clock.clone());
@@ -83,8 +98,7 @@ pub(super) async fn take_part(
         store: metadata_store(config, start, offers.whereabouts),
         membership: None,
     };
-    let mut workers = upkeep_workers(&control, offers.table_workers);
-    let Some(followed) = followed else { return Ok((control, workers)) };
+    let Some(followed) = followed else { return Ok((control, None)) };
     let part = Part {
         id: followed.id,
         cluster: followed.cluster,
@@ -107,21 +121,13 @@ pub(super) async fn take_part(
     let lease =
         Lease::new(kv.clone(), clock, writer, "upkeep", &owner.label("upkeep"), UPKEEP_TERM);
     let lease = start.has_role(Role::Control).then_some(lease.context("the lease has no name")?);
-    workers.push(Box::new(DeadSessionReaper::new(node.clone(), kv.clone(), config.repair_after)));
-    let mut workers = shared(workers, lease, &duty, Arc::downgrade(&node));
+    let reaper = DeadSessionReaper::new(node.clone(), kv.clone(), config.repair_after);
     let (engine, sweeps, known) = (engine.clone(), sweeps.clone(), records.clone());
-    workers.push(Box::new(SyncWorker::new(followed, engine, kv, known, keychain, sweeps)));
+    let sync = SyncWorker::new(followed, engine, kv, known, keychain, sweeps);
+    let duties = PeerDuties { node: Arc::downgrade(&node), lease, duty, reaper, sync };
     let last_nodes = Latest::new(runtime.clock.clone());
     control.membership = Some(Membership { node, id, records, invitations, last_nodes });
-    Ok((control, workers))
-}
-
-fn upkeep_workers(control: &Control, of_tables: Vec<Box<dyn Worker>>) -> Vec<Box<dyn Worker>> {
-    let mut workers = control.engine.workers();
-    workers.extend(of_tables.into_iter().chain(control.keyring.workers()));
-    workers.extend([Box::new(control.clock.clone()), control.iam.key_use_worker()]);
-    workers.push(Box::new(HeldBytesCounter::new(control)));
-    workers
+    Ok((control, Some(duties)))
 }
 
 /// The machines beside this one, as far as keyrings go.

@@ -19,6 +19,7 @@ use host::secrets::Keys;
 use host::secrets::admin_token;
 use host::watch::DriveWatch;
 use membership::nodes::Role;
+use membership::operators::OperatorToken;
 use objects::Engine;
 use runtime::Workers;
 use tenancy::Credentials;
@@ -26,11 +27,11 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::greeting::{announce, banner, data_facts, made, say};
-use super::health::{health_check, health_source, watch_copies, with_shard_search};
+use super::health::{health_check, health_source, with_shard_search};
 use super::peers::{Offers, take_part};
 use super::records::prepare_records;
 use super::shutdown::until_asked;
-use super::{NO_SIGNALS, Start, VERSION};
+use super::{NO_SIGNALS, Start, VERSION, services};
 use crate::config::{Purpose, ServerConfig};
 use crate::identities::Identities;
 use crate::listeners::{EarlyListeners, Listeners};
@@ -49,7 +50,7 @@ pub(super) async fn serve_engine(
     let Start { cluster, runtime, .. } = *start;
     let workers = Arc::new(Workers::new(runtime.clock.clone()));
     let (secrets, identities) = prepare_records(config, start, &keys, &engine, &workers).await?;
-    let (metrics, throttle) = (start.metrics.clone(), engine.throttle().clone());
+    let throttle = engine.throttle().clone();
     let (tables, table_workers) = tables::engine(cluster, runtime, &secrets, throttle);
     let listeners =
         early.bind_rest(config, start.has_role(Role::Gateway), tables.is_some()).await?;
@@ -59,7 +60,7 @@ pub(super) async fn serve_engine(
     let data = data_facts(config, cluster, &engine, &mut census).await;
     let banner = banner(config, cluster, &keys, &listeners, data, &secrets);
     let sweeps = Sweeps::new(engine.clone());
-    workers.start(metrics.upkeep());
+    workers.start(start.metrics.upkeep());
     let watch = drive_watch(config, cluster, sweeps.clone());
     let (files, access_keys) = (cluster.maker.files(), secrets.access_keys.clone());
     let token = admin_token::find(config.admin_token.clone(), files, &*runtime.entropy)?;
@@ -69,41 +70,65 @@ pub(super) async fn serve_engine(
         whereabouts,
         secrets,
         workers: workers.clone(),
-        table_workers,
         identities: identities.clone(),
     };
-    let (control, upkeep) = take_part(config, start, followed, &engine, &sweeps, offers).await?;
+    let (control, duties) = take_part(config, start, followed, &engine, &sweeps, offers).await?;
     if config.purpose == Purpose::Make {
         say(&made(cluster));
         return Ok(());
     }
+    let mut upkeep = services::register(config, start, &control, &source);
+    upkeep.extend(table_workers);
+    let upkeep = if let Some(duties) = duties { duties.share(upkeep) } else { upkeep };
     let upkeep = with_shard_search(upkeep, &control, &source, config.repair_after).await;
     upkeep.into_iter().for_each(|worker| workers.start(worker));
     workers.start(watch);
-    workers.start(watch_copies(config, &control, &source));
     workers.start(census);
-    let control = Arc::new(control);
+    let (control, credentials) = (Arc::new(control), keys.credentials);
     // Ends with this function.
     let mut following = JoinSet::new();
     following.spawn(async move { access_keys.follow().await });
+    let served = Served { control, workers, identities, credentials, tables, token };
+    serve_clients(config, start, served, listeners, &banner).await
+}
+
+/// The handles behind the listeners.
+struct Served {
+    control: Arc<Control>,
+    workers: Arc<Workers>,
+    identities: Identities,
+    credentials: Credentials,
+    tables: Option<::tables::engine::Engine>,
+    token: OperatorToken,
+}
+
+/// Answers clients and operators until a signal arrives or a peer fences this process.
+async fn serve_clients(
+    config: &ServerConfig,
+    start: &Start<'_>,
+    Served { control, workers, identities, credentials, tables, token }: Served,
+    listeners: Listeners,
+    banner: &str,
+) -> anyhow::Result<()> {
+    let engine = control.engine.clone();
     let (stop, stopped) = watch::channel(false);
-    let s3_config = s3_config(config, start, &identities, keys.credentials, &control);
+    let s3_config = s3_config(config, start, &identities, credentials, &control);
     let of_tables = tables
         .map(|tables| Faces::new(config, tables, &s3_config, control.tenants(), token.clone()));
     let face = AdminFace {
-        health: source,
+        health: control.health.clone(),
         workers: workers.clone(),
-        metrics,
+        metrics: start.metrics.clone(),
         executor: control.clone(),
         token,
-        steers_without_token: steers_without_token(config, cluster).await,
+        steers_without_token: steers_without_token(config, start.cluster).await,
         version: VERSION,
     };
     let _registered = serve_commands(config, control, &listeners, stopped.clone()).await;
     let (clients, admin) = listeners.serve(s3_config, of_tables, face, &workers, &stopped);
     let signals = Signals::listen().context(NO_SIGNALS)?;
     start.guard.inspect(|guard| guard.abort());
-    announce(config, start.service, &banner);
+    announce(config, start.service, banner);
     let served = until_asked(signals, engine.fenced(), clients, admin, stop, start).await;
     workers.stop();
     served

@@ -1,0 +1,56 @@
+//! The services that stand on the engines. A service is one file here and one line in [`SERVICES`].
+
+mod backups;
+mod clock;
+mod identities;
+mod keyring;
+mod upkeep;
+
+use control::Control;
+use control::health::{HealthCheck, ServerHealth};
+use runtime::Worker;
+
+use super::Start;
+use crate::config::ServerConfig;
+
+#[rustfmt::skip]
+const SERVICES: &[fn(&mut Services<'_>)] = &[
+    upkeep::register,
+    keyring::register,
+    backups::register,
+    clock::register,
+    identities::register,
+];
+
+/// The handles that a service may use, and the place where it adds its workers and health checks.
+struct Services<'a> {
+    config: &'a ServerConfig,
+    start: &'a Start<'a>,
+    control: &'a Control,
+    health: &'a ServerHealth,
+    workers: Vec<Box<dyn Worker>>,
+}
+
+impl Services<'_> {
+    /// One machine of the cluster runs `worker`, unless it [is local](Worker::is_local).
+    fn add_worker(&mut self, worker: impl Worker) {
+        self.workers.push(Box::new(worker));
+    }
+
+    /// See [`ServerHealth::add_check`].
+    fn add_check(&self, check: impl HealthCheck) {
+        self.health.add_check(check);
+    }
+}
+
+/// Registers all services, and returns their workers.
+pub(super) fn register(
+    config: &ServerConfig,
+    start: &Start<'_>,
+    control: &Control,
+    health: &ServerHealth,
+) -> Vec<Box<dyn Worker>> {
+    let mut services = Services { config, start, control, health, workers: Vec::new() };
+    SERVICES.iter().for_each(|register| register(&mut services));
+    services.workers
+}
