@@ -12,6 +12,8 @@
 use std::collections::{BTreeSet, HashMap};
 use std::time::Duration;
 
+use futures::StreamExt as _;
+use futures::stream::FuturesUnordered;
 use kv::Batch;
 use net::{ShardError, ShardId};
 use types::{BucketId, DriveId, Revision, SessionId, UnixMillis};
@@ -27,6 +29,8 @@ use crate::schema::{Home, Record as _};
 const LIFE: Duration = Duration::from_secs(7 * 24 * 3600);
 /// Copies in one answer of a drive.
 const LIST: usize = 4096;
+/// Unnamed copies that are looked up at a time. Each takes a round trip to its drive and one to the metadata.
+const LOOKUPS: usize = 32;
 
 /// What an audit found.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -147,8 +151,13 @@ impl Engine {
         if let Some(Switch { orphans: Orphans::Off, adoption: Some(adoption), .. }) = switch {
             ended.retain(|session, has_ended| !(*has_ended && adoption.writers.contains(session)));
         }
-        for Unnamed { drive, id, bytes } in copies.unnamed() {
-            match self.is_named_now(drive, id).await? {
+        let (mut unnamed, mut lookups) = (copies.unnamed(), FuturesUnordered::new());
+        loop {
+            for Unnamed { drive, id, bytes } in unnamed.by_ref().take(LOOKUPS - lookups.len()) {
+                lookups.push(async move { (id, bytes, self.is_named_now(drive, id).await) });
+            }
+            let Some((id, bytes, named)) = lookups.next().await else { break };
+            match named? {
                 None | Some(Named::Here) => {}
                 Some(Named::Usable) => strays.usable.add(bytes),
                 Some(Named::NotThisCopy) => strays.collectable.add(bytes),
