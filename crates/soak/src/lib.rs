@@ -1,4 +1,4 @@
-//! How much of a long search a run of the tests makes, and where it keeps its files.
+//! How much of a long search a run of the tests makes, where it keeps its files, and what it needs of the machine.
 //!
 //! `make test` makes a share of each search, with a fixed seed. `make soak` makes all of it, with a random seed that it prints.
 //! Only tests use this crate.
@@ -10,7 +10,11 @@
 // Tests read the environment; the product has its configuration for that.
 #![allow(clippy::disallowed_methods)]
 
+mod needs;
+
 use std::str::FromStr;
+
+pub use needs::{Need, skip};
 
 /// Seed of `make test`.
 const FIXED_SEED: u64 = 20_261_223;
