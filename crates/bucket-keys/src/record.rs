@@ -3,11 +3,11 @@
 //! The keyring or the key service encrypts `bucket id (8)  key id (16)  key (32)`, so a wrapped key opens only in its own entry.
 //! One record holds all keys of a bucket, so that the batch that deletes the bucket can delete them without a scan.
 
-use keys::{KeyId, Keyring, OpenError, Part, hex};
+use keys::{KeyId, Keyring, OpenError, Part};
 use kv::control::{self, BUCKET_KEYS};
 use kv::{Batch, Cursor, Key, KeyRange, KvError, Reader, Write};
 use serde::{Deserialize, Serialize};
-use types::{AccountId, BucketId};
+use types::{AccountId, BucketId, hex};
 use zeroize::Zeroizing;
 
 use crate::{KeyError, KeyName, ServiceCiphertext};

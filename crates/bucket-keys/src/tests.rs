@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
 
 use futures::future::join_all;
-use keys::{Keyring, hex};
+use keys::Keyring;
 use kv::lease::BatchIds;
 use kv::memory::Memory;
 use kv::{Batch, Kv, commit_known};
@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use runtime::{Runtime, SimClock, SimEntropy};
 use tenancy::directory::{self, BucketEntry};
 use tenancy::{BucketRef, Stage};
-use types::{AccountId, BatchId, BucketId, BucketName, ErrorKind, SessionId, UnixMillis};
+use types::{AccountId, BatchId, BucketId, BucketName, ErrorKind, SessionId, UnixMillis, hex};
 use zeroize::Zeroizing;
 
 use crate::KeyChoice::{Managed, Named};

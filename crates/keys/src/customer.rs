@@ -52,7 +52,6 @@ impl fmt::Debug for CustomerKey {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::hex;
 
     #[test]
     fn only_the_same_key_unwraps() {
@@ -63,7 +62,7 @@ mod tests {
         assert_eq!(ours.unwrap(&[]), Err(OpenError::Damaged));
         assert_eq!(CustomerKey::new(&[1; 31]), None);
         // Computed with Python's `cryptography`.
-        let golden = hex::decode(GOLDEN).expect("hexadecimal");
+        let golden = types::hex::decode(GOLDEN).expect("hexadecimal");
         assert_eq!(ours.unwrap(&golden).as_deref(), Ok(&[9; 32]));
     }
 

@@ -116,7 +116,6 @@ impl FrameCipher {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::hex;
 
     const FULL: u64 = PLAIN_FRAME_BYTES as u64;
 
@@ -134,11 +133,14 @@ mod tests {
     #[test]
     fn golden_frames() {
         let only = sealed(&cipher(3), 0, b"abc");
-        assert_eq!(hex::encode(&only), "635e4ffa9fff6f052df08235c8abf0025dce50");
+        assert_eq!(types::hex::encode(&only), "635e4ffa9fff6f052df08235c8abf0025dce50");
         let first = sealed(&cipher(FULL + 3), 0, &vec![0; PLAIN_FRAME_BYTES]);
-        assert_eq!(hex::encode(&first[PLAIN_FRAME_BYTES..]), "296852a988f1e1b76a172a65a84bcdfc");
+        assert_eq!(
+            types::hex::encode(&first[PLAIN_FRAME_BYTES..]),
+            "296852a988f1e1b76a172a65a84bcdfc"
+        );
         let second = sealed(&cipher(FULL + 3), 1, b"abc");
-        assert_eq!(hex::encode(&second), "5d5d8827a519635ca004ab8a3f359cedd0c9b6");
+        assert_eq!(types::hex::encode(&second), "5d5d8827a519635ca004ab8a3f359cedd0c9b6");
     }
 
     #[test]

@@ -8,10 +8,11 @@
 
 use runtime::Entropy;
 use serde::{Deserialize, Serialize};
+use types::hex;
 use zeroize::{Zeroize as _, Zeroizing};
 
+use crate::OpenError;
 use crate::part::{KeyId, Part, SECRET_BYTES, sealing_key};
-use crate::{OpenError, hex};
 
 const VERSION: u32 = 1;
 

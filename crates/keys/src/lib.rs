@@ -11,7 +11,6 @@
 mod customer;
 pub mod frames;
 mod gcm;
-pub mod hex;
 mod keyring;
 mod part;
 mod tenant;

@@ -16,9 +16,10 @@ use std::str::FromStr;
 use aws_lc_rs::aead::{AES_256_GCM_SIV, Aad, LessSafeKey, Nonce, UnboundKey};
 use runtime::Entropy;
 use serde::{Deserialize, Deserializer, Serialize, Serializer, de};
+use types::hex;
 use zeroize::Zeroizing;
 
-use crate::{OpenError, hex};
+use crate::OpenError;
 
 pub(crate) const SECRET_BYTES: usize = 32;
 pub(crate) const NONCE_BYTES: usize = 12;
@@ -51,11 +52,9 @@ impl KeyId {
 
 impl fmt::Display for KeyId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (at, byte) in self.0.iter().enumerate() {
-            let dash = if [4, 6, 8, 10].contains(&at) { "-" } else { "" };
-            write!(f, "{dash}{byte:02x}")?;
-        }
-        Ok(())
+        let [a, b, c, d, e] =
+            [0..4, 4..6, 6..8, 8..10, 10..16].map(|group| hex::display(&self.0[group]));
+        write!(f, "{a}-{b}-{c}-{d}-{e}")
     }
 }
 
@@ -305,7 +304,6 @@ mod tests {
             &mut text,
         );
         sealed.expect("sealed");
-        let hex: String = text.iter().map(|byte| format!("{byte:02x}")).collect();
-        assert_eq!(hex, "c2ef328e5c71c83b843122130f7364b761e0b97427e3df28");
+        assert_eq!(hex::encode(&text), "c2ef328e5c71c83b843122130f7364b761e0b97427e3df28");
     }
 }

@@ -146,19 +146,18 @@ mod tests {
         keys
     }
 
-    fn hex(bytes: &[u8]) -> String {
-        bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-    }
-
     /// What other implementations compute, too: by HKDF and HMAC of Python's standard library.
     #[test]
     fn derived_keys_are_those_of_the_rfcs() {
         let derived = derive(tenant(), [&part(1), &part(2), &part(3)]);
         assert_eq!(
-            hex(&*derived),
+            types::hex::encode(&*derived),
             "21c3899f8035b35ba2e4c4bf6692a5de973d2d880baa657e226d40f87a7379e3"
         );
-        assert_eq!(hex(&keys().partition(7, b"key")), "8d1a4726f288efc9052750ff2cfaaa36");
+        assert_eq!(
+            types::hex::encode(&keys().partition(7, b"key")),
+            "8d1a4726f288efc9052750ff2cfaaa36"
+        );
     }
 
     #[test]
@@ -201,9 +200,7 @@ mod tests {
     fn golden_bytes_open() {
         let sealed =
             "0100000001000102030405060708090a0b719dc54f68dbc8a26e8e6472ada181cf98fe4b1fb78c";
-        let bytes: Vec<u8> = (0..sealed.len() / 2)
-            .map(|at| u8::from_str_radix(&sealed[2 * at..2 * at + 2], 16).expect("hex"))
-            .collect();
+        let bytes = types::hex::decode(sealed).expect("hex");
         assert_eq!(keys().open(b"place", &bytes).as_deref(), Ok(&b"golden"[..]));
     }
 

@@ -2,8 +2,7 @@
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
 use aws_lc_rs::digest::{SHA256, digest};
-
-use crate::hex;
+use types::hex;
 
 /// SHA-256 of a token of at least 128 random bits: one that could be guessed would need more.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -18,7 +17,7 @@ impl TokenHash {
 
     /// As [`std::fmt::Display`] writes it.
     pub fn parse(text: &str) -> Option<Self> {
-        hex::decode(text)?.as_slice().try_into().ok().map(Self)
+        hex::decode_array(text).map(Self)
     }
 
     /// Whether it is that of `token`. Takes the same time wherever it differs.

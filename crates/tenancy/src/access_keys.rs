@@ -10,13 +10,13 @@ use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
-use keys::{Keyring, TokenHash, hex};
+use keys::{Keyring, TokenHash};
 use kv::control::{self, FORMAT_VERSION};
 use kv::lease::BatchIds;
 use kv::{Batch, Cursor, Entry, Guard, Key, KeyRange, Kv, KvError, Reader, Write, commit_known};
 use runtime::Runtime;
 use serde::{Deserialize, Serialize};
-use types::{AccessKeyId, AccountId, ErrorKind, Revision, UnixMillis, limits};
+use types::{AccessKeyId, AccountId, ErrorKind, Revision, UnixMillis, hex, limits};
 
 use crate::credentials::{MadeKey, random_secret};
 use crate::identity::{self, IdentityRevision, SourceKey, User};

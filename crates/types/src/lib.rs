@@ -1,14 +1,17 @@
-//! The vocabulary of Undercroft: ids, validated names, limits, error kinds and key tokens.
+//! The vocabulary of Undercroft: ids, validated names, limits, units, error kinds, key tokens and text encodings.
 //!
-//! Pure: no I/O, no clock, no randomness, and no knowledge of any wire form. Every id and name that
+//! Pure: no I/O, no clock, no randomness, and no knowledge of any protocol. Every id and name that
 //! crosses a crate boundary is one of these types, so that a bare `String` or `u64` never does.
 
 mod error;
+pub mod hex;
 mod ids;
 pub mod limits;
 mod names;
+pub mod percent;
 mod severity;
 mod token;
+pub mod units;
 
 pub use error::ErrorKind;
 pub use ids::{

@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
-use keys::{Keyring, Part, hex, sealing_key};
+use keys::{Keyring, Part, sealing_key};
 use runtime::Entropy;
 use runtime::disk::Disk;
 use serde::{Deserialize, Serialize};
 use twox_hash::XxHash3_64;
-use types::NodeId;
+use types::{NodeId, hex};
 use zeroize::{Zeroize as _, Zeroizing};
 
 use super::names::{self, COPY};

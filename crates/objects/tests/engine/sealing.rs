@@ -101,7 +101,7 @@ async fn ranges_open_at_the_borders_of_frames_and_stripes() {
     {
         let content = bytes(len, 1);
         let written = world.put("k", &content).await;
-        assert_eq!(written.etag, keys::hex::encode(&Md5::digest(&content)));
+        assert_eq!(written.etag, types::hex::encode(&Md5::digest(&content)));
         assert_eq!(written.encryption, Some(EncryptionInfo::Managed));
         assert!(world.get("k").await == Some(content.clone()), "{len}");
         let borders = [0, 1, FRAME - 1, FRAME, 3 * FRAME, 7 * FRAME, len.saturating_sub(1)];
@@ -125,7 +125,7 @@ async fn large_bodies_are_sealed_with_and_without_spare_memory() {
     let content = bytes(4_000_003, 2);
     for budget in [256 << 20, 1 << 20] {
         world.engine = world.engine_with(|config| config.memory_budget_bytes = budget).await;
-        assert_eq!(world.put("k", &content).await.etag, keys::hex::encode(&Md5::digest(&content)));
+        assert_eq!(world.put("k", &content).await.etag, types::hex::encode(&Md5::digest(&content)));
         assert!(world.get("k").await.as_ref() == Some(&content));
     }
 }

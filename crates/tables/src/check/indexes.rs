@@ -121,7 +121,7 @@ impl Checker<'_> {
 
     pub(super) fn short_keys(&mut self, known: &CachedTable, short: Vec<Vec<u8>>) {
         for key in short {
-            let message = format!("The key {} is that of no record.", keys::hex::encode(&key));
+            let message = format!("The key {} is that of no record.", types::hex::encode(&key));
             self.problem(ProblemKind::Key, Some(&known.place), message);
         }
     }

@@ -201,5 +201,5 @@ impl Checker<'_> {
 
 /// A key, for people: what stands for a partition is no text.
 fn shown(key: &kv::Key) -> String {
-    keys::hex::encode(key.as_bytes())
+    types::hex::encode(key.as_bytes())
 }

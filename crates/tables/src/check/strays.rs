@@ -82,7 +82,7 @@ impl Found {
                 self.is_no_key(key);
             } else if transaction::decode(value).is_none() {
                 let message =
-                    format!("The transaction at {} does not decode.", keys::hex::encode(key));
+                    format!("The transaction at {} does not decode.", types::hex::encode(key));
                 self.problems.push((ProblemKind::Undecodable, message));
             }
             return Step::Next;
@@ -107,7 +107,7 @@ impl Found {
     }
 
     fn is_no_key(&mut self, key: &[u8]) {
-        let message = format!("The key {} is that of no record.", keys::hex::encode(key));
+        let message = format!("The key {} is that of no record.", types::hex::encode(key));
         self.problems.push((ProblemKind::Key, message));
     }
 }

@@ -19,12 +19,12 @@
 
 use std::sync::Arc;
 
-use keys::{KeyId, Keyring, Part, Purpose, hex, sealing_key};
+use keys::{KeyId, Keyring, Part, Purpose, sealing_key};
 use kv::control::{self, FORMAT_VERSION, KEYRING};
 use kv::{Batch, Guard, Key, KvError, commit_known};
 use runtime::Entropy;
 use serde::{Deserialize, Serialize};
-use types::{ErrorKind, Revision, UnixMillis};
+use types::{ErrorKind, Revision, UnixMillis, hex};
 use zeroize::Zeroizing;
 
 use super::Keychain;

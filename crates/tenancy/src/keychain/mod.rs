@@ -10,7 +10,7 @@ mod seen;
 use std::collections::HashMap;
 use std::sync::Arc;
 
-use keys::{Generation, KeyId, Keyring, Part, TenantKeys, hex};
+use keys::{Generation, KeyId, Keyring, Part, TenantKeys};
 use kv::control::{self, FORMAT_VERSION};
 use kv::lease::BatchIds;
 use kv::{Batch, Guard, Key, Kv, KvError, Versioned, commit_known};
@@ -18,7 +18,7 @@ use parking_lot::{Mutex, RwLock};
 use runtime::Runtime;
 use serde::{Deserialize, Serialize};
 use tokio::sync::watch;
-use types::{AccountId, Revision};
+use types::{AccountId, Revision, hex};
 
 pub use keyring::{RotationError, Sealer, Stage};
 pub use rotation::Rotation;

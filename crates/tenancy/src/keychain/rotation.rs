@@ -8,11 +8,10 @@
 //! into it under the former one, whatever other processes remember; and who sees a generation that he does not know finds it in the record of keys,
 //! where it was first. A table is made with the newest generation, and guards that it still is.
 
-use keys::hex;
 use kv::control::{self, FORMAT_VERSION};
 use kv::{Batch, Direction, Guard, Key, KeyRange, KvError, Step, Write, commit_known};
 use serde::{Deserialize, Serialize};
-use types::{AccountId, Revision, TableName, UnixMillis};
+use types::{AccountId, Revision, TableName, UnixMillis, hex};
 
 use super::{GenerationRecord, Keychain, Record, RotationError, Sealer, record_key};
 use crate::account::{behind, owner_of};

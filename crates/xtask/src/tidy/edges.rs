@@ -19,7 +19,7 @@ const CRATES: &[(&str, u32, &str)] = &[
     ("erasure", 1, "types runtime"),
     ("placement", 1, "types runtime"),
     ("lifecycle", 1, "types"),
-    ("bucket-web", 1, ""),
+    ("bucket-web", 1, "types"),
     ("shards", 1, "types runtime"),
     ("kv", 1, "types runtime"),
     ("otlp", 2, "types runtime outbound"),
