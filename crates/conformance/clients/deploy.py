@@ -236,8 +236,6 @@ class Clusters(ProcessCase):
     def test_sigterm_ends_process_1_while_it_waits_for_its_peers(self) -> None:
         node = self.prepare(compose_containers("four-nodes.yaml"))[1]
         as_process_1 = ("/usr/bin/unshare", "--map-root-user", "--pid", "--fork", "--kill-child")
-        if run(*as_process_1, "/bin/true").returncode != 0:
-            self.skipTest("this machine allows no process namespaces")
         node.start(*as_process_1)
         self.until_logged(node, "waiting for the cluster")
         assert node.child

@@ -1,4 +1,6 @@
 //! Drives on file systems of their own that only the server sees, and that a test can fill up or have fail.
+//!
+//! A method that returns `None` has reported the test as skipped.
 
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -45,6 +47,7 @@ impl Launch {
             make.args(["-q", "-F", "-m", "0"]).arg(&image).env("PATH", paths());
             make.stdout(Stdio::null()).stderr(Stdio::null());
             if !make.status().is_ok_and(|status| status.success()) {
+                soak::skip("mkfs.ext4 is missing or fails");
                 return None;
             }
             let (image, folder) = (image.display(), folder.display());
@@ -75,7 +78,10 @@ impl Launch {
             trial.stdout(Stdio::null()).stderr(Stdio::null());
             trial.status().is_ok_and(|status| status.success())
         };
-        let flags = ["-m", "-rm"].into_iter().find(is_allowed)?;
+        let Some(flags) = ["-m", "-rm"].into_iter().find(is_allowed) else {
+            soak::skip("this user may not mount the test's file systems");
+            return None;
+        };
         let script = format!("{mounts} && exec \"$@\"");
         self.wrapper = ["unshare", flags, "sh", "-c", &script, "sh"].map(str::to_owned).to_vec();
         Some(self.env("PATH", &paths()))

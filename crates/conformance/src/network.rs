@@ -25,7 +25,7 @@ pub struct Network {
 }
 
 impl Network {
-    /// So many hosts, at most 200; `None` where the system does not let us.
+    /// So many hosts, at most 200; `None`, with the test reported as skipped, where the system forbids it.
     ///
     /// # Panics
     /// When the switch cannot be started.
@@ -42,6 +42,9 @@ impl Network {
         // From here on dropping it removes what there is of it.
         let network = Self { name, octet, hosts, switch, talk: Mutex::new((input, output)) };
         let is_there = network.heard("ready") && run(&network.hosts_script());
+        if !is_there {
+            soak::skip("this user cannot create network namespaces and TAP devices with `ip`");
+        }
         is_there.then_some(network)
     }
 

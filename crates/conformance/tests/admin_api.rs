@@ -13,12 +13,14 @@ pub(crate) fn identity_commands(machine: &Machine, server: &Server, scratch: &Sc
 
 #[test]
 fn commands_manage_identities_and_explain_decisions() {
+    soak::needs!(Python);
     let (scratch, machine) = (Scratch::new(), Machine::first(Place::Here));
     identity_commands(&machine, &machine.start(), &scratch).succeed();
 }
 
 #[test]
 fn every_operation_answers_as_the_published_schema_says() {
+    soak::needs!(Python);
     let (scratch, mut first) = (Scratch::new(), Machine::first(Place::Here));
     first.launch = first.launch.env("UNDERCROFT_ADMIN_TOKEN", TOKEN);
     let server = first.start();

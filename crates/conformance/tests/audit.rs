@@ -40,6 +40,7 @@ fn serve_webhook(listener: TcpListener) -> Receiver<String> {
 
 #[test]
 fn a_rotating_file_has_every_kind_of_event_and_no_secret() {
+    soak::needs!(Python);
     let scratch = Scratch::with_other_account();
     let folder = scratch.folder("audit");
     let launch = Launch::light(&scratch).arg(format!("--audit-log={}/log", folder.display()));
@@ -75,6 +76,7 @@ fn a_rotating_file_has_every_kind_of_event_and_no_secret() {
 
 #[test]
 fn a_listed_webhook_gets_the_narrow_scope_and_a_shutdown_delivers_both_logs() {
+    soak::needs!(Python);
     let scratch = Scratch::with_other_account();
     let listener = TcpListener::bind("127.0.0.1:0").expect("a port");
     let address = listener.local_addr().expect("an address");

@@ -20,6 +20,7 @@ fn text(path: &Path) -> String {
 
 #[test]
 fn aws_cli() {
+    soak::needs!(Python);
     let scratch = Scratch::new();
     let server = Server::start_light(&scratch);
     let run = |args: &[&str]| aws(&server, &scratch, args).succeed().stdout;
@@ -78,6 +79,7 @@ fn aws_cli() {
 
 #[test]
 fn aws_cli_moves_more_than_the_server_holds_in_memory() {
+    soak::needs!(Python);
     let scratch = Scratch::new();
     let server = Server::start(&scratch);
     let (there, back) = (scratch.path().join("there"), scratch.path().join("back"));
@@ -96,6 +98,7 @@ fn aws_cli_moves_more_than_the_server_holds_in_memory() {
 
 #[test]
 fn rclone() {
+    soak::needs!(Program("rclone"));
     let scratch = Scratch::new();
     let server = Server::start_light(&scratch);
     let run = |args: &[&str]| {
@@ -142,6 +145,7 @@ fn rclone() {
 
 #[test]
 fn s3cmd() {
+    soak::needs!(Python);
     let scratch = Scratch::new();
     let server = Server::start_light(&scratch);
     let host = server.s3().trim_start_matches("http://").to_owned();
@@ -195,6 +199,7 @@ fn s3cmd() {
 
 #[test]
 fn restic() {
+    soak::needs!(Program("restic"));
     let scratch = Scratch::new();
     let server = Server::start_light(&scratch);
     let start = |args: &[&str]| {

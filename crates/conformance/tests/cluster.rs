@@ -52,6 +52,7 @@ fn a_signal_ends_a_process_in_which_a_machine_still_starts() {
 
 #[test]
 fn a_file_is_enough_to_start_a_cluster() {
+    soak::needs!(Python);
     let scratch = Scratch::new();
     let of_file = |node: &str| {
         let launch = Launch::of_file(&scratch, "cluster.toml");
@@ -118,6 +119,7 @@ fn a_file_is_enough_to_start_a_cluster() {
 
 #[test]
 fn machines_of_two_releases_serve_together_until_the_upgrade_is_ended() {
+    soak::needs!(Python);
     let clients = Scratch::new();
     let older = |machine: &Machine| machine.launch.clone().arg("--speaks").arg("1");
     let first = Machine::first(Place::Here);

@@ -20,15 +20,23 @@ fn run(class: &str) {
 
 #[test]
 fn the_chart_and_the_manifests_validate() {
+    soak::needs!(Python, Program("helm"));
     run("Chart");
 }
 
 #[test]
 fn alerts_fire_and_queries_parse() {
+    soak::needs!(Python, Program("promtool"));
     run("Monitoring");
 }
 
 #[test]
 fn containers_form_clusters_from_a_shared_secret() {
+    soak::needs!(
+        Python,
+        Program("helm"),
+        Program("openssl"),
+        Namespaces("--map-root-user --pid --fork")
+    );
     run("Clusters");
 }

@@ -76,6 +76,7 @@ fn assert_starts_with_two_lost(server: &Server) {
 
 #[test]
 fn drives_that_were_made_again_count_as_lost_until_they_are_refilled() {
+    soak::needs!(Python);
     let scratch = Scratch::new();
     let server = Server::start(&scratch);
     dataset(&server, &scratch, "fill", "kept");
@@ -107,6 +108,7 @@ fn drives_that_were_made_again_count_as_lost_until_they_are_refilled() {
 
 #[test]
 fn a_forced_removal_does_not_hide_the_loss() {
+    soak::needs!(Python);
     let (scratch, names) = (Scratch::new(), ["a", "b", "c", "d", "e", "f", "g"]);
     let launch = Launch::serve(&scratch, &names).arg("--metadata-replicas=1");
     let server = launch.start().unwrap_or_else(|refused| panic!("{}", refused.said));
@@ -222,6 +224,7 @@ fn lose_what_is_allowed(mut server: Server, scratch: &Scratch, luck: &mut Noise)
 
 #[test]
 fn whatever_health_lets_go_is_not_missed() {
+    soak::needs!(Python);
     let (rounds, seed, scratch) = (soak::rounds(2, 100), soak::seed(), Scratch::new());
     println!("SOAK_ROUNDS={rounds} SOAK_SEED={seed} repeats this");
     let mut luck = Noise::new(seed);

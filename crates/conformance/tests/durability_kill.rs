@@ -21,6 +21,7 @@ fn wait_for_size(path: &Path, bytes: u64) {
 
 #[test]
 fn kills_lose_nothing_and_leave_nothing_behind() {
+    soak::needs!(Python);
     let kills = soak::rounds(ROUNDS[0], ROUNDS[1]);
     let (scratch, begin) = (Scratch::new(), Instant::now());
     let state = scratch.path().join("state.json").display().to_string();
@@ -72,6 +73,7 @@ fn kills_lose_nothing_and_leave_nothing_behind() {
 
 #[test]
 fn the_check_after_a_kill_notices_a_lost_and_a_false_value() {
+    soak::needs!(Python);
     for how in ["lose", "replace"] {
         let scratch = Scratch::new();
         let journal = scratch.path().join("journal");

@@ -21,11 +21,7 @@ const SOME: usize = 150;
 /// stop alone is also shown without, on simulated disks, by the tests of `kv`.
 fn launch(scratch: &Scratch) -> Option<Launch> {
     let launch = Launch::serve(scratch, &DRIVES).arg("--metadata-replicas=3");
-    let launch = launch.on_disks_that_may_fail(scratch, &DRIVES, DISK_MIB);
-    if launch.is_none() {
-        println!("no file systems can be mounted here");
-    }
-    launch
+    launch.on_disks_that_may_fail(scratch, &DRIVES, DISK_MIB)
 }
 
 fn started(launch: &Launch) -> Server {
@@ -118,16 +114,19 @@ fn one_fails(state: &str) {
 
 #[test]
 fn a_failing_disk_with_the_leading_replica_is_not_felt() {
+    soak::needs!(Python);
     one_fails("leader");
 }
 
 #[test]
 fn a_failing_disk_with_a_following_replica_is_not_felt() {
+    soak::needs!(Python);
     one_fails("follower");
 }
 
 #[test]
 fn a_full_disk_with_the_leading_replica_stops_nobody() {
+    soak::needs!(Python);
     let scratch = Scratch::new();
     let Some(launch) = launch(&scratch) else { return };
     let mut server = started(&launch);
@@ -164,6 +163,7 @@ fn a_full_disk_with_the_leading_replica_stops_nobody() {
 
 #[test]
 fn with_two_of_three_disks_failing_nothing_is_answered() {
+    soak::needs!(Python);
     let scratch = Scratch::new();
     let Some(launch) = launch(&scratch) else { return };
     let mut server = started(&launch);
@@ -195,10 +195,10 @@ fn with_two_of_three_disks_failing_nothing_is_answered() {
 
 #[test]
 fn no_write_fails_when_one_of_three_drives_does() {
+    soak::needs!(Python);
     let (scratch, drives) = (Scratch::new(), &DRIVES[..3]);
     let launch = Launch::serve(&scratch, drives).arg("--metadata-replicas=1");
     let Some(launch) = launch.on_disks_that_may_fail(&scratch, &["b"], DISK_MIB) else {
-        println!("no file systems can be mounted here");
         return;
     };
     let mut server = started(&launch);

@@ -56,6 +56,7 @@ fn stop_and_check(server: Server, scratch: &Scratch) {
 
 #[test]
 fn a_store_of_format_1_is_finalized_versioned_and_sealed() {
+    soak::needs!(Python);
     let scratch = Scratch::new();
     unpack_golden("format-1.tar.xz", &scratch);
     let server = started(&scratch);
@@ -88,6 +89,7 @@ fn a_store_of_format_1_is_finalized_versioned_and_sealed() {
 
 #[test]
 fn a_store_of_format_2_opens_whole() {
+    soak::needs!(Python);
     let scratch = Scratch::new();
     unpack_golden("format-2.tar.xz", &scratch);
     let server = started(&scratch);
@@ -97,6 +99,7 @@ fn a_store_of_format_2_opens_whole() {
 
 #[test]
 fn a_store_of_format_3_opens_with_its_sealed_secrets() {
+    soak::needs!(Python);
     let scratch = Scratch::new();
     unpack_golden("format-3.tar.xz", &scratch);
     let flags = ["--data=data/a", "--data=data/b", "--data=data/c", "--keyring=data/keyring.json"];
@@ -116,6 +119,7 @@ fn a_store_of_format_3_opens_with_its_sealed_secrets() {
 
 #[test]
 fn kept_identities_policies_and_acls_decide_as_they_did() {
+    soak::needs!(Python);
     let scratch = Scratch::new();
     unpack_golden("format-2-identities.tar.xz", &scratch);
     let server = started(&scratch);

@@ -35,12 +35,14 @@ fn step_of(script: &str, server: &Server, scratch: &Scratch, name: &str) -> Valu
 
 #[test]
 fn full_drives_refuse_writes_and_nothing_else() {
+    soak::needs!(Python);
     // With metadata apart: what is measured is the room for shards.
     fill_up(1, 48, 60..96);
 }
 
 #[test]
 fn full_drives_with_replicas_of_the_metadata_refuse_writes_and_nothing_else() {
+    soak::needs!(Python);
     fill_up(3, 96, 60..192);
 }
 
@@ -53,7 +55,6 @@ fn fill_up(replicas: usize, mib: u64, comes_to_mib: Range<u64>) {
     let Some(launch) = launch else {
         // Small file systems take rights that not every machine gives. The same is shown without them, on simulated
         // disks that fill up, by the tests of `shards` and `objects`.
-        println!("no small file systems can be mounted here");
         return;
     };
     let server = launch.start().unwrap_or_else(|refused| panic!("{}", refused.said));
@@ -81,10 +82,10 @@ const META_MIB: u64 = 600;
 
 #[test]
 fn full_metadata_refuses_writes_takes_deletes_and_goes_on() {
+    soak::needs!(Python);
     let scratch = Scratch::new();
     let launch = Launch::serve(&scratch, &DRIVES).arg("--metadata-replicas=1");
     let Some(launch) = launch.on_small_disks(&scratch, &["meta"], META_MIB) else {
-        println!("no small file systems can be mounted here");
         return;
     };
     let server = launch.start().unwrap_or_else(|refused| panic!("{}", refused.said));

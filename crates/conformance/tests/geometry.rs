@@ -68,6 +68,7 @@ fn join(first: &Scratch, drives: &[&str]) -> (Scratch, Server) {
 
 #[test]
 fn unequal_machines_serve_without_the_largest_one() {
+    soak::needs!(Python);
     let home = Scratch::new();
     let launch = Launch::serve(&home, &["a", "b", "c", "d"]);
     let large = start(&launch.arg("--node-url").arg(Place::Here.url()));
@@ -100,6 +101,7 @@ fn unequal_machines_serve_without_the_largest_one() {
 
 #[test]
 fn removed_drives_stay_out_until_they_are_added_with_their_shards() {
+    soak::needs!(Python);
     let home = Scratch::new();
     let launch = Launch::serve(&home, &["a", "b", "c", "d"]).arg("--metadata-replicas=1");
     let server = start(&launch);
@@ -125,6 +127,7 @@ fn removed_drives_stay_out_until_they_are_added_with_their_shards() {
 
 #[test]
 fn another_machine_takes_the_drives_of_a_removed_one() {
+    soak::needs!(Python);
     let (home, url) = (Scratch::new(), Place::Here.url());
     let launch = |drives| Launch::serve(&home, drives).arg("--node-url").arg(&url);
     let server = start(&launch(&["a", "b", "c"]));
@@ -153,6 +156,7 @@ fn another_machine_takes_the_drives_of_a_removed_one() {
 
 #[test]
 fn a_backup_outlasts_drains_and_leaves_the_store_healthy() {
+    soak::needs!(Python);
     let home = Scratch::new();
     let launch = |drives| Launch::serve(&home, drives).arg("--metadata-replicas=1");
     let server = start(&launch(&["a", "b", "c", "d"]));

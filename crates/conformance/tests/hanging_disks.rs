@@ -75,6 +75,7 @@ fn terminate(server: &mut Server) -> Option<i32> {
 
 #[test]
 fn clients_go_on_while_the_disk_of_a_leader_a_follower_or_shards_hangs() {
+    soak::needs!(Python);
     let scratch = Scratch::new();
     let launch = Launch::serve(&scratch, &DRIVES).arg("--metadata-replicas=3");
     let (mut server, disk) = start(launch, &scratch);
@@ -115,6 +116,7 @@ fn clients_go_on_while_the_disk_of_a_leader_a_follower_or_shards_hangs() {
 
 #[test]
 fn a_machine_whose_own_replica_hangs_uses_those_of_others() {
+    soak::needs!(Python);
     let clients = Scratch::new();
     let mut machines = vec![Machine::first(Place::Here)];
     let mut running = vec![start(machines[0].launch.clone(), &machines[0].home)];
@@ -147,6 +149,7 @@ fn a_machine_whose_own_replica_hangs_uses_those_of_others() {
 
 #[test]
 fn a_server_whose_only_store_hangs_reports_it_and_exits() {
+    soak::needs!(Python);
     let scratch = Scratch::new();
     let (mut server, disk) = start(Launch::serve(&scratch, &["a"]), &scratch);
     let mut load = Load::start("hangs", &server, &scratch);

@@ -46,6 +46,7 @@ fn pull(server: &Server, home: &Scratch, name: &str) -> String {
 
 #[test]
 fn forced_removals_count_what_they_give_up_and_health_admits_it() {
+    soak::needs!(Python);
     let home = Scratch::new();
     let launch = |drives| Launch::serve(&home, drives).arg("--metadata-replicas=1");
     let server = start(&launch(&["a", "b", "c", "d"][..]));
@@ -94,6 +95,7 @@ fn forced_removals_count_what_they_give_up_and_health_admits_it() {
 
 #[test]
 fn a_class_counts_only_while_it_exists_or_objects_have_its_geometry() {
+    soak::needs!(Python);
     let home = Scratch::new();
     let server =
         start(&Launch::serve(&home, &["a", "b", "c", "d", "e"]).arg("--metadata-replicas=1"));
@@ -135,6 +137,7 @@ fn status_and_doctor_warn_of_a_single_metadata_store() {
 
 #[test]
 fn a_stopped_machine_makes_the_others_unhealthy_only_if_objects_need_it() {
+    soak::needs!(Python);
     let homes = [(); 3].map(|()| Scratch::new());
     let launch = |index: usize| Launch::serve(&homes[index], &["a", "b"]);
     let first = start(&launch(0).arg("--node-url").arg(Place::Here.url()));

@@ -18,20 +18,24 @@ fn group(name: &str, start: fn(&Scratch) -> Server) {
 
 #[test]
 fn bodies_that_are_not_what_was_said() {
+    soak::needs!(Python);
     group("Bodies", Server::start_light);
 }
 
 #[test]
 fn clients_that_vanish() {
+    soak::needs!(Python);
     group("Vanishing", Server::start);
 }
 
 #[test]
 fn requests_that_are_none() {
+    soak::needs!(Python);
     group("Nonsense", Server::start_light);
 }
 
 #[test]
 fn too_many_and_too_slow() {
+    soak::needs!(Python);
     group("Crowds", Server::start);
 }

@@ -29,6 +29,7 @@ pub(crate) fn assert_says(output: &MetaOutput, words: &str) {
 
 #[test]
 fn a_rotation_voids_the_saved_keyring_and_every_tool_says_so() {
+    soak::needs!(Python);
     let scratch = Scratch::new();
     let (path, ask) = (|name: &str| scratch.path().join(name), |line| ask(&scratch, line));
     let launch = Launch::serve(&scratch, &["a"]).arg("--keyring=own.json");

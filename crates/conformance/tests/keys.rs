@@ -24,6 +24,7 @@ pub(crate) fn outage(server: &Server, scratch: &Scratch, args: &[&str]) {
 
 #[test]
 fn a_lost_keyring_returns_from_a_later_drive_and_is_never_replaced() {
+    soak::needs!(Python);
     let scratch = Scratch::new();
     let path = |name: &str| scratch.path().join(name);
     let (file, copy) = (path("meta/keyring.json"), path("b/meta/keyring.copy.json"));
@@ -96,6 +97,7 @@ fn answer(stream: TcpStream, is_sealed: bool) -> Option<()> {
 
 #[test]
 fn objects_wait_for_a_sealed_vault_and_can_leave_it() {
+    soak::needs!(Python);
     let (scratch, is_sealed) = (Scratch::new(), Arc::new(AtomicBool::new(false)));
     fs::write(scratch.path().join("token"), TOKEN).expect("written");
     let address = format!("--vault-address={}", mock_vault(is_sealed.clone()));

@@ -55,6 +55,7 @@ fn script(name: &str, server: &Server, scratch: &Scratch, args: &[&str]) {
 
 #[test]
 fn a_restart_finds_everything() {
+    soak::needs!(Python);
     let scratch = Scratch::new();
     let server = Server::start(&scratch);
     script("dataset.py", &server, &scratch, &["fill", "kept"]);
@@ -69,6 +70,7 @@ fn a_restart_finds_everything() {
 
 #[test]
 fn serve_on_one_drive_and_on_three() {
+    soak::needs!(Python);
     for (drives, geometry) in [(&["a"][..], "1+0"), (&["a", "b", "c"][..], "2+1")] {
         let scratch = Scratch::new();
         let launch = Launch::serve(&scratch, drives);
@@ -104,7 +106,6 @@ fn a_disk_that_is_not_mounted_is_no_place_for_a_drive() {
     let fstab = format!("/dev/a-disk {} ext4 defaults 0 2\n", disk.display());
     let Some(launch) = Launch::serve(&scratch, &["a", "b"]).with_fstab(&scratch, &fstab) else {
         // The same is shown by the tests of `undercroft`, on the text of such a file.
-        println!("/etc/fstab cannot be replaced here");
         return;
     };
     let Err(refused) = launch.start() else { panic!("it started") };
@@ -117,6 +118,7 @@ fn a_disk_that_is_not_mounted_is_no_place_for_a_drive() {
 
 #[test]
 fn a_second_process_is_refused_and_does_no_harm() {
+    soak::needs!(Python);
     let scratch = Scratch::new();
     let mut server = Server::start(&scratch);
     script("dataset.py", &server, &scratch, &["fill", "kept"]);
@@ -132,6 +134,7 @@ fn a_second_process_is_refused_and_does_no_harm() {
 
 #[test]
 fn sigterm_finishes_what_is_under_way() {
+    soak::needs!(Python);
     let scratch = Scratch::new();
     let mut server = Server::start(&scratch);
     script("inflight.py", &server, &scratch, &["finish"]);
@@ -144,6 +147,7 @@ fn sigterm_finishes_what_is_under_way() {
 
 #[test]
 fn sigterm_does_not_wait_for_ever() {
+    soak::needs!(Python);
     let scratch = Scratch::new();
     let mut server = Server::start_light(&scratch);
     let stalled = Client::script("inflight.py", &server, &scratch).arg("stall");
@@ -155,6 +159,7 @@ fn sigterm_does_not_wait_for_ever() {
 
 #[test]
 fn credentials_are_made_once_private_and_random() {
+    soak::needs!(Python);
     let mut seen = Vec::new();
     for _ in 0..2 {
         let scratch = Scratch::new();
@@ -211,6 +216,7 @@ fn half_a_pair_is_refused() {
 
 #[test]
 fn drives_without_their_metadata_are_not_a_new_cluster() {
+    soak::needs!(Python);
     // In one place, and on all drives.
     for replicas in ["1", "5"] {
         let scratch = Scratch::new();
@@ -238,6 +244,7 @@ fn drives_without_their_metadata_are_not_a_new_cluster() {
 
 #[test]
 fn the_admin_face_tells_figures_and_nothing_else() {
+    soak::needs!(Python);
     let scratch = Scratch::new();
     let server = Server::start(&scratch);
     script("dataset.py", &server, &scratch, &["fill", "some"]);

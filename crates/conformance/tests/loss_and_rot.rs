@@ -99,6 +99,7 @@ fn spoil(rot: &mut Rot, drive: &Path, other: &Path) {
 
 #[test]
 fn two_of_five_lost_or_damaged_again_and_again() {
+    soak::needs!(Python);
     let (scratch, begin) = (Scratch::new(), Instant::now());
     let mut luck = Noise::of_this_run();
     let server = Server::start(&scratch);

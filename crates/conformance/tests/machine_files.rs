@@ -126,6 +126,7 @@ fn mode(path: &Path) -> u32 {
 
 #[test]
 fn a_lone_node_starts_without_its_first_drive() {
+    soak::needs!(Python);
     let host = Host::new();
     let server = host.start(&format!("{DATA} {}", node_url()));
     host.objects(&server, "fill");
@@ -182,6 +183,7 @@ fn a_lost_metadata_directory_returns_whole_and_a_lone_node_outlives_its_identity
 
 #[test]
 fn commands_reach_a_server_whose_first_drive_has_died_and_replace_it() {
+    soak::needs!(Python);
     let host = Host::new();
     let server = host.start(DATA);
     host.objects(&server, "fill");
@@ -278,6 +280,7 @@ fn with_a_keyring_elsewhere_the_drives_reveal_no_secret_after_the_upgrade() {
 
 #[test]
 fn secrets_are_private_under_a_default_acl_and_after_a_group_got_access() {
+    soak::needs!(Program("python3"));
     // The default ACL u::rwx,g::rwx,o::r-x, as the kernel stores it.
     const SET_ACL: &str = "import os, struct; os.setxattr('a', 'system.posix_acl_default', \
         struct.pack('<I' + 'HHi' * 3, 2, 1, 7, -1, 4, 7, -1, 32, 5, -1))";

@@ -16,6 +16,7 @@ fn dataset(server: &Server, scratch: &Scratch, args: &[&str]) {
 
 #[test]
 fn machines_come_fail_return_and_go_and_clients_lose_nothing() {
+    soak::needs!(Python);
     let (clients, begin) = (Scratch::new(), Instant::now());
     let first = Machine::first(Place::Here);
     let mut machines = vec![first];

@@ -54,6 +54,7 @@ fn dataset(server: &Server, scratch: &Scratch, args: &[&str]) {
 
 #[test]
 fn eight_machines_bear_losses_and_changes_and_clients_notice_none() {
+    soak::needs!(Python);
     let (clients, begin) = (Scratch::new(), Instant::now());
     let mut fleet = Fleet::new(|machine| machine);
     for _ in 1..8 {
@@ -139,10 +140,10 @@ fn eight_machines_bear_losses_and_changes_and_clients_notice_none() {
 
 #[test]
 fn a_drive_of_twice_the_size_holds_twice_the_data_and_no_more_moves_than_has_to() {
+    soak::needs!(Python);
     let clients = Scratch::new();
     let is_possible = Machine::first(Place::Here).with_a_drive_of(64).is_some();
     if !is_possible {
-        println!("skipped: this system lets us mount nothing");
         return;
     }
     let sized = |machine: Machine, mib| machine.with_a_drive_of(mib).expect("it was possible");
@@ -208,6 +209,7 @@ fn impatient_fleet() -> Fleet {
 
 #[test]
 fn a_machine_that_the_others_took_for_gone_starts_again_by_itself() {
+    soak::needs!(Python);
     let (clients, mut fleet) = (Scratch::new(), impatient_fleet());
     let gateway = fleet.machines[0].invite_gateway(Place::Here);
     let mut front = gateway.start();
@@ -235,6 +237,7 @@ fn a_machine_that_the_others_took_for_gone_starts_again_by_itself() {
 
 #[test]
 fn a_gateway_that_never_comes_back_leaves_nothing_behind() {
+    soak::needs!(Python);
     let (clients, fleet) = (Scratch::new(), impatient_fleet());
     let total = || fleet.used().into_iter().map(|(_, used)| used).sum::<u64>();
     let before = total();

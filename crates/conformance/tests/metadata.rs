@@ -59,6 +59,7 @@ fn verify(scratch: &Scratch) {
 
 #[test]
 fn any_two_folders_may_go_while_stopped_and_then_another_two() {
+    soak::needs!(Python);
     let (scratch, mut luck) = (Scratch::new(), Noise::of_this_run());
     let server = Server::start(&scratch);
     script("dataset.py", &server, &scratch, &["fill", "kept"]);
@@ -84,6 +85,7 @@ fn any_two_folders_may_go_while_stopped_and_then_another_two() {
 
 #[test]
 fn any_two_folders_may_go_while_running_and_then_another_two() {
+    soak::needs!(Python);
     let (scratch, mut luck) = (Scratch::new(), Noise::of_this_run());
     let server = Server::start(&scratch);
     script("dataset.py", &server, &scratch, &["fill", "kept"]);
@@ -121,6 +123,7 @@ fn any_two_folders_may_go_while_running_and_then_another_two() {
 
 #[test]
 fn without_a_majority_it_does_not_start_and_changes_nothing() {
+    soak::needs!(Python);
     let scratch = Scratch::new();
     let launch = Launch::serve(&scratch, &DRIVES);
     let server = started(&launch);
@@ -153,6 +156,7 @@ fn without_a_majority_it_does_not_start_and_changes_nothing() {
 
 #[test]
 fn without_a_majority_a_running_server_answers_nothing_until_it_is_back() {
+    soak::needs!(Python);
     let scratch = Scratch::new();
     let server = started(&Launch::serve(&scratch, &DRIVES[..3]));
     script("outage.py", &server, &scratch, &["fill"]);
@@ -191,6 +195,7 @@ fn without_a_majority_a_running_server_answers_nothing_until_it_is_back() {
 
 #[test]
 fn drives_that_are_away_for_a_while_come_back_with_their_replicas() {
+    soak::needs!(Python);
     let scratch = Scratch::new();
     let server = started(&Launch::serve(&scratch, &DRIVES));
     script("outage.py", &server, &scratch, &["fill"]);
@@ -220,6 +225,7 @@ fn drives_that_are_away_for_a_while_come_back_with_their_replicas() {
 
 #[test]
 fn a_new_beginning_from_one_replica() {
+    soak::needs!(Python);
     let scratch = Scratch::new();
     let server = Server::start(&scratch);
     script("outage.py", &server, &scratch, &["fill"]);
@@ -255,6 +261,7 @@ fn a_new_beginning_from_one_replica() {
 
 #[test]
 fn backup_wipe_restore() {
+    soak::needs!(Python);
     let scratch = Scratch::new();
     let server = Server::start(&scratch);
     script("dataset.py", &server, &scratch, &["fill", "kept"]);
@@ -332,6 +339,7 @@ fn losing_the_metadata_directory_changes_nobodys_keys() {
 /// What a restore with few drives leaves on the others is old, and the marker says so.
 #[test]
 fn a_restore_with_missing_drives_is_asked_for_and_replicas_of_before_are_refused() {
+    soak::needs!(Python);
     let scratch = Scratch::new();
     let launch = Launch::serve(&scratch, &DRIVES);
     let server = started(&launch);
@@ -361,6 +369,7 @@ fn a_restore_with_missing_drives_is_asked_for_and_replicas_of_before_are_refused
 
 #[test]
 fn a_damaged_backup_changes_nothing() {
+    soak::needs!(Python);
     let scratch = Scratch::new();
     let server = Server::start(&scratch);
     script("outage.py", &server, &scratch, &["fill"]);
@@ -398,6 +407,7 @@ fn a_damaged_backup_changes_nothing() {
 
 #[test]
 fn a_folder_of_another_cluster_is_refused() {
+    soak::needs!(Python);
     let (ours, theirs) = (Scratch::new(), Scratch::new());
     for scratch in [&ours, &theirs] {
         let server = Server::start(scratch);
@@ -448,6 +458,7 @@ fn wrong_wishes_are_refused_and_make_nothing() {
 
 #[test]
 fn more_drives_bring_more_replicas() {
+    soak::needs!(Python);
     let scratch = Scratch::new();
     for (drives, replicas) in [(2, 1), (3, 3), (5, 5)] {
         let server = started(&Launch::serve(&scratch, &DRIVES[..drives]));

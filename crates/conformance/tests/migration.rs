@@ -56,6 +56,7 @@ fn assert_moved(server: &Server, scratch: &Scratch) {
 
 #[test]
 fn a_store_of_the_s3_core_moves_to_replicas_by_itself() {
+    soak::needs!(Python);
     let scratch = Scratch::new();
     unpack_golden(GOLDEN, &scratch);
     let launch = Launch::dev(&scratch);
@@ -80,6 +81,7 @@ fn a_store_of_the_s3_core_moves_to_replicas_by_itself() {
 
 #[test]
 fn one_replica_that_was_asked_for_stays_a_single_store() {
+    soak::needs!(Python);
     let scratch = Scratch::new();
     unpack_golden(GOLDEN, &scratch);
     let server = started(&Launch::dev(&scratch).arg("--metadata-replicas=1"));
@@ -115,6 +117,7 @@ fn moments(scratch: &Scratch) -> Vec<Moment<'_>> {
 
 #[test]
 fn a_move_that_is_killed_at_any_step_is_done_again() {
+    soak::needs!(Python);
     for step in 0..moments(&Scratch::new()).len() {
         let scratch = Scratch::new();
         unpack_golden(GOLDEN, &scratch);
@@ -135,6 +138,7 @@ fn a_move_that_is_killed_at_any_step_is_done_again() {
 
 #[test]
 fn a_move_that_is_killed_again_and_again_comes_to_its_end() {
+    soak::needs!(Python);
     let (scratch, mut luck) = (Scratch::new(), Noise::of_this_run());
     unpack_golden(GOLDEN, &scratch);
     let launch = Launch::dev(&scratch);

@@ -29,10 +29,10 @@ fn value(server: &Server, scratch: &Scratch, args: &[&str]) -> Value {
 
 #[test]
 fn whoever_is_cut_off_serves_nothing_stale_and_the_others_go_on() {
+    soak::needs!(Python);
     let Some(network) = Network::new(HOSTS) else {
         // It takes rights that not every machine gives. That replicas that are cut off answer nobody is shown without
         // them by the histories of `kv`.
-        println!("no network namespaces can be made here");
         return;
     };
     let clients = Scratch::new();

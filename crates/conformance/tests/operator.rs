@@ -23,46 +23,55 @@ fn play_steps(shape: &str, steps: &str) {
 
 #[test]
 fn random_clusters_survive_random_accidents() {
+    soak::needs!(Python);
     play(&["--rounds", &soak::rounds(3, 100).to_string(), "--at-once", soak::size("1", "3")]);
 }
 
 #[test]
 fn a_lone_node_starts_without_its_first_drive() {
+    soak::needs!(Python);
     play_steps("5+url", "lose_first_drive,cut_power");
 }
 
 #[test]
 fn three_machines_of_four_drives_survive_one() {
+    soak::needs!(Python);
     play_steps("4,4,4", "lose_machine");
 }
 
 #[test]
 fn a_backup_outlives_two_replaced_drives() {
+    soak::needs!(Python);
     play_steps("3", "backup,replace_drives_in_turn,restore");
 }
 
 #[test]
 fn a_restore_on_one_member_leaves_one_cluster() {
+    soak::needs!(Python);
     play_steps("2,2,2,2", "backup,restore");
 }
 
 #[test]
 fn health_admits_what_forced_removals_lose() {
+    soak::needs!(Python);
     play_steps("4", "remove_too_many_drives");
 }
 
 #[test]
 fn shards_that_only_a_backup_lacks_do_not_block_repair() {
+    soak::needs!(Python);
     // With this seed the lost machine has three of the six shards.
     play(&["--seed=3", "--shape=2,2,2", "--steps=backup,drain_drive,lose_machine"]);
 }
 
 #[test]
 fn status_says_how_a_shrunken_server_gets_its_replicas_back() {
+    soak::needs!(Python);
     play_steps("3", "drain_drive");
 }
 
 #[test]
 fn a_mixed_cluster_serves_rolls_back_and_is_finalized() {
+    soak::needs!(Python);
     play_steps("2,2,2+keyring+former", "upgrade,lose_first_drive");
 }

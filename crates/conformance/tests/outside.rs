@@ -245,16 +245,19 @@ fn bears(outside: &mut Outside) {
 
 #[test]
 fn metadata_in_postgresql_survives_kills_and_restarts_of_either_side() {
+    soak::needs!(Python, Postgres);
     bears(&mut Outside::postgres());
 }
 
 #[test]
 fn metadata_in_etcd_survives_kills_and_restarts_of_either_side() {
+    soak::needs!(Python, Program("etcd"));
     bears(&mut Outside::etcd());
 }
 
 #[test]
 fn tables_for_people_follow_what_s3_lists() {
+    soak::needs!(Python, Postgres);
     let (scratch, outside) = (Scratch::new(), Outside::postgres());
     let Outside::Postgres(postgres) = &outside else { unreachable!("it was just made") };
     let server = started(&outside.launch(&scratch));
@@ -286,6 +289,7 @@ fn tables_for_people_follow_what_s3_lists() {
 
 #[test]
 fn a_store_of_another_cluster_is_refused_and_nothing_is_made() {
+    soak::needs!(Python, Program("etcd"), Postgres);
     for outside in [Outside::postgres(), Outside::etcd()] {
         let (ours, theirs) = (Scratch::new(), Scratch::new());
         let server = started(&outside.launch(&theirs));
@@ -340,16 +344,19 @@ fn moves(outside: &Outside) {
 
 #[test]
 fn a_store_in_use_moves_to_postgresql() {
+    soak::needs!(Python, Postgres);
     moves(&Outside::postgres());
 }
 
 #[test]
 fn a_store_in_use_moves_to_etcd() {
+    soak::needs!(Python, Program("etcd"));
     moves(&Outside::etcd());
 }
 
 #[test]
 fn tables_for_people_begin_at_the_move() {
+    soak::needs!(Python, Postgres);
     let (scratch, outside) = (Scratch::new(), Outside::postgres());
     let Outside::Postgres(postgres) = &outside else { unreachable!("it was just made") };
     let server = Server::start(&scratch);

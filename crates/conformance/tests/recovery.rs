@@ -84,6 +84,7 @@ fn assert_one_store(servers: &[Server], bucket: &str) {
 
 #[test]
 fn a_restore_adopts_the_shards_of_replaced_and_drained_drives() {
+    soak::needs!(Python);
     let scratch = Scratch::new();
     let run = |args: &[&str]| undercroft(&scratch, &[args, &["--meta", "meta", "--json"]].concat());
     let start = |launch: Launch| launch.start().expect("it starts");
@@ -128,6 +129,7 @@ fn a_restore_adopts_the_shards_of_replaced_and_drained_drives() {
 
 #[test]
 fn a_restore_fences_the_former_majority_that_started_first() {
+    soak::needs!(Python);
     let ([first, second, third], mut servers, file) = backed_up_cluster();
     objects(&servers[1], "put", "later");
     servers.remove(0).stop();
@@ -151,6 +153,7 @@ fn a_restore_fences_the_former_majority_that_started_first() {
 
 #[test]
 fn a_restore_on_a_new_machine_keeps_the_present_members() {
+    soak::needs!(Python);
     let ([first, second, third], mut servers, file) = backed_up_cluster();
     let (fourth, gone) = (first.invite(Place::Here), third.node());
     servers.push(fourth.start());
@@ -179,6 +182,7 @@ fn a_restore_on_a_new_machine_keeps_the_present_members() {
 
 #[test]
 fn two_restores_and_a_forced_replica_each_leave_one_store() {
+    soak::needs!(Python);
     let ([first, second, third], servers, file) = backed_up_cluster();
     drop(servers);
     restore(&first, &[&file]).succeeded();
@@ -207,6 +211,7 @@ fn two_restores_and_a_forced_replica_each_leave_one_store() {
 
 #[test]
 fn machines_can_join_after_the_restore_of_a_backup_from_before_the_cluster() {
+    soak::needs!(Python);
     let first = Machine::first(Place::Here);
     let alone = Launch::serve(&first.home, &["drive"]).start().expect("it starts");
     objects(&alone, "put", "kept");

@@ -31,6 +31,7 @@ fn await_up(server: &Server, wanted: usize) {
 
 #[test]
 fn what_was_written_on_three_drives_later_bears_the_loss_of_two_of_them() {
+    soak::needs!(Python);
     let (scratch, begin) = (Scratch::new(), Instant::now());
     let launch = Launch::serve(&scratch, &DRIVES);
     let start = |launch: &Launch| match launch.start() {

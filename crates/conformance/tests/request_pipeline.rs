@@ -17,6 +17,7 @@ fn forward(endpoint: &str) {
 
 #[test]
 fn all_faces_share_the_access_log_and_the_metrics() {
+    soak::needs!(Python);
     let scratch = Scratch::new();
     let (file, rotated) = (scratch.path().join("access.log"), scratch.path().join("access.log.1"));
     let launch = Launch::dev(&scratch)

@@ -108,6 +108,7 @@ fn one_file_starts_the_server_and_leads_commands_to_it() {
 
 #[test]
 fn minios_command_line_starts_a_server_that_passes_its_health_checks() {
+    soak::needs!(Program("curl"));
     let scratch = Scratch::new();
     scratch.folder("data1/lost+found");
     let line =
@@ -159,7 +160,7 @@ fn a_start_that_cannot_work_makes_nothing() {
     let unshare = |line: &str| run_as(Path::new("unshare"), &scratch, line, &[]);
     match unshare("--user true").status.success() {
         true => assert_refused(&unshare(&line), &["cannot write", "chown"]),
-        false => println!("skipped: this system forbids user namespaces"),
+        false => soak::skip("this system forbids user namespaces"),
     }
 
     let keys = [("MINIO_ROOT_USER", "minio"), ("MINIO_ROOT_PASSWORD", "short")];

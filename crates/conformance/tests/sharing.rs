@@ -4,6 +4,7 @@ use conformance::{Client, Launch, OTHER, Scratch, check, undercroft};
 
 #[test]
 fn buckets_are_shared_as_their_owners_say() {
+    soak::needs!(Python);
     let scratch = Scratch::with_other_account();
     let started = Launch::light(&scratch).arg("--kms-keys=one").start();
     let server = started.unwrap_or_else(|refused| panic!("{}\n{}", refused.status, refused.said));

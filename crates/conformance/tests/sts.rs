@@ -59,12 +59,14 @@ fn script(slapd: &Slapd, url: &str, cases: &[&str], tests: u32) {
 
 #[test]
 fn sessions_of_keys_roles_web_identities_and_ldap_users() {
+    soak::needs!(Python, Program("slapd"), Program("openssl"), Program("curl"));
     let slapd = directory();
     script(&slapd, &slapd.url(), &[], 17);
 }
 
 #[test]
 fn a_directory_must_be_listed_and_have_a_trusted_certificate() {
+    soak::needs!(Python, Program("slapd"), Program("openssl"), Program("curl"));
     let (slapd, scratch) = (directory(), Scratch::with_other_account());
     script(&slapd, &slapd.tls_url(), &["Directory.test_groups_give_rights"], 1);
 

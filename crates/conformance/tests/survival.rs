@@ -39,6 +39,7 @@ fn drives(health: &Value, state: &str) -> usize {
 
 #[test]
 fn two_of_five_drives_lost_and_then_a_third() {
+    soak::needs!(Python);
     let scratch = Scratch::new();
     let server = served_with_metadata_apart(&scratch);
     script("dataset.py", &server, &scratch, &["fill", "whole"]);
@@ -85,6 +86,7 @@ fn two_of_five_drives_lost_and_then_a_third() {
 
 #[test]
 fn drives_that_come_back_are_whole_again() {
+    soak::needs!(Python);
     let scratch = Scratch::new();
     let server = served(&scratch);
     script("dataset.py", &server, &scratch, &["fill", "before"]);
@@ -109,6 +111,7 @@ fn drives_that_come_back_are_whole_again() {
 
 #[test]
 fn damaged_shards_give_no_wrong_byte() {
+    soak::needs!(Python);
     let scratch = Scratch::new();
     let server = Server::start(&scratch);
     script("dataset.py", &server, &scratch, &["fill", "whole"]);
@@ -138,6 +141,7 @@ fn damaged_shards_give_no_wrong_byte() {
 
 #[test]
 fn a_large_object_streams_through_little_memory() {
+    soak::needs!(Python);
     let scratch = Scratch::new();
     let server = Server::start(&scratch);
     let found =

@@ -26,6 +26,7 @@ fn end(server: Server, scratch: &Scratch) {
 
 #[test]
 fn boto3_and_the_plain_api() {
+    soak::needs!(Python);
     let scratch = Scratch::new();
     let server = Server::start(&scratch);
     let tenant = tenant(&scratch);
@@ -40,6 +41,7 @@ fn boto3_and_the_plain_api() {
 
 #[test]
 fn aws_cli() {
+    soak::needs!(Python);
     let scratch = Scratch::new();
     let server = Server::start_light(&scratch);
     let run = |args: &[&str]| {
@@ -129,6 +131,7 @@ async fn aws_sdk_for_rust() {
 /// acknowledged is there once, and no money is made or lost.
 #[test]
 fn kills_lose_no_count_and_no_money() {
+    soak::needs!(Python);
     let (scratch, mut luck) = (Scratch::new(), Noise::of_this_run());
     let mut server = Server::start(&scratch);
     let mut journals: Vec<String> = Vec::new();
@@ -164,6 +167,7 @@ fn await_size(path: &Path, bytes: u64) {
 /// Everything of an item is sealed but its sort key, for the order is that of sort keys.
 #[test]
 fn the_disks_show_no_item_and_no_secret() {
+    soak::needs!(Python);
     let scratch = Scratch::new();
     let server = Server::start(&scratch);
     let tenant = tenant(&scratch);

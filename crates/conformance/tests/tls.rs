@@ -63,6 +63,7 @@ const PKCS8: &str = "genpkey -algorithm EC -pkeyopt ec_paramgen_curve:P-384 -out
 
 #[test]
 fn clients_trust_the_self_signed_certificate() {
+    soak::needs!(Python, Program("restic"), Program("curl"));
     let scratch = Scratch::new();
     let server = start(&scratch, "--tls-self-signed --domain s3.test --bucket-log-interval 100ms");
     server.await_log(&format!("export AWS_CA_BUNDLE={}", scratch.path().join(OWN_CA).display()));
@@ -103,6 +104,7 @@ fn clients_trust_the_self_signed_certificate() {
 
 #[test]
 fn every_listener_speaks_all_versions_of_tls_and_http() {
+    soak::needs!(Program("curl"));
     let scratch = Scratch::new();
     let server = start(&scratch, "--tls-self-signed --s3-prefer-http2");
     let (s3, tables, admin) = (server.s3(), server.tables(), server.admin());
@@ -154,6 +156,7 @@ fn every_listener_speaks_all_versions_of_tls_and_http() {
 
 #[test]
 fn the_name_selects_among_the_operators_certificates() {
+    soak::needs!(Program("openssl"), Program("curl"));
     let scratch = Scratch::new();
     make_pair(&scratch.folder("first"), PKCS1, "DNS:first.test,IP:127.0.0.1");
     make_pair(&scratch.folder("second"), SEC1, "DNS:*.second.test");
@@ -175,6 +178,7 @@ fn the_name_selects_among_the_operators_certificates() {
 
 #[test]
 fn a_certificate_is_exchanged_under_load() {
+    soak::needs!(Python, Program("openssl"), Program("curl"));
     let scratch = Scratch::new();
     let path = |name: &str| scratch.path().join(name);
     make_pair(&scratch.folder("old"), SEC1, "IP:127.0.0.1");
@@ -201,6 +205,7 @@ fn a_certificate_is_exchanged_under_load() {
 
 #[test]
 fn health_reports_a_certificate_that_expires_while_the_server_runs() {
+    soak::needs!(Program("curl"));
     let scratch = Scratch::new();
     let issue = |seconds: u64| {
         let end = std::time::UNIX_EPOCH.elapsed().expect("after 1970").as_secs() + seconds;
@@ -250,6 +255,7 @@ fn await_certificates(server: &Server, count: usize) {
 
 #[test]
 fn acme_by_tls_alpn_waits_for_the_ca_and_survives_a_restart() {
+    soak::needs!(Program("pebble"), Program("curl"));
     let (scratch, mut pebble) = (Scratch::new(), Pebble::reserve());
     let server = start(&scratch, &acme_options(&pebble));
     assert!(is_trusted_as(&server, &scratch, "s3.test", OWN_CA), "it serves while the CA is away");
@@ -273,6 +279,7 @@ fn acme_by_tls_alpn_waits_for_the_ca_and_survives_a_restart() {
 
 #[test]
 fn acme_by_http_renews_with_the_same_account() {
+    soak::needs!(Program("pebble"));
     let (scratch, mut pebble) = (Scratch::new(), Pebble::reserve());
     let server = start(&scratch, &(acme_options(&pebble) + " --acme-http-listen 127.0.0.1:0"));
     server.await_log("answering ACME challenges");
@@ -290,9 +297,9 @@ fn acme_by_http_renews_with_the_same_account() {
 
 #[test]
 fn listeners_beyond_loopback_give_one_warning_without_tls() {
+    soak::needs!(Python);
     let Some(network) = Network::new(1) else {
         // The binary's unit tests check the warning's text without these rights.
-        println!("no network namespaces can be made here");
         return;
     };
     let machine = Machine::first(Place::Host(&network, 1));

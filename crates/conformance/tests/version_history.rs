@@ -17,6 +17,7 @@ fn count_lines(path: &Path) -> u64 {
 
 #[test]
 fn versions_are_linearizable_under_kills() {
+    soak::needs!(Python);
     let kills = soak::rounds(2, 60);
     let scratch = Scratch::new();
     let (journal, output) = (scratch.path().join("journal"), scratch.path().join("output"));

@@ -20,6 +20,7 @@ async fn persist(bench: &Bench, batch: Batch) -> Revision {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_lost_reply_is_found_out() {
+    soak::needs!(Program("etcd"));
     let cluster = Cluster::start(1, &[]);
     let proxy = Proxy::start(cluster.members[0].address()).await;
     let options = cluster.options_via(&proxy.address);
@@ -55,6 +56,7 @@ async fn a_lost_reply_is_found_out() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_was_done_when_the_room_ran_out_is_told_from_what_was_not() {
+    soak::needs!(Program("etcd"));
     let mut cluster = Cluster::start(1, &[]);
     let options = EtcdOptions { deadline: Duration::from_secs(5), ..cluster.options() };
     let bench = Bench::new(options, 1).await;
@@ -74,6 +76,7 @@ async fn what_was_done_when_the_room_ran_out_is_told_from_what_was_not() {
 /// they say so, and have done it.
 #[tokio::test(flavor = "multi_thread")]
 async fn a_commit_that_took_the_last_room_is_not_refused() {
+    soak::needs!(Program("etcd"));
     // With this limit the size of the database is known behind each request.
     let extra = ["--quota-backend-bytes", "6000000", "--backend-batch-limit", "1"];
     let cluster = Cluster::start(2, &[&extra[..], &["--election-timeout", "5000"]].concat());
@@ -115,6 +118,7 @@ async fn a_commit_that_took_the_last_room_is_not_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_older_copy_is_not_served() {
+    soak::needs!(Program("etcd"));
     let mut cluster = Cluster::start(1, &[]);
     let options = cluster.options();
     let bench = Bench::new(options.clone(), 1).await;
@@ -148,6 +152,7 @@ async fn an_older_copy_is_not_served() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_watch_that_nobody_reads_holds_up_nobody() {
+    soak::needs!(Program("etcd"));
     let cluster = Cluster::start(1, &[]);
     let options = EtcdOptions { deadline: Duration::from_secs(20), ..cluster.options() };
     let bench = Bench::new(options, 1).await;
@@ -180,6 +185,7 @@ async fn a_watch_that_nobody_reads_holds_up_nobody() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn while_nobody_answers_nothing_is_served() {
+    soak::needs!(Program("etcd"));
     let mut cluster = Cluster::start(1, &[]);
     let options = EtcdOptions { deadline: Duration::from_secs(2), ..cluster.options() };
     let bench = Bench::new(options, 1).await;
@@ -219,6 +225,7 @@ impl conformance::Switch for Only {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn conforms_while_away() {
+    soak::needs!(Program("etcd"));
     conformance::away(|| async {
         let cluster = Cluster::start(1, &[]);
         let options = EtcdOptions { deadline: Duration::from_secs(4), ..cluster.options() };
@@ -260,6 +267,7 @@ async fn leader(cluster: &Cluster) -> usize {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_leader_is_killed_in_mid_load() {
+    soak::needs!(Program("etcd"));
     let mut cluster = Cluster::start(3, &[]);
     let options = cluster.options();
     let bench = Arc::new(Bench::new(options.clone(), 1).await);
@@ -308,6 +316,7 @@ async fn the_leader_is_killed_in_mid_load() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn histories_stay_linearizable_when_the_leader_is_killed() {
+    soak::needs!(Program("etcd"));
     let mut cluster = Cluster::start(3, &[]);
     let options = EtcdOptions { deadline: Duration::from_secs(3), ..cluster.options() };
     let mut doors: Vec<Arc<dyn Kv>> = Vec::new();
@@ -332,6 +341,7 @@ async fn histories_stay_linearizable_when_the_leader_is_killed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_full_quota_says_what_to_do_and_reads_go_on() {
+    soak::needs!(Program("etcd"));
     let cluster = Cluster::start(1, &["--quota-backend-bytes", "4000000"]);
     let bench = Bench::new(cluster.options(), 1).await;
     let mut written = Vec::new();
@@ -354,6 +364,7 @@ async fn a_full_quota_says_what_to_do_and_reads_go_on() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_user_with_a_role_on_the_prefix_is_enough() {
+    soak::needs!(Program("etcd"));
     #[derive(Clone, PartialEq, prost::Message)]
     struct Pair {
         #[prost(string, tag = "1")]

@@ -89,6 +89,7 @@ async fn events(watcher: &mut Box<dyn Watcher>, count: usize) -> Vec<Event> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn conforms() {
+    soak::needs!(Program("etcd"));
     let cluster = Cluster::start(1, &[]);
     // What its default limits are made for.
     let profile = conformance::Profile {
@@ -105,6 +106,7 @@ async fn conforms() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_processes_are_linearizable() {
+    soak::needs!(Program("etcd"));
     let cluster = Cluster::start(1, &[]);
     let options = cluster.options();
     let mut doors: Vec<Arc<dyn Kv>> = Vec::new();
@@ -118,6 +120,7 @@ async fn two_processes_are_linearizable() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn watchers_see_what_a_group_changed_in_between() {
+    soak::needs!(Program("etcd"));
     let cluster = Cluster::start(1, &[]);
     let bench = Bench::new(cluster.options(), 1).await;
     let counter = data(b"n");
@@ -151,6 +154,7 @@ async fn watchers_see_what_a_group_changed_in_between() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn many_keys_go_in_one_operation_and_watchers_are_told_each() {
+    soak::needs!(Program("etcd"));
     let cluster = Cluster::start(1, &[]);
     let bench = Bench::new(cluster.options(), 1).await;
     let key = |number: usize| data(format!("r/{number:05}").as_bytes());
@@ -185,6 +189,7 @@ async fn many_keys_go_in_one_operation_and_watchers_are_told_each() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_does_not_fit_is_refused_and_nothing_is_written() {
+    soak::needs!(Program("etcd"));
     let extra = ["--max-txn-ops", "16", "--max-request-bytes", "100000"];
     let cluster = Cluster::start(1, &extra);
     let refused = Etcd::open(cluster.options(), Runtime::real()).await;
@@ -233,6 +238,7 @@ async fn what_does_not_fit_is_refused_and_nothing_is_written() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn gets_that_come_together_are_answered_each() {
+    soak::needs!(Program("etcd"));
     let cluster = Cluster::start(1, &[]);
     let bench = Bench::new(cluster.options(), 1).await;
     let key = |number: u32| data(&number.to_be_bytes());
@@ -270,6 +276,7 @@ async fn gets_that_come_together_are_answered_each() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn answers_longer_than_are_read_come_in_parts() {
+    soak::needs!(Program("etcd"));
     let cluster = Cluster::start(1, &[]);
     let bench = Bench::new(cluster.options(), 1).await;
     let keys: Vec<Key> = (0..136_u8).map(|number| data(&[b'l', number])).collect();
@@ -291,6 +298,7 @@ async fn answers_longer_than_are_read_come_in_parts() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn people_can_read_control_records() {
+    soak::needs!(Program("etcd"));
     let cluster = Cluster::start(1, &[]);
     let options = cluster.options();
     let bench = Bench::new(options.clone(), 1).await;
@@ -310,6 +318,7 @@ async fn people_can_read_control_records() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn long_snapshots_hold_the_history_and_short_ones_expire() {
+    soak::needs!(Program("etcd"));
     let cluster = Cluster::start(1, &[]);
     let bench = Bench::new(cluster.options(), 1).await;
     let store = &bench.store.shared.store;
@@ -342,6 +351,7 @@ async fn long_snapshots_hold_the_history_and_short_ones_expire() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_empty_store_is_filled_and_no_other() {
+    soak::needs!(Program("etcd"));
     let cluster = Cluster::start(1, &[]);
     let options = cluster.options();
     let open = || Etcd::open(options.clone(), Runtime::real());
@@ -397,6 +407,7 @@ async fn an_empty_store_is_filled_and_no_other() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn outcomes_of_sessions_long_over_are_forgotten() {
+    soak::needs!(Program("etcd"));
     let cluster = Cluster::start(1, &[]);
     let first = Bench::new(cluster.options(), 1).await;
     let store = &first.store;
@@ -423,6 +434,7 @@ async fn outcomes_of_sessions_long_over_are_forgotten() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn what_is_no_store_of_ours_is_refused() {
+    soak::needs!(Program("etcd"));
     let cluster = Cluster::start(1, &[]);
     let options = cluster.options();
     let bench = Bench::new(options.clone(), 1).await;

@@ -20,6 +20,7 @@ impl Switch for Power {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_that_is_away_comes_back() {
+    soak::needs!(Postgres);
     let (server, number) = (Arc::new(parking_lot::Mutex::new(Server::start())), AtomicU64::new(0));
     conformance::away(|| async {
         let url = server.lock().url(&format!("s{}", number.fetch_add(1, Ordering::Relaxed)));

@@ -17,6 +17,7 @@ async fn door(url: &str, deadline: Duration) -> Arc<Postgres> {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_commit_whose_reply_is_lost_is_done_once() {
+    soak::needs!(Postgres);
     let server = Server::start();
     let proxy = Proxy::start(server.socket()).await;
     let bench = Bench::new(open(&proxy.url("s")).await).await;
@@ -38,6 +39,7 @@ async fn a_commit_whose_reply_is_lost_is_done_once() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_that_says_nothing_is_unavailable_within_the_deadline() {
+    soak::needs!(Postgres);
     let server = Server::start();
     let proxy = Proxy::start(server.socket()).await;
     let deadline = Duration::from_secs(2);
@@ -68,6 +70,7 @@ async fn a_server_that_says_nothing_is_unavailable_within_the_deadline() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn connections_that_went_silent_are_left() {
+    soak::needs!(Postgres);
     let server = Server::start();
     let proxy = Proxy::start(server.socket()).await;
     // A frozen connection holds the store's row for 5 s.
@@ -101,6 +104,7 @@ async fn connections_that_went_silent_are_left() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_host_that_says_nothing_does_not_keep_the_others_from_being_tried() {
+    soak::needs!(Postgres);
     let server = Server::start();
     let proxy = Proxy::start(server.socket()).await;
     // The system takes connections for it, and nobody ever answers.
@@ -196,6 +200,7 @@ async fn under_load(server: &mut Server, harm: impl AsyncFn(&mut Server)) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_that_crashes_loses_nothing_that_was_acknowledged() {
+    soak::needs!(Postgres);
     let mut server = Server::start();
     under_load(&mut server, async |server| {
         for _ in 0..3 {
@@ -215,6 +220,7 @@ const KILL: &str = "SELECT count(pg_terminate_backend(pid)) FROM pg_stat_activit
 
 #[tokio::test(flavor = "multi_thread")]
 async fn connections_that_are_killed_lose_nothing_that_was_acknowledged() {
+    soak::needs!(Postgres);
     let mut server = Server::start();
     under_load(&mut server, async |server| {
         for _ in 0..12 {
@@ -227,6 +233,7 @@ async fn connections_that_are_killed_lose_nothing_that_was_acknowledged() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn two_processes_are_linearizable() {
+    soak::needs!(Postgres);
     let server = Server::start();
     let mut doors: Vec<Arc<dyn Kv>> = Vec::new();
     for _ in 0..2 {
@@ -238,6 +245,7 @@ async fn two_processes_are_linearizable() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn histories_stay_linearizable_while_the_server_crashes() {
+    soak::needs!(Postgres);
     let mut server = Server::start();
     // Creating the schema can take longer than the short deadline.
     drop(open(&server.url("s")).await);

@@ -53,6 +53,7 @@ async fn reaches(server: &Server, revision: Revision) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tables_follow_records() {
+    soak::needs!(Postgres);
     let server = Server::start();
     let bench = Bench::new(open(&server.url("s")).await).await;
     bench.put("/b/photos", "x").await;
@@ -124,6 +125,7 @@ impl Decoder for Hooked {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_fill_goes_on_while_records_change_and_the_log_is_trimmed() {
+    soak::needs!(Postgres);
     let server = Arc::new(Server::start());
     let bench = Bench::new(open(&server.url("s")).await).await;
     let pages = 3;
@@ -179,6 +181,7 @@ async fn a_fill_goes_on_while_records_change_and_the_log_is_trimmed() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_older_schema_is_brought_up_to_date() {
+    soak::needs!(Postgres);
     let server = Server::start();
     let first = format!("CREATE SCHEMA s; SET search_path = s; {}", schema::STEPS[0]);
     server.sql("postgres", &first);
@@ -204,6 +207,7 @@ async fn an_older_schema_is_brought_up_to_date() {
 /// Whoever mirrors may be the last to hold the store, and drops it then: that must not wait for itself.
 #[test]
 fn a_store_that_is_left_while_it_mirrors_ends() {
+    soak::needs!(Postgres);
     let (end, ended) = std::sync::mpsc::channel();
     std::thread::spawn(move || {
         let tasks = tokio::runtime::Builder::new_current_thread().enable_all().build();

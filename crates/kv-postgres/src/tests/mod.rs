@@ -90,6 +90,7 @@ impl Bench {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn conforms() {
+    soak::needs!(Postgres);
     let (server, number) = (Server::start(), AtomicU64::new(0));
     kv_testing::conformance::run(|| async {
         let schema = format!("s{}", number.fetch_add(1, Ordering::Relaxed));
@@ -101,6 +102,7 @@ async fn conforms() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn keys_of_any_length_are_in_order() {
+    soak::needs!(Postgres);
     let server = Server::start();
     let bench = Bench::new(open(&server.url("s")).await).await;
     let entropy = SimEntropy::new(5);
@@ -142,6 +144,7 @@ async fn keys_of_any_length_are_in_order() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn watchers_see_what_other_processes_do_and_pages_of_any_size() {
+    soak::needs!(Postgres);
     let server = Server::start();
     let first = Bench::new(open(&server.url("s")).await).await;
     let second = Bench::again(open(&server.url("s")).await, 2).await;
@@ -183,6 +186,7 @@ async fn watchers_see_what_other_processes_do_and_pages_of_any_size() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_revision_that_was_trimmed_in_part_is_not_passed_on() {
+    soak::needs!(Postgres);
     let server = Server::start();
     let bench = Bench::new(open(&server.url("s")).await).await;
     let mut batch = Batch::default();
@@ -200,6 +204,7 @@ async fn a_revision_that_was_trimmed_in_part_is_not_passed_on() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_trimmed_log_says_so_and_outcomes_of_long_ended_sessions_go() {
+    soak::needs!(Postgres);
     let server = Server::start();
     let few = PostgresOptions { history_events: 10, ..options() };
     let store = Postgres::open(&server.url("s"), Runtime::real(), few).await.expect("opens");
@@ -239,6 +244,7 @@ async fn a_trimmed_log_says_so_and_outcomes_of_long_ended_sessions_go() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn snapshots_are_bounded_and_hold_up_nobody() {
+    soak::needs!(Postgres);
     let server = Server::start();
     let few = PostgresOptions { snapshots: 2, deadline: Duration::from_secs(5), ..options() };
     let store = Postgres::open(&server.url("s"), Runtime::real(), few).await.expect("opens");
@@ -268,6 +274,7 @@ async fn snapshots_are_bounded_and_hold_up_nobody() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn an_empty_store_can_be_filled_once() {
+    soak::needs!(Postgres);
     let server = Server::start();
     let store = open(&server.url("s")).await;
     let mut import = store.import().await.expect("begins");

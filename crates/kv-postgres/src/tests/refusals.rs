@@ -23,6 +23,7 @@ fn says(why: &str, parts: &[&str]) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_database_that_is_not_fit_is_refused() {
+    soak::needs!(Postgres);
     let server = Server::start();
     server.sql("postgres", "CREATE DATABASE latin ENCODING 'LATIN1' LOCALE 'C' TEMPLATE template0");
     let why = refused(&server.url_of("uc", "latin", "s")).await;
@@ -42,6 +43,7 @@ async fn a_database_that_is_not_fit_is_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn missing_rights_are_named() {
+    soak::needs!(Postgres);
     let server = Server::start();
     server.sql("postgres", "CREATE ROLE app LOGIN");
     let url = |schema: &str| server.url_of("app", "postgres", schema);
@@ -64,6 +66,7 @@ async fn missing_rights_are_named() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn versions_and_clusters_are_told_apart() {
+    soak::needs!(Postgres);
     let server = Server::start();
     let bench = Bench::new(open(&server.url("s")).await).await;
     bench.must_add("/n").await;
@@ -84,6 +87,7 @@ async fn versions_and_clusters_are_told_apart() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_that_may_forget_is_refused() {
+    soak::needs!(Postgres);
     let mut server = Server::start();
     for setting in ["fsync", "full_page_writes"] {
         server.crash();
@@ -109,6 +113,7 @@ async fn a_server_that_may_forget_is_refused() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_server_that_went_back_is_refused() {
+    soak::needs!(Postgres);
     let server = Server::start();
     let bench = Bench::new(open(&server.url("s")).await).await;
     bench.must_add("/n").await;

@@ -46,7 +46,7 @@ fn on_small_disk(name: &str, mib: u64) -> Option<PathBuf> {
     let is_allowed =
         |flags: &&str| unshared(flags, &mount).output().is_ok_and(|done| done.status.success());
     let Some(flags) = ["-m", "-rm"].into_iter().find(is_allowed) else {
-        println!("no small file system can be mounted here");
+        soak::skip("this user may not mount a tmpfs");
         return None;
     };
     let mut child = unshared(flags, &format!("{mount} && exec \"$@\""));
