@@ -1,4 +1,4 @@
-//! Every crate opts into the workspace's lints and takes its dependencies' versions from the root.
+//! Every crate has a description, opts into the workspace's lints and takes its dependencies' versions from the root.
 
 use super::Violation;
 use super::workspace::Workspace;
@@ -23,6 +23,9 @@ pub(super) fn check(workspace: &Workspace) -> Vec<Violation> {
                 let message = "take the version from the root: `name = { workspace = true }`";
                 violations.push(Violation::new(path.clone(), index + 1, message));
             }
+        }
+        if package.description.is_none() {
+            violations.push(Violation::new(&path, 0, "must have a `description`"));
         }
         if !lints {
             violations.push(Violation::new(path, 0, "must have `[lints] workspace = true`"));

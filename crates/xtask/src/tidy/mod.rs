@@ -8,10 +8,13 @@ mod doc_paths;
 mod edges;
 mod language;
 mod lexer;
+mod links;
 mod manifests;
+mod markdown;
 mod module_docs;
 mod ratchet;
 mod sizes;
+mod widths;
 mod workspace;
 
 use std::fmt;
@@ -53,13 +56,15 @@ impl fmt::Display for Violation {
 /// When the workspace cannot be read.
 pub(crate) fn check(root: &Path) -> anyhow::Result<Vec<Violation>> {
     let workspace = Workspace::load(root)?;
-    let rules: [fn(&Workspace) -> Vec<Violation>; 6] = [
+    let rules: [fn(&Workspace) -> Vec<Violation>; 8] = [
         edges::check,
         doc_paths::check,
         dependencies::check,
         manifests::check,
         module_docs::check,
         banned::check,
+        links::check,
+        widths::check,
     ];
     let mut violations: Vec<_> = rules.iter().flat_map(|rule| rule(&workspace)).collect();
     violations.extend(ratchet::check(ratchet_text(&workspace), &figures(&workspace)));

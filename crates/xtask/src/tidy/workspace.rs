@@ -8,6 +8,9 @@ use serde::Deserialize;
 
 use super::lexer::{self, Source};
 
+/// The folder of the manual.
+pub(super) const MANUAL_FOLDER: &str = "docs/";
+
 /// Everything the rules look at.
 pub(super) struct Workspace {
     /// Its folder.
@@ -23,6 +26,7 @@ pub(super) struct Workspace {
 pub(super) struct Package {
     /// Its name, which is also its folder's.
     pub(super) name: String,
+    pub(super) description: Option<String>,
     /// What it depends on.
     pub(super) dependencies: Vec<Dependency>,
 }
@@ -59,6 +63,11 @@ pub(super) struct SourceFile {
 }
 
 impl SourceFile {
+    /// Whether it is a page of the manual.
+    pub(super) fn is_manual(&self) -> bool {
+        self.path.starts_with(MANUAL_FOLDER) && self.path.ends_with(".md")
+    }
+
     /// Whether it is Rust.
     pub(super) fn is_rust(&self) -> bool {
         self.path.ends_with(".rs")
@@ -133,6 +142,8 @@ impl Workspace {
 const SKIPPED: [&str; 7] =
     [".git", ".servers", ".venv", "target", "undercroft-data", "corpus", "artifacts"];
 const TEXT: [&str; 8] = [".rs", ".toml", ".md", ".sh", ".py", ".txt", "Makefile", ".ci/run"];
+/// Every file in these folders is text.
+const TEXT_FOLDERS: [&str; 3] = [".github/", "deploy/", "packaging/"];
 
 fn collect(root: &Path, folder: &Path, files: &mut Vec<SourceFile>) -> anyhow::Result<()> {
     for entry in std::fs::read_dir(folder).with_context(|| folder.display().to_string())? {
@@ -146,7 +157,9 @@ fn collect(root: &Path, folder: &Path, files: &mut Vec<SourceFile>) -> anyhow::R
             continue;
         }
         let relative = path.strip_prefix(root)?.to_string_lossy().replace('\\', "/");
-        if TEXT.iter().any(|end| relative.ends_with(end)) {
+        if TEXT.iter().any(|end| relative.ends_with(end))
+            || TEXT_FOLDERS.iter().any(|folder| relative.starts_with(folder))
+        {
             // A file that vanishes between the listing and here was somebody's temporary file.
             if let Ok(text) = std::fs::read_to_string(&path) {
                 files.push(SourceFile { path: relative, text });
