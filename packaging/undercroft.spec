@@ -53,4 +53,8 @@ fi
 /usr/share/fish/vendor_completions.d/undercroft.fish
 /usr/share/zsh/site-functions/_undercroft
 %doc /usr/share/man/man1/undercroft.1.gz
-%license /usr/share/doc/undercroft
+%dir /usr/share/doc/undercroft
+%doc /usr/share/doc/undercroft/docs
+%doc /usr/share/doc/undercroft/*.md
+%license /usr/share/doc/undercroft/*LICENSE*
+%license /usr/share/doc/undercroft/sbom.cdx.json

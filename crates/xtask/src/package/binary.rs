@@ -26,7 +26,7 @@ pub(super) fn build_static(build: &ReleaseBuild) -> anyhow::Result<PathBuf> {
     cargo.env("CARGO_ENCODED_RUSTFLAGS", remapped_paths(root)?.join("\x1f"));
     // Debug information has the paths of C files, and would enter the build id before `strip` removes it.
     cargo.env("CARGO_PROFILE_DIST_DEBUG", "false").env("CARGO_PROFILE_DIST_STRIP", "debuginfo");
-    // Cargo hashes the wrapper's absolute path into the names of symbols.
+    // Cargo hashes a wrapper's absolute path into the names of symbols.
     cargo.env("RUSTC_WORKSPACE_WRAPPER", "");
     if build.architecture == "arm64" {
         // jemalloc refuses a kernel whose pages are larger than the ones that it was built for.

@@ -10,6 +10,9 @@ use super::{ReleaseBuild, binary, licences, sbom, tools};
 
 /// The settings file of the .deb and the .rpm.
 pub(super) const SETTINGS: &str = "etc/undercroft/undercroft.toml";
+/// The manual and the pages that it links to. They keep their paths, which help texts and errors cite.
+pub(super) const MANUAL: [&str; 6] =
+    ["docs", "README.md", "CHANGELOG.md", "SECURITY.md", "ARCHITECTURE.md", "CONTRIBUTING.md"];
 /// The template's line for the drives, and the only setting that the packages make in its place.
 const DATA_TEMPLATE: &str = "\n#data = [\"DIR\"]\n";
 const DATA_SETTING: &str = "
@@ -25,7 +28,7 @@ pub(super) struct Payload {
     pub(super) shared_libraries: Vec<PathBuf>,
     pub(super) components: ComponentList,
     manual: PathBuf,
-    licence: PathBuf,
+    repository: PathBuf,
 }
 
 impl Payload {
@@ -43,7 +46,7 @@ impl Payload {
             program,
             components,
             manual: tree.place("undercroft.1.gz")?,
-            licence: build.repository.join("LICENSE"),
+            repository: build.repository.clone(),
         };
         tree.write("undercroft.1", &payload.printed(&["manual"])?)?;
         build.gzip(&tree.place("undercroft.1")?, &payload.manual)?;
@@ -67,6 +70,12 @@ impl Payload {
         for (shell, path) in completions {
             tree.write(&format!("{prefix}/share/{path}"), &self.printed(&["completions", shell])?)?;
         }
+        for path in MANUAL {
+            tree.copy(
+                format!("{prefix}/share/doc/undercroft/{path}"),
+                &self.repository.join(path),
+            )?;
+        }
         self.install_notices(tree, prefix, &[])
     }
 
@@ -79,7 +88,7 @@ impl Payload {
     ) -> anyhow::Result<()> {
         let components: Vec<_> = self.components.program.iter().chain(others).collect();
         let folder = format!("{prefix}/share/doc/undercroft");
-        tree.copy(format!("{folder}/LICENSE"), &self.licence)?;
+        tree.copy(format!("{folder}/LICENSE"), &self.repository.join("LICENSE"))?;
         tree.write(&format!("{folder}/THIRD-PARTY-LICENSES"), &licences::render(&components))?;
         tree.write(&format!("{folder}/sbom.cdx.json"), &sbom::render(&components))
     }

@@ -1,11 +1,11 @@
 //! Packages the tests' server once, and uses each artefact as its user would, in scratch roots.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::LazyLock;
 
 use serde_json::Value;
 
+use super::payload::MANUAL;
 use super::{CHECKSUMS, PackageArgs, VERSION, tools};
 
 const EPOCH: u64 = 1_700_000_000;
@@ -26,7 +26,7 @@ fn profile_dir() -> PathBuf {
 fn server() -> PathBuf {
     let named = std::env::var_os("UNDERCROFT_BINARY").map(PathBuf::from);
     let server = named.unwrap_or_else(|| profile_dir().join("undercroft"));
-    assert!(server.is_file(), "{} is missing: run `cargo xtask test`", server.display());
+    assert!(server.is_file(), "{} is missing: run `cargo build` first", server.display());
     server
 }
 
@@ -64,6 +64,15 @@ impl ScratchShell {
         tools::output(&mut shell).unwrap_or_else(|error| panic!("{error:#}"))
     }
 
+    /// Asserts that the manual below `prefix` equals the repository's.
+    fn assert_manual(&self, prefix: &str) {
+        for path in MANUAL {
+            self.run(&format!(
+                "diff -r '{prefix}/share/doc/undercroft/{path}' \"$REPOSITORY/{path}\""
+            ));
+        }
+    }
+
     /// Replaces a program by one that records its calls.
     fn mock(&self, name: &str) {
         let script = format!("#!/bin/sh\necho {name} \"$*\" >> \"$HOME/calls\"");
@@ -84,10 +93,17 @@ impl Drop for ScratchShell {
     }
 }
 
-/// Whether `unshare` takes these flags here; prints the reason for a skipped test.
-fn has_namespaces(flags: &[&str]) -> bool {
-    let trial = tools::output(Command::new("unshare").args(flags).arg("true"));
-    trial.inspect_err(|error| println!("skipped: the system forbids namespaces: {error}")).is_ok()
+/// `soak::needs!` for a test that reads [`ARTEFACTS`].
+macro_rules! needs_packaging {
+    ($($more:tt)*) => {
+        soak::needs!(
+            Program("dpkg-deb"),
+            Program("rpmbuild"),
+            File("/usr/share/ca-certificates/mozilla"),
+            File("/usr/share/zoneinfo/UTC"),
+            $($more)*
+        )
+    };
 }
 
 const RELOAD: &str = "systemctl daemon-reload\n";
@@ -96,6 +112,7 @@ const STOP: &str = "systemctl disable --now undercroft.service\n";
 
 #[test]
 fn packaging_again_elsewhere_gives_the_same_checksums() {
+    needs_packaging!();
     let shell = ScratchShell::new("again");
     assert_eq!(shell.run("cd \"$OUT\"; sha256sum --check SHA256SUMS").lines().count(), 6);
     package(&shell.0);
@@ -105,6 +122,7 @@ fn packaging_again_elsewhere_gives_the_same_checksums() {
 
 #[test]
 fn the_tarball_has_the_program_its_licences_and_its_sbom() {
+    needs_packaging!();
     let shell = ScratchShell::new("tarball");
     let listing = shell.run("tar -xvvzf \"$OUT\"/*.tar.gz --strip-components=1");
     let is_fixed = |line: &str| line.contains(" 0/0 ") && line.contains(" 2023-11-14 22:13 ");
@@ -113,6 +131,7 @@ fn the_tarball_has_the_program_its_licences_and_its_sbom() {
     assert!(!shell.run("readelf --sections bin/undercroft").contains(".symtab"));
     assert!(shell.run("zcat share/man/man1/undercroft.1.gz").contains(".TH"));
     shell.run("cmp share/doc/undercroft/LICENSE \"$REPOSITORY/LICENSE\"");
+    shell.assert_manual(".");
 
     let licences = shell.run("cat share/doc/undercroft/THIRD-PARTY-LICENSES");
     let sbom: Value = serde_json::from_str(&shell.run("cat share/doc/undercroft/sbom.cdx.json"))
@@ -138,9 +157,11 @@ fn the_tarball_has_the_program_its_licences_and_its_sbom() {
 
 #[test]
 fn the_deb_installs_upgrades_and_purges_without_touching_data() {
-    if !has_namespaces(&["--map-root-user"]) {
-        return;
-    }
+    needs_packaging!(
+        Program("shellcheck"),
+        Program("systemd-analyze"),
+        Namespaces("--map-root-user")
+    );
     let shell = ScratchShell::new("deb");
     shell.mock("systemctl");
     shell.run("mkdir -p system/var/lib/dpkg system/run/systemd/system");
@@ -157,6 +178,9 @@ fn the_deb_installs_upgrades_and_purges_without_touching_data() {
     let depends = shell.run("dpkg-deb --field \"$OUT\"/*.deb Depends");
     assert_eq!(depends.contains("libc6 (>= 2."), is_dynamic, "{depends}");
     shell.run("cd system/usr/share/doc/undercroft; test -s copyright; test -s sbom.cdx.json");
+    // The machine's own settings of dpkg may exclude documents from an installation.
+    shell.run("dpkg-deb --extract \"$OUT\"/*.deb unpacked");
+    shell.assert_manual("unpacked/usr");
     shell.run("cd system/var/lib/dpkg/info; shellcheck *.postinst *.prerm *.postrm");
     let shown = format!("UNDERCROFT_SETTINGS={settings} system/usr/bin/undercroft config show");
     assert!(shell.run(&shown).contains("/var/lib/undercroft"));
@@ -180,6 +204,7 @@ fn the_deb_installs_upgrades_and_purges_without_touching_data() {
 
 #[test]
 fn the_rpm_has_the_files_and_its_scripts_restart_only_on_upgrade() {
+    needs_packaging!(Program("shellcheck"));
     let shell = ScratchShell::new("rpm");
     let query =
         |format: &str| shell.run(&format!("rpm -qp --queryformat '{format}' \"$OUT\"/*.rpm"));
@@ -190,6 +215,7 @@ fn the_rpm_has_the_files_and_its_scripts_restart_only_on_upgrade() {
         "/usr/lib/systemd/system/undercroft.service",
         "/usr/lib/sysusers.d/undercroft.conf",
         "/usr/share/doc/undercroft/THIRD-PARTY-LICENSES",
+        "/usr/share/doc/undercroft/docs/start/install.md d\n",
         "/usr/share/doc/undercroft/sbom.cdx.json",
         "/usr/share/man/man1/undercroft.1.gz",
         "/usr/share/zsh/site-functions/_undercroft",
@@ -220,20 +246,18 @@ fn the_rpm_has_the_files_and_its_scripts_restart_only_on_upgrade() {
 
 #[test]
 fn the_image_serves_by_itself_and_in_compose_files_written_for_minio() {
-    let flags = ["--net", "--pid", "--fork", "--kill-child", "--mount-proc"];
-    if !has_namespaces(&flags) {
-        return;
-    }
+    let flags = "--net --pid --fork --kill-child --mount-proc";
+    needs_packaging!(Python, Program("ip"), Program("skopeo"), Program("umoci"), Namespaces(flags));
     ScratchShell::new("image").run(&format!(
-        "unshare {} \"$REPOSITORY/.venv/bin/python\" -B \
+        "unshare {flags} \"$REPOSITORY/.venv/bin/python\" -B \
          \"$REPOSITORY/crates/conformance/clients/containers.py\" \
-         \"$OUT\"/*.oci.tar \"$REPOSITORY\"/crates/xtask/tests/compose/*.yaml",
-        flags.join(" ")
+         \"$OUT\"/*.oci.tar \"$REPOSITORY\"/crates/xtask/tests/compose/*.yaml"
     ));
 }
 
 #[test]
 fn the_archive_for_docker_has_the_same_image_under_its_name() {
+    needs_packaging!(Program("skopeo"));
     let shell = ScratchShell::new("docker");
     let inspect =
         |image: &str| shell.run(&format!("skopeo --tmpdir . inspect --config --raw {image}"));
@@ -245,13 +269,16 @@ fn the_archive_for_docker_has_the_same_image_under_its_name() {
 
 #[test]
 fn make_installs_a_given_program_without_cargo_and_uninstalls_it() {
+    needs_packaging!();
     let shell = ScratchShell::new("make");
     shell.mock("cargo");
     let make = "make -s -C \"$REPOSITORY\" BINARY=\"$SERVER\" DESTDIR=\"$PWD/a stage\" PREFIX=/opt";
     shell.run(&format!("umask 077; {make} install"));
     assert_eq!(shell.calls(), "");
+    shell.assert_manual("a stage/opt");
+    assert_eq!(shell.run("find 'a stage/opt/share/doc' ! -perm -444"), "");
     assert_eq!(
-        shell.run("find 'a stage' -type f -size +0 -printf '%P %m\\n' | sort"),
+        shell.run("find 'a stage' -name doc -prune -o -type f -size +0 -printf '%P %m\\n' | sort"),
         "opt/bin/undercroft 755\n\
          opt/share/bash-completion/completions/undercroft 644\n\
          opt/share/fish/vendor_completions.d/undercroft.fish 644\n\
