@@ -16,7 +16,8 @@ pub enum VolumeError {
     /// MinIO has used it.
     #[error(
         "{} holds MinIO's data (.minio.sys), which Undercroft cannot read. Nothing was changed. Start on a new, \
-         empty volume; to keep the objects, copy them from the running MinIO, for example with `rclone sync`",
+         empty volume; to keep the objects, copy them from the running MinIO with `mc mirror --preserve`. \
+         No copy keeps old versions, and rclone also drops locks and tags: see docs/start/from-minio.md",
         .0.display()
     )]
     MinioData(PathBuf),
