@@ -1,6 +1,6 @@
-# `test` and `soak` use the profile quick, `run` the profile release, `build` and `install` the profile dist.
+# `build` and `install` use the profile dist, all others the profile quick.
 
-.PHONY: run test soak build install uninstall
+.PHONY: run check test soak build install uninstall
 
 PREFIX ?= /usr/local
 CARGO_TARGET_DIR ?= target
@@ -10,15 +10,20 @@ BINARY ?= $(BUILT)
 
 PROGRAM = $(DESTDIR)$(PREFIX)/bin/undercroft
 MANUAL = $(DESTDIR)$(PREFIX)/share/man/man1/undercroft.1
+DOCUMENTS = $(DESTDIR)$(PREFIX)/share/doc/undercroft
 FOR_BASH = $(DESTDIR)$(PREFIX)/share/bash-completion/completions/undercroft
 FOR_ZSH = $(DESTDIR)$(PREFIX)/share/zsh/site-functions/_undercroft
 FOR_FISH = $(DESTDIR)$(PREFIX)/share/fish/vendor_completions.d/undercroft.fish
 
 # Builds and starts a whole cluster in one process: data under ./undercroft-data, S3 on 127.0.0.1:9000.
 run:
-	cargo run --release -p undercroft -- dev
+	cargo run --profile quick -p undercroft -- dev
 
-# Installs what the tests need (once), then runs all of them.
+# Needs only Rust and a C compiler, and installs nothing. Lists the tests that it skips for a missing tool.
+check:
+	cargo xtask test --no-setup $(TEST_FLAGS)
+
+# Lists the missing tools, asks on a terminal, installs them, and runs all tests.
 test:
 	cargo xtask test $(TEST_FLAGS)
 
@@ -42,6 +47,9 @@ install: $(BINARY)
 	$(call generate,completions bash,$(FOR_BASH))
 	$(call generate,completions zsh,$(FOR_ZSH))
 	$(call generate,completions fish,$(FOR_FISH))
+	rm -rf "$(DOCUMENTS)/docs"
+	for page in LICENSE *.md $$(find docs -type f); do install -D -m 644 "$$page" "$(DOCUMENTS)/$$page" || exit; done
 
 uninstall:
+	rm -rf "$(DOCUMENTS)"
 	rm -f "$(PROGRAM)" "$(MANUAL)" "$(FOR_BASH)" "$(FOR_ZSH)" "$(FOR_FISH)"

@@ -30,9 +30,9 @@ enum Task {
     Verify,
     /// Mutating: formats everything, applies clippy's fixes and lowers the ratchet.
     Fix,
-    /// Crate edges, library fences, sizes, import circles, language, module docs, banned text.
+    /// Crate edges, library fences, sizes, import circles, language, module docs, banned text, links and widths of the manual.
     Tidy,
-    /// Installs the clients that the tests drive: Debian packages and a Python environment. Idempotent.
+    /// Lists the tools that the tests lack, asks on a terminal, and installs them.
     Setup,
     /// Runs `setup`, builds every test program and runs some of them side by side.
     Test(test::TestArgs),
@@ -83,7 +83,9 @@ fn run_tidy(root: &Path) -> anyhow::Result<()> {
     }
     match violations.len() {
         0 => Ok(()),
-        count => bail!("{count} violation(s); the rules are explained in ARCHITECTURE.md"),
+        count => bail!(
+            "{count} violation(s); the rules are explained in ARCHITECTURE.md and CONTRIBUTING.md"
+        ),
     }
 }
 

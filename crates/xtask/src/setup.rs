@@ -3,12 +3,13 @@
 //!
 //! Debian packages for the clients that are programs and for PostgreSQL, a Python environment in `.venv` with the
 //! versions pinned in `crates/conformance/requirements.txt` for those that are Python. Of etcd, slapd and promtool only the
-//! programs are needed: their packages are unpacked into `.servers` and not installed. Debian has no helm, so that comes
+//! programs are needed: their packages are unpacked into `.servers` and not installed. Debian has neither helm nor actionlint, so they come
 //! from conda-forge. The machine's configuration chooses the mirrors.
 //!
 //! No server is started or left to be started by the system: the tests start their own, on ports and in directories
 //! that go away.
 
+use std::io::{BufRead, IsTerminal as _};
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
@@ -36,26 +37,97 @@ const DATA: [(&str, &str); 2] = [
     ("tzdata", "/usr/share/zoneinfo/UTC"),
 ];
 const REQUIREMENTS: &str = "crates/conformance/requirements.txt";
-/// Any release of this major version; the next one may change flags and output.
-const HELM: &str = "kubernetes-helm=4";
+/// Programs of conda-forge: package, program, and an argument that succeeds at once. The next major version may change flags and output.
+const CONDA: [(&str, &str, &str); 2] =
+    [("kubernetes-helm=4", "helm", "version"), ("actionlint=1", "actionlint", "-version")];
 const POSTGRESQL: &str = "postgresql";
 /// Programs that are unpacked, each with the packages that may have it: Debian 13 moved promtool into a package of its own.
 const UNPACKED: [(&str, &[&str]); 2] =
     [("etcd", &["etcd-server"]), ("promtool", &["promtool", "prometheus"])];
 /// The LDAP server, and those of its libraries that curl and Python do not bring. Installing it would start a service.
 const SLAPD: [&str; 3] = ["libltdl7", "libwrap0", "slapd"];
-/// Packages are unpacked here. Crates `servers` and `conformance` look there too.
+/// Packages are unpacked here. Crates `soak`, `servers` and `conformance` look there too.
 const SERVERS: &str = ".servers";
 /// Asked by the scripts of Debian's packages whether they may start what they installed.
 const POLICY: &str = "/usr/sbin/policy-rc.d";
 /// In `.venv`: the requirements that were installed into it.
 const STAMP: &str = "installed.txt";
 
-/// Installs what is missing.
+/// One missing part of the tools.
+enum InstallStep {
+    Debian(Vec<&'static str>),
+    Postgres,
+    Unpack { program: &'static str, packages: &'static [&'static str] },
+    Slapd,
+    Python,
+    Conda { program: &'static str, package: &'static str },
+}
+
+impl InstallStep {
+    /// What the step changes on this machine.
+    fn describe(&self) -> String {
+        match self {
+            Self::Debian(packages) => format!("{}: with apt-get, as root", packages.join(" ")),
+            Self::Postgres => format!(
+                "{POSTGRESQL}: with apt-get, as root; a temporary {POLICY} and `systemctl disable` keep its service off"
+            ),
+            Self::Unpack { program, .. } => format!("{program}: from Debian, into {SERVERS}"),
+            Self::Slapd => format!("{}: from Debian, into {SERVERS}", SLAPD.join(" ")),
+            Self::Python => format!("the clients of {REQUIREMENTS}: with pip, into .venv"),
+            Self::Conda { program, .. } => format!("{program}: with micromamba, into {SERVERS}"),
+        }
+    }
+
+    fn install(&self, root: &Path) -> anyhow::Result<()> {
+        match self {
+            Self::Debian(packages) => apt_install(packages),
+            Self::Postgres => install_postgresql(),
+            Self::Unpack { program, packages } => unpack_package(root, program, packages),
+            Self::Slapd => {
+                SLAPD.iter().try_for_each(|package| unpack_package(root, package, &[package]))
+            }
+            Self::Python => python_environment(root),
+            Self::Conda { program, package } => {
+                conda_install(&root.join(SERVERS).join(program), package)
+            }
+        }
+    }
+}
+
+/// Lists what is missing, asks if there is a terminal, and installs as much of it as it can.
 ///
 /// # Errors
-/// When something cannot be installed; the message says what a person can do.
+/// When a tool is still missing; the message says what to do for each.
 pub(crate) fn run(root: &Path) -> anyhow::Result<()> {
+    let steps = missing(root);
+    if steps.is_empty() {
+        return Ok(());
+    }
+    eprintln!("The whole test suite needs these tools (`make check` runs without them):");
+    steps.iter().for_each(|step| eprintln!("  {}", step.describe()));
+    if is_attended() && !agrees(std::io::stdin().lock())? {
+        bail!("nothing was installed");
+    }
+    let errors = steps.iter().filter_map(|step| step.install(root).err());
+    let errors: Vec<_> = errors.map(|error| format!("{error:#}")).collect();
+    if !errors.is_empty() {
+        bail!("tools are missing:\n  {}", errors.join("\n  "));
+    }
+    Ok(())
+}
+
+fn is_attended() -> bool {
+    std::io::stdin().is_terminal() && std::io::stderr().is_terminal()
+}
+
+fn agrees(mut input: impl BufRead) -> std::io::Result<bool> {
+    eprint!("Install them? [y/N] ");
+    let mut answer = String::new();
+    input.read_line(&mut answer)?;
+    Ok(matches!(answer.trim().to_lowercase().as_str(), "y" | "yes"))
+}
+
+fn missing(root: &Path) -> Vec<InstallStep> {
     let mut packages: Vec<&str> = PROGRAMS
         .iter()
         .filter(|(_, program, argument)| !runs(program, &[argument]))
@@ -66,29 +138,35 @@ pub(crate) fn run(root: &Path) -> anyhow::Result<()> {
     if !runs("python3", &["-c", "import venv, ensurepip"]) {
         packages.push("python3-venv");
     }
+    let has = |folder: &str, program: &str, argument: &str| {
+        let own = root.join(SERVERS).join(folder).join(program);
+        runs(program, &[argument]) || runs(&own.to_string_lossy(), &[argument])
+    };
+    let mut steps = Vec::new();
     if !packages.is_empty() {
-        apt_install(&packages)?;
+        steps.push(InstallStep::Debian(packages));
     }
     if !has_postgresql() {
-        install_postgresql()?;
+        steps.push(InstallStep::Postgres);
     }
     for (program, packages) in UNPACKED {
-        unpack(root, program, packages)?;
+        if !has("usr/bin", program, "--version") {
+            steps.push(InstallStep::Unpack { program, packages });
+        }
     }
     if !root.join(SERVERS).join("usr/sbin/slapd").exists() && !runs("slapd", &["-VV"]) {
-        SLAPD.iter().try_for_each(|package| unpack_package(root, package, &[package]))?;
+        steps.push(InstallStep::Slapd);
     }
-    python_environment(root)?;
-    install_helm(root)
-}
-
-fn install_helm(root: &Path) -> anyhow::Result<()> {
-    let prefix = root.join(SERVERS).join("helm");
-    if runs("helm", &["version"]) || runs(&prefix.join("bin/helm").to_string_lossy(), &["version"])
-    {
-        return Ok(());
+    let installed = std::fs::read(root.join(".venv").join(STAMP)).ok();
+    if installed != std::fs::read(root.join(REQUIREMENTS)).ok() {
+        steps.push(InstallStep::Python);
     }
-    conda_install(&prefix, HELM).context("the tests need helm, which is not on the PATH")
+    for (package, program, argument) in CONDA {
+        if !has(&format!("{program}/bin"), program, argument) {
+            steps.push(InstallStep::Conda { program, package });
+        }
+    }
+    steps
 }
 
 /// Installs a package of conda-forge into `prefix`.
@@ -128,15 +206,7 @@ fn install_postgresql() -> anyhow::Result<()> {
     Ok(())
 }
 
-/// Unpacks the first of `packages` that exists, unless `program` is there. Needs root only to refresh stale package lists.
-fn unpack(root: &Path, program: &str, packages: &[&str]) -> anyhow::Result<()> {
-    let unpacked = root.join(SERVERS).join("usr/bin").join(program);
-    if runs(program, &["--version"]) || runs(&unpacked.to_string_lossy(), &["--version"]) {
-        return Ok(());
-    }
-    unpack_package(root, program, packages)
-}
-
+/// Unpacks the first of `packages` that exists. Needs root only to refresh stale package lists.
 fn unpack_package(root: &Path, program: &str, packages: &[&str]) -> anyhow::Result<()> {
     if !runs("dpkg-deb", &["--version"]) {
         bail!("the tests need a recent {program}; this is no Debian, so please install it by hand");
@@ -163,11 +233,14 @@ fn unpack_package(root: &Path, program: &str, packages: &[&str]) -> anyhow::Resu
     Ok(())
 }
 
-/// What stands before a command that only root may run.
+/// The words that run a command as root, in order to install the Debian packages `names`.
 fn as_root(names: &str) -> anyhow::Result<&'static [&'static str]> {
+    if !runs("apt-get", &["--version"]) {
+        bail!("the tests need {names}; this is no Debian, so please install them by hand");
+    }
     if is_root() {
         Ok(&[])
-    } else if runs("sudo", &["-n", "true"]) {
+    } else if runs("sudo", &["-n", "true"]) || (is_attended() && runs("sudo", &["-v"])) {
         Ok(&["sudo", "-n"])
     } else {
         bail!("the tests need {names}, and only root can install them: apt-get install {names}");
@@ -185,9 +258,6 @@ fn run_as(prefix: &[&str], command: &[&str]) -> anyhow::Result<()> {
 fn apt_install(packages: &[&str]) -> anyhow::Result<()> {
     let names = packages.join(" ");
     let prefix = as_root(&names)?;
-    if !runs("apt-get", &["--version"]) {
-        bail!("the tests need {names}; this is no Debian, so please install them by hand");
-    }
     let apt = |arguments: &[&str]| {
         let command = [&["env", "DEBIAN_FRONTEND=noninteractive", "apt-get"], arguments].concat();
         run_as(prefix, &command)
@@ -206,9 +276,6 @@ fn python_environment(root: &Path) -> anyhow::Result<()> {
     let requirements = std::fs::read_to_string(&requirements_path).context(REQUIREMENTS)?;
     let venv = root.join(".venv");
     let stamp = venv.join(STAMP);
-    if std::fs::read_to_string(&stamp).is_ok_and(|installed| installed == requirements) {
-        return Ok(());
-    }
     let venv_text = venv.to_string_lossy();
     execute("python3", &["-m", "venv", "--clear", &venv_text])?;
     let python = venv.join("bin/python");
@@ -242,4 +309,16 @@ fn execute(program: &str, arguments: &[&str]) -> anyhow::Result<()> {
         bail!("{program} {} failed", arguments.join(" "));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn only_a_yes_installs() {
+        let agrees = |answer: &str| super::agrees(answer.as_bytes()).expect("it is read");
+        assert_eq!(
+            ["y\n", " Yes\n", "\n", "no\n", ""].map(agrees),
+            [true, true, false, false, false]
+        );
+    }
 }

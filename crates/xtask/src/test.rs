@@ -42,6 +42,9 @@ const LONGEST: [&str; 9] = [
     "kv-local",
 ];
 
+/// Begins the line that `soak::skip` prints.
+const SKIP_MARK: &str = "skipped test ";
+
 /// What is tested.
 #[derive(Args, Clone)]
 pub(crate) struct TestArgs {
@@ -56,6 +59,12 @@ pub(crate) struct TestArgs {
     /// Compile all targets with clippy, and deny its warnings.
     #[arg(long)]
     clippy: bool,
+    /// Install nothing; tests that lack a tool are skipped.
+    #[arg(long)]
+    no_setup: bool,
+    /// Fail if a test cannot run on this machine.
+    #[arg(long)]
+    no_skips: bool,
 }
 
 /// One line of cargo's messages, as far as it counts here.
@@ -105,15 +114,17 @@ impl Program {
     }
 }
 
-/// Installs what the tests need while it builds them, then runs them.
+/// Installs what the tests need, builds them and runs them.
 pub(crate) fn run(root: &Path, args: &TestArgs) -> anyhow::Result<()> {
-    let (installed, built) = std::thread::scope(|scope| {
-        let installing = scope.spawn(|| crate::setup::run(root));
-        let built = build(root, args.clippy);
-        (installing.join(), built)
-    });
-    installed.unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
-    let mut programs = built?;
+    if !args.no_setup
+        && let Err(error) = crate::setup::run(root)
+    {
+        if args.no_skips {
+            return Err(error);
+        }
+        eprintln!("warning: {error:#}\nTests that need a missing tool will be skipped.");
+    }
+    let mut programs = build(root, args.clippy)?;
     programs.sort_by(|a, b| a.rank().cmp(&b.rank()).then_with(|| a.name.cmp(&b.name)));
     let seed = args.soak.then(|| args.seed.unwrap_or_else(random_seed));
     if let Some(seed) = seed {
@@ -122,35 +133,56 @@ pub(crate) fn run(root: &Path, args: &TestArgs) -> anyhow::Result<()> {
     let started = Instant::now();
     let count = programs.len();
     let waiting = Mutex::new(VecDeque::from(programs));
-    let failed = Mutex::new(Vec::new());
+    let outcomes = Mutex::new(Vec::new());
     std::thread::scope(|scope| {
         for _ in 0..LANES {
             scope.spawn(|| {
                 while let Some(program) = next(&waiting) {
-                    let failure = execute(program, args.filter.as_deref(), seed);
-                    lock(&failed).extend(failure);
+                    let outcome = execute(program, args.filter.as_deref(), seed);
+                    lock(&outcomes).push(outcome);
                 }
             });
         }
     });
-    let failed = failed.into_inner().unwrap_or_else(|poisoned| poisoned.into_inner());
     eprintln!("{count} test programs took {} s", started.elapsed().as_secs());
+    conclude(&lock(&outcomes), args.no_skips, seed)
+}
+
+/// Prints the skipped tests and the panics, and gives the verdict.
+fn conclude(outcomes: &[ProgramOutcome], no_skips: bool, seed: Option<u64>) -> anyhow::Result<()> {
+    let mut skipped = 0;
+    for outcome in outcomes {
+        for skip in skips(&outcome.output) {
+            eprintln!("skipped: {} {skip}", outcome.name);
+            skipped += 1;
+        }
+    }
+    eprintln!("{skipped} test(s) skipped");
+    let failed: Vec<_> = outcomes.iter().filter(|outcome| !outcome.passed).collect();
     if failed.is_empty() {
+        if no_skips && skipped > 0 {
+            bail!("{skipped} test(s) cannot run on this machine, and --no-skips forbids that");
+        }
         return Ok(());
     }
-    failed.iter().for_each(|failure| eprint!("{}", failure.panics));
+    // The servers' logs bury the panics, so the summary repeats them.
+    failed.iter().for_each(|failure| eprint!("{}", panics(&failure.output)));
     if let Some(seed) = seed {
         eprintln!("repeat it with: cargo xtask test --soak --seed {seed}");
     }
-    let names: Vec<_> = failed.into_iter().map(|failure| failure.name).collect();
+    let names: Vec<_> = failed.into_iter().map(|failure| failure.name.as_str()).collect();
     bail!("tests failed in {}", names.join(", "))
 }
 
-/// A program that failed.
-struct Failure {
+struct ProgramOutcome {
     name: String,
-    /// Repeated at the end of the run, because the servers' logs bury them.
-    panics: String,
+    passed: bool,
+    output: String,
+}
+
+/// Name and reason of each skipped test. The harness may have begun the line.
+fn skips(output: &str) -> impl Iterator<Item = &str> {
+    output.lines().filter_map(|line| Some(line.split_once(SKIP_MARK)?.1))
 }
 
 /// The first lines of each panic in the output of a test program.
@@ -182,10 +214,10 @@ fn build(root: &Path, with_clippy: bool) -> anyhow::Result<Vec<Program>> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
     command.args(["build", "--workspace", "--profile=quick", "--lib", "--bins", "--tests"]);
-    if with_clippy {
-        // Cargo keeps the output of each wrapper apart, so no crate passes as checked because plain rustc has built it.
-        command.env("RUSTC_WORKSPACE_WRAPPER", root.join(".cargo/clippy.sh")).arg("--all-targets");
-    }
+    // Cargo keeps the output of each wrapper apart, so no crate passes as checked because plain rustc has built it.
+    let wrapper = if with_clippy { ".cargo/clippy.sh" } else { ".cargo/rustc.sh" };
+    command.env("RUSTC_WORKSPACE_WRAPPER", root.join(wrapper));
+    command.args(with_clippy.then_some("--all-targets"));
     command.args(["--message-format", "json-render-diagnostics"]).current_dir(root);
     let output = command.stderr(Stdio::inherit()).output().context("cargo does not run")?;
     if !output.status.success() {
@@ -197,13 +229,18 @@ fn build(root: &Path, with_clippy: bool) -> anyhow::Result<Vec<Program>> {
 }
 
 /// Runs one program and prints its output.
-fn execute(program: Program, filter: Option<&str>, seed: Option<u64>) -> Option<Failure> {
+fn execute(program: Program, filter: Option<&str>, seed: Option<u64>) -> ProgramOutcome {
     let started = Instant::now();
     let mut command = Command::new(&program.executable);
     command.args(filter).current_dir(&program.dir).env("CARGO_MANIFEST_DIR", &program.dir);
     // The clients that conformance starts keep their defaults.
     if program.package() != "conformance" {
         command.env("GLIBC_TUNABLES", MALLOC_TUNING);
+    } else if std::env::var_os("UNDERCROFT_BINARY").is_none()
+        && let Some(profile) = program.executable.ancestors().nth(2)
+    {
+        // Otherwise conformance may build the server a second time, without the wrapper.
+        command.env("UNDERCROFT_BINARY", profile.join("undercroft"));
     }
     if MOSTLY_WAITING.contains(&program.package())
         && std::env::var_os("RUST_TEST_THREADS").is_none()
@@ -220,7 +257,7 @@ fn execute(program: Program, filter: Option<&str>, seed: Option<u64>) -> Option<
     };
     let seconds = started.elapsed().as_secs();
     print!("==> {} took {seconds} s\n{output}", program.name);
-    (!passed).then(|| Failure { name: program.name, panics: panics(&output) })
+    ProgramOutcome { name: program.name, passed, output }
 }
 
 /// Standard output and standard error in the order in which they were written. They go to a file, for a pipe would stay open as long as
@@ -238,6 +275,19 @@ fn output_of(program: &Program, mut command: Command) -> std::io::Result<(bool, 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_skip_fails_the_run_only_with_no_skips() {
+        let output = format!("test a ... {SKIP_MARK}a: no root\nok\nran 3 failed 0 skipped 0\n");
+        assert_eq!(skips(&output).collect::<Vec<_>>(), ["a: no root"]);
+        let passes = |passed, output: &str, no_skips| {
+            let outcome =
+                ProgramOutcome { name: "a".to_owned(), passed, output: output.to_owned() };
+            conclude(&[outcome], no_skips, None).is_ok()
+        };
+        assert!(passes(true, &output, false) && passes(true, "", true));
+        assert!(!passes(true, &output, true) && !passes(false, "", false));
+    }
 
     #[test]
     fn the_summary_has_each_panic_and_no_log() {
