@@ -73,7 +73,7 @@ fn a_rotation_voids_the_saved_keyring_and_every_tool_says_so() {
     let examined = doctor(&scratch, "--data=a --keyring=own.json");
     assert_says(&examined, "it is stale");
     let checked = ask("check --data=a --keyring=own.json");
-    assert_says(&checked, "Sealed objects and tables cannot be read");
+    assert_says(&checked, "Encrypted data or secrets cannot be read");
     assert_eq!((examined.status.code(), checked.status.code()), (Some(1), Some(2)));
 
     let server = started(&launch);
@@ -121,4 +121,17 @@ fn the_doctor_finds_a_keyring_in_memory_and_a_missing_metadata_url() {
     assert_says(&examined, "keyring.json is on tmpfs");
     assert_says(&examined, "a start is refused: the metadata of this cluster is");
     assert_eq!(examined.status.code(), Some(1));
+}
+
+#[test]
+fn check_reports_a_lost_keyring_that_seals_only_access_keys() {
+    let scratch = Scratch::new();
+    let server = started(&Launch::serve(&scratch, &["a"]).arg("--keyring=own.json"));
+    ask(&scratch, "key create --root").succeeded();
+    server.stop();
+    ask(&scratch, "check --data=a --keyring=own.json").succeeded();
+    fs::remove_file(scratch.path().join("own.json")).expect("removed");
+    let checked = ask(&scratch, "check --data=a");
+    assert_says(&checked, "no keyring opens the secrets of 1 access key(s)");
+    assert_eq!(checked.status.code(), Some(2));
 }

@@ -146,6 +146,11 @@ pub async fn seal_anew(
     Ok(true)
 }
 
+/// The sealed key in the record, in hexadecimal; `None` when it is plain or damaged.
+pub fn sealed_key(record: &[u8]) -> Option<String> {
+    control::parse::<Stored>(record)?.sealed
+}
+
 /// A secret as JSON.
 mod text {
     use serde::{Deserialize, Deserializer, Serialize as _, Serializer};

@@ -507,6 +507,11 @@ pub fn parse(entry: &Entry) -> Option<Listed> {
     Some(Listed::new(id_of(&entry.key)?, control::parse(&entry.value)?))
 }
 
+/// The sealed secret in the record of a key, in hexadecimal; `None` when the record is damaged.
+pub fn sealed_secret(record: &[u8]) -> Option<String> {
+    Some(control::parse::<Record>(record)?.secret)
+}
+
 /// The account and the user of an enabled key.
 pub(crate) async fn holder(
     snapshot: &dyn Reader,

@@ -123,8 +123,8 @@ fn conclusion(document: &Document, out: &mut String) -> std::fmt::Result {
         Verdict::Lost if document.problems.iter().any(|problem| problem.kind == no_keyring) => {
             writeln!(
                 out,
-                "\nSealed objects and tables cannot be read: no keyring that was found opens them. They are lost unless \
-             you bring the keyring back. See above, also for other damage."
+                "\nEncrypted data or secrets cannot be read: no keyring that was found opens them. They are lost \
+                 unless you bring the keyring back. See above, also for other damage."
             )
         }
         Verdict::Clean => writeln!(out, "\nClean: everything verifies."),

@@ -1,4 +1,4 @@
-//! The checks that need the keyring: tables (`tables::check`) and the keys of buckets.
+//! The checks that need the keyring: tables (`tables::check`), the keys of buckets, and sealed control records.
 
 use std::path::Path;
 
@@ -6,10 +6,11 @@ use anyhow::{Context as _, bail};
 use bucket_keys::KeyFault;
 use host::keyring::{self, COPY};
 use host::places::META_INSIDE;
-use keys::Keyring;
-use kv::Reader;
+use keys::{Keyring, sealing_key};
+use kv::{Cursor, KeyRange, KvError, Reader, control};
 use runtime::Runtime;
 use tables::check::ProblemKind;
+use types::hex;
 
 use super::KeyringFile;
 use super::document::{Document, Problem, severity};
@@ -35,7 +36,7 @@ pub(super) fn keyrings<'a>(
     }
 }
 
-/// Checks all tables, and the keys of all buckets.
+/// Checks everything that the keyring seals.
 ///
 /// # Errors
 /// When the records cannot be read to their end.
@@ -49,7 +50,39 @@ pub(super) async fn check(
     let counts = tables::check::check(reader, keyrings, runtime, &mut report).await?;
     document.count_tables(&counts);
     let mut report = |fault| document.problems.push(of_table(of_bucket_keys(fault)));
-    Ok(bucket_keys::verify(reader, keyrings, &mut report).await?)
+    bucket_keys::verify(reader, keyrings, &mut report).await?;
+    for message in unopened_secrets(reader, keyrings).await? {
+        let kind = ProblemKind::KeyringMissing;
+        document.problems.push(of_table(tables::check::Problem { kind, table: None, message }));
+    }
+    Ok(())
+}
+
+/// One sentence for each kind of control record that needs a key which none of the `keyrings` has.
+async fn unopened_secrets(
+    reader: &dyn Reader,
+    keyrings: &[Keyring],
+) -> Result<Vec<String>, KvError> {
+    let lacks_key = |sealed: Option<String>| {
+        let key = sealed.and_then(|sealed| sealing_key(&hex::decode(&sealed)?).ok());
+        key.is_some_and(|key| keyrings.iter().all(|keyring| keyring.find(key).is_none()))
+    };
+    let mut access_keys = Cursor::new(reader, KeyRange::prefix(&control::ACCESS_KEY.prefix(&[])?));
+    let (mut count, mut messages) = (0, Vec::new());
+    while let Some(entry) = access_keys.next().await? {
+        count += u64::from(lacks_key(tenancy::access_keys::sealed_secret(&entry.value)));
+    }
+    if count > 0 {
+        messages.push(format!(
+            "no keyring opens the secrets of {count} access key(s): their signed requests fail"
+        ));
+    }
+    let authority = reader.get(&control::AUTHORITY.key(&[])?).await?;
+    if lacks_key(authority.and_then(|found| membership::authority::sealed_key(&found.value))) {
+        let message = "no keyring opens the certificate authority: machines cannot join or renew their certificates";
+        messages.push(message.to_owned());
+    }
+    Ok(messages)
 }
 
 /// The keys of a bucket have the problems and remedies of a tenant's keys.
@@ -58,7 +91,7 @@ fn of_bucket_keys(fault: KeyFault) -> tables::check::Problem {
         KeyFault::KeyringMissing(bucket) => (
             ProblemKind::KeyringMissing,
             format!(
-                "no keyring opens the keys of bucket {bucket}: its sealed objects cannot be read"
+                "no keyring opens the keys of bucket {bucket}: its encrypted objects cannot be read"
             ),
         ),
         KeyFault::Damaged(key) => {
