@@ -7,6 +7,7 @@ use anyhow::{Context as _, bail};
 use runtime::disk::Disk;
 use zeroize::Zeroizing;
 
+const AWAY: &str = "the disk is away";
 const MAX_BYTES: u64 = 64 << 10;
 /// A file of access keys may be long.
 pub(crate) const TEXT_MAX_BYTES: u64 = 64 << 20;
@@ -62,19 +63,54 @@ pub(crate) fn write_file(
 
 /// As [`write_file`].
 pub(crate) fn write_path(disk: &dyn Disk, path: &Path, bytes: &[u8]) -> std::io::Result<()> {
-    let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
     runtime::off_the_runtime(|| {
-        disk.create_dir_all(dir)?;
-        let unfinished = path.with_added_extension("new");
-        match disk.remove(&unfinished) {
-            Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
-            _ => {}
-        }
-        let file = disk.create(&unfinished)?;
-        file.write_at(&[std::io::IoSlice::new(bytes)], 0)?;
-        file.sync()?;
-        drop(file);
-        disk.rename(&unfinished, path)?;
-        disk.sync_dir(dir)
+        disk.create_dir_all(parent(path))?;
+        replace(disk, path, bytes, &|| true)
     })
+}
+
+/// As [`write_path`], on a disk that may vanish at any moment. It leaves no file in the mount point then. Blocks.
+pub(crate) fn write_mounted(
+    disk: &dyn Disk,
+    path: &Path,
+    bytes: &[u8],
+    is_mounted: &dyn Fn() -> bool,
+) -> std::io::Result<()> {
+    // In this order, so that a directory that has just vanished is not recreated.
+    let has_directory = disk.exists(parent(path))?;
+    if !is_mounted() {
+        return Err(std::io::Error::other(AWAY));
+    }
+    if !has_directory {
+        disk.create_dir_all(parent(path))?;
+    }
+    replace(disk, path, bytes, is_mounted)
+}
+
+fn replace(
+    disk: &dyn Disk,
+    path: &Path,
+    bytes: &[u8],
+    is_mounted: &dyn Fn() -> bool,
+) -> std::io::Result<()> {
+    let unfinished = path.with_added_extension("new");
+    match disk.remove(&unfinished) {
+        Err(error) if error.kind() != ErrorKind::NotFound => return Err(error),
+        _ => {}
+    }
+    let file = disk.create(&unfinished)?;
+    // The open file stays on its disk. If that vanishes after this check, the rename fails.
+    if !is_mounted() {
+        disk.remove(&unfinished)?;
+        return Err(std::io::Error::other(AWAY));
+    }
+    file.write_at(&[std::io::IoSlice::new(bytes)], 0)?;
+    file.sync()?;
+    drop(file);
+    disk.rename(&unfinished, path)?;
+    disk.sync_dir(parent(path))
+}
+
+fn parent(path: &Path) -> &Path {
+    path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
 }

@@ -8,6 +8,7 @@ mod checks;
 mod gather;
 mod keyring;
 mod lifecycle;
+mod machine_files;
 mod redundancy;
 mod reply;
 mod report;

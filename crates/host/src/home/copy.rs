@@ -13,7 +13,7 @@ use types::{NodeId, hex};
 use zeroize::{Zeroize as _, Zeroizing};
 
 use super::names::{self, COPY};
-use crate::small_file::{read_text, write_file};
+use crate::small_file::{read_text, write_mounted};
 
 const VERSION: u32 = 1;
 
@@ -73,9 +73,15 @@ impl MachineCopy {
         Ok(Some(copy))
     }
 
-    pub(super) fn write(&self, disk: &dyn Disk, dir: &Path) -> anyhow::Result<()> {
+    pub(super) fn write(
+        &self,
+        disk: &dyn Disk,
+        dir: &Path,
+        is_mounted: &dyn Fn() -> bool,
+    ) -> anyhow::Result<()> {
         let stored = Stored { v: VERSION, checksum: self.checksum()?, copy: self };
-        Ok(write_file(disk, dir, COPY, &Zeroizing::new(serde_json::to_vec(&stored)?))?)
+        let bytes = Zeroizing::new(serde_json::to_vec(&stored)?);
+        Ok(write_mounted(disk, &dir.join(COPY), &bytes, is_mounted)?)
     }
 
     /// Moves the secrets from `files` to `sealed`. `keyring` is the file that has `key`.

@@ -75,7 +75,7 @@ pub(crate) fn copy_marker(disk: &dyn Disk, home: &Path, drives: &[PathBuf]) -> a
         copy.files.0.remove(MARKER);
         let marker = marker.as_deref().filter(|_| dir != home);
         copy.files.0.extend(marker.map(|text| (MARKER.to_owned(), text.clone())));
-        copy.write(disk, &dir)?;
+        copy.write(disk, &dir, &|| disk.exists(&dir).unwrap_or(false))?;
     }
     Ok(())
 }

@@ -9,12 +9,14 @@ use runtime::disk::{Disk, File};
 use super::HomePaths;
 use super::copy::{FileSet, MachineCopy};
 use super::names::{self, COPY, MARKER, OLD_KEYS_COPY};
-use crate::small_file::{TEXT_MAX_BYTES, read_text, write_path};
+use crate::small_file::{TEXT_MAX_BYTES, read_text, write_mounted};
 
 pub(super) struct CopyPlace<'a> {
     pub(super) disk: &'a dyn Disk,
     pub(super) paths: &'a HomePaths,
     pub(super) dir: &'a Path,
+    /// A file that vanishes with the disk of `dir`.
+    pub(super) witness: PathBuf,
 }
 
 impl CopyPlace<'_> {
@@ -33,7 +35,7 @@ impl CopyPlace<'_> {
         }
         let is_sealed_now = next.sealed.is_some() && found.is_some_and(|it| it.sealed.is_none());
         let plain = is_sealed_now.then(|| self.open_to_erase(&self.dir.join(COPY))).flatten();
-        next.write(self.disk, self.dir)?;
+        next.write(self.disk, self.dir, &|| self.is_mounted())?;
         erase(plain);
         let was_home = found.is_some_and(|found| found.is_home);
         for name in names::possible_in(self.disk, self.dir) {
@@ -61,6 +63,10 @@ impl CopyPlace<'_> {
         all.iter().try_for_each(|name| self.shred(&self.dir.join(name)))
     }
 
+    pub(super) fn is_mounted(&self) -> bool {
+        self.disk.exists(&self.witness).unwrap_or(false)
+    }
+
     fn export(&self, base: Option<&MachineCopy>, next: &MachineCopy) -> io::Result<()> {
         for (name, text) in &next.files.0 {
             let path = self.paths.file(name);
@@ -71,7 +77,7 @@ impl CopyPlace<'_> {
             // The code that opens and moves the records writes the marker.
             let found = read_text(self.disk, &path).ok().flatten();
             if found.is_none_or(|found| name != MARKER && *found != *text) {
-                write_path(self.disk, &path, text.as_bytes())?;
+                write_mounted(self.disk, &path, text.as_bytes(), &|| self.is_mounted())?;
             }
         }
         Ok(())

@@ -53,7 +53,7 @@ pub(super) struct Spreader {
     states: Mutex<BTreeMap<PathBuf, PlaceState>>,
 }
 
-#[derive(Clone, Copy, Default)]
+#[derive(Clone, Default)]
 struct PlaceState {
     is_busy: bool,
     /// Set once this process has written the directory.
@@ -63,6 +63,8 @@ struct PlaceState {
     /// Set when the last visit found that this process owns the directory.
     is_ours: bool,
     has_failed: bool,
+    /// The error of the last visit.
+    failure: Option<String>,
     /// How often the directory has come into service.
     arrivals: u64,
 }
@@ -127,9 +129,19 @@ impl MachineFiles {
         states.iter().filter(|(_, state)| state.is_ours).map(|(dir, _)| dir.clone()).collect()
     }
 
+    /// The directories whose copy the last pass could not update, each with the error. Does not block.
+    pub fn failures(&self) -> Vec<(PathBuf, String)> {
+        let Some(spreader) = self.0.spreader.get() else { return Vec::new() };
+        let states = lock(&spreader.states);
+        states
+            .iter()
+            .filter_map(|(dir, state)| Some((dir.clone(), state.failure.clone()?)))
+            .collect()
+    }
+
     /// A number above 0 that changes whenever the home returns; `None` while it is away. Does not block.
     pub(crate) fn home_arrivals(&self) -> Option<u64> {
-        let state = *lock(&self.0.spreader.get()?.states).get(&self.paths().home)?;
+        let state = lock(&self.0.spreader.get()?.states).get(&self.paths().home)?.clone();
         state.is_current.then_some(state.arrivals)
     }
 
@@ -150,7 +162,12 @@ impl MachineFiles {
         known.extend(drives.open.values().cloned());
         let (is_waiting, with_keyring) = (self.use_key(sealing), drives.is_keyring_kept);
         let targets = spreader.targets(&self.paths().home, &known);
-        let visit = move |files: &Self, target: &Target| files.visit(target, &drives, is_waiting);
+        let visit = move |files: &Self, target: &Target| {
+            let outcome = files.visit(target, &drives, is_waiting);
+            let failure = outcome.as_ref().err().map(|error| format!("{error:#}"));
+            files.spreader()?.state(target, |state| state.failure = failure);
+            outcome
+        };
         let (mut held, mut removed) = (None, Vec::new());
         let mut failure = anyhow!("the metadata directory and all drives are away");
         for (target, outcome) in self.on_each(spreader, targets, false, visit) {
@@ -235,7 +252,7 @@ impl MachineFiles {
     ) -> anyhow::Result<Outcome> {
         let (spreader, place) = (self.spreader()?, self.place(target));
         let (state, is_home) =
-            (spreader.state(target, |state| *state), target.dir == place.paths.home);
+            (spreader.state(target, |state| state.clone()), target.dir == place.paths.home);
         // Writing would fill the mount point of a disk that has gone.
         if let Some(drive) = &target.drive {
             let identity = Store::identity(self.0.disk.clone(), drive).ok().flatten();
@@ -244,7 +261,7 @@ impl MachineFiles {
                 Some(id) if drives.open.get(&id) == Some(drive) => {}
                 _ => return Ok(Outcome::Away),
             }
-        } else if !place.disk.exists(&target.dir.join(MARKER)).unwrap_or(false) {
+        } else if !place.is_mounted() {
             return Ok(Outcome::Away);
         }
         if is_home {
@@ -269,8 +286,10 @@ impl MachineFiles {
             let keyring = place.paths.keyring.as_ref().context("the keyring has no file")?;
             next.seal(key, keyring, &*spreader.runtime.entropy)?;
         }
-        place.update(found.as_ref(), &next, &content.files, !state.was_written)?;
-        Ok(Outcome::Holds(generation))
+        match place.update(found.as_ref(), &next, &content.files, !state.was_written) {
+            Err(_) if !place.is_mounted() => Ok(Outcome::Away),
+            updated => updated.map(|()| Outcome::Holds(generation)),
+        }
     }
 
     fn wipe(&self, target: &Target, with_keyring: bool) -> anyhow::Result<Outcome> {
@@ -294,7 +313,11 @@ impl MachineFiles {
     }
 
     fn place<'a>(&'a self, target: &'a Target) -> CopyPlace<'a> {
-        CopyPlace { disk: &*self.0.disk, paths: self.paths(), dir: &target.dir }
+        let witness = match &target.drive {
+            Some(drive) => drive.join("drive.json"),
+            None => target.dir.join(MARKER),
+        };
+        CopyPlace { disk: &*self.0.disk, paths: self.paths(), dir: &target.dir, witness }
     }
 }
 

@@ -1,10 +1,11 @@
 //! Starts and losses on real directories.
 #![allow(clippy::disallowed_methods, reason = "tests prepare and damage directories")]
 
-use std::fs;
+use std::sync::atomic::{AtomicI64, Ordering};
+use std::{fs, io};
 
 use keys::{Keyring, Purpose};
-use runtime::disk::RealDisk;
+use runtime::disk::{Call, Interposed, Interposer, RealDisk};
 use runtime::{RealEntropy, Runtime};
 use shards::{Identity, Store};
 use tempfile::TempDir;
@@ -19,6 +20,7 @@ struct Machine {
     root: TempDir,
     node: NodeId,
     keyring: Option<Keyring>,
+    disk: Arc<dyn Disk>,
 }
 
 fn disk() -> Arc<dyn Disk> {
@@ -37,7 +39,7 @@ impl Machine {
                 Identity { v: 1, cluster: "c".to_owned(), drive, node, created_at_ms: 0 };
             Store::format(disk(), &root.path().join(name), &identity).expect("a drive");
         }
-        Self { root, node, keyring: None }
+        Self { root, node, keyring: None, disk: disk() }
     }
 
     fn path(&self, name: &str) -> PathBuf {
@@ -62,7 +64,7 @@ impl Machine {
         let home = choose_among(&disk(), &drives).expect("a home");
         let (keyring, operator_files) = (Some(self.path("keyring")), vec![self.path("keyring")]);
         MachineFiles::load(
-            disk(),
+            self.disk.clone(),
             HomePaths { home, drives, keyring, operator_files, ..HomePaths::default() },
         )
     }
@@ -175,4 +177,58 @@ fn sealing_follows_the_keyring_also_for_a_drive_that_was_away() {
     machine.rename("b", "away-too");
     machine.keyring = None;
     assert_eq!(fs::read_to_string(machine.start().path(KEYS)).expect("in plain"), "a secret");
+}
+
+/// Replaces a drive by an empty directory after a number of calls to it.
+struct Unmounter {
+    drive: PathBuf,
+    calls_left: AtomicI64,
+}
+
+impl Interposer for Unmounter {
+    fn intercept<T>(
+        &self,
+        _: Call,
+        path: &Path,
+        inner: impl FnOnce() -> io::Result<T>,
+    ) -> io::Result<T> {
+        if path.starts_with(&self.drive) && self.calls_left.fetch_sub(1, Ordering::Relaxed) == 0 {
+            fs::rename(&self.drive, self.drive.with_file_name("away"))?;
+            fs::create_dir(&self.drive)?;
+        }
+        inner()
+    }
+}
+
+#[test]
+fn a_drive_that_vanishes_at_any_call_leaves_its_mount_point_empty() {
+    for calls in 0..1000 {
+        let mut machine = Machine::new(1);
+        let unmounter =
+            Arc::new(Unmounter { drive: machine.path("a"), calls_left: AtomicI64::new(-1) });
+        machine.disk = Interposed::new(RealDisk, unmounter.clone());
+        let files = machine.start();
+        unmounter.calls_left.store(calls, Ordering::Relaxed);
+        files.put(KEYS, "a secret").expect("the other drives take it");
+        if !machine.path("away").exists() {
+            assert!(calls > 10);
+            return;
+        }
+        assert!(RealDisk.list(&machine.path("a")).expect("listed").is_empty(), "call {calls}");
+        assert!(files.failures().is_empty(), "call {calls}");
+    }
+    panic!("an update does not end");
+}
+
+#[test]
+fn a_failed_copy_is_reported_until_it_succeeds() {
+    let machine = Machine::new(1);
+    let (files, obstacle) = (machine.start(), machine.path("b/meta/machine.copy.json.new"));
+    fs::create_dir(&obstacle).expect("made");
+    files.put(KEYS, "a secret").expect("the other drives take it");
+    let failed: Vec<_> = files.failures().into_iter().map(|(dir, _)| dir).collect();
+    assert_eq!(failed, [machine.path("b/meta")]);
+    fs::remove_dir(obstacle).expect("removed");
+    files.spread().expect("copied");
+    assert!(files.failures().is_empty());
 }

@@ -15,8 +15,8 @@ use serde::{Deserialize, Serialize};
 
 use super::{DriveMount, OpenDrive};
 use crate::detached::on_thread;
-use crate::metadata::{read_file, write_file};
 use crate::places::META_INSIDE;
+use crate::small_file::{read_file, write_mounted};
 
 const KEY_IDS: &str = "key-ids.json";
 /// The longest wait for the drives.
@@ -106,11 +106,10 @@ impl KeyringTraces {
 }
 
 fn write_ids(disk: &dyn Disk, drive: &OpenDrive, keys: &[KeyId]) -> anyhow::Result<()> {
-    // Writing would fill the mount point of a drive that has gone.
-    anyhow::ensure!(drive.mount.upgrade().is_some_and(|it| it.is_in_place()), "the drive is away");
+    let is_mounted = || drive.mount.upgrade().is_some_and(|it| it.is_in_place());
     if last_key_ids(disk, &drive.path) != keys {
         let text = serde_json::to_vec(&StoredIds { v: 1, keys: keys.to_vec() })?;
-        write_file(disk, &drive.path.join(META_INSIDE), KEY_IDS, &text)?;
+        write_mounted(disk, &drive.path.join(META_INSIDE).join(KEY_IDS), &text, &is_mounted)?;
     }
     Ok(())
 }

@@ -27,6 +27,7 @@ pub(super) fn health_source(
     let health =
         ServerHealth::new(start.cluster, engine.clone(), whereabouts, workers, start.node, keyring);
     health.add_check(expiry);
+    health.add_check(start.cluster.maker.files().clone());
     Arc::new(health)
 }
 
