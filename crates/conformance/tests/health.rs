@@ -59,7 +59,7 @@ fn forced_removals_count_what_they_give_up_and_health_admits_it() {
         );
     }
     let removed = ask(&home, &format!("drive remove {} --forced", pull(&server, &home, "d")));
-    assert_says(&removed.succeeded().stderr, "7 object(s) lose redundancy with it; none is lost");
+    assert_says(&removed.succeeded().stderr, "No object is lost. 7 object(s) have shards there");
     let health = await_status(&server, "degraded");
     let figures = ["drives_may_be_lost_now", "under_replicated", "unreadable_objects"];
     assert_eq!(figures.map(|name| health[name].clone()), [0, 7, 0], "{health:#}");
@@ -90,6 +90,32 @@ fn forced_removals_count_what_they_give_up_and_health_admits_it() {
     // Only the backup's hold keeps the lost blobs after this.
     put_seven(&server, &home);
     await_health(&server, |health| figures.map(|name| health[name].clone()) == [1, 0, 0]);
+    server.stop();
+}
+
+#[test]
+fn accept_empty_counts_what_it_gives_up_and_the_former_disks_undo_it() {
+    let home = Scratch::new();
+    let launch = Launch::serve(&home, &["a", "b", "c"]).arg("--metadata-replicas=1");
+    let rename = |from: &str, to: &str| {
+        std::fs::rename(home.path().join(from), home.path().join(to)).expect("moved");
+    };
+    let server = start(&launch);
+    put_seven(&server, &home);
+    server.stop();
+    rename("b", "b.former");
+    rename("c", "c.former");
+    let accept = |name: &str| format!("--accept-empty={}", home.path().join(name).display());
+    let server = start(&launch.clone().arg(accept("b")).arg(accept("c")));
+    server.await_log("--accept-empty replaces 2 drive(s). This gives up 7 object(s)");
+    server.stop();
+
+    for name in ["b", "c"] {
+        rename(name, &format!("{name}.empty"));
+        rename(&format!("{name}.former"), name);
+    }
+    let server = start(&launch);
+    await_status(&server, "healthy");
     server.stop();
 }
 

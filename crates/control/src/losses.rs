@@ -67,6 +67,30 @@ pub struct DataLoss {
     pub savable_objects: u64,
 }
 
+impl DataLoss {
+    /// The count in sentences.
+    pub fn in_words(&self) -> String {
+        let Self { affected_objects: affected, lost_objects: lost, .. } = *self;
+        let mut text = match (affected, lost) {
+            (0, _) => "No object has a shard there.".to_owned(),
+            (_, 0) => format!(
+                "No object is lost. {affected} object(s) have shards there, and tolerate fewer failures until repair \
+                 rebuilds those shards."
+            ),
+            _ => format!(
+                "This gives up {lost} object(s): the other drives have too few of their shards. {} other object(s) \
+                 need repair.",
+                affected.saturating_sub(lost)
+            ),
+        };
+        let waiting = self.unreadable_objects.saturating_sub(lost);
+        if waiting > 0 {
+            text += &format!(" {waiting} of them cannot be read until other drives return.");
+        }
+        text
+    }
+}
+
 impl Operation for OkToStop {
     const NAME: &'static str = "ok_to_stop";
     type Reply = StopVerdict;
@@ -118,7 +142,10 @@ pub(crate) async fn counted_report(control: &Control) -> Report {
 }
 
 /// Counts from the blob records, not from the census.
-pub(crate) async fn count(control: &Control, going: &[DriveId]) -> Result<DataLoss, Failure> {
+///
+/// # Errors
+/// Those of the metadata store.
+pub async fn count(control: &Control, going: &[DriveId]) -> Result<DataLoss, Failure> {
     if going.is_empty() {
         return Ok(DataLoss::default());
     }

@@ -29,7 +29,7 @@ impl CallArgs {
     ) -> anyhow::Result<()> {
         output::progress("Counting the objects that depend on it.");
         let (text, is_harmless) = match self.ask(&count) {
-            Ok(loss) => (in_words(&loss), loss.affected_objects == 0),
+            Ok(loss) => (loss.in_words(), loss.affected_objects == 0),
             // An older server cannot count, and an operator must still be able to ban a machine.
             Err(error) if error.is::<ClientError>() => {
                 (format!("The objects could not be counted: {error}."), false)
@@ -41,23 +41,6 @@ impl CallArgs {
         ensure!(!must_ask || confirmed("Give up its data?")?, "nothing was changed");
         self.run(request)
     }
-}
-
-fn in_words(loss: &DataLoss) -> String {
-    let DataLoss { affected_objects: affected, lost_objects: lost, .. } = *loss;
-    let waiting = loss.unreadable_objects.saturating_sub(lost);
-    let mut text = match (affected, lost) {
-        (0, _) => "No object has a shard on it.".to_owned(),
-        (_, 0) => format!("{affected} object(s) lose redundancy with it; none is lost."),
-        _ => format!(
-            "This gives up {lost} object(s): the other drives have too few of their shards. {} more lose redundancy.",
-            affected.saturating_sub(lost)
-        ),
-    };
-    if waiting > 0 {
-        text += &format!(" {waiting} of them cannot be read until other drives return.");
-    }
-    text
 }
 
 impl Render for StopVerdict {

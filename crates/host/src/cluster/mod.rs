@@ -92,6 +92,8 @@ pub struct Cluster {
     pub notes: Vec<String>,
     /// Drives of this machine that are lost together, a sentence for each disk.
     pub shared_disks: Vec<String>,
+    /// Lost drives that this start has recreated empty.
+    pub recreated: Vec<DriveId>,
     /// Whether this start made it.
     pub is_new: bool,
 }
@@ -212,6 +214,7 @@ impl Opener<'_> {
             maker,
             notes,
             shared_disks: self.shared_disks(),
+            recreated: refilled.clone(),
             is_new,
         };
         self.keep(&mut cluster, &refilled)?;

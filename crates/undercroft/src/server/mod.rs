@@ -3,6 +3,7 @@
 //! [`run`] opens the cluster, `engine` starts the object engine on it, and `serving` starts the listeners and the
 //! `services` that stand on the engines.
 
+mod accepted;
 mod engine;
 mod expiry;
 mod files;

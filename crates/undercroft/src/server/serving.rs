@@ -31,7 +31,7 @@ use super::health::{health_check, health_source, with_shard_search};
 use super::peers::{Offers, take_part};
 use super::records::prepare_records;
 use super::shutdown::until_asked;
-use super::{NO_SIGNALS, Start, VERSION, services};
+use super::{NO_SIGNALS, Start, VERSION, accepted, services};
 use crate::config::{Purpose, ServerConfig};
 use crate::identities::Identities;
 use crate::listeners::{EarlyListeners, Listeners};
@@ -81,10 +81,11 @@ pub(super) async fn serve_engine(
     upkeep.extend(table_workers);
     let upkeep = if let Some(duties) = duties { duties.share(upkeep) } else { upkeep };
     let upkeep = with_shard_search(upkeep, &control, &source, config.repair_after).await;
+    let (control, credentials) = (Arc::new(control), keys.credentials);
+    let _counting = accepted::count_loss(&config.mode, cluster, &control).await;
     upkeep.into_iter().for_each(|worker| workers.start(worker));
     workers.start(watch);
     workers.start(census);
-    let (control, credentials) = (Arc::new(control), keys.credentials);
     // Ends with this function.
     let mut following = JoinSet::new();
     following.spawn(async move { access_keys.follow().await });
