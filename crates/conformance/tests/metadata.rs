@@ -288,7 +288,8 @@ fn backup_wipe_restore() {
     }
     let Err(refused) = Launch::dev(&scratch).start() else { panic!("it started without metadata") };
     assert!(refused.said.contains("meta restore"), "{}", refused.said);
-    meta(&scratch, &["restore", &file, "--dir", &dir]).succeeded();
+    let restored = meta(&scratch, &["restore", &file, "--dir", &dir]).succeeded();
+    assert!(restored.stderr.contains("revoke them again"), "{restored:?}");
     let server = Server::start(&scratch);
     script("dataset.py", &server, &scratch, &["check", "kept"]);
     verify(&scratch);

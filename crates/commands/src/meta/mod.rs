@@ -211,6 +211,7 @@ async fn restore(args: RestoreArgs) -> anyhow::Result<()> {
         return print(&metadata::declare_lost(&place, lost).await?, plain.json);
     };
     let plan = RestorePlan::new(&place, &file, metadata_replicas, &lost).await?;
+    eprintln!("{}", plan.notice());
     accept(&plan.warnings, "Restore?")?;
     print(&plan.execute(&progress).await?, plain.json)
 }

@@ -14,12 +14,15 @@ use objects::schema::Record as _;
 use objects::schema::hold::{self, Orphans, Switch};
 use placement::Layout;
 use serde::Serialize;
-use types::{NodeId, Revision};
+use time::OffsetDateTime;
+use time::macros::format_description;
+use types::{NodeId, Revision, UnixMillis};
 
 use super::error::{MetadataError, Outcome as _};
 use super::{displayed, orphans, record_progress, require_stopped};
 use crate::operation::Progress;
 use crate::place::StorePlace;
+use crate::words::span;
 
 const UNCHANGED: &str = "nothing was changed";
 
@@ -42,6 +45,8 @@ pub struct Restored {
     pub cluster: String,
     /// The backup's revision.
     pub revision: Revision,
+    /// When the backup was made.
+    pub made_at_ms: UnixMillis,
     /// The number of records.
     pub records: u64,
     /// The new names of the directories with the previous metadata.
@@ -91,6 +96,11 @@ impl<'a> RestorePlan<'a> {
         Ok(Self { warnings: plan.find_risks()?, ..plan })
     }
 
+    /// The backup's date and what every restore undoes. Unlike a warning, this needs no consent.
+    pub fn notice(&self) -> String {
+        notice(self.summary.header.made_at, self.place.runtime.clock.now())
+    }
+
     /// Restores the metadata, with the collection of orphans stopped.
     ///
     /// # Errors
@@ -111,7 +121,13 @@ impl<'a> RestorePlan<'a> {
             put_aside.join(", ")
         ))?;
         let (cluster, records) = (header.cluster.clone(), self.summary.digest.count);
-        Ok(Restored { cluster, revision: header.revision, records, put_aside })
+        Ok(Restored {
+            cluster,
+            revision: header.revision,
+            made_at_ms: header.made_at,
+            records,
+            put_aside,
+        })
     }
 
     fn find_risks(&self) -> Result<Vec<String>, MetadataError> {
@@ -280,8 +296,36 @@ async fn find_origin(
     Ok(origin)
 }
 
+fn notice(made_at: UnixMillis, now: UnixMillis) -> String {
+    let format = format_description!("[year]-[month]-[day] [hour]:[minute]:[second] UTC");
+    let date = OffsetDateTime::from_unix_timestamp((made_at.0 / 1000) as i64).ok();
+    let date = date.and_then(|date| date.format(format).ok());
+    let age = now.0.checked_sub(made_at.0).map(|ms| format!("{} ago", span(ms / 1000)));
+    format!(
+        "This backup was made on {} ({}). The restore undoes every later change.\n\
+         Access keys, users, policies and join tokens that you revoked since then become valid again, and machines \
+         that you removed or banned can return: revoke them again before you let clients in.",
+        date.as_deref().unwrap_or("an invalid date"),
+        age.as_deref().unwrap_or("ahead of this machine's clock")
+    )
+}
+
 fn cluster_warning(origin: &RestoreOrigin) -> Option<String> {
     let peers = origin.peers().join(", ");
     (!peers.is_empty()).then(|| format!("This sets the whole cluster back. The other machines put their metadata aside when they reach this one: \
              {peers}. Do not restore on them."))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_notice_has_the_date_and_the_age_of_the_backup() {
+        let made_at = UnixMillis(1_700_000_000_000);
+        let text = notice(made_at, UnixMillis(made_at.0 + 3 * 86_400_000));
+        assert!(text.contains("on 2023-11-14 22:13:20 UTC (3 days ago)"), "{text}");
+        let text = notice(UnixMillis(u64::MAX), made_at);
+        assert!(text.contains("an invalid date (ahead of this machine's clock)"), "{text}");
+    }
 }
