@@ -21,6 +21,7 @@ use super::places::{self, COPY};
 use crate::detached::on_thread;
 use crate::home::lies_in;
 use crate::places::META_INSIDE;
+use crate::small_file::write_mounted;
 
 /// The longest wait for the drives. A slower drive counts once its thread has ended.
 const PATIENCE: Duration = Duration::from_secs(10);
@@ -194,13 +195,15 @@ impl WatchedFile {
     fn write(&self, keyring: &Keyring, disk: &dyn Disk) -> anyhow::Result<()> {
         // Writing would fill the mount point of a drive that has gone.
         let is_gone = |drive: &OpenDrive| !drive.mount.upgrade().is_some_and(|it| it.is_in_place());
-        anyhow::ensure!(!self.drive.as_ref().is_some_and(is_gone), "its drive is away");
+        let is_mounted = || !self.drive.as_ref().is_some_and(is_gone);
+        anyhow::ensure!(is_mounted(), "its drive is away");
         if !self.is_copy {
             let folder = std::path::absolute(&self.path)?.with_file_name("");
             anyhow::ensure!(disk.exists(&folder)?, "its directory is missing");
             anyhow::ensure!(!disk.exists(&self.path)?, "it is unreadable or holds other keys");
         }
-        places::write(&self.path, keyring, disk)
+        places::put_other_aside(&self.path, keyring, disk)?;
+        Ok(write_mounted(disk, &self.path, keyring.to_text().as_bytes(), &is_mounted)?)
     }
 }
 

@@ -58,6 +58,16 @@ pub fn usable(path: &Path, copies: &[PathBuf]) -> Vec<Keyring> {
 /// Writes the file durably. A keyring that would lose its newest keys by this is first saved under another name: it may belong to
 /// another cluster, or to the metadata from before a restore.
 pub(super) fn write(path: &Path, keyring: &Keyring, disk: &dyn Disk) -> anyhow::Result<()> {
+    put_other_aside(path, keyring, disk)?;
+    write_copy(path, keyring, disk)
+}
+
+/// The first step of [`write()`].
+pub(super) fn put_other_aside(
+    path: &Path,
+    keyring: &Keyring,
+    disk: &dyn Disk,
+) -> anyhow::Result<()> {
     if let Ok(Some(found)) = read(path)
         && !has_newest_keys(keyring, &found)
     {
@@ -66,7 +76,7 @@ pub(super) fn write(path: &Path, keyring: &Keyring, disk: &dyn Disk) -> anyhow::
         private_file(&aside, &[]).write(&found.to_text(), disk)?;
         tracing::warn!("{} held other keys; they are in {} now", path.display(), aside.display());
     }
-    private_file(path, &[]).write(&keyring.to_text(), disk)
+    Ok(())
 }
 
 /// Whether `keyring` contains the newest keys of `other`.
