@@ -71,7 +71,7 @@ fn status_counts_what_a_hold_keeps_and_a_later_backup_does_not_keep_it_again() {
         it["backups"]["held_bytes"].as_u64().is_some_and(|bytes| bytes / MIB == 6)
     });
     assert!(health["backups"]["last_age_s"].is_u64(), "{health:#}");
-    assert_says(&ask(&scratch, "status"), &format!("ago; hold {hold} keeps 6.0 MiB"));
+    assert_says(&ask(&scratch, "status"), &format!("for a restore (hold {hold}, 6.0 MiB so far"));
     assert_eq!(server.metric("undercroft_backup_held_bytes") as u64 / MIB, 6);
     server.finish_round("collect", Duration::from_secs(120));
     await_health(&server, |_| server.metric("undercroft_node_shards") == 4.0);

@@ -114,7 +114,7 @@ impl Banner<'_> {
 
     fn write_warnings(&self, out: &mut String) -> std::fmt::Result {
         if self.has_others {
-            let note = "`undercroft status` says how the cluster is, and how many drives, machines and zones may be lost.";
+            let note = "`undercroft status` shows the health of the cluster, and how many drives, machines and zones may be lost.";
             writeln!(out, "NOTE: {note}")?;
             return self.notes.iter().try_for_each(|note| writeln!(out, "NOTE: {note}"));
         }
@@ -168,7 +168,7 @@ impl Banner<'_> {
 
     fn bearable(&self) -> String {
         if self.has_others {
-            return "on all machines".to_owned();
+            return "counted over all machines".to_owned();
         }
         match (self.left(), self.missing + self.refilled) {
             (None, _) => "`undercroft status` says how many may be lost".to_owned(),

@@ -159,7 +159,7 @@ pub fn run(command: MetaCommand) -> anyhow::Result<ExitCode> {
         .worker_threads(2)
         .enable_all()
         .build()
-        .context("the system gives no threads")?;
+        .context("cannot start threads")?;
     match command {
         MetaCommand::Status(args) => executor.block_on(status(args)),
         MetaCommand::Reconcile(args) => executor.block_on(reconcile(args)),
@@ -240,12 +240,12 @@ async fn reconcile(
     }
     let orphans = metadata::find_orphans(&place, &progress).await?;
     print(&orphans, plain.json)?;
-    if !yes && !confirmed("Collect them, and let orphans be collected again?")? {
-        eprintln!("Nothing was changed: what no record names is kept.");
+    if !yes && !confirmed("Delete the unreferenced shards that no object needs?")? {
+        eprintln!("Nothing was changed: the unreferenced shards stay.");
         return Ok(ExitCode::FAILURE);
     }
     metadata::release_orphans(&place, orphans).await?;
-    eprintln!("Agreed: collection takes them from now on.");
+    eprintln!("Done. Collection deletes them in the background.");
     Ok(ExitCode::SUCCESS)
 }
 

@@ -43,7 +43,7 @@ impl Render for MetadataSurvey {
                     member.trouble.as_ref().map(|why| format!(" ({why})")).unwrap_or_default();
                 writeln!(
                     out,
-                    "Replica:   drive {drive}: {state}, applied {applied}, lacks {lag}, {bytes} bytes{why}"
+                    "Replica:   drive {drive}: {state}, applied {applied}, {lag} behind, {bytes} bytes{why}"
                 )?;
             }
         }
@@ -64,7 +64,10 @@ fn store_lines(store: &StoreDetails, out: &mut String) -> fmt::Result {
     writeln!(out, "Place:     {path}")?;
     writeln!(out, "Revision:  {}", number(store.revision.map(|revision| revision.0)))?;
     if store.orphan_collection == OrphanCollection::Off {
-        writeln!(out, "Orphans:   kept until `undercroft meta reconcile` was agreed to")?;
+        writeln!(
+            out,
+            "Orphans:   unreferenced shards stay until you run `undercroft meta reconcile`"
+        )?;
     }
     Ok(())
 }
@@ -76,7 +79,7 @@ fn number(number: Option<u64>) -> String {
 impl Render for HoldList {
     fn render(&self, out: &mut String) -> fmt::Result {
         if self.holds.is_empty() {
-            writeln!(out, "Nothing holds collection back.")?;
+            writeln!(out, "There are no holds: deleting an object frees its space.")?;
         }
         self.holds.iter().try_for_each(|hold| match hold {
             HoldInfo::Unreadable { id, unreadable } => {
@@ -84,7 +87,7 @@ impl Render for HoldList {
             }
             HoldInfo::Valid { id, reason, revision, left_s, .. } => {
                 let left = match left_s {
-                    0 => "has ended by itself".to_owned(),
+                    0 => "expired".to_owned(),
                     seconds => format!("ends in {} h {} min", seconds / 3600, seconds / 60 % 60),
                 };
                 writeln!(out, "{id}  revision {}, {left}: {reason}", revision.0)
@@ -108,7 +111,7 @@ impl Render for OrphanReport {
 impl Render for OrphansKept {
     fn render(&self, out: &mut String) -> fmt::Result {
         out.write_str(
-            "What no record names is kept from now on. Next: start the store, run `undercroft meta verify`, and then \
+            "Unreferenced shards stay on the drives. Next: start the store, run `undercroft meta verify`, and then \
              `undercroft meta reconcile`.\n",
         )
     }
@@ -121,10 +124,10 @@ impl Render for Restored {
             out,
             "Restored {records} records as of revision {revision}, and compared them with the backup."
         )?;
-        self.put_aside.iter().try_for_each(|path| writeln!(out, "Put aside: {path}"))?;
+        self.put_aside.iter().try_for_each(|path| writeln!(out, "Former metadata: {path}"))?;
         out.write_str(
-            "Next: start every machine, bring your copy of keyring.json if `undercroft status` misses it, and run `undercroft meta verify`. Shards of what was written after the backup are kept \
-             until `undercroft meta reconcile` has shown them and you have agreed.\n",
+            "Next: start every machine, restore your copy of keyring.json if `undercroft status` asks for it, and run \
+             `undercroft meta verify`. The shards of later writes stay until you run `undercroft meta reconcile`.\n",
         )
     }
 }
@@ -138,11 +141,15 @@ impl Render for LostMachines {
 
 impl Render for ForcedReplica {
     fn render(&self, out: &mut String) -> fmt::Result {
-        writeln!(out, "{} counts now, at revision {}.", self.replica, self.revision)?;
-        self.put_aside.iter().try_for_each(|path| writeln!(out, "Put aside: {path}"))?;
+        writeln!(
+            out,
+            "Rebuilt the metadata from {}, at revision {}.",
+            self.replica, self.revision
+        )?;
+        self.put_aside.iter().try_for_each(|path| writeln!(out, "Former metadata: {path}"))?;
         out.write_str(
-            "Next: start every machine. That recreates the other replicas; then run `undercroft meta verify`. Shards of what the \
-             replica does not know of are kept until `undercroft meta reconcile` has shown them and you have agreed.\n",
+            "Next: start every machine, which recreates the other replicas, and run `undercroft meta verify`. The \
+             shards of writes that this replica lacks stay until you run `undercroft meta reconcile`.\n",
         )
     }
 }

@@ -16,7 +16,7 @@ impl Render for ClusterStatus {
         health.problems.iter().try_for_each(|problem| writeln!(out, "  * {problem}"))?;
         if !nodes.is_empty() {
             let up = nodes.iter().filter(|node| node.is_up).count();
-            writeln!(out, "Machines:  {} ({up} answer)", nodes.len())?;
+            writeln!(out, "Machines:  {} ({up} up)", nodes.len())?;
         }
         let up = drives.iter().filter(|drive| drive.state == DriveCondition::Up).count();
         let used = bytes(drives.iter().map(|drive| drive.used_bytes).sum());
@@ -62,16 +62,19 @@ fn backups(backups: &BackupHealth) -> String {
     });
     let holds = match (backups.holds, &backups.oldest_hold) {
         (_, None) => return age,
-        (1, Some(id)) => format!("hold {id} keeps"),
-        (count, Some(_)) => format!("{count} holds keep"),
+        (1, Some(id)) => format!("hold {id}"),
+        (count, Some(_)) => format!("{count} holds"),
     };
-    let amount = backups.held_bytes.map(|held| format!("{} of ", bytes(held))).unwrap_or_default();
-    format!("{age}; {holds} {amount}deleted data (see `undercroft meta holds`)")
+    let amount =
+        backups.held_bytes.map(|held| format!(", {} so far", bytes(held))).unwrap_or_default();
+    format!(
+        "{age}; deleted objects stay on the drives for a restore ({holds}{amount}; see `undercroft meta holds`)"
+    )
 }
 
 fn drain(drain: &DrainProgress) -> String {
     let left = match (drain.left_bytes, drain.time_left_ms) {
-        (None, _) => "what is left is being counted".to_owned(),
+        (None, _) => "counting the remaining data".to_owned(),
         (Some(0), _) if drain.has_replica => "its metadata replica has yet to move".to_owned(),
         (Some(0), _) => "nothing is left; take it out with `drive remove`".to_owned(),
         (Some(left), Some(ms)) => format!("{} left, {}", bytes(left), time(ms / 1000)),
@@ -151,11 +154,11 @@ mod tests {
         status.expect("a status").render(&mut text).expect("written");
         assert_eq!(
             text,
-            "The cluster is degraded.\n  * drive 7 (a) is away\nMachines:  2 (1 answer)\n\
+            "The cluster is degraded.\n  * drive 7 (a) is away\nMachines:  2 (1 up)\n\
              Drives:    2 (1 up), 1.5 KiB used\nGeometry:  2+1\nTolerance: no drive and no machine may be lost now\n\
              Metadata:  2 replicas on drives (1 up)\n\
              Repair:    rebuilds nothing at the moment\n\
-             Drive 0000000000000001 is being emptied: what is left is being counted\n\
+             Drive 0000000000000001 is being emptied: counting the remaining data\n\
              Drive 0000000000000002 is being emptied: nothing is left; take it out with `drive remove`\n\
              Drive 0000000000000003 is being emptied: 2.0 KiB left, 116 min\n\
              Drive 0000000000000004 is being emptied: 2.0 KiB left, and nothing is moving now\n\

@@ -60,8 +60,8 @@ fn write(document: &Document, out: &mut String) -> std::fmt::Result {
         }
         writeln!(
             out,
-            "Work that waits: {} garbage records, {} repair tasks, {} shards that no record names ({}; {} of \
-             them kept, as nobody knows their writer)",
+            "Pending work: {} deletions, {} repairs, {} unreferenced shards ({}). Collection keeps {} of those \
+             shards, because an object or a newer backup may need them.",
             counts.garbage,
             counts.repair_tasks,
             counts.orphan_shards,
@@ -136,7 +136,7 @@ fn conclusion(document: &Document, out: &mut String) -> std::fmt::Result {
         ),
         Verdict::Lost => writeln!(
             out,
-            "\nBytes of {} of {} objects are lost, or items of tables are, or records are wrong: see above.",
+            "\nData is lost or records are wrong: see above. {} of {} objects have lost bytes.",
             counts.lost_objects,
             counts.objects + counts.noncurrent_versions
         ),

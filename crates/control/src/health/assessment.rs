@@ -121,7 +121,7 @@ fn drive_problems<'a>(drives: impl Iterator<Item = &'a DriveReport>) -> Vec<Stri
         .filter_map(|drive| {
             let what = match drive.state {
                 DriveState::Up if drive.is_refilling => {
-                    "was lost and made again empty: it counts as lost until it is refilled"
+                    "was replaced by an empty drive: it counts as lost until it is refilled"
                 }
                 DriveState::Up if drive.is_silent => "did not answer in time and counts as lost",
                 DriveState::Up if drive.missing_bytes > 0 => "is full and refuses some objects",
@@ -139,10 +139,17 @@ fn drive_problems<'a>(drives: impl Iterator<Item = &'a DriveReport>) -> Vec<Stri
 }
 
 fn metadata_warning(report: &Report) -> Option<String> {
-    let path = &report.metadata.path;
-    let is_one = report.metadata.replicas == 1 && !report.metadata.is_outside;
-    is_one
-        .then(|| format!("metadata has one replica, in {path}: if it is lost, so is every object. Back it up with `undercroft meta backup`"))
+    let MetadataReport { path, members, replicas, is_outside, .. } = &report.metadata;
+    let place = match members.iter().find(|member| member.is_voter) {
+        Some(member) => format!("on drive {}", member.drive),
+        None => format!("in {path}"),
+    };
+    (*replicas == 1 && !is_outside).then(|| {
+        format!(
+            "metadata has one replica, {place}: if it is lost, so is every object. Back it up with `undercroft meta \
+             backup`"
+        )
+    })
 }
 
 /// Replicas that do not answer, are being filled, or are not there.
@@ -212,6 +219,17 @@ mod tests {
         report.keyring.drives = Some(vec![DriveId::new(1), DriveId::new(2)]);
         report.nodes[0].drives[0].state = DriveState::Away;
         assert_eq!(assess(&report).may_be_lost.drives, 0);
+    }
+
+    #[test]
+    fn the_warning_names_the_drive_of_a_single_replica() {
+        let mut report = report(&[DriveState::Up], 0);
+        let member =
+            MemberReport { drive: "7".to_owned(), is_voter: true, ..MemberReport::default() };
+        report.metadata =
+            MetadataReport { replicas: 1, members: vec![member], ..MetadataReport::default() };
+        let warning = metadata_warning(&report).expect("a warning");
+        assert!(warning.starts_with("metadata has one replica, on drive 7:"), "{warning}");
     }
 
     #[test]

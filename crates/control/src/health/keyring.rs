@@ -41,12 +41,12 @@ impl KeyringReport {
         let path = &self.path;
         if let Some(fault) = self.fault.as_ref().filter(|_| self.is_missing) {
             return Some(format!(
-                "this machine cannot use its keyring, so sealed objects and tables cannot be written or read here: {fault}"
+                "this machine cannot use its keyring, so encrypted objects and tables cannot be written or read here: {fault}"
             ));
         }
         match (self.is_missing, is_weakest, self.is_own) {
             (true, ..) => Some(format!(
-                "the keyring is missing on this machine, so sealed objects and tables cannot be written or read here: \
+                "the keyring is missing on this machine, so encrypted objects and tables cannot be written or read here: \
                  put a copy at {path} with mode 600, or start a machine that has it"
             )),
             (false, true, true) => Some(format!(

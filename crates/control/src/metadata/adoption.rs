@@ -174,7 +174,7 @@ impl SearchState {
 #[async_trait::async_trait]
 impl HealthCheck for ShardSearch {
     async fn findings(&self) -> Option<Findings> {
-        const KEPT: &str = "since the restore, shards that no record names are not collected: run `undercroft meta \
+        const KEPT: &str = "since the restore, unreferenced shards are not deleted: run `undercroft meta \
                             verify`, then `undercroft meta reconcile`";
         let state = self.state().await.ok()?;
         let notes = Vec::from_iter(state.keeps_orphans.then(|| KEPT.to_owned()));

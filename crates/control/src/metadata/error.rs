@@ -16,9 +16,8 @@ pub enum MetadataError {
     Running,
     /// Reconciling needs a running store.
     #[error(
-        "the store is not running. Nothing was changed. Start it, so that its drives can be asked what they hold, and \
-         reconcile then. After a restore it collects no orphans until that is done; after metadata was set back by other \
-         means, see --hold-back first"
+        "the store is not running. Nothing was changed. Start it, then reconcile. If you set the metadata back \
+         without `meta restore`, run `undercroft meta reconcile --hold-back` before that start"
     )]
     Stopped,
     /// The server stopped between the two steps of reconciling.
@@ -28,7 +27,7 @@ pub enum MetadataError {
     #[error("the metadata has no record of its cluster")]
     NoClusterRecord,
     /// A hold's id is malformed.
-    #[error("{0:?} is no hold's id: that is 16 hexadecimal digits")]
+    #[error("{0:?} is not the id of a hold, which has 16 hexadecimal digits")]
     MalformedHold(String),
     /// No hold has this id.
     #[error("there is no hold {0}; undercroft meta holds lists them")]
@@ -60,7 +59,7 @@ pub enum MetadataError {
     )]
     TablesInEtcd,
     /// A thread for a long scan did not start.
-    #[error("the system gives no threads")]
+    #[error("cannot start a thread")]
     NoThread,
     /// A step failed; `outcome` states what that left behind and what to do.
     #[error("{outcome}")]

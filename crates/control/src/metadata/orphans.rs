@@ -164,7 +164,7 @@ impl Operation for FindOrphans {
         // The audit's future is not `Send`.
         let audit = on_thread("meta-audit", move || executor.block_on(engine.audit(&mut |_| {})));
         let audit = audit.await.map_err(|_| MetadataError::NoThread)?;
-        Ok(audit.or_outcome("what is there is not known; nothing was changed")?.into())
+        Ok(audit.or_outcome("the shards could not be counted; nothing was changed")?.into())
     }
 }
 
@@ -175,7 +175,7 @@ impl Operation for ReleaseOrphans {
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
         let settled = control.engine.settle_strays_of(&self.sessions).await;
-        settled.or_outcome("not all of it was settled; reconcile again")?;
+        settled.or_outcome("reconciling did not finish; run it again")?;
         Ok(OrphansReleased { settled: self.sessions.len() })
     }
 }
@@ -243,9 +243,8 @@ fn describe(Audit { revision, strays, away, .. }: &Audit) -> String {
     let line = |tally: &Tally, what: &str| {
         format!("  {} shards, {} bytes: {what}\n", tally.shards, tally.bytes)
     };
-    let mut text =
-        format!("As of revision {}, on the drives and named by no record:\n", revision.0);
-    text += &line(&strays.in_flight, "of requests that are under way; they are left alone");
+    let mut text = format!("Unreferenced shards on the drives, as of revision {}:\n", revision.0);
+    text += &line(&strays.in_flight, "uploads in progress; they stay");
     text += &line(
         &strays.collectable,
         "spare copies and the remains of failed writes; no object needs them",
@@ -253,12 +252,12 @@ fn describe(Audit { revision, strays, away, .. }: &Audit) -> String {
     text +=
         &line(&strays.unknown, "written after the backup was made; they are kept until you agree");
     if strays.usable.shards > 0 {
-        text += &line(&strays.usable, "of blobs that lack them; they are kept even if you agree");
+        text += &line(&strays.usable, "needed by damaged objects; they stay even if you agree");
     }
-    text += "Objects written after the backup are among them: once collected, nothing brings them back.\n";
+    text += "Once you agree, no restore can bring back the objects that were written after the backup.\n";
     if !away.is_empty() {
         text += &format!(
-            "{} drives could not be asked; reconcile again when they are back.\n",
+            "{} drive(s) did not answer; reconcile again when they are back.\n",
             away.len()
         );
     }

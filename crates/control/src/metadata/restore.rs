@@ -89,7 +89,7 @@ impl<'a> RestorePlan<'a> {
         let summary = verify_file(&*place.disk, file).or_outcome(UNCHANGED)?;
         let remake = Remake::begin(&place.disk, &place.mode, &place.meta)?;
         let matches = remake.check_cluster(&summary.header.cluster);
-        matches.or_outcome("the backup is of other drives; nothing was changed")?;
+        matches.or_outcome("the backup does not belong to these drives; nothing was changed")?;
         let wishes = Wishes { replicas, url: place.wishes.url.clone(), ..Wishes::default() };
         let origin = find_origin(place, lost).await?;
         let plan = Self { warnings: Vec::new(), place, file, wishes, summary, remake, origin };
@@ -117,7 +117,7 @@ impl<'a> RestorePlan<'a> {
         }
         let put_aside = displayed(&self.remake.put_aside(runtime, None)?);
         self.fill(target, progress).await.or_outcome(format!(
-            "the metadata was not restored; restore it again. What was there is kept under new names: [{}]",
+            "the metadata was not restored; restore it again. The former metadata is kept under new names: [{}]",
             put_aside.join(", ")
         ))?;
         let (cluster, records) = (header.cluster.clone(), self.summary.digest.count);
@@ -136,15 +136,15 @@ impl<'a> RestorePlan<'a> {
         let in_the_way = displayed(&remake.in_the_way()).join(", ");
         if !in_the_way.is_empty() {
             risks.push(format!(
-                "There is metadata already: {in_the_way}. It is put aside, and what was written after the backup (revision \
-                 {revision}) is not in the restored one."
+                "There is metadata already: {in_the_way}. The restore renames it and does not use it, so all writes \
+                 after the backup (revision {revision}) are lost."
             ));
         }
         let wanted = self.wishes.url.as_ref().map(MetadataUrl::shown);
         if let Some(url) = remake.outside().filter(|url| Some(*url) != wanted) {
             risks.push(format!(
-                "The store uses the metadata in {url}. It is left as it is and not used any more, and what was written after \
-                 the backup (revision {revision}) is not in the restored one."
+                "The store uses the metadata in {url}. The restore leaves that database unchanged and stops using it, \
+                 so all writes after the backup (revision {revision}) are lost."
             ));
         }
         let mut layout = self.layout()?.unwrap_or_else(Layout::empty);
@@ -206,15 +206,14 @@ impl<'a> ForcePlan<'a> {
         let remake = Remake::begin(&place.disk, &place.mode, &place.meta)?;
         let dir = remake.replica(replica)?;
         let mut warnings = vec![format!(
-            "This makes the replica in {} the only one that counts. A write is acknowledged when most replicas have it, and \
-             this one may lack the newest: objects that were written or deleted last may be missing or there again, and \
-             what it does not know of is not found again. Do this only when the missing replicas are lost for good; as \
-             long as most of them may come back, bring them back instead. The others are put aside.",
+            "This rebuilds the metadata from the replica in {} alone, and renames the other replicas. This replica may \
+             lack the newest acknowledged writes: new objects may be missing, and deleted objects and revoked keys may \
+             return. If a majority of the replicas can still return, bring them back instead.",
             dir.display()
         )];
         if let Some(to) = remake.moved(&dir).or_else(|| remake.outside()) {
             warnings.push(format!(
-                "Its records were moved to {to} once: what was written since is not in it, and is not used any more."
+                "The metadata was moved to {to} earlier. This replica lacks all writes since that move."
             ));
         }
         let origin = find_origin(place, lost).await?;
@@ -254,7 +253,7 @@ impl<'a> ForcePlan<'a> {
             Ok::<_, MetadataError>(revision)
         };
         let revision = kept.await.or_outcome(format!(
-            "it has not come to its end: carry out the same command again. The other replicas were renamed: [{renamed}]"
+            "the restore did not finish: run the same command again. The other replicas were renamed: [{renamed}]"
         ))?;
         remake.unmove(dir)?;
         match &self.origin {

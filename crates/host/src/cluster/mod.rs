@@ -448,7 +448,7 @@ impl Opening {
                 self.open(layout, slot, id)
             }
             Err(error) => {
-                let why = format!("it was lost, and cannot be made anew: {error}");
+                let why = format!("it was lost, and cannot be recreated: {error}");
                 self.miss(Missing { drive: id, path: Some(slot.path), why });
                 Ok(layout)
             }
@@ -605,7 +605,9 @@ fn merged(
 /// What is said of a drive that was made anew.
 pub fn refilled(id: DriveId, path: &Path) -> String {
     let path = path.display();
-    format!("Drive {id} was lost: {path} was empty. It was made anew there, and repair refills it.")
+    format!(
+        "Drive {id} was lost: {path} was empty. The server recreated it, and repair refills it."
+    )
 }
 
 /// What is at the place of a drive instead of it, and what a person can do; without a full stop. With `is_dev`

@@ -85,7 +85,7 @@ impl<'a> Remake<'a> {
     pub fn check_cluster(&self, cluster: &str) -> anyhow::Result<()> {
         if !self.seen.iter().any(|seen| seen.identity().is_some()) {
             bail!(
-                "no drive was found, so nobody can say what these records are of. Nothing was changed. Name the \
+                "no drive was found, so the cluster of these records cannot be verified. Nothing was changed. Name the \
                  directories of the drives (--data, or --dir of dev)"
             );
         }

@@ -19,7 +19,7 @@ use crate::listeners::Listeners;
 /// What `undercroft init` says at its end.
 pub(super) fn made(cluster: &Cluster) -> String {
     format!(
-        "Cluster {} is made, and this machine is its first. Start it with undercroft serve and the same options; then let the \
+        "Created cluster {} on this machine. Start it with undercroft serve and the same options; then let the \
          others join: undercroft token create\n",
         cluster.record.id
     )
@@ -102,7 +102,7 @@ fn metadata_line(config: &ServerConfig, cluster: &Cluster) -> (String, Option<St
     match (&cluster.store, &cluster.keeper) {
         (Store::Outside(_, url), _) => (url.clone(), None),
         (Store::Replicas(_), _) if cluster.has_others() => {
-            ("replicas on drives of the machines".to_owned(), None)
+            ("replicated on the machines' drives".to_owned(), None)
         }
         (Store::Replicas(_), Some(keeper)) => {
             let (wanted, bears) = (keeper.wanted(), cluster.metadata_bears().unwrap_or(0));
