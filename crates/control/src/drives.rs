@@ -17,6 +17,10 @@ use crate::health::{DriveCondition, DriveReport, Report};
 use crate::layout::{self, LayoutChangeError};
 use crate::operation::{Operation, OperationError, Progress};
 
+const BEFORE_FINALIZE: &str = "The upgrade is not finalized. After a rollback, the older release adds this drive \
+    again if --data still names it. If the drive has the metadata directory, it keeps the machine's secrets until \
+    you finalize.";
+
 /// Lists all drives of the cluster.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct ListDrives;
@@ -291,11 +295,12 @@ impl Operation for RemoveDrive {
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
         let id = find(control, self.id)?.id;
+        let is_final = tenancy::formats::is_format_3(&*control.kv).await.map_err(Failure::from)?;
         layout::check_removal(control, &[id], self.forced).await?;
         layout::publish(control, |stored| stored.without_drive(id)).await?;
         // The operator may pull the disk at once. The worker repeats and reports a failure.
         let _ = control.drives.files().refresh().await;
-        Ok(ChangedDrive { id, wanted: None, note: None })
+        Ok(ChangedDrive { id, wanted: None, note: (!is_final).then(|| BEFORE_FINALIZE.to_owned()) })
     }
 }
 

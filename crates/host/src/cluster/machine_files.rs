@@ -53,7 +53,8 @@ struct CopySources {
     places: Arc<Places>,
     engine: Engine,
     keyring: Arc<KeyringFiles>,
-    seals: AtomicBool,
+    may_seal: bool,
+    is_format_3: AtomicBool,
 }
 
 impl Cluster {
@@ -67,9 +68,11 @@ impl Cluster {
         keyring: Arc<KeyringFiles>,
     ) -> anyhow::Result<CopyKeeper> {
         let (files, runtime) = (self.maker.files().clone(), self.maker.runtime().clone());
-        let seals = AtomicBool::new(files.paths().may_seal() && is_format_3(&*self.kv).await?);
+        let (may_seal, is_format_3) =
+            (files.paths().may_seal(), is_format_3(&*self.kv).await?.into());
         let (carrier, places) = (self.carrier.clone(), self.places.clone());
-        let sources = Arc::new(CopySources { carrier, places, engine, keyring, seals });
+        let sources =
+            Arc::new(CopySources { carrier, places, engine, keyring, may_seal, is_format_3 });
         let owner = CopyOwner { cluster: self.record.id.clone(), node: self.node };
         let (kv, clock, source) = (self.kv.clone(), runtime.clock.clone(), sources.clone());
         runtime::off_the_runtime(|| files.attach(owner, runtime, move || source.look()))?;
@@ -81,15 +84,16 @@ impl CopySources {
     fn look(&self) -> (DriveSet, Sealing) {
         let (layout, holders) = (self.engine.layout(), self.keyring.holders());
         let open = self.carrier.drives().into_iter();
+        let is_format_3 = self.is_format_3.load(Ordering::Relaxed);
         let drives = DriveSet {
+            may_roll_back: !is_format_3,
             open: open.filter_map(|id| Some((id, self.places.get(id).path?))).collect(),
             members: layout.drives.iter().map(|drive| drive.id).collect(),
             is_keyring_kept: holders.is_off_the_drives
                 || holders.drives.iter().any(|id| layout.drive(*id).is_some()),
         };
         // A keyring is durable before the keychain has it.
-        let sealing = match (self.seals.load(Ordering::Relaxed), self.keyring.keychain().keyring())
-        {
+        let sealing = match (self.may_seal && is_format_3, self.keyring.keychain().keyring()) {
             (false, _) => Sealing::Plain,
             (true, Some(keyring)) => Sealing::Under(keyring.newest(Purpose::Control).clone()),
             (true, None) => Sealing::Waiting,
@@ -113,10 +117,11 @@ impl Worker for CopyKeeper {
     }
 
     async fn step(&mut self) -> Result<Progress, String> {
-        let (seals, is_due) = (&self.sources.seals, self.clock.monotonic() >= self.verify_at);
-        if is_due && self.files.paths().may_seal() && !seals.load(Ordering::Relaxed) {
+        let (is_final, is_due) =
+            (&self.sources.is_format_3, self.clock.monotonic() >= self.verify_at);
+        if is_due && !is_final.load(Ordering::Relaxed) {
             let format = runtime::timeout(&*self.clock, VERIFY, is_format_3(&*self.kv)).await;
-            seals.store(matches!(format, Some(Ok(true))), Ordering::Relaxed);
+            is_final.store(matches!(format, Some(Ok(true))), Ordering::Relaxed);
         }
         let now = Some(match self.sources.look() {
             (drives, Sealing::Under(key)) => (drives, Some(key.id())),

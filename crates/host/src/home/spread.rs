@@ -32,6 +32,8 @@ pub(crate) struct DriveSet {
     pub(crate) members: BTreeSet<DriveId>,
     /// Set when the keyring is in a place that stays, so that a removed drive may lose it.
     pub(crate) is_keyring_kept: bool,
+    /// Set before format 3. Release 0.2 cannot read the copies, so the home stays in use after its drive was removed.
+    pub(crate) may_roll_back: bool,
 }
 
 /// How secrets lie on the drives.
@@ -257,6 +259,7 @@ impl MachineFiles {
         if let Some(drive) = &target.drive {
             let identity = Store::identity(self.0.disk.clone(), drive).ok().flatten();
             match identity.filter(|it| it.cluster == spreader.owner.cluster).map(|it| it.drive) {
+                Some(id) if !drives.members.contains(&id) && is_home && drives.may_roll_back => {}
                 Some(id) if !drives.members.contains(&id) => return Ok(Outcome::Removed),
                 Some(id) if drives.open.get(&id) == Some(drive) => {}
                 _ => return Ok(Outcome::Away),

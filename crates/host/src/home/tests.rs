@@ -70,9 +70,22 @@ impl Machine {
     }
 
     fn start(&self) -> MachineFiles {
+        self.start_with(1..=3, false)
+    }
+
+    fn start_with(
+        &self,
+        members: std::ops::RangeInclusive<u64>,
+        may_roll_back: bool,
+    ) -> MachineFiles {
         let (files, ids) = (self.load().expect("read"), (1..=3).map(DriveId::new));
-        let open = ids.clone().zip(files.paths().drives.clone()).collect();
-        let drives = DriveSet { open, members: ids.collect(), is_keyring_kept: true };
+        let open = ids.zip(files.paths().drives.clone()).collect();
+        let drives = DriveSet {
+            open,
+            members: members.map(DriveId::new).collect(),
+            is_keyring_kept: true,
+            may_roll_back,
+        };
         let key = self.keyring.as_ref().map(|keyring| keyring.newest(Purpose::Control).clone());
         let look = move || (drives.clone(), key.clone().map_or(Sealing::Plain, Sealing::Under));
         let owner = CopyOwner { cluster: "c".to_owned(), node: Some(self.node) };
@@ -231,4 +244,16 @@ fn a_failed_copy_is_reported_until_it_succeeds() {
     fs::remove_dir(obstacle).expect("removed");
     files.spread().expect("copied");
     assert!(files.failures().is_empty());
+}
+
+#[test]
+fn the_home_on_a_removed_drive_stays_current_until_the_upgrade_is_final() {
+    let machine = Machine::new(1);
+    let certificate = machine.path("a/meta").join(CERTIFICATE);
+    machine.start().put(CERTIFICATE, "first").expect("written");
+    machine.start_with(3..=3, true).put(CERTIFICATE, "renewed").expect("written");
+    assert_eq!(fs::read_to_string(&certificate).expect("kept"), "renewed");
+    assert!(!machine.path("b/meta").join(COPY).exists());
+    machine.start_with(3..=3, false);
+    assert!(!certificate.exists());
 }
