@@ -311,8 +311,13 @@ fn notice(made_at: UnixMillis, now: UnixMillis) -> String {
 
 fn cluster_warning(origin: &RestoreOrigin) -> Option<String> {
     let peers = origin.peers().join(", ");
-    (!peers.is_empty()).then(|| format!("This sets the whole cluster back. The other machines put their metadata aside when they reach this one: \
-             {peers}. Do not restore on them."))
+    (!peers.is_empty()).then(|| {
+        format!(
+            "This sets the whole cluster back. The other machines give up their metadata when they reach this one: \
+             {peers}. Do not restore on them. All machines need release 0.3 or later until the cluster serves again: \
+             an older one refuses to start here, and the --force-from that it suggests would split the cluster."
+        )
+    })
 }
 
 #[cfg(test)]

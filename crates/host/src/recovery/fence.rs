@@ -93,8 +93,16 @@ impl RestoreFence {
         let (disk, clock) = (opener.disk.clone(), opener.runtime.clock.clone());
         let dirs = note_dirs(&disk, opener.mode, opener.meta, &node.cluster().unwrap_or_default())?;
         let marker = Marker::current(&*disk, opener.meta, &opener.files.paths().drives)?;
-        let store = marker.and_then(|it| SharedStore::of(&it.engine));
+        let store = marker.as_ref().and_then(|it| SharedStore::of(&it.engine));
         let mut note = node.id().map_or(Ok(None), |id| RestoreNote::newest(&*disk, &dirs, id))?;
+        if note.as_ref().zip(marker).is_some_and(|(note, it)| rules::is_overtaken(note, &it.engine))
+        {
+            bail!(
+                "an older release replaced this machine's metadata while a restore was pending, and that restore would \
+                 discard it. Nothing was changed. Stop all machines and run `undercroft meta restore` here with this \
+                 release: --force-from DRIVE keeps the present replica, and a backup replaces it"
+            );
+        }
         if let Some(note) = note.as_mut().filter(|note| note.stage == RestoreStage::Applied) {
             let here = RestoreNote::read(&*disk, opener.meta).ok().flatten();
             if here.is_none_or(|here| {

@@ -4,7 +4,10 @@ use std::collections::BTreeMap;
 
 use types::NodeId;
 
-use crate::metadata::restore_note::{ClusterRestore, FormerMetadata, SharedStore};
+use crate::metadata::Engine;
+use crate::metadata::restore_note::{
+    ClusterRestore, FormerMetadata, RestoreNote, RestoreStage, SharedStore,
+};
 
 /// Whether the machine `own` leaves `ours` for `theirs`, which the machine `peer` follows.
 ///
@@ -22,6 +25,17 @@ pub(super) fn supersedes(
     } else {
         ours.origin == peer && theirs.id() > ours.id()
     }
+}
+
+/// Whether the `marked` store was made after the fence of a pending restore. Only a release that ignores the note does
+/// that; a marker that merely missed the fence names a former store.
+pub(super) fn is_overtaken(note: &RestoreNote, marked: &Engine) -> bool {
+    let is_known =
+        |store: SharedStore| store == note.restore.store || note.former.stores.contains(&store);
+    note.stage == RestoreStage::Fenced
+        && !note.restore.is_active
+        && !matches!(marked, Engine::BeginningAgain)
+        && !SharedStore::of(marked).is_some_and(is_known)
 }
 
 /// The machines that `restore` waits for, given what the `fenced` ones gave up; none if it may become active.
@@ -111,6 +125,17 @@ mod tests {
         let mut twice = former("ab", &[(5, "abc")]);
         twice.stores.insert(SharedStore::History("of another restore".to_owned()));
         assert_eq!(waits_for(&[twice]), [2, 3]);
+    }
+
+    #[test]
+    fn a_store_that_an_older_release_made_overtakes_a_pending_restore() {
+        let mut note = RestoreNote::after(None, NodeId::new(1), restore(1, 1, false));
+        note.former.stores.insert(SharedStore::Url("former".to_owned()));
+        let [former, other] = ["former", "other"].map(|url| Engine::Outside(url.to_owned()));
+        assert!(!is_overtaken(&note, &other), "it has not given up its store yet");
+        note.stage = RestoreStage::Fenced;
+        assert!(is_overtaken(&note, &other));
+        assert!(!is_overtaken(&note, &former) && !is_overtaken(&note, &Engine::BeginningAgain));
     }
 
     #[test]
