@@ -146,3 +146,12 @@ async fn what_died_holds_nothing() {
     assert!(world.engine.end_hold_at(lives.get(), until).await.expect("answers"));
     assert_eq!(world.engine.holds().await.expect("holds")[0].1.until_ms, until);
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn more_strays_than_concurrent_lookups_are_each_counted_once() {
+    let world = World::new().await;
+    for sequence in 1..=70 {
+        lone_shard(&world, BlobId { session: SessionId::new(77), sequence }).await;
+    }
+    assert_eq!(audit(&world.engine).await.0.strays.unknown, Tally { shards: 70, bytes: 70 * 18 });
+}
