@@ -6,6 +6,7 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use serde::Serialize;
+use types::units::ByteSize;
 
 use crate::{BenchError, Endpoint};
 
@@ -167,75 +168,6 @@ pub(crate) fn named<T: Copy>(
 #[error("expected {0}")]
 pub struct InvalidText(pub(crate) &'static str);
 
-/// A number of bytes. Written as a whole number and a unit: none or `B`; `KB MB GB TB` (powers of
-/// 1000); `KiB MiB GiB TiB` or `K M G T` (powers of 1024). Letters of any case.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct ByteSize(pub u64);
-
-const BYTE_SIZE_FORM: InvalidText = InvalidText("a size such as 4096, 4KiB, 64MiB or 1GB");
-
-impl FromStr for ByteSize {
-    type Err = InvalidText;
-
-    fn from_str(text: &str) -> Result<Self, InvalidText> {
-        let (number, unit) = split_unit(text).ok_or(BYTE_SIZE_FORM)?;
-        let factor: u64 = match unit.to_ascii_lowercase().as_str() {
-            "" | "b" => 1,
-            "kb" => 1_000,
-            "mb" => 1_000_000,
-            "gb" => 1_000_000_000,
-            "tb" => 1_000_000_000_000,
-            "k" | "kib" => 1 << 10,
-            "m" | "mib" => 1 << 20,
-            "g" | "gib" => 1 << 30,
-            "t" | "tib" => 1 << 40,
-            _ => return Err(BYTE_SIZE_FORM),
-        };
-        number.checked_mul(factor).map(Self).ok_or(BYTE_SIZE_FORM)
-    }
-}
-
-impl fmt::Display for ByteSize {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let units = [("GiB", 30), ("MiB", 20), ("KiB", 10)];
-        let whole = |&&(_, bits): &&(&str, u32)| self.0 != 0 && self.0.trailing_zeros() >= bits;
-        match units.iter().find(whole) {
-            Some((unit, bits)) => write!(f, "{}{unit}", self.0 >> bits),
-            None => write!(f, "{}B", self.0),
-        }
-    }
-}
-
-/// A span of time, written as a whole number and `ms`, `s` (also when there is no unit), `m` or
-/// `h`; not zero.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub struct Span(pub Duration);
-
-const SPAN_FORM: InvalidText = InvalidText("a duration such as 500ms, 10s, 2m or 1h");
-
-impl FromStr for Span {
-    type Err = InvalidText;
-
-    fn from_str(text: &str) -> Result<Self, InvalidText> {
-        let (number, unit) = split_unit(text).ok_or(SPAN_FORM)?;
-        let factor_ms: u64 = match unit {
-            "ms" => 1,
-            "" | "s" => 1_000,
-            "m" => 60_000,
-            "h" => 3_600_000,
-            _ => return Err(SPAN_FORM),
-        };
-        let span_ms = number.checked_mul(factor_ms).filter(|&ms| ms > 0 && ms <= 7 * 86_400_000);
-        span_ms.map(|ms| Self(Duration::from_millis(ms))).ok_or(SPAN_FORM)
-    }
-}
-
-fn split_unit(text: &str) -> Option<(u64, &str)> {
-    let digits = text.bytes().take_while(u8::is_ascii_digit).count();
-    let (number, unit) = text.split_at_checked(digits)?;
-    Some((number.parse().ok()?, unit))
-}
-
 /// An access key and its secret; the secret does not show in debug output.
 #[derive(Clone)]
 pub struct Credentials {
@@ -258,46 +190,6 @@ impl fmt::Debug for Credentials {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn sizes() {
-        for (text, bytes) in [
-            ("0", 0),
-            ("4096", 4096),
-            ("1B", 1),
-            ("4KiB", 4096),
-            ("4kib", 4096),
-            ("4K", 4096),
-            ("4KB", 4000),
-            ("64MiB", 64 << 20),
-            ("10GiB", 10 << 30),
-            ("1GB", 1_000_000_000),
-            ("2T", 2 << 40),
-        ] {
-            assert_eq!(text.parse(), Ok(ByteSize(bytes)), "{text}");
-        }
-        for text in
-            ["", "KiB", "-1", "+1", "1.5K", "1 K", "1KiBs", "99999999999999999999", "99999999T"]
-        {
-            assert!(text.parse::<ByteSize>().is_err(), "{text}");
-        }
-        for (bytes, text) in [(0, "0B"), (1000, "1000B"), (4096, "4KiB"), (3 << 29, "1536MiB")] {
-            assert_eq!(ByteSize(bytes).to_string(), text);
-            assert_eq!(text.parse(), Ok(ByteSize(bytes)));
-        }
-    }
-
-    #[test]
-    fn spans() {
-        for (text, ms) in
-            [("10s", 10_000), ("3", 3_000), ("250ms", 250), ("2m", 120_000), ("1h", 3_600_000)]
-        {
-            assert_eq!(text.parse(), Ok(Span(Duration::from_millis(ms))), "{text}");
-        }
-        for text in ["", "s", "0s", "-1s", "1.5s", "1d", "999999999h", "10 s"] {
-            assert!(text.parse::<Span>().is_err(), "{text}");
-        }
-    }
 
     #[test]
     fn operations_and_secrets() {

@@ -22,7 +22,7 @@ mod store;
 mod tables;
 mod xml;
 
-pub use config::{ByteSize, Credentials, InvalidText, Operation, S3BenchConfig, Span};
+pub use config::{Credentials, InvalidText, Operation, S3BenchConfig};
 pub use endpoint::{Endpoint, InvalidEndpoint};
 pub use error::{BenchError, Failure};
 pub use progress::Progress;

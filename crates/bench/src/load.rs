@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use runtime::Runtime;
 use tokio::sync::watch;
+use types::units::ByteSize;
 
 use crate::connection::Connection;
 use crate::multipart::PartQueue;
 use crate::payload::Source;
 use crate::report::Tallies;
 use crate::store::Store;
-use crate::{ByteSize, Failure, Operation, S3BenchConfig};
+use crate::{Failure, Operation, S3BenchConfig};
 
 /// A worker waits this long after a failed request, so that a server in trouble is not stormed.
 const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(10);

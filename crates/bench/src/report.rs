@@ -6,9 +6,10 @@ use std::time::Duration;
 
 use hdrhistogram::Histogram;
 use serde::Serialize;
+use types::units::ByteSize;
 
 use crate::error::Failure;
-use crate::{ByteSize, Endpoint, Operation};
+use crate::{Endpoint, Operation};
 
 /// The result of one measurement. Requests are those that succeeded; latencies are theirs, from
 /// signing to the last byte of the reply.
@@ -249,7 +250,7 @@ pub(crate) fn write_server(f: &mut fmt::Formatter<'_>, server: Option<&ServerUse
     if let Some(per_gib) = server.cpu_seconds_per_gib {
         write!(f, ", {per_gib:.2} CPU-s per GiB")?;
     }
-    writeln!(f, ", at most {} MiB resident", server.rss_peak_bytes >> 20)
+    writeln!(f, ", at most {} resident", ByteSize(server.rss_peak_bytes))
 }
 
 const HEAD: &str =
@@ -325,7 +326,7 @@ mod tests {
     fn people_and_machines_get_the_same_numbers() {
         let report = report();
         let text = report.to_string();
-        for part in ["mixed", "all", "get", "put", "503 SlowDown", "300 MiB", "keys listed: 50"] {
+        for part in ["mixed", "all", "get", "put", "503 SlowDown", "300.0 MiB", "keys listed: 50"] {
             assert!(text.contains(part), "{part} is missing:\n{text}");
         }
         let json = serde_json::to_value(&report).expect("JSON");

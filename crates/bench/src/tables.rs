@@ -12,6 +12,7 @@ use runtime::Runtime;
 use serde::Serialize;
 use serde_json::{Value, json};
 use tokio::task::JoinSet;
+use types::units::ByteSize;
 
 use crate::config::{InvalidText, named};
 use crate::connection::{Call, Connection, Take};
@@ -20,7 +21,7 @@ use crate::payload::Payload;
 use crate::process::Watch;
 use crate::report::{Measured, ServerUse, Tally, write_failures, write_head, write_server};
 use crate::run::{server_use, while_ticking};
-use crate::{BenchError, ByteSize, Credentials, Endpoint, Failure, Progress};
+use crate::{BenchError, Credentials, Endpoint, Failure, Progress};
 
 /// Items of a partition: what a query finds.
 const PARTITION: u64 = 100;

@@ -5,11 +5,10 @@ mod stub;
 
 use std::time::Duration;
 
-use bench::{
-    BenchError, ByteSize, Credentials, Failure, Operation, Progress, Report, S3BenchConfig, run_s3,
-};
+use bench::{BenchError, Credentials, Failure, Operation, Progress, Report, S3BenchConfig, run_s3};
 use runtime::Runtime;
 use stub::{Fault, SECRET, Stub};
+use types::units::ByteSize;
 
 fn config(stub: &Stub, op: Operation) -> S3BenchConfig {
     S3BenchConfig {
@@ -87,7 +86,7 @@ async fn connections_share_the_parts_of_an_upload() {
     // An object has five parts, and only the last object may have fewer.
     assert_eq!(stub.count("completed"), report.total.requests.div_ceil(5));
     assert_eq!(stub.count("completed bytes"), report.total.bytes);
-    assert!(report.to_string().starts_with("put 5000B in parts of 1200B on 3 connections"));
+    assert!(report.to_string().starts_with("put 4.9 KiB in parts of 1.2 KiB on 3 connections"));
     assert!(stub.is_empty());
 }
 

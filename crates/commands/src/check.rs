@@ -6,6 +6,7 @@ use std::process::ExitCode;
 
 use clap::Args;
 use control::check::{self, Document, DriveProgress, KeyringFile, NOT_CHECKED};
+use types::units::ByteSize;
 
 use crate::output::{self, WithText};
 use crate::places::keyring_at;
@@ -66,6 +67,10 @@ pub fn run(args: CheckArgs) -> ExitCode {
 fn show_progress(DriveProgress { number, total, path, bytes, is_done }: DriveProgress<'_>) {
     if std::io::stderr().is_terminal() {
         let end = if is_done { "\n" } else { "" };
-        eprint!("\rDrive {number} of {total}, {}: {} MiB read {end}", path.display(), bytes >> 20);
+        eprint!(
+            "\rDrive {number} of {total}, {}: {:>10} read {end}",
+            path.display(),
+            ByteSize(bytes)
+        );
     }
 }

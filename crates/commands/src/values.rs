@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use tenancy::Secret;
 use types::NodeId;
+use types::units::TimeSpan;
 
 /// Accepts any text, because clap would repeat a refused secret in its error. The code that uses the value validates it.
 pub fn secret(text: &str) -> Result<Secret, Infallible> {
@@ -19,28 +20,23 @@ pub fn node_id(text: &str) -> Result<NodeId, String> {
         .map_or_else(|| text.parse().map_err(|_| "no id of a node".to_owned()), Ok)
 }
 
-/// Reads `500ms`, `90s`, `30m`, `12h`, `14d` or `0`; ten years are the most.
+/// Reads a [`TimeSpan`].
 pub fn time(text: &str) -> Result<Duration, String> {
-    const MAX_SECONDS: u64 = 10 * 366 * 24 * 3600;
-    if text == "0" {
-        return Ok(Duration::ZERO);
-    }
-    if let Some(number) = text.strip_suffix("ms").filter(|number| !number.starts_with('+')) {
-        let ms = number.parse::<u32>().map_err(|_| WRONG_TIME)?;
-        return Ok(Duration::from_millis(ms.into()));
-    }
-    let seconds = text.char_indices().next_back().and_then(|(at, unit)| {
-        let unit = match unit {
-            's' => 1,
-            'm' => 60,
-            'h' => 3600,
-            'd' => 24 * 3600,
-            _ => return None,
-        };
-        let number = text.get(..at).filter(|number| number.bytes().all(|b| b.is_ascii_digit()))?;
-        number.parse::<u64>().ok()?.checked_mul(unit).filter(|seconds| *seconds <= MAX_SECONDS)
-    });
-    seconds.map(Duration::from_secs).ok_or_else(|| WRONG_TIME.to_owned())
+    text.parse::<TimeSpan>().map(|span| span.0).map_err(|cause| cause.to_string())
+}
+
+/// As [`time`], but only zero may lack a unit: `--retain 7` must not keep a backup's data for seven seconds.
+pub fn long_time(text: &str) -> Result<Duration, String> {
+    let has_unit = text.contains(char::is_alphabetic);
+    let time = Some(time(text)?).filter(|time| has_unit || time.is_zero());
+    time.ok_or_else(|| format!("add a unit, as in {text}s, {text}m, {text}h or {text}d"))
+}
+
+/// The length of a benchmark.
+pub fn run_time(text: &str) -> Result<Duration, String> {
+    let allowed = Duration::from_millis(1)..=Duration::from_secs(7 * 24 * 3600);
+    let time = Some(time(text)?).filter(|time| allowed.contains(time));
+    time.ok_or_else(|| "give a time from 1ms to 7d".to_owned())
 }
 
 /// The length of a shortened day.
@@ -49,8 +45,6 @@ pub fn day_length(text: &str) -> Result<Duration, String> {
     let day = Some(time(text)?).filter(|day| allowed.contains(day));
     day.ok_or_else(|| "a day lasts from 100ms to 1d".to_owned())
 }
-
-const WRONG_TIME: &str = "a number with ms, s, m, h or d (up to ten years), as in 12h, or 0";
 
 #[cfg(test)]
 mod tests {
@@ -66,17 +60,16 @@ mod tests {
     }
 
     #[test]
-    fn times() {
-        let seconds = |text| time(text).map(|time| time.as_secs()).ok();
-        for (text, expected) in
-            [("0", 0), ("0s", 0), ("90s", 90), ("30m", 1800), ("12h", 43_200), ("14d", 1_209_600)]
-        {
-            assert_eq!(seconds(text), Some(expected), "{text}");
-        }
-        assert_eq!(time("1500ms"), Ok(Duration::from_millis(1500)));
-        let wrong = " d 14 -1d +1d 1.5h 14D 1w 4000d 99999999999999999999s 1é d1 ms +5ms 1sms";
-        for wrong in wrong.split(' ').chain(["1 d"]) {
-            assert_eq!(seconds(wrong), None, "{wrong}");
-        }
+    fn long_times_need_a_unit() {
+        assert_eq!(time("7"), Ok(Duration::from_secs(7)));
+        assert_eq!(long_time("7"), Err("add a unit, as in 7s, 7m, 7h or 7d".to_owned()));
+        assert_eq!(long_time("7s"), time("7"));
+        assert_eq!(long_time("0"), Ok(Duration::ZERO));
+    }
+
+    #[test]
+    fn a_benchmark_lasts_up_to_a_week() {
+        let accepted = ["0s", "1ms", "3", "168h", "169h"].map(|text| run_time(text).is_ok());
+        assert_eq!(accepted, [false, true, true, true, false]);
     }
 }

@@ -38,7 +38,6 @@ pub mod tenants;
 pub mod tokens;
 mod trail;
 pub mod upgrade;
-pub mod words;
 pub mod workers;
 
 pub use catalog::OPERATIONS;

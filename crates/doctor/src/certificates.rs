@@ -8,10 +8,11 @@ use futures::future::join_all;
 use runtime::RealClock;
 use runtime::disk::RealDisk;
 use types::UnixMillis;
+use types::units::TimeSpan;
 
 use crate::probe::TimeLimit;
+use crate::report::DoctorFinding;
 use crate::report::FindingTopic;
-use crate::report::{DoctorFinding, span};
 
 pub(crate) struct CertificateFacts {
     path: PathBuf,
@@ -47,7 +48,7 @@ pub(crate) fn judge(facts: &CertificateFacts, now: UnixMillis) -> DoctorFinding 
         Ok(validity) => validity.judge(now),
         Err(reason) => return tls.error(reason, "correct --tls-cert and --tls-key"),
     };
-    let time = span(distance);
+    let time = TimeSpan(distance);
     let renew = "replace the file with a renewed certificate; a running server reloads it";
     match state {
         ValidityState::Premature => tls.error(

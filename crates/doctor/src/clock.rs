@@ -6,10 +6,11 @@ use std::time::Duration;
 use runtime::disk::RealDisk;
 use runtime::{AHEAD_MAX, Clock as _, RealClock};
 use types::UnixMillis;
+use types::units::TimeSpan;
 
 use crate::probe::TimeLimit;
+use crate::report::DoctorFinding;
 use crate::report::FindingTopic::Clock;
-use crate::report::{DoctorFinding, span};
 
 /// A time server may step the clock back by this much without a finding.
 const BEHIND_MAX: Duration = Duration::from_secs(60);
@@ -47,12 +48,12 @@ pub(crate) fn judge(facts: &ClockFacts, has_peers: bool) -> DoctorFinding {
     let synchronise = "run a time service such as chrony or systemd-timesyncd";
     match facts.is_synchronised {
         _ if behind > BEHIND_MAX => Clock.warning(
-            format!("the clock is {} behind the time that the server last recorded", span(behind)),
+            format!("the clock is {} behind the time that the server last recorded", TimeSpan(behind)),
             "compare `date` with the true time, and set the clock if it is wrong",
         ),
         Some(true) => Clock.ok("a time server corrects the clock"),
         _ if ahead > AHEAD_MAX => Clock.warning(
-            format!("the clock is {} ahead of the time that the server last recorded, so expired data is kept", span(ahead)),
+            format!("the clock is {} ahead of the time that the server last recorded, so expired data is kept", TimeSpan(ahead)),
             "set the clock or, if it is right, run `undercroft clock confirm` while the server runs",
         ),
         Some(false) if has_peers => Clock.warning(unsynchronised, synchronise),

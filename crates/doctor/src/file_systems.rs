@@ -6,9 +6,10 @@ use std::path::Path;
 use host::cluster::{MountEntry, disk_of, mount_of};
 use runtime::disk::{Disk as _, RealDisk, Space};
 use shards::StoreOptions;
+use types::units::ByteSize;
 
+use crate::report::DoctorFinding;
 use crate::report::FindingTopic::{Mounts, Room};
-use crate::report::{DoctorFinding, size};
 
 const IN_MEMORY: [&str; 3] = ["tmpfs", "ramfs", "devtmpfs"];
 const REMOTE: [&str; 9] =
@@ -90,18 +91,19 @@ fn judge_mount(place: &str, mount: &MountEntry, is_dev: bool) -> DoctorFinding {
 fn judge_room(place: &str, space: Space, stores: &StoreOptions) -> DoctorFinding {
     let share = (space.total as f64 * (1.0 - stores.high_watermark).max(0.0)) as u64;
     let reserve = share.max(stores.min_free_bytes);
-    let free = format!("{place} has {} of {} free", size(space.available), size(space.total));
+    let free =
+        format!("{place} has {} of {} free", ByteSize(space.available), ByteSize(space.total));
     let advice = "use a larger disk or another drive, lower --keep-free, or delete data; deleting frees nothing while \
         `undercroft meta holds` lists the hold of a backup";
     // The threshold at which the server reports itself degraded.
     let low = (1_u64 << 30).clamp(space.total / 50, space.total / 20);
     match space.available.saturating_sub(reserve) {
         0 => Room.error(
-            format!("{free}, and {} must stay free: it takes no new data", size(reserve)),
+            format!("{free}, and {} must stay free: it takes no new data", ByteSize(reserve)),
             advice,
         ),
         room if room < low => {
-            Room.warning(format!("{free}, and takes only {} more", size(room)), advice)
+            Room.warning(format!("{free}, and takes only {} more", ByteSize(room)), advice)
         }
         _ => Room.ok(free),
     }
@@ -160,8 +162,8 @@ mod tests {
             (102_400, 51_200, Level::Ok, "50.0 GiB of 100.0 GiB"),
             (102_400, 6_000, Level::Warning, "takes only"),
             (102_400, 5_000, Level::Error, "5.0 GiB must stay free"),
-            (1_000, 250, Level::Error, "256 MiB must stay free"),
-            (1_000, 900, Level::Ok, "900 MiB"),
+            (1_000, 250, Level::Error, "256.0 MiB must stay free"),
+            (1_000, 900, Level::Ok, "900.0 MiB"),
         ] {
             let space = Space { total: total_mib << 20, available: free_mib << 20 };
             judge_room("/m", space, &StoreOptions::default()).assert_is(level, words);

@@ -4,10 +4,11 @@ use host::limits::MachineLimits;
 use host::memory::{MIN_BYTES, USUAL_BYTES};
 use runtime::disk::RealDisk;
 use rustix::process::{Resource, getrlimit};
+use types::units::ByteSize;
 
 use crate::probe::TimeLimit;
+use crate::report::DoctorFinding;
 use crate::report::FindingTopic::{Limits, Memory};
-use crate::report::{DoctorFinding, size};
 
 /// With fewer open files the server lowers its number of connections, which is a quarter of the limit.
 const OPEN_FILES_WANTED: u64 = 8192;
@@ -53,7 +54,7 @@ fn judge_memory(machine: &MachineLimits, budget_bytes: u64) -> DoctorFinding {
     };
     let origin =
         if machine.cgroup_bytes.is_some() { "the cgroup allows" } else { "the machine has" };
-    let fact = format!("{origin} {} of memory", size(limit));
+    let fact = format!("{origin} {} of memory", ByteSize(limit));
     if limit < MIN_BYTES {
         Memory.error(
             fact,
@@ -61,7 +62,7 @@ fn judge_memory(machine: &MachineLimits, budget_bytes: u64) -> DoctorFinding {
         )
     } else if limit < budget_bytes {
         Memory.warning(
-            format!("{fact}, and --memory is {}", size(budget_bytes)),
+            format!("{fact}, and --memory is {}", ByteSize(budget_bytes)),
             "lower --memory, or the kernel may kill the server under load",
         )
     } else if limit < USUAL_BYTES {
@@ -97,7 +98,7 @@ mod tests {
     fn little_memory_gets_a_warning() {
         for (cgroup_mib, level, words) in [
             (None, Level::Ok, "the machine has 8.0 GiB"),
-            (Some(512), Level::Ok, "the cgroup allows 512 MiB"),
+            (Some(512), Level::Ok, "the cgroup allows 512.0 MiB"),
             (Some(300), Level::Warning, "512 MB"),
             (Some(128), Level::Error, "256 MB"),
         ] {

@@ -1,7 +1,6 @@
 //! The findings, their text and the exit code.
 
 use std::fmt;
-use std::time::Duration;
 
 use serde::Serialize;
 
@@ -148,19 +147,6 @@ impl fmt::Display for DoctorReport {
             (errors, warnings) => writeln!(out, "\nErrors: {errors}. Warnings: {warnings}."),
         }
     }
-}
-
-pub(crate) fn size(bytes: u64) -> String {
-    let units = [(40_u32, "TiB"), (30, "GiB")];
-    match units.into_iter().find(|(bits, _)| bytes >> bits > 0) {
-        Some((bits, unit)) => format!("{:.1} {unit}", bytes as f64 / (1_u64 << bits) as f64),
-        None => format!("{} MiB", bytes >> 20),
-    }
-}
-
-/// Rounds down to the largest unit of which there are at least two.
-pub(crate) fn span(time: Duration) -> String {
-    control::words::span(time.as_secs())
 }
 
 #[cfg(test)]

@@ -7,7 +7,7 @@ use clap::Args;
 use commands::places::absolute;
 use control::backups::BackupSchedule;
 
-use crate::values::time;
+use crate::values::long_time;
 
 const EVERY: Duration = Duration::from_secs(24 * 3600);
 const KEEP: u16 = 7;
@@ -42,6 +42,6 @@ impl BackupArgs {
 }
 
 fn interval(text: &str) -> Result<Duration, String> {
-    let interval = Some(time(text)?).filter(|interval| interval.as_secs() > 0);
+    let interval = Some(long_time(text)?).filter(|interval| interval.as_secs() > 0);
     interval.ok_or_else(|| "give a time of at least 1s".to_owned())
 }

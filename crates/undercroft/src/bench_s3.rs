@@ -1,11 +1,13 @@
 //! `bench s3`: maps the command line to the load generator and prints its report.
 
 use std::io::Write as _;
+use std::time::Duration;
 
 use anyhow::Context;
-use bench::{ByteSize, Credentials, Endpoint, Operation, Progress, Report, S3BenchConfig, Span};
+use bench::{Credentials, Endpoint, Operation, Progress, Report, S3BenchConfig};
 use clap::Args;
 use runtime::Runtime;
+use types::units::ByteSize;
 
 use crate::bench_trust::TrustArgs;
 
@@ -37,8 +39,8 @@ pub(crate) struct BenchS3Args {
     #[arg(long, value_name = "N", default_value_t = 32)]
     concurrency: usize,
     /// How long requests are begun: 500ms, 10s, 2m …
-    #[arg(long, value_name = "SPAN", default_value = "10s")]
-    duration: Span,
+    #[arg(long, value_name = "SPAN", default_value = "10s", value_parser = crate::values::run_time)]
+    duration: Duration,
     /// Objects to prepare for every operation but put.
     #[arg(long, value_name = "N", default_value_t = 1000)]
     objects: u64,
@@ -90,7 +92,7 @@ impl BenchS3Args {
             part_size: self.part_size,
             range_size: self.range_size,
             concurrency: self.concurrency,
-            duration: self.duration.0,
+            duration: self.duration,
             credentials: Credentials {
                 access_key_id: self.access_key_id,
                 secret_access_key: self.secret_access_key,

@@ -1,11 +1,13 @@
 //! `bench tables`: maps the command line to the load generator and prints its report.
 
 use std::io::Write as _;
+use std::time::Duration;
 
 use anyhow::Context as _;
-use bench::{ByteSize, Credentials, Endpoint, Progress, Span, TablesBenchConfig, TablesOperation};
+use bench::{Credentials, Endpoint, Progress, TablesBenchConfig, TablesOperation};
 use clap::Args;
 use runtime::Runtime;
+use types::units::ByteSize;
 
 use crate::bench_trust::TrustArgs;
 
@@ -31,8 +33,8 @@ pub(crate) struct BenchTablesArgs {
     #[arg(long, value_name = "N", default_value_t = 32)]
     concurrency: usize,
     /// How long requests are begun: 500ms, 10s, 2m …
-    #[arg(long, value_name = "SPAN", default_value = "10s")]
-    duration: Span,
+    #[arg(long, value_name = "SPAN", default_value = "10s", value_parser = crate::values::run_time)]
+    duration: Duration,
     /// Items to prepare for get and query.
     #[arg(long, value_name = "N", default_value_t = 10_000)]
     items: u64,
@@ -77,7 +79,7 @@ pub(crate) async fn run(args: BenchTablesArgs) -> anyhow::Result<()> {
         op: args.op,
         size: args.size,
         concurrency: args.concurrency,
-        duration: args.duration.0,
+        duration: args.duration,
         credentials: Credentials {
             access_key_id: args.access_key_id,
             secret_access_key: args.secret_access_key,

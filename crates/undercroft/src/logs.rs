@@ -1,8 +1,8 @@
 //! The flags of the log.
 
-use bench::ByteSize;
 use clap::{Args, ValueEnum};
 use logging::{AccessLog, FileRotation, LogDestination, LogFilter, LogFormat, LogOptions};
+use types::units::ByteSize;
 
 const FILE_DEFAULT_BYTES: u64 = 100 << 20;
 /// A smaller size is a number whose unit is missing.
@@ -76,8 +76,9 @@ impl LogArgs {
 }
 
 /// Reads the size at which a log file rotates.
-pub(crate) fn file_size(text: &str) -> Result<u64, &'static str> {
-    let bytes = text.parse().ok().map(|ByteSize(bytes)| bytes);
-    let bytes = bytes.filter(|bytes| !(1..FILE_MIN_BYTES).contains(bytes));
-    bytes.ok_or("give a size of at least 4KiB with its unit, such as 20MiB, or 0")
+pub(crate) fn file_size(text: &str) -> Result<u64, String> {
+    let size = text.parse::<ByteSize>().map_err(|cause| cause.to_string())?;
+    let bytes = Some(size.0).filter(|bytes| !(1..FILE_MIN_BYTES).contains(bytes));
+    bytes
+        .ok_or_else(|| "give a size of at least 4KiB with its unit, such as 20MiB, or 0".to_owned())
 }

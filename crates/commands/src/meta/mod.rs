@@ -74,7 +74,7 @@ pub struct BackupArgs {
     file: PathBuf,
     /// How long the shards that the backup names are kept for it: 12h, 7d. Collection of what is deleted meanwhile
     /// waits so long. 0 keeps nothing: after a restore, what was deleted since is lost.
-    #[arg(long, value_name = "TIME", default_value = "7d", value_parser = crate::values::time)]
+    #[arg(long, value_name = "TIME", default_value = "7d", value_parser = crate::values::long_time)]
     retain: Duration,
     #[command(flatten)]
     plain: PlainArgs,

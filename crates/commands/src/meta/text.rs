@@ -8,6 +8,7 @@ use control::metadata::{
     OrphanCollection, OrphanReport, OrphansKept, RemovedHold, Restored, SetAsideReplica,
     StoreDetails,
 };
+use types::units::TimeSpan;
 
 use crate::output::{Render, cell};
 
@@ -16,7 +17,7 @@ pub(super) fn backup(file: &Path, summary: &BackupSummary) -> String {
     let BackupSummary { records, revision, bytes, hold, retain_s, .. } = summary;
     let (file, revision) = (file.display(), revision.0);
     let hold = hold.as_ref().map(|hold| {
-        let time = control::words::span(*retain_s);
+        let time = TimeSpan::from_secs(*retain_s);
         format!("Deleted objects are kept for {time}, and free no space until then (hold {hold}; see undercroft meta holds).\n")
     });
     format!(
@@ -88,7 +89,7 @@ impl Render for HoldList {
             HoldInfo::Valid { id, reason, revision, left_s, .. } => {
                 let left = match left_s {
                     0 => "expired".to_owned(),
-                    seconds => format!("ends in {} h {} min", seconds / 3600, seconds / 60 % 60),
+                    seconds => format!("ends in {}", TimeSpan::from_secs(*seconds)),
                 };
                 writeln!(out, "{id}  revision {}, {left}: {reason}", revision.0)
             }

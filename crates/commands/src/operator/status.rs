@@ -4,8 +4,8 @@ use std::fmt::{self, Write as _};
 
 use control::health::{BackupHealth, DriveCondition, MetadataHealth, ReplicaState};
 use control::status::{ClusterStatus, DrainProgress};
-use control::words::span;
 use control::workers::{WorkerActivity, WorkerProgress, WorkerStatus};
+use types::units::{ByteSize, TimeSpan};
 
 use crate::output::{Render, cell};
 
@@ -19,7 +19,7 @@ impl Render for ClusterStatus {
             writeln!(out, "Machines:  {} ({up} up)", nodes.len())?;
         }
         let up = drives.iter().filter(|drive| drive.state == DriveCondition::Up).count();
-        let used = bytes(drives.iter().map(|drive| drive.used_bytes).sum());
+        let used = ByteSize(drives.iter().map(|drive| drive.used_bytes).sum());
         writeln!(out, "Drives:    {} ({up} up), {used} used", drives.len())?;
         writeln!(out, "Geometry:  {}", health.geometry)?;
         writeln!(out, "Tolerance: {}", self.tolerance_in_words())?;
@@ -39,7 +39,7 @@ impl Render for ClusterStatus {
 fn repair(work: &[WorkerStatus]) -> String {
     let mut running = work.iter().filter(|worker| worker.state == WorkerActivity::Running);
     match running.find(|worker| worker.name == "repair" && worker.rate_per_second >= 1.0) {
-        Some(worker) => format!("rebuilds {} a second", bytes(worker.rate_per_second as u64)),
+        Some(worker) => format!("rebuilds {} a second", ByteSize(worker.rate_per_second as u64)),
         None => "rebuilds nothing at the moment".to_owned(),
     }
 }
@@ -56,7 +56,7 @@ fn metadata(metadata: &MetadataHealth) -> String {
 }
 
 fn backups(backups: &BackupHealth) -> String {
-    let age = backups.last_age_s.map(|age| format!("{} ago", span(age)));
+    let age = backups.last_age_s.map(|age| format!("{} ago", TimeSpan::from_secs(age)));
     let age = age.unwrap_or_else(|| {
         "none on record (see `undercroft meta backup` and --backup-dir)".to_owned()
     });
@@ -66,7 +66,7 @@ fn backups(backups: &BackupHealth) -> String {
         (count, Some(_)) => format!("{count} holds"),
     };
     let amount =
-        backups.held_bytes.map(|held| format!(", {} so far", bytes(held))).unwrap_or_default();
+        backups.held_bytes.map(|held| format!(", {} so far", ByteSize(held))).unwrap_or_default();
     format!(
         "{age}; deleted objects stay on the drives for a restore ({holds}{amount}; see `undercroft meta holds`)"
     )
@@ -77,8 +77,8 @@ fn drain(drain: &DrainProgress) -> String {
         (None, _) => "counting the remaining data".to_owned(),
         (Some(0), _) if drain.has_replica => "its metadata replica has yet to move".to_owned(),
         (Some(0), _) => "nothing is left; take it out with `drive remove`".to_owned(),
-        (Some(left), Some(ms)) => format!("{} left, {}", bytes(left), time(ms / 1000)),
-        (Some(left), None) => format!("{} left, and nothing is moving now", bytes(left)),
+        (Some(left), Some(ms)) => format!("{} left, {}", ByteSize(left), TimeSpan::from_millis(ms)),
+        (Some(left), None) => format!("{} left, and nothing is moving now", ByteSize(left)),
     };
     format!("Drive {} is being emptied: {left}", drain.drive)
 }
@@ -87,7 +87,7 @@ fn drain(drain: &DrainProgress) -> String {
 fn round(worker: &WorkerStatus) -> Option<String> {
     let WorkerProgress { done, total } = worker.progress.filter(|progress| progress.total > 0)?;
     let amount = match worker.unit.as_deref() {
-        Some("bytes") => bytes(total),
+        Some("bytes") => ByteSize(total).to_string(),
         _ => format!("{total} {}", cell(&worker.unit)),
     };
     let name = &worker.name;
@@ -95,27 +95,8 @@ fn round(worker: &WorkerStatus) -> Option<String> {
         return Some(format!("{name}: {}, {amount} in its last round", worker.state.as_str()));
     }
     let percent = 100 * u128::from(done) / u128::from(total);
-    let left = worker.time_left_ms.map(|ms| format!(", {} left", time(ms / 1000)));
+    let left = worker.time_left_ms.map(|ms| format!(", {} left", TimeSpan::from_millis(ms)));
     Some(format!("{name}: {percent} % of {amount}{}", left.unwrap_or_default()))
-}
-
-/// A size such as `1.5 GiB`.
-pub(super) fn bytes(count: u64) -> String {
-    const UNITS: [&str; 6] = ["KiB", "MiB", "GiB", "TiB", "PiB", "EiB"];
-    if count < 1024 {
-        return format!("{count} B");
-    }
-    let power = (count.ilog2() / 10) as usize;
-    let tenths = (u128::from(count) * 10) >> (10 * power);
-    format!("{}.{} {}", tenths / 10, tenths % 10, UNITS[power - 1])
-}
-
-fn time(seconds: u64) -> String {
-    match seconds {
-        0..=119 => format!("{seconds} s"),
-        120..=7199 => format!("{} min", seconds / 60),
-        _ => format!("{} h", seconds / 3600),
-    }
 }
 
 #[cfg(test)]
@@ -160,11 +141,10 @@ mod tests {
              Repair:    rebuilds nothing at the moment\n\
              Drive 0000000000000001 is being emptied: counting the remaining data\n\
              Drive 0000000000000002 is being emptied: nothing is left; take it out with `drive remove`\n\
-             Drive 0000000000000003 is being emptied: 2.0 KiB left, 116 min\n\
+             Drive 0000000000000003 is being emptied: 2.0 KiB left, 116 minutes\n\
              Drive 0000000000000004 is being emptied: 2.0 KiB left, and nothing is moving now\n\
              Drive 0000000000000005 is being emptied: its metadata replica has yet to move\n\
-             rebalance: idle, 4.0 GiB in its last round\nrepair: 25 % of 4.0 GiB, 2 min left\n"
+             rebalance: idle, 4.0 GiB in its last round\nrepair: 25 % of 4.0 GiB, 2 minutes left\n"
         );
-        assert_eq!([1023, 1024, u64::MAX].map(bytes), ["1023 B", "1.0 KiB", "15.9 EiB"]);
     }
 }

@@ -16,8 +16,8 @@ use control::upgrade::{NodeVersion, UpgradeStatus};
 use serde::Serialize;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
+use types::units::ByteSize;
 
-use super::status::bytes;
 use crate::output::{Render, cell, printable};
 
 /// Stands for a tenant's root in place of a user. No user's name has parentheses.
@@ -56,7 +56,7 @@ pub(super) fn readable(field: &'static str, cell: String) -> (&'static str, Stri
             .ok()
     };
     match (field.strip_suffix("_bytes"), field.strip_suffix("_ms")) {
-        (Some(heading), _) => (heading, number.map_or(cell, bytes)),
+        (Some(heading), _) => (heading, number.map_or(cell, |bytes| ByteSize(bytes).to_string())),
         (_, Some(heading)) => (heading, number.and_then(date).unwrap_or(cell)),
         _ => (field, cell),
     }

@@ -5,12 +5,12 @@ use std::sync::Arc;
 use kv::Kv;
 use objects::{Engine, Failure};
 use runtime::Clock;
+use types::units::TimeSpan;
 
 use super::schedule::{BackupWorker, ScheduleState};
 use super::{held, last};
 use crate::handles::Control;
 use crate::health::{BackupHealth, Findings, HealthCheck};
-use crate::words::span;
 
 const UNREADABLE_HOLD: &str = "a hold cannot be read, so deleted data is never freed: `undercroft meta holds` names it and can remove it";
 
@@ -46,7 +46,7 @@ impl BackupCheck {
             "the scheduled backup of another machine is overdue, and the last backup is {} old: look at the machine \
              with --backup-dir, or give that setting to another. If the schedule has ended, run `undercroft meta \
              backup FILE` once",
-            span(now.0.saturating_sub(last.made_at_ms.0) / 1000)
+            TimeSpan::from_secs(now.0.saturating_sub(last.made_at_ms.0) / 1000)
         ))
     }
 }

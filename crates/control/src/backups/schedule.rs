@@ -15,11 +15,11 @@ use objects::schema::hold::{self, Hold};
 use runtime::disk::Disk;
 use runtime::{Progress, Runtime, Worker};
 use types::UnixMillis;
+use types::units::TimeSpan;
 
 use super::directory::{BackupDirectory, ScheduledFile};
 use super::last::{self, NextBackup};
 use crate::handles::Control;
-use crate::words::span;
 
 const DAY: Duration = Duration::from_secs(24 * 3600);
 /// A hold ends so long after its last renewal, so that a lost machine or a removed file does not keep data for good.
@@ -91,7 +91,7 @@ impl ScheduleState {
         (late > self.grace()).then(|| format!(
             "the scheduled backup into {dir} is overdue by {}: the directory hangs or is slow, or the worker `backup` \
              is paused",
-            span(late.as_secs())
+            TimeSpan(late)
         ))
     }
 

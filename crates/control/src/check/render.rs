@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use types::units::ByteSize;
+
 use super::document::{Document, DriveOutcome, Problem, Verdict};
-use crate::words::size;
 
 /// Problems of one kind that are shown.
 const SHOWN: usize = 20;
@@ -29,7 +30,7 @@ fn write(document: &Document, out: &mut String) -> std::fmt::Result {
                 writeln!(
                     out,
                     "{shards} shards in {segments} segments and {files} files, {} read",
-                    size(drive.bytes)
+                    ByteSize(drive.bytes)
                 )
             }
             DriveOutcome::Listed => writeln!(out, "listed"),
@@ -45,18 +46,22 @@ fn write(document: &Document, out: &mut String) -> std::fmt::Result {
             document.metadata,
             counts.buckets,
             counts.objects,
-            size(counts.object_bytes),
+            ByteSize(counts.object_bytes),
             counts.blobs,
             counts.uploads
         )?;
         if counts.noncurrent_versions + counts.delete_markers > 0 {
             let (versions, markers) = (counts.noncurrent_versions, counts.delete_markers);
-            let bytes = size(counts.noncurrent_bytes);
+            let bytes = ByteSize(counts.noncurrent_bytes);
             writeln!(out, "Versions: {versions} noncurrent ({bytes}), {markers} delete markers")?;
         }
         if counts.tables > 0 {
             let (tables, items) = (counts.tables, counts.items);
-            writeln!(out, "Tables: {tables}, with {items} items ({})", size(counts.item_bytes))?;
+            writeln!(
+                out,
+                "Tables: {tables}, with {items} items ({})",
+                ByteSize(counts.item_bytes)
+            )?;
         }
         writeln!(
             out,
@@ -65,7 +70,7 @@ fn write(document: &Document, out: &mut String) -> std::fmt::Result {
             counts.garbage,
             counts.repair_tasks,
             counts.orphan_shards,
-            size(counts.bytes_unnamed),
+            ByteSize(counts.bytes_unnamed),
             counts.kept_orphan_shards
         )?;
     }
@@ -157,13 +162,6 @@ fn printable(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn sizes_are_short() {
-        assert_eq!(size(1023), "1023 bytes");
-        assert_eq!(size(1536), "1.5 KiB");
-        assert_eq!(size(3 << 40), "3.0 TiB");
-    }
 
     #[test]
     fn names_write_nothing_over_the_report() {

@@ -3,9 +3,9 @@
 use net::DriveState;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use types::units::ByteSize;
 
 use super::report::{DriveReport, Report};
-use crate::words::size;
 
 /// The backups of the metadata.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -27,7 +27,7 @@ impl BackupHealth {
     pub fn hold_advice(&self) -> Option<String> {
         let oldest = self.oldest_hold.as_ref()?;
         let amount =
-            self.held_bytes.map(|bytes| format!(" ({} now)", size(bytes))).unwrap_or_default();
+            self.held_bytes.map(|bytes| format!(" ({} now)", ByteSize(bytes))).unwrap_or_default();
         Some(format!(
             "deleting objects frees no space while the holds of backups keep them{amount}: `undercroft meta holds` \
              lists the holds, and `undercroft meta holds --remove {oldest}` ends the oldest, whose backup then cannot \

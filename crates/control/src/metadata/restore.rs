@@ -16,13 +16,13 @@ use placement::Layout;
 use serde::Serialize;
 use time::OffsetDateTime;
 use time::macros::format_description;
+use types::units::TimeSpan;
 use types::{NodeId, Revision, UnixMillis};
 
 use super::error::{MetadataError, Outcome as _};
 use super::{displayed, orphans, record_progress, require_stopped};
 use crate::operation::Progress;
 use crate::place::StorePlace;
-use crate::words::span;
 
 const UNCHANGED: &str = "nothing was changed";
 
@@ -299,7 +299,8 @@ fn notice(made_at: UnixMillis, now: UnixMillis) -> String {
     let format = format_description!("[year]-[month]-[day] [hour]:[minute]:[second] UTC");
     let date = OffsetDateTime::from_unix_timestamp((made_at.0 / 1000) as i64).ok();
     let date = date.and_then(|date| date.format(format).ok());
-    let age = now.0.checked_sub(made_at.0).map(|ms| format!("{} ago", span(ms / 1000)));
+    let age =
+        now.0.checked_sub(made_at.0).map(|ms| format!("{} ago", TimeSpan::from_secs(ms / 1000)));
     format!(
         "This backup was made on {} ({}). The restore undoes every later change.\n\
          Access keys, users, policies and join tokens that you revoked since then become valid again, and machines \

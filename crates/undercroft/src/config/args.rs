@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use bench::ByteSize;
 use clap::Args;
 use commands::machine::MachineArgs;
 use commands::places::DEV_DIR;
@@ -12,6 +11,7 @@ use net::NodeAddress;
 use settings::listen_address;
 use shards::StoreOptions;
 use tenancy::Secret;
+use types::units::ByteSize;
 
 use super::keys::KeyArgs;
 use crate::auditing::AuditArgs;
@@ -20,7 +20,7 @@ use crate::kms::KmsArgs;
 use crate::logs::LogArgs;
 use crate::tls::TlsArgs;
 use crate::traces::TraceArgs;
-use crate::values::{day_length, secret, time};
+use crate::values::{day_length, long_time, secret, time};
 use crate::website::WebsiteArgs;
 
 /// `dev`: drives are folders side by side, so that losing one can be tried with `rm`.
@@ -198,7 +198,7 @@ pub(crate) struct ServerArgs {
         value_name = "TIME",
         env = "UNDERCROFT_SCRUB_PASS",
         default_value = "14d",
-        value_parser = time
+        value_parser = long_time
     )]
     pub(crate) scrub_pass: Duration,
     /// How long a drive or a machine may be away before what it had is made again elsewhere. The same on each machine.
@@ -207,7 +207,7 @@ pub(crate) struct ServerArgs {
         value_name = "TIME",
         env = "UNDERCROFT_REPAIR_AFTER",
         default_value = "10m",
-        value_parser = time
+        value_parser = long_time
     )]
     pub(crate) repair_after: Duration,
     /// How much of each drive stays free: a part of its size such as 5%, or a size such as 20GiB. A drive that has no more
@@ -267,10 +267,12 @@ impl KeepFree {
                 false => Err("then nothing could be stored".to_owned()),
             };
         }
-        let units = [("TiB", 40), ("GiB", 30), ("MiB", 20)];
-        let found = units.iter().find_map(|(unit, bits)| Some((text.strip_suffix(unit)?, bits)));
-        let (size, bits) = found.ok_or(WRONG)?;
-        Ok(Self::Bytes((number(size)? * (1_u64 << bits) as f64) as u64))
+        let ByteSize(bytes) = text.parse().map_err(|cause| format!("{cause}; {WRONG}"))?;
+        // A bare 5 could mean 5% or 5GiB.
+        let has_unit = text.contains(char::is_alphabetic);
+        (has_unit || bytes == 0 || bytes >= 1 << 20)
+            .then_some(Self::Bytes(bytes))
+            .ok_or_else(|| format!("the unit is missing; {WRONG}"))
     }
 
     /// For the stores of drives.
@@ -312,7 +314,10 @@ mod tests {
         assert_eq!(parse("5%"), Some(KeepFree::Percent(5.0)));
         assert_eq!(parse("0.5%"), Some(KeepFree::Percent(0.5)));
         assert_eq!(parse("1.5GiB"), Some(KeepFree::Bytes(3 << 29)));
-        for wrong in ["", "5", "100%", "-1%", "5GB", "1e3MiB", "NaN%", "GiB", " 5%", "inf%"] {
+        for text in ["20GB", "20 gb", "20000000000"] {
+            assert_eq!(parse(text), Some(KeepFree::Bytes(20_000_000_000)), "{text}");
+        }
+        for wrong in ["", "5", "100%", "-1%", "1,5GB", "1e3MiB", "NaN%", "GiB", " 5%", "inf%"] {
             assert_eq!(parse(wrong), None, "{wrong}");
         }
         let options = KeepFree::Percent(5.0).options();

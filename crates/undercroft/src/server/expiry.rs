@@ -5,12 +5,12 @@
 use std::sync::{Arc, Weak};
 
 use control::health::{Findings, HealthCheck};
-use control::words::span;
 use front::tls::{ServedCertificate, ServedCertificates, ValidityPeriod, ValidityState};
 use host::node::Node;
 use metrics::describe_gauge;
 use runtime::{Clock, Runtime, Workers};
 use types::UnixMillis;
+use types::units::TimeSpan;
 use vault::{VaultCondition, VaultTransit, VaultWatch};
 
 use crate::config::ServerConfig;
@@ -81,7 +81,7 @@ fn judge_certificates(
     let (mut expiring, mut invalid) = (0, 0);
     let mut judge = |name: &str, validity: ValidityPeriod, advice: &str| {
         let (state, distance) = validity.judge(now);
-        let time = span(distance.as_secs());
+        let time = TimeSpan(distance);
         let (count, verdict) = match state {
             ValidityState::Valid => return,
             ValidityState::Expiring => (&mut expiring, format!("expires in {time}: {advice}")),
@@ -131,10 +131,9 @@ fn judge_vault(found: &mut Findings, condition: VaultCondition, now: UnixMillis)
     if let Some(token) = token.filter(|it| it.is_expiring || !it.is_periodic) {
         let end = match token.remaining.is_zero() {
             true => "has expired".to_owned(),
-            false => format!(
-                "expires in {}, and its renewals are limited",
-                span(token.remaining.as_secs())
-            ),
+            false => {
+                format!("expires in {}, and its renewals are limited", TimeSpan(token.remaining))
+            }
         };
         let list = if token.is_expiring { &mut found.problems } else { &mut found.notes };
         list.push(format!(
