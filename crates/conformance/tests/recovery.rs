@@ -253,3 +253,50 @@ fn a_drive_that_returned_after_the_backup_stays_and_a_forgotten_one_rejoins() {
     let _server = start(&["a", "b", "c"]);
     assert_eq!(count(), Some(3));
 }
+
+#[test]
+fn no_machine_serves_a_restored_database_before_the_fence() {
+    soak::needs!(Python, Postgres);
+    let postgres = servers::Postgres::start();
+    let (mut machines, mut servers, file) = backed_up_cluster();
+    let launches = machines.each_ref().map(|machine| machine.launch.clone());
+    for (schema, waits) in [("one", false), ("two", true)] {
+        servers.clear();
+        let flag = format!("--metadata={}", postgres.url(schema));
+        restore(&machines[0], &[&file, &flag]).succeeded();
+        for (machine, launch) in machines.iter_mut().zip(&launches) {
+            machine.launch = launch.clone().arg(flag.clone());
+        }
+        let [first, second, third] = &machines;
+        let log = first.home.path().join(format!("{schema}.log"));
+        let logged =
+            |machine: &Machine| machine.launch.clone().arg(format!("--log-to={}", log.display()));
+        let says = |text: &str| std::fs::read_to_string(&log).is_ok_and(|log| log.contains(text));
+        if waits {
+            assert!(
+                logged(second).start_and_kill_when(LIMIT, || says("restored into this database"))
+            );
+        } else {
+            let Err(refused) = second.launch.start() else { panic!("it started") };
+            assert!(refused.said.contains("After a `meta restore`"), "{}", refused.said);
+        }
+        std::thread::scope(|scope| {
+            let origin = scope.spawn(|| logged(first).start().expect("it starts"));
+            until("the restore waits", || says("the restore waits for machines"));
+            // A start is refused if the news of the restore come late; a service manager repeats it.
+            let start = |machine: &Machine| {
+                (0..10).find_map(|_| machine.launch.start().ok()).expect("it starts")
+            };
+            let starts =
+                [origin, scope.spawn(move || start(second)), scope.spawn(move || start(third))];
+            servers.extend(starts.map(|start| start.join().expect("it starts")));
+        });
+        until("all drives answer", || {
+            machines
+                .iter()
+                .all(|machine| machine.try_ask(&["status"]).stdout.contains("Drives:    3 (3 up)"))
+        });
+        assert_one_store(&servers, schema);
+    }
+    objects(&servers[1], "absent", "one");
+}

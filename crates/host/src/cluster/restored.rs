@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use anyhow::Context as _;
 use kv::lease::BatchIds;
@@ -14,7 +15,7 @@ use kv::{Batch, Kv, control};
 use membership::nodes::{self, NodeError, NodeFacts, NodeState};
 use membership::{Records, version};
 use net::NodeAddress;
-use objects::schema::hold::{Switch, switch_key};
+use objects::schema::hold::{Adoption, Switch, switch_key};
 use placement::Drive;
 use runtime::disk::Disk;
 use types::{BatchId, DriveId, NodeId, SessionId};
@@ -27,6 +28,8 @@ use crate::metadata::restore_note::{ClusterRestore, RestoreNote};
 use crate::node::{everything, label_of};
 use crate::places::{META_INSIDE, Mode};
 use crate::records::read_layout;
+
+const LOOK_AGAIN: Duration = Duration::from_secs(5);
 
 /// The metadata directory, and the directory for metadata on each drive of `cluster` that is present.
 pub(crate) fn note_dirs(
@@ -42,15 +45,27 @@ pub(crate) fn note_dirs(
 }
 
 impl Opener<'_> {
+    /// Holds back a member whose marker does not name the database `kv`, while a restore into it may be pending. The
+    /// member has not passed the fence of that restore; news of it end the wait with a restart.
+    pub(super) async fn await_restore(&self, kv: &dyn Kv) -> anyhow::Result<()> {
+        let has_peers = self.node.as_ref().is_some_and(|node| node.machines().len() > 1);
+        while has_peers && read_adoption(kv).await?.is_some_and(|it| it.is_first_start) {
+            tracing::warn!(
+                "the metadata was restored into this database: waiting for the machine on which `meta restore` ran. \
+                 Start it with the same --metadata as that command"
+            );
+            self.runtime.clock.sleep(LOOK_AGAIN).await;
+        }
+        Ok(())
+    }
+
     /// Updates restored records; changes nothing at any other start. Several machines may run it at once.
     pub(super) async fn update_restored(
         &self,
         kv: &Arc<dyn Kv>,
         by: SessionOwner,
     ) -> anyhow::Result<()> {
-        let switch =
-            kv.get(&switch_key()).await?.and_then(|it| control::parse::<Switch>(&it.value));
-        let Some(adoption) = switch.and_then(|switch| switch.adoption) else { return Ok(()) };
+        let Some(adoption) = read_adoption(&**kv).await? else { return Ok(()) };
         let own = self.node_id();
         if !adoption.is_first_start && !own.is_some_and(|id| adoption.awaited.contains(&id)) {
             return Ok(());
@@ -92,6 +107,11 @@ impl Opener<'_> {
         kv.end_session(session).await?;
         Ok(())
     }
+}
+
+async fn read_adoption(kv: &dyn Kv) -> anyhow::Result<Option<Adoption>> {
+    let found = kv.get(&switch_key()).await?;
+    Ok(found.and_then(|found| control::parse::<Switch>(&found.value)?.adoption))
 }
 
 /// Whether the drive is present, or its directory is given and holds no other drive.

@@ -114,6 +114,9 @@ impl Opener<'_> {
         let store = outside::open(url, cluster, self.runtime.clone()).await?;
         let expected = cluster.unwrap_or_default();
         outside_is_it(&store.kv(), url, expected, formerly, &self.runtime).await?;
+        if formerly.is_some() {
+            self.await_restore(&*store.kv()).await?;
+        }
         store.keep_up();
         Ok(Store::Outside(store, url.shown().to_owned()))
     }

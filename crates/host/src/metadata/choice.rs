@@ -111,7 +111,8 @@ pub enum Unclear {
     Both { single: String, replica: String },
     /// Another engine than the last time.
     #[error(
-        "the metadata of this cluster is {there}, and this start asks for {asked}. Nothing was changed. Start it as \
+        "the metadata of this cluster is {there}, and this start asks for {asked}. Nothing was changed. After a `meta \
+         restore` on another machine, start that machine first, and repeat this start. Otherwise start it as \
          before{how}, or move the metadata first: undercroft meta copy --from {from} --to {to}"
     )]
     OtherEngine { there: String, asked: String, how: String, from: String, to: String },
