@@ -1,8 +1,7 @@
 //! The public keys of a provider (RFC 7517) and the algorithms that use them (RFC 7518). `none` and HMAC do not exist here.
 
-use aws_lc_rs::signature::{
-    self, EcdsaVerificationAlgorithm, RsaParameters, RsaPublicKeyComponents, UnparsedPublicKey,
-};
+use aws_lc_rs::signature::{ECDSA_P521_SHA512_FIXED, UnparsedPublicKey};
+use jsonwebtoken::{Algorithm as JwtAlgorithm, DecodingKey};
 use serde::Deserialize;
 
 use super::token::{WebToken, decode_base64};
@@ -16,23 +15,25 @@ pub(super) struct Algorithm(&'static str, Scheme);
 
 #[derive(Clone, Copy)]
 enum Scheme {
-    Rsa(&'static RsaParameters),
+    Rsa(JwtAlgorithm),
     /// With the name of its curve.
-    Ecdsa(&'static EcdsaVerificationAlgorithm, &'static str),
+    Ecdsa(JwtAlgorithm, &'static str),
+    /// `jsonwebtoken` lacks ES512, so its backend verifies that directly.
+    EcdsaP521,
 }
 
 impl Algorithm {
     pub(super) fn named(name: &str) -> Option<Self> {
         let all = [
-            Self("RS256", Scheme::Rsa(&signature::RSA_PKCS1_2048_8192_SHA256)),
-            Self("RS384", Scheme::Rsa(&signature::RSA_PKCS1_2048_8192_SHA384)),
-            Self("RS512", Scheme::Rsa(&signature::RSA_PKCS1_2048_8192_SHA512)),
-            Self("PS256", Scheme::Rsa(&signature::RSA_PSS_2048_8192_SHA256)),
-            Self("PS384", Scheme::Rsa(&signature::RSA_PSS_2048_8192_SHA384)),
-            Self("PS512", Scheme::Rsa(&signature::RSA_PSS_2048_8192_SHA512)),
-            Self("ES256", Scheme::Ecdsa(&signature::ECDSA_P256_SHA256_FIXED, "P-256")),
-            Self("ES384", Scheme::Ecdsa(&signature::ECDSA_P384_SHA384_FIXED, "P-384")),
-            Self("ES512", Scheme::Ecdsa(&signature::ECDSA_P521_SHA512_FIXED, "P-521")),
+            Self("RS256", Scheme::Rsa(JwtAlgorithm::RS256)),
+            Self("RS384", Scheme::Rsa(JwtAlgorithm::RS384)),
+            Self("RS512", Scheme::Rsa(JwtAlgorithm::RS512)),
+            Self("PS256", Scheme::Rsa(JwtAlgorithm::PS256)),
+            Self("PS384", Scheme::Rsa(JwtAlgorithm::PS384)),
+            Self("PS512", Scheme::Rsa(JwtAlgorithm::PS512)),
+            Self("ES256", Scheme::Ecdsa(JwtAlgorithm::ES256, "P-256")),
+            Self("ES384", Scheme::Ecdsa(JwtAlgorithm::ES384, "P-384")),
+            Self("ES512", Scheme::EcdsaP521),
         ];
         all.into_iter().find(|algorithm| algorithm.0 == name)
     }
@@ -69,22 +70,27 @@ impl SigningKey {
             && match token.algorithm.1 {
                 Scheme::Rsa(_) => self.kty == "RSA",
                 Scheme::Ecdsa(_, curve) => self.kty == "EC" && self.crv == curve,
+                Scheme::EcdsaP521 => self.kty == "EC" && self.crv == "P-521",
             }
     }
 
     fn verify(&self, token: &WebToken<'_>) -> Option<()> {
-        let (message, signature) = (token.signed.as_bytes(), &token.signature[..]);
-        match token.algorithm.1 {
-            Scheme::Rsa(parameters) => {
+        let message = token.signed.as_bytes();
+        let point = || Some([vec![4], decode_base64(&self.x)?, decode_base64(&self.y)?].concat());
+        let (algorithm, key) = match token.algorithm.1 {
+            Scheme::Rsa(algorithm) => {
                 let (n, e) = (decode_base64(&self.n)?, decode_base64(&self.e)?);
                 // Java's libraries write a sign byte.
-                let (n, e) = (n.strip_prefix(&[0]).unwrap_or(&n), &e[..]);
-                RsaPublicKeyComponents { n, e }.verify(parameters, message, signature).ok()
+                let n = n.strip_prefix(&[0]).unwrap_or(&n);
+                (algorithm, DecodingKey::from_rsa_raw_components(n, &e))
             }
-            Scheme::Ecdsa(algorithm, _) => {
-                let point = [vec![4], decode_base64(&self.x)?, decode_base64(&self.y)?].concat();
-                UnparsedPublicKey::new(algorithm, point).verify(message, signature).ok()
+            Scheme::Ecdsa(algorithm, _) => (algorithm, DecodingKey::from_ec_der(&point()?)),
+            Scheme::EcdsaP521 => {
+                let key = UnparsedPublicKey::new(&ECDSA_P521_SHA512_FIXED, point()?);
+                return key.verify(message, &decode_base64(token.signature)?).ok();
             }
-        }
+        };
+        // The library's `decode` would read the system's clock and refuse padded tokens.
+        jsonwebtoken::crypto::verify(token.signature, message, &key, algorithm).ok()?.then_some(())
     }
 }

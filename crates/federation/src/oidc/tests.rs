@@ -80,6 +80,7 @@ fn every_algorithm_verifies_only_its_own_signatures() {
         for (other, (_, token)) in signed.iter().enumerate() {
             assert_eq!(has_signed(key, token), at == other, "{key} {token}");
         }
+        assert!(has_signed(key, &format!("{token}==")), "padding is ignored");
         let forged = token.replace(&encode(claims.to_string()), &encode(r#"{"sub":"eve"}"#));
         assert!(!has_signed(key, &forged));
         let mut for_encryption = key.clone();

@@ -32,7 +32,8 @@ pub struct WebToken<'a> {
     pub(super) algorithm: Algorithm,
     pub(super) key_id: Option<String>,
     pub(super) signed: &'a str,
-    pub(super) signature: Vec<u8>,
+    /// In base64url, without padding.
+    pub(super) signature: &'a str,
     claims: Map<String, Value>,
 }
 
@@ -79,7 +80,8 @@ impl<'a> WebToken<'a> {
             "The token must be signed with one of RS256, RS384, RS512, PS256, PS384, PS512, ES256, ES384 and ES512",
         ))?;
         let claims = serde_json::from_slice(&decode(claims)?).or(Err(MALFORMED))?;
-        Ok(Self { algorithm, key_id: header.kid, signed, signature: decode(signature)?, claims })
+        let signature = decode(signature).map(|_| signature.trim_end_matches('='))?;
+        Ok(Self { algorithm, key_id: header.kid, signed, signature, claims })
     }
 
     /// The unverified `iss`; empty without one.
