@@ -80,7 +80,7 @@ impl Arguments {
 }
 
 pub(crate) fn percent_decode(text: &str) -> Result<String, Problem> {
-    front::percent_decode(text)
+    types::percent::decode(text)
         .ok_or_else(|| Problem::invalid("the URL has a malformed escape, or is not UTF-8"))
 }
 

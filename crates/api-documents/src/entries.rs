@@ -331,7 +331,7 @@ fn is_there(keys: &Keys) -> Condition {
 /// The version of a document: 128 bits of SHA-256 of what is shown of it.
 fn etag(text: &str) -> String {
     let hash = digest(&SHA256, text.as_bytes());
-    let hash: String = hash.as_ref().iter().take(16).map(|byte| format!("{byte:02x}")).collect();
+    let hash = types::hex::encode(&hash.as_ref()[..16]);
     format!("\"{hash}\"")
 }
 

@@ -3,7 +3,7 @@
 use http::HeaderMap;
 use tenancy::policy::KeyValues;
 use tenancy::{Principal, RequestContext};
-use types::TableName;
+use types::{TableName, percent};
 
 use crate::problem::Problem;
 
@@ -63,17 +63,11 @@ pub(crate) fn table_name(text: &str) -> Result<TableName, Problem> {
 
 /// Percent-decodes a segment of a path.
 pub(crate) fn decode(text: &str) -> Result<String, Problem> {
-    front::percent_decode(text)
+    percent::decode(text)
         .ok_or_else(|| Problem::invalid("the path has a malformed escape, or is not UTF-8"))
 }
 
 /// Percent-encodes a segment of a path.
 pub(crate) fn encode(text: &str) -> String {
-    let letter = |byte: u8| match byte {
-        b'a'..=b'z' | b'A'..=b'Z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' => {
-            char::from(byte).to_string()
-        }
-        byte => format!("%{byte:02X}"),
-    };
-    text.bytes().map(letter).collect()
+    percent::encode(text, percent::COMPONENT).collect()
 }

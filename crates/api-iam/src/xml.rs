@@ -1,10 +1,10 @@
 //! Writes the XML of replies. Values are always escaped; the names of elements come from the program.
 
-use std::fmt::{Display, Write as _};
+use std::fmt::Display;
 
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
-use types::UnixMillis;
+use types::{UnixMillis, percent};
 
 /// A sequence of elements.
 #[derive(Debug, Default)]
@@ -33,15 +33,7 @@ impl Xml {
 
     /// A policy, which IAM percent-encodes.
     pub(crate) fn document(self, name: &str, text: &str) -> Self {
-        let mut encoded = String::with_capacity(text.len());
-        for byte in text.bytes() {
-            if byte.is_ascii_alphanumeric() || b"-._~".contains(&byte) {
-                encoded.push(char::from(byte));
-            } else {
-                let _ = write!(encoded, "%{byte:02X}");
-            }
-        }
-        self.text(name, encoded)
+        self.text(name, percent::encode(text, percent::COMPONENT))
     }
 
     pub(crate) fn nest(self, name: &str, content: impl FnOnce(Self) -> Self) -> Self {

@@ -106,7 +106,7 @@ fn is_machine(name: &str) -> bool {
 impl Target {
     /// Of a host header and a path as it was sent.
     pub(crate) fn resolve(host: &str, raw_path: &str, domains: &Domains) -> ApiResult<Self> {
-        let path = front::percent_decode(raw_path).ok_or(Code::InvalidUri)?;
+        let path = types::percent::decode(raw_path).ok_or(Code::InvalidUri)?;
         let path = path.strip_prefix('/').ok_or(Code::InvalidUri)?;
         let virtual_bucket = domains.bucket_of(host);
         let (bucket, key) = match &virtual_bucket {

@@ -28,7 +28,7 @@ fn parse(text: &str) -> ApiResult<CopySource> {
     };
     let invalid = |message: &'static str| ApiError::argument(NAME, clip(text), message);
     // As in a query, a space may be a plus, and a plus is `%2B`.
-    let path = front::percent_decode(&path.replace('+', " "))
+    let path = types::percent::decode(&path.replace('+', " "))
         .ok_or_else(|| invalid("Invalid copy source encoding."))?;
     if path.starts_with("arn:") {
         return Err(ApiError::unbuilt("a copy source that is an access point"));

@@ -1,6 +1,7 @@
-//! Percent-encoding in listings. `front` decodes paths and queries.
+//! Percent-encoding in listings. `front` decodes queries.
 
 use front::signature::InvalidQuery;
+use types::percent;
 
 use crate::error::{ApiError, Code};
 
@@ -15,20 +16,7 @@ impl From<InvalidQuery> for ApiError {
 /// Encodes for `encoding-type=url`: unreserved characters and `/` stand for themselves.
 pub(crate) fn encode_url(text: &str) -> String {
     let mut out = String::with_capacity(text.len() + 16);
-    for byte in text.bytes() {
-        match byte {
-            b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'_' | b'.' | b'~' | b'/' => {
-                out.push(char::from(byte));
-            }
-            _ => {
-                const HEX: &[u8; 16] = b"0123456789ABCDEF";
-                out.push('%');
-                for digit in [byte >> 4, byte & 15] {
-                    out.push(char::from(HEX.get(usize::from(digit)).copied().unwrap_or(b'0')));
-                }
-            }
-        }
-    }
+    out.extend(percent::encode(text, percent::PATH));
     out
 }
 
@@ -40,7 +28,7 @@ mod tests {
         #[test]
         fn encoding_round_trips(text in ".{0,60}") {
             let encoded = encode_url(&text);
-            proptest::prop_assert_eq!(front::percent_decode(&encoded), Some(text.clone()));
+            proptest::prop_assert_eq!(percent::decode(&encoded), Some(text.clone()));
             let query = Query::parse(Some(&format!("k={encoded}"))).expect("valid");
             proptest::prop_assert_eq!(query.get("k"), Some(text.as_str()));
         }

@@ -25,7 +25,7 @@ pub(crate) fn route(parts: &Parts) -> ApiResult<Option<(Target, Operation)>> {
     if !is_request(parts) {
         return Ok(None);
     }
-    let path = front::percent_decode(parts.uri.path()).ok_or(Code::InvalidUri)?;
+    let path = types::percent::decode(parts.uri.path()).ok_or(Code::InvalidUri)?;
     if path.strip_prefix(PATH_PREFIX) == Some("configuration/publicAccessBlock") {
         let operation = match parts.method {
             Method::GET => Operation::GetAccountPublicAccessBlock,

@@ -56,7 +56,7 @@ impl VeeamDocument {
             }
         };
         let md5 = ChecksumValue::of(ChecksumAlgorithm::Md5, &document);
-        let etag: String = md5.as_bytes().iter().map(|byte| format!("{byte:02x}")).collect();
+        let etag = types::hex::encode(md5.as_bytes());
         let mut reply = Reply::empty(StatusCode::OK);
         reply.set(header::ETAG, &format!("\"{etag}\""));
         reply.set(header::LAST_MODIFIED, &http_date(call.context.time));

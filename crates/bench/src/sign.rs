@@ -6,7 +6,9 @@
 use std::fmt::Write as _;
 
 use aws_lc_rs::{digest, hmac};
-use types::UnixMillis;
+use time::UtcDateTime;
+use time::macros::format_description;
+use types::{UnixMillis, percent};
 
 use crate::Credentials;
 
@@ -96,48 +98,19 @@ fn signing_key(secret: &str, day: &str, region: &str, service: &str) -> hmac::Ke
 
 /// Lower-case hexadecimal.
 pub(crate) fn hex(bytes: impl AsRef<[u8]>) -> String {
-    const DIGITS: &[u8; 16] = b"0123456789abcdef";
-    let digit = |value: u8| char::from(DIGITS[usize::from(value & 15)]);
-    bytes.as_ref().iter().flat_map(|&byte| [digit(byte >> 4), digit(byte)]).collect()
+    types::hex::encode(bytes.as_ref())
 }
 
 /// Percent-encodes all but `A-Z a-z 0-9 - . _ ~`, and the slash only where it separates.
 pub(crate) fn encode(text: &str, keep_slash: bool) -> String {
-    let mut encoded = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        match byte {
-            b'A'..=b'Z' | b'a'..=b'z' | b'0'..=b'9' | b'-' | b'.' | b'_' | b'~' => {
-                encoded.push(char::from(byte));
-            }
-            b'/' if keep_slash => encoded.push('/'),
-            _ => {
-                let _ = write!(encoded, "%{byte:02X}");
-            }
-        }
-    }
-    encoded
+    percent::encode(text, if keep_slash { percent::PATH } else { percent::COMPONENT }).collect()
 }
 
 /// The time as `x-amz-date` has it, such as `20130524T000000Z`.
 pub(crate) fn stamp(now: UnixMillis) -> String {
-    let (days, rest) = (now.seconds() / 86_400, now.seconds() % 86_400);
-    let (year, month, day) = civil_from_days(days);
-    let (hour, minute, second) = (rest / 3600, rest / 60 % 60, rest % 60);
-    format!("{year:04}{month:02}{day:02}T{hour:02}{minute:02}{second:02}Z")
-}
-
-/// The date of a day counted from 1970-01-01 (Howard Hinnant, "chrono-compatible low-level date
-/// algorithms").
-fn civil_from_days(days: u64) -> (u64, u64, u64) {
-    let shifted = days + 719_468;
-    let (era, day_of_era) = (shifted / 146_097, shifted % 146_097);
-    let year_of_era =
-        (day_of_era - day_of_era / 1460 + day_of_era / 36_524 - day_of_era / 146_096) / 365;
-    let day_of_year = day_of_era - (365 * year_of_era + year_of_era / 4 - year_of_era / 100);
-    let shifted_month = (5 * day_of_year + 2) / 153;
-    let day = day_of_year - (153 * shifted_month + 2) / 5 + 1;
-    let month = if shifted_month < 10 { shifted_month + 3 } else { shifted_month - 9 };
-    (era * 400 + year_of_era + u64::from(month <= 2), month, day)
+    let form = format_description!("[year][month][day]T[hour][minute][second]Z");
+    let time = UtcDateTime::from_unix_timestamp(now.seconds().cast_signed()).ok();
+    time.and_then(|time| time.format(form).ok()).unwrap_or_default()
 }
 
 #[cfg(test)]

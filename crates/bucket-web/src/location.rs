@@ -1,6 +1,10 @@
 //! Builds the redirects of a website. A visitor's path reaches a `Location` only encoded and behind a slash, so it cannot choose the host.
 
+use types::percent;
+
 use crate::website::{RedirectTarget, RoutingRule, WebsiteRules};
+
+const INVISIBLE: &percent::AsciiSet = &percent::CONTROLS.add(b' ');
 
 /// A visitor's request.
 #[derive(Clone, Copy, Debug)]
@@ -27,7 +31,7 @@ pub struct Redirection {
 impl Redirection {
     /// Adds the missing slash to the path of a folder. As on AWS, the query is dropped.
     pub fn to_folder(key: &str) -> Self {
-        let path = encode(key, is_literal_in_key);
+        let path = percent::encode(key, percent::PATH).to_string();
         // A browser would read the text behind `//` as a host.
         let location = match path.strip_prefix('/') {
             Some(rest) => format!("/%2F{rest}/"),
@@ -68,30 +72,14 @@ impl RedirectTarget {
             (None, None) => ("", request.key),
         };
         let mut location = format!("{protocol}://{host}/{replacement}");
-        location.push_str(&encode(kept, is_literal_in_key));
+        location.extend(percent::encode(kept, percent::PATH));
         if let Some(query) = request.query.filter(|_| !location.contains('?')) {
             location.push('?');
             location.push_str(query);
         }
-        let location = encode(&location, |byte| byte.is_ascii_graphic());
+        let location = percent::encode(&location, INVISIBLE).to_string();
         Redirection { status: self.status.unwrap_or(301), location }
     }
-}
-
-fn is_literal_in_key(byte: u8) -> bool {
-    byte.is_ascii_alphanumeric() || b"-._~/".contains(&byte)
-}
-
-fn encode(text: &str, is_literal: fn(u8) -> bool) -> String {
-    let mut out = String::with_capacity(text.len());
-    for byte in text.bytes() {
-        if is_literal(byte) {
-            out.push(char::from(byte));
-        } else {
-            out.push_str(&format!("%{byte:02X}"));
-        }
-    }
-    out
 }
 
 #[cfg(test)]

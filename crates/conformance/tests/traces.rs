@@ -150,7 +150,7 @@ fn a_put_and_a_get_tell_where_their_time_went() {
         let commits = steps.iter().any(|span| span.name == "metadata.commit");
         assert_eq!(commits, operation == "PutObject", "{steps:#?}");
     }
-    let hex = |bytes: &[u8]| bytes.iter().map(|byte| format!("{byte:02x}")).collect::<String>();
+    let hex = types::hex::encode;
     let refused = spans.iter().find(|span| hex(&span.trace_id) == trace).expect("the caller's");
     assert_eq!(hex(&refused.parent_span_id), caller);
     assert_eq!(refused.value("http.response.status_code").integer, 403);

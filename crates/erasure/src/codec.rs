@@ -311,8 +311,7 @@ mod tests {
                 .collect();
             let parity = encode(&Codec::new(geometry, matrix), &data);
             let shard: usize = shard.parse().expect("a shard number");
-            let text: String =
-                parity[shard - geometry.data()].iter().map(|byte| format!("{byte:02x}")).collect();
+            let text = types::hex::encode(&parity[shard - geometry.data()]);
             assert_eq!(text, hex, "{line}");
             lines += 1;
         }

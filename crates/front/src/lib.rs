@@ -10,7 +10,6 @@ mod guesses;
 mod gzip;
 mod idle;
 mod listener;
-mod percent;
 mod pipeline;
 pub mod signature;
 pub mod tls;
@@ -22,7 +21,6 @@ pub use guesses::{GuessPacer, PasswordAttempt};
 pub use gzip::decode_gzip;
 pub use idle::Idle;
 pub use listener::{HYPER_MAX_HEADERS, Limits, Listener, Peer, TlsFacts, serve};
-pub use percent::percent_decode;
 pub use pipeline::{
     ACCESS_LOG_TARGETS, Api, BrokenBody, Exchange, ExchangeEnd, Face, IncomingBody,
     IncompleteReply, IpRange, IpRangeError, OutgoingBody, Pipeline, PipelineConfig, ReplyBody,

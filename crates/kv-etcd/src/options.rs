@@ -158,7 +158,7 @@ fn members(hosts: &str) -> Result<Vec<String>, KvError> {
 fn credentials(user: &str) -> Result<Credentials, KvError> {
     let (user, password) =
         user.split_once(':').ok_or_else(|| bad("a user comes with a password, user:password@"))?;
-    let decoded = |text| percent_decoded(text).ok_or_else(|| bad("the user or password"));
+    let decoded = |text| types::percent::decode(text).ok_or_else(|| bad("the user or password"));
     Ok(Credentials { user: decoded(user)?, password: decoded(password)? })
 }
 
@@ -173,23 +173,6 @@ fn prefix(path: &str) -> Result<String, KvError> {
     } else {
         Err(bad("the prefix may have letters, digits, and - _ . / between, 128 at most"))
     }
-}
-
-/// Reads `%` and two hexadecimal digits as a byte.
-fn percent_decoded(text: &str) -> Option<String> {
-    let mut bytes = Vec::with_capacity(text.len());
-    let mut rest = text.as_bytes();
-    while let Some((&first, tail)) = rest.split_first() {
-        if first == b'%' {
-            let digits = std::str::from_utf8(tail.get(..2)?).ok()?;
-            bytes.push(u8::from_str_radix(digits, 16).ok()?);
-            rest = tail.get(2..)?;
-        } else {
-            bytes.push(first);
-            rest = tail;
-        }
-    }
-    String::from_utf8(bytes).ok()
 }
 
 #[cfg(test)]

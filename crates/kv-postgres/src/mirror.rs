@@ -132,7 +132,7 @@ impl Changes {
                 split.gone_at.push(revision.0 as i64);
                 continue;
             };
-            let record = hex(record);
+            let record = types::hex::encode(record);
             match row {
                 Row::Bucket { .. } => split.buckets.push(wire(&record, *revision, row)?),
                 Row::Object { .. } => split.objects.push(wire(&record, *revision, row)?),
@@ -152,15 +152,6 @@ struct Split<'a> {
     usage: Vec<serde_json::Value>,
     gone: Vec<&'a [u8]>,
     gone_at: Vec<i64>,
-}
-
-fn hex(bytes: &[u8]) -> String {
-    use std::fmt::Write as _;
-    let mut text = String::with_capacity(2 * bytes.len());
-    for byte in bytes {
-        let _ = write!(text, "{byte:02x}");
-    }
-    text
 }
 
 /// Text as PostgreSQL takes it: it knows no zero byte, so that its symbol stands for it.

@@ -289,7 +289,7 @@ fn golden_bytes() {
         (r.transitions, r.abort_after_days) = (steps(&[(0, "A")]), Some(7));
         r.noncurrent_expiration = noncurrent(Some(2), Some(3));
     })]);
-    let hex: String = all.to_stored().iter().map(|byte| format!("{byte:02x}")).collect();
+    let hex = types::hex::encode(&all.to_stored());
     let expected = "01 0a29 0a0130 1001 1801 220170 2a060a016b120176 3000 3809 42020864 4a050800220141 \
                     520408021803 6007";
     assert_eq!(hex, expected.replace(' ', ""));

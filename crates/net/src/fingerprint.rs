@@ -23,7 +23,7 @@ impl Fingerprint {
 
 impl fmt::Display for Fingerprint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.0.iter().try_for_each(|byte| write!(f, "{byte:02x}"))
+        write!(f, "{}", types::hex::display(&self.0))
     }
 }
 
@@ -37,14 +37,7 @@ impl FromStr for Fingerprint {
     type Err = InvalidFingerprint;
 
     fn from_str(text: &str) -> Result<Self, InvalidFingerprint> {
-        let digit = |byte: &u8| char::from(*byte).to_digit(16).map(|digit| digit as u8);
-        let digits: Option<Vec<u8>> = text.as_bytes().iter().map(digit).collect();
-        let digits = digits.filter(|digits| digits.len() == 64).ok_or(InvalidFingerprint)?;
-        let mut bytes = [0; 32];
-        for (byte, pair) in bytes.iter_mut().zip(digits.chunks_exact(2)) {
-            *byte = pair.iter().fold(0, |high, low| high << 4 | low);
-        }
-        Ok(Self(bytes))
+        types::hex::decode_array(text).map(Self).ok_or(InvalidFingerprint)
     }
 }
 

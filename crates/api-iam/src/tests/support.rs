@@ -153,7 +153,7 @@ impl Bench {
         let mut form = format!("Action={operation}");
         for (name, value) in params {
             form.extend(["&", name, "="]);
-            form.extend(value.bytes().map(|byte| format!("%{byte:02X}")));
+            form.extend(value.bytes().map(types::percent::escape));
         }
         let mut request = http::Request::post("/").header("host", "localhost");
         if let Some(Signer(_, Some(token))) = signer {

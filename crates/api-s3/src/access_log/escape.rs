@@ -1,6 +1,6 @@
 //! Keeps a client's text within its field of a record, and secrets out of it.
 
-use std::fmt::Write as _;
+use types::percent;
 
 /// The longest field, after escaping.
 const FIELD_MAX_BYTES: usize = 4096;
@@ -27,8 +27,7 @@ fn escaped(text: &[u8], more: &[u8]) -> String {
             break;
         }
         if needs_escape {
-            // A string takes any text.
-            let _ = write!(out, "%{byte:02X}");
+            out.push_str(percent::escape(byte));
         } else {
             out.push(char::from(byte));
         }
@@ -40,8 +39,7 @@ fn escaped(text: &[u8], more: &[u8]) -> String {
 pub(super) fn without_secrets(url: &str) -> String {
     let Some((path, query)) = url.split_once('?') else { return url.to_owned() };
     let is_secret = |name: &str| {
-        let name =
-            front::percent_decode(name).unwrap_or_else(|| name.to_owned()).to_ascii_lowercase();
+        let name = percent::decode(name).unwrap_or_else(|| name.to_owned()).to_ascii_lowercase();
         SECRET_NAMES.iter().any(|secret| name.contains(secret))
     };
     let hide = |pair: &str| match pair.split_once('=') {

@@ -6,8 +6,9 @@ use std::collections::VecDeque;
 use aws_lc_rs::digest;
 use bytes::{Buf, Bytes};
 use crc_fast::{CrcAlgorithm, Digest as Crc};
-use front::signature::{ChunkSigner, hex};
+use front::signature::ChunkSigner;
 use objects::{ChecksumAlgorithm, ChecksumValue};
+use types::hex;
 
 use super::{Fault, TrailerSlot};
 use crate::error::Code;
@@ -137,7 +138,7 @@ impl Chunked {
         }
         let value = checksum.ok_or(malformed)?;
         if let Some(signer) = &self.signer {
-            let signature = hex::decode_32(&signature.ok_or(malformed)?).ok_or(MISMATCH)?;
+            let signature = hex::decode_array(signature.ok_or(malformed)?).ok_or(MISMATCH)?;
             let name = checksum_header(algorithm);
             signer.verify_trailer(name, &value, &signature).map_err(|_| MISMATCH)?;
         }
@@ -169,7 +170,7 @@ impl Chunked {
         let signature = match (&self.signer, signature) {
             (None, None) => None,
             (Some(_), Some(extension)) => {
-                let text = extension.strip_prefix("chunk-signature=").and_then(hex::decode_32);
+                let text = extension.strip_prefix("chunk-signature=").and_then(hex::decode_array);
                 Some(text.ok_or(MISMATCH)?)
             }
             (Some(_), None) => return Err(MISMATCH),

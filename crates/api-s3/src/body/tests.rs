@@ -3,12 +3,12 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
-use front::signature::hex;
 use futures::StreamExt;
 use http_body::Frame;
 use http_body_util::{BodyExt, StreamBody};
 use runtime::{RealClock, SimClock};
 use tenancy::Secret;
+use types::hex;
 
 use super::*;
 
@@ -23,7 +23,7 @@ const UNSIGNED_TRAILER: Payload =
     Payload::Chunked { signed: false, trailer: Trailer::Checksum(ChecksumAlgorithm::Crc32c) };
 
 pub(crate) fn signer(seed: &str) -> ChunkSigner {
-    let (secret, seed) = (Secret::new(SECRET), hex::decode_32(seed).expect("a signature"));
+    let (secret, seed) = (Secret::new(SECRET), hex::decode_array(seed).expect("a signature"));
     ChunkSigner::new(&secret, "20130524/us-east-1/s3/aws4_request", "20130524T000000Z", &seed)
 }
 

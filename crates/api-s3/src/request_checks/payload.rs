@@ -1,9 +1,10 @@
 //! How a request's body is protected, from `x-amz-content-sha256` and its companions.
 
-use front::signature::{Means, hex};
+use front::signature::Means;
 use http::request::Parts;
 use http::{HeaderMap, Method, Version, header};
 use objects::ChecksumAlgorithm;
+use types::hex;
 
 use crate::error::{ApiError, ApiResult, Code};
 use crate::headers::checksum_algorithm_of;
@@ -180,5 +181,5 @@ fn read_trailer(headers: &HeaderMap) -> ApiResult<Trailer> {
 }
 
 fn parse_hash(text: &str) -> Option<[u8; 32]> {
-    hex::decode_32(text).filter(|_| !text.bytes().any(|byte| byte.is_ascii_uppercase()))
+    hex::decode_array(text).filter(|_| !text.bytes().any(|byte| byte.is_ascii_uppercase()))
 }

@@ -323,7 +323,7 @@ async fn a_path_is_decoded_once() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_presigned_body_is_what_was_signed() {
     let server = with_bucket().await;
-    let hash = front::signature::hex::encode(
+    let hash = types::hex::encode(
         aws_lc_rs::digest::digest(&aws_lc_rs::digest::SHA256, b"right").as_ref(),
     );
     let in_query = Request::new("PUT", &format!("/bucket/k?X-Amz-Content-Sha256={hash}"));

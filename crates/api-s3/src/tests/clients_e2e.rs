@@ -24,7 +24,7 @@ fn presign_2(request: Request, identity: Identity2, expires: u64) -> Request {
         .query
         .iter()
         .map(|(name, value)| {
-            (name.clone(), front::percent_decode(value).expect("an encoded value"))
+            (name.clone(), types::percent::decode(value).expect("an encoded value"))
         })
         .collect();
     let query: Vec<(&str, &str)> =

@@ -212,7 +212,8 @@ async fn bad_bodies() {
 #[tokio::test(flavor = "multi_thread")]
 async fn chunked_bodies() {
     use aws_lc_rs::digest::{SHA256, digest};
-    use front::signature::{ChunkSigner, hex};
+    use front::signature::ChunkSigner;
+    use types::hex;
     let server = with_bucket().await;
     let data = vec![b'a'; 20_000];
     let put = |payload: &'static str, trailer: bool| {
@@ -227,7 +228,7 @@ async fn chunked_bodies() {
     };
     let frame = |request: &Request, signed: bool, trailer: bool, damage: bool| {
         let scope = format!("{}/{REGION}/s3/aws4_request", &request.date[..8]);
-        let seed = hex::decode_32(&request.signature).expect("a signature");
+        let seed = hex::decode_array(&request.signature).expect("a signature");
         let secret = tenancy::Secret::new(OWNER.secret);
         let mut signer = signed.then(|| ChunkSigner::new(&secret, &scope, &request.date, &seed));
         let mut wire = Vec::new();

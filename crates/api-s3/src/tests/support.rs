@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use aws_lc_rs::{digest, hmac};
 use erasure::Geometry;
-use front::signature::hex::encode as hex;
 use kv::interpose::{self, Interposed, Interposer};
 use kv::{Batch, Key, Kv, KvError, Outcome};
 use net::LocalTransport;
@@ -22,6 +21,7 @@ use tenancy::{AccessKey, CredentialKind, Credentials, Gate, Secret};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::oneshot;
+use types::hex::encode as hex;
 use types::{AccessKeyId, AccountId, BatchId, DriveId, NodeId};
 
 use crate::dates::amz_date;
@@ -273,8 +273,8 @@ impl Request {
         let mut query = self.query.clone();
         query.sort();
         let query: Vec<String> = query.iter().map(|(n, v)| format!("{n}={v}")).collect();
-        let path =
-            front::percent_decode(&self.path).map_or_else(|| self.path.clone(), |p| encode_url(&p));
+        let path = types::percent::decode(&self.path)
+            .map_or_else(|| self.path.clone(), |p| encode_url(&p));
         let canonical =
             format!("{}\n{path}\n{}\n{lines}\n{signed}\n{payload}", self.method, query.join("&"));
         let hash = hex(digest::digest(&digest::SHA256, canonical.as_bytes()).as_ref());

@@ -93,7 +93,7 @@ impl WebsiteFace {
         exchange: &mut Exchange,
         logged: &mut Option<LoggedRequest>,
     ) -> ApiResult<Reply> {
-        let path = front::percent_decode(head.uri.path()).ok_or(Code::InvalidUri)?;
+        let path = types::percent::decode(head.uri.path()).ok_or(Code::InvalidUri)?;
         let key = path.strip_prefix('/').ok_or(Code::InvalidUri)?;
         let target = match key {
             "" => Target::Bucket(bucket.clone()),

@@ -283,10 +283,6 @@ fn error(status: StatusCode, code: &str) -> Reply {
     reply(status, format!("<Error><Code>{code}</Code></Error>").into())
 }
 
-fn hex(bytes: &[u8]) -> String {
-    bytes.iter().map(|byte| format!("{byte:02x}")).collect()
-}
-
 fn hmac(key: &[u8], text: &str) -> Vec<u8> {
     let key = hmac::Key::new(hmac::HMAC_SHA256, key);
     hmac::sign(&key, text.as_bytes()).as_ref().to_vec()
@@ -304,7 +300,7 @@ fn is_signed(head: &http::request::Parts, body: &[u8]) -> bool {
     let (Some(date), Some(hash)) = (header("x-amz-date"), header("x-amz-content-sha256")) else {
         return false;
     };
-    let body_hash = hex(digest::digest(&digest::SHA256, body).as_ref());
+    let body_hash = types::hex::encode(digest::digest(&digest::SHA256, body).as_ref());
     if hash != "UNSIGNED-PAYLOAD" && hash != body_hash {
         return false;
     }
@@ -314,7 +310,8 @@ fn is_signed(head: &http::request::Parts, body: &[u8]) -> bool {
         canonical += &format!("{name}:{}\n", header(name).unwrap_or_default());
     }
     canonical += &format!("\n{names}\n{hash}");
-    let canonical = hex(digest::digest(&digest::SHA256, canonical.as_bytes()).as_ref());
+    let canonical =
+        types::hex::encode(digest::digest(&digest::SHA256, canonical.as_bytes()).as_ref());
     let day = &date[..8];
     let scope = format!("{day}/us-east-1/s3/aws4_request");
     let mut key = hmac(format!("AWS4{SECRET}").as_bytes(), day);
@@ -324,5 +321,5 @@ fn is_signed(head: &http::request::Parts, body: &[u8]) -> bool {
     let text = format!("AWS4-HMAC-SHA256\n{date}\n{scope}\n{canonical}");
     credential == format!("TESTKEY/{scope}")
         && names.split(';').any(|name| name == "host")
-        && signature == hex(&hmac(&key, &text))
+        && signature == types::hex::encode(&hmac(&key, &text))
 }

@@ -37,13 +37,8 @@ pub fn composite(algorithm: ChecksumAlgorithm, parts: &[ChecksumValue]) -> Optio
 
 /// The ETag of a multipart object, without quotes: the hex MD5 of the parts' MD5s, `-` and their number.
 pub fn multipart_etag(parts: &[[u8; 16]]) -> String {
-    use std::fmt::Write as _;
-    let mut etag = String::with_capacity(38);
-    for byte in Md5State::digest(parts.as_flattened()) {
-        let _ = write!(etag, "{byte:02x}");
-    }
-    let _ = write!(etag, "-{}", parts.len());
-    etag
+    let md5 = Md5State::digest(parts.as_flattened());
+    format!("{}-{}", types::hex::display(&md5), parts.len())
 }
 
 #[cfg(test)]

@@ -143,17 +143,13 @@ mod tests {
 
     use super::*;
 
-    fn hex(bytes: &[u8]) -> String {
-        bytes.iter().map(|b| format!("{b:02x}")).collect()
-    }
-
     async fn digests(text: &[u8], algorithm: ChecksumAlgorithm) -> (String, String) {
         let mut hasher = Hasher::new(true, Some(algorithm));
         hasher.update(Bytes::copy_from_slice(text)).await;
         let digests = hasher.finish().await;
         (
-            hex(&digests.md5.expect("asked for")),
-            hex(digests.checksum.expect("asked for").as_bytes()),
+            types::hex::encode(&digests.md5.expect("asked for")),
+            types::hex::encode(digests.checksum.expect("asked for").as_bytes()),
         )
     }
 

@@ -129,7 +129,7 @@ pub(super) fn seeds() -> Vec<Vec<u8>> {
         "0109070000000000000010031a02010420fbe882b6bc31".to_owned(),
         "0108fbe882b6bc31102a180322042a026e6f".to_owned(),
     ];
-    texts.iter().map(|text| from_hex(text)).collect()
+    texts.iter().map(|text| types::hex::decode(text).expect("hexadecimal")).collect()
 }
 
 /// One key of each kind that is built from names.
@@ -144,10 +144,4 @@ pub(super) fn key_seeds() -> Vec<Vec<u8>> {
         bucket::key(home),
     ];
     keys.iter().map(|key| key.as_bytes().to_vec()).collect()
-}
-
-fn from_hex(text: &str) -> Vec<u8> {
-    let digits: Vec<u8> =
-        text.bytes().filter_map(|b| char::from(b).to_digit(16)).map(|d| d as u8).collect();
-    digits.chunks(2).map(|pair| pair.iter().fold(0, |byte, digit| byte << 4 | digit)).collect()
 }

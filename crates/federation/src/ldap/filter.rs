@@ -93,7 +93,6 @@ impl FilterValues<'_> {
     fn value(self, text: &str) -> Option<Vec<u8>> {
         let (mut rest, mut value) = (text.as_bytes(), Vec::new());
         loop {
-            let digit = |byte: &u8| char::from(*byte).to_digit(16);
             rest = match rest {
                 [] => return Some(value),
                 [b'%', kind @ (b's' | b'd'), after @ ..] => {
@@ -101,7 +100,7 @@ impl FilterValues<'_> {
                     after
                 }
                 [b'\\', high, low, after @ ..] => {
-                    value.push(u8::try_from(digit(high)? << 4 | digit(low)?).ok()?);
+                    value.extend(types::hex::decode_array::<1>([*high, *low])?);
                     after
                 }
                 [b'\\' | b'(' | b'*', ..] => return None,

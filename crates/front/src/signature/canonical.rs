@@ -6,9 +6,9 @@ use std::cmp::Ordering;
 use aws_lc_rs::digest::{Digest, SHA256, digest};
 use http::request::Parts;
 use http::{HeaderMap, HeaderValue};
+use types::percent;
 
-use super::query::percent_decoded;
-use super::{Query, Service, hex};
+use super::{Query, Service};
 
 /// Holds the canonical request of most requests without growing.
 const USUAL_BYTES: usize = 1024;
@@ -131,7 +131,7 @@ impl CanonicalRequest<'_> {
         } else if variant.raw_path {
             text.extend_from_slice(path.as_bytes());
         } else {
-            escape(text, percent_decoded(path, b'+'), is_plain_in_path);
+            escape(text, percent::decode_leniently(path), is_plain_in_path);
         }
     }
 
@@ -199,8 +199,7 @@ fn escape(text: &mut Vec<u8>, bytes: impl Iterator<Item = u8>, is_plain: impl Fn
         if is_plain(byte) {
             text.push(byte);
         } else {
-            text.push(b'%');
-            text.extend(hex::pair_of(byte).map(|digit| digit.to_ascii_uppercase()));
+            text.extend_from_slice(percent::escape(byte).as_bytes());
         }
     }
 }

@@ -14,7 +14,7 @@ mod claim;
 mod client;
 mod error;
 mod form;
-pub mod hex;
+mod hex;
 mod query;
 mod signing_keys;
 mod timestamp;

@@ -1,6 +1,6 @@
 //! The query string, decoded once, so that the signature covers exactly what an operation reads.
 
-use super::hex;
+use types::percent;
 
 /// A parameter is not UTF-8 after decoding.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -59,23 +59,11 @@ fn decode_form(text: &str) -> Result<String, InvalidQuery> {
         return Ok(text.to_owned());
     }
     let mut bytes = Vec::with_capacity(text.len());
-    bytes.extend(percent_decoded(text, b' '));
+    for (at, word) in text.split('+').enumerate() {
+        bytes.extend((at > 0).then_some(b' '));
+        bytes.extend(percent::decode_leniently(word));
+    }
     String::from_utf8(bytes).map_err(|_| InvalidQuery)
-}
-
-/// The bytes of `text` with each `%XX` decoded and each `+` replaced by `plus`.
-pub(super) fn percent_decoded(text: &str, plus: u8) -> impl Iterator<Item = u8> {
-    let mut rest = text.as_bytes();
-    std::iter::from_fn(move || {
-        if let [b'%', high, low, after @ ..] = rest
-            && let Some(byte) = hex::decode_pair(*high, *low)
-        {
-            rest = after;
-            return Some(byte);
-        }
-        let byte = *rest.split_off_first()?;
-        Some(if byte == b'+' { plus } else { byte })
-    })
 }
 
 #[cfg(test)]

@@ -106,8 +106,8 @@ impl SelfSigned {
     fn make_ca(&self) -> Result<String, rcgen::Error> {
         let key = KeyPair::generate()?;
         // Clients find a CA by its name, and may trust those of several servers.
-        let suffix: String =
-            key.public_key_raw().iter().rev().take(6).map(|byte| format!("{byte:02x}")).collect();
+        let tail: Vec<u8> = key.public_key_raw().iter().rev().take(6).copied().collect();
+        let suffix = types::hex::encode(&tail);
         let mut params = self.params(&format!("Undercroft CA {suffix}"), Vec::new(), CA_DAYS)?;
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];

@@ -361,7 +361,7 @@ fn is_secret(stored: &Stored, token: &Token) -> bool {
 
 /// In hex.
 fn sha256(bytes: &[u8]) -> String {
-    digest(&SHA256, bytes).as_ref().iter().map(|byte| format!("{byte:02x}")).collect()
+    types::hex::encode(digest(&SHA256, bytes).as_ref())
 }
 
 fn after(time: UnixMillis, duration: Duration) -> UnixMillis {

@@ -329,7 +329,7 @@ mod tests {
     }
 
     fn hex(message: &impl Message) -> String {
-        message.encode_to_vec().iter().map(|byte| format!("{byte:02x}")).collect()
+        types::hex::encode(&message.encode_to_vec())
     }
 
     #[test]

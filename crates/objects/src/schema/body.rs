@@ -85,7 +85,7 @@ mod tests {
     #[test]
     fn golden_bytes() {
         let value = seal(Context::Version(VersionId::new(5)), b"hello");
-        let hex: String = value.iter().map(|b| format!("{b:02x}")).collect();
+        let hex = types::hex::encode(&value);
         assert_eq!(hex, "0190d5f46beb8d598368656c6c6f");
         let home = Home::of(BucketId::new(7));
         assert_eq!(current_key(home, "a/b").as_bytes()[5..], *b"\x11\0\0\0\0\0\0\0\x07a/b");

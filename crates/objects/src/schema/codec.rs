@@ -123,7 +123,7 @@ pub(crate) mod testing {
 
     /// The stored form is exactly this: a change of it is a change of the format.
     pub(crate) fn golden<R: Record + PartialEq + Debug>(record: &R, hex: &str) {
-        let found: String = record.encode().iter().map(|b| format!("{b:02x}")).collect();
+        let found = types::hex::encode(&record.encode());
         assert_eq!(found, hex, "the stored form of {} has changed", R::NAME);
         round_trips(record);
     }

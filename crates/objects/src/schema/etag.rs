@@ -19,12 +19,8 @@ impl Etag {
 
     /// Hex, and `-N` behind it if there are parts; without quotes.
     pub fn to_text(self) -> String {
-        const DIGITS: &[u8; 16] = b"0123456789abcdef";
         let mut text = String::with_capacity(38);
-        for byte in self.md5 {
-            text.push(char::from(DIGITS[usize::from(byte >> 4)]));
-            text.push(char::from(DIGITS[usize::from(byte & 15)]));
-        }
+        text.push_str(types::hex::encode_into(&self.md5, &mut [0; 32]));
         if self.parts > 0 {
             use std::fmt::Write as _;
             let _ = write!(text, "-{}", self.parts);
@@ -38,11 +34,7 @@ impl Etag {
             Some((hex, parts)) => (hex, parts.parse().ok().filter(|&n: &u32| n > 0)?),
             None => (text, 0),
         };
-        let lower_hex = |b: u8| b.is_ascii_digit() || (b'a'..=b'f').contains(&b);
-        if hex.len() != 32 || !hex.bytes().all(lower_hex) {
-            return None;
-        }
-        let etag = Self { md5: u128::from_str_radix(hex, 16).ok()?.to_be_bytes(), parts };
+        let etag = Self { md5: types::hex::decode_array(hex)?, parts };
         (etag.to_text() == text).then_some(etag)
     }
 

@@ -155,7 +155,7 @@ mod tests {
         let home = Home::of(BucketId::new(7));
         let blob = Target::Blob(BlobId { session: SessionId::new(1), sequence: 2 });
         let part = key(home, blob, Owner::Part(UploadId::new(3), 4));
-        let tail: String = part.as_bytes()[5..].iter().map(|b| format!("{b:02x}")).collect();
+        let tail = types::hex::encode(&part.as_bytes()[5..]);
         assert_eq!(
             tail,
             "310000000000000000010000000000000002010000000000000000000000000000000300 04"

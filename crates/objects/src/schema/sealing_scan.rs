@@ -34,14 +34,12 @@ pub struct SealingScan {
 impl SealingScan {
     /// The key at which to resume; `None` for the first.
     pub(crate) fn position(&self) -> Option<Key> {
-        let byte = |pair| u8::from_str_radix(std::str::from_utf8(pair).ok()?, 16).ok();
-        let bytes: Option<Vec<u8>> = self.next.as_ref()?.as_bytes().chunks(2).map(byte).collect();
-        Key::new(bytes?).ok()
+        Key::new(types::hex::decode(self.next.as_ref()?)?).ok()
     }
 
     /// Moves on to `next`. At the end of the key space, starts another pass or ends the scan.
     pub(crate) fn advance(&mut self, next: Option<&Key>, now: UnixMillis) {
-        self.next = next.map(|key| key.as_bytes().iter().map(|b| format!("{b:02x}")).collect());
+        self.next = next.map(|key| types::hex::encode(key.as_bytes()));
         match (next, self.needs_pass) {
             (Some(_), _) => {}
             (None, true) => (self.needs_pass, self.examined, self.failed) = (false, 0, 0),

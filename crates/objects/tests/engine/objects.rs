@@ -29,7 +29,7 @@ async fn objects_of_every_size_come_back() {
 
 fn hex_md5(content: &[u8]) -> String {
     use md5::Digest as _;
-    md5::Md5::digest(content).iter().map(|b| format!("{b:02x}")).collect()
+    types::hex::encode(&md5::Md5::digest(content))
 }
 
 #[tokio::test(flavor = "multi_thread")]

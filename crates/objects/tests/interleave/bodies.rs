@@ -40,7 +40,7 @@ impl Content {
             use md5::Digest as _;
             let mut bytes = vec![0; self.len];
             runtime::SimEntropy::new(self.seed).fill(&mut bytes);
-            let etag = md5::Md5::digest(&bytes).iter().map(|b| format!("{b:02x}")).collect();
+            let etag = types::hex::encode(&md5::Md5::digest(&bytes));
             (Bytes::from(bytes), etag)
         };
         KNOWN.with_borrow_mut(|known| known.entry(self).or_insert_with(make).clone())

@@ -154,7 +154,7 @@ mod tests {
             old: Some(item("o")),
         };
         let parts = encode(&change);
-        let hex: String = parts[0].1.iter().map(|byte| format!("{byte:02x}")).collect();
+        let hex = types::hex::encode(&parts[0].1);
         let expected = "0101010000000000000005000000070101016103016b00010000000701010161\
                         03016f";
         assert_eq!((parts.len(), hex.as_str()), (1, expected));

@@ -49,14 +49,12 @@ impl Job {
 
     /// Behind which item to go on.
     pub(crate) fn after(&self) -> Option<Vec<u8>> {
-        let digits = self.after.as_ref()?;
-        let byte = |at| u8::from_str_radix(digits.get(at..at + 2)?, 16).ok();
-        (0..digits.len()).step_by(2).map(byte).collect()
+        types::hex::decode(self.after.as_ref()?)
     }
 
     /// The same, behind this item.
     pub(crate) fn behind(&self, item: &Key, since: Revision) -> Self {
-        let after = item.as_bytes().iter().map(|byte| format!("{byte:02x}")).collect();
+        let after = types::hex::encode(item.as_bytes());
         Self { after: Some(after), since: Some(since), ..self.clone() }
     }
 

@@ -142,7 +142,7 @@ pub(super) fn free_ports<const N: usize>() -> anyhow::Result<[u16; N]> {
 pub(super) fn random_hex(len: usize) -> anyhow::Result<String> {
     let mut bytes = vec![0; len];
     std::fs::File::open("/dev/urandom")?.read_exact(&mut bytes)?;
-    Ok(bytes.iter().map(|byte| format!("{byte:02x}")).collect())
+    Ok(data_encoding::HEXLOWER.encode(&bytes))
 }
 
 /// Runs a command and returns its standard output. The error has its standard error.

@@ -52,7 +52,7 @@ fn the_published_test_suite_verifies() {
 /// The examples of S3's documentation: a ranged GET and a listing.
 #[test]
 fn the_examples_of_s3_verify() {
-    let empty = hex::encode(digest(&SHA256, b"").as_ref());
+    let empty = types::hex::encode(digest(&SHA256, b"").as_ref());
     for (uri, names, signature) in [
         (
             "/test.txt",

@@ -66,7 +66,7 @@ impl Acme {
         }
         // Each CA has a directory of its own, so a move from staging to production reuses nothing.
         let hash = digest(&SHA256, options.directory_url.as_bytes());
-        let id: String = hash.as_ref().iter().take(8).map(|byte| format!("{byte:02x}")).collect();
+        let id = types::hex::encode(&hash.as_ref()[..8]);
         let directory = directory.join(format!("acme-{id}"));
         let certificate_file = directory.join("certificate-key.pem");
         if let Some(pem) = shared.files.read_if_exists(&certificate_file).await? {
