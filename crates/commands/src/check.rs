@@ -27,10 +27,10 @@ The store must be stopped. Nothing is changed on its drives.";
 pub struct CheckArgs {
     #[command(flatten)]
     pub(crate) store: StoreArgs,
-    /// File of the keys that tables are sealed under, where it was given to `serve`. [default: as `serve` and `dev` find it]
+    /// Keyring file, if `serve` uses --keyring.
     #[arg(long, value_name = "FILE", env = "UNDERCROFT_KEYRING")]
     pub(crate) keyring: Option<PathBuf>,
-    /// Prints one JSON document instead of a report for people.
+    /// Print JSON.
     #[arg(long)]
     pub(crate) json: bool,
 }

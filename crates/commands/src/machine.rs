@@ -21,23 +21,27 @@ use crate::places::{absolute, serve_places};
 /// Options that say which machine it is.
 #[derive(Clone, Debug, Args)]
 pub struct MachineArgs {
-    /// A drive: a directory on a file system of its own. Repeat it for each drive. A new empty directory
-    /// joins the cluster; one that held a drive and is empty now counts as a missing drive (see
-    /// --accept-empty).
+    /// Directory of a drive; repeat it for each drive.
+    ///
+    /// Give each its own file system. A new, empty directory joins the cluster. A known drive that is empty counts as
+    /// missing: see --accept-empty.
     #[arg(long = "data", value_name = "DIR", env = "UNDERCROFT_DATA", required_unless_present_any = ["meta", "config"])]
     data: Vec<PathBuf>,
-    /// Where metadata is kept, best on the safest and fastest disk. A machine without drives keeps there what it knows of
-    /// its cluster. [default: meta inside the --data directory that has one, else inside the first]
+    /// Metadata directory.
+    ///
+    /// Use the safest and fastest disk. A machine without drives needs it too. [default: meta in the drive that has it,
+    /// else in the first]
     #[arg(long, value_name = "DIR", env = "UNDERCROFT_META")]
     meta: Option<PathBuf>,
     /// How other machines reach this one.
     #[command(flatten)]
     reach: ReachArgs,
-    /// A file that says which machines the cluster has, with their drives and addresses (see docs/operate/operations.md), in place of
-    /// --data and --node-url.
+    /// Cluster file that lists all machines and drives.
+    ///
+    /// Replaces --data and --node-url. See docs/operate/cluster.md.
     #[arg(long, value_name = "FILE", env = "UNDERCROFT_CONFIG", conflicts_with_all = ["data", "node_url"])]
     config: Option<PathBuf>,
-    /// The id of this machine in the file of --config.
+    /// This machine's id in the cluster file.
     #[arg(
         long,
         value_name = "ID",
@@ -51,11 +55,13 @@ pub struct MachineArgs {
 /// How other machines of the cluster reach this one. Given once, it is remembered.
 #[derive(Clone, Debug, Args)]
 struct ReachArgs {
-    /// Where other machines of the cluster reach this one: grpc://HOST:PORT or quic://HOST:PORT. They know each other by
-    /// certificates of the cluster's own. Without it no other machine can join, unless it was given before.
+    /// URL at which other machines reach this one.
+    ///
+    /// Use grpc://HOST:PORT or quic://HOST:PORT; both use mutual TLS. Other machines cannot join until you have set it
+    /// once.
     #[arg(long, value_name = "URL", env = "UNDERCROFT_NODE_URL")]
     node_url: Option<NodeAddress>,
-    /// Where to listen for them. [default: the address in --node-url, or its port everywhere if that is a name]
+    /// Address to listen on for other machines. [default: that of --node-url; all interfaces for a host name]
     #[arg(
         long,
         value_name = "ADDR:PORT",
@@ -64,7 +70,9 @@ struct ReachArgs {
         value_parser = settings::listen_address
     )]
     node_listen: Option<SocketAddr>,
-    /// What fails together with this machine, such as its rack: data and metadata are spread over zones.
+    /// This machine's failure domain, such as its rack.
+    ///
+    /// The cluster spreads data and metadata across zones.
     #[arg(
         long,
         value_name = "NAME",
@@ -74,8 +82,10 @@ struct ReachArgs {
         hide_default_value = true
     )]
     zone: String,
-    /// What this machine is for: gateway (serves clients), data (its drives hold data), metadata (its drives may hold
-    /// replicas of the metadata), control (repairs and collects for the cluster). Repeatable, or with commas. [default: all]
+    /// Roles of this machine.
+    ///
+    /// gateway serves clients, data stores shards, metadata stores replicas, and control runs repair and garbage
+    /// collection. [default: all]
     #[arg(
         long = "role",
         value_name = "ROLE",

@@ -12,20 +12,20 @@ use crate::{output, places, running};
 /// `secret`.
 #[derive(Debug, Args)]
 pub struct SecretArgs {
-    /// The secret to print.
+    /// Secret to print.
     name: SecretName,
     #[command(flatten)]
     store: StoreArgs,
-    /// The keyring that opens sealed secrets. [default: the file that the server used last]
+    /// Keyring file that decrypts the secrets. [default: the server's latest]
     #[arg(long, value_name = "FILE", env = "UNDERCROFT_KEYRING")]
     keyring: Option<PathBuf>,
 }
 
 #[derive(Clone, Copy, Debug, ValueEnum)]
 enum SecretName {
-    /// The operators' token for the admin listener.
+    /// The token for the admin API.
     AdminToken,
-    /// The file of access keys, with the key of root.
+    /// The file of access keys, including root's.
     Credentials,
 }
 

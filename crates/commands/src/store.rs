@@ -24,19 +24,21 @@ const HOW_TO_NAME: &str =
 /// Options that say which store is meant.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct StoreArgs {
-    /// A drive of `serve`. Repeat it for each drive: one that is left out counts as missing.
+    /// Drive of `serve`; repeat it for each drive.
+    ///
+    /// Any one drive identifies a running server. In a stopped store, a drive that you omit counts as missing.
     #[arg(long = "data", value_name = "DIR", env = "UNDERCROFT_DATA", conflicts_with = "dir")]
     pub(crate) data: Vec<PathBuf>,
-    /// The metadata directory, where it was given to `serve`. [default: meta inside the --data directory that has one]
+    /// Metadata directory, if `serve` uses --meta. [default: meta in the drive that has it]
     #[arg(long, value_name = "DIR", env = "UNDERCROFT_META", conflicts_with = "dir")]
     pub(crate) meta: Option<PathBuf>,
-    /// The directory of `dev`, with all drives and the metadata.
+    /// Directory of `dev`.
     #[arg(long, value_name = "DIR")]
     pub(crate) dir: Option<PathBuf>,
-    /// The cluster file, as for `serve`.
+    /// Cluster file, if `serve` uses --config.
     #[arg(long, value_name = "FILE", env = "UNDERCROFT_CONFIG", conflicts_with_all = ["data", "dir"])]
     config: Option<PathBuf>,
-    /// The id of this machine in the file of --config. [default: the machine that runs here]
+    /// This machine's id in the cluster file. [default: the machine that runs here]
     #[arg(
         long,
         value_name = "ID",
@@ -45,7 +47,7 @@ pub(crate) struct StoreArgs {
         value_parser = crate::values::node_id
     )]
     node: Option<NodeId>,
-    /// Where metadata is when it is in a PostgreSQL or etcd cluster of yours; as for `serve`.
+    /// PostgreSQL or etcd URL, if `serve` uses --metadata.
     #[arg(
         long,
         value_name = "URL",

@@ -19,25 +19,25 @@ const IMAGE_DATA: &str = "/data";
 /// Serves directories with MinIO's flags and variables, for containers. It also takes every flag of `serve`.
 #[derive(Debug, Args)]
 struct MinioArgs {
-    /// The drives; /data{1...4} stands for four. [default: MINIO_VOLUMES, else the setting `data`]
+    /// Drives; /data{1...4} means four. [default: MINIO_VOLUMES, else the setting `data`]
     #[arg(value_name = "DIR")]
     dirs: Vec<String>,
-    /// The address for S3, as --s3-listen. [default: MINIO_ADDRESS]
+    /// Address of the S3 API. [default: MINIO_ADDRESS]
     #[arg(long, value_name = "ADDR:PORT")]
     address: Option<String>,
-    /// The address for health, metrics and the operators' API, as --admin-listen. [default: MINIO_CONSOLE_ADDRESS]
+    /// Address of health checks, metrics and the admin API. [default: MINIO_CONSOLE_ADDRESS]
     #[arg(long, value_name = "ADDR:PORT")]
     console_address: Option<String>,
-    /// Serves HTTPS with public.crt and private.key in this directory.
+    /// Serve HTTPS with public.crt and private.key in this directory.
     #[arg(long, short = 'S', value_name = "DIR")]
     certs_dir: Option<PathBuf>,
-    /// Logs only warnings and errors.
+    /// Log only warnings and errors.
     #[arg(long)]
     quiet: bool,
-    /// Logs in JSON.
+    /// Log in JSON.
     #[arg(long)]
     json: bool,
-    /// Has no effect: the log never contains secrets.
+    /// Ignored: the log never contains secrets.
     #[arg(long)]
     anonymous: bool,
 }

@@ -18,16 +18,18 @@ use crate::values::time;
 /// Options of the audit log, of buckets' access logs, and of outbound connections.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct AuditArgs {
-    /// The destination of the audit log: stdout, stderr, the path of a file, or the URL of a webhook. [default: no audit log]
+    /// Destination of the audit log: stdout, stderr, a file or a webhook URL. [default: none]
     #[arg(long, value_name = "WHERE", env = "UNDERCROFT_AUDIT_LOG", hide_env_values = true)]
     audit_log: Option<AuditDestination>,
-    /// The decisions in the audit log: all, or denials-and-changes, which leaves out allowed reads and writes of data.
+    /// Events to audit: all, or denials-and-changes.
+    ///
+    /// The latter omits allowed reads and writes of data.
     #[arg(long, value_name = "WHICH", env = "UNDERCROFT_AUDIT_EVENTS", default_value = "all")]
     audit_events: AuditScope,
-    /// The size at which the audit log's file becomes FILE.1 and a new one begins; 0 is never.
+    /// Rotate the audit file at this size; 0 means never.
     #[arg(long, value_name = "SIZE", env = "UNDERCROFT_AUDIT_FILE_SIZE", default_value = "100MiB", value_parser = file_size)]
     audit_file_size: u64,
-    /// The number of rotated files that are kept of the audit log.
+    /// Number of rotated audit files to keep.
     #[arg(
         long,
         value_name = "N",
@@ -36,10 +38,10 @@ pub(crate) struct AuditArgs {
         value_parser = clap::value_parser!(u16).range(..=1000)
     )]
     audit_files_kept: u16,
-    /// The file with the bearer token for the audit log's webhook. Each call reads it again.
+    /// File with the webhook's bearer token, read for each call.
     #[arg(long, value_name = "FILE", env = "UNDERCROFT_AUDIT_TOKEN_FILE")]
     audit_token_file: Option<PathBuf>,
-    /// The time for which a gateway collects a bucket's access log before it writes an object, from 100ms to 1d.
+    /// Time between deliveries of a bucket's access log, 100ms to 1d.
     #[arg(long, value_name = "TIME", env = "UNDERCROFT_BUCKET_LOG_INTERVAL", default_value = "5m", value_parser = interval)]
     pub(crate) bucket_log_interval: Duration,
     #[command(flatten)]

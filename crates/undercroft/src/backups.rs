@@ -15,14 +15,17 @@ const KEEP: u16 = 7;
 /// Options of scheduled backups.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct BackupArgs {
-    /// The directory for scheduled backups of the metadata, on another disk than the drives. [default: no schedule]
+    /// Directory for scheduled metadata backups.
+    ///
+    /// Use a disk other than the drives. [default: no backups]
     #[arg(long, value_name = "DIR", env = "UNDERCROFT_BACKUP_DIR")]
     backup_dir: Option<PathBuf>,
-    /// The time between two scheduled backups, at least 1s. [default: 1d]
+    /// Time between scheduled backups, at least 1s. [default: 1d]
     #[arg(long, value_name = "TIME", env = "UNDERCROFT_BACKUP_EVERY", value_parser = interval)]
     backup_every: Option<Duration>,
-    /// The number of scheduled backups to keep. Deleted objects take space until the last backup with them is gone.
-    /// [default: 7]
+    /// Number of scheduled backups to keep.
+    ///
+    /// A deleted object takes space while a backup contains it. [default: 7]
     #[arg(long, value_name = "N", env = "UNDERCROFT_BACKUP_KEEP", value_parser = clap::value_parser!(u16).range(1..=1000))]
     backup_keep: Option<u16>,
 }

@@ -14,64 +14,71 @@ use crate::bench_trust::TrustArgs;
 /// Options of `bench s3`.
 #[derive(Args)]
 pub(crate) struct BenchS3Args {
-    /// The endpoint to measure, such as http://127.0.0.1:9000.
+    /// URL of the S3 endpoint.
     #[arg(long, value_name = "URL", env = "AWS_ENDPOINT_URL")]
     endpoint: Endpoint,
     #[command(flatten)]
     trust: TrustArgs,
-    /// The bucket to use. Made if it is missing, and removed afterwards unless --keep is given.
+    /// Bucket to use.
+    ///
+    /// The run creates it if needed, and deletes it afterwards unless you give --keep.
     #[arg(long, value_name = "NAME", default_value = "undercroft-bench")]
     bucket: String,
-    /// What to measure: put, get, list, delete, or mixed (70 % get, 20 % put, 10 % delete).
+    /// Operation: put, get, list, delete or mixed.
+    ///
+    /// mixed is 70% get, 20% put and 10% delete.
     #[arg(long, value_name = "OPERATION")]
     op: Operation,
-    /// Size of each object: 4096, 4KiB, 64MiB, 1GB …
+    /// Size of each object.
     #[arg(long, value_name = "SIZE", default_value = "4KiB")]
     size: ByteSize,
-    /// Upload objects in parts of this size, such as 8MiB. The connections of put share the parts of one object,
-    /// and each part counts as a request.
+    /// Upload in parts of this size.
+    ///
+    /// With put, the connections share the parts of one object, and each part counts as a request.
     #[arg(long, value_name = "SIZE")]
     part_size: Option<ByteSize>,
-    /// With get: read one range of this size from a random place instead of the whole object.
+    /// With get, read a random range of this size.
     #[arg(long, value_name = "SIZE")]
     range_size: Option<ByteSize>,
-    /// Connections, each with one request at a time.
+    /// Number of parallel connections.
     #[arg(long, value_name = "N", default_value_t = 32)]
     concurrency: usize,
-    /// How long requests are begun: 500ms, 10s, 2m …
+    /// Length of the run.
     #[arg(long, value_name = "SPAN", default_value = "10s", value_parser = crate::values::run_time)]
     duration: Duration,
-    /// Objects to prepare for every operation but put.
+    /// Number of objects to prepare, except for put.
     #[arg(long, value_name = "N", default_value_t = 1000)]
     objects: u64,
-    /// What all keys begin with. [default: a fresh random prefix]
+    /// Prefix of all object keys. [default: random]
     #[arg(long, value_name = "PREFIX")]
     prefix: Option<String>,
-    /// The objects are there from an earlier run with --keep and the same --prefix, --size and --objects.
+    /// Reuse the objects of an earlier run with --keep.
+    ///
+    /// Give the same --prefix, --size and --objects.
     #[arg(long, requires = "prefix")]
     prepared: bool,
-    /// Leave bucket and objects behind.
+    /// Keep the bucket and its objects.
     #[arg(long)]
     keep: bool,
-    /// Sign a SHA-256 of every body instead of sending it as an unsigned payload.
+    /// Sign the SHA-256 of each body.
     #[arg(long)]
     sign_payload: bool,
-    /// A process of the server on this machine: reports its processor time and memory. Repeatable.
+    /// Also report this local process's CPU time and memory.
     #[arg(long = "server-pid", value_name = "PID")]
     server_pids: Vec<u32>,
-    /// Print the report as JSON.
+    /// Print JSON.
     #[arg(long)]
     json: bool,
-    /// Who asks.
+    /// Access key id.
     #[arg(long, value_name = "ID", env = "AWS_ACCESS_KEY_ID")]
     access_key_id: String,
-    /// The secret. Better given by the environment: others can see command lines.
+    /// Secret access key.
     #[arg(long, value_name = "SECRET", env = "AWS_SECRET_ACCESS_KEY", hide_env_values = true)]
     secret_access_key: String,
-    /// The token of temporary credentials.
+    /// Token of temporary credentials.
     #[arg(long, value_name = "TOKEN", env = "AWS_SESSION_TOKEN", hide_env_values = true)]
     session_token: Option<String>,
-    /// The region to sign for.
+    /// Region to sign for.
     #[arg(long, value_name = "NAME", env = "AWS_REGION", default_value = "us-east-1")]
     region: String,
 }

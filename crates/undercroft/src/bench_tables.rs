@@ -14,49 +14,55 @@ use crate::bench_trust::TrustArgs;
 /// Options of `bench tables`.
 #[derive(Args)]
 pub(crate) struct BenchTablesArgs {
-    /// The endpoint to measure, such as http://127.0.0.1:8000.
+    /// URL of the DynamoDB endpoint.
     #[arg(long, value_name = "URL", env = "AWS_ENDPOINT_URL_DYNAMODB")]
     endpoint: Endpoint,
     #[command(flatten)]
     trust: TrustArgs,
-    /// The table to use. It is made, and removed afterwards unless --keep is given.
+    /// Table to create.
+    ///
+    /// The run deletes it afterwards unless you give --keep.
     #[arg(long, value_name = "NAME", default_value = "undercroft-bench")]
     table: String,
-    /// What to measure: put, get, query (partitions of 100 items), index (100 entries of a global index), scan (100 items),
-    /// or count (one item from all connections).
+    /// Operation: put, get, query, index, scan or count.
+    ///
+    /// query, index and scan read 100 items from a partition, a global index and the table. count updates one item from
+    /// all connections.
     #[arg(long, value_name = "OPERATION")]
     op: TablesOperation,
-    /// About the size of each item: 200, 4KiB …
+    /// Approximate size of each item.
     #[arg(long, value_name = "SIZE", default_value = "200")]
     size: ByteSize,
-    /// Connections, each with one request at a time.
+    /// Number of parallel connections.
     #[arg(long, value_name = "N", default_value_t = 32)]
     concurrency: usize,
-    /// How long requests are begun: 500ms, 10s, 2m …
+    /// Length of the run.
     #[arg(long, value_name = "SPAN", default_value = "10s", value_parser = crate::values::run_time)]
     duration: Duration,
-    /// Items to prepare for get and query.
+    /// Number of items to prepare for get and query.
     #[arg(long, value_name = "N", default_value_t = 10_000)]
     items: u64,
-    /// The items are there from an earlier run with --keep and the same --table and --items.
+    /// Reuse the items of an earlier run with --keep.
+    ///
+    /// Give the same --table and --items.
     #[arg(long)]
     prepared: bool,
-    /// Leave the table behind.
+    /// Keep the table.
     #[arg(long)]
     keep: bool,
-    /// A process of the server on this machine: reports its processor time and memory. Repeatable.
+    /// Also report this local process's CPU time and memory.
     #[arg(long = "server-pid", value_name = "PID")]
     server_pids: Vec<u32>,
-    /// Print the report as JSON.
+    /// Print JSON.
     #[arg(long)]
     json: bool,
-    /// Who asks.
+    /// Access key id.
     #[arg(long, value_name = "ID", env = "AWS_ACCESS_KEY_ID")]
     access_key_id: String,
-    /// The secret. Better given by the environment: others can see command lines.
+    /// Secret access key.
     #[arg(long, value_name = "SECRET", env = "AWS_SECRET_ACCESS_KEY", hide_env_values = true)]
     secret_access_key: String,
-    /// The region to sign for.
+    /// Region to sign for.
     #[arg(long, value_name = "NAME", env = "AWS_REGION", default_value = "us-east-1")]
     region: String,
 }

@@ -43,44 +43,59 @@ With fewer it has one replica, and losing that loses every object. Back it up.";
 /// The subcommands.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Starts a whole cluster in one process, to try things and to develop against.
+    /// Run a local cluster for development and tests.
+    ///
+    /// One process runs the whole cluster, and keeps its data in one directory.
     Dev(DevArgs),
-    /// Serves the drives of this machine, for keeps.
+    /// Run the server on this machine's drives.
+    ///
+    /// The first start creates a cluster, unless you use --config or --join. With fewer than three drives the metadata
+    /// has one replica, and losing it loses every object: set --backup-dir.
     Serve(ServeArgs),
-    /// Makes a cluster, with this machine as its first, and does not serve yet. Only needed with --config: `serve` makes a
-    /// cluster by itself otherwise.
+    /// Create the cluster that a cluster file describes.
+    ///
+    /// Run it once, on the first machine, then run `serve`. Without --config you do not need it.
     Init(InitArgs),
-    /// Makes this machine a node of a cluster that is running elsewhere. Then start it with `serve`.
+    /// Add this machine to a running cluster.
+    ///
+    /// Its drives must be empty. Afterwards, start it with `serve`.
     Join(JoinArgs),
-    /// Says how the cluster is, and how far repair and rebalancing are. Asks a running server.
+    /// Show the cluster's health and the progress of repair.
     Status(StatusArgs),
-    /// Exits with 0 if the server on this machine is ready for clients. Needs no keys.
+    /// Test whether the local server is ready.
+    ///
+    /// Exits with 0 if it can serve clients. Needs no credentials.
     Health(HealthArgs),
     /// The commands that send one request to a running server.
     #[command(flatten)]
     Operator(OperatorCommand),
-    /// Examines this machine's disks, limits, clock, ports and peers, and says what is wrong and what to do. Takes the options of
-    /// `serve`.
+    /// Diagnose disks, limits, clock, ports and peers.
+    ///
+    /// Reports each problem with its remedy. Takes the options of `serve`.
     Doctor(DoctorArgs),
-    /// Verifies every file and record of a stopped store, and says what is damaged and what repairs it.
+    /// Verify every file and record of a stopped store.
+    ///
+    /// Reports what is damaged and how to repair it. See docs/reference/check.md.
     Check(CheckArgs),
-    /// Looks after metadata: its state, backups, verification, moving it elsewhere. The store may be running.
+    /// Back up, restore, verify and move metadata.
     #[command(subcommand)]
     Meta(MetaCommand),
-    /// Prints this machine's admin token or its access keys. The server may be running or stopped.
+    /// Print the admin token or the root access key.
+    ///
+    /// The server may be running or stopped.
     Secret(SecretArgs),
-    /// Measures an S3 or DynamoDB endpoint, ours or another's.
+    /// Benchmark any S3 or DynamoDB endpoint.
     #[command(subcommand)]
     Bench(BenchCommand),
-    /// Shows the settings, or prints a template for the settings file.
+    /// Show the settings, or print a settings file.
     #[command(subcommand)]
     Config(ConfigCommand),
-    /// Prints the completions for a shell.
+    /// Print a shell completion script.
     Completions {
-        /// The shell.
+        /// Shell to print the script for.
         shell: Shell,
     },
-    /// Prints the manual page, in roff.
+    /// Print the man page.
     Manual,
 }
 
@@ -108,9 +123,9 @@ pub(crate) fn command() -> clap::Command {
 /// What can be measured.
 #[derive(Debug, Subcommand)]
 pub(crate) enum BenchCommand {
-    /// Measures an S3 endpoint: requests and bytes a second, latencies, errors. A progress bar on a terminal.
+    /// Measure an S3 endpoint's throughput and latency.
     S3(BenchS3Args),
-    /// Measures tables by DynamoDB's API: requests a second, latencies, errors.
+    /// Measure a DynamoDB endpoint's throughput and latency.
     Tables(BenchTablesArgs),
 }
 

@@ -25,16 +25,16 @@ The server may be running or stopped. Nothing is changed on its drives.";
 #[derive(Debug, Args)]
 #[command(after_help = EXIT_CODES, mut_arg("data", |data| data.required_unless_present("dir")))]
 pub(crate) struct DoctorArgs {
-    /// Prints one JSON document.
+    /// Print JSON.
     #[arg(long)]
     json: bool,
-    /// The time after which a disk, the server or another node counts as not answering.
+    /// Time to wait for a disk, the server or another machine.
     #[arg(long, value_name = "TIME", default_value = "10s", value_parser = crate::values::time)]
     timeout: Duration,
-    /// The directory of `dev`, in place of --data.
+    /// Directory of `dev`, in place of --data.
     #[arg(long, value_name = "DIR", conflicts_with_all = ["data", "meta", "config"])]
     dir: Option<PathBuf>,
-    /// The number of data nodes, as for `dev`.
+    /// Number of simulated machines, as for `dev`.
     #[arg(long, value_name = "N", requires = "dir", value_parser = clap::value_parser!(u16).range(1..=64))]
     nodes: Option<u16>,
     #[command(flatten)]

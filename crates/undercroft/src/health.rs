@@ -12,7 +12,7 @@ use commands::{output, running};
 /// `health`.
 #[derive(Debug, Args)]
 pub(crate) struct HealthArgs {
-    /// The address of the server's admin listener, as for `serve`.
+    /// Address of the admin API.
     #[arg(
         long,
         value_name = "ADDR:PORT",
@@ -21,7 +21,7 @@ pub(crate) struct HealthArgs {
         value_parser = listen_address
     )]
     admin_listen: SocketAddr,
-    /// Asks only whether the process runs, even while it starts or cannot serve.
+    /// Test only that the process runs, even if it cannot serve yet.
     #[arg(long)]
     live: bool,
 }

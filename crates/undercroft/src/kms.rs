@@ -16,25 +16,29 @@ use vault::{VaultAddress, VaultOptions, VaultTransit};
 /// Options for the keys of objects.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct KmsArgs {
-    /// Keys for SSE-KMS that each start creates if they are missing, for the account of the first key. Repeatable, or with commas.
+    /// SSE-KMS keys to create at each start.
+    ///
+    /// The tenant of the first access key owns them.
     #[arg(long, value_name = "NAME", env = "UNDERCROFT_KMS_KEYS", value_delimiter = ',')]
     kms_keys: Vec<KeyName>,
-    /// A Vault server whose transit engine wraps new bucket keys in place of the keyring: https://HOST:PORT, or http:// on loopback.
+    /// Vault server that encrypts new bucket keys in place of the keyring.
+    ///
+    /// It needs HTTPS, except on loopback.
     #[arg(long, value_name = "URL", env = "UNDERCROFT_VAULT_ADDRESS")]
     vault_address: Option<VaultAddress>,
-    /// The file with Vault's token. Each request reads it again.
+    /// File with the Vault token, read for each request.
     #[arg(long, value_name = "FILE", env = "UNDERCROFT_VAULT_TOKEN_FILE")]
     vault_token_file: Option<PathBuf>,
-    /// The path of the transit engine, after its namespace if it has one.
+    /// Path of Vault's transit engine, including any namespace.
     #[arg(long, value_name = "PATH", env = "UNDERCROFT_VAULT_MOUNT", default_value = "transit")]
     vault_mount: String,
-    /// The name of the transit key.
+    /// Name of the transit key.
     #[arg(long, value_name = "NAME", env = "UNDERCROFT_VAULT_KEY", default_value = "undercroft")]
     vault_key: String,
     /// A PEM file with the certificates that Vault is verified against.
     #[arg(long, value_name = "FILE", env = "UNDERCROFT_VAULT_CA_FILE", default_value = SYSTEM_ROOTS)]
     vault_ca_file: PathBuf,
-    /// Uses Vault only for the bucket keys that it already wraps; the keyring wraps new ones.
+    /// Use Vault only for existing bucket keys, and the keyring for new ones.
     #[arg(long, env = "UNDERCROFT_VAULT_DECRYPT_ONLY")]
     vault_decrypt_only: bool,
 }

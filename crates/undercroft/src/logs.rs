@@ -11,7 +11,7 @@ const FILE_MIN_BYTES: u64 = 4 << 10;
 /// Options of the log.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct LogArgs {
-    /// Logs for people or for machines.
+    /// Format of the log.
     #[arg(
         long,
         value_name = "FORMAT",
@@ -20,22 +20,21 @@ pub(crate) struct LogArgs {
         ignore_case = true
     )]
     log_format: FormatName,
-    /// The least important messages that are logged: off, error, warn, info, debug or trace, and MODULE=LEVEL for single
-    /// modules, as in info,kv_raft=debug. `undercroft log level` changes it on a running server.
+    /// Log level: off, error, warn, info, debug or trace.
+    ///
+    /// Add MODULE=LEVEL for one module, as in info,kv_raft=debug. `log level` changes it without a restart.
     #[arg(long, value_name = "FILTER", env = "UNDERCROFT_LOG_LEVEL", default_value = "info")]
     log_level: LogFilter,
-    /// The destination of the log: stderr, stdout, journald, or the path of a file.
+    /// Destination of the log: stderr, stdout, journald or a file.
     #[arg(long, value_name = "WHERE", env = "UNDERCROFT_LOG_TO", default_value = "stderr")]
     log_to: LogDestination,
-    /// The destination of the line for each request: stderr, stdout, journald, off, or the path of a file. [default: that of
-    /// --log-to]
+    /// Destination of the request log: stderr, stdout, journald, a file or off. [default: as --log-to]
     #[arg(long, value_name = "WHERE", env = "UNDERCROFT_ACCESS_LOG")]
     access_log: Option<AccessLog>,
-    /// The size at which a log file becomes FILE.1 and a new one begins, such as 20MiB; 0 is never. [default: 100MiB for the
-    /// file of --log-to, never for that of --access-log]
+    /// Rotate log files at this size; 0 means never. [default: 100MiB for --log-to, 0 for --access-log]
     #[arg(long, value_name = "SIZE", env = "UNDERCROFT_LOG_FILE_SIZE", value_parser = file_size)]
     log_file_size: Option<u64>,
-    /// The number of rotated files that are kept of each log.
+    /// Number of rotated files to keep for each log.
     #[arg(
         long,
         value_name = "N",

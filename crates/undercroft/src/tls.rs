@@ -17,41 +17,47 @@ const LETS_ENCRYPT: &str = "https://acme-v02.api.letsencrypt.org/directory";
 /// Options of TLS. They apply to all listeners for clients and operators.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct TlsArgs {
-    /// Serves HTTPS on all listeners with this PEM chain, and reloads it when it changes. Repeat it for several names: clients
-    /// get the certificate for the name they ask for, or else the first.
+    /// Serve HTTPS with this PEM certificate chain.
+    ///
+    /// It applies to all listeners, and reloads when it changes. With several, a client gets the one for the name it
+    /// requests, else the first.
     #[arg(long, value_name = "FILE", env = "UNDERCROFT_TLS_CERT", value_delimiter = ',')]
     tls_cert: Vec<PathBuf>,
-    /// The PEM private key of each --tls-cert, in the same order. [default: the key in the certificate's file]
+    /// PEM private key of each --tls-cert, in the same order. [default: the key in the certificate's file]
     #[arg(long, value_name = "FILE", env = "UNDERCROFT_TLS_KEY", value_delimiter = ',')]
     tls_key: Vec<PathBuf>,
-    /// Serves HTTPS with a certificate from a private CA that the first start makes. It covers localhost, the listen addresses,
-    /// the host name and each --domain. The banner names the file that clients must trust.
+    /// Serve HTTPS with a generated private CA.
+    ///
+    /// The certificate covers localhost, the listen addresses, the host name and each --domain. The server prints the
+    /// file that clients must trust.
     #[arg(long, env = "UNDERCROFT_TLS_SELF_SIGNED")]
     tls_self_signed: bool,
-    /// Another DNS name or IP address for the self-signed certificate. Repeatable, or with commas.
+    /// Additional DNS name or IP address for --tls-self-signed.
     #[arg(long, value_name = "NAME", env = "UNDERCROFT_TLS_NAME", value_delimiter = ',', value_parser = name_or_address)]
     tls_name: Vec<String>,
-    /// Gives HTTP/2 to S3 clients that offer both versions over TLS, as the other listeners do. Uploads that wait for
-    /// `100 Continue` are slower then.
+    /// Prefer HTTP/2 for S3 over TLS, as the other listeners do.
+    ///
+    /// This slows uploads that wait for `100 Continue`.
     #[arg(long, env = "UNDERCROFT_S3_PREFER_HTTP2")]
     s3_prefer_http2: bool,
-    /// Serves HTTPS with a certificate for this name from an ACME CA, and renews it. The CA must reach a listener at port 443 of
-    /// the name, or --acme-http-listen at port 80. Repeatable, or with commas.
+    /// Get and renew an ACME certificate for this name.
+    ///
+    /// The CA must reach a listener on port 443, or --acme-http-listen on port 80.
     #[arg(long, value_name = "NAME", env = "UNDERCROFT_ACME_DOMAIN", value_delimiter = ',', value_parser = acme_domain)]
     acme_domain: Vec<String>,
-    /// Agrees to the ACME CA's terms of service. Required with --acme-domain.
+    /// Accept the CA's terms of service; required with --acme-domain.
     #[arg(long, env = "UNDERCROFT_ACME_AGREE_TOS")]
     acme_agree_tos: bool,
-    /// The contact address for a new ACME account.
+    /// Contact address for a new ACME account.
     #[arg(long, value_name = "ADDRESS", env = "UNDERCROFT_ACME_EMAIL", requires = "acme_domain")]
     acme_email: Option<String>,
-    /// The directory of the ACME CA.
+    /// Directory URL of the ACME CA.
     #[arg(long, value_name = "URL", env = "UNDERCROFT_ACME_DIRECTORY", default_value = LETS_ENCRYPT)]
     acme_directory: String,
-    /// A PEM file with the root certificate of a private ACME server. [default: the system's roots]
+    /// PEM root certificate of a private ACME server. [default: the system's CAs]
     #[arg(long, value_name = "FILE", env = "UNDERCROFT_ACME_CA", requires = "acme_domain")]
     acme_ca: Option<PathBuf>,
-    /// Answers HTTP-01 challenges at this address. [default: TLS-ALPN-01 on the TLS listeners]
+    /// Answer HTTP-01 challenges at this address. [default: TLS-ALPN-01 on the TLS listeners]
     #[arg(
         long,
         value_name = "ADDR:PORT",

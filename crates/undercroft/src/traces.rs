@@ -21,7 +21,9 @@ pub(crate) struct TraceArgs {
     /// no traces without. [default: what OTEL_EXPORTER_OTLP_ENDPOINT says]
     #[arg(long, value_name = "URL", env = "UNDERCROFT_OTLP_ENDPOINT")]
     otlp_endpoint: Option<Endpoint>,
-    /// The part of the requests that is traced, from 0 to 1. Clients that send a `traceparent` header decide for theirs.
+    /// Fraction of requests to trace, 0 to 1.
+    ///
+    /// A client's `traceparent` header overrides it.
     #[arg(
         long,
         value_name = "FRACTION",
@@ -30,8 +32,9 @@ pub(crate) struct TraceArgs {
         value_parser = fraction
     )]
     trace_sample: f64,
-    /// Logs a warning for each request for which the server took longer than this, with what it was doing: 500ms, 2s. What
-    /// the client took does not count. 0 is never.
+    /// Log a warning for requests slower than this; 0 means never.
+    ///
+    /// Time spent waiting for the client does not count.
     #[arg(
         long,
         value_name = "TIME",
@@ -40,8 +43,9 @@ pub(crate) struct TraceArgs {
         value_parser = time
     )]
     pub(crate) slow_request: Duration,
-    /// The address or CIDR range of a proxy whose X-Forwarded-For and X-Forwarded-Proto name the client and its scheme.
-    /// Repeatable, or with commas. The server ignores these headers from all other peers.
+    /// Address or CIDR range of a trusted proxy.
+    ///
+    /// The server ignores X-Forwarded-For and X-Forwarded-Proto from all other peers.
     #[arg(
         long = "trusted-proxy",
         value_name = "RANGE",

@@ -8,12 +8,14 @@ use settings::listen_address;
 /// The hosts and the port of static websites. Without either flag the server serves none.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct WebsiteArgs {
-    /// Address of an endpoint that serves only static websites; port 0 picks a free one. A host there is a bucket's name,
-    /// BUCKET.localhost, or BUCKET.DOMAIN of --website-domain. [default: none]
+    /// Address that serves only static websites.
+    ///
+    /// The host name is BUCKET, BUCKET.localhost, or BUCKET.DOMAIN for a --website-domain. [default: none]
     #[arg(long, value_name = "ADDR:PORT", env = "UNDERCROFT_WEBSITE_LISTEN", value_parser = listen_address)]
     pub(crate) website_listen: Option<SocketAddr>,
-    /// A domain under which buckets are static websites (BUCKET.DOMAIN), on the S3 endpoint and on --website-listen. On the S3
-    /// endpoint, a --domain that is the same or lies under it stays with the API. Repeatable, or with commas.
+    /// Domain for static websites (BUCKET.DOMAIN), on the S3 and website listeners.
+    ///
+    /// On the S3 listener, an equal or more specific --domain takes precedence.
     #[arg(long, value_name = "DOMAIN", env = "UNDERCROFT_WEBSITE_DOMAIN", value_delimiter = ',')]
     pub(crate) website_domain: Vec<String>,
 }

@@ -27,22 +27,34 @@ const LOST: &str = "Machines that you declare lost must stay off: if they still 
 /// What can be done with metadata.
 #[derive(Debug, Subcommand)]
 pub enum MetaCommand {
-    /// Says where metadata is, and how each replica is. Exit code 1 when it does not answer.
+    /// Show the metadata's location and replicas.
+    ///
+    /// Exits with 1 if the metadata is unavailable.
     Status(PlainArgs),
-    /// Writes a consistent copy of all metadata into a new file, and verifies it. The store may be running.
+    /// Write a verified backup of the metadata.
+    ///
+    /// The backup is consistent even while the server runs. See docs/operate/backup-restore.md.
     Backup(BackupArgs),
-    /// Puts metadata back from a backup, or makes a new start from a single replica. Stop all machines first,
-    /// and run it on one of them.
+    /// Restore metadata from a backup or one replica.
+    ///
+    /// Stop all machines first, then run it on one of them. See docs/operate/backup-restore.md.
     Restore(RestoreArgs),
-    /// Checks every record, every reference, every counter, and that each blob's copies are there.
+    /// Verify records, references and counters.
+    ///
+    /// Also verifies that the shards of each object exist.
     Verify(VerifyArgs),
-    /// After a restore: shows what no record names, and once that is agreed to lets it be collected. Exit code 1 if
-    /// the operator does not agree.
+    /// Release unreferenced data after a restore.
+    ///
+    /// Lists the data that no record refers to. If you confirm, garbage collection deletes it. Exits with 1 if you
+    /// decline.
     Reconcile(ReconcileArgs),
-    /// Lists what holds collection back, each backup for one, and removes it.
+    /// List or remove holds on garbage collection.
+    ///
+    /// Each backup has a hold, which keeps the shards of its objects on the drives.
     Holds(HoldsArgs),
-    /// Moves metadata to another engine: from its own directories to PostgreSQL or etcd, or back. A store that is
-    /// running can be moved to PostgreSQL or etcd while it is in use; stop it for the way back.
+    /// Move metadata to or from PostgreSQL or etcd.
+    ///
+    /// The server may run during a move to PostgreSQL or etcd. Stop it for the move back.
     Copy(CopyArgs),
 }
 
@@ -51,7 +63,7 @@ pub enum MetaCommand {
 pub struct PlainArgs {
     #[command(flatten)]
     store: StoreArgs,
-    /// Prints one JSON document.
+    /// Print JSON.
     #[arg(long)]
     json: bool,
 }
@@ -61,7 +73,7 @@ pub struct PlainArgs {
 pub struct VerifyArgs {
     #[command(flatten)]
     plain: PlainArgs,
-    /// File of the keys that tables are sealed under, where it was given to `serve`; for a store that is stopped. [default: as `serve` and `dev` find it]
+    /// Keyring file of a stopped store, if `serve` uses --keyring.
     #[arg(long, value_name = "FILE", env = "UNDERCROFT_KEYRING")]
     keyring: Option<PathBuf>,
 }
@@ -69,11 +81,15 @@ pub struct VerifyArgs {
 /// `backup`.
 #[derive(Debug, Args)]
 pub struct BackupArgs {
-    /// The new file. It holds names and small objects, so keep it as private as the drives; never a file that exists.
+    /// File to create; it must not exist.
+    ///
+    /// It contains names and small objects, so protect it like the drives.
     #[arg(value_name = "FILE")]
     file: PathBuf,
-    /// How long the shards that the backup names are kept for it: 12h, 7d. Collection of what is deleted meanwhile
-    /// waits so long. 0 keeps nothing: after a restore, what was deleted since is lost.
+    /// How long to keep the shards that the backup needs.
+    ///
+    /// Deleted objects take space for this long. With 0, a restore cannot recover objects that were deleted after the
+    /// backup.
     #[arg(long, value_name = "TIME", default_value = "7d", value_parser = crate::values::long_time)]
     retain: Duration,
     #[command(flatten)]
@@ -83,25 +99,28 @@ pub struct BackupArgs {
 /// `restore`.
 #[derive(Debug, Args)]
 pub struct RestoreArgs {
-    /// A backup that `undercroft meta backup` made.
+    /// File that `meta backup` wrote.
     #[arg(
         value_name = "FILE",
         required_unless_present_any = ["force_from", "lost"],
         conflicts_with = "force_from"
     )]
     file: Option<PathBuf>,
-    /// Instead of a backup: makes a new beginning from this replica, when most replicas are lost for good. What only
-    /// the others had is lost, the newest writes that were acknowledged among it.
+    /// Restore from this replica; may lose recent writes.
+    ///
+    /// Use it in place of a backup when most replicas are permanently lost. You lose the writes that only they had,
+    /// even acknowledged ones.
     #[arg(long, value_name = "REPLICA")]
     force_from: Option<PathBuf>,
-    /// A machine that is lost for good, so that the restore does not wait for it. Repeat it for each one. Without a
-    /// backup or --force-from, it applies to the restore that waits on this machine.
+    /// Do not wait for this permanently lost machine.
+    ///
+    /// Without FILE or --force-from, it applies to the restore that is waiting on this machine.
     #[arg(long, value_name = "ID", value_parser = crate::values::node_id)]
     lost: Vec<NodeId>,
-    /// How many replicas are made: 1, 3 or 5. [default: as for a first start]
+    /// Number of replicas to create: 1, 3 or 5. [default: as for `serve`]
     #[arg(long, value_name = "N", conflicts_with = "force_from")]
     metadata_replicas: Option<usize>,
-    /// Agrees to what would be asked.
+    /// Do not ask for confirmation.
     #[arg(long)]
     yes: bool,
     #[command(flatten)]
@@ -111,11 +130,12 @@ pub struct RestoreArgs {
 /// `reconcile`.
 #[derive(Debug, Args)]
 pub struct ReconcileArgs {
-    /// Agrees to what is shown.
+    /// Release the data without asking for confirmation.
     #[arg(long, conflicts_with = "hold_back")]
     yes: bool,
-    /// Shows nothing, and lets nothing be collected that no record names, until reconcile was agreed to. For metadata
-    /// that was set back to an older state by other means than `restore`, before the store is started again on it.
+    /// Keep unreferenced data until you confirm a later reconcile.
+    ///
+    /// If you rolled the metadata back without `meta restore`, run this before you start the server.
     #[arg(long)]
     hold_back: bool,
     #[command(flatten)]
@@ -125,8 +145,9 @@ pub struct ReconcileArgs {
 /// `holds`.
 #[derive(Debug, Args)]
 pub struct HoldsArgs {
-    /// Removes this hold: what the backup names and is deleted since may be collected, and the backup then restores
-    /// objects whose bytes are gone.
+    /// Remove this hold.
+    ///
+    /// Its backup can then no longer recover objects that were deleted after it.
     #[arg(long, value_name = "ID")]
     remove: Option<String>,
     #[command(flatten)]
@@ -136,13 +157,13 @@ pub struct HoldsArgs {
 /// `copy`.
 #[derive(Debug, Args)]
 pub struct CopyArgs {
-    /// Where metadata is: a URL as for --metadata of `serve`, or `local` for the store's own directories.
+    /// Source: a URL as for --metadata, or `local` for the drives.
     #[arg(long, value_name = "URL", value_parser = crate::values::secret)]
     from: Secret,
-    /// Where it is to be: the same. Nothing may be there yet.
+    /// Destination, in the same form; it must be empty.
     #[arg(long, value_name = "URL", value_parser = crate::values::secret)]
     to: Secret,
-    /// How many replicas are made with `--to local`: 1, 3 or 5. [default: as for a first start]
+    /// Number of replicas for `--to local`: 1, 3 or 5. [default: as for `serve`]
     #[arg(long, value_name = "N")]
     metadata_replicas: Option<usize>,
     #[command(flatten)]

@@ -23,22 +23,24 @@ pub struct StatusArgs {
 /// `token`.
 #[derive(Debug, Subcommand)]
 pub enum TokenCommand {
-    /// Makes a token by which one machine can join, and prints it. Any machine with it can join: treat it as a password.
+    /// Create a token that lets one machine join.
+    ///
+    /// Any machine can use it, so treat it as a password.
     Create {
-        /// How long it can be used: 10m, 1h, 7d.
+        /// Time until the token expires, such as 10m or 7d.
         #[arg(long, value_name = "TIME", default_value = "1h", value_parser = crate::values::time)]
         valid: Duration,
-        /// What it is for, in a word.
+        /// One word that describes the token's purpose.
         #[arg(long, value_name = "LABEL", default_value = "")]
         label: String,
         #[command(flatten)]
         call: CallArgs,
     },
-    /// Lists tokens, and who joined by them.
+    /// List tokens and the machines that used them.
     List(CallArgs),
-    /// Revokes a token.
+    /// Revoke a token.
     Revoke {
-        /// Its id, as listed.
+        /// Token id from `token list`.
         id: JoinTokenId,
         #[command(flatten)]
         call: CallArgs,
@@ -48,31 +50,43 @@ pub enum TokenCommand {
 /// `node`.
 #[derive(Debug, Subcommand)]
 pub enum NodeCommand {
-    /// Lists the machines of the cluster.
+    /// List the machines.
     List(CallArgs),
-    /// Shows one machine, with its drives.
+    /// Show a machine and its drives.
     Show(OneNode),
-    /// Says whether the others serve all reads and writes if a machine stops now. The exit code is 0 if so, else 1.
+    /// Test whether a machine can stop safely.
+    ///
+    /// Exits with 0 if the other machines can serve all reads and writes, else with 1.
     OkToStop {
-        /// Its id, as `node list` shows it, or its number in cluster.toml. [default: this machine]
+        /// Machine id from `node list` or the cluster file. [default: this machine]
         #[arg(value_parser = crate::values::node_id)]
         id: Option<NodeId>,
         #[command(flatten)]
         call: CallArgs,
     },
-    /// Lets a machine serve (again).
+    /// Return a machine to service.
     Enable(OneNode),
-    /// Moves all data of a machine to the others. It goes on serving meanwhile; `status` shows how much is left.
+    /// Move a machine's data to the others.
+    ///
+    /// The machine keeps serving. `status` shows the progress.
     Drain(OneNode),
-    /// Sends nothing new to a machine, and leaves what it has where it is, also while it is away: it is being worked on.
+    /// Pause writes to a machine for maintenance.
+    ///
+    /// Its data stays in place, even while it is offline. Undo it with `node enable`.
     Disable(OneNode),
-    /// Shuts a machine out: the others refuse its connections, and repair rebuilds its data on them.
+    /// Block a machine and rebuild its data elsewhere.
+    ///
+    /// The other machines refuse its connections.
     Ban(OneNode),
-    /// Takes a machine out of the cluster permanently. Refused while its drives have data.
+    /// Remove a machine permanently.
+    ///
+    /// Fails while its drives have data: run `node drain` first.
     Remove {
         #[command(flatten)]
         node: OneNode,
-        /// Gives up what its drives still have. Counts the objects that this loses first, and asks on a terminal.
+        /// Abandon the data on its drives.
+        ///
+        /// First counts the objects that you would lose, and asks for confirmation on a terminal.
         #[arg(long)]
         forced: bool,
     },
@@ -81,7 +95,7 @@ pub enum NodeCommand {
 /// A node.
 #[derive(Debug, Args)]
 pub struct OneNode {
-    /// Its id, as `node list` shows it, or its number in cluster.toml.
+    /// Machine id from `node list` or the cluster file.
     #[arg(value_parser = crate::values::node_id)]
     id: NodeId,
     #[command(flatten)]
@@ -91,41 +105,54 @@ pub struct OneNode {
 /// `drive`.
 #[derive(Debug, Subcommand)]
 pub enum DriveCommand {
-    /// Lists all drives of the cluster.
+    /// List the drives of all machines.
     List(CallArgs),
-    /// Makes an empty directory a drive of this machine, without a restart. Name it with --data from the next start on.
+    /// Add a drive to this machine without a restart.
     ///
-    /// A removed drive of this cluster, also one of a removed machine, returns with its shards.
+    /// Add it to --data before the next start. The directory must be empty, or be a drive that was removed from this
+    /// cluster, alone or with its machine. Such a drive returns with its shards.
     Add {
-        /// The directory, on a file system of its own.
+        /// Directory of the drive, on its own file system.
         #[arg(value_name = "DIR")]
         new: PathBuf,
-        /// Its tier: hot (the default), warm or cold.
+        /// Tier of the drive: hot, warm or cold. [default: hot]
         #[arg(long)]
         tier: Option<DriveTier>,
         #[command(flatten)]
         call: CallArgs,
     },
-    /// Lets a drive take new data (again).
+    /// Return a drive to service.
     Enable(OneDrive),
-    /// Moves all data of a drive to the others.
+    /// Move a drive's data to the others.
+    ///
+    /// `status` shows the progress.
     Drain(OneDrive),
-    /// Sends nothing new to a drive, and leaves what it has where it is, also while it is away: it is being worked on.
+    /// Pause writes to a drive for maintenance.
+    ///
+    /// Its data stays in place, even while it is offline. Undo it with `drive enable`.
     Disable(OneDrive),
-    /// Assigns a drive to a tier. Objects move to the drives of their storage class's tier.
+    /// Assign a drive to a tier.
+    ///
+    /// Objects move to the tier of their storage class.
     Tier {
         #[command(flatten)]
         drive: OneDrive,
-        /// hot, warm or cold.
+        /// New tier: hot, warm or cold.
         tier: DriveTier,
     },
-    /// Recreates a lost drive of this machine on the new and empty disk that is mounted in its place. Repair refills it.
+    /// Rebuild a lost drive on an empty disk.
+    ///
+    /// Mount the disk at the lost drive's path, then run this on the same machine. See docs/operate/replace.md.
     Replace(OneDrive),
-    /// Takes a drive out of the cluster. Refused while it has data; leave its --data out of the next start.
+    /// Remove a drive.
+    ///
+    /// Fails while it has data: run `drive drain` first. Remove it from --data before the next start.
     Remove {
         #[command(flatten)]
         drive: OneDrive,
-        /// Gives up what it still has. Counts the objects that this loses first, and asks on a terminal.
+        /// Abandon the data on the drive.
+        ///
+        /// First counts the objects that you would lose, and asks for confirmation on a terminal.
         #[arg(long)]
         forced: bool,
     },
@@ -134,7 +161,7 @@ pub enum DriveCommand {
 /// A drive.
 #[derive(Debug, Args)]
 pub struct OneDrive {
-    /// Its id, as `drive list` shows it.
+    /// Drive id from `drive list`.
     id: DriveId,
     #[command(flatten)]
     call: CallArgs,
@@ -143,33 +170,37 @@ pub struct OneDrive {
 /// `class`.
 #[derive(Debug, Subcommand)]
 pub enum ClassCommand {
-    /// Lists storage classes, and how their objects are cut.
+    /// List storage classes and their erasure coding.
     List(CallArgs),
-    /// Makes a storage class, or changes how its objects are cut from now on. STANDARD is that of requests that name none.
+    /// Create or change a storage class.
+    ///
+    /// The erasure coding applies to new objects. STANDARD is the default class.
     Set {
-        /// Its name, as requests say it in x-amz-storage-class.
+        /// Name of the class, as clients send it in x-amz-storage-class.
         name: String,
-        /// Data and parity shards: 4+2 bears the loss of any two drives.
+        /// Data and parity shards; 4+2 survives the loss of any two drives.
         #[arg(value_name = "K+M")]
         geometry: String,
-        /// The drives for its objects: hot, warm or cold. Without it the class keeps its tier.
+        /// Tier for its objects: hot, warm or cold. [default: unchanged]
         #[arg(long)]
         tier: Option<DriveTier>,
         #[command(flatten)]
         call: CallArgs,
     },
-    /// Removes a storage class. Its objects stay as they are. STANDARD follows the number of drives again.
+    /// Remove a storage class.
+    ///
+    /// Its objects do not change. Removing STANDARD resets it to the default for the number of drives.
     Remove {
-        /// Its name.
+        /// Name of the class.
         name: String,
         #[command(flatten)]
         call: CallArgs,
     },
-    /// Chooses the storage class of a bucket's objects whose requests name none.
+    /// Set a bucket's default storage class.
     Use {
-        /// The class.
+        /// Name of the class.
         name: String,
-        /// The bucket.
+        /// Name of the bucket.
         bucket: String,
         #[command(flatten)]
         call: CallArgs,
@@ -179,23 +210,29 @@ pub enum ClassCommand {
 /// `upgrade`.
 #[derive(Debug, Subcommand)]
 pub enum UpgradeCommand {
-    /// Says which version of formats and messages each machine speaks, and which one the cluster uses.
+    /// Show the format of the cluster and each machine.
     Status(CallArgs),
-    /// Lets the cluster use what only the newer release understands, once all machines run it. There is no way back.
+    /// Switch to the newest format; prevents rollback.
+    ///
+    /// All machines must run the new release first. See docs/operate/upgrade.md.
     Finalize(CallArgs),
-    /// Starts to encrypt, in the background, the objects that were stored before `finalize`.
+    /// Encrypt objects stored before the upgrade.
+    ///
+    /// Run it after `upgrade finalize`. It works in the background.
     Seal(CallArgs),
-    /// Shows the progress of `seal`.
+    /// Show the progress of `upgrade seal`.
     Sealing(CallArgs),
 }
 
 /// `clock`.
 #[derive(Debug, Subcommand)]
 pub enum ClockCommand {
-    /// Shows the time of this machine, and up to when it is certain.
+    /// Show this machine's time and the last trusted time.
     Status(CallArgs),
-    /// Says that the clock of this machine is right, when neither a time server nor another machine can. What has expired by
-    /// it is removed then: look at the time first.
+    /// Confirm that this machine's clock is correct.
+    ///
+    /// Use it when no time server or other machine can confirm the time. Check `clock status` first: the server then
+    /// deletes everything that has expired by this clock.
     Confirm(CallArgs),
 }
 

@@ -16,7 +16,7 @@ use crate::process;
 /// `join`.
 #[derive(Debug, Args)]
 pub struct JoinArgs {
-    /// What `undercroft token create` printed on a machine of the cluster. It lets one machine in, once.
+    /// Single-use token for `join`, from `token create`.
     #[arg(
         long,
         value_name = "TOKEN",

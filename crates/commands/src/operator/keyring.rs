@@ -17,10 +17,14 @@ use crate::places::absolute;
 /// `key save`.
 #[derive(Debug, Args)]
 pub struct SaveArgs {
-    /// The copy, apart from the drives and from the backups. With - the keyring goes to standard output, and counts as
-    /// saved after `key save --existing -`.
+    /// File to write, or - for standard output.
+    ///
+    /// Keep it apart from the drives and the backups. A copy on standard output counts as saved only after `key save
+    /// --existing -`.
     file: PathBuf,
-    /// Writes nothing: verifies and records a copy that you made by other means. With - it reads standard input.
+    /// Verify and record an existing copy; write nothing.
+    ///
+    /// With - as FILE, it reads standard input.
     #[arg(long)]
     existing: bool,
     #[command(flatten)]

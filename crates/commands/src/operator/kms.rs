@@ -8,30 +8,34 @@ use super::CallArgs;
 /// `kms`.
 #[derive(Debug, Subcommand)]
 pub enum KmsCommand {
-    /// Creates a key. A key that exists stays as it is.
+    /// Create an SSE-KMS key unless it exists.
     Create(KmsKeyArgs),
-    /// Lists a tenant's keys.
+    /// List a tenant's SSE-KMS keys.
     List {
-        /// The tenant's name or account number. [default: the root account]
+        /// Tenant name or account id. [default: the root tenant]
         #[arg(long, value_name = "TENANT")]
         tenant: Option<String>,
         #[command(flatten)]
         call: CallArgs,
     },
-    /// Refuses reads and writes of the objects under a key, on every machine within 10 seconds.
+    /// Block reads and writes of a key's objects.
+    ///
+    /// Takes effect on every machine within 10 seconds.
     Disable(KmsKeyArgs),
-    /// Enables a key again.
+    /// Enable a disabled key.
     Enable(KmsKeyArgs),
-    /// Wraps all bucket keys as the server wraps new ones: under the newest version of Vault's key, or under the keyring.
+    /// Re-encrypt all bucket keys with the current key.
+    ///
+    /// That is the newest version of Vault's key, or the keyring.
     Rewrap(CallArgs),
 }
 
 /// One key of a tenant.
 #[derive(Debug, Args)]
 pub struct KmsKeyArgs {
-    /// The name that clients send as the key id.
+    /// Name of the key, which clients send as the key id.
     name: String,
-    /// The tenant's name or account number. [default: the root account]
+    /// Tenant name or account id. [default: the root tenant]
     #[arg(long, value_name = "TENANT")]
     tenant: Option<String>,
     #[command(flatten)]

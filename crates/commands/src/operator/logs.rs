@@ -12,9 +12,11 @@ use crate::output::Render;
 /// `log`.
 #[derive(Debug, Subcommand)]
 pub enum LogCommand {
-    /// Shows the log filter of this machine's server, or replaces it until the server restarts.
+    /// Show or change this machine's log filter.
+    ///
+    /// A change lasts until the server restarts.
     Level {
-        /// The new filter, as for --log-level: info,kv_raft=debug.
+        /// New filter, such as debug or info,kv_raft=debug.
         filter: Option<LogFilter>,
         #[command(flatten)]
         call: CallArgs,

@@ -33,49 +33,49 @@ use crate::{process, running};
 /// The commands that send one request to a running server.
 #[derive(Debug, Subcommand)]
 pub enum OperatorCommand {
-    /// Makes, lists and revokes the tokens by which machines join.
+    /// Manage the tokens that let machines join.
     #[command(subcommand)]
     Token(TokenCommand),
-    /// Lists the machines of the cluster, and says what is wanted of them. Asks a running server.
+    /// List, drain and remove machines.
     #[command(subcommand)]
     Node(NodeCommand),
-    /// Lists the drives of the cluster, and says what is wanted of them. Asks a running server.
+    /// Add, replace, drain and remove drives.
     #[command(subcommand)]
     Drive(DriveCommand),
-    /// Makes, lists and removes tenants, which have buckets and tables of their own. Asks a running server.
+    /// Manage tenants, which own buckets and tables.
     #[command(subcommand)]
     Tenant(TenantCommand),
-    /// Creates, lists and removes a tenant's users. Asks a running server.
+    /// Manage users.
     #[command(subcommand)]
     User(UserCommand),
-    /// Creates groups of users, and changes their members. Asks a running server.
+    /// Manage groups and their members.
     #[command(subcommand)]
     Group(GroupCommand),
-    /// Creates, lists and removes the roles that STS gives temporary keys for. Asks a running server.
+    /// Manage roles for temporary credentials.
     #[command(subcommand)]
     Role(RoleCommand),
-    /// Creates and attaches policies, and explains their decisions. Asks a running server.
+    /// Manage policies and explain their decisions.
     #[command(subcommand)]
     Policy(PolicyCommand),
-    /// Registers the OIDC providers whose tokens roles may trust. Asks a running server.
+    /// Manage OIDC identity providers.
     #[command(subcommand)]
     Provider(ProviderCommand),
-    /// Makes, lists, disables and removes access keys; saves and rotates the keyring. Asks a running server.
+    /// Manage access keys; save and rotate the keyring.
     #[command(subcommand)]
     Key(KeyCommand),
-    /// Creates, lists, disables and enables the keys of SSE-KMS. Asks a running server.
+    /// Manage SSE-KMS encryption keys.
     #[command(subcommand)]
     Kms(KmsCommand),
-    /// Storage classes: how the objects of each are cut, and which buckets use them. Asks a running server.
+    /// Manage storage classes and their erasure coding.
     #[command(subcommand)]
     Class(ClassCommand),
-    /// Ends an upgrade of all machines to a newer release. Asks a running server.
+    /// Finish an upgrade to a new release.
     #[command(subcommand)]
     Upgrade(UpgradeCommand),
-    /// Shows whether the clock of this machine is believed, or confirms it. Asks a running server.
+    /// Check or confirm this machine's clock.
     #[command(subcommand)]
     Clock(ClockCommand),
-    /// Shows or changes how much the server logs. Asks a running server.
+    /// Change the log level of a running server.
     #[command(subcommand)]
     Log(LogCommand),
 }
@@ -111,7 +111,7 @@ impl OperatorCommand {
 pub struct CallArgs {
     #[command(flatten)]
     store: StoreArgs,
-    /// Prints one JSON document.
+    /// Print JSON.
     #[arg(long)]
     json: bool,
     #[arg(skip)]

@@ -21,39 +21,40 @@ const SAVE_AGAIN: &str = "\nThe keyring has new keys, and your copy of it stops 
 /// `tenant`.
 #[derive(Debug, Subcommand)]
 pub enum TenantCommand {
-    /// Lists tenants: accounts that have buckets and tables of their own.
+    /// List tenants.
     List(CallArgs),
-    /// Makes a tenant.
+    /// Create a tenant.
     Create {
-        /// Its name, or the number of its account.
+        /// Tenant name or account id.
         tenant: String,
-        /// The e-mail address by which ACLs may name it. No other tenant may have it.
+        /// Unique email address that identifies the tenant in ACLs.
         #[arg(long, value_name = "ADDRESS")]
         email: Option<String>,
         #[command(flatten)]
         call: CallArgs,
     },
-    /// Shows a tenant with its settings.
+    /// Show a tenant's settings.
     Show {
-        /// By its name or its number.
+        /// Tenant name or account id.
         tenant: String,
         #[command(flatten)]
         call: CallArgs,
     },
-    /// Changes the settings of a tenant.
+    /// Change a tenant's settings.
     Set {
-        /// By its name or its number.
+        /// Tenant name or account id.
         tenant: String,
         #[command(flatten)]
         settings: SettingArgs,
         #[command(flatten)]
         call: CallArgs,
     },
-    /// Removes a tenant. Refused while it has buckets, tables, identities or access keys.
+    /// Delete a tenant.
     ///
-    /// Policies and ACLs of other tenants keep its number, and a new tenant with that number inherits their grants. Remove those first.
+    /// Fails while it has buckets, tables, identities or access keys. First remove its account id from other tenants'
+    /// policies and ACLs: a new tenant with that id would inherit their grants.
     Delete {
-        /// By its name or its number.
+        /// Tenant name or account id.
         tenant: String,
         #[command(flatten)]
         call: CallArgs,
@@ -64,20 +65,23 @@ pub enum TenantCommand {
 #[derive(Debug, Args)]
 #[group(required = true, multiple = true)]
 pub struct SettingArgs {
-    /// With on, its new buckets take ACLs such as public-read and have no public access block. Existing buckets stay as they are.
+    /// Allow ACLs such as public-read on new buckets.
+    ///
+    /// With on, new buckets also have no public access block. Existing buckets do not change.
     #[arg(long, value_name = "on|off", value_parser = BoolishValueParser::new(), hide_possible_values = true)]
     acls: Option<bool>,
-    /// A policy that limits every caller of the tenant, root included, and every access to its resources: a JSON file, or - for
-    /// standard input. It grants nothing.
+    /// JSON policy that limits the whole tenant, or - for standard input.
+    ///
+    /// It limits every caller of the tenant, including root, and all access to its resources. It grants nothing.
     #[arg(long, value_name = "FILE")]
     limit: Option<PathBuf>,
-    /// Removes the limit.
+    /// Remove the policy that --limit set.
     #[arg(long, conflicts_with = "limit")]
     no_limit: bool,
-    /// The e-mail address by which ACLs may name it. No other tenant may have it.
+    /// Unique email address that identifies the tenant in ACLs.
     #[arg(long, value_name = "ADDRESS")]
     email: Option<String>,
-    /// Removes the e-mail address. Existing grants stay.
+    /// Remove the email address; existing grants remain.
     #[arg(long, conflicts_with = "email")]
     no_email: bool,
 }
@@ -85,63 +89,73 @@ pub struct SettingArgs {
 /// `key`.
 #[derive(Debug, Subcommand)]
 pub enum KeyCommand {
-    /// Makes an access key, and prints its secret and a bearer token: now or never. Without --user it is a key of the tenant's root.
+    /// Create an access key.
+    ///
+    /// Prints its secret and a bearer token only once. Without --user, the key belongs to the tenant's root.
     Create {
-        /// The user whose policies say what the key may do.
+        /// User that owns the key; its policies apply.
         #[arg(long, value_name = "NAME")]
         user: Option<String>,
-        /// Makes a key that may do everything in its tenant, and the tenant if there is none.
+        /// Give the key full access to its tenant, and create the tenant if needed.
         #[arg(long, conflicts_with = "user")]
         root: bool,
-        /// The tenant that it acts for, by its name or the number of its account. [default: the root account]
+        /// Tenant name or account id. [default: the root tenant]
         #[arg(long, value_name = "TENANT")]
         tenant: Option<String>,
-        /// What it is for, in a word.
+        /// One word that describes the key's purpose.
         #[arg(long, value_name = "LABEL", default_value = "")]
         label: String,
         #[command(flatten)]
         call: CallArgs,
     },
-    /// Lists the access keys with their users and last uses. Those of a file of keys are not among them.
+    /// List access keys and their last use.
+    ///
+    /// Omits the keys in the --credentials file.
     List {
-        /// Only those of this tenant.
+        /// List only this tenant's keys.
         #[arg(long, value_name = "TENANT")]
         tenant: Option<String>,
         #[command(flatten)]
         call: CallArgs,
     },
-    /// Refuses an access key and its sessions from the next request on, until it is enabled.
+    /// Disable an access key and its sessions.
+    ///
+    /// Takes effect with the next request.
     Disable {
-        /// Its id, as listed.
+        /// Access key id from `key list`.
         id: String,
         #[command(flatten)]
         call: CallArgs,
     },
-    /// Lets an access key be used again.
+    /// Enable a disabled access key.
     Enable {
-        /// Its id, as listed.
+        /// Access key id from `key list`.
         id: String,
         #[command(flatten)]
         call: CallArgs,
     },
-    /// Removes an access key permanently.
+    /// Delete an access key permanently.
     Delete {
-        /// Its id, as listed.
+        /// Access key id from `key list`.
         id: String,
         #[command(flatten)]
         call: CallArgs,
     },
-    /// Replaces the keys that tables and secrets are sealed under, while everything goes on: what is there is resealed in the background.
-    /// Access keys stay as they are.
+    /// Rotate encryption keys.
+    ///
+    /// The server keeps serving, and re-encrypts tables and secrets in the background. Access keys do not change. See
+    /// docs/operate/keys.md.
     Rotate {
         #[command(flatten)]
         scope: ScopeArgs,
         #[command(flatten)]
         call: CallArgs,
     },
-    /// Lists the keys that are being replaced, and how far that is.
+    /// Show the progress of key rotations.
     Rotations(CallArgs),
-    /// Writes a verified copy of the keyring, without which no data can be read. Health reports when the copy is stale.
+    /// Save a verified copy of the keyring.
+    ///
+    /// Without the keyring you cannot read any data. The health report warns when the copy is stale.
     Save(SaveArgs),
 }
 
@@ -149,14 +163,15 @@ pub enum KeyCommand {
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 pub struct ScopeArgs {
-    /// Those of this tenant's tables, by its name or the number of its account.
+    /// Rotate the table keys of this tenant (name or account id).
     #[arg(long, value_name = "TENANT")]
     tenant: Option<String>,
-    /// Those of all tenants' tables.
+    /// Rotate the table keys of all tenants.
     #[arg(long)]
     all_tenants: bool,
-    /// Those in keyring.json, and with them those of all tenants. Your copy of the file stops opening objects and tables: run `key save`
-    /// at once, and keep the former copy for as long as you keep backups from before.
+    /// Rotate the keyring and all tenants' keys; then run `key save` at once.
+    ///
+    /// Your saved copy stops decrypting objects and tables. Keep it for as long as you keep older backups.
     #[arg(long)]
     keyring: bool,
 }

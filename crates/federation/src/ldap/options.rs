@@ -7,31 +7,35 @@ use tenancy::account::Tenant;
 /// The flags for AssumeRoleWithLDAPIdentity.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct LdapOptions {
-    /// The directory for AssumeRoleWithLDAPIdentity: ldaps://HOST:PORT, or ldap://HOST:PORT with StartTLS
+    /// LDAP server for AssumeRoleWithLDAPIdentity.
+    ///
+    /// Use ldaps://HOST:PORT, or ldap://HOST:PORT for StartTLS.
     #[arg(long, value_name = "URL", env = "UNDERCROFT_LDAP_URL")]
     pub(super) ldap_url: Option<String>,
 
-    /// Sends passwords to an ldap:// server in the clear; --allow-outbound must list the server
+    /// Send passwords to an ldap:// server unencrypted.
+    ///
+    /// --allow-outbound must list the server.
     #[arg(long, env = "UNDERCROFT_LDAP_NO_STARTTLS")]
     pub(super) ldap_no_starttls: bool,
 
-    /// The tenant that LDAP users act in, by name or number
+    /// Tenant of LDAP users, by name or account id.
     #[arg(long, value_name = "TENANT", env = "UNDERCROFT_LDAP_TENANT")]
     pub(super) ldap_tenant: Option<Tenant>,
 
-    /// The account that searches the directory; without it, searches are anonymous
+    /// DN that searches the directory. [default: anonymous]
     #[arg(long, value_name = "DN", env = "UNDERCROFT_LDAP_BIND_DN")]
     pub(super) ldap_bind_dn: Option<String>,
 
-    /// The file with that account's password
+    /// File with the password of --ldap-bind-dn.
     #[arg(long, value_name = "FILE", env = "UNDERCROFT_LDAP_BIND_PASSWORD_FILE")]
     pub(super) ldap_bind_password_file: Option<PathBuf>,
 
-    /// The subtree that has the users
+    /// Subtree to search for users.
     #[arg(long, value_name = "DN", env = "UNDERCROFT_LDAP_USER_BASE")]
     pub(super) ldap_user_base: Option<String>,
 
-    /// Finds one user; %s is the name that the client sent
+    /// Filter that finds one user; %s is the login name.
     #[arg(
         long,
         value_name = "FILTER",
@@ -40,7 +44,7 @@ pub struct LdapOptions {
     )]
     pub(super) ldap_user_filter: String,
 
-    /// The attribute with a user's name
+    /// Attribute with a user's name.
     #[arg(
         long,
         value_name = "NAME",
@@ -49,11 +53,11 @@ pub struct LdapOptions {
     )]
     pub(super) ldap_user_attribute: String,
 
-    /// The subtree that has the groups
+    /// Subtree to search for groups.
     #[arg(long, value_name = "DN", env = "UNDERCROFT_LDAP_GROUP_BASE")]
     pub(super) ldap_group_base: Option<String>,
 
-    /// Finds a user's groups; %d is the user's DN, %s its name
+    /// Filter that finds a user's groups; %d is its DN, %s its name.
     #[arg(
         long,
         value_name = "FILTER",
@@ -62,7 +66,9 @@ pub struct LdapOptions {
     )]
     pub(super) ldap_group_filter: String,
 
-    /// The attribute with a group's name; its members get the policies of the IAM group of that name
+    /// Attribute with a group's name.
+    ///
+    /// Members get the policies of the IAM group with that name.
     #[arg(
         long,
         value_name = "NAME",
@@ -71,7 +77,7 @@ pub struct LdapOptions {
     )]
     pub(super) ldap_group_attribute: String,
 
-    /// Gives an LDAP group the policies of an IAM group of another name, as in "S3 Admins=admins". Repeatable, or with commas
+    /// Map an LDAP group to an IAM group, as in "S3 Admins=admins".
     #[arg(long, value_name = "LDAP=IAM", env = "UNDERCROFT_LDAP_GROUP_MAP", value_delimiter = ',', value_parser = group_pair)]
     pub(super) ldap_group_map: Vec<(String, String)>,
 }

@@ -26,14 +26,17 @@ use crate::website::WebsiteArgs;
 /// `dev`: drives are folders side by side, so that losing one can be tried with `rm`.
 #[derive(Debug, Args)]
 pub(crate) struct DevArgs {
-    /// Where everything is kept: drives in node-1, node-2 …, metadata in meta, keys in credentials.json.
+    /// Directory for all data.
+    ///
+    /// It contains the drives (node-1, node-2 and so on), meta and credentials.json.
     #[arg(long, value_name = "DIR", default_value = DEV_DIR)]
     pub(crate) dir: PathBuf,
-    /// How many data nodes to start. More than before adds nodes; fewer takes none away. [default: 5, or
-    /// as many as there are already]
+    /// Number of simulated machines.
+    ///
+    /// A higher number than before adds machines; a lower one removes none. [default: 5, or as before]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u16).range(1..=64))]
     pub(crate) nodes: Option<u16>,
-    /// Shortens the day of lifecycle rules and restores, to test them: 100ms to 1d.
+    /// Shorten a day to test lifecycle rules and restores, 100ms to 1d.
     #[arg(long, value_name = "TIME", value_parser = day_length)]
     pub(crate) lifecycle_day: Option<Duration>,
     /// What both servers share.
@@ -47,17 +50,19 @@ pub(crate) struct ServeArgs {
     /// Which machine it is.
     #[command(flatten)]
     pub(crate) machine: MachineArgs,
-    /// Refills this --data directory: its drive is lost, and what is there now is a new, empty disk. Without
-    /// this, an empty directory stays a missing drive, as a disk that is not mounted looks just the same. For
-    /// one start; repeat it for each lost drive.
+    /// Rebuild the lost drive at this --data directory on an empty disk.
+    ///
+    /// Give it for one start. Without it an empty directory counts as a missing drive, because an unmounted disk looks
+    /// the same.
     #[arg(long, value_name = "DIR")]
     pub(crate) accept_empty: Vec<PathBuf>,
-    /// The --node-url of every machine, in the same order on each. An empty machine joins their cluster; the first one founds
-    /// it when all are empty. Repeatable, or with commas.
+    /// Form a cluster automatically from these machines.
+    ///
+    /// List every --node-url, in the same order on each machine. An empty machine joins; if all are empty, the first
+    /// creates the cluster.
     #[arg(long, value_name = "URL", env = "UNDERCROFT_JOIN", value_delimiter = ',')]
     pub(crate) join: Vec<NodeAddress>,
-    /// The secret that admits machines with --join: at least 32 random characters, the same on each. Give it in the
-    /// environment rather than here.
+    /// Shared secret for --join, at least 32 random characters.
     #[arg(
         long,
         value_name = "SECRET",
@@ -85,7 +90,9 @@ pub(crate) struct InitArgs {
 /// Options of everything that serves. Each flag with a variable is also a key of the settings file.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct ServerArgs {
-    /// Address of the S3 endpoint; port 0 picks a free one.
+    /// Address of the S3 API.
+    ///
+    /// Port 0 picks a free port, as for every listener.
     #[arg(
         long,
         value_name = "ADDR:PORT",
@@ -94,11 +101,14 @@ pub(crate) struct ServerArgs {
         value_parser = listen_address
     )]
     pub(crate) s3_listen: SocketAddr,
-    /// Address of the endpoint for tables: DynamoDB's API, and plain JSON documents under ids; port 0 picks a free one.
-    /// [default: 127.0.0.1:8000, if it is free]
+    /// Address of the DynamoDB API.
+    ///
+    /// It also serves JSON documents. [default: 127.0.0.1:8000, if free]
     #[arg(long, value_name = "ADDR:PORT", env = "UNDERCROFT_TABLES_LISTEN", value_parser = listen_address)]
     pub(crate) tables_listen: Option<SocketAddr>,
-    /// Address of health, metrics and the operators' API. Health and metrics ask for no credentials: keep it private.
+    /// Address of the admin API.
+    ///
+    /// Keep it private: its health checks and metrics need no credentials.
     #[arg(
         long,
         value_name = "ADDR:PORT",
@@ -107,13 +117,17 @@ pub(crate) struct ServerArgs {
         value_parser = listen_address
     )]
     pub(crate) admin_listen: SocketAddr,
-    /// The region that S3 clients must sign for. [default: that of --config, or us-east-1]
+    /// Region that S3 clients must sign for. [default: the cluster file's, else us-east-1]
     #[arg(long, value_name = "NAME", env = "UNDERCROFT_REGION")]
     pub(crate) region: Option<String>,
-    /// Accepts S3 requests that are signed for any region. `server` does so unless a region is set.
+    /// Accept S3 requests signed for any region.
+    ///
+    /// `server` does so unless you set a region.
     #[arg(long, env = "UNDERCROFT_ANY_REGION")]
     pub(crate) any_region: bool,
-    /// Buckets that each start makes if they are missing, for the account of the first key. Repeatable, or with commas.
+    /// Comma-separated buckets to create at each start.
+    ///
+    /// The tenant of the first access key owns them.
     #[arg(long, value_name = "NAME", env = "UNDERCROFT_BUCKETS")]
     pub(crate) buckets: Vec<BucketList>,
     /// The root account's key.
@@ -122,8 +136,9 @@ pub(crate) struct ServerArgs {
     /// Whether the command was `server`, which follows MinIO's rules.
     #[arg(skip)]
     pub(crate) is_minio_form: bool,
-    /// A domain under which buckets are host names (BUCKET.DOMAIN). Repeatable, or with commas. Name every one that clients
-    /// use. Path style needs its host here only if the host begins with the name of a bucket.
+    /// Domain for virtual-hosted buckets (BUCKET.DOMAIN).
+    ///
+    /// List all that clients use. A path-style host needs an entry only if it begins with a bucket's name.
     #[arg(
         long = "domain",
         value_name = "DOMAIN",
@@ -135,28 +150,35 @@ pub(crate) struct ServerArgs {
     /// Static websites.
     #[command(flatten)]
     pub(crate) website: WebsiteArgs,
-    /// Refuses presigned URLs and forms of Signature Version 2. boto3 and aws-cli 1 make them by default.
+    /// Refuse presigned URLs and forms with Signature Version 2.
+    ///
+    /// boto3 and aws-cli 1 create them by default.
     #[arg(long, env = "UNDERCROFT_REFUSE_SIGNATURE_V2")]
     pub(crate) refuse_signature_v2: bool,
-    /// Accepts Signature Version 2 in the `Authorization` header, for old clients. It protects neither the body nor most parameters.
+    /// Accept Signature Version 2 in the Authorization header.
+    ///
+    /// It protects neither the body nor most parameters.
     #[arg(long, env = "UNDERCROFT_SIGNATURE_V2_HEADERS")]
     pub(crate) signature_v2_headers: bool,
-    /// File of access keys. Without it a new cluster makes one with a random key, unless --access-key-id is set.
-    /// [default: credentials.json in --dir, or in the metadata directory, with a copy on each drive]
+    /// File of access keys.
+    ///
+    /// A new cluster creates the default file with a random key, unless you set --access-key-id. [default:
+    /// credentials.json in --dir or the metadata directory, copied to each drive]
     #[arg(long, value_name = "FILE", env = "UNDERCROFT_CREDENTIALS")]
     pub(crate) credentials: Option<PathBuf>,
-    /// File of the keys that objects, tables and secrets are sealed under: losing it loses all data. The first start makes it,
-    /// and the other machines of a cluster get it. [default: keyring.json in the metadata directory, with a copy on each drive]
+    /// File of the keys that encrypt objects, tables and secrets.
+    ///
+    /// Losing it loses all data. The first start creates it, and other machines receive it. [default: keyring.json in
+    /// the metadata directory, copied to each drive]
     #[arg(long, value_name = "FILE", env = "UNDERCROFT_KEYRING")]
     pub(crate) keyring: Option<PathBuf>,
     /// Named keys and Vault.
     #[command(flatten)]
     pub(crate) kms: KmsArgs,
-    /// The service that resource ids of tables name: rid:SERVICE:tenant:region:table:name.
+    /// Service name in the resource ids of tables (rid:SERVICE:tenant:region:table:name).
     #[arg(long, value_name = "NAME", env = "UNDERCROFT_RID_SERVICE", default_value = "undercroft")]
     pub(crate) rid_service: String,
-    /// The token that operators show to the API on the admin listener. Give it in the environment rather than here.
-    /// [default: that in admin.token in the metadata directory, which the first start makes]
+    /// Token for the admin API. [default: generated, in admin.token in the metadata directory]
     #[arg(
         long,
         value_name = "TOKEN",
@@ -165,20 +187,21 @@ pub(crate) struct ServerArgs {
         value_parser = secret
     )]
     pub(crate) admin_token: Option<Secret>,
-    /// Lets other machines pause, resume and run workers without that token. [default: false, but true for a store that
-    /// began with format 1 or 2]
+    /// Let remote callers pause, resume and run workers without the admin token. [default: true only for stores created
+    /// with format 1 or 2]
     #[arg(long, value_name = "BOOL", env = "UNDERCROFT_STEER_WITHOUT_TOKEN", value_parser = clap::builder::BoolishValueParser::new())]
     pub(crate) steer_without_token: Option<bool>,
-    /// Closes a connection for S3, websites or tables that sends no request for this long. Keep it above the idle time
-    /// of a proxy.
+    /// Close idle S3, website and table connections after this time.
+    ///
+    /// Keep it above your proxy's idle timeout.
     #[arg(long, value_name = "TIME", env = "UNDERCROFT_IDLE_TIMEOUT", default_value = "60s", value_parser = idle_time)]
     pub(crate) idle_timeout: Duration,
-    /// How many replicas of the metadata there are, on distinct drives: 1, 3 or 5. [default: as many as bear the losses
-    /// that data bears: 3 from three drives on, 5 from five; a single store with fewer]
+    /// Number of metadata replicas, each on its own drive: 1, 3 or 5. [default: the most that the drives allow]
     #[arg(long, value_name = "N", env = "UNDERCROFT_METADATA_REPLICAS")]
     pub(crate) metadata_replicas: Option<usize>,
-    /// Keeps metadata in a PostgreSQL or etcd cluster of yours: postgres://USER:PASSWORD@HOST/DATABASE or
-    /// etcd://HOST:PORT,HOST:PORT/PREFIX. Give a password in the environment rather than here, where others see it.
+    /// Keep metadata in PostgreSQL or etcd.
+    ///
+    /// Use postgres://USER:PASSWORD@HOST/DATABASE or etcd://HOST:PORT,HOST:PORT/PREFIX.
     #[arg(
         long,
         value_name = "URL",
@@ -191,8 +214,9 @@ pub(crate) struct ServerArgs {
     /// Scheduled backups.
     #[command(flatten)]
     pub(crate) backups: crate::backups::BackupArgs,
-    /// In which time every byte of every drive is read and verified once: 90s, 30m, 12h or 14d. 0 is as fast as
-    /// clients' requests let it.
+    /// Time in which the scrub verifies all stored data once.
+    ///
+    /// With 0 it runs as fast as client traffic allows.
     #[arg(
         long,
         value_name = "TIME",
@@ -201,7 +225,9 @@ pub(crate) struct ServerArgs {
         value_parser = long_time
     )]
     pub(crate) scrub_pass: Duration,
-    /// How long a drive or a machine may be away before what it had is made again elsewhere. The same on each machine.
+    /// Rebuild the data of an offline drive or machine after this time.
+    ///
+    /// Use the same value on every machine.
     #[arg(
         long,
         value_name = "TIME",
@@ -210,8 +236,9 @@ pub(crate) struct ServerArgs {
         value_parser = long_time
     )]
     pub(crate) repair_after: Duration,
-    /// How much of each drive stays free: a part of its size such as 5%, or a size such as 20GiB. A drive that has no more
-    /// than that takes no new data. 256 MiB always stay free, for deletes need some room, too.
+    /// Space to keep free on each drive, such as 5% or 20GiB.
+    ///
+    /// At this threshold a drive takes no new data. 256 MiB always stay free for deletes.
     #[arg(
         long,
         value_name = "PART|SIZE",
@@ -220,11 +247,13 @@ pub(crate) struct ServerArgs {
         value_parser = KeepFree::parse
     )]
     pub(crate) keep_free: KeepFree,
-    /// The memory that caches, buffers and connections are sized for, such as 512MiB or 8GiB; at least 256MB. Only this option
-    /// makes the metadata caches larger than for 512MB. [default: the cgroup's limit, or the machine's memory]
+    /// Memory budget for caches, buffers and connections, at least 256MB.
+    ///
+    /// Unless you set it, metadata caches are sized for at most 512MB. [default: the cgroup's limit, else the machine's
+    /// memory]
     #[arg(long, value_name = "SIZE", env = "UNDERCROFT_MEMORY")]
     pub(crate) memory: Option<ByteSize>,
-    /// Pretends to be of a release that speaks this version, so that upgrades can be tried. For tests.
+    /// Act as a release with this format, to test upgrades.
     #[arg(long, value_name = "N", hide = true, default_value_t = membership::version::SPEAKS)]
     pub(crate) speaks: u32,
     /// Options for traces and the slow log.

@@ -14,11 +14,13 @@ use crate::output::{self, Render};
 /// `config`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum ConfigCommand {
-    /// Prints each setting as `serve` would use it with the same flags, and its origin. Hides secrets.
+    /// Show each setting's value and origin.
+    ///
+    /// Takes the options of `serve`, and hides secrets.
     Show(Box<ShowArgs>),
-    /// Prints a settings file in which every setting is commented out.
+    /// Print a settings file with everything commented out.
     Template,
-    /// Prints the table of docs/reference/settings.md.
+    /// Print the generated part of docs/reference/settings.md.
     #[command(hide = true)]
     Table,
 }
@@ -26,7 +28,7 @@ pub(crate) enum ConfigCommand {
 /// `config show`.
 #[derive(Debug, Args)]
 pub(crate) struct ShowArgs {
-    /// Prints one JSON document.
+    /// Print JSON.
     #[arg(long)]
     json: bool,
     #[command(flatten)]

@@ -15,7 +15,9 @@ const MINIO_SECRET_MIN_CHARS: usize = 8;
 /// The two halves of the key.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct KeyArgs {
-    /// An access key for the root account, in addition to those of --credentials: 3 to 128 letters, digits, - and _.
+    /// Root access key, in addition to those in --credentials.
+    ///
+    /// Use 3 to 128 letters, digits, - and _.
     #[arg(
         long,
         value_name = "ID",
@@ -24,7 +26,7 @@ pub(crate) struct KeyArgs {
         value_parser = secret
     )]
     access_key_id: Option<Secret>,
-    /// The secret of --access-key-id, at least 16 characters. Prefer the variable or the file: other users see flags.
+    /// Secret of --access-key-id, at least 16 characters.
     #[arg(
         long,
         value_name = "SECRET",

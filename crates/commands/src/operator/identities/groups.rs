@@ -10,38 +10,44 @@ use super::{NamedArgs, TenantArgs};
 /// `group`.
 #[derive(Debug, Subcommand)]
 pub enum GroupCommand {
-    /// Creates a group. Its members get its policies.
+    /// Create a group.
+    ///
+    /// Its policies apply to all its members.
     Create {
-        /// Attaches a policy: readonly, readwrite, writeonly, admin, or one from `policy list`. Repeatable.
+        /// Attach readonly, readwrite, writeonly, admin or your own policy.
         #[arg(long = "policy", value_name = "POLICY")]
         policies: Vec<String>,
         #[command(flatten)]
         group: NamedArgs,
     },
-    /// Lists a tenant's groups.
+    /// List a tenant's groups.
     List(TenantArgs),
-    /// Shows a group with its members and policies.
+    /// Show a group's members and policies.
     Show(NamedArgs),
-    /// Removes a group. Refused while it has members or policies.
+    /// Delete a group.
+    ///
+    /// Fails while it has members or policies.
     Delete {
-        /// Also takes its members out, and deletes its inline policies.
+        /// Delete it even if it has members or policies.
+        ///
+        /// Also deletes its inline policies. The users remain.
         #[arg(long, alias = "force")]
         forced: bool,
         #[command(flatten)]
         group: NamedArgs,
     },
-    /// Adds a user to a group.
+    /// Add a user to a group.
     Add(MemberArgs),
-    /// Takes a user out of a group.
+    /// Remove a user from a group.
     Remove(MemberArgs),
 }
 
 /// A group and a user.
 #[derive(Debug, Args)]
 pub struct MemberArgs {
-    /// The group's name.
+    /// Name of the group.
     group: String,
-    /// The user's name.
+    /// Name of the user.
     user: String,
     #[command(flatten)]
     of: TenantArgs,

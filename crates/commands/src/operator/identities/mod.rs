@@ -20,7 +20,7 @@ use super::CallArgs;
 /// The tenant of a command, and the server that receives it.
 #[derive(Debug, Args)]
 pub struct TenantArgs {
-    /// The tenant's name or account number. [default: the root account]
+    /// Tenant name or account id. [default: the root tenant]
     #[arg(long, value_name = "TENANT")]
     tenant: Option<String>,
     #[command(flatten)]
@@ -30,7 +30,7 @@ pub struct TenantArgs {
 /// One identity of a tenant.
 #[derive(Debug, Args)]
 pub struct NamedArgs {
-    /// Its name.
+    /// Name of the user, group, role or policy.
     name: String,
     #[command(flatten)]
     of: TenantArgs,

@@ -18,35 +18,45 @@ use crate::operator::document;
 /// `policy`.
 #[derive(Debug, Subcommand)]
 pub enum PolicyCommand {
-    /// Creates a policy that users, groups and roles can share.
+    /// Create a policy for users, groups and roles.
+    ///
+    /// See docs/access/policies.md.
     Create(DocumentArgs),
-    /// Puts a new version of a policy in force. Of five versions, the oldest is deleted.
+    /// Activate a new version of a policy.
+    ///
+    /// A policy keeps five versions; a sixth replaces the oldest.
     Update(DocumentArgs),
-    /// Lists a tenant's policies and the canned ones.
+    /// List built-in policies and a tenant's own.
     List(TenantArgs),
-    /// Shows a policy with its document.
+    /// Show a policy's document.
     Show(NamedArgs),
-    /// Removes a policy with all its versions. Refused while it is attached or is a boundary.
+    /// Delete a policy and all its versions.
+    ///
+    /// Fails while it is attached or is a permissions boundary.
     Delete(NamedArgs),
-    /// Attaches a policy to a user, group or role.
+    /// Attach a policy to a user, group or role.
     Attach(AttachmentArgs),
-    /// Detaches a policy from a user, group or role.
+    /// Detach a policy from a user, group or role.
     Detach(AttachmentArgs),
-    /// Creates or replaces an inline policy, which belongs to one user, group or role.
+    /// Create or replace an inline policy.
+    ///
+    /// An inline policy belongs to one user, group or role.
     PutInline {
         #[command(flatten)]
         holder: HolderArgs,
         #[command(flatten)]
         policy: DocumentArgs,
     },
-    /// Removes an inline policy.
+    /// Delete an inline policy.
     DeleteInline {
         #[command(flatten)]
         holder: HolderArgs,
         #[command(flatten)]
         policy: NamedArgs,
     },
-    /// Says whether a request would be allowed, and which statement decides. Warns of actions that do not exist here.
+    /// Explain why a request is allowed or denied.
+    ///
+    /// Shows the deciding statement, and warns about unknown actions.
     Explain(ExplainArgs),
 }
 
@@ -55,7 +65,7 @@ pub enum PolicyCommand {
 pub struct DocumentArgs {
     #[command(flatten)]
     policy: NamedArgs,
-    /// The JSON document: a file, or - for standard input.
+    /// JSON file with the policy, or - for standard input.
     #[arg(default_value = "-")]
     file: PathBuf,
 }
@@ -65,7 +75,9 @@ pub struct DocumentArgs {
 pub struct AttachmentArgs {
     #[command(flatten)]
     holder: HolderArgs,
-    /// As the permissions boundary of the user or role: it limits what their other policies allow.
+    /// Treat the policy as the permissions boundary of the user or role.
+    ///
+    /// A boundary limits what their other policies allow.
     #[arg(long, conflicts_with = "group")]
     boundary: bool,
     #[command(flatten)]
@@ -76,13 +88,13 @@ pub struct AttachmentArgs {
 #[derive(Debug, Args)]
 #[group(required = true, multiple = false)]
 pub struct HolderArgs {
-    /// The user that holds the policy.
+    /// User that the policy applies to.
     #[arg(long, value_name = "NAME")]
     user: Option<String>,
-    /// The group that holds the policy.
+    /// Group that the policy applies to.
     #[arg(long, value_name = "NAME")]
     group: Option<String>,
-    /// The role that holds the policy.
+    /// Role that the policy applies to.
     #[arg(long, value_name = "NAME")]
     role: Option<String>,
 }
@@ -90,16 +102,18 @@ pub struct HolderArgs {
 /// The request to explain.
 #[derive(Debug, Args)]
 pub struct ExplainArgs {
-    /// The caller: the name of a user or role, user/NAME, role/NAME, root, anonymous, or the ARN of a user, role or root.
+    /// User or role that sends the request.
+    ///
+    /// Give NAME, user/NAME, role/NAME, root, anonymous or an ARN.
     #[arg(long = "as", value_name = "CALLER")]
     caller: String,
-    /// The action, such as s3:GetObject.
+    /// Action to test, such as s3:GetObject.
     #[arg(long, value_name = "ACTION")]
     action: String,
-    /// An ARN, s3://BUCKET/KEY or BUCKET/KEY; for an action of DynamoDB, also the name of a table.
+    /// ARN, s3://BUCKET/KEY, BUCKET/KEY or table name.
     #[arg(long, value_name = "RESOURCE")]
     resource: String,
-    /// A condition key of the request, such as aws:SourceIp=10.0.0.7, aws:SecureTransport=true or s3:prefix=logs/. Repeatable.
+    /// Condition key of the request, such as aws:SourceIp=10.0.0.7.
     #[arg(long, value_name = "KEY=VALUE", value_parser = pair)]
     context: Vec<(String, String)>,
     #[command(flatten)]

@@ -8,21 +8,25 @@ use super::TenantArgs;
 /// `provider`.
 #[derive(Debug, Subcommand)]
 pub enum ProviderCommand {
-    /// Registers an OIDC provider. Roles can then trust its tokens: `role create --trust-provider URL`.
+    /// Register an OIDC provider.
+    ///
+    /// A role can then trust its tokens: see `role create --trust-provider`.
     Create {
-        /// The issuer's URL, as in the claim `iss` of its tokens.
+        /// Issuer URL, as in the tokens' `iss` claim.
         url: String,
-        /// An accepted audience: the claim `aud` of its tokens. Repeatable.
+        /// Audience to accept, as in the tokens' `aud` claim.
         #[arg(long = "client-id", value_name = "ID", required = true)]
         client_ids: Vec<String>,
         #[command(flatten)]
         of: TenantArgs,
     },
-    /// Lists a tenant's OIDC providers.
+    /// List a tenant's OIDC providers.
     List(TenantArgs),
-    /// Removes an OIDC provider. Its tokens start no more sessions.
+    /// Delete an OIDC provider.
+    ///
+    /// Its tokens can no longer start sessions.
     Delete {
-        /// The issuer's URL, or the provider's ARN.
+        /// Issuer URL or ARN of the provider.
         url: String,
         #[command(flatten)]
         of: TenantArgs,

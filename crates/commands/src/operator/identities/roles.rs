@@ -14,36 +14,44 @@ use crate::operator::document;
 /// `role`.
 #[derive(Debug, Subcommand)]
 pub enum RoleCommand {
-    /// Creates a role, which trusted callers assume through STS to get temporary keys.
+    /// Create a role.
+    ///
+    /// Trusted callers assume it through STS to get temporary keys. See docs/access/sts.md.
     Create {
         #[command(flatten)]
         settings: RoleArgs,
-        /// Attaches a policy: readonly, readwrite, writeonly, admin, or one from `policy list`. Repeatable.
+        /// Attach readonly, readwrite, writeonly, admin or your own policy.
         #[arg(long = "policy", value_name = "POLICY")]
         policies: Vec<String>,
-        /// Its permissions boundary: a policy that limits what its other policies allow.
+        /// Permissions boundary: a policy that limits all its other policies.
         #[arg(long, value_name = "POLICY")]
         boundary: Option<String>,
-        /// A tag, which conditions read as aws:PrincipalTag/KEY. Repeatable.
+        /// Add a tag, which policies read as aws:PrincipalTag/KEY.
         #[arg(long = "tag", value_name = "KEY=VALUE", value_parser = pair)]
         tags: Vec<(String, String)>,
         #[command(flatten)]
         role: NamedArgs,
     },
-    /// Replaces a role's trust policy, or changes the longest life of its sessions. Sessions that have begun go on.
+    /// Change a role's trust policy or session limit.
+    ///
+    /// Existing sessions continue.
     Update {
         #[command(flatten)]
         settings: RoleArgs,
         #[command(flatten)]
         role: NamedArgs,
     },
-    /// Lists a tenant's roles.
+    /// List a tenant's roles.
     List(TenantArgs),
-    /// Shows a role with its trust and its policies.
+    /// Show a role's trust policy and permissions.
     Show(NamedArgs),
-    /// Removes a role and ends its sessions. Refused while it has policies.
+    /// Delete a role and end its sessions.
+    ///
+    /// Fails while it has policies.
     Delete {
-        /// Also detaches its policies and deletes its inline policies.
+        /// Delete it even if it has policies.
+        ///
+        /// Also deletes its inline policies.
         #[arg(long, alias = "force")]
         forced: bool,
         #[command(flatten)]
@@ -54,22 +62,28 @@ pub enum RoleCommand {
 /// The callers that may assume a role, and for how long.
 #[derive(Debug, Args)]
 pub struct RoleArgs {
-    /// The trust policy: a JSON file, or - for standard input. The other --trust flags write one for you.
+    /// JSON file with the trust policy, or - for standard input.
+    ///
+    /// The other --trust options write a policy for you.
     #[arg(long, value_name = "FILE")]
     trust: Option<PathBuf>,
-    /// Trusts a user: its name, or the ARN of a user or role of any tenant. Repeatable.
+    /// Trust this user, by name or ARN.
+    ///
+    /// The ARN may name a user or role of any tenant.
     #[arg(long, value_name = "USER", conflicts_with = "trust")]
     trust_user: Vec<String>,
-    /// Trusts those users and roles of a tenant whose own policies allow sts:AssumeRole. Repeatable.
+    /// Trust this tenant's users and roles.
+    ///
+    /// Their own policies must allow sts:AssumeRole.
     #[arg(long, value_name = "TENANT", conflicts_with = "trust")]
     trust_tenant: Vec<String>,
-    /// Trusts the tokens of an OIDC provider from `provider list` that have a --trust-subject.
+    /// Trust this OIDC provider's tokens that match --trust-subject.
     #[arg(long, value_name = "URL", conflicts_with = "trust", requires = "trust_subject")]
     trust_provider: Option<String>,
-    /// The claim `sub` of a trusted token; * and ? are wildcards. Repeatable.
+    /// Pattern for the `sub` claim; * and ? are wildcards.
     #[arg(long, value_name = "PATTERN", requires = "trust_provider")]
     trust_subject: Vec<String>,
-    /// The longest life of a session, from 1h to 12h. A new role has 1h.
+    /// Maximum session length, 1h to 12h. [default: 1h for a new role]
     #[arg(long, value_name = "TIME", value_parser = session_seconds)]
     max_session: Option<u32>,
 }

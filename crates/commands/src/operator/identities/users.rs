@@ -8,30 +8,36 @@ use super::{NamedArgs, TenantArgs, pair};
 /// `user`.
 #[derive(Debug, Subcommand)]
 pub enum UserCommand {
-    /// Creates a user. It may do only what policies allow it. `key create --user NAME` gives it an access key.
+    /// Create a user.
+    ///
+    /// A user can do only what its policies allow. Give it an access key with `key create --user NAME`.
     Create {
-        /// Attaches a policy: readonly, readwrite, writeonly, admin, or one from `policy list`. Repeatable.
+        /// Attach readonly, readwrite, writeonly, admin or your own policy.
         #[arg(long = "policy", value_name = "POLICY")]
         policies: Vec<String>,
-        /// Adds it to a group. Repeatable.
+        /// Add the user to this group.
         #[arg(long = "group", value_name = "GROUP")]
         groups: Vec<String>,
-        /// Its permissions boundary: a policy that limits what its other policies allow.
+        /// Permissions boundary: a policy that limits all its other policies.
         #[arg(long, value_name = "POLICY")]
         boundary: Option<String>,
-        /// A tag, which conditions read as aws:PrincipalTag/KEY. Repeatable.
+        /// Add a tag, which policies read as aws:PrincipalTag/KEY.
         #[arg(long = "tag", value_name = "KEY=VALUE", value_parser = pair)]
         tags: Vec<(String, String)>,
         #[command(flatten)]
         user: NamedArgs,
     },
-    /// Lists a tenant's users.
+    /// List a tenant's users.
     List(TenantArgs),
-    /// Shows a user with its groups, policies and access keys.
+    /// Show a user's groups, policies and access keys.
     Show(NamedArgs),
-    /// Removes a user. Refused while it has access keys, policies or groups.
+    /// Delete a user.
+    ///
+    /// Fails while it has access keys, policies or groups.
     Delete {
-        /// Also deletes its access keys and inline policies, and takes it out of its groups.
+        /// Delete it even if it has access keys, policies or groups.
+        ///
+        /// Also deletes its access keys and inline policies.
         #[arg(long, alias = "force")]
         forced: bool,
         #[command(flatten)]
