@@ -3,6 +3,7 @@
 //! The operations themselves are in `control`. The binary adds the commands that run a server.
 
 pub mod check;
+pub mod help;
 pub mod machine;
 pub mod meta;
 pub mod operator;

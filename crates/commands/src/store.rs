@@ -14,6 +14,7 @@ use settings::refusal;
 use tenancy::Secret;
 use types::NodeId;
 
+use crate::help::STORE_HEADING;
 use crate::machine::{Machine, machines_of};
 use crate::places::{absolute, serve_places};
 use crate::running;
@@ -28,15 +29,19 @@ pub(crate) struct StoreArgs {
     ///
     /// Any one drive identifies a running server. In a stopped store, a drive that you omit counts as missing.
     #[arg(long = "data", value_name = "DIR", env = "UNDERCROFT_DATA", conflicts_with = "dir")]
+    #[arg(help_heading = STORE_HEADING)]
     pub(crate) data: Vec<PathBuf>,
     /// Metadata directory, if `serve` uses --meta. [default: meta in the drive that has it]
     #[arg(long, value_name = "DIR", env = "UNDERCROFT_META", conflicts_with = "dir")]
+    #[arg(help_heading = STORE_HEADING)]
     pub(crate) meta: Option<PathBuf>,
     /// Directory of `dev`.
     #[arg(long, value_name = "DIR")]
+    #[arg(help_heading = STORE_HEADING)]
     pub(crate) dir: Option<PathBuf>,
     /// Cluster file, if `serve` uses --config.
     #[arg(long, value_name = "FILE", env = "UNDERCROFT_CONFIG", conflicts_with_all = ["data", "dir"])]
+    #[arg(help_heading = STORE_HEADING)]
     config: Option<PathBuf>,
     /// This machine's id in the cluster file. [default: the machine that runs here]
     #[arg(
@@ -46,6 +51,7 @@ pub(crate) struct StoreArgs {
         requires = "config",
         value_parser = crate::values::node_id
     )]
+    #[arg(help_heading = STORE_HEADING)]
     node: Option<NodeId>,
     /// PostgreSQL or etcd URL, if `serve` uses --metadata.
     #[arg(
@@ -55,6 +61,7 @@ pub(crate) struct StoreArgs {
         hide_env_values = true,
         value_parser = crate::values::secret
     )]
+    #[arg(help_heading = STORE_HEADING)]
     pub(crate) metadata: Option<Secret>,
 }
 

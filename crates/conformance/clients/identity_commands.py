@@ -101,6 +101,9 @@ class Commands(cases.Case):
         self.assertFalse(self.can(bob))
         text("group add staff bob")
         text("group delete staff --forced")
+        text("group create guests --policy readonly")
+        self.assertIn("still has", refusal("group remove guests"))
+        text("group remove guests --force")
         self.assertEqual((ask("user show bob")["groups"], self.can(bob)), ([], False))
         text("policy delete reader")
 

@@ -16,8 +16,16 @@ const OTHER_LISTENERS: [(&str, u16); 2] = [("admin-listen", 9001), ("tables-list
 /// The drive in the image's default command.
 const IMAGE_DATA: &str = "/data";
 
-/// Serves directories with MinIO's flags and variables, for containers. It also takes every flag of `serve`.
+const AFTER_HELP: &str = "\
+Examples:
+  undercroft server /data --address :9000
+  undercroft server '/mnt/drive{1...4}' --certs-dir /certs
+
+It also takes every option of `serve`. See docs/start/from-minio.md.";
+
+/// Run the server with MinIO's flags and variables.
 #[derive(Debug, Args)]
+#[command(after_help = AFTER_HELP)]
 struct MinioArgs {
     /// Drives; /data{1...4} means four. [default: MINIO_VOLUMES, else the setting `data`]
     #[arg(value_name = "DIR")]

@@ -39,10 +39,11 @@ impl SettingsCatalog {
         }
         let program = command.get_name().to_owned();
         let help = format!(
-            "The settings file, which variables and flags override. An empty name means no file. \
-             [env: {prefix}SETTINGS] [default: {program}/{program}.toml in ~/.config, else in /etc]"
+            "Settings file. Variables and flags override it. An empty name means no file.\n\
+             [default: {program}/{program}.toml in ~/.config, else in /etc] [env: {prefix}SETTINGS]"
         );
-        let file = Arg::new(FILE_FLAG).long(FILE_FLAG).value_name("FILE").help(help);
+        let file = Arg::new(FILE_FLAG).long(FILE_FLAG).value_name("FILE");
+        let file = file.help("Settings file").long_help(help);
         let file =
             file.value_parser(ValueParser::os_string()).value_hint(clap::ValueHint::FilePath);
         Self {
@@ -51,6 +52,11 @@ impl SettingsCatalog {
             prefix,
             settings,
         }
+    }
+
+    /// The whole command line, with `--settings`.
+    pub fn program(&self) -> &Command {
+        &self.command
     }
 
     /// The main subcommand, with `--settings`.

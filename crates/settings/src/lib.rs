@@ -1,7 +1,7 @@
 //! Settings in three layers: a file, then the environment, then flags.
 //!
 //! The program's [`clap::Command`] is the only definition. Each flag with a variable `PROGRAM_SOME_NAME` is the setting `some-name`.
-//! [`SettingsCatalog`] lists them and renders the template, the table and the manual. [`SettingsCatalog::resolve`] parses a command
+//! [`SettingsCatalog`] lists them and renders the template, the reference and the manual. [`SettingsCatalog::resolve`] parses a command
 //! line, fills in the lower layers and records the [`ValueOrigin`] of each value.
 //!
 //! Not here: the meaning of any setting.

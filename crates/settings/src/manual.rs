@@ -28,10 +28,7 @@ impl SettingsCatalog {
         manual.render_name_section(&mut page)?;
         manual.render_synopsis_section(&mut page)?;
         manual.render_description_section(&mut page)?;
-        if let Some(examples) = command.get_after_help() {
-            let examples = examples.to_string().replace('\\', "\\e").replace('-', "\\-");
-            writeln!(page, ".PP\n.nf\n\\&{}\n.fi", examples.replace('\n', "\n\\&"))?;
-        }
+        examples(&command, &mut page)?;
         command.get_subcommands().try_for_each(|command| section(command, &mut page))?;
         let program = command.get_name();
         writeln!(
@@ -40,6 +37,12 @@ impl SettingsCatalog {
         )?;
         Ok(page)
     }
+}
+
+fn examples(command: &Command, page: &mut Vec<u8>) -> io::Result<()> {
+    let Some(text) = command.get_after_long_help() else { return Ok(()) };
+    let text = text.to_string().replace('\\', "\\e").replace('-', "\\-").replace('\'', "\\(aq");
+    writeln!(page, ".PP\n.nf\n\\&{}\n.fi", text.replace('\n', "\n\\&"))
 }
 
 fn section(command: &Command, page: &mut Vec<u8>) -> io::Result<()> {
@@ -53,6 +56,7 @@ fn section(command: &Command, page: &mut Vec<u8>) -> io::Result<()> {
     manual.render_synopsis_section(&mut parts)?;
     manual.render_description_section(&mut parts)?;
     manual.render_options_section(&mut parts)?;
+    examples(command, &mut parts)?;
     let title = command.get_bin_name().unwrap_or(command.get_name()).to_uppercase();
     write!(page, ".SH \"{title}\"\n{}", String::from_utf8_lossy(&parts).replace("\n.SH ", "\n.SS "))
 }

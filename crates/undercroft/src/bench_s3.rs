@@ -44,7 +44,7 @@ pub(crate) struct BenchS3Args {
     #[arg(long, value_name = "N", default_value_t = 32)]
     concurrency: usize,
     /// Length of the run.
-    #[arg(long, value_name = "SPAN", default_value = "10s", value_parser = crate::values::run_time)]
+    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = crate::values::run_time)]
     duration: Duration,
     /// Number of objects to prepare, except for put.
     #[arg(long, value_name = "N", default_value_t = 1000)]

@@ -37,7 +37,7 @@ pub(crate) struct BenchTablesArgs {
     #[arg(long, value_name = "N", default_value_t = 32)]
     concurrency: usize,
     /// Length of the run.
-    #[arg(long, value_name = "SPAN", default_value = "10s", value_parser = crate::values::run_time)]
+    #[arg(long, value_name = "TIME", default_value = "10s", value_parser = crate::values::run_time)]
     duration: Duration,
     /// Number of items to prepare for get and query.
     #[arg(long, value_name = "N", default_value_t = 10_000)]

@@ -14,31 +14,32 @@ use crate::config::{ConfigCommand, DevArgs, InitArgs, ServeArgs, ServerArgs};
 use crate::examine::DoctorArgs;
 use crate::health::HealthArgs;
 
-/// S3 objects and DynamoDB tables on your own disks: one program, erasure coding, any number of drives of any size.
+/// Store S3 objects and DynamoDB tables on your own drives.
 #[derive(Debug, Parser)]
-#[command(name = "undercroft", version, after_help = EXAMPLES)]
+#[command(name = "undercroft", version, after_help = AFTER_HELP, after_long_help = AFTER_LONG_HELP)]
 pub(crate) struct Cli {
     /// What to do.
     #[command(subcommand)]
     pub(crate) command: Command,
 }
 
-const EXAMPLES: &str = "\
-Examples:
-  undercroft dev                                       a whole cluster under ./undercroft-data
-  undercroft serve --data /mnt/a --data /mnt/b         for keeps, on two disks
-  undercroft serve --data /mnt/a --node-url grpc://10.0.0.1:7400   and other machines may join:
-  undercroft token create                              there, and on the new machine
-  undercroft join --token TOKEN --data /mnt/a --node-url grpc://10.0.0.2:7400
-  undercroft user create alice --policy readwrite      a user, and then its key:
-  undercroft key create --user alice
-  undercroft config show                               each setting, and its origin
-  undercroft check --dir ./undercroft-data             is everything whole? (stop it first)
-  undercroft meta backup --dir ./undercroft-data FILE  everything that tells what the drives hold
-  undercroft bench s3 --endpoint http://127.0.0.1:9000 --op put --size 4KiB
+const AFTER_HELP: &str = "\
+Start with `undercroft dev`. Use `undercroft COMMAND -h` for a summary, or --help for details.";
 
-From three drives on, metadata has replicas on the drives and bears what data bears.
-With fewer it has one replica, and losing that loses every object. Back it up.";
+const AFTER_LONG_HELP: &str = "\
+Examples:
+  # Try it, with all data in ./undercroft-data
+  undercroft dev
+  # Serve three drives, then create a user and an access key
+  undercroft serve --data /mnt/a --data /mnt/b --data /mnt/c
+  undercroft user create alice --policy readwrite
+  undercroft key create --user alice
+
+With fewer than three drives the metadata has one replica, and losing it loses every object.
+Back it up with `undercroft meta backup`.
+
+Use `undercroft COMMAND -h` for a summary, or --help for details. --version prints the version.
+The manual starts at docs/README.md; packages install it under /usr/share/doc/undercroft.";
 
 /// The subcommands.
 #[derive(Debug, Subcommand)]
@@ -115,9 +116,10 @@ impl Command {
 pub(crate) fn command() -> clap::Command {
     let needs_no_drives =
         |show: clap::Command| show.mut_args(|arg| arg.required_unless_present(Resettable::Reset));
-    Cli::command()
-        .subcommand(container::server_command().display_order(1))
-        .mut_subcommand("config", |config| config.mut_subcommand("show", needs_no_drives))
+    let program = Cli::command()
+        .subcommand(container::server_command())
+        .mut_subcommand("config", |config| config.mut_subcommand("show", needs_no_drives));
+    commands::help::arrange(program)
 }
 
 /// What can be measured.
@@ -130,22 +132,4 @@ pub(crate) enum BenchCommand {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn the_command_line_is_consistent_and_every_flag_is_explained() {
-        let mut command = command();
-        command.build();
-        command.clone().debug_assert();
-        check(&command);
-    }
-
-    fn check(command: &clap::Command) {
-        assert!(command.get_about().is_some(), "{} says nothing", command.get_name());
-        for argument in command.get_arguments() {
-            assert!(argument.get_help().is_some(), "{} {}", command.get_name(), argument.get_id());
-        }
-        command.get_subcommands().filter(|c| c.get_name() != "help").for_each(check);
-    }
-}
+mod tests;

@@ -57,14 +57,18 @@ fn help_and_version() {
 }
 
 #[test]
-fn the_page_of_settings_has_the_table_of_the_code() {
-    let table = text(&undercroft(&["config", "table"], &[]).stdout);
-    assert!(
-        table.contains("| `s3-listen` |")
-            && include_str!("../../../docs/reference/settings.md").ends_with(&table),
-        "regenerate the table:\n  sed -i '/^| setting | value |/,$d' docs/reference/settings.md && \
-         undercroft config table >> docs/reference/settings.md"
-    );
+fn the_reference_pages_match_the_code() {
+    for (name, command, page) in [
+        ("settings", "table", include_str!("../../../docs/reference/settings.md")),
+        ("commands", "commands", include_str!("../../../docs/reference/commands.md")),
+    ] {
+        let generated = text(&undercroft(&["config", command], &[]).stdout);
+        assert!(
+            !generated.is_empty() && page.ends_with(&format!("-->\n{generated}")),
+            "regenerate the page:\n  sed -i '/^<!-- Generated/q' docs/reference/{name}.md && \
+             undercroft config {command} >> docs/reference/{name}.md"
+        );
+    }
 }
 
 #[test]

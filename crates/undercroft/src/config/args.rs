@@ -54,7 +54,7 @@ pub(crate) struct ServeArgs {
     ///
     /// Give it for one start. Without it an empty directory counts as a missing drive, because an unmounted disk looks
     /// the same.
-    #[arg(long, value_name = "DIR")]
+    #[arg(long, value_name = "DIR", help_heading = "Drives and memory", hide_short_help = true)]
     pub(crate) accept_empty: Vec<PathBuf>,
     /// Form a cluster automatically from these machines.
     ///

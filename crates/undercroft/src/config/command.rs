@@ -4,6 +4,7 @@ use std::fmt::{self, Write as _};
 use std::path::Path;
 
 use clap::{Args, Subcommand};
+use commands::help::command_reference;
 use serde::Serialize;
 use settings::ResolvedSettings;
 
@@ -23,6 +24,9 @@ pub(crate) enum ConfigCommand {
     /// Print the generated part of docs/reference/settings.md.
     #[command(hide = true)]
     Table,
+    /// Print the generated part of docs/reference/commands.md.
+    #[command(hide = true)]
+    Commands,
 }
 
 /// `config show`.
@@ -44,7 +48,8 @@ impl ConfigCommand {
         match self {
             Self::Show(args) => output::print(&ShownSettings::new(resolved), args.json),
             Self::Template => output::write(catalog().template().as_bytes()),
-            Self::Table => output::write(catalog().table().as_bytes()),
+            Self::Table => output::write(catalog().reference().as_bytes()),
+            Self::Commands => output::write(command_reference(catalog().program()).as_bytes()),
         }
     }
 }

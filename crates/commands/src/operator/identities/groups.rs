@@ -31,15 +31,25 @@ pub enum GroupCommand {
         /// Delete it even if it has members or policies.
         ///
         /// Also deletes its inline policies. The users remain.
-        #[arg(long, alias = "force")]
+        #[arg(long)]
         forced: bool,
         #[command(flatten)]
         group: NamedArgs,
     },
     /// Add a user to a group.
     Add(MemberArgs),
-    /// Remove a user from a group.
-    Remove(MemberArgs),
+    /// Remove a user from a group; without USER, delete the group.
+    Remove {
+        /// Name of the group.
+        group: String,
+        /// Name of the user.
+        user: Option<String>,
+        /// Without USER, delete the group even if it has members or policies.
+        #[arg(long, conflicts_with = "user")]
+        forced: bool,
+        #[command(flatten)]
+        of: TenantArgs,
+    },
 }
 
 /// A group and a user.
@@ -67,7 +77,10 @@ impl GroupCommand {
             Self::Add(MemberArgs { group: name, user, of }) => {
                 of.run(|tenant| AddMember { name, user, tenant })
             }
-            Self::Remove(MemberArgs { group: name, user, of }) => {
+            Self::Remove { group: name, user: None, forced, of } => {
+                of.run(|tenant| RemoveGroup { name, forced, tenant })
+            }
+            Self::Remove { group: name, user: Some(user), of, .. } => {
                 of.run(|tenant| RemoveMember { name, user, tenant })
             }
         }

@@ -52,7 +52,7 @@ pub enum RoleCommand {
         /// Delete it even if it has policies.
         ///
         /// Also deletes its inline policies.
-        #[arg(long, alias = "force")]
+        #[arg(long)]
         forced: bool,
         #[command(flatten)]
         role: NamedArgs,

@@ -38,7 +38,7 @@ pub enum UserCommand {
         /// Delete it even if it has access keys, policies or groups.
         ///
         /// Also deletes its access keys and inline policies.
-        #[arg(long, alias = "force")]
+        #[arg(long)]
         forced: bool,
         #[command(flatten)]
         user: NamedArgs,

@@ -1,0 +1,52 @@
+//! The groups of commands and of settings, in the order of the help and the reference pages.
+
+/// The heading of the flags that tell an operator's command which store or server to use.
+pub(crate) const STORE_HEADING: &str = "Choosing the store";
+
+/// Each heading with its commands.
+pub(super) const COMMANDS: &[(&str, &[&str])] = &[
+    ("Run a server", &["dev", "serve", "server", "init", "join", "config"]),
+    ("Monitor and diagnose", &["status", "health", "doctor", "check", "log", "clock", "bench"]),
+    ("Manage the cluster", &["node", "drive", "token", "class", "meta", "upgrade"]),
+    (
+        "Manage access",
+        &["tenant", "user", "group", "role", "policy", "provider", "key", "kms", "secret"],
+    ),
+    ("Set up your shell", &["completions", "manual"]),
+];
+
+/// Each heading with its settings. `tls` also stands for every `tls-…`; the first match counts.
+pub(super) const SETTINGS: &[(&str, &[&str])] = &[
+    ("Drives and memory", &["data", "keep-free", "scrub", "repair", "memory"]),
+    ("Cluster", &["config", "node", "zone", "role", "join"]),
+    (
+        "Listeners",
+        &["s3", "tables", "admin-listen", "website-listen", "idle-timeout", "trusted-proxy"],
+    ),
+    ("TLS", &["tls", "acme"]),
+    ("Metadata and backups", &["meta", "metadata", "backup"]),
+    ("Buckets and tables", &["region", "any-region", "buckets", "domain", "website", "rid"]),
+    (
+        "Authentication",
+        &["access-key", "secret", "credentials", "admin", "steer", "signature", "refuse"],
+    ),
+    ("Encryption", &["keyring", "kms", "vault"]),
+    ("LDAP", &["ldap"]),
+    ("Logs and traces", &["log", "access-log", "slow-request", "otlp", "trace"]),
+    ("Audit", &["audit", "bucket-log"]),
+    ("Outbound connections", &["allow-outbound", "outbound"]),
+];
+
+/// The settings that `-h` shows for a command that takes all those of a server.
+pub(super) const COMMON_SETTINGS: &[&str] = &[
+    "data",
+    "config",
+    "node",
+    "node-url",
+    "s3-listen",
+    "tables-listen",
+    "admin-listen",
+    "tls-cert",
+    "tls-key",
+    "tls-self-signed",
+];
