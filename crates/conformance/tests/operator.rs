@@ -75,3 +75,8 @@ fn a_mixed_cluster_serves_rolls_back_and_is_finalized() {
     soak::needs!(Python);
     play_steps("2,2,2+keyring+former", "upgrade,lose_first_drive");
 }
+
+#[test]
+fn the_voters_keep_their_majority_when_one_of_two_dead_drives_is_removed_at_once() {
+    play_steps("6", "remove_too_many_drives");
+}

@@ -168,6 +168,14 @@ impl Plan<'_> {
             .filter(|id| !self.now.lost.contains(id) && self.is_placed(*id))
     }
 
+    /// Voters that are not to vote. Those that are down come first: the others may be needed for the majority.
+    fn leaving(&self) -> Vec<ReplicaId> {
+        let mut leaving: Vec<_> =
+            self.now.voters.iter().copied().filter(|id| !self.is_placed(*id)).collect();
+        leaving.sort_by_key(|id| self.now.up.contains(id));
+        leaving
+    }
+
     fn remove_lost(&self) -> Option<Step> {
         for id in self.now.lost.iter().copied() {
             if self.now.learners.contains(&id) {
@@ -200,7 +208,7 @@ impl Plan<'_> {
     fn promote(&self) -> Option<Step> {
         let ready =
             self.coming().find(|id| self.now.caught_up.contains(id) && self.now.up.contains(id))?;
-        if let Some(leaving) = self.now.voters.iter().copied().find(|id| !self.is_placed(*id)) {
+        if let Some(&leaving) = self.leaving().first() {
             return self.vote_without(leaving, Some(ready));
         }
         if self.now.voters.len() < self.now.target() {
@@ -244,15 +252,15 @@ impl Plan<'_> {
             return Some(Step::Forget(id));
         }
         let staying = self.now.voters.iter().filter(|id| self.is_placed(**id)).count();
-        let leaving = self.now.voters.iter().copied().find(|id| !self.is_placed(*id));
+        let leaving = self.leaving();
         // One that leaves is waited for as long as somebody may take its place.
         let is_gone = |id: &ReplicaId| {
             staying > 0 && self.coming().next().is_none() && !self.now.away.contains(&id.drive)
         };
-        if let Some(id) = leaving.filter(is_gone) {
+        if let Some(id) = leaving.iter().copied().find(is_gone) {
             return self.vote_without(id, None);
         }
-        if leaving.is_none() && self.now.voters.len() >= self.now.target() {
+        if leaving.is_empty() && self.now.voters.len() >= self.now.target() {
             return self.now.learners.iter().copied().next().map(Step::Forget);
         }
         None
@@ -352,6 +360,29 @@ mod tests {
 
         fn voting_drives(&self) -> Vec<u64> {
             self.picture.voters.iter().map(|id| id.drive.get()).collect()
+        }
+    }
+
+    #[test]
+    fn a_dead_voter_leaves_before_a_drained_one() {
+        for dead in [2, 3] {
+            let mut world = World::new(3, 3);
+            world.picture.up.remove(&id(dead, 1));
+            world.picture.sites = sites([1]);
+            world.settle();
+            assert_eq!(world.voting_drives(), [1]);
+        }
+    }
+
+    #[test]
+    fn an_offline_voter_does_not_delay_the_removal_of_another() {
+        for (removed, offline) in [(4, 5), (5, 4)] {
+            let mut world = World::new(5, 5);
+            world.picture.up.retain(|id| id.drive.get() < 4);
+            world.picture.sites = sites(1..=3);
+            world.picture.away.insert(DriveId::new(offline));
+            world.settle();
+            assert_eq!(world.voting_drives(), [1, 2, 3, offline], "without {removed}");
         }
     }
 

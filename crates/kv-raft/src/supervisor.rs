@@ -7,6 +7,7 @@
 //! without the replica, and an entry that stops every replica is evidence against the entry, not against a disk.
 
 mod places;
+mod roll_call;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -194,8 +195,8 @@ impl Supervisor {
             self.saves.each(&self.shared.open_replicas(), patience, Replica::measure).await;
             self.tidy(patience).await;
         }
-        if let Some(picture) = self.picture(now)
-            && let Some(step) = picture.next()
+        if let Some(mut picture) = self.picture(now)
+            && let Some(step) = self.confirmed_step(&mut picture).await
         {
             self.carry_out(step, &picture).await;
             if self.ordered.is_empty() {
