@@ -42,6 +42,8 @@ pub struct MachineArgs {
     #[arg(long, value_name = "FILE", env = "UNDERCROFT_CONFIG", conflicts_with_all = ["data", "node_url"])]
     config: Option<PathBuf>,
     /// This machine's id in the cluster file.
+    ///
+    /// Without it, `serve` runs all machines of the file in one process, for trials.
     #[arg(
         long,
         value_name = "ID",
@@ -84,8 +86,8 @@ struct ReachArgs {
     zone: String,
     /// Roles of this machine.
     ///
-    /// gateway serves clients, data stores shards, metadata stores replicas, and control runs repair and garbage
-    /// collection. [default: all]
+    /// `gateway` serves clients, `data` stores shards, `metadata` stores replicas, and `control` runs repair and
+    /// garbage collection. [default: all]
     #[arg(
         long = "role",
         value_name = "ROLE",

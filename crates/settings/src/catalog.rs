@@ -40,7 +40,7 @@ impl SettingsCatalog {
         let program = command.get_name().to_owned();
         let help = format!(
             "Settings file. Variables and flags override it. An empty name means no file.\n\
-             [default: {program}/{program}.toml in ~/.config, else in /etc] [env: {prefix}SETTINGS]"
+             [default: {program}/{program}.toml in ~/.config, else in /etc]\n[env: {prefix}SETTINGS]"
         );
         let file = Arg::new(FILE_FLAG).long(FILE_FLAG).value_name("FILE");
         let file = file.help("Settings file").long_help(help);

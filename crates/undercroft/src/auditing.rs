@@ -18,7 +18,9 @@ use crate::values::time;
 /// Options of the audit log, of buckets' access logs, and of outbound connections.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct AuditArgs {
-    /// Destination of the audit log: stdout, stderr, a file or a webhook URL. [default: none]
+    /// Destination of the audit log: stdout, stderr, a file or a webhook URL.
+    ///
+    /// Each machine writes its own events. [default: none]
     #[arg(long, value_name = "WHERE", env = "UNDERCROFT_AUDIT_LOG", hide_env_values = true)]
     audit_log: Option<AuditDestination>,
     /// Events to audit: all, or denials-and-changes.
@@ -26,7 +28,9 @@ pub(crate) struct AuditArgs {
     /// The latter omits allowed reads and writes of data.
     #[arg(long, value_name = "WHICH", env = "UNDERCROFT_AUDIT_EVENTS", default_value = "all")]
     audit_events: AuditScope,
-    /// Rotate the audit file at this size; 0 means never.
+    /// Rotate the audit file at this size.
+    ///
+    /// With 0, another program may rotate it by renaming.
     #[arg(long, value_name = "SIZE", env = "UNDERCROFT_AUDIT_FILE_SIZE", default_value = "100MiB", value_parser = file_size)]
     audit_file_size: u64,
     /// Number of rotated audit files to keep.

@@ -26,7 +26,7 @@ pub(crate) struct BenchS3Args {
     bucket: String,
     /// Operation: put, get, list, delete or mixed.
     ///
-    /// mixed is 70% get, 20% put and 10% delete.
+    /// The mix is 70% get, 20% put and 10% delete.
     #[arg(long, value_name = "OPERATION")]
     op: Operation,
     /// Size of each object.

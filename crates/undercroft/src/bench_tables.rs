@@ -26,8 +26,8 @@ pub(crate) struct BenchTablesArgs {
     table: String,
     /// Operation: put, get, query, index, scan or count.
     ///
-    /// query, index and scan read 100 items from a partition, a global index and the table. count updates one item from
-    /// all connections.
+    /// `query`, `index` and `scan` read 100 items from a partition, a global index and the table. `count` updates one
+    /// item from all connections.
     #[arg(long, value_name = "OPERATION")]
     op: TablesOperation,
     /// Approximate size of each item.

@@ -31,7 +31,9 @@ pub(crate) struct LogArgs {
     /// Destination of the request log: stderr, stdout, journald, a file or off. [default: as --log-to]
     #[arg(long, value_name = "WHERE", env = "UNDERCROFT_ACCESS_LOG")]
     access_log: Option<AccessLog>,
-    /// Rotate log files at this size; 0 means never. [default: 100MiB for --log-to, 0 for --access-log]
+    /// Rotate log files at this size; 0 means never.
+    ///
+    /// FILE becomes FILE.1, FILE.1 becomes FILE.2, and so on. [default: 100MiB for --log-to, 0 for --access-log]
     #[arg(long, value_name = "SIZE", env = "UNDERCROFT_LOG_FILE_SIZE", value_parser = file_size)]
     log_file_size: Option<u64>,
     /// Number of rotated files to keep for each log.

@@ -49,7 +49,7 @@ impl GroupedSetting {
     }
 }
 
-/// The short help is the summary. The long help is the whole text on one line, then a line of notes.
+/// The short help is the summary. The long help is the whole text on one line, then the notes.
 fn with_texts(arg: Arg) -> Arg {
     let whole = arg.get_long_help().or(arg.get_help()).map(ToString::to_string).unwrap_or_default();
     let fixed: Vec<_> =
@@ -76,7 +76,8 @@ fn with_texts(arg: Arg) -> Arg {
         long += "\nPass secrets in the variable: other users can see command lines.";
     }
     if !notes.is_empty() {
-        long += &format!("\n{}", notes.join(" "));
+        let separator = if default.len() <= MAX_SHORT_DEFAULT { " " } else { "\n" };
+        long += &format!("\n{}", notes.join(separator));
     }
     let takes_values = arg.get_action().takes_values();
     let is_for_aws = arg.get_env().is_some_and(|name| name.to_string_lossy().starts_with("AWS_"));

@@ -175,7 +175,9 @@ pub(crate) struct ServerArgs {
     /// Named keys and Vault.
     #[command(flatten)]
     pub(crate) kms: KmsArgs,
-    /// Service name in the resource ids of tables (rid:SERVICE:tenant:region:table:name).
+    /// Service name in the resource ids of tables.
+    ///
+    /// An id has the form rid:SERVICE:tenant:region:table:name.
     #[arg(long, value_name = "NAME", env = "UNDERCROFT_RID_SERVICE", default_value = "undercroft")]
     pub(crate) rid_service: String,
     /// Token for the admin API. [default: generated, in admin.token in the metadata directory]
@@ -241,7 +243,7 @@ pub(crate) struct ServerArgs {
     /// At this threshold a drive takes no new data. 256 MiB always stay free for deletes.
     #[arg(
         long,
-        value_name = "PART|SIZE",
+        value_name = "PERCENT|SIZE",
         env = "UNDERCROFT_KEEP_FREE",
         default_value = "5%",
         value_parser = KeepFree::parse

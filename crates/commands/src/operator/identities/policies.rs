@@ -104,16 +104,21 @@ pub struct HolderArgs {
 pub struct ExplainArgs {
     /// User or role that sends the request.
     ///
-    /// Give NAME, user/NAME, role/NAME, root, anonymous or an ARN.
+    /// Give NAME, user/NAME, role/NAME, root, anonymous or an ARN. A role stands for a session without session
+    /// policies.
     #[arg(long = "as", value_name = "CALLER")]
     caller: String,
     /// Action to test, such as s3:GetObject.
     #[arg(long, value_name = "ACTION")]
     action: String,
     /// ARN, s3://BUCKET/KEY, BUCKET/KEY or table name.
+    ///
+    /// It also takes user/NAME, role/NAME and *.
     #[arg(long, value_name = "RESOURCE")]
     resource: String,
     /// Condition key of the request, such as aws:SourceIp=10.0.0.7.
+    ///
+    /// By default the request has the current time, no address and no TLS.
     #[arg(long, value_name = "KEY=VALUE", value_parser = pair)]
     context: Vec<(String, String)>,
     #[command(flatten)]
