@@ -95,6 +95,7 @@ fn forced_removals_count_what_they_give_up_and_health_admits_it() {
 
 #[test]
 fn accept_empty_counts_what_it_gives_up_and_the_former_disks_undo_it() {
+    soak::needs!(Python);
     let home = Scratch::new();
     let launch = Launch::serve(&home, &["a", "b", "c"]).arg("--metadata-replicas=1");
     let rename = |from: &str, to: &str| {
