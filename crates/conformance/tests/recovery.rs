@@ -291,11 +291,9 @@ fn no_machine_serves_a_restored_database_before_the_fence() {
                 [origin, scope.spawn(move || start(second)), scope.spawn(move || start(third))];
             servers.extend(starts.map(|start| start.join().expect("it starts")));
         });
-        until("all drives answer", || {
-            machines
-                .iter()
-                .all(|machine| machine.try_ask(&["status"]).stdout.contains("Drives:    3 (3 up)"))
-        });
+        for server in &servers {
+            server.await_healthy(LIMIT);
+        }
         assert_one_store(&servers, schema);
     }
     objects(&servers[1], "absent", "one");
