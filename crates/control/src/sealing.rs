@@ -1,7 +1,7 @@
 //! Operations that seal the objects of format 1 in the background.
 
+use object_records::sealing_scan::SealingScan;
 use objects::Failure;
-use objects::schema::sealing_scan::SealingScan;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use types::{ErrorKind, UnixMillis};

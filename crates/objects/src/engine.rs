@@ -12,6 +12,8 @@ use erasure::{BlobShape, Geometry};
 use futures::StreamExt as _;
 use kv::{Key, Kv, SessionInfo};
 use net::{DriveState, DriveStatus, ShardTransport};
+use object_records::counter::Counter;
+use object_records::seal::BucketEncryption;
 use placement::{DriveRole, Layout};
 use runtime::{Runtime, Throttle, Worker};
 use tokio::sync::watch;
@@ -19,24 +21,22 @@ use tracing::Instrument as _;
 use types::{BatchId, DriveId, SessionId, UnixMillis, UploadId, VersionId};
 
 use crate::archive::RestoreWorker;
-use crate::bucket_settings::SettingCache;
-use crate::classes::Classes;
 use crate::collect::{self, Collector, Compactor};
-use crate::commit::Gates;
-use crate::damage::{self, DamageQueue};
 use crate::error::Failure;
 use crate::expiry::{ExpiryState, LifecycleWorker};
-use crate::formats::SeenFormat;
-use crate::new_keys::NewKeyRuns;
-use crate::read_horizon::{self, OpenReads};
-use crate::recent::ShardJournal;
+use crate::metadata::bucket_settings::SettingCache;
+use crate::metadata::commit::Gates;
+use crate::metadata::formats::SeenFormat;
+use crate::metadata::new_keys::NewKeyRuns;
+use crate::metadata::read_horizon::{self, OpenReads};
+use crate::metadata::retention_clock::{ClockRecorder, RetentionClock};
+use crate::metadata::spans;
 use crate::repair;
-use crate::retention_clock::{ClockRecorder, RetentionClock};
-use crate::schema::counter::Counter;
-use crate::schema::seal::BucketEncryption;
+use crate::repair::damage::{self, DamageQueue};
 use crate::scrub;
-use crate::seal_backlog::BacklogSealer;
-use crate::spans;
+use crate::settings::classes::Classes;
+use crate::upkeep::recent::ShardJournal;
+use crate::upkeep::seal_backlog::BacklogSealer;
 use crate::upkeep::{self, UpkeepOptions};
 
 /// What an engine is made of.
@@ -151,7 +151,7 @@ pub(crate) struct Inner {
     pub(crate) carrier: Arc<dyn ShardTransport>,
     pub(crate) classes: Classes,
     pub(crate) encryption: SettingCache<BucketEncryption>,
-    pub(crate) web: crate::web::WebCaches,
+    pub(crate) web: crate::settings::web::WebCaches,
     pub(crate) logging: SettingCache<crate::BucketLogging>,
     pub(crate) keys: BucketKeys,
     pub(crate) format: SeenFormat,

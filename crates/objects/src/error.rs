@@ -3,11 +3,12 @@
 pub use blobs::{BodyError, ReadError, StoreError};
 use erasure::Geometry;
 use kv::KvError;
+use object_records::Undecodable;
+use object_records::version::VersionName;
 use types::{BucketName, ErrorKind, StorageClass};
 
 use crate::archive::ArchiveError;
-use crate::lock::LockError;
-use crate::schema::version::VersionName;
+use crate::metadata::lock::LockError;
 use crate::sealing::SealError;
 
 /// Conditions that every operation shares.
@@ -103,6 +104,12 @@ impl Failure {
             Self::Store(StoreError::Full) => ErrorKind::Full,
             Self::Store(StoreError::Body(_)) => ErrorKind::Invalid,
         }
+    }
+}
+
+impl From<Undecodable> for Failure {
+    fn from(error: Undecodable) -> Self {
+        Self::Damaged(error.0)
     }
 }
 

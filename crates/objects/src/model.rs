@@ -1,56 +1,20 @@
 //! What goes into the engine and what comes out of it.
 
-use std::collections::BTreeMap;
 use std::ops::Range;
 
 use blobs::digest::{ChecksumAlgorithm, ChecksumKind, ChecksumValue};
 pub use blobs::{BodyStream, OutputStream};
 use erasure::Geometry;
 use lifecycle::ExpiryDate;
+use object_records::lock::ObjectLock;
+use object_records::restore::Restore;
+use object_records::seal::EncryptionInfo;
+use object_records::version::VersionName;
+pub use object_records::{ObjectHeaders, ObjectOwner, StoredChecksum, Tags};
 use tenancy::policy::acl::Acl;
 use types::{AccountId, BucketId, BucketName, PartNumber, StorageClass, UnixMillis, UploadId};
 
-use crate::schema::lock::ObjectLock;
-use crate::schema::restore::Restore;
-use crate::schema::seal::EncryptionInfo;
-use crate::schema::version::VersionName;
 use crate::sealing::{CustomerKey, EncryptionRequest};
-
-/// The headers that are stored with an object and given back, byte for byte.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct ObjectHeaders {
-    /// `Content-Type`; readers are told `binary/octet-stream` when there was none.
-    pub content_type: Option<String>,
-    /// `Content-Encoding`, without `aws-chunked`.
-    pub content_encoding: Option<String>,
-    /// `Content-Disposition`.
-    pub content_disposition: Option<String>,
-    /// `Content-Language`.
-    pub content_language: Option<String>,
-    /// `Cache-Control`.
-    pub cache_control: Option<String>,
-    /// `Expires`, as it was sent.
-    pub expires: Option<String>,
-    /// `x-amz-website-redirect-location`.
-    pub website_redirect: Option<String>,
-    /// User metadata: names without `x-amz-meta-`, in lower case.
-    pub user: BTreeMap<String, String>,
-}
-
-/// The tags of an object or a bucket, by key.
-pub type Tags = BTreeMap<String, String>;
-
-/// The owner of an object or an upload, as its record names it.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum ObjectOwner {
-    /// The bucket's owner.
-    #[default]
-    Bucket,
-    /// This tenant.
-    Account(AccountId),
-    /// A caller without a key.
-    Anonymous,
-}
 
 /// The tags, lock, encryption and ACL that a write asks for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -123,17 +87,6 @@ pub enum DeclaredValue {
     /// A trailer: called once after the last byte of the body; `None` when the trailer was missing or not a
     /// value of the algorithm, which is refused as a mismatch.
     Trailer(Box<dyn FnOnce() -> Option<ChecksumValue> + Send>),
-}
-
-/// A checksum as stored: of the whole object, or of its parts' checksums.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct StoredChecksum {
-    /// Its value; its algorithm with it.
-    pub value: ChecksumValue,
-    /// Over what.
-    pub kind: ChecksumKind,
-    /// For `Composite`: how many parts (printed as `VALUE-N`).
-    pub parts: Option<u32>,
 }
 
 /// PutObject.

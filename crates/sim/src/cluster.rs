@@ -145,7 +145,7 @@ impl Cluster {
         let is_left = |(at, shard): &(DriveId, ShardId)| {
             *at != drive && layout.drive(*at).is_some() && !self.harm.has((*at, *shard))
         };
-        let bears = |blob: &objects::schema::BlobLocation| {
+        let bears = |blob: &object_records::BlobLocation| {
             truth::copies(blob).filter(is_left).count() >= blob.geometry.data()
         };
         Records::read(&self.store).await.blobs.values().all(bears)

@@ -7,7 +7,7 @@ use std::time::Duration;
 use kv::memory::Memory;
 use kv::{Key, KeyRange, Kv as _};
 use net::ShardId;
-use objects::schema::{BlobLocation, CopyPlace, Kind, Record as _, blob, kind_of};
+use object_records::{BlobLocation, CopyPlace, Kind, Record as _, blob, kind_of};
 use parking_lot::Mutex;
 use types::{BlobId, DriveId, Token};
 

@@ -1,12 +1,12 @@
 //! Records and keys of the metadata store, whatever a disk or an older version has made of them.
 
-use objects::schema::{
+use object_records::{
     Etag, Home, Record, blob::Blob, body, bucket, bucket::Bucket, counter, garbage,
     garbage::Garbage, hold, hold::Hold, hold::Switch, kind_of, manifest, manifest::Manifest,
     object, object::Object, object::Summary, part, part::Part, pulse, pulse::Pulse, reference,
     reference::Reference, repair, repair::Repair, upload, upload::Upload,
 };
-use objects::schema::{Kind, bucket_tags, documents, seal, setting, version, version::Version};
+use object_records::{Kind, bucket_tags, documents, seal, setting, version, version::Version};
 use types::{BucketId, UploadId, VersionId};
 
 use super::draw::Draw;
@@ -63,8 +63,7 @@ pub(super) fn keys(data: &[u8]) {
     let _ = (bucket::parse_key(data), counter::parse_key(data), object::parse_key(data));
     let _ = (upload::parse_key(data), part::parse_key(data), pulse::parse_key(data));
     let _ = (manifest::parse_key(data), reference::parse_key(data), garbage::parse_key(data));
-    let _ =
-        (repair::parse_key(data), hold::parse_key(data), objects::schema::blob::parse_key(data));
+    let _ = (repair::parse_key(data), hold::parse_key(data), object_records::blob::parse_key(data));
     let _ = (setting::parse_key(data), version::parse_marker_key(data));
     let _ = [Kind::Noncurrent, Kind::VersionBody].map(|kind| version::parse_key(data, kind));
     let _ = (kv::decode_text(data), Etag::parse(&String::from_utf8_lossy(data)));

@@ -9,7 +9,7 @@ use std::time::Duration;
 use kv::lease::BatchIds;
 use kv::memory::Memory;
 use kv::{Kv as _, control};
-use objects::schema::hold::Hold;
+use object_records::hold::Hold;
 use runtime::disk::{Call, Disk as _, Fault, SimDisk};
 use runtime::{Clock as _, Runtime, SimClock, Worker as _};
 use types::{BatchId, SessionId, UnixMillis};

@@ -2,7 +2,7 @@
 
 use std::borrow::Cow;
 
-use objects::check::{Counts, Severity};
+use object_check::{Counts, Severity};
 use serde::{Deserialize, Serialize};
 use shards::check::DriveCounts;
 use shards::{Identity, OpenError};

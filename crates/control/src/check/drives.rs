@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use objects::check::{Copies, Harm, ProblemKind, Severity};
+use object_check::{Copies, Harm, ProblemKind, Severity};
 use shards::check::{self, FoundCopy, Observer, Trouble};
 use types::DriveId;
 
@@ -62,11 +62,11 @@ impl<'a> Collector<'a> {
         let check::FoundCopy { id, detail, .. } = copy;
         let message =
             format!("Shard {} of blob {}, copy {}: {detail}.", id.index, id.blob, id.copy);
-        let problem = objects::check::Problem {
+        let problem = object_check::Problem {
             drive: Some(self.drive),
             path: Some(self.full_path(copy.path)),
             blob: Some(id.blob),
-            ..objects::check::Problem::new(kind, message)
+            ..object_check::Problem::new(kind, message)
         };
         self.document.problems.push(of_record(problem));
     }
@@ -200,7 +200,7 @@ fn about(trouble: Trouble) -> (&'static str, Severity, &'static str) {
 }
 
 /// A problem of records, for the document.
-pub(super) fn of_record(problem: objects::check::Problem) -> Problem {
+pub(super) fn of_record(problem: object_check::Problem) -> Problem {
     let (severity, rank) = severity(problem.kind.severity());
     let lost = problem.lost.into_iter().map(|lost| Lost {
         part: lost.part,

@@ -1,6 +1,6 @@
 //! Verifies a store, and reports what is damaged, what that means and what repairs it.
 //!
-//! The check changes nothing, except that opening the metadata replays its journal. This module combines `shards::check` (files) with `objects::check` and `tables::check` (records)
+//! The check changes nothing, except that opening the metadata replays its journal. This module combines `shards::check` (files) with `object_check` and `tables::check` (records)
 //! into one [`Document`].
 
 mod document;
@@ -21,8 +21,8 @@ use host::cluster::{SNAPSHOT_LIFE, drive_dirs};
 use host::places::Mode;
 use keys::Keyring;
 use kv::Kv;
+use object_check::{Copies, ProblemKind};
 use objects::Engine;
-use objects::check::{Copies, ProblemKind};
 use placement::Layout;
 use runtime::Runtime;
 use runtime::disk::Disk;
@@ -131,7 +131,7 @@ fn check(
             let sessions = kv.sessions().await?;
             let mut report = |problem| document.problems.push(drives::of_record(problem));
             let counts =
-                objects::check::check(&*reader, &sessions, Some(&mut copies), &mut report).await?;
+                object_check::check(&*reader, &sessions, Some(&mut copies), &mut report).await?;
             document.count(&counts);
             tables::check(&*reader, &keyrings, runtime, document).await?;
             identities::check(&*reader, document).await?;
@@ -274,7 +274,7 @@ impl Document {
                     drive.path_hint
                 );
                 let kind = ProblemKind::DriveMissing;
-                let problem = objects::check::Problem::new(kind, message);
+                let problem = object_check::Problem::new(kind, message);
                 self.problems.push(Problem { drive: Some(id), ..drives::of_record(problem) });
             }
         }

@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use host::records::commit_alone;
 use kv::{Batch, Cursor, Entry, Key, Kv, Write};
+use object_records::Record as _;
+use object_records::hold::{self, Hold};
 use objects::Failure;
-use objects::schema::Record as _;
-use objects::schema::hold::{self, Hold};
 use runtime::Runtime;
 use serde::{Deserialize, Serialize};
 use types::{Revision, UnixMillis};

@@ -15,7 +15,7 @@ use kv::{Batch, Kv, control};
 use membership::nodes::{self, NodeError, NodeFacts, NodeState};
 use membership::{Records, version};
 use net::NodeAddress;
-use objects::schema::hold::{Adoption, Switch, switch_key};
+use object_records::hold::{Adoption, Switch, switch_key};
 use placement::Drive;
 use runtime::disk::Disk;
 use types::{BatchId, DriveId, NodeId, SessionId};

@@ -67,7 +67,7 @@ impl Outside {
     /// PostgreSQL's tables for people.
     pub fn keep_up(&self) {
         if let Self::Postgres(store) = self {
-            store.mirror(Arc::new(objects::sql::SqlRows));
+            store.mirror(Arc::new(object_records::sql::SqlRows));
         }
     }
 }

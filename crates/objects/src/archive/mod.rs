@@ -9,20 +9,20 @@ mod worker;
 
 use std::num::NonZeroU32;
 
+use object_records::object::Object;
+use object_records::restore::{self, Restore, RestoreTask};
+use object_records::version::VersionName;
+use object_records::{Place, Record as _};
 use tenancy::action::RestoreObject;
 use types::{ErrorKind, StorageClass, UnixMillis};
 
 pub(crate) use worker::RestoreWorker;
 
-use crate::commit::Committer;
 use crate::engine::Engine;
 use crate::error::{Failure, GetError};
-use crate::ledger::{Ledger, Place};
-use crate::proof::VersionProof;
-use crate::schema::Record as _;
-use crate::schema::object::Object;
-use crate::schema::restore::{self, Restore, RestoreTask};
-use crate::schema::version::VersionName;
+use crate::metadata::commit::Committer;
+use crate::metadata::ledger::Ledger;
+use crate::metadata::proof::VersionProof;
 
 /// The state of a version refuses an operation.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

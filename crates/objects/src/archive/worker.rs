@@ -5,17 +5,17 @@
 use std::time::Duration;
 
 use kv::{Direction, Entry, Guard, Key};
+use object_records::object::Object;
+use object_records::restore::{self, Restore, RestoreTask};
+use object_records::version::VersionName;
+use object_records::{Home, Place, Record as _};
 use placement::DriveTier;
 use runtime::{Gauge, Progress, Urgency, Worker};
 
 use super::set_restore;
 use crate::engine::Engine;
 use crate::error::{Failure, GetError};
-use crate::ledger::{Ledger, Place};
-use crate::schema::object::Object;
-use crate::schema::restore::{self, Restore, RestoreTask};
-use crate::schema::version::VersionName;
-use crate::schema::{Home, Record as _};
+use crate::metadata::ledger::Ledger;
 use crate::transition::{BodyDestination, BodyMove};
 
 /// The pause between two rounds over the tasks.

@@ -4,9 +4,9 @@ use futures::{StreamExt as _, stream};
 use kv::{Batch, Guard, Write};
 use types::limits;
 
-use crate::commit::Verdict;
 use crate::engine::Engine;
 use crate::error::Failure;
+use crate::metadata::commit::Verdict;
 
 /// Batches under way at once: commits are durable in groups.
 const AT_ONCE: usize = 4;

@@ -4,15 +4,15 @@ use std::collections::BTreeMap;
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv::{Direction, Guard, Key, Versioned, Write};
+use object_records::blob::{self, Blob};
+use object_records::garbage::{self, Candidate, Garbage};
+use object_records::reference::{self, Target};
+use object_records::{Home, Record as _};
 use types::BlobId;
 
 use super::{Filed, Item};
 use crate::engine::Engine;
 use crate::error::Failure;
-use crate::schema::blob::{self, Blob};
-use crate::schema::garbage::{self, Candidate, Garbage};
-use crate::schema::reference::{self, Target};
-use crate::schema::{Home, Record as _};
 
 /// Garbage records of one blob that are dropped together.
 const TOGETHER: usize = 32;

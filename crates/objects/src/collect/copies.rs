@@ -7,6 +7,9 @@ use blobs::VoidCopy;
 use futures::{StreamExt as _, stream};
 use kv::{Guard, Key, Write};
 use net::{ShardError, ShardId};
+use object_records::blob::{self, Blob};
+use object_records::garbage::{Candidate, Garbage};
+use object_records::{CopyPlace, Record as _};
 use placement::Layout;
 use runtime::Urgency;
 use types::DriveId;
@@ -15,9 +18,6 @@ use super::blobs::drop_record;
 use super::{Filed, Item};
 use crate::engine::Engine;
 use crate::error::Failure;
-use crate::schema::blob::{self, Blob};
-use crate::schema::garbage::{Candidate, Garbage};
-use crate::schema::{CopyPlace, Record as _};
 
 /// Garbage records in one turn.
 const PER_TURN: usize = 256;

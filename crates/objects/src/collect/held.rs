@@ -8,16 +8,16 @@ use std::ops::RangeInclusive;
 
 use futures::future::try_join_all;
 use kv::{Cursor, Key};
+use object_records::garbage::Candidate;
+use object_records::reference::Target;
+use object_records::{BlobLocation, Record as _, blob, manifest, part};
 use runtime::Urgency;
 use types::Revision;
 
 use super::{Filed, blobs::seal, pages};
 use crate::engine::Engine;
 use crate::error::Failure;
-use crate::scan::Scope;
-use crate::schema::garbage::Candidate;
-use crate::schema::reference::Target;
-use crate::schema::{BlobLocation, Record as _, blob, manifest, part};
+use crate::metadata::scan::Scope;
 
 /// Garbage records that one step looks up at once.
 const PAGE: usize = 64;

@@ -4,13 +4,13 @@
 //! keeps it, in the list and in force.
 
 use kv::{Batch, Cursor, Write};
+use object_records::Record as _;
+use object_records::hold::{self, Hold, Orphans, Switch};
 use types::{Revision, SessionId, UnixMillis};
 
-use crate::commit::Verdict;
 use crate::engine::Engine;
 use crate::error::Failure;
-use crate::schema::Record as _;
-use crate::schema::hold::{self, Hold, Orphans, Switch};
+use crate::metadata::commit::Verdict;
 
 impl Engine {
     /// Holds back, until `until`, the collection of everything that goes from now on. Metadata that is read after

@@ -1,7 +1,7 @@
 //! Collection: what nothing refers to any more goes, when that is proven, and never sooner.
 //!
 //! Taking a reference away files garbage at the revision of that batch. The collector tours the garbage that was filed
-//! up to the *horizon* (see [`crate::reads`] and [`Engine::horizon`]): no read is open that may still need it. It
+//! up to the *horizon* (see [`crate::metadata::read_horizon`] and [`Engine::horizon`]): no read is open that may still need it. It
 //! goes in small batches, each right by itself and harmless when repeated, so that the process may end anywhere:
 //!
 //! * A blob or part set that is referenced: only the garbage record goes. Who takes the last reference away files
@@ -36,6 +36,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use kv::Key;
+use object_records::garbage::Candidate;
 use parking_lot::Mutex;
 use runtime::{Gauge, Progress, Urgency, Worker};
 
@@ -45,8 +46,7 @@ pub use orphans::{Orphan, OrphanJudge};
 
 use crate::engine::Engine;
 use crate::error::Failure;
-use crate::scan::Scope;
-use crate::schema::garbage::Candidate;
+use crate::metadata::scan::Scope;
 use batch::Item;
 use copies::{Silent, VoidLeft};
 use pages::Filed;

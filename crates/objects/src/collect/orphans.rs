@@ -14,14 +14,14 @@ use std::collections::HashMap;
 
 use kv::{Batch, Guard, Write};
 use net::ShardHeader;
+use object_records::blob::{self, Blob};
+use object_records::garbage::{self, Candidate, Garbage};
+use object_records::{CopyPlace, Home, Record as _};
 use types::{BucketId, DriveId, SessionId};
 
-use crate::commit::Verdict;
 use crate::engine::Engine;
 use crate::error::Failure;
-use crate::schema::blob::{self, Blob};
-use crate::schema::garbage::{self, Candidate, Garbage};
-use crate::schema::{CopyPlace, Home, Record as _};
+use crate::metadata::commit::Verdict;
 
 /// What a shard on a drive is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 
 use kv::{Key, KeyRange, Kv, KvError, Step};
+use object_records::garbage::{self, Candidate, Garbage};
+use object_records::{Home, Kind, Record as _, kind_range};
 use types::{Revision, Token};
 
-use crate::scan::{self, Scope};
-use crate::schema::garbage::{self, Candidate, Garbage};
-use crate::schema::{Home, Kind, Record as _, kind_range};
+use crate::metadata::scan::{self, Scope};
 
 /// A garbage record.
 #[derive(Clone, Debug)]
@@ -107,7 +107,7 @@ mod tests {
     use types::{BatchId, BlobId, BucketId, SessionId, UnixMillis, limits};
 
     use super::*;
-    use crate::schema::bucket;
+    use object_records::bucket;
 
     const SESSION: SessionId = SessionId::new(1);
 

@@ -1,6 +1,11 @@
 //! Part sets of completed and aborted uploads, and the parts that completed ones left out.
 
 use kv::{Direction, Guard, Key, KeyRange, Write};
+use object_records::garbage::{self, Candidate, Garbage};
+use object_records::manifest::{self, Manifest};
+use object_records::part::{self, Part};
+use object_records::reference::{self, Owner, Target};
+use object_records::{Home, Record as _, body};
 use types::{UploadId, limits};
 
 use runtime::Urgency;
@@ -9,11 +14,6 @@ use super::blobs::{drop_record, seal};
 use super::{Filed, Item};
 use crate::engine::Engine;
 use crate::error::Failure;
-use crate::schema::garbage::{self, Candidate, Garbage};
-use crate::schema::manifest::{self, Manifest};
-use crate::schema::part::{self, Part};
-use crate::schema::reference::{self, Owner, Target};
-use crate::schema::{Home, Record as _, body};
 
 /// Parts removed in one batch: each takes a guard and at most three writes, and the manifest or the garbage record
 /// one more operation each.

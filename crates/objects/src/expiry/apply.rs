@@ -4,18 +4,18 @@
 use futures::StreamExt as _;
 use kv::KvError;
 use lifecycle::VersionAction;
+use object_records::bucket::Versioning;
+use object_records::lifecycle_scan::ScanPosition;
+use object_records::version::Version;
+use object_records::{Place, upload};
 use runtime::Urgency;
 use types::StorageClass;
 
 use super::page::{DueRecord, DueSubject, RuleJudge};
 use crate::error::Failure;
-use crate::ledger::{Ledger, Place};
-use crate::multipart;
-use crate::schema::bucket::Versioning;
-use crate::schema::lifecycle_scan::ScanPosition;
-use crate::schema::upload;
-use crate::schema::version::Version;
-use crate::versions::{KeyState, StoredObject};
+use crate::metadata::ledger::Ledger;
+use crate::metadata::versions::{KeyState, StoredObject};
+use crate::ops::multipart;
 
 /// Concurrent commits share a sync of the metadata store.
 const EXPIRIES_AT_ONCE: usize = 64;

@@ -2,13 +2,13 @@
 
 use kv::{Cursor, KeyRange, KvError, control};
 use lifecycle::LifecycleRules;
+use object_records::bucket::{self, Bucket};
+use object_records::setting::{self, BucketSetting};
+use object_records::{Home, Record as _, lifecycle_scan};
 use types::{BucketId, BucketName};
 
 use crate::engine::Engine;
 use crate::error::Failure;
-use crate::schema::bucket::{self, Bucket};
-use crate::schema::setting::{self, BucketSetting};
-use crate::schema::{Home, Record as _, lifecycle_scan};
 
 impl Engine {
     /// The buckets that have lifecycle rules.

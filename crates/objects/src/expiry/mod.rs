@@ -8,22 +8,21 @@ mod empty_filters;
 mod page;
 mod worker;
 
-use bytes::Bytes;
 use lifecycle::{ExpiryDate, InvalidRules, LifecycleRules, RuleCalendar, VersionFacts};
+use object_records::lifecycle_scan::{self, LifecycleScan};
+use object_records::object::Object;
+use object_records::setting::BucketSetting;
+use object_records::{Home, Record as _};
 use tenancy::Authorized;
 use tenancy::action::{GetLifecycleConfiguration, PutLifecycleConfiguration};
 use types::{StorageClass, UnixMillis};
 
 pub(crate) use worker::LifecycleWorker;
 
-use crate::bucket_settings::{BucketState, SettingCache, SettingRecord};
 use crate::engine::Engine;
 use crate::error::Failure;
-use crate::ledger::Ledger;
-use crate::schema::lifecycle_scan::{self, LifecycleScan};
-use crate::schema::object::Object;
-use crate::schema::setting::BucketSetting;
-use crate::schema::{Home, Record, Undecodable};
+use crate::metadata::bucket_settings::{BucketState, SettingCache, SettingRecord};
+use crate::metadata::ledger::Ledger;
 
 /// The reason why lifecycle rules were not stored.
 #[derive(Debug, thiserror::Error)]
@@ -41,18 +40,6 @@ pub enum PutLifecycleError {
 
 /// The rules that replies consult, by bucket.
 pub(crate) type ExpiryState = SettingCache<LifecycleRules>;
-
-impl Record for LifecycleRules {
-    const NAME: &'static str = "lifecycle configuration";
-
-    fn encode(&self) -> Bytes {
-        self.to_stored().into()
-    }
-
-    fn decode(value: &[u8]) -> Result<Self, Undecodable> {
-        Self::from_stored(value).ok_or(Undecodable(Self::NAME))
-    }
-}
 
 impl SettingRecord for LifecycleRules {
     const SETTING: BucketSetting = BucketSetting::Lifecycle;

@@ -5,18 +5,18 @@ use lifecycle::{
     DueActions, LifecycleRules, NoncurrentAge, RuleCalendar, RuleTarget, VersionAction,
     VersionFacts,
 };
+use object_records::bucket::Versioning;
+use object_records::lifecycle_scan::ScanPosition;
+use object_records::upload::{self, Upload};
+use object_records::version::{self, Version};
+use object_records::{Kind, Record as _, Undecodable, object};
 use types::{Revision, UnixMillis, UploadId};
 
 use super::listed_object;
-use crate::bucket_settings::BucketState;
 use crate::engine::Engine;
 use crate::error::Failure;
-use crate::schema::bucket::Versioning;
-use crate::schema::lifecycle_scan::ScanPosition;
-use crate::schema::upload::{self, Upload};
-use crate::schema::version::{self, Version};
-use crate::schema::{Kind, Record as _, Undecodable, object};
-use crate::versions::StoredVersion;
+use crate::metadata::bucket_settings::BucketState;
+use crate::metadata::versions::StoredVersion;
 
 const PAGE_RECORDS: usize = 256;
 

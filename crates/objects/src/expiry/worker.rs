@@ -7,16 +7,16 @@ use std::time::Duration;
 
 use kv::{Batch, Direction, Entry, Key, KeyRange, KvError, Write, control};
 use lifecycle::LifecycleRules;
+use object_records::counter::{self, Counter};
+use object_records::lifecycle_scan::{self, LifecycleScan, ScanPosition};
+use object_records::{Home, Record as _};
 use runtime::{Gauge, Progress, Worker};
 use types::Revision;
 
 use super::page::RuleJudge;
-use crate::bucket_settings::BucketState;
 use crate::engine::Engine;
 use crate::error::Failure;
-use crate::schema::counter::{self, Counter};
-use crate::schema::lifecycle_scan::{self, LifecycleScan, ScanPosition};
-use crate::schema::{Home, Record as _};
+use crate::metadata::bucket_settings::BucketState;
 
 /// The pause between rounds, and so the delay until changed rules are noticed.
 const ROUND_PAUSE: Duration = Duration::from_secs(5);

@@ -13,13 +13,13 @@ use futures::future::join_all;
 use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv::Batch;
 use net::{ShardError, ShardHeader, ShardId};
+use object_records::blob::{self, Blob};
+use object_records::{BlobLocation, CopyPlace, Home, Record as _};
 use types::{BlobId, BucketId, CopyId, DriveId};
 
 use super::plan::Seen;
 use crate::engine::Engine;
 use crate::error::Failure;
-use crate::schema::blob::{self, Blob};
-use crate::schema::{BlobLocation, CopyPlace, Home, Record as _};
 
 /// Shards in one page of a search.
 const PAGE: usize = 1024;

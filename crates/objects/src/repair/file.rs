@@ -7,14 +7,14 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::atomic::Ordering;
 
 use kv::Guard;
+use object_records::blob::{self, Blob};
+use object_records::repair::{self, Fault, Missed, Reason, Repair};
+use object_records::{BlobLocation, Home, Record as _};
 use types::{BlobId, CopyId, Revision};
 
 use crate::engine::Engine;
 use crate::error::Failure;
-use crate::ledger::Ledger;
-use crate::schema::blob::{self, Blob};
-use crate::schema::repair::{self, Fault, Missed, Reason, Repair};
-use crate::schema::{BlobLocation, Home, Record as _};
+use crate::metadata::ledger::Ledger;
 
 /// Findings looked at together.
 const AT_ONCE: usize = 40;
@@ -241,7 +241,7 @@ mod tests {
     use types::BucketId;
 
     use super::*;
-    use crate::schema::location::testing::sample;
+    use object_records::location::testing::sample;
 
     fn missed(index: u8, copy: u64, fault: Fault) -> Missed {
         Missed { index, copy: CopyId::new(copy), fault }

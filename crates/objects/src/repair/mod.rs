@@ -10,6 +10,7 @@
 //! left to be made whole.
 
 mod adopt;
+pub(crate) mod damage;
 mod file;
 mod moves;
 mod plan;
@@ -362,5 +363,14 @@ impl Worker for Repairer {
 
     fn gauge(&self) -> Gauge {
         Gauge { done: self.bytes, round: None, unit: "bytes" }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    /// A line's target is its module's path, and operators name this one in `--log-level`.
+    #[test]
+    fn repair_keeps_its_documented_log_target() {
+        assert_eq!(module_path!(), "objects::repair::tests");
     }
 }

@@ -16,10 +16,9 @@ use std::sync::Arc;
 
 use blobs::Topology;
 use erasure::Geometry;
+use object_records::BlobLocation;
 use placement::{Drive, DriveRole, DriveTier};
 use types::DriveId;
-
-use crate::schema::BlobLocation;
 
 /// A drive that has all but this part of what placement wants there lacks nothing: bytes would go round for little.
 const ENOUGH: i64 = 100;
@@ -317,7 +316,7 @@ mod tests {
     use types::{BlobId, CopyId, NodeId, SessionId};
 
     use super::*;
-    use crate::schema::{BlobSpec, CopyPlace};
+    use object_records::{BlobSpec, CopyPlace};
 
     const BLOBS: u64 = 20_000;
 

@@ -4,11 +4,10 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 
 use net::DriveState;
+use object_records::repair::Fault;
+use object_records::{BlobLocation, CopyPlace};
 use placement::{DriveRole, FailureDomains, Layout};
 use types::{CopyId, DriveId, NodeId};
-
-use crate::schema::repair::Fault;
-use crate::schema::{BlobLocation, CopyPlace};
 
 /// What a drive was seen to have of a copy that the record names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

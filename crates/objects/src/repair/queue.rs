@@ -5,11 +5,11 @@ use std::collections::HashMap;
 use std::time::Duration;
 
 use kv::{Key, KeyRange, Kv, KvError, Step};
+use object_records::repair::{self, Repair};
+use object_records::{Home, Kind, Record as _};
 use types::{BlobId, Revision, Token};
 
-use crate::scan::{self, Scope};
-use crate::schema::repair::{self, Repair};
-use crate::schema::{Home, Kind, Record as _};
+use crate::metadata::scan::{self, Scope};
 
 /// Tasks that one look goes over at most, taken or not: a snapshot does not live long.
 const LOOK_MAX: usize = 20_000;
@@ -207,7 +207,7 @@ mod tests {
     use types::{BatchId, BucketId, SessionId, UnixMillis};
 
     use super::*;
-    use crate::schema::repair::Reason;
+    use object_records::repair::Reason;
 
     const SESSION: SessionId = SessionId::new(1);
 
@@ -231,7 +231,7 @@ mod tests {
         for bucket in 0..20 {
             let mut batch = Batch::default();
             let at = home(bucket);
-            batch.put(crate::schema::bucket::key(at), "other");
+            batch.put(object_records::bucket::key(at), "other");
             for margin in [0, 2, 7] {
                 for n in 0..3 {
                     let task = Repair {

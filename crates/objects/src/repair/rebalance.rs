@@ -22,6 +22,8 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use kv::{Batch, Key};
 use net::{DriveState, DriveStatus};
+use object_records::reference::Target;
+use object_records::{BlobLocation, Record as _, blob, kind_of, rebalance as schema};
 use parking_lot::Mutex;
 use placement::DriveRole;
 use runtime::{Gauge, Progress, Urgency, Worker};
@@ -33,9 +35,7 @@ use super::retired::pack;
 use super::{Job, SMALL_AT_ONCE, SMALL_BYTES};
 use crate::engine::Engine;
 use crate::error::Failure;
-use crate::scan::Homes;
-use crate::schema::reference::Target;
-use crate::schema::{BlobLocation, Record as _, blob, kind_of, rebalance as schema};
+use crate::metadata::scan::Homes;
 
 /// How soon a change of the layout is noticed, and how often the drives are looked at.
 const LOOK: Duration = Duration::from_secs(1);

@@ -4,12 +4,12 @@
 //! drives, its shards share drives. It then survives drains and removals, but fewer failures. After a restore it has
 //! owners again, and rebalancing re-encodes it.
 
+use object_records::BlobLocation;
 use placement::Layout;
 use types::DriveId;
 
 use crate::engine::Engine;
 use crate::error::Failure;
-use crate::schema::BlobLocation;
 
 impl Engine {
     /// Whether a hold that outlives its process keeps deleted and replaced blobs.

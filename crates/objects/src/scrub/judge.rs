@@ -1,6 +1,9 @@
 //! What is to be done about shards that a scrub came upon.
 
 use net::{ScrubBudget, Scrubbed, ShardError, ShardHeader, ShardId};
+use object_records::blob::{self, Blob};
+use object_records::repair::{Fault, Missed, Reason};
+use object_records::{Home, Record as _};
 use types::{BlobId, BucketId, CopyId, DriveId};
 
 use super::add;
@@ -8,9 +11,6 @@ use crate::collect::Orphan;
 use crate::engine::Engine;
 use crate::error::Failure;
 use crate::repair::Finding;
-use crate::schema::blob::{self, Blob};
-use crate::schema::repair::{Fault, Missed, Reason};
-use crate::schema::{Home, Record as _};
 
 /// What was found out about the shards of a piece.
 #[derive(Default)]

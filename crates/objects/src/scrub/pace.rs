@@ -3,9 +3,8 @@
 use std::time::Duration;
 
 use net::ShardId;
+use object_records::scrub::Progress;
 use types::{DriveId, UnixMillis};
-
-use crate::schema::scrub::Progress;
 
 /// A slice of every drive is verified at least this often.
 pub(super) const SLICE_EVERY_MAX: Duration = Duration::from_secs(300);

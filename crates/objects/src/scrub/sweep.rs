@@ -15,6 +15,8 @@ use futures::FutureExt as _;
 use futures::future::join_all;
 use kv::Key;
 use net::{Presence, ShardError, ShardId};
+use object_records::repair::{Fault, Missed, Reason};
+use object_records::{BlobLocation, CopyPlace, Home};
 use runtime::{Gauge, Progress, Urgency, Worker};
 use types::{DriveId, Token};
 
@@ -22,11 +24,9 @@ use super::add;
 use super::pace::Size;
 use crate::engine::Engine;
 use crate::error::Failure;
-use crate::refills;
+use crate::metadata::scan::Homes;
 use crate::repair::Finding;
-use crate::scan::Homes;
-use crate::schema::repair::{Fault, Missed, Reason};
-use crate::schema::{BlobLocation, CopyPlace, Home};
+use crate::upkeep::refills;
 
 /// The first round begins so long after a start: drives may still be coming.
 const AFTER_START: Duration = Duration::from_secs(10);
@@ -285,14 +285,6 @@ impl Loss {
             copies.iter().filter(|place| !is_lost(place)).map(|place| place.index).collect();
         let can_be_made = left.len() >= geometry.data();
         copies.iter().filter(move |place| can_be_made && is_lost(place)).map(|place| place.drive)
-    }
-}
-
-impl BlobLocation {
-    /// Whether there are shards of which it names no copy.
-    fn lacks_shards(&self) -> bool {
-        let total = self.geometry.total();
-        (0..total).any(|index| !self.copies.iter().any(|copy| usize::from(copy.index) == index))
     }
 }
 

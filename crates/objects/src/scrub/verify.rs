@@ -10,6 +10,8 @@ use std::time::Duration;
 use futures::FutureExt as _;
 use kv::Batch;
 use net::{DriveState, ScrubBudget, ScrubSlice, ShardError};
+use object_records::Record as _;
+use object_records::scrub as schema;
 use runtime::{Gauge, Progress, Urgency, Worker};
 use types::DriveId;
 
@@ -17,8 +19,6 @@ use super::add;
 use super::pace::{self, Size, Tour};
 use crate::engine::Engine;
 use crate::error::Failure;
-use crate::schema::Record as _;
-use crate::schema::scrub as schema;
 
 /// The most that one piece reads.
 const PIECE_BYTES: u64 = 8 << 20;

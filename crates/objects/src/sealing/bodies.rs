@@ -6,16 +6,14 @@ use std::sync::Arc;
 use blobs::Held;
 use bytes::Bytes;
 use futures::{StreamExt as _, stream};
-use keys::frames::{self, FrameCipher, PLAIN_FRAME_BYTES, TAG_BYTES};
+use keys::frames::{FrameCipher, PLAIN_FRAME_BYTES, TAG_BYTES};
+use object_records::{BlobLocation, Home};
 use types::limits::INLINE_MAX_BYTES;
 
 use super::BodyKey;
 use crate::engine::Engine;
 use crate::error::Failure;
 use crate::model::OutputStream;
-use crate::schema::object::Object;
-use crate::schema::part::Part;
-use crate::schema::{BlobLocation, Home};
 
 const _: () = assert!(INLINE_MAX_BYTES <= PLAIN_FRAME_BYTES, "an inline body is one frame");
 
@@ -23,20 +21,6 @@ impl BodyKey {
     /// The cipher for a body of `len` plaintext bytes.
     pub(crate) fn cipher(&self, len: u64) -> FrameCipher {
         FrameCipher::new(&self.data_key, self.seal_id.to_be_bytes(), len)
-    }
-}
-
-impl Object {
-    /// The length of its blob or inline body in bytes.
-    pub fn stored_len(&self) -> u64 {
-        if self.seal.is_some() { frames::sealed_len(self.len) } else { self.len }
-    }
-}
-
-impl Part {
-    /// The length of its blob or inline body in bytes.
-    pub fn stored_len(&self) -> u64 {
-        if self.seal_id.is_some() { frames::sealed_len(self.len) } else { self.len }
     }
 }
 

@@ -1,16 +1,16 @@
 //! The default encryption of a bucket: GetBucketEncryption, PutBucketEncryption and DeleteBucketEncryption.
 
 use bucket_keys::DEFAULT_KEY_ID;
+use object_records::Home;
+use object_records::seal::{BucketEncryption, EncryptionInfo, KmsOptions, Seal};
+use object_records::setting::BucketSetting;
 use tenancy::Authorized;
 use tenancy::action::{GetEncryptionConfiguration, PutEncryptionConfiguration};
 
 use super::{EncryptionRequest, FEATURE, SealError};
-use crate::bucket_settings::{BucketState, SettingRecord};
 use crate::engine::Engine;
 use crate::error::Failure;
-use crate::schema::Home;
-use crate::schema::seal::{BucketEncryption, EncryptionInfo, KmsOptions, Seal};
-use crate::schema::setting::BucketSetting;
+use crate::metadata::bucket_settings::{BucketState, SettingRecord};
 
 impl SettingRecord for BucketEncryption {
     const SETTING: BucketSetting = BucketSetting::Encryption;

@@ -12,17 +12,17 @@ mod defaults;
 use bucket_keys::{DataKey, KeyChoice, KeyError};
 pub use keys::CustomerKey;
 use keys::OpenError;
+use object_records::Home;
+use object_records::seal::{BucketEncryption, EncryptionInfo, KmsOptions, Seal};
 use runtime::Entropy;
 use tenancy::BucketRef;
 use types::{BucketId, ErrorKind};
 
 pub(crate) use bodies::{open_inline, seal_inline};
 
-use crate::bucket_settings::BucketState;
 use crate::engine::Engine;
 use crate::error::Failure;
-use crate::schema::Home;
-use crate::schema::seal::{BucketEncryption, EncryptionInfo, KmsOptions, Seal};
+use crate::metadata::bucket_settings::BucketState;
 
 /// The feature's name in the refusal before `upgrade finalize`.
 pub(crate) const FEATURE: &str = "server-side encryption";

@@ -8,19 +8,19 @@
 //! removes parts in order and only while the manifest is absent; the batch that adds the manifest guards the first part.
 
 use kv::Guard;
+use object_records::garbage::Candidate;
+use object_records::manifest::{self, Manifest};
+use object_records::object::PartSet;
+use object_records::part::{self, Part};
+use object_records::reference::{self, Owner, Reference, Target};
+use object_records::{BlobLocation, Home, Place, Record as _, body};
 
-use crate::body::TakenBytes;
-use crate::commit::Committer;
 use crate::engine::Engine;
 use crate::error::Failure;
-use crate::ledger::{Ledger, Place};
-use crate::read_horizon::OpenRead;
-use crate::schema::garbage::Candidate;
-use crate::schema::manifest::{self, Manifest};
-use crate::schema::object::PartSet;
-use crate::schema::part::{self, Part};
-use crate::schema::reference::{self, Owner, Reference, Target};
-use crate::schema::{BlobLocation, Home, Record as _, body};
+use crate::metadata::commit::Committer;
+use crate::metadata::ledger::Ledger;
+use crate::metadata::pending::TakenBytes;
+use crate::metadata::read_horizon::OpenRead;
 
 /// A part set that no version uses yet.
 pub(crate) struct PartSetDraft<'a> {

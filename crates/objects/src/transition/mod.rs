@@ -10,21 +10,21 @@ mod draft;
 mod parts;
 mod seal;
 
+use object_records::object::{Body, Object};
+use object_records::{BlobLocation, BlobSpec, Home, Place};
 use placement::DriveTier;
 use runtime::Urgency;
 use types::StorageClass;
 
 pub(crate) use draft::PartSetDraft;
 
-use crate::body::{Pending, TakenBytes};
-use crate::classes::Chosen;
-use crate::commit::Committer;
 use crate::engine::Engine;
 use crate::error::Failure;
-use crate::ledger::{Ledger, Place};
-use crate::schema::object::{Body, Object};
-use crate::schema::{BlobLocation, BlobSpec, Home};
-use crate::versions::StoredObject;
+use crate::metadata::commit::Committer;
+use crate::metadata::ledger::Ledger;
+use crate::metadata::pending::{Pending, TakenBytes};
+use crate::metadata::versions::StoredObject;
+use crate::settings::classes::Chosen;
 
 /// The place to which a body moves.
 #[derive(Clone, Copy)]

@@ -6,18 +6,18 @@
 use blobs::Busy;
 use bytes::Bytes;
 use kv::{Cursor, Direction, Guard};
+use object_records::manifest::{self, Manifest};
+use object_records::object::PartSet;
+use object_records::part::{self, Part};
+use object_records::reference::{self, Owner, Target};
+use object_records::{Home, Record as _, body};
 use types::Revision;
 
 use super::{BodyMove, MovedBody, PartSetDraft};
-use crate::body::TakenBytes;
-use crate::commit::Committer;
 use crate::engine::Engine;
 use crate::error::{Failure, StoreError};
-use crate::schema::manifest::{self, Manifest};
-use crate::schema::object::PartSet;
-use crate::schema::part::{self, Part};
-use crate::schema::reference::{self, Owner, Target};
-use crate::schema::{Home, Record as _, body};
+use crate::metadata::commit::Committer;
+use crate::metadata::pending::TakenBytes;
 
 /// Part records in one read. Few, because they grow stale while their bytes move.
 const PAGE_PARTS: usize = 16;

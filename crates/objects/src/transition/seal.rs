@@ -4,21 +4,22 @@
 
 use futures::channel::mpsc;
 use kv::Versioned;
+use object_records::bucket::Bucket;
+use object_records::manifest::{self, Manifest};
+use object_records::object::{Body, Object, PartSet};
+use object_records::part::Part;
+use object_records::version::VersionName;
+use object_records::{BlobLocation, Home, Place, Record as _};
 use tenancy::BucketRef;
 
 use super::parts::PartWalk;
 use super::{BodyDestination, BodyMove, MovedBody, PartSetDraft};
-use crate::body::{BodyTarget, TakeError, TakenBytes};
+use crate::bodies::intake::{BodyTarget, TakeError};
 use crate::engine::Engine;
 use crate::error::{Failure, GetError};
-use crate::ledger::{Ledger, Place};
+use crate::metadata::ledger::Ledger;
+use crate::metadata::pending::TakenBytes;
 use crate::model::DeclaredDigests;
-use crate::schema::bucket::Bucket;
-use crate::schema::manifest::{self, Manifest};
-use crate::schema::object::{Body, Object, PartSet};
-use crate::schema::part::Part;
-use crate::schema::version::VersionName;
-use crate::schema::{BlobLocation, Home, Record as _};
 use crate::sealing::{BodyKey, EncryptionRequest};
 
 /// The bytes of one object or part within a version.

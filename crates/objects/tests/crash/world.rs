@@ -11,8 +11,8 @@ use kv::Kv;
 use kv::interpose::Interposed;
 use kv::memory::Memory;
 use net::{LocalTransport, ShardId, ShardTransport as _};
-use objects::schema::version::Version;
-use objects::schema::{Kind, Record as _, blob, kind_of};
+use object_records::version::Version;
+use object_records::{Kind, Record as _, blob, kind_of};
 use objects::*;
 use placement::{Drive, DriveRole, DriveTier, Layout};
 use runtime::disk::{self, Disk, Fault, SimDisk, SkipSyncs};
@@ -396,7 +396,7 @@ impl World {
                 return Err(format!("blob {id} is {location:?}"));
             }
             let shard =
-                |c: &objects::schema::CopyPlace| ShardId { blob: id, index: c.index, copy: c.copy };
+                |c: &object_records::CopyPlace| ShardId { blob: id, index: c.index, copy: c.copy };
             named.extend(location.copies.iter().map(|copy| (copy.drive, shard(copy))));
         }
         let mut found = BTreeSet::new();

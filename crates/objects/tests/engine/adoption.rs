@@ -1,8 +1,8 @@
 //! Records that went back in time find their shards again.
 
 use net::{Frame, ShardHeader, ShardId, ShardTransport as _};
+use object_records::CopyPlace;
 use objects::Orphan;
-use objects::schema::CopyPlace;
 use types::{CopyId, DriveId};
 
 use crate::collect::{judge_all, the_blob};

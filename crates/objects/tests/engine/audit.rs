@@ -5,9 +5,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use kv::Batch;
 use net::ShardTransport as _;
-use objects::check::{Problem, ProblemKind as Kind};
-use objects::schema::Record as _;
-use objects::schema::hold::{self, Orphans, Switch};
+use object_check::{Problem, ProblemKind as Kind};
+use object_records::Record as _;
+use object_records::hold::{self, Orphans, Switch};
 use objects::{Audit, Engine, Orphan, Tally};
 use types::{BatchId, BlobId, DriveId, Revision, SessionId, UnixMillis};
 

@@ -1,8 +1,8 @@
 //! The worker that seals the versions of format 1.
 
-use objects::schema::object::{self, Body, Object};
-use objects::schema::sealing_scan::SealingScan;
-use objects::schema::{Kind, Record as _, kind_of};
+use object_records::object::{self, Body, Object};
+use object_records::sealing_scan::SealingScan;
+use object_records::{Kind, Record as _, kind_of};
 use objects::*;
 use runtime::Progress;
 

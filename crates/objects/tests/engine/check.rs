@@ -3,13 +3,13 @@
 
 use kv::{Batch, Direction, Key, KeyRange, Write};
 use net::{ShardHeader, ShardTransport as _};
-use objects::check::{Copies, Counts, Harm, Lost, Problem, ProblemKind as Kind, Severity};
-use objects::schema::blob::Blob;
-use objects::schema::manifest::Manifest;
-use objects::schema::object::{Body, Object};
-use objects::schema::part::Part;
-use objects::schema::reference::{Owner, Reference, Target};
-use objects::schema::*;
+use object_check::{Copies, Counts, Harm, Lost, Problem, ProblemKind as Kind, Severity};
+use object_records::blob::Blob;
+use object_records::manifest::Manifest;
+use object_records::object::{Body, Object};
+use object_records::part::Part;
+use object_records::reference::{Owner, Reference, Target};
+use object_records::*;
 use types::{
     BatchId, BlobId, BucketId, BucketName, CopyId, DriveId, SessionId, UnixMillis, UploadId,
     VersionId,
@@ -76,7 +76,7 @@ impl Store {
         let sessions = kv.sessions().await.expect("the sessions");
         let mut problems = Vec::new();
         let mut report = |problem| problems.push(problem);
-        let counts = objects::check::check(&*reader, &sessions, copies, &mut report).await;
+        let counts = object_check::check(&*reader, &sessions, copies, &mut report).await;
         (problems, counts.expect("a check"))
     }
 
@@ -115,7 +115,7 @@ impl Store {
     }
 
     /// The first key under this home that begins with `kind`, in order.
-    async fn keys(&self, kind: objects::schema::Kind) -> Vec<Key> {
+    async fn keys(&self, kind: object_records::Kind) -> Vec<Key> {
         let prefix = [self.home().token().to_bytes().as_slice(), &[kind.byte()]].concat();
         let prefix = Key::new([&[kv::DATA_SPACE][..], &prefix].concat()).expect("a key");
         let range = KeyRange::prefix(&prefix);
@@ -187,7 +187,7 @@ async fn nothing_is_wrong_with_a_whole_store() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_record_that_does_not_decode_is_named() {
-    use objects::schema::Kind as Of;
+    use object_records::Kind as Of;
     let store = Store::new().await;
     for kind in Of::ALL {
         // A body does not decode: it verifies or it does not.

@@ -10,9 +10,9 @@ use lifecycle::{
     CurrentExpiration, CurrentTransition, LifecycleRule, LifecycleRules, NoncurrentTiming,
     NoncurrentTransition, RuleTiming,
 };
-use objects::schema::setting::{self, BucketSetting};
-use objects::schema::version::Version;
-use objects::schema::{Home, Record as _, lifecycle_scan, object};
+use object_records::setting::{self, BucketSetting};
+use object_records::version::Version;
+use object_records::{Home, Record as _, lifecycle_scan, object};
 use objects::*;
 use parking_lot::Mutex;
 use runtime::{Progress, ProvenClock, SimClock, Throttle, Worker};

@@ -3,10 +3,10 @@
 use std::collections::BTreeMap;
 
 use kv::{Batch, Key, KeyRange, Kv, Outcome, Step};
-use objects::check::Problem;
-use objects::schema::garbage::Candidate;
-use objects::schema::version::Version;
-use objects::schema::*;
+use object_check::Problem;
+use object_records::garbage::Candidate;
+use object_records::version::Version;
+use object_records::*;
 use types::{BatchId, BlobId, SessionId, Token, UnixMillis};
 
 /// What there is.
@@ -33,7 +33,7 @@ pub async fn check(store: &dyn Kv) -> Census {
     let reader = store.snapshot().await.expect("a snapshot");
     let sessions = store.sessions().await.expect("the sessions");
     let mut report = |problem| problems.push(problem);
-    let counts = objects::check::check(&*reader, &sessions, None, &mut report).await;
+    let counts = object_check::check(&*reader, &sessions, None, &mut report).await;
     let counts = counts.expect("a check");
     assert_eq!(problems, [], "at rest");
     let mut census = Census {

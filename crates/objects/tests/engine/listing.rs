@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use kv::Batch;
-use objects::schema::object::{Body, Object};
-use objects::schema::{Etag, Home, Record as _, object};
+use object_records::object::{Body, Object};
+use object_records::{Etag, Home, Record as _, object};
 use objects::*;
 use proptest::prelude::*;
 use proptest::test_runner::{Config, TestRunner};

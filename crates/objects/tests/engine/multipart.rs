@@ -1,8 +1,8 @@
 //! Multipart uploads.
 
 use kv::Batch;
-use objects::schema::part::{self, Part};
-use objects::schema::{Etag, Home, Record as _, pulse};
+use object_records::part::{self, Part};
+use object_records::{Etag, Home, Record as _, pulse};
 use objects::*;
 use types::{UnixMillis, UploadId};
 

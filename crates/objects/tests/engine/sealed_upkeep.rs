@@ -3,7 +3,7 @@
 
 use erasure::Geometry;
 use net::ShardTransport as _;
-use objects::schema::object::{Body, Object};
+use object_records::object::{Body, Object};
 use objects::*;
 use placement::DriveRole;
 use tenancy::action::GetObject;

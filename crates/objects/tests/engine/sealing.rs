@@ -3,8 +3,8 @@
 use futures::stream;
 use keys::frames::PLAIN_FRAME_BYTES as FRAME;
 use md5::{Digest as _, Md5};
-use objects::schema::object::{self, Body, Object};
-use objects::schema::{Home, Record as _, part};
+use object_records::object::{self, Body, Object};
+use object_records::{Home, Record as _, part};
 use objects::*;
 
 use crate::support::*;

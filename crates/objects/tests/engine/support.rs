@@ -305,7 +305,7 @@ impl World {
 
     /// Whoever meets a shard on a drive finds the record of its blob, and the shard in it. How many there are.
     pub async fn check_shards(&self) -> usize {
-        use objects::schema::{Home, Record as _, blob};
+        use object_records::{Home, Record as _, blob};
         let mut shards = 0;
         for drive in self.carrier.drives() {
             for header in self.carrier.list(drive, None, 10_000).await.expect("a list") {
@@ -323,7 +323,7 @@ impl World {
 
     /// Every copy that a record names is on its drive.
     pub async fn check_copies(&self) {
-        use objects::schema::{Record as _, blob};
+        use object_records::{Record as _, blob};
         for (key, value) in self.records().await {
             let Some(id) = blob::parse_key(&key) else { continue };
             for copy in blob::Blob::decode(&value).expect("a blob").location.copies {

@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use erasure::Geometry;
 use kv::{Batch, control};
-use objects::schema::object::{self, Body, Object};
-use objects::schema::{BlobLocation, Record as _, part};
+use object_records::object::{self, Body, Object};
+use object_records::{BlobLocation, Record as _, part};
 use objects::*;
 use placement::DriveTier::{Cold, Hot, Warm};
 use placement::{DriveRole, DriveTier};

@@ -7,7 +7,7 @@ use lifecycle::{
     CurrentTransition, FilterForm, LifecycleRule, LifecycleRules, NoncurrentTiming,
     NoncurrentTransition, RuleTiming,
 };
-use objects::schema::object::{Body, Object};
+use object_records::object::{Body, Object};
 use objects::*;
 use parking_lot::Mutex;
 use placement::DriveTier::{Cold, Hot};

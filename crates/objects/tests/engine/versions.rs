@@ -5,8 +5,8 @@ use std::sync::Arc;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use objects::schema::counter::{self, Counter};
-use objects::schema::{Home, version};
+use object_records::counter::{self, Counter};
+use object_records::{Home, version};
 use objects::*;
 use parking_lot::Mutex;
 use runtime::{Entropy as _, SimEntropy};

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 
 use kv::{Key, KeyRange, Kv as _};
 use net::ShardId;
-use objects::schema::{Kind, Record as _, blob, kind_of};
+use object_records::{Kind, Record as _, blob, kind_of};
 use types::{DriveId, Token};
 
 use crate::fsck;

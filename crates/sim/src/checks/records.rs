@@ -2,7 +2,7 @@
 
 use futures::FutureExt as _;
 use kv::Kv as _;
-use objects::check::Problem;
+use object_check::Problem;
 
 use crate::cluster::Cluster;
 
@@ -21,7 +21,7 @@ async fn problems(cluster: &Cluster) -> Result<Vec<Problem>, String> {
     let sessions = cluster.store.sessions().await.map_err(|error| error.to_string())?;
     let mut problems = Vec::new();
     let mut report = |problem| problems.push(problem);
-    let checked = objects::check::check(&*reader, &sessions, None, &mut report).await;
+    let checked = object_check::check(&*reader, &sessions, None, &mut report).await;
     checked.map_err(|error| error.to_string())?;
     Ok(problems)
 }

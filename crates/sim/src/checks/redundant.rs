@@ -3,7 +3,7 @@
 
 use std::collections::BTreeSet;
 
-use objects::schema::BlobLocation;
+use object_records::BlobLocation;
 use placement::{DriveRole, Layout};
 use types::NodeId;
 

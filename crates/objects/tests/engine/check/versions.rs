@@ -1,8 +1,8 @@
 //! The check of versions, markers and settings: each test breaks one rule at a time.
 
-use objects::schema::bucket::{Bucket, BucketFlags, Versioning};
-use objects::schema::setting::BucketSetting;
-use objects::schema::version::{Lineage, Version, VersionNaming};
+use object_records::bucket::{Bucket, BucketFlags, Versioning};
+use object_records::setting::BucketSetting;
+use object_records::version::{Lineage, Version, VersionNaming};
 
 use super::*;
 use crate::fsck::{use_format_2, versions_of};

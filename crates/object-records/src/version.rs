@@ -1,0 +1,267 @@
+//! Versions of a key. A key has at most one *head*: a current object or a current delete marker. Older versions are noncurrent.
+//!
+//! Keys:
+//! * [`Kind::Marker`], `bucket id (8), key (raw)`: a current delete marker. Listings of objects never meet it.
+//! * [`Kind::Noncurrent`], `bucket id (8), key (escaped), inverted version id (16)`: the newest version comes first.
+//! * [`Kind::VersionBody`], the same parts: the inline body of a version that was written after versioning was first enabled.
+//!
+//! An ordered id is 64 bits of milliseconds, then 64 random bits. Its time exceeds that of the version it replaced, whatever the clock says.
+
+use bytes::Bytes;
+use kv::{Key, KeyRange};
+use types::{BucketId, UnixMillis, VersionId};
+
+use super::Kind;
+use super::codec::{Record, Undecodable};
+use super::key::{self, Home};
+use super::object::{self, Object};
+
+/// An object or a delete marker.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[allow(clippy::large_enum_variant, reason = "nearly all versions are objects")]
+pub enum Version {
+    /// A version with bytes.
+    Object(Object),
+    /// A version that says that the key was deleted.
+    Marker(DeleteMarker),
+}
+
+/// A delete marker.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct DeleteMarker {
+    /// Its id.
+    pub version: VersionId,
+    /// The time of the delete.
+    pub last_modified: UnixMillis,
+    /// Its place among the versions of its key.
+    pub lineage: Lineage,
+}
+
+/// The place of a version among the versions of its key.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Lineage {
+    /// The name that clients use for it.
+    pub naming: VersionNaming,
+    /// In a head: the id of the key's noncurrent null version. That version may have been deleted since.
+    pub null_version: Option<VersionId>,
+    /// In a noncurrent version: the time at which it was replaced.
+    pub noncurrent_since: Option<UnixMillis>,
+}
+
+/// The state of versioning in which a version was written.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum VersionNaming {
+    /// Never enabled: the name is `null`, the id is random, and an inline body lies under [`Kind::CurrentBody`]. Such a version is always current.
+    #[default]
+    Unversioned,
+    /// Suspended, or never enabled and replaced since: the name is `null`.
+    Null,
+    /// Enabled: the name is the id.
+    Id,
+}
+
+/// A version as clients name it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum VersionName {
+    /// The one version of a key that was written without versioning.
+    Null,
+    /// Any other.
+    Id(VersionId),
+}
+
+impl Lineage {
+    /// The name of the version with this lineage and `id`.
+    pub fn name(self, id: VersionId) -> VersionName {
+        match self.naming {
+            VersionNaming::Id => VersionName::Id(id),
+            VersionNaming::Unversioned | VersionNaming::Null => VersionName::Null,
+        }
+    }
+}
+
+impl Version {
+    /// Its id, which owns its reference and orders it. Clients see [`Self::name`].
+    pub fn id(&self) -> VersionId {
+        match self {
+            Self::Object(object) => object.version,
+            Self::Marker(marker) => marker.version,
+        }
+    }
+
+    /// Its name for clients.
+    pub fn name(&self) -> VersionName {
+        self.lineage().name(self.id())
+    }
+
+    /// Its place among the versions of its key.
+    pub fn lineage(&self) -> Lineage {
+        match self {
+            Self::Object(object) => object.lineage,
+            Self::Marker(marker) => marker.lineage,
+        }
+    }
+
+    /// The time at which it was written.
+    pub fn last_modified(&self) -> UnixMillis {
+        match self {
+            Self::Object(object) => object.last_modified,
+            Self::Marker(marker) => marker.last_modified,
+        }
+    }
+
+    /// The object, unless it is a marker.
+    pub fn object(&self) -> Option<&Object> {
+        match self {
+            Self::Object(object) => Some(object),
+            Self::Marker(_) => None,
+        }
+    }
+
+    /// The same version with another id and lineage.
+    pub fn placed(self, version: VersionId, lineage: Lineage) -> Self {
+        match self {
+            Self::Object(object) => Self::Object(Object { version, lineage, ..object }),
+            Self::Marker(marker) => Self::Marker(DeleteMarker { version, lineage, ..marker }),
+        }
+    }
+}
+
+impl Record for Version {
+    const NAME: &'static str = Object::NAME;
+
+    fn encode(&self) -> Bytes {
+        match self {
+            Self::Object(object) => object.encode(),
+            Self::Marker(marker) => object::encode_marker(marker),
+        }
+    }
+
+    fn decode(value: &[u8]) -> Result<Self, Undecodable> {
+        object::decode_version(value)
+    }
+}
+
+/// An ordered id of this time, with the random bits of `random`.
+pub fn ordered_id(time: UnixMillis, random: VersionId) -> VersionId {
+    VersionId::new(u128::from(time.0) << 64 | u128::from(random.get() as u64))
+}
+
+/// The time in an ordered id.
+pub fn time_of(id: VersionId) -> UnixMillis {
+    UnixMillis((id.get() >> 64) as u64)
+}
+
+/// Key of the current delete marker. `text` is no longer than an object's key may be.
+pub fn marker_key(home: Home, text: impl AsRef<[u8]>) -> Key {
+    key::build(home.token(), Kind::Marker, &[&home.bucket().to_bytes(), text.as_ref()])
+}
+
+/// The current markers whose keys begin with `prefix`.
+pub fn marker_range(home: Home, prefix: &str) -> KeyRange {
+    KeyRange::prefix(&marker_key(home, prefix))
+}
+
+/// The bucket and the object's key in the key of a current marker.
+pub fn parse_marker_key(key: &[u8]) -> Option<(BucketId, &str)> {
+    let (_, rest) = key::split_kind(key, Kind::Marker)?;
+    let (bucket, text) = key::take_bucket(rest)?;
+    Some((bucket, std::str::from_utf8(text).ok()?))
+}
+
+/// Key of a noncurrent version.
+pub fn noncurrent_key(home: Home, text: &str, id: VersionId) -> Key {
+    versioned_key(home, Kind::Noncurrent, text, id)
+}
+
+/// Key of a version's inline body.
+pub fn body_key(home: Home, text: &str, id: VersionId) -> Key {
+    versioned_key(home, Kind::VersionBody, text, id)
+}
+
+fn versioned_key(home: Home, kind: Kind, text: &str, id: VersionId) -> Key {
+    let inverted = (!id.get()).to_be_bytes();
+    key::build(home.token(), kind, &[&home.bucket().to_bytes(), &escaped(text), &inverted])
+}
+
+/// The noncurrent versions of all keys that begin with `prefix`.
+pub fn noncurrent_range(home: Home, prefix: &str) -> KeyRange {
+    let mut open = escaped(prefix);
+    open.truncate(open.len() - 2);
+    key::range(home.token(), Kind::Noncurrent, &[&home.bucket().to_bytes(), &open])
+}
+
+/// The noncurrent versions of exactly this key.
+pub fn noncurrent_range_of_key(home: Home, text: impl AsRef<[u8]>) -> KeyRange {
+    key::range(home.token(), Kind::Noncurrent, &[&home.bucket().to_bytes(), &escaped(text)])
+}
+
+/// The bucket, the object's key and the id in a key of `kind`: [`Kind::Noncurrent`] or [`Kind::VersionBody`].
+pub fn parse_key(key: &[u8], kind: Kind) -> Option<(BucketId, String, VersionId)> {
+    let (_, rest) = key::split_kind(key, kind)?;
+    let (bucket, rest) = key::take_bucket(rest)?;
+    let (text, inverted) = kv::decode_text(rest)?;
+    Some((bucket, text, VersionId::new(!VersionId::from_slice(inverted)?.get())))
+}
+
+fn escaped(text: impl AsRef<[u8]>) -> Vec<u8> {
+    let mut escaped = Vec::with_capacity(text.as_ref().len() + 2);
+    kv::encode_text(text, &mut escaped);
+    escaped
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+    use crate::codec::testing::{golden, round_trips};
+    use crate::object::VersionSummary;
+
+    fn marker(lineage: Lineage) -> Version {
+        let (version, last_modified) = (VersionId::new(0x99), UnixMillis(1_700_000_000_123));
+        Version::Marker(DeleteMarker { version, last_modified, lineage })
+    }
+
+    #[test]
+    fn golden_bytes() {
+        const FRONT: &str = "0228fbd095ffbc315199000000000000008a01009201";
+        let head = Lineage { naming: VersionNaming::Id, ..Lineage::default() };
+        golden(&marker(head), &format!("{FRONT}00"));
+        let above_null = Lineage { null_version: Some(VersionId::new(7)), ..head };
+        golden(&marker(above_null), &format!("{FRONT}121210{:032x}", 7));
+        let null =
+            Lineage { naming: VersionNaming::Null, noncurrent_since: Some(UnixMillis(5)), ..head };
+        golden(&marker(null), &format!("{FRONT}0408011805"));
+        assert!(Object::decode(&marker(head).encode()).is_err());
+        let key = noncurrent_key(Home::of(BucketId::new(7)), "a\0", VersionId::new(1));
+        let expected = [&b"\x12\0\0\0\0\0\0\0\x07a\0\xff\0\x01"[..], &[0xff; 15], &[0xfe]].concat();
+        assert_eq!(key.as_bytes()[key::HEAD_LEN - 1..], expected);
+    }
+
+    proptest! {
+        #[test]
+        fn round_trip(is_null: bool, null_version: Option<u128>, since: Option<u64>) {
+            let lineage = Lineage {
+                naming: if is_null { VersionNaming::Null } else { VersionNaming::Id },
+                null_version: null_version.map(VersionId::new),
+                noncurrent_since: since.map(UnixMillis),
+            };
+            let record = marker(lineage);
+            round_trips(&record);
+            let summary = VersionSummary::decode(&record.encode()).expect("decodes");
+            prop_assert_eq!((summary.id, summary.lineage), (record.id(), lineage));
+            prop_assert_eq!(summary.marked_at, Some(record.last_modified()));
+        }
+
+        #[test]
+        fn keys_sort_by_text_then_newest_first(a in ("[\\x00a/]{1,3}", any::<u128>()), b in ("[\\x00a/]{1,3}", any::<u128>())) {
+            let home = Home::of(BucketId::new(7));
+            let [first, second] = [&a, &b].map(|(text, id)| noncurrent_key(home, text, VersionId::new(*id)));
+            prop_assert_eq!(first.cmp(&second), a.0.cmp(&b.0).then(b.1.cmp(&a.1)));
+            prop_assert_eq!(noncurrent_range(home, &b.0).contains(&first), a.0.starts_with(&b.0));
+            prop_assert_eq!(noncurrent_range_of_key(home, &b.0).contains(&first), a.0 == b.0);
+            let parsed = parse_key(first.as_bytes(), Kind::Noncurrent);
+            prop_assert_eq!(parsed, Some((home.bucket(), a.0, VersionId::new(a.1))));
+        }
+    }
+}

@@ -1,0 +1,180 @@
+//! Reads and changes the flags and the setting records of a bucket. Each change rewrites the bucket's record, which all writes guard.
+
+use std::collections::HashMap;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use kv::Versioned;
+use object_records::bucket::{self, Bucket, BucketFlags};
+use object_records::setting::{self, BucketSetting};
+use object_records::{Home, Record};
+use parking_lot::Mutex;
+use types::{BucketId, Revision};
+
+use crate::engine::Engine;
+use crate::error::Failure;
+use crate::metadata::commit::Committer;
+use crate::metadata::ledger::Ledger;
+
+/// The memory of one [`SettingCache`].
+const CACHED_MAX_BYTES: usize = 8 << 20;
+
+/// A bucket at one revision.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct BucketState {
+    pub(crate) home: Home,
+    pub(crate) revision: Revision,
+    pub(crate) flags: BucketFlags,
+}
+
+impl BucketState {
+    /// From a look-up of the bucket's record.
+    pub(crate) fn from_look_up(home: Home, found: Option<Versioned>) -> Result<Self, Failure> {
+        let found = found.ok_or(Failure::NoSuchBucket)?;
+        let Bucket { flags, .. } = Bucket::decode(&found.value)?;
+        Ok(Self { home, revision: found.revision, flags })
+    }
+}
+
+/// The value of a setting's record.
+pub(crate) trait SettingRecord: Record {
+    /// The setting that it holds.
+    const SETTING: BucketSetting;
+
+    /// An estimate of the memory that it takes in a [`SettingCache`].
+    fn cached_bytes(&self) -> usize {
+        1024
+    }
+
+    /// Adds to the batch that stores or removes the setting.
+    fn on_change(_ledger: &mut Ledger, _home: Home, _exists: bool) {}
+}
+
+/// Decoded settings of one type. An entry holds for one revision of its bucket, so it is never stale.
+pub(crate) struct SettingCache<T> {
+    entries: Mutex<HashMap<BucketId, (Revision, Arc<T>)>>,
+    /// The bytes that were inserted since the cache was last emptied.
+    inserted_bytes: AtomicUsize,
+}
+
+impl<T> Default for SettingCache<T> {
+    fn default() -> Self {
+        Self { entries: Mutex::default(), inserted_bytes: AtomicUsize::new(0) }
+    }
+}
+
+impl<T: SettingRecord> SettingCache<T> {
+    /// The value that this process read last. It may be stale.
+    pub(crate) fn last(&self, bucket: BucketId) -> Option<Arc<T>> {
+        self.entries.lock().get(&bucket).map(|(_, value)| value.clone())
+    }
+
+    /// The setting as of `bucket` or later. Reads nothing if the bucket has none, or the cache has it.
+    pub(crate) async fn get(
+        &self,
+        engine: &Engine,
+        bucket: &BucketState,
+    ) -> Result<Option<Arc<T>>, Failure> {
+        if !bucket.flags.settings.contains(T::SETTING) {
+            return Ok(None);
+        }
+        let cached = self.entries.lock().get(&bucket.home.bucket()).cloned();
+        if let Some((_, value)) = cached.filter(|(revision, _)| *revision >= bucket.revision) {
+            return Ok(Some(value));
+        }
+        let (read, value) = engine.read_setting::<T>(bucket.home).await?;
+        let Some(value) = value.map(Arc::new) else { return Ok(None) };
+        let (bytes, mut entries) = (value.cached_bytes(), self.entries.lock());
+        if self.inserted_bytes.fetch_add(bytes, Ordering::Relaxed) + bytes > CACHED_MAX_BYTES {
+            self.inserted_bytes.store(bytes, Ordering::Relaxed);
+            entries.clear();
+        }
+        entries.insert(bucket.home.bucket(), (read.revision, value.clone()));
+        Ok(Some(value))
+    }
+}
+
+impl Engine {
+    pub(crate) async fn read_bucket(&self, home: Home) -> Result<BucketState, Failure> {
+        let [found] = self.look([bucket::key(home)]).await?;
+        BucketState::from_look_up(home, found)
+    }
+
+    /// Changes a bucket's flags. The caller has passed [`Self::require_format_2`].
+    pub(crate) async fn update_bucket<E>(
+        &self,
+        home: Home,
+        change: impl Fn(&mut BucketFlags) -> Result<(), E>,
+    ) -> Result<(), E>
+    where
+        E: From<Failure> + From<kv::Contended>,
+    {
+        let committer = Committer::new(self, bucket::key(home));
+        kv::transact(&self.inner.runtime, || async {
+            let [found] = self.look([bucket::key(home)]).await?;
+            let (mut record, mut ledger) = self.begin_bucket_change(home, found)?;
+            change(&mut record.flags)?;
+            ledger.put(bucket::key(home), record.encode());
+            Ok(committer.commit(ledger.finish()).await?.is_committed().then_some(()))
+        })
+        .await
+    }
+
+    /// A bucket and one of its settings, at one revision.
+    pub(crate) async fn read_setting<T: SettingRecord>(
+        &self,
+        home: Home,
+    ) -> Result<(BucketState, Option<T>), Failure> {
+        let [found, value] = self.look([bucket::key(home), setting::key(home, T::SETTING)]).await?;
+        let bucket = BucketState::from_look_up(home, found)?;
+        if bucket.flags.settings.contains(T::SETTING) != value.is_some() {
+            return Err(Failure::Damaged(T::NAME));
+        }
+        Ok((bucket, value.map(|value| T::decode(&value.value)).transpose()?))
+    }
+
+    /// Replaces a setting by the result of `change`; `None` removes it. `change` may ignore a former value that does not decode.
+    pub(crate) async fn change_setting<T: SettingRecord, E>(
+        &self,
+        home: Home,
+        change: impl Fn(Result<Option<T>, Failure>) -> Result<Option<T>, E>,
+    ) -> Result<(), E>
+    where
+        E: From<Failure> + From<kv::Contended>,
+    {
+        let (committer, key) =
+            (Committer::new(self, bucket::key(home)), setting::key(home, T::SETTING));
+        kv::transact(&self.inner.runtime, || async {
+            let [found, old] = self.look([bucket::key(home), key.clone()]).await?;
+            let (mut record, mut ledger) = self.begin_bucket_change(home, found)?;
+            let existed = old.is_some() || record.flags.settings.contains(T::SETTING);
+            let old = old.map(|old| T::decode(&old.value)).transpose().map_err(Failure::from);
+            let new = change(old)?.map(|new| new.encode());
+            record.flags.settings.set(T::SETTING, new.is_some());
+            T::on_change(&mut ledger, home, new.is_some());
+            match new {
+                Some(new) => {
+                    self.require_format_2(T::NAME).await?;
+                    ledger.put(key.clone(), new);
+                }
+                None if existed => ledger.delete(key.clone()),
+                None => return Ok(Some(())),
+            }
+            ledger.put(bucket::key(home), record.encode());
+            Ok(committer.commit(ledger.finish()).await?.is_committed().then_some(()))
+        })
+        .await
+    }
+
+    fn begin_bucket_change(
+        &self,
+        home: Home,
+        found: Option<Versioned>,
+    ) -> Result<(Bucket, Ledger), Failure> {
+        let found = found.ok_or(Failure::NoSuchBucket)?;
+        let mut ledger = Ledger::new(self.now());
+        ledger.bucket_unchanged(home, found.revision);
+        ledger.use_reserve();
+        Ok((Bucket::decode(&found.value)?, ledger))
+    }
+}

@@ -1,0 +1,15 @@
+//! Reads and changes records for operations and workers: versions, locks, the ledger, commits and scans.
+
+pub(crate) mod bucket_settings;
+pub(crate) mod commit;
+pub(crate) mod formats;
+pub(crate) mod ledger;
+pub(crate) mod lock;
+pub(crate) mod new_keys;
+pub(crate) mod pending;
+pub(crate) mod proof;
+pub(crate) mod read_horizon;
+pub(crate) mod retention_clock;
+pub(crate) mod scan;
+pub(crate) mod spans;
+pub(crate) mod versions;

@@ -1,0 +1,202 @@
+//! Proofs that name the current version of an object or a given one. AWS has separate actions for the two.
+//!
+//! The decision on most of these actions may depend on the object's tags and ACL. Such a proof becomes a [`VersionTarget`], which keeps the
+//! version's name to itself: only the look-ups here find the version, and each of them completes the decision on the revision that it found.
+
+use object_records::Place;
+use object_records::bucket::Versioning;
+use object_records::seal::EncryptionInfo;
+use object_records::version::VersionName;
+use tenancy::action::{GetObject, OnRevision, PutObject, Unconditional, VersionedAction};
+use tenancy::policy::ObjectFacts;
+use tenancy::policy::acl::Acl;
+use tenancy::{Authorized, BucketRef, ObjectCheck, ObjectRef};
+
+use crate::engine::Engine;
+use crate::error::{Failure, GetError};
+use crate::metadata::versions::{KeyState, StoredObject};
+use crate::model::{ObjectInfo, Tags};
+
+/// The permission to do `A` to one version of an object.
+#[must_use = "the stored object may still refuse"]
+pub enum VersionProof<A: VersionedAction> {
+    /// The current version.
+    Current(Authorized<A>),
+    /// The version of this name, current or not.
+    Named(Authorized<A::OnVersion>, VersionName),
+}
+
+impl<A: VersionedAction> From<Authorized<A>> for VersionProof<A> {
+    fn from(proof: Authorized<A>) -> Self {
+        Self::Current(proof)
+    }
+}
+
+impl<A: VersionedAction<Depends = Unconditional>> VersionProof<A> {
+    /// The object, the name of the version, and the check for [`apply_unversioned`].
+    pub(crate) fn into_parts(self) -> (ObjectRef, Option<VersionName>, ObjectCheck) {
+        let ((object, check), name) = match self {
+            Self::Current(proof) => (proof.into_object(), None),
+            Self::Named(proof, name) => (proof.into_object(), Some(name)),
+        };
+        (object, name, check)
+    }
+}
+
+impl<A: VersionedAction<Depends = OnRevision>> VersionProof<A> {
+    /// The object's bucket.
+    pub fn bucket(&self) -> &BucketRef {
+        &self.parts().0.bucket
+    }
+
+    /// Completes the decision on a revision that the engine has served under another proof.
+    #[must_use]
+    pub fn allows(self, info: &ObjectInfo) -> bool {
+        let (check, acl) = (self.parts().2, info.acl.as_ref());
+        (info.version.is_some() || apply_unversioned(check, &info.tags, acl).is_ok())
+            && apply(check, &info.tags, acl).is_ok()
+    }
+
+    fn parts(&self) -> (&ObjectRef, Option<VersionName>, &ObjectCheck) {
+        match self {
+            Self::Current(proof) => (proof.resource(), None, proof.object_check()),
+            Self::Named(proof, name) => (proof.resource(), Some(*name), proof.object_check()),
+        }
+    }
+
+    pub(crate) fn into_target(self) -> VersionTarget {
+        let (is_signed, (object, check), name) = match self {
+            Self::Current(proof) => (proof.principal().is_some(), proof.into_object(), None),
+            Self::Named(proof, name) => {
+                (proof.principal().is_some(), proof.into_object(), Some(name))
+            }
+        };
+        VersionTarget { object, name, check, is_signed }
+    }
+}
+
+/// The permissions of a write.
+#[must_use]
+pub struct WriteProof {
+    /// The permission to write.
+    pub writer: Authorized<PutObject>,
+    /// The permission to read, for a write that compares ETags. The object that the write replaces may still refuse it.
+    pub reader: Option<Authorized<GetObject>>,
+}
+
+impl From<Authorized<PutObject>> for WriteProof {
+    fn from(writer: Authorized<PutObject>) -> Self {
+        Self { writer, reader: None }
+    }
+}
+
+impl WriteProof {
+    /// The object, and the check for [`apply_to_current`].
+    pub(crate) fn into_parts(self) -> (ObjectRef, ObjectCheck) {
+        let read_check = self.reader.map(|proof| proof.into_object().1).unwrap_or_default();
+        (self.writer.into_resource(), read_check)
+    }
+}
+
+/// A version that the caller may use if its record agrees.
+pub(crate) struct VersionTarget {
+    pub(crate) object: ObjectRef,
+    name: Option<VersionName>,
+    check: ObjectCheck,
+    is_signed: bool,
+}
+
+impl VersionTarget {
+    pub(crate) fn place(&self) -> Place<'_> {
+        Place::of(&self.object)
+    }
+
+    pub(crate) fn is_named(&self) -> bool {
+        self.name.is_some()
+    }
+
+    pub(crate) fn is_pending(&self) -> bool {
+        self.check.is_pending()
+    }
+
+    /// As on AWS, an anonymous caller cannot read an object under a named key, whatever a policy allows.
+    pub(crate) fn check_reader(&self, found: &StoredObject) -> Result<(), GetError> {
+        match found.object.seal.as_ref().map(|seal| &seal.encryption) {
+            Some(EncryptionInfo::Named(_)) if !self.is_signed => Err(GetError::NeedsSignature),
+            _ => Ok(()),
+        }
+    }
+
+    fn admit(&self, found: StoredObject) -> Result<StoredObject, GetError> {
+        if found.bucket.flags.versioning == Versioning::Off {
+            apply_unversioned(&self.check, &found.object.tags, found.object.acl.as_ref())?;
+        }
+        apply(&self.check, &found.object.tags, found.object.acl.as_ref())?;
+        Ok(found)
+    }
+}
+
+/// The tags as a decision takes them; none unless the decision is still open.
+fn pairs(check: &ObjectCheck, tags: &Tags) -> Vec<(String, String)> {
+    if check.is_pending() { tags.clone().into_iter().collect() } else { Vec::new() }
+}
+
+/// Completes a decision on a revision with these tags and this ACL.
+pub(crate) fn apply(check: &ObjectCheck, tags: &Tags, acl: Option<&Acl>) -> Result<(), Failure> {
+    let tags = pairs(check, tags);
+    if check.allows(|| ObjectFacts { tags: &tags, acl }) {
+        Ok(())
+    } else {
+        Err(Failure::AccessDenied)
+    }
+}
+
+/// Refuses an unversioned object that a policy protects under its other name: with the version `null`, or without.
+pub(crate) fn apply_unversioned(
+    check: &ObjectCheck,
+    tags: &Tags,
+    acl: Option<&Acl>,
+) -> Result<(), Failure> {
+    let facts = ObjectFacts { tags: &pairs(check, tags), acl };
+    if check.refuses_unversioned(facts) { Err(Failure::AccessDenied) } else { Ok(()) }
+}
+
+/// Completes a decision on the key's current object, if it has one.
+pub(crate) fn apply_to_current(check: &ObjectCheck, key: &KeyState) -> Result<(), Failure> {
+    key.object().map_or(Ok(()), |object| apply(check, &object.tags, object.acl.as_ref()))
+}
+
+impl Engine {
+    /// The target's object without its inline body, if the caller may use this revision.
+    pub(crate) async fn find_permitted(
+        &self,
+        target: &VersionTarget,
+    ) -> Result<StoredObject, GetError> {
+        target.admit(self.find_object(target.place(), target.name).await?)
+    }
+
+    /// As [`Self::find_permitted`], with the inline body.
+    pub(crate) async fn find_permitted_with_body(
+        &self,
+        target: &VersionTarget,
+    ) -> Result<StoredObject, GetError> {
+        target.admit(self.find_object_with_body(target.place(), target.name).await?)
+    }
+
+    /// Refuses a caller whom the stored object refuses now, so that a face need not read a body first. Reads nothing if the gate has decided.
+    ///
+    /// # Errors
+    /// [`Failure::AccessDenied`], or those of a read of the version.
+    pub async fn precheck<A>(&self, proof: &VersionProof<A>) -> Result<(), GetError>
+    where
+        A: VersionedAction<Depends = OnRevision>,
+    {
+        let (object, name, check) = proof.parts();
+        if !check.is_pending() {
+            return Ok(());
+        }
+        let found = self.find_object(Place::of(object), name).await?.object;
+        let facts = ObjectFacts { tags: &pairs(check, &found.tags), acl: found.acl.as_ref() };
+        if check.refuses(facts) { Err(Failure::AccessDenied.into()) } else { Ok(()) }
+    }
+}

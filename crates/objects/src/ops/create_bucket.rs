@@ -1,0 +1,96 @@
+//! CreateBucket: one batch claims the name and writes the bucket with its lock, tags and sharing.
+
+use kv::Guard;
+use object_records::bucket::{self, Bucket, BucketFlags, Versioning};
+use object_records::bucket_tags::BucketTags;
+use object_records::setting::{self, BucketSetting};
+use object_records::{Home, Record as _};
+use tenancy::Authorized;
+use tenancy::action::CreateBucket;
+use tenancy::directory::{self, BucketEntry};
+use tenancy::sharing::{self, BucketAccess};
+use types::{BucketId, StorageClass};
+
+use crate::engine::Engine;
+use crate::error::{CreateBucketError, Failure};
+use crate::metadata::commit::Committer;
+use crate::model::{BucketInfo, Tags};
+
+/// The settings that a bucket has from its start.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct BucketSetup {
+    /// Turns object lock and versioning on.
+    pub has_lock: bool,
+    /// Its tags.
+    pub tags: Tags,
+    /// Its ACL, ownership and public access block; `None` takes those that its tenant's settings give.
+    pub access: Option<BucketAccess>,
+}
+
+impl Engine {
+    /// Makes a bucket without settings.
+    ///
+    /// # Errors
+    /// As [`Self::create_bucket_with`].
+    pub async fn create_bucket(
+        &self,
+        proof: Authorized<CreateBucket>,
+    ) -> Result<BucketInfo, CreateBucketError> {
+        self.create_bucket_with(proof, BucketSetup::default()).await
+    }
+
+    /// Makes a bucket.
+    ///
+    /// # Errors
+    /// When the name is taken, by the caller or by another account; [`Failure::NotFinalized`].
+    pub async fn create_bucket_with(
+        &self,
+        proof: Authorized<CreateBucket>,
+        setup: BucketSetup,
+    ) -> Result<BucketInfo, CreateBucketError> {
+        let (mut flags, tags) = (BucketFlags::default(), BucketTags::unless_empty(setup.tags));
+        if setup.has_lock {
+            self.require_format_2("object lock").await?;
+            (flags.has_lock, flags.versioning) = (true, Versioning::Enabled);
+        }
+        if tags.is_some() {
+            self.require_format_2("tagging").await?;
+            flags.settings.set(BucketSetting::Tags, true);
+        }
+        let wanted = proof.into_resource();
+        let access = setup.access.unwrap_or_else(|| BucketAccess::of_new_bucket(&wanted.tenant));
+        let has_access = access != BucketAccess::default();
+        if has_access {
+            self.require_format_2(crate::settings::sharing::FEATURE).await?;
+        }
+        let (name, owner) = (&wanted.name, wanted.owner);
+        let id = BucketId::new(self.inner.runtime.entropy.nonzero_u64());
+        let (home, created_at) = (Home::of(id), self.now());
+        let entry = BucketEntry { v: 1, id, owner, created_at_ms: created_at, has_access };
+        let record =
+            Bucket { name: name.clone(), owner, created_at, class: StorageClass::STANDARD, flags };
+        let committer = Committer::new(self, bucket::key(home));
+        kv::transact(&self.inner.runtime, || async {
+            let found = directory::find(self.inner.kv.as_ref(), name).await;
+            if let Some((taken, _)) = found.map_err(Failure::from)? {
+                return Err(match taken.owner == owner {
+                    true => CreateBucketError::OwnedByYou,
+                    false => CreateBucketError::Taken,
+                });
+            }
+            let mut batch = kv::Batch::default();
+            directory::claim(&mut batch, name, &entry).map_err(Failure::from)?;
+            batch.guard(Guard::Absent(bucket::key(home)));
+            batch.put(bucket::key(home), record.encode());
+            if has_access {
+                sharing::put(&mut batch, id, &access).map_err(Failure::from)?;
+            }
+            if let Some(tags) = &tags {
+                batch.put(setting::key(home, BucketSetting::Tags), tags.encode());
+            }
+            let is_committed = committer.commit(batch).await?.is_committed();
+            Ok(is_committed.then(|| BucketInfo { name: name.clone(), id, owner, created_at }))
+        })
+        .await
+    }
+}

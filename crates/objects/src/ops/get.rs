@@ -1,0 +1,217 @@
+//! GetObject, HeadObject and GetObjectAttributes.
+
+use std::ops::Range;
+
+use blobs::digest::ChecksumKind;
+use bytes::Bytes;
+use kv::Versioned;
+use object_records::object::{Body, Object};
+use object_records::{Home, Place, body};
+use tenancy::action::GetObject;
+use types::Revision;
+
+use crate::bodies::parts::{one, slice};
+use crate::bodies::selection::{self, Selected};
+use crate::bodies::stream::Open;
+use crate::engine::Engine;
+use crate::error::{Failure, GetError};
+use crate::metadata::proof::VersionProof;
+use crate::metadata::read_horizon::LOOKS_MAX;
+use crate::metadata::versions::StoredObject;
+use crate::model::{
+    GetRequest, GetResult, ObjectAttributes, ObjectInfo, OutputStream, PartsAfter, ReadConditions,
+    Selection, StoredChecksum,
+};
+use crate::sealing::{BodyKey, CustomerKey, check_customer_key, open_inline};
+
+impl Engine {
+    /// An object's facts and bytes. The first bytes have been read and verified when this returns.
+    ///
+    /// # Errors
+    /// [`GetError`].
+    pub async fn get_object(
+        &self,
+        proof: impl Into<VersionProof<GetObject>>,
+        request: GetRequest,
+    ) -> Result<GetResult, GetError> {
+        let source = proof.into().into_target();
+        let place = source.place();
+        for _ in 0..LOOKS_MAX {
+            let began = self.inner.reads.begin();
+            let mut found = self.find_permitted_with_body(&source).await?;
+            source.check_reader(&found)?;
+            let (seal, customer) = (found.object.seal.as_ref(), request.customer_key.as_ref());
+            let key = self.unwrap_key(place.home.bucket(), seal, customer).await?;
+            request.conditions.check(found.object.etag, found.object.last_modified)?;
+            self.check_readable(&found.object)?;
+            let selected = self.select(&found.object, request.selection, began).await?;
+            let Some((selected, checksum)) = selected else { continue };
+            let (beside, range) = (found.beside.take(), selected.range.clone());
+            let opened = self.open_body(&found.object, key.as_ref(), beside, range, began).await?;
+            if let Some(body) = opened {
+                return Ok(GetResult {
+                    info: self.info(place, found, selected, checksum).await,
+                    body,
+                });
+            }
+        }
+        Err(Failure::Contended.into())
+    }
+
+    /// An object's facts.
+    ///
+    /// # Errors
+    /// [`GetError`].
+    pub async fn head_object(
+        &self,
+        proof: impl Into<VersionProof<GetObject>>,
+        request: GetRequest,
+    ) -> Result<ObjectInfo, GetError> {
+        let source = proof.into().into_target();
+        let place = source.place();
+        for _ in 0..LOOKS_MAX {
+            let began = self.inner.reads.begin();
+            let found = self.find_permitted(&source).await?;
+            source.check_reader(&found)?;
+            check_customer_key(found.object.seal.as_ref(), request.customer_key.as_ref())?;
+            request.conditions.check(found.object.etag, found.object.last_modified)?;
+            let selected = self.select(&found.object, request.selection, began).await?;
+            if let Some((selected, checksum)) = selected {
+                return Ok(self.info(place, found, selected, checksum).await);
+            }
+        }
+        Err(Failure::Contended.into())
+    }
+
+    /// An object's facts, and if `page` is there a page of its parts. An object that was not uploaded in parts has none.
+    ///
+    /// # Errors
+    /// [`GetError`].
+    pub async fn object_attributes(
+        &self,
+        proof: impl Into<VersionProof<GetObject>>,
+        conditions: ReadConditions,
+        page: Option<PartsAfter>,
+        customer_key: Option<&CustomerKey>,
+    ) -> Result<ObjectAttributes, GetError> {
+        let source = proof.into().into_target();
+        let place = source.place();
+        for _ in 0..LOOKS_MAX {
+            let began = self.inner.reads.begin();
+            let found = self.find_permitted(&source).await?;
+            source.check_reader(&found)?;
+            let object = &found.object;
+            check_customer_key(object.seal.as_ref(), customer_key)?;
+            conditions.check(object.etag, object.last_modified)?;
+            let (parts, more_parts) = match (&object.body, page) {
+                (Body::Parts(set), Some(page)) => {
+                    let Some(_read) = self.inner.reads.open(began) else { continue };
+                    self.parts_after(*set, page).await?
+                }
+                _ => (Vec::new(), false),
+            };
+            let (selected, checksum) = (Selected::whole(object.len), object.checksum.clone());
+            let info = self.info(place, found, selected, checksum).await;
+            return Ok(ObjectAttributes { info, parts, more_parts });
+        }
+        Err(Failure::Contended.into())
+    }
+
+    async fn info(
+        &self,
+        place: Place<'_>,
+        found: StoredObject,
+        selected: Selected,
+        checksum: Option<StoredChecksum>,
+    ) -> ObjectInfo {
+        let StoredObject { bucket, object, is_head, .. } = found;
+        ObjectInfo {
+            expiry: if is_head { self.expiry_of(&bucket, place.key, &object).await } else { None },
+            version: bucket.shown_name(object.lineage.name(object.version)),
+            encryption: object.seal.map(|seal| seal.encryption),
+            len: object.len,
+            etag: object.etag.to_text(),
+            last_modified: object.last_modified,
+            parts: Some(object.etag.parts).filter(|&parts| parts > 0),
+            class: object.class,
+            headers: object.headers,
+            checksum,
+            range: selected.range,
+            partial: selected.partial,
+            tags: object.tags,
+            acl: object.acl,
+            lock: object.lock,
+            restore: object.restore,
+        }
+    }
+
+    /// The bytes that a selection means, and the checksum to tell with them. `None` when the read must look again:
+    /// it came too late to be registered, and what it would look up may have been collected.
+    async fn select(
+        &self,
+        object: &Object,
+        selection: Selection,
+        began: Revision,
+    ) -> Result<Option<(Selected, Option<StoredChecksum>)>, GetError> {
+        let Selection::Part(number) = selection else {
+            let selected = selection::resolve(selection, object.len)?;
+            return Ok(Some((selected, object.checksum.clone())));
+        };
+        let Body::Parts(set) = object.body else {
+            if number.get() > 1 {
+                return Err(GetError::NoSuchPart { parts: 1 });
+            }
+            let selected = Selected { range: 0..object.len, partial: object.len > 0 };
+            return Ok(Some((selected, object.checksum.clone())));
+        };
+        let Some(_read) = self.inner.reads.open(began) else { return Ok(None) };
+        let located = self.find_part(set, number.get()).await?;
+        let range = located.begins..located.begins.saturating_add(located.part.len);
+        // The kind is the object's, as on AWS: it says what the object's own checksum is made of.
+        let kind = object.checksum.as_ref().map_or(ChecksumKind::FullObject, |whole| whole.kind);
+        let checksum = located.part.checksum;
+        let checksum = checksum.map(|value| StoredChecksum { value, kind, parts: None });
+        let partial = !range.is_empty();
+        Ok(Some((Selected { range, partial }, checksum)))
+    }
+
+    /// The plaintext of `range`; `key` is the object's key and `beside` its inline body. `None` when the read must look again: it
+    /// began before `began` was too old to be registered.
+    pub(crate) async fn open_body(
+        &self,
+        object: &Object,
+        key: Option<&BodyKey>,
+        beside: Option<Versioned>,
+        range: Range<u64>,
+        began: Revision,
+    ) -> Result<Option<OutputStream>, Failure> {
+        assert_eq!(key.is_some(), object.seal.is_some(), "exactly a sealed object has a key");
+        if let Body::Inline = object.body {
+            let plain = open_inline(key, inline_bytes(object, beside)?)?;
+            return Ok(Some(one(slice(&plain, &range))));
+        }
+        let Some(read) = self.inner.reads.open(began) else { return Ok(None) };
+        let stream = match &object.body {
+            Body::Parts(set) => self.open_parts(*set, key, range).await?,
+            Body::Blob { home, blob } if !range.is_empty() => {
+                let cipher = key.map(|key| key.cipher(object.len));
+                self.open_plaintext((Home::of(*home), blob), cipher, range, None).await?
+            }
+            Body::Blob { .. } | Body::Inline => one(Bytes::new()),
+        };
+        Ok(Some(Box::pin(Open::new(stream, read))))
+    }
+}
+
+/// The stored bytes of an inline object.
+pub(crate) fn inline_bytes(object: &Object, beside: Option<Versioned>) -> Result<Bytes, Failure> {
+    let bytes = match beside {
+        Some(found) => body::open(body::Context::Version(object.version), &found.value)?,
+        None => Bytes::new(),
+    };
+    if bytes.len() as u64 == object.stored_len() {
+        Ok(bytes)
+    } else {
+        Err(Failure::Damaged("body"))
+    }
+}

@@ -1,0 +1,16 @@
+//! The operations of clients on buckets and objects: one operation, or a group of related ones, in each file.
+
+mod acl;
+mod buckets;
+pub(crate) mod capacity;
+mod conditions;
+mod copy;
+pub(crate) mod create_bucket;
+pub(crate) mod delete;
+pub(crate) mod estimated;
+mod get;
+mod list;
+pub(crate) mod list_versions;
+pub(crate) mod multipart;
+mod put;
+pub(crate) mod tags;

@@ -1,0 +1,262 @@
+//! PutObject.
+
+use blobs::StoredBlob;
+use blobs::digest::ChecksumKind;
+use kv::Attempt;
+use object_records::lock::ObjectLock;
+use object_records::object::{Body, Object};
+use object_records::version::Lineage;
+use object_records::{BlobLocation, Etag, Place};
+use tenancy::{BucketRef, ObjectCheck};
+use types::{StorageClass, limits};
+
+use std::sync::atomic::Ordering;
+
+use crate::bodies::intake::{BodyTarget, Taken};
+use crate::engine::Engine;
+use crate::error::{Failure, PutError};
+use crate::metadata::bucket_settings::BucketState;
+use crate::metadata::commit::Committer;
+use crate::metadata::ledger::{Ledger, degraded};
+use crate::metadata::proof::{self, WriteProof};
+use crate::metadata::versions::{Displaced, KeyState};
+use crate::model::{
+    ObjectHeaders, PutRequest, StoredChecksum, Tags, WriteConditions, WriteOptions, WriteResult,
+};
+use crate::ops::acl;
+use crate::sealing::{BodyKey, EncryptionRequest};
+use crate::settings::classes::Chosen;
+
+/// The parts of a request that the bucket or the current object may refuse.
+struct PutTerms<'a> {
+    conditions: WriteConditions,
+    read_check: ObjectCheck,
+    lock: ObjectLock,
+    has_digest: bool,
+    bucket: &'a BucketRef,
+    encryption: EncryptionRequest,
+    key: Option<BodyKey>,
+}
+
+impl PutTerms<'_> {
+    fn are_plain(&self) -> bool {
+        self.conditions.is_empty() && self.lock == ObjectLock::default()
+    }
+}
+
+impl Engine {
+    /// Stores an object in place of the current one. When this returns, the object is durable.
+    ///
+    /// # Errors
+    /// [`PutError`]; nothing is visible unless [`Failure::Unknown`].
+    pub async fn put_object(
+        &self,
+        proof: impl Into<WriteProof>,
+        request: PutRequest,
+    ) -> Result<WriteResult, PutError> {
+        self.put(proof.into(), request, true).await
+    }
+
+    /// As [`Self::put_object`] for a body whose length may differ from the request's by [`crate::ESTIMATE_ERROR_MAX_BYTES`]. A body that does
+    /// differ is written twice.
+    ///
+    /// # Errors
+    /// As [`Self::put_object`].
+    pub async fn put_estimated(
+        &self,
+        proof: impl Into<WriteProof>,
+        request: PutRequest,
+    ) -> Result<WriteResult, PutError> {
+        self.put(proof.into(), request, false).await
+    }
+
+    async fn put(
+        &self,
+        proof: WriteProof,
+        request: PutRequest,
+        is_len_exact: bool,
+    ) -> Result<WriteResult, PutError> {
+        if request.len > limits::PUT_MAX_BYTES {
+            return Err(PutError::TooLarge);
+        }
+        let (target, read_check) = proof.into_parts();
+        let place = Place::of(&target);
+        let PutRequest { len, headers, class, digests, conditions, body, mut options } = request;
+        self.check_options(&mut options, &target.bucket).await?;
+        let Chosen { class, asked } = self.choose_class(place.home, class).await?;
+        let has_digest = digests.md5.is_some() || digests.checksum.is_some();
+        let WriteOptions { tags, lock, encryption, acl } = options;
+        let (bucket, key) = (&target.bucket, self.new_body_key(&encryption).await?);
+        let mut terms =
+            PutTerms { conditions, read_check, lock, has_digest, bucket, encryption, key };
+        let key = terms.key.as_ref();
+        if len > limits::INLINE_MAX_BYTES as u64 {
+            // The commit decides; this spares the client from sending what cannot be stored.
+            if !terms.are_plain() || (!has_digest && len > limits::PART_MIN_BYTES) {
+                self.read_for_put(place, &terms).await?;
+            }
+            self.probe_seal(bucket, &terms.encryption, key).await?;
+        }
+        let to = BodyTarget { home: place.home, asked, key };
+        let taken = if is_len_exact {
+            self.take_body(to, len, body, digests, None).await?
+        } else {
+            let (taken, new_key) = Box::pin(self.take_estimated(to, len, body, digests)).await?;
+            terms.key = new_key.or(terms.key);
+            taken
+        };
+        let object = Object {
+            tags: tags.unwrap_or_default(),
+            acl,
+            ..self.object_of(place, class, headers, &taken)
+        };
+        Box::pin(self.commit_put(place, object, &terms, taken)).await
+    }
+
+    /// Refuses options that the cluster cannot store yet, and drops an ACL that needs no place in the record.
+    pub(crate) async fn check_options(
+        &self,
+        options: &mut WriteOptions,
+        bucket: &BucketRef,
+    ) -> Result<(), Failure> {
+        options.acl = acl::stored_form(options.acl.take(), bucket);
+        if options.acl.is_some() {
+            self.require_format_2(acl::FEATURE).await?;
+        }
+        if options.tags.as_ref().is_some_and(|tags| !tags.is_empty()) {
+            self.require_format_2("tagging").await?;
+        }
+        Ok(())
+    }
+
+    /// Reads the key, checks `terms` against it, and gives the lock of the new version.
+    async fn read_for_put(
+        &self,
+        place: Place<'_>,
+        terms: &PutTerms<'_>,
+    ) -> Result<(KeyState, ObjectLock), PutError> {
+        let key = self.read_key(place).await?;
+        if key.head.is_some() {
+            self.inner.new_keys.end(place.home.bucket());
+        }
+        proof::apply_to_current(&terms.read_check, &key)?;
+        terms.conditions.check(key.etag())?;
+        let lock = self.lock_for_write(&key.bucket, terms.lock, terms.has_digest).await?;
+        Ok((key, lock))
+    }
+
+    async fn commit_put(
+        &self,
+        place: Place<'_>,
+        object: Object,
+        terms: &PutTerms<'_>,
+        mut taken: Taken,
+    ) -> Result<WriteResult, PutError> {
+        let (runtime, new_keys) = (&self.inner.runtime, &self.inner.new_keys);
+        let committer = &Committer::new(self, place.current_key());
+        // Only a read may refuse a request, so locks and a condition that needs an object get no prediction.
+        let predicted =
+            new_keys.predict(place.home.bucket(), runtime.clock.monotonic()).filter(|bucket| {
+                !bucket.flags.has_lock
+                    && terms.lock == ObjectLock::default()
+                    && terms.conditions.check(None).is_ok()
+            });
+        let state = (object, &mut taken.bytes, predicted);
+        kv::transact_with(runtime, state, |(mut object, body, predicted)| async move {
+            let displaced = match predicted {
+                Some(bucket) => Some(Displaced::nothing(bucket)),
+                None => {
+                    let (key, lock) = self.read_for_put(place, terms).await?;
+                    object.lock = lock;
+                    self.read_displaced(place, key).await?
+                }
+            };
+            let Some(displaced) = displaced else {
+                return Ok(Attempt::Retry((object, body, None)));
+            };
+            let (state, key) = (&displaced.key.bucket, terms.key.as_ref());
+            object.seal = match self.seal_for(terms.bucket, state, &terms.encryption, key).await {
+                Err(_) if predicted.is_some() => return Ok(Attempt::Retry((object, body, None))),
+                seal => seal?,
+            };
+            object.last_modified = self.now();
+            let mut ledger = Ledger::new(object.last_modified);
+            ledger.push(place, &displaced, &mut object, body.inline())?;
+            if !committer.commit_body(ledger, body).await?.is_committed() {
+                new_keys.end(place.home.bucket());
+                return Ok(Attempt::Retry((object, body, None)));
+            }
+            let KeyState { bucket, head } = displaced.key;
+            match head {
+                None => new_keys.extend(bucket, runtime.clock.monotonic()),
+                Some(_) => new_keys.end(place.home.bucket()),
+            }
+            Ok(Attempt::Done(self.result_of(place, &bucket, object).await))
+        })
+        .await
+    }
+
+    /// The reply to the write of `object`.
+    pub(crate) async fn result_of(
+        &self,
+        place: Place<'_>,
+        bucket: &BucketState,
+        object: Object,
+    ) -> WriteResult {
+        WriteResult {
+            expiry: self.expiry_of(bucket, place.key, &object).await,
+            version: bucket.shown_name(object.lineage.name(object.version)),
+            source_version: None,
+            encryption: object.seal.map(|seal| seal.encryption),
+            etag: object.etag.to_text(),
+            checksum: object.checksum,
+            last_modified: object.last_modified,
+            len: object.len,
+        }
+    }
+
+    /// The object that a body becomes that was just taken.
+    pub(crate) fn object_of(
+        &self,
+        place: Place<'_>,
+        class: StorageClass,
+        headers: ObjectHeaders,
+        taken: &Taken,
+    ) -> Object {
+        let body = match taken.bytes.blob() {
+            Some(blob) => Body::Blob { home: place.home.bucket(), blob: BlobLocation::of(blob) },
+            None => Body::Inline,
+        };
+        Object {
+            len: taken.len,
+            etag: Etag::of_md5(taken.md5),
+            last_modified: self.now(),
+            checksum: taken.checksum.clone().map(|value| StoredChecksum {
+                value,
+                kind: ChecksumKind::FullObject,
+                parts: None,
+            }),
+            version: self.new_version(),
+            class,
+            headers,
+            body,
+            lineage: Lineage::default(),
+            tags: Tags::new(),
+            lock: ObjectLock::default(),
+            seal: None,
+            restore: None,
+            acl: None,
+        }
+    }
+
+    /// Counts a blob that has been committed.
+    pub(crate) fn note_written(&self, blob: &StoredBlob) {
+        if degraded(blob, &self.topology()).is_some() {
+            tracing::info!(blob = %blob.id, missing = ?blob.missing, geometry = %blob.geometry,
+                "a write was degraded; a repair task is filed");
+            self.inner.figures.degraded_writes.fetch_add(1, Ordering::Relaxed);
+            self.inner.figures.repair_tasks.fetch_add(1, Ordering::Relaxed);
+            self.inner.upkeep.repair_filed.notify_one();
+        }
+    }
+}

@@ -1,0 +1,352 @@
+//! What reads found damaged, on its way to becoming repair tasks; and the census of tasks.
+//!
+//! A read only notes a blob here; a worker files the tasks, a few at a time, each blob once in a while. It drops the
+//! notes about a drive that has returned. Not here: how tasks are filed and what becomes of them (`repair`).
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::ops::{ControlFlow, Range};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use blobs::{Damage, DamageKind, Held, OnDamage, Relocate};
+use futures::FutureExt as _;
+use net::DriveState;
+use object_records::blob::{self, Blob};
+use object_records::counter::{self, Counter};
+use object_records::repair::{Fault, Missed, Reason};
+use object_records::{BlobLocation, Home, Kind, Record as _, repair};
+use parking_lot::Mutex;
+use runtime::{Progress, Worker};
+use types::{BlobId, CopyId, DriveId};
+
+use crate::engine::Engine;
+use crate::error::{Failure, ReadError};
+use crate::metadata::scan;
+use crate::model::OutputStream;
+use crate::repair::Finding;
+
+/// Blobs that may wait here; what is over is found again by the next read or by scrubbing.
+const WAITING_MAX: usize = 10_000;
+/// Tasks filed in one step.
+const FILED_PER_STEP: usize = 16;
+/// How long a blob is not filed again.
+const QUIET: Duration = Duration::from_secs(600);
+const INTERVAL: Duration = Duration::from_secs(1);
+
+/// Blobs whose damage is not filed yet.
+#[derive(Default)]
+pub(crate) struct DamageQueue {
+    state: Mutex<State>,
+}
+
+#[derive(Default)]
+struct State {
+    waiting: BTreeMap<BlobId, Found>,
+    /// When a blob was last filed, by the monotonic clock.
+    filed: HashMap<BlobId, Duration>,
+}
+
+struct Found {
+    home: Home,
+    copies: BTreeMap<(u8, CopyId), (Fault, DriveId)>,
+}
+
+impl Found {
+    fn finding(&self, blob: BlobId) -> Finding {
+        let copies = self.copies.iter();
+        let copies = copies.map(|(&(index, copy), &(fault, _))| Missed { index, copy, fault });
+        Finding { home: self.home, blob, reason: Reason::Read, copies: copies.collect() }
+    }
+}
+
+/// What a read's damage is to a repair.
+pub(crate) fn missed(damage: Damage) -> Missed {
+    let fault = match damage.kind {
+        DamageKind::Missing => Fault::Missing,
+        DamageKind::Corrupt | DamageKind::Failed => Fault::Corrupt,
+        DamageKind::Away => Fault::Away,
+    };
+    Missed { index: damage.copy.index, copy: damage.copy.copy, fault }
+}
+
+impl DamageQueue {
+    fn note(&self, home: Home, id: BlobId, damage: Damage, now: Duration) {
+        let mut state = self.state.lock();
+        let quiet = state.filed.get(&id).is_some_and(|&at| now < at + QUIET);
+        let room = state.waiting.len() < WAITING_MAX;
+        if !quiet && (room || state.waiting.contains_key(&id)) {
+            let fresh = || Found { home, copies: BTreeMap::new() };
+            let found = state.waiting.entry(id).or_insert_with(fresh);
+            let Missed { index, copy, fault } = missed(damage);
+            let (worst, _) =
+                found.copies.entry((index, copy)).or_insert((fault, damage.copy.drive));
+            *worst = fault.min(*worst);
+        }
+    }
+
+    fn len(&self) -> usize {
+        self.state.lock().waiting.len()
+    }
+
+    /// Drops the notes that only say that a drive was away, if it answers again. The sweep after its return finds what it
+    /// lacks. Filing them would report a whole cluster as degraded for up to ten minutes.
+    fn drop_returned(&self, states: &HashMap<DriveId, DriveState>) {
+        let answers = |drive| matches!(states.get(&drive), Some(DriveState::Up | DriveState::Full));
+        self.state.lock().waiting.retain(|_, found| {
+            found.copies.retain(|_, (fault, drive)| *fault != Fault::Away || !answers(*drive));
+            !found.copies.is_empty()
+        });
+    }
+
+    /// This blob has been repaired: what is found from now on is news.
+    pub(crate) fn repaired(&self, id: BlobId) {
+        self.state.lock().filed.remove(&id);
+    }
+
+    fn take(&self, now: Duration) -> Vec<(BlobId, Found)> {
+        let mut state = self.state.lock();
+        let ids: Vec<BlobId> = state.waiting.keys().take(FILED_PER_STEP).copied().collect();
+        if state.filed.len() >= WAITING_MAX {
+            state.filed.retain(|_, &mut at| now < at + QUIET);
+            // Forgetting costs no more than filing a blob twice.
+            if state.filed.len() >= WAITING_MAX {
+                state.filed.clear();
+            }
+        }
+        state.filed.extend(ids.iter().map(|&id| (id, now)));
+        ids.into_iter().filter_map(|id| Some((id, state.waiting.remove(&id)?))).collect()
+    }
+
+    fn give_back(&self, id: BlobId, found: Found) {
+        let mut state = self.state.lock();
+        state.filed.remove(&id);
+        state.waiting.insert(id, found);
+    }
+}
+
+impl Engine {
+    /// Begins to read `range` of a blob: the first bytes have been read and verified when this returns.
+    pub(crate) async fn open_blob(
+        &self,
+        home: Home,
+        blob: &BlobLocation,
+        range: Range<u64>,
+    ) -> Result<OutputStream, Failure> {
+        let (on_damage, relocate) = self.callbacks(home);
+        match self.inner.blobs.open(blob.to_stored(), range, on_damage, Some(relocate)).await {
+            // Its shards may lie on a machine that has not started since the restore.
+            Err(ReadError::Corrupt) if self.is_adopting() => Err(ReadError::Unavailable.into()),
+            opened => Ok(opened?),
+        }
+    }
+
+    /// As [`Self::open_blob`], beginning with the first poll; `base` pays for it.
+    pub(crate) fn read_blob(
+        &self,
+        home: Home,
+        blob: &BlobLocation,
+        range: Range<u64>,
+        base: Arc<Held>,
+    ) -> OutputStream {
+        let (on_damage, relocate) = self.callbacks(home);
+        self.inner.blobs.read(blob.to_stored(), range, on_damage, Some(relocate), base)
+    }
+
+    /// What a read of a blob calls when it meets damage, or does not find a copy where it should be.
+    pub(crate) fn callbacks(&self, home: Home) -> (OnDamage, Relocate) {
+        let (engine, first) = (self.clone(), AtomicBool::new(true));
+        let on_damage: OnDamage = Arc::new(move |id, damage| {
+            if first.swap(false, Ordering::Relaxed) {
+                engine.inner.figures.degraded_reads.fetch_add(1, Ordering::Relaxed);
+            }
+            // The documented target `objects::repair` selects repairs, not the reads that find damage.
+            tracing::debug!(target: "objects::damage", blob = %id, ?damage, "a shard could not be read");
+            let now = engine.inner.runtime.clock.monotonic();
+            engine.inner.damage.note(home, id, damage, now);
+        });
+        let engine = self.clone();
+        let relocate: Relocate = Arc::new(move |id| {
+            let engine = engine.clone();
+            async move {
+                let is_adopting = engine.is_adopting();
+                let found = engine.inner.kv.get(&blob::key(home, id)).await.ok()??;
+                let mut location = Blob::decode(&found.value).ok()?.location;
+                if is_adopting {
+                    location.copies =
+                        [engine.find_copies(&location).await, location.copies].concat();
+                    location.copies.sort_by_key(|copy| copy.index);
+                    location.copies.dedup_by_key(|copy| copy.index);
+                }
+                Some(location.shard_copies())
+            }
+            .boxed()
+        });
+        (on_damage, relocate)
+    }
+}
+
+/// Files repair tasks for what reads have found.
+pub(crate) struct Filer {
+    engine: Engine,
+    /// Blobs that a requested round has yet to file, without a rest between its steps.
+    requested: usize,
+}
+
+impl Filer {
+    pub(crate) fn new(engine: Engine) -> Self {
+        Self { engine, requested: 0 }
+    }
+}
+
+#[async_trait::async_trait]
+impl Worker for Filer {
+    fn name(&self) -> &'static str {
+        "repair-filer"
+    }
+
+    fn about(&self) -> &'static str {
+        "Files repair tasks for damage that reads have met."
+    }
+
+    fn is_local(&self) -> bool {
+        true
+    }
+
+    async fn step(&mut self) -> Result<Progress, String> {
+        let inner = &self.engine.inner;
+        if inner.damage.len() > 0 {
+            inner.damage.drop_returned(&self.engine.drive_states().await);
+        }
+        let taken = inner.damage.take(inner.runtime.clock.monotonic());
+        self.requested = self.requested.saturating_sub(taken.len()).min(inner.damage.len());
+        let findings: Vec<Finding> = taken.iter().map(|(id, found)| found.finding(*id)).collect();
+        match self.engine.file_repair(&findings).await {
+            Ok(_) if self.requested > 0 => Ok(Progress::More),
+            Ok(_) => Ok(Progress::Idle(INTERVAL)),
+            // What does not decode will not do so next time either.
+            Err(failure @ Failure::Damaged(_)) => Err(failure.to_string()),
+            Err(failure) => {
+                taken.into_iter().for_each(|(id, found)| inner.damage.give_back(id, found));
+                Err(failure.to_string())
+            }
+        }
+    }
+
+    fn round_asked(&mut self) {
+        self.requested = self.engine.inner.damage.len();
+    }
+}
+
+/// Counts the objects and the repair tasks that wait, in the whole store.
+pub(crate) struct Census {
+    engine: Engine,
+    /// Latest start of the next census, on the monotonic clock.
+    due: Duration,
+    /// Duration of the last census.
+    took: Duration,
+    /// Sweeps requested before the last census. A drive that returns, or a new layout, requests one on every machine.
+    sweeps: u64,
+}
+
+const CENSUS_INTERVAL: Duration = Duration::from_secs(15);
+/// The census rests this many times as long as it took.
+const CENSUS_REST: u32 = 50;
+/// But no longer than this: repair learns from it of tasks that other machines have filed.
+const CENSUS_REST_MAX: Duration = Duration::from_secs(600);
+
+impl Census {
+    pub(crate) fn new(engine: Engine) -> Self {
+        Self { engine, due: Duration::ZERO, took: Duration::ZERO, sweeps: 0 }
+    }
+}
+
+#[async_trait::async_trait]
+impl Worker for Census {
+    fn name(&self) -> &'static str {
+        "repair-census"
+    }
+
+    fn about(&self) -> &'static str {
+        "Counts objects and waiting repair tasks."
+    }
+
+    fn is_local(&self) -> bool {
+        true
+    }
+
+    async fn step(&mut self) -> Result<Progress, String> {
+        let clock = &self.engine.inner.runtime.clock;
+        let began = clock.monotonic();
+        let sweeps = self.engine.inner.upkeep.sweeps.load(Ordering::Acquire);
+        if sweeps == self.sweeps && began < self.due {
+            return Ok(Progress::Idle(INTERVAL));
+        }
+        self.engine.take_census().await.map_err(|e| e.to_string())?;
+        let now = clock.monotonic();
+        let took = now.saturating_sub(began);
+        // One slow census may have waited for an election; two show a large store.
+        let rest = (took.min(self.took) * CENSUS_REST).clamp(CENSUS_INTERVAL, CENSUS_REST_MAX);
+        (self.due, self.took, self.sweeps) = (now + rest, took, sweeps);
+        Ok(Progress::Idle(INTERVAL))
+    }
+
+    fn round_asked(&mut self) {
+        self.due = Duration::ZERO;
+    }
+}
+
+impl Engine {
+    /// Counts objects and waiting repair tasks, for the figures.
+    pub(crate) async fn take_census(&self) -> Result<(), kv::KvError> {
+        let margins = &self.inner.upkeep.margins;
+        let _alone = margins.census.lock().await;
+        margins.begin();
+        let repairs = &self.inner.upkeep.repairs;
+        repairs.begin();
+        let counted = count(self.inner.kv.as_ref()).await?;
+        repairs.replace(counted.tokens);
+        // Nobody else may look at them for long, and the figures tell what they bear.
+        self.class_table(Duration::ZERO).await?;
+        let figures = &self.inner.figures;
+        figures.under_replicated.store(counted.repairs, Ordering::Relaxed);
+        margins.counted(counted.smallest_margin);
+        for (figure, sum) in figures.counters.iter().zip(counted.counters) {
+            figure.store(sum, Ordering::Relaxed);
+        }
+        Ok(())
+    }
+}
+
+/// What a census found.
+#[derive(Default)]
+struct Counted {
+    repairs: u64,
+    /// Of these tasks.
+    smallest_margin: Option<u8>,
+    /// Each [`Counter`], summed over all buckets.
+    counters: [u64; Counter::ALL.len()],
+    /// Tokens that have repair tasks.
+    tokens: BTreeSet<u32>,
+}
+
+/// One tour over counters and repair tasks.
+async fn count(kv: &dyn kv::Kv) -> Result<Counted, kv::KvError> {
+    let mut counted = Counted::default();
+    let mut visit = |kind, key: &[u8], value: &[u8], _| {
+        if kind == Kind::Repair {
+            counted.repairs += 1;
+            // A key that cannot be read says the worst.
+            let margin = repair::parse_key(key).map_or(0, |(margin, _)| margin);
+            let smallest = counted.smallest_margin.map_or(margin, |known| known.min(margin));
+            counted.smallest_margin = Some(smallest);
+            counted.tokens.extend(scan::place_of(key).map(|(token, _)| token));
+        } else if let Some((_, which)) = counter::parse_key(key) {
+            let value = kv::decode_counter(value).unwrap_or(0);
+            counted.counters[which as usize] += u64::try_from(value).unwrap_or(0);
+        }
+        ControlFlow::Continue(())
+    };
+    scan::visit(kv, &[Kind::Counter, Kind::Repair], &mut visit).await?;
+    Ok(counted)
+}
