@@ -21,8 +21,11 @@ fn start(
 ) -> Result<AuditLog, OpenError> {
     let clock = Arc::new(RealClock::new());
     let allowed = listed.iter().map(|host| host.parse().expect(host)).collect();
-    let client =
-        OutboundClient::new(&OutboundOptions { allowed, ca_file: None }, &RealDisk, clock.clone());
+    let client = OutboundClient::new(
+        &OutboundOptions { allowed, ..OutboundOptions::default() },
+        &RealDisk,
+        clock.clone(),
+    );
     let destination = destination.parse().expect(destination);
     let options = AuditOptions { destination, scope: AuditScope::All, rotation: None, token_file };
     AuditLog::start(&options, &client.expect("a client"), Arc::new(RealDisk), clock)
@@ -46,7 +49,7 @@ async fn answer(listener: &TcpListener, status: u16) -> String {
     while !request.ends_with(b"}\n") {
         assert_ne!(stream.read_buf(&mut request).await.expect("a request"), 0);
     }
-    let reply = format!("HTTP/1.1 {status} X\r\ncontent-length: 0\r\n\r\n");
+    let reply = format!("HTTP/1.1 {status} X\r\nconnection: close\r\ncontent-length: 0\r\n\r\n");
     stream.write_all(reply.as_bytes()).await.expect("written");
     String::from_utf8(request).expect("text")
 }

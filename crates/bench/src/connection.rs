@@ -98,7 +98,9 @@ impl Connection {
 
     /// Connects now.
     pub(crate) async fn connect(&mut self) -> std::io::Result<()> {
-        self.sender = Some(self.endpoint.connect(self.discard.clone()).await?);
+        // Boxed, so that the future of each request does not carry the size of a handshake.
+        let connecting = Box::pin(self.endpoint.connect(self.discard.clone(), &*self.clock));
+        self.sender = Some(connecting.await?);
         Ok(())
     }
 

@@ -233,7 +233,7 @@ class Provider(ThreadingHTTPServer):
             discovery = {"issuer": provider.url, "jwks_uri": f"{provider.url}/keys"}
             documents = {"/realm/.well-known/openid-configuration": discovery, "/realm/keys": {"keys": [provider.key]}}
             body = json.dumps(documents[self.path]).encode()
-            self.wfile.write(b"HTTP/1.1 200 OK\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
+            self.wfile.write(b"HTTP/1.1 200 OK\r\nconnection: close\r\nContent-Length: %d\r\n\r\n%s" % (len(body), body))
 
     def __init__(self) -> None:
         super().__init__(("127.0.0.1", 0), self.Handler)

@@ -32,7 +32,9 @@ fn serve_webhook(listener: TcpListener) -> Receiver<String> {
                 request.push_str(&String::from_utf8_lossy(&piece[..len]));
             }
             sender.send(request).expect("the test waits");
-            stream.write_all(b"HTTP/1.1 204 No Content\r\n\r\n").expect("written");
+            stream
+                .write_all(b"HTTP/1.1 204 No Content\r\nconnection: close\r\n\r\n")
+                .expect("written");
         }
     });
     requests

@@ -92,7 +92,12 @@ fn answer(stream: TcpStream, is_sealed: bool) -> Option<()> {
         (200, json!({ "data": { "plaintext": plaintext } }))
     };
     let reply = reply.to_string();
-    write!(&stream, "HTTP/1.1 {status} X\r\ncontent-length: {}\r\n\r\n{reply}", reply.len()).ok()
+    write!(
+        &stream,
+        "HTTP/1.1 {status} X\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{reply}",
+        reply.len()
+    )
+    .ok()
 }
 
 #[test]

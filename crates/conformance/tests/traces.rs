@@ -75,7 +75,9 @@ fn collector() -> (String, Receiver<Span>) {
             let (export, mut stream) = take(stream.expect("a connection"));
             let scopes = export.resources.into_iter().flat_map(|resource| resource.scopes);
             scopes.flat_map(|scope| scope.spans).for_each(|span| taken.send(span).expect("wanted"));
-            stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").expect("answered");
+            stream
+                .write_all(b"HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 0\r\n\r\n")
+                .expect("answered");
         }
     });
     (endpoint, spans)

@@ -2,21 +2,25 @@
 //!
 //! The probe accepts any certificate: it sends no secret, and certificates name the public host rather than loopback.
 
-use std::io::{self, Read, Write};
-use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, TcpStream};
+use std::io;
+use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
+use http::{Request, StatusCode};
+use outbound::{OutboundClient, OutboundError, ProxyRules, RequestBody};
+use runtime::RealClock;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::crypto::{
     WebPkiSupportedAlgorithms, aws_lc_rs, verify_tls12_signature, verify_tls13_signature,
 };
 use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
-use rustls::{ClientConfig, ClientConnection, DigitallySignedStruct, SignatureScheme, StreamOwned};
+use rustls::{ClientConfig, DigitallySignedStruct, SignatureScheme};
 
 /// The limit for connecting, and for each read and write. A server takes up to 5 s to judge its health.
 const TIMEOUT: Duration = Duration::from_secs(10);
-const REPLY_MAX_BYTES: u64 = 2048;
+const REPLY_MAX_BYTES: usize = 2048;
 
 /// One `GET` of a health endpoint.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -61,32 +65,37 @@ impl HealthProbe {
             }
             address => address,
         };
-        let stream = connect(address).map_err(|error| ProbeError::Connect(address, error))?;
-        let request =
-            format!("GET {} HTTP/1.1\r\nHost: {address}\r\nConnection: close\r\n\r\n", self.path);
-        let mut reply = Vec::new();
-        let ended = match self.is_tls {
-            true => with_tls(stream, address).and_then(|tls| exchange(tls, &request, &mut reply)),
-            false => exchange(stream, &request, &mut reply),
-        };
-        let reply = String::from_utf8_lossy(&reply);
-        match reply.lines().next().and_then(|line| line.strip_prefix("HTTP/1.1 ")) {
-            Some(status) if status.starts_with("200") => Ok(()),
+        let unable = |error| ProbeError::Connect(address, error);
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+        runtime.map_err(unable)?.block_on(self.ask(&client().map_err(unable)?, address))
+    }
+
+    async fn ask(self, client: &OutboundClient, address: SocketAddr) -> Result<(), ProbeError> {
+        let (scheme, protocol) =
+            if self.is_tls { ("https", "HTTPS") } else { ("http", "plain HTTP") };
+        let request = Request::get(format!("{scheme}://{address}{}", self.path))
+            .body(RequestBody::Repeatable(Bytes::new()))
+            .map_err(|error| ProbeError::Connect(address, io::Error::other(error)))?;
+        let mut reply = client.send(request, TIMEOUT).await.map_err(|error| match error {
+            OutboundError::Unreachable(_, error) => ProbeError::Connect(address, error),
+            OutboundError::TimedOut(_) => ProbeError::Timeout(address),
+            _ => ProbeError::Protocol(address, protocol),
+        })?;
+        match reply.status() {
+            StatusCode::OK => Ok(()),
             // A TLS listener answers plain HTTP with this status.
-            Some(status) if status.starts_with("400") && !self.is_tls => {
-                Err(ProbeError::Protocol(address, "plain HTTP"))
-            }
-            Some(status) => {
-                let body = reply.split_once("\r\n\r\n").map_or("", |(_, body)| body);
-                let words = status.split(' ').chain(body.split_whitespace());
-                let text = words.collect::<Vec<_>>().join(" ").replace(char::is_control, "");
-                Err(ProbeError::NotReady(address, text))
-            }
-            None if ended.is_err_and(|error| error.kind() == io::ErrorKind::WouldBlock) => {
-                Err(ProbeError::Timeout(address))
-            }
-            None => {
-                Err(ProbeError::Protocol(address, if self.is_tls { "HTTPS" } else { "plain HTTP" }))
+            StatusCode::BAD_REQUEST if !self.is_tls => Err(ProbeError::Protocol(address, protocol)),
+            status => {
+                let mut text = format!("{status} ").into_bytes();
+                while text.len() < REPLY_MAX_BYTES
+                    && let Ok(Some(chunk)) = reply.body_mut().next_chunk().await
+                {
+                    text.extend_from_slice(&chunk);
+                }
+                text.truncate(REPLY_MAX_BYTES);
+                let line =
+                    String::from_utf8_lossy(&text).split_whitespace().collect::<Vec<_>>().join(" ");
+                Err(ProbeError::NotReady(address, line.replace(char::is_control, "")))
             }
         }
     }
@@ -103,27 +112,14 @@ impl HealthProbe {
     }
 }
 
-fn connect(address: SocketAddr) -> io::Result<TcpStream> {
-    let stream = TcpStream::connect_timeout(&address, TIMEOUT)?;
-    stream.set_read_timeout(Some(TIMEOUT))?;
-    stream.set_write_timeout(Some(TIMEOUT))?;
-    Ok(stream)
-}
-
-fn exchange(mut stream: impl Read + Write, request: &str, reply: &mut Vec<u8>) -> io::Result<()> {
-    stream.write_all(request.as_bytes())?;
-    stream.take(REPLY_MAX_BYTES).read_to_end(reply).map(drop)
-}
-
-fn with_tls(stream: TcpStream, address: SocketAddr) -> io::Result<impl Read + Write> {
+fn client() -> io::Result<OutboundClient> {
     let provider = Arc::new(aws_lc_rs::default_provider());
     let verifier = Arc::new(AnyCertificate(provider.signature_verification_algorithms));
     let builder =
         ClientConfig::builder_with_provider(provider).with_safe_default_protocol_versions();
     let builder = builder.map_err(io::Error::other)?.dangerous();
     let config = builder.with_custom_certificate_verifier(verifier).with_no_client_auth();
-    let connection = ClientConnection::new(Arc::new(config), address.ip().into());
-    Ok(StreamOwned::new(connection.map_err(io::Error::other)?, stream))
+    Ok(OutboundClient::unguarded(config.into(), ProxyRules::default(), Arc::new(RealClock::new())))
 }
 
 #[derive(Debug)]
@@ -166,6 +162,7 @@ impl ServerCertVerifier for AnyCertificate {
 
 #[cfg(test)]
 mod tests {
+    use std::io::{Read as _, Write as _};
     use std::net::TcpListener;
 
     use super::*;
@@ -186,6 +183,6 @@ mod tests {
             });
             probe.run().expect_err("not ready").to_string()
         });
-        assert!(error.ends_with("is not ready: 503 Busy starting"), "{error}");
+        assert!(error.ends_with("is not ready: 503 Service Unavailable starting"), "{error}");
     }
 }

@@ -1,15 +1,13 @@
-//! From ended spans to the collector: in batches, each posted once.
+//! From ended spans to the collector: in batches, which are dropped after a failure.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::{Request, StatusCode, header};
-use http_body_util::Full;
-use hyper::client::conn::http1;
-use hyper_util::rt::TokioIo;
-use outbound::dial::connect_tcp;
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, HeaderValue, StatusCode};
+use outbound::{CallLimits, OutboundClient, OutboundError};
 use prost::Message as _;
 use runtime::Clock;
 use tokio::sync::{mpsc, oneshot};
@@ -22,8 +20,8 @@ use crate::message::{Attribute, Export, Resource, ResourceSpans, ScopeSpans, Spa
 const BATCH_SPANS: usize = 512;
 /// How long a span waits for others.
 const BATCH_WAIT: Duration = Duration::from_secs(2);
-/// How long the collector may take for a batch.
-const POST_MAX: Duration = Duration::from_secs(5);
+const POST_LIMITS: CallLimits =
+    CallLimits { deadline: Duration::from_secs(5), reply_max_bytes: 64 * 1024 };
 /// How long the last spans may take at the end.
 const FINISH_MAX: Duration = Duration::from_secs(2);
 /// Losses are told at most this often.
@@ -43,6 +41,7 @@ pub struct Service {
 /// Sends spans, once it has been started.
 pub struct Exporter {
     endpoint: Endpoint,
+    client: OutboundClient,
     waiting: mpsc::Receiver<Span>,
     pub(crate) lost: Arc<AtomicU64>,
     clock: Arc<dyn Clock>,
@@ -61,25 +60,24 @@ pub struct Exporting {
 /// Why the collector has not taken a batch.
 #[derive(Debug, thiserror::Error)]
 enum PostError {
-    #[error("it cannot be reached: {0}")]
-    Unreachable(#[from] std::io::Error),
-    #[error("it does not speak HTTP as expected (gRPC has another port): {0}")]
-    Broken(#[from] hyper::Error),
+    #[error(transparent)]
+    Unanswered(OutboundError),
+    #[error("{0} (the port must serve OTLP over HTTP, not gRPC)")]
+    Broken(OutboundError),
     #[error("it answered {0}")]
     Refused(StatusCode),
-    #[error("it did not answer in {POST_MAX:?}")]
-    Late,
 }
 
 impl Exporter {
     pub(crate) fn new(
         endpoint: Endpoint,
+        client: OutboundClient,
         waiting: mpsc::Receiver<Span>,
         lost: Arc<AtomicU64>,
         clock: Arc<dyn Clock>,
     ) -> Self {
         let (resource, tell_at) = (Resource::default(), Duration::ZERO);
-        Self { endpoint, waiting, lost, clock, resource, tell_at }
+        Self { endpoint, client, waiting, lost, clock, resource, tell_at }
     }
 
     /// Begins to send, on the runtime of the caller. Spans that ended before wait already.
@@ -135,10 +133,7 @@ impl Exporter {
         let resource = Some(self.resource.clone());
         let spans = ResourceSpans { resource, scopes: vec![ScopeSpans { spans }] };
         let body = Export { resources: vec![spans] }.encode_to_vec();
-        let posted = tokio::select! {
-            posted = self.post(body.into()) => posted,
-            () = self.clock.sleep(POST_MAX) => Err(PostError::Late),
-        };
+        let posted = self.post(body.into()).await;
         if posted.is_err() {
             self.lost.fetch_add(count, Ordering::Relaxed);
         }
@@ -158,23 +153,15 @@ impl Exporter {
     }
 
     async fn post(&self, body: Bytes) -> Result<(), PostError> {
-        let stream = connect_tcp(self.endpoint.address.as_str(), &*self.clock).await?;
-        let (mut sender, connection) = http1::handshake(TokioIo::new(stream)).await?;
-        let request = Request::post(&self.endpoint.path)
-            .header(header::HOST, &self.endpoint.address)
-            .header(header::CONTENT_TYPE, "application/x-protobuf")
-            .header(header::CONNECTION, "close")
-            .body(Full::new(body))
-            .expect("an endpoint is made of parts of a URL");
-        let mut answer = std::pin::pin!(sender.send_request(request));
-        let answer = tokio::select! {
-            answer = &mut answer => answer,
-            // The answer, if there was one, is there by now.
-            _ = connection => answer.await,
-        };
-        match answer?.status() {
-            status if status.is_success() => Ok(()),
-            status => Err(PostError::Refused(status)),
+        let headers = HeaderMap::from_iter([(
+            CONTENT_TYPE,
+            HeaderValue::from_static("application/x-protobuf"),
+        )]);
+        match self.client.post(&self.endpoint.0, headers, body, POST_LIMITS).await {
+            Ok(reply) if reply.status.is_success() => Ok(()),
+            Ok(reply) => Err(PostError::Refused(reply.status)),
+            Err(error @ OutboundError::Failed(..)) => Err(PostError::Broken(error)),
+            Err(error) => Err(PostError::Unanswered(error)),
         }
     }
 }

@@ -14,7 +14,7 @@
 //! | `traceparent` | the caller's trace, as the header of that name has it; ignored when it is not valid |
 //! | `error` | it failed, and why |
 //!
-//! Not here: which spans there are; metrics and logs; TLS, which a collector beside this process does better.
+//! Not here: which spans there are; metrics and logs.
 
 mod caller;
 mod endpoint;
@@ -25,6 +25,7 @@ mod message;
 use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
+use outbound::OutboundClient;
 use runtime::Runtime;
 use tokio::sync::mpsc;
 
@@ -37,10 +38,15 @@ const QUEUE_SPANS: usize = 8192;
 
 /// The two ends of the way to the collector at `endpoint`. Of the requests whose callers do not say whether they are to
 /// be traced, `share` are (0 is none, 1 is all).
-pub fn traces(endpoint: Endpoint, share: f64, runtime: Runtime) -> (Spans, Exporter) {
+pub fn traces(
+    endpoint: Endpoint,
+    client: OutboundClient,
+    share: f64,
+    runtime: Runtime,
+) -> (Spans, Exporter) {
     let (queue, waiting) = mpsc::channel(QUEUE_SPANS);
     let lost = Arc::new(AtomicU64::new(0));
-    let exporter = Exporter::new(endpoint, waiting, lost.clone(), runtime.clock.clone());
+    let exporter = Exporter::new(endpoint, client, waiting, lost.clone(), runtime.clock.clone());
     (Spans::new(runtime, share, queue, lost), exporter)
 }
 

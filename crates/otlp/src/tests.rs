@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use outbound::{OutboundClient, ProxyRules, TrustedRoots};
 use prost::Message as _;
 use runtime::{Runtime, SPANS};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
@@ -11,11 +12,17 @@ use tracing_subscriber::Layer as _;
 use tracing_subscriber::layer::SubscriberExt as _;
 
 use crate::message::{AnyValue, ERROR, Export, INTERNAL, SERVER, Span, Value};
-use crate::{Exporter, Service, Spans, traces};
+use crate::{Exporter, Service, Spans};
 
 const SERVICE: Service = Service { name: "undercroft", version: "1", instance: None };
 const SAMPLED: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01";
 const NOT_SAMPLED: &str = "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-00";
+
+fn traces(endpoint: crate::Endpoint, share: f64, runtime: Runtime) -> (Spans, Exporter) {
+    let tls = TrustedRoots::empty().into_client().expect("TLS");
+    let client = OutboundClient::unguarded(tls, ProxyRules::default(), runtime.clock.clone());
+    crate::traces(endpoint, client, share, runtime)
+}
 
 async fn collector() -> (TcpListener, crate::Endpoint) {
     let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
@@ -29,7 +36,10 @@ async fn take(listener: &TcpListener) -> Export {
     let (head, body) = read(&mut stream).await;
     assert!(head.starts_with("POST /v1/traces HTTP/1.1\r\n"), "{head}");
     assert!(head.contains("content-type: application/x-protobuf\r\n"), "{head}");
-    stream.write_all(b"HTTP/1.1 200 OK\r\ncontent-length: 0\r\n\r\n").await.expect("answered");
+    stream
+        .write_all(b"HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: 0\r\n\r\n")
+        .await
+        .expect("answered");
     Export::decode(body.as_slice()).expect("OTLP")
 }
 

@@ -1,51 +1,33 @@
-//! The guarded client and its settings.
+//! The client.
 
 use std::io;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use http::header::{ACCEPT, HOST, USER_AGENT};
-use http::{HeaderMap, Method, Request};
+use futures::future::BoxFuture;
+use http::{HeaderMap, Method, Request, Response, StatusCode};
 use runtime::disk::Disk;
 use runtime::{Clock, timeout};
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
 
-use crate::wire::{TlsClient, exchange};
+use crate::pool::ConnectionPool;
+use crate::wire::TlsClient;
 use crate::{
-    AllowedHost, Endpoint, HttpReply, OutboundError, OutboundGuard, TargetUrl, TrustedRoots,
+    Endpoint, OutboundError, OutboundGuard, OutboundOptions, ProxyRules, ReplyBody, RequestBody,
+    TargetUrl,
 };
 
-/// The system's bundle of authorities on Debian and Alpine, on Red Hat, and on SUSE.
-const SYSTEM_ROOTS: [&str; 3] = [
-    "/etc/ssl/certs/ca-certificates.crt",
-    "/etc/pki/tls/certs/ca-bundle.crt",
-    "/etc/ssl/ca-bundle.pem",
-];
-
-/// The flags for outbound connections.
-#[derive(Clone, Debug, Default, clap::Args)]
-pub struct OutboundOptions {
-    /// OIDC, LDAP and webhook targets that may have a loopback or link-local address, or lack TLS. Repeatable, or with commas.
-    #[arg(
-        long = "allow-outbound",
-        id = "allow_outbound",
-        value_name = "HOST[:PORT]",
-        env = "UNDERCROFT_ALLOW_OUTBOUND",
-        value_delimiter = ','
-    )]
-    pub allowed: Vec<AllowedHost>,
-
-    /// PEM file with certificate authorities for OIDC, LDAP and webhook targets, in addition to the system's.
-    #[arg(
-        long = "outbound-ca-file",
-        id = "outbound_ca_file",
-        value_name = "FILE",
-        env = "UNDERCROFT_OUTBOUND_CA_FILE"
-    )]
-    pub ca_file: Option<PathBuf>,
+/// A whole reply of any status.
+#[derive(Clone, Debug)]
+pub struct HttpReply {
+    /// The status.
+    pub status: StatusCode,
+    /// The headers.
+    pub headers: HeaderMap,
+    /// The body.
+    pub body: Bytes,
 }
 
 /// The bounds of one call.
@@ -62,50 +44,48 @@ pub trait OutboundStream: AsyncRead + AsyncWrite + Send + Unpin {}
 
 impl<T: AsyncRead + AsyncWrite + Send + Unpin> OutboundStream for T {}
 
-/// Calls guarded targets, each time on a new connection.
+/// An HTTP/1.1 client. Clones share its pool of connections.
 #[derive(Clone)]
-pub struct OutboundClient {
-    guard: Arc<OutboundGuard>,
-    tls: TlsClient,
-    clock: Arc<dyn Clock>,
-}
+pub struct OutboundClient(pub(crate) Arc<ConnectionPool>);
 
 impl OutboundClient {
-    /// Reads the trusted certificates. Contacts no server.
+    /// A guarded client. Reads the trusted certificates, and contacts no server.
     ///
     /// # Errors
-    /// When the operator's file of certificates cannot be used.
+    /// When the operator's file of certificates or a proxy's URL cannot be used.
     pub fn new(
         options: &OutboundOptions,
         disk: &dyn Disk,
         clock: Arc<dyn Clock>,
     ) -> io::Result<Self> {
-        let mut roots = TrustedRoots::empty();
-        // A system without a bundle trusts the operator's file alone.
-        let _ = SYSTEM_ROOTS.iter().any(|path| roots.add_file(disk, Path::new(path)).is_ok());
-        if let Some(path) = &options.ca_file {
-            roots.add_file(disk, path).map_err(|error| {
-                io::Error::other(format!("`outbound-ca-file` cannot be used: {error}"))
-            })?;
-        }
-        let guard = Arc::new(OutboundGuard::new(options.allowed.clone()));
-        Ok(Self { guard, tls: roots.into_client()?, clock })
+        let guard = OutboundGuard::new(options.allowed.clone());
+        Ok(Self(Arc::new(ConnectionPool::new(
+            guard,
+            options.tls(disk)?,
+            options.proxies()?,
+            clock,
+        ))))
+    }
+
+    /// A client that reaches any address. Never give it a URL that a tenant has named.
+    pub fn unguarded(tls: TlsClient, proxies: ProxyRules, clock: Arc<dyn Clock>) -> Self {
+        Self(Arc::new(ConnectionPool::new(OutboundGuard::open(), tls, proxies, clock)))
     }
 
     /// The guard alone.
     pub fn guard(&self) -> &OutboundGuard {
-        &self.guard
+        &self.0.connector.guard
     }
 
-    /// Connects through the guard, with TLS if `endpoint` asks for it. The caller sets the deadline.
+    /// Connects through the guard and no proxy, with TLS if `endpoint` asks for it. The caller sets the deadline.
     ///
     /// # Errors
-    /// A refusal, or [`OutboundError::Failed`].
+    /// [`OutboundError`].
     pub async fn connect(
         &self,
         endpoint: &Endpoint,
     ) -> Result<Box<dyn OutboundStream>, OutboundError> {
-        let stream = self.guard.connect(endpoint, &*self.clock).await?;
+        let stream = self.guard().connect(endpoint, &*self.0.connector.clock).await?;
         if endpoint.is_tls { self.start_tls(endpoint, stream).await } else { Ok(Box::new(stream)) }
     }
 
@@ -118,7 +98,7 @@ impl OutboundClient {
         endpoint: &Endpoint,
         stream: TcpStream,
     ) -> Result<Box<dyn OutboundStream>, OutboundError> {
-        let started = self.tls.start(&endpoint.host, stream).await;
+        let started = self.0.connector.tls.start(&endpoint.host, stream).await;
         started.map_err(|error| OutboundError::Failed(endpoint.clone(), error))
     }
 
@@ -131,10 +111,10 @@ impl OutboundClient {
         url: &TargetUrl,
         limits: CallLimits,
     ) -> Result<HttpReply, OutboundError> {
-        self.call(Method::GET, url, HeaderMap::new(), Bytes::new(), limits).await
+        self.call(url.request(Method::GET, RequestBody::Repeatable(Bytes::new())), limits).await
     }
 
-    /// Sends a POST with `headers` and `body`.
+    /// Sends a POST that is safe to repeat.
     ///
     /// # Errors
     /// [`OutboundError`].
@@ -145,29 +125,42 @@ impl OutboundClient {
         body: Bytes,
         limits: CallLimits,
     ) -> Result<HttpReply, OutboundError> {
-        self.call(Method::POST, url, headers, body, limits).await
+        let mut request = url.request(Method::POST, RequestBody::Repeatable(body));
+        *request.headers_mut() = headers;
+        self.call(request, limits).await
     }
 
-    async fn call(
+    /// Sends a request that has a whole URL, and reads the whole reply.
+    ///
+    /// # Errors
+    /// [`OutboundError`].
+    pub fn call(
         &self,
-        method: Method,
-        url: &TargetUrl,
-        headers: HeaderMap,
-        body: Bytes,
+        request: Request<RequestBody>,
         limits: CallLimits,
-    ) -> Result<HttpReply, OutboundError> {
-        let endpoint = url.endpoint();
-        let failed = |error: io::Error| OutboundError::Failed(endpoint.clone(), error);
-        let request = Request::builder().method(method).uri(url.path());
-        let request = request.header(HOST, url.authority()).header(USER_AGENT, "undercroft");
-        let request = request.header(ACCEPT, "*/*").body(body);
-        let mut request = request.map_err(|error| failed(io::Error::other(error)))?;
-        request.headers_mut().extend(headers);
-        let work = Box::pin(async {
-            let stream = self.connect(endpoint).await?;
-            exchange(stream, request, limits.reply_max_bytes).await.map_err(failed)
-        });
-        let done = timeout(&*self.clock, limits.deadline, work).await;
-        done.unwrap_or_else(|| Err(OutboundError::TimedOut(endpoint.clone())))
+    ) -> BoxFuture<'_, Result<HttpReply, OutboundError>> {
+        Box::pin(async move {
+            let target = Endpoint::of_uri(request.uri())?;
+            let sent = self.send(request, limits.deadline);
+            let work = async {
+                let (head, body) = sent.await?.into_parts();
+                let body = body.read_all(limits.reply_max_bytes).await?;
+                Ok(HttpReply { status: head.status, headers: head.headers, body })
+            };
+            let done = timeout(&*self.0.connector.clock, limits.deadline, work).await;
+            done.unwrap_or(Err(OutboundError::TimedOut(target)))
+        })
+    }
+
+    /// Sends a request that has a whole URL, and streams the reply. The call may last as long as bytes move.
+    ///
+    /// # Errors
+    /// [`OutboundError::TimedOut`] when no byte moves for `silence_max`, or another [`OutboundError`].
+    pub fn send(
+        &self,
+        request: Request<RequestBody>,
+        silence_max: Duration,
+    ) -> BoxFuture<'_, Result<Response<ReplyBody>, OutboundError>> {
+        Box::pin(self.0.send(request, silence_max))
     }
 }

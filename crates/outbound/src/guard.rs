@@ -1,6 +1,5 @@
 //! The decision which targets may be reached, and the connection to a checked address.
 
-use std::io;
 use std::net::{IpAddr, SocketAddr};
 use std::str::FromStr;
 
@@ -31,12 +30,25 @@ impl FromStr for AllowedHost {
 #[derive(Clone, Debug, Default)]
 pub struct OutboundGuard {
     allowed: Vec<AllowedHost>,
+    is_open: bool,
 }
 
 impl OutboundGuard {
     /// With the operator's exemptions.
     pub fn new(allowed: Vec<AllowedHost>) -> Self {
-        Self { allowed }
+        Self { allowed, is_open: false }
+    }
+
+    /// Exempts every target.
+    pub(crate) fn open() -> Self {
+        Self { allowed: Vec::new(), is_open: true }
+    }
+
+    pub(crate) fn exempts(&self, endpoint: &Endpoint) -> bool {
+        let is_entry = |entry: &AllowedHost| {
+            entry.host == endpoint.host && entry.port.is_none_or(|port| port == endpoint.port)
+        };
+        self.is_open || self.allowed.iter().any(is_entry)
     }
 
     /// Makes the checks that need no resolver, as when a target is configured. [`Self::connect`] may still refuse it.
@@ -44,10 +56,7 @@ impl OutboundGuard {
     /// # Errors
     /// A refusal.
     pub fn check(&self, endpoint: &Endpoint) -> Result<(), OutboundError> {
-        let name = endpoint.host.trim_end_matches('.');
-        let is_local = name.rsplit('.').next() == Some("localhost");
-        let known = if is_local { Some(IpAddr::from([127, 0, 0, 1])) } else { name.parse().ok() };
-        self.check_addresses(endpoint, known)
+        self.check_addresses(endpoint, endpoint.literal_address())
     }
 
     /// Decides on `endpoint` whose name has resolved to `addresses`. One forbidden address refuses them all.
@@ -56,10 +65,7 @@ impl OutboundGuard {
         endpoint: &Endpoint,
         addresses: impl IntoIterator<Item = IpAddr>,
     ) -> Result<(), OutboundError> {
-        let is_entry = |entry: &AllowedHost| {
-            entry.host == endpoint.host && entry.port.is_none_or(|port| port == endpoint.port)
-        };
-        if self.allowed.iter().any(is_entry) {
+        if self.exempts(endpoint) {
             return Ok(());
         }
         match addresses.into_iter().find_map(forbidden_kind) {
@@ -72,18 +78,27 @@ impl OutboundGuard {
     /// Resolves the name once and connects to a checked address. The caller sets the deadline and starts TLS.
     ///
     /// # Errors
-    /// A refusal, or [`OutboundError::Failed`].
+    /// A refusal, or [`OutboundError::Unreachable`].
     pub async fn connect(
         &self,
         endpoint: &Endpoint,
         clock: &dyn Clock,
     ) -> Result<TcpStream, OutboundError> {
+        let connected = connect_tcp(self.resolve(endpoint).await?.as_slice(), clock).await;
+        connected.map_err(|error| OutboundError::Unreachable(endpoint.clone(), error))
+    }
+
+    /// The checked addresses of `endpoint`.
+    pub(crate) async fn resolve(
+        &self,
+        endpoint: &Endpoint,
+    ) -> Result<Vec<SocketAddr>, OutboundError> {
         self.check(endpoint)?;
-        let failed = |error: io::Error| OutboundError::Failed(endpoint.clone(), error);
+        let failed = |error| OutboundError::Unreachable(endpoint.clone(), error);
         let resolved = lookup_host((endpoint.host.as_str(), endpoint.port)).await;
         let addresses: Vec<SocketAddr> = resolved.map_err(failed)?.collect();
         self.check_addresses(endpoint, addresses.iter().map(SocketAddr::ip))?;
-        connect_tcp(addresses.as_slice(), clock).await.map_err(failed)
+        Ok(addresses)
     }
 }
 

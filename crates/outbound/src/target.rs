@@ -4,8 +4,8 @@ use std::fmt;
 use std::net::IpAddr;
 use std::str::FromStr;
 
-use http::Uri;
 use http::uri::Authority;
+use http::{Method, Request, Uri};
 
 /// The text is no target. The message quotes nothing, because a URL may hold a secret.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -36,6 +36,28 @@ impl Endpoint {
     pub fn parse(text: &str, default_port: u16, is_tls: bool) -> Result<Self, MalformedTarget> {
         let (host, port) = host_and_port(text)?;
         Ok(Self { host, port: port.unwrap_or(default_port), is_tls })
+    }
+
+    pub(crate) fn of_uri(uri: &Uri) -> Result<Self, MalformedTarget> {
+        let (is_tls, default_port) = match uri.scheme_str() {
+            Some("https") => (true, 443),
+            Some("http") => (false, 80),
+            _ => return Err(EXPECTED_URL),
+        };
+        let authority = uri.authority().ok_or(EXPECTED_URL)?;
+        Self::parse(authority.as_str(), default_port, is_tls).map_err(|_| EXPECTED_URL)
+    }
+
+    /// `https://HOST:PORT`, or `http://`.
+    pub fn origin(&self) -> String {
+        format!("{}://{self}", if self.is_tls { "https" } else { "http" })
+    }
+
+    /// The address, if the host needs no resolver.
+    pub(crate) fn literal_address(&self) -> Option<IpAddr> {
+        let name = self.host.trim_end_matches('.');
+        let is_local = name.rsplit('.').next() == Some("localhost");
+        if is_local { Some(IpAddr::from([127, 0, 0, 1])) } else { name.parse().ok() }
     }
 }
 
@@ -73,7 +95,7 @@ pub(crate) fn host_and_port(text: &str) -> Result<(String, Option<u16>), Malform
 #[derive(Clone, PartialEq, Eq)]
 pub struct TargetUrl {
     endpoint: Endpoint,
-    authority: String,
+    uri: Uri,
     path: String,
 }
 
@@ -83,9 +105,12 @@ impl TargetUrl {
         &self.endpoint
     }
 
-    /// The value of the `Host` header.
-    pub fn authority(&self) -> &str {
-        &self.authority
+    /// A request to this URL, without headers.
+    pub fn request<B>(&self, method: Method, body: B) -> Request<B> {
+        let mut request = Request::new(body);
+        *request.method_mut() = method;
+        *request.uri_mut() = self.uri.clone();
+        request
     }
 
     /// The path with the query; at least `/`.
@@ -99,16 +124,15 @@ impl FromStr for TargetUrl {
 
     fn from_str(text: &str) -> Result<Self, MalformedTarget> {
         let uri: Uri = text.parse().map_err(|_| EXPECTED_URL)?;
-        let (is_tls, default_port) = match uri.scheme_str() {
-            Some("https") => (true, 443),
-            Some("http") => (false, 80),
-            _ => return Err(EXPECTED_URL),
-        };
-        let authority = uri.authority().ok_or(EXPECTED_URL)?.to_string();
-        let endpoint =
-            Endpoint::parse(&authority, default_port, is_tls).map_err(|_| EXPECTED_URL)?;
+        let endpoint = Endpoint::of_uri(&uri)?;
         let query = uri.query().map(|query| format!("?{query}")).unwrap_or_default();
-        Ok(Self { endpoint, authority, path: format!("{}{query}", uri.path()) })
+        let path = format!("{}{query}", uri.path());
+        // A query without a path would make a malformed request line.
+        let uri = http::uri::Builder::from(uri)
+            .path_and_query(&path)
+            .build()
+            .map_err(|_| EXPECTED_URL)?;
+        Ok(Self { endpoint, uri, path })
     }
 }
 

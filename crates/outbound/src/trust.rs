@@ -8,6 +8,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use runtime::disk::Disk;
+use runtime::off_the_runtime;
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_name};
 use rustls::crypto::aws_lc_rs::default_provider;
@@ -22,6 +23,12 @@ use rustls::{
 use crate::saved::strict_pem;
 use crate::wire::{TlsClient, read_file};
 
+/// The system's bundle of authorities on Debian and Alpine, on Red Hat, and on SUSE.
+const SYSTEM_BUNDLES: [&str; 3] = [
+    "/etc/ssl/certs/ca-certificates.crt",
+    "/etc/pki/tls/certs/ca-bundle.crt",
+    "/etc/ssl/ca-bundle.pem",
+];
 /// A system's bundle of roots has about 200 KiB.
 const CA_FILE_MAX_BYTES: u64 = 16 << 20;
 
@@ -38,6 +45,36 @@ impl TrustedRoots {
     pub fn empty() -> Self {
         let algorithms = default_provider().signature_verification_algorithms;
         Self { authorities: RootCertStore::empty(), listed: Vec::new(), algorithms }
+    }
+
+    /// The system's bundle, and the certificates that OpenSSL would find. `SSL_CERT_FILE` and `SSL_CERT_DIR` thus
+    /// add to the bundle. Empty on a system without any.
+    pub(crate) fn system(disk: &dyn Disk) -> Self {
+        let mut roots = Self::empty();
+        let _ = SYSTEM_BUNDLES.iter().any(|path| roots.add_file(disk, Path::new(path)).is_ok());
+        let mut found = off_the_runtime(rustls_native_certs::load_native_certs).certs;
+        found.retain(|certificate| !roots.listed.contains(certificate));
+        roots.authorities.add_parsable_certificates(found.clone());
+        roots.listed.extend(found);
+        roots
+    }
+
+    /// Only the certificates in `file`, or the system's without one.
+    ///
+    /// # Errors
+    /// When the file cannot be read, or there is no certificate.
+    pub fn file_or_system(disk: &dyn Disk, file: Option<&Path>) -> io::Result<Self> {
+        let mut roots = Self::empty();
+        match file {
+            Some(path) => roots.add_file(disk, path)?,
+            None => roots = Self::system(disk),
+        }
+        if roots.authorities.is_empty() {
+            return Err(io::Error::other(
+                "the system has no CA certificates; install ca-certificates",
+            ));
+        }
+        Ok(roots)
     }
 
     /// Adds the certificates of a PEM file.
@@ -64,25 +101,15 @@ impl TrustedRoots {
         Ok(())
     }
 
-    /// The configuration of a client that verifies servers against these certificates.
+    /// A client that verifies servers against these certificates.
     ///
     /// # Errors
     /// When the TLS library has no usable protocol version.
-    pub fn into_config(self) -> io::Result<ClientConfig> {
+    pub fn into_client(self) -> io::Result<TlsClient> {
         let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()));
         let builder = builder.with_safe_default_protocol_versions().map_err(io::Error::other)?;
-        Ok(builder
-            .dangerous()
-            .with_custom_certificate_verifier(Arc::new(self))
-            .with_no_client_auth())
-    }
-
-    /// A client with that configuration.
-    ///
-    /// # Errors
-    /// As [`Self::into_config`].
-    pub fn into_client(self) -> io::Result<TlsClient> {
-        Ok(TlsClient(Arc::new(self.into_config()?).into()))
+        let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(self));
+        Ok(builder.with_no_client_auth().into())
     }
 }
 

@@ -1,17 +1,17 @@
-//! The parts of a call that have no guard: the handshake, a token's file, and one HTTP/1.1 exchange.
+//! The parts of a call that have no guard: the handshake, a token's file, and a connection outside the pool.
 
 use std::io;
 use std::path::Path;
+use std::sync::Arc;
 
-use bytes::Bytes;
-use http::{HeaderMap, HeaderValue, Request, StatusCode};
-use http_body_util::{BodyExt as _, Full, Limited};
-use hyper::client::conn::http1::handshake;
+use http::HeaderValue;
+use hyper::body::Body;
+use hyper::client::conn::http1::{SendRequest, handshake};
 use hyper_util::rt::TokioIo;
 use runtime::disk::Disk;
 use runtime::off_the_runtime;
+use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
-use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use zeroize::Zeroizing;
 
@@ -20,20 +20,15 @@ use crate::saved::plain_text;
 
 const TOKEN_MAX_BYTES: u64 = 16 * 1024;
 
-/// A whole reply of any status.
-#[derive(Clone, Debug)]
-pub struct HttpReply {
-    /// The status.
-    pub status: StatusCode,
-    /// The headers.
-    pub headers: HeaderMap,
-    /// The body.
-    pub body: Bytes,
-}
-
 /// Starts TLS on connections.
-#[derive(Clone)]
-pub struct TlsClient(pub(crate) TlsConnector);
+#[derive(Clone, Debug)]
+pub struct TlsClient(Arc<ClientConfig>);
+
+impl From<ClientConfig> for TlsClient {
+    fn from(config: ClientConfig) -> Self {
+        Self(Arc::new(config))
+    }
+}
 
 impl TlsClient {
     /// Makes the handshake, and verifies that the server is `host`.
@@ -43,39 +38,27 @@ impl TlsClient {
     pub async fn start(
         &self,
         host: &str,
-        stream: TcpStream,
+        stream: impl OutboundStream + 'static,
     ) -> io::Result<Box<dyn OutboundStream>> {
         let name = ServerName::try_from(host.to_owned()).map_err(io::Error::other)?;
-        Ok(Box::new(Box::pin(self.0.connect(name, stream)).await?))
+        Ok(Box::new(Box::pin(TlsConnector::from(self.0.clone()).connect(name, stream)).await?))
     }
 }
 
-/// Sends `request` and reads the whole reply. Dropping the future closes the connection.
+/// Speaks HTTP/1.1 on exactly this connection, as a load generator must. Dropping the result closes it.
 ///
 /// # Errors
-/// When the connection breaks, or the reply is malformed or its body exceeds `reply_max_bytes`.
-pub async fn exchange(
-    stream: Box<dyn OutboundStream>,
-    request: Request<Bytes>,
-    reply_max_bytes: usize,
-) -> io::Result<HttpReply> {
-    let (mut sender, connection) =
-        handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
-    let drive = async {
-        // The connection's errors show in the reply.
-        let _ = connection.await;
-        std::future::pending().await
-    };
-    let reply = async {
-        let sent = sender.send_request(request.map(Full::new));
-        let (head, body) = sent.await.map_err(io::Error::other)?.into_parts();
-        let body = Limited::new(body, reply_max_bytes).collect().await.map_err(io::Error::other)?;
-        Ok(HttpReply { status: head.status, headers: head.headers, body: body.to_bytes() })
-    };
-    tokio::select! {
-        reply = reply => reply,
-        never = drive => never,
-    }
+/// When the connection is unusable.
+pub async fn single_connection<B>(
+    stream: impl OutboundStream + 'static,
+) -> io::Result<SendRequest<B>>
+where
+    B: Body<Data: Send, Error: std::error::Error + Send + Sync> + Send + 'static,
+{
+    let (sender, connection) = handshake(TokioIo::new(stream)).await.map_err(io::Error::other)?;
+    // The task ends with the connection; its errors show in the requests.
+    tokio::spawn(connection);
+    Ok(sender)
 }
 
 /// The token in the file at `path` after `prefix`, as the value of a header.

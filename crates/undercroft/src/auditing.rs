@@ -49,7 +49,7 @@ pub(crate) struct AuditArgs {
     #[arg(long, value_name = "TIME", env = "UNDERCROFT_BUCKET_LOG_INTERVAL", default_value = "5m", value_parser = interval)]
     pub(crate) bucket_log_interval: Duration,
     #[command(flatten)]
-    outbound: OutboundOptions,
+    pub(crate) outbound: OutboundOptions,
 }
 
 fn interval(text: &str) -> Result<Duration, String> {

@@ -5,22 +5,15 @@ use std::path::PathBuf;
 use anyhow::Context as _;
 use bench::Endpoint;
 use clap::Args;
-use runtime::disk::{Disk as _, RealDisk};
-
-/// A system's bundle of roots has about 200 KiB.
-const BUNDLE_MAX_BYTES: u64 = 16 << 20;
+use outbound::TrustedRoots;
+use runtime::disk::RealDisk;
 
 /// Options for https endpoints.
 #[derive(Args)]
 pub(crate) struct TrustArgs {
-    /// A PEM file with the certificates that an https endpoint is verified against.
-    #[arg(
-        long,
-        value_name = "FILE",
-        env = "AWS_CA_BUNDLE",
-        default_value = "/etc/ssl/certs/ca-certificates.crt"
-    )]
-    ca_file: PathBuf,
+    /// PEM file with the CAs of an https endpoint. [default: the system's]
+    #[arg(long, value_name = "FILE", env = "AWS_CA_BUNDLE")]
+    ca_file: Option<PathBuf>,
 }
 
 impl TrustArgs {
@@ -32,11 +25,11 @@ impl TrustArgs {
         if !endpoint.is_https() {
             return Ok(endpoint);
         }
-        let unusable =
-            || format!("cannot use {}; name another with --ca-file", self.ca_file.display());
-        let file = RealDisk.open(&self.ca_file, false).with_context(unusable)?;
-        let pem =
-            file.len().and_then(|len| file.read_vec(len.min(BUNDLE_MAX_BYTES) as usize, 0, true));
-        endpoint.trusting(&pem.with_context(unusable)?).with_context(unusable)
+        let file = self.ca_file.as_deref();
+        let roots = TrustedRoots::file_or_system(&RealDisk, file).with_context(|| match file {
+            Some(file) => format!("cannot use {}; name another with --ca-file", file.display()),
+            None => "cannot verify the endpoint without --ca-file".to_owned(),
+        })?;
+        Ok(endpoint.trusting(roots.into_client()?))
     }
 }

@@ -86,7 +86,8 @@ fn setup(config: ServerConfig, peers: Vec<NodeAddress>) -> anyhow::Result<Machin
         config.website.website_listen.map(|address| port("--website-listen", address, true, true)),
         config.admin_listen.map(|address| port("--admin-listen", address, true, false)),
     ];
-    let tls = config.tls.options(&config.meta, Default::default())?;
+    let tls =
+        config.tls.options(&config.meta, Default::default(), config.audit.outbound.proxies()?)?;
     let files = config.home_paths()?;
     let socket_dir = commands::running::socket_dir(Some(&config.meta), &files.drives);
     Ok(MachineSetup {

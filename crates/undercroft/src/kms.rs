@@ -8,6 +8,7 @@ use bucket_keys::KeyName;
 use clap::Args;
 use control::kms::{self, KmsError};
 use objects::{Engine, Failure};
+use outbound::ProxyRules;
 use runtime::Runtime;
 use runtime::disk::RealDisk;
 use types::AccountId;
@@ -35,19 +36,21 @@ pub(crate) struct KmsArgs {
     /// Name of the transit key.
     #[arg(long, value_name = "NAME", env = "UNDERCROFT_VAULT_KEY", default_value = "undercroft")]
     vault_key: String,
-    /// A PEM file with the certificates that Vault is verified against.
-    #[arg(long, value_name = "FILE", env = "UNDERCROFT_VAULT_CA_FILE", default_value = SYSTEM_ROOTS)]
-    vault_ca_file: PathBuf,
+    /// PEM file with the CAs of Vault. [default: the system's]
+    #[arg(long, value_name = "FILE", env = "UNDERCROFT_VAULT_CA_FILE")]
+    vault_ca_file: Option<PathBuf>,
     /// Use Vault only for existing bucket keys, and the keyring for new ones.
     #[arg(long, env = "UNDERCROFT_VAULT_DECRYPT_ONLY")]
     vault_decrypt_only: bool,
 }
 
-const SYSTEM_ROOTS: &str = "/etc/ssl/certs/ca-certificates.crt";
-
 impl KmsArgs {
     /// The client for Vault, if these settings name one.
-    pub(crate) fn vault(&self, runtime: &Runtime) -> anyhow::Result<Option<Arc<VaultTransit>>> {
+    pub(crate) fn vault(
+        &self,
+        proxies: ProxyRules,
+        runtime: &Runtime,
+    ) -> anyhow::Result<Option<Arc<VaultTransit>>> {
         let (address, token_file) =
             match (self.vault_address.clone(), self.vault_token_file.clone()) {
                 (Some(address), Some(token_file)) => (address, token_file),
@@ -56,7 +59,8 @@ impl KmsArgs {
             };
         let (mount, key) = (self.vault_mount.clone(), self.vault_key.clone());
         let (ca_file, is_decrypt_only) = (self.vault_ca_file.clone(), self.vault_decrypt_only);
-        let options = VaultOptions { address, token_file, ca_file, mount, key, is_decrypt_only };
+        let options =
+            VaultOptions { address, token_file, ca_file, proxies, mount, key, is_decrypt_only };
         let transit = VaultTransit::new(options, Arc::new(RealDisk), runtime.clock.clone())?;
         Ok(Some(Arc::new(transit)))
     }

@@ -49,7 +49,8 @@ impl EarlyListeners {
         let addresses = [config.s3_listen, config.website.website_listen, tables, Some(admin)];
         let domains = [config.domains.as_slice(), &config.website.website_domain].concat();
         let names = tls::machine_names(addresses.into_iter().flatten(), &domains, &*disk);
-        if let Some(options) = config.tls.options(&config.meta, names)? {
+        let proxies = config.audit.outbound.proxies()?;
+        if let Some(options) = config.tls.options(&config.meta, names, proxies)? {
             early.tls = Some(Tls::load_from(options, disk, own, runtime.clock.clone()).await?);
         }
         early.admin = early.start_admin(config, admin).await.ok();

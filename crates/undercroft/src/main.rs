@@ -126,7 +126,7 @@ fn run(mut command: Command, resolved: &ResolvedSettings) -> anyhow::Result<Exit
 }
 
 fn start_log(args: &ServerArgs) -> anyhow::Result<Option<otlp::Exporter>> {
-    traces::start_log(&args.traces, &args.log.options())
+    traces::start_log(&args.traces, &args.audit.outbound, &args.log.options())
 }
 
 /// Runs a server to its end, and abandons calls that still hang on a disk: no acknowledged write depends on them.

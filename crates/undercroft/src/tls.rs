@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 use anyhow::bail;
 use clap::Args;
 use front::tls::{AcmeOptions, PemFiles, PreferredHttp, Tls, TlsOptions};
+use outbound::ProxyRules;
 use runtime::disk::Disk;
 
 /// The directory for keys and certificates, inside the metadata directory.
@@ -77,8 +78,9 @@ impl TlsArgs {
         &self,
         meta: &Path,
         mut names: BTreeSet<String>,
+        proxies: ProxyRules,
     ) -> anyhow::Result<Option<TlsOptions>> {
-        let (files, acme) = (self.files()?, self.acme()?);
+        let (files, acme) = (self.files()?, self.acme(proxies)?);
         // The self-signed certificate serves until the ACME CA has issued one.
         if self.tls_self_signed || acme.is_some() {
             names.extend(self.tls_name.iter().chain(&self.acme_domain).cloned());
@@ -114,7 +116,7 @@ impl TlsArgs {
         Ok(pairs.map(|(chain, key)| PemFiles { chain, key }).collect())
     }
 
-    fn acme(&self) -> anyhow::Result<Option<AcmeOptions>> {
+    fn acme(&self, proxies: ProxyRules) -> anyhow::Result<Option<AcmeOptions>> {
         let url = &self.acme_directory;
         if self.acme_domain.is_empty() {
             return Ok(None);
@@ -132,6 +134,7 @@ impl TlsArgs {
             email: self.acme_email.clone(),
             directory_url: url.clone(),
             root_file: self.acme_ca.clone(),
+            proxies,
             http_listen: self.acme_http_listen,
         }))
     }
@@ -249,7 +252,7 @@ mod tests {
 
     #[test]
     fn acme_needs_consent_and_plain_names() {
-        let acme = |options| config(options).expect("parsed").tls.acme();
+        let acme = |options| config(options).expect("parsed").tls.acme(ProxyRules::default());
         let refusal = acme("--acme-domain s3.test").expect_err("no consent").to_string();
         assert!(refusal.ends_with("add --acme-agree-tos"), "{refusal}");
         let options = acme("--acme-domain S3.test.,s3.test --acme-agree-tos").expect("usable");
@@ -265,7 +268,11 @@ mod tests {
                 [([192, 0, 2, 1], 1), ([0, 0, 0, 0], 2)].into_iter().map(SocketAddr::from);
             let names =
                 machine_names(addresses, &["S3.test:9000".to_owned()], &SimDisk::new(1 << 20, 1));
-            let options = config(options).expect("parsed").tls.options(Path::new("/meta"), names);
+            let options = config(options).expect("parsed").tls.options(
+                Path::new("/meta"),
+                names,
+                ProxyRules::default(),
+            );
             options.expect("usable").map(|options| options.self_signed_names.join(" "))
         };
         let all = "*.s3.test 127.0.0.1 192.0.2.1 2001:db8::1 ::1 localhost s3.test";

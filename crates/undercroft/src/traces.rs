@@ -7,7 +7,9 @@ use front::IpRange;
 use host::cluster::Cluster;
 use logging::LogOptions;
 use otlp::{Endpoint, EndpointError, Exporter, Exporting, Service};
+use outbound::{OutboundClient, OutboundOptions};
 use runtime::Runtime;
+use runtime::disk::RealDisk;
 
 use crate::values::time;
 
@@ -17,8 +19,9 @@ const STANDARD_VARIABLE: &str = "OTEL_EXPORTER_OTLP_ENDPOINT";
 /// Options about single requests.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct TraceArgs {
-    /// Sends a trace of each request to this OpenTelemetry collector, by OTLP over HTTP: http://HOST:4318. There are
-    /// no traces without. [default: what OTEL_EXPORTER_OTLP_ENDPOINT says]
+    /// OpenTelemetry collector for traces, by OTLP over HTTP or HTTPS.
+    ///
+    /// Without it, the server reads OTEL_EXPORTER_OTLP_ENDPOINT.
     #[arg(long, value_name = "URL", env = "UNDERCROFT_OTLP_ENDPOINT")]
     otlp_endpoint: Option<Endpoint>,
     /// Fraction of requests to trace, 0 to 1.
@@ -69,11 +72,19 @@ impl TraceArgs {
 /// Starts the log, and returns the exporter of traces if they are configured.
 ///
 /// # Errors
-/// When a log cannot be opened.
-pub(crate) fn start_log(args: &TraceArgs, log: &LogOptions) -> anyhow::Result<Option<Exporter>> {
+/// When a log cannot be opened, or `outbound` cannot be used.
+pub(crate) fn start_log(
+    args: &TraceArgs,
+    outbound: &OutboundOptions,
+    log: &LogOptions,
+) -> anyhow::Result<Option<Exporter>> {
     let endpoint = args.endpoint();
-    let traces = |endpoint| otlp::traces(endpoint, args.trace_sample, Runtime::real());
-    let (spans, exporter) = endpoint.clone().ok().flatten().map(traces).unzip();
+    let traces = |endpoint| {
+        let (tls, runtime) = (outbound.tls(&RealDisk)?, Runtime::real());
+        let client = OutboundClient::unguarded(tls, outbound.proxies()?, runtime.clock.clone());
+        anyhow::Ok(otlp::traces(endpoint, client, args.trace_sample, runtime))
+    };
+    let (spans, exporter) = endpoint.clone().ok().flatten().map(traces).transpose()?.unzip();
     logging::start(log, spans)?;
     if let Err(error) = endpoint {
         // It was said to all programs: no reason for one not to start.

@@ -1,6 +1,6 @@
 //! A client of the transit engine of HashiCorp Vault and compatible servers, as a [`bucket_keys::KeyService`].
 //!
-//! Calls are rare, so each opens a connection of its own and reads the token file again: an agent may have replaced the token.
+//! Calls are rare, so each reads the token file again: an agent may have replaced the token.
 //!
 //! Not here: caching (crate `bucket-keys`), and logging in to Vault.
 

@@ -29,7 +29,8 @@ impl MockVault {
         let options = VaultOptions {
             address: url.parse().expect("loopback"),
             token_file: dir.path().join("token"),
-            ca_file: dir.path().join("ca.pem"),
+            ca_file: Some(dir.path().join("ca.pem")),
+            proxies: outbound::ProxyRules::default(),
             mount: "team/transit".to_owned(),
             key: "new".to_owned(),
             is_decrypt_only: false,
@@ -57,7 +58,10 @@ impl MockVault {
 }
 
 fn reply(status: u16, body: &str) -> String {
-    format!("HTTP/1.1 {status} X\r\ncontent-length: {}\r\n\r\n{body}", body.len())
+    format!(
+        "HTTP/1.1 {status} X\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}",
+        body.len()
+    )
 }
 
 #[tokio::test]
@@ -116,7 +120,7 @@ async fn unusable_settings_are_refused_at_the_start() {
     assert!(matches!(refusal(|it| it.key = "a/b".to_owned()), SettingsError::Name));
     assert!(matches!(refusal(|it| it.mount = "a/../b".to_owned()), SettingsError::Name));
     assert!(matches!(refusal(|it| it.token_file.push("absent")), SettingsError::TokenFile(_)));
-    std::fs::write(&mock.options.ca_file, "no PEM").expect("written");
+    std::fs::write(mock.options.ca_file.as_ref().expect("a file"), "no PEM").expect("written");
     let with_tls = |it: &mut VaultOptions| it.address = "https://v.example".parse().expect("a URL");
     assert!(matches!(refusal(with_tls), SettingsError::CaFile(_)));
     std::fs::write(&mock.options.token_file, "two\nlines").expect("written");

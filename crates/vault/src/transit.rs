@@ -1,6 +1,5 @@
 //! The calls `encrypt` and `decrypt` of the transit engine.
 
-use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -8,21 +7,21 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bucket_keys::{KeyService, ServiceCiphertext, ServiceError};
-use http::header::{CONTENT_TYPE, HOST};
+use http::header::CONTENT_TYPE;
 use http::{Method, Request, StatusCode};
-use outbound::dial::connect_tcp;
-use outbound::wire::{TlsClient, exchange, read_token};
-use outbound::{HttpReply, TrustedRoots};
+use outbound::wire::read_token;
+use outbound::{CallLimits, HttpReply, OutboundClient, ProxyRules, RequestBody, TrustedRoots};
 use parking_lot::Mutex;
+use runtime::Clock;
 use runtime::disk::Disk;
-use runtime::{Clock, timeout};
 use serde_json::{Value, json};
 use zeroize::Zeroizing;
 
 use crate::watch::VaultObservations;
 use crate::{SettingsError, VaultAddress};
 
-const DEADLINE: Duration = Duration::from_secs(5);
+const LIMITS: CallLimits =
+    CallLimits { deadline: Duration::from_secs(5), reply_max_bytes: REPLY_MAX_BYTES };
 /// Vault's replies have a few hundred bytes.
 pub(crate) const REPLY_MAX_BYTES: usize = 64 * 1024;
 /// Bounds the record of a bucket's keys. The ciphertext of a 4096-bit RSA key has 700 bytes.
@@ -38,8 +37,10 @@ pub struct VaultOptions {
     pub address: VaultAddress,
     /// The file that holds the token.
     pub token_file: PathBuf,
-    /// The PEM file with the certificates that an https server is verified against.
-    pub ca_file: PathBuf,
+    /// The PEM file with the certificates that an https server is verified against; `None` for the system's.
+    pub ca_file: Option<PathBuf>,
+    /// The proxies on the way to the server.
+    pub proxies: ProxyRules,
     /// The path of the transit engine, after its namespace if it has one.
     pub mount: String,
     /// The name of the key for new ciphertexts.
@@ -51,7 +52,7 @@ pub struct VaultOptions {
 /// A transit engine.
 pub struct VaultTransit {
     options: VaultOptions,
-    tls: Option<TlsClient>,
+    client: OutboundClient,
     disk: Arc<dyn Disk>,
     pub(crate) clock: Arc<dyn Clock>,
     pub(crate) observed: Mutex<VaultObservations>,
@@ -71,25 +72,14 @@ impl VaultTransit {
             return Err(SettingsError::Name);
         }
         read_token(&*disk, &options.token_file, "").map_err(SettingsError::TokenFile)?;
-        let client = || {
-            let mut roots = TrustedRoots::empty();
-            roots.add_file(&*disk, &options.ca_file)?;
-            roots.into_client()
+        let roots = match options.address.0.endpoint().is_tls {
+            true => TrustedRoots::file_or_system(&*disk, options.ca_file.as_deref()),
+            false => Ok(TrustedRoots::empty()),
         };
-        let tls = options.address.0.endpoint().is_tls.then(client).transpose();
-        let tls = tls.map_err(SettingsError::CaFile)?;
-        Ok(Self { tls, options, disk, clock, observed: Mutex::default() })
-    }
-
-    /// Sends `request` on a new connection. Vault's address has its own rule, so the guard of `outbound` does not apply.
-    async fn send(&self, request: Request<String>) -> io::Result<HttpReply> {
-        let endpoint = self.options.address.0.endpoint();
-        let stream = connect_tcp((endpoint.host.as_str(), endpoint.port), &*self.clock).await?;
-        let stream = match &self.tls {
-            Some(tls) => tls.start(&endpoint.host, stream).await?,
-            None => Box::new(stream),
-        };
-        exchange(stream, request.map(Into::into), REPLY_MAX_BYTES).await
+        let tls = roots.and_then(TrustedRoots::into_client).map_err(SettingsError::CaFile)?;
+        // `VaultAddress` has its own rule.
+        let client = OutboundClient::unguarded(tls, options.proxies.clone(), clock.clone());
+        Ok(Self { client, options, disk, clock, observed: Mutex::default() })
     }
 
     /// Posts `body` to `/v1/PATH`, or gets that path. `verb` names the call in errors.
@@ -105,17 +95,15 @@ impl VaultTransit {
         })?;
         let request = Request::builder()
             .method(if body.is_some() { Method::POST } else { Method::GET })
-            .uri(format!("/v1/{path}"))
-            .header(HOST, address.0.authority())
+            .uri(format!("{}/v1/{path}", address.0.endpoint().origin()))
             .header(CONTENT_TYPE, "application/json")
             .header("x-vault-request", "true")
             .header("x-vault-token", token)
-            .body(body.map(|body| body.to_string()).unwrap_or_default())
+            .body(body.map(|body| body.to_string().into()).unwrap_or_default())
             .map_err(|error| ServiceError(format!("the request to Vault is malformed: {error}")))?;
-        let sent = timeout(&*self.clock, DEADLINE, Box::pin(self.send(request))).await;
-        let HttpReply { status, body: reply, .. } = sent
-            .unwrap_or_else(|| Err(io::ErrorKind::TimedOut.into()))
-            .map_err(|error| ServiceError(format!("the connection to Vault failed: {error}")))?;
+        let sent = self.client.call(request.map(RequestBody::Repeatable), LIMITS).await;
+        let HttpReply { status, body: reply, .. } =
+            sent.map_err(|error| ServiceError(format!("the connection to Vault failed: {error}")))?;
         let reply: Value = serde_json::from_slice(&reply).unwrap_or_default();
         if status != StatusCode::OK {
             let (code, said) = (status.as_u16(), quoted_errors(&reply));

@@ -145,7 +145,10 @@ async fn serve(listener: TcpListener, state: Arc<Mutex<(Value, usize)>>) {
         }
         state.lock().1 += 1;
         let body = state.lock().0.to_string();
-        let reply = format!("HTTP/1.1 200 OK\r\ncontent-length: {}\r\n\r\n{body}", body.len());
+        let reply = format!(
+            "HTTP/1.1 200 OK\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{body}",
+            body.len()
+        );
         stream.write_all(reply.as_bytes()).await.unwrap();
     }
 }
@@ -157,7 +160,8 @@ async fn keys_are_cached_rotated_rationed_and_kept_through_an_outage() {
     let (url, state) = (format!("http://{address}"), Arc::new(Mutex::new((Value::Null, 0))));
     tokio::spawn(serve(listener, state.clone()));
     let clock = Arc::new(SimClock::default());
-    let options = OutboundOptions { allowed: vec![address.parse().unwrap()], ca_file: None };
+    let options =
+        OutboundOptions { allowed: vec![address.parse().unwrap()], ..OutboundOptions::default() };
     let client = OutboundClient::new(&options, &RealDisk, clock.clone()).unwrap();
     let verifier = OidcVerifier::new(client, clock.clone());
     let claims = json!({"iss": url, "sub": "ada", "aud": "app", "exp": 1001});

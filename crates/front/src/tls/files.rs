@@ -36,7 +36,7 @@ impl OwnFiles for Arc<dyn Disk> {
 
 #[derive(Clone)]
 pub(super) struct SmallFiles {
-    disk: Arc<dyn Disk>,
+    pub(super) disk: Arc<dyn Disk>,
     own: Arc<dyn OwnFiles>,
     pool: BlockingPool,
 }

@@ -40,7 +40,8 @@ impl ExpiringCredentials {
         early: &EarlyListeners,
         runtime: &Runtime,
     ) -> anyhow::Result<Self> {
-        let (vault, listeners) = (config.kms.vault(runtime)?, early.certificates());
+        let vault = config.kms.vault(config.audit.outbound.proxies()?, runtime)?;
+        let listeners = early.certificates();
         Ok(Self { vault, listeners, node: Weak::new(), clock: runtime.clock.clone() })
     }
 

@@ -6,18 +6,13 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::BoxFuture;
-use http::header::{RETRY_AFTER, USER_AGENT};
-use http::{HeaderMap, Request};
-use http_body_util::Limited;
-use hyper_rustls::{HttpsConnector, HttpsConnectorBuilder};
-use hyper_util::client::legacy::Client;
-use hyper_util::client::legacy::connect::HttpConnector;
-use hyper_util::rt::TokioExecutor;
+use http::header::RETRY_AFTER;
+use http::{HeaderMap, Request, Response};
+use http_body_util::{BodyExt as _, Full};
 use instant_acme::{Account, AccountBuilder, BodyWrapper, BytesResponse, Error, HttpClient};
-use outbound::TrustedRoots;
+use outbound::{CallLimits, OutboundClient, RequestBody, TrustedRoots};
 use parking_lot::Mutex;
 use runtime::Clock;
-use rustls::crypto::aws_lc_rs::default_provider;
 use serde_json::Value;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc2822;
@@ -25,13 +20,13 @@ use types::UnixMillis;
 
 use super::Acme;
 
-/// The addresses of the CA's name share this time.
-const CONNECT_MAX: Duration = Duration::from_secs(20);
-const REPLY_MAX_BYTES: usize = 1 << 20;
+/// A CA may sign the certificate before it replies.
+const LIMITS: CallLimits =
+    CallLimits { deadline: Duration::from_secs(120), reply_max_bytes: 1 << 20 };
 
 #[derive(Clone)]
 pub(super) struct CaClient {
-    http: Client<HttpsConnector<HttpConnector>, BodyWrapper<Bytes>>,
+    http: OutboundClient,
     clock: Arc<dyn Clock>,
     asked_pause: Arc<Mutex<Option<Duration>>>,
 }
@@ -39,25 +34,12 @@ pub(super) struct CaClient {
 impl CaClient {
     /// Reads the trusted roots.
     pub(super) async fn new(acme: &Acme) -> io::Result<Self> {
-        let (files, builder) = (&acme.shared.files, HttpsConnectorBuilder::new());
-        let builder = match &acme.options.root_file {
-            Some(path) => {
-                let mut roots = TrustedRoots::empty();
-                roots.add_pem(&files.read(path).await.map_err(io::Error::other)?)?;
-                builder.with_tls_config(roots.into_config()?)
-            }
-            None => {
-                files
-                    .run(|| builder.with_provider_and_platform_verifier(default_provider()))
-                    .await?
-            }
-        };
-        let mut tcp = HttpConnector::new();
-        tcp.enforce_http(false);
-        tcp.set_connect_timeout(Some(CONNECT_MAX));
-        let connector = builder.https_only().enable_http1().enable_http2().wrap_connector(tcp);
-        let http = Client::builder(TokioExecutor::new()).build(connector);
-        Ok(Self { http, clock: acme.shared.clock.clone(), asked_pause: Arc::default() })
+        let (file, clock) = (acme.options.root_file.clone(), acme.shared.clock.clone());
+        let disk = acme.shared.files.disk.clone();
+        let read = move || TrustedRoots::file_or_system(&*disk, file.as_deref())?.into_client();
+        let tls = acme.shared.files.run(read).await?;
+        let http = OutboundClient::unguarded(tls, acme.options.proxies.clone(), clock.clone());
+        Ok(Self { http, clock, asked_pause: Arc::default() })
     }
 
     pub(super) fn account(&self) -> AccountBuilder {
@@ -71,8 +53,8 @@ impl CaClient {
 
     /// Fetches a document that needs no account.
     pub(super) async fn get_json(&self, url: &str) -> Option<Value> {
-        let request = Request::get(url).header(USER_AGENT, "undercroft");
-        let mut reply = self.request(request.body(BodyWrapper::default()).ok()?).await.ok()?;
+        let request = Request::get(url).body(BodyWrapper::default()).ok()?;
+        let mut reply = self.request(request).await.ok()?;
         let body = reply.body.into_bytes().await.ok()?;
         serde_json::from_slice(&body).ok().filter(|_| reply.parts.status.is_success())
     }
@@ -85,9 +67,21 @@ impl HttpClient for CaClient {
     ) -> BoxFuture<'static, Result<BytesResponse, Error>> {
         let Self { http, clock, asked_pause } = self.clone();
         Box::pin(async move {
-            let reply = http.request(request).await.map_err(|error| Error::Other(error.into()))?;
-            *asked_pause.lock() = retry_after(reply.headers(), clock.now());
-            Ok(reply.map(|body| Limited::new(body, REPLY_MAX_BYTES)).into())
+            let (head, body) = request.into_parts();
+            if head.uri.scheme_str() != Some("https") {
+                return Err(Error::Other("the CA named a URL without https".into()));
+            }
+            let Ok(body) = body.collect().await;
+            // The CA would refuse a second `finalize`.
+            let kind =
+                if head.method.is_safe() { RequestBody::Repeatable } else { RequestBody::once };
+            let reply = http.call(Request::from_parts(head, kind(body.to_bytes())), LIMITS).await;
+            let reply = reply.map_err(|error| Error::Other(error.into()))?;
+            *asked_pause.lock() = retry_after(&reply.headers, clock.now());
+            let mut response = Response::new(Full::new(reply.body));
+            *response.status_mut() = reply.status;
+            *response.headers_mut() = reply.headers;
+            Ok(response.into())
         })
     }
 }

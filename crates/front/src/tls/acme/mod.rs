@@ -15,7 +15,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
-use outbound::TrustedRoots;
+use outbound::{ProxyRules, TrustedRoots};
 use runtime::{Progress, Worker};
 use types::UnixMillis;
 
@@ -40,6 +40,8 @@ pub struct AcmeOptions {
     pub directory_url: String,
     /// A PEM file with the root that signed the CA's own HTTPS certificate; `None` trusts the system's roots.
     pub root_file: Option<PathBuf>,
+    /// The proxies on the way to the CA.
+    pub proxies: ProxyRules,
     /// Where to answer HTTP-01 challenges; `None` answers TLS-ALPN-01 on the TLS listeners instead.
     pub http_listen: Option<SocketAddr>,
 }

@@ -111,6 +111,7 @@ async fn start() -> (Arc<Mutex<MockCa>>, Arc<SimClock>, Box<dyn Worker>) {
     let acme = Some(AcmeOptions {
         domains: vec!["s3.test".to_owned()],
         email: None,
+        proxies: outbound::ProxyRules::default(),
         directory_url: url,
         root_file: own.self_signed_ca_file(),
         http_listen: None,
