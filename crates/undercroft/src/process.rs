@@ -44,10 +44,8 @@ pub(crate) fn prepare() {
 
 /// Logs the memory budget and exports it as a gauge. The metrics recorder must be installed.
 pub(crate) fn report_memory(budget: &MemoryBudget) {
-    const GAUGE: &str = "undercroft_memory_budget_bytes";
     let (bytes, limits) = (budget.total_bytes(), MachineLimits::read(&RealDisk));
-    metrics::describe_gauge!(GAUGE, "Memory that caches, buffers and connections are sized for");
-    metrics::gauge!(GAUGE).set(bytes as f64);
+    metrics::gauge!("undercroft_memory_budget_bytes").set(bytes as f64);
     tracing::info!(
         mib = bytes >> 20,
         from = %budget.source(),

@@ -1,12 +1,12 @@
 //! The metrics of requests. Handles are cached, so a request costs one lookup and no allocation.
 //!
 //! Every label is bounded: operations and statuses come from the code, and tenants are capped. `undercroft_api_*` covers all faces;
-//! `undercroft_http_*` has no `face` label and covers the faces that its descriptions name.
+//! `undercroft_http_*` has no `face` label and covers S3, and in part DynamoDB.
 
 use std::collections::{HashMap, HashSet};
 
 use http::StatusCode;
-use metrics::{Counter, Gauge, Histogram, Unit, counter, gauge, histogram};
+use metrics::{Counter, Gauge, Histogram, counter, gauge, histogram};
 use parking_lot::RwLock;
 use types::AccountId;
 
@@ -68,7 +68,6 @@ struct Series {
 
 impl FaceMetrics {
     pub(super) fn new(api: Api) -> Self {
-        describe();
         let of_s3 = if api == Api::S3 { gauge!(HTTP_IN_FLIGHT) } else { Gauge::noop() };
         let in_flight = [gauge!(IN_FLIGHT, "face" => api.label()), of_s3];
         Self { api, in_flight, cache: RwLock::default() }
@@ -152,28 +151,4 @@ impl Series {
         self.bytes_in.iter().for_each(|counter| counter.increment(request.bytes_in));
         self.bytes_out.iter().for_each(|counter| counter.increment(request.bytes_out));
     }
-}
-
-fn describe() {
-    use metrics::{describe_counter, describe_gauge, describe_histogram};
-    describe_counter!(REQUESTS, "Requests by face, operation, status and tenant.");
-    describe_histogram!(
-        DURATION,
-        Unit::Seconds,
-        "Seconds from a request's head to the last byte of its reply, by face and operation."
-    );
-    describe_counter!(BYTES_IN, Unit::Bytes, "Bytes of request bodies read, by face and tenant.");
-    describe_counter!(BYTES_OUT, Unit::Bytes, "Bytes of reply bodies sent, by face and tenant.");
-    describe_gauge!(IN_FLIGHT, "Requests under way, by face.");
-    describe_counter!(HTTP_REQUESTS, "S3 and DynamoDB requests by operation and status.");
-    describe_histogram!(
-        HTTP_DURATION,
-        Unit::Seconds,
-        "Seconds from the head of an S3 or DynamoDB request to the last byte of its reply, by operation."
-    );
-    describe_counter!(HTTP_BYTES_IN, Unit::Bytes, "Bytes of S3 request bodies read.");
-    describe_counter!(HTTP_BYTES_OUT, Unit::Bytes, "Bytes of S3 reply bodies sent.");
-    describe_gauge!(HTTP_IN_FLIGHT, "S3 requests under way.");
-    describe_counter!(SLOW, "Requests that took the server too long, by face and operation.");
-    describe_counter!(HTTP_SLOW, "S3 requests that took the server too long, by operation.");
 }

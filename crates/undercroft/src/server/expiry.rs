@@ -7,7 +7,6 @@ use std::sync::{Arc, Weak};
 use control::health::{Findings, HealthCheck};
 use front::tls::{ServedCertificate, ServedCertificates, ValidityPeriod, ValidityState};
 use host::node::Node;
-use metrics::describe_gauge;
 use runtime::{Clock, Runtime, Workers};
 use types::UnixMillis;
 use types::units::TimeSpan;
@@ -47,13 +46,6 @@ impl ExpiringCredentials {
 
     /// Starts the renewal of Vault's token, and returns the check.
     pub(super) fn watch(&self, node: Option<&Arc<Node>>, workers: &Workers) -> Self {
-        describe_gauge!(TLS_EXPIRY, "End of the listeners' certificate that expires first");
-        describe_gauge!(NODE_EXPIRY, "End of the certificate that this node shows to its peers");
-        describe_gauge!(EXPIRING, "Certificates of this machine whose renewal is overdue");
-        describe_gauge!(INVALID, "Certificates of this machine that are expired or not valid yet");
-        describe_gauge!(TOKEN_EXPIRY, "End of Vault's token; 0 if no end is known");
-        describe_gauge!(TOKEN_EXPIRING, "1 if Vault's token ends soon despite renewal");
-        describe_gauge!(VAULT_FAILING, "1 if Vault does not wrap or open bucket keys");
         if let Some(vault) = &self.vault {
             workers.start(VaultWatch(vault.clone()));
         }

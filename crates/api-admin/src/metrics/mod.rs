@@ -1,5 +1,7 @@
 //! Metrics: the process's one recorder, and the gauges that are read afresh for each scrape.
 
+mod catalog;
+
 use std::time::Duration;
 
 use control::health::{self, DriveCondition, Report};
@@ -31,7 +33,7 @@ impl MetricsHandle {
     /// [`InstallError`] the second time.
     pub fn install(version: &'static str) -> Result<Self, InstallError> {
         let prometheus = builder()?.install_recorder()?;
-        describe();
+        catalog::describe();
         ::metrics::gauge!("undercroft_build_info", "version" => version).set(1.0);
         Ok(Self { prometheus })
     }
@@ -42,7 +44,7 @@ impl MetricsHandle {
         // A recorder keeps each series until the process ends, and a removed drive would stay `away`. So drives get a new one each time.
         let drives = PrometheusBuilder::new().build_recorder();
         ::metrics::with_local_recorder(&drives, || {
-            describe();
+            catalog::describe();
             record_drives(report);
         });
         self.prometheus.render() + &drives.handle().render()
@@ -77,74 +79,6 @@ impl Worker for Upkeep {
     async fn step(&mut self) -> Result<Progress, String> {
         self.prometheus.run_upkeep();
         Ok(Progress::Idle(Duration::from_secs(5)))
-    }
-}
-
-fn describe() {
-    use ::metrics::{describe_counter, describe_gauge};
-    describe_gauge!("undercroft_build_info", "1, labelled with the version");
-    describe_gauge!("undercroft_health", "2 healthy, 1 degraded, 0 unhealthy");
-    describe_gauge!("undercroft_objects_total", "Objects in all buckets");
-    describe_gauge!("undercroft_objects_under_replicated", "Blobs that lack some of their shards");
-    describe_tolerance();
-    describe_counter!("undercroft_repair_operations_total", "Repair tasks filed");
-    describe_gauge!("undercroft_repair_waiting_blobs", "Blobs whose repair or move cannot proceed");
-    describe_gauge!("undercroft_node_disk_usage_bytes", "Bytes of live shards, by node and drive");
-    describe_gauge!(
-        "undercroft_node_disk_capacity_bytes",
-        "Size of the file system, by node and drive"
-    );
-    describe_gauge!("undercroft_node_disk_available_bytes", "Free bytes, by node and drive");
-    describe_gauge!("undercroft_node_shards", "Live shards, by node and drive");
-    describe_gauge!(
-        "undercroft_node_disk_quarantine_bytes",
-        "Bytes that could not be understood and are kept, by node and drive"
-    );
-    describe_gauge!(
-        "undercroft_objects_unrecoverable",
-        "Blobs that have too few whole shards to be read"
-    );
-    describe_gauge!("undercroft_drive_state", "1 for the state that the drive is in");
-    describe_gauge!("undercroft_metadata_replicas", "Copies of every metadata record");
-    describe_gauge!("undercroft_metadata_available", "1 while the metadata store answers");
-    describe_gauge!("undercroft_metadata_replica_up", "1 for each replica that answers, by drive");
-    describe_gauge!(
-        "undercroft_metadata_replica_lag_entries",
-        "Log entries that a replica lacks of the leader's, by drive"
-    );
-    describe_gauge!("undercroft_metadata_disk_bytes", "Bytes of the metadata store on disk");
-    describe_counter!(
-        "undercroft_lifecycle_actions_total",
-        "Actions of lifecycle rules, by result"
-    );
-    describe_gauge!("undercroft_keyring_saved", "1 while the saved copy has the keys in use");
-    describe_gauge!("undercroft_keyring_copy_stale", "1 if the keyring changed since it was saved");
-    describe_gauge!("undercroft_backup_failing", "1 while scheduled backups fail or are overdue");
-    describe_gauge!("undercroft_backup_last_timestamp_seconds", "Time of the last backup, or 0");
-    describe_gauge!("undercroft_backup_holds", "Holds that keep deleted data for backups");
-    describe_gauge!("undercroft_backup_held_bytes", "Bytes on the drives that only holds keep");
-    describe_gauge!("undercroft_worker_state", "1 for the state that the worker is in");
-    describe_counter!("undercroft_worker_steps_total", "Steps that the worker has ended");
-    describe_counter!("undercroft_worker_errors_total", "Steps of the worker that failed");
-    describe_counter!("undercroft_worker_done_total", "Units of work done, by worker and unit");
-    describe_gauge!("undercroft_worker_rate", "Units per second over the last minute");
-}
-
-fn describe_tolerance() {
-    for (name, help) in [
-        ("undercroft_drives_may_be_lost", "Drives that may be lost now without losing data"),
-        ("undercroft_machines_may_be_lost", "Machines that may be lost now without an outage"),
-        ("undercroft_zones_may_be_lost", "Zones that may be lost now without an outage"),
-        ("undercroft_machines", "Machines whose drives are to take new data"),
-        ("undercroft_zones", "Zones whose drives are to take new data"),
-        ("undercroft_objects_unreadable", "Object versions with too few shards on present drives"),
-        ("undercroft_blobs_exposed", "Blobs that should survive one machine or zone and would not"),
-        (
-            "undercroft_census_counting",
-            "1 while no loss is allowed because shards are being counted",
-        ),
-    ] {
-        ::metrics::describe_gauge!(name, help);
     }
 }
 
@@ -277,6 +211,21 @@ mod tests {
             counters: vec![("undercroft_repair_operations_total", 5)],
             ..Report::default()
         }
+    }
+
+    #[test]
+    fn every_rendered_metric_has_help() {
+        let recorder = builder().expect("the buckets are not empty").build_recorder();
+        let handle = MetricsHandle { prometheus: recorder.handle() };
+        let text = ::metrics::with_local_recorder(&recorder, || {
+            catalog::describe();
+            handle.render(&degraded())
+        });
+        let names = |prefix| -> Vec<_> {
+            text.lines().filter_map(|line| line.strip_prefix(prefix)?.split(' ').next()).collect()
+        };
+        assert!(names("# TYPE ").contains(&"undercroft_drive_state"), "{text}");
+        assert_eq!(names("# HELP "), names("# TYPE "));
     }
 
     #[test]
