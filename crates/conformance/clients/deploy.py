@@ -59,6 +59,17 @@ def dashboard_targets() -> list[dict[str, str]]:
     return [target for panel in panels for target in panel["targets"]]
 
 
+def undocumented_series(scrape: str) -> set[str]:
+    """The metrics of a scrape whose type, labels or HELP text differ from their row in the manual."""
+    rows = (ROOT / "docs/reference/metrics.md").read_text().splitlines()
+    helps = dict(re.findall(r"^# HELP (\w+) (.*)", scrape, re.MULTILINE))
+    found = set()
+    for name, kind, sample in re.findall(r"^# TYPE (\w+) (\w+)\n(.*)", scrape, re.MULTILINE):
+        labels = ", ".join(label for label in re.findall(r'(\w+)="', sample) if label != "le")
+        found.add(f"| `{name}` | {kind} | {labels} | {helps.get(name)} |")
+    return found.difference(rows)
+
+
 def missing_series(pages: list[str]) -> set[str]:
     """The metrics, labels and states in the alerts and the dashboard that no page has."""
     series: dict[str, set[str]] = {}
@@ -308,6 +319,7 @@ class Clusters(ProcessCase):
             return missing_series([pod.get("/metrics")[1] for pod in pods])
 
         self.until(f"these metrics: {missing()}", lambda: not missing())
+        self.assertEqual(undocumented_series("".join(pod.get("/metrics")[1] for pod in pods)), set())
         pods[0].kill()
         self.until("readiness", lambda: pods[1].get("/readyz")[0] == 200)
         s3.put_object(Bucket="kept", Key="after", Body=CONTENT)
