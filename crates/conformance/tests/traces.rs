@@ -157,3 +157,20 @@ fn a_put_and_a_get_tell_where_their_time_went() {
     assert_eq!(hex(&refused.parent_span_id), caller);
     assert_eq!(refused.value("http.response.status_code").integer, 403);
 }
+
+#[test]
+fn proxy_variables_count_only_when_turned_on() {
+    let (scratch, (proxy, spans)) = (Scratch::new(), collector());
+    let unusable = || Launch::dev(&scratch).env("http_proxy", "socks5://user:hidden@proxy.invalid");
+    unusable().start().unwrap_or_else(|refused| panic!("{}", refused.said)).stop();
+    let Err(refused) = unusable().arg("--outbound-use-proxy").start() else { panic!("it started") };
+    let said = refused.said;
+    assert!(said.contains("HTTP_PROXY must") && !said.contains("hidden"), "{said}");
+
+    let launch = Launch::dev(&scratch).env("http_proxy", &proxy).arg("--outbound-use-proxy");
+    let server = launch.arg("--otlp-endpoint=http://collector.invalid").start();
+    let server = server.unwrap_or_else(|refused| panic!("{}", refused.said));
+    ask_in_a_trace(&server, "00-0af7651916cd43dd8448eb211c80319c-b7ad6b7169203331-01");
+    spans.recv_timeout(std::time::Duration::from_secs(60)).expect("a span through the proxy");
+    server.stop();
+}
