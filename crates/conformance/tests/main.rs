@@ -16,6 +16,7 @@ mod formats;
 mod full_disk;
 mod fuzz_smoke;
 mod geometry;
+mod guides;
 mod hanging_disks;
 mod health;
 mod hostile;

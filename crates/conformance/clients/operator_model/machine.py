@@ -67,9 +67,9 @@ class Machine:
         self.process: subprocess.Popen[bytes] | None = None
         self.log = home / "log"
         self._log_offset = 0
-        self._environment = {"HOME": str(home), "UNDERCROFT_SETTINGS": "", "RUST_BACKTRACE": "1"}
+        self.environment = {"HOME": str(home), "UNDERCROFT_SETTINGS": "", "RUST_BACKTRACE": "1"}
         if self.keyring:
-            self._environment["UNDERCROFT_KEYRING"] = str(self.keyring)
+            self.environment["UNDERCROFT_KEYRING"] = str(self.keyring)
 
     def mount(self) -> Path:
         """A new, empty disk."""
@@ -94,10 +94,12 @@ class Machine:
 
     def spawn(self) -> None:
         listeners = [f"--{face}-listen={ADDRESS}:0" for face in ("s3", "tables", "admin")]
+        self.launch([self.binary(), "serve", *self.places(), *self.reach(), *listeners, *["--speaks=2"] * self.is_former], self.environment)
+
+    def launch(self, command: list[str], environment: dict[str, str]) -> None:
         with self.log.open("ab") as log:
             self._log_offset = log.tell()
-            command = [self.binary(), "serve", *self.places(), *self.reach(), *listeners, *["--speaks=2"] * self.is_former]
-            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=self._environment)
+            self.process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=log, stderr=log, env=environment, cwd=self.home)
 
     def start(self) -> None:
         self.spawn()
@@ -130,7 +132,7 @@ class Machine:
     def run(self, *words: object) -> subprocess.CompletedProcess[str]:
         command = [self.binary(), *map(str, words), *self.places()]
         return subprocess.run(
-            command, stdin=subprocess.DEVNULL, capture_output=True, text=True, env=self._environment, timeout=PATIENCE_S, check=False
+            command, stdin=subprocess.DEVNULL, capture_output=True, text=True, env=self.environment, timeout=PATIENCE_S, check=False
         )
 
     def attempt(self, *words: object) -> str:
