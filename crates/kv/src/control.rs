@@ -36,6 +36,8 @@ enum Form {
     Json,
     Digits,
     Empty,
+    /// A version byte, then bytes that only the owner reads.
+    Binary,
 }
 
 macro_rules! kinds {
@@ -51,6 +53,8 @@ kinds! {
     ACCESS_KEY: "/access-keys/*", Json;
     /// The last use of an access key.
     ACCESS_KEY_USE: "/access-key-uses/*", Json;
+    /// A summary of reads: by part and subject.
+    ACCESS_PATTERN: "/access-patterns/*/*", Json;
     /// The key that signs the certificates of nodes.
     AUTHORITY: "/authority", Json;
     /// The directory of buckets, by name.
@@ -75,6 +79,8 @@ kinds! {
     IDENTITY: "/identities/*/*/*", Json;
     /// The identity that has a name: by account, kind and name.
     IDENTITY_NAME: "/identity-names/*/*/*", Json;
+    /// A piece of long, resumable work.
+    JOB: "/jobs/*", Json;
     /// The replacement of a tenant's keys.
     KEY_ROTATION: "/key-rotations/*", Json;
     /// Which keys the keyring must have.
@@ -97,8 +103,14 @@ kinds! {
     NAMED_KEY: "/tenants/*/named-keys/*", Json;
     /// A machine.
     NODE: "/nodes/*", Json;
+    /// The price book.
+    PRICES: "/prices", Json;
+    /// The quota and rate limits of a tenant.
+    QUOTA: "/quotas/*", Json;
     /// How far blobs are moved to where the layout wants them.
     REBALANCE: "/rebalance", Json;
+    /// A report, its sink and its cursor.
+    REPORT: "/reports/*", Json;
     /// A restore of an archived version that has work left.
     RESTORE: "/restores/*", Json;
     /// The time against which retentions end.
@@ -107,6 +119,8 @@ kinds! {
     SCRUB: "/scrub/*", Json;
     /// The progress of the sealing of old objects.
     SEALING_SCAN: "/sealing", Json;
+    /// The uses of raw space, and their history.
+    SPACE: "/space", Json;
     /// The last wish for a sweep.
     SWEEP: "/sweep", Json;
     /// A table.
@@ -127,6 +141,10 @@ kinds! {
     JOIN_TOKEN: "/tokens/*", Json;
     /// Marks in a store that is being copied how far its changes were read.
     TRANSFER: "/transfer/*", Json;
+    /// The hours of usage that are closed.
+    USAGE: "/usage", Json;
+    /// Counted usage: by part, period and subject.
+    USAGE_HISTORY: "/usage-history/*/*/*", Binary;
     /// The version of formats and messages that a cluster uses.
     VERSION: "/version", Json;
 }
@@ -175,6 +193,7 @@ impl ControlKind {
         match self.form {
             Form::Json => serde_json::from_slice::<IgnoredAny>(value).is_ok(),
             Form::Digits => !value.is_empty() && value.iter().all(u8::is_ascii_digit),
+            Form::Binary => !value.is_empty(),
             Form::Empty => value.is_empty(),
         }
     }

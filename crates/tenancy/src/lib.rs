@@ -14,6 +14,7 @@ pub mod formats;
 mod gate;
 pub mod identity;
 mod keychain;
+pub mod metering;
 pub mod policy;
 mod proof;
 mod queues;

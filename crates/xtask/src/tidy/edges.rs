@@ -35,6 +35,7 @@ const CRATES: &[(&str, u32, &str)] = &[
     ("federation", 5, "types runtime outbound tenancy"),
     ("blobs", 5, "types runtime keys md5-lanes erasure placement net"),
     ("iam", 8, "types runtime kv tenancy federation"),
+    ("jobs", 5, "types runtime kv tenancy"),
     ("audit", 5, "types runtime outbound logging tenancy"),
     ("bucket-keys", 5, "types runtime keys kv tenancy"),
     ("object-records", 6, "types keys erasure placement lifecycle bucket-web net kv tenancy blobs"),
@@ -56,39 +57,55 @@ const CRATES: &[(&str, u32, &str)] = &[
         "types runtime keys erasure placement shards net kv kv-local kv-raft kv-postgres \
          kv-etcd tenancy bucket-keys objects membership settings object-records",
     ),
+    ("usage", 9, "types runtime placement kv tenancy jobs objects tables"),
+    ("costs", 10, "types runtime placement kv tenancy usage"),
+    ("quotas", 10, "types runtime kv tenancy usage"),
+    (
+        "access-patterns",
+        11,
+        "types runtime placement lifecycle kv tenancy jobs objects usage costs",
+    ),
+    ("reports", 11, "types runtime outbound keys placement kv tenancy objects usage costs"),
     (
         "control",
-        10,
+        12,
         "types runtime keys erasure placement shards net kv tenancy bucket-keys objects membership \
-         tables iam host logging object-check object-records",
+         tables iam host logging object-check object-records \
+         jobs usage costs quotas access-patterns reports",
     ),
-    ("commands", 11, "types runtime settings logging net tenancy membership host control"),
-    ("doctor", 11, "types runtime outbound shards net membership front host control"),
+    (
+        "commands",
+        13,
+        "types runtime settings logging net tenancy membership host control usage costs",
+    ),
+    ("doctor", 13, "types runtime outbound shards net membership front host control"),
     (
         "api-s3",
-        11,
+        13,
         "types runtime bucket-logs lifecycle bucket-web front tenancy bucket-keys objects",
     ),
-    ("api-iam", 11, "types runtime front tenancy iam"),
-    ("api-dynamodb", 11, "types runtime front tenancy tables"),
-    ("api-documents", 11, "types runtime front tenancy tables membership control"),
-    ("api-admin", 11, "types runtime front membership control"),
-    ("bench", 11, "types runtime outbound"),
+    ("api-usage", 13, "types runtime front tenancy usage costs"),
+    ("api-iam", 13, "types runtime front tenancy iam"),
+    ("api-dynamodb", 13, "types runtime front tenancy tables"),
+    ("api-documents", 13, "types runtime front tenancy tables membership control"),
+    ("api-admin", 13, "types runtime front membership control"),
+    ("bench", 13, "types runtime outbound"),
     (
         "undercroft",
-        12,
+        14,
         "types runtime outbound audit bucket-logs otlp logging systemd keys erasure shards net kv tenancy objects membership tables \
-         bucket-keys vault front federation host iam control commands doctor api-s3 api-dynamodb api-documents api-iam api-admin bench settings container",
+         bucket-keys vault front federation host iam control commands doctor api-s3 api-dynamodb api-documents api-iam api-admin bench settings container \
+         jobs usage costs quotas access-patterns reports api-usage",
     ),
     (
         "sim",
-        12,
+        14,
         "types runtime erasure placement shards net kv tenancy objects object-check object-records",
     ),
-    ("xtask", 12, ""),
+    ("xtask", 14, ""),
     (
         "conformance",
-        13,
+        15,
         "types runtime soak servers shards kv kv-raft tenancy tables api-s3 api-dynamodb sim \
          object-records",
     ),

@@ -1,0 +1,1 @@
+//! The most read objects and the idle prefixes.

@@ -1,0 +1,1 @@
+//! A tenant's own usage and costs over HTTP.

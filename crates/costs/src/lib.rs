@@ -1,0 +1,1 @@
+//! Prices, and the costs of usage.

@@ -1,0 +1,1 @@
+//! The quotas and rate limits of tenants.

@@ -1,0 +1,1 @@
+//! Delivery of usage, costs and load to outside sinks.

@@ -1,0 +1,3 @@
+//! What each tenant stores and requests, now and by the hour.
+
+pub mod model;
