@@ -238,10 +238,27 @@ pub(crate) fn task_for(
 
 #[cfg(test)]
 mod tests {
-    use types::BucketId;
+    use erasure::{Geometry, Matrix};
+    use object_records::{BlobSpec, CopyPlace};
+    use types::{BucketId, DriveId, SessionId};
 
     use super::*;
-    use object_records::location::testing::sample;
+
+    fn sample() -> BlobLocation {
+        let place = |index: u8| CopyPlace {
+            index,
+            drive: DriveId::new(0xd0 + u64::from(index)),
+            copy: CopyId::new(0xc0 + u64::from(index)),
+        };
+        BlobLocation {
+            id: BlobId { session: SessionId::new(0x1122), sequence: 7 },
+            geometry: Geometry::new(2, 1).expect("a geometry"),
+            asked: BlobSpec::default(),
+            matrix: Matrix::Cauchy,
+            len: 100_000,
+            copies: (0..3).map(place).collect(),
+        }
+    }
 
     fn missed(index: u8, copy: u64, fault: Fault) -> Missed {
         Missed { index, copy: CopyId::new(copy), fault }

@@ -327,7 +327,7 @@ async fn write_shard(world: &World, drive: DriveId, header: ShardHeader, frames:
 
 async fn home_of(world: &World) -> Home {
     let keys = world.records().await;
-    let bucket = keys.iter().find_map(|(key, _)| schema::bucket::parse_key(key));
+    let bucket = keys.iter().find_map(|(key, _)| object_records::bucket::parse_key(key));
     Home::of(bucket.expect("a bucket"))
 }
 
@@ -667,7 +667,11 @@ async fn it_may_end_anywhere() {
 }
 
 async fn uploads_in_progress(world: &World) -> Vec<(String, types::UploadId)> {
-    let keys = world.records().await.into_iter().filter_map(|(k, _)| schema::upload::parse_key(&k));
+    let keys = world
+        .records()
+        .await
+        .into_iter()
+        .filter_map(|(k, _)| object_records::upload::parse_key(&k));
     keys.map(|(_, key, id)| (key, id)).collect()
 }
 

@@ -262,7 +262,7 @@ async fn the_oldest_open_read_is_reported() {
         let last = Key::data(types::Token(u32::MAX), &[]).expect("a key").prefix_end();
         let range = KeyRange::new(first, last).expect("a range");
         let mut visit = |key: &[u8], _: &[u8], _| {
-            filed = filed.or(schema::garbage::parse_key(key).map(|(revision, _)| revision));
+            filed = filed.or(object_records::garbage::parse_key(key).map(|(revision, _)| revision));
             kv::Step::Next
         };
         let reader = world.kv.snapshot().await.expect("a snapshot");

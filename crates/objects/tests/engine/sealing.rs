@@ -135,7 +135,7 @@ async fn a_changed_record_fails_the_read() {
     let world = sealed_world().await;
     world.put("other", &bytes(3 * FRAME, 3)).await;
     let (_, other) = record(&world, "other").await;
-    let seal = |object: &mut Object, change: fn(&mut schema::seal::Seal)| {
+    let seal = |object: &mut Object, change: fn(&mut object_records::seal::Seal)| {
         object.seal.iter_mut().for_each(change)
     };
     type Change<'a> = &'a dyn Fn(&mut Object);

@@ -88,7 +88,7 @@ async fn a_damaged_record_denies_until_root_replaces_it() {
     let (reader, mut problems) = (world.kv.snapshot().await.expect("a snapshot"), Vec::new());
     let sessions = world.kv.sessions().await.expect("the sessions");
     let mut report = |problem| problems.push(format!("{problem:?}"));
-    check::check(&*reader, &sessions, None, &mut report).await.expect("a check");
+    object_check::check(&*reader, &sessions, None, &mut report).await.expect("a check");
     assert!(matches!(&problems[..], [only] if only.contains("access settings")), "{problems:?}");
 
     world.engine.delete_bucket_policy(world.on_bucket(NAME).await).await.expect("a repair");

@@ -137,8 +137,10 @@ impl TieredWorld {
     }
 
     async fn restore_tasks(&self) -> usize {
-        let tasks =
-            control::read_all::<schema::restore::RestoreTask>(&*self.world.kv, control::RESTORE);
+        let tasks = control::read_all::<object_records::restore::RestoreTask>(
+            &*self.world.kv,
+            control::RESTORE,
+        );
         tasks.await.expect("tasks").len()
     }
 }
