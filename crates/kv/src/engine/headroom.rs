@@ -89,7 +89,9 @@ impl Headroom {
 /// Whether a batch puts nothing but control records that `is_allowed` accepts.
 fn writes_control(batch: &Batch, is_allowed: impl Fn(&Key, ControlKind) -> bool) -> bool {
     let fits = |write: &Write| match write {
-        Write::Put(key, _) => control::kind_of(key).is_some_and(|kind| is_allowed(key, kind)),
+        // The history of usage grows by itself, and would use up the reserve.
+        Write::Put(key, _) => control::kind_of(key)
+            .is_some_and(|kind| kind != control::USAGE_HISTORY && is_allowed(key, kind)),
         Write::Delete(_) | Write::DeleteRange(_) => true,
         Write::PutStamped(..) | Write::Add(..) => false,
     };
@@ -192,6 +194,7 @@ mod tests {
         let refused = [
             ("nothing", of(vec![], vec![])),
             ("a new record", of(vec![], vec![put("/a", 1)])),
+            ("counted usage", of(vec![], vec![put("/usage-history/hour/1/0", 1)])),
             (
                 "an object is overwritten",
                 of(
