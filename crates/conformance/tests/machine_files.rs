@@ -238,8 +238,11 @@ fn a_member_without_a_replica_loses_and_removes_drives_and_learns_of_its_own_rem
 
     first.said(&format!("node remove {node} --forced"));
     until("the node is shut out", || !first.read("a/meta/node.json").contains(&node));
-    let refused = member.launch("--data c").start().expect_err("removed").said;
-    assert!(refused.contains("was removed from its cluster"), "{refused}");
+    // The listener learns of the removal a moment after the file.
+    until("its start names the removal", || {
+        let started = member.launch("--data c").start();
+        started.is_err_and(|refused| refused.said.contains("was removed from its cluster"))
+    });
 }
 
 #[test]
