@@ -74,6 +74,7 @@ pub(super) async fn serve_engine(
     };
     let (control, duties) = take_part(config, start, followed, &engine, &sweeps, offers).await?;
     if config.purpose == Purpose::Make {
+        workers.stop();
         say(&made(cluster));
         return Ok(());
     }
