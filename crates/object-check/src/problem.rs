@@ -147,7 +147,7 @@ impl ProblemKind {
                 "Move the file back to its drive while the store is stopped; or start the store, and the copy is made again."
             }
             Self::DriveMissing => {
-                "Bring the drive back, or start the store without it: what it held is made again on others."
+                "Bring the drive back. If it is lost, replace or remove it or its machine: repair then rebuilds its shards."
             }
             Self::ObjectLost => {
                 "Restore this object from a backup, or upload it again; until then, or until it is deleted, reads of these bytes fail."

@@ -46,15 +46,18 @@ pub fn assess(report: &Report) -> Assessment {
     }
     problems.extend(report.redundancy.problems());
     if !report.metadata.available {
-        problems.push("the metadata store does not answer".to_owned());
+        problems.insert(0, "the metadata store does not answer".to_owned());
     }
-    problems.extend(metadata_problems(&report.metadata));
+    problems.extend(metadata_problems(report));
     let (worker_problems, mut notes) = workers(&report.workers);
     notes.extend(report.notes.iter().cloned());
     if !report.metadata.members.is_empty()
         && report.drives().count() < report.metadata.wanted as usize
     {
         notes.push("each metadata replica needs a drive of its own: add a drive".to_owned());
+    }
+    if !report.metadata.available && !report.metadata.members.is_empty() {
+        notes.insert(0, NO_MAJORITY.to_owned());
     }
     problems.extend(worker_problems);
     problems.extend(report.problems.iter().cloned());
@@ -79,6 +82,9 @@ pub fn assess(report: &Report) -> Assessment {
         metadata_warning,
     }
 }
+
+const NO_MAJORITY: &str = "the metadata needs most of its replicas: bring back their machines and drives. If they are \
+     lost for good, see docs/operate/backup-restore.md";
 
 /// While this one rests, nothing that was lost is made again.
 const REPAIR: &str = "repair";
@@ -153,11 +159,15 @@ fn metadata_warning(report: &Report) -> Option<String> {
 }
 
 /// Replicas that do not answer, are being filled, or are not there.
-fn metadata_problems(metadata: &MetadataReport) -> Vec<String> {
+fn metadata_problems(report: &Report) -> Vec<String> {
+    let metadata = &report.metadata;
+    // A dead replica still counts as up for some seconds.
+    let is_removed = |id: &String| report.drives().all(|drive| drive.id.to_string() != *id);
     let members = || metadata.members.iter();
     let mut problems: Vec<String> = members()
         .filter_map(|member| {
             let what = match (member.is_up, member.is_voter, &member.trouble) {
+                (true, true, None) if is_removed(&member.drive) => "leaves with its drive",
                 (true, true, None) => return None,
                 (false, ..) => "does not answer",
                 (true, false, _) => "is being filled",
@@ -390,6 +400,8 @@ mod tests {
             "metadata has 4 of 5 replicas",
         ];
         assert_eq!(healing.problems, told);
+        let removed = "the metadata replica on drive 0000000000000006 leaves with its drive";
+        assert_eq!(of(&[leader, up, up, up, up, up], 2).problems, [removed]);
         let mut single = report(&[DriveState::Up; 2], 1);
         assert_eq!(assess(&single).may_be_lost.drives, 1, "on a disk of its own");
         single.metadata.is_in_a_drive = true;

@@ -303,8 +303,8 @@ fn notice(made_at: UnixMillis, now: UnixMillis) -> String {
         now.0.checked_sub(made_at.0).map(|ms| format!("{} ago", TimeSpan::from_secs(ms / 1000)));
     format!(
         "This backup was made on {} ({}). The restore undoes every later change.\n\
-         Access keys, users, policies and join tokens that you revoked since then become valid again, and machines \
-         that you removed or banned can return: revoke them again before you let clients in.",
+         Access keys, users, policies and join tokens that you revoked since then become valid again: revoke them \
+         again before you let clients in, and check `undercroft node list` for machines that you removed.",
         date.as_deref().unwrap_or("an invalid date"),
         age.as_deref().unwrap_or("ahead of this machine's clock")
     )
@@ -314,7 +314,7 @@ fn cluster_warning(origin: &RestoreOrigin) -> Option<String> {
     let peers = origin.peers().join(", ");
     (!peers.is_empty()).then(|| {
         format!(
-            "This sets the whole cluster back. The other machines give up their metadata when they reach this one: \
+            "This sets the whole cluster back. The other machines give up their metadata if they reach this one: \
              {peers}. Do not restore on them. All machines need release 0.3 or later until the cluster serves again: \
              an older one refuses to start here, and the --force-from that it suggests would split the cluster."
         )
