@@ -53,6 +53,7 @@ impl From<Failure> for Problem {
     fn from(failure: Failure) -> Self {
         let (status, error) = match failure {
             Failure::Throttled(_) => (StatusCode::TOO_MANY_REQUESTS, "throttled"),
+            Failure::Quota(_) => (StatusCode::FORBIDDEN, "quota_exceeded"),
             _ => front::code_of(failure.kind()),
         };
         let message = match failure {

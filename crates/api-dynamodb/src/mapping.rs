@@ -33,6 +33,8 @@ pub(crate) fn failure(error: Failure) -> ApiError {
     match error {
         Failure::NoTable => return not_found(),
         Failure::Throttled(error) => return throttled(&error),
+        // SDKs retry LimitExceededException, which cannot help here.
+        Failure::Quota(error) => return ApiError::invalid(format!("QuotaExceeded: {error}")),
         _ => {}
     }
     let code = match error.kind() {

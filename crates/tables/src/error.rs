@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use kv::{InvalidKey, KvError};
+use tenancy::metering::QuotaExceeded;
 use types::ErrorKind;
 
 use crate::codec::DamagedItem;
@@ -30,6 +31,9 @@ pub enum Failure {
     /// More was asked for than the table has throughput.
     #[error(transparent)]
     Throttled(#[from] Throttled),
+    /// The write would exceed the quota of the table's owner.
+    #[error(transparent)]
+    Quota(#[from] QuotaExceeded),
     /// Others changed the same again and again.
     #[error("others change the same item or table again and again: try again")]
     Contended,
@@ -47,6 +51,7 @@ impl Failure {
             Self::NoTable => ErrorKind::NotFound,
             Self::Kv(error) => error.kind(),
             Self::NoKeys | Self::Throttled(_) | Self::Contended => ErrorKind::Unavailable,
+            Self::Quota(_) => ErrorKind::Denied,
             Self::Damaged => ErrorKind::Corrupt,
         }
     }

@@ -5,12 +5,12 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
-use tables::WriteError;
 use tables::access::TableAccess;
 use tables::capacity::Capacity;
 use tables::definition::KeyError;
 use tables::engine::{BatchWrite, Written};
 use tables::value::Item;
+use tables::{Failure, WriteError};
 
 use super::collection::{self, Metrics, all_metrics};
 use crate::call::{Call, write};
@@ -88,7 +88,10 @@ pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
     for (((given, table), write), done) in tables.iter().zip(&writes).zip(done) {
         match done {
             Ok(done) => written.entry(table).or_default().push(done),
-            Err(WriteError::Failure(error)) if error.is_passing() => {
+            // An error would hide which writes fitted into the quota. The retry of the others gets it.
+            Err(WriteError::Failure(error))
+                if error.is_passing() || matches!(error, Failure::Quota(_)) =>
+            {
                 unwritten.entry(given.clone()).or_insert_with(Vec::new).push(Again::from(write));
                 failure = Some(WriteError::Failure(error));
             }

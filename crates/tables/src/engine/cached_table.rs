@@ -13,6 +13,7 @@ use runtime::Runtime;
 use tenancy::TableRef;
 use types::Revision;
 
+use super::quota::counted_bytes;
 use crate::codec;
 use crate::definition::{Definition, Index};
 use crate::error::Failure;
@@ -171,9 +172,8 @@ impl CachedTable {
                 batch.write(Write::Add(collection(self.table.id, at), growth));
             }
         }
-        let size = |item: Option<&Item>| item.map_or(0, item_size) as i64;
         let items = i64::from(new.is_some()) - i64::from(old.is_some());
-        Ok(Growth { items, bytes: size(new) - size(old) })
+        Ok(Growth { items, bytes: counted_bytes(new) - counted_bytes(old) })
     }
 
     /// What an item counts together with its entries in local indexes, in bytes.

@@ -8,6 +8,7 @@ mod authorization;
 pub(crate) mod cached_table;
 mod indexes;
 mod policies;
+mod quota;
 mod read;
 mod sealing;
 mod sizes;
@@ -20,7 +21,7 @@ mod write;
 mod write_coalescer;
 
 use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use kv::lease::BatchIds;
 use kv::{Batch, Direction, Guard, KeyRange, Kv, Write, decode_counter};
@@ -30,6 +31,7 @@ use tenancy::action::{
     Action, CreateTable, DeleteTable, DescribeTable, DescribeTimeToLive, ListTables,
     ListTagsOfResource, ReadTableSchema, TagResource, UntagResource, UpdateTable, UpdateTimeToLive,
 };
+use tenancy::metering::GrowthLimit;
 use tenancy::{Authorized, Keychain, TableRef};
 use types::{AccountId, Revision, TableId, TableName, limits};
 
@@ -105,6 +107,7 @@ struct Inner {
     coalescer: Arc<WriteCoalescer<write::Wanted, write::Answer>>,
     /// When old transactions of accounts were forgotten.
     forgotten: Mutex<HashMap<AccountId, Quarter>>,
+    growth_limit: OnceLock<Arc<dyn GrowthLimit>>,
 }
 
 impl Engine {
@@ -116,6 +119,7 @@ impl Engine {
                 known: Mutex::default(),
                 coalescer: Arc::default(),
                 forgotten: Mutex::default(),
+                growth_limit: OnceLock::new(),
             }),
         }
     }

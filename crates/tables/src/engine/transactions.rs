@@ -16,6 +16,7 @@ use tenancy::{Authorized, TableRef};
 use types::AccountId;
 
 use super::cached_table::{CachedTable, Growth};
+use super::quota::Reservation;
 use super::statements::{key_alone, key_and_more};
 use super::write::{Change, Mutation, Written};
 use super::{Engine, Inner};
@@ -121,13 +122,18 @@ impl Engine {
                 return Ok(Attempt::Done(TransactionResult::Repeated(items)));
             }
             let done = carry_out(&tables, changes, seen, &mut batch)?;
+            let reserved = inner.reserve_all(changes, &done)?;
             match inner.commit(batch).await {
                 Ok(true) => {
                     inner.account_for(&tables, changes, &done).await?;
                     Ok(Attempt::Done(TransactionResult::Committed(done)))
                 }
-                Ok(false) => Ok(Attempt::Retry(tables)),
+                Ok(false) => {
+                    reserved.into_iter().for_each(Reservation::cancel);
+                    Ok(Attempt::Retry(tables))
+                }
                 Err(Failure::Kv(error)) if matches!(*error, KvError::TooLarge(_)) => {
+                    reserved.into_iter().for_each(Reservation::cancel);
                     Err(TransactError::TooMuch)
                 }
                 Err(failure) => Err(failure.into()),

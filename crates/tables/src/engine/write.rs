@@ -10,6 +10,7 @@ use tenancy::{Authorized, TableRef};
 use types::limits;
 
 use super::cached_table::CachedTable;
+use super::quota::{Reservation, counted_bytes};
 use super::write_coalescer::{Turn, Waiting};
 use super::{Engine, Inner};
 use crate::codec;
@@ -348,11 +349,13 @@ impl Inner {
         changes: &[Wanted],
     ) -> Result<Option<Outcomes>, Failure> {
         let old = stored.map(|item| known.open(at, &item.value).map(Arc::new)).transpose()?;
-        let (new, done) = carry_out(changes, &known.table, old.clone());
+        let mut reservation = self.reservation(known.place.owner);
+        let (new, done) = carry_out(changes, &known.table, old.clone(), &mut reservation);
         // The stream records each change, even if a later one reverts it.
         let is_told = known.table.settings.stream().is_some()
             && done.iter().flatten().any(|written| written.old != written.new);
         if new == old && !is_told {
+            reservation.cancel();
             known.count_write(false);
             return Ok(Some(done));
         }
@@ -367,6 +370,7 @@ impl Inner {
         let is_committed = self.commit(batch).await?;
         known.count_write(is_committed && old.is_none());
         if !is_committed {
+            reservation.cancel();
             return Ok(None);
         }
         if new.is_none() {
@@ -401,16 +405,21 @@ fn fits(item: &Item) -> bool {
     }
 }
 
-/// What an item is after changes, and what each of them found and left.
+/// What an item is after changes, and what each of them found and left. The quota refuses each change by itself.
 fn carry_out(
     changes: &[Wanted],
     table: &Arc<Table>,
     old: Option<Arc<Item>>,
+    reservation: &mut Reservation<'_>,
 ) -> (Option<Arc<Item>>, Outcomes) {
+    let stored_bytes = counted_bytes(old.as_deref());
     let mut now = old;
     let mut done = Vec::with_capacity(changes.len());
     for change in changes {
-        let new = change.carry_out(table, now.as_ref());
+        let new = change.carry_out(table, now.as_ref()).and_then(|new| {
+            reservation.cover(counted_bytes(new.as_deref()) - stored_bytes)?;
+            Ok(new)
+        });
         done.push(new.map(|new| {
             let old = std::mem::replace(&mut now, new.clone());
             Written { table: table.clone(), old, new }
