@@ -11,6 +11,7 @@ use host::metadata::{SessionOwner, Whereabouts};
 use host::node::{Invitations, Node, NodeStatus, StatusServer};
 use host::watch::DriveOrders;
 use iam::Iam;
+use jobs::Jobs;
 use kv::Kv;
 use kv::lease::BatchIds;
 use kv::transfer::Switch;
@@ -41,6 +42,8 @@ pub struct Control {
     pub root_account: AccountId,
     /// Batch ids of this process.
     pub writer: BatchIds,
+    /// Long, resumable work.
+    pub jobs: Jobs,
     /// Reports on drives, metadata and redundancy.
     pub health: Arc<dyn HealthSource>,
     /// This node's status, as its peers receive it.

@@ -89,6 +89,7 @@ pub(super) async fn take_part(
         owner,
         root_account: cluster.root_account(),
         writer: writer.clone(),
+        jobs: jobs::Jobs::new(kv.clone(), runtime.clone(), writer.clone()),
         health: offers.source,
         node_status: teller.clone(),
         version: VERSION,

@@ -1,0 +1,104 @@
+//! The record `/jobs/ID`.
+
+use std::time::Duration;
+
+use kv::control::FORMAT_VERSION;
+use serde::{Deserialize, Serialize};
+use serde_json::{Map, Value};
+use types::UnixMillis;
+
+/// The latest run of one kind of work on one subject.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Job {
+    v: u32,
+    /// See [`crate::JobKind::name`].
+    pub kind: String,
+    /// What it works on, such as a bucket's name; empty for the whole cluster.
+    pub subject: String,
+    /// Whether it runs.
+    pub state: JobState,
+    /// The arguments and position of the next step. Only the kind interprets it.
+    pub cursor: Value,
+    /// The progress at the cursor.
+    pub progress: JobProgress,
+    /// Monotonic time that its successful steps took, including their waits for the throttle.
+    pub worked_ms: u64,
+    /// When it was submitted.
+    pub began_at_ms: UnixMillis,
+    /// When it stopped running.
+    pub ended_at_ms: Option<UnixMillis>,
+    /// Steps that failed since the last successful one.
+    pub failures: u32,
+    /// The error of the last step.
+    pub error: Option<String>,
+    /// Fields of a newer release survive a rewrite.
+    #[serde(flatten)]
+    unknown: Map<String, Value>,
+}
+
+/// Whether a job runs, or why it ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum JobState {
+    /// Steps remain.
+    Running,
+    /// The last step succeeded.
+    Done,
+    /// A step failed permanently.
+    Failed,
+    /// An operator stopped it.
+    Cancelled,
+}
+
+/// How much of a job is done.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct JobProgress {
+    /// Units done.
+    pub done: u64,
+    /// An estimate of all units, if the kind has one.
+    pub total: Option<u64>,
+    /// A plural noun, such as `bytes` or `versions`.
+    pub unit: String,
+}
+
+impl Job {
+    pub(crate) fn new(kind: &str, subject: &str, cursor: Value, now: UnixMillis) -> Self {
+        Self {
+            v: FORMAT_VERSION,
+            kind: kind.to_owned(),
+            subject: subject.to_owned(),
+            state: JobState::Running,
+            cursor,
+            progress: JobProgress::default(),
+            worked_ms: 0,
+            began_at_ms: now,
+            ended_at_ms: None,
+            failures: 0,
+            error: None,
+            unknown: Map::new(),
+        }
+    }
+
+    /// `KIND`, or `KIND.SUBJECT`.
+    pub fn id(&self) -> String {
+        match self.subject.as_str() {
+            "" => self.kind.clone(),
+            subject => format!("{}.{subject}", self.kind),
+        }
+    }
+
+    /// The remaining time at the average speed so far; `None` unless the job advances towards a known total.
+    pub fn time_left(&self) -> Option<Duration> {
+        if self.state != JobState::Running || self.failures > 0 {
+            return None;
+        }
+        let JobProgress { done, total, .. } = self.progress;
+        let left = total?.checked_sub(done).filter(|left| *left > 0)?;
+        let left_ms = (u128::from(self.worked_ms) * u128::from(left)).checked_div(done.into())?;
+        u64::try_from(left_ms).ok().map(Duration::from_millis)
+    }
+
+    pub(crate) fn end(&mut self, state: JobState, now: UnixMillis) {
+        (self.state, self.ended_at_ms) = (state, Some(now));
+    }
+}

@@ -1,0 +1,206 @@
+//! Reads and changes the records of jobs.
+
+use std::sync::Arc;
+
+use kv::control::{self, JOB};
+use kv::lease::BatchIds;
+use kv::{Batch, Contended, Cursor, Key, KeyRange, Kv, KvError, Write, commit_known, transact};
+use runtime::Runtime;
+use serde_json::Value;
+use tenancy::formats::is_format_3;
+use types::{ErrorKind, Revision};
+
+use crate::{Job, JobState};
+
+/// Most running jobs. Concurrent submissions may exceed it by one each.
+pub(crate) const RUNNING_MAX: usize = 256;
+const ID_MAX_BYTES: usize = 320;
+
+/// The jobs of a cluster.
+#[derive(Clone)]
+pub struct Jobs {
+    pub(crate) kv: Arc<dyn Kv>,
+    pub(crate) runtime: Runtime,
+    writer: BatchIds,
+}
+
+/// An operation on jobs failed.
+#[derive(Debug, thiserror::Error)]
+pub enum JobError {
+    /// No job has this id.
+    #[error("there is no job {0:?}; `undercroft job list` shows the jobs")]
+    NotFound(String),
+    /// No job can have this id.
+    #[error(
+        "the id of a job has 1 to {ID_MAX_BYTES} letters, digits, dots, hyphens and underscores"
+    )]
+    InvalidId,
+    /// The job has no steps left to cancel or resume.
+    #[error("job {0} is already done; nothing was changed")]
+    AlreadyDone(String),
+    /// The limit of running jobs is reached.
+    #[error("{RUNNING_MAX} jobs are running; wait for one to end, or cancel one")]
+    TooMany,
+    /// The cluster does not use format 3.
+    #[error("jobs need a finalized upgrade: run `undercroft upgrade finalize`")]
+    NotFinalized,
+    /// The metadata store failed.
+    #[error(transparent)]
+    Store(#[from] KvError),
+}
+
+impl From<Contended> for JobError {
+    fn from(error: Contended) -> Self {
+        Self::Store(error.into())
+    }
+}
+
+impl JobError {
+    /// What the caller must do.
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::NotFound(_) => ErrorKind::NotFound,
+            Self::InvalidId => ErrorKind::Invalid,
+            Self::AlreadyDone(_) | Self::NotFinalized => ErrorKind::Conflict,
+            Self::TooMany => ErrorKind::Unavailable,
+            Self::Store(error) => error.kind(),
+        }
+    }
+}
+
+impl Jobs {
+    /// A handle that commits under the ids of `writer`.
+    pub fn new(kv: Arc<dyn Kv>, runtime: Runtime, writer: BatchIds) -> Self {
+        Self { kv, runtime, writer }
+    }
+
+    /// Starts a job at `cursor`, or returns the running job of this kind and subject. Replaces one that has ended.
+    ///
+    /// # Errors
+    /// [`JobError::NotFinalized`], [`JobError::InvalidId`], [`JobError::TooMany`], and those of the store.
+    pub async fn submit(&self, kind: &str, subject: &str, cursor: Value) -> Result<Job, JobError> {
+        if !is_format_3(&*self.kv).await? {
+            return Err(JobError::NotFinalized);
+        }
+        let new = Job::new(kind, subject, cursor, self.runtime.clock.now());
+        self.change(&new.id(), &|found| {
+            Ok(found.filter(|job| job.state == JobState::Running).unwrap_or_else(|| new.clone()))
+        })
+        .await
+    }
+
+    /// All jobs that this release can read, the newest first.
+    ///
+    /// # Errors
+    /// Those of the store.
+    pub async fn list(&self) -> Result<Vec<Job>, JobError> {
+        let mut jobs: Vec<Job> = self.read_all().await?.into_iter().map(|(job, _)| job).collect();
+        jobs.sort_by_key(|job| std::cmp::Reverse(job.began_at_ms));
+        Ok(jobs)
+    }
+
+    /// One job.
+    ///
+    /// # Errors
+    /// [`JobError::NotFound`], [`JobError::InvalidId`], and those of the store.
+    pub async fn get(&self, id: &str) -> Result<Job, JobError> {
+        let found = control::read(&*self.kv, &key(id)?).await?;
+        found.map(|(job, _)| job).ok_or_else(|| JobError::NotFound(id.to_owned()))
+    }
+
+    /// Stops a job and keeps its cursor. Steps under way still finish.
+    ///
+    /// # Errors
+    /// As [`Self::get`], and [`JobError::AlreadyDone`].
+    pub async fn cancel(&self, id: &str) -> Result<Job, JobError> {
+        self.change(id, &|found| {
+            let mut job = unfinished(id, found)?;
+            if job.state != JobState::Cancelled {
+                job.end(JobState::Cancelled, self.runtime.clock.now());
+            }
+            Ok(job)
+        })
+        .await
+    }
+
+    /// Continues a cancelled or failed job from its cursor, or ends the back-off of a failing one.
+    ///
+    /// # Errors
+    /// As [`Self::cancel`], and [`JobError::TooMany`].
+    pub async fn resume(&self, id: &str) -> Result<Job, JobError> {
+        self.change(id, &|found| {
+            let mut job = unfinished(id, found)?;
+            (job.state, job.ended_at_ms) = (JobState::Running, None);
+            (job.failures, job.error) = (0, None);
+            Ok(job)
+        })
+        .await
+    }
+
+    async fn change(
+        &self,
+        id: &str,
+        decide: &(dyn Fn(Option<Job>) -> Result<Job, JobError> + Sync),
+    ) -> Result<Job, JobError> {
+        let is_running = |job: &Job| job.state == JobState::Running;
+        transact(&self.runtime, || async move {
+            let (before, read) = control::read::<Job>(&*self.kv, &key(id)?).await?.unzip();
+            let after = decide(before.clone())?;
+            if before.as_ref() == Some(&after) {
+                return Ok(Some(after));
+            }
+            let starts = is_running(&after) && !before.as_ref().is_some_and(is_running);
+            if starts && self.list().await?.into_iter().filter(is_running).count() >= RUNNING_MAX {
+                return Err(JobError::TooMany);
+            }
+            Ok(self.write(&after, read).await?.map(|_| after))
+        })
+        .await
+    }
+
+    /// Skips records that this release cannot read, so that they stop no other job.
+    pub(crate) async fn read_all(&self) -> Result<Vec<(Job, Revision)>, KvError> {
+        let range = KeyRange::prefix(&JOB.prefix(&[])?);
+        let mut cursor = Cursor::live(&*self.kv, range).page_entries(usize::MAX);
+        let mut jobs = Vec::new();
+        while let Some(entry) = cursor.next().await? {
+            jobs.extend(control::parse(&entry.value).map(|job| (job, entry.revision)));
+        }
+        Ok(jobs)
+    }
+
+    /// Returns `None` when the record has changed since it was `read`.
+    pub(crate) async fn write(
+        &self,
+        job: &Job,
+        read: Option<Revision>,
+    ) -> Result<Option<Revision>, JobError> {
+        let mut batch = Batch::default();
+        control::put(&mut batch, key(&job.id())?, read, job)?;
+        Ok(commit_known(&*self.kv, (self.writer)(), batch).await?)
+    }
+
+    /// Keeps a record that has changed since it was `read`.
+    pub(crate) async fn delete(&self, job: &Job, read: Revision) -> Result<(), JobError> {
+        let (mut batch, key) = (Batch::default(), key(&job.id())?);
+        batch.unchanged(key.clone(), Some(read)).write(Write::Delete(key));
+        commit_known(&*self.kv, (self.writer)(), batch).await?;
+        Ok(())
+    }
+}
+
+fn key(id: &str) -> Result<Key, JobError> {
+    let is_allowed = |byte: u8| byte.is_ascii_alphanumeric() || b".-_".contains(&byte);
+    if id.len() > ID_MAX_BYTES || !id.bytes().all(is_allowed) {
+        return Err(JobError::InvalidId);
+    }
+    JOB.key(&[&id]).map_err(|_| JobError::InvalidId)
+}
+
+fn unfinished(id: &str, found: Option<Job>) -> Result<Job, JobError> {
+    match found {
+        None => Err(JobError::NotFound(id.to_owned())),
+        Some(job) if job.state == JobState::Done => Err(JobError::AlreadyDone(id.to_owned())),
+        Some(job) => Ok(job),
+    }
+}
