@@ -47,6 +47,8 @@ impl Service {
     pub const IAM: Self = Self("iam");
     /// Temporary keys.
     pub const STS: Self = Self("sts");
+    /// Usage and costs, under the name of Cost Explorer.
+    pub const CE: Self = Self("ce");
 
     /// The name in a credential scope.
     pub const fn name(self) -> &'static str {

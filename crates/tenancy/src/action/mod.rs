@@ -1,5 +1,6 @@
 //! The actions that can be authorised, under AWS's names: one file a service.
 
+pub mod ce;
 mod dynamodb;
 pub mod iam;
 mod s3;
@@ -79,7 +80,7 @@ pub struct KnownAction {
 
 /// Every action that this server authorises.
 pub fn all() -> impl Iterator<Item = KnownAction> {
-    [S3_ACTIONS, DYNAMODB_ACTIONS, iam::IAM_ACTIONS, sts::STS_ACTIONS]
+    [S3_ACTIONS, DYNAMODB_ACTIONS, iam::IAM_ACTIONS, sts::STS_ACTIONS, ce::CE_ACTIONS]
         .into_iter()
         .flatten()
         .copied()
