@@ -6,6 +6,7 @@
 mod apply;
 mod empty_filters;
 mod page;
+mod preview;
 mod worker;
 
 use lifecycle::{ExpiryDate, InvalidRules, LifecycleRules, RuleCalendar, VersionFacts};
