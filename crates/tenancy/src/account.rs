@@ -418,6 +418,7 @@ where
         let mut batch = Batch::default();
         batch.guard(Guard::Revision(record_key(id)?, revision));
         batch.write(Write::Delete(record_key(id)?));
+        batch.write(Write::Delete(control::QUOTA.key(&[&id]).map_err(KvError::from)?));
         for (what, kind) in [
             ("buckets", control::TENANT_BUCKET),
             ("tables", control::TABLE),
