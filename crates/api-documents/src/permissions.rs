@@ -3,6 +3,7 @@
 use tables::access::TableAccess;
 use tables::engine::AccessError;
 use tenancy::action::Action;
+use tenancy::metering::Resource;
 use tenancy::{Authorized, TableCase, TableRef};
 
 use crate::problem::Problem;
@@ -18,7 +19,7 @@ impl Shared {
         self.may_access(place, &TableAccess::default()).await
     }
 
-    /// Proves that the caller may perform `A` on these entries.
+    /// Proves that the caller may perform `A` on these entries, and charges the request to the table if that exists.
     pub(crate) async fn may_access<A>(
         &self,
         place: &Place,
@@ -29,8 +30,16 @@ impl Shared {
     {
         let case = self.case(place).await?;
         let facts = self.config.engine.facts_for(&case, access).await;
-        facts.authorize(&case, access, (&place.context, &place.client)).map_err(|error| match error
+        let answer = facts.authorize::<A>(&case, access, (&place.context, &place.client));
+        // The engine caches the record, which the operation needs next.
+        if let Ok(proof) = &answer
+            && !access.is_creation
+            && Box::pin(self.config.engine.known_table(case.own_schema())).await.is_ok()
         {
+            let TableRef { owner, name, .. } = proof.resource();
+            front::charge(*owner, Resource::Table(name.clone()));
+        }
+        answer.map_err(|error| match error {
             AccessError::Refused(_) => {
                 let caller = case.subject().map_or("a revoked key".to_owned(), ToString::to_string);
                 let (action, arn) = (A::NAME, case.arn());

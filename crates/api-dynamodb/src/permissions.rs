@@ -7,6 +7,7 @@ use tables::access::TableAccess;
 use tables::engine::AccessError;
 use tables::schema::table::Table;
 use tenancy::action::Action;
+use tenancy::metering::Resource;
 use tenancy::policy::Subject;
 use tenancy::{Authorized, Refusal, Requester, TableAddress, TableCase, TableRef};
 use types::AccountId;
@@ -49,7 +50,7 @@ impl Call {
         case.map_err(|refusal| refused(refusal, None, "dynamodb:*", table.as_str()))
     }
 
-    /// Proves that the policies of `case` allow `A`.
+    /// Proves that the policies of `case` allow `A`, and charges the request to the table if that exists.
     pub(crate) async fn decide<A>(
         &self,
         case: &TableCase<'_>,
@@ -59,8 +60,19 @@ impl Call {
         A: Action<Resource = TableRef>,
     {
         let facts = self.engine().facts_for(case, access).await;
-        let answer = facts.authorize(case, access, (&self.context, &self.client));
+        let answer = facts.authorize::<A>(case, access, (&self.context, &self.client));
         case.pace().await;
+        if A::NAME.strip_prefix("dynamodb:PartiQL").is_some_and(|verb| verb != "Select") {
+            front::note_write();
+        }
+        // The engine caches the record, which the operation needs next.
+        if let Ok(proof) = &answer
+            && !access.is_creation
+            && Box::pin(self.engine().known_table(case.own_schema())).await.is_ok()
+        {
+            let TableRef { owner, name, .. } = proof.resource();
+            front::charge(*owner, Resource::Table(name.clone()));
+        }
         answer.map_err(|error| match error {
             AccessError::Refused(refusal) => refused(refusal, case.subject(), A::NAME, case.arn()),
             AccessError::Failure(failure) => mapping::failure(failure),

@@ -165,6 +165,7 @@ fn no_body(error: BodyError) -> ApiError {
         BodyError::TooLong => ApiError::new(Code::TooLarge, "Request size exceeded the limit"),
         BodyError::Broken | BodyError::Gzip => ApiError::new(Code::Serialization, error),
         BodyError::Late | BodyError::Busy(_) => ApiError::new(Code::Unavailable, error),
+        BodyError::OverRate(_) => ApiError::new(Code::Throttling, error),
     }
 }
 

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 
 use front::signature::{SignatureError, SignatureErrorClass};
-use front::{BodyError, Busy};
+use front::{AdmitError, BodyError, Busy};
 use http::StatusCode;
 use iam::IamError;
 use tenancy::Refusal;
@@ -148,8 +148,15 @@ impl From<BodyError> for ApiError {
             BodyError::TooLong => Code::RequestEntityTooLarge,
             BodyError::Broken | BodyError::Gzip => Code::MalformedQueryString,
             BodyError::Late | BodyError::Busy(_) => Code::ServiceUnavailable,
+            BodyError::OverRate(_) => Code::Throttling,
         };
         Self::new(code, error)
+    }
+}
+
+impl From<AdmitError> for ApiError {
+    fn from(error: AdmitError) -> Self {
+        BodyError::from(error).into()
     }
 }
 

@@ -1,8 +1,9 @@
 //! What the S3 face is made of, and its limits.
 
+use std::sync::Arc;
 use std::time::Duration;
 
-use front::{Listener, TrustedProxies};
+use front::{Listener, TenantTraffic, TrustedProxies};
 use objects::Engine;
 use runtime::Runtime;
 use tenancy::{Credentials, Gate};
@@ -38,6 +39,8 @@ pub struct S3Config {
     pub runtime: Runtime,
     /// The collector of buckets' access logs; with `None` their setting is only stored.
     pub bucket_logs: Option<bucket_logs::BucketLogs>,
+    /// The meters and limits of tenants.
+    pub traffic: Arc<TenantTraffic>,
     /// Limits.
     pub limits: S3Limits,
     /// The hosts and the port of static websites.

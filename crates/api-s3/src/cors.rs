@@ -9,10 +9,12 @@ use front::Exchange;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use http::request::Parts;
 use http::{Method, StatusCode};
+use tenancy::BucketRef;
 use tokio::sync::Semaphore;
 use types::BucketName;
 
 use crate::address::{Target, clip};
+use crate::billing::BilledResource as _;
 use crate::config::S3Config;
 use crate::error::{ApiError, ApiResult, Code};
 use crate::mapping;
@@ -72,7 +74,7 @@ impl BucketCors {
         let bucket = target.bucket().ok_or_else(|| forbidden("Bucket not found"))?;
         exchange.mark_checked();
         exchange.admit_anonymous().await.map_err(|_| Code::SlowDown)?;
-        let rules = match self.rules(bucket).await {
+        let (bucket, rules) = match self.rules(bucket).await {
             Err(error) if error.code() == Code::NoSuchBucket => Err(forbidden("Bucket not found")),
             found => found?.ok_or_else(|| forbidden("CORS is not enabled for this bucket.")),
         }?;
@@ -83,6 +85,7 @@ impl BucketCors {
                  Access-Control-Request-Method and all of its Access-Control-Request-Headers.",
             )
         })?;
+        bucket.charge()?;
         let mut reply = Reply::empty(StatusCode::OK);
         reply.headers.insert(header::VARY, VARY);
         set_grant(&mut reply, request, grant);
@@ -92,7 +95,7 @@ impl BucketCors {
     /// Lets the page that sent a request read the reply, if a rule allows it. Rules that cannot be read allow nothing.
     pub(crate) async fn add_headers(&self, head: &Parts, bucket: &BucketName, reply: &mut Reply) {
         let Some(origin) = text(&head.headers, header::ORIGIN) else { return };
-        let Ok(Some(rules)) = self.rules(bucket).await else { return };
+        let Ok(Some((_, rules))) = self.rules(bucket).await else { return };
         // Also without a grant: a cache must not give this reply to an allowed origin.
         reply.headers.insert(header::VARY, VARY);
         // As on AWS, an announced method counts outside a preflight, too. A page cannot set that header.
@@ -104,10 +107,11 @@ impl BucketCors {
         }
     }
 
-    async fn rules(&self, bucket: &BucketName) -> ApiResult<Option<Arc<CorsRules>>> {
+    async fn rules(&self, bucket: &BucketName) -> ApiResult<Option<(BucketRef, Arc<CorsRules>)>> {
         let _turn = self.look_ups.acquire().await.map_err(|_| Code::ServiceUnavailable)?;
         let proof = self.gate.own_settings(bucket.clone()).await.map_err(mapping::refusal)?;
-        self.engine.applied_cors(&proof).await.map_err(mapping::failure)
+        let rules = self.engine.applied_cors(&proof).await.map_err(mapping::failure)?;
+        Ok(rules.map(|rules| (proof.into_resource(), rules)))
     }
 }
 

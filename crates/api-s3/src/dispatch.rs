@@ -28,6 +28,9 @@ pub(crate) fn perform(call: Call) -> BoxFuture<'static, ApiResult<Reply>> {
             Ok(reply) => reply,
             Err(error) => return Err(final_error(&witness, error).boxed().await),
         };
+        if let (Operation::GetObject, Some(key)) = (operation, witness.target.key()) {
+            front::note_read(key);
+        }
         if let Some(place) = place {
             place.attach(&mut reply);
         }

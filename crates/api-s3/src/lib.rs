@@ -17,6 +17,7 @@
 
 mod access_log;
 mod address;
+mod billing;
 mod body;
 mod call;
 mod changes;

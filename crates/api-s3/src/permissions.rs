@@ -8,6 +8,7 @@ use tenancy::{Authorized, BucketRef, ObjectRef, RequestContext, Requester, Resou
 use tracing::Instrument as _;
 use types::{AccountId, BucketName, ObjectKey, UploadId};
 
+use crate::billing::BilledResource;
 use crate::call::Call;
 use crate::condition_keys::{KeyScope, RequestKeys};
 use crate::error::{ApiResult, Code};
@@ -29,7 +30,7 @@ impl Call {
     }
 
     /// That the caller may do `A` to `resource`. Ignores the expected bucket owner.
-    pub(crate) async fn may<A: Action<Resource: Resource>>(
+    pub(crate) async fn may<A: Action<Resource: BilledResource>>(
         &self,
         resource: NameOf<A>,
     ) -> ApiResult<Authorized<A>> {
@@ -65,7 +66,10 @@ impl Call {
             .config
             .gate
             .authorize_upload(self.requester(&context, &keys), self.object()?);
-        proof.instrument(authorization()).await.map_err(mapping::refusal)
+        let proof: tenancy::UploadProof<A> =
+            proof.instrument(authorization()).await.map_err(mapping::refusal)?;
+        proof.object().charge()?;
+        Ok(proof)
     }
 
     /// For each of several objects of the bucket, that the caller may do `A` to it, or the refusal.
@@ -76,8 +80,11 @@ impl Call {
         let (context, bucket) = (self.expecting(EXPECTED_OWNER)?, self.bucket()?.clone());
         let acl_use = self.acl_uses.as_ref().map(|uses| &uses.target);
         let requester = Requester { acl_use, ..Requester::new(self.principal.as_ref(), &context) };
-        let answers = self.shared.config.gate.authorize_entries(requester, bucket, entries);
+        let answers = self.shared.config.gate.authorize_entries::<A>(requester, bucket, entries);
         let answers = answers.instrument(authorization()).await.map_err(mapping::refusal)?;
+        if let Some(proof) = answers.iter().flatten().next() {
+            proof.resource().charge()?;
+        }
         Ok(answers.into_iter().map(|answer| answer.map_err(mapping::refusal)).collect())
     }
 
@@ -91,7 +98,7 @@ impl Call {
 
     /// That the caller may do `A`, before the operation has read its document or upload. `None` means that the decision needs the condition
     /// keys of that: the operation must set [`Call::late_keys`] and ask again.
-    pub(crate) fn may_early<A: Action<Resource: Resource>>(
+    pub(crate) fn may_early<A: Action<Resource: BilledResource>>(
         &self,
         resource: NameOf<A>,
         context: RequestContext,
@@ -110,10 +117,10 @@ impl Call {
             // A decision that waits for the object copies its keys now.
             let proof = gate.authorize_request(requester, resource).await;
             if keys.needs_late_keys() {
-                Ok(None)
-            } else {
-                proof.map(Some).map_err(mapping::refusal)
+                return Ok(None);
             }
+            let proof: Authorized<A> = proof.map_err(mapping::refusal)?;
+            proof.resource().charge().map(|()| Some(proof))
         };
         Box::pin(ask.instrument(authorization()))
     }
@@ -238,15 +245,21 @@ impl Call {
         Ok(self.context.expecting(expected_owner(&self.headers, header)?))
     }
 
-    async fn authorize<A: Action<Resource: Resource>>(
+    async fn authorize<A: Action<Resource: BilledResource>>(
         &self,
         resource: NameOf<A>,
         context: RequestContext,
         scope: KeyScope<'_>,
     ) -> ApiResult<Authorized<A>> {
+        let is_source = matches!(scope, KeyScope::Source(_));
         let keys = self.keys(scope);
         let requester = self.requester(&context, &keys);
         let proof = self.shared.config.gate.authorize_request(requester, resource);
-        proof.instrument(authorization()).await.map_err(mapping::refusal)
+        let proof: Authorized<A> =
+            proof.instrument(authorization()).await.map_err(mapping::refusal)?;
+        if !is_source {
+            proof.resource().charge()?;
+        }
+        Ok(proof)
     }
 }

@@ -55,6 +55,7 @@ async fn serve_until(
         slow_request: config.limits.slow_request,
         trusted_proxies: config.trusted_proxies.clone(),
         audit: config.gate.audit_sink(),
+        traffic: config.traffic.clone(),
     };
     let bucket_logs = config.bucket_logs.clone();
     let website_listener = config.website.listener.take();

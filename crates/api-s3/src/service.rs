@@ -14,6 +14,7 @@ use tenancy::Principal;
 
 use crate::access_log::{LoggedRequest, RequestDoor};
 use crate::address::{Domains, Target, clip};
+use crate::billing::slow_down;
 use crate::body::Broken;
 use crate::call::{AclUses, Call, Shared, TREE_MAX_BYTES};
 use crate::config::S3Config;
@@ -84,9 +85,9 @@ pub(crate) async fn admit(exchange: &mut Exchange, principal: Option<&Principal>
     exchange.set_signer(principal);
     let admitted = match principal {
         Some(principal) => exchange.admit(Some(principal.account)).await,
-        None => exchange.admit_anonymous().await,
+        None => exchange.admit_anonymous().await.map_err(Into::into),
     };
-    admitted.map_err(|_| Code::SlowDown.into())
+    admitted.map_err(slow_down)
 }
 
 impl Service {
@@ -133,6 +134,7 @@ impl Service {
         }
         if let Some(reply) = self.health.answer(parts).await {
             describe(exchange, "HealthCheck", &Target::Service);
+            exchange.exempt_from_usage();
             return Ok(reply);
         }
         let context = exchange.info().context(self.shared.config.runtime.clock.now());

@@ -134,6 +134,9 @@ pub enum BodyError {
     /// There is no memory for it.
     #[error(transparent)]
     Busy(#[from] Busy),
+    /// Its tenant exceeds a rate limit.
+    #[error(transparent)]
+    OverRate(crate::OverRate),
 }
 
 /// Receives a whole body of at most `max_bytes` within `wait`, and gives it with the memory that it takes.

@@ -28,6 +28,7 @@ impl BodyError {
             Self::Broken | Self::Gzip => code_of(ErrorKind::Invalid),
             Self::Late => (StatusCode::REQUEST_TIMEOUT, "late"),
             Self::Busy(_) => code_of(ErrorKind::Unavailable),
+            Self::OverRate(_) => (StatusCode::TOO_MANY_REQUESTS, "throttled"),
         }
     }
 }

@@ -22,7 +22,8 @@ pub use gzip::decode_gzip;
 pub use idle::Idle;
 pub use listener::{HYPER_MAX_HEADERS, Limits, Listener, Peer, TlsFacts, serve};
 pub use pipeline::{
-    ACCESS_LOG_TARGETS, Api, BrokenBody, Exchange, ExchangeEnd, Face, IncomingBody,
-    IncompleteReply, IpRange, IpRangeError, OutgoingBody, Pipeline, PipelineConfig, ReplyBody,
-    RequestId, RequestInfo, TrustedProxies,
+    ACCESS_LOG_TARGETS, AdmitError, Api, BrokenBody, Exchange, ExchangeEnd, Face, IncomingBody,
+    IncompleteReply, IpRange, IpRangeError, OutgoingBody, OverRate, Pipeline, PipelineConfig,
+    RateLimits, ReplyBody, RequestId, RequestInfo, TenantTraffic, TrustedProxies, charge,
+    limit_anonymous, note_read, note_write,
 };

@@ -116,6 +116,7 @@ impl Faces {
             slow_request: config.slow_request,
             trusted_proxies: config.trusted_proxies.clone(),
             audit: gate.audit_sink(),
+            traffic: s3.traffic.clone(),
             ..PipelineConfig::new(runtime.clone())
         };
         let pipeline = Pipeline::new(plain, pipeline).with_face(dynamodb);

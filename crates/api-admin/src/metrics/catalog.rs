@@ -33,6 +33,7 @@ const CATALOG: &[(&str, &[MetricRow])] = &[
         ("undercroft_api_bytes_out_total", Counter, "face, tenant", "Bytes of reply bodies sent"),
         ("undercroft_api_requests_in_flight", Gauge, "face", "Requests in progress"),
         ("undercroft_api_slow_requests_total", Counter, "face, operation", "Requests slower than `--slow-request`"),
+        ("undercroft_api_throttled_requests_total", Counter, "face", "Requests refused by a tenant's rate limit"),
         ("undercroft_http_requests_total", Counter, "operation, status", "S3 and DynamoDB requests"),
         ("undercroft_http_request_duration_seconds", Histogram, "operation", "Duration of S3 and DynamoDB requests"),
         ("undercroft_http_bytes_in_total", Counter, "", "Bytes of S3 request bodies read"),

@@ -4,6 +4,7 @@ use iam::sts::{
     IssuedSession, LdapError, OidcError, RoleRequest, SessionRequest, SessionTags, StsError,
 };
 use tenancy::IssueError;
+use tenancy::metering::Resource;
 
 use crate::call::{Call, Operation};
 use crate::error::{ApiError, ApiResult, Code};
@@ -134,10 +135,13 @@ fn throttled() -> ApiError {
     front::signature::SignatureError::Throttled.into()
 }
 
-/// Reports the session to the audit log, and writes its credentials.
+/// Reports the session to the audit log, charges an unsigned request to its tenant, and writes its credentials.
 fn deliver(call: &Call, issued: &IssuedSession) -> Xml {
     call.iam().report_session(issued, &format!("sts:{}", call.operation), &call.context);
     let credentials = &issued.credentials;
+    if call.principal.is_none() {
+        front::charge(credentials.key.account, Resource::Tenant);
+    }
     Xml::default().nest("Credentials", |xml| {
         xml.text("AccessKeyId", &credentials.key.id)
             .text("SecretAccessKey", credentials.key.secret.expose())

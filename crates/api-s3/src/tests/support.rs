@@ -117,6 +117,7 @@ impl Server {
             runtime,
             limits,
             other_faces: Vec::new(),
+            traffic: Arc::default(),
             website: crate::WebsiteConfig::default(),
         };
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");

@@ -20,6 +20,7 @@ use self::hosts::WebsiteHosts;
 use self::visit::PageVisit;
 use crate::access_log::{LoggedRequest, RequestDoor};
 use crate::address::{Target, clip, parse_key};
+use crate::billing::BilledResource as _;
 use crate::call::Shared;
 use crate::cors::BucketCors;
 use crate::error::{ApiError, ApiResult, Code};
@@ -146,7 +147,9 @@ impl WebsiteFace {
         let config = &self.shared.config;
         let proof = config.gate.own_settings(bucket.clone()).await.map_err(mapping::refusal)?;
         let rules = config.engine.applied_website(&proof).await.map_err(mapping::failure)?;
-        Ok(rules.ok_or(Code::NoSuchWebsiteConfiguration)?)
+        let rules = rules.ok_or(Code::NoSuchWebsiteConfiguration)?;
+        proof.resource().charge()?;
+        Ok(rules)
     }
 }
 

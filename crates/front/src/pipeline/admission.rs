@@ -8,7 +8,28 @@ use std::time::Duration;
 use runtime::{Claimant, Clock, FairPermit, FairSemaphore, Foreground, Throttle};
 
 use super::PipelineConfig;
-use crate::bodies::Busy;
+use super::rates::OverRate;
+use crate::bodies::{BodyError, Busy};
+
+/// The reason why a request was not admitted. The client should retry it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum AdmitError {
+    /// The queue is full, or the wait ran out.
+    #[error(transparent)]
+    Busy(#[from] Busy),
+    /// The tenant exceeds its rate limit.
+    #[error(transparent)]
+    OverRate(#[from] OverRate),
+}
+
+impl From<AdmitError> for BodyError {
+    fn from(error: AdmitError) -> Self {
+        match error {
+            AdmitError::Busy(busy) => Self::Busy(busy),
+            AdmitError::OverRate(over) => Self::OverRate(over),
+        }
+    }
+}
 
 pub(super) struct Admission {
     clock: Arc<dyn Clock>,

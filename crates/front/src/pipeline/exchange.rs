@@ -14,8 +14,9 @@ use tracing::Span;
 use tracing::field::Empty;
 use types::{AccountId, UnixMillis};
 
-use super::admission::{Admission, Ticket};
+use super::admission::{Admission, AdmitError, Ticket};
 use super::audit::AuditWatch;
+use super::bill::TenantTraffic;
 use super::face::Api;
 use super::incoming::Meter;
 use super::logs::{self, Summary, milliseconds};
@@ -61,6 +62,7 @@ pub(super) struct Instruments {
     pub(super) slow: SlowLog,
     pub(super) audit: Option<Arc<dyn AuditSink>>,
     pub(super) guesses: Arc<GuessLedger>,
+    pub(super) traffic: Arc<TenantTraffic>,
 }
 
 /// The outcome of a request, for [`Exchange::observe_end`].
@@ -158,6 +160,11 @@ impl Exchange {
         self.summary.code = code;
     }
 
+    /// Keeps the request from the meters: it is a probe or an operator's.
+    pub fn exempt_from_usage(&self) {
+        self.meter.bill.lock().is_exempt = true;
+    }
+
     /// Ends the `gate` phase: the request is well-formed, and authentication begins.
     pub fn mark_checked(&mut self) {
         self.marks.checked = Some(self.elapsed());
@@ -167,11 +174,17 @@ impl Exchange {
     /// an unauthenticated client then takes no place, joins no queue and slows no repair. `tenant` is `None` for an operator.
     ///
     /// # Errors
-    /// [`Busy`] when the queue is full or the wait runs out.
-    pub async fn admit(&mut self, tenant: Option<AccountId>) -> Result<(), Busy> {
+    /// [`AdmitError`].
+    pub async fn admit(&mut self, tenant: Option<AccountId>) -> Result<(), AdmitError> {
         self.summary.tenant = tenant;
         self.meter.set_authenticated();
-        self.take_place(tenant.map_or(Claimant::Server, Claimant::Tenant)).await
+        let claimant = tenant.map_or(Claimant::Server, Claimant::Tenant);
+        self.end_authentication(claimant)?;
+        match tenant {
+            Some(tenant) => self.meter.limit(tenant)?,
+            None => self.exempt_from_usage(),
+        }
+        Ok(self.take_place(claimant).await?)
     }
 
     /// [`Self::admit`] for a request without a signature; those get at most half of the places. If the face refuses it, little of its body is discarded before the connection closes.
@@ -179,6 +192,7 @@ impl Exchange {
     /// # Errors
     /// [`Busy`] when the queue is full or the wait runs out.
     pub async fn admit_anonymous(&mut self) -> Result<(), Busy> {
+        self.end_authentication(Claimant::Anonymous)?;
         self.take_place(Claimant::Anonymous).await
     }
 
@@ -192,10 +206,17 @@ impl Exchange {
         self.ticket.take_if(|ticket| ticket.is_anonymous());
     }
 
-    async fn take_place(&mut self, claimant: Claimant) -> Result<(), Busy> {
+    fn end_authentication(&mut self, claimant: Claimant) -> Result<(), Busy> {
         self.client_wait_in_auth = Some(self.meter.waited());
         self.marks.authenticated = Some(self.elapsed());
-        self.meter.claim_connection(claimant)?;
+        self.meter.claimant.get_or_init(|| claimant);
+        self.meter.claim_connection(claimant)
+    }
+
+    async fn take_place(&mut self, claimant: Claimant) -> Result<(), Busy> {
+        if let Some(turn) = self.meter.count_work(1) {
+            turn.wait().await;
+        }
         self.ticket = Some(self.instruments.admission.admit(claimant).await?);
         self.marks.admitted = Some(self.elapsed());
         Ok(())
@@ -209,12 +230,13 @@ impl Exchange {
         connections: Option<FairSemaphore>,
     ) -> Self {
         instruments.metrics.begin();
+        let (clock, traffic) = (instruments.clock.clone(), instruments.traffic.clone());
         let watch = |sink| Box::new(AuditWatch::new(sink, info.context(instruments.clock.now())));
         Self {
             info,
             summary: Summary::new(instruments.api, head, is_probe),
             span: if is_probe { Span::none() } else { root_span(head, info.id) },
-            meter: Arc::new(Meter::new(instruments.api, instruments.clock.clone(), connections)),
+            meter: Arc::new(Meter::new(instruments.api, clock, connections, traffic)),
             started: instruments.clock.monotonic(),
             marks: Marks::default(),
             phases: None,
@@ -321,6 +343,8 @@ impl Drop for Exchange {
         self.summary.bytes_in = self.meter.bytes();
         let phases = self.phases.unwrap_or_else(|| self.phases_until(self.summary.elapsed));
         self.instruments.metrics.end(&self.summary);
+        let Instruments { api, traffic, .. } = &*self.instruments;
+        self.meter.bill.lock().report(*api, &self.summary, traffic);
         logs::access(&self.info, &self.summary);
         if let Some(audit) = &self.audit {
             audit.end(self.instruments.api, &self.summary, self.marks.authenticated.is_some());

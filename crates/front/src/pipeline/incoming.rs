@@ -4,7 +4,7 @@
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,9 +12,15 @@ use futures::FutureExt as _;
 use http_body::{Body, Frame, SizeHint};
 use http_body_util::BodyExt as _;
 use http_body_util::combinators::UnsyncBoxBody;
+use parking_lot::Mutex;
 use runtime::{Claimant, Clock, FairPermit, FairSemaphore};
+use types::AccountId;
 
+use super::bill::{RequestBill, TenantTraffic};
 use super::face::Api;
+use super::pacing::BodyPacer;
+use super::rates::{OverRate, RateAllowance};
+use super::shares::TenantTurn;
 use crate::bodies::Busy;
 
 /// Most bytes that the server discards of an authenticated request. Many clients send the whole body before they read the answer.
@@ -32,7 +38,7 @@ pub struct BrokenBody;
 /// The state that a body shares with its exchange.
 pub(super) struct Meter {
     api: Api,
-    clock: Arc<dyn Clock>,
+    pub(super) clock: Arc<dyn Clock>,
     bytes: AtomicU64,
     waited_us: AtomicU64,
     was_polled: AtomicBool,
@@ -40,10 +46,21 @@ pub(super) struct Meter {
     connections: Option<FairSemaphore>,
     /// Held until the reply has left and the body is read or discarded.
     connection: OnceLock<Result<FairPermit, Busy>>,
+    traffic: Arc<TenantTraffic>,
+    /// Set at admission.
+    pub(super) claimant: OnceLock<Claimant>,
+    /// Set when a rate limit has let the request pass.
+    pub(super) allowance: OnceLock<Arc<RateAllowance>>,
+    pub(super) bill: Mutex<RequestBill>,
 }
 
 impl Meter {
-    pub(super) fn new(api: Api, clock: Arc<dyn Clock>, connections: Option<FairSemaphore>) -> Self {
+    pub(super) fn new(
+        api: Api,
+        clock: Arc<dyn Clock>,
+        connections: Option<FairSemaphore>,
+        traffic: Arc<TenantTraffic>,
+    ) -> Self {
         Self {
             api,
             clock,
@@ -53,7 +70,30 @@ impl Meter {
             is_authenticated: AtomicBool::new(false),
             connections,
             connection: OnceLock::new(),
+            traffic,
+            claimant: OnceLock::new(),
+            allowance: OnceLock::new(),
+            bill: Mutex::default(),
         }
+    }
+
+    /// Counts the request, and the bytes that it has sent so far, against the rate limit of `tenant`.
+    pub(super) fn limit(&self, tenant: AccountId) -> Result<(), OverRate> {
+        let is_signed = self.is_authenticated.load(Ordering::Relaxed);
+        let Some(allowance) = self.traffic.rate_limits.allowance(tenant, is_signed) else {
+            return Ok(());
+        };
+        let now = self.clock.monotonic();
+        allowance.take_request(now).inspect_err(|_| super::metrics::count_throttled(self.api))?;
+        allowance.take_bytes(self.bytes(), now);
+        self.allowance.get_or_init(|| allowance);
+        Ok(())
+    }
+
+    /// Counts `units` against the caller's fair share, and returns the turn that they must wait for.
+    pub(super) fn count_work(&self, units: u64) -> Option<TenantTurn> {
+        let claimant = self.claimant.get().filter(|it| units > 0 && **it != Claimant::Server)?;
+        self.traffic.shares.count(*claimant, units, self.clock.monotonic())
     }
 
     /// Counts the request's connection or HTTP/2 stream against `claimant`. Only the first call counts.
@@ -97,6 +137,7 @@ pub struct IncomingBody {
     is_http2: bool,
     meter: Arc<Meter>,
     waiting_since: Option<Duration>,
+    pacer: BodyPacer,
 }
 
 impl IncomingBody {
@@ -105,7 +146,14 @@ impl IncomingBody {
         B: Body<Data = Bytes> + Send + 'static,
     {
         let inner = (!body.is_end_stream()).then(|| body.map_err(|_| BrokenBody).boxed_unsync());
-        Self { inner, expects_continue, is_http2, meter, waiting_since: None }
+        Self {
+            inner,
+            expects_continue,
+            is_http2,
+            meter,
+            waiting_since: None,
+            pacer: BodyPacer::default(),
+        }
     }
 
     /// Counts the connection against `tenant`. For faces that wait for the body before admission.
@@ -114,6 +162,46 @@ impl IncomingBody {
     /// [`Busy`] when the tenant's requests hold its whole share of the listener's connections.
     pub fn claim_connection(&self, tenant: Claimant) -> Result<(), Busy> {
         self.meter.claim_connection(tenant)
+    }
+
+    fn poll_paced(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, BrokenBody>>> {
+        if self.pacer.held_bytes() == 0 {
+            let data = match ready!(self.poll_wire(cx)?).map(Frame::into_data) {
+                Some(Ok(data)) => data,
+                Some(Err(trailers)) => return Poll::Ready(Some(Ok(trailers))),
+                None => return Poll::Ready(None),
+            };
+            self.meter.bytes.fetch_add(data.len() as u64, Ordering::Relaxed);
+            // The other APIs have a deadline for their short bodies, so their replies wait instead.
+            if self.meter.api != Api::S3 {
+                if let Some(allowance) = self.meter.allowance.get() {
+                    allowance.take_bytes(data.len() as u64, self.meter.clock.monotonic());
+                }
+                return Poll::Ready(Some(Ok(Frame::data(data))));
+            }
+            self.pacer.hold(data);
+        }
+        self.pacer.poll_piece(&self.meter, cx).map(|piece| Some(Ok(Frame::data(piece))))
+    }
+
+    fn poll_wire(
+        &mut self,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, BrokenBody>>> {
+        let Some(inner) = &mut self.inner else { return Poll::Ready(None) };
+        self.meter.was_polled.store(true, Ordering::Relaxed);
+        let mut frame = ready!(Pin::new(&mut *inner).poll_frame(cx));
+        // hyper reports a stream that the client has reset with NO_ERROR as a body that has ended.
+        if frame.is_none() && self.is_http2 && !inner.is_end_stream() {
+            frame = Some(Err(BrokenBody));
+        }
+        if !matches!(frame, Some(Ok(_))) {
+            self.inner = None;
+        }
+        Poll::Ready(frame)
     }
 
     fn stop_waiting(&mut self) {
@@ -133,32 +221,27 @@ impl Body for IncomingBody {
         cx: &mut Context<'_>,
     ) -> Poll<Option<Result<Frame<Bytes>, BrokenBody>>> {
         let this = &mut *self;
-        let Some(inner) = &mut this.inner else { return Poll::Ready(None) };
-        this.meter.was_polled.store(true, Ordering::Relaxed);
-        let Poll::Ready(mut frame) = Pin::new(&mut *inner).poll_frame(cx) else {
+        let frame = this.poll_paced(cx);
+        if frame.is_ready() {
+            this.stop_waiting();
+        } else {
             this.waiting_since.get_or_insert_with(|| this.meter.clock.monotonic());
-            return Poll::Pending;
-        };
-        // hyper reports a stream that the client has reset with NO_ERROR as a body that has ended.
-        if frame.is_none() && this.is_http2 && !inner.is_end_stream() {
-            frame = Some(Err(BrokenBody));
         }
-        this.stop_waiting();
-        match &frame {
-            Some(Ok(frame)) => {
-                this.meter.bytes.fetch_add(data_len(frame), Ordering::Relaxed);
-            }
-            Some(Err(_)) | None => this.inner = None,
-        }
-        Poll::Ready(frame)
+        frame
     }
 
     fn is_end_stream(&self) -> bool {
-        self.inner.as_ref().is_none_or(Body::is_end_stream)
+        self.pacer.held_bytes() == 0 && self.inner.as_ref().is_none_or(Body::is_end_stream)
     }
 
     fn size_hint(&self) -> SizeHint {
-        self.inner.as_ref().map_or_else(|| SizeHint::with_exact(0), Body::size_hint)
+        let mut hint = self.inner.as_ref().map_or_else(|| SizeHint::with_exact(0), Body::size_hint);
+        let held = self.pacer.held_bytes();
+        if let Some(upper) = hint.upper() {
+            hint.set_upper(upper + held);
+        }
+        hint.set_lower(hint.lower() + held);
+        hint
     }
 }
 
@@ -209,7 +292,7 @@ mod tests {
     /// Seconds until the server drops a client that sends `bytes` each second for `seconds`, and then stalls.
     fn dropped_after(is_authenticated: bool, bytes: usize, seconds: u64) -> Option<u64> {
         let clock = Arc::new(SimClock::default());
-        let meter = Arc::new(Meter::new(Api::S3, clock.clone(), None));
+        let meter = Arc::new(Meter::new(Api::S3, clock.clone(), None, Arc::default()));
         if is_authenticated {
             meter.set_authenticated();
         }
@@ -229,7 +312,12 @@ mod tests {
     #[test]
     fn an_http2_body_that_stops_before_the_end_of_its_stream_is_broken() {
         let collected = |is_http2| {
-            let meter = Arc::new(Meter::new(Api::Documents, Arc::new(SimClock::default()), None));
+            let meter = Arc::new(Meter::new(
+                Api::Documents,
+                Arc::new(SimClock::default()),
+                None,
+                Arc::default(),
+            ));
             let frames = futures::stream::empty::<Result<Frame<Bytes>, BrokenBody>>();
             let body = IncomingBody::new(StreamBody::new(frames), false, is_http2, meter);
             body.collect().now_or_never().map(|collected| collected.map(drop))

@@ -22,12 +22,18 @@ const BYTES_IN: &str = "undercroft_api_bytes_in_total";
 const BYTES_OUT: &str = "undercroft_api_bytes_out_total";
 const IN_FLIGHT: &str = "undercroft_api_requests_in_flight";
 const SLOW: &str = "undercroft_api_slow_requests_total";
+const THROTTLED: &str = "undercroft_api_throttled_requests_total";
 const HTTP_REQUESTS: &str = "undercroft_http_requests_total";
 const HTTP_DURATION: &str = "undercroft_http_request_duration_seconds";
 const HTTP_BYTES_IN: &str = "undercroft_http_bytes_in_total";
 const HTTP_BYTES_OUT: &str = "undercroft_http_bytes_out_total";
 const HTTP_IN_FLIGHT: &str = "undercroft_http_requests_in_flight";
 const HTTP_SLOW: &str = "undercroft_http_slow_requests_total";
+
+/// Counts a request that a rate limit has refused.
+pub(super) fn count_throttled(api: Api) {
+    counter!(THROTTLED, "face" => api.label()).increment(1);
+}
 
 /// The metrics of one face.
 pub(super) struct FaceMetrics {

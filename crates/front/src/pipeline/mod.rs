@@ -2,12 +2,13 @@
 //!
 //! The pipeline assigns the request id, resolves the client behind trusted proxies, opens the trace span and calls the face. The face routes,
 //! authenticates, calls [`Exchange::admit`] and builds the reply. The pipeline then adds the request id, `Server-Timing` and CORS headers. When the
-//! last byte has left, or the client has, it writes the access log, the slow log and the metrics.
+//! last byte has left, or the client has, it writes the access log, the slow log and the metrics, and reports to the meters.
 //!
 //! Not here: connections and TLS (`listener`), signatures (`signature`), routes, wire forms and error forms (the faces).
 
 mod admission;
 mod audit;
+mod bill;
 mod cors;
 mod exchange;
 mod face;
@@ -15,8 +16,11 @@ mod incoming;
 mod logs;
 mod metrics;
 mod outgoing;
+mod pacing;
 mod proxies;
+mod rates;
 mod request_id;
+mod shares;
 mod slow;
 #[cfg(test)]
 mod tests;
@@ -34,12 +38,15 @@ use runtime::{FairSemaphore, Runtime, Throttle};
 use tenancy::audit::AuditSink;
 use tracing::Instrument as _;
 
+pub use admission::AdmitError;
+pub use bill::{TenantTraffic, charge, limit_anonymous, note_read, note_write};
 pub use exchange::{Exchange, ExchangeEnd, RequestInfo};
 pub use face::{Api, Face};
 pub use incoming::{BrokenBody, IncomingBody};
 pub use logs::ACCESS_LOG_TARGETS;
 pub use outgoing::{IncompleteReply, OutgoingBody, ReplyBody};
 pub use proxies::{IpRange, IpRangeError, TrustedProxies};
+pub use rates::{OverRate, RateLimits};
 pub use request_id::RequestId;
 
 use self::metrics::FaceMetrics;
@@ -69,6 +76,8 @@ pub struct PipelineConfig {
     pub trusted_proxies: TrustedProxies,
     /// The receiver of failed authentications.
     pub audit: Option<Arc<dyn AuditSink>>,
+    /// The meters and limits of tenants.
+    pub traffic: Arc<TenantTraffic>,
 }
 
 impl PipelineConfig {
@@ -82,6 +91,7 @@ impl PipelineConfig {
             slow_request: Duration::from_secs(1),
             trusted_proxies: TrustedProxies::default(),
             audit: None,
+            traffic: Arc::default(),
         }
     }
 }
@@ -116,6 +126,7 @@ impl Route {
             metrics: FaceMetrics::new(face.api()),
             slow: SlowLog::new(config.slow_request),
             audit: config.audit.clone(),
+            traffic: config.traffic.clone(),
             guesses,
         };
         Self { face, instruments: Arc::new(instruments) }
@@ -188,8 +199,9 @@ impl Pipeline {
             exchange.set_operation("Preflight");
             reply
         } else {
-            let span = exchange.span().clone();
-            face.answer(Request::from_parts(head, body), &mut exchange).instrument(span).await
+            let (span, meter) = (exchange.span().clone(), exchange.meter().clone());
+            let answer = face.answer(Request::from_parts(head, body), &mut exchange);
+            bill::REQUEST.scope(meter, answer).instrument(span).await
         };
 
         // A website's error document is an object's stream, and keeps its place like any other read.

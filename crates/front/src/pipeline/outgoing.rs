@@ -2,7 +2,7 @@
 
 use std::error::Error;
 use std::pin::Pin;
-use std::task::{Context, Poll};
+use std::task::{Context, Poll, ready};
 
 use bytes::Bytes;
 use futures::stream::BoxStream;
@@ -11,6 +11,7 @@ use http::{Response, header};
 use http_body::{Body, Frame, SizeHint};
 
 use super::exchange::Exchange;
+use super::pacing::BodyPacer;
 
 /// The body that a face answers with.
 #[derive(Default)]
@@ -50,6 +51,7 @@ pub struct IncompleteReply;
 /// A [`ReplyBody`] on its way to the client. Dropping it ends the request's [`Exchange`].
 pub struct OutgoingBody {
     body: ReplyBody,
+    pacer: BodyPacer,
     exchange: Exchange,
 }
 
@@ -64,25 +66,20 @@ impl OutgoingBody {
         if len > 0 {
             response.headers_mut().entry(header::CONTENT_LENGTH).or_insert_with(|| len.into());
         }
-        response.map(|body| Self { body: if is_head { ReplyBody::Empty } else { body }, exchange })
+        response.map(|body| Self {
+            body: if is_head { ReplyBody::Empty } else { body },
+            pacer: BodyPacer::default(),
+            exchange,
+        })
     }
-}
 
-impl Body for OutgoingBody {
-    type Data = Bytes;
-    type Error = IncompleteReply;
-
-    fn poll_frame(
-        mut self: Pin<&mut Self>,
-        cx: &mut Context<'_>,
-    ) -> Poll<Option<Result<Frame<Bytes>, IncompleteReply>>> {
-        let Self { body, exchange } = &mut *self;
+    fn poll_face(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, IncompleteReply>>> {
+        let Self { body, exchange, .. } = self;
         let (stream, left) = match body {
             ReplyBody::Empty | ReplyBody::Stream(_, 0) => return Poll::Ready(None),
             ReplyBody::Bytes(bytes) => {
                 let bytes = std::mem::take(bytes);
-                exchange.count_sent(bytes.len());
-                return Poll::Ready((!bytes.is_empty()).then(|| Ok(Frame::data(bytes))));
+                return Poll::Ready((!bytes.is_empty()).then_some(Ok(bytes)));
             }
             ReplyBody::Stream(stream, left) => (stream, left),
         };
@@ -94,8 +91,7 @@ impl Body for OutgoingBody {
         let why = match piece {
             Some(Ok(bytes)) if bytes.len() as u64 <= *left => {
                 *left -= bytes.len() as u64;
-                exchange.count_sent(bytes.len());
-                return Poll::Ready(Some(Ok(Frame::data(bytes))));
+                return Poll::Ready(Some(Ok(bytes)));
             }
             Some(Ok(_)) => "more bytes than promised".to_owned(),
             Some(Err(error)) => error.to_string(),
@@ -104,12 +100,31 @@ impl Body for OutgoingBody {
         exchange.break_off(&why);
         Poll::Ready(Some(Err(IncompleteReply)))
     }
+}
+
+impl Body for OutgoingBody {
+    type Data = Bytes;
+    type Error = IncompleteReply;
+
+    fn poll_frame(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+    ) -> Poll<Option<Result<Frame<Bytes>, IncompleteReply>>> {
+        let this = &mut *self;
+        if this.pacer.held_bytes() == 0 {
+            let Some(frame) = ready!(this.poll_face(cx)?) else { return Poll::Ready(None) };
+            this.pacer.hold(frame);
+        }
+        let piece = ready!(this.pacer.poll_piece(this.exchange.meter(), cx));
+        this.exchange.count_sent(piece.len());
+        Poll::Ready(Some(Ok(Frame::data(piece))))
+    }
 
     fn is_end_stream(&self) -> bool {
-        self.body.len() == 0
+        self.body.len() + self.pacer.held_bytes() == 0
     }
 
     fn size_hint(&self) -> SizeHint {
-        SizeHint::with_exact(self.body.len())
+        SizeHint::with_exact(self.body.len() + self.pacer.held_bytes())
     }
 }

@@ -11,6 +11,7 @@ use control::Control;
 use control::health::{CensusWorker, readiness};
 use control::registry::RegistryEntry;
 use control::sockets::ControlSockets;
+use front::TenantTraffic;
 use host::cluster::Cluster;
 use host::metadata::Whereabouts;
 use host::node::{ClusterSync, Sweeps};
@@ -78,7 +79,7 @@ pub(super) async fn serve_engine(
         say(&made(cluster));
         return Ok(());
     }
-    let mut upkeep = services::register(config, start, &control, &source);
+    let (mut upkeep, traffic) = services::register(config, start, &control, &source);
     upkeep.extend(table_workers);
     let upkeep = if let Some(duties) = duties { duties.share(upkeep) } else { upkeep };
     let upkeep = with_shard_search(upkeep, &control, &source, config.repair_after).await;
@@ -90,7 +91,7 @@ pub(super) async fn serve_engine(
     // Ends with this function.
     let mut following = JoinSet::new();
     following.spawn(async move { access_keys.follow().await });
-    let served = Served { control, workers, identities, credentials, tables, token };
+    let served = Served { control, workers, identities, credentials, tables, token, traffic };
     serve_clients(config, start, served, listeners, &banner).await
 }
 
@@ -102,19 +103,20 @@ struct Served {
     credentials: Credentials,
     tables: Option<::tables::engine::Engine>,
     token: OperatorToken,
+    traffic: TenantTraffic,
 }
 
 /// Answers clients and operators until a signal arrives or a peer fences this process.
 async fn serve_clients(
     config: &ServerConfig,
     start: &Start<'_>,
-    Served { control, workers, identities, credentials, tables, token }: Served,
+    Served { control, workers, identities, credentials, tables, token, traffic }: Served,
     listeners: Listeners,
     banner: &str,
 ) -> anyhow::Result<()> {
     let engine = control.engine.clone();
     let (stop, stopped) = watch::channel(false);
-    let s3_config = s3_config(config, start, &identities, credentials, &control);
+    let s3_config = s3_config(config, start, &identities, credentials, &control, traffic);
     let of_tables = tables
         .map(|tables| Faces::new(config, tables, &s3_config, control.tenants(), token.clone()));
     let face = AdminFace {
@@ -184,6 +186,7 @@ fn s3_config(
     identities: &Identities,
     credentials: Credentials,
     control: &Control,
+    traffic: TenantTraffic,
 ) -> S3Config {
     let (engine, health) = (control.engine.clone(), control.health.clone());
     let Start { runtime, .. } = *start;
@@ -196,6 +199,7 @@ fn s3_config(
     });
     S3Config {
         bucket_logs: Some(bucket_logs),
+        traffic: Arc::new(traffic),
         other_faces: vec![identities.face(config, runtime, &credentials)],
         engine,
         gate: identities.gate.clone(),

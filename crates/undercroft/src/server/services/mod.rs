@@ -6,9 +6,13 @@ mod identities;
 mod keyring;
 mod upkeep;
 
+use std::sync::Arc;
+
 use control::Control;
 use control::health::{HealthCheck, ServerHealth};
+use front::{RateLimits, TenantTraffic};
 use runtime::Worker;
+use tenancy::metering::RequestMeter;
 
 use super::Start;
 use crate::config::ServerConfig;
@@ -29,6 +33,9 @@ struct Services<'a> {
     control: &'a Control,
     health: &'a ServerHealth,
     workers: Vec<Box<dyn Worker>>,
+    meters: Vec<Arc<dyn RequestMeter>>,
+    /// The limits that all listeners of this machine enforce.
+    rate_limits: RateLimits,
 }
 
 impl Services<'_> {
@@ -37,20 +44,34 @@ impl Services<'_> {
         self.workers.push(Box::new(worker));
     }
 
+    /// Reports each request on this machine to `meter`.
+    #[allow(dead_code, reason = "services choose whether to meter")]
+    fn add_meter(&mut self, meter: Arc<dyn RequestMeter>) {
+        self.meters.push(meter);
+    }
+
     /// See [`ServerHealth::add_check`].
     fn add_check(&self, check: impl HealthCheck) {
         self.health.add_check(check);
     }
 }
 
-/// Registers all services, and returns their workers.
+/// Registers all services, and returns their workers, meters and limits.
 pub(super) fn register(
     config: &ServerConfig,
     start: &Start<'_>,
     control: &Control,
     health: &ServerHealth,
-) -> Vec<Box<dyn Worker>> {
-    let mut services = Services { config, start, control, health, workers: Vec::new() };
+) -> (Vec<Box<dyn Worker>>, TenantTraffic) {
+    let mut services = Services {
+        config,
+        start,
+        control,
+        health,
+        workers: Vec::new(),
+        meters: Vec::new(),
+        rate_limits: RateLimits::default(),
+    };
     SERVICES.iter().for_each(|register| register(&mut services));
-    services.workers
+    (services.workers, TenantTraffic::new(services.meters, services.rate_limits))
 }

@@ -1,0 +1,117 @@
+//! Decides who pays for a request, and reports the request to the meters.
+//!
+//! A face calls [`charge`] where the gate has given it a proof, which names the owner. The owner then pays, unless the
+//! request of a stranger ends in a denial. In every other case the signer pays, as [`Resource::Tenant`].
+
+use std::sync::Arc;
+
+use http::StatusCode;
+use runtime::Claimant;
+use tenancy::metering::{MeteredRequest, Payer, RequestMeter, Resource};
+use types::{AccountId, ObjectKey};
+
+use super::face::Api;
+use super::incoming::Meter;
+use super::logs::Summary;
+use super::rates::{OverRate, RateLimits};
+use super::shares::FairShares;
+
+/// The beginnings of the operations of DynamoDB and IAM that write.
+#[rustfmt::skip]
+const WRITING_VERBS: &[&str] = &[
+    "Put", "Update", "Delete", "BatchWrite", "TransactWrite", "Create", "Tag", "Untag", "Add", "Remove", "Attach",
+    "Detach", "Set",
+];
+
+tokio::task_local! {
+    pub(super) static REQUEST: Arc<Meter>;
+}
+
+/// The meters, rate limits and fair shares that all listeners of a machine share. The default has no meter and no limit.
+#[derive(Default)]
+pub struct TenantTraffic {
+    meters: Vec<Arc<dyn RequestMeter>>,
+    pub(super) rate_limits: RateLimits,
+    pub(super) shares: FairShares,
+}
+
+impl TenantTraffic {
+    /// Reports each request to all `meters`, and enforces `rate_limits`.
+    pub fn new(meters: Vec<Arc<dyn RequestMeter>>, rate_limits: RateLimits) -> Self {
+        Self { meters, rate_limits, shares: FairShares::default() }
+    }
+}
+
+/// Charges the request of this task to `owner`, whose `resource` exists. A request that is charged to several resources
+/// counts for its signer. Outside a request it does nothing.
+pub fn charge(owner: AccountId, resource: Resource) {
+    let payer = Payer { tenant: owner, resource };
+    let _ = REQUEST.try_with(|meter| {
+        let bill = &mut *meter.bill.lock();
+        match &bill.payer {
+            Some(first) => bill.has_several |= *first != payer,
+            None => bill.payer = Some(payer),
+        }
+    });
+}
+
+/// If the request of this task is anonymous, counts it once against the allowance that `owner` has for such requests.
+///
+/// # Errors
+/// That allowance is used up.
+pub fn limit_anonymous(owner: AccountId) -> Result<(), OverRate> {
+    let limited = REQUEST.try_with(|meter| match (meter.claimant.get(), meter.allowance.get()) {
+        (Some(Claimant::Anonymous), None) => meter.limit(owner),
+        _ => Ok(()),
+    });
+    limited.unwrap_or(Ok(()))
+}
+
+/// Notes that the reply to the request of this task has the bytes of `key`, in the bucket that it was charged to.
+pub fn note_read(key: &ObjectKey) {
+    let _ = REQUEST.try_with(|meter| meter.bill.lock().read_key = Some(key.clone()));
+}
+
+/// Notes that the request of this task writes, where the name of its operation does not show that.
+pub fn note_write() {
+    let _ = REQUEST.try_with(|meter| meter.bill.lock().is_write = true);
+}
+
+/// The facts that the face has reported about a request.
+#[derive(Default)]
+pub(super) struct RequestBill {
+    payer: Option<Payer>,
+    has_several: bool,
+    read_key: Option<ObjectKey>,
+    is_write: bool,
+    pub(super) is_exempt: bool,
+}
+
+impl RequestBill {
+    pub(super) fn report(&self, api: Api, request: &Summary, traffic: &TenantTraffic) {
+        if self.is_exempt || request.is_probe {
+            return;
+        }
+        // As on AWS, the owner pays for a website's own error document.
+        let is_denied = request.status == Some(StatusCode::FORBIDDEN) && self.read_key.is_none();
+        let owner = self.payer.as_ref().filter(|_| !self.has_several);
+        let owner = owner.filter(|owner| !is_denied || request.tenant == Some(owner.tenant));
+        let signer = request.tenant.map(|tenant| Payer { tenant, resource: Resource::Tenant });
+        let request = MeteredRequest {
+            payer: owner.or(signer.as_ref()),
+            read_key: owner.and(self.read_key.as_ref()),
+            is_write: self.is_write || is_write(api, request),
+            status: request.status.map(|status| status.as_u16()),
+            bytes_in: request.bytes_in,
+            bytes_out: request.bytes_out,
+        };
+        traffic.meters.iter().for_each(|meter| meter.count(&request));
+    }
+}
+
+fn is_write(api: Api, request: &Summary) -> bool {
+    if matches!(api, Api::DynamoDb | Api::Iam) {
+        return WRITING_VERBS.iter().any(|verb| request.operation.starts_with(verb));
+    }
+    !request.method.is_safe()
+}
