@@ -1,14 +1,18 @@
 //! The figures that `usage` gives to costs, quotas, reports and operators. Bytes are logical: without parity.
 
 use std::collections::BTreeMap;
-use std::ops::Range;
+use std::ops::{AddAssign, Range};
 
 use placement::DriveTier;
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tenancy::metering::{Payer, Quota};
 use types::{NodeId, StorageClass, UnixMillis};
 
-const HOUR_MS: u64 = 3_600_000;
+pub(crate) const HOUR_MS: u64 = 3_600_000;
+
+/// The tags of a bucket.
+pub type Tags = BTreeMap<String, String>;
 
 /// Whole hours since 1970-01-01 UTC.
 #[derive(
@@ -30,12 +34,20 @@ impl Hour {
 }
 
 /// Objects, parts or items, and their size.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "UsageAmount")]
 pub struct Amount {
     /// Their number.
     pub count: u64,
     /// The sum of their lengths.
     pub bytes: u64,
+}
+
+impl AddAssign for Amount {
+    fn add_assign(&mut self, other: Self) {
+        self.count = self.count.saturating_add(other.count);
+        self.bytes = self.bytes.saturating_add(other.bytes);
+    }
 }
 
 /// Where a class stores its bytes, and at which overhead: `total / data`.
@@ -64,6 +76,15 @@ pub struct Holding {
     pub is_counted: bool,
 }
 
+impl Holding {
+    /// The sum of [`ClassHolding::total`].
+    pub fn total(&self) -> Amount {
+        let mut total = Amount::default();
+        self.classes.iter().for_each(|class| total += class.total());
+        total
+    }
+}
+
 /// The part of a [`Holding`] in one storage class.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ClassHolding {
@@ -79,8 +100,19 @@ pub struct ClassHolding {
     pub parts: Amount,
 }
 
+impl ClassHolding {
+    /// The number of current and noncurrent objects, and their bytes with those of the parts.
+    pub fn total(&self) -> Amount {
+        let mut total = Amount { count: 0, ..self.parts };
+        total += self.current;
+        total += self.noncurrent;
+        total
+    }
+}
+
 /// Counted requests.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+#[schemars(rename = "UsageTraffic")]
 pub struct Traffic {
     /// Requests that only read, including failed ones.
     pub reads: u64,
@@ -96,6 +128,24 @@ pub struct Traffic {
     pub bytes_out: u64,
 }
 
+impl Traffic {
+    /// Reads and writes.
+    pub const fn requests(self) -> u64 {
+        self.reads.saturating_add(self.writes)
+    }
+}
+
+impl AddAssign for Traffic {
+    fn add_assign(&mut self, other: Self) {
+        self.reads = self.reads.saturating_add(other.reads);
+        self.writes = self.writes.saturating_add(other.writes);
+        self.client_errors = self.client_errors.saturating_add(other.client_errors);
+        self.server_errors = self.server_errors.saturating_add(other.server_errors);
+        self.bytes_in = self.bytes_in.saturating_add(other.bytes_in);
+        self.bytes_out = self.bytes_out.saturating_add(other.bytes_out);
+    }
+}
+
 /// The usage of one resource in one or more hours.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UsageRow {
@@ -104,7 +154,7 @@ pub struct UsageRow {
     /// The resource and its owner. Both may have been deleted since.
     pub payer: Payer,
     /// The bucket's tags in the last of these hours in which it existed.
-    pub tags: BTreeMap<String, String>,
+    pub tags: Tags,
     /// One entry for each class and redundancy.
     pub stored: Vec<Stored>,
     /// Its requests.
