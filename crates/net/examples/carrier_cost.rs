@@ -194,6 +194,7 @@ impl ShardTransport for Nothing {
             state,
             capacity_bytes,
             available_bytes,
+            file_system: None,
             room_bytes: 1,
             missing_bytes: 0,
             used_bytes,

@@ -41,6 +41,7 @@ pub(crate) struct Drive {
     pub(crate) dir: PathBuf,
     pub(crate) id: DriveId,
     pub(crate) options: StoreOptions,
+    file_system: Option<u64>,
     /// Bytes of live shards.
     used_bytes: AtomicU64,
     /// Live shards.
@@ -117,6 +118,7 @@ impl Drive {
     ) -> io::Result<Self> {
         let room = Room { space: disk.space(dir)?, at: runtime.clock.monotonic() };
         Ok(Self {
+            file_system: disk.device(dir)?,
             disk,
             runtime,
             dir: dir.to_owned(),
@@ -364,6 +366,7 @@ impl Drive {
         };
         DriveStatus {
             state,
+            file_system: self.file_system,
             capacity_bytes: space.total,
             available_bytes: space.available,
             room_bytes: room,

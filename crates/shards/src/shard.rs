@@ -117,6 +117,8 @@ pub enum DriveState {
 pub struct DriveStatus {
     /// How it is.
     pub state: DriveState,
+    /// Equal for the drives of one machine that share a file system; `None` if unknown.
+    pub file_system: Option<u64>,
     /// Size of its file system in bytes.
     pub capacity_bytes: u64,
     /// Bytes of that file system still free for use.
@@ -139,6 +141,7 @@ impl DriveStatus {
     /// What is known of a drive that is not there.
     pub const AWAY: Self = Self {
         state: DriveState::Away,
+        file_system: None,
         capacity_bytes: 0,
         available_bytes: 0,
         room_bytes: 0,

@@ -171,6 +171,7 @@ impl From<DriveStatus> for Status {
             shards: status.shards,
             quarantine_bytes: status.quarantine_bytes,
             refill: status.refill.map(RefillId::get),
+            file_system: status.file_system,
             room_bytes: Some(status.room_bytes),
             missing_bytes: status.missing_bytes,
         }
@@ -192,6 +193,7 @@ impl TryFrom<Status> for DriveStatus {
             state,
             capacity_bytes: status.capacity_bytes,
             available_bytes: status.available_bytes,
+            file_system: status.file_system,
             room_bytes: status.room_bytes.unwrap_or(status.available_bytes),
             missing_bytes: status.missing_bytes,
             used_bytes: status.used_bytes,
@@ -274,6 +276,7 @@ mod tests {
             state,
             capacity_bytes,
             available_bytes,
+            file_system: None,
             room_bytes: 6,
             missing_bytes: 0,
             used_bytes,
@@ -320,7 +323,11 @@ mod tests {
         assert!(Vec::<Presence>::try_from(Presences { seen: vec![9] }).is_err());
         for state in [DriveState::Up, DriveState::Suspect, DriveState::Full, DriveState::Away] {
             assert_eq!(DriveStatus::try_from(Status::from(status(state))), Ok(status(state)));
-            let refilled = DriveStatus { refill: Some(RefillId::new(0)), ..status(state) };
+            let refilled = DriveStatus {
+                refill: Some(RefillId::new(0)),
+                file_system: Some(0),
+                ..status(state)
+            };
             assert_eq!(DriveStatus::try_from(Status::from(refilled)), Ok(refilled));
         }
         let wide = Header { data_shards: 256, ..header().into() };

@@ -266,6 +266,8 @@ pub(crate) struct Status {
     pub(crate) room_bytes: Option<u64>,
     #[prost(uint64, tag = "9")]
     pub(crate) missing_bytes: u64,
+    #[prost(uint64, optional, tag = "10")]
+    pub(crate) file_system: Option<u64>,
 }
 
 /// A [`DriveState`].

@@ -131,6 +131,7 @@ impl ShardTransport for Probe {
             state: DriveState::Up,
             capacity_bytes: 1,
             available_bytes: 1,
+            file_system: None,
             room_bytes: 1,
             missing_bytes: 0,
             used_bytes: 0,
