@@ -70,6 +70,8 @@ pub struct EngineConfig {
 pub struct EngineMetrics {
     /// Current objects, in the whole store, by the last census.
     pub objects: u64,
+    /// Their lengths in bytes.
+    pub bytes: u64,
     /// Noncurrent objects, by the same census.
     pub noncurrent: u64,
     /// Their lengths in bytes.
@@ -390,6 +392,7 @@ impl Engine {
         let counter = |which: Counter| figures.counters[which as usize].load(Ordering::Relaxed);
         EngineMetrics {
             objects: counter(Counter::Objects),
+            bytes: counter(Counter::Bytes),
             noncurrent: counter(Counter::Noncurrent),
             noncurrent_bytes: counter(Counter::NoncurrentBytes),
             markers: counter(Counter::Markers),

@@ -55,5 +55,5 @@ pub use settings::versioning::VersioningError;
 pub use upkeep::audit::{Audit, Strays, Tally};
 pub use upkeep::forecast::ClassForecast;
 pub use upkeep::recent::RecentShards;
-pub use upkeep::survey::{DriveOutage, LiveBlob, ObjectCount};
+pub use upkeep::survey::{BlobWeights, DriveOutage, LiveBlob, ObjectCount};
 pub use upkeep::{RepairWaits, UpkeepOptions};

@@ -1,5 +1,5 @@
-//! Reads the blobs that objects and uploads use, page by page, with their known damage. It leaves out blobs that only
-//! wait for collection or for the end of a hold.
+//! Reads the blobs that objects and uploads use, page by page, with their known damage. Only the weights include
+//! blobs that wait for collection or for the end of a hold.
 //!
 //! Not here: counting and judging them (crate `control`).
 
@@ -12,6 +12,7 @@ use object_records::reference::{self, Owner, Target};
 use object_records::repair::{self, Fault, Missed, Repair};
 use object_records::{BlobLocation, CopyPlace, Kind, Record as _, kind_range, prefix_range};
 use placement::{DriveDomains, ShardGroup};
+use serde::{Deserialize, Serialize};
 use types::{BlobId, DriveId, Token, UploadId};
 
 use crate::engine::Engine;
@@ -73,7 +74,59 @@ impl ObjectCount {
     }
 }
 
+/// Bytes of the shards that blob records list, by use. A blob that several objects share counts once.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BlobWeights {
+    /// Data shards of current and noncurrent objects.
+    pub objects: u64,
+    /// Data shards of open uploads.
+    pub uploads: u64,
+    /// The other shards of both.
+    pub parity: u64,
+    /// All shards of the blobs that wait for collection or for the end of a hold.
+    pub unused: u64,
+}
+
 impl Engine {
+    /// Adds a page of blobs to `weights`. Pages as [`Self::live_blobs`] does.
+    ///
+    /// # Errors
+    /// Those of the metadata store.
+    pub async fn weigh_blobs(
+        &self,
+        from: Option<&Key>,
+        mut weights: BlobWeights,
+    ) -> Result<(BlobWeights, Option<Key>), Failure> {
+        let (by_token, next) = self.blob_page(from).await?;
+        let reader = self.inner.kv.snapshot().await?;
+        for (token, blobs) in by_token {
+            let (Some(first), Some(last)) = (blobs.first(), blobs.last()) else { continue };
+            let span = BlobSpan { reader: &*reader, token, ends: [first.id, last.id] };
+            let owners = span.owners().await?;
+            for blob in blobs {
+                let raw = blob.shard_bytes() * blob.copies.len() as u64;
+                let (sum, bytes) = match owners.get(&blob.id).map(ObjectCount::total) {
+                    None => (&mut weights.unused, raw),
+                    Some(0) => (&mut weights.uploads, blob.len.min(raw)),
+                    Some(_) => (&mut weights.objects, blob.len.min(raw)),
+                };
+                *sum += bytes;
+                weights.parity += raw - bytes;
+            }
+        }
+        Ok((weights, next))
+    }
+
+    async fn blob_page(
+        &self,
+        from: Option<&Key>,
+    ) -> Result<(BTreeMap<Token, Vec<BlobLocation>>, Option<Key>), Failure> {
+        let mut by_token: BTreeMap<Token, Vec<BlobLocation>> = BTreeMap::new();
+        let mut note = |token, location| by_token.entry(token).or_default().push(location);
+        let next = self.visit_blobs(from, PAGE as u64, &mut note).await?;
+        Ok((by_token, next))
+    }
+
     /// A page of live blobs that begins at `from`, and the start of the next page unless this is the last.
     ///
     /// # Errors
@@ -82,9 +135,7 @@ impl Engine {
         &self,
         from: Option<&Key>,
     ) -> Result<(Vec<LiveBlob>, Option<Key>), Failure> {
-        let mut by_token: BTreeMap<Token, Vec<BlobLocation>> = BTreeMap::new();
-        let mut note = |token, location| by_token.entry(token).or_default().push(location);
-        let next = self.visit_blobs(from, PAGE as u64, &mut note).await?;
+        let (by_token, next) = self.blob_page(from).await?;
         let (reader, mut live) = (self.inner.kv.snapshot().await?, Vec::new());
         for (token, blobs) in by_token {
             let (Some(first), Some(last)) = (blobs.first(), blobs.last()) else { continue };
