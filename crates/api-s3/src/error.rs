@@ -116,6 +116,7 @@ codes! {
     ObjectLockConfigurationNotFound = 404 "ObjectLockConfigurationNotFoundError" "Object Lock configuration does not exist for this bucket";
     OwnershipControlsNotFound = 404 "OwnershipControlsNotFoundError" "The bucket ownership controls were not found";
     PreconditionFailed = 412 "PreconditionFailed" "At least one of the pre-conditions you specified did not hold";
+    QuotaExceeded = 403 "QuotaExceeded" "The write would exceed a quota.";
     ReplicationConfigurationNotFound = 404 "ReplicationConfigurationNotFoundError" "The replication configuration was not found";
     RequestTimeTooSkewed = 403 "RequestTimeTooSkewed" "The difference between the request time and the current time is too large.";
     RequestTimeout = 400 "RequestTimeout" "Your socket connection to the server was not read from or written to within the timeout period. Idle connections will be closed.";

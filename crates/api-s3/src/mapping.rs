@@ -68,12 +68,15 @@ pub(crate) fn failure(error: Failure) -> ApiError {
         }
         Failure::Read(error) => read(&error),
         Failure::Store(error) => store(error),
-        Failure::NotFinalized(feature) => ApiError::with(
+        Failure::NotFinalized(feature) | Failure::NeedsFormat3(feature) => ApiError::with(
             Code::InvalidRequest,
             format!(
                 "This cluster cannot store {feature} yet. Its operator must upgrade all machines and run `undercroft upgrade finalize`."
             ),
         ),
+        Failure::Quota(error) => {
+            ApiError::with(Code::QuotaExceeded, format!("Quota exceeded: {error}."))
+        }
         Failure::Lock(error) => lock::error(error),
         Failure::Seal(error) => encryption::error(error),
         Failure::Archive(error) => restore::error(error),

@@ -10,9 +10,11 @@ use object_records::documents::SettingDocuments;
 use object_records::logging::BucketLogging;
 use object_records::seal::BucketEncryption;
 use object_records::setting::{self, BucketSetting};
+use object_records::usage::UsageCounter;
 use object_records::{Home, Kind, Record};
 use types::{BucketId, Token};
 
+use super::usage::UsageTally;
 use super::{Checker, ProblemKind};
 
 /// The findings about one bucket so far.
@@ -23,6 +25,7 @@ pub(super) struct BucketTally {
     pub(super) flags: Option<BucketFlags>,
     /// Set if the bucket exists and has no record of bucket keys.
     pub(super) lacks_keys: bool,
+    pub(super) usage: UsageTally,
     stored: [i64; Counter::ALL.len()],
     counted: [i64; Counter::ALL.len()],
     /// Counters whose true value is unknown, because a record does not decode.
@@ -36,6 +39,7 @@ impl BucketTally {
     }
 
     pub(super) fn mark_uncertain(&mut self, counters: &[Counter]) {
+        self.usage.is_uncertain = true;
         counters.iter().for_each(|which| self.uncertain[*which as usize] = true);
     }
 }
@@ -80,6 +84,14 @@ impl Checker<'_> {
     }
 
     pub(super) fn counter(&mut self, entry: &Entry, token: Token) {
+        let parsed = UsageCounter::parse_key(entry.key.as_bytes());
+        if let Some((id, which)) = parsed.filter(|(id, _)| Home::of(*id).token() == token) {
+            let Some(count) = kv::decode_counter(&entry.value) else {
+                return self.undecodable("counter", None, entry);
+            };
+            self.tally(id).usage.stored.insert(which, count);
+            return;
+        }
         let parsed = counter::parse_key(entry.key.as_bytes());
         let Some((id, which)) = parsed.filter(|(id, _)| Home::of(*id).token() == token) else {
             return self.key_problem(entry);
@@ -123,6 +135,11 @@ impl Checker<'_> {
     /// Compares the counters with the records, after all records were visited.
     pub(super) fn compare_counters(&mut self) {
         for (id, tally) in std::mem::take(&mut self.buckets) {
+            let messages =
+                tally.flags.map(|flags| tally.usage.problems(&self.bucket_name(id), flags));
+            for message in messages.unwrap_or_default() {
+                self.problem(ProblemKind::Counter, None, message);
+            }
             for which in Counter::ALL {
                 let at = which as usize;
                 let (stored, counted) = (tally.stored[at], tally.counted[at]);

@@ -17,6 +17,7 @@ mod owners;
 mod parts;
 mod problem;
 mod sharing;
+mod usage;
 mod versions;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
@@ -26,7 +27,7 @@ use kv::{Cursor, Entry, Key, KvError, Reader, SessionInfo};
 use object_records::garbage::{self, Candidate};
 use object_records::manifest::Manifest;
 use object_records::{Kind, Record, TABLES_FROM, kind_range};
-use types::{BucketId, DriveId, SessionId, Token, UploadId, VersionId};
+use types::{BucketId, DriveId, SessionId, StorageClass, Token, UploadId, VersionId};
 
 pub use copies::{Copies, Harm, Unnamed};
 pub use problem::{Lost, Problem, ProblemKind, Subject};
@@ -139,6 +140,8 @@ struct Around<'a> {
     /// What is filed.
     garbage: HashSet<Candidate>,
     uploads: HashMap<UploadId, Subject>,
+    /// The bucket and the class of each upload whose parts are counted.
+    counted: HashMap<UploadId, (BucketId, StorageClass)>,
     /// References to blobs, and to part sets, each visited in step with those.
     references: [Cursor<'a>; 2],
     /// The manifest that was looked up last.
@@ -217,7 +220,15 @@ impl<'a> Checker<'a> {
         let references =
             [0, 1].map(|what| Cursor::new(self.reader, keys::references_to(token, what)));
         let (uploads, manifest) = (HashMap::new(), None);
-        Ok(Around { token, garbage, uploads, references, manifest, chain: None })
+        Ok(Around {
+            token,
+            garbage,
+            uploads,
+            counted: HashMap::new(),
+            references,
+            manifest,
+            chain: None,
+        })
     }
 
     async fn record(

@@ -8,6 +8,7 @@ use object_records::part::{self, Part};
 use object_records::pulse::{self, Pulse};
 use object_records::reference::{Owner, Reference, Target};
 use object_records::upload::{self, Upload};
+use object_records::usage::StoredAs;
 use object_records::{Home, Record as _, blob};
 use types::UploadId;
 
@@ -28,8 +29,11 @@ impl<'a> Checker<'a> {
             return Ok(());
         };
         let subject = self.subject(bucket, &key);
-        self.tally(bucket);
-        if Upload::decode(&entry.value).is_err() {
+        if let Ok(record) = Upload::decode(&entry.value) {
+            self.tally(bucket).usage.upload(&record);
+            here.counted.extend(record.is_counted.then_some((id, (bucket, record.class))));
+        } else {
+            self.tally(bucket).usage.is_uncertain = true;
             self.undecodable("upload", Some(subject.clone()), entry);
         }
         here.uploads.insert(id, subject.clone());
@@ -68,7 +72,15 @@ impl<'a> Checker<'a> {
             let message = format!("Part {number} of {upload} is of no upload and no object.");
             self.problem(ProblemKind::NotFiled, None, message);
         }
-        let Ok(record) = Part::decode(&entry.value) else {
+        let record = Part::decode(&entry.value);
+        if let Some((bucket, class)) = here.counted.get(&upload) {
+            let usage = &mut self.tally(*bucket).usage;
+            match &record {
+                Ok(part) => usage.in_class(class, StoredAs::Part, part.len),
+                Err(_) => usage.is_uncertain = true,
+            }
+        }
+        let Ok(record) = record else {
             self.undecodable("part", here.uploads.get(&upload).cloned(), entry);
             return Ok(());
         };

@@ -4,6 +4,7 @@ use kv::{Entry, KvError};
 use object_records::bucket::Versioning;
 use object_records::counter::Counter;
 use object_records::object::{self, Object};
+use object_records::usage::StoredAs;
 use object_records::version::{self, Version, VersionName, VersionNaming};
 use object_records::{Home, Kind, Place, Record as _};
 use types::{BucketId, VersionId};
@@ -40,6 +41,7 @@ impl<'a> Checker<'a> {
             return Ok(());
         };
         self.tally(bucket).count(Counter::Bytes, record.len);
+        self.tally(bucket).usage.object(&record, StoredAs::Current);
         self.counts.object_bytes += record.len;
         self.object(place, &record).await?;
         self.head(place, &Version::Object(record));
@@ -116,6 +118,7 @@ impl<'a> Checker<'a> {
             self.counts.noncurrent_bytes += object.len;
             self.tally(bucket).count(Counter::Noncurrent, 1);
             self.tally(bucket).count(Counter::NoncurrentBytes, object.len);
+            self.tally(bucket).usage.object(object, StoredAs::Noncurrent);
             self.object(place, object).await?;
         } else {
             self.counts.markers += 1;

@@ -5,6 +5,7 @@
 
 use bytes::Bytes;
 use kv::Key;
+use tenancy::metering::Quota;
 use types::{AccountId, BucketId, BucketName, StorageClass, UnixMillis};
 
 use super::codec::{self, Record, Undecodable};
@@ -39,6 +40,24 @@ pub struct BucketFlags {
     pub default_retention: Option<DefaultRetention>,
     /// The settings that have records of their own.
     pub settings: SettingSet,
+    /// The state of its counters of format 3.
+    pub counting: Counting,
+    /// Whether writes keep the totals of [`crate::usage`]. These are exact once the bucket has a quota.
+    pub has_totals: bool,
+    /// The limits of these totals.
+    pub quota: Quota,
+}
+
+/// How much of a bucket the counters of [`crate::usage`] cover. It only rises.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Counting {
+    /// Nothing.
+    #[default]
+    Off = 0,
+    /// Writes count their records, and older records await the recount.
+    Begun = 1,
+    /// Everything.
+    Complete = 2,
 }
 
 /// The state of a bucket's versioning. It never returns to `Off`.
@@ -81,6 +100,14 @@ struct Wire {
     default_retention: Option<lock::DefaultWire>,
     #[prost(uint64, tag = "8")]
     settings: u64,
+    #[prost(uint32, tag = "9")]
+    counting: u32,
+    #[prost(bool, tag = "10")]
+    has_totals: bool,
+    #[prost(uint64, optional, tag = "11")]
+    quota_bytes: Option<u64>,
+    #[prost(uint64, optional, tag = "12")]
+    quota_objects: Option<u64>,
 }
 
 impl Record for Bucket {
@@ -96,6 +123,10 @@ impl Record for Bucket {
             has_lock: self.flags.has_lock,
             default_retention: self.flags.default_retention.map(DefaultRetention::to_wire),
             settings: self.flags.settings.0,
+            counting: self.flags.counting as u32,
+            has_totals: self.flags.has_totals,
+            quota_bytes: self.flags.quota.bytes,
+            quota_objects: self.flags.quota.objects,
         };
         codec::seal(if self.flags == BucketFlags::default() { 1 } else { 2 }, &wire)
     }
@@ -103,6 +134,7 @@ impl Record for Bucket {
     fn decode(value: &[u8]) -> Result<Self, Undecodable> {
         let wire: Wire = codec::open_1_or_2(Self::NAME, value)?;
         let states = [Versioning::Off, Versioning::Enabled, Versioning::Suspended];
+        let countings = [Counting::Off, Counting::Begun, Counting::Complete];
         let flags = BucketFlags {
             versioning: *states.get(wire.versioning as usize).ok_or(Undecodable(Self::NAME))?,
             has_lock: wire.has_lock,
@@ -112,6 +144,9 @@ impl Record for Bucket {
                 DefaultRetention::from_wire,
             )?,
             settings: SettingSet(wire.settings),
+            counting: *countings.get(wire.counting as usize).ok_or(Undecodable(Self::NAME))?,
+            has_totals: wire.has_totals,
+            quota: Quota { bytes: wire.quota_bytes, objects: wire.quota_objects },
         };
         Ok(Self {
             flags,
@@ -144,11 +179,18 @@ mod tests {
             versioning: Versioning::Enabled,
             has_lock: true,
             settings: SettingSet(2),
-            default_retention: None,
+            ..BucketFlags::default()
         };
         golden(
             &Bucket { flags, ..record.clone() },
             "020a0670686f746f73102a18fbd095ffbc31280130014002",
+        );
+        let quota = Quota { bytes: Some(9), objects: Some(0) };
+        let flags =
+            BucketFlags { counting: Counting::Complete, has_totals: true, quota, ..record.flags };
+        golden(
+            &Bucket { flags, ..record.clone() },
+            "020a0670686f746f73102a18fbd095ffbc314802500158096000",
         );
         let class = StorageClass::new("COLD").expect("a name");
         let cold = Bucket { class, ..record };

@@ -43,6 +43,7 @@ pub mod sealing_scan;
 pub mod setting;
 pub mod sql;
 pub mod upload;
+pub mod usage;
 pub mod version;
 mod web;
 
@@ -66,7 +67,7 @@ pub const TABLES_FROM: u8 = 0x60;
 pub enum Kind {
     /// A bucket: `bucket id (8)`. Every write into the bucket guards its revision. See [`bucket`].
     Bucket = 0x01,
-    /// A counter of a bucket: `bucket id (8), which (1)`. See [`counter`].
+    /// A counter of a bucket: `bucket id (8), which (1)`. See [`counter`] and [`usage`].
     Counter = 0x02,
     /// A setting of a bucket: `bucket id (8), which (1)`. See [`setting`].
     Setting = 0x03,

@@ -48,6 +48,8 @@ pub struct Object {
     pub restore: Option<Restore>,
     /// Its owner and grants; `None` when it is private to its bucket's owner.
     pub acl: Option<Acl>,
+    /// Whether the counters of its class include it: see [`crate::usage`]. Never set in `STANDARD`.
+    pub is_counted: bool,
 }
 
 /// Where an object's bytes are.
@@ -177,6 +179,8 @@ struct Wire {
     restore: Option<restore::Wire>,
     #[prost(message, optional, tag = "23")]
     acl: Option<acl::Wire>,
+    #[prost(bool, tag = "24")]
+    is_counted: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -294,6 +298,7 @@ impl Record for Object {
             seal: self.seal.as_ref().map(Seal::to_wire),
             restore: self.restore.map(Restore::to_wire),
             acl: self.acl.as_ref().map(acl::to_wire),
+            is_counted: self.is_counted,
         };
         let is_format_1 = wire.lineage.is_none()
             && wire.tags.is_empty()
@@ -333,6 +338,7 @@ impl Object {
             seal: codec::optional(Self::NAME, wire.seal, Seal::from_wire)?,
             restore: codec::optional(Self::NAME, wire.restore, Restore::from_wire)?,
             acl: codec::optional(Self::NAME, wire.acl, acl::from_wire)?,
+            is_counted: wire.is_counted,
         })
     }
 
@@ -494,6 +500,7 @@ mod tests {
             seal: None,
             restore: None,
             acl: None,
+            is_counted: false,
         }
     }
 

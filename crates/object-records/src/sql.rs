@@ -9,6 +9,7 @@ use crate::bucket::{self, Bucket};
 use crate::counter::{self, Counter};
 use crate::object::{self, Object};
 use crate::upload::{self, Upload};
+use crate::usage::UsageCounter;
 use crate::{Kind, Record, kind_of};
 
 /// Rows of buckets, objects (uploads in progress are the pending ones), counters, and the control records of nodes
@@ -55,6 +56,7 @@ fn row(key: &[u8], value: &[u8]) -> Result<Option<Row>, String> {
             let found = Upload::decode(value).map_err(|e| e.to_string())?;
             Ok(Some(pending(bucket.to_string(), name, id.to_string(), found.initiated)))
         }
+        Some(Kind::Counter) if UsageCounter::parse_key(key).is_some() => Ok(None),
         Some(Kind::Counter) => {
             let (bucket, which) = counter::parse_key(key).ok_or_else(malformed)?;
             let value = decode_counter(value).ok_or("its value is no counter")?;
@@ -122,6 +124,8 @@ mod tests {
         for key in [bucket::key(home), object::key(home, "a"), counter::key(home, Counter::Bytes)] {
             assert!(SqlRows.row(&key, b"\xff\xff").is_err(), "{key:?}");
         }
+        let uploads = UsageCounter::Uploads.key(home);
+        assert_eq!(SqlRows.row(&uploads, &kv::encode_counter(1)).expect("has none"), None);
         for other in ["/tenants/1", "/authority", "/tokens/1"] {
             let other = Key::control(other).expect("a path");
             assert_eq!(SqlRows.row(&other, b"not JSON").expect("has none"), None);

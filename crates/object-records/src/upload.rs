@@ -40,6 +40,8 @@ pub struct Upload {
     pub acl: Option<Acl>,
     /// The condition keys of the request that began it, with their values. They also hold for its parts and its completion.
     pub condition_keys: Vec<(String, String)>,
+    /// Whether the counters of [`crate::usage`] include it and its parts.
+    pub is_counted: bool,
 }
 
 /// The record's key.
@@ -125,6 +127,8 @@ struct Wire {
     acl: Option<acl::Wire>,
     #[prost(message, repeated, tag = "14")]
     condition_keys: Vec<KeyWire>,
+    #[prost(bool, tag = "15")]
+    is_counted: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -162,6 +166,7 @@ impl Record for Upload {
                 .cloned()
                 .map(|(key, value)| KeyWire { key, value })
                 .collect(),
+            is_counted: self.is_counted,
         };
         let is_format_1 = wire.tags.is_empty()
             && wire.lock.is_none()
@@ -195,6 +200,7 @@ impl Record for Upload {
             seal: codec::optional(Self::NAME, wire.seal, Seal::from_wire)?,
             acl: codec::optional(Self::NAME, wire.acl, acl::from_wire)?,
             condition_keys: wire.condition_keys.into_iter().map(|it| (it.key, it.value)).collect(),
+            is_counted: wire.is_counted,
         })
     }
 }
@@ -221,6 +227,7 @@ mod tests {
             seal: None,
             acl: None,
             condition_keys: Vec::new(),
+            is_counted: false,
         };
         golden(&record, "0108fbd095ffbc31102a180322042a026e6f");
         let owned = Upload { acl: Some(Acl::private(record.initiator)), ..record.clone() };
@@ -271,7 +278,8 @@ mod tests {
                 headers,
                 checksum: checksum::from_code(code).expect("a code"),
                 class,
-                asked, tags: Tags::new(), lock: ObjectLock::default(), seal: None, acl: None, condition_keys: Vec::new() });
+                asked, tags: Tags::new(), lock: ObjectLock::default(), seal: None, acl: None, condition_keys: Vec::new(),
+                is_counted: code > 5 });
         }
 
         #[test]

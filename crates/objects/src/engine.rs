@@ -1,8 +1,8 @@
 //! The engine: its handles, its writer session, and how it starts and stops.
 
 use std::collections::HashMap;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use blobs::digest::Md5Pool;
@@ -16,6 +16,7 @@ use object_records::counter::Counter;
 use object_records::seal::BucketEncryption;
 use placement::{DriveRole, Layout};
 use runtime::{Runtime, Throttle, Worker};
+use tenancy::metering::GrowthLimit;
 use tokio::sync::watch;
 use tracing::Instrument as _;
 use types::{BatchId, DriveId, SessionId, UnixMillis, UploadId, VersionId};
@@ -26,6 +27,7 @@ use crate::error::Failure;
 use crate::expiry::{ExpiryState, LifecycleWorker};
 use crate::metadata::bucket_settings::SettingCache;
 use crate::metadata::commit::Gates;
+use crate::metadata::counts::LimitedBuckets;
 use crate::metadata::formats::SeenFormat;
 use crate::metadata::new_keys::NewKeyRuns;
 use crate::metadata::read_horizon::{self, OpenReads};
@@ -158,6 +160,8 @@ pub(crate) struct Inner {
     pub(crate) keys: BucketKeys,
     pub(crate) format: SeenFormat,
     pub(crate) expiry: ExpiryState,
+    pub(crate) limited: LimitedBuckets,
+    pub(crate) growth_limit: OnceLock<Arc<dyn GrowthLimit>>,
     region: String,
     session: SessionId,
     /// Whether somebody has ended it.
@@ -215,6 +219,8 @@ impl Engine {
             keys,
             format: SeenFormat::default(),
             expiry: ExpiryState::default(),
+            limited: LimitedBuckets::default(),
+            growth_limit: OnceLock::new(),
             region,
             session,
             is_fenced: watch::Sender::new(false),

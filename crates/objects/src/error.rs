@@ -5,6 +5,7 @@ use erasure::Geometry;
 use kv::KvError;
 use object_records::Undecodable;
 use object_records::version::VersionName;
+use tenancy::metering::QuotaExceeded;
 use types::{BucketName, ErrorKind, StorageClass};
 
 use crate::archive::ArchiveError;
@@ -47,6 +48,12 @@ pub enum Failure {
     /// The feature needs format 2, which some program of the cluster may not read yet.
     #[error("{0} needs format 2: upgrade all machines, then run `undercroft upgrade finalize`")]
     NotFinalized(&'static str),
+    /// As [`Self::NotFinalized`], for format 3.
+    #[error("{0} needs format 3: upgrade all machines, then run `undercroft upgrade finalize`")]
+    NeedsFormat3(&'static str),
+    /// The quota of the bucket or its tenant refuses.
+    #[error(transparent)]
+    Quota(#[from] QuotaExceeded),
     /// Object lock refuses.
     #[error(transparent)]
     Lock(#[from] LockError),
@@ -72,6 +79,8 @@ impl Failure {
             Self::Read(error) => Self::Read(error.clone()),
             Self::Store(error) => Self::Store(error.clone()),
             Self::NotFinalized(feature) => Self::NotFinalized(feature),
+            Self::NeedsFormat3(feature) => Self::NeedsFormat3(feature),
+            Self::Quota(error) => Self::Quota(*error),
             Self::Lock(error) => Self::Lock(error.clone()),
             Self::Seal(error) => Self::Seal(error.clone()),
             Self::Archive(error) => Self::Archive(error.clone()),
@@ -90,12 +99,14 @@ impl Failure {
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::NoSuchBucket => ErrorKind::NotFound,
-            Self::NoSuchClass(_) | Self::NotFinalized(_) => ErrorKind::Invalid,
+            Self::NoSuchClass(_) | Self::NotFinalized(_) | Self::NeedsFormat3(_) => {
+                ErrorKind::Invalid
+            }
             Self::Lock(error) => error.kind(),
             Self::Seal(error) => error.kind(),
             Self::Archive(error) => error.kind(),
             Self::Kv(error) => error.kind(),
-            Self::AccessDenied => ErrorKind::Denied,
+            Self::AccessDenied | Self::Quota(_) => ErrorKind::Denied,
             Self::Unknown => ErrorKind::Unknown,
             Self::Fenced | Self::Contended => ErrorKind::Unavailable,
             Self::Damaged(_) | Self::Read(ReadError::Corrupt) => ErrorKind::Corrupt,

@@ -15,7 +15,6 @@ use super::page::{DueRecord, DueSubject, RuleJudge};
 use crate::error::Failure;
 use crate::metadata::ledger::Ledger;
 use crate::metadata::versions::{KeyState, StoredObject};
-use crate::ops::multipart;
 
 /// Concurrent commits share a sync of the metadata store.
 const EXPIRIES_AT_ONCE: usize = 64;
@@ -99,11 +98,11 @@ impl RuleJudge<'_> {
         let place = Place { home: bucket.home, key: &due.key };
         let stored = match &due.subject {
             DueSubject::Version(stored) => stored.as_ref(),
-            DueSubject::Upload(id, revision) => {
+            DueSubject::Upload(id, read) => {
                 let mut ledger = Ledger::new(engine.now());
-                ledger.bucket_unchanged(place.home, bucket.revision);
+                ledger.bucket_unchanged(&bucket);
                 let record = upload::key(place.home, place.key, *id);
-                multipart::give_up(&mut ledger, place.home, record, *id, *revision);
+                engine.give_up(&mut ledger, place.home, record, *id, read).await?;
                 return self.commit(ledger, "aborted").await;
             }
         };

@@ -1,6 +1,6 @@
 //! Reads the next records of a bucket's scan and judges them. A page is all that a scan holds in memory.
 
-use kv::{Direction, Entry, Key, KeyRange, Step};
+use kv::{Direction, Entry, Key, KeyRange, Step, Versioned};
 use lifecycle::{
     DueActions, LifecycleRules, NoncurrentAge, RuleCalendar, RuleTarget, VersionAction,
     VersionFacts,
@@ -10,7 +10,7 @@ use object_records::lifecycle_scan::ScanPosition;
 use object_records::upload::{self, Upload};
 use object_records::version::{self, Version};
 use object_records::{Kind, Record as _, Undecodable, object};
-use types::{Revision, UnixMillis, UploadId};
+use types::{UnixMillis, UploadId};
 
 use super::listed_object;
 use crate::engine::Engine;
@@ -57,7 +57,7 @@ pub(super) struct DueRecord<'a> {
 
 pub(super) enum DueSubject {
     Version(Box<StoredVersion>),
-    Upload(UploadId, Revision),
+    Upload(UploadId, Versioned),
 }
 
 /// The key of the last noncurrent version, and the number of its versions so far.
@@ -186,7 +186,8 @@ impl<'a> RuleJudge<'a> {
             upload::parse_key(entry.key.as_bytes()).ok_or(Undecodable(Upload::NAME))?;
         let abort = self.rules.abort(&key, Upload::decode(&entry.value)?.initiated, self.calendar);
         let actions = expire_if(abort.is_some_and(|abort| abort.at <= self.now));
-        Ok(DueRecord { index, key, subject: DueSubject::Upload(id, entry.revision), actions })
+        let read = Versioned { value: entry.value.clone(), revision: entry.revision };
+        Ok(DueRecord { index, key, subject: DueSubject::Upload(id, read), actions })
     }
 }
 

@@ -9,7 +9,7 @@ use object_records::bucket::{self, Bucket, BucketFlags};
 use object_records::setting::{self, BucketSetting};
 use object_records::{Home, Record};
 use parking_lot::Mutex;
-use types::{BucketId, Revision};
+use types::{AccountId, BucketId, Revision};
 
 use crate::engine::Engine;
 use crate::error::Failure;
@@ -24,6 +24,7 @@ const CACHED_MAX_BYTES: usize = 8 << 20;
 pub(crate) struct BucketState {
     pub(crate) home: Home,
     pub(crate) revision: Revision,
+    pub(crate) owner: AccountId,
     pub(crate) flags: BucketFlags,
 }
 
@@ -31,8 +32,8 @@ impl BucketState {
     /// From a look-up of the bucket's record.
     pub(crate) fn from_look_up(home: Home, found: Option<Versioned>) -> Result<Self, Failure> {
         let found = found.ok_or(Failure::NoSuchBucket)?;
-        let Bucket { flags, .. } = Bucket::decode(&found.value)?;
-        Ok(Self { home, revision: found.revision, flags })
+        let Bucket { owner, flags, .. } = Bucket::decode(&found.value)?;
+        Ok(Self { home, revision: found.revision, owner, flags })
     }
 }
 
@@ -166,14 +167,14 @@ impl Engine {
         .await
     }
 
-    fn begin_bucket_change(
+    pub(crate) fn begin_bucket_change(
         &self,
         home: Home,
         found: Option<Versioned>,
     ) -> Result<(Bucket, Ledger), Failure> {
         let found = found.ok_or(Failure::NoSuchBucket)?;
         let mut ledger = Ledger::new(self.now());
-        ledger.bucket_unchanged(home, found.revision);
+        ledger.guard_unchanged(bucket::key(home), Some(found.revision));
         ledger.use_reserve();
         Ok((Bucket::decode(&found.value)?, ledger))
     }

@@ -10,8 +10,10 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use kv::{Batch, Key, Outcome, Write};
+use kv::{Batch, Guard, Key, Outcome, Write};
+use object_records::usage::UsageCounter;
 use object_records::{Kind, repair};
+use tenancy::metering::{Growth, QuotaExceeded, QuotaLimit};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tracing::Instrument as _;
 use types::Revision;
@@ -97,6 +99,52 @@ impl<'a> Committer<'a> {
         let TakenBytes::Blob(pending) = body else { return self.commit(ledger.finish()).await };
         ledger.record_blob(pending.home, pending.blob(), &self.engine.topology());
         self.commit_blob(ledger.finish(), pending).await
+    }
+
+    /// Commits a client's write, with its `body` if it has one, within the quotas of the bucket and its tenant. They limit
+    /// only what the batch increases.
+    ///
+    /// # Errors
+    /// [`Failure::Quota`], or as [`Self::commit`].
+    pub(crate) async fn commit_growth(
+        &self,
+        mut ledger: Ledger,
+        body: Option<&mut TakenBytes>,
+    ) -> Result<Verdict, Failure> {
+        let (bucket, growth) =
+            (ledger.bucket().ok_or(Failure::NoSuchBucket)?, ledger.counts.growth());
+        let quota = bucket.flags.quota;
+        self.engine.inner.limited.note(bucket.home, quota);
+        // The store reports the first guard that fails. These come last, so a stale read causes a retry and no refusal.
+        let guards = [
+            (UsageCounter::TotalBytes, growth.bytes, quota.bytes.map(QuotaLimit::Bytes)),
+            (UsageCounter::TotalObjects, growth.objects, quota.objects.map(QuotaLimit::Objects)),
+        ]
+        .map(|(total, more, limit)| {
+            let (limit, position) = (limit.filter(|_| more > 0)?, ledger.next_guard());
+            let (QuotaLimit::Bytes(most) | QuotaLimit::Objects(most)) = limit;
+            ledger
+                .guard(Guard::AtMost(total.key(bucket.home), most.try_into().unwrap_or(i64::MAX)));
+            Some((Verdict::Conflict(position), limit))
+        });
+        let tenants = self.engine.inner.growth_limit.get().filter(|_| growth != Growth::default());
+        if let Some(tenants) = tenants {
+            tenants.take(bucket.owner, growth)?;
+        }
+        let verdict = match body {
+            Some(body) => self.commit_body(ledger, body).await,
+            None => self.commit(ledger.finish()).await,
+        };
+        if let Some(tenants) = tenants
+            && !matches!(verdict, Ok(Verdict::Committed(_)) | Err(Failure::Unknown))
+        {
+            tenants.give_back(bucket.owner, growth);
+        }
+        let verdict = verdict?;
+        match guards.into_iter().flatten().find(|(refusal, _)| *refusal == verdict) {
+            Some((_, limit)) => Err(QuotaExceeded { is_tenants: false, limit }.into()),
+            None => Ok(verdict),
+        }
     }
 
     /// Commits `batch`, which names `pending`. After a conflict or a refusal `pending` still owns the blob, and discards it when

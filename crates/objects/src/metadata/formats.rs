@@ -36,6 +36,11 @@ impl Engine {
         if is_2 { Ok(()) } else { Err(Failure::NotFinalized(feature)) }
     }
 
+    pub(crate) async fn require_format_3(&self, feature: &'static str) -> Result<(), Failure> {
+        let is_3 = tenancy::formats::is_format_3(&*self.inner.kv).await?;
+        if is_3 { Ok(()) } else { Err(Failure::NeedsFormat3(feature)) }
+    }
+
     /// Whether the cluster uses format 2. A "no" may be two seconds old.
     pub(crate) async fn has_format_2(&self) -> Result<bool, Failure> {
         let seen = &self.inner.format;

@@ -1,12 +1,12 @@
 //! The ledger of one batch: it makes every change to a version, and keeps references, garbage records and counters
 //! in step with it, so that every operation does so in the same way.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 
 use blobs::{StoredBlob, Topology};
 use bytes::Bytes;
 use kv::{Batch, Guard, Key, Write};
-use object_records::bucket::Versioning;
+use object_records::bucket::{Counting, Versioning};
 use object_records::counter::Counter;
 use object_records::garbage::{self, Candidate, Garbage};
 use object_records::object::Object;
@@ -17,17 +17,20 @@ use object_records::{
     BlobLocation, CopyPlace, Home, Place, Record as _, blob, body, bucket, counter, reference,
     repair,
 };
-use types::{BlobId, Revision, UnixMillis, VersionId};
+use types::{BlobId, Revision, StorageClass, UnixMillis, VersionId};
 
 use crate::error::Failure;
+use crate::metadata::bucket_settings::BucketState;
+use crate::metadata::counts::CounterChanges;
 use crate::metadata::lock::LockWaiver;
 use crate::metadata::versions::{Displaced, KeyState, StoredVersion};
 
 /// A batch in the making.
 pub(crate) struct Ledger {
     batch: Batch,
-    /// The change of each counter.
-    counts: BTreeMap<(Home, Counter), i64>,
+    pub(crate) counts: CounterChanges,
+    /// The bucket that the batch guards. Its flags say which counters it keeps.
+    bucket: Option<BucketState>,
     /// A batch may file one candidate only once.
     filed: BTreeSet<Candidate>,
     now: UnixMillis,
@@ -35,7 +38,18 @@ pub(crate) struct Ledger {
 
 impl Ledger {
     pub(crate) fn new(now: UnixMillis) -> Self {
-        Self { batch: Batch::default(), counts: BTreeMap::new(), filed: BTreeSet::new(), now }
+        Self {
+            batch: Batch::default(),
+            counts: CounterChanges::default(),
+            bucket: None,
+            filed: BTreeSet::new(),
+            now,
+        }
+    }
+
+    /// The position that the next guard will have.
+    pub(crate) fn next_guard(&self) -> usize {
+        self.batch.guards.len()
     }
 
     pub(crate) fn guard(&mut self, guard: Guard) {
@@ -65,9 +79,14 @@ impl Ledger {
         self.batch.write(Write::Add(counter::key(home, Counter::Bytes), 0));
     }
 
-    /// The bucket is still the one that was read.
-    pub(crate) fn bucket_unchanged(&mut self, home: Home, read: Revision) {
-        self.guard(Guard::Revision(bucket::key(home), read));
+    /// The bucket is still the one that was read. Every batch that counts calls this, and does so before it adds a version.
+    pub(crate) fn bucket_unchanged(&mut self, read: &BucketState) {
+        self.guard(Guard::Revision(bucket::key(read.home), read.revision));
+        self.bucket = Some(*read);
+    }
+
+    pub(crate) fn bucket(&self) -> Option<BucketState> {
+        self.bucket
     }
 
     /// Makes `new` the head of its key, and gives it its id and lineage. `bytes` are its stored body, if that is inline. Guards the bucket.
@@ -79,9 +98,10 @@ impl Ledger {
         bytes: &[u8],
     ) -> Result<(), Failure> {
         (new.version, new.lineage) = self.displace(place, displaced, new.version, false)?;
+        self.mark(new);
         self.overwrite(place.current_key(), new.encode());
         self.attach(place, new, bytes);
-        self.count_object(place.home, new, true, 1);
+        self.counts.object(place.home, new, true, 1);
         Ok(())
     }
 
@@ -93,7 +113,7 @@ impl Ledger {
         marker: DeleteMarker,
     ) -> Result<VersionName, Failure> {
         let (id, lineage) = self.displace(place, displaced, marker.version, true)?;
-        self.enter(place, &Version::Marker(marker).placed(id, lineage), true);
+        self.enter(place, Version::Marker(marker).placed(id, lineage), true);
         self.use_reserve();
         Ok(lineage.name(id))
     }
@@ -107,7 +127,7 @@ impl Ledger {
         for_marker: bool,
     ) -> Result<(VersionId, Lineage), Failure> {
         let KeyState { bucket, head } = &displaced.key;
-        self.bucket_unchanged(place.home, bucket.revision);
+        self.bucket_unchanged(bucket);
         let naming = match bucket.flags.versioning {
             Versioning::Off if for_marker => return Err(Failure::Damaged("delete marker")),
             Versioning::Off => VersionNaming::Unversioned,
@@ -175,7 +195,7 @@ impl Ledger {
             self.detach(place, old);
             self.attach(place, new, moving_body);
         }
-        self.enter(place, &demoted, false);
+        self.enter(place, demoted, false);
     }
 
     /// Removes a version for good, unless its lock keeps it. The `successor` of a head takes its place. The caller guards the bucket.
@@ -194,12 +214,13 @@ impl Ledger {
             let null_version = old.version.lineage().null_version.filter(|null| *null != id);
             let lineage =
                 Lineage { null_version, noncurrent_since: None, ..successor.version.lineage() };
-            self.enter(place, &successor.version.placed(id, lineage), true);
+            self.enter(place, successor.version.placed(id, lineage), true);
         }
         Ok(())
     }
 
-    /// Rewrites the record of an object that was read at `revision`. Its id and length stay; the caller keeps its references right.
+    /// Rewrites the record of an object that was read at `revision`. Its id and length stay; the caller keeps its references right,
+    /// and calls [`Self::reclassify`] first if the class may have changed.
     pub(crate) fn update(
         &mut self,
         place: Place<'_>,
@@ -228,9 +249,12 @@ impl Ledger {
     }
 
     /// Writes a version's record and counts it.
-    fn enter(&mut self, place: Place<'_>, version: &Version, is_head: bool) {
-        self.overwrite(place.version_key(version, is_head), version.encode());
-        self.count_version(place.home, version, is_head, 1);
+    fn enter(&mut self, place: Place<'_>, mut version: Version, is_head: bool) {
+        if let Version::Object(object) = &mut version {
+            self.mark(object);
+        }
+        self.overwrite(place.version_key(&version, is_head), version.encode());
+        self.counts.version(place.home, &version, is_head, 1);
     }
 
     /// Guards and deletes a version's record, and uncounts it.
@@ -238,7 +262,7 @@ impl Ledger {
         let key = place.version_key(&old.version, old.is_head);
         self.guard(Guard::Revision(key.clone(), old.revision));
         self.delete(key);
-        self.count_version(place.home, &old.version, old.is_head, -1);
+        self.counts.version(place.home, &old.version, old.is_head, -1);
     }
 
     /// Writes an object's inline body or its reference.
@@ -322,31 +346,22 @@ impl Ledger {
         self.put(repair::key(home, margin, stored.id), task.encode());
     }
 
-    fn count_version(&mut self, home: Home, version: &Version, is_head: bool, sign: i64) {
-        match version {
-            Version::Object(object) => self.count_object(home, object, is_head, sign),
-            Version::Marker(_) => self.count(home, Counter::Markers, sign),
-        }
+    /// Counts `new` in place of `old`, which is the same version. The caller writes its record afterwards.
+    pub(crate) fn reclassify(&mut self, home: Home, old: &Object, new: &mut Object, is_head: bool) {
+        self.mark(new);
+        self.counts.object(home, old, is_head, -1);
+        self.counts.object(home, new, is_head, 1);
     }
 
-    fn count_object(&mut self, home: Home, object: &Object, is_head: bool, sign: i64) {
-        let (objects, bytes) = match is_head {
-            true => (Counter::Objects, Counter::Bytes),
-            false => (Counter::Noncurrent, Counter::NoncurrentBytes),
-        };
-        self.count(home, objects, sign);
-        self.count(home, bytes, sign * object.len as i64);
-    }
-
-    fn count(&mut self, home: Home, which: Counter, delta: i64) {
-        *self.counts.entry((home, which)).or_default() += delta;
+    /// Decides whether the counters of its class include an object.
+    fn mark(&self, object: &mut Object) {
+        let is_counting = self.bucket.is_some_and(|it| it.flags.counting != Counting::Off);
+        object.is_counted = is_counting && object.class != StorageClass::STANDARD;
     }
 
     /// The batch.
     pub(crate) fn finish(mut self) -> Batch {
-        for ((home, which), delta) in self.counts.into_iter().filter(|(_, delta)| *delta != 0) {
-            self.batch.write(Write::Add(counter::key(home, which), delta));
-        }
+        self.counts.write(&mut self.batch, self.bucket);
         self.batch
     }
 }

@@ -2,6 +2,7 @@
 
 pub(crate) mod bucket_settings;
 pub(crate) mod commit;
+pub(crate) mod counts;
 pub(crate) mod formats;
 pub(crate) mod ledger;
 pub(crate) mod lock;

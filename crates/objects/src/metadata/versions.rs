@@ -148,6 +148,13 @@ impl Engine {
         Ok(Some(Displaced { key, null, moving_body }))
     }
 
+    /// The length of the object that a write to this key would destroy, if there is one.
+    pub(crate) async fn replaced_len(&self, place: Place<'_>) -> Result<Option<u64>, Failure> {
+        let (key, null) = self.find_version(place, Some(VersionName::Null)).await?;
+        let null = null.filter(|_| key.bucket.flags.versioning != Versioning::Enabled);
+        Ok(null.and_then(|null| Some(null.version.object()?.len)))
+    }
+
     pub(crate) async fn read_noncurrent(
         &self,
         place: Place<'_>,
@@ -282,7 +289,7 @@ impl Engine {
             let mut found = self.find_permitted(target).await?;
             change(&mut found.object)?;
             let mut ledger = Ledger::new(self.now());
-            ledger.bucket_unchanged(place.home, found.bucket.revision);
+            ledger.bucket_unchanged(&found.bucket);
             ledger.update(place, &found.object, found.revision, found.is_head);
             ledger.use_reserve();
             Ok(committer.commit(ledger.finish()).await?.is_committed().then_some(found))

@@ -18,10 +18,11 @@
 //! upload can slip in between the look and the commit; so uploads are looked for once more behind the commit, when no
 //! other can begin.
 
-use kv::{Attempt, Step};
+use kv::{Attempt, Step, Write};
+use object_records::bucket::{self, Bucket, Counting};
 use object_records::counter::{self, Counter};
 use object_records::setting::{self, BucketSetting};
-use object_records::{Home, bucket, object, version};
+use object_records::{Home, Record as _, object, usage, version};
 use tenancy::Authorized;
 use tenancy::action::{DeleteBucket, ListAllMyBuckets};
 use tenancy::directory::{self, BucketEntry};
@@ -33,7 +34,8 @@ use crate::metadata::commit::{Committer, Verdict};
 use crate::metadata::ledger::Ledger;
 use crate::model::BucketInfo;
 
-/// The positions of the guards that no object and no marker has come, after [`SeenBucket::guard_objects`] on an empty ledger.
+/// The positions of the guards of [`SeenBucket::guard_objects`] on an empty ledger.
+pub(crate) const BUCKET_GUARD: usize = 0;
 pub(crate) const OBJECTS_GUARD: usize = 1;
 pub(crate) const MARKERS_GUARD: usize = 2;
 
@@ -44,6 +46,7 @@ pub(crate) struct SeenBucket {
     objects: Option<Revision>,
     markers: Option<Revision>,
     bytes: Option<Revision>,
+    has_usage: bool,
 }
 
 impl SeenBucket {
@@ -82,6 +85,9 @@ impl Engine {
             Counter::ALL.iter().for_each(|&which| ledger.delete(counter::key(home, which)));
             BucketSetting::ALL.iter().for_each(|&which| ledger.delete(setting::key(home, which)));
             let mut batch = ledger.finish();
+            batch
+                .writes
+                .extend(usage::range(home).filter(|_| seen.has_usage).map(Write::DeleteRange));
             // A conflict may have come from a change to the bucket's sharing, which rewrites its entry.
             let listed_at = match searched_at {
                 None => place.directory_revision,
@@ -131,6 +137,8 @@ impl Engine {
             objects: revision(objects),
             markers: revision(markers),
             bytes: revision(bytes),
+            has_usage: !Bucket::decode(&bucket.value)
+                .is_ok_and(|it| it.flags.counting == Counting::Off),
         })
     }
 

@@ -18,7 +18,7 @@ use crate::model::Tags;
 pub struct BucketCapacity {
     /// The lengths of all its versions together.
     pub used_bytes: u64,
-    /// The length of the objects of class `STANDARD` that still fit on the drives. All buckets share it.
+    /// The length of the objects of class `STANDARD` that still fit on the drives, which all buckets share, and in its quota.
     pub available_bytes: u64,
 }
 
@@ -46,7 +46,9 @@ impl Engine {
             drive.state == DriveRole::Active && status.state == DriveState::Up
         });
         let rooms = writable.map(|(_, status)| status.room_bytes).collect();
-        let available_bytes = fitting_bytes(rooms, self.standard_geometry());
+        let (quota, used) = self.read_quota(home).await?;
+        let allowed = quota.bytes.map_or(u64::MAX, |limit| limit.saturating_sub(used.bytes));
+        let available_bytes = fitting_bytes(rooms, self.standard_geometry()).min(allowed);
         Ok(BucketCapacity { used_bytes, available_bytes })
     }
 }

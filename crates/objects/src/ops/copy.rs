@@ -201,7 +201,7 @@ impl Engine {
     ) -> Result<Verdict, Failure> {
         if let Some(body) = taken {
             ledger.push(to, displaced, object, body.inline())?;
-            return committer.commit_body(ledger, body).await;
+            return committer.commit_growth(ledger, Some(body)).await;
         }
         guard_target(&mut ledger, object);
         let bytes = match object.body {
@@ -209,7 +209,7 @@ impl Engine {
             _ => bytes::Bytes::new(),
         };
         ledger.push(to, displaced, object, &bytes)?;
-        committer.commit(ledger.finish()).await
+        committer.commit_growth(ledger, None).await
     }
 
     /// Fills `job.rewritten` exactly if the copy cannot share the source's bytes. `false`: the source must be read again.
@@ -233,6 +233,7 @@ impl Engine {
         if job.rewritten.as_ref().is_some_and(is_current) {
             return Ok(true);
         }
+        self.admit_object(Place::of(job.target), job.target.bucket.owner, object.len).await?;
         self.probe_seal(&job.target.bucket, &request.options.encryption, key.as_ref()).await?;
         let Some(bytes) = source.open(self, 0..object.len).await? else { return Ok(false) };
         let failed = Arc::new(Mutex::new(None));

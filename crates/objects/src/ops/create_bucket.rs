@@ -1,7 +1,7 @@
 //! CreateBucket: one batch claims the name and writes the bucket with its lock, tags and sharing.
 
 use kv::Guard;
-use object_records::bucket::{self, Bucket, BucketFlags, Versioning};
+use object_records::bucket::{self, Bucket, BucketFlags, Counting, Versioning};
 use object_records::bucket_tags::BucketTags;
 use object_records::setting::{self, BucketSetting};
 use object_records::{Home, Record as _};
@@ -56,6 +56,9 @@ impl Engine {
         if tags.is_some() {
             self.require_format_2("tagging").await?;
             flags.settings.set(BucketSetting::Tags, true);
+        }
+        if tenancy::formats::is_format_3(&*self.inner.kv).await.map_err(Failure::from)? {
+            flags.counting = Counting::Complete;
         }
         let wanted = proof.into_resource();
         let access = setup.access.unwrap_or_else(|| BucketAccess::of_new_bucket(&wanted.tenant));

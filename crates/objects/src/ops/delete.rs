@@ -24,8 +24,9 @@ use crate::metadata::spans;
 use crate::metadata::versions::{KeyState, StoredVersion};
 use crate::model::{EtagCondition, Tags};
 
-/// Keys in one batch: each takes at most a guard, two deletes and a garbage record, and all share the bucket's guard and two counters.
-const KEYS_PER_BATCH: usize = (limits::SMALL_BATCH_MAX_OPS - 3) / 4;
+/// Keys in one batch: each takes at most a guard, two deletes and a garbage record, and all share the bucket's guard and eleven
+/// counters, which suffice for three classes other than `STANDARD`.
+const KEYS_PER_BATCH: usize = (limits::SMALL_BATCH_MAX_OPS - 12) / 4;
 /// Batches under way at once for one request.
 const BATCHES_AT_ONCE: usize = 8;
 /// Deletes of one request that run at once, each with a batch of its own.
@@ -297,7 +298,7 @@ impl Engine {
             Version::Marker(_) => (LockWaiver::default(), DeleteOutcome::MarkerRemoved),
         };
         let mut ledger = Ledger::new(self.now());
-        ledger.bucket_unchanged(place.home, bucket.revision);
+        ledger.bucket_unchanged(bucket);
         let successor =
             if version.is_head { self.read_successor(place, version).await? } else { None };
         ledger.remove(place, version, successor, waiver)?;
@@ -318,7 +319,7 @@ impl Engine {
         }
     }
 
-    /// `None` in a versioned bucket, and after too many conflicts.
+    /// `None` in a versioned bucket, for objects of too many classes, and after too many conflicts.
     async fn delete_together(
         &self,
         home: Home,
@@ -334,7 +335,7 @@ impl Engine {
                 return Ok(None);
             }
             let mut ledger = Ledger::new(self.now());
-            ledger.bucket_unchanged(home, bucket.revision);
+            ledger.bucket_unchanged(&bucket);
             let mut outcomes = Vec::with_capacity(keys.len());
             for ((_, key), found) in keys.iter().zip(found) {
                 let Some(head) = StoredVersion::from_look_up(found, true)? else {
@@ -344,8 +345,12 @@ impl Engine {
                 ledger.remove(Place { home, key }, &head, None, LockWaiver::default())?;
                 outcomes.push(DeleteOutcome::Removed);
             }
+            let batch = ledger.finish();
+            if batch.guards.len() + batch.writes.len() > limits::SMALL_BATCH_MAX_OPS {
+                return Ok(None);
+            }
             if !outcomes.contains(&DeleteOutcome::Removed)
-                || self.commit_once(ledger.finish()).await?.is_committed()
+                || self.commit_once(batch).await?.is_committed()
             {
                 return Ok(Some(outcomes));
             }

@@ -24,6 +24,7 @@ use crate::model::{
     ObjectHeaders, PutRequest, StoredChecksum, Tags, WriteConditions, WriteOptions, WriteResult,
 };
 use crate::ops::acl;
+use crate::ops::estimated::ESTIMATE_ERROR_MAX_BYTES;
 use crate::sealing::{BodyKey, EncryptionRequest};
 use crate::settings::classes::Chosen;
 
@@ -97,6 +98,8 @@ impl Engine {
             }
             self.probe_seal(bucket, &terms.encryption, key).await?;
         }
+        let error = if is_len_exact { 0 } else { ESTIMATE_ERROR_MAX_BYTES };
+        self.admit_object(place, bucket.owner, len.saturating_sub(error)).await?;
         let to = BodyTarget { home: place.home, asked, key };
         let taken = if is_len_exact {
             self.take_body(to, len, body, digests, None).await?
@@ -182,7 +185,11 @@ impl Engine {
             object.last_modified = self.now();
             let mut ledger = Ledger::new(object.last_modified);
             ledger.push(place, &displaced, &mut object, body.inline())?;
-            if !committer.commit_body(ledger, body).await?.is_committed() {
+            let is_committed = match committer.commit_growth(ledger, Some(&mut *body)).await {
+                Err(Failure::Quota(_)) if predicted.is_some() => false,
+                verdict => verdict?.is_committed(),
+            };
+            if !is_committed {
                 new_keys.end(place.home.bucket());
                 return Ok(Attempt::Retry((object, body, None)));
             }
@@ -246,6 +253,7 @@ impl Engine {
             seal: None,
             restore: None,
             acl: None,
+            is_counted: false,
         }
     }
 

@@ -110,7 +110,8 @@ impl BodyMove<'_> {
             ledger.attach(place, &object, &[]);
         }
         finish(&mut object, &mut ledger);
-        ledger.bucket_unchanged(place.home, stored.bucket.revision);
+        ledger.bucket_unchanged(&stored.bucket);
+        ledger.reclassify(place.home, &stored.object, &mut object, stored.is_head);
         ledger.update(place, &object, stored.revision, stored.is_head);
         let committer = Committer::new(engine, place.current_key());
         let verdict = match &mut moved {
@@ -162,7 +163,7 @@ impl BodyMove<'_> {
     fn guarded_ledger(&self) -> Ledger {
         let Self { engine, place, stored, .. } = *self;
         let mut ledger = Ledger::new(engine.now());
-        ledger.bucket_unchanged(place.home, stored.bucket.revision);
+        ledger.bucket_unchanged(&stored.bucket);
         ledger.guard_unchanged(
             place.object_key(&stored.object, stored.is_head),
             Some(stored.revision),

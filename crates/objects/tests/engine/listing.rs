@@ -75,6 +75,7 @@ async fn fill(world: &World, bucket: BucketInfo, keys: &BTreeSet<String>) {
                 seal: None,
                 restore: None,
                 acl: None,
+                is_counted: false,
             };
             batch.put(object::key(home, key), record.encode());
         }

@@ -1,18 +1,20 @@
 //! AbortMultipartUpload.
 
-use kv::{Cursor, Guard, Key};
+use kv::{Cursor, Guard, Key, Versioned};
 use object_records::garbage::Candidate;
-use object_records::{Home, Undecodable, pulse, upload};
+use object_records::upload::{self, Upload};
+use object_records::{Home, Record as _, Undecodable, bucket, pulse};
 use tenancy::UploadProof;
 use tenancy::action::AbortMultipartUpload;
-use types::{Revision, UploadId};
+use types::UploadId;
 
 use super::UploadPlace;
 use crate::engine::Engine;
 use crate::error::{DeleteBucketError, Failure, UploadError};
+use crate::metadata::bucket_settings::BucketState;
 use crate::metadata::commit::{Committer, Verdict};
 use crate::metadata::ledger::Ledger;
-use crate::ops::buckets::{MARKERS_GUARD, OBJECTS_GUARD, SeenBucket};
+use crate::ops::buckets::{BUCKET_GUARD, MARKERS_GUARD, OBJECTS_GUARD, SeenBucket};
 
 impl Engine {
     /// Gives an upload up. Its parts are filed for collection.
@@ -27,9 +29,11 @@ impl Engine {
         let place = UploadPlace::of_proof(proof.into(), upload);
         let committer = Committer::new(self, place.record_key());
         kv::transact(&self.inner.runtime, || async {
-            let (_, revision) = self.find_upload(&place).await?;
+            let [found] = self.look([place.record_key()]).await?;
+            let found = found.ok_or(UploadError::NoSuchUpload)?;
+            place.admit(Some(found.clone()))?;
             let mut ledger = Ledger::new(self.now());
-            give_up(&mut ledger, place.home, place.record_key(), place.id, revision);
+            self.give_up(&mut ledger, place.home, place.record_key(), place.id, &found).await?;
             Ok(committer.commit(ledger.finish()).await?.is_committed().then_some(()))
         })
         .await
@@ -48,25 +52,48 @@ impl Engine {
         while let Some(entry) = uploads.next().await.map_err(Failure::from)? {
             let (_, _, id) = upload::parse_key(entry.key.as_bytes())
                 .ok_or(Failure::from(Undecodable("upload")))?;
-            let mut ledger = Ledger::new(self.now());
-            seen.guard_objects(&mut ledger, home);
-            give_up(&mut ledger, home, entry.key, id, entry.revision);
-            match self.commit_once(ledger.finish()).await? {
-                Verdict::Conflict(OBJECTS_GUARD | MARKERS_GUARD) => {
-                    return Err(DeleteBucketError::NotEmpty);
+            kv::transact(&self.inner.runtime, || async {
+                let [Some(found)] = self.look([entry.key.clone()]).await? else {
+                    return Ok(Some(()));
+                };
+                let mut ledger = Ledger::new(self.now());
+                seen.guard_objects(&mut ledger, home);
+                self.give_up(&mut ledger, home, entry.key.clone(), id, &found).await?;
+                match self.commit_once(ledger.finish()).await? {
+                    Verdict::Conflict(OBJECTS_GUARD | MARKERS_GUARD) => {
+                        Err(DeleteBucketError::NotEmpty)
+                    }
+                    // If the bucket has changed, its removal conflicts too.
+                    Verdict::Conflict(BUCKET_GUARD) | Verdict::Committed(_) => Ok(Some(())),
+                    Verdict::Conflict(_) => Ok(None),
                 }
-                // The upload was completed or aborted, or the bucket changed: its removal conflicts, too.
-                Verdict::Conflict(_) | Verdict::Committed(_) => {}
-            }
+            })
+            .await?;
         }
         Ok(())
     }
-}
 
-/// Ends the upload whose `record` was `read` at this revision, and files its parts for collection.
-pub(crate) fn give_up(ledger: &mut Ledger, home: Home, record: Key, id: UploadId, read: Revision) {
-    ledger.guard(Guard::Revision(record.clone(), read));
-    ledger.delete(record);
-    ledger.delete(pulse::key(home, id));
-    ledger.file(home, Candidate::PartSet(id));
+    /// Ends the upload that was `read` under the key `record`, uncounts it, and files its parts for collection.
+    pub(crate) async fn give_up(
+        &self,
+        ledger: &mut Ledger,
+        home: Home,
+        record: Key,
+        id: UploadId,
+        read: &Versioned,
+    ) -> Result<(), Failure> {
+        ledger.guard(Guard::Revision(record.clone(), read.revision));
+        ledger.delete(record);
+        ledger.delete(pulse::key(home, id));
+        ledger.file(home, Candidate::PartSet(id));
+        // A deleted bucket has no counters, and must not get any.
+        if let Some(upload) = Upload::decode(&read.value).ok().filter(|it| it.is_counted)
+            && let [bucket @ Some(_)] = self.look([bucket::key(home)]).await?
+        {
+            ledger.bucket_unchanged(&BucketState::from_look_up(home, bucket)?);
+            let parts = self.guard_parts(ledger, home, id).await?;
+            ledger.counts.upload(home, &upload, parts, -1);
+        }
+        Ok(())
+    }
 }

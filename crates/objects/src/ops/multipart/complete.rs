@@ -19,6 +19,7 @@ use super::UploadPlace;
 use crate::engine::Engine;
 use crate::error::{CompleteError, Failure};
 use crate::metadata::commit::Committer;
+use crate::metadata::counts::StoredAmount;
 use crate::metadata::ledger::Ledger;
 use crate::metadata::proof::{self, WriteProof};
 use crate::metadata::versions::KeyState;
@@ -68,10 +69,15 @@ impl Engine {
             });
             ledger.delete(place.record_key());
             ledger.delete(pulse_key);
+            let parts = StoredAmount {
+                count: listed.parts.len() as u64 + listed.left_out.count,
+                bytes: object.len + listed.left_out.bytes,
+            };
+            ledger.counts.upload(place.home, &upload, parts, -1);
             let mut manifest = Manifest::of(listed.lengths(), object.last_modified);
             manifest.condition_keys = upload.condition_keys;
             ledger.put(manifest::key(place.home, place.id), manifest.encode());
-            if listed.left_out > 0 {
+            if listed.left_out.count > 0 {
                 ledger.file(place.home, Candidate::Remainder(place.id));
             }
             ledger.push(target, &displaced, &mut object, &[])?;
@@ -118,6 +124,7 @@ impl Engine {
             seal: upload.seal.clone(),
             restore: None,
             acl: upload.acl.clone(),
+            is_counted: false,
         })
     }
 }
@@ -158,8 +165,8 @@ impl Found {
 /// The parts that the client listed, in order.
 struct Listed {
     parts: Vec<(u16, Part)>,
-    /// How many parts of the upload it did not list.
-    left_out: usize,
+    /// The parts of the upload that it did not list.
+    left_out: StoredAmount,
 }
 
 impl Listed {
@@ -170,12 +177,16 @@ impl Listed {
     ) -> Result<Self, CompleteError> {
         let mut wanted: HashMap<u16, &CompletedPart> =
             request.parts.iter().map(|part| (part.number.get(), part)).collect();
-        let mut listed = Self { parts: Vec::with_capacity(wanted.len()), left_out: 0 };
+        let mut listed =
+            Self { parts: Vec::with_capacity(wanted.len()), left_out: StoredAmount::default() };
         let mut wrong = None;
         let mut visit = |key: &[u8], value: &[u8], _| {
             match read_part(key, value, &mut wanted) {
                 Ok(Some(part)) => listed.parts.push(part),
-                Ok(None) => listed.left_out += 1,
+                Ok(None) => {
+                    listed.left_out.count += 1;
+                    listed.left_out.bytes += Part::decode(value).map_or(0, |part| part.len);
+                }
                 Err(error) => {
                     wrong = Some(error);
                     return Step::Stop;

@@ -1,15 +1,18 @@
 //! CreateMultipartUpload.
 
 use kv::Guard;
-use object_records::Record as _;
+use object_records::bucket::Counting;
 use object_records::upload::Upload;
+use object_records::{Place, Record as _};
 use tenancy::Authorized;
 use tenancy::action::PutObject;
 
 use super::UploadPlace;
 use crate::engine::Engine;
-use crate::error::UploadError;
+use crate::error::{Failure, UploadError};
+use crate::metadata::bucket_settings::BucketState;
 use crate::metadata::commit::Committer;
+use crate::metadata::counts::StoredAmount;
 use crate::metadata::ledger::Ledger;
 use crate::model::{CreatedUpload, NewUpload, WriteOptions};
 use crate::settings::classes::Chosen;
@@ -50,6 +53,7 @@ impl Engine {
             seal: None,
             acl,
             condition_keys,
+            is_counted: false,
         };
         let committer = Committer::new(self, place.record_key());
         kv::transact(&self.inner.runtime, || async {
@@ -62,13 +66,39 @@ impl Engine {
                 abort_date,
                 encryption: seal.as_ref().map(|seal| seal.encryption.clone()),
             };
-            let mut ledger = Ledger::new(record.initiated);
-            ledger.bucket_unchanged(place.home, found.revision);
-            ledger.guard(Guard::Absent(place.record_key()));
-            ledger.put(place.record_key(), Upload { seal, ..record.clone() }.encode());
-            ledger.touch_bytes(place.home);
-            Ok(committer.commit(ledger.finish()).await?.is_committed().then_some(created))
+            let is_counted = found.flags.counting != Counting::Off;
+            let record = Upload { seal, is_counted, ..record.clone() };
+            Ok(self.commit_upload(&committer, &place, &found, &record).await?.then_some(created))
         })
         .await
+    }
+
+    /// `false` after a conflict.
+    async fn commit_upload(
+        &self,
+        committer: &Committer<'_>,
+        place: &UploadPlace,
+        bucket: &BucketState,
+        record: &Upload,
+    ) -> Result<bool, Failure> {
+        let plan = || {
+            let mut ledger = Ledger::new(record.initiated);
+            ledger.bucket_unchanged(bucket);
+            ledger.guard(Guard::Absent(place.record_key()));
+            ledger.put(place.record_key(), record.encode());
+            ledger.touch_bytes(place.home);
+            ledger.counts.upload(place.home, record, StoredAmount::default(), 1);
+            ledger
+        };
+        let verdict = match committer.commit_growth(plan(), None).await {
+            Err(Failure::Quota(refusal)) => {
+                // An upload that will replace an object needs no room for another.
+                let target = Place { home: place.home, key: &place.key };
+                self.replaced_len(target).await?.ok_or(refusal)?;
+                committer.commit(plan().finish()).await
+            }
+            verdict => verdict,
+        };
+        Ok(verdict?.is_committed())
     }
 }

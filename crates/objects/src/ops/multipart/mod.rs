@@ -14,7 +14,6 @@ mod list_parts;
 mod list_uploads;
 mod put_part;
 
-pub(crate) use abort::give_up;
 pub(crate) use copy_part::as_body;
 use object_records::manifest::{self, Manifest};
 use object_records::upload::{self, Upload};
@@ -32,6 +31,7 @@ pub(crate) struct UploadPlace {
     pub(crate) home: Home,
     pub(crate) key: String,
     pub(crate) id: UploadId,
+    owner: AccountId,
     /// Set when the caller may use only the uploads that this tenant began.
     initiator: Option<AccountId>,
 }
@@ -42,6 +42,7 @@ impl UploadPlace {
             home: Home::of(object.bucket.id),
             key: object.key.as_str().to_owned(),
             id,
+            owner: object.bucket.owner,
             initiator: None,
         }
     }

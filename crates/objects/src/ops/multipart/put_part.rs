@@ -2,6 +2,7 @@
 
 use blobs::digest::{ChecksumAlgorithm, ChecksumKind};
 use kv::{Attempt, Guard};
+use object_records::bucket::{self, Counting};
 use object_records::part::{self, Part};
 use object_records::pulse::{self, Pulse};
 use object_records::reference::{self, Owner, Reference, Target};
@@ -9,13 +10,16 @@ use object_records::upload::Upload;
 use object_records::{BlobLocation, Record as _, body};
 use tenancy::Authorized;
 use tenancy::action::PutObject;
+use tenancy::metering::Growth;
 use types::{PartNumber, limits};
 
 use super::UploadPlace;
 use crate::bodies::intake::{BodyTarget, Taken};
 use crate::engine::Engine;
 use crate::error::{Failure, UploadError};
+use crate::metadata::bucket_settings::BucketState;
 use crate::metadata::commit::Committer;
+use crate::metadata::counts::StoredAmount;
 use crate::metadata::ledger::Ledger;
 use crate::model::{BodyStream, DeclaredDigests, PartRequest, StoredChecksum, WriteResult};
 use crate::sealing::{BodyKey, CustomerKey};
@@ -69,10 +73,30 @@ impl Engine {
         }
         let PartTarget { place, upload, key } = target;
         let algorithm = algorithm_for(&upload, &declared)?;
+        self.admit_part(&place, number, len).await?;
         let to = BodyTarget { home: place.home, asked: upload.asked, key: key.as_ref() };
         let taken = self.take_body(to, len, body, declared, algorithm).await?;
-        let result = self.commit_part(&place, number, taken, key.map(|key| key.seal_id)).await?;
+        let result =
+            Box::pin(self.commit_part(&place, number, taken, key.map(|key| key.seal_id))).await?;
         Ok(WriteResult { encryption: upload.seal.map(|seal| seal.encryption), ..result })
+    }
+
+    /// Refuses a part for which the quotas have no room, even without the part that it replaces.
+    async fn admit_part(
+        &self,
+        place: &UploadPlace,
+        number: PartNumber,
+        len: u64,
+    ) -> Result<(), Failure> {
+        let admit = |bytes| self.admit(place.home, place.owner, Growth { bytes, objects: 0 });
+        match admit(len).await {
+            Err(Failure::Quota(refusal)) => {
+                let [old] = self.look([part::key(place.home, place.id, number.get())]).await?;
+                let freed = Part::decode(&old.ok_or(refusal)?.value)?.len;
+                admit(len.saturating_sub(freed)).await
+            }
+            admitted => admitted,
+        }
     }
 
     async fn commit_part(
@@ -95,18 +119,29 @@ impl Engine {
         let committer = &Committer::new(self, key.clone());
         let state = (record, &mut taken.bytes);
         kv::transact_with(&self.inner.runtime, state, |(mut record, body)| async move {
-            let [upload, old] = self.look([place.record_key(), key.clone()]).await?;
-            let upload = upload.ok_or(UploadError::NoSuchUpload)?;
+            let [bucket, upload, old] =
+                self.look([bucket::key(place.home), place.record_key(), key.clone()]).await?;
+            let (upload, revision) = place.admit(upload)?;
+            let bucket = BucketState::from_look_up(place.home, bucket)?;
+            if bucket.flags.counting != Counting::Off && !upload.is_counted {
+                Box::pin(self.count_upload(place.home, &place.record_key(), place.id)).await?;
+                return Ok(Attempt::Retry((record, body)));
+            }
             record.last_modified = self.now();
             let mut ledger = Ledger::new(record.last_modified);
-            ledger.guard(Guard::Revision(place.record_key(), upload.revision));
+            ledger.guard(Guard::Revision(place.record_key(), revision));
+            ledger.bucket_unchanged(&bucket);
             ledger.guard(match &old {
                 Some(old) => Guard::Revision(key.clone(), old.revision),
                 None => Guard::Absent(key.clone()),
             });
             let old = old.map(|old| Part::decode(&old.value)).transpose().map_err(Failure::from)?;
             write_part(&mut ledger, place, number, old.as_ref(), &record, body.inline());
-            Ok(match committer.commit_body(ledger, body).await?.is_committed() {
+            ledger.counts.parts(place.home, &upload, StoredAmount::one(record.len), 1);
+            if let Some(old) = &old {
+                ledger.counts.parts(place.home, &upload, StoredAmount::one(old.len), -1);
+            }
+            Ok(match committer.commit_growth(ledger, Some(&mut *body)).await?.is_committed() {
                 true => Attempt::Done(result_of(record)),
                 false => Attempt::Retry((record, body)),
             })
