@@ -14,6 +14,7 @@ pub mod definition;
 pub mod engine;
 mod error;
 pub mod expression;
+pub mod holdings;
 pub mod number;
 pub mod partiql;
 pub mod schema;

@@ -1,9 +1,17 @@
 //! What buckets and tables store now.
 
-use types::AccountId;
+use std::collections::hash_map::{Entry, HashMap};
+use std::sync::Arc;
+
+use kv::{Kv, KvError};
+use objects::{BucketUsage, Engine, Failure, StoredAmount};
+use placement::DriveTier;
+use tenancy::account;
+use tenancy::metering::{Payer, Quota, Resource};
+use types::{AccountId, StorageClass};
 
 use crate::handle::UsageError;
-use crate::model::{Holding, Tags};
+use crate::model::{Amount, ClassHolding, Holding, Redundancy, Tags};
 
 /// The source of holdings. A resource's classes come in the same order each time.
 #[async_trait::async_trait]
@@ -13,4 +21,95 @@ pub trait Inventory: Send + Sync + 'static {
 
     /// All, with the tags of buckets.
     async fn tagged_holdings(&self) -> Result<Vec<(Holding, Tags)>, UsageError>;
+}
+
+/// Reads the counters of both engines.
+pub struct EngineInventory {
+    /// The cluster's records.
+    pub kv: Arc<dyn Kv>,
+    /// The object engine.
+    pub objects: Engine,
+}
+
+#[async_trait::async_trait]
+impl Inventory for EngineInventory {
+    async fn holdings(&self, tenant: Option<AccountId>) -> Result<Vec<Holding>, UsageError> {
+        let mut holdings = self.buckets(self.objects.bucket_usages(tenant).await?).await?;
+        holdings.extend(self.tables(tenant).await?);
+        Ok(holdings)
+    }
+
+    async fn tagged_holdings(&self) -> Result<Vec<(Holding, Tags)>, UsageError> {
+        let usages = self.objects.bucket_usages(None).await?;
+        let ids: Vec<_> = usages.iter().map(|bucket| bucket.id).collect();
+        let tags = self.objects.tags_of_buckets(&ids).await?;
+        let (buckets, tables) = (self.buckets(usages).await?, self.tables(None).await?);
+        let tables = tables.into_iter().map(|table| (table, Tags::new()));
+        Ok(buckets.into_iter().zip(tags).chain(tables).collect())
+    }
+}
+
+impl EngineInventory {
+    async fn buckets(&self, usages: Vec<BucketUsage>) -> Result<Vec<Holding>, UsageError> {
+        let amount = |StoredAmount { count, bytes }| Amount { count, bytes };
+        let (mut holdings, mut known) = (Vec::new(), HashMap::new());
+        for BucketUsage { name, owner, classes: used, markers, quota, is_counted, .. } in usages {
+            let mut classes = Vec::new();
+            for (class, used) in used {
+                let redundancy = match known.entry(class.clone()) {
+                    Entry::Occupied(found) => *found.get(),
+                    Entry::Vacant(place) => *place.insert(self.redundancy(&class).await?),
+                };
+                let [current, noncurrent, parts] =
+                    [used.current, used.noncurrent, used.parts].map(amount);
+                classes.push(ClassHolding { class, redundancy, current, noncurrent, parts });
+            }
+            let payer = Payer { tenant: owner, resource: Resource::Bucket(name) };
+            holdings.push(Holding { payer, classes, markers, quota, is_counted });
+        }
+        Ok(holdings)
+    }
+
+    /// That of the class's new objects. A removed class counts like `STANDARD`.
+    async fn redundancy(&self, class: &StorageClass) -> Result<Redundancy, Failure> {
+        let (tier, geometry, _) = match self.objects.transition_target(class).await {
+            Err(Failure::NoSuchClass(_)) => {
+                self.objects.transition_target(&StorageClass::STANDARD).await?
+            }
+            found => found?,
+        };
+        let [data, total] = [geometry.data(), geometry.total()]
+            .map(|shards| u8::try_from(shards).unwrap_or(u8::MAX));
+        Ok(Redundancy { tier, data, total })
+    }
+
+    async fn tables(&self, tenant: Option<AccountId>) -> Result<Vec<Holding>, KvError> {
+        let tenants = match tenant {
+            Some(tenant) => vec![tenant],
+            None => account::list(&*self.kv).await?.into_iter().map(|account| account.id).collect(),
+        };
+        let mut all = Vec::new();
+        for tenant in tenants {
+            let own = tables::holdings::of_tenant(&*self.kv, tenant).await?;
+            all.extend(own.into_iter().map(|table| (tenant, table)));
+        }
+        if all.is_empty() {
+            return Ok(Vec::new());
+        }
+        let total = u8::try_from(self.kv.status().await?.replicas.max(1)).unwrap_or(u8::MAX);
+        let holdings = all.into_iter().map(|(tenant, table)| Holding {
+            payer: Payer { tenant, resource: Resource::Table(table.name) },
+            classes: vec![ClassHolding {
+                class: StorageClass::STANDARD,
+                redundancy: Redundancy { tier: DriveTier::Hot, data: 1, total },
+                current: Amount { count: table.items, bytes: table.bytes },
+                noncurrent: Amount::default(),
+                parts: Amount::default(),
+            }],
+            markers: 0,
+            quota: Quota::default(),
+            is_counted: true,
+        });
+        Ok(holdings.collect())
+    }
 }

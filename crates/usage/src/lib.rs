@@ -21,7 +21,7 @@ mod tests;
 
 pub use calendar::{InvalidPeriod, parse_period};
 pub use handle::{MachineProbe, Usage, UsageConfig, UsageError};
-pub use inventory::Inventory;
+pub use inventory::{EngineInventory, Inventory};
 pub use model::{
     Amount, ClassHolding, Holding, Hour, MachineLoad, Redundancy, Stored, Tags, Traffic, UsageRow,
 };

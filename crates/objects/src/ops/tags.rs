@@ -1,14 +1,16 @@
 //! The tags of objects and buckets. The face validates keys and values; an object's tags lie in its record, a bucket's in a setting.
 
-use object_records::Home;
 use object_records::bucket_tags::BucketTags;
-use object_records::setting::BucketSetting;
+use object_records::setting::{self, BucketSetting};
 use object_records::version::VersionName;
+use object_records::{Home, Record as _};
 use tenancy::action::{
     Action, DeleteObjectTagging, GetBucketTagging, GetObjectTagging, PutBucketTagging,
     PutObjectTagging, S3ListTagsForResource, S3TagResource, S3UntagResource,
 };
 use tenancy::{Authorized, BucketRef};
+use types::BucketId;
+use types::limits::SMALL_BATCH_MAX_OPS;
 
 use crate::engine::Engine;
 use crate::error::{Failure, GetError};
@@ -96,6 +98,23 @@ impl Engine {
             Ok(())
         });
         Ok(changed.await?.shown_name())
+    }
+
+    /// The tags of each of `buckets`, for services. A deleted bucket and a damaged record have none.
+    ///
+    /// # Errors
+    /// The store's error.
+    pub async fn tags_of_buckets(&self, buckets: &[BucketId]) -> Result<Vec<Tags>, Failure> {
+        let mut all = Vec::with_capacity(buckets.len());
+        for some in buckets.chunks(SMALL_BATCH_MAX_OPS) {
+            let keys: Vec<_> =
+                some.iter().map(|id| setting::key(Home::of(*id), BucketSetting::Tags)).collect();
+            for found in self.inner.kv.multi_get(&keys).await? {
+                let tags = found.and_then(|found| BucketTags::decode(&found.value).ok());
+                all.push(tags.unwrap_or_default().0);
+            }
+        }
+        Ok(all)
     }
 
     /// The tags of a bucket.
