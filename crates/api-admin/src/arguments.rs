@@ -70,7 +70,11 @@ impl Arguments {
         for (name, value) in
             pairs.filter(|(name, _)| self.takes_query && self.fields.contains_key(*name))
         {
-            arguments.insert(name.to_owned(), percent_decode(value)?.into());
+            let text = percent_decode(value)?;
+            let is_number =
+                self.fields.get(name).is_some_and(|field| field.get("minimum").is_some());
+            let number = text.parse::<u64>().ok().filter(|_| is_number);
+            arguments.insert(name.to_owned(), number.map_or_else(|| text.into(), Value::from));
         }
         if let Some((name, _)) = &self.in_path {
             arguments.insert(name.clone(), percent_decode(path_value)?.into());

@@ -32,6 +32,8 @@ pub struct AdminFace {
     pub workers: Arc<Workers>,
     /// The recorded metrics.
     pub metrics: MetricsHandle,
+    /// The source of metrics by bucket.
+    pub usage: Option<control::usage::Usage>,
     /// Runs the operations under `/v1`.
     pub executor: Arc<dyn Executor>,
     /// The token that these operations need.
@@ -202,7 +204,9 @@ impl AdminFace {
     }
 
     async fn metrics(&self) -> Response {
-        let text = self.metrics.render(&self.health.report().await);
+        let buckets = async { Some(self.usage.as_ref()?.bucket_metrics().await) };
+        let (report, buckets) = tokio::join!(self.health.report(), buckets);
+        let text = self.metrics.render(&report, &buckets.unwrap_or_default());
         reply::text_as(StatusCode::OK, "text/plain; version=0.0.4; charset=utf-8", text)
     }
 }

@@ -133,6 +133,7 @@ async fn health_metrics_index_and_strangers() {
         health,
         workers,
         metrics: handle,
+        usage: None,
         executor,
         token,
         steers_without_token: false,

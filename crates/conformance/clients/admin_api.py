@@ -207,6 +207,14 @@ def tenants_are_no_operators(api: Api) -> None:
             connection.close()
 
 
+def usage(api: Api) -> None:
+    report = api.call("GET /v1/usage", query={"by": "tenant", "history": "day", "limit": "1"})
+    assert report["by"] == "tenant" and len(report["rows"]) <= 1
+    api.call("GET /v1/usage", query={"period": "2026-02-30"}, expect=400)
+    api.call("GET /v1/usage", query={"tenant": "missing"}, expect=404)
+    api.call("GET /v1/usage", query={"bucket": "missing"}, expect=404)
+
+
 def kms_keys(api: Api) -> None:
     key = api.call("POST /v1/kms/keys/{id}", "app", {"tenant": "other"})
     assert api.call("GET /v1/kms/keys", query={"tenant": "other"}) == [key] and key["is_enabled"]
@@ -276,6 +284,7 @@ def main() -> None:
     identities(api)
     tenants_are_no_operators(api)
     kms_keys(api)
+    usage(api)
     nodes_and_tokens(api)
     drives(api, sys.argv[1])
     rotations(api)

@@ -6,7 +6,7 @@ use crate::operation::Entry;
 use crate::operation::Method::{Delete, Get, Post};
 use crate::{
     classes, clock, drives, keys, kms, logs, losses, metadata, nodes, rotations, sealing, status,
-    tenants, tokens, upgrade,
+    tenants, tokens, upgrade, usage,
 };
 
 /// Every operation. A line here gives it a message on the control socket and, with a route, a path in the admin API and in the OpenAPI document.
@@ -42,6 +42,7 @@ pub static OPERATIONS: &[Entry] = &[
     Entry::routed::<tenants::CreateTenant>(Post, "/v1/tenants/{id}"),
     Entry::routed::<tenants::SetTenant>(Post, "/v1/tenants/{id}/settings"),
     Entry::routed::<tenants::RemoveTenant>(Delete, "/v1/tenants/{id}"),
+    Entry::routed::<usage::GetUsage>(Get, "/v1/usage"),
     Entry::routed::<keys::ListKeys>(Get, "/v1/keys"),
     Entry::routed::<keys::CreateKey>(Post, "/v1/keys"),
     Entry::routed::<keys::DisableKey>(Post, "/v1/keys/{id}/disable"),
@@ -224,7 +225,7 @@ mod tests {
         /// Their messages have had one form from the start, so the names and the required arguments describe them.
         fn identities(&mut self) {
             for (names, required) in [
-                ("users groups roles policies providers", json!({})),
+                ("users groups roles policies providers usage", json!({})),
                 (
                     "show_user create_user remove_user show_group create_group remove_group show_role create_role update_role \
                      remove_role show_policy remove_policy attach_policy detach_policy remove_inline_policy remove_provider",

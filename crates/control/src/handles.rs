@@ -32,6 +32,8 @@ pub struct Control {
     pub runtime: Runtime,
     /// The object engine.
     pub engine: Engine,
+    /// What tenants store and request.
+    pub usage: usage::Usage,
     /// The identity engine.
     pub iam: Iam,
     /// The gate of this process, which explains decisions and has the audit log.

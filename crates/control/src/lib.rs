@@ -38,6 +38,7 @@ pub mod tenants;
 pub mod tokens;
 mod trail;
 pub mod upgrade;
+pub mod usage;
 pub mod workers;
 
 pub use catalog::OPERATIONS;

@@ -19,6 +19,7 @@ pub mod memory;
 pub mod metadata;
 pub mod node;
 pub mod places;
+pub mod processor;
 pub mod records;
 pub mod recovery;
 pub mod secrets;

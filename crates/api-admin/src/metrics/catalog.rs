@@ -41,6 +41,16 @@ const CATALOG: &[(&str, &[MetricRow])] = &[
         ("undercroft_http_requests_in_flight", Gauge, "", "S3 requests in progress"),
         ("undercroft_http_slow_requests_total", Counter, "operation", "S3 requests slower than `--slow-request`"),
     ]),
+    ("The 100 largest buckets and the 100 busiest others", &[
+        ("undercroft_bucket_bytes", Gauge, "tenant, bucket", "Bytes of versions and parts"),
+        ("undercroft_bucket_objects", Gauge, "tenant, bucket", "Current and noncurrent objects"),
+        ("undercroft_bucket_quota_bytes", Gauge, "tenant, bucket", "Quota, if set"),
+        ("undercroft_bucket_requests_total", Counter, "tenant, bucket", "Requests to this machine"),
+        ("undercroft_bucket_client_errors_total", Counter, "tenant, bucket", "Replies with 4xx"),
+        ("undercroft_bucket_server_errors_total", Counter, "tenant, bucket", "Replies with 5xx"),
+        ("undercroft_bucket_bytes_in_total", Counter, "tenant, bucket", "Bytes of request bodies read"),
+        ("undercroft_bucket_bytes_out_total", Counter, "tenant, bucket", "Bytes of reply bodies sent"),
+    ]),
     ("Objects", &[
         ("undercroft_objects_total", Gauge, "", "Current objects, counted at most every 15 s"),
         ("undercroft_noncurrent_versions", Gauge, "", "Noncurrent object versions"),

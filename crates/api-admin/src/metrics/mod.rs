@@ -5,6 +5,7 @@ mod catalog;
 use std::time::Duration;
 
 use control::health::{self, DriveCondition, Report};
+use control::usage::BucketMetrics;
 use control::workers::WorkerActivity;
 use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle};
 use runtime::{Progress, Worker, WorkerState};
@@ -39,13 +40,15 @@ impl MetricsHandle {
     }
 
     /// Brings the gauges of `report` up to date and renders everything.
-    pub(crate) fn render(&self, report: &Report) -> String {
+    pub(crate) fn render(&self, report: &Report, buckets: &[BucketMetrics]) -> String {
         record(report);
-        // A recorder keeps each series until the process ends, and a removed drive would stay `away`. So drives get a new one each time.
+        // A recorder keeps each series until the process ends, and a removed drive would stay `away`. So drives and
+        // buckets get a new one each time.
         let drives = PrometheusBuilder::new().build_recorder();
         ::metrics::with_local_recorder(&drives, || {
             catalog::describe();
             record_drives(report);
+            buckets.iter().for_each(record_bucket);
         });
         self.prometheus.render() + &drives.handle().render()
     }
@@ -79,6 +82,25 @@ impl Worker for Upkeep {
     async fn step(&mut self) -> Result<Progress, String> {
         self.prometheus.run_upkeep();
         Ok(Progress::Idle(Duration::from_secs(5)))
+    }
+}
+
+fn record_bucket(BucketMetrics { tenant, bucket, stored, quota_bytes, traffic }: &BucketMetrics) {
+    use ::metrics::{counter, gauge};
+    let labels = [("tenant", tenant.to_string()), ("bucket", bucket.to_string())];
+    gauge!("undercroft_bucket_bytes", &labels).set(stored.bytes as f64);
+    gauge!("undercroft_bucket_objects", &labels).set(stored.count as f64);
+    if let Some(bytes) = *quota_bytes {
+        gauge!("undercroft_bucket_quota_bytes", &labels).set(bytes as f64);
+    }
+    for (name, count) in [
+        ("undercroft_bucket_requests_total", traffic.requests()),
+        ("undercroft_bucket_client_errors_total", traffic.client_errors),
+        ("undercroft_bucket_server_errors_total", traffic.server_errors),
+        ("undercroft_bucket_bytes_in_total", traffic.bytes_in),
+        ("undercroft_bucket_bytes_out_total", traffic.bytes_out),
+    ] {
+        counter!(name, &labels).absolute(count);
     }
 }
 
@@ -219,7 +241,7 @@ mod tests {
         let handle = MetricsHandle { prometheus: recorder.handle() };
         let text = ::metrics::with_local_recorder(&recorder, || {
             catalog::describe();
-            handle.render(&degraded())
+            handle.render(&degraded(), &[])
         });
         let names = |prefix| -> Vec<_> {
             text.lines().filter_map(|line| line.strip_prefix(prefix)?.split(' ').next()).collect()
@@ -234,7 +256,7 @@ mod tests {
         let handle = MetricsHandle { prometheus: recorder.handle() };
         let text = ::metrics::with_local_recorder(&recorder, || {
             ::metrics::histogram!("undercroft_http_request_duration_seconds").record(0.002);
-            handle.render(&degraded())
+            handle.render(&degraded(), &[])
         });
         for line in [
             "undercroft_objects_total 4",
@@ -255,7 +277,7 @@ mod tests {
             "undercroft_node_disk_usage_bytes{node=\"node-1\",drive=\"0000000000000001\"} 10";
         assert!(text.contains(usage), "{text}");
         let emptied =
-            ::metrics::with_local_recorder(&recorder, || handle.render(&Report::default()));
+            ::metrics::with_local_recorder(&recorder, || handle.render(&Report::default(), &[]));
         assert!(!emptied.contains("drive="), "removed drives stay in\n{emptied}");
     }
 }

@@ -11,6 +11,7 @@ mod losses;
 mod status;
 mod tables;
 mod tenants;
+mod usage;
 
 pub use cluster::StatusArgs;
 pub use join::{JoinArgs, join};
@@ -45,6 +46,8 @@ pub enum OperatorCommand {
     /// Manage tenants, which own buckets and tables.
     #[command(subcommand)]
     Tenant(TenantCommand),
+    /// Show which buckets, tables and tenants use space and requests.
+    Usage(self::usage::UsageArgs),
     /// Manage users.
     #[command(subcommand)]
     User(UserCommand),
@@ -88,6 +91,7 @@ impl OperatorCommand {
     pub fn run(self) -> anyhow::Result<()> {
         match self {
             Self::Tenant(command) => command.run(),
+            Self::Usage(command) => command.run(),
             Self::User(command) => command.run(),
             Self::Group(command) => command.run(),
             Self::Role(command) => command.run(),

@@ -258,6 +258,9 @@ pub(crate) struct ServerArgs {
     /// Act as a release with this format, to test upgrades.
     #[arg(long, value_name = "N", hide = true, default_value_t = membership::version::SPEAKS)]
     pub(crate) speaks: u32,
+    /// Shorten the hour of usage, to test its history.
+    #[arg(long, value_name = "TIME", hide = true, value_parser = day_length)]
+    pub(crate) usage_hour: Option<Duration>,
     /// Options for traces and the slow log.
     #[command(flatten)]
     pub(crate) traces: TraceArgs,

@@ -124,6 +124,8 @@ pub(crate) struct ServerConfig {
     pub(crate) signature_version_2_headers: bool,
     /// See [`DevArgs::lifecycle_day`].
     pub(crate) lifecycle_day: Option<Duration>,
+    /// See [`ServerArgs::usage_hour`].
+    pub(crate) usage_hour: Option<Duration>,
     /// See [`ServerArgs::backups`].
     pub(crate) backups: Option<control::backups::BackupSchedule>,
     /// See [`ServerArgs::scrub_pass`].
@@ -282,6 +284,7 @@ impl ServerConfig {
             signature_version_2: !server.refuse_signature_v2,
             signature_version_2_headers: server.signature_v2_headers,
             lifecycle_day: None,
+            usage_hour: server.usage_hour,
             backups: server.backups.schedule()?,
             scrub_pass: server.scrub_pass,
             repair_after: server.repair_after,

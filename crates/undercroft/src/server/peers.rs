@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use anyhow::{Context, bail};
 use control::health::HealthSource;
+use control::usage::ServerProbe;
 use control::{Control, Membership, MetadataStore};
 use host::clock::ClockCheck;
 use host::cluster::Cluster;
@@ -15,11 +16,12 @@ use host::metadata::{Store, Whereabouts, replica_dir, single_dir};
 use host::node::{ClusterSync, Node, Sweeps, SyncWorker};
 use host::node::{DeadSessionReaper, Others, Part, StatusServer, UpkeepLease, shared};
 use host::watch::DriveOrders;
-use kv::lease::Lease;
+use kv::lease::{BatchIds, Lease};
 use membership::Records;
 use membership::nodes::Role;
 use objects::Engine;
 use runtime::{Worker, Workers};
+use usage::{EngineInventory, Usage, UsageConfig};
 
 use super::{Start, VERSION};
 use crate::config::ServerConfig;
@@ -80,7 +82,9 @@ pub(super) async fn take_part(
         KeyringRotation::new(offers.secrets, records.clone(), kv.clone(), runtime.clone(), others);
     let (keyring, known) = (Arc::new(keyring), records.clone());
     let teller = StatusServer::new(offers.workers, duty.clone(), engine.clone(), files, known);
+    let machine = ServerProbe::new(followed.as_ref().map(|own| own.id), offers.source.clone());
     let mut control = Control {
+        usage: usage_handle(config, start, engine, writer.clone(), machine),
         kv: kv.clone(),
         runtime: runtime.clone(),
         engine: engine.clone(),
@@ -129,6 +133,19 @@ pub(super) async fn take_part(
     let last_nodes = Latest::new(runtime.clock.clone());
     control.membership = Some(Membership { node, id, records, invitations, last_nodes });
     Ok((control, Some(duties)))
+}
+
+fn usage_handle(
+    config: &ServerConfig,
+    start: &Start<'_>,
+    engine: &Engine,
+    writer: BatchIds,
+    machine: ServerProbe,
+) -> Usage {
+    let (kv, runtime) = (start.cluster.kv.clone(), start.runtime.clone());
+    let inventory = Arc::new(EngineInventory { kv: kv.clone(), objects: engine.clone() });
+    let (machine, hour_length) = (Arc::new(machine), config.usage_hour);
+    Usage::new(UsageConfig { kv, runtime, writer, inventory, machine, hour_length })
 }
 
 /// The machines beside this one, as far as keyrings go.

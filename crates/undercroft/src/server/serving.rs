@@ -114,7 +114,7 @@ async fn serve_clients(
     listeners: Listeners,
     banner: &str,
 ) -> anyhow::Result<()> {
-    let engine = control.engine.clone();
+    let (engine, usage) = (control.engine.clone(), control.usage.clone());
     let (stop, stopped) = watch::channel(false);
     let s3_config = s3_config(config, start, &identities, credentials, &control, traffic);
     let of_tables = tables
@@ -123,6 +123,7 @@ async fn serve_clients(
         health: control.health.clone(),
         workers: workers.clone(),
         metrics: start.metrics.clone(),
+        usage: Some(usage.clone()),
         executor: control.clone(),
         token,
         steers_without_token: steers_without_token(config, start.cluster).await,
@@ -135,6 +136,7 @@ async fn serve_clients(
     announce(config, start.service, banner);
     let served = until_asked(signals, engine.fenced(), clients, admin, stop, start).await;
     workers.stop();
+    usage.finish().await;
     served
 }
 

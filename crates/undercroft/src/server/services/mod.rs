@@ -5,6 +5,7 @@ mod clock;
 mod identities;
 mod keyring;
 mod upkeep;
+mod usage;
 
 use std::sync::Arc;
 
@@ -20,6 +21,7 @@ use crate::config::ServerConfig;
 #[rustfmt::skip]
 const SERVICES: &[fn(&mut Services<'_>)] = &[
     upkeep::register,
+    usage::register,
     keyring::register,
     backups::register,
     clock::register,
@@ -45,7 +47,6 @@ impl Services<'_> {
     }
 
     /// Reports each request on this machine to `meter`.
-    #[allow(dead_code, reason = "services choose whether to meter")]
     fn add_meter(&mut self, meter: Arc<dyn RequestMeter>) {
         self.meters.push(meter);
     }
