@@ -10,6 +10,7 @@ mod process;
 mod rows;
 mod servers;
 mod table;
+mod tenants;
 mod turns;
 
 use std::path::{Path, PathBuf};
@@ -60,12 +61,18 @@ pub(crate) struct MeasureArgs {
     /// Objects that the listing is measured over. [default: 100000, or 2000 with --against]
     #[arg(long)]
     list_objects: Option<u64>,
-    /// Drives of the setups dev and tls, and of --background.
+    /// Drives of the setups dev and tls, and of --background, --neighbour and --usage.
     #[arg(long, default_value_t = 5)]
     nodes: u16,
     /// Instead of the table: how fast scrub and repair are, and what they cost clients.
-    #[arg(long, conflicts_with_all = ["against", "former", "rows", "setups"])]
+    #[arg(long, group = "instead", conflicts_with_all = ["against", "former", "rows", "setups"])]
     background: bool,
+    /// Instead of the table: the share that a tenant with 4 connections keeps next to one with 64.
+    #[arg(long, group = "instead", conflicts_with_all = ["against", "former", "rows", "setups"])]
+    neighbour: bool,
+    /// Instead of the table: the time of `undercroft usage` with this many buckets. Needs curl.
+    #[arg(long, value_name = "BUCKETS", group = "instead", conflicts_with_all = ["against", "former", "rows", "setups"])]
+    usage: Option<u32>,
 }
 
 impl MeasureArgs {
@@ -97,11 +104,15 @@ pub(crate) fn run(root: &Path, args: &MeasureArgs) -> anyhow::Result<()> {
             root.join("target/release/undercroft")
         }
     };
-    if args.background {
+    if args.background || args.neighbour || args.usage.is_some() {
         let flags = args.own_flags();
         let server =
             servers::start_undercroft(&binary, &dir.join("undercroft"), args.nodes, flags)?;
-        return background::measure(&binary, &server, &server.data_dir(), &args.duration);
+        return match args.usage {
+            Some(buckets) => tenants::usage(&binary, &server, buckets, args.rounds),
+            None if args.neighbour => tenants::neighbour(&binary, &server, args),
+            None => background::measure(&binary, &server, &server.data_dir(), &args.duration),
+        };
     }
     let mut programs = vec![ServerProgram::Undercroft];
     if let Some(former) = &args.former {

@@ -8,7 +8,7 @@ use anyhow::Context as _;
 use serde::Deserialize;
 
 use super::process::output;
-use super::servers::RunningServer;
+use super::servers::{AccessKey, RunningServer};
 
 #[derive(Default, Deserialize)]
 pub(super) struct BenchReport {
@@ -39,13 +39,23 @@ pub(super) fn bench(
     server: &RunningServer,
     arguments: &[&str],
 ) -> anyhow::Result<BenchReport> {
+    bench_as(generator, server, &server.key, arguments)
+}
+
+/// [`bench()`] with the key of any tenant.
+pub(super) fn bench_as(
+    generator: &Path,
+    server: &RunningServer,
+    key: &AccessKey,
+    arguments: &[&str],
+) -> anyhow::Result<BenchReport> {
     let endpoint = if arguments.starts_with(&["tables"]) { &server.tables } else { &server.s3 };
     let mut command = Command::new(generator);
     command.arg("bench").args(arguments).args(["--json", "--endpoint", endpoint]);
     command.args(["--server-pid", &server.process.id().to_string()]);
     command.env_clear().env("AWS_CA_BUNDLE", server.data_dir().join("meta/tls/ca.pem"));
-    command.env("AWS_ACCESS_KEY_ID", &server.key.id);
-    command.env("AWS_SECRET_ACCESS_KEY", &server.key.secret);
+    command.env("AWS_ACCESS_KEY_ID", &key.id);
+    command.env("AWS_SECRET_ACCESS_KEY", &key.secret);
     let report = output(&mut command).with_context(|| format!("bench {}", arguments.join(" ")))?;
     serde_json::from_str(&report).context("cannot read the report of bench")
 }
