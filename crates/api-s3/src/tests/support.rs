@@ -59,6 +59,10 @@ impl Server {
     }
 
     pub(super) async fn start_with(limits: S3Limits) -> Self {
+        Self::start_metered(limits, Default::default()).await
+    }
+
+    pub(super) async fn start_metered(limits: S3Limits, traffic: front::TenantTraffic) -> Self {
         let dirs = tempfile::tempdir().expect("a directory");
         let runtime = Runtime::real();
         let mut stores = HashMap::new();
@@ -117,8 +121,8 @@ impl Server {
             runtime,
             limits,
             other_faces: Vec::new(),
-            traffic: Arc::default(),
-            website: crate::WebsiteConfig::default(),
+            traffic: Arc::new(traffic),
+            website: crate::WebsiteConfig { domains: vec!["web.test".to_owned()], listener: None },
         };
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");

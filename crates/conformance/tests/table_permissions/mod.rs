@@ -1,6 +1,7 @@
 //! Permissions on tables through both of their APIs, over records in memory: the matrix of operations and callers, the condition keys, and
 //! resource policies.
 
+mod billing;
 mod condition_keys;
 mod matrix;
 mod resource_policies;
@@ -10,7 +11,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use front::signature::{Scope, sign_request};
-use front::{Peer, Pipeline, PipelineConfig};
+use front::{Peer, Pipeline, PipelineConfig, TenantTraffic};
 use http_body_util::{BodyExt as _, Full};
 use iam::{Actor, EntityKind, EntitySpec, Iam, NewEntity};
 use kv::lease::BatchIds;
@@ -79,6 +80,10 @@ fn error_of(reply: &Json) -> &str {
 impl TablesWorld {
     /// With the table `notes` of `acme`.
     async fn new() -> Self {
+        Self::metered(TenantTraffic::default()).await
+    }
+
+    async fn metered(traffic: TenantTraffic) -> Self {
         let (kv, runtime): (Arc<dyn Kv>, _) = (kv::memory::Memory::new(), Runtime::real());
         let (session, sequence) = (SessionId::new(1), AtomicU64::new(1));
         kv.open_session(session, "test", UnixMillis(0)).await.expect("a session");
@@ -134,8 +139,9 @@ impl TablesWorld {
             version: "1",
         });
         let iam = Iam::new(k(), r(), w(), gate, access_keys.clone());
-        let dynamodb = Pipeline::new(dynamodb, PipelineConfig::new(r()));
-        let documents = Pipeline::new(documents, PipelineConfig::new(r()));
+        let config = PipelineConfig { traffic: Arc::new(traffic), ..PipelineConfig::new(r()) };
+        let dynamodb = Pipeline::new(dynamodb, config.clone());
+        let documents = Pipeline::new(documents, config);
         let ((acme, root), (other, other_root)) = (tenants.remove(0), tenants.remove(0));
         let world = Self {
             kv,

@@ -1,5 +1,7 @@
 //! The pipeline around a scripted face: over HTTP, and on a simulated clock where time matters.
 
+mod tenants;
+
 use std::convert::Infallible;
 use std::net::SocketAddr;
 
@@ -46,6 +48,17 @@ impl Scripted {
             "/refuse" => return reply(412, ReplyBody::Empty),
             "/read" => drop(body.collect().await),
             "/work" | "/livez" => self.1.advance(3 * HALF_SECOND),
+            "/echo" => {
+                return reply(
+                    200,
+                    ReplyBody::Bytes(body.collect().await.expect("a body").to_bytes()),
+                );
+            }
+            "/large" => {
+                let piece = Ok::<_, Infallible>(Bytes::from(vec![0; shares::UNIT_BYTES]));
+                let len = 100 * shares::UNIT_BYTES as u64;
+                return reply(200, ReplyBody::stream(futures::stream::repeat(piece), len));
+            }
             "/hang" => std::future::pending().await,
             "/stream" => return reply(200, ReplyBody::stream(late_bytes(self.1.clone()), 3)),
             _ => {}

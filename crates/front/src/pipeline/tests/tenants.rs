@@ -1,0 +1,160 @@
+//! Meters, rate limits and fair shares, on a simulated clock.
+
+use http_body_util::Full;
+use tenancy::metering::{MeteredRequest, RateLimit, RequestMeter};
+use tokio::task::yield_now;
+
+use super::*;
+
+const MS: Duration = Duration::from_millis(1);
+
+#[derive(Default)]
+struct RecordingMeter(Mutex<Vec<String>>);
+
+impl RequestMeter for RecordingMeter {
+    fn count(&self, request: &MeteredRequest<'_>) {
+        let MeteredRequest { payer, status, bytes_out, .. } = request;
+        self.0.lock().push(format!("{} {status:?} {bytes_out}", payer.is_some()));
+    }
+}
+
+#[tokio::test]
+async fn a_request_counts_once_also_when_its_client_leaves() {
+    let meter = Arc::new(RecordingMeter::default());
+    let traffic = TenantTraffic::new(vec![meter.clone()], RateLimits::default());
+    let (pipeline, _) = pipeline(Api::S3, |config| config.traffic = Arc::new(traffic));
+    fetch(&pipeline, "/livez", None).await;
+    fetch(&pipeline, "/deny", None).await;
+    assert!(fetch(&pipeline, "/hang", Some(1)).now_or_never().is_none());
+    let mut reply = pipeline.handle(get("/stream", Some(1)), peer()).await;
+    assert!(reply.body_mut().frame().await.is_some());
+    drop(reply);
+    assert_eq!(*meter.0.lock(), ["false Some(403) 6", "true None 0", "true Some(200) 1"]);
+}
+
+/// A pipeline, its clock, and a function that sets the requests and bytes a second of tenant 1.
+fn limited(api: Api) -> (Pipeline, Arc<SimClock>, impl Fn(Option<u64>, Option<u64>)) {
+    let (limits, tenant) = (RateLimits::default(), AccountId::new(1).expect("an account"));
+    let traffic = TenantTraffic::new(Vec::new(), limits.clone());
+    let (pipeline, clock) = pipeline(api, |config| config.traffic = Arc::new(traffic));
+    (pipeline, clock, move |requests, bytes| {
+        limits.set([(tenant, RateLimit { requests, bytes })].into())
+    })
+}
+
+#[tokio::test]
+async fn requests_beyond_the_rate_are_refused_and_counted() {
+    let recorder = PrometheusBuilder::new().build_recorder();
+    let _installed = ::metrics::set_default_local_recorder(&recorder);
+    let (pipeline, clock, set_limit) = limited(Api::S3);
+    for (pause_ms, limit, tenant, wanted) in [
+        (0, Some(10), 1, 10),
+        (0, Some(10), 1, 0),
+        (0, Some(10), 2, 20),
+        (500, Some(10), 1, 5),
+        (60_000, Some(10), 1, 10),
+        (1000, Some(2), 1, 2),
+        (0, None, 1, 20),
+    ] {
+        set_limit(limit, None);
+        clock.advance(pause_ms * MS);
+        let mut served = 0;
+        for _ in 0..20 {
+            served += u32::from(fetch(&pipeline, "/", Some(tenant)).await == 200);
+        }
+        assert_eq!(served, wanted, "after {pause_ms} ms at {limit:?}");
+    }
+    let text = recorder.handle().render();
+    assert!(text.contains("undercroft_api_throttled_requests_total{face=\"s3\"} 73\n"), "{text}");
+}
+
+fn echo(body: &Bytes) -> Request<Full<Bytes>> {
+    get("/echo", Some(1)).map(|_| Full::new(body.clone()))
+}
+
+#[tokio::test]
+async fn large_bodies_are_paced_in_both_directions() {
+    for api in [Api::S3, Api::Documents] {
+        let (pipeline, clock, set_limit) = limited(api);
+        set_limit(None, Some(1000));
+        let sent: Bytes = (0..=250).cycle().take(5000).collect();
+        let reply = pipeline.handle(echo(&sent), peer());
+        let mut received = Box::pin(reply.then(|reply| reply.into_body().collect()));
+        let received = loop {
+            match received.as_mut().now_or_never() {
+                Some(body) => break body.expect("a body").to_bytes(),
+                None => clock.advance(10 * MS),
+            }
+        };
+        assert_eq!(received, sent);
+        // The first second's bytes pass at once.
+        assert_eq!(clock.monotonic().as_millis() / 100, 90, "{api:?}");
+    }
+}
+
+#[tokio::test]
+async fn a_backlog_of_bytes_refuses_further_requests_until_it_is_paid() {
+    let (pipeline, clock, set_limit) = limited(Api::Documents);
+    set_limit(None, Some(1000));
+    assert_eq!(pipeline.handle(echo(&vec![0; 5000].into()), peer()).await.status(), 200);
+    assert_eq!(fetch(&pipeline, "/", Some(1)).await, 503);
+    clock.advance(5000 * MS);
+    assert_eq!(fetch(&pipeline, "/", Some(1)).await, 200);
+}
+
+/// The milliseconds of work that each tenant gets of 3,000. A tenant has a path, connections, and a pause between requests.
+/// Only work moves the clock, so a server that idled would hang.
+async fn work_ms(tenants: [(&'static str, usize, Duration); 2]) -> [u32; 2] {
+    let (pipeline, clock) = pipeline(Api::S3, |_| {});
+    let (pipeline, done) = (Arc::new(pipeline), Arc::new(Mutex::new([0; 2])));
+    let mut clients = tokio::task::JoinSet::new();
+    for (tenant, (path, connections, pause)) in tenants.into_iter().enumerate() {
+        for _ in 0..connections {
+            let (pipeline, clock, done) = (pipeline.clone(), clock.clone(), done.clone());
+            clients.spawn(async move {
+                while clock.monotonic() < 3000 * MS {
+                    let mut reply = pipeline.handle(get(path, Some(tenant)), peer()).await;
+                    while clock.monotonic() < 3000 * MS && reply.frame().await.is_some() {
+                        clock.advance(MS);
+                        done.lock()[tenant] += 1;
+                        // The network: a connection is ready again in the next round at the earliest.
+                        yield_now().await;
+                    }
+                    clock.sleep(pause).await;
+                }
+            });
+        }
+    }
+    clients.join_next().await.expect("a client").expect("it ends");
+    *done.lock()
+}
+
+#[tokio::test]
+async fn a_few_connections_keep_their_share_next_to_64_greedy_ones() {
+    for path in ["/", "/large"] {
+        for (connections, pause_ms, share) in [(4, 0, 1500), (1, 0, 1500), (2, 19, 300)] {
+            let tenants = [(path, 64, Duration::ZERO), ("/", connections, pause_ms * MS)];
+            let [greedy, modest] = work_ms(tenants).await;
+            let case = format!("{tenants:?}: {greedy} and {modest}");
+            assert!(modest >= share * 8 / 10 && greedy >= (3000 - share) * 8 / 10, "{case}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_lone_tenant_takes_no_turns_and_stalled_bodies_hold_none() {
+    let (pipeline, clock) = pipeline(Api::S3, |_| {});
+    let waits = || fetch(&pipeline, "/large", Some(1)).now_or_never().is_none();
+    assert!(!waits() && !waits());
+    fetch(&pipeline, "/", Some(2)).await;
+    assert!(waits());
+    let mut stalled = Vec::new();
+    for _ in 0..8 {
+        let mut reply = pipeline.handle(get("/large", Some(1)), peer()).await;
+        assert!(reply.frame().now_or_never().is_none());
+        stalled.push(reply);
+    }
+    assert_eq!(fetch(&pipeline, "/large", Some(1)).await, 200);
+    clock.advance(HALF_SECOND);
+    assert!(!waits(), "the neighbour has left");
+}
