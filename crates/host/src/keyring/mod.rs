@@ -7,6 +7,7 @@ mod copies;
 mod files;
 mod places;
 mod rotation;
+mod secret_fields;
 #[cfg(test)]
 mod tests;
 mod traces;

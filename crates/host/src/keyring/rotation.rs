@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use keys::{KeyId, Keyring};
+use kv::lease::BatchIds;
 use kv::{Cursor, Kv, KvError};
 use membership::{Records, authority};
 use object_records::Record as _;
@@ -16,7 +17,7 @@ use tenancy::{Keychain, Stage};
 use tokio::sync::Mutex;
 use types::{NodeId, Revision};
 
-use super::{KeyringFiles, RenewError, Secrets};
+use super::{KeyringFiles, RenewError, Secrets, secret_fields};
 
 /// How often it looks.
 const LOOK: Duration = Duration::from_secs(2);
@@ -71,6 +72,7 @@ pub struct KeyringRotation {
     /// Those of nodes, among which the cluster's authority is.
     records: Records,
     kv: Arc<dyn Kv>,
+    writer: BatchIds,
     runtime: Runtime,
     others: Box<dyn OtherMachines>,
     /// Who changes the file has it.
@@ -88,9 +90,20 @@ impl KeyringRotation {
         runtime: Runtime,
         others: Box<dyn OtherMachines>,
     ) -> Self {
-        let Secrets { keychain, access_keys, files, .. } = secrets;
+        let Secrets { keychain, access_keys, files, writer } = secrets;
         let (turn, spare_kept) = (Mutex::default(), SPARE_KEPT);
-        Self { files, keychain, access_keys, records, kv, runtime, others, turn, spare_kept }
+        Self {
+            files,
+            keychain,
+            access_keys,
+            records,
+            kv,
+            writer,
+            runtime,
+            others,
+            turn,
+            spare_kept,
+        }
     }
 
     /// Its loops: the first one is for every machine, and the second for one of them at a time.
@@ -216,7 +229,9 @@ impl KeyringRotation {
                 let authority =
                     authority::seal_anew(&self.records, &self.keychain, &sealer).await?;
                 let buckets = self.files.bucket_keys().rewrap_former(&sealer).await?;
-                if tenants + access_keys + buckets == 0 && !authority {
+                let services =
+                    secret_fields::reseal(&*self.kv, &self.writer, &self.keychain, &sealer).await?;
+                if tenants + access_keys + buckets + services == 0 && !authority {
                     self.keychain.release_former(&sealer).await?;
                     tracing::info!("nothing is sealed under the old keys of the keyring any more");
                 }
@@ -287,7 +302,6 @@ mod tests {
     use std::sync::atomic::{AtomicU64, Ordering};
 
     use bucket_keys::{BucketKeys, KeyChoice, KeySources};
-    use kv::lease::BatchIds;
     use kv::memory::Memory;
     use kv::{Batch, commit_known};
     use runtime::disk::RealDisk;
@@ -433,6 +447,31 @@ mod tests {
                 }
             }
         }
+    }
+
+    #[tokio::test]
+    async fn the_secret_of_a_service_opens_without_the_old_keys() {
+        let bed = Bed::new();
+        let one = bed.start(ALL[0]).await;
+        let (keychain, key) =
+            (&one.custodian.keychain, kv::control::REPORT.key(&[&"a"]).expect("a key"));
+        let old =
+            keychain.sealer().await.expect("answers").expect("a keyring").seal(&key, b"sesame");
+        let mut batch = Batch::default();
+        batch.put(key.clone(), format!(r#"{{"v":1,"id":{},"sealed_secret":"{old}"}}"#, u64::MAX));
+        commit_known(&*bed.kv, (one.writer)(), batch).await.expect("answers");
+
+        one.custodian.renew().await.expect("renewed");
+        let Stage::Spreading(keys) = one.stage().await else { panic!("no new keys") };
+        keychain.use_next(&keys).await.expect("answers");
+        one.seal_all().await;
+        one.custodian.look().await.expect("it drops the old keys");
+
+        let read = kv::control::read::<serde_json::Value>(&*bed.kv, &key).await;
+        let (record, _) = read.expect("answers").expect("the record");
+        let opened = keychain.open(&key, record["sealed_secret"].as_str().expect("text"));
+        assert_eq!(opened.expect("resealed").as_slice(), b"sesame");
+        assert!(keychain.open(&key, &old).is_none() && record["id"] == u64::MAX);
     }
 
     #[tokio::test]
