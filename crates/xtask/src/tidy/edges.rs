@@ -65,12 +65,12 @@ const CRATES: &[(&str, u32, &str)] = &[
         11,
         "types runtime placement lifecycle kv tenancy jobs objects usage costs",
     ),
-    ("reports", 11, "types runtime outbound keys placement kv tenancy objects usage costs"),
+    ("reports", 11, "types runtime outbound kv tenancy objects usage costs"),
     (
         "control",
         12,
         "types runtime keys erasure placement shards net kv tenancy bucket-keys objects membership \
-         tables iam host logging object-check object-records \
+         tables iam host logging outbound object-check object-records \
          jobs usage costs quotas access-patterns reports",
     ),
     (
