@@ -108,6 +108,16 @@ tests:
           - {labels: '{alertname="UndercroftKeyringCopyStale"}', value: 1}
           - {labels: '{alertname="UndercroftBackupFailing"}', value: 1}
 
+  - name: the sink of a report is away
+    interval: 1m
+    input_series:
+      - {series: 'undercroft_reports_failing{job="undercroft",instance="a"}', values: 2x20}
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 20m
+        exp_samples:
+          - {labels: '{alertname="UndercroftReportFailing"}', value: 1}
+
   - name: service discovery drops every pod
     interval: 1m
     input_series:

@@ -131,6 +131,13 @@ groups:
         annotations:
           summary: "Scheduled backups of {{ $labels.job }} fail or are overdue."
           description: Run undercroft status on the machines with --backup-dir for the cause.
+      - alert: UndercroftReportFailing
+        expr: max by (namespace, job) (undercroft_reports_failing) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "A report of {{ $labels.job }} cannot deliver to its sink."
+          description: Run undercroft report list for the cause. The report catches up once the sink works.
       - alert: UndercroftCorruptionFound
         expr: sum by (namespace, job) (increase(undercroft_scrub_corrupt_total[1h])) > 0
         labels: {severity: warning}

@@ -226,6 +226,17 @@ def kms_keys(api: Api) -> None:
     assert api.call("POST /v1/kms/rewrap")["wrapped_by"] == "keyring"
 
 
+def reports(api: Api) -> None:
+    common.boto().create_bucket(Bucket="billing")
+    api.call("POST /v1/reports/{id}", "lake", {"sink": "s3://missing"}, expect=400)
+    assert api.call("POST /v1/reports/{id}", "lake", {"sink": "s3://billing", "format": "parquet"})["sink"] == "s3://billing/"
+    api.call("POST /v1/reports/{id}", "lake", {"sink": "s3://billing"}, expect=409)
+    assert [report["name"] for report in api.call("GET /v1/reports")] == ["lake"]
+    assert api.call("GET /v1/reports/{id}", "lake")["format"] == "parquet"
+    api.call("DELETE /v1/reports/{id}", "lake")
+    api.call("GET /v1/reports/{id}", "lake", expect=404)
+
+
 def rotations(api: Api) -> None:
     for wrong in [None, {"tenant": "other", "keyring": True}, {"keyring": False}]:
         api.call("POST /v1/rotations", body=wrong, expect=400)
@@ -287,6 +298,7 @@ def main() -> None:
     usage(api)
     nodes_and_tokens(api)
     drives(api, sys.argv[1])
+    reports(api)
     rotations(api)
     assert api.succeeded == set(api.operations), f"not called: {sorted(set(api.operations) - api.succeeded)}"
 

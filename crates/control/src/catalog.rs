@@ -4,6 +4,7 @@ use crate::identities::{attachments, explain, groups, policies, providers, roles
 use crate::keyring_copy::{ConfirmKeyringCopy, ExportKeyring};
 use crate::operation::Entry;
 use crate::operation::Method::{Delete, Get, Post};
+use crate::reports::{AddReport, ListReports, RemoveReport, ShowReport};
 use crate::{
     classes, clock, drives, keys, kms, logs, losses, metadata, nodes, rotations, sealing, status,
     tenants, tokens, upgrade, usage,
@@ -84,6 +85,10 @@ pub static OPERATIONS: &[Entry] = &[
     Entry::routed::<kms::RewrapBucketKeys>(Post, "/v1/kms/rewrap"),
     Entry::routed::<rotations::ListRotations>(Get, "/v1/rotations"),
     Entry::routed::<rotations::Rotate>(Post, "/v1/rotations"),
+    Entry::routed::<ListReports>(Get, "/v1/reports"),
+    Entry::routed::<ShowReport>(Get, "/v1/reports/{id}"),
+    Entry::routed::<AddReport>(Post, "/v1/reports/{id}"),
+    Entry::routed::<RemoveReport>(Delete, "/v1/reports/{id}"),
     Entry::routed::<clock::GetClock>(Get, "/v1/clock"),
     Entry::routed::<clock::ConfirmClock>(Post, "/v1/clock/confirm"),
     Entry::routed::<upgrade::GetUpgrade>(Get, "/v1/upgrade"),
@@ -236,6 +241,9 @@ mod tests {
                     "create_policy update_policy put_inline_policy",
                     json!({ "name": "x", "document": "y" }),
                 ),
+                ("reports", json!({})),
+                ("show_report remove_report", json!({ "name": "x" })),
+                ("add_report", json!({ "name": "x", "sink": "y" })),
                 ("create_user_key", json!({ "user": "x" })),
                 ("create_provider", json!({ "url": "x", "client_ids": ["y"] })),
                 ("explain", json!({ "caller": "x", "action": "y", "resource": "z" })),

@@ -58,6 +58,8 @@ pub struct Control {
     pub keyring: Arc<KeyringRotation>,
     /// This machine's clock.
     pub clock: ClockCheck,
+    /// The guarded client for outside servers.
+    pub outbound: outbound::OutboundClient,
     /// Where the records are stored.
     pub store: MetadataStore,
     /// `None` on a server that other machines cannot join.

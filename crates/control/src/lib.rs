@@ -29,6 +29,7 @@ mod place;
 mod protocol;
 pub mod registry;
 pub mod repair_waits;
+pub mod reports;
 pub mod rotations;
 pub mod sealing;
 mod socket;

@@ -101,6 +101,10 @@ const CATALOG: &[(&str, &[MetricRow])] = &[
         ("undercroft_backup_holds", Gauge, "", "Holds that keep deleted data for backups"),
         ("undercroft_backup_held_bytes", Gauge, "", "Bytes that only holds keep"),
     ]),
+    ("Reports", &[
+        ("undercroft_reports_failing", Gauge, "", "Reports whose last delivery failed"),
+        ("undercroft_reports_pending_hours", Gauge, "", "Undelivered hours of the slowest report"),
+    ]),
     ("Keys and certificates", &[
         ("undercroft_keyring_saved", Gauge, "", "1 while the saved keyring has all keys in use"),
         ("undercroft_keyring_copy_stale", Gauge, "", "1 if the keyring changed since it was saved"),

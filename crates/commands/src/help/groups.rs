@@ -13,6 +13,7 @@ pub(super) const COMMANDS: &[(&str, &[&str])] = &[
         "Manage access",
         &["tenant", "user", "group", "role", "policy", "provider", "key", "kms", "secret"],
     ),
+    ("Usage and costs", &["report"]),
     ("Set up your shell", &["completions", "manual"]),
 ];
 

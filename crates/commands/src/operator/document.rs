@@ -39,7 +39,7 @@ fn text_of(source: impl Read) -> anyhow::Result<String> {
     }
     let text = without_fence(settings::plain_text(&bytes)?);
     if text.trim().is_empty() {
-        bail!("it is empty: give a JSON document");
+        bail!("it is empty");
     }
     Ok(text)
 }

@@ -8,6 +8,7 @@ mod keyring;
 mod kms;
 mod logs;
 mod losses;
+mod reports;
 mod status;
 mod tables;
 mod tenants;
@@ -26,6 +27,7 @@ use self::cluster::{
 use self::identities::{GroupCommand, PolicyCommand, ProviderCommand, RoleCommand, UserCommand};
 use self::kms::KmsCommand;
 use self::logs::LogCommand;
+use self::reports::ReportCommand;
 use self::tenants::{KeyCommand, TenantCommand};
 use crate::output::{self, Render};
 use crate::store::{RequestScope, StoreArgs};
@@ -72,6 +74,9 @@ pub enum OperatorCommand {
     /// Manage storage classes and their erasure coding.
     #[command(subcommand)]
     Class(ClassCommand),
+    /// Send usage and costs to a bucket, PostgreSQL or a webhook.
+    #[command(subcommand)]
+    Report(ReportCommand),
     /// Finish an upgrade to a new release.
     #[command(subcommand)]
     Upgrade(UpgradeCommand),
@@ -100,6 +105,7 @@ impl OperatorCommand {
             Self::Key(command) => command.run(),
             Self::Kms(command) => command.run(),
             Self::Class(command) => command.run(),
+            Self::Report(command) => command.run(),
             Self::Upgrade(command) => command.run(),
             Self::Clock(command) => command.run(),
             Self::Log(command) => command.run(),

@@ -261,7 +261,10 @@ fn row_with_note(row: &impl Row, note: Option<&str>, out: &mut String) -> fmt::R
 }
 
 /// Writes aligned columns under their headings, and nothing without rows.
-fn table<'a, R: Row + 'a>(rows: impl IntoIterator<Item = &'a R>, out: &mut String) -> fmt::Result {
+pub(super) fn table<'a, R: Row + 'a>(
+    rows: impl IntoIterator<Item = &'a R>,
+    out: &mut String,
+) -> fmt::Result {
     let mut lines: Vec<Vec<String>> = Vec::new();
     for row in rows {
         let (headings, cells): (Vec<_>, _) = row.cells().into_iter().unzip();

@@ -100,6 +100,7 @@ pub(super) async fn take_part(
         drives: offers.orders,
         keyring: keyring.clone(),
         clock: clock_check(start),
+        outbound: start.auditing.outbound.clone(),
         store: metadata_store(config, start, offers.whereabouts),
         membership: None,
     };

@@ -4,6 +4,7 @@ mod backups;
 mod clock;
 mod identities;
 mod keyring;
+mod reports;
 mod upkeep;
 mod usage;
 
@@ -26,6 +27,7 @@ const SERVICES: &[fn(&mut Services<'_>)] = &[
     backups::register,
     clock::register,
     identities::register,
+    reports::register,
 ];
 
 /// The handles that a service may use, and the place where it adds its workers and health checks.

@@ -1,0 +1,12 @@
+//! The delivery of reports.
+
+use control::reports::ReportCheck;
+use reports::ReportWorker;
+
+use super::Services;
+
+pub(super) fn register(services: &mut Services<'_>) {
+    let reports = services.control.reports();
+    services.add_check(ReportCheck(reports.clone()));
+    services.add_worker(ReportWorker::new(reports));
+}
