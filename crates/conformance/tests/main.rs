@@ -37,6 +37,7 @@ mod outside;
 mod proxied;
 mod recovery;
 mod reencode;
+mod reports;
 mod request_pipeline;
 mod settings;
 mod sharing;

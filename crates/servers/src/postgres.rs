@@ -13,9 +13,13 @@ const KEEPER: &str =
 /// The user that the server runs as when the tests run as root, which it refuses.
 const NOBODY: u32 = 65_534;
 
+/// The default port, which here only names the socket.
+const SOCKET_ONLY: u16 = 5432;
+
 /// A running server.
 pub struct Postgres {
     dir: tempfile::TempDir,
+    port: u16,
     keeper: Option<(Child, ChildStdin)>,
 }
 
@@ -90,7 +94,33 @@ impl Postgres {
     pub fn start() -> Self {
         let dir = home();
         unpack(&NEW_DATA, dir.path());
-        let mut server = Self { dir, keeper: None };
+        let mut server = Self { dir, port: SOCKET_ONLY, keeper: None };
+        server.resume(&[]);
+        server
+    }
+
+    /// Makes and starts one that also listens on this loopback port, where it demands TLS and a password.
+    ///
+    /// # Panics
+    /// As [`Self::start`].
+    pub fn start_with_tls(port: u16, certificate_pem: &str, key_pem: &str) -> Self {
+        let dir = home();
+        unpack(&NEW_DATA, dir.path());
+        let settings = format!("port={port}\nssl=on\n");
+        let access = "local all all trust\nhostssl all all 127.0.0.1/32 scram-sha-256\n";
+        for (name, text) in [
+            ("server.crt", certificate_pem),
+            ("server.key", key_pem),
+            ("postgresql.auto.conf", settings.as_str()),
+            ("pg_hba.conf", access),
+        ] {
+            let path = dir.path().join("data").join(name);
+            std::fs::write(&path, text).expect("is written");
+            let private = std::os::unix::fs::PermissionsExt::from_mode(0o600);
+            std::fs::set_permissions(&path, private).expect("is ours");
+            std::os::unix::fs::chown(&path, is_root().then_some(NOBODY), None).expect("is ours");
+        }
+        let mut server = Self { dir, port, keeper: None };
         server.resume(&[]);
         server
     }
@@ -104,7 +134,12 @@ impl Postgres {
         let data = format!("{dir}/data");
         let mut words = command("postgres");
         words.extend(["-D", &data, "-k", &dir].map(str::to_owned));
-        let fixed = ["listen_addresses=", "max_connections=80", "log_min_messages=fatal"];
+        let listen = if self.port == SOCKET_ONLY {
+            "listen_addresses="
+        } else {
+            "listen_addresses=127.0.0.1"
+        };
+        let fixed = [listen, "max_connections=80", "log_min_messages=fatal"];
         for setting in fixed.iter().chain(settings) {
             words.extend(["-c".to_owned(), (*setting).to_owned()]);
         }
@@ -127,7 +162,17 @@ impl Postgres {
         let dir = self.dir.path().display().to_string();
         for _ in 0..600 {
             let ready = Command::new(programs().join("pg_isready"))
-                .args(["-q", "-h", &dir, "-U", "uc", "-d", "postgres"])
+                .args([
+                    "-q",
+                    "-h",
+                    &dir,
+                    "-p",
+                    &self.port.to_string(),
+                    "-U",
+                    "uc",
+                    "-d",
+                    "postgres",
+                ])
                 .status();
             if ready.is_ok_and(|status| status.success()) {
                 return;
@@ -156,7 +201,7 @@ impl Postgres {
 
     /// Where its socket is.
     pub fn socket(&self) -> PathBuf {
-        self.dir.path().join(".s.PGSQL.5432")
+        self.dir.path().join(format!(".s.PGSQL.{}", self.port))
     }
 
     /// The URL of a database, for a role and with a schema.
@@ -178,7 +223,18 @@ impl Postgres {
         let dir = self.dir.path().display().to_string();
         let done = Command::new(programs().join("psql"))
             .args(["-X", "-A", "-t", "-q", "-v", "ON_ERROR_STOP=1"])
-            .args(["-h", &dir, "-U", "uc", "-d", database, "-c", statements])
+            .args([
+                "-h",
+                &dir,
+                "-p",
+                &self.port.to_string(),
+                "-U",
+                "uc",
+                "-d",
+                database,
+                "-c",
+                statements,
+            ])
             .output()
             .expect("runs");
         assert!(done.status.success(), "{statements}: {}", String::from_utf8_lossy(&done.stderr));
