@@ -11,6 +11,8 @@ mod record;
 mod runner;
 mod slice;
 mod store;
+#[cfg(test)]
+mod tests;
 
 pub use kind::{JobKind, StepError, StepOutcome};
 pub use record::{Job, JobProgress, JobState};

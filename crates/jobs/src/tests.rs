@@ -1,0 +1,215 @@
+//! Runners on one store in memory, with a clock that the test moves.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::time::Duration;
+
+use kv::lease::BatchIds;
+use kv::memory::Memory;
+use kv::{Batch, Key, Kv};
+use runtime::{Clock, Runtime, SimClock, Throttle, Workers};
+use serde_json::{Value, json};
+use types::{BatchId, SessionId, UnixMillis};
+
+use crate::runner::HISTORY_MAX;
+use crate::slice::JobSlice;
+use crate::store::RUNNING_MAX;
+use crate::*;
+
+const TICK: Duration = Duration::from_millis(100);
+
+/// Counts to 100, one a tick. The subject chooses a fault.
+struct CountingKind {
+    clock: Arc<SimClock>,
+    steps: AtomicU64,
+    is_due: bool,
+}
+
+#[async_trait::async_trait]
+impl JobKind for CountingKind {
+    fn name(&self) -> &'static str {
+        "count"
+    }
+
+    async fn step(&self, job: &Job) -> Result<StepOutcome, StepError> {
+        self.steps.fetch_add(1, SeqCst);
+        match job.subject.as_str() {
+            "hangs" => std::future::pending().await,
+            "panics" => panic!("on purpose"),
+            "fails" => return Err(StepError::transient("offline")),
+            "ends" => return Err(StepError { message: "gone".to_owned(), is_permanent: true }),
+            "quick" => {}
+            _ => self.clock.sleep(TICK).await,
+        }
+        let done = job.cursor.as_u64().unwrap_or(0) + 1;
+        let progress = JobProgress { done, total: Some(100), unit: "ticks".to_owned() };
+        Ok(StepOutcome { cursor: (done < 100).then(|| done.into()), progress })
+    }
+
+    async fn is_due(&self) -> Result<bool, StepError> {
+        Ok(self.is_due)
+    }
+}
+
+struct TestBed {
+    jobs: Jobs,
+    writer: BatchIds,
+    kind: Arc<CountingKind>,
+    throttle: Arc<Throttle>,
+}
+
+impl TestBed {
+    async fn new(is_due: bool) -> Self {
+        let (kv, clock, session) =
+            (Memory::new(), Arc::new(SimClock::default()), SessionId::new(1));
+        kv.open_session(session, "test", UnixMillis(0)).await.expect("a session");
+        let next = AtomicU64::new(1);
+        let writer: BatchIds =
+            Arc::new(move || BatchId { session, sequence: next.fetch_add(1, SeqCst) });
+        let runtime = Runtime { clock: clock.clone(), ..Runtime::simulated(1) };
+        let bed = Self {
+            jobs: Jobs::new(kv, runtime, writer.clone()),
+            writer,
+            throttle: Arc::new(Throttle::new(clock.clone(), 0.2)),
+            kind: Arc::new(CountingKind { clock, steps: AtomicU64::new(0), is_due }),
+        };
+        bed.put("/version", json!({ "v": 1, "uses": 3 })).await;
+        bed
+    }
+
+    async fn put(&self, path: &str, record: Value) {
+        let mut batch = Batch::default();
+        batch.put(Key::control(path).expect("a key"), record.to_string());
+        self.jobs.kv.commit((self.writer)(), batch).await.expect("committed");
+    }
+
+    async fn submit(&self, subject: &str) -> Job {
+        self.jobs.submit("count", subject, Value::Null).await.expect("submitted")
+    }
+
+    async fn job(&self, id: &str) -> Job {
+        self.jobs.get(id).await.expect("a job")
+    }
+
+    /// Starts a fresh runner, and kills it after `seconds`.
+    async fn run_for(&self, seconds: u64) {
+        let workers = Workers::new(self.kind.clock.clone());
+        let kind: Arc<dyn JobKind> = self.kind.clone();
+        workers.start(JobRunner::new(self.jobs.clone(), self.throttle.clone(), vec![kind]));
+        for _ in 0..seconds * 10 {
+            for _ in 0..20 {
+                tokio::task::yield_now().await;
+            }
+            self.kind.clock.advance(TICK);
+        }
+    }
+}
+
+#[tokio::test]
+async fn another_runner_resumes_from_the_stored_cursor() {
+    let bed = TestBed::new(false).await;
+    bed.submit("a").await;
+    bed.run_for(5).await;
+    let job = bed.submit("a").await;
+    assert!((30..=50).contains(&job.progress.done), "{job:?}");
+    assert_eq!(job.time_left(), Some(TICK * (100 - job.progress.done) as u32));
+    bed.run_for(8).await;
+    assert_eq!(bed.job("count.a").await.state, JobState::Done);
+    assert!(bed.kind.steps.load(SeqCst) <= 111);
+    assert!(matches!(bed.jobs.cancel("count.a").await, Err(JobError::AlreadyDone(_))));
+    assert_eq!(bed.submit("a").await.progress.done, 0);
+}
+
+#[tokio::test]
+async fn a_stale_runner_overwrites_neither_a_cursor_nor_a_cancel() {
+    for is_cancelled in [false, true] {
+        let TestBed { jobs, kind, throttle, .. } = TestBed::new(false).await;
+        let mut newer = jobs.submit("count", "quick", Value::Null).await.unwrap();
+        let (stale, read) = jobs.read_all().await.unwrap().remove(0);
+        if is_cancelled {
+            newer = jobs.cancel("count.quick").await.unwrap();
+        } else {
+            newer.cursor = 7.into();
+            jobs.write(&newer, Some(read)).await.unwrap();
+        }
+        JobSlice { jobs: jobs.clone(), throttle, kind }.run(stale, read).await.unwrap();
+        assert_eq!(jobs.list().await.unwrap(), [newer]);
+    }
+}
+
+#[tokio::test]
+async fn faulty_jobs_back_off_and_starve_no_other() {
+    let bed = TestBed::new(false).await;
+    for subject in ["hangs", "panics", "fails", "ends", "a"] {
+        bed.submit(subject).await;
+    }
+    bed.run_for(20).await;
+    assert_eq!(bed.job("count.a").await.state, JobState::Done);
+    assert_eq!(bed.job("count.ends").await.state, JobState::Failed);
+    for job in [bed.job("count.fails").await, bed.job("count.panics").await] {
+        assert!(job.state == JobState::Running && (3..=5).contains(&job.failures), "{job:?}");
+    }
+    bed.run_for(310).await;
+    assert_eq!(bed.job("count.hangs").await.error.as_deref(), Some("a step took over 300 s"));
+}
+
+#[tokio::test]
+async fn jobs_get_a_fifth_of_the_time_while_clients_are_served() {
+    let bed = TestBed::new(false).await;
+    bed.submit("a").await;
+    let _client = bed.throttle.foreground();
+    bed.run_for(10).await;
+    assert!((15..=21).contains(&bed.kind.steps.load(SeqCst)));
+}
+
+#[tokio::test]
+async fn a_due_job_starts_with_format_3_and_stays_cancelled() {
+    let bed = TestBed::new(true).await;
+    bed.put("/version", json!({ "v": 1, "uses": 2 })).await;
+    bed.run_for(5).await;
+    let refused = bed.jobs.submit("count", "", Value::Null).await;
+    assert!(matches!(refused, Err(JobError::NotFinalized)));
+    assert!(bed.jobs.list().await.unwrap().is_empty());
+    bed.put("/version", json!({ "v": 1, "uses": 3 })).await;
+    bed.run_for(4).await;
+    let cancelled = bed.jobs.cancel("count").await.unwrap();
+    bed.run_for(9).await;
+    assert_eq!(bed.job("count").await, cancelled);
+    bed.jobs.resume("count").await.unwrap();
+    bed.run_for(2).await;
+    assert!(bed.job("count").await.progress.done > cancelled.progress.done);
+}
+
+#[tokio::test]
+async fn records_of_a_newer_release_are_left_alone() {
+    let bed = TestBed::new(false).await;
+    let record = json!({
+        "v": 1, "kind": "later", "subject": "", "state": "running", "cursor": [1], "worked_ms": 5,
+        "progress": { "done": 1, "total": 2, "unit": "bytes" }, "began_at_ms": 3, "ended_at_ms": null,
+        "failures": 0, "error": null, "priority": 9,
+    });
+    bed.put("/jobs/later", record.clone()).await;
+    bed.put("/jobs/count.b", json!({ "v": 2 })).await;
+    let revision = bed.jobs.kv.revision().await.unwrap();
+    bed.run_for(9).await;
+    assert_eq!(bed.jobs.kv.revision().await.unwrap(), revision);
+    assert_eq!(json!(bed.jobs.list().await.unwrap()), json!([record]));
+}
+
+#[tokio::test]
+async fn ids_running_jobs_and_history_are_bounded() {
+    let bed = TestBed::new(false).await;
+    for id in ["", "a/b", "a\nb", &"a".repeat(999)] {
+        assert!(matches!(bed.jobs.get(id).await, Err(JobError::InvalidId)));
+    }
+    for number in 0..RUNNING_MAX {
+        bed.submit(&number.to_string()).await;
+    }
+    assert!(matches!(bed.jobs.submit("count", "a", Value::Null).await, Err(JobError::TooMany)));
+    for number in 0..RUNNING_MAX {
+        bed.jobs.cancel(&format!("count.{number}")).await.unwrap();
+    }
+    bed.run_for(9).await;
+    assert_eq!(bed.jobs.list().await.unwrap().len(), HISTORY_MAX);
+    assert!(matches!(bed.jobs.get("count.0").await, Err(JobError::NotFound(_))));
+}
