@@ -154,6 +154,9 @@ tests:
       - {series: 'undercroft_drive_state{job="undercroft",instance="a",node="a",drive="1",state="full"}', values: 1x50}
       - {series: 'undercroft_node_disk_available_bytes{job="undercroft",instance="a",node="a",drive="1"}', values: 4x50}
       - {series: 'undercroft_node_disk_capacity_bytes{job="undercroft",instance="a",node="a",drive="1"}', values: 100x50}
+      - {series: 'undercroft_space_days_until_full{job="undercroft",instance="a"}', values: 13x50}
+      - {series: 'undercroft_space_days_until_full{job="steady",instance="a"}', values: -1x50}
+      - {series: 'undercroft_space_days_until_full{job="slow",instance="a"}', values: 14x50}
       - {series: 'undercroft_scrub_corrupt_total{job="undercroft",instance="a"}', values: 0x20 2x30}
       - {series: 'undercroft_worker_state{job="undercroft",instance="a",worker="compact",state="failed"}', values: 1x50}
     promql_expr_test:
@@ -162,5 +165,6 @@ tests:
         exp_samples:
           - {labels: '{alertname="UndercroftDriveFull"}', value: 1}
           - {labels: '{alertname="UndercroftDriveFillingUp"}', value: 1}
+          - {labels: '{alertname="UndercroftFullSoon"}', value: 1}
           - {labels: '{alertname="UndercroftCorruptionFound"}', value: 1}
           - {labels: '{alertname="UndercroftWorkerFailing"}', value: 1}

@@ -117,6 +117,13 @@ groups:
         annotations:
           summary: "Drive {{ $labels.drive }} of {{ $labels.node }} has {{ $value | humanizePercentage }} free."
           description: Add drives, grow the volume, or delete objects. Run undercroft status first, because backups keep deleted objects.
+      - alert: UndercroftFullSoon
+        expr: max by (namespace, job) (undercroft_space_days_until_full >= 0) < 14
+        for: 30m
+        labels: {severity: warning}
+        annotations:
+          summary: "The drives of {{ $labels.job }} will be full in about {{ $value }} days."
+          description: Add drives or delete data. undercroft status and undercroft usage show what takes the space.
       - alert: UndercroftKeyringCopyStale
         expr: max by (namespace, job) (undercroft_keyring_copy_stale) == 1
         for: 15m

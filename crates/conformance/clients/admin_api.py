@@ -262,6 +262,21 @@ def drives(api: Api, directory: str) -> None:
     api.call("POST /v1/drives/{id}/drain", drive, expect=404)
 
 
+def jobs(api: Api) -> None:
+    deadline = time.monotonic() + 120
+    while api.call("POST /workers/{name}/pause", "jobs")["state"] != "paused":
+        assert time.monotonic() < deadline
+        time.sleep(0.1)
+    api.call("POST /v1/jobs/{id}/start", "nothing", expect=404)
+    for order, state in [("start", "running"), ("cancel", "cancelled"), ("start", "running")]:
+        assert api.call(f"POST /v1/jobs/{{id}}/{order}", "recount")["state"] == state
+    running = [api.call("GET /v1/jobs/{id}", "recount")]
+    assert api.call("GET /v1/jobs") == running
+    while api.call("GET /v1/status")["jobs"] != running:
+        assert time.monotonic() < deadline
+    api.call("POST /workers/{name}/resume", "jobs")
+
+
 def nodes_and_tokens(api: Api) -> None:
     token = api.call("POST /v1/tokens", body={"valid_s": 60, "label": "spare"})["id"]
     assert [t["used_by"] for t in api.call("GET /v1/tokens") if t["id"] == token] == [None]
@@ -296,6 +311,7 @@ def main() -> None:
     tenants_are_no_operators(api)
     kms_keys(api)
     usage(api)
+    jobs(api)
     nodes_and_tokens(api)
     drives(api, sys.argv[1])
     reports(api)

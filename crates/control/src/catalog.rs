@@ -1,6 +1,7 @@
 //! The list of all operations.
 
 use crate::identities::{attachments, explain, groups, policies, providers, roles, users};
+use crate::jobs::{CancelJob, ListJobs, ShowJob, StartJob};
 use crate::keyring_copy::{ConfirmKeyringCopy, ExportKeyring};
 use crate::operation::Entry;
 use crate::operation::Method::{Delete, Get, Post};
@@ -93,6 +94,10 @@ pub static OPERATIONS: &[Entry] = &[
     Entry::routed::<clock::ConfirmClock>(Post, "/v1/clock/confirm"),
     Entry::routed::<upgrade::GetUpgrade>(Get, "/v1/upgrade"),
     Entry::routed::<upgrade::FinalizeUpgrade>(Post, "/v1/upgrade/finalize"),
+    Entry::routed::<ListJobs>(Get, "/v1/jobs"),
+    Entry::routed::<ShowJob>(Get, "/v1/jobs/{id}"),
+    Entry::routed::<CancelJob>(Post, "/v1/jobs/{id}/cancel"),
+    Entry::routed::<StartJob>(Post, "/v1/jobs/{id}/start"),
     Entry::routed::<sealing::GetSealing>(Get, "/v1/sealing"),
     Entry::routed::<sealing::StartSealing>(Post, "/v1/sealing"),
     Entry::routed::<logs::GetLogLevel>(Get, "/v1/log/level"),
@@ -181,6 +186,7 @@ mod tests {
             self.fleet(clock::ConfirmClock, "clock", json!({ "is_right": true }));
             self.fleet(upgrade::GetUpgrade, "upgrade", Value::Null);
             self.fleet(upgrade::FinalizeUpgrade, "finalize_upgrade", Value::Null);
+            self.fleet(ListJobs, "jobs", Value::Null);
             self.fleet(sealing::GetSealing, "sealing", Value::Null);
             self.fleet(sealing::StartSealing, "start_sealing", Value::Null);
             self.fleet(logs::GetLogLevel, "get_log_level", Value::Null);
@@ -244,6 +250,7 @@ mod tests {
                 ("reports", json!({})),
                 ("show_report remove_report", json!({ "name": "x" })),
                 ("add_report", json!({ "name": "x", "sink": "y" })),
+                ("show_job cancel_job start_job", json!({ "id": "x" })),
                 ("create_user_key", json!({ "user": "x" })),
                 ("create_provider", json!({ "url": "x", "client_ids": ["y"] })),
                 ("explain", json!({ "caller": "x", "action": "y", "resource": "z" })),

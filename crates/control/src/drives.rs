@@ -115,6 +115,8 @@ pub struct DriveInfo {
     pub capacity_bytes: u64,
     /// Bytes of live shards.
     pub used_bytes: u64,
+    /// Free bytes of its file system beyond the reserve; `null` while it is away.
+    pub free_bytes: Option<u64>,
     /// Its directory on its node.
     pub path: String,
 }
@@ -338,6 +340,7 @@ pub(crate) fn listed(control: &Control, report: &Report) -> Vec<DriveInfo> {
             state: report.map_or(DriveCondition::Away, DriveReport::condition),
             capacity_bytes: drive.capacity_bytes,
             used_bytes: report.map_or(0, |report| report.used_bytes),
+            free_bytes: report.filter(|it| it.capacity_bytes > 0).map(|it| it.room_bytes),
             path: drive.path_hint,
         }
     };

@@ -11,8 +11,10 @@ use types::DriveId;
 use crate::drives::{self, DriveInfo};
 use crate::handles::{Control, Membership};
 use crate::health::{HealthSummary, PATIENCE, Report};
+use crate::jobs::JobInfo;
 use crate::nodes::{self, ListedNode};
 use crate::operation::{Operation, Progress};
+use crate::space::RawSpace;
 use crate::upgrade;
 
 /// The worker that empties draining drives.
@@ -37,6 +39,11 @@ pub struct ClusterStatus {
     pub draining: Vec<DrainProgress>,
     /// The workers of the node that holds the upkeep lease.
     pub work: Vec<WorkerStatus>,
+    /// The running jobs.
+    #[serde(default)]
+    pub jobs: Vec<JobInfo>,
+    /// The uses of the raw space; absent before 0.3.
+    pub space: Option<RawSpace>,
 }
 
 impl ClusterStatus {
@@ -102,6 +109,8 @@ impl Operation for GetStatus {
             drives: drives::listed(control, &report),
             draining: draining(control, &on_duty, &report),
             work: on_duty.workers,
+            jobs: report.jobs,
+            space: Some(report.space),
         })
     }
 }

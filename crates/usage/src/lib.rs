@@ -14,6 +14,7 @@ pub mod model;
 mod monitor;
 mod page;
 mod records;
+mod recount;
 mod replay;
 mod report;
 #[cfg(test)]
@@ -26,4 +27,5 @@ pub use model::{
     Amount, ClassHolding, Holding, Hour, MachineLoad, Redundancy, Stored, Tags, Traffic, UsageRow,
 };
 pub use monitor::BucketMetrics;
+pub use recount::RecountJob;
 pub use report::{GroupBy, Step, UsageFigures, UsageGroup, UsagePoint, UsageQuery, UsageReport};

@@ -79,6 +79,8 @@ const CATALOG: &[(&str, &[MetricRow])] = &[
         ("undercroft_sweep_blobs_total", Counter, "", "Blobs whose shards a sweep looked up"),
     ]),
     ("Drives", &[
+        ("undercroft_space_bytes", Gauge, "part", "Raw space: data, versions, parts, parity, holds, garbage, other, reserved, free"),
+        ("undercroft_space_days_until_full", Gauge, "", "Days at the last week's growth; -1 without growth or history"),
         ("undercroft_drive_state", Gauge, "node, drive, state", "1 for the drive's state, 0 for the others"),
         ("undercroft_node_shards", Gauge, "node, drive", "Live shards"),
         ("undercroft_node_disk_usage_bytes", Gauge, "node, drive", "Bytes of live shards"),
@@ -117,6 +119,8 @@ const CATALOG: &[(&str, &[MetricRow])] = &[
         ("undercroft_vault_token_expiry_timestamp_seconds", Gauge, "", "Expiry of Vault's token, or 0 if unknown"),
     ]),
     ("Workers", &[
+        ("undercroft_jobs_running", Gauge, "", "Running jobs"),
+        ("undercroft_jobs_failing", Gauge, "", "Jobs that have failed or keep failing"),
         ("undercroft_worker_state", Gauge, "worker, state", "1 for the worker's state: running, idle, failed, paused"),
         ("undercroft_worker_steps_total", Counter, "worker", "Finished steps"),
         ("undercroft_worker_errors_total", Counter, "worker", "Failed steps"),

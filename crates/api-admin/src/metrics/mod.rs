@@ -124,6 +124,11 @@ fn record_drives(report: &Report) {
             }
         }
     }
+    for (part, bytes) in report.space.parts() {
+        gauge!("undercroft_space_bytes", "part" => part).set(bytes as f64);
+    }
+    let days = report.space.days_until_full.map_or(-1.0, |days| days as f64);
+    gauge!("undercroft_space_days_until_full").set(days);
     for member in &report.metadata.members {
         let labels = [("drive", member.drive.clone())];
         let up = f64::from(u8::from(member.is_up));

@@ -6,7 +6,10 @@ pub(crate) const STORE_HEADING: &str = "Choosing the store";
 /// Each heading with its commands.
 pub(super) const COMMANDS: &[(&str, &[&str])] = &[
     ("Run a server", &["dev", "serve", "server", "init", "join", "config"]),
-    ("Monitor and diagnose", &["status", "health", "doctor", "check", "log", "clock", "bench"]),
+    (
+        "Monitor and diagnose",
+        &["status", "health", "job", "doctor", "check", "log", "clock", "bench"],
+    ),
     ("Track usage", &["usage"]),
     ("Manage the cluster", &["node", "drive", "token", "class", "meta", "upgrade"]),
     (

@@ -3,6 +3,7 @@
 mod cluster;
 mod document;
 mod identities;
+mod jobs;
 mod join;
 mod keyring;
 mod kms;
@@ -25,6 +26,7 @@ use self::cluster::{
     ClassCommand, ClockCommand, DriveCommand, NodeCommand, TokenCommand, UpgradeCommand,
 };
 use self::identities::{GroupCommand, PolicyCommand, ProviderCommand, RoleCommand, UserCommand};
+use self::jobs::JobCommand;
 use self::kms::KmsCommand;
 use self::logs::LogCommand;
 use self::reports::ReportCommand;
@@ -77,6 +79,9 @@ pub enum OperatorCommand {
     /// Send usage and costs to a bucket, PostgreSQL or a webhook.
     #[command(subcommand)]
     Report(ReportCommand),
+    /// Watch, cancel and continue long background work.
+    #[command(subcommand)]
+    Job(JobCommand),
     /// Finish an upgrade to a new release.
     #[command(subcommand)]
     Upgrade(UpgradeCommand),
@@ -106,6 +111,7 @@ impl OperatorCommand {
             Self::Kms(command) => command.run(),
             Self::Class(command) => command.run(),
             Self::Report(command) => command.run(),
+            Self::Job(command) => command.run(),
             Self::Upgrade(command) => command.run(),
             Self::Clock(command) => command.run(),
             Self::Log(command) => command.run(),

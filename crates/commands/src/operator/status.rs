@@ -3,15 +3,17 @@
 use std::fmt::{self, Write as _};
 
 use control::health::{BackupHealth, DriveCondition, MetadataHealth, ReplicaState};
+use control::space::RawSpace;
 use control::status::{ClusterStatus, DrainProgress};
 use control::workers::{WorkerActivity, WorkerProgress, WorkerStatus};
 use types::units::{ByteSize, TimeSpan};
 
+use super::jobs::progress;
 use crate::output::{Render, cell};
 
 impl Render for ClusterStatus {
     fn render(&self, out: &mut String) -> fmt::Result {
-        let Self { health, nodes, drives, draining, work } = self;
+        let Self { health, nodes, drives, draining, work, jobs, space } = self;
         writeln!(out, "The cluster is {}.", cell(&health.status))?;
         health.problems.iter().try_for_each(|problem| writeln!(out, "  * {problem}"))?;
         if !nodes.is_empty() {
@@ -21,6 +23,7 @@ impl Render for ClusterStatus {
         let up = drives.iter().filter(|drive| drive.state == DriveCondition::Up).count();
         let used = ByteSize(drives.iter().map(|drive| drive.used_bytes).sum());
         writeln!(out, "Drives:    {} ({up} up), {used} used", drives.len())?;
+        space.iter().try_for_each(|space| raw_space(space, out))?;
         writeln!(out, "Geometry:  {}", health.geometry)?;
         writeln!(out, "Tolerance: {}", self.tolerance_in_words())?;
         writeln!(out, "Metadata:  {}", metadata(&health.metadata))?;
@@ -28,11 +31,38 @@ impl Render for ClusterStatus {
         if health.under_replicated > 0 {
             writeln!(out, "Repair:    {}", repair(work))?;
         }
+        jobs.iter()
+            .try_for_each(|job| writeln!(out, "Job:       {}: {}", job.id, progress(job)))?;
         let mut lines = draining.iter().map(drain).chain(work.iter().filter_map(round));
         lines.try_for_each(|line| writeln!(out, "{line}"))?;
         health.warnings.iter().try_for_each(|warning| writeln!(out, "Warning: {warning}"))?;
         health.notes.iter().try_for_each(|note| writeln!(out, "Note: {note}"))
     }
+}
+
+/// Lists the parts that are not empty.
+fn raw_space(space: &RawSpace, out: &mut String) -> fmt::Result {
+    let (free, total) = (ByteSize(space.free_bytes), ByteSize(space.total_bytes));
+    let scope = if space.absent_drives > 0 { " on the drives that are present" } else { "" };
+    writeln!(out, "Space:     {free} of {total} free{scope}; {}", space.forecast_in_words())?;
+    let data = if space.is_counted { "data" } else { "data, unfinished parts and garbage" };
+    let estimates = [
+        (data, space.data_bytes),
+        ("noncurrent versions", space.versions_bytes),
+        ("unfinished parts", space.parts_bytes),
+        ("parity", space.parity_bytes),
+        ("held for backups", space.holds_bytes),
+        ("garbage", space.garbage_bytes),
+    ];
+    let measured =
+        [("metadata and other files", space.other_bytes), ("reserved", space.reserved_bytes)];
+    for (parts, mark) in [(estimates.as_slice(), "about"), (measured.as_slice(), "")] {
+        for (name, bytes) in parts.iter().filter(|(_, bytes)| *bytes > 0) {
+            let size = ByteSize(*bytes).to_string();
+            writeln!(out, "{mark:>16} {size:>10}  {name}")?;
+        }
+    }
+    Ok(())
 }
 
 /// Claims progress only while the worker writes shards.
@@ -120,6 +150,10 @@ mod tests {
             "nodes": [node(true), node(false)], "drives": [drive("up", 1536), drive("away", 0)],
             "geometry": "2+1", "drives_may_be_lost_now": 0, "under_replicated": 9, "unrecoverable": 0,
             "metadata": { "engine": "raft", "replicas": 2, "available": true, "disk_bytes": 0, "path": "", "members": members },
+            "jobs": [{
+                "id": "recount", "kind": "recount", "state": "running", "done": 10, "total": 40, "unit": "versions",
+                "time_left_ms": 130_000, "began_at_ms": 0, "failures": 0,
+            }],
             "draining": [
                 { "drive": id(1) }, { "drive": id(2), "left_bytes": 0 },
                 { "drive": id(3), "left_bytes": 2048, "time_left_ms": 7_000_000 }, { "drive": id(4), "left_bytes": 2048 },
@@ -139,6 +173,7 @@ mod tests {
              Drives:    2 (1 up), 1.5 KiB used\nGeometry:  2+1\nTolerance: no drive and no machine may be lost now\n\
              Metadata:  2 replicas on drives (1 up)\n\
              Repair:    rebuilds nothing at the moment\n\
+             Job:       recount: 25 % of 40 versions, 2 minutes left\n\
              Drive 0000000000000001 is being emptied: counting the remaining data\n\
              Drive 0000000000000002 is being emptied: nothing is left; take it out with `drive remove`\n\
              Drive 0000000000000003 is being emptied: 2.0 KiB left, 116 minutes\n\

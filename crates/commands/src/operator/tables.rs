@@ -66,7 +66,7 @@ columns!(NodeInfo: id, state, zone, roles, urls);
 columns!(NodeVersion: id, name, speaks);
 columns!(UpgradeStatus: cluster, possible);
 columns!(SealingStatus: began_at_ms, ended_at_ms, examined, sealed_versions, sealed_bytes, failed);
-columns!(DriveInfo: id, node, wanted, state, used_bytes, capacity_bytes, path, tier);
+columns!(DriveInfo: id, node, wanted, state, used_bytes, capacity_bytes, path, tier, free_bytes);
 columns!(TieredDrive: id, tier);
 columns!(ChangedDrive: id, wanted);
 columns!(NewDrive: id, node, wanted, path);

@@ -84,6 +84,12 @@ impl HealthCheck for BackupCheck {
             oldest_hold: holds.first().map(|(id, _)| format!("{id:016x}")),
             held_bytes,
         });
-        Some(Findings { problems, notes: Vec::from_iter(self.note.clone()), gauges, backups })
+        Some(Findings {
+            problems,
+            notes: Vec::from_iter(self.note.clone()),
+            gauges,
+            backups,
+            ..Findings::default()
+        })
     }
 }

@@ -7,6 +7,7 @@ use host::latest::Latest;
 use runtime::Clock;
 
 use super::gather::PATIENCE;
+use crate::jobs::JobInfo;
 
 /// A part of the server that can need an operator's attention.
 #[async_trait::async_trait]
@@ -27,6 +28,8 @@ pub struct Findings {
     pub gauges: Vec<(&'static str, u64)>,
     /// Set by the check of backups alone.
     pub backups: Option<super::BackupHealth>,
+    /// The running jobs.
+    pub jobs: Vec<JobInfo>,
 }
 
 /// The registered checks.
@@ -59,6 +62,7 @@ impl HealthChecks {
             all.problems.extend(found.problems);
             all.notes.extend(found.notes);
             all.gauges.extend(found.gauges);
+            all.jobs.extend(found.jobs);
             all.backups = all.backups.or(found.backups);
         }
         all

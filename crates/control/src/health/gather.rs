@@ -28,6 +28,7 @@ use super::report::{
     DriveReport, HealthSource, MemberReport, MetadataReport, NodeReport, ReplicaState, Report,
 };
 use super::tolerance::MachinesReport;
+use crate::space::{DriveTotals, RawSpace, ShardUses, SpaceRecord};
 
 /// How long a report waits for drives and metadata.
 pub(crate) const PATIENCE: Duration = Duration::from_millis(700);
@@ -58,6 +59,7 @@ pub struct ServerHealth {
     pub(super) counted: Notify,
     /// Epoch of the layout in the records.
     epoch: Latest<u64>,
+    space: Latest<SpaceRecord>,
     /// The way to other machines. Weak, because the node's listener holds this value.
     node: Weak<Node>,
     keyring: Arc<KeyringFiles>,
@@ -88,6 +90,7 @@ impl ServerHealth {
             census: Mutex::default(),
             counted: Notify::new(),
             epoch: Latest::new(clock.clone()),
+            space: Latest::new(clock.clone()),
             node: node.map(Arc::downgrade).unwrap_or_default(),
             checks: HealthChecks::new(clock.clone()),
             clock,
@@ -313,7 +316,12 @@ impl ServerHealth {
 #[async_trait::async_trait]
 impl HealthSource for ServerHealth {
     async fn report(&self) -> Report {
-        let (mut report, found) = tokio::join!(self.storage_report(), self.checks.findings());
+        let ((mut report, totals), found, record) =
+            tokio::join!(self.storage_report(), self.checks.findings(), self.space_record());
+        let held_bytes = found.backups.as_ref().and_then(|backups| backups.held_bytes);
+        report.space = RawSpace::new(totals, &record, &self.shard_uses(held_bytes.unwrap_or(0)));
+        report.notes.extend(report.space.note());
+        report.jobs = found.jobs;
         report.problems.extend(found.problems);
         report.notes.extend(found.notes);
         report.gauges.extend(found.gauges);
@@ -323,7 +331,23 @@ impl HealthSource for ServerHealth {
 }
 
 impl ServerHealth {
-    async fn storage_report(&self) -> Report {
+    async fn space_record(&self) -> SpaceRecord {
+        let kv = self.kv.clone();
+        let read = async move { Some(SpaceRecord::read(&*kv).await.ok()?.0) };
+        self.space.try_ask(PATIENCE, read).await.value().unwrap_or_default()
+    }
+
+    fn shard_uses(&self, held_bytes: u64) -> ShardUses {
+        let figures = self.engine.metrics_snapshot();
+        ShardUses {
+            geometry: self.engine.standard_geometry(),
+            current_bytes: figures.bytes,
+            noncurrent_bytes: figures.noncurrent_bytes,
+            held_bytes,
+        }
+    }
+
+    async fn storage_report(&self) -> (Report, DriveTotals) {
         let epoch = self.engine.layout().epoch;
         let (drives, (mut metadata, commits, syncs), stored_epoch, damage, is_blocked) = tokio::join!(
             self.look_at_drives(),
@@ -339,14 +363,12 @@ impl ServerHealth {
         let mut redundancy = self.redundancy(&self.view(&drives, &damage)).await;
         redundancy.geometry = self.engine.standard_geometry().to_string();
         redundancy.is_uncounted |= stored_epoch > Some(epoch);
-        Report {
+        let report = Report {
             keyring: self.keyring(&nodes, &damage, is_blocked),
             nodes,
             metadata,
             redundancy,
             machines: self.machines(&damage),
-            problems: Vec::new(),
-            backups: None,
             notes: self.shared_disks.clone(),
             workers: self.workers.states(),
             objects: Some(figures.objects),
@@ -374,7 +396,10 @@ impl ServerHealth {
                 ("undercroft_noncurrent_bytes", figures.noncurrent_bytes),
                 ("undercroft_delete_markers", figures.markers),
             ],
-        }
+            ..Report::default()
+        };
+        let statuses = drives.iter().map(|(drive, status, _)| (drive, status));
+        (report, DriveTotals::new(statuses, self.node.strong_count() > 0))
     }
 }
 

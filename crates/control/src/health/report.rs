@@ -12,6 +12,8 @@ use types::{DriveId, NodeId};
 use super::keyring::KeyringReport;
 use super::redundancy::RedundancyReport;
 use super::tolerance::MachinesReport;
+use crate::jobs::JobInfo;
+use crate::space::RawSpace;
 
 /// Produces a report for each request. It never fails: it reports a part that does not answer as away or unavailable.
 #[async_trait::async_trait]
@@ -38,6 +40,10 @@ pub struct Report {
     pub keyring: KeyringReport,
     /// Backups and their holds; `None` until the metadata has answered.
     pub backups: Option<super::BackupHealth>,
+    /// The uses of the raw space.
+    pub space: RawSpace,
+    /// The running jobs.
+    pub jobs: Vec<JobInfo>,
     /// The problems that the registered checks found.
     pub problems: Vec<String>,
     /// Sentences that are good to know and no problem.

@@ -3,8 +3,11 @@
 mod backups;
 mod clock;
 mod identities;
+mod job_runner;
 mod keyring;
+mod recount;
 mod reports;
+mod space;
 mod upkeep;
 mod usage;
 
@@ -13,6 +16,7 @@ use std::sync::Arc;
 use control::Control;
 use control::health::{HealthCheck, ServerHealth};
 use front::{RateLimits, TenantTraffic};
+use jobs::JobKind;
 use runtime::Worker;
 use tenancy::metering::RequestMeter;
 
@@ -25,6 +29,8 @@ const SERVICES: &[fn(&mut Services<'_>)] = &[
     usage::register,
     keyring::register,
     backups::register,
+    recount::register,
+    space::register,
     clock::register,
     identities::register,
     reports::register,
@@ -37,6 +43,7 @@ struct Services<'a> {
     control: &'a Control,
     health: &'a ServerHealth,
     workers: Vec<Box<dyn Worker>>,
+    job_kinds: Vec<Arc<dyn JobKind>>,
     meters: Vec<Arc<dyn RequestMeter>>,
     /// The limits that all listeners of this machine enforce.
     rate_limits: RateLimits,
@@ -46,6 +53,11 @@ impl Services<'_> {
     /// One machine of the cluster runs `worker`, unless it [is local](Worker::is_local).
     fn add_worker(&mut self, worker: impl Worker) {
         self.workers.push(Box::new(worker));
+    }
+
+    /// Lets this machine run the jobs of `kind`.
+    fn add_job_kind(&mut self, kind: impl JobKind) {
+        self.job_kinds.push(Arc::new(kind));
     }
 
     /// Reports each request on this machine to `meter`.
@@ -72,9 +84,11 @@ pub(super) fn register(
         control,
         health,
         workers: Vec::new(),
+        job_kinds: Vec::new(),
         meters: Vec::new(),
         rate_limits: RateLimits::default(),
     };
     SERVICES.iter().for_each(|register| register(&mut services));
+    job_runner::register(&mut services);
     (services.workers, TenantTraffic::new(services.meters, services.rate_limits))
 }

@@ -1,0 +1,13 @@
+//! Runs the jobs of the kinds that the other services have added.
+
+use control::jobs::JobCheck;
+use jobs::JobRunner;
+
+use super::Services;
+
+pub(super) fn register(services: &mut Services<'_>) {
+    let (control, kinds) = (services.control, std::mem::take(&mut services.job_kinds));
+    let throttle = control.engine.throttle().clone();
+    services.add_worker(JobRunner::new(control.jobs.clone(), throttle, kinds));
+    services.add_check(JobCheck(control.jobs.clone()));
+}
