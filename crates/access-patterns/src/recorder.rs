@@ -6,10 +6,11 @@ use std::time::Duration;
 use kv::lease::BatchIds;
 use kv::{Batch, Kv, KvError, commit_known, control, transact};
 use runtime::Runtime;
+use tenancy::ObjectRef;
 use tenancy::formats::is_format_3;
 use tenancy::metering::{MeteredRequest, Payer, RequestMeter, Resource};
 use tokio::sync::{Mutex, MutexGuard};
-use types::SessionId;
+use types::{AccountId, SessionId};
 
 use crate::history::{DAY_MS, HOUR_MS, ReadHistory, ServerReport};
 use crate::last_read::{TouchedCells, hash};
@@ -40,15 +41,15 @@ struct UnstoredReads {
 
 impl RequestMeter for ReadRecorder {
     fn count(&self, request: &MeteredRequest<'_>) {
-        let (Some(Payer { tenant, resource: Resource::Bucket(bucket) }), Some(key)) =
+        if let (Some(Payer { tenant, resource: Resource::Bucket(bucket) }), Some(key)) =
             (request.payer, request.read_key)
-        else {
-            return;
-        };
-        let (bucket, key) = (bucket.as_str(), key.as_str());
-        self.touched.add(bucket, key);
-        let name = || ObjectName(*tenant, bucket.to_owned(), key.to_owned());
-        self.counters.add(hash(hash(tenant.get(), bucket), key), name);
+        {
+            self.add(*tenant, bucket.as_str(), key.as_str());
+        }
+    }
+
+    fn count_copy_source(&self, ObjectRef { bucket, key }: &ObjectRef) {
+        self.add(bucket.owner, bucket.name.as_str(), key.as_str());
     }
 }
 
@@ -95,6 +96,12 @@ impl ReadRecorder {
         report.touched.clear();
         (report.top, *stored_at_ms) = (None, Some(report.uptime_ms));
         Ok(is_new_day)
+    }
+
+    fn add(&self, owner: AccountId, bucket: &str, key: &str) {
+        self.touched.add(bucket, key);
+        let name = || ObjectName(owner, bucket.to_owned(), key.to_owned());
+        self.counters.add(hash(hash(owner.get(), bucket), key), name);
     }
 
     async fn commit(&self, report: &ServerReport) -> Result<Option<bool>, KvError> {

@@ -12,6 +12,9 @@ pub(crate) trait BilledResource: Resource {
     fn charge(&self) -> ApiResult<()> {
         Ok(())
     }
+
+    /// Reports the target as the source of a copy, which its owner does not pay for.
+    fn note_as_source(&self) {}
 }
 
 impl BilledResource for AccountId {}
@@ -29,6 +32,10 @@ impl BilledResource for BucketRef {
 impl BilledResource for ObjectRef {
     fn charge(&self) -> ApiResult<()> {
         self.bucket.charge()
+    }
+
+    fn note_as_source(&self) {
+        front::note_copy_source(self);
     }
 }
 

@@ -257,7 +257,9 @@ impl Call {
         let proof = self.shared.config.gate.authorize_request(requester, resource);
         let proof: Authorized<A> =
             proof.instrument(authorization()).await.map_err(mapping::refusal)?;
-        if !is_source {
+        if is_source {
+            proof.resource().note_as_source();
+        } else {
             proof.resource().charge()?;
         }
         Ok(proof)

@@ -47,6 +47,9 @@ pub struct MeteredRequest<'a> {
 pub trait RequestMeter: Send + Sync + 'static {
     /// Runs on the request's task, so it must not wait.
     fn count(&self, request: &MeteredRequest<'_>);
+
+    /// Receives the object that a successful copy has read. The request itself counts for its target.
+    fn count_copy_source(&self, _source: &crate::ObjectRef) {}
 }
 
 /// The most that a bucket or a tenant may store; `None` is no limit.

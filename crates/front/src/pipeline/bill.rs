@@ -7,6 +7,7 @@ use std::sync::Arc;
 
 use http::StatusCode;
 use runtime::Claimant;
+use tenancy::ObjectRef;
 use tenancy::metering::{MeteredRequest, Payer, RequestMeter, Resource};
 use types::{AccountId, ObjectKey};
 
@@ -72,6 +73,12 @@ pub fn note_read(key: &ObjectKey) {
     let _ = REQUEST.try_with(|meter| meter.bill.lock().read_key = Some(key.clone()));
 }
 
+/// Notes that the request of this task copies from `source`.
+pub fn note_copy_source(source: &ObjectRef) {
+    let _ =
+        REQUEST.try_with(|meter| meter.bill.lock().copy_source = Some(Box::new(source.clone())));
+}
+
 /// Notes that the request of this task writes, where the name of its operation does not show that.
 pub fn note_write() {
     let _ = REQUEST.try_with(|meter| meter.bill.lock().is_write = true);
@@ -83,6 +90,7 @@ pub(super) struct RequestBill {
     payer: Option<Payer>,
     has_several: bool,
     read_key: Option<ObjectKey>,
+    copy_source: Option<Box<ObjectRef>>,
     is_write: bool,
     pub(super) is_exempt: bool,
 }
@@ -91,6 +99,9 @@ impl RequestBill {
     pub(super) fn report(&self, api: Api, request: &Summary, traffic: &TenantTraffic) {
         if self.is_exempt || request.is_probe {
             return;
+        }
+        if let (Some(source), Some(StatusCode::OK)) = (&self.copy_source, request.status) {
+            traffic.meters.iter().for_each(|meter| meter.count_copy_source(source));
         }
         // As on AWS, the owner pays for a website's own error document.
         let is_denied = request.status == Some(StatusCode::FORBIDDEN) && self.read_key.is_none();
