@@ -7,8 +7,8 @@ use crate::operation::Entry;
 use crate::operation::Method::{Delete, Get, Post};
 use crate::reports::{AddReport, ListReports, RemoveReport, ShowReport};
 use crate::{
-    classes, clock, drives, keys, kms, logs, losses, metadata, nodes, rotations, sealing, status,
-    tenants, tokens, upgrade, usage,
+    classes, clock, drives, keys, kms, logs, losses, metadata, nodes, quotas, rotations, sealing,
+    status, tenants, tokens, upgrade, usage,
 };
 
 /// Every operation. A line here gives it a message on the control socket and, with a route, a path in the admin API and in the OpenAPI document.
@@ -45,6 +45,11 @@ pub static OPERATIONS: &[Entry] = &[
     Entry::routed::<tenants::SetTenant>(Post, "/v1/tenants/{id}/settings"),
     Entry::routed::<tenants::RemoveTenant>(Delete, "/v1/tenants/{id}"),
     Entry::routed::<usage::GetUsage>(Get, "/v1/usage"),
+    Entry::routed::<quotas::ListQuotas>(Get, "/v1/quotas"),
+    Entry::routed::<quotas::SetBucketQuota>(Post, "/v1/buckets/{id}/quota"),
+    Entry::routed::<quotas::RemoveBucketQuota>(Delete, "/v1/buckets/{id}/quota"),
+    Entry::routed::<quotas::SetTenantQuota>(Post, "/v1/tenants/{id}/quota"),
+    Entry::routed::<quotas::RemoveTenantQuota>(Delete, "/v1/tenants/{id}/quota"),
     Entry::routed::<keys::ListKeys>(Get, "/v1/keys"),
     Entry::routed::<keys::CreateKey>(Post, "/v1/keys"),
     Entry::routed::<keys::DisableKey>(Post, "/v1/keys/{id}/disable"),
@@ -251,6 +256,8 @@ mod tests {
                 ("show_report remove_report", json!({ "name": "x" })),
                 ("add_report", json!({ "name": "x", "sink": "y" })),
                 ("show_job cancel_job start_job", json!({ "id": "x" })),
+                ("quotas set_tenant_quota remove_tenant_quota", json!({ "tenant": "x" })),
+                ("set_bucket_quota remove_bucket_quota", json!({ "bucket": "x" })),
                 ("create_user_key", json!({ "user": "x" })),
                 ("create_provider", json!({ "url": "x", "client_ids": ["y"] })),
                 ("explain", json!({ "caller": "x", "action": "y", "resource": "z" })),

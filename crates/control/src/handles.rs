@@ -46,6 +46,8 @@ pub struct Control {
     pub writer: BatchIds,
     /// Long, resumable work.
     pub jobs: Jobs,
+    /// The quotas and rate limits of tenants.
+    pub quotas: Arc<quotas::TenantQuotas>,
     /// Reports on drives, metadata and redundancy.
     pub health: Arc<dyn HealthSource>,
     /// This node's status, as its peers receive it.

@@ -28,6 +28,7 @@ pub mod nodes;
 mod operation;
 mod place;
 mod protocol;
+pub mod quotas;
 pub mod registry;
 pub mod repair_waits;
 pub mod reports;

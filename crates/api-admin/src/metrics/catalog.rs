@@ -24,6 +24,8 @@ const CATALOG: &[(&str, &[MetricRow])] = &[
         ("undercroft_zones_may_be_lost", Gauge, "", "Further zones that may fail without an outage"),
         ("undercroft_machines", Gauge, "", "Machines whose drives take writes"),
         ("undercroft_zones", Gauge, "", "Zones whose drives take writes"),
+        ("undercroft_quotas_nearly_full", Gauge, "", "Buckets and tenants at 90 % of their quota or more"),
+        ("undercroft_quota_fullest_percent", Gauge, "", "Use of the fullest quota"),
         ("undercroft_census_counting", Gauge, "", "1 while health allows no loss because it counts shards"),
     ]),
     ("Requests", &[

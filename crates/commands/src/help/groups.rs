@@ -10,7 +10,7 @@ pub(super) const COMMANDS: &[(&str, &[&str])] = &[
         "Monitor and diagnose",
         &["status", "health", "job", "doctor", "check", "log", "clock", "bench"],
     ),
-    ("Track usage", &["usage"]),
+    ("Track usage", &["usage", "quota"]),
     ("Manage the cluster", &["node", "drive", "token", "class", "meta", "upgrade"]),
     (
         "Manage access",

@@ -9,6 +9,7 @@ mod keyring;
 mod kms;
 mod logs;
 mod losses;
+mod quotas;
 mod reports;
 mod status;
 mod tables;
@@ -29,6 +30,7 @@ use self::identities::{GroupCommand, PolicyCommand, ProviderCommand, RoleCommand
 use self::jobs::JobCommand;
 use self::kms::KmsCommand;
 use self::logs::LogCommand;
+use self::quotas::QuotaCommand;
 use self::reports::ReportCommand;
 use self::tenants::{KeyCommand, TenantCommand};
 use crate::output::{self, Render};
@@ -52,6 +54,9 @@ pub enum OperatorCommand {
     Tenant(TenantCommand),
     /// Show which buckets, tables and tenants use space and requests.
     Usage(self::usage::UsageArgs),
+    /// Limit the size of buckets and tenants, and tenants' rates.
+    #[command(subcommand)]
+    Quota(QuotaCommand),
     /// Manage users.
     #[command(subcommand)]
     User(UserCommand),
@@ -102,6 +107,7 @@ impl OperatorCommand {
         match self {
             Self::Tenant(command) => command.run(),
             Self::Usage(command) => command.run(),
+            Self::Quota(command) => command.run(),
             Self::User(command) => command.run(),
             Self::Group(command) => command.run(),
             Self::Role(command) => command.run(),

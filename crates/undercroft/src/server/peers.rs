@@ -20,6 +20,7 @@ use kv::lease::{BatchIds, Lease};
 use membership::Records;
 use membership::nodes::Role;
 use objects::Engine;
+use quotas::TenantQuotas;
 use runtime::{Worker, Workers};
 use usage::{EngineInventory, Usage, UsageConfig};
 
@@ -74,7 +75,7 @@ pub(super) async fn take_part(
 ) -> anyhow::Result<(Control, Option<PeerDuties>)> {
     let Start { cluster, runtime, .. } = *start;
     let (kv, owner, clock) = (cluster.kv.clone(), cluster.owner(), runtime.clock.clone());
-    let duty = UpkeepLease::new(clock.clone());
+    let duty = UpkeepLease::new(clock);
     let (writer, keychain) = (offers.secrets.writer.clone(), offers.secrets.keychain.clone());
     let records = Records::new(kv.clone(), runtime.clone(), writer.clone());
     let (others, files) = (others(followed.as_ref(), &records), offers.secrets.files.clone());
@@ -83,8 +84,10 @@ pub(super) async fn take_part(
     let (keyring, known) = (Arc::new(keyring), records.clone());
     let teller = StatusServer::new(offers.workers, duty.clone(), engine.clone(), files, known);
     let machine = ServerProbe::new(followed.as_ref().map(|own| own.id), offers.source.clone());
+    let usage = usage_handle(config, start, engine, writer.clone(), machine);
     let mut control = Control {
-        usage: usage_handle(config, start, engine, writer.clone(), machine),
+        quotas: TenantQuotas::new(kv.clone(), runtime.clone(), writer.clone(), usage.clone()),
+        usage,
         kv: kv.clone(),
         runtime: runtime.clone(),
         engine: engine.clone(),
@@ -124,14 +127,11 @@ pub(super) async fn take_part(
     let (node, id) = (followed.node.clone(), followed.id);
     let invitations = node.begin(part).await?;
     keyring.fetch_if_missing().await;
-    let lease =
-        Lease::new(kv.clone(), clock, writer, "upkeep", &owner.label("upkeep"), UPKEEP_TERM);
-    let lease = start.has_role(Role::Control).then_some(lease.context("the lease has no name")?);
     let reaper = DeadSessionReaper::new(node.clone(), kv.clone(), config.repair_after);
     let (engine, sweeps, known) = (engine.clone(), sweeps.clone(), records.clone());
     let sync = SyncWorker::new(followed, engine, kv, known, keychain, sweeps);
+    let (lease, last_nodes) = (upkeep_lease(start, writer)?, Latest::new(runtime.clock.clone()));
     let duties = PeerDuties { node: Arc::downgrade(&node), lease, duty, reaper, sync };
-    let last_nodes = Latest::new(runtime.clock.clone());
     control.membership = Some(Membership { node, id, records, invitations, last_nodes });
     Ok((control, Some(duties)))
 }
@@ -147,6 +147,14 @@ fn usage_handle(
     let inventory = Arc::new(EngineInventory { kv: kv.clone(), objects: engine.clone() });
     let (machine, hour_length) = (Arc::new(machine), config.usage_hour);
     Usage::new(UsageConfig { kv, runtime, writer, inventory, machine, hour_length })
+}
+
+/// `None` on a machine without the control role.
+fn upkeep_lease(start: &Start<'_>, writer: BatchIds) -> anyhow::Result<Option<Lease>> {
+    let (kv, clock) = (start.cluster.kv.clone(), start.runtime.clock.clone());
+    let label = start.cluster.owner().label("upkeep");
+    let lease = Lease::new(kv, clock, writer, "upkeep", &label, UPKEEP_TERM);
+    Ok(start.has_role(Role::Control).then_some(lease.context("the lease has no name")?))
 }
 
 /// The machines beside this one, as far as keyrings go.

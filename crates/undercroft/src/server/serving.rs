@@ -80,6 +80,8 @@ pub(super) async fn serve_engine(
         return Ok(());
     }
     let (mut upkeep, traffic) = services::register(config, start, &control, &source);
+    tables.iter().for_each(|tables| tables.set_growth_limit(control.quotas.growth_limit()));
+    control.quotas.load().await.context("reading the quotas of tenants")?;
     upkeep.extend(table_workers);
     let upkeep = if let Some(duties) = duties { duties.share(upkeep) } else { upkeep };
     let upkeep = with_shard_search(upkeep, &control, &source, config.repair_after).await;
@@ -91,6 +93,7 @@ pub(super) async fn serve_engine(
     // Ends with this function.
     let mut following = JoinSet::new();
     following.spawn(async move { access_keys.follow().await });
+    following.spawn(control.quotas.clone().follow());
     let served = Served { control, workers, identities, credentials, tables, token, traffic };
     serve_clients(config, start, served, listeners, &banner).await
 }

@@ -5,6 +5,7 @@ mod clock;
 mod identities;
 mod job_runner;
 mod keyring;
+mod quotas;
 mod recount;
 mod reports;
 mod space;
@@ -27,6 +28,7 @@ use crate::config::ServerConfig;
 const SERVICES: &[fn(&mut Services<'_>)] = &[
     upkeep::register,
     usage::register,
+    quotas::register,
     keyring::register,
     backups::register,
     recount::register,
