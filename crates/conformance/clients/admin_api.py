@@ -131,6 +131,19 @@ def classes(api: Api) -> None:
     api.call("DELETE /v1/classes/{id}", "COLD", expect=404)
 
 
+def quotas(api: Api) -> None:
+    api.call("POST /v1/tenants/{id}", "limited")
+    for path, name in [("/v1/buckets/{id}/quota", "photos"), ("/v1/tenants/{id}/quota", "limited")]:
+        for wrong in [None, {"size": -1}, {"size": "1,5GB"}, {"objects": 1.5}, {"requests": 0}]:
+            api.call(f"POST {path}", name, wrong, expect=400)
+        api.call(f"POST {path}", "nothing", {"size": 1}, expect=404)
+        api.call(f"POST {path}", name, {"size": "1KiB"})
+        both = api.call(f"POST {path}", name, {"objects": 5})
+        assert (both["size"]["limit"], both["objects"]["limit"]) == (1024, 5) and api.call("GET /v1/quotas") == [both]
+        assert api.call(f"DELETE {path}", name)["size"]["limit"] is None
+    api.call("DELETE /v1/tenants/{id}", "limited")
+
+
 def tenants_and_keys(api: Api) -> None:
     tenant = api.call("POST /v1/tenants/{id}", "acme")
     api.call("POST /v1/tenants/{id}", "acme", expect=409)
@@ -306,6 +319,7 @@ def main() -> None:
     api.call("POST /v1/log/level", body={"filter": "loud"}, expect=400)
     assert api.call("GET /v1/log/level")["filter"] == "info,net=warn"
     classes(api)
+    quotas(api)
     tenants_and_keys(api)
     identities(api)
     tenants_are_no_operators(api)

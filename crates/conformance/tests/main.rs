@@ -35,6 +35,7 @@ mod network;
 mod operator;
 mod outside;
 mod proxied;
+mod quotas;
 mod recount;
 mod recovery;
 mod reencode;
