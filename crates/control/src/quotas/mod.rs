@@ -144,10 +144,12 @@ impl Operation for SetBucketQuota {
             return Err(QuotasError::NoChange);
         }
         let bucket = BucketName::new(&self.bucket)?;
-        let mut quota = control.engine.bucket_usage_of(&bucket).await?.quota;
-        size.apply(&mut quota.bytes);
-        objects.apply(&mut quota.objects);
-        control.engine.set_bucket_quota(&bucket, quota).await?;
+        let change = |mut quota: Quota| {
+            size.apply(&mut quota.bytes);
+            objects.apply(&mut quota.objects);
+            quota
+        };
+        control.engine.change_bucket_quota(&bucket, &change).await?;
         bucket_info(control, &bucket).await
     }
 }

@@ -29,12 +29,23 @@ impl Engine {
     /// # Errors
     /// [`Failure::NoSuchBucket`], [`Failure::NeedsFormat3`], or those of the store.
     pub async fn set_bucket_quota(&self, name: &BucketName, quota: Quota) -> Result<(), Failure> {
+        self.change_bucket_quota(name, &|_| quota).await
+    }
+
+    /// Applies `change` to a bucket's quota, without losing a concurrent change.
+    ///
+    /// # Errors
+    /// As [`Self::set_bucket_quota`].
+    pub async fn change_bucket_quota(
+        &self,
+        name: &BucketName,
+        change: &(dyn Fn(Quota) -> Quota + Sync),
+    ) -> Result<(), Failure> {
         let listed = &self.listed_bucket(name).await?;
         let home = Home::of(listed.1.id);
         self.require_format_3("a quota").await?;
-        if quota != Quota::default()
-            && self.read_bucket(home).await?.flags.counting != Counting::Complete
-        {
+        let flags = self.read_bucket(home).await?.flags;
+        if change(flags.quota) != Quota::default() && flags.counting != Counting::Complete {
             // The totals need all uploads, but not the classes of objects.
             self.raise_counting(home, Counting::Begun).await?;
             let mut uploads = Cursor::live(&*self.inner.kv, upload::range(home, ""));
@@ -45,10 +56,12 @@ impl Engine {
             }
         }
         let attempt = |reader: Arc<dyn Reader>| async move {
-            self.try_set_quota(&*reader, listed, quota).await
+            self.try_set_quota(&*reader, listed, change).await
         };
-        kv::transact(&self.inner.runtime, || Box::pin(kv::read_snapshot(&*self.inner.kv, attempt)))
-            .await?;
+        let quota = kv::transact(&self.inner.runtime, || {
+            Box::pin(kv::read_snapshot(&*self.inner.kv, attempt))
+        })
+        .await?;
         self.inner.limited.note(home, quota);
         Ok(())
     }
@@ -58,8 +71,8 @@ impl Engine {
         &self,
         reader: &dyn Reader,
         listed: &ListedBucket,
-        quota: Quota,
-    ) -> Result<Option<()>, Failure> {
+        change: &(dyn Fn(Quota) -> Quota + Sync),
+    ) -> Result<Option<Quota>, Failure> {
         let home = Home::of(listed.1.id);
         let (mut record, mut ledger) =
             self.begin_bucket_change(home, reader.get(&bucket::key(home)).await?)?;
@@ -67,6 +80,7 @@ impl Engine {
             .await?
             .pop()
             .ok_or(Failure::NoSuchBucket)?;
+        let quota = change(record.flags.quota);
         let has_limit = quota != Quota::default();
         for (total, truth) in [
             (UsageCounter::TotalBytes, usage.bytes()),
@@ -85,7 +99,7 @@ impl Engine {
             record.flags.quota = quota;
         }
         ledger.put(bucket::key(home), record.encode());
-        Ok((self.commit_once(ledger.finish()).await?.is_committed() && is_last).then_some(()))
+        Ok((self.commit_once(ledger.finish()).await?.is_committed() && is_last).then_some(quota))
     }
 
     /// Refuses an object of `len` bytes for which the quotas have no room, even without the version that it replaces.
