@@ -116,7 +116,11 @@ def assert_tables_only_shrink() -> None:
     assert mixed["UnprocessedItems"] == {"notes": [request]}
     swap = [{"Put": new}, {"Delete": {"TableName": "notes", "Key": key("b")}}]
     assert dynamodb("TransactWriteItems", TransactItems=swap) is not None
-    assert dynamodb("DeleteItem", TableName="notes", Key=key("c")) is not None
+    # Concurrent writes to one item share a commit, and the refused ones must not fail the deletes.
+    delete = {"TableName": "notes", "Key": key("c")}
+    with ThreadPoolExecutor(WRITERS) as pool:
+        pairs = [(pool.submit(put_item, "c", 20_000), pool.submit(dynamodb, "DeleteItem", **delete)) for _ in range(16)]
+    assert all(not grown.result() and deleted.result() is not None for grown, deleted in pairs)
     assert dynamodb("Scan", TableName="notes")["Items"] == [item("d", 1)]
 
 
