@@ -99,7 +99,7 @@ fn current(timing: RuleTiming, class: Option<&StorageClass>) -> Value {
     without_unset(match timing {
         RuleTiming::Days(days) => json!({ "Days": days, "StorageClass": class }),
         RuleTiming::Date(date) => {
-            json!({ "Date": costs::timestamp(Hour::of(date)), "StorageClass": class })
+            json!({ "Date": Hour::of(date).to_string(), "StorageClass": class })
         }
     })
 }

@@ -32,11 +32,6 @@ pub enum InvalidDate {
     Month,
 }
 
-/// The start of an hour, as in `2026-06-16T09:00:00Z`.
-pub fn timestamp(hour: Hour) -> String {
-    format!("{}T{:02}:00:00Z", Day::of(hour), hour.0 % 24)
-}
-
 impl Day {
     /// The day that contains `hour`.
     pub fn of(hour: Hour) -> Self {
@@ -62,14 +57,13 @@ impl Month {
 
     /// Its hours.
     pub fn hours(self) -> Range<Hour> {
-        let start = self.0.start();
-        start..Hour(start.0 + self.len_hours())
+        self.0.start().month()
     }
 
     /// 672 to 744.
     pub fn len_hours(self) -> u64 {
-        let Self(Day(first)) = self;
-        24 * u64::from(first.month().length(first.year()))
+        let hours = self.hours();
+        hours.end.0 - hours.start.0
     }
 }
 

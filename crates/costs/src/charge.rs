@@ -22,7 +22,7 @@ pub struct Charge {
     pub quantity: Quantity,
     /// The price of one unit.
     pub price: Money,
-    /// The exact use times the price, rounded half up to [`Money::DECIMALS`].
+    /// The quantity times the price, rounded half up to [`Money::DECIMALS`].
     pub cost: Money,
 }
 
@@ -70,12 +70,13 @@ impl Charge {
             }
             Item::Egress | Item::Reads | Item::Writes => (used, unit),
         };
+        let quantity = scale(ONE, numerator, denominator);
         Self {
             item,
             consumed: Quantity(scale(ONE, used, unit)),
-            quantity: Quantity(scale(ONE, numerator, denominator)),
+            quantity: Quantity(quantity),
             price,
-            cost: price.times(numerator, denominator),
+            cost: price.times(quantity, ONE),
         }
     }
 }
