@@ -144,6 +144,18 @@ def quotas(api: Api) -> None:
     api.call("DELETE /v1/tenants/{id}", "limited")
 
 
+def costs(api: Api) -> None:
+    book = api.call("POST /v1/prices", body={"since": "2020-01-01", "prices": {"hot": ".2"}, "currency": "eur"})
+    assert [period["prices"]["hot"] for period in book["periods"]] == ["0.10", "0.20"]
+    for wrong in [{}, {"hot": 0.1}, {"hot": "0,10"}, {"hott": "1"}]:
+        api.call("POST /v1/prices", body={"prices": wrong}, expect=400)
+    assert api.call("GET /v1/costs", query={"by": "bucket"})["currency"] == "EUR"
+    api.call("GET /v1/costs", query={"tenant": "unknown"}, expect=404)
+    assert "BilledCost" in api.call("GET /v1/costs/focus", query={"month": "last"})["csv"]
+    assert api.call("DELETE /v1/prices/{id}", "2020-01-01") == api.call("GET /v1/prices")
+    api.call("DELETE /v1/prices/{id}", "2020-01-01", expect=404)
+
+
 def tenants_and_keys(api: Api) -> None:
     tenant = api.call("POST /v1/tenants/{id}", "acme")
     api.call("POST /v1/tenants/{id}", "acme", expect=409)
@@ -319,6 +331,7 @@ def main() -> None:
     api.call("POST /v1/log/level", body={"filter": "loud"}, expect=400)
     assert api.call("GET /v1/log/level")["filter"] == "info,net=warn"
     classes(api)
+    costs(api)
     quotas(api)
     tenants_and_keys(api)
     identities(api)

@@ -1,5 +1,6 @@
 //! The list of all operations.
 
+use crate::costs::{ExportCosts, GetCosts, ListPrices, RemovePrices, SetPrices};
 use crate::identities::{attachments, explain, groups, policies, providers, roles, users};
 use crate::jobs::{CancelJob, ListJobs, ShowJob, StartJob};
 use crate::keyring_copy::{ConfirmKeyringCopy, ExportKeyring};
@@ -50,6 +51,11 @@ pub static OPERATIONS: &[Entry] = &[
     Entry::routed::<quotas::RemoveBucketQuota>(Delete, "/v1/buckets/{id}/quota"),
     Entry::routed::<quotas::SetTenantQuota>(Post, "/v1/tenants/{id}/quota"),
     Entry::routed::<quotas::RemoveTenantQuota>(Delete, "/v1/tenants/{id}/quota"),
+    Entry::routed::<GetCosts>(Get, "/v1/costs"),
+    Entry::routed::<ExportCosts>(Get, "/v1/costs/focus"),
+    Entry::routed::<ListPrices>(Get, "/v1/prices"),
+    Entry::routed::<SetPrices>(Post, "/v1/prices"),
+    Entry::routed::<RemovePrices>(Delete, "/v1/prices/{id}"),
     Entry::routed::<keys::ListKeys>(Get, "/v1/keys"),
     Entry::routed::<keys::CreateKey>(Post, "/v1/keys"),
     Entry::routed::<keys::DisableKey>(Post, "/v1/keys/{id}/disable"),
@@ -258,6 +264,8 @@ mod tests {
                 ("show_job cancel_job start_job", json!({ "id": "x" })),
                 ("quotas set_tenant_quota remove_tenant_quota", json!({ "tenant": "x" })),
                 ("set_bucket_quota remove_bucket_quota", json!({ "bucket": "x" })),
+                ("costs export_costs prices set_prices", json!({})),
+                ("remove_prices", json!({ "since": "2026-06-16" })),
                 ("create_user_key", json!({ "user": "x" })),
                 ("create_provider", json!({ "url": "x", "client_ids": ["y"] })),
                 ("explain", json!({ "caller": "x", "action": "y", "resource": "z" })),

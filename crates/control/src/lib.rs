@@ -12,6 +12,7 @@ pub mod check;
 pub mod classes;
 pub mod client;
 pub mod clock;
+pub mod costs;
 pub mod drives;
 mod handles;
 pub mod health;

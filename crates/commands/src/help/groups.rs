@@ -16,7 +16,7 @@ pub(super) const COMMANDS: &[(&str, &[&str])] = &[
         "Manage access",
         &["tenant", "user", "group", "role", "policy", "provider", "key", "kms", "secret"],
     ),
-    ("Usage and costs", &["report"]),
+    ("Usage and costs", &["costs", "price", "report"]),
     ("Set up your shell", &["completions", "manual"]),
 ];
 

@@ -1,6 +1,7 @@
 //! The operators' commands. Each but `join` builds a request of `control`, sends it to the running server and prints the reply.
 
 mod cluster;
+mod costs;
 mod document;
 mod identities;
 mod jobs;
@@ -26,6 +27,7 @@ use control::{Operation, client};
 use self::cluster::{
     ClassCommand, ClockCommand, DriveCommand, NodeCommand, TokenCommand, UpgradeCommand,
 };
+use self::costs::{CostsArgs, PriceCommand};
 use self::identities::{GroupCommand, PolicyCommand, ProviderCommand, RoleCommand, UserCommand};
 use self::jobs::JobCommand;
 use self::kms::KmsCommand;
@@ -57,6 +59,11 @@ pub enum OperatorCommand {
     /// Limit the size of buckets and tenants, and tenants' rates.
     #[command(subcommand)]
     Quota(QuotaCommand),
+    /// Show the costs of a month, and their forecast.
+    Costs(CostsArgs),
+    /// Manage the prices from which costs are computed.
+    #[command(subcommand)]
+    Price(PriceCommand),
     /// Manage users.
     #[command(subcommand)]
     User(UserCommand),
@@ -108,6 +115,8 @@ impl OperatorCommand {
             Self::Tenant(command) => command.run(),
             Self::Usage(command) => command.run(),
             Self::Quota(command) => command.run(),
+            Self::Costs(command) => command.run(),
+            Self::Price(command) => command.run(),
             Self::User(command) => command.run(),
             Self::Group(command) => command.run(),
             Self::Role(command) => command.run(),

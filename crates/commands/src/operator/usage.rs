@@ -81,7 +81,7 @@ impl UsageArgs {
     }
 }
 
-type Cells = Vec<(&'static str, String)>;
+pub(super) type Cells = Vec<(&'static str, String)>;
 
 fn rows_table(report: &UsageReport, has_period: bool, out: &mut String) -> fmt::Result {
     let UsageReport { by, total, omitted_rows, from, until, .. } = report;
@@ -172,11 +172,12 @@ fn traffic_cells(traffic: Traffic) -> Cells {
 }
 
 /// Aligns names to the left, and figures to the right.
-fn align(lines: &[Cells], name_columns: usize, out: &mut String) -> fmt::Result {
+pub(super) fn align(lines: &[Cells], name_columns: usize, out: &mut String) -> fmt::Result {
     let first = lines.first().into_iter().flatten();
     let headings: Cells = first.map(|(heading, _)| (*heading, (*heading).to_owned())).collect();
     let all = || std::iter::once(&headings).chain(lines);
-    let width = |column: usize| all().filter_map(|line| Some(line.get(column)?.1.len())).max();
+    let width =
+        |column: usize| all().filter_map(|line| Some(line.get(column)?.1.chars().count())).max();
     let widths: Vec<usize> = (0..).map_while(width).collect();
     for line in all() {
         let padded = line.iter().zip(&widths).enumerate().map(|(column, ((_, text), width))| {
