@@ -202,10 +202,17 @@ fn s3_config(
         region: config.region.clone(),
         interval: config.audit.bucket_log_interval,
     });
+    let usage_face = api_usage::UsageFace::new(api_usage::UsageFaceConfig {
+        kv: control.kv.clone(),
+        usage: control.usage.clone(),
+        gate: identities.gate.clone(),
+        credentials: credentials.clone(),
+        clock: runtime.clock.clone(),
+    });
     S3Config {
         bucket_logs: Some(bucket_logs),
         traffic: Arc::new(traffic),
-        other_faces: vec![identities.face(config, runtime, &credentials)],
+        other_faces: vec![identities.face(config, runtime, &credentials), Box::new(usage_face)],
         engine,
         gate: identities.gate.clone(),
         credentials,

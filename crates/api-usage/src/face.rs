@@ -1,0 +1,163 @@
+//! The face behind the front's pipeline: signature, admission, the gate, and the bounds on its work.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use costs::Bill;
+use front::signature::{Service, Verifier};
+use front::{Api, Budget, Busy, Exchange, Face, IncomingBody, ReplyBody};
+use futures::future::BoxFuture;
+use http::header::{self, HeaderValue};
+use http::request::Parts;
+use http::{Request, Response, StatusCode};
+use kv::Kv;
+use runtime::{Claimant, Clock};
+use tenancy::action::ce::GetCostAndUsage;
+use tenancy::{Authorized, Credentials, Gate, Requester, TenantQueues};
+use tokio::sync::Semaphore;
+use types::ErrorKind;
+use usage::Usage;
+
+use crate::error::ApiError;
+use crate::question::{CostsForm, Question};
+
+/// The answers that a machine computes at once. A tenant has at most one of them.
+const ANSWERS_MAX: usize = 2;
+/// The memory for replies that clients have yet to read.
+const REPLIES_BYTES: usize = 32 << 20;
+/// The longest wait for a turn or for memory.
+const WAIT: Duration = Duration::from_secs(10);
+const JSON: &str = "application/json";
+const CSV: &str = "text/csv; charset=utf-8";
+
+/// The handles of a [`UsageFace`].
+pub struct UsageFaceConfig {
+    /// Has the price book.
+    pub kv: Arc<dyn Kv>,
+    /// Has the figures.
+    pub usage: Usage,
+    /// Decides `ce:GetCostAndUsage`.
+    pub gate: Gate,
+    /// The access keys.
+    pub credentials: Credentials,
+    /// The time of signatures and waits.
+    pub clock: Arc<dyn Clock>,
+}
+
+/// Answers the requests that are signed for the service `ce`.
+pub struct UsageFace {
+    config: UsageFaceConfig,
+    verifier: Verifier,
+    tenants: TenantQueues,
+    answers: Semaphore,
+    replies: Budget,
+}
+
+impl Face for UsageFace {
+    /// Like IAM's requests, these concern a whole tenant, so they share its logs and metrics.
+    fn api(&self) -> Api {
+        Api::Iam
+    }
+
+    fn claims(&self, head: &Parts) -> bool {
+        // The only slashes of the header are those of `KEY/DATE/REGION/SERVICE/aws4_request`.
+        head.headers.get(header::AUTHORIZATION).is_some_and(|value| {
+            let mut parts = value.as_bytes().split(|byte| *byte == b'/');
+            value.as_bytes().starts_with(b"AWS4-")
+                && parts.nth(3) == Some(Service::CE.name().as_bytes())
+        })
+    }
+
+    fn answer<'a>(
+        &'a self,
+        request: Request<IncomingBody>,
+        exchange: &'a mut Exchange,
+    ) -> BoxFuture<'a, Response<ReplyBody>> {
+        Box::pin(async move {
+            let (head, _) = request.into_parts();
+            self.run(&head, exchange).await.unwrap_or_else(|ApiError { status, code, message }| {
+                exchange.set_error_code(code);
+                let body = serde_json::json!({ "code": code, "message": message }).to_string();
+                reply(status, JSON, ReplyBody::Bytes(body.into()))
+            })
+        })
+    }
+}
+
+impl UsageFace {
+    /// Over these handles.
+    pub fn new(config: UsageFaceConfig) -> Self {
+        Self {
+            verifier: Verifier::new(config.credentials.clone()),
+            tenants: TenantQueues::default(),
+            answers: Semaphore::new(ANSWERS_MAX),
+            replies: Budget::new(REPLIES_BYTES, config.clock.clone(), WAIT),
+            config,
+        }
+    }
+
+    async fn run(
+        &self,
+        head: &Parts,
+        exchange: &mut Exchange,
+    ) -> Result<Response<ReplyBody>, ApiError> {
+        let (gate, clock) = (&self.config.gate, &*self.config.clock);
+        let question = Question::parse(&head.method, &head.uri)?;
+        exchange.set_operation(question.operation());
+        exchange.mark_checked();
+        let (context, pacer) = (exchange.info().context(clock.now()), exchange.pacer());
+        let no_body = |_| std::future::ready(Ok::<_, ApiError>(Default::default()));
+        let (signer, _) =
+            self.verifier.authenticate(head, Service::CE, context.time, &pacer, no_body).await?;
+        let tenant = signer.account;
+        // The turn comes first, so that a tenant's waiting requests hold no places of admission.
+        let _turn = runtime::timeout(clock, WAIT, self.tenants.turn(tenant)).await.ok_or(Busy)?;
+        exchange.admit(Some(tenant)).await?;
+        let keys = front::client_keys(&head.headers);
+        let requester = Requester { keys: &keys, ..Requester::new(&signer, &context) };
+        let proof = gate.authorize_request::<GetCostAndUsage>(requester, tenant).await;
+        let proof = proof.map_err(|refusal| ApiError::of_kind(refusal.kind(), &refusal))?;
+        let place = runtime::timeout(clock, WAIT, self.answers.acquire()).await.ok_or(Busy)?;
+        let (media_type, text) = self.figures(proof, question).await?;
+        drop(place);
+        let memory = self.replies.of(Claimant::Tenant(tenant)).reserve(text.len()).await?;
+        Ok(reply(StatusCode::OK, media_type, ReplyBody::Bytes(memory.attach(text))))
+    }
+
+    /// Returns the media type and the document.
+    async fn figures(
+        &self,
+        proof: Authorized<GetCostAndUsage>,
+        question: Question,
+    ) -> Result<(&'static str, String), ApiError> {
+        let UsageFaceConfig { kv, usage, gate, .. } = &self.config;
+        let tenant = Some(*proof.resource());
+        let json = match question {
+            Question::Usage(query) => {
+                let report = usage.report(&query, tenant).await;
+                serde_json::to_string(
+                    &report.map_err(|error| ApiError::of_kind(error.kind(), &error))?,
+                )
+            }
+            Question::Costs { month, form } => {
+                let bill = Bill::read(&**kv, usage, month.as_deref(), tenant).await;
+                let bill = bill.map_err(|error| ApiError::of_kind(error.kind(), &error))?;
+                match form {
+                    CostsForm::Json(by) => serde_json::to_string(&bill.statement(by)),
+                    CostsForm::Csv(by) => return Ok((CSV, bill.statement(by).to_csv())),
+                    CostsForm::Focus => return Ok((CSV, bill.to_focus(gate.region()))),
+                }
+            }
+        };
+        Ok((JSON, json.map_err(|error| ApiError::of_kind(ErrorKind::Internal, &error))?))
+    }
+}
+
+fn reply(status: StatusCode, media_type: &'static str, body: ReplyBody) -> Response<ReplyBody> {
+    let mut reply = Response::new(body);
+    *reply.status_mut() = status;
+    let headers = reply.headers_mut();
+    headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(media_type));
+    headers.insert(header::CACHE_CONTROL, HeaderValue::from_static("no-store"));
+    reply
+}
