@@ -7,6 +7,7 @@ mod boto3;
 mod clients;
 mod clocks;
 mod cluster;
+mod costs;
 mod deploy;
 mod doctor;
 mod drive_loss;

@@ -40,6 +40,8 @@ const REQUIREMENTS: &str = "crates/conformance/requirements.txt";
 /// Programs of conda-forge: package, program, and an argument that succeeds at once. The next major version may change flags and output.
 const CONDA: [(&str, &str, &str); 2] =
     [("kubernetes-helm=4", "helm", "version"), ("actionlint=1", "actionlint", "-version")];
+/// The validator of cost exports. It needs a newer Python than Debian 12 has, so it gets its own.
+const FOCUS_VALIDATOR: [&str; 2] = ["focus-validator==2.2.1", "pyarrow<22"];
 const POSTGRESQL: &str = "postgresql";
 /// Programs that are unpacked, each with the packages that may have it: Debian 13 moved promtool into a package of its own.
 const UNPACKED: [(&str, &[&str]); 2] =
@@ -60,6 +62,7 @@ enum InstallStep {
     Unpack { program: &'static str, packages: &'static [&'static str] },
     Slapd,
     Python,
+    Focus,
     Conda { program: &'static str, package: &'static str },
 }
 
@@ -74,6 +77,7 @@ impl InstallStep {
             Self::Unpack { program, .. } => format!("{program}: from Debian, into {SERVERS}"),
             Self::Slapd => format!("{}: from Debian, into {SERVERS}", SLAPD.join(" ")),
             Self::Python => format!("the clients of {REQUIREMENTS}: with pip, into .venv"),
+            Self::Focus => format!("focus-validator: with micromamba and pip, into {SERVERS}"),
             Self::Conda { program, .. } => format!("{program}: with micromamba, into {SERVERS}"),
         }
     }
@@ -87,6 +91,7 @@ impl InstallStep {
                 SLAPD.iter().try_for_each(|package| unpack_package(root, package, &[package]))
             }
             Self::Python => python_environment(root),
+            Self::Focus => install_focus_validator(&root.join(SERVERS).join("focus")),
             Self::Conda { program, package } => {
                 conda_install(&root.join(SERVERS).join(program), package)
             }
@@ -161,6 +166,9 @@ fn missing(root: &Path) -> Vec<InstallStep> {
     if installed != std::fs::read(root.join(REQUIREMENTS)).ok() {
         steps.push(InstallStep::Python);
     }
+    if !root.join(SERVERS).join("focus/bin/focus-validator").exists() {
+        steps.push(InstallStep::Focus);
+    }
     for (package, program, argument) in CONDA {
         if !has(&format!("{program}/bin"), program, argument) {
             steps.push(InstallStep::Conda { program, package });
@@ -177,6 +185,12 @@ pub(crate) fn conda_install(prefix: &Path, package: &str) -> anyhow::Result<()> 
     let create = ["create", "--yes", "--quiet", "--override-channels", "--channel", "conda-forge"];
     let wanted = ["--prefix", &prefix.to_string_lossy(), package];
     execute("micromamba", &[&create[..], &wanted].concat())
+}
+
+fn install_focus_validator(prefix: &Path) -> anyhow::Result<()> {
+    conda_install(prefix, "python=3.12")?;
+    let pip = ["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile"];
+    execute(&prefix.join("bin/python").to_string_lossy(), &[&pip[..], &FOCUS_VALIDATOR].concat())
 }
 
 /// Debian has it where no search path leads.
