@@ -42,6 +42,8 @@ pub struct Upload {
     pub condition_keys: Vec<(String, String)>,
     /// Whether the counters of [`crate::usage`] include it and its parts.
     pub is_counted: bool,
+    /// Set by an abort that has lost a race against a part. The upload then takes no more parts.
+    pub is_closed: bool,
 }
 
 /// The record's key.
@@ -129,6 +131,8 @@ struct Wire {
     condition_keys: Vec<KeyWire>,
     #[prost(bool, tag = "15")]
     is_counted: bool,
+    #[prost(bool, tag = "16")]
+    is_closed: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -167,6 +171,7 @@ impl Record for Upload {
                 .map(|(key, value)| KeyWire { key, value })
                 .collect(),
             is_counted: self.is_counted,
+            is_closed: self.is_closed,
         };
         let is_format_1 = wire.tags.is_empty()
             && wire.lock.is_none()
@@ -201,6 +206,7 @@ impl Record for Upload {
             acl: codec::optional(Self::NAME, wire.acl, acl::from_wire)?,
             condition_keys: wire.condition_keys.into_iter().map(|it| (it.key, it.value)).collect(),
             is_counted: wire.is_counted,
+            is_closed: wire.is_closed,
         })
     }
 }
@@ -228,8 +234,11 @@ mod tests {
             acl: None,
             condition_keys: Vec::new(),
             is_counted: false,
+            is_closed: false,
         };
         golden(&record, "0108fbd095ffbc31102a180322042a026e6f");
+        let marked = Upload { is_counted: true, is_closed: true, ..record.clone() };
+        golden(&marked, "0108fbd095ffbc31102a180322042a026e6f7801800101");
         let owned = Upload { acl: Some(Acl::private(record.initiator)), ..record.clone() };
         golden(&owned, "0208fbd095ffbc31102a180322042a026e6f6a06082a12029403");
         let keyed = Upload { condition_keys: vec![("k".into(), "v".into())], ..record.clone() };
@@ -279,7 +288,7 @@ mod tests {
                 checksum: checksum::from_code(code).expect("a code"),
                 class,
                 asked, tags: Tags::new(), lock: ObjectLock::default(), seal: None, acl: None, condition_keys: Vec::new(),
-                is_counted: code > 5 });
+                is_counted: code > 5, is_closed: code > 8 });
         }
 
         #[test]

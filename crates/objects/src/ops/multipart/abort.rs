@@ -31,10 +31,19 @@ impl Engine {
         kv::transact(&self.inner.runtime, || async {
             let [found] = self.look([place.record_key()]).await?;
             let found = found.ok_or(UploadError::NoSuchUpload)?;
-            place.admit(Some(found.clone()))?;
+            let (upload, revision) = place.admit(Some(found.clone()))?;
             let mut ledger = Ledger::new(self.now());
             self.give_up(&mut ledger, place.home, place.record_key(), place.id, &found).await?;
-            Ok(committer.commit(ledger.finish()).await?.is_committed().then_some(()))
+            let is_committed = committer.commit(ledger.finish()).await?.is_committed();
+            if !is_committed && upload.is_counted && !upload.is_closed {
+                // The batch guards the parts that it uncounts, so a stream of parts could defeat every attempt.
+                let mut ledger = Ledger::new(self.now());
+                ledger.guard(Guard::Revision(place.record_key(), revision));
+                ledger.put(place.record_key(), Upload { is_closed: true, ..upload }.encode());
+                ledger.use_reserve();
+                committer.commit(ledger.finish()).await?;
+            }
+            Ok(is_committed.then_some(()))
         })
         .await
     }

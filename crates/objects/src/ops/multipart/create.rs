@@ -54,6 +54,7 @@ impl Engine {
             acl,
             condition_keys,
             is_counted: false,
+            is_closed: false,
         };
         let committer = Committer::new(self, place.record_key());
         kv::transact(&self.inner.runtime, || async {
