@@ -59,7 +59,7 @@ fn one<R: Record + PartialEq>(data: &[u8]) {
 
 /// Any bytes as a key; and keys that are built from any names come back as they were.
 pub(super) fn keys(data: &[u8]) {
-    let _ = kind_of(data);
+    let _ = (kind_of(data), object_records::usage::UsageCounter::parse_key(data));
     let _ = (bucket::parse_key(data), counter::parse_key(data), object::parse_key(data));
     let _ = (upload::parse_key(data), part::parse_key(data), pulse::parse_key(data));
     let _ = (manifest::parse_key(data), reference::parse_key(data), garbage::parse_key(data));

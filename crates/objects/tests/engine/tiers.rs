@@ -145,7 +145,7 @@ impl TieredWorld {
     }
 }
 
-async fn finalize(world: &World) {
+pub async fn finalize(world: &World) {
     let mut batch = Batch::default();
     let record = bytes::Bytes::from_static(br#"{"v":1,"uses":2}"#);
     batch.put(control::VERSION.key(&[]).expect("a key"), record);

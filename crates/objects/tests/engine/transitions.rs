@@ -23,7 +23,7 @@ use crate::tiers::{DAY, TieredWorld, class};
 
 impl TieredWorld {
     /// Gives all versions under `prefix` the class.
-    async fn transition(&self, prefix: &str, name: &str) {
+    pub async fn transition(&self, prefix: &str, name: &str) {
         self.schedule(prefix, name).await;
         self.run("lifecycle").await;
     }
