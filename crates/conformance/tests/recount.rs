@@ -37,7 +37,7 @@ fn an_older_store_is_recounted_under_writes_and_explains_its_space() {
     let expected = [("data", 4), ("versions", 2), ("parts", 1), ("parity", 7), ("holds", 0)];
     let bytes = |of: &Value, part: &str| of[format!("{part}_bytes")].as_u64().expect("bytes");
     await_health(&server, |_| {
-        ["census", "space"].into_iter().for_each(|worker| server.run_worker(worker));
+        ["repair-census", "space"].into_iter().for_each(|worker| server.run_worker(worker));
         let status = ask(&scratch, "status --json").json();
         expected
             .iter()
