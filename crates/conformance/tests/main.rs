@@ -51,5 +51,6 @@ mod table_permissions;
 mod tables;
 mod tls;
 mod traces;
+mod usage_history;
 mod version_history;
 mod web;
