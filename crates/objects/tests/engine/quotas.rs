@@ -158,5 +158,6 @@ async fn a_tenant_is_charged_for_committed_growth_only() {
     assert_refused(world.try_put("more", unsent(1)).await, "tenant's quota");
     assert_refused(copy(&world, "same", "copy").await, "tenant's quota");
     world.complete("parts", upload, &[(1, &etag)]).await.expect("an object");
-    assert_eq!((*room.0.lock(), world.usage().await.bytes()), (0, 100));
+    assert_eq!(world.usage().await.bytes(), 100);
+    assert_eq!(*room.0.lock(), 0);
 }
