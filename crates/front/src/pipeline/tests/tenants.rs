@@ -1,6 +1,7 @@
 //! Meters, rate limits and fair shares, on a simulated clock.
 
 use http_body_util::Full;
+use runtime::Clock as _;
 use tenancy::metering::{MeteredRequest, RateLimit, RequestMeter};
 use tokio::task::yield_now;
 
