@@ -28,7 +28,7 @@ pub struct RecountJob {
 #[derive(Default, Serialize, Deserialize)]
 struct RecountCursor {
     /// The last bucket that this pass has finished.
-    after: Option<BucketName>,
+    after: Option<String>,
     /// The engine's cursor. It holds only for this id, because buckets come and go meanwhile.
     within: Option<(BucketId, Vec<u8>)>,
     /// The first pass skips damaged buckets, so that they block no other. A second pass reports them.
@@ -57,7 +57,8 @@ impl RecountJob {
         &self,
         mut cursor: RecountCursor,
     ) -> Result<(Option<RecountCursor>, u64), StepError> {
-        let (mut page, _) = directory::list_all(&*self.kv, cursor.after.as_ref(), 1).await?;
+        let after = cursor.after.as_deref().map(BucketName::new).transpose()?;
+        let (mut page, _) = directory::list_all(&*self.kv, after.as_ref(), 1).await?;
         let Some((name, bucket)) = page.pop() else {
             let second = RecountCursor { is_second_pass: true, ..RecountCursor::default() };
             return Ok((cursor.has_skipped.then_some(second), 0));
@@ -75,7 +76,7 @@ impl RecountJob {
             Err(error) => return Err(StepError::transient(format!("bucket {name}: {error}"))),
         }
         if cursor.within.is_none() {
-            (cursor.after, records) = (Some(name), records + 1);
+            (cursor.after, records) = (Some(name.to_string()), records + 1);
         }
         Ok((Some(cursor), records))
     }
