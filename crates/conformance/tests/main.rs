@@ -52,5 +52,6 @@ mod tables;
 mod tls;
 mod traces;
 mod usage_history;
+mod usage_model;
 mod version_history;
 mod web;

@@ -1,20 +1,8 @@
 //! A model of an operator drives real `serve` processes: see `clients/operator_model`.
 
-use std::path::Path;
-use std::process::Command;
-
-use conformance::{Scratch, server_binary};
-
 fn play(args: &[&str]) {
-    let (here, scratch) = (Path::new(env!("CARGO_MANIFEST_DIR")), Scratch::new());
-    let mut python = Command::new(here.join("../../.venv/bin/python"));
-    python.args(["-B", "-m", "operator_model", "--seed", &soak::seed().to_string()]).args(args);
-    python.current_dir(here.join("clients")).env_clear();
-    python.env("TMPDIR", scratch.path()).env("UC_BINARY", server_binary());
-    python.envs(std::env::var_os("UC_FORMER_BINARY").map(|path| ("UC_FORMER_BINARY", path)));
-    let ended = python.output().expect("Python starts: run `cargo xtask setup`");
-    println!("{}", String::from_utf8_lossy(&ended.stdout));
-    assert!(ended.status.success(), "{}", String::from_utf8_lossy(&ended.stderr));
+    let seed = soak::seed().to_string();
+    conformance::run_model("operator_model", &[&["--seed", &seed], args].concat());
 }
 
 fn play_steps(shape: &str, steps: &str) {
