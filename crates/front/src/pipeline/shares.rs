@@ -6,6 +6,9 @@
 //!
 //! A turn is a yield to the scheduler, and has no timer. With nothing else to run it ends at once, so the server never idles
 //! while a request waits. It ends before the work begins, so a stalled body or drive holds none.
+//!
+//! Queues behind the runtime are not shared out. Holding writes back would shrink the groups in which they commit, and cost
+//! more throughput than the other tenant gains.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
