@@ -5,7 +5,7 @@ use std::sync::Arc;
 use front::{RateLimits, TenantTraffic};
 use tenancy::metering::{MeteredRequest, RateLimit, RequestMeter, Resource};
 use tokio::sync::mpsc;
-use types::AccountId;
+use types::{AccountId, BatchId, SessionId, UnixMillis};
 
 use super::support::{OTHER, OWNER, Request, Server};
 use crate::S3Limits;
@@ -37,11 +37,20 @@ impl RequestMeter for TextMeter {
     }
 }
 
+async fn finalized_server(traffic: TenantTraffic) -> Server {
+    let server = Server::start_metered(S3Limits::default(), traffic).await;
+    let (mut batch, session) = (kv::Batch::default(), SessionId::new(1 << 20));
+    batch.put(kv::control::VERSION.key(&[]).expect("a key"), br#"{"v":1,"uses":2}"#.to_vec());
+    server.kv.open_session(session, "test", UnixMillis(0)).await.expect("a session");
+    server.kv.commit(BatchId { session, sequence: 1 }, batch).await.expect("committed");
+    server
+}
+
 #[tokio::test]
 async fn the_owner_pays_for_each_request_that_it_allows() {
     let ((meter, mut counted), limits) = (mpsc::unbounded_channel(), RateLimits::default());
     let traffic = TenantTraffic::new(vec![Arc::new(TextMeter(meter))], limits.clone());
-    let server = Server::start_metered(S3Limits::default(), traffic).await;
+    let server = finalized_server(traffic).await;
     let (get, put) = (|path| Request::new("GET", path), |path| Request::new("PUT", path));
     let page = |path| get(path).header("host", "shop.web.test");
     let form =
