@@ -157,7 +157,7 @@ impl TenantQuotas {
     }
 
     /// Refreshes limits and use until it is dropped. It is no worker, because pausing it would refuse writes.
-    pub async fn follow(self: Arc<Self>) {
+    pub async fn follow(self: Arc<Self>) -> std::convert::Infallible {
         let (clock, mut took) = (&self.runtime.clock, Duration::ZERO);
         loop {
             clock.sleep((took * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX)).await;
