@@ -33,14 +33,12 @@ async fn a_request_counts_once_also_when_its_client_leaves() {
     assert_eq!(*meter.0.lock(), ["false Some(403) 6", "true None 0", "true Some(200) 1"]);
 }
 
-/// A pipeline, its clock, and a function that sets the requests and bytes a second of tenant 1.
-fn limited(api: Api) -> (Pipeline, Arc<SimClock>, impl Fn(Option<u64>, Option<u64>)) {
+/// A pipeline, its clock, and a function that sets the limit of tenant 1.
+fn limited(api: Api) -> (Pipeline, Arc<SimClock>, impl Fn(RateLimit)) {
     let (limits, tenant) = (RateLimits::default(), AccountId::new(1).expect("an account"));
     let traffic = TenantTraffic::new(Vec::new(), limits.clone());
     let (pipeline, clock) = pipeline(api, |config| config.traffic = Arc::new(traffic));
-    (pipeline, clock, move |requests, bytes| {
-        limits.set([(tenant, RateLimit { requests, bytes })].into())
-    })
+    (pipeline, clock, move |limit| limits.set([(tenant, limit)].into()))
 }
 
 #[tokio::test]
@@ -57,7 +55,7 @@ async fn requests_beyond_the_rate_are_refused_and_counted() {
         (1000, Some(2), 1, 2),
         (0, None, 1, 20),
     ] {
-        set_limit(limit, None);
+        set_limit(RateLimit { requests: limit, bytes: None });
         clock.advance(pause_ms * MS);
         let mut served = 0;
         for _ in 0..20 {
@@ -77,7 +75,7 @@ fn echo(body: &Bytes) -> Request<Full<Bytes>> {
 async fn large_bodies_are_paced_in_both_directions() {
     for api in [Api::S3, Api::Documents] {
         let (pipeline, clock, set_limit) = limited(api);
-        set_limit(None, Some(1000));
+        set_limit(RateLimit { requests: None, bytes: Some(1000) });
         let sent: Bytes = (0..=250).cycle().take(5000).collect();
         let reply = pipeline.handle(echo(&sent), peer());
         let mut received = Box::pin(reply.then(|reply| reply.into_body().collect()));
@@ -96,7 +94,7 @@ async fn large_bodies_are_paced_in_both_directions() {
 #[tokio::test]
 async fn a_backlog_of_bytes_refuses_further_requests_until_it_is_paid() {
     let (pipeline, clock, set_limit) = limited(Api::Documents);
-    set_limit(None, Some(1000));
+    set_limit(RateLimit { requests: None, bytes: Some(1000) });
     assert_eq!(pipeline.handle(echo(&vec![0; 5000].into()), peer()).await.status(), 200);
     assert_eq!(fetch(&pipeline, "/", Some(1)).await, 503);
     clock.advance(5000 * MS);
