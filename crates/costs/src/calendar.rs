@@ -12,12 +12,12 @@ use crate::text_form::text_form;
 const FIRST_DAY: Date = OffsetDateTime::UNIX_EPOCH.date();
 
 /// A day, written `2026-06-16`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Day(Date);
 text_form!(Day, "2026-06-16");
 
 /// A month, written `2026-06`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Month(Day);
 text_form!(Month, "2026-06");
 

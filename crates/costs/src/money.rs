@@ -13,7 +13,7 @@ const CENT: u128 = ONE / 100;
 const DECIMALS: usize = Money::DECIMALS as usize;
 
 /// An amount of 0 or more in the currency of the price book. Its text, also in JSON, is a decimal such as `0.10`.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Money(u128);
 text_form!(Money, "0.10");
 
@@ -146,7 +146,7 @@ impl Sum for Money {
 }
 
 /// Three capital letters, as in ISO 4217. The default is `USD`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub struct Currency([u8; 3]);
 text_form!(Currency, "USD");
 

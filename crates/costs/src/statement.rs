@@ -22,7 +22,7 @@ const CSV_COLUMNS: &str =
     "month tenant tenant_name bucket table tag currency storage egress requests total forecast";
 
 /// The subject of a line.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Default, PartialEq, Eq)]
 pub enum Grouping {
     /// A bucket, a table, or the other requests of a tenant.
     #[default]

@@ -1,8 +1,14 @@
 //! Values that are strings in JSON.
 
-/// Implements serde's traits and the schema through `Display` and `FromStr`.
+/// Implements `Debug`, serde's traits and the schema through `Display` and `FromStr`.
 macro_rules! text_form {
     ($name:ident, $example:literal) => {
+        impl std::fmt::Debug for $name {
+            fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+                write!(f, "{:?}", self.to_string())
+            }
+        }
+
         impl serde::Serialize for $name {
             fn serialize<S: serde::Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
                 serializer.collect_str(self)
