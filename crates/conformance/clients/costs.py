@@ -11,7 +11,7 @@ from pathlib import Path
 from typing import Any
 
 import boto3
-from common import ENDPOINT, OTHER, OTHER_ACCOUNT, REGION, ROOT, boto
+from common import ENDPOINT, REGION, ROOT, boto
 from sigv4 import Identity
 
 MIB = 1 << 20
@@ -46,7 +46,7 @@ def set_prices() -> None:
     assert re.search(r"2020-01-01 +999999.00 +0.05 +0.01 +1024.00 +0.00 +0.00 +yes", undercroft("price list"))
 
 
-def use_the_store() -> None:
+def use_the_store(other: Identity) -> None:
     tables = boto3.client("dynamodb")
     tables.create_table(
         TableName="orders",
@@ -55,7 +55,7 @@ def use_the_store() -> None:
         BillingMode="PAY_PER_REQUEST",
     )
     tables.put_item(TableName="orders", Item={"id": {"S": "1"}})
-    for s3, bucket, team, reads in [(boto(ROOT), "costs", "web", 1), (boto(OTHER), "theirs", "=1+1", 2)]:
+    for s3, bucket, team, reads in [(boto(ROOT), "costs", "web", 1), (boto(other), "theirs", "=1+1", 2)]:
         s3.create_bucket(Bucket=bucket)
         s3.put_bucket_tagging(Bucket=bucket, Tagging={"TagSet": [{"Key": "team", "Value": team}]})
         s3.put_object(Bucket=bucket, Key="k", Body=bytes(MIB))
@@ -80,16 +80,16 @@ def billed_month() -> str:
         time.sleep(0.3)
 
 
-def tenants_see_their_own(month: str) -> None:
+def tenants_see_their_own(month: str, other: Identity) -> None:
     for target in ["/usage", *(f"/costs?format={it}&month={month}" for it in ["json", "csv", "focus"])]:
-        theirs, roots = curl(OTHER, target), curl(ROOT, target)
+        theirs, roots = curl(other, target), curl(ROOT, target)
         assert "theirs" in theirs and not re.search(r"\b(orders|costs)\b", theirs), theirs
-        assert "orders" in roots and "theirs" not in roots and OTHER_ACCOUNT not in roots, roots
-    assert ",'=1+1,EUR," in curl(OTHER, f"/costs?by=tag%3Ateam&format=csv&month={month}")
-    assert re.search(rf"{OTHER_ACCOUNT} +bucket theirs", undercroft(f"costs --tenant {OTHER_ACCOUNT} --month {month}"))
-    curl(ROOT, f"/costs?tenant={OTHER_ACCOUNT}", 400)
+        assert "orders" in roots and "theirs" not in roots and "acme" not in roots, roots
+    assert ",'=1+1,EUR," in curl(other, f"/costs?by=tag%3Ateam&format=csv&month={month}")
+    assert re.search(r"acme +bucket theirs", undercroft(f"costs --tenant acme --month {month}"))
+    curl(ROOT, "/costs?tenant=acme", 400)
     curl(ROOT, "/usage?bucket=theirs", 404)
-    curl(Identity(OTHER.key_id, "wrong"), "/costs", 403)
+    curl(Identity(other.key_id, "wrong"), "/costs", 403)
 
 
 def policies_decide() -> None:
@@ -121,9 +121,11 @@ def the_export_is_valid(month: str) -> None:
 
 def main() -> None:
     set_prices()
-    use_the_store()
+    made = json.loads(undercroft("key create --tenant acme --root --json"))
+    other = Identity(made["access_key_id"], made["secret_access_key"])
+    use_the_store(other)
     month = billed_month()
-    tenants_see_their_own(month)
+    tenants_see_their_own(month, other)
     policies_decide()
     the_export_is_valid(month)
 

@@ -8,7 +8,7 @@ const FOCUS_VALIDATOR: &str =
 #[test]
 fn tenants_see_only_their_own_costs_and_the_export_is_valid_focus() {
     soak::needs!(Python, Program("curl"), File(FOCUS_VALIDATOR));
-    let scratch = Scratch::with_other_account();
+    let scratch = Scratch::new();
     let launch = Launch::serve(&scratch, &["a"]).arg("--usage-hour=1s");
     let server = launch.start().unwrap_or_else(|refused| panic!("{}", refused.said));
     let script = Client::script("costs.py", &server, &scratch);
