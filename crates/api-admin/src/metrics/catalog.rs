@@ -169,7 +169,15 @@ mod tests {
 
     /// Collects the literals that begin with `undercroft_` in the server's code below `path`.
     fn collect_names(path: &Path, names: &mut BTreeSet<String>) {
-        let skipped = ["xtask", "conformance", "tests", "tests.rs", "metrics/catalog.rs"];
+        // The datasets of reports name SQL tables.
+        let skipped = [
+            "reports/src/dataset.rs",
+            "xtask",
+            "conformance",
+            "tests",
+            "tests.rs",
+            "metrics/catalog.rs",
+        ];
         if skipped.iter().any(|name| path.ends_with(name)) {
             return;
         }
