@@ -24,7 +24,7 @@ pub(crate) struct Cli {
 }
 
 const AFTER_HELP: &str = "\
-Start with `undercroft dev`. Use `undercroft COMMAND -h` for a summary, or --help for details.";
+Start with `undercroft dev`. --help describes each command, and `COMMAND -h` its options.";
 
 const AFTER_LONG_HELP: &str = "\
 Examples:

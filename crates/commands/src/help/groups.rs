@@ -10,13 +10,12 @@ pub(super) const COMMANDS: &[(&str, &[&str])] = &[
         "Monitor and diagnose",
         &["status", "health", "job", "doctor", "check", "log", "clock", "bench"],
     ),
-    ("Track usage", &["usage", "quota"]),
+    ("Track usage and costs", &["usage", "quota", "costs", "price", "report"]),
     ("Manage the cluster", &["node", "drive", "token", "class", "meta", "upgrade"]),
     (
         "Manage access",
         &["tenant", "user", "group", "role", "policy", "provider", "key", "kms", "secret"],
     ),
-    ("Usage and costs", &["costs", "price", "report"]),
     ("Set up your shell", &["completions", "manual"]),
 ];
 

@@ -5,18 +5,23 @@ use clap::{Arg, Command};
 use super::groups::COMMANDS;
 use super::heading;
 
-/// Replaces clap's single list of commands.
+/// Replaces clap's single list of commands. `-h` has the names of each group, and `--help` a line for each command.
 pub(super) fn with_groups(program: Command) -> Command {
     let style = program.get_styles().get_literal();
-    let mut template = "{about}\n\n{usage-heading} {usage}".to_owned();
+    let (mut short, mut long) = (Vec::new(), Vec::new());
     for (title, names) in COMMANDS {
-        template += &format!("\n\n{}", heading(&program, title));
+        let mut group = heading(&program, title);
+        short.push(format!("{group}\n  {style}{}{style:#}", names.join("  ")));
         for command in names.iter().filter_map(|name| program.find_subcommand(name)) {
-            template +=
-                &format!("\n  {style}{:13}{style:#}{}", command.get_name(), summary(command));
+            group += &format!("\n  {style}{:13}{style:#}{}", command.get_name(), summary(command));
         }
+        long.push(group);
     }
-    program.help_template(template + "{after-help}")
+    let hint = program.get_after_help().map(ToString::to_string).unwrap_or_default();
+    program
+        .before_help(short.join("\n\n"))
+        .before_long_help(long.join("\n\n"))
+        .help_template(format!("{{about}}\n\n{{usage-heading}} {{usage}}\n\n{{before-help}}{hint}"))
 }
 
 /// A table for each group of commands, with a row for each command that a user can run.

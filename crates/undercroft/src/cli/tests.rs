@@ -8,8 +8,6 @@ use clap::{Arg, Command};
 const RELEASED: &str = include_str!("released.txt");
 const SCREEN_COLUMNS: usize = 100;
 const SCREEN_LINES: usize = 42;
-/// The program's own `-h` has a line for every command.
-const OVERVIEW_LINES: usize = 52;
 
 fn program() -> Command {
     let program = crate::invocation::catalog().program().clone();
@@ -55,8 +53,7 @@ fn every_command_and_flag_has_a_short_summary() {
 fn short_help_fits_a_screen_and_long_help_has_everything() {
     for (path, mut command) in all_commands() {
         let short = command.render_help().to_string();
-        let limit = if path == "undercroft" { OVERVIEW_LINES } else { SCREEN_LINES };
-        assert!(short.lines().count() <= limit, "{path}:\n{short}");
+        assert!(short.lines().count() <= SCREEN_LINES, "{path}:\n{short}");
         let long = command.render_long_help().to_string();
         for arg in command.get_arguments().filter(|arg| !arg.is_hide_set()) {
             let flag = arg.get_long().map(|name| format!("--{name}"));
@@ -70,7 +67,7 @@ fn short_help_fits_a_screen_and_long_help_has_everything() {
 fn every_command_and_setting_is_in_a_group() {
     let advice = "add it to commands/src/help/groups.rs";
     for (path, mut command) in all_commands() {
-        let help = command.render_help().to_string();
+        let help = command.render_long_help().to_string();
         for sub in command.get_subcommands().filter(|sub| !sub.is_hide_set()) {
             assert!(help.contains(&format!("\n  {} ", sub.get_name())), "{path} {sub}: {advice}");
         }
