@@ -210,13 +210,13 @@ impl AccessPatterns {
         &*self.recorder.kv
     }
 
-    /// `None` if the bucket was deleted.
+    /// `None` if the bucket was deleted or its rules are damaged, which must not stop the other buckets.
     pub(crate) async fn rules_of(
         &self,
         of: &BucketSizes,
     ) -> Result<Option<LifecycleRules>, Failure> {
         match self.engine.lifecycle_rules(of.id).await {
-            Err(Failure::NoSuchBucket) => Ok(None),
+            Err(Failure::NoSuchBucket | Failure::Damaged(_)) => Ok(None),
             other => other.map(Some),
         }
     }

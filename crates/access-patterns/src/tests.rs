@@ -181,7 +181,7 @@ fn a_repeated_report_counts_once_and_its_stored_form_is_golden() {
     (0..2).for_each(|_| history.add(SessionId::new(1), &report));
     let counted = json!([{ "name": ["000000000007", "logs", "a/b"], "min": 1, "max": 1 }]);
     assert_eq!(json!(history.top), json!({ "objects": counted, "others_max": 0 }));
-    assert_eq!(json!(history.last_reads), json!({ "1": "GOLD" }));
+    assert_eq!(json!(history.last_reads), json!({ "1": "ABdyUHo77hQ=" }));
 }
 
 fn add(sizes: &mut BucketSizes, key: &str, class: &str, len: u64, age_days: u64) {
