@@ -233,6 +233,10 @@ def tenants_are_no_operators(api: Api) -> None:
 
 
 def usage(api: Api) -> None:
+    for route in ["GET /v1/access/top", "GET /v1/access/idle", "GET /v1/access/advice"]:
+        api.call(route, query={"limit": "5"})
+        api.call(route, query={"limit": "0"}, expect=400)
+        api.call(route, query={"bucket": "missing"}, expect=404)
     report = api.call("GET /v1/usage", query={"by": "tenant", "history": "day", "limit": "1"})
     assert report["by"] == "tenant" and len(report["rows"]) <= 1
     api.call("GET /v1/usage", query={"period": "2026-02-30"}, expect=400)

@@ -1,5 +1,6 @@
 //! Real clients, disks and machines against the real binary: one program, so that everything is linked once.
 
+mod access_patterns;
 mod admin_api;
 mod audit;
 mod backups;

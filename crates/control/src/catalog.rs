@@ -1,5 +1,6 @@
 //! The list of all operations.
 
+use crate::access::{GetTierAdvice, ListIdlePrefixes, ListTopObjects};
 use crate::costs::{ExportCosts, GetCosts, ListPrices, RemovePrices, SetPrices};
 use crate::identities::{attachments, explain, groups, policies, providers, roles, users};
 use crate::jobs::{CancelJob, ListJobs, ShowJob, StartJob};
@@ -46,6 +47,9 @@ pub static OPERATIONS: &[Entry] = &[
     Entry::routed::<tenants::SetTenant>(Post, "/v1/tenants/{id}/settings"),
     Entry::routed::<tenants::RemoveTenant>(Delete, "/v1/tenants/{id}"),
     Entry::routed::<usage::GetUsage>(Get, "/v1/usage"),
+    Entry::routed::<ListTopObjects>(Get, "/v1/access/top"),
+    Entry::routed::<ListIdlePrefixes>(Get, "/v1/access/idle"),
+    Entry::routed::<GetTierAdvice>(Get, "/v1/access/advice"),
     Entry::routed::<quotas::ListQuotas>(Get, "/v1/quotas"),
     Entry::routed::<quotas::SetBucketQuota>(Post, "/v1/buckets/{id}/quota"),
     Entry::routed::<quotas::RemoveBucketQuota>(Delete, "/v1/buckets/{id}/quota"),
@@ -253,6 +257,7 @@ mod tests {
                      remove_role show_policy remove_policy attach_policy detach_policy remove_inline_policy remove_provider",
                     json!({ "name": "x" }),
                 ),
+                ("access_top access_idle access_advice", json!({})),
                 ("add_member remove_member", json!({ "name": "x", "user": "y" })),
                 (
                     "create_policy update_policy put_inline_policy",

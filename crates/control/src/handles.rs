@@ -34,6 +34,8 @@ pub struct Control {
     pub engine: Engine,
     /// What tenants store and request.
     pub usage: usage::Usage,
+    /// The most read objects and the idle prefixes.
+    pub patterns: access_patterns::AccessPatterns,
     /// The identity engine.
     pub iam: Iam,
     /// The gate of this process, which explains decisions and has the audit log.

@@ -6,6 +6,7 @@
 //!
 //! Not here: HTTP (crate `api-admin`), flags and printing (crate `commands`).
 
+pub mod access;
 pub mod backups;
 mod catalog;
 pub mod check;

@@ -10,7 +10,7 @@ pub(super) const COMMANDS: &[(&str, &[&str])] = &[
         "Monitor and diagnose",
         &["status", "health", "job", "doctor", "check", "log", "clock", "bench"],
     ),
-    ("Track usage and costs", &["usage", "quota", "costs", "price", "report"]),
+    ("Track usage and costs", &["usage", "quota", "costs", "price", "access", "report"]),
     ("Manage the cluster", &["node", "drive", "token", "class", "meta", "upgrade"]),
     (
         "Manage access",

@@ -1,5 +1,6 @@
 //! The operators' commands. Each but `join` builds a request of `control`, sends it to the running server and prints the reply.
 
+mod access;
 mod cluster;
 mod costs;
 mod document;
@@ -64,6 +65,9 @@ pub enum OperatorCommand {
     /// Manage the prices from which costs are computed.
     #[command(subcommand)]
     Price(PriceCommand),
+    /// Find the most read objects, idle prefixes and savings.
+    #[command(subcommand)]
+    Access(access::AccessCommand),
     /// Manage users.
     #[command(subcommand)]
     User(UserCommand),
@@ -117,6 +121,7 @@ impl OperatorCommand {
             Self::Quota(command) => command.run(),
             Self::Costs(command) => command.run(),
             Self::Price(command) => command.run(),
+            Self::Access(command) => command.run(),
             Self::User(command) => command.run(),
             Self::Group(command) => command.run(),
             Self::Role(command) => command.run(),

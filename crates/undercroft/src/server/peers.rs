@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use access_patterns::AccessPatterns;
 use anyhow::{Context, bail};
 use control::health::HealthSource;
 use control::usage::ServerProbe;
@@ -74,8 +75,7 @@ pub(super) async fn take_part(
     offers: Offers,
 ) -> anyhow::Result<(Control, Option<PeerDuties>)> {
     let Start { cluster, runtime, .. } = *start;
-    let (kv, owner, clock) = (cluster.kv.clone(), cluster.owner(), runtime.clock.clone());
-    let duty = UpkeepLease::new(clock);
+    let (kv, duty) = (cluster.kv.clone(), UpkeepLease::new(runtime.clock.clone()));
     let (writer, keychain) = (offers.secrets.writer.clone(), offers.secrets.keychain.clone());
     let records = Records::new(kv.clone(), runtime.clone(), writer.clone());
     let (others, files) = (others(followed.as_ref(), &records), offers.secrets.files.clone());
@@ -88,12 +88,13 @@ pub(super) async fn take_part(
     let mut control = Control {
         quotas: TenantQuotas::new(kv.clone(), runtime.clone(), writer.clone(), usage.clone()),
         usage,
+        patterns: AccessPatterns::new(kv.clone(), runtime.clone(), writer.clone(), engine.clone()),
         kv: kv.clone(),
         runtime: runtime.clone(),
         engine: engine.clone(),
         iam: offers.identities.iam,
         gate: offers.identities.gate,
-        owner,
+        owner: cluster.owner(),
         root_account: cluster.root_account(),
         writer: writer.clone(),
         jobs: jobs::Jobs::new(kv.clone(), runtime.clone(), writer.clone()),

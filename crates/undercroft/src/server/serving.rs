@@ -118,6 +118,7 @@ async fn serve_clients(
     banner: &str,
 ) -> anyhow::Result<()> {
     let (engine, usage) = (control.engine.clone(), control.usage.clone());
+    let patterns = control.patterns.clone();
     let (stop, stopped) = watch::channel(false);
     let s3_config = s3_config(config, start, &identities, credentials, &control, traffic);
     let of_tables = tables
@@ -139,7 +140,7 @@ async fn serve_clients(
     announce(config, start.service, banner);
     let served = until_asked(signals, engine.fenced(), clients, admin, stop, start).await;
     workers.stop();
-    usage.finish().await;
+    tokio::join!(usage.finish(), patterns.finish());
     served
 }
 

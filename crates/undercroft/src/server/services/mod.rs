@@ -5,6 +5,7 @@ mod clock;
 mod identities;
 mod job_runner;
 mod keyring;
+mod patterns;
 mod quotas;
 mod recount;
 mod reports;
@@ -35,6 +36,7 @@ const SERVICES: &[fn(&mut Services<'_>)] = &[
     space::register,
     clock::register,
     identities::register,
+    patterns::register,
     reports::register,
 ];
 
