@@ -27,6 +27,8 @@ pub struct SpaceWorker {
     clock: Arc<dyn Clock>,
     has_peers: bool,
     count: BlobCount,
+    /// A finished count outlasts a failed write, because the next one may be a day away.
+    unpublished: Option<BlobWeights>,
     next_count: Duration,
     next_sample: Duration,
 }
@@ -48,6 +50,7 @@ impl SpaceWorker {
             clock: control.runtime.clock.clone(),
             has_peers: control.membership.is_some(),
             count: BlobCount::default(),
+            unpublished: None,
             next_count: first_round,
             next_sample: first_round,
         }
@@ -60,8 +63,9 @@ impl SpaceWorker {
         }
         let weights = if now >= self.next_count { self.count_page().await? } else { None };
         if weights.is_some() || now >= self.next_sample {
-            self.publish(weights).await?;
+            self.unpublished = weights.or(self.unpublished);
             self.next_sample = now + INTERVAL;
+            self.publish().await?;
         }
         Ok(if self.count.from.is_some() { Progress::More } else { Progress::Idle(INTERVAL) })
     }
@@ -80,17 +84,20 @@ impl SpaceWorker {
         Ok(Some(std::mem::take(count).weights))
     }
 
-    async fn publish(&self, weights: Option<BlobWeights>) -> Result<(), KvError> {
+    async fn publish(&mut self) -> Result<(), KvError> {
         let occupied_bytes = self.occupied_bytes().await;
         let (stored, read) = SpaceRecord::read(&*self.kv).await?;
         let mut record = stored.clone();
-        record.weights = weights.or(record.weights);
+        record.weights = self.unpublished.or(record.weights);
         record.sample(self.clock.now(), occupied_bytes);
         if record != stored {
             let mut batch = Batch::default();
             control::put(&mut batch, SPACE.key(&[])?, read, &record)?;
-            commit_known(&*self.kv, self.engine.next_batch_id(), batch).await?;
+            if commit_known(&*self.kv, self.engine.next_batch_id(), batch).await?.is_none() {
+                return Ok(());
+            }
         }
+        self.unpublished = None;
         Ok(())
     }
 
