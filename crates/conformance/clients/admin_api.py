@@ -151,7 +151,8 @@ def costs(api: Api) -> None:
         api.call("POST /v1/prices", body={"prices": wrong}, expect=400)
     assert api.call("GET /v1/costs", query={"by": "bucket"})["currency"] == "EUR"
     api.call("GET /v1/costs", query={"tenant": "unknown"}, expect=404)
-    assert "BilledCost" in api.call("GET /v1/costs/focus", query={"month": "last"})["csv"]
+    export = api.call("GET /v1/costs/focus", query={"month": "2020-01"})
+    assert "BilledCost" in export["csv"] and "the history begins" in export["notes"][0], export
     assert api.call("DELETE /v1/prices/{id}", "2020-01-01") == api.call("GET /v1/prices")
     api.call("DELETE /v1/prices/{id}", "2020-01-01", expect=404)
 

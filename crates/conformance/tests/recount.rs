@@ -29,7 +29,11 @@ fn an_older_store_is_recounted_under_writes_and_explains_its_space() {
     let server = started(&launch);
     assert_says(&ask(&scratch, "job list"), "There are no jobs.");
     ask(&scratch, "job start recount").refused("upgrade finalize");
+    ask(&scratch, "price set --hot 7").refused("upgrade finalize");
+    assert_says(&ask(&scratch, "price list"), "0.10");
+    assert_says(&ask(&scratch, "costs"), "upgrade finalize");
     client(&server, &scratch, "finalize");
+    assert_says(&ask(&scratch, "price set --hot 7"), "7.00");
     ask(&scratch, "job cancel recount").refused("already done");
     ask(&scratch, "job show nothing").refused("there is no job");
 

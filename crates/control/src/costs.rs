@@ -60,6 +60,8 @@ pub struct RemovePrices {
 pub struct FocusExport {
     /// The text of the file.
     pub csv: String,
+    /// Sentences about figures that are incomplete.
+    pub notes: Vec<String>,
 }
 
 /// The price book.
@@ -132,7 +134,7 @@ impl Operation for ExportCosts {
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
         let bill = bill(control, self.month, self.tenant).await?;
-        Ok(FocusExport { csv: bill.to_focus(control.gate.region()) })
+        Ok(FocusExport { csv: bill.to_focus(control.gate.region()), notes: bill.notes().to_vec() })
     }
 }
 

@@ -109,6 +109,11 @@ impl Bill {
             notes,
         })
     }
+
+    /// Sentences about figures that are incomplete.
+    pub fn notes(&self) -> &[String] {
+        &self.notes
+    }
 }
 
 pub(crate) fn choose_month(text: &str, now: Hour) -> Result<Month, BillError> {

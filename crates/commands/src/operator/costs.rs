@@ -101,15 +101,20 @@ impl CostsArgs {
             CostsFormat::Json => output::print(&call.ask(&GetCosts { month, tenant, by })?, true),
             CostsFormat::Csv => {
                 let statement = call.ask(&GetCosts { month, tenant, by })?;
-                statement.notes.iter().for_each(|note| eprintln!("note: {note}"));
-                output::write(statement.to_csv().as_bytes())
+                write_csv(&statement.to_csv(), &statement.notes)
             }
             CostsFormat::Focus => {
                 anyhow::ensure!(by.is_none(), "FOCUS is not grouped: leave out --by");
-                output::write(call.ask(&ExportCosts { month, tenant })?.csv.as_bytes())
+                let export = call.ask(&ExportCosts { month, tenant })?;
+                write_csv(&export.csv, &export.notes)
             }
         }
     }
+}
+
+fn write_csv(csv: &str, notes: &[String]) -> anyhow::Result<()> {
+    notes.iter().for_each(|note| eprintln!("note: {note}"));
+    output::write(csv.as_bytes())
 }
 
 impl PriceCommand {
