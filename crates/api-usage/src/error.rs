@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 
+use costs::BillError;
 use front::signature::{SignatureError, SignatureErrorClass};
 use front::{AdmitError, Busy};
 use http::StatusCode;
@@ -54,6 +55,12 @@ impl From<SignatureError> for ApiError {
             }
         };
         Self::new(status, code, error)
+    }
+}
+
+impl From<BillError> for ApiError {
+    fn from(error: BillError) -> Self {
+        Self::of_kind(error.kind(), &error)
     }
 }
 

@@ -140,12 +140,13 @@ impl UsageFace {
                 )
             }
             Question::Costs { month, form } => {
-                let bill = Bill::read(&**kv, usage, month.as_deref(), tenant).await;
-                let bill = bill.map_err(|error| ApiError::of_kind(error.kind(), &error))?;
+                let bill = Bill::read(&**kv, usage, month.as_deref(), tenant).await?;
                 match form {
                     CostsForm::Json(by) => serde_json::to_string(&bill.statement(by)),
                     CostsForm::Csv(by) => return Ok((CSV, bill.statement(by).to_csv())),
-                    CostsForm::Focus => return Ok((CSV, bill.to_focus(gate.region()))),
+                    CostsForm::Focus => {
+                        return Ok((CSV, bill.to_focus(gate.region(), REPLIES_BYTES)?));
+                    }
                 }
             }
         };

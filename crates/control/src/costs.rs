@@ -12,6 +12,9 @@ use crate::handles::Control;
 use crate::operation::{Operation, OperationError, Progress};
 use crate::tenants::TenantsError;
 
+/// An export is built in memory.
+const EXPORT_MAX_BYTES: usize = 256 << 20;
+
 /// Shows the costs of a month, and the forecast of the current one.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct GetCosts {
@@ -134,7 +137,10 @@ impl Operation for ExportCosts {
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
         let bill = bill(control, self.month, self.tenant).await?;
-        Ok(FocusExport { csv: bill.to_focus(control.gate.region()), notes: bill.notes().to_vec() })
+        Ok(FocusExport {
+            csv: bill.to_focus(control.gate.region(), EXPORT_MAX_BYTES)?,
+            notes: bill.notes().to_vec(),
+        })
     }
 }
 

@@ -5,6 +5,7 @@ use std::ops::Range;
 
 use kv::{Kv, KvError};
 use tenancy::metering::{Payer, Resource};
+use types::units::ByteSize;
 use types::{AccountId, ErrorKind};
 use usage::model::{Holding, Hour, Stored, Traffic, UsageRow};
 use usage::{Usage, UsageError};
@@ -31,7 +32,7 @@ pub struct Bill {
     pub(crate) notes: Vec<String>,
 }
 
-/// The reason why there is no [`Bill`].
+/// The reason why there is no [`Bill`], or no export of it.
 #[derive(Debug, thiserror::Error)]
 pub enum BillError {
     /// The text names no month.
@@ -40,6 +41,9 @@ pub enum BillError {
     /// The month lies ahead.
     #[error("{0} has not begun: only the current month has a forecast")]
     Future(Month),
+    /// The export exceeds its limit.
+    #[error("the FOCUS export exceeds {}: use the format csv, or have an operator export one tenant at a time", ByteSize(*.0 as u64))]
+    TooLarge(usize),
     /// The usage cannot be read.
     #[error(transparent)]
     Usage(#[from] UsageError),
@@ -52,7 +56,7 @@ impl BillError {
     /// The caller's next step.
     pub fn kind(&self) -> ErrorKind {
         match self {
-            Self::NoMonth | Self::Future(_) => ErrorKind::Invalid,
+            Self::NoMonth | Self::Future(_) | Self::TooLarge(_) => ErrorKind::Invalid,
             Self::Usage(error) => error.kind(),
             Self::Kv(error) => error.kind(),
         }

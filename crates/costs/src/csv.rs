@@ -17,6 +17,11 @@ impl CsvWriter {
         self.0.write_record(cells).expect("a write to memory succeeds");
     }
 
+    /// The bytes so far, without the few KiB in the buffer.
+    pub(crate) fn written_bytes(&self) -> usize {
+        self.0.get_ref().len()
+    }
+
     /// The document.
     pub fn finish(self) -> String {
         let bytes = self.0.into_inner().expect("a write to memory succeeds");

@@ -5,7 +5,7 @@ use tenancy::metering::{Payer, Resource};
 use usage::model::{Redundancy, UsageRow};
 
 use crate::csv::CsvWriter;
-use crate::{Bill, Charge, Item, charges};
+use crate::{Bill, BillError, Charge, Item, charges};
 
 /// Computes a cell. An empty cell is null.
 type Cell = fn(&FocusRow<'_>) -> String;
@@ -58,7 +58,10 @@ struct FocusRow<'a> {
 
 impl Bill {
     /// The month to date as CSV: one unrounded charge for each resource, item and period of prices.
-    pub fn to_focus(&self, region: &str) -> String {
+    ///
+    /// # Errors
+    /// [`BillError::TooLarge`] soon after `max_bytes`. Each charge repeats its tags, so the export can dwarf the bill.
+    pub fn to_focus(&self, region: &str, max_bytes: usize) -> Result<String, BillError> {
         let mut csv = CsvWriter::new(COLUMNS.iter().flat_map(|(names, _)| names.split(' ')));
         for row in &self.used {
             for charge in charges(&self.book, row) {
@@ -69,8 +72,11 @@ impl Bill {
                         .flat_map(|(names, cell)| names.split(' ').map(move |_| cell(line))),
                 );
             }
+            if csv.written_bytes() > max_bytes {
+                return Err(BillError::TooLarge(max_bytes));
+            }
         }
-        csv.finish()
+        Ok(csv.finish())
     }
 }
 

@@ -227,6 +227,15 @@ fn the_forecast_continues_what_still_exists() {
 }
 
 #[test]
+fn long_tags_cannot_grow_an_export_beyond_its_limit() {
+    let mut row = bucket(1, "tagged", GB, june().hours());
+    row.tags.extend((0..50).map(|key| (key.to_string(), "x".repeat(256))));
+    let export = |rows| bill(PriceBook::default(), vec![row.clone(); rows]).to_focus("", 1 << 20);
+    assert_eq!(export(70).unwrap().lines().count(), 71);
+    assert!(export(80).unwrap_err().to_string().contains("exceeds 1.0 MiB"));
+}
+
+#[test]
 fn names_and_tags_stay_text() {
     let mut rows = ["one", "two"].map(|name| bucket(1, name, 10 * GB, june().hours()));
     rows[0].tags.insert("team".into(), " =SUM(1,\"2\")".into());
@@ -236,7 +245,6 @@ fn names_and_tags_stay_text() {
         |by: &str| bill.statement(by.parse().unwrap()).to_csv().lines().last().unwrap().to_owned();
     assert_eq!(last_line("tag:team"), r#"2026-06,,,,,"' =SUM(1,""2"")",USD,1.00,0.00,0.00,1.00,"#);
     assert_eq!(last_line("table"), "2026-06,000000000001,,,'-A1,,USD,1.00,0.00,0.00,1.00,");
-    assert!(
-        bill.to_focus("here").contains(",arn:aws:dynamodb:here:000000000001:table/-A1,'-A1,Table,")
-    );
+    let export = bill.to_focus("here", 1 << 20).unwrap();
+    assert!(export.contains(",arn:aws:dynamodb:here:000000000001:table/-A1,'-A1,Table,"));
 }
