@@ -1,6 +1,6 @@
 //! The operation that shows usage, and the service's ties to this machine and its health.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use runtime::disk::RealDisk;
 use schemars::JsonSchema;
@@ -76,15 +76,16 @@ impl HealthCheck for Usage {
 /// Measures this process, and the drives of this machine.
 pub struct ServerProbe {
     node: Option<NodeId>,
-    health: Arc<dyn HealthSource>,
+    /// Weak, because its checks own the [`Usage`] that owns this probe.
+    health: Weak<dyn HealthSource>,
     /// A server can start again within its process.
     earlier_cpu_ms: u64,
 }
 
 impl ServerProbe {
     /// Without `node`, all drives belong to this machine.
-    pub fn new(node: Option<NodeId>, health: Arc<dyn HealthSource>) -> Self {
-        Self { node, health, earlier_cpu_ms: process_cpu_ms() }
+    pub fn new(node: Option<NodeId>, health: &Arc<dyn HealthSource>) -> Self {
+        Self { node, health: Arc::downgrade(health), earlier_cpu_ms: process_cpu_ms() }
     }
 }
 
@@ -99,7 +100,8 @@ impl MachineProbe for ServerProbe {
     }
 
     async fn space(&self) -> (u64, u64) {
-        let report = self.health.report().await;
+        let Some(health) = self.health.upgrade() else { return (0, 0) };
+        let report = health.report().await;
         let own = report.nodes.iter().filter(|node| self.node.is_none_or(|id| id == node.id));
         own.flat_map(|node| &node.drives).fold((0_u64, 0_u64), |(used, capacity), drive| {
             (used.saturating_add(drive.used_bytes), capacity.saturating_add(drive.capacity_bytes))

@@ -83,7 +83,7 @@ pub(super) async fn take_part(
         KeyringRotation::new(offers.secrets, records.clone(), kv.clone(), runtime.clone(), others);
     let (keyring, known) = (Arc::new(keyring), records.clone());
     let teller = StatusServer::new(offers.workers, duty.clone(), engine.clone(), files, known);
-    let machine = ServerProbe::new(followed.as_ref().map(|own| own.id), offers.source.clone());
+    let machine = ServerProbe::new(followed.as_ref().map(|own| own.id), &offers.source);
     let usage = usage_handle(config, start, engine, writer.clone(), machine);
     let mut control = Control {
         quotas: TenantQuotas::new(kv.clone(), runtime.clone(), writer.clone(), usage.clone()),
