@@ -15,22 +15,22 @@ use types::Revision;
 use types::limits::SMALL_BATCH_MAX_OPS;
 
 use crate::handle::{Usage, UsageError};
-use crate::model::{Amount, ClassHolding, Hour, Stored};
+use crate::model::{Amount, ClassHolding, HOUR_MS, Hour, Stored};
 use crate::page::{Line, Page};
 use crate::records::{Part, Watermark};
 use crate::replay::Replay;
 
 /// A process has this long to learn from its page whether a flush happened.
 const KEPT_OPEN_HOURS: u64 = 24;
-/// A close cannot be undone, so even a confirmed clock must keep a longer leap for [`LEAP_WAIT`].
+/// A close cannot be undone, so even a confirmed clock must keep a longer leap for [`LEAP_WAIT_HOURS`].
 pub(crate) const LEAP_HOURS: u64 = 360 * 24;
-const LEAP_WAIT: Duration = Duration::from_secs(24 * 3600);
+const LEAP_WAIT_HOURS: u64 = 24;
 
 type Lines = BTreeMap<Payer, Line>;
 
 pub(crate) struct CloseWorker {
     usage: Usage,
-    /// On the monotonic clock.
+    /// The monotonic time since which a leap has lasted, beyond the hours in the watermark.
     leapt_at: Option<Duration>,
 }
 
@@ -46,10 +46,15 @@ impl CloseWorker {
             let (now, monotonic) = (usage.clock_hour(), usage.clock().monotonic());
             let is_leap = now.since(mark.open) > LEAP_HOURS;
             self.leapt_at = is_leap.then_some(self.leapt_at.unwrap_or(monotonic));
-            if now <= mark.open || self.leapt_at.is_some_and(|at| monotonic < at + LEAP_WAIT) {
+            let hour = Duration::from_millis(HOUR_MS);
+            if now <= mark.open || self.leapt_at.is_some_and(|at| monotonic < at + hour) {
                 return Ok(());
             }
-            mark.open = now;
+            if is_leap && mark.waited_hours < LEAP_WAIT_HOURS - 1 {
+                (self.leapt_at, mark.waited_hours) = (Some(monotonic), mark.waited_hours + 1);
+                return Ok(Close { usage, mark, revision }.store_mark().await?);
+            }
+            (mark.open, mark.waited_hours) = (now, 0);
         }
         let sample = sample(usage).await?;
         let mut close = Close { usage, mark, revision };

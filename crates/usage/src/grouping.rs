@@ -8,6 +8,7 @@ use tenancy::metering::{Payer, Resource};
 use types::{AccountId, StorageClass};
 
 use crate::calendar::parse_period;
+use crate::close::LEAP_HOURS;
 use crate::handle::{Usage, UsageError};
 use crate::model::{Holding, Hour, Traffic, UsageRow};
 use crate::records::Watermark;
@@ -40,6 +41,12 @@ impl Usage {
         let mut notes = Vec::from_iter(self.missing_figures(&holdings).await?);
         if query.period.is_some() && period.start < mark.first {
             notes.push(format!("the history begins at {}", mark.first));
+        }
+        if self.now().since(mark.open) > LEAP_HOURS {
+            let end = mark.open;
+            notes.push(format!(
+                "requests count for {end} until the history has caught up with the clock"
+            ));
         }
         let by = query.by.unwrap_or_default();
         let (mut rows, total) = group(by, &holdings, &used, &mark.closed_of(&period));

@@ -10,7 +10,7 @@ use types::UnixMillis;
 use crate::model::Hour;
 use crate::page::Page;
 
-/// All its hours only rise.
+/// Each [`Hour`] in it only rises.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub(crate) struct Watermark {
     v: u32,
@@ -23,12 +23,23 @@ pub(crate) struct Watermark {
     pub(crate) closed: Hour,
     /// The hour that takes traffic. It is later than `closed` only during a close.
     pub(crate) open: Hour,
+    /// The running time for which the clock has kept a leap. It is stored, so that restarts do not prolong the wait.
+    #[serde(default)]
+    pub(crate) waited_hours: u64,
 }
 
 impl Watermark {
     pub(crate) fn new(began_ms: UnixMillis) -> Self {
         let (v, hour) = (control::FORMAT_VERSION, Hour::of(began_ms));
-        Self { v, began_ms, first: hour, first_pages: hour, closed: hour, open: hour }
+        Self {
+            v,
+            began_ms,
+            first: hour,
+            first_pages: hour,
+            closed: hour,
+            open: hour,
+            waited_hours: 0,
+        }
     }
 
     pub(crate) fn key() -> Result<Key, KvError> {

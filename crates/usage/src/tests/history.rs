@@ -130,7 +130,7 @@ async fn a_clock_that_jumps_and_returns_bills_each_hour_once() {
 }
 
 #[tokio::test]
-async fn a_confirmed_leap_of_years_waits_a_day_and_shows_in_health() {
+async fn a_confirmed_leap_of_years_waits_a_day_across_restarts_and_shows_in_health() {
     let bed = Bed::new().await;
     let usage = bed.start(1).await;
     let [_, mut closer] = usage.workers();
@@ -139,8 +139,14 @@ async fn a_confirmed_leap_of_years_waits_a_day_and_shows_in_health() {
     bed.proven.confirm();
     for hour in 0..24 {
         closer.step().await.unwrap();
+        if hour % 8 == 7 {
+            [_, closer] = usage.workers();
+            closer.step().await.unwrap();
+        }
         usage.flush().await.unwrap();
         assert!(usage.closed().await.unwrap().is_empty());
+        let report = usage.report(&UsageQuery::default(), None).await.unwrap();
+        assert!(report.notes[0].starts_with("requests count for 2026-01-01T00"));
         assert_eq!(usage.stall().is_some_and(|text| text.contains("after a day")), hour > 0);
         bed.wall.advance(HOUR);
     }
