@@ -1,7 +1,7 @@
 //! The service's handle, and its answers.
 
 use std::cmp::Reverse;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +14,8 @@ use runtime::Runtime;
 use tenancy::directory::{self, BucketEntry};
 use tenancy::formats::is_format_3;
 use tenancy::metering::RequestMeter;
-use types::{AccountId, BucketName, ErrorKind};
+use types::limits::KV_SCAN_MAX_ENTRIES;
+use types::{AccountId, BucketId, BucketName, ErrorKind};
 use usage::model::Hour;
 
 use crate::advice::{ClassFacts, MovePlanner};
@@ -141,7 +142,8 @@ impl AccessPatterns {
         let days = days.unwrap_or(IDLE_DEFAULT_DAYS);
         let OpenQuery { history, sizes, limit, notes } = self.open(scope, Some(days)).await?;
         let (mut records, mut prefixes) = (Cursor::live(self.kv(), sizes), Vec::new());
-        while let Some(sizes) = self.next_bucket(&mut records, scope).await? {
+        let covered = self.covered(scope).await?;
+        while let Some(sizes) = next_bucket(&mut records, &covered).await? {
             let idle = self.idle_prefixes(&history, &sizes, days);
             prefixes.extend(outermost(&idle, |prefix, &(idle_days, below)| {
                 Some(IdlePrefix {
@@ -179,7 +181,8 @@ impl AccessPatterns {
         })?;
         let (mut records, mut buckets) =
             (Cursor::live(self.kv(), sizes), Vec::<BucketAdvice>::new());
-        while let Some(sizes) = self.next_bucket(&mut records, scope).await? {
+        let covered = self.covered(scope).await?;
+        while let Some(sizes) = next_bucket(&mut records, &covered).await? {
             let idle = self.idle_prefixes(&history, &sizes, days);
             if idle.is_empty() {
                 continue;
@@ -255,20 +258,23 @@ impl AccessPatterns {
         Ok(entry.filter(|entry| scope.tenant.is_none_or(|only| only == entry.owner)))
     }
 
-    /// Skips damaged records and those of deleted buckets; the next scan replaces them.
-    async fn next_bucket(
-        &self,
-        records: &mut Cursor<'_>,
-        scope: &AccessScope,
-    ) -> Result<Option<BucketSizes>, KvError> {
-        while let Some(record) = records.next().await? {
-            if let Some(sizes) = control::parse::<BucketSizes>(&record.value)
-                && self.find(scope, &sizes.bucket).await?.is_some_and(|entry| entry.id == sizes.id)
-            {
-                return Ok(Some(sizes));
+    /// The buckets that `scope` covers.
+    async fn covered(&self, scope: &AccessScope) -> Result<HashSet<BucketId>, KvError> {
+        if let Some(name) = &scope.bucket {
+            return Ok(HashSet::from_iter(self.find(scope, name).await?.map(|entry| entry.id)));
+        }
+        let (mut ids, mut after) = (HashSet::new(), None);
+        loop {
+            let (mut page, has_more) =
+                directory::list_all(self.kv(), after.as_ref(), KV_SCAN_MAX_ENTRIES).await?;
+            let own =
+                page.iter().filter(|(_, it)| scope.tenant.is_none_or(|only| only == it.owner));
+            ids.extend(own.map(|(_, entry)| entry.id));
+            after = page.pop().map(|(name, _)| name);
+            if !has_more || after.is_none() {
+                return Ok(ids);
             }
         }
-        Ok(None)
     }
 
     /// The prefixes that were idle for `days`, with their idle days. None was idle before its oldest object existed.
@@ -287,4 +293,20 @@ impl AccessPatterns {
         });
         idle.collect()
     }
+}
+
+/// Skips damaged records, which the next scan replaces, and those of other buckets.
+async fn next_bucket(
+    records: &mut Cursor<'_>,
+    covered: &HashSet<BucketId>,
+) -> Result<Option<BucketSizes>, KvError> {
+    while let Some(record) = records.next().await? {
+        tokio::task::yield_now().await;
+        if let Some(sizes) = control::parse::<BucketSizes>(&record.value)
+            && covered.contains(&sizes.id)
+        {
+            return Ok(Some(sizes));
+        }
+    }
+    Ok(None)
 }

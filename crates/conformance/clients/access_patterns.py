@@ -82,6 +82,7 @@ def advice() -> None:
     ask("class set STANDARD 2+1")
     idle = [(IDLE, 3), ("a/", SMALL_OBJECTS)]
     until(lambda: ask("access idle --days 1 --bucket logs")["prefixes"], lambda found: [(it["prefix"], it["objects"]) for it in found] == idle)
+    assert ask("access idle --days 1 --tenant acme")["prefixes"] == []
     said = advised()
     assert "First set up the warm tier" in said and "aws s3api" not in said, said
     assert "until a client restores it" in advised("--class GLACIER")
