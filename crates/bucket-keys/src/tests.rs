@@ -117,7 +117,14 @@ impl TestCluster {
         let name = BucketName::new(&format!("bucket-{number}")).expect("a name");
         let (id, owner) = (BucketId::new(number), AccountId::new(number).expect("an account"));
         let (mut batch, created_at) = (Batch::default(), UnixMillis(0));
-        let entry = BucketEntry { v: 1, id, owner, created_at_ms: created_at, has_access: false };
+        let entry = BucketEntry {
+            v: 1,
+            id,
+            owner,
+            created_at_ms: created_at,
+            has_access: false,
+            has_quota: false,
+        };
         directory::claim(&mut batch, &name, &entry).expect("a batch");
         BucketRef {
             name,
@@ -126,6 +133,7 @@ impl TestCluster {
             created_at,
             sharing: Default::default(),
             directory_revision: self.commit(batch).await,
+            has_quota: false,
         }
     }
 

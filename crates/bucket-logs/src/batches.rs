@@ -150,6 +150,7 @@ pub(crate) mod tests {
             owner: AccountId::new(7).expect("an account"),
             created_at: UnixMillis(0),
             directory_revision: Revision::default(),
+            has_quota: false,
             sharing: Default::default(),
         };
         let logging = BucketLogging {

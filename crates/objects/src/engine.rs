@@ -27,7 +27,6 @@ use crate::error::Failure;
 use crate::expiry::{ExpiryState, LifecycleWorker};
 use crate::metadata::bucket_settings::SettingCache;
 use crate::metadata::commit::Gates;
-use crate::metadata::counts::LimitedBuckets;
 use crate::metadata::formats::SeenFormat;
 use crate::metadata::new_keys::NewKeyRuns;
 use crate::metadata::read_horizon::{self, OpenReads};
@@ -160,7 +159,6 @@ pub(crate) struct Inner {
     pub(crate) keys: BucketKeys,
     pub(crate) format: SeenFormat,
     pub(crate) expiry: ExpiryState,
-    pub(crate) limited: LimitedBuckets,
     pub(crate) growth_limit: OnceLock<Arc<dyn GrowthLimit>>,
     region: String,
     session: SessionId,
@@ -219,7 +217,6 @@ impl Engine {
             keys,
             format: SeenFormat::default(),
             expiry: ExpiryState::default(),
-            limited: LimitedBuckets::default(),
             growth_limit: OnceLock::new(),
             region,
             session,

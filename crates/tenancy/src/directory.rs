@@ -29,6 +29,9 @@ pub struct BucketEntry {
     /// Whether the bucket has a [`crate::sharing::BucketAccess`]. It never returns to `false`.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_access: bool,
+    /// Whether the bucket's own record has a quota. One batch changes both.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_quota: bool,
 }
 
 /// Adds to `batch` what claims `name`: it must be free, and is the entry's afterwards.
@@ -38,7 +41,7 @@ pub fn claim(batch: &mut Batch, name: &BucketName, entry: &BucketEntry) -> Resul
 }
 
 /// Adds to `batch` the replacement of the entry that was read at `revision`.
-pub(crate) fn rewrite(
+pub fn rewrite(
     batch: &mut Batch,
     name: &BucketName,
     entry: &BucketEntry,

@@ -33,6 +33,8 @@ pub struct BucketRef {
     pub directory_revision: Revision,
     /// Its ownership and public access block at that revision or a later one.
     pub sharing: BucketSharing,
+    /// Whether it had a quota at that revision. Only then does a write read the quota before its body.
+    pub has_quota: bool,
 }
 
 impl BucketRef {

@@ -47,6 +47,7 @@ fn principal(account: u64) -> Principal {
 fn entry(id: u64, owner: u64) -> BucketEntry {
     BucketEntry {
         has_access: false,
+        has_quota: false,
         v: 1,
         id: BucketId::new(id),
         owner: account_id(owner),

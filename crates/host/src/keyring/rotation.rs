@@ -421,8 +421,14 @@ mod tests {
         async fn wrap(&self, owner: AccountId, data_key: &[u8; 32]) -> (BucketId, Vec<u8>) {
             let (name, id) = (BucketName::new("bucket").expect("a name"), BucketId::new(1));
             let (mut batch, created_at) = (Batch::default(), UnixMillis(0));
-            let entry =
-                BucketEntry { v: 1, id, owner, created_at_ms: created_at, has_access: false };
+            let entry = BucketEntry {
+                v: 1,
+                id,
+                owner,
+                created_at_ms: created_at,
+                has_access: false,
+                has_quota: false,
+            };
             directory::claim(&mut batch, &name, &entry).expect("a batch");
             commit_known(&*self.custodian.kv, (self.writer)(), batch).await.expect("answers");
             let bucket = BucketRef {
@@ -432,6 +438,7 @@ mod tests {
                 created_at,
                 sharing: Default::default(),
                 directory_revision: Revision(0),
+                has_quota: false,
             };
             let keys = self.custodian.files.bucket_keys();
             (id, keys.wrap(&bucket, KeyChoice::Managed, data_key).await.expect("wrapped"))

@@ -114,7 +114,6 @@ impl<'a> Committer<'a> {
         let (bucket, growth) =
             (ledger.bucket().ok_or(Failure::NoSuchBucket)?, ledger.counts.growth());
         let quota = bucket.flags.quota;
-        self.engine.inner.limited.note(bucket.home, quota);
         // The store reports the first guard that fails. These come last, so a stale read causes a retry and no refusal.
         let guards = [
             (UsageCounter::TotalBytes, growth.bytes, quota.bytes.map(QuotaLimit::Bytes)),

@@ -1,6 +1,6 @@
 //! The changes that one batch makes to the counters of its bucket.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use kv::{Batch, Write};
 use object_records::Home;
@@ -9,13 +9,10 @@ use object_records::object::Object;
 use object_records::upload::Upload;
 use object_records::usage::{StoredAs, UsageCounter};
 use object_records::version::Version;
-use parking_lot::RwLock;
-use tenancy::metering::{Growth, Quota};
+use tenancy::metering::Growth;
 use types::StorageClass;
 
 use crate::metadata::bucket_settings::BucketState;
-
-const LIMITED_BUCKETS_MAX: usize = 16_384;
 
 /// Objects or parts, and their size.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -29,31 +26,6 @@ pub struct StoredAmount {
 impl StoredAmount {
     pub(crate) fn one(bytes: u64) -> Self {
         Self { count: 1, bytes }
-    }
-}
-
-/// The buckets in which this process last saw a quota. It is a hint that spares all other buckets a read before each body.
-#[derive(Default)]
-pub(crate) struct LimitedBuckets(RwLock<BTreeSet<Home>>);
-
-impl LimitedBuckets {
-    pub(crate) fn contains(&self, home: Home) -> bool {
-        self.0.read().contains(&home)
-    }
-
-    pub(crate) fn note(&self, home: Home, quota: Quota) {
-        let is_limited = quota != Quota::default();
-        if is_limited != self.contains(home) {
-            let mut homes = self.0.write();
-            if homes.len() >= LIMITED_BUCKETS_MAX {
-                homes.clear();
-            }
-            if is_limited {
-                homes.insert(home);
-            } else {
-                homes.remove(&home);
-            }
-        }
     }
 }
 

@@ -233,7 +233,7 @@ impl Engine {
         if job.rewritten.as_ref().is_some_and(is_current) {
             return Ok(true);
         }
-        self.admit_object(Place::of(job.target), job.target.bucket.owner, object.len).await?;
+        self.admit_object(job.target, object.len).await?;
         self.probe_seal(&job.target.bucket, &request.options.encryption, key.as_ref()).await?;
         let Some(bytes) = source.open(self, 0..object.len).await? else { return Ok(false) };
         let failed = Arc::new(Mutex::new(None));

@@ -69,7 +69,14 @@ impl Engine {
         let (name, owner) = (&wanted.name, wanted.owner);
         let id = BucketId::new(self.inner.runtime.entropy.nonzero_u64());
         let (home, created_at) = (Home::of(id), self.now());
-        let entry = BucketEntry { v: 1, id, owner, created_at_ms: created_at, has_access };
+        let entry = BucketEntry {
+            v: 1,
+            id,
+            owner,
+            created_at_ms: created_at,
+            has_access,
+            has_quota: false,
+        };
         let record =
             Bucket { name: name.clone(), owner, created_at, class: StorageClass::STANDARD, flags };
         let committer = Committer::new(self, bucket::key(home));

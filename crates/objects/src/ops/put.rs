@@ -99,7 +99,7 @@ impl Engine {
             self.probe_seal(bucket, &terms.encryption, key).await?;
         }
         let error = if is_len_exact { 0 } else { ESTIMATE_ERROR_MAX_BYTES };
-        self.admit_object(place, bucket.owner, len.saturating_sub(error)).await?;
+        self.admit_object(&target, len.saturating_sub(error)).await?;
         let to = BodyTarget { home: place.home, asked, key };
         let taken = if is_len_exact {
             self.take_body(to, len, body, digests, None).await?

@@ -72,6 +72,7 @@ impl Engine {
             created_at,
             sharing: Default::default(),
             directory_revision,
+            has_quota: false,
         })
     }
 }

@@ -10,8 +10,10 @@ use kv::{Cursor, Reader};
 use object_records::bucket::{self, Counting};
 use object_records::usage::UsageCounter;
 use object_records::{Home, Place, Record as _, upload};
+use tenancy::directory::{self, BucketEntry};
 use tenancy::metering::{Growth, GrowthLimit, Quota, QuotaExceeded, QuotaLimit};
-use types::{AccountId, BucketName, limits};
+use tenancy::{BucketRef, ObjectRef};
+use types::BucketName;
 
 use super::{ListedBucket, read_usages, value_of};
 use crate::engine::Engine;
@@ -58,12 +60,8 @@ impl Engine {
         let attempt = |reader: Arc<dyn Reader>| async move {
             self.try_set_quota(&*reader, listed, change).await
         };
-        let quota = kv::transact(&self.inner.runtime, || {
-            Box::pin(kv::read_snapshot(&*self.inner.kv, attempt))
-        })
-        .await?;
-        self.inner.limited.note(home, quota);
-        Ok(())
+        kv::transact(&self.inner.runtime, || Box::pin(kv::read_snapshot(&*self.inner.kv, attempt)))
+            .await
     }
 
     /// `None` after a conflict, and after the first of two commits.
@@ -72,7 +70,7 @@ impl Engine {
         reader: &dyn Reader,
         listed: &ListedBucket,
         change: &(dyn Fn(Quota) -> Quota + Sync),
-    ) -> Result<Option<Quota>, Failure> {
+    ) -> Result<Option<()>, Failure> {
         let home = Home::of(listed.1.id);
         let (mut record, mut ledger) =
             self.begin_bucket_change(home, reader.get(&bucket::key(home)).await?)?;
@@ -99,43 +97,39 @@ impl Engine {
             record.flags.quota = quota;
         }
         ledger.put(bucket::key(home), record.encode());
-        Ok((self.commit_once(ledger.finish()).await?.is_committed() && is_last).then_some(quota))
+        let mut batch = ledger.finish();
+        // The guard of the bucket's record fails if another bucket has taken the name.
+        let found = directory::find(&*self.inner.kv, &listed.0).await?;
+        let (entry, revision) = found.ok_or(Failure::NoSuchBucket)?;
+        let entry = BucketEntry { has_quota: record.flags.quota != Quota::default(), ..entry };
+        directory::rewrite(&mut batch, &listed.0, &entry, revision)?;
+        Ok((self.commit_once(batch).await?.is_committed() && is_last).then_some(()))
     }
 
     /// Refuses an object of `len` bytes for which the quotas have no room, even without the version that it replaces.
-    pub(crate) async fn admit_object(
-        &self,
-        place: Place<'_>,
-        owner: AccountId,
-        len: u64,
-    ) -> Result<(), Failure> {
-        match self.admit(place.home, owner, Growth { bytes: len, objects: 1 }).await {
+    pub(crate) async fn admit_object(&self, target: &ObjectRef, len: u64) -> Result<(), Failure> {
+        match self.admit(&target.bucket, Growth { bytes: len, objects: 1 }).await {
             Err(Failure::Quota(refusal)) => {
-                let freed = Box::pin(self.replaced_len(place)).await?.ok_or(refusal)?;
+                let freed = Box::pin(self.replaced_len(Place::of(target))).await?.ok_or(refusal)?;
                 let growth = Growth { bytes: len.saturating_sub(freed), objects: 0 };
-                self.admit(place.home, owner, growth).await
+                self.admit(&target.bucket, growth).await
             }
             admitted => admitted,
         }
     }
 
-    /// Refuses `growth` for which the quotas have no room. A small write into a bucket without a known quota reads nothing.
-    pub(crate) async fn admit(
-        &self,
-        home: Home,
-        owner: AccountId,
-        growth: Growth,
-    ) -> Result<(), Failure> {
+    /// Refuses `growth` for which the quotas have no room. It reads nothing for a bucket without a quota.
+    pub(crate) async fn admit(&self, bucket: &BucketRef, growth: Growth) -> Result<(), Failure> {
         if growth == Growth::default() {
             return Ok(());
         }
         if let Some(limit) = self.inner.growth_limit.get() {
-            limit.check(owner, growth)?;
+            limit.check(bucket.owner, growth)?;
         }
-        if growth.bytes < limits::PART_MIN_BYTES && !self.inner.limited.contains(home) {
+        if !bucket.has_quota {
             return Ok(());
         }
-        let (quota, used) = Box::pin(self.read_quota(home)).await?;
+        let (quota, used) = Box::pin(self.read_quota(Home::of(bucket.id))).await?;
         let exceeded = |limit: Option<u64>, used: u64, more: u64| {
             limit.filter(|limit| more > limit.saturating_sub(used))
         };

@@ -7,7 +7,8 @@ use futures::future::join_all;
 use objects::*;
 use parking_lot::Mutex;
 use tenancy::metering::{Growth, GrowthLimit, Quota, QuotaExceeded, QuotaLimit};
-use types::AccountId;
+use tenancy::policy::acl::PublicAccessBlock;
+use types::{AccountId, UploadId};
 
 use crate::copies::copy;
 use crate::support::*;
@@ -75,11 +76,11 @@ async fn a_quota_below_the_usage_refuses_only_growth() {
     assert_refused(world.try_put("empty", request(b"")).await, "quota of 1 object");
     assert_refused(copy(&world, "a", "copy").await, "bucket's quota");
     assert_refused(world.try_part("d", completed, 1, b"123456").await, "bucket's quota");
+    // This rewrites the directory's entry, from which another machine learns of the quota.
+    let block = Some(PublicAccessBlock::default());
+    world.engine.put_bucket_block(world.on_bucket("first").await, block).await.expect("a block");
     let other = world.second_engine().await;
-    assert_refused(
-        other.put_object(world.on("big").await, unsent(20 * MIB)).await,
-        "bucket's quota",
-    );
+    assert_refused(other.put_object(world.on("new").await, unsent(1)).await, "bucket's quota");
 
     world.put("a", b"54321").await;
     world.put("a", b"1").await;

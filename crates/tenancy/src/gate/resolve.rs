@@ -86,9 +86,9 @@ impl Resource for BucketRef {
             Some(rules) => rules.bucket.sharing(of_tenant),
             None => BucketAccess::default().sharing(of_tenant),
         };
-        let BucketEntry { id, owner, created_at_ms: created_at, .. } = entry;
+        let BucketEntry { id, owner, created_at_ms: created_at, has_quota, .. } = entry;
         let (directory_revision, sharing) = (found.revision, case.sharing);
-        Ok((Self { name, id, owner, created_at, directory_revision, sharing }, case))
+        Ok((Self { name, id, owner, created_at, directory_revision, sharing, has_quota }, case))
     }
 
     fn arn(&self, _: &Case) -> String {

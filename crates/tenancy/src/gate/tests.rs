@@ -156,8 +156,14 @@ impl TestTenant {
 
     async fn set_bucket(&self, access: Option<Vec<u8>>) {
         let (has_access, mut batch) = (access.is_some(), Batch::default());
-        let entry =
-            BucketEntry { v: 1, id: BUCKET, owner: account(), created_at_ms: NOW, has_access };
+        let entry = BucketEntry {
+            v: 1,
+            id: BUCKET,
+            owner: account(),
+            created_at_ms: NOW,
+            has_access,
+            has_quota: false,
+        };
         let value = control::encode(&entry).expect("JSON");
         batch.put(directory::name_key(&bucket()).expect("a key"), value);
         if let Some(access) = access {

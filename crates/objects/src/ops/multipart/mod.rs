@@ -19,7 +19,7 @@ use object_records::manifest::{self, Manifest};
 use object_records::upload::{self, Upload};
 use object_records::{Home, Record as _};
 use tenancy::action::{Action, ReadOwnSettings, Unconditional};
-use tenancy::{Authorized, ObjectRef, UploadProof};
+use tenancy::{Authorized, BucketRef, ObjectRef, UploadProof};
 use types::{AccountId, ObjectKey, Revision, UploadId};
 
 use crate::engine::Engine;
@@ -31,7 +31,7 @@ pub(crate) struct UploadPlace {
     pub(crate) home: Home,
     pub(crate) key: String,
     pub(crate) id: UploadId,
-    owner: AccountId,
+    bucket: BucketRef,
     /// Set when the caller may use only the uploads that this tenant began.
     initiator: Option<AccountId>,
 }
@@ -42,7 +42,7 @@ impl UploadPlace {
             home: Home::of(object.bucket.id),
             key: object.key.as_str().to_owned(),
             id,
-            owner: object.bucket.owner,
+            bucket: object.bucket,
             initiator: None,
         }
     }

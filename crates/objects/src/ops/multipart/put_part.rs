@@ -88,7 +88,7 @@ impl Engine {
         number: PartNumber,
         len: u64,
     ) -> Result<(), Failure> {
-        let admit = |bytes| self.admit(place.home, place.owner, Growth { bytes, objects: 0 });
+        let admit = |bytes| self.admit(&place.bucket, Growth { bytes, objects: 0 });
         match admit(len).await {
             Err(Failure::Quota(refusal)) => {
                 let [old] = self.look([part::key(place.home, place.id, number.get())]).await?;
