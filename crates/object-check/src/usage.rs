@@ -34,7 +34,6 @@ impl UsageTally {
     pub(super) fn upload(&mut self, upload: &Upload) {
         if upload.is_counted {
             self.add(UsageCounter::Uploads, 1);
-            self.add(UsageCounter::TotalObjects, 1);
         } else {
             self.uncounted += 1;
         }

@@ -34,7 +34,7 @@ pub enum UsageCounter {
     Classed,
     /// The bytes of all objects and parts, in a bucket that keeps totals.
     TotalBytes,
-    /// All objects and uploads, in a bucket that keeps totals.
+    /// All objects, in a bucket that keeps totals.
     TotalObjects,
     /// The objects or parts of a class.
     Count(StorageClass, StoredAs),

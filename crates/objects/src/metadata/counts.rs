@@ -61,10 +61,9 @@ impl CounterChanges {
         }
     }
 
-    /// Counts an upload with all its `parts`. It reserves its object in the total, so its completion is never growth.
+    /// Counts an upload with all its `parts`.
     pub(crate) fn upload(&mut self, home: Home, upload: &Upload, parts: StoredAmount, sign: i64) {
         if upload.is_counted {
-            self.total_objects += sign;
             self.add(home, UsageCounter::Uploads, sign);
             self.parts(home, upload, parts, sign);
         }

@@ -38,7 +38,7 @@ pub struct BucketUsage {
     pub classes: BTreeMap<StorageClass, ClassUsage>,
     /// Delete markers.
     pub markers: u64,
-    /// Unfinished uploads. Each reserves one object of the quota.
+    /// Unfinished uploads.
     pub uploads: u64,
     /// Its quota.
     pub quota: Quota,

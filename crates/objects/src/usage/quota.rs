@@ -82,7 +82,7 @@ impl Engine {
         let has_limit = quota != Quota::default();
         for (total, truth) in [
             (UsageCounter::TotalBytes, usage.bytes()),
-            (UsageCounter::TotalObjects, usage.objects() + usage.uploads),
+            (UsageCounter::TotalObjects, usage.objects()),
         ] {
             if has_limit {
                 let stored = value_of(reader.get(&total.key(home)).await?.as_ref());

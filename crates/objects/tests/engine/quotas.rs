@@ -7,7 +7,6 @@ use futures::future::join_all;
 use objects::*;
 use parking_lot::Mutex;
 use tenancy::metering::{Growth, GrowthLimit, Quota, QuotaExceeded, QuotaLimit};
-use tenancy::policy::acl::PublicAccessBlock;
 use types::{AccountId, UploadId};
 
 use crate::copies::copy;
@@ -86,6 +85,7 @@ async fn a_quota_below_the_usage_refuses_only_growth() {
     world.put("a", b"1").await;
     copy(&world, "a", "b").await.expect("a smaller object");
     let etag = world.part("d", completed, 1, b"123").await.etag;
+    world.set_quota(Some(1), Some(4)).await;
     world.complete("d", completed, &[(1, &etag)]).await.expect("an object");
     world.abort("e", aborted).await.expect("an abort");
     assert!(world.delete("c").await);
@@ -104,21 +104,26 @@ async fn a_quota_below_the_usage_refuses_only_growth() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_upload_reserves_its_object_unless_it_replaces_one() {
-    let world = finalized().await;
-    world.set_quota(None, Some(2)).await;
-    world.put("a", b"1").await;
-    let uploads = [("b", world.begin("b").await), ("a", world.begin("a").await)];
-    assert_refused(world.try_put("c", request(b"1")).await, "2 objects");
-    assert_refused(
-        world.engine.create_upload(world.on("c").await, NewUpload::default()).await,
-        "2 objects",
-    );
-    for (key, upload) in uploads {
+async fn an_upload_needs_room_for_its_object_unless_it_replaces_one() {
+    let world = &finalized().await;
+    let finish = |key: &'static str, upload: UploadId| async move {
         let etag = world.part(key, upload, 1, b"123").await.etag;
-        world.complete(key, upload, &[(1, &etag)]).await.expect("an object");
-    }
-    assert_eq!(world.check().await.objects, 2);
+        world.complete(key, upload, &[(1, &etag)]).await
+    };
+    world.set_quota(None, Some(1)).await;
+    let overtaken = world.begin("b").await;
+    world.put("a", b"1").await;
+    assert_refused(finish("b", overtaken).await, "1 object");
+    let begun = world.engine.create_upload(world.on("c").await, NewUpload::default()).await;
+    assert_refused(begun, "1 object");
+    let (early, late) = (world.begin("a").await, world.begin("a").await);
+    finish("a", early).await.expect("a replacement");
+    world.engine.put_versioning(world.on_bucket("first").await, true).await.expect("versioning");
+    assert_refused(finish("a", late).await, "1 object");
+    world.set_quota(None, Some(2)).await;
+    finish("a", late).await.expect("a refused upload stays");
+    assert_eq!(world.usage().await.objects(), 2);
+    world.check().await;
 }
 
 /// The bytes that the tenant may still add.

@@ -81,7 +81,7 @@ impl Engine {
                 ledger.file(place.home, Candidate::Remainder(place.id));
             }
             ledger.push(target, &displaced, &mut object, &[])?;
-            if !committer.commit(ledger.finish()).await?.is_committed() {
+            if !committer.commit_growth(ledger, None).await?.is_committed() {
                 return Ok(None);
             }
             Ok(Some(self.result_of(target, &displaced.key.bucket, object).await))

@@ -1,16 +1,15 @@
 //! CreateMultipartUpload.
 
 use kv::Guard;
+use object_records::Record as _;
 use object_records::bucket::Counting;
 use object_records::upload::Upload;
-use object_records::{Place, Record as _};
 use tenancy::Authorized;
 use tenancy::action::PutObject;
 
 use super::UploadPlace;
 use crate::engine::Engine;
-use crate::error::{Failure, UploadError};
-use crate::metadata::bucket_settings::BucketState;
+use crate::error::UploadError;
 use crate::metadata::commit::Committer;
 use crate::metadata::counts::StoredAmount;
 use crate::metadata::ledger::Ledger;
@@ -30,13 +29,15 @@ impl Engine {
         let initiator = proof.principal().map_or(proof.resource().bucket.owner, |it| it.account);
         let id = self.new_upload();
         let target = proof.into_resource();
-        let (bucket, place) = (target.bucket.clone(), UploadPlace::of(target, id));
+        // The completion decides; this spares the client from sending parts in vain.
+        self.admit_object(&target, 0).await?;
+        let place = UploadPlace::of(target, id);
         let NewUpload { headers, class, checksum, mut options, mut condition_keys } = request;
         // Format 1 has no policies that could read them.
         if !condition_keys.is_empty() && !self.has_format_2().await? {
             condition_keys.clear();
         }
-        self.check_options(&mut options, &bucket).await?;
+        self.check_options(&mut options, &place.bucket).await?;
         let WriteOptions { tags, lock, encryption, acl } = options;
         let key = self.new_body_key(&encryption).await?;
         let Chosen { class, asked } = self.choose_class(place.home, class).await?;
@@ -60,7 +61,7 @@ impl Engine {
         kv::transact(&self.inner.runtime, || async {
             let found = self.read_bucket(place.home).await?;
             self.lock_for_write(&found, lock, true).await?;
-            let seal = self.seal_for(&bucket, &found, &encryption, key.as_ref()).await?;
+            let seal = self.seal_for(&place.bucket, &found, &encryption, key.as_ref()).await?;
             let abort_date = self.abort_date_of(&found, &place.key, initiated).await;
             let created = CreatedUpload {
                 id,
@@ -69,37 +70,14 @@ impl Engine {
             };
             let is_counted = found.flags.counting != Counting::Off;
             let record = Upload { seal, is_counted, ..record.clone() };
-            Ok(self.commit_upload(&committer, &place, &found, &record).await?.then_some(created))
-        })
-        .await
-    }
-
-    /// `false` after a conflict.
-    async fn commit_upload(
-        &self,
-        committer: &Committer<'_>,
-        place: &UploadPlace,
-        bucket: &BucketState,
-        record: &Upload,
-    ) -> Result<bool, Failure> {
-        let plan = || {
-            let mut ledger = Ledger::new(record.initiated);
-            ledger.bucket_unchanged(bucket);
+            let mut ledger = Ledger::new(initiated);
+            ledger.bucket_unchanged(&found);
             ledger.guard(Guard::Absent(place.record_key()));
             ledger.put(place.record_key(), record.encode());
             ledger.touch_bytes(place.home);
-            ledger.counts.upload(place.home, record, StoredAmount::default(), 1);
-            ledger
-        };
-        let verdict = match committer.commit_growth(plan(), None).await {
-            Err(Failure::Quota(refusal)) => {
-                // An upload that will replace an object needs no room for another.
-                let target = Place { home: place.home, key: &place.key };
-                self.replaced_len(target).await?.ok_or(refusal)?;
-                committer.commit(plan().finish()).await
-            }
-            verdict => verdict,
-        };
-        Ok(verdict?.is_committed())
+            ledger.counts.upload(place.home, &record, StoredAmount::default(), 1);
+            Ok(committer.commit(ledger.finish()).await?.is_committed().then_some(created))
+        })
+        .await
     }
 }
