@@ -42,7 +42,7 @@ pub struct Upload {
     pub condition_keys: Vec<(String, String)>,
     /// Whether the counters of [`crate::usage`] include it and its parts.
     pub is_counted: bool,
-    /// Set by an abort that has lost a race against a part. The upload then takes no more parts.
+    /// Set by an abort that has lost a race against a part. The upload can then only be aborted.
     pub is_closed: bool,
 }
 

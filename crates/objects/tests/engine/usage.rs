@@ -10,8 +10,9 @@ use lifecycle::{CurrentExpiration, LifecycleRule, LifecycleRules, RuleTiming};
 use object_records::usage::UsageCounter;
 use objects::*;
 use runtime::{Entropy as _, SimEntropy};
+use tenancy::RequestContext;
 use tenancy::metering::Quota;
-use types::{AccountId, BatchId, BucketName, StorageClass, limits};
+use types::{AccountId, BatchId, BucketName, ObjectKey, PartNumber, StorageClass, limits};
 
 use crate::collect::commit;
 use crate::copies::{copy_with, plain};
@@ -282,20 +283,41 @@ async fn a_large_bucket_is_recounted_in_steps_and_deleted_with_its_counters() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn an_abort_wins_against_a_stream_of_parts() {
+async fn an_abort_and_the_end_of_the_bucket_win_against_a_stream_of_parts() {
     let world = &World::new().await;
     world.use_format_3().await;
     world.recount().await;
-    let upload = world.begin("k").await;
-    let writers = (1..=32).map(|number| async move {
-        while world.try_part("k", upload, number, b"part").await.is_ok() {}
-    });
-    let abort = async {
-        world.part("k", upload, 33, b"part").await;
-        world.abort("k", upload).await.expect("an abort");
-    };
-    tokio::join!(join_all(writers), abort);
-    world.assert_usage_is_listing().await;
+    for deletes_bucket in [false, true] {
+        let upload = world.begin("k").await;
+        let writers = (1..=32).map(|number| async move {
+            let (target, context) =
+                ((first(), ObjectKey::new("k").expect("a key")), RequestContext::default());
+            while let Ok(proof) =
+                world.gate.authorize(&world.principal, target.clone(), &context).await
+            {
+                let PutRequest { len, digests, body, .. } = request(b"part");
+                let number = PartNumber::new(number).expect("a number");
+                let part = PartRequest { upload, number, len, digests, body, customer_key: None };
+                if world.engine.put_part(proof, part).await.is_err() {
+                    return;
+                }
+            }
+        });
+        let end = async {
+            world.part("k", upload, 33, b"part").await;
+            if deletes_bucket {
+                world
+                    .engine
+                    .delete_bucket(world.on_bucket("first").await)
+                    .await
+                    .expect("no object");
+            } else {
+                world.abort("k", upload).await.expect("an abort");
+            }
+        };
+        tokio::join!(join_all(writers), end);
+        assert_eq!(world.check().await.uploads, 0);
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -31,17 +31,12 @@ impl Engine {
         kv::transact(&self.inner.runtime, || async {
             let [found] = self.look([place.record_key()]).await?;
             let found = found.ok_or(UploadError::NoSuchUpload)?;
-            let (upload, revision) = place.admit(Some(found.clone()))?;
+            place.admit(Some(found.clone()))?;
             let mut ledger = Ledger::new(self.now());
             self.give_up(&mut ledger, place.home, place.record_key(), place.id, &found).await?;
             let is_committed = committer.commit(ledger.finish()).await?.is_committed();
-            if !is_committed && upload.is_counted && !upload.is_closed {
-                // The batch guards the parts that it uncounts, so a stream of parts could defeat every attempt.
-                let mut ledger = Ledger::new(self.now());
-                ledger.guard(Guard::Revision(place.record_key(), revision));
-                ledger.put(place.record_key(), Upload { is_closed: true, ..upload }.encode());
-                ledger.use_reserve();
-                committer.commit(ledger.finish()).await?;
+            if !is_committed {
+                self.close_upload(Ledger::new(self.now()), place.record_key(), &found).await?;
             }
             Ok(is_committed.then_some(()))
         })
@@ -65,19 +60,49 @@ impl Engine {
                 let [Some(found)] = self.look([entry.key.clone()]).await? else {
                     return Ok(Some(()));
                 };
-                let mut ledger = Ledger::new(self.now());
-                seen.guard_objects(&mut ledger, home);
+                // A closed upload is given up already, so it goes even if an object has arrived.
+                let is_closed = Upload::decode(&found.value).is_ok_and(|it| it.is_closed);
+                let begin = || {
+                    let mut ledger = Ledger::new(self.now());
+                    if !is_closed {
+                        seen.guard_objects(&mut ledger, home);
+                    }
+                    ledger
+                };
+                let mut ledger = begin();
                 self.give_up(&mut ledger, home, entry.key.clone(), id, &found).await?;
                 match self.commit_once(ledger.finish()).await? {
+                    Verdict::Conflict(_) if is_closed => Ok(None),
                     Verdict::Conflict(OBJECTS_GUARD | MARKERS_GUARD) => {
                         Err(DeleteBucketError::NotEmpty)
                     }
                     // If the bucket has changed, its removal conflicts too.
                     Verdict::Conflict(BUCKET_GUARD) | Verdict::Committed(_) => Ok(Some(())),
-                    Verdict::Conflict(_) => Ok(None),
+                    Verdict::Conflict(_) => {
+                        self.close_upload(begin(), entry.key.clone(), &found).await?;
+                        Ok(None)
+                    }
                 }
             })
             .await?;
+        }
+        Ok(())
+    }
+
+    /// Tries to close an upload after [`Self::give_up`] met a conflict. That batch guards the parts that it uncounts, so a
+    /// stream of parts could defeat every attempt.
+    async fn close_upload(
+        &self,
+        mut ledger: Ledger,
+        record: Key,
+        read: &Versioned,
+    ) -> Result<(), Failure> {
+        let upload = Upload::decode(&read.value).ok();
+        if let Some(upload) = upload.filter(|it| it.is_counted && !it.is_closed) {
+            ledger.guard(Guard::Revision(record.clone(), read.revision));
+            ledger.put(record, Upload { is_closed: true, ..upload }.encode());
+            ledger.use_reserve();
+            self.commit_once(ledger.finish()).await?;
         }
         Ok(())
     }

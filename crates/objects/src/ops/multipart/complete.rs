@@ -156,7 +156,7 @@ impl Found {
         };
         Ok(Self {
             key: KeyState::from_look_up(target, [bucket, current, marker])?,
-            upload,
+            upload: upload.filter(|(upload, _)| !upload.is_closed),
             pulse: pulse.map(|found| found.revision),
         })
     }

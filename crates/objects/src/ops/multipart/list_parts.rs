@@ -40,7 +40,7 @@ impl Engine {
         max: usize,
     ) -> Result<PartPage, UploadError> {
         let found = reader.get(&place.record_key()).await?;
-        let Upload { checksum, class, initiated, initiator, acl, .. } = place.admit(found)?.0;
+        let Upload { checksum, class, initiated, initiator, acl, .. } = place.admit_open(found)?.0;
         let bucket = self.read_bucket(place.home).await?;
         let abort_date = self.abort_date_of(&bucket, &place.key, initiated).await;
         let (initiator, owner) = (Some(initiator), ObjectOwner::of(acl.as_ref()));

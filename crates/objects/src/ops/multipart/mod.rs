@@ -65,6 +65,12 @@ impl UploadPlace {
         Ok((upload, found.revision))
     }
 
+    /// As [`Self::admit`]. Only an abort still finds a closed upload.
+    fn admit_open(&self, found: Option<kv::Versioned>) -> Result<(Upload, Revision), UploadError> {
+        let (upload, revision) = self.admit(found)?;
+        if upload.is_closed { Err(UploadError::NoSuchUpload) } else { Ok((upload, revision)) }
+    }
+
     fn record_key(&self) -> kv::Key {
         upload::key(self.home, &self.key, self.id)
     }
@@ -94,6 +100,6 @@ impl Engine {
 
     /// The upload, and the revision of its record.
     async fn find_upload(&self, place: &UploadPlace) -> Result<(Upload, Revision), UploadError> {
-        place.admit(self.inner.kv.get(&place.record_key()).await.map_err(Failure::from)?)
+        place.admit_open(self.inner.kv.get(&place.record_key()).await.map_err(Failure::from)?)
     }
 }

@@ -121,10 +121,7 @@ impl Engine {
         kv::transact_with(&self.inner.runtime, state, |(mut record, body)| async move {
             let [bucket, upload, old] =
                 self.look([bucket::key(place.home), place.record_key(), key.clone()]).await?;
-            let (upload, revision) = place.admit(upload)?;
-            if upload.is_closed {
-                return Err(UploadError::NoSuchUpload);
-            }
+            let (upload, revision) = place.admit_open(upload)?;
             let bucket = BucketState::from_look_up(place.home, bucket)?;
             if bucket.flags.counting != Counting::Off && !upload.is_counted {
                 Box::pin(self.count_upload(place.home, &place.record_key(), place.id)).await?;
