@@ -19,6 +19,7 @@ use runtime::disk::{self, Disk, Fault, SimDisk, SkipSyncs};
 use runtime::{Progress, RealEntropy, Runtime, Throttle, Worker};
 use shards::{DRIVE_VERSION, Identity, Store, StoreOptions};
 use tenancy::action::{Action, GetObject};
+use tenancy::metering::Quota;
 use tenancy::{Authorized, BucketRef, Gate, ObjectRef, Principal, RequestContext};
 use types::{
     AccessKeyId, AccountId, BlobId, BucketName, DriveId, NodeId, ObjectKey, PartNumber, Token,
@@ -113,7 +114,7 @@ impl Machine {
     pub async fn start(&self) -> World {
         self.memory.reopen();
         self.memory.end_all_sessions().await.expect("ended");
-        fsck::use_format_2(self.memory.as_ref()).await;
+        fsck::use_format(self.memory.as_ref(), 3).await;
         let runtime = Runtime { clock: self.clock.clone(), entropy: Arc::new(RealEntropy) };
         let options = StoreOptions {
             high_watermark: 1.0,
@@ -207,10 +208,13 @@ impl World {
         let name = BucketName::new(BUCKET).expect("a name");
         let proof = self
             .gate
-            .authorize(&self.principal, name, &RequestContext::default())
+            .authorize(&self.principal, name.clone(), &RequestContext::default())
             .await
             .expect("allowed");
         self.engine.create_bucket(proof).await.expect("a bucket");
+        // The bucket then keeps totals, which each check compares with the records.
+        let quota = Quota { bytes: Some(u64::MAX), objects: Some(u64::MAX) };
+        self.engine.set_bucket_quota(&name, quota).await.expect("a quota");
     }
 
     pub async fn on_bucket<A: Action<Resource = BucketRef>>(&self) -> Authorized<A> {
@@ -234,7 +238,7 @@ impl World {
         let request = PutRequest {
             len: content.len as u64,
             headers: ObjectHeaders::default(),
-            class: None,
+            class: Some(fsck::counted_class()),
             digests: DeclaredDigests::default(),
             conditions: WriteConditions::default(),
             body: content.stream(),
@@ -250,7 +254,7 @@ impl World {
     pub async fn copy(&self, from: &str, to: &str) -> Result<(), CopyError> {
         let request = CopyRequest {
             headers: CopyHeaders::Keep,
-            class: None,
+            class: Some(fsck::counted_class()),
             source_conditions: ReadConditions::default(),
             conditions: WriteConditions::default(),
             checksum: None,
@@ -262,7 +266,8 @@ impl World {
     }
 
     pub async fn begin(&self, name: &str) -> UploadId {
-        let upload = self.engine.create_upload(self.on(name).await, NewUpload::default()).await;
+        let request = NewUpload { class: Some(fsck::counted_class()), ..NewUpload::default() };
+        let upload = self.engine.create_upload(self.on(name).await, request).await;
         upload.expect("an upload").id
     }
 

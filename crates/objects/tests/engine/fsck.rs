@@ -7,7 +7,7 @@ use object_check::Problem;
 use object_records::garbage::Candidate;
 use object_records::version::Version;
 use object_records::*;
-use types::{BatchId, BlobId, SessionId, Token, UnixMillis};
+use types::{BatchId, BlobId, SessionId, StorageClass, Token, UnixMillis};
 
 /// What there is.
 #[derive(Debug, Default, PartialEq, Eq)]
@@ -84,8 +84,12 @@ pub async fn versions_of(store: &dyn Kv, name: &str) -> Vec<Version> {
     versions
 }
 
-/// Records that the cluster uses format 2, as the start of a new cluster does.
 pub async fn use_format_2(store: &dyn Kv) {
+    use_format(store, 2).await;
+}
+
+/// Records the cluster's format, as the start of a new cluster does.
+pub async fn use_format(store: &dyn Kv, format: u32) {
     let key = kv::control::VERSION.key(&[]).expect("a key");
     if store.get(&key).await.expect("a read").is_some() {
         return;
@@ -93,10 +97,15 @@ pub async fn use_format_2(store: &dyn Kv) {
     let session = SessionId::new(u64::MAX - 1);
     store.open_session(session, "founder", UnixMillis(0)).await.expect("a session");
     let mut batch = Batch::default();
-    batch.put(key, br#"{"v":1,"uses":2}"#.to_vec());
+    batch.put(key, format!(r#"{{"v":1,"uses":{format}}}"#));
     let outcome = store.commit(BatchId { session, sequence: 1 }, batch).await;
     assert!(matches!(outcome, Ok(Outcome::Committed(_))), "{outcome:?}");
     store.end_session(session).await.expect("ended");
+}
+
+/// A class that lies on the drives of `STANDARD`, and has counters of its own.
+pub fn counted_class() -> StorageClass {
+    StorageClass::new("REDUCED_REDUNDANCY").expect("a name")
 }
 
 fn all_data() -> KeyRange {

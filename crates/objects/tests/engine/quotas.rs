@@ -7,6 +7,7 @@ use futures::future::join_all;
 use objects::*;
 use parking_lot::Mutex;
 use tenancy::metering::{Growth, GrowthLimit, Quota, QuotaExceeded, QuotaLimit};
+use tenancy::policy::acl::PublicAccessBlock;
 use types::{AccountId, UploadId};
 
 use crate::copies::copy;

@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use erasure::Geometry;
 use net::ShardTransport as _;
+use objects::PutRequest;
 use types::DriveId;
 
 use crate::hooked::Fate;
@@ -99,12 +100,19 @@ async fn objects_copies_and_parts_are_encoded_again() {
 async fn owners_may_change_meanwhile() {
     let world = World::new().await;
     for round in 0..8 {
+        if round == 4 {
+            world.use_format_3().await;
+            world.engine.require_format_2("the test").await.expect("sealed bodies");
+            world.set_quota(Some(u64::MAX), None).await;
+        }
         let away = shrink(&world);
         for n in 0..6 {
             world.put(&format!("{n}"), &bytes(LARGE, n)).await;
             copy(&world, &format!("{n}"), ("first", &format!("copy-{n}"))).await;
         }
         let part = bytes(LARGE, 50 + round);
+        let classed = PutRequest { class: Some(crate::fsck::counted_class()), ..request(&part) };
+        world.try_put("classed", classed).await.expect("a put");
         let upload = world.begin("parts").await;
         let etag = world.part("parts", upload, 1, &part).await.etag;
         let aborted = world.begin("parts").await;

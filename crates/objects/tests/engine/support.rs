@@ -29,7 +29,7 @@ pub struct World {
     pub carrier: Arc<LocalTransport>,
     pub principal: Principal,
     pub layout: Layout,
-    gate: Gate,
+    pub gate: Gate,
     _dir: TempDir,
 }
 

@@ -74,7 +74,7 @@ impl World {
         let desk = Arc::new(Desk::default());
         let clock = Arc::new(StepClock::new(desk.clone()));
         let memory = Memory::new();
-        fsck::use_format_2(memory.as_ref()).await;
+        fsck::use_format(memory.as_ref(), 3).await;
         let kv = Gated::over(memory.clone(), desk.clone(), weakness).await;
         let ids = (1..=DRIVES).map(DriveId::new);
         let drives = Arc::new(Drives::new(desk.clone(), ids.clone()));
@@ -109,7 +109,8 @@ impl World {
             .expect("allowed");
         world.engines[0].create_bucket(proof).await.expect("a bucket");
         let proof = world.on(MADE).await.expect("a bucket");
-        let upload = world.engines[0].create_upload(proof, NewUpload::default()).await;
+        let request = NewUpload { class: Some(fsck::counted_class()), ..NewUpload::default() };
+        let upload = world.engines[0].create_upload(proof, request).await;
         world.upload = upload.expect("an upload").id;
         world
     }
@@ -524,7 +525,7 @@ fn put(content: Content, is_new: bool) -> PutRequest {
     PutRequest {
         len: content.len as u64,
         headers: ObjectHeaders::default(),
-        class: None,
+        class: Some(fsck::counted_class()),
         digests: DeclaredDigests::default(),
         conditions: WriteConditions { if_match: None, if_none_match },
         body: content.stream(),
@@ -535,7 +536,7 @@ fn put(content: Content, is_new: bool) -> PutRequest {
 fn plain() -> CopyRequest {
     CopyRequest {
         headers: CopyHeaders::Keep,
-        class: None,
+        class: Some(fsck::counted_class()),
         source_conditions: ReadConditions::default(),
         conditions: WriteConditions::default(),
         checksum: None,
