@@ -74,8 +74,9 @@ impl Face for UsageFace {
         exchange: &'a mut Exchange,
     ) -> BoxFuture<'a, Response<ReplyBody>> {
         Box::pin(async move {
-            let (head, _) = request.into_parts();
-            self.run(&head, exchange).await.unwrap_or_else(|ApiError { status, code, message }| {
+            let (head, body) = request.into_parts();
+            let answer = self.run(&head, body, exchange).await;
+            answer.unwrap_or_else(|ApiError { status, code, message }| {
                 exchange.set_error_code(code);
                 let body = serde_json::json!({ "code": code, "message": message }).to_string();
                 reply(status, JSON, ReplyBody::Bytes(body.into()))
@@ -99,6 +100,7 @@ impl UsageFace {
     async fn run(
         &self,
         head: &Parts,
+        body: IncomingBody,
         exchange: &mut Exchange,
     ) -> Result<Response<ReplyBody>, ApiError> {
         let (gate, clock) = (&self.config.gate, &*self.config.clock);
@@ -110,6 +112,7 @@ impl UsageFace {
         let (signer, _) =
             self.verifier.authenticate(head, Service::CE, context.time, &pacer, no_body).await?;
         let tenant = signer.account;
+        body.claim_connection(Claimant::Tenant(tenant))?;
         // The turn comes first, so that a tenant's waiting requests hold no places of admission.
         let _turn = runtime::timeout(clock, WAIT, self.tenants.turn(tenant)).await.ok_or(Busy)?;
         exchange.admit(Some(tenant)).await?;

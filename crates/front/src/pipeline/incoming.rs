@@ -156,7 +156,7 @@ impl IncomingBody {
         }
     }
 
-    /// Counts the connection against `tenant`. For faces that wait for the body before admission.
+    /// Counts the connection against `tenant`. For faces that wait for the body or a turn before admission.
     ///
     /// # Errors
     /// [`Busy`] when the tenant's requests hold its whole share of the listener's connections.
