@@ -103,8 +103,11 @@ impl RequestBill {
         if let (Some(source), Some(StatusCode::OK)) = (&self.copy_source, request.status) {
             traffic.meters.iter().for_each(|meter| meter.count_copy_source(source));
         }
+        // DynamoDB denies with 400, also after it has allowed a part of a batch.
+        let is_denied = request.status == Some(StatusCode::FORBIDDEN)
+            || request.code.ends_with("AccessDeniedException");
         // As on AWS, the owner pays for a website's own error document.
-        let is_denied = request.status == Some(StatusCode::FORBIDDEN) && self.read_key.is_none();
+        let is_denied = is_denied && self.read_key.is_none();
         let owner = self.payer.as_ref().filter(|_| !self.has_several);
         let owner = owner.filter(|owner| !is_denied || request.tenant == Some(owner.tenant));
         let signer = request.tenant.map(|tenant| Payer { tenant, resource: Resource::Tenant });

@@ -45,6 +45,13 @@ impl Scripted {
         }
         match head.uri.path() {
             "/deny" => return reply(403, ReplyBody::Bytes("denied".into())),
+            path @ ("/charged/denied" | "/charged/invalid") => {
+                charge(AccountId::new(1).expect("an account"), tenancy::metering::Resource::Tenant);
+                if path.ends_with("denied") {
+                    exchange.set_error_code("com.amazon.coral.service#AccessDeniedException");
+                }
+                return reply(400, ReplyBody::Empty);
+            }
             "/refuse" => return reply(412, ReplyBody::Empty),
             "/read" => drop(body.collect().await),
             "/work" | "/livez" => self.1.advance(3 * HALF_SECOND),

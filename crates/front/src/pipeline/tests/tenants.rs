@@ -33,6 +33,16 @@ async fn a_request_counts_once_also_when_its_client_leaves() {
     assert_eq!(*meter.0.lock(), ["false Some(403) 6", "true None 0", "true Some(200) 1"]);
 }
 
+#[tokio::test]
+async fn the_owner_does_not_pay_for_a_strangers_denied_batch() {
+    let meter = Arc::new(RecordingMeter::default());
+    let traffic = TenantTraffic::new(vec![meter.clone()], RateLimits::default());
+    let (pipeline, _) = pipeline(Api::DynamoDb, |config| config.traffic = Arc::new(traffic));
+    fetch(&pipeline, "/charged/denied", None).await;
+    fetch(&pipeline, "/charged/invalid", None).await;
+    assert_eq!(*meter.0.lock(), ["false Some(400) 0", "true Some(400) 0"]);
+}
+
 /// A pipeline, its clock, and a function that sets the limit of tenant 1.
 fn limited(api: Api) -> (Pipeline, Arc<SimClock>, impl Fn(RateLimit)) {
     let (limits, tenant) = (RateLimits::default(), AccountId::new(1).expect("an account"));
