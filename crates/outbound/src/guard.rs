@@ -31,17 +31,20 @@ impl FromStr for AllowedHost {
 pub struct OutboundGuard {
     allowed: Vec<AllowedHost>,
     is_open: bool,
+    /// Tests have servers only on loopback.
+    #[cfg(test)]
+    pub(crate) takes_loopback_as_public: bool,
 }
 
 impl OutboundGuard {
     /// With the operator's exemptions.
     pub fn new(allowed: Vec<AllowedHost>) -> Self {
-        Self { allowed, is_open: false }
+        Self { allowed, ..Self::default() }
     }
 
     /// Exempts every target.
     pub(crate) fn open() -> Self {
-        Self { allowed: Vec::new(), is_open: true }
+        Self { is_open: true, ..Self::default() }
     }
 
     pub(crate) fn exempts(&self, endpoint: &Endpoint) -> bool {
@@ -68,6 +71,11 @@ impl OutboundGuard {
         if self.exempts(endpoint) {
             return Ok(());
         }
+        #[cfg(test)]
+        let addresses: Vec<_> = addresses
+            .into_iter()
+            .filter(|it| !(self.takes_loopback_as_public && it.is_loopback()))
+            .collect();
         match addresses.into_iter().find_map(forbidden_kind) {
             Some(kind) => Err(OutboundError::ForbiddenAddress(endpoint.clone(), kind)),
             None if endpoint.is_tls => Ok(()),
