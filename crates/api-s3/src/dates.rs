@@ -200,16 +200,16 @@ mod tests {
     }
 
     proptest::proptest! {
-            #[test]
-            fn round_trips(seconds in 0u64..253_402_300_800) {
-                let at = UnixMillis(seconds * 1000);
-                proptest::prop_assert_eq!(parse_http_date(&http_date(at)), Some(at));
-    proptest::prop_assert_eq!(parse_iso8601(&iso8601(at)), Some(at));
-            }
-
-            #[test]
-            fn any_text_is_survived(text in ".{0,40}") {
-                let _ = parse_http_date(&text);
-            }
+        #[test]
+        fn round_trips(seconds in 0u64..253_402_300_800) {
+            let at = UnixMillis(seconds * 1000);
+            proptest::prop_assert_eq!(parse_http_date(&http_date(at)), Some(at));
+            proptest::prop_assert_eq!(parse_iso8601(&iso8601(at)), Some(at));
         }
+
+        #[test]
+        fn any_text_is_survived(text in ".{0,40}") {
+            let _ = parse_http_date(&text);
+        }
+    }
 }

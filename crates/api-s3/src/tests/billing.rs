@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use front::{RateLimits, TenantTraffic};
+use tenancy::ObjectRef;
 use tenancy::metering::{MeteredRequest, RateLimit, RequestMeter, Resource};
 use tokio::sync::mpsc;
 use types::{AccountId, BatchId, SessionId, UnixMillis};
@@ -35,6 +36,10 @@ impl RequestMeter for TextMeter {
             request.bytes_out,
         ));
     }
+
+    fn count_copy_source(&self, ObjectRef { bucket, key }: &ObjectRef) {
+        let _ = self.0.send((format!("source {}/{}", bucket.name, key.as_str()), 0, 0));
+    }
 }
 
 async fn finalized_server(traffic: TenantTraffic) -> Server {
@@ -55,7 +60,7 @@ async fn the_owner_pays_for_each_request_that_it_allows() {
     let page = |path| get(path).header("host", "shop.web.test");
     let form =
         Request::new("POST", "/shop").header("content-type", "multipart/form-data; boundary=x");
-    let copy = put("/mine/copy").header("x-amz-copy-source", "/shop/public");
+    let copy = || put("/mine/copy").header("x-amz-copy-source", "/shop/public");
     server.send(&get("/minio/health/live")).await.ok(200);
     for (request, wanted) in [
         (put("/shop").sign(OWNER), "200 1 write"),
@@ -72,7 +77,7 @@ async fn the_owner_pays_for_each_request_that_it_allows() {
         (get("/shop/public"), "200 1/shop read public"),
         (Request::new("HEAD", "/shop/public"), "200 1/shop read"),
         (page("/"), "200 1/shop read public"),
-        (copy.sign(OTHER), "200 2/mine write"),
+        (copy().header("x-amz-copy-source-if-match", "\"0\"").sign(OTHER), "412 2/mine write"),
         (get("/shop/private").sign(OTHER), "403 2 read"),
         (get("/shop/private"), "403 - read"),
         (get("/shop/public-but-missing"), "403 - read"),
@@ -83,6 +88,11 @@ async fn the_owner_pays_for_each_request_that_it_allows() {
         let answer = server.send(&request).await;
         let wanted = (wanted.to_owned(), request.body.len() as u64, answer.body.len() as u64);
         assert_eq!(counted.recv().await, Some(wanted), "{}: {}", request.path, answer.text());
+    }
+
+    server.send(&copy().sign(OTHER)).await.ok(200);
+    for wanted in ["source shop/public", "200 2/mine write"] {
+        assert_eq!(counted.recv().await.expect("a line").0, wanted);
     }
 
     let limit = RateLimit { requests: Some(1), bytes: None };
