@@ -15,6 +15,7 @@ from pathlib import Path
 from typing import Any
 
 import common
+import sigv4
 
 HOME = Path(sys.argv[2])
 DATABASE = f"postgres://uc@127.0.0.1:{sys.argv[3]}/postgres"
@@ -66,7 +67,9 @@ def add() -> None:
     s3 = common.boto()
     for bucket in ["photos", "billing", "reborn"]:
         s3.create_bucket(Bucket=bucket)
-    common.boto(common.OTHER).create_bucket(Bucket="foreign")
+    run(f"tenant create {common.OTHER_ACCOUNT}")
+    other = run(f"key create --tenant {common.OTHER_ACCOUNT}")
+    common.boto(sigv4.Identity(other["access_key_id"], other["secret_access_key"])).create_bucket(Bucket="foreign")
     s3.put_bucket_tagging(Bucket="photos", Tagging={"TagSet": [{"Key": key, "Value": value} for key, value in TAGS.items()]})
     s3.put_object(Bucket="photos", Key="a", Body=common.data(common.MIB))
     run(f"report add sql --to {DATABASE} --secret-file - --since 2020")

@@ -7,7 +7,7 @@ use servers::{Postgres, free_port};
 #[test]
 fn every_sink_ends_with_each_row_once() {
     soak::needs!(Python, Postgres);
-    let (scratch, port) = (Scratch::with_other_account(), free_port());
+    let (scratch, port) = (Scratch::new(), free_port());
     let file = |name: &str| scratch.path().join(name).display().to_string();
     let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("a certificate");
     std::fs::write(file("ca.pem"), own.cert.pem()).expect("written");
