@@ -348,6 +348,9 @@ async fn ten_thousand_parts_are_one_commit() {
         let outcome = world.kv.commit(world.engine.next_batch_id(), batch).await;
         assert!(matches!(outcome, Ok(kv::Outcome::Committed(_))));
     }
+    world.use_format_3().await;
+    world.set_quota(Some(1), None).await;
+    assert_eq!(world.usage().await.bytes(), 10_000 * most - 1);
     let etags: Vec<String> = numbers.iter().map(|&n| Etag::of_md5(md5(n)).to_text()).collect();
     let parts: Vec<(u16, &str)> =
         numbers.iter().copied().zip(etags.iter().map(String::as_str)).collect();

@@ -127,6 +127,18 @@ async fn an_upload_needs_room_for_its_object_unless_it_replaces_one() {
     world.check().await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn concurrent_parts_and_their_abort_meet_no_conflict() {
+    let world = finalized().await;
+    world.set_quota(Some(300), None).await;
+    let upload = world.begin("k").await;
+    join_all((1..=300).map(|number| world.part("k", upload, number, b"1"))).await;
+    assert_eq!(world.usage().await.bytes(), 300);
+    world.abort("k", upload).await.expect("an abort");
+    assert_eq!(world.engine.metrics().conflicts, 0);
+    world.check().await;
+}
+
 /// The bytes that the tenant may still add.
 struct TenantRoom(Mutex<u64>);
 
