@@ -10,16 +10,34 @@ import common
 from identity_commands import ask, refusal, text
 
 S3 = common.boto()
-IDLE = "app/it's $HOME \"é\" \\ 😀/"
+IDLE = 'app/it\'s $HOME "é" \\ 😀/'
 HOT = "app/live/\x1b[2J"
 SMALL_OBJECTS = 1001
 RULES: list[dict[str, Any]] = [
-    {"ID": "soon", "Status": "Enabled", "Filter": {"Tag": {"Key": "k", "Value": "'"}}, "Expiration": {"Date": "2099-01-01T00:00:00Z"}},
-    {"ID": "tidy", "Status": "Enabled", "Filter": {}, "Expiration": {"ExpiredObjectDeleteMarker": True}, "AbortIncompleteMultipartUpload": {"DaysAfterInitiation": 2}},
+    {
+        "ID": "soon",
+        "Status": "Enabled",
+        "Filter": {"Tag": {"Key": "k", "Value": "'"}},
+        "Expiration": {"Date": "2099-01-01T00:00:00Z"},
+    },
+    {
+        "ID": "tidy",
+        "Status": "Enabled",
+        "Filter": {},
+        "Expiration": {"ExpiredObjectDeleteMarker": True},
+        "AbortIncompleteMultipartUpload": {"DaysAfterInitiation": 2},
+    },
     {
         "ID": "off",
         "Status": "Disabled",
-        "Filter": {"And": {"Prefix": "app/", "Tags": [{"Key": "a", "Value": ""}], "ObjectSizeGreaterThan": 1, "ObjectSizeLessThan": 9}},
+        "Filter": {
+            "And": {
+                "Prefix": "app/",
+                "Tags": [{"Key": "a", "Value": ""}],
+                "ObjectSizeGreaterThan": 1,
+                "ObjectSizeLessThan": 9,
+            }
+        },
         "Transitions": [{"Days": 3, "StorageClass": "GLACIER"}],
         "NoncurrentVersionTransitions": [{"NoncurrentDays": 1, "StorageClass": "GLACIER"}],
         "NoncurrentVersionExpiration": {"NoncurrentDays": 7, "NewerNoncurrentVersions": 3},
@@ -56,7 +74,10 @@ def read() -> None:
 
 
 def top() -> None:
-    assert [(it["key"], it["reads"], it["reads_max"]) for it in ask("access top")["objects"]] == [(HOT, 3, 3), ("a/0", 1, 1)]
+    assert [(it["key"], it["reads"], it["reads_max"]) for it in ask("access top")["objects"]] == [
+        (HOT, 3, 3),
+        ("a/0", 1, 1),
+    ]
     assert "app/live/\\u{1b}[2J" in text("access top --limit 1")
     ask("tenant create acme")
     assert ask("access top --bucket copies")["objects"] == ask("access top --tenant acme")["objects"] == []
@@ -72,16 +93,28 @@ def lifecycle() -> tuple[list[Any], str]:
 
 
 def advised(flags: str = "") -> str:
-    return str(until(lambda: text(f"access advice --days 1 {flags}"), lambda said: f"Moving logs/{IDLE} to" in said and said.count("Moving") == 1))
+    return str(
+        until(
+            lambda: text(f"access advice --days 1 {flags}"),
+            lambda said: f"Moving logs/{IDLE} to" in said and said.count("Moving") == 1,
+        )
+    )
 
 
 def advice() -> None:
-    S3.put_bucket_lifecycle_configuration(Bucket="logs", LifecycleConfiguration={"Rules": RULES}, TransitionDefaultMinimumObjectSize="varies_by_storage_class")
+    S3.put_bucket_lifecycle_configuration(
+        Bucket="logs",
+        LifecycleConfiguration={"Rules": RULES},
+        TransitionDefaultMinimumObjectSize="varies_by_storage_class",
+    )
     rules, minimum = lifecycle()
     ask("price set --hot 1024 --warm 512")
     ask("class set STANDARD 2+1")
     idle = [(IDLE, 3), ("a/", SMALL_OBJECTS)]
-    until(lambda: ask("access idle --days 1 --bucket logs")["prefixes"], lambda found: [(it["prefix"], it["objects"]) for it in found] == idle)
+    until(
+        lambda: ask("access idle --days 1 --bucket logs")["prefixes"],
+        lambda found: [(it["prefix"], it["objects"]) for it in found] == idle,
+    )
     assert ask("access idle --days 1 --tenant acme")["prefixes"] == []
     said = advised()
     assert "First set up the warm tier" in said and "aws s3api" not in said, said
@@ -92,11 +125,16 @@ def advice() -> None:
     assert "to warm (STANDARD_IA) saves 1.50 USD a month" in said, said
 
     [command] = [line for line in said.splitlines() if line.startswith("aws ")]
-    subprocess.run(["sh", "-c", 'aws() { "$0" -B -m awscli "$@"; }; ' + command, sys.executable], check=True, timeout=120)
+    subprocess.run(
+        ["sh", "-c", 'aws() { "$0" -B -m awscli "$@"; }; ' + command, sys.executable], check=True, timeout=120
+    )
     new_rules, new_minimum = lifecycle()
     assert (new_rules[:-1], new_minimum) == (rules, minimum), new_rules
     moved = ["STANDARD_IA", "STANDARD_IA", "STANDARD", "STANDARD"]
-    until(lambda: S3.list_objects_v2(Bucket="logs", Prefix="app/")["Contents"], lambda found: [it["StorageClass"] for it in found] == moved)
+    until(
+        lambda: S3.list_objects_v2(Bucket="logs", Prefix="app/")["Contents"],
+        lambda found: [it["StorageClass"] for it in found] == moved,
+    )
     until(lambda: ask("access advice --days 1")["buckets"], lambda found: found == [])
 
 
