@@ -118,6 +118,9 @@ pub struct RaftOptions {
     /// alone when it is empty, for an unmounted disk looks just like it, until it is given anew
     /// ([`super::Raft::replace`]).
     pub heals: bool,
+    /// Whether a place's drive is there. The supervisor asks just before it creates a directory, which must not go into
+    /// an empty mount point. It may block.
+    pub is_mounted: fn(&Place) -> bool,
 }
 
 impl RaftOptions {
@@ -147,6 +150,7 @@ impl RaftOptions {
             keep_aside: Duration::from_secs(7 * 24 * 3600),
             supervises: true,
             heals: true,
+            is_mounted: |_| true,
         }
     }
 }

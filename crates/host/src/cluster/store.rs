@@ -201,7 +201,11 @@ impl Opener<'_> {
         let usual =
             self.wishes.memory.replicas(replicas_here, RaftOptions::new(cluster, places, wanted));
         let replace_after = self.wishes.replace_after.unwrap_or(usual.replace_after);
-        RaftOptions { heals, peers, replace_after, ..usual }
+        let is_mounted = |place: &kv_raft::Place| {
+            let identity = place.dir.ancestors().nth(2).map(|drive| drive.join("drive.json"));
+            identity.is_some_and(|path| place.disk.exists(&path).unwrap_or(false))
+        };
+        RaftOptions { heals, is_mounted, peers, replace_after, ..usual }
     }
 
     /// The records of a store, as this process uses them.

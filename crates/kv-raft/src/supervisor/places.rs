@@ -33,6 +33,8 @@ pub(super) struct Opening {
     task: JoinHandle<Result<Arc<Replica>, NotOpened>>,
 }
 
+const UNMOUNTED: &str = "its drive is not mounted";
+
 impl Supervisor {
     /// Looks at all places without an open replica. A place whose disk hangs gets no [`Sight`].
     pub(super) async fn look_at_places(&mut self) {
@@ -79,7 +81,10 @@ impl Supervisor {
             return Ok(());
         };
         let setup = self.shared.setup.clone();
-        let make = move || replica::make(&setup, &place);
+        let make = move || {
+            (setup.options.is_mounted)(&place).then_some(()).ok_or(UNMOUNTED)?;
+            replica::make(&setup, &place)
+        };
         let made = self.errands.one(drive, DO_PATIENCE, make).await;
         let made = made.unwrap_or_else(|| Err(HANGS.to_owned()))?;
         self.shared.placement.lock().granted.remove(&drive);
@@ -89,8 +94,9 @@ impl Supervisor {
     }
 
     pub(super) async fn set_aside(&mut self, place: &Place, id: ReplicaId, why: &str) {
-        let there = place.clone();
+        let (there, is_mounted) = (place.clone(), self.shared.setup.options.is_mounted);
         let set_aside = move || {
+            is_mounted(&there).then_some(()).ok_or(UNMOUNTED)?;
             // It may not have stopped yet.
             let _lock = identity::lock(&*there.disk, &there.dir).map_err(text)?;
             identity::set_aside(&*there.disk, &there.dir, id).map_err(text)

@@ -204,3 +204,21 @@ async fn one_that_is_left_begins_again_when_it_is_forced_to() {
     assert!(status.members.iter().all(|member| !were.contains(&member.id)), "{status:?}");
     close(&store).await;
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn no_replica_is_made_in_an_empty_mount_point() {
+    let mut bed = Bed::new(4);
+    bed.options.wanted = 3;
+    bed.options.is_mounted = |_| false;
+    let store = bed.create().await;
+    settled(&store, 3).await;
+    store.set_places(bed.options.places[1..].to_vec(), BTreeSet::new(), 3);
+    let spare = bed.place(3);
+    until("the spare drive is refused", async || {
+        let troubles = store.shared.troubles.lock();
+        troubles.get(&spare.drive).is_some_and(|why| why.contains("not mounted"))
+    })
+    .await;
+    assert!(!spare.disk.exists(&spare.dir).expect("the disk answers"));
+    close(&store).await;
+}
