@@ -320,3 +320,12 @@ fn secrets_are_private_under_a_default_acl_and_after_a_group_got_access() {
     host.said("key create");
     assert_eq!(mode(&host.path("keyring.json")), 0o440);
 }
+
+#[test]
+fn a_drive_that_lacks_only_its_replica_gets_another_at_the_start() {
+    let host = Host::new();
+    host.start(DATA).stop();
+    fs::remove_dir_all(host.path("b/meta/replica")).expect("removed");
+    let _server = host.start(DATA);
+    until("it has a replica", || host.path("b/meta/replica/replica.json").exists());
+}

@@ -246,6 +246,12 @@ impl Opener<'_> {
             drives,
         );
         new.iter().for_each(|drive| raft.replace(*drive));
+        // A crash can follow `drive replace` before the new replica exists. A drive in service is no empty mount point.
+        for (drive, _, path) in in_service(cluster) {
+            if matches!(self.disk.exists(&replica_dir(&path)), Ok(false)) {
+                raft.replace(drive);
+            }
+        }
         // With peers, `ClusterSync` names the sites, because it knows their roles.
         if self.node.is_none() {
             keeper.follow(&cluster.layout);
