@@ -135,7 +135,7 @@ async fn concurrent_parts_and_their_abort_meet_no_conflict() {
     join_all((1..=300).map(|number| world.part("k", upload, number, b"1"))).await;
     assert_eq!(world.usage().await.bytes(), 300);
     world.abort("k", upload).await.expect("an abort");
-    assert_eq!(world.engine.metrics().conflicts, 0);
+    assert_eq!(world.engine.metrics_snapshot().conflicts, 0);
     world.check().await;
 }
 
