@@ -74,6 +74,9 @@ pub struct PriceList {
     pub currency: Currency,
     /// The oldest first.
     pub periods: Vec<PricePeriod>,
+    /// After a change: a sentence for each of its prices that a later entry ends.
+    #[serde(default)]
+    pub notes: Vec<String>,
 }
 
 /// The prices from one day until the next period.
@@ -172,7 +175,7 @@ impl Operation for SetPrices {
         };
         let book =
             PriceBook::update(&*control.kv, &control.runtime, &*control.writer, &edit).await?;
-        Ok(list(control, &book))
+        Ok(PriceList { notes: book.endings(from, self.prices), ..list(control, &book) })
     }
 }
 
@@ -212,5 +215,5 @@ fn list(control: &Control, book: &PriceBook) -> PriceList {
         is_current: from == current,
         prices: from.map_or(Prices::DEFAULT, |day| book.at(day.start())),
     });
-    PriceList { currency: book.currency, periods: periods.collect() }
+    PriceList { currency: book.currency, periods: periods.collect(), notes: Vec::new() }
 }

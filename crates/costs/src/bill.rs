@@ -7,7 +7,7 @@ use kv::{Kv, KvError};
 use tenancy::metering::{Payer, Resource};
 use types::units::ByteSize;
 use types::{AccountId, ErrorKind};
-use usage::model::{Holding, Hour, Stored, Traffic, UsageRow};
+use usage::model::{Holding, Hour, Stored, Tags, Traffic, UsageRow};
 use usage::{Usage, UsageError};
 
 use crate::money::scale;
@@ -92,16 +92,22 @@ impl Bill {
             let recent =
                 closed.start.max(Hour(closed.end.0.saturating_sub(RECENT_HOURS)))..closed.end;
             let (recent, holdings) =
-                (usage.totals(recent, tenant).await?, usage.holdings(tenant).await?);
-            if holdings.iter().any(|holding| !holding.is_counted) {
+                (usage.totals(recent, tenant).await?, usage.tagged_holdings(tenant).await?);
+            if holdings.iter().any(|(holding, _)| !holding.is_counted) {
                 notes.push(
                     "buckets that await their recount may have incomplete classes and parts"
                         .to_owned(),
                 );
             }
+            if closed.is_empty() {
+                notes.push(
+                    "the forecast expects no further traffic until the first hour closes"
+                        .to_owned(),
+                );
+            }
             let periods = book.periods(until..end).into_iter();
             expected =
-                Some(periods.flat_map(|hours| project(&hours, &holdings, &recent)).collect());
+                Some(periods.flat_map(|hours| project(&hours, now, &holdings, &recent)).collect());
         }
         Ok(Self {
             month,
@@ -132,12 +138,15 @@ pub(crate) fn choose_month(text: &str, now: Hour) -> Result<Month, BillError> {
 }
 
 /// The usage of `hours` if the stored bytes stay, and the resources that still exist keep their recent traffic.
+/// That traffic begins after the hour `now`, whose own traffic is already in the costs.
 pub(crate) fn project(
     hours: &Range<Hour>,
-    holdings: &[Holding],
+    now: Hour,
+    holdings: &[(Holding, Tags)],
     recent: &[UsageRow],
 ) -> Vec<UsageRow> {
     let len_hours = u128::from(hours.end.0 - hours.start.0);
+    let traffic_hours = u128::from(hours.end.0.saturating_sub(hours.start.max(now.next()).0));
     let row_of = |payer: &Payer, stored| UsageRow {
         hours: hours.clone(),
         payer: payer.clone(),
@@ -146,7 +155,7 @@ pub(crate) fn project(
         traffic: Traffic::default(),
     };
     let mut rows = BTreeMap::new();
-    for Holding { payer, classes, .. } in holdings {
+    for (Holding { payer, classes, .. }, tags) in holdings {
         let stored = classes.iter().map(|held| {
             let bytes = [held.current, held.noncurrent, held.parts].map(|it| u128::from(it.bytes));
             let byte_hours = bytes.iter().sum::<u128>() * len_hours;
@@ -157,7 +166,7 @@ pub(crate) fn project(
                 object_hours: 0,
             }
         });
-        rows.insert(payer, row_of(payer, stored.collect()));
+        rows.insert(payer, UsageRow { tags: tags.clone(), ..row_of(payer, stored.collect()) });
     }
     for past in recent {
         if past.payer.resource == Resource::Tenant {
@@ -166,9 +175,8 @@ pub(crate) fn project(
         let Some(row) = rows.get_mut(&past.payer) else { continue };
         let past_hours = (past.hours.end.0 - past.hours.start.0).max(RECENT_HOURS_MIN);
         let continued = |count: u64| {
-            u64::try_from(scale(count.into(), len_hours, past_hours.into())).unwrap_or(u64::MAX)
+            u64::try_from(scale(count.into(), traffic_hours, past_hours.into())).unwrap_or(u64::MAX)
         };
-        row.tags.clone_from(&past.tags);
         row.traffic.bytes_out = continued(past.traffic.bytes_out);
         row.traffic.reads = continued(past.traffic.reads);
         row.traffic.writes = continued(past.traffic.writes);

@@ -201,6 +201,19 @@ impl PriceBook {
         self.changes.keys().copied()
     }
 
+    /// A sentence for each price of `change` that a day after `from` sets again.
+    pub fn endings(&self, from: Day, change: PriceChange) -> Vec<String> {
+        let prices = |it: &PriceChange| [it.hot, it.warm, it.cold, it.egress, it.reads, it.writes];
+        let names = ["hot", "warm", "cold", "egress", "reads", "writes"].into_iter().enumerate();
+        let endings = names.filter_map(|(index, name)| {
+            let price = prices(&change)[index]?;
+            let mut later = self.changes.iter().filter(|(day, _)| **day > from);
+            let (day, next) = later.find_map(|(day, it)| Some((day, prices(it)[index]?)))?;
+            Some(format!("{price} for {name} holds only before {day}, whose entry sets {next}"))
+        });
+        endings.collect()
+    }
+
     /// Cuts `hours` at each change of the prices or the month.
     pub fn periods(&self, hours: Range<Hour>) -> Vec<Range<Hour>> {
         let (mut periods, mut start) = (Vec::new(), hours.start);

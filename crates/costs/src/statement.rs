@@ -107,7 +107,7 @@ impl Bill {
         let expected = self.expected.as_deref().unwrap_or_default();
         let (used, ahead) = (in_cents(&self.book, &self.used), in_cents(&self.book, expected));
         let mut last_tags = BTreeMap::<&Payer, &BTreeMap<String, String>>::new();
-        last_tags.extend(expected.iter().chain(&self.used).map(|row| (&row.payer, &row.tags)));
+        last_tags.extend(self.used.iter().chain(expected).map(|row| (&row.payer, &row.tags)));
         let forecast = self.expected.as_ref().map(|_| Money::ZERO);
         let mut sum = CostAmounts { forecast, ..CostAmounts::default() };
         let mut groups = BTreeMap::<LineKey<'_>, CostAmounts>::new();
@@ -124,8 +124,15 @@ impl Bill {
         lines.sort_by_key(|line| {
             Reverse((line.amounts.total, line.amounts.forecast, line.amounts.unrounded))
         });
-        let (until, currency, notes) =
+        let (until, currency, mut notes) =
             (self.until.to_string(), self.book.currency, self.notes.clone());
+        if let Grouping::Tag(key) = &by
+            && lines.iter().all(|line| line.tag.is_none())
+        {
+            notes.push(format!(
+                "no bucket in these costs has the tag {key:?}; keys are case-sensitive"
+            ));
+        }
         CostStatement { month: self.month, until, currency, by, lines, sum, notes }
     }
 

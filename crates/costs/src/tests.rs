@@ -185,7 +185,8 @@ fn small_buckets_add_up_in_every_grouping_and_for_every_reader() {
     };
     let all = bill(PriceBook::default(), (0..200).map(small).collect());
     for by in ["resource", "tenant", "bucket", "tag:team", "tag:absent"] {
-        let CostStatement { lines, sum, .. } = all.statement(by.parse().unwrap());
+        let CostStatement { lines, sum, notes, .. } = all.statement(by.parse().unwrap());
+        assert_eq!(notes.len(), usize::from(by == "tag:absent"));
         assert_eq!(
             lines.iter().map(|line| line.amounts.total).sum::<Money>(),
             money("0.48"),
@@ -202,7 +203,7 @@ fn small_buckets_add_up_in_every_grouping_and_for_every_reader() {
 fn the_forecast_continues_what_still_exists() {
     let (Range { start, end }, middle) = (june().hours(), day("2026-06-16").start());
     let mut used = ["kept", "deleted"].map(|name| bucket(1, name, 100 * GB, start..middle));
-    used.iter_mut().for_each(|row| row.traffic.bytes_out = 100 << 30);
+    used.iter_mut().for_each(|row| row.traffic.bytes_out = 360 << 30);
     let held = Amount { count: 1, bytes: 100 << 30 };
     let class = ClassHolding {
         class: StorageClass::STANDARD,
@@ -219,11 +220,27 @@ fn the_forecast_continues_what_still_exists() {
         quota: Quota::default(),
         is_counted: true,
     };
-    let expected = Some(project(&(middle..end), &[holding], &used));
-    let sum = Bill { expected, ..bill(PriceBook::default(), used.into()) }
-        .statement(Grouping::Tenant)
-        .sum;
-    assert_eq!((sum.total, sum.forecast), (money("28"), Some(money("52"))));
+    let tags = BTreeMap::from([("team".to_owned(), "web".to_owned())]);
+    let expected = Some(project(&(middle..end), middle, &[(holding, tags)], &used));
+    let bill = Bill { expected, ..bill(PriceBook::default(), used.into()) };
+    let CostStatement { sum, lines, .. } = bill.statement(Grouping::Tag("team".into()));
+    // 15.00 for 360 hours of storage, and 0.09 for each of the 359 hours after the open one.
+    assert_eq!((sum.total, sum.forecast), (money("74.80"), Some(money("122.11"))));
+    assert_eq!((lines[0].tag.as_deref(), lines[0].amounts.total), (Some("web"), money("37.40")));
+}
+
+#[test]
+fn only_a_later_entry_for_the_same_price_ends_it() {
+    let mut book = PriceBook::default();
+    let cold = PriceChange { cold: Some(money("1")), ..PriceChange::default() };
+    book.set(day("2026-06-10"), cold).unwrap();
+    book.set(day("2026-06-16"), hot("0.08")).unwrap();
+    let endings = |from| book.endings(day(from), hot("0.2"));
+    assert_eq!(
+        endings("2026-06-01"),
+        ["0.20 for hot holds only before 2026-06-16, whose entry sets 0.08"]
+    );
+    assert!(endings("2026-06-16").is_empty());
 }
 
 #[test]

@@ -180,7 +180,7 @@ async fn sample(usage: &Usage) -> Result<Lines, UsageError> {
             object_hours: total.count.into(),
         })
     };
-    let holdings = usage.0.config.inventory.tagged_holdings().await?;
+    let holdings = usage.0.config.inventory.tagged_holdings(None).await?;
     let lines = holdings.into_iter().map(|(holding, tags)| {
         let level = holding.classes.into_iter().filter_map(one_hour).collect();
         (holding.payer, Line { level: Some(level), tags: Some(tags), ..Line::default() })

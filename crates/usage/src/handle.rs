@@ -17,7 +17,7 @@ use crate::close::CloseWorker;
 use crate::flush::{FlushWorker, Outbox};
 use crate::inventory::Inventory;
 use crate::meter::{Counts, Meter};
-use crate::model::{HOUR_MS, Holding, Hour, MachineLoad, UsageRow};
+use crate::model::{HOUR_MS, Holding, Hour, MachineLoad, Tags, UsageRow};
 use crate::monitor::{BucketCache, StallWatch};
 use crate::records::{Part, Watermark};
 use crate::replay::Replay;
@@ -151,6 +151,17 @@ impl Usage {
     /// Those of the store.
     pub async fn holdings(&self, tenant: Option<AccountId>) -> Result<Vec<Holding>, UsageError> {
         self.0.config.inventory.holdings(tenant).await
+    }
+
+    /// [`Self::holdings`] with the current tags of buckets.
+    ///
+    /// # Errors
+    /// Those of the store.
+    pub async fn tagged_holdings(
+        &self,
+        tenant: Option<AccountId>,
+    ) -> Result<Vec<(Holding, Tags)>, UsageError> {
+        self.0.config.inventory.tagged_holdings(tenant).await
     }
 
     /// The hours of the history, which never change. Empty before the first close.

@@ -19,8 +19,11 @@ pub trait Inventory: Send + Sync + 'static {
     /// Those of one or all tenants.
     async fn holdings(&self, tenant: Option<AccountId>) -> Result<Vec<Holding>, UsageError>;
 
-    /// All, with the tags of buckets.
-    async fn tagged_holdings(&self) -> Result<Vec<(Holding, Tags)>, UsageError>;
+    /// The same, with the tags of buckets.
+    async fn tagged_holdings(
+        &self,
+        tenant: Option<AccountId>,
+    ) -> Result<Vec<(Holding, Tags)>, UsageError>;
 }
 
 /// Reads the counters of both engines.
@@ -39,11 +42,14 @@ impl Inventory for EngineInventory {
         Ok(holdings)
     }
 
-    async fn tagged_holdings(&self) -> Result<Vec<(Holding, Tags)>, UsageError> {
-        let usages = self.objects.bucket_usages(None).await?;
+    async fn tagged_holdings(
+        &self,
+        tenant: Option<AccountId>,
+    ) -> Result<Vec<(Holding, Tags)>, UsageError> {
+        let usages = self.objects.bucket_usages(tenant).await?;
         let ids: Vec<_> = usages.iter().map(|bucket| bucket.id).collect();
         let tags = self.objects.tags_of_buckets(&ids).await?;
-        let (buckets, tables) = (self.buckets(usages).await?, self.tables(None).await?);
+        let (buckets, tables) = (self.buckets(usages).await?, self.tables(tenant).await?);
         let tables = tables.into_iter().map(|table| (table, Tags::new()));
         Ok(buckets.into_iter().zip(tags).chain(tables).collect())
     }

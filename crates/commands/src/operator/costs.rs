@@ -198,6 +198,7 @@ impl Render for PriceList {
         writeln!(
             out,
             "\nIn {currency}: storage for a raw GB and month, egress for a GB, requests for 1,000."
-        )
+        )?;
+        self.notes.iter().try_for_each(|note| writeln!(out, "\nNote: {note}."))
     }
 }

@@ -66,12 +66,15 @@ impl Interposer for World {
 #[async_trait::async_trait]
 impl Inventory for World {
     async fn holdings(&self, tenant: Option<AccountId>) -> Result<Vec<Holding>, UsageError> {
-        let all = self.tagged_holdings().await?.into_iter().map(|(holding, _)| holding);
-        Ok(all.filter(|held| tenant.is_none_or(|tenant| tenant == held.payer.tenant)).collect())
+        Ok(self.tagged_holdings(tenant).await?.into_iter().map(|(holding, _)| holding).collect())
     }
 
-    async fn tagged_holdings(&self) -> Result<Vec<(Holding, Tags)>, UsageError> {
-        Ok(self.held.lock().values().cloned().collect())
+    async fn tagged_holdings(
+        &self,
+        tenant: Option<AccountId>,
+    ) -> Result<Vec<(Holding, Tags)>, UsageError> {
+        let is_asked = |held: &Holding| tenant.is_none_or(|tenant| tenant == held.payer.tenant);
+        Ok(self.held.lock().values().filter(|(held, _)| is_asked(held)).cloned().collect())
     }
 }
 
