@@ -82,6 +82,9 @@ pub enum QuotasError {
     /// The change names no limit.
     #[error("say what to change: `size`, `objects`, or a tenant's `requests` or `bandwidth`")]
     NoChange,
+    /// No bucket has the name.
+    #[error("the bucket {0} does not exist: `undercroft usage` lists the buckets")]
+    NoBucket(BucketName),
     /// The tenant is malformed or unknown.
     #[error(transparent)]
     Tenant(#[from] TenantsError),
@@ -103,6 +106,7 @@ impl OperationError for QuotasError {
     fn kind(&self) -> ErrorKind {
         match self {
             Self::Name(_) | Self::Limit(_) | Self::NoChange => ErrorKind::Invalid,
+            Self::NoBucket(_) => ErrorKind::NotFound,
             Self::Tenant(error) => error.kind(),
             Self::Limits(error) => error.kind(),
             Self::Engine(error) => error.kind(),
@@ -149,7 +153,7 @@ impl Operation for SetBucketQuota {
             objects.apply(&mut quota.objects);
             quota
         };
-        control.engine.change_bucket_quota(&bucket, &change).await?;
+        control.engine.change_bucket_quota(&bucket, &change).await.map_err(naming(&bucket))?;
         bucket_info(control, &bucket).await
     }
 }
@@ -162,7 +166,11 @@ impl Operation for RemoveBucketQuota {
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
         let bucket = BucketName::new(&self.bucket)?;
-        control.engine.set_bucket_quota(&bucket, Quota::default()).await?;
+        control
+            .engine
+            .set_bucket_quota(&bucket, Quota::default())
+            .await
+            .map_err(naming(&bucket))?;
         bucket_info(control, &bucket).await
     }
 }
@@ -213,8 +221,15 @@ async fn change_tenant(
     Ok(QuotaInfo::of_tenant(found.tenant, found.name, limits, &holdings))
 }
 
+fn naming(bucket: &BucketName) -> impl FnOnce(Failure) -> QuotasError {
+    move |failure| match failure {
+        Failure::NoSuchBucket => QuotasError::NoBucket(bucket.clone()),
+        other => other.into(),
+    }
+}
+
 async fn bucket_info(control: &Control, bucket: &BucketName) -> Result<QuotaInfo, QuotasError> {
-    let found = control.engine.bucket_usage_of(bucket).await?;
+    let found = control.engine.bucket_usage_of(bucket).await.map_err(naming(bucket))?;
     let owner = tenancy::account::find(&*control.kv, found.owner).await?;
     let name = owner.and_then(|(owner, _)| owner.name).map(|name| name.to_string());
     let used = Growth { bytes: found.bytes(), objects: found.objects() };
