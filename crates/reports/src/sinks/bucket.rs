@@ -1,9 +1,10 @@
-//! Writes one file for each dataset and hour, as the bucket's owner. A repetition replaces the same file.
+//! Writes one file for each dataset and hour, as the bucket's owner. A repetition keeps the first file.
 
 use bytes::Bytes;
 use kv::Kv;
 use objects::{
-    ChecksumAlgorithm, DeclaredChecksum, DeclaredDigests, DeclaredValue, ObjectHeaders, PutRequest,
+    ChecksumAlgorithm, DeclaredChecksum, DeclaredDigests, DeclaredValue, EtagCondition,
+    ObjectHeaders, PutError, PutRequest, WriteConditions,
 };
 use runtime::off_the_runtime;
 use tenancy::action::PutObject;
@@ -57,7 +58,7 @@ impl BucketSink<'_> {
     /// Query engines skip names that begin with `_`.
     pub(super) async fn put_schema(&self) -> Result<(), SinkError> {
         let text = DATASETS.map(Dataset::create_table).concat();
-        self.put("_schema.sql", "text/plain", text.into_bytes()).await
+        self.put("_schema.sql", "text/plain", text.into_bytes(), None).await
     }
 
     pub(super) async fn put_hour(
@@ -76,10 +77,19 @@ impl BucketSink<'_> {
             }
         });
         let body = body?;
-        self.put(&name, media_type, body).await
+        match self.put(&name, media_type, body, Some(EtagCondition::Any)).await {
+            Err(SinkError::Put(PutError::PreconditionFailed)) => Ok(()),
+            outcome => outcome,
+        }
     }
 
-    async fn put(&self, name: &str, media_type: &str, body: Vec<u8>) -> Result<(), SinkError> {
+    async fn put(
+        &self,
+        name: &str,
+        media_type: &str,
+        body: Vec<u8>,
+        if_none_match: Option<EtagCondition>,
+    ) -> Result<(), SinkError> {
         let Self { reports, target } = *self;
         let malformed = |_| SinkError::Unusable(MALFORMED);
         let bucket = BucketName::new(&target.bucket).map_err(malformed)?;
@@ -111,7 +121,7 @@ impl BucketSink<'_> {
             },
             class: None,
             digests: DeclaredDigests { md5: None, checksum: Some(checksum) },
-            conditions: Default::default(),
+            conditions: WriteConditions { if_match: None, if_none_match },
             body: Box::pin(futures::stream::iter([Ok(Bytes::from(body))])),
             options: Default::default(),
         };
