@@ -119,8 +119,8 @@ impl Row for QuotaInfo {
         ]
     }
 
-    fn warning(&self) -> Option<&str> {
-        self.warning.as_deref()
+    fn warning(&self) -> Option<String> {
+        self.warning.clone()
     }
 }
 

@@ -10,7 +10,7 @@ use control::reports::{AddReport, ListReports, RemoveReport, ReportInfo, ShowRep
 use super::CallArgs;
 use super::document::read_as;
 use super::tables::{Row, readable, table};
-use crate::output::{Render, cell};
+use crate::output::{self, Render, cell};
 
 /// `report`.
 #[derive(Debug, Subcommand)]
@@ -71,7 +71,13 @@ impl ReportCommand {
             Self::Add(args) => args.run(),
             Self::List(call) => call.run(ListReports),
             Self::Show(it) => it.call.run(ShowReport { name: it.name }),
-            Self::Remove(it) => it.call.run(RemoveReport { name: it.name }),
+            Self::Remove(it) => {
+                let removed = it.call.ask(&RemoveReport { name: it.name })?;
+                if it.call.json {
+                    return output::print(&removed, true);
+                }
+                output::write(format!("Removed report {}.\n", removed.name).as_bytes())
+            }
         }
     }
 }
@@ -100,8 +106,10 @@ impl Row for ReportInfo {
         ]
     }
 
-    fn warning(&self) -> Option<&str> {
-        self.error.as_deref().or(self.gap.as_deref())
+    fn warning(&self) -> Option<String> {
+        let failure =
+            self.error.as_ref().map(|cause| format!("the report {} fails: {cause}", self.name));
+        failure.or_else(|| self.gap.clone())
     }
 }
 

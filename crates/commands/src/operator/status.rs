@@ -43,8 +43,10 @@ impl Render for ClusterStatus {
 /// Lists the parts that are not empty.
 fn raw_space(space: &RawSpace, out: &mut String) -> fmt::Result {
     let (free, total) = (ByteSize(space.free_bytes), ByteSize(space.total_bytes));
-    let scope = if space.absent_drives > 0 { " on the drives that are present" } else { "" };
-    writeln!(out, "Space:     {free} of {total} free{scope}; {}", space.forecast_in_words())?;
+    writeln!(out, "Space:     {free} of {total} free; {}", space.forecast_in_words())?;
+    if space.absent_drives > 0 {
+        writeln!(out, "           These figures, data included, cover reachable drives only.")?;
+    }
     let data = if space.is_counted { "data" } else { "data, unfinished parts and garbage" };
     let estimates = [
         (data, space.data_bytes),

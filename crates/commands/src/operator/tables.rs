@@ -29,7 +29,7 @@ pub(crate) trait Row: Serialize {
     fn cells(&self) -> Vec<(&'static str, String)>;
 
     /// A warning to print below a list.
-    fn warning(&self) -> Option<&str> {
+    fn warning(&self) -> Option<String> {
         None
     }
 }
@@ -88,8 +88,8 @@ impl Row for ClassInfo {
         ]
     }
 
-    fn warning(&self) -> Option<&str> {
-        self.note.as_deref()
+    fn warning(&self) -> Option<String> {
+        self.note.clone()
     }
 }
 
