@@ -112,6 +112,17 @@ fn a_store_of_format_3_opens_with_its_sealed_secrets() {
     crate::lifecycle::await_health(&server, |health| {
         health["backups"]["last_file"] == "/srv/b.backup"
     });
+    for (command, kept) in [
+        (["quota", "list"], "of 3.0 GiB"),
+        (["quota", "list"], "0 of 77"),
+        (["price", "list"], "2026-12-01  0.07"),
+        (["report", "list"], "s3://billing/reports/"),
+        (["job", "list"], "11 records"),
+        (["usage", "--by=class"], "STANDARD_IA"),
+    ] {
+        let printed = run(&command);
+        assert!(printed.contains(kept), "{printed}");
+    }
     server.stop();
     assert_eq!(run(&["secret", "admin-token"]), token);
     run(&["check"]);
