@@ -17,11 +17,12 @@ pub(super) fn with_groups(program: Command) -> Command {
         }
         long.push(group);
     }
-    let hint = program.get_after_help().map(ToString::to_string).unwrap_or_default();
+    short.extend(program.get_after_help().map(ToString::to_string));
+    long.extend(program.get_after_long_help().map(ToString::to_string));
     program
         .before_help(short.join("\n\n"))
         .before_long_help(long.join("\n\n"))
-        .help_template(format!("{{about}}\n\n{{usage-heading}} {{usage}}\n\n{{before-help}}{hint}"))
+        .help_template("{about}\n\n{usage-heading} {usage}\n\n{before-help}")
 }
 
 /// A table for each group of commands, with a row for each command that a user can run.
