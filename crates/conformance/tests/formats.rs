@@ -120,7 +120,7 @@ fn a_store_of_format_3_opens_with_its_sealed_secrets() {
         (["job", "list"], "11 records"),
         (["usage", "--by=class"], "STANDARD_IA"),
     ] {
-        let printed = run(&command);
+        let printed = undercroft(&scratch, &[&command, &flags[..1]].concat()).succeeded().stdout;
         assert!(printed.contains(kept), "{printed}");
     }
     server.stop();
