@@ -1,0 +1,142 @@
+// The behaviour that all pages share: dialogs, copying, local times and live parts.
+
+const LIVE_PAUSE_MS = 2000;
+const COPIED_MS = 1500;
+const LOCAL_TIME = new Intl.DateTimeFormat(undefined, { dateStyle: "medium", timeStyle: "short" });
+
+/**
+ * Says `text` to screen readers.
+ * @param {string} text
+ * @returns {void}
+ */
+export function announce(text) {
+  document.getElementById("announcer")?.replaceChildren(text);
+}
+
+/**
+ * Fetches this page again, and replaces the elements that match `selector` by their ids.
+ * @param {string} selector
+ * @returns {Promise<void>}
+ */
+export async function refresh(selector) {
+  const reply = await fetch(location.href, { signal: AbortSignal.timeout(30_000) });
+  if (reply.redirected) return location.assign(reply.url);
+  if (reply.status === 403 || reply.status === 404) return location.reload();
+  if (!reply.ok) throw new Error(reply.statusText);
+  const page = new DOMParser().parseFromString(await reply.text(), "text/html");
+  localiseTimes(page);
+  for (const part of document.querySelectorAll(selector)) {
+    const fresh = page.getElementById(part.id);
+    if (fresh && !isInUse(part)) update(part, fresh);
+  }
+}
+
+/**
+ * Makes `old` equal to `fresh`. It keeps the nodes that both have, and so the focus and the scroll positions.
+ * @param {Element} old
+ * @param {Element} fresh
+ * @returns {void}
+ */
+function update(old, fresh) {
+  if (old instanceof HTMLDetailsElement) fresh.toggleAttribute("open", old.open);
+  if (old.isEqualNode(fresh)) return;
+  for (const name of old.getAttributeNames()) if (!fresh.hasAttribute(name)) old.removeAttribute(name);
+  for (const { name, value } of fresh.attributes) old.setAttribute(name, value);
+  const [olds, freshes] = [[...old.childNodes], [...fresh.childNodes]];
+  freshes.forEach((node, index) => {
+    const own = olds[index];
+    if (!own) old.append(node);
+    else if (own instanceof Element && node instanceof Element && own.tagName === node.tagName) update(own, node);
+    else if (!own.isEqualNode(node)) own.replaceWith(node);
+  });
+  olds.slice(freshes.length).forEach((node) => node.remove());
+}
+
+/**
+ * @param {Element} part
+ * @returns {boolean}
+ */
+function isInUse(part) {
+  const selection = getSelection();
+  const isSelected = selection !== null && !selection.isCollapsed && part.contains(selection.anchorNode);
+  return isSelected || part.querySelector("dialog[open]") !== null;
+}
+
+/**
+ * @param {Document} page
+ * @returns {void}
+ */
+function localiseTimes(page) {
+  for (const time of page.querySelectorAll("time")) {
+    const date = new Date(time.dateTime);
+    if (Number.isNaN(date.getTime())) continue;
+    time.title = time.dateTime;
+    time.textContent = LOCAL_TIME.format(date);
+  }
+}
+
+/** @returns {Promise<void>} */
+async function followLiveParts() {
+  while (document.querySelector("[data-live]")) {
+    await new Promise((resolve) => setTimeout(resolve, LIVE_PAUSE_MS));
+    if (document.hidden) continue;
+    const isFresh = await refresh("[data-live]").then(() => true, () => false);
+    document.getElementById("stale")?.toggleAttribute("hidden", isFresh);
+  }
+}
+
+/**
+ * @param {HTMLElement} button
+ * @returns {Promise<void>}
+ */
+async function copy(button) {
+  const source = button.parentElement?.querySelector("code");
+  if (!source) return;
+  try {
+    await navigator.clipboard.writeText(source.textContent ?? "");
+  } catch {
+    // Pages without HTTPS have no clipboard object.
+    getSelection()?.selectAllChildren(source);
+    if (!document.execCommand("copy")) return announce("Selected. Copy it with the keyboard.");
+  }
+  announce("Copied.");
+  button.classList.add("copied");
+  setTimeout(() => button.classList.remove("copied"), COPIED_MS);
+}
+
+document.addEventListener("click", ({ target }) => {
+  const button = target instanceof Element ? target.closest("button") : null;
+  if (!button) return;
+  const dialog = document.getElementById(button.dataset.open ?? "");
+  if (dialog instanceof HTMLDialogElement) dialog.showModal();
+  if ("close" in button.dataset) button.closest("dialog")?.close();
+  if ("copy" in button.dataset) void copy(button);
+});
+
+// A second click must not send a form twice.
+document.addEventListener("submit", (event) => {
+  const form = event.target;
+  if (!(form instanceof HTMLFormElement) || form.method !== "post" || event.defaultPrevented) return;
+  if (form.ariaBusy) event.preventDefault();
+  form.ariaBusy = "true";
+});
+addEventListener("pageshow", () => {
+  for (const form of document.forms) form.ariaBusy = null;
+});
+
+// A reload or a bookmark must not repeat the notice.
+const address = new URL(location.href);
+if (address.searchParams.has("done")) {
+  address.searchParams.delete("done");
+  history.replaceState(null, "", address);
+}
+
+localiseTimes(document);
+const refused = document.querySelector("dialog[data-reopen]");
+if (refused instanceof HTMLDialogElement) refused.showModal();
+const wrong = document.querySelector("[aria-invalid], [data-error]");
+if (wrong instanceof HTMLElement) {
+  wrong.closest("details")?.toggleAttribute("open", true);
+  wrong.focus();
+}
+void followLiveParts();

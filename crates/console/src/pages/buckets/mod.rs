@@ -1,0 +1,5 @@
+//! The pages on buckets.
+
+use crate::routes::MenuSection;
+
+pub(super) static SECTION: MenuSection = MenuSection { name: "buckets", routes: &[], files: &[] };

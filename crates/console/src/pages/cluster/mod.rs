@@ -1,0 +1,5 @@
+//! The pages on cluster.
+
+use crate::routes::MenuSection;
+
+pub(super) static SECTION: MenuSection = MenuSection { name: "cluster", routes: &[], files: &[] };
