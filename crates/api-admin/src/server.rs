@@ -43,8 +43,9 @@ impl AdminServer {
             Router::new(face.clone(), address.ip().is_loopback(), config.runtime.clock.clone());
         let (running, dropped) = oneshot::channel();
         let shutdown = Box::pin(async { drop(dropped.await) });
-        let task =
-            tokio::spawn(Pipeline::new(router, config).serve(listener, LIMITS, b"", shutdown));
+        let task = tokio::spawn(
+            Arc::new(Pipeline::new(router, config)).serve(listener, LIMITS, b"", shutdown),
+        );
         Ok(Self { address, face, running, task })
     }
 

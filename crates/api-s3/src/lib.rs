@@ -55,7 +55,7 @@ mod xml_shape;
 
 pub use config::{S3Config, S3Limits, WebsiteConfig};
 pub use health::HealthCheck;
-pub use server::serve;
+pub use server::S3Server;
 
 #[cfg(test)]
 mod tests;

@@ -37,8 +37,11 @@ impl Drop for PendingChange<'_> {
 }
 
 impl Control {
-    /// Runs the request of `operator`, and reports it unless it only reads.
-    pub(crate) async fn run_audited(
+    /// Runs the request of `operator`, and reports it unless it only reads. The caller has authenticated the operator.
+    ///
+    /// # Errors
+    /// The operation's own refusal.
+    pub async fn run_audited(
         &self,
         request: Box<dyn Request>,
         operator: &str,

@@ -223,7 +223,11 @@ impl Listeners {
         clients.spawn(async {
             match self.s3 {
                 Some(listener) => {
-                    api_s3::serve(listener, s3, ended).await.context("the S3 listener failed")?;
+                    let logs = s3.bucket_logs.clone();
+                    api_s3::S3Server::new(s3).serve(listener, ended).await;
+                    if let Some(logs) = logs {
+                        logs.flush().await;
+                    }
                 }
                 None => ended.await,
             }

@@ -73,7 +73,7 @@ pub(crate) async fn bind(
 
 /// The two faces of tables, behind one pipeline.
 pub(crate) struct Faces {
-    pipeline: Pipeline,
+    pub(crate) pipeline: Arc<Pipeline>,
     max_connections: usize,
     idle_timeout: Duration,
 }
@@ -119,7 +119,7 @@ impl Faces {
             traffic: s3.traffic.clone(),
             ..PipelineConfig::new(runtime.clone())
         };
-        let pipeline = Pipeline::new(plain, pipeline).with_face(dynamodb);
+        let pipeline = Arc::new(Pipeline::new(plain, pipeline).with_face(dynamodb));
         Self { pipeline, max_connections, idle_timeout: config.idle_timeout }
     }
 

@@ -27,7 +27,7 @@ use types::{AccessKeyId, AccountId, BatchId, DriveId, NodeId};
 use crate::dates::amz_date;
 use crate::headers::latin1_text;
 use crate::query::encode_url;
-use crate::{S3Config, S3Limits, serve};
+use crate::{S3Config, S3Limits, S3Server};
 
 pub(super) const REGION: &str = "us-east-1";
 pub(super) const OWNER: Identity2 = Identity2 { key: "OWNERKEY", secret: "owner's secret" };
@@ -49,7 +49,7 @@ pub(super) struct Server {
     pub(super) kv: Arc<dyn Kv>,
     pub(super) credentials: Credentials,
     stop: Option<oneshot::Sender<()>>,
-    task: Option<tokio::task::JoinHandle<std::io::Result<()>>>,
+    task: Option<tokio::task::JoinHandle<()>>,
     _dirs: tempfile::TempDir,
 }
 
@@ -127,9 +127,8 @@ impl Server {
         let listener = TcpListener::bind("127.0.0.1:0").await.expect("a port");
         let address = listener.local_addr().expect("an address");
         let (stop, stopped) = oneshot::channel();
-        let task = tokio::spawn(serve(
+        let task = tokio::spawn(S3Server::new(config).serve(
             listener.into(),
-            config,
             Box::pin(async {
                 let _ = stopped.await;
             }),
@@ -148,7 +147,7 @@ impl Server {
     /// Waits for the end of the shutdown.
     pub(super) async fn stopped(&mut self) {
         let task = self.task.take().expect("not waited for yet");
-        task.await.expect("the task ends").expect("the server ends well");
+        task.await.expect("the task ends");
     }
 
     pub(super) async fn connect(&self) -> Connection {

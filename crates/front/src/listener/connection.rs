@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use http::{Request, Response};
@@ -28,6 +29,8 @@ const BUFFER_BYTES: usize = 64 << 10;
 const LARGE_BUFFER_BYTES: usize = 256 << 10;
 /// Only one in this many of the allowed connections gets large buffers, so they add less than a fifth to the memory of all.
 const CONNECTIONS_PER_LARGE: usize = 16;
+/// The age at which a connection of a full listener retires. A younger one may not have sent its first request yet.
+const CROWDED_MAX_AGE: Duration = Duration::from_secs(2);
 
 /// What all connections of a listener share.
 pub(super) struct ConnectionServer {
@@ -40,6 +43,7 @@ pub(super) struct ConnectionServer {
     clock: Arc<dyn Clock>,
     /// Its sender is dropped when the drain begins.
     draining: watch::Receiver<()>,
+    is_full: watch::Sender<bool>,
 }
 
 impl ConnectionServer {
@@ -51,7 +55,13 @@ impl ConnectionServer {
     ) -> Self {
         let large_buffers = Semaphore::new(limits.max_connections / CONNECTIONS_PER_LARGE);
         let streams = Arc::new(Semaphore::new(limits.max_connections));
-        Self { tls, large_buffers, streams, limits, clock, draining }
+        let is_full = watch::Sender::new(false);
+        Self { tls, large_buffers, streams, limits, clock, draining, is_full }
+    }
+
+    /// Reports whether further clients must wait in the operating system's queue.
+    pub(super) fn set_full(&self, is_full: bool) {
+        self.is_full.send_if_modified(|known| std::mem::replace(known, is_full) != is_full);
     }
 
     /// Serves `stream` until the client closes it, a limit ends it, or it is drained.
@@ -140,11 +150,16 @@ impl ConnectionServer {
 
     /// Resolves when a connection that begins now must take no more requests.
     async fn retirement(&self) {
-        match self.limits.max_age {
-            Some(age) => {
-                runtime::timeout(&*self.clock, age, self.drain_begins()).await.unwrap_or_default()
-            }
-            None => self.drain_begins().await,
+        let Some(age) = self.limits.max_age else { return self.drain_begins().await };
+        let crowded = async {
+            self.clock.sleep(CROWDED_MAX_AGE).await;
+            drop(runtime::until(&mut self.is_full.subscribe(), |is_full| *is_full).await);
+        };
+        tokio::select! {
+            biased;
+            () = self.drain_begins() => {}
+            () = self.clock.sleep(age) => {}
+            () = crowded => {}
         }
     }
 

@@ -91,7 +91,8 @@ pub struct Limits {
     pub max_connections: usize,
     /// Whether connections beyond the limit wait in the operating system's queue. Otherwise they are refused.
     pub queues_excess: bool,
-    /// The age at which a connection takes no more requests, so that waiting clients get their turn.
+    /// The age at which a connection takes no more requests, so that waiting clients get their turn. While the listener is
+    /// full, connections retire after two seconds.
     pub max_age: Option<Duration>,
     /// Longest head of a request in bytes.
     pub max_head_bytes: usize,
@@ -133,6 +134,7 @@ pub async fn serve<A, F, B>(
     tokio::pin!(shutdown);
     loop {
         let is_accepting = !limits.queues_excess || connections.len() < limits.max_connections;
+        server.set_full(!is_accepting);
         let (stream, address) = tokio::select! {
             biased;
             () = &mut shutdown => break,

@@ -149,8 +149,8 @@ impl Exchange {
         self.summary.operation = operation;
     }
 
-    /// Sets what the request names, for the logs alone: a bucket and key, or the client's own text for the operation. For documents and
-    /// the admin API it is preset to the path.
+    /// Sets what the request names, for the logs alone: a bucket and key, or the client's own text for the operation. For documents,
+    /// the admin API and the console it is preset to the path.
     pub fn set_target(&mut self, target: impl Into<Cow<'static, str>>) {
         self.summary.target = target.into();
     }

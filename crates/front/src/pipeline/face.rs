@@ -50,6 +50,8 @@ pub enum Api {
     Documents,
     /// Health, metrics and the operators' API.
     Admin,
+    /// The web console.
+    Console,
 }
 
 impl Api {
@@ -62,6 +64,7 @@ impl Api {
             Self::DynamoDb => "dynamodb",
             Self::Documents => "documents",
             Self::Admin => "admin",
+            Self::Console => "console",
         }
     }
 
@@ -69,7 +72,9 @@ impl Api {
         match self {
             Self::S3 | Self::Website => const { HeaderName::from_static("x-amz-request-id") },
             Self::Iam | Self::DynamoDb => const { HeaderName::from_static("x-amzn-requestid") },
-            Self::Documents | Self::Admin => const { HeaderName::from_static("x-request-id") },
+            Self::Documents | Self::Admin | Self::Console => {
+                const { HeaderName::from_static("x-request-id") }
+            }
         }
     }
 
@@ -77,7 +82,12 @@ impl Api {
     pub(super) fn unknown_operation(self) -> &'static str {
         match self {
             Self::DynamoDb => "unknown",
-            Self::S3 | Self::Website | Self::Iam | Self::Documents | Self::Admin => "Unknown",
+            Self::S3
+            | Self::Website
+            | Self::Iam
+            | Self::Documents
+            | Self::Admin
+            | Self::Console => "Unknown",
         }
     }
 
@@ -89,7 +99,7 @@ impl Api {
     /// Most bytes that the server discards of a refused body before authentication.
     pub(super) fn unauthenticated_linger_bytes(self) -> u64 {
         match self {
-            Self::S3 | Self::Website | Self::Iam | Self::Admin => 8 << 20,
+            Self::S3 | Self::Website | Self::Iam | Self::Admin | Self::Console => 8 << 20,
             // The signature covers the body, so an oversized request is never authenticated. This is twice DynamoDB's limit.
             Self::DynamoDb | Self::Documents => 32 << 20,
         }

@@ -19,10 +19,18 @@ const IAM_ACCESS: &str = "api_iam::access";
 const DYNAMODB_ACCESS: &str = "api_dynamodb::access";
 const DOCUMENTS_ACCESS: &str = "api_http::access";
 const ADMIN_ACCESS: &str = "api_admin::access";
+const CONSOLE_ACCESS: &str = "api_console::access";
 
 /// The log targets that have one line for each request.
-pub const ACCESS_LOG_TARGETS: [&str; 6] =
-    [S3_ACCESS, DYNAMODB_ACCESS, DOCUMENTS_ACCESS, ADMIN_ACCESS, WEBSITE_ACCESS, IAM_ACCESS];
+pub const ACCESS_LOG_TARGETS: [&str; 7] = [
+    S3_ACCESS,
+    DYNAMODB_ACCESS,
+    DOCUMENTS_ACCESS,
+    ADMIN_ACCESS,
+    WEBSITE_ACCESS,
+    IAM_ACCESS,
+    CONSOLE_ACCESS,
+];
 
 /// What logs and metrics report of a request.
 pub(super) struct Summary {
@@ -47,7 +55,7 @@ impl Summary {
     pub(super) fn new(api: Api, head: &Parts, is_probe: bool) -> Self {
         let target = match api {
             Api::S3 | Api::Website | Api::Iam | Api::DynamoDb => Cow::Borrowed(""),
-            Api::Documents | Api::Admin => Cow::Owned(head.uri.path().to_owned()),
+            Api::Documents | Api::Admin | Api::Console => Cow::Owned(head.uri.path().to_owned()),
         };
         Self {
             api,
@@ -113,6 +121,7 @@ pub(super) fn access(info: &RequestInfo, request: &Summary) {
         Api::Documents => by_path!(DOCUMENTS_ACCESS, Level::INFO),
         Api::Admin if request.is_probe => by_path!(ADMIN_ACCESS, Level::DEBUG),
         Api::Admin => by_path!(ADMIN_ACCESS, Level::INFO),
+        Api::Console => by_path!(CONSOLE_ACCESS, Level::INFO),
     }
 }
 
@@ -144,6 +153,7 @@ pub(super) fn slow(info: &RequestInfo, request: &Summary, times: &SlowTimes, lef
         Api::DynamoDb => slow_line!("api_dynamodb::slow"),
         Api::Documents => slow_line!("api_http::slow"),
         Api::Admin => slow_line!("api_admin::slow"),
+        Api::Console => slow_line!("api_console::slow"),
     }
 }
 

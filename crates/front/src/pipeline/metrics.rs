@@ -136,7 +136,7 @@ impl Series {
                 counter!(HTTP_REQUESTS, &[operation.clone(), status]),
                 histogram!(HTTP_DURATION, &[operation]),
             ),
-            Api::Website | Api::Iam | Api::Documents | Api::Admin => {
+            Api::Website | Api::Iam | Api::Documents | Api::Admin | Api::Console => {
                 (Counter::noop(), Histogram::noop())
             }
         };

@@ -26,7 +26,7 @@ mod slow;
 mod tests;
 mod timing;
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -101,7 +101,7 @@ pub struct Pipeline {
     config: PipelineConfig,
     admission: Arc<Admission>,
     /// The tenants' shares of the listener's connections.
-    connections: Option<FairSemaphore>,
+    connections: OnceLock<FairSemaphore>,
     request_ids: RequestIds,
     default: Route,
     others: Vec<Route>,
@@ -140,7 +140,14 @@ impl Pipeline {
         let guesses = Arc::new(GuessLedger::new(config.runtime.clock.clone()));
         let default = Route::new(Box::new(face), &config, &admission, guesses);
         let request_ids = RequestIds::new(&*config.runtime.entropy);
-        Self { config, admission, connections: None, request_ids, default, others: Vec::new() }
+        Self {
+            config,
+            admission,
+            connections: OnceLock::new(),
+            request_ids,
+            default,
+            others: Vec::new(),
+        }
     }
 
     /// Adds a face for the requests that it [claims](Face::claims). All faces share the admission limit.
@@ -157,18 +164,23 @@ impl Pipeline {
         self
     }
 
+    /// Lets tenants' requests hold at most `max` connections, in fair shares. [`Self::serve`] calls it; only the first call counts.
+    pub fn limit_connections(&self, max: usize) {
+        self.connections.get_or_init(|| FairSemaphore::new(max));
+    }
+
     /// Serves `listener` until `shutdown`, then drains it. `too_many` is the whole HTTP reply for connections beyond the limit.
     pub fn serve(
-        mut self,
+        self: Arc<Self>,
         listener: Listener,
         limits: Limits,
         too_many: &'static [u8],
         shutdown: BoxFuture<'static, ()>,
     ) -> BoxFuture<'static, ()> {
-        self.connections = Some(FairSemaphore::new(limits.max_connections));
-        let (clock, pipeline) = (self.config.runtime.clock.clone(), Arc::new(self));
+        self.limit_connections(limits.max_connections);
+        let clock = self.config.runtime.clock.clone();
         let answer = move |request, peer| {
-            let pipeline = pipeline.clone();
+            let pipeline = self.clone();
             async move { pipeline.handle(request, peer).await }
         };
         Box::pin(serve(listener, limits, clock, too_many, answer, shutdown))
@@ -179,14 +191,40 @@ impl Pipeline {
     where
         B: Body<Data = Bytes> + Send + 'static,
     {
+        let (proxies, headers) = (&self.config.trusted_proxies, request.headers());
+        let (client, is_secure) = proxies.resolve(&peer, headers);
+        let (tls, is_local) =
+            (proxies.client_tls(&peer, headers), proxies.is_local(&peer, headers));
+        let info = RequestInfo { id: self.request_ids.next(), client, is_local, is_secure, tls };
+        self.answer(request, info, self.connections.get().cloned()).await
+    }
+
+    /// Answers a request that this process makes on behalf of the request with `info`. It has that request's id, client and
+    /// scheme, whatever its own headers say, and takes none of the listener's connections.
+    pub async fn handle_for<B>(
+        &self,
+        request: Request<B>,
+        info: &RequestInfo,
+    ) -> Response<OutgoingBody>
+    where
+        B: Body<Data = Bytes> + Send + 'static,
+    {
+        self.answer(request, *info, None).await
+    }
+
+    async fn answer<B>(
+        &self,
+        request: Request<B>,
+        info: RequestInfo,
+        connections: Option<FairSemaphore>,
+    ) -> Response<OutgoingBody>
+    where
+        B: Body<Data = Bytes> + Send + 'static,
+    {
         let (head, body) = request.into_parts();
         let claimed = self.others.iter().find(|route| route.face.claims(&head));
         let Route { face, instruments } = claimed.unwrap_or(&self.default);
-        let (client, is_secure) = self.config.trusted_proxies.resolve(&peer, &head.headers);
-        let tls = self.config.trusted_proxies.client_tls(&peer, &head.headers);
-        let is_local = self.config.trusted_proxies.is_local(&peer, &head.headers);
-        let info = RequestInfo { id: self.request_ids.next(), client, is_local, is_secure, tls };
-        let (is_probe, connections) = (face.is_probe(&head), self.connections.clone());
+        let is_probe = face.is_probe(&head);
         let mut exchange = Exchange::begin(instruments.clone(), info, &head, is_probe, connections);
 
         let is_http2 = head.version >= Version::HTTP_2;

@@ -1,4 +1,4 @@
-//! A reply's body: of exact length, sent without copying, and measured until its last byte.
+//! A reply's body: sent without copying, and measured until its last byte.
 
 use std::error::Error;
 use std::pin::Pin;
@@ -21,8 +21,8 @@ pub enum ReplyBody {
     Empty,
     /// A body in memory.
     Bytes(Bytes),
-    /// A stream, and its exact length in bytes.
-    Stream(BoxStream<'static, Result<Bytes, Box<dyn Error + Send + Sync>>>, u64),
+    /// A stream, and its exact length in bytes if that is known.
+    Stream(BoxStream<'static, Result<Bytes, Box<dyn Error + Send + Sync>>>, Option<u64>),
 }
 
 impl ReplyBody {
@@ -31,13 +31,20 @@ impl ReplyBody {
         stream: impl Stream<Item = Result<Bytes, E>> + Send + 'static,
         len: u64,
     ) -> Self {
-        Self::Stream(Box::pin(stream.err_into()), len)
+        Self::Stream(Box::pin(stream.err_into()), Some(len))
     }
 
-    fn len(&self) -> u64 {
+    /// A stream of unknown length, which HTTP/1.1 sends in chunks. An error breaks the connection.
+    pub fn open_stream<E: Error + Send + Sync + 'static>(
+        stream: impl Stream<Item = Result<Bytes, E>> + Send + 'static,
+    ) -> Self {
+        Self::Stream(Box::pin(stream.err_into()), None)
+    }
+
+    fn len(&self) -> Option<u64> {
         match self {
-            Self::Empty => 0,
-            Self::Bytes(bytes) => bytes.len() as u64,
+            Self::Empty => Some(0),
+            Self::Bytes(bytes) => Some(bytes.len() as u64),
             Self::Stream(_, len) => *len,
         }
     }
@@ -62,8 +69,7 @@ impl OutgoingBody {
         is_head: bool,
         exchange: Exchange,
     ) -> Response<Self> {
-        let len = response.body().len();
-        if len > 0 {
+        if let Some(len @ 1..) = response.body().len() {
             response.headers_mut().entry(header::CONTENT_LENGTH).or_insert_with(|| len.into());
         }
         response.map(|body| Self {
@@ -76,7 +82,7 @@ impl OutgoingBody {
     fn poll_face(&mut self, cx: &mut Context<'_>) -> Poll<Option<Result<Bytes, IncompleteReply>>> {
         let Self { body, exchange, .. } = self;
         let (stream, left) = match body {
-            ReplyBody::Empty | ReplyBody::Stream(_, 0) => return Poll::Ready(None),
+            ReplyBody::Empty | ReplyBody::Stream(_, Some(0)) => return Poll::Ready(None),
             ReplyBody::Bytes(bytes) => {
                 let bytes = std::mem::take(bytes);
                 return Poll::Ready((!bytes.is_empty()).then_some(Ok(bytes)));
@@ -89,12 +95,16 @@ impl OutgoingBody {
         };
         exchange.end_stall();
         let why = match piece {
-            Some(Ok(bytes)) if bytes.len() as u64 <= *left => {
-                *left -= bytes.len() as u64;
+            Some(Ok(bytes)) if left.is_none_or(|left| bytes.len() as u64 <= left) => {
+                *left = left.map(|left| left - bytes.len() as u64);
                 return Poll::Ready(Some(Ok(bytes)));
             }
             Some(Ok(_)) => "more bytes than promised".to_owned(),
             Some(Err(error)) => error.to_string(),
+            None if left.is_none() => {
+                *left = Some(0);
+                return Poll::Ready(None);
+            }
             None => "fewer bytes than promised".to_owned(),
         };
         exchange.break_off(&why);
@@ -121,10 +131,11 @@ impl Body for OutgoingBody {
     }
 
     fn is_end_stream(&self) -> bool {
-        self.body.len() + self.pacer.held_bytes() == 0
+        self.body.len() == Some(0) && self.pacer.held_bytes() == 0
     }
 
     fn size_hint(&self) -> SizeHint {
-        SizeHint::with_exact(self.body.len() + self.pacer.held_bytes())
+        let exact = |len| SizeHint::with_exact(len + self.pacer.held_bytes());
+        self.body.len().map(exact).unwrap_or_default()
     }
 }

@@ -1,5 +1,6 @@
 //! The pipeline around a scripted face: over HTTP, and on a simulated clock where time matters.
 
+mod in_process;
 mod tenants;
 
 use std::convert::Infallible;
@@ -68,6 +69,13 @@ impl Scripted {
             }
             "/hang" => std::future::pending().await,
             "/stream" => return reply(200, ReplyBody::stream(late_bytes(self.1.clone()), 3)),
+            "/open" => return reply(200, ReplyBody::open_stream(late_bytes(self.1.clone()))),
+            "/open/broken" => {
+                let failure = futures::stream::iter([Err(IncompleteReply)]);
+                let bytes =
+                    late_bytes(self.1.clone()).map(|byte| byte.map_err(|_| IncompleteReply));
+                return reply(200, ReplyBody::open_stream(bytes.chain(failure)));
+            }
             _ => {}
         }
         let RequestInfo { client, is_secure, .. } = exchange.info();
@@ -131,7 +139,7 @@ async fn listen(api: Api, change: impl FnOnce(&mut PipelineConfig)) -> SocketAdd
         drain: minute,
     };
     let never = Box::pin(std::future::pending());
-    tokio::spawn(pipeline(api, change).0.serve(socket.into(), limits, b"", never));
+    tokio::spawn(Arc::new(pipeline(api, change).0).serve(socket.into(), limits, b"", never));
     address
 }
 

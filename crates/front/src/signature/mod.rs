@@ -23,7 +23,7 @@ pub mod version_2;
 
 pub use chunks::ChunkSigner;
 pub use claim::{Claim, Means, SKEW_MAX_SECONDS};
-pub use client::{Scope, sign_request};
+pub use client::{Scope, presign, sign_payload, sign_request};
 pub use error::{Malformed, SignatureError, SignatureErrorClass};
 pub use form::{FormCredential, SignedForm};
 pub use query::{InvalidQuery, Query};

@@ -89,13 +89,14 @@ const CRATES: &[(&str, u32, &str)] = &[
     ("api-dynamodb", 13, "types runtime front tenancy tables"),
     ("api-documents", 13, "types runtime front tenancy tables membership control"),
     ("api-admin", 13, "types runtime front membership control"),
+    ("console", 13, "types runtime front tenancy federation iam usage costs control"),
     ("bench", 13, "types runtime outbound"),
     (
         "undercroft",
         14,
         "types runtime outbound audit bucket-logs otlp logging systemd keys erasure shards net kv tenancy objects membership tables \
          bucket-keys vault front federation host iam control commands doctor api-s3 api-dynamodb api-documents api-iam api-admin bench settings container \
-         jobs usage costs quotas access-patterns reports api-usage",
+         jobs usage costs quotas access-patterns reports api-usage console",
     ),
     (
         "sim",

@@ -1,5 +1,6 @@
 //! Tests of the verifier: AWS's published examples, AWS's own signer as an oracle, and refusals.
 
+mod client;
 mod examples;
 mod oracle;
 mod proxies;
