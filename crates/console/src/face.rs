@@ -129,7 +129,8 @@ impl ConsoleFace {
         let claimant = exchange.claimant();
         let max_bytes = if visit.login.is_some() { FORM_MAX_BYTES } else { SIGN_IN_FORM_MAX_BYTES };
         let memory = self.memory.of(claimant);
-        let (body, share) = front::receive(visit.take_body()?, max_bytes, FORM_WAIT, &memory).await?;
+        let (body, share) =
+            front::receive(visit.take_body()?, max_bytes, FORM_WAIT, &memory).await?;
         visit.form = Fields::parse(&body)?;
         let action = route.actions.iter().find(|known| known.name == visit.form.text("_action"));
         let action = action.ok_or_else(|| Problem::invalid("This page has no such form."))?;
@@ -138,6 +139,7 @@ impl ConsoleFace {
         // A request that waits for memory holds none.
         drop((body, share));
         match outcome {
+            Err(problem) if wants_json(visit) => Err(problem),
             Err(problem) => match (route.handler)(visit).await {
                 page @ Ok(Reply::Page(..)) => {
                     note_error(&problem, exchange);
@@ -157,7 +159,8 @@ impl ConsoleFace {
         failure: Option<&Problem>,
         claimant: Claimant,
     ) -> Answer {
-        let go = |link: Link| redirect(&format!("{}{}", visit.root, link.with(DONE, action).as_str()));
+        let go =
+            |link: Link| redirect(&format!("{}{}", visit.root, link.with(DONE, action).as_str()));
         match outcome? {
             Reply::Page(template, data) => {
                 let page = self.render(visit, template, data, failure)?;
@@ -194,10 +197,14 @@ impl ConsoleFace {
     }
 
     /// Scripts get JSON, a visitor without a login goes to sign in, and all others get a page.
-    fn refuse(&self, visit: &Visit, problem: &Problem, exchange: &mut Exchange) -> Response<ReplyBody> {
+    fn refuse(
+        &self,
+        visit: &Visit,
+        problem: &Problem,
+        exchange: &mut Exchange,
+    ) -> Response<ReplyBody> {
         note_error(problem, exchange);
-        let accept = visit.head.headers.get(header::ACCEPT);
-        let response = if accept.is_some_and(|accept| accept == "application/json") {
+        let response = if wants_json(visit) {
             Ok(with_body(problem.status, "application/json", json!(problem).to_string()))
         } else if problem.status == StatusCode::UNAUTHORIZED {
             let sign_in = Link::to(["sign-in"]).with("next", visit.here.as_str());
@@ -215,6 +222,10 @@ impl ConsoleFace {
             with_body(problem.status, "text/plain; charset=utf-8", problem.message.clone())
         })
     }
+}
+
+fn wants_json(visit: &Visit) -> bool {
+    visit.head.headers.get(header::ACCEPT).is_some_and(|accept| accept == "application/json")
 }
 
 fn note_error(problem: &Problem, exchange: &mut Exchange) {

@@ -246,7 +246,12 @@ mod tests {
     fn the_errors_of_all_faces_are_read() {
         for (body, status, code, message) in [
             ("<Error><Code>A</Code><Message>b &amp; c</Message><Key/></Error>", 400, "A", "b & c"),
-            (r#"{"__type":"x#AccessDeniedException","Message":"b"}"#, 403, "AccessDeniedException", "b"),
+            (
+                r#"{"__type":"x#AccessDeniedException","Message":"b"}"#,
+                403,
+                "AccessDeniedException",
+                "b",
+            ),
             (r#"{"code":"A","message":"b"}"#, 400, "A", "b"),
             ("", 400, "", "Bad Request"),
         ] {

@@ -60,8 +60,9 @@ fn rounded(seconds: u64) -> Duration {
 
 /// Takes Unix milliseconds, or a text that has this form already.
 fn rfc3339(moment: &Value) -> String {
-    let from_millis =
-        |millis: i64| OffsetDateTime::from_unix_timestamp(millis / 1000).ok()?.format(&Rfc3339).ok();
+    let from_millis = |millis: i64| {
+        OffsetDateTime::from_unix_timestamp(millis / 1000).ok()?.format(&Rfc3339).ok()
+    };
     moment.as_i64().and_then(from_millis).unwrap_or_else(|| moment.to_string())
 }
 
