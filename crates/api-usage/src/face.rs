@@ -3,7 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use costs::Bill;
+use access_patterns::AccessPatterns;
+use costs::{Bill, PriceBook};
 use front::signature::{Service, Verifier};
 use front::{Api, Budget, Busy, Exchange, Face, IncomingBody, ReplyBody};
 use futures::future::BoxFuture;
@@ -19,6 +20,7 @@ use types::ErrorKind;
 use usage::Usage;
 
 use crate::error::ApiError;
+use crate::patterns::VisiblePatterns;
 use crate::question::{CostsForm, Question};
 
 /// The answers that a machine computes at once. A tenant has at most one of them.
@@ -36,6 +38,8 @@ pub struct UsageFaceConfig {
     pub kv: Arc<dyn Kv>,
     /// Has the figures.
     pub usage: Usage,
+    /// Has the idle prefixes.
+    pub patterns: AccessPatterns,
     /// Decides `ce:GetCostAndUsage`.
     pub gate: Gate,
     /// The access keys.
@@ -121,7 +125,7 @@ impl UsageFace {
         let proof = gate.authorize_request::<GetCostAndUsage>(requester, tenant).await;
         let proof = proof.map_err(|refusal| ApiError::of_kind(refusal.kind(), &refusal))?;
         let place = runtime::timeout(clock, WAIT, self.answers.acquire()).await.ok_or(Busy)?;
-        let (media_type, text) = self.figures(proof, question).await?;
+        let (media_type, text) = self.figures(proof, requester, question).await?;
         drop(place);
         let memory = self.replies.of(Claimant::Tenant(tenant)).reserve(text.len()).await?;
         Ok(reply(StatusCode::OK, media_type, ReplyBody::Bytes(memory.attach(text))))
@@ -131,9 +135,11 @@ impl UsageFace {
     async fn figures(
         &self,
         proof: Authorized<GetCostAndUsage>,
+        requester: Requester<'_>,
         question: Question,
     ) -> Result<(&'static str, String), ApiError> {
-        let UsageFaceConfig { kv, usage, gate, .. } = &self.config;
+        let UsageFaceConfig { kv, usage, patterns, gate, .. } = &self.config;
+        let visible = VisiblePatterns { patterns, gate, requester, tenant: *proof.resource() };
         let tenant = Some(*proof.resource());
         let json = match question {
             Question::Usage(query) => {
@@ -141,6 +147,17 @@ impl UsageFace {
                 serde_json::to_string(
                     &report.map_err(|error| ApiError::of_kind(error.kind(), &error))?,
                 )
+            }
+            Question::Prices => {
+                let book = PriceBook::load(&**kv).await.map_err(costs::BillError::from)?;
+                let prices = book.at(usage.now());
+                serde_json::to_string(
+                    &serde_json::json!({ "currency": book.currency, "prices": prices }),
+                )
+            }
+            Question::Idle { days } => serde_json::to_string(&Box::pin(visible.idle(days)).await?),
+            Question::Advice { days } => {
+                serde_json::to_string(&Box::pin(visible.advice(days)).await?)
             }
             Question::Costs { month, form } => {
                 let bill = Bill::read(&**kv, usage, month.as_deref(), tenant).await?;

@@ -16,6 +16,9 @@ const COSTS_PARAMETERS: &[&str] = &["by", "format", "month"];
 pub(crate) enum Question {
     Usage(UsageQuery),
     Costs { month: Option<String>, form: CostsForm },
+    Prices,
+    Idle { days: Option<u16> },
+    Advice { days: Option<u16> },
 }
 
 pub(crate) enum CostsForm {
@@ -26,11 +29,15 @@ pub(crate) enum CostsForm {
 
 impl Question {
     pub(crate) fn parse(method: &Method, uri: &Uri) -> Result<Self, ApiError> {
+        let days = || value(&parameters(uri, &["days"])?, "days");
         match uri.path().trim_end_matches('/') {
             "/usage" if method == Method::GET => Self::usage(&parameters(uri, USAGE_PARAMETERS)?),
             "/costs" if method == Method::GET => Self::costs(&parameters(uri, COSTS_PARAMETERS)?),
+            "/prices" if method == Method::GET => parameters(uri, &[]).map(|_| Self::Prices),
+            "/idle" if method == Method::GET => Ok(Self::Idle { days: days()? }),
+            "/advice" if method == Method::GET => Ok(Self::Advice { days: days()? }),
             _ => {
-                let message = "the service ce has GET /usage and GET /costs, and not the API of Cost Explorer";
+                let message = "the service ce has GET /usage, /costs, /prices, /idle and /advice, and not the API of Cost Explorer";
                 Err(ApiError::new(StatusCode::NOT_FOUND, "UnknownOperation", message))
             }
         }
@@ -41,6 +48,9 @@ impl Question {
         match self {
             Self::Usage(_) => "GetUsage",
             Self::Costs { .. } => "GetCosts",
+            Self::Prices => "GetPrices",
+            Self::Idle { .. } => "GetIdlePrefixes",
+            Self::Advice { .. } => "GetAdvice",
         }
     }
 
@@ -74,6 +84,9 @@ fn parameters(uri: &Uri, known: &[&str]) -> Result<Query, ApiError> {
     let query =
         Query::parse(uri.query()).map_err(|_| ApiError::invalid("the query is not UTF-8"))?;
     if query.iter().count() > known.iter().filter(|name| query.has(name)).count() {
+        if known.is_empty() {
+            return Err(ApiError::invalid("this path takes no parameters"));
+        }
         let known = known.join(", ");
         return Err(ApiError::invalid(format!("the parameters are {known}, each at most once")));
     }
