@@ -178,7 +178,10 @@ async fn find_caller<'a>(
 }
 
 /// The action as the catalogue spells it; any other `service:Action` as it is.
-fn action_name(text: &str) -> IdentityResult<String> {
+///
+/// # Errors
+/// The text names no single action.
+pub fn action_name(text: &str) -> IdentityResult<String> {
     let is_word = |word: &str| {
         !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
     };
@@ -194,7 +197,11 @@ fn action_name(text: &str) -> IdentityResult<String> {
     }
 }
 
-fn resource_arn(
+/// The ARN of a resource as people type it, such as `s3://BUCKET/KEY` or a table's name.
+///
+/// # Errors
+/// The text names no resource of the action's service.
+pub fn resource_arn(
     text: &str,
     action: &str,
     region: &str,
@@ -232,7 +239,7 @@ fn resource_arn(
 }
 
 /// Warns when an action on objects targets a bucket, or an action on buckets an object. No real request does that.
-fn mismatch(action: &str, resource: &str) -> Option<String> {
+pub fn mismatch(action: &str, resource: &str) -> Option<String> {
     let path = resource.strip_prefix("arn:aws:s3:::").filter(|path| *path != "*")?;
     let is_on_bucket = action.contains("Bucket");
     let is_on_object = !is_on_bucket && action.contains("Object");

@@ -42,7 +42,7 @@ pub mod roles;
 mod scope;
 pub mod trust;
 pub mod users;
-mod warnings;
+pub mod warnings;
 
 use iam::IamError;
 use kv::KvError;

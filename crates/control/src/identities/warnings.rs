@@ -8,7 +8,7 @@ use tenancy::policy::{Policy, PolicyKind, matches_ignoring_case};
 use super::actions::{self, items};
 
 /// The warnings about an identity policy on a server in `region`.
-pub(super) fn of_policy(text: &str, region: &str) -> Vec<String> {
+pub fn of_policy(text: &str, region: &str) -> Vec<String> {
     let mut warnings = actions::warnings(text);
     if let Ok(policy) = Policy::parse(text, PolicyKind::Identity) {
         warnings.extend(policy.unsupplied_keys().into_iter().map(of_key));

@@ -8,7 +8,9 @@ use super::case::{Case, Question};
 use super::grants::GrantsReader;
 use super::{Caller, Gate, Refusal, Requester, Resource};
 use crate::identity::{self, Entity as _, Role};
-use crate::policy::{AssumedKeys, ConditionKeys, Decision, EntityId, ObjectState, RequestContext};
+use crate::policy::{
+    AssumedKeys, ConditionKeys, Decision, EntityId, ObjectState, Reason, RequestContext,
+};
 use crate::{BucketRef, CredentialKind, IamResource, Principal, TableAddress, TableRef, action};
 
 /// The caller of an explained request.
@@ -22,6 +24,35 @@ pub enum ExplainedCaller {
     User(AccountId, EntityId),
     /// A session of a role of an account, without session policies.
     Role(AccountId, EntityId),
+    /// The holder of this key, with its session policies.
+    Signer(Principal),
+}
+
+/// A [`Reason`] that outlives the policies.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum DecisionCause {
+    /// The statement at this index, from 0, in the policy of this name.
+    Statement(String, usize),
+    /// No policy of this layer allows the request; see [`Reason::NoAllow`].
+    NoAllow(&'static str),
+    /// The caller is the owner's root.
+    Root,
+    /// An ACL allows the request.
+    Acl,
+    /// A rule outside the policies; the text names it.
+    Rule(&'static str),
+}
+
+impl From<Reason<'_>> for DecisionCause {
+    fn from(reason: Reason<'_>) -> Self {
+        match reason {
+            Reason::Statement { policy, index, .. } => Self::Statement(policy.to_owned(), index),
+            Reason::NoAllow(layer) => Self::NoAllow(layer),
+            Reason::Root => Self::Root,
+            Reason::Acl => Self::Acl,
+            Reason::Rule(rule) => Self::Rule(rule),
+        }
+    }
 }
 
 /// The decision on an explained request.
@@ -31,6 +62,10 @@ pub struct Explanation {
     pub decision: Decision,
     /// The statement or rule that decided.
     pub reason: String,
+    /// The same as a value.
+    pub cause: DecisionCause,
+    /// The owner of the resource.
+    pub owner: AccountId,
     /// The statement that denies an allowed request if its object is unversioned.
     pub unversioned_denial: Option<String>,
     /// The condition keys that no request has, after the name of the resource's policy or the limit that reads them.
@@ -49,14 +84,20 @@ impl Gate {
         context: &RequestContext,
         keys: &dyn ConditionKeys,
     ) -> Result<Explanation, Refusal> {
-        let root = caller.account().map(stand_in).transpose()?;
+        let principal = match caller {
+            ExplainedCaller::Anonymous => None,
+            ExplainedCaller::Signer(principal) => Some(principal.clone()),
+            ExplainedCaller::Root(account)
+            | ExplainedCaller::User(account, _)
+            | ExplainedCaller::Role(account, _) => Some(stand_in(*account)?),
+        };
         let keys = &AssumedKeys(keys);
-        let requester = Requester { caller: root.as_ref().into(), context, keys, acl_use: None };
+        let requester = Requester { keys, ..Requester::new(principal.as_ref(), context) };
         let mut case = self.case_of_arn(requester.caller, action, arn).await?;
         let snapshot = self.kv.snapshot().await?;
         let reader = |account| GrantsReader::new(&*snapshot, &self.cache, account);
         match caller {
-            ExplainedCaller::Anonymous | ExplainedCaller::Root(_) => {}
+            ExplainedCaller::Anonymous | ExplainedCaller::Root(_) | ExplainedCaller::Signer(_) => {}
             ExplainedCaller::User(account, id) => {
                 case.grants = reader(*account).user(id).await?.map(Arc::new);
             }
@@ -85,6 +126,8 @@ impl Gate {
         Ok(Explanation {
             decision: verdict.decision,
             reason: verdict.reason.to_string(),
+            cause: verdict.reason.into(),
+            owner: case.owner,
             unversioned_denial: twin.map(|reason| reason.to_string()),
             unsupplied_keys: unsupplied.collect(),
         })
@@ -122,15 +165,6 @@ impl Gate {
         }
         let resource = IamResource { owner, arn: arn.to_owned(), trust };
         Ok(IamResource::resolve(self, caller, resource).await?.1)
-    }
-}
-
-impl ExplainedCaller {
-    fn account(&self) -> Option<AccountId> {
-        match self {
-            Self::Anonymous => None,
-            Self::Root(account) | Self::User(account, _) | Self::Role(account, _) => Some(*account),
-        }
     }
 }
 
