@@ -4,7 +4,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::ops::Range;
 
-use tenancy::metering::{Payer, Resource};
+use tenancy::metering::{Payer, Quota, Resource};
 use types::{AccountId, StorageClass};
 
 use crate::calendar::parse_period;
@@ -183,7 +183,7 @@ struct GroupSum {
     figures: UsageFigures,
     byte_hours: u128,
     exists: bool,
-    quota_bytes: Option<u64>,
+    quota: Quota,
 }
 
 impl GroupSum {
@@ -197,7 +197,8 @@ impl GroupSum {
             GroupKey::Tenant(tenant) => row.tenant = Some(*tenant),
             GroupKey::Class(class) => row.class = Some(class.to_string()),
             GroupKey::Resource(payer) => {
-                (row.tenant, row.quota_bytes) = (Some(payer.tenant), self.quota_bytes);
+                row.tenant = Some(payer.tenant);
+                (row.quota_bytes, row.quota_objects) = (self.quota.bytes, self.quota.objects);
                 row.is_deleted = !self.exists && payer.resource != Resource::Tenant;
                 match &payer.resource {
                     Resource::Tenant => {}
@@ -233,7 +234,7 @@ fn group<'a>(
     for holding in holdings {
         add(&holding.payer, None, &|sum| {
             sum.figures.markers = sum.figures.markers.saturating_add(holding.markers);
-            (sum.exists, sum.quota_bytes) = (true, holding.quota.bytes);
+            (sum.exists, sum.quota) = (true, holding.quota);
         });
         for held in &holding.classes {
             add(&holding.payer, Some(&held.class), &|GroupSum { figures, .. }| {

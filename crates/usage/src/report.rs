@@ -97,6 +97,8 @@ pub struct UsageGroup {
     pub is_deleted: bool,
     /// The bucket's quota of bytes.
     pub quota_bytes: Option<u64>,
+    /// The bucket's quota of current and noncurrent objects.
+    pub quota_objects: Option<u64>,
     /// Its figures.
     #[serde(flatten)]
     pub figures: UsageFigures,

@@ -112,6 +112,15 @@ impl Case {
         }
     }
 
+    pub(super) fn named_resources(&self, context: &RequestContext) -> Vec<String> {
+        let Ok(grants) = self.admit(context) else { return Vec::new() };
+        let question = Question { action: "", arn: "", object: ObjectState::Irrelevant };
+        let keys = KeyValues::new();
+        let request = self.request(grants, (context, &keys), question);
+        let policies = grants.identity.iter().chain(grants.session.iter().flatten());
+        policies.flat_map(|named| named.policy.allowed_resources(&request)).collect()
+    }
+
     pub(super) fn decide(&self, requester: Requester<'_>, question: Question<'_>) -> Verdict<'_> {
         self.decide_by(requester, question, decide)
     }

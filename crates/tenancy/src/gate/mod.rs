@@ -35,7 +35,7 @@ use crate::{Authorized, BucketRef, ObjectRef, Principal, TenantQueues};
 
 pub use acl_use::AclUse;
 pub(crate) use case::PendingDecision;
-pub use explain::{ExplainedCaller, Explanation};
+pub use explain::{DecisionCause, ExplainedCaller, Explanation};
 pub use key_uses::KeyUse;
 pub use resolve::Resource;
 pub use simulate::{SimulatedDecision, SimulatedIdentity, Simulation};
@@ -284,6 +284,21 @@ impl Gate {
         let (_, case) =
             types::AccountId::resolve(self, principal.into(), principal.account).await?;
         case.subject().cloned().ok_or(Refusal::AccessDenied)
+    }
+
+    /// The ARNs for which the principal's own policies allow something, with `*` for each wildcard. They tell a caller who may
+    /// not list buckets or tables what to try. They grant nothing, and the resources may not exist.
+    ///
+    /// # Errors
+    /// Those of the store.
+    pub async fn named_resources(
+        &self,
+        principal: &Principal,
+        context: &RequestContext,
+    ) -> Result<Vec<String>, Refusal> {
+        let (_, case) =
+            types::AccountId::resolve(self, principal.into(), principal.account).await?;
+        Ok(case.named_resources(context))
     }
 
     /// Whether a tenant with this account exists.

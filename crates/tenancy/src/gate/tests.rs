@@ -71,6 +71,7 @@ fn inline(text: String) -> PolicySet {
 fn session(key: &str, origin: SessionOrigin, policy: Option<String>) -> Principal {
     let session = Session {
         key_generation: None,
+        is_login: false,
         origin,
         issued_at: UnixMillis(0),
         expires_at: UnixMillis(NOW.0 + 1),
@@ -139,6 +140,7 @@ impl TestTenant {
             boundary: None,
             groups: vec![],
             keys: [].into(),
+            password: None,
         };
         self.store(&user).await;
         self.set_key(&user, false).await;
@@ -366,4 +368,21 @@ async fn only_a_costly_batch_waits_for_its_tenants_turn() {
     }
     drop(turn);
     assert_eq!(costly.await.unwrap().into_iter().flatten().count(), 10);
+}
+
+#[tokio::test]
+async fn the_named_resources_are_those_of_allows_with_their_variables_resolved() {
+    let tenant = TestTenant::new().await;
+    let allowed = ["arn:aws:s3:::home/${aws:username}/*", "arn:aws:dynamodb:*:*:table/note?"];
+    let policy = json!({ "Version": "2012-10-17", "Statement": [
+        { "Effect": "Allow", "Action": "*", "Resource": allowed },
+        { "Effect": "Allow", "Action": "*", "NotResource": "arn:aws:s3:::excepted" },
+        { "Effect": "Deny", "Action": "*", "Resource": "arn:aws:s3:::denied" },
+    ] });
+    let (user, ann) = tenant.user(inline(policy.to_string())).await;
+    let context = RequestContext::at(NOW);
+    let named = tenant.gate.named_resources(&ann, &context).await.expect("read");
+    assert_eq!(named, ["arn:aws:s3:::home/ann/*", "arn:aws:dynamodb:*:*:table/note*"]);
+    tenant.set_key(&user, true).await;
+    assert!(tenant.gate.named_resources(&ann, &context).await.expect("read").is_empty());
 }

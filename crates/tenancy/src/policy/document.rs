@@ -2,10 +2,13 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::effort::Effort;
 use super::keys::KnowledgeLevel;
 use super::principal::PolicyPrincipal;
 use super::statement::{ElementList, PolicyStatement};
-use super::{ConditionKey, EntityId, NamedPrincipal, PolicyError, PolicyKind, parse, public};
+use super::{
+    AccessRequest, ConditionKey, EntityId, NamedPrincipal, PolicyError, PolicyKind, parse, public,
+};
 
 /// A parsed policy.
 #[derive(Clone, Debug)]
@@ -46,6 +49,14 @@ impl Policy {
             }
         }
         distinct
+    }
+
+    /// The resources of the statements that allow, with the request's variables resolved and `*` for each wildcard.
+    pub(crate) fn allowed_resources(&self, request: &AccessRequest<'_>) -> Vec<String> {
+        let effort = Effort::default();
+        let allowing = self.statements.iter().filter(|it| it.is_allow && !it.resources.is_negated);
+        let patterns = allowing.flat_map(|statement| &statement.resources.items);
+        patterns.filter_map(|pattern| pattern.outline(request, &effort)).collect()
     }
 
     /// Ties the ARNs of users and roles to ids, so that a new entity of the same name inherits no allow.

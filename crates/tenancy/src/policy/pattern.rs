@@ -120,6 +120,16 @@ impl TextPattern {
         texts.collect()
     }
 
+    /// The text with its variables resolved, and `*` for each wildcard.
+    fn outline(&self, request: &AccessRequest<'_>, effort: &Effort) -> Option<String> {
+        let resolved = self.resolve(request, effort)?;
+        let texts = resolved.0.iter().map(|part| match part {
+            PatternPart::Text(text) => text.as_str(),
+            _ => "*",
+        });
+        Some(texts.collect())
+    }
+
     /// Matches the whole of `text`. A variable that was not resolved matches nothing.
     pub(super) fn matches(&self, text: &str) -> bool {
         self.matches_within(text, &Effort::default())
@@ -218,6 +228,11 @@ impl ArnPattern {
 
     pub(super) fn keys(&self) -> impl Iterator<Item = &PolicyKey> {
         self.fields.iter().chain([&self.rest]).flat_map(TextPattern::keys)
+    }
+
+    pub(super) fn outline(&self, request: &AccessRequest<'_>, effort: &Effort) -> Option<String> {
+        let parts = self.fields.iter().chain([&self.rest]).map(|it| it.outline(request, effort));
+        Some(parts.collect::<Option<Vec<_>>>()?.join(":"))
     }
 
     pub(super) fn is_literal(&self) -> bool {
