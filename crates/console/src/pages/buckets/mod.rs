@@ -1,5 +1,71 @@
-//! The pages on buckets.
+//! The list of buckets, and the one page that has all settings of a bucket.
 
-use crate::routes::MenuSection;
+mod access;
+mod cors;
+mod general;
+mod lifecycle;
+mod list;
+pub(super) mod listing;
+mod policy;
+mod settings;
+pub(super) mod stored;
+mod xml;
 
-pub(super) static SECTION: MenuSection = MenuSection { name: "buckets", routes: &[], files: &[] };
+use crate::files::embed;
+use crate::routes::Audience::SignedIn;
+use crate::routes::{FormAction, MenuSection, Route};
+
+/// A table of forms: name, notice and handler.
+macro_rules! actions {
+    ($($name:literal $notice:literal $handler:path;)*) => {
+        &[$($crate::routes::FormAction::new($name, $notice, |visit| Box::pin($handler(visit)))),*]
+    };
+}
+pub(super) use actions;
+
+const LIST: &[FormAction] = actions! {
+    "CreateBucket" "The bucket was created." list::create;
+};
+
+const SETTINGS: &[FormAction] = actions! {
+    "EnableVersioning" "Versioning is on." general::enable_versioning;
+    "SuspendVersioning" "Versioning is suspended." general::suspend_versioning;
+    "SetObjectLock" "Object lock is on, and its default was saved." general::set_lock;
+    "SaveLifecycleRule" "The lifecycle rule was saved." lifecycle::save;
+    "DeleteLifecycleRule" "The lifecycle rule was deleted." lifecycle::delete;
+    "AllowPublicRead" "Anyone can now read these objects." access::allow_reading;
+    "EndPublicRead" "The policy no longer has this public prefix." access::end_reading;
+    "MakeBucketPrivate" "The bucket is private." access::make_private;
+    "SaveBucketPolicy" "The bucket policy was saved." access::save_policy;
+    "SetPublicAccessBlock" "The public access block was saved." access::set_block;
+    "SaveCorsRule" "The CORS rule was saved." cors::save;
+    "DeleteCorsRule" "The CORS rule was deleted." cors::delete;
+    "SetBucketTag" "The tag was saved." general::set_tag;
+    "DeleteBucketTag" "The tag was deleted." general::delete_tag;
+    "SetBucketQuota" "The quota was saved." general::set_quota;
+    "DeleteBucket" "The bucket was deleted." general::delete_bucket;
+};
+
+pub(super) static SECTION: MenuSection = MenuSection {
+    name: "buckets",
+    routes: &[
+        Route::page("/buckets", "Buckets", SignedIn, |visit| Box::pin(list::show(visit)), LIST),
+        Route::page(
+            "/buckets/{bucket}/settings",
+            "BucketSettings",
+            SignedIn,
+            |visit| Box::pin(settings::show(visit)),
+            SETTINGS,
+        ),
+    ],
+    files: embed![
+        "templates/buckets/list.html",
+        "templates/buckets/parts.html",
+        "templates/buckets/settings.html",
+        "templates/buckets/access.html",
+        "templates/buckets/versions.html",
+        "templates/buckets/lifecycle.html",
+        "templates/buckets/cors.html",
+        "assets/buckets.css",
+    ],
+};

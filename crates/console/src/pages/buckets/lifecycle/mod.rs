@@ -1,0 +1,81 @@
+//! The lifecycle rules of a bucket. S3 replaces all rules at once, so each form reads them, changes one and writes them back.
+
+mod form;
+mod sentences;
+
+use http::Method;
+use http_body_util::BodyExt as _;
+use serde_json::{Value, json};
+
+use self::form::RuleForm;
+use super::stored::{BucketStore, SettingKind, fingerprint, parse, rule_position, unless_unset};
+use super::xml::XmlNode;
+use crate::problem::Problem;
+use crate::reply::{Outcome, Reply};
+use crate::visit::Visit;
+
+pub(super) const LIFECYCLE: SettingKind = SettingKind("lifecycle", "LifecycleConfiguration");
+/// A part of the configuration that travels outside its document.
+const MINIMUM_HEADER: &str = "x-amz-transition-default-minimum-object-size";
+
+pub(super) fn view(rule: &XmlNode) -> Value {
+    let fields = RuleForm::of(rule);
+    let mut known = XmlNode::leaf("Rule", "");
+    fields.apply(&mut known);
+    let (scope, actions) = (sentences::scope(rule), sentences::actions(rule));
+    let has_more = scope != sentences::scope(&known) || actions != sentences::actions(&known);
+    json!({
+        "seen": fingerprint(rule),
+        "scope": scope,
+        "actions": actions,
+        "has_more": has_more,
+        "form": fields,
+    })
+}
+
+pub(super) async fn save(visit: &Visit) -> Outcome {
+    let typed = RuleForm::read(&visit.form)?;
+    let edit = |root: &mut XmlNode| {
+        let position = match visit.form.optional("seen") {
+            Some(seen) => rule_position(root, seen)?,
+            None => {
+                root.children.push(XmlNode::leaf("Rule", ""));
+                root.children.len() - 1
+            }
+        };
+        root.children.iter_mut().for_each(form::use_filter);
+        typed.apply(&mut root.children[position]);
+        let id = root.children[position].at("ID");
+        if !id.is_empty() && root.children.iter().filter(|rule| rule.at("ID") == id).count() > 1 {
+            return Err(Problem::invalid("Another rule has this name.").at("name"));
+        }
+        Ok(())
+    };
+    change(visit, edit).await
+}
+
+pub(super) async fn delete(visit: &Visit) -> Outcome {
+    let edit = |root: &mut XmlNode| {
+        root.children.remove(rule_position(root, visit.form.text("seen"))?);
+        Ok(())
+    };
+    change(visit, edit).await
+}
+
+async fn change(visit: &Visit, edit: impl FnOnce(&mut XmlNode) -> Result<(), Problem>) -> Outcome {
+    let store = BucketStore::of(visit)?;
+    let (mut root, mut minimum) = (XmlNode::leaf(LIFECYCLE.1, ""), None);
+    if let Some(reply) = unless_unset(Box::pin(store.call(Method::GET, LIFECYCLE.0).send()).await)?
+    {
+        let (mut head, body) = reply.into_parts();
+        minimum = head.headers.remove(MINIMUM_HEADER);
+        root = parse(&body.collect().await.map_err(Problem::internal)?.to_bytes())?;
+    }
+    edit(&mut root)?;
+    let mut call = store.writing(LIFECYCLE, &root);
+    if let Some(minimum) = minimum.filter(|_| !root.children.is_empty()) {
+        call = call.header(MINIMUM_HEADER, minimum.to_str().map_err(Problem::internal)?);
+    }
+    Box::pin(call.send()).await.map_err(form::blame)?;
+    Ok(Reply::Back)
+}

@@ -1,0 +1,44 @@
+//! The page of a bucket's settings. A setting that the user may not read is `none` in the template.
+
+use serde_json::json;
+use usage::UsageReport;
+
+use super::general::{self, OBJECT_LOCK, TAGGING, VERSIONING};
+use super::listing::ListPage;
+use super::stored::BucketStore;
+use super::{access, cors, lifecycle};
+use crate::problem::UnlessDenied as _;
+use crate::reply::{Outcome, Reply};
+use crate::visit::Visit;
+
+/// Each rule brings its dialogs, and a bucket may have 1,000.
+const RULES_PER_PAGE: usize = 20;
+
+pub(super) async fn show(visit: &Visit) -> Outcome {
+    let store = BucketStore::of(visit)?;
+    let versioning = store.read(VERSIONING).await.unless_denied()?;
+    let lock = store.read(OBJECT_LOCK).await.unless_denied()?;
+    let rules = store.read(lifecycle::LIFECYCLE).await.unless_denied()?.map(|root| {
+        let rules = root.children.iter().map(lifecycle::view).collect();
+        ListPage::of(rules, visit.query.text("page"), RULES_PER_PAGE)
+    });
+    let cors = store.read(cors::CORS).await.unless_denied()?;
+    let tags = store.read(TAGGING).await.unless_denied()?;
+    // Another tenant's bucket has no figures here.
+    let figures = store.client.usage("/usage").query("bucket", store.bucket);
+    let report = Box::pin(figures.query("period", "today").json::<UsageReport>()).await.ok();
+    let usage = report.and_then(|report| report.rows.into_iter().find(|row| !row.is_deleted));
+    let data = json!({
+        "bucket": store.bucket,
+        "endpoint": visit.endpoint_url(&visit.config.s3_endpoint),
+        "access": Box::pin(access::view(visit, &store)).await?,
+        "versioning": versioning.as_ref().map(|root| root.at("Status")),
+        "lock": lock.as_ref().map(general::lock_view),
+        "rules": rules,
+        "cors": cors.map(|root| root.children.iter().map(cors::view).collect::<Vec<_>>()),
+        "tags": tags.as_ref().map(general::tags_of),
+        "quota_size": usage.as_ref().and_then(|row| row.quota_bytes).map(general::exact_size),
+        "usage": usage,
+    });
+    Reply::page("buckets/settings.html", data)
+}
