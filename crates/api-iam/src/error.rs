@@ -55,6 +55,7 @@ codes! {
     NoSuchEntity: NOT_FOUND;
     NotImplemented: NOT_IMPLEMENTED;
     PackedPolicyTooLarge: BAD_REQUEST;
+    PasswordPolicyViolation: BAD_REQUEST;
     RequestEntityTooLarge: PAYLOAD_TOO_LARGE;
     ServiceFailure: INTERNAL_SERVER_ERROR;
     ServiceUnavailable: SERVICE_UNAVAILABLE;
@@ -99,7 +100,7 @@ impl ApiError {
 impl From<IamError> for ApiError {
     fn from(error: IamError) -> Self {
         let code = match &error {
-            IamError::Denied(_) => Code::AccessDenied,
+            IamError::Denied(_) | IamError::WrongPassword => Code::AccessDenied,
             IamError::SessionRefused => Code::InvalidClientTokenId,
             IamError::NoSuchEntity(_) => Code::NoSuchEntity,
             IamError::AlreadyExists(_) => Code::EntityAlreadyExists,
@@ -108,7 +109,8 @@ impl From<IamError> for ApiError {
             IamError::Validation(_) => Code::ValidationError,
             IamError::InvalidInput(_) => Code::InvalidInput,
             IamError::MalformedPolicy(_) => Code::MalformedPolicyDocument,
-            IamError::NeedsFormat2 => Code::NotImplemented,
+            IamError::PasswordPolicy(_) => Code::PasswordPolicyViolation,
+            IamError::NeedsFormat2 | IamError::NeedsFormat3 => Code::NotImplemented,
             IamError::Unavailable(_) => Code::ServiceUnavailable,
             IamError::Kv(error) => return Self::of_store(error.kind(), error),
         };

@@ -10,7 +10,9 @@ mod oidc;
 use std::sync::Arc;
 
 pub use ldap::{DirectoryUser, LdapDirectory, LdapError, LdapOptions};
-pub use oidc::{OidcError, OidcVerifier, WebIdentity, WebToken};
+pub use oidc::{
+    OidcError, OidcVerifier, SignOnOptions, SignOnProvider, SignOnSecret, WebIdentity, WebToken,
+};
 use outbound::OutboundClient;
 use runtime::Clock;
 use runtime::disk::Disk;
@@ -21,6 +23,8 @@ pub struct Federation {
     pub oidc: OidcVerifier,
     /// The directory that the operator has configured.
     pub ldap: Option<LdapDirectory>,
+    /// The provider that the operator has configured for the console.
+    pub sign_on: Option<SignOnProvider>,
 }
 
 impl Federation {
@@ -35,6 +39,14 @@ impl Federation {
         clock: Arc<dyn Clock>,
     ) -> Result<Self, LdapError> {
         let ldap = LdapDirectory::new(options, &client, disk, &clock)?;
-        Ok(Self { oidc: OidcVerifier::new(client, clock), ldap })
+        Ok(Self { oidc: OidcVerifier::new(client, clock), ldap, sign_on: None })
+    }
+
+    /// Adds the console's provider, if `options` name one, and reads its client secret. Contacts no server.
+    ///
+    /// # Errors
+    /// The secret cannot be read, or the guard refuses the provider.
+    pub fn with_sign_on(self, options: &SignOnOptions, disk: &dyn Disk) -> std::io::Result<Self> {
+        Ok(Self { sign_on: SignOnProvider::new(options, &self.oidc.client, disk)?, ..self })
     }
 }

@@ -177,7 +177,7 @@ impl Transaction<'_> {
     }
 
     /// Finds a user or the caller, and authorises `action` on it. Only root and operators reach root.
-    fn key_holder<'a>(
+    pub(crate) fn key_holder<'a>(
         &'a self,
         action: IamAction,
         user: Option<&'a str>,
@@ -206,7 +206,7 @@ impl Transaction<'_> {
         let holder = self.key_holder(action, user).await?;
         self.needs_format_2 = holder.id().is_some();
         if let (KeyHolder::Root { .. }, Actor::Signed { principal, .. }) = (&holder, self.actor)
-            && matches!(principal.credential, CredentialKind::Temporary(_))
+            && matches!(&principal.credential, CredentialKind::Temporary(session) if !session.is_login)
         {
             let message = "Temporary credentials cannot create or change the access keys of root.";
             return Err(IamError::Denied(message.into()));

@@ -11,17 +11,19 @@ use tenancy::policy::{EntityId, Policy, PolicyKind};
 use types::AccountId;
 
 use crate::key_uses::UseRecord;
+use crate::named_operators::OperatorRecord;
 use crate::transaction::SCAN_ENTRIES;
 use crate::{EntityKind, IdentityRecord};
 
 /// Returns one sentence for each fault.
 pub async fn verify(reader: &dyn Reader) -> Result<Vec<String>, KvError> {
     let mut check = IdentityCheck::default();
-    let passes: [(ControlKind, Pass); 4] = [
+    let passes: [(ControlKind, Pass); 5] = [
         (control::IDENTITY_NAME, IdentityCheck::name),
         (control::IDENTITY, IdentityCheck::entity),
         (control::ACCESS_KEY, IdentityCheck::access_key),
         (control::ACCESS_KEY_USE, IdentityCheck::key_use),
+        (control::OPERATOR, IdentityCheck::operator),
     ];
     for (kind, pass) in passes {
         let range = KeyRange::prefix(&kind.prefix(&[])?);
@@ -123,6 +125,15 @@ impl IdentityCheck {
                 self.faults.push(format!("{} does not list its key {}", path(&user), key.id));
             }
             self.references.push((entry.key.clone(), user));
+        }
+        Some(())
+    }
+
+    fn operator(&mut self, entry: &Entry) -> Option<()> {
+        let record = control::parse::<OperatorRecord>(&entry.value)?;
+        self.accounts.insert(record.account);
+        if let Some((kind, id)) = record.entity() {
+            self.references.push((entry.key.clone(), kind.record_key(record.account, id).ok()?));
         }
         Some(())
     }

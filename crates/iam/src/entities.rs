@@ -1,7 +1,7 @@
 //! The operations that all kinds of entities share: create, get, list, rename, tag and delete.
 
+use kv::Cursor;
 use kv::control::{self, FORMAT_VERSION};
-use kv::{Cursor, Write};
 use tenancy::action::iam::IamAction;
 use tenancy::identity::{
     EntityHead, Group, ManagedPolicy, NameEntry, OidcProvider, PolicySet, PolicyVersion, Role,
@@ -101,8 +101,8 @@ impl NewEntity {
         let description = self.description.clone().filter(|text| !text.is_empty());
         Ok(match self.spec.clone() {
             EntitySpec::User => {
-                let (groups, keys) = Default::default();
-                IdentityRecord::User(User { v, head, policies, boundary, groups, keys })
+                let (groups, keys, password) = Default::default();
+                IdentityRecord::User(User { v, head, policies, boundary, groups, keys, password })
             }
             EntitySpec::Group => IdentityRecord::Group(Group { v, head, policies }),
             EntitySpec::Role { trust, max_session_seconds } => IdentityRecord::Role(Role {
@@ -253,8 +253,7 @@ impl Iam {
                     let message = format!("Cannot delete entity, must {step} first.");
                     return Err(IamError::DeleteConflict(message));
                 }
-                tx.batch.write(Write::Delete(kind.record_key(tx.account, &identity.head().id)?));
-                tx.delete_name(kind, &identity.head().name)?;
+                tx.delete_entity(&identity.record)?;
                 tx.commit().await
             })
         })
@@ -370,6 +369,7 @@ impl Transaction<'_> {
             _ if record.policies().is_some_and(|set| !set.inline.is_empty()) => "delete policies",
             _ if !record.groups().is_empty() => "remove the user from its groups",
             IdentityRecord::User(user) if !user.keys.is_empty() => "delete access keys",
+            IdentityRecord::User(user) if user.password.is_some() => "delete login profile",
             IdentityRecord::Group(_) if !self.members(id).await?.is_empty() => {
                 "remove users from group"
             }

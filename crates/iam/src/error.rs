@@ -41,6 +41,15 @@ pub enum IamError {
     /// The cluster still uses format 1.
     #[error("Users, roles and policies need format 2: run `undercroft upgrade finalize` first.")]
     NeedsFormat2,
+    /// The cluster still uses format 2.
+    #[error("Passwords and operators need format 3: run `undercroft upgrade finalize` first.")]
+    NeedsFormat3,
+    /// A new password is too short or too long.
+    #[error("{0}")]
+    PasswordPolicy(String),
+    /// The old password of a change is wrong.
+    #[error("The old password was incorrect.")]
+    WrongPassword,
     /// The same request may succeed later.
     #[error("{0}")]
     Unavailable(String),
@@ -53,15 +62,17 @@ impl IamError {
     /// The caller's next step.
     pub fn kind(&self) -> ErrorKind {
         match self {
-            Self::Denied(_) | Self::SessionRefused => ErrorKind::Denied,
+            Self::Denied(_) | Self::SessionRefused | Self::WrongPassword => ErrorKind::Denied,
             Self::NoSuchEntity(_) => ErrorKind::NotFound,
             Self::AlreadyExists(_)
             | Self::DeleteConflict(_)
             | Self::LimitExceeded(_)
-            | Self::NeedsFormat2 => ErrorKind::Conflict,
-            Self::Validation(_) | Self::InvalidInput(_) | Self::MalformedPolicy(_) => {
-                ErrorKind::Invalid
-            }
+            | Self::NeedsFormat2
+            | Self::NeedsFormat3 => ErrorKind::Conflict,
+            Self::Validation(_)
+            | Self::PasswordPolicy(_)
+            | Self::InvalidInput(_)
+            | Self::MalformedPolicy(_) => ErrorKind::Invalid,
             Self::Unavailable(_) => ErrorKind::Unavailable,
             Self::Kv(error) => error.kind(),
         }

@@ -11,13 +11,16 @@ mod account;
 pub mod check;
 mod entities;
 mod error;
+mod explanation;
 mod groups;
 mod holders;
 mod key_uses;
 mod managed;
 mod model;
+mod named_operators;
 mod operators;
 mod page;
+mod passwords;
 mod providers;
 pub mod quotas;
 mod simulation;
@@ -39,10 +42,13 @@ use types::AccountId;
 pub use access_keys::{KeyHolder, KeyInfo};
 pub use entities::{EntitySpec, NewEntity};
 pub use error::IamError;
+pub use explanation::ExplainedSender;
 pub use holders::AttachedPolicy;
 pub use managed::{PolicyFilter, PolicyHolder, PolicyUsage, UsageKind};
 pub use model::{EntityKind, EntityRef, Identity, IdentityRecord};
+pub use named_operators::NamedOperator;
 pub use page::{Page, PageRequest};
+pub use passwords::{PasswordChange, PasswordInfo, validate_password};
 pub use providers::ProviderChange;
 pub use simulation::{SimulationRequest, SimulationResult};
 
@@ -85,6 +91,7 @@ pub struct Iam {
     access_keys: AccessKeys,
     federation: Option<Arc<Federation>>,
     changes: TenantQueues,
+    hasher: passwords::PasswordHasher,
 }
 
 impl Iam {
@@ -97,6 +104,7 @@ impl Iam {
         access_keys: AccessKeys,
     ) -> Self {
         Self {
+            hasher: passwords::PasswordHasher::new(runtime.clone()),
             kv,
             runtime,
             writer,

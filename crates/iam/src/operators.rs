@@ -1,6 +1,5 @@
 //! Changes that only operators can make. Each would take several calls of IAM, between which a caller could hold wider rights.
 
-use kv::Write;
 use tenancy::action::iam::IamAction;
 use tenancy::identity::PolicyVersion;
 use tenancy::policy::KeyValues;
@@ -41,8 +40,7 @@ impl Iam {
                     }
                     _ => {}
                 }
-                tx.batch.write(Write::Delete(kind.record_key(account, &head.id)?));
-                tx.delete_name(kind, &head.name)?;
+                tx.delete_entity(&identity.record)?;
                 tx.commit().await
             })
         })

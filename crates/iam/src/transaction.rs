@@ -10,7 +10,7 @@ use kv::{Batch, Cursor, KeyRange, KvError, Write, commit_known, control};
 use tenancy::access_keys::StagedKey;
 use tenancy::action::iam::IamAction;
 use tenancy::identity::{
-    IdentityRevision, NameEntry, OidcProvider, PolicyRef, SessionOrigin, canned,
+    IdentityRevision, NameEntry, OidcProvider, PolicyRef, SessionOrigin, canned, operator_key,
 };
 use tenancy::policy::{ConditionKey, ConditionKeys as _, EntityId, KeyValues};
 use tenancy::{CredentialKind, IamResource, Principal, Refusal, Requester, formats};
@@ -123,8 +123,10 @@ fn is_barred(principal: &Principal) -> bool {
     let CredentialKind::Temporary(session) = &principal.credential else { return false };
     match session.origin {
         SessionOrigin::Federated { .. } => true,
-        SessionOrigin::Key(_) => session.policies.is_none(),
-        SessionOrigin::Role { .. } | SessionOrigin::Directory { .. } => false,
+        SessionOrigin::Key(_) => session.policies.is_none() && !session.is_login,
+        SessionOrigin::Role { .. }
+        | SessionOrigin::Directory { .. }
+        | SessionOrigin::Password { .. } => false,
     }
 }
 
@@ -331,6 +333,18 @@ impl<'t> Transaction<'t> {
         }
         self.batch.write(Write::Delete(kind.name_key(self.account, name)?));
         Ok(())
+    }
+
+    /// Deletes an entity with its name, and ends it as an operator.
+    pub(crate) fn delete_entity(&mut self, record: &IdentityRecord) -> Result<(), KvError> {
+        let (kind, head) = (record.kind(), record.head());
+        self.batch.write(Write::Delete(kind.record_key(self.account, &head.id)?));
+        self.batch.write(Write::Delete(operator_key(self.account, Some(&head.id))?));
+        self.delete_name(kind, &head.name)
+    }
+
+    pub(crate) async fn require_format_3(&self) -> IamResult<()> {
+        formats::is_format_3(&*self.iam.kv).await?.then_some(()).ok_or(IamError::NeedsFormat3)
     }
 
     /// Raises the identity revision and commits; `None` after a conflict.

@@ -71,6 +71,8 @@ kinds! {
     COLLECTION: "/collection", Json;
     /// A table that was deleted and still has records.
     DROPPED_TABLE: "/dropped-tables/*", Empty;
+    /// A login of the console that was signed out: by its expiry and key.
+    ENDED_LOGIN: "/ended-logins/*/*", Json;
     /// The bytes that holds keep from collection.
     HELD_BYTES: "/held-bytes", Json;
     /// What holds collection back.
@@ -103,6 +105,8 @@ kinds! {
     NAMED_KEY: "/tenants/*/named-keys/*", Json;
     /// A machine.
     NODE: "/nodes/*", Json;
+    /// An identity that operates the cluster in the console: by account and id.
+    OPERATOR: "/operators/*/*", Json;
     /// The price book.
     PRICES: "/prices", Json;
     /// The quota and rate limits of a tenant.

@@ -419,6 +419,7 @@ where
         batch.guard(Guard::Revision(record_key(id)?, revision));
         batch.write(Write::Delete(record_key(id)?));
         batch.write(Write::Delete(control::QUOTA.key(&[&id]).map_err(KvError::from)?));
+        batch.write(Write::Delete(crate::identity::operator_key(id, None)?));
         for (what, kind) in [
             ("buckets", control::TENANT_BUCKET),
             ("tables", control::TABLE),

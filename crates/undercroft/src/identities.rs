@@ -47,6 +47,7 @@ impl Identities {
         let iam = Iam::new(cluster.kv.clone(), runtime.clone(), writer, gate.clone(), access_keys);
         let (client, disk) = (auditing.outbound.clone(), &**cluster.maker.disk());
         let federation = Federation::new(&config.ldap, client, disk, runtime.clock.clone())?;
+        let federation = federation.with_sign_on(&config.sign_on, disk)?;
         Ok(Self { gate, iam: iam.federated_by(federation) })
     }
 }

@@ -29,11 +29,6 @@ pub(super) async fn list_of_user(call: &Call, name: &str) -> ApiResult<Xml> {
     Ok(empty(name))
 }
 
-pub(super) async fn login_profile(call: &Call) -> ApiResult<Xml> {
-    call.iam().read_holder(&call.actor()?, call.action()?, call.params.get("UserName")).await?;
-    Err(missing("login profile"))
-}
-
 pub(super) async fn instance_profiles_of_role(call: &Call) -> ApiResult<Xml> {
     call.iam().read(&call.actor()?, call.action()?, call.target(EntityKind::Role)?).await?;
     Ok(empty("InstanceProfiles"))

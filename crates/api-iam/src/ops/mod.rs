@@ -4,6 +4,7 @@ mod absent;
 mod entities;
 mod holders;
 mod keys;
+mod passwords;
 mod policies;
 mod simulation;
 mod wire;
@@ -112,6 +113,12 @@ operations! {
     DeleteAccessKey => keys::delete();
     GetAccessKeyLastUsed => keys::last_use();
 
+    CreateLoginProfile => passwords::create();
+    GetLoginProfile => passwords::get();
+    UpdateLoginProfile => passwords::update();
+    DeleteLoginProfile => passwords::delete();
+    ChangePassword => passwords::change();
+
     ListMFADevices => absent::list_of_user("MFADevices");
     ListSSHPublicKeys => absent::list_of_user("SSHPublicKeys");
     ListSigningCertificates => absent::list_of_user("Certificates");
@@ -122,8 +129,6 @@ operations! {
     ListSAMLProviders => absent::list("SAMLProviderList");
     ListServerCertificates => absent::list("ServerCertificateMetadataList");
     ListVirtualMFADevices => absent::list("VirtualMFADevices");
-    GetLoginProfile => absent::login_profile();
-    DeleteLoginProfile => absent::login_profile();
     GetAccountPasswordPolicy => absent::entity("password policy");
     GetInstanceProfile => absent::entity("instance profile");
 }

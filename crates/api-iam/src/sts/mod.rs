@@ -111,6 +111,7 @@ fn session_request(params: &Params) -> ApiResult<SessionRequest> {
         duration_seconds: params.number("DurationSeconds")?,
         policy: params.get("Policy").map(str::to_owned),
         policy_arns: params.member_fields("PolicyArns", "arn"),
+        is_login: false,
     })
 }
 

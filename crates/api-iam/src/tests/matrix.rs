@@ -53,7 +53,7 @@ fn expected(service: &str, operation: &str, caller: Caller) -> &'static [&'stati
     use Caller::*;
     const DENIED: &[&str] = &["AccessDenied"];
     let is_session = matches!(caller, TokenSession | FederatedGuest | Role);
-    let is_absent = operation.ends_with("Profile") || operation == "GetAccountPasswordPolicy";
+    let is_absent = operation == "GetInstanceProfile" || operation == "GetAccountPasswordPolicy";
     match (service, operation, caller) {
         (_, _, ExpiredSession) => &["ExpiredToken"],
         // No signature replaces their token or password.
@@ -61,6 +61,9 @@ fn expected(service: &str, operation: &str, caller: Caller) -> &'static [&'stati
         (_, "AssumeRoleWithLDAPIdentity", _) => DENIED,
         (_, _, Anonymous) => &["MissingAuthenticationToken"],
         ("iam", _, TokenSession | FederatedGuest) => &["InvalidClientTokenId"],
+        // It needs no permission, but a user with a password; `logins.rs` has those.
+        (_, "ChangePassword", Root | OtherTenant | Role) => &["ValidationError"],
+        (_, "ChangePassword", _) => &["NoSuchEntity"],
         ("iam", _, UserWithout | Boundary) => DENIED,
         // It acts in its own account.
         ("iam", _, OtherTenant) => &["OK", "NoSuchEntity"],
@@ -85,8 +88,8 @@ fn role() -> EntitySpec {
 }
 
 impl Fixture {
-    async fn new() -> Self {
-        let (bench, document) = (Bench::of_format(2).await, allowing("Action", "s3:GetObject"));
+    async fn new(operation: &str) -> Self {
+        let (bench, document) = (Bench::of_format(3).await, allowing("Action", "s3:GetObject"));
         let target_key = bench.user("target", &document).await.0.id.to_string();
         bench.create("bare", EntitySpec::User).await;
         for name in ["target", "bare"] {
@@ -97,6 +100,9 @@ impl Fixture {
             bench.create(&format!("https://{name}.example.com"), provider).await;
         }
         let iam = &bench.iam;
+        if operation.ends_with("LoginProfile") && operation != "CreateLoginProfile" {
+            iam.set_password(&OPERATOR, "target", "first password").await.unwrap();
+        }
         iam.create_version(&OPERATOR, "target", &document, false).await.unwrap();
         for holder in [User, Group, Role].map(|kind| kind.named("target")) {
             iam.put_inline(&OPERATOR, holder, "target", &document).await.unwrap();
@@ -157,11 +163,12 @@ impl Fixture {
             ("Url", format!("https://{name}.example.com")),
             ("AccessKeyId", self.target_key.clone()),
             ("AssumeRolePolicyDocument", trusting_the_account()),
+            ("Password", "second password".to_owned()),
             ("VersionId", "v2".to_owned()),
             ("Status", "Inactive".to_owned()),
         ];
         let names = "UserName GroupName RoleName PolicyName Name RoleSessionName Description ClientID \
-                     WebIdentityToken LDAPUsername LDAPPassword";
+                     WebIdentityToken LDAPUsername LDAPPassword OldPassword NewPassword";
         params.extend(names.split(' ').map(|parameter| (parameter, name.to_owned())));
         params.push(match operation {
             "UpdateAssumeRolePolicy" => ("PolicyDocument", trusting_the_account()),
@@ -209,11 +216,11 @@ impl Fixture {
 async fn every_operation_answers_every_caller_as_its_policies_say() {
     for api in &APIS {
         for operation in api.operations {
-            let mut fixture = Fixture::new().await;
+            let mut fixture = Fixture::new(operation.name).await;
             for caller in CALLERS {
                 if fixture.check(api.service.name(), operation.name, caller).await {
                     assert_eq!(verify(&fixture.bench).await, [""; 0], "after {}", operation.name);
-                    fixture = Fixture::new().await;
+                    fixture = Fixture::new(operation.name).await;
                 }
             }
         }

@@ -132,6 +132,7 @@ impl Bench {
         let now = self.runtime.clock.now().0;
         let session = Session {
             key_generation: None,
+            is_login: false,
             origin,
             issued_at: UnixMillis(now - 3_600_000),
             expires_at: UnixMillis(now.saturating_add_signed(seconds * 1000)),

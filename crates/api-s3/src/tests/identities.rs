@@ -52,6 +52,7 @@ impl<'a> TenantIdentities<'a> {
     pub(super) fn session(&self, expires_at: UnixMillis) -> Signer {
         let session = Session {
             key_generation: None,
+            is_login: false,
             origin: SessionOrigin::Role { role: self.ids[3].clone(), name: "matrix".to_owned() },
             issued_at: UnixMillis(0),
             expires_at,
@@ -90,7 +91,15 @@ impl<'a> TenantIdentities<'a> {
             batch.put(at, key.into_bytes());
             self.put(
                 &mut batch,
-                &User { v: 1, head, policies, boundary, groups: Vec::new(), keys: [].into() },
+                &User {
+                    v: 1,
+                    head,
+                    policies,
+                    boundary,
+                    groups: Vec::new(),
+                    keys: [].into(),
+                    password: None,
+                },
             );
         }
         let role = Role {

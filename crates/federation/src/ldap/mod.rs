@@ -241,7 +241,7 @@ fn parse_url(url: &str, wants_starttls: bool) -> Option<(Endpoint, bool)> {
 }
 
 /// The first line of the file.
-fn read_password(disk: &dyn Disk, path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
+pub(crate) fn read_password(disk: &dyn Disk, path: &Path) -> io::Result<Zeroizing<Vec<u8>>> {
     let file = disk.open(path, false)?;
     let mut bytes = Zeroizing::new(vec![0; file.len()?.min(PASSWORD_MAX_BYTES as u64) as usize]);
     file.read_exact_at(&mut bytes, 0)?;

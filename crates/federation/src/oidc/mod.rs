@@ -3,6 +3,7 @@
 //! The caller finds the tenant's provider by [`WebToken::issuer`], so a token alone never makes the server call an address.
 
 mod key_cache;
+mod sign_on;
 mod signing_key;
 #[cfg(test)]
 mod tests;
@@ -17,6 +18,7 @@ use runtime::Clock;
 use types::UnixMillis;
 
 use self::key_cache::ProviderKeys;
+pub use self::sign_on::{SignOnOptions, SignOnProvider, SignOnSecret};
 pub use self::token::{WebIdentity, WebToken};
 
 /// The cache starts over when it holds the keys of this many providers.
@@ -38,7 +40,7 @@ pub enum OidcError {
 
 /// Verifies tokens, and caches the signing keys of their providers.
 pub struct OidcVerifier {
-    client: OutboundClient,
+    pub(crate) client: OutboundClient,
     clock: Arc<dyn Clock>,
     providers: Mutex<HashMap<String, Arc<ProviderKeys>>>,
 }

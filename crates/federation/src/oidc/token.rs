@@ -89,8 +89,15 @@ impl<'a> WebToken<'a> {
         self.text("iss").unwrap_or_default()
     }
 
-    fn text(&self, name: &str) -> Option<&str> {
+    /// An unverified claim that is a text.
+    pub fn text(&self, name: &str) -> Option<&str> {
         self.claims.get(name)?.as_str()
+    }
+
+    pub(super) fn is_for(&self, client_id: &str) -> bool {
+        let audiences = self.claims.get("aud").map(texts).unwrap_or_default();
+        audiences.iter().any(|audience| audience == client_id)
+            && self.text("azp").is_none_or(|party| party == client_id)
     }
 
     /// Checks the claims of a token whose signature is verified.

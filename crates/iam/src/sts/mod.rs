@@ -1,10 +1,11 @@
-//! STS: decides who gets which session, and has its token sealed. It writes no record.
+//! STS: decides who gets which session, and has its token sealed. A session has no record.
 //!
 //! A session stores only its origin and its narrowing, and the gate derives its rights on each request. So nothing here grants a right
 //! that a later change to a policy cannot take back.
 
 mod directory;
 mod error;
+pub(crate) mod logins;
 mod own_rights;
 mod request;
 mod roles;
@@ -20,6 +21,7 @@ use tenancy::{Principal, RequestContext, SessionKey, formats};
 use types::{AccountId, UnixMillis};
 
 pub use self::error::StsError;
+pub use self::logins::{LoginError, LoginState};
 pub use self::request::{RoleRequest, SessionRequest, SessionTags};
 pub use self::roles::WebSession;
 use crate::Iam;
@@ -92,8 +94,16 @@ impl Iam {
         let policies = request.is_narrowed().then_some(policies);
         let issued_at = self.runtime.clock.now();
         let expires_at = UnixMillis((issued_at.seconds() + u64::from(seconds)) * 1000);
-        let session =
-            Session { key_generation: None, origin, issued_at, expires_at, policies, tags, claims };
+        let session = Session {
+            key_generation: None,
+            is_login: request.is_login,
+            origin,
+            issued_at,
+            expires_at,
+            policies,
+            tags,
+            claims,
+        };
         let credentials = self.access_keys.issue_session(account, session).await??;
         let subject = self.caller_identity(&credentials.key.principal()).await?;
         Ok(IssuedSession { credentials, expires_at, subject })

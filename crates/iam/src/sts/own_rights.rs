@@ -82,7 +82,7 @@ impl Iam {
     }
 }
 
-fn source_key(caller: &Principal, operation: &str) -> Result<SourceKey, StsError> {
+pub(super) fn source_key(caller: &Principal, operation: &str) -> Result<SourceKey, StsError> {
     match caller.credential {
         CredentialKind::Configured => Ok(SourceKey::Configured(caller.access_key.clone())),
         CredentialKind::Recorded => Ok(SourceKey::Recorded(caller.access_key.clone())),

@@ -23,6 +23,8 @@ pub struct SessionRequest {
     pub policy: Option<String>,
     /// The managed session policies.
     pub policy_arns: Vec<String>,
+    /// Set only by the console. A role's login lasts as long as the role allows.
+    pub is_login: bool,
 }
 
 impl SessionRequest {

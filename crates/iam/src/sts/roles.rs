@@ -52,7 +52,7 @@ impl Iam {
         let mut is_chained = false;
         if let CredentialKind::Temporary(session) = &caller.credential {
             is_chained = match session.origin {
-                SessionOrigin::Key(_) => false,
+                SessionOrigin::Key(_) | SessionOrigin::Password { .. } => false,
                 SessionOrigin::Role { .. } | SessionOrigin::Directory { .. } => true,
                 SessionOrigin::Federated { .. } => {
                     let message = "A federated user cannot call AssumeRole";
@@ -153,6 +153,7 @@ impl Iam {
         if request.source_identity.is_some() {
             self.require_action::<SetSourceIdentity>(requester, &resource).await?;
         }
+        let seconds = if request.session.is_login { role.max_session_seconds } else { seconds };
         require(seconds <= role.max_session_seconds, || {
             "The requested DurationSeconds exceeds the MaxSessionDuration set for this role."
                 .to_owned()

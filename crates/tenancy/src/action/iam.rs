@@ -28,6 +28,7 @@ iam_actions! {
     AttachUserPolicy DetachUserPolicy ListAttachedUserPolicies
     PutUserPermissionsBoundary DeleteUserPermissionsBoundary
     CreateAccessKey ListAccessKeys UpdateAccessKey DeleteAccessKey GetAccessKeyLastUsed
+    CreateLoginProfile GetLoginProfile UpdateLoginProfile DeleteLoginProfile ChangePassword
 
     CreateGroup GetGroup ListGroups UpdateGroup DeleteGroup
     AddUserToGroup RemoveUserFromGroup ListGroupsForUser
@@ -50,7 +51,7 @@ iam_actions! {
     TagOpenIDConnectProvider UntagOpenIDConnectProvider ListOpenIDConnectProviderTags
 
     SimulatePrincipalPolicy GetAccountSummary GetAccountPasswordPolicy ListAccountAliases
-    GetLoginProfile DeleteLoginProfile ListMFADevices ListVirtualMFADevices ListSSHPublicKeys
+    ListMFADevices ListVirtualMFADevices ListSSHPublicKeys
     ListSigningCertificates ListServiceSpecificCredentials ListServerCertificates
     GetInstanceProfile ListInstanceProfiles ListInstanceProfilesForRole ListSAMLProviders
 }

@@ -186,7 +186,10 @@ impl<'a> GrantsReader<'a> {
         subject.tags.retain(|(key, _)| !is_replaced(key));
         subject.tags.extend_from_slice(&session.tags);
         subject.claims.clone_from(&session.claims);
-        subject.token_issued_at = Some(session.issued_at);
+        // A condition on temporary keys must treat a login like the key or user that it stands for.
+        let is_stand_in = session.is_login
+            && matches!(session.origin, SessionOrigin::Key(_) | SessionOrigin::Password { .. });
+        subject.token_issued_at = (!is_stand_in).then_some(session.issued_at);
         grants.expires_at = Some(session.expires_at);
         Ok(Some(grants))
     }
@@ -198,6 +201,11 @@ impl<'a> GrantsReader<'a> {
         match origin {
             SessionOrigin::Role { role, name } => self.role(role, name).await,
             SessionOrigin::Key(key) => self.source_key(key).await,
+            SessionOrigin::Password { user, salt } => {
+                let password = self.entity::<User>(user).await?.and_then(|user| user.password);
+                let is_current = password.is_some_and(|password| password.salt == *salt);
+                if is_current { self.user(user).await } else { Ok(None) }
+            }
             SessionOrigin::Federated { key, name } => {
                 let Some(mut grants) = self.source_key(key).await? else { return Ok(None) };
                 let issuer = match grants.subject.kind {

@@ -4,7 +4,7 @@ use super::case::Question;
 use super::{Gate, Refusal, Requester, Resource as _};
 use crate::IamResource;
 use crate::action::iam::IamAction;
-use crate::policy::ObjectState;
+use crate::policy::{Decision, ObjectState, Reason, Verdict};
 
 impl Gate {
     /// Decides whether the requester may perform `action`. The IAM engine asks within its own transaction, so it needs no proof.
@@ -20,6 +20,17 @@ impl Gate {
         let (resource, case) = IamResource::resolve(self, requester.caller, resource).await?;
         let (action, object) = (action.name(), ObjectState::Irrelevant);
         let arn = &case.arn_for(action, resource.arn);
-        case.require(self, requester, Question { action, arn, object }).map(drop)
+        let question = Question { action, arn, object };
+        // As under AWS's password policy `AllowUsersToChangePassword`, only a deny keeps users from their own password.
+        if action == IamAction::ChangePassword.name()
+            && matches!(case.decide(requester, question).reason, Reason::NoAllow(_))
+        {
+            let reason = Reason::Rule("users may change their own password");
+            let verdict = Verdict { decision: Decision::Allow, reason, steps: 0 };
+            let key = requester.caller.principal().map(|principal| &principal.access_key);
+            case.report(self.audit.as_deref(), key, requester.context, question, verdict);
+            return Ok(());
+        }
+        case.require(self, requester, question).map(drop)
     }
 }

@@ -113,6 +113,30 @@ pub struct User {
     /// Its access keys. The batch that creates or deletes a key changes this set.
     #[serde(default)]
     pub keys: BTreeSet<AccessKeyId>,
+    /// Format 3: its password for the console.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub password: Option<LoginProfile>,
+}
+
+/// The hash of a user's password.
+#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LoginProfile {
+    /// The rounds of PBKDF2 with HMAC-SHA-256.
+    pub rounds: std::num::NonZeroU32,
+    /// Random hexadecimal digits.
+    pub salt: String,
+    /// In hexadecimal digits.
+    pub hash: String,
+    /// The time at which the user first got a password.
+    pub created_at_ms: UnixMillis,
+    /// Whether the user must choose another password to sign in.
+    pub needs_reset: bool,
+}
+
+impl std::fmt::Debug for LoginProfile {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("LoginProfile(…)")
+    }
 }
 
 /// A group of users.

@@ -7,6 +7,7 @@
 
 pub mod canned;
 mod entities;
+mod operator;
 mod provider;
 mod revision;
 mod session;
@@ -14,9 +15,10 @@ mod shown_policy;
 mod stored_policy;
 
 pub use entities::{
-    Entity, EntityHead, Group, ManagedPolicy, NameEntry, PolicyRef, PolicySet, PolicyVersion, Role,
-    User, find, find_named, name_in_key, name_key, record_key,
+    Entity, EntityHead, Group, LoginProfile, ManagedPolicy, NameEntry, PolicyRef, PolicySet,
+    PolicyVersion, Role, User, find, find_named, name_in_key, name_key, record_key,
 };
+pub use operator::operator_key;
 pub use provider::OidcProvider;
 pub use revision::IdentityRevision;
 pub use session::{SESSION_MAX_SECONDS, Session, SessionOrigin, SessionPolicies, SourceKey};

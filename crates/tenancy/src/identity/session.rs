@@ -17,6 +17,9 @@ pub struct Session {
     /// The generation of the origin's key, which [`crate::access_keys::AccessKeys::issue_session`] sets.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_generation: Option<u64>,
+    /// Whether it is a login of the console, which stands for its origin in IAM too. STS never issues one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_login: bool,
     /// The start of its life.
     pub issued_at: UnixMillis,
     /// The end of its life.
@@ -56,6 +59,13 @@ pub enum SessionOrigin {
         /// The tenant's groups that the user's groups mapped to.
         groups: Vec<EntityId>,
     },
+    /// Format 3: a user who has signed in to the console with a password.
+    Password {
+        /// The user.
+        user: EntityId,
+        /// The salt of that password. The next password has another, which ends the session.
+        salt: String,
+    },
 }
 
 impl SessionOrigin {
@@ -63,7 +73,7 @@ impl SessionOrigin {
     pub fn source_key(&self) -> Option<&SourceKey> {
         match self {
             Self::Key(key) | Self::Federated { key, .. } => Some(key),
-            Self::Role { .. } | Self::Directory { .. } => None,
+            Self::Role { .. } | Self::Directory { .. } | Self::Password { .. } => None,
         }
     }
 }
