@@ -17,11 +17,13 @@ use kv::lease::BatchIds;
 use kv::transfer::Switch;
 use membership::{Records, nodes};
 use objects::Engine;
-use runtime::Runtime;
 use runtime::disk::Disk;
+use runtime::{Runtime, Workers};
 use tenancy::Gate;
 use types::{AccountId, NodeId};
 
+use crate::backups::ScheduleState;
+use crate::health::traffic::TrafficHistory;
 use crate::health::{HealthSource, PATIENCE};
 
 /// A running server.
@@ -68,6 +70,12 @@ pub struct Control {
     pub store: MetadataStore,
     /// `None` on a server that other machines cannot join.
     pub membership: Option<Membership>,
+    /// The background workers of this process.
+    pub workers: Arc<Workers>,
+    /// `None` on a machine without scheduled backups.
+    pub backups: Option<Arc<ScheduleState>>,
+    /// The clients' requests to this process in the last minutes.
+    pub traffic: TrafficHistory,
 }
 
 /// The metadata store of a running server.

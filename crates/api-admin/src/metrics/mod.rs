@@ -4,6 +4,7 @@ mod catalog;
 
 use std::time::Duration;
 
+use control::health::traffic::TrafficHistory;
 use control::health::{self, DriveCondition, Report};
 use control::usage::BucketMetrics;
 use control::workers::WorkerActivity;
@@ -53,9 +54,9 @@ impl MetricsHandle {
         self.prometheus.render() + &drives.handle().render()
     }
 
-    /// The worker that keeps histograms from growing between scrapes.
-    pub fn upkeep(&self) -> Upkeep {
-        Upkeep { prometheus: self.prometheus.clone() }
+    /// The worker that keeps histograms from growing between scrapes, and fills `traffic`.
+    pub fn upkeep(&self, traffic: TrafficHistory) -> Upkeep {
+        Upkeep { prometheus: self.prometheus.clone(), traffic }
     }
 }
 
@@ -67,6 +68,7 @@ fn builder() -> Result<PrometheusBuilder, BuildError> {
 /// Folds recorded samples into their histograms every few seconds.
 pub struct Upkeep {
     prometheus: PrometheusHandle,
+    traffic: TrafficHistory,
 }
 
 #[async_trait::async_trait]
@@ -76,11 +78,12 @@ impl Worker for Upkeep {
     }
 
     fn about(&self) -> &'static str {
-        "Folds recorded samples into histograms."
+        "Folds recorded samples into histograms, and notes the rate of requests."
     }
 
     async fn step(&mut self) -> Result<Progress, String> {
         self.prometheus.run_upkeep();
+        self.traffic.record(&self.prometheus.render());
         Ok(Progress::Idle(Duration::from_secs(5)))
     }
 }

@@ -19,8 +19,10 @@ use types::units::TimeSpan;
 
 use super::directory::{BackupDirectory, ScheduledFile};
 use super::last::{self, NextBackup};
+use super::operations::ScheduleInfo;
 use crate::handles::Control;
 
+pub(super) const WORKER: &str = "backup";
 const DAY: Duration = Duration::from_secs(24 * 3600);
 /// A hold ends so long after its last renewal, so that a lost machine or a removed file does not keep data for good.
 const HOLD_TERM: Duration = Duration::from_secs(8 * 24 * 3600);
@@ -55,7 +57,7 @@ pub struct BackupWorker {
 }
 
 /// A schedule and its progress, which health reads.
-pub(super) struct ScheduleState {
+pub struct ScheduleState {
     pub(super) schedule: BackupSchedule,
     progress: Mutex<ScheduleProgress>,
 }
@@ -66,12 +68,15 @@ pub(super) struct ScheduleProgress {
     /// The newest backup that this process has seen, and the time in its header.
     pub(super) newest: Option<(ScheduledFile, UnixMillis)>,
     due: Duration,
+    /// Set from an operator's request until a backup that began after it is written.
+    is_asked: bool,
     /// The last round's error, and the time of the next attempt.
     failure: Option<(String, Duration)>,
 }
 
 impl ScheduleState {
-    pub(super) fn new(schedule: BackupSchedule, now: Duration) -> Arc<Self> {
+    /// A schedule that begins at `now` on the monotonic clock.
+    pub fn new(schedule: BackupSchedule, now: Duration) -> Arc<Self> {
         let progress = Mutex::new(ScheduleProgress { due: now, ..Default::default() });
         Arc::new(Self { schedule, progress })
     }
@@ -95,6 +100,23 @@ impl ScheduleState {
         ))
     }
 
+    pub(super) fn ask(&self) {
+        self.progress().is_asked = true;
+    }
+
+    pub(super) fn info(&self, now: Duration) -> ScheduleInfo {
+        let (BackupSchedule { dir, every, keep }, progress) = (&self.schedule, self.progress());
+        let next_in =
+            if progress.is_asked { Duration::ZERO } else { progress.due.saturating_sub(now) };
+        ScheduleInfo {
+            dir: dir.display().to_string(),
+            every_s: every.as_secs(),
+            keep: *keep,
+            next_in_s: next_in.as_secs(),
+            error: progress.failure.as_ref().map(|(error, _)| error.clone()),
+        }
+    }
+
     fn grace(&self) -> Duration {
         self.schedule.every.clamp(GRACE_MIN, GRACE_MAX)
     }
@@ -111,8 +133,7 @@ impl ScheduleState {
 
 impl BackupWorker {
     /// Without a schedule it only tells the cluster to expect no further backups from this machine.
-    pub fn new(control: &Control, schedule: Option<BackupSchedule>) -> Self {
-        let now = control.runtime.clock.monotonic();
+    pub fn new(control: &Control) -> Self {
         Self {
             kv: control.kv.clone(),
             writer: control.writer.clone(),
@@ -120,7 +141,7 @@ impl BackupWorker {
             disk: control.store.disk.clone(),
             cluster: control.store.cluster.clone(),
             machine: control.owner.label("backup"),
-            state: schedule.map(|schedule| ScheduleState::new(schedule, now)),
+            state: control.backups.clone(),
         }
     }
 
@@ -147,10 +168,12 @@ impl BackupWorker {
             self.renew_hold(file).await?;
         }
         self.notice_newest(state, dir).await;
-        if self.runtime.clock.monotonic() < state.progress().due {
+        let was_asked = state.progress().is_asked;
+        if !was_asked && self.runtime.clock.monotonic() < state.progress().due {
             return cleaned;
         }
         self.back_up(state, dir).await?;
+        state.progress().is_asked &= !was_asked;
         // Only a backup that was verified just now displaces older ones.
         let surplus = (dir.whole.len() + 1).saturating_sub(state.schedule.keep);
         for file in dir.whole.iter().take(surplus) {
@@ -262,7 +285,7 @@ impl BackupWorker {
 #[async_trait::async_trait]
 impl Worker for BackupWorker {
     fn name(&self) -> &'static str {
-        "backup"
+        WORKER
     }
 
     fn about(&self) -> &'static str {

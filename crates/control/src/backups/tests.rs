@@ -14,7 +14,6 @@ use runtime::disk::{Call, Disk as _, Fault, SimDisk};
 use runtime::{Clock as _, Runtime, SimClock, Worker as _};
 use types::{BatchId, SessionId, UnixMillis};
 
-use super::schedule::ScheduleState;
 use super::*;
 
 const DIR: &str = "/backups";
@@ -112,6 +111,22 @@ async fn retention_deletes_the_oldest_with_its_hold_and_no_foreign_file() {
     store.run(&mut store.start(), 4).await;
     assert_eq!(store.numbers().await, [3, 4]);
     assert!(foreign.iter().all(|path| store.disk.exists(path).expect("an answer")));
+}
+
+#[tokio::test]
+async fn a_request_makes_one_backup_at_once_and_a_mere_round_makes_none() {
+    let store = TestStore::new().await;
+    let mut worker = store.start();
+    let state = worker.state.clone().expect("a schedule");
+    store.run(&mut worker, 1).await;
+    state.ask();
+    assert_eq!(state.info(store.clock.monotonic()).next_in_s, 0);
+    for _ in 0..2 {
+        worker.round_asked();
+        worker.step().await.expect("a round");
+    }
+    assert_eq!(store.numbers().await, [1, 2]);
+    assert_eq!(state.info(store.clock.monotonic()).next_in_s, HOUR.as_secs());
 }
 
 #[tokio::test]

@@ -15,6 +15,7 @@ mod report;
 #[cfg(test)]
 mod testing;
 mod tolerance;
+pub mod traffic;
 
 pub use assessment::{Assessment, Readiness, Status, assess, readiness};
 pub use backups::BackupHealth;

@@ -5,6 +5,7 @@ use serde::{Deserialize, Serialize};
 use types::{DriveId, NodeId};
 
 use super::assessment::{Status, assess};
+use super::redundancy::COUNTING;
 use super::report::{
     DriveCondition, DriveReport, MemberReport, NodeCondition, NodeReport, ReplicaState, Report,
 };
@@ -149,6 +150,11 @@ impl Health {
 }
 
 impl HealthSummary {
+    /// Whether the redundancy is unknown, because its count has not ended.
+    pub fn is_counting(&self) -> bool {
+        self.problems.iter().any(|problem| problem == COUNTING)
+    }
+
     pub(crate) fn new(report: &Report, version: &str) -> Self {
         let (assessment, metadata) = (assess(report), &report.metadata);
         let of_metadata = report.metadata_tolerance();

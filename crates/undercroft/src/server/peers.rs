@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use access_patterns::AccessPatterns;
 use anyhow::{Context, bail};
+use control::backups::ScheduleState;
 use control::health::HealthSource;
+use control::health::traffic::TrafficHistory;
 use control::usage::ServerProbe;
 use control::{Control, Membership, MetadataStore};
 use host::clock::ClockCheck;
@@ -82,7 +84,8 @@ pub(super) async fn take_part(
     let keyring =
         KeyringRotation::new(offers.secrets, records.clone(), kv.clone(), runtime.clone(), others);
     let (keyring, known) = (Arc::new(keyring), records.clone());
-    let teller = StatusServer::new(offers.workers, duty.clone(), engine.clone(), files, known);
+    let workers = offers.workers;
+    let teller = StatusServer::new(workers.clone(), duty.clone(), engine.clone(), files, known);
     let machine = ServerProbe::new(followed.as_ref().map(|own| own.id), &offers.source);
     let usage = usage_handle(config, start, engine, writer.clone(), machine);
     let mut control = Control {
@@ -107,6 +110,9 @@ pub(super) async fn take_part(
         outbound: start.auditing.outbound.clone(),
         store: metadata_store(config, start, offers.whereabouts),
         membership: None,
+        workers,
+        backups: config.backups.clone().map(|it| ScheduleState::new(it, runtime.clock.monotonic())),
+        traffic: TrafficHistory::new(runtime.clock.clone()),
     };
     let Some(followed) = followed else { return Ok((control, None)) };
     let part = Part {

@@ -6,7 +6,7 @@ use super::Services;
 
 pub(super) fn register(services: &mut Services<'_>) {
     let control = services.control;
-    let worker = BackupWorker::new(control, services.config.backups.clone());
+    let worker = BackupWorker::new(control);
     services.add_check(BackupCheck::new(control, &worker));
     services.add_worker(worker);
     services.add_worker(HeldBytesCounter::new(control));
