@@ -1,0 +1,38 @@
+//! The backups of the metadata, their holds, and the saved copy of the keyring.
+
+use control::backups::{GetBackups, StartBackup};
+use control::metadata::{ListHolds, RemoveHold};
+use serde_json::json;
+
+use super::fleet::FleetView;
+use super::paging::ListPage;
+use crate::reply::{Outcome, Reply};
+use crate::visit::Visit;
+
+pub(super) async fn show(visit: &Visit) -> Outcome {
+    let (fleet, setup) = tokio::try_join!(FleetView::ask(visit), visit.operate(GetBackups))?;
+    let holds = match fleet.status.health.metadata.available {
+        true => Some(ListPage::asked(visit, visit.operate(ListHolds).await?.holds)?),
+        false => None,
+    };
+    Reply::page(
+        "cluster/backups.html",
+        json!({
+            "backups": fleet.status.health.backups,
+            "schedule": setup.schedule,
+            "is_keyring_saved": setup.is_keyring_saved,
+            "holds": holds,
+            "this": fleet.machine(fleet.this),
+        }),
+    )
+}
+
+pub(super) async fn start(visit: &Visit) -> Outcome {
+    visit.operate(StartBackup).await?;
+    Ok(Reply::Back)
+}
+
+pub(super) async fn remove_hold(visit: &Visit) -> Outcome {
+    visit.operate(RemoveHold { id: visit.form.required("id")?.to_owned() }).await?;
+    Ok(Reply::Back)
+}

@@ -1,0 +1,187 @@
+//! Puts the status into one sentence, and picks the operator's next step. The judgement itself is that of `control`.
+
+use control::drives::{DriveInfo, DriveRole};
+use control::health::{DriveCondition, HealthSummary, Status};
+use control::nodes::NodeState;
+use control::status::ClusterStatus;
+use serde::Serialize;
+
+use crate::reply::Link;
+
+#[derive(Debug, Serialize)]
+pub(super) struct HealthVerdict {
+    status: Status,
+    tone: &'static str,
+    sentence: String,
+    next: NextStep,
+    problems: Vec<String>,
+}
+
+#[derive(Debug, Serialize)]
+struct NextStep {
+    text: String,
+    /// A label, and a path below the console's root.
+    link: Option<(&'static str, String)>,
+}
+
+impl HealthVerdict {
+    pub(super) fn of(status: &ClusterStatus) -> Self {
+        let (health, tolerance) = (&status.health, status.tolerance_in_words());
+        let (tone, sentence) = match health.status {
+            Status::Unhealthy => ("bad", outage(health).to_owned()),
+            _ if health.unrecoverable > 0 => ("bad", "Some data is damaged beyond repair.".into()),
+            _ if health.is_counting() => {
+                ("warn", "The cluster serves, and is still counting how safe your data is.".into())
+            }
+            Status::Degraded => (
+                "warn",
+                format!("Your data is readable, but the cluster needs attention: {tolerance}."),
+            ),
+            Status::Healthy if health.drives_may_be_lost_now == 0 => {
+                ("", format!("Your data is readable, but {tolerance}."))
+            }
+            Status::Healthy => ("good", format!("Your data is safe: {tolerance}.")),
+        };
+        let next = match health.status {
+            Status::Healthy => precaution(status),
+            Status::Degraded | Status::Unhealthy => remedy(status),
+        };
+        Self { status: health.status, tone, sentence, next, problems: health.problems.clone() }
+    }
+}
+
+impl NextStep {
+    fn new(text: impl Into<String>) -> Self {
+        Self { text: text.into(), link: None }
+    }
+
+    fn at(self, label: &'static str, path: &[&str]) -> Self {
+        let link = Link::to(["cluster"].iter().chain(path));
+        Self { link: Some((label, link.as_str().to_owned())), ..self }
+    }
+
+    fn at_drive(self, drive: &DriveInfo) -> Self {
+        self.at("Open the drive", &["drives", &drive.id.to_string()])
+    }
+}
+
+fn outage(health: &HealthSummary) -> &'static str {
+    match (health.metadata.available, health.unreadable_objects) {
+        (false, _) => "The cluster cannot serve your data now: the metadata does not answer.",
+        (true, 0) => "The cluster cannot serve all reads and writes now.",
+        (true, _) => "Some of your data cannot be read now.",
+    }
+}
+
+/// The order is that of the manual: bring back what is missing, let a refill end, and only then replace.
+fn remedy(status: &ClusterStatus) -> NextStep {
+    let ClusterStatus { health, nodes, drives, .. } = status;
+    let drive_in = |state| drives.iter().find(|drive| drive.state == state);
+    let down = nodes.iter().find(|listed| !listed.is_up).map(|listed| &listed.node);
+    let failed = drive_in(DriveCondition::Away).or_else(|| drive_in(DriveCondition::Suspect));
+    if health.status == Status::Unhealthy && (down.is_some() || failed.is_some()) {
+        NextStep::new("Bring back the missing machines and drives. Replace and erase nothing.")
+            .at("Show the machines", &["machines"])
+    } else if let Some(node) = down {
+        let text = match node.state {
+            NodeState::Banned => format!("Remove the banned machine {}.", node.name),
+            _ => format!("Start the machine {} again, or replace it.", node.name),
+        };
+        NextStep::new(text).at("Open the machine", &["machines", &node.id.to_string()])
+    } else if let Some(drive) = drive_in(DriveCondition::Refilling) {
+        NextStep::new(format!(
+            "Wait until repair has refilled {}. Touch no other drive.",
+            drive.path
+        ))
+        .at_drive(drive)
+    } else if let Some(drive) = failed {
+        NextStep::new(format!("Check the drive {}. Replace it if it has failed.", drive.path))
+            .at_drive(drive)
+    } else if drive_in(DriveCondition::Full).is_some() {
+        NextStep::new("Add drives, or delete data.").at("Show the drives", &["machines"])
+    } else if health.is_counting() {
+        NextStep::new("Wait for the count, and switch nothing off.")
+    } else if health.under_replicated > 0 && health.problems.len() == 1 {
+        NextStep::new("Wait for repair, and switch nothing off.")
+    } else {
+        NextStep::new("See what the cluster reports below.")
+    }
+}
+
+fn precaution(status: &ClusterStatus) -> NextStep {
+    let ClusterStatus { health, drives, draining, .. } = status;
+    let is_empty = |drive: &&DriveInfo| {
+        let mut done = draining.iter().filter(|it| it.left_bytes == Some(0) && !it.has_replica);
+        drive.wanted == DriveRole::Draining && done.any(|it| it.drive == drive.id)
+    };
+    if let Some(drive) = drives.iter().find(is_empty) {
+        NextStep::new(format!("The drive {} is empty: remove it.", drive.path)).at_drive(drive)
+    } else if health.backups.as_ref().is_some_and(|backups| backups.last_age_s.is_none()) {
+        NextStep::new("Make a backup of the metadata: none is on record.")
+            .at("Set up backups", &["backups"])
+    } else if health.drives_may_be_lost_now == 0 {
+        NextStep::new("Add drives, so that one may fail.").at("Show the drives", &["machines"])
+    } else if health.warnings.is_empty() && health.notes.is_empty() {
+        NextStep::new("There is nothing to do.")
+    } else {
+        NextStep::new("Nothing is broken, but read the notes.").at("Show the notes", &[])
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::{Value, json};
+
+    use super::*;
+
+    /// The verdict on a healthy server with these drives, after `changes` to its status.
+    fn verdict(states: &[&str], changes: Value) -> HealthVerdict {
+        let drive = |(number, state): (u64, &&str)| {
+            json!({
+                "id": format!("{number:016x}"), "node": format!("{:016x}", 1), "zone": "", "wanted": "active",
+                "state": state, "capacity_bytes": 0, "used_bytes": 0, "path": format!("/{number}"),
+            })
+        };
+        let mut status = json!({
+            "status": "healthy", "version": "1", "problems": [], "notes": [], "nodes": [], "work": [],
+            "drives": (1..).zip(states).map(drive).collect::<Vec<_>>(),
+            "geometry": "3+2", "drives_may_be_lost_now": 2, "under_replicated": 0, "unrecoverable": 0,
+            "metadata": { "engine": "raft", "replicas": 5, "available": true, "disk_bytes": 0, "path": "", "members": [] },
+        });
+        for (name, value) in changes.as_object().expect("an object") {
+            status[name] = value.clone();
+        }
+        HealthVerdict::of(&serde_json::from_value(status).expect("a status"))
+    }
+
+    #[test]
+    fn only_a_healthy_cluster_with_a_spare_drive_is_called_safe() {
+        let safe = verdict(&["up"], json!({}));
+        assert_eq!(
+            (safe.tone, &*safe.sentence),
+            ("good", "Your data is safe: 2 drives may be lost now.")
+        );
+        for (changes, tone) in [
+            (json!({ "drives_may_be_lost_now": 0 }), ""),
+            (json!({ "status": "degraded" }), "warn"),
+            (json!({ "status": "degraded", "unrecoverable": 1 }), "bad"),
+            (json!({ "status": "unhealthy", "unreadable_objects": 1 }), "bad"),
+        ] {
+            let other = verdict(&["up"], changes);
+            assert!(other.tone == tone && !other.sentence.contains("is safe"), "{other:?}");
+        }
+    }
+
+    #[test]
+    fn the_next_step_never_gives_up_a_drive_that_may_be_needed() {
+        for (states, status, words) in [
+            (["up", "away"], "degraded", "Check the drive /2. Replace it"),
+            (["away", "refilling"], "degraded", "refilled /2. Touch no other drive"),
+            (["away", "away"], "unhealthy", "Replace and erase nothing"),
+            (["full", "full"], "unhealthy", "Add drives"),
+        ] {
+            let next = verdict(&states, json!({ "status": status })).next;
+            assert!(next.text.contains(words), "{next:?}");
+        }
+    }
+}
