@@ -4,7 +4,8 @@
 //! Debian packages for the clients that are programs and for PostgreSQL, a Python environment in `.venv` with the
 //! versions pinned in `crates/conformance/requirements.txt` for those that are Python. Of etcd, slapd and promtool only the
 //! programs are needed: their packages are unpacked into `.servers` and not installed. Debian has neither helm nor actionlint, so they come
-//! from conda-forge. The machine's configuration chooses the mirrors.
+//! from conda-forge, as does Node unless the machine has a recent one. npm installs the console's checkers into `node_modules`. The
+//! machine's configuration chooses the mirrors.
 //!
 //! No server is started or left to be started by the system: the tests start their own, on ports and in directories
 //! that go away.
@@ -38,8 +39,15 @@ const DATA: [(&str, &str); 2] = [
 ];
 const REQUIREMENTS: &str = "crates/conformance/requirements.txt";
 /// Programs of conda-forge: package, program, and an argument that succeeds at once. The next major version may change flags and output.
-const CONDA: [(&str, &str, &str); 2] =
-    [("kubernetes-helm=4", "helm", "version"), ("actionlint=1", "actionlint", "-version")];
+const CONDA: [(&str, &str, &str); 3] = [
+    ("kubernetes-helm=4", "helm", "version"),
+    ("actionlint=1", "actionlint", "-version"),
+    // This feature marks Node 20.19, the oldest that eslint supports. Debian 12 has Node 18.
+    ("nodejs=22", "node", "--eval=process.exit(process.features.require_module ? 0 : 1)"),
+];
+/// The exact versions of tsc, eslint and axe-core.
+const NODE_LOCK: &str = "package-lock.json";
+const NODE_MODULES: &str = "node_modules";
 /// The validator of cost exports. It needs a newer Python than Debian 12 has, so it gets its own.
 const FOCUS_VALIDATOR: [&str; 2] = ["focus-validator==2.2.1", "pyarrow<22"];
 const POSTGRESQL: &str = "postgresql";
@@ -52,7 +60,7 @@ const SLAPD: [&str; 3] = ["libltdl7", "libwrap0", "slapd"];
 const SERVERS: &str = ".servers";
 /// Asked by the scripts of Debian's packages whether they may start what they installed.
 const POLICY: &str = "/usr/sbin/policy-rc.d";
-/// In `.venv`: the requirements that were installed into it.
+/// In `.venv` and `node_modules`: a copy of the list that was installed there.
 const STAMP: &str = "installed.txt";
 
 /// One missing part of the tools.
@@ -64,6 +72,7 @@ enum InstallStep {
     Python,
     Focus,
     Conda { program: &'static str, package: &'static str },
+    NodeModules,
 }
 
 impl InstallStep {
@@ -79,6 +88,7 @@ impl InstallStep {
             Self::Python => format!("the clients of {REQUIREMENTS}: with pip, into .venv"),
             Self::Focus => format!("focus-validator: with micromamba and pip, into {SERVERS}"),
             Self::Conda { program, .. } => format!("{program}: with micromamba, into {SERVERS}"),
+            Self::NodeModules => format!("the tools of {NODE_LOCK}: with npm, into {NODE_MODULES}"),
         }
     }
 
@@ -95,6 +105,7 @@ impl InstallStep {
             Self::Conda { program, package } => {
                 conda_install(&root.join(SERVERS).join(program), package)
             }
+            Self::NodeModules => install_node_modules(root),
         }
     }
 }
@@ -162,8 +173,10 @@ fn missing(root: &Path) -> Vec<InstallStep> {
     if !root.join(SERVERS).join("usr/sbin/slapd").exists() && !runs("slapd", &["-VV"]) {
         steps.push(InstallStep::Slapd);
     }
-    let installed = std::fs::read(root.join(".venv").join(STAMP)).ok();
-    if installed != std::fs::read(root.join(REQUIREMENTS)).ok() {
+    let is_stale = |folder: &str, list: &str| {
+        std::fs::read(root.join(folder).join(STAMP)).ok() != std::fs::read(root.join(list)).ok()
+    };
+    if is_stale(".venv", REQUIREMENTS) {
         steps.push(InstallStep::Python);
     }
     if !root.join(SERVERS).join("focus/bin/focus-validator").exists() {
@@ -174,7 +187,19 @@ fn missing(root: &Path) -> Vec<InstallStep> {
             steps.push(InstallStep::Conda { program, package });
         }
     }
+    if is_stale(NODE_MODULES, NODE_LOCK) {
+        steps.push(InstallStep::NodeModules);
+    }
     steps
+}
+
+fn install_node_modules(root: &Path) -> anyhow::Result<()> {
+    let inherited = std::env::var("PATH").unwrap_or_default();
+    let path = format!("PATH={}:{inherited}", root.join(SERVERS).join("node/bin").display());
+    let npm = ["npm", "ci", "--ignore-scripts", "--no-audit", "--no-fund", "--loglevel=error"];
+    execute("env", &[&["-C", &root.to_string_lossy(), &path], &npm[..]].concat())?;
+    std::fs::copy(root.join(NODE_LOCK), root.join(NODE_MODULES).join(STAMP)).context(NODE_LOCK)?;
+    Ok(())
 }
 
 /// Installs a package of conda-forge into `prefix`.

@@ -139,8 +139,16 @@ impl Workspace {
     }
 }
 
-const SKIPPED: [&str; 8] =
-    [".git", ".servers", ".venv", "node_modules", "target", "undercroft-data", "corpus", "artifacts"];
+const SKIPPED: [&str; 8] = [
+    ".git",
+    ".servers",
+    ".venv",
+    "node_modules",
+    "target",
+    "undercroft-data",
+    "corpus",
+    "artifacts",
+];
 const TEXT: [&str; 8] = [".rs", ".toml", ".md", ".sh", ".py", ".txt", "Makefile", ".ci/run"];
 /// Every file in these folders is text.
 const TEXT_FOLDERS: [&str; 3] = [".github/", "deploy/", "packaging/"];
