@@ -189,6 +189,12 @@ def identities(api: Api) -> None:
     assert change("POST /v1/users/{id}", "ann", policies=["read"], tags={"team": "a"})["policies"] == [arn]
     change("POST /v1/users/{id}", "ANN", 409)
     assert change("POST /v1/users/{id}/keys", "ann")["user"] == "ann"
+    assert len(change("POST /v1/users/{id}/password", "ann")["password"]) == 32
+    change("POST /v1/users/{id}/password", "ann", 400, password="short")
+    assert change("DELETE /v1/users/{id}/password", "ann")["has_password"] is False
+    assert [added["name"] for added in change("POST /v1/operators", kind="group", name="staff")["operators"]] == ["staff"]
+    assert api.call("GET /v1/operators")["operators"][0]["kind"] == "group"
+    assert change("POST /v1/operators/remove", kind="group", name="staff")["operators"] == []
     assert change("POST /v1/groups/{id}/add", "staff", user="ann")["members"] == ["ann"]
     assert change("POST /v1/groups/{id}/remove", "staff", user="ann")["members"] == []
     [provider] = change("POST /v1/providers", url=url, client_ids=["app"])
@@ -313,6 +319,9 @@ def nodes_and_tokens(api: Api) -> None:
     assert api.call("DELETE /v1/tokens/{id}", token) == {"revoked": token}
     api.call("DELETE /v1/tokens/{id}", token, expect=404)
     assert api.call("GET /v1/upgrade") == api.call("POST /v1/upgrade/finalize")
+    assert all(period["failed"] <= period["requests"] for period in api.call("GET /v1/traffic")["periods"])
+    assert api.call("GET /v1/backups")["schedule"] is None
+    api.call("POST /v1/backups", expect=400)
     assert api.call("GET /v1/sealing")["began_at_ms"] is None
     assert api.call("POST /v1/sealing")["began_at_ms"] == api.call("GET /v1/sealing")["began_at_ms"]
     absent, running = (node["id"] for node in sorted(api.call("GET /v1/nodes"), key=lambda node: node["is_up"]))

@@ -1,12 +1,15 @@
 //! The list of all operations.
 
 use crate::access::{GetTierAdvice, ListIdlePrefixes, ListTopObjects};
+use crate::backups::{GetBackups, StartBackup};
 use crate::costs::{ExportCosts, GetCosts, ListPrices, RemovePrices, SetPrices};
+use crate::health::traffic::GetTraffic;
 use crate::identities::{attachments, explain, groups, policies, providers, roles, users};
 use crate::jobs::{CancelJob, ListJobs, ShowJob, StartJob};
 use crate::keyring_copy::{ConfirmKeyringCopy, ExportKeyring};
 use crate::operation::Entry;
 use crate::operation::Method::{Delete, Get, Post};
+use crate::operators::{AddOperator, ListOperators, RemoveOperator};
 use crate::reports::{AddReport, ListReports, RemoveReport, ShowReport};
 use crate::{
     classes, clock, drives, keys, kms, logs, losses, metadata, nodes, quotas, rotations, sealing,
@@ -16,6 +19,9 @@ use crate::{
 /// Every operation. A line here gives it a message on the control socket and, with a route, a path in the admin API and in the OpenAPI document.
 pub static OPERATIONS: &[Entry] = &[
     Entry::routed::<status::GetStatus>(Get, "/v1/status"),
+    Entry::routed::<GetTraffic>(Get, "/v1/traffic"),
+    Entry::routed::<GetBackups>(Get, "/v1/backups"),
+    Entry::routed::<StartBackup>(Post, "/v1/backups"),
     Entry::routed::<nodes::ListNodes>(Get, "/v1/nodes"),
     Entry::routed::<nodes::ShowNode>(Get, "/v1/nodes/{id}"),
     Entry::routed::<losses::OkToStop>(Get, "/v1/nodes/{id}/ok-to-stop"),
@@ -70,6 +76,11 @@ pub static OPERATIONS: &[Entry] = &[
     Entry::routed::<users::CreateUser>(Post, "/v1/users/{id}"),
     Entry::routed::<users::RemoveUser>(Delete, "/v1/users/{id}"),
     Entry::routed::<keys::CreateUserKey>(Post, "/v1/users/{id}/keys"),
+    Entry::routed::<users::SetPassword>(Post, "/v1/users/{id}/password"),
+    Entry::routed::<users::RemovePassword>(Delete, "/v1/users/{id}/password"),
+    Entry::routed::<ListOperators>(Get, "/v1/operators"),
+    Entry::routed::<AddOperator>(Post, "/v1/operators"),
+    Entry::routed::<RemoveOperator>(Post, "/v1/operators/remove"),
     Entry::routed::<groups::ListGroups>(Get, "/v1/groups"),
     Entry::routed::<groups::ShowGroup>(Get, "/v1/groups/{id}"),
     Entry::routed::<groups::CreateGroup>(Post, "/v1/groups/{id}"),
@@ -202,6 +213,9 @@ mod tests {
             self.fleet(upgrade::GetUpgrade, "upgrade", Value::Null);
             self.fleet(upgrade::FinalizeUpgrade, "finalize_upgrade", Value::Null);
             self.fleet(ListJobs, "jobs", Value::Null);
+            self.fleet(GetTraffic, "traffic", Value::Null);
+            self.fleet(GetBackups, "backups", Value::Null);
+            self.fleet(StartBackup, "start_backup", Value::Null);
             self.fleet(sealing::GetSealing, "sealing", Value::Null);
             self.fleet(sealing::StartSealing, "start_sealing", Value::Null);
             self.fleet(logs::GetLogLevel, "get_log_level", Value::Null);
@@ -222,6 +236,7 @@ mod tests {
             let request = classes::SetBucketClass { bucket: x(), class: y() };
             self.fleet(request, "set_bucket_class", json!({ "bucket": "x", "class": "y" }));
             let tenant = || json!({ "tenant": "x" });
+            self.fleet(ListOperators, "operators", Value::Null);
             self.fleet(tenants::ListTenants, "tenants", Value::Null);
             self.fleet(tenants::ShowTenant { tenant: x() }, "show_tenant", tenant());
             self.fleet(
@@ -271,6 +286,8 @@ mod tests {
                 ("set_bucket_quota remove_bucket_quota", json!({ "bucket": "x" })),
                 ("costs export_costs prices set_prices", json!({})),
                 ("remove_prices", json!({ "since": "2026-06-16" })),
+                ("set_password remove_password", json!({ "name": "x" })),
+                ("add_operator remove_operator", json!({ "kind": "root" })),
                 ("create_user_key", json!({ "user": "x" })),
                 ("create_provider", json!({ "url": "x", "client_ids": ["y"] })),
                 ("explain", json!({ "caller": "x", "action": "y", "resource": "z" })),

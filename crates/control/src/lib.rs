@@ -28,6 +28,7 @@ pub mod losses;
 pub mod metadata;
 pub mod nodes;
 mod operation;
+pub mod operators;
 mod place;
 mod protocol;
 pub mod quotas;

@@ -9,7 +9,7 @@ use crate::handles::Control;
 use crate::operation::{Method, Progress, Refusal, Request};
 
 /// The arguments that say what a change acts on. None of them holds a secret or a document.
-const TARGET_FIELDS: &str = "tenant name id user group role policies groups boundary forced uses_acls no_limit email no_email url \
+const TARGET_FIELDS: &str = "tenant kind name id user group role policies groups boundary forced uses_acls no_limit email no_email url \
                              size objects requests bandwidth \
                              bucket class path file tier geometry filter label all_tenants keyring trust_users trust_tenants trust_provider \
                              since prices currency";

@@ -244,7 +244,7 @@ impl Iam {
 
     /// Deletes an entity that has no dependents.
     pub async fn delete(&self, actor: &Actor, target: EntityRef<'_>) -> IamResult<()> {
-        let (kind, action) = (target.kind, target.kind.action("Delete", "")?);
+        let action = target.kind.action("Delete", "")?;
         self.retry(actor, &|| {
             Box::pin(async move {
                 let mut tx = self.begin(actor).await?;

@@ -14,7 +14,10 @@ pub(super) const COMMANDS: &[(&str, &[&str])] = &[
     ("Manage the cluster", &["node", "drive", "token", "class", "meta", "upgrade"]),
     (
         "Manage access",
-        &["tenant", "user", "group", "role", "policy", "provider", "key", "kms", "secret"],
+        &[
+            "tenant", "user", "group", "role", "policy", "provider", "operator", "key", "kms",
+            "secret",
+        ],
     ),
     ("Set up your shell", &["completions", "manual"]),
 ];
@@ -23,9 +26,18 @@ pub(super) const COMMANDS: &[(&str, &[&str])] = &[
 pub(super) const SETTINGS: &[(&str, &[&str])] = &[
     ("Drives and memory", &["data", "keep-free", "scrub", "repair", "memory"]),
     ("Cluster", &["config", "node", "zone", "role", "join"]),
+    ("Console sign-in with OIDC", &["console-oidc"]),
     (
         "Listeners",
-        &["s3", "tables", "admin-listen", "website-listen", "idle-timeout", "trusted-proxy"],
+        &[
+            "s3",
+            "tables",
+            "admin-listen",
+            "console",
+            "website-listen",
+            "idle-timeout",
+            "trusted-proxy",
+        ],
     ),
     ("TLS", &["tls", "acme"]),
     ("Metadata and backups", &["meta", "metadata", "backup"]),
@@ -50,6 +62,7 @@ pub(super) const COMMON_SETTINGS: &[&str] = &[
     "s3-listen",
     "tables-listen",
     "admin-listen",
+    "console-listen",
     "tls-cert",
     "tls-key",
     "tls-self-signed",

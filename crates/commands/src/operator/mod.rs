@@ -29,7 +29,9 @@ use self::cluster::{
     ClassCommand, ClockCommand, DriveCommand, NodeCommand, TokenCommand, UpgradeCommand,
 };
 use self::costs::{CostsArgs, PriceCommand};
-use self::identities::{GroupCommand, PolicyCommand, ProviderCommand, RoleCommand, UserCommand};
+use self::identities::{
+    GroupCommand, NamedOperatorCommand, PolicyCommand, ProviderCommand, RoleCommand, UserCommand,
+};
 use self::jobs::JobCommand;
 use self::kms::KmsCommand;
 use self::logs::LogCommand;
@@ -83,6 +85,9 @@ pub enum OperatorCommand {
     /// Manage OIDC identity providers.
     #[command(subcommand)]
     Provider(ProviderCommand),
+    /// Choose who manages the cluster in the console.
+    #[command(subcommand)]
+    Operator(NamedOperatorCommand),
     /// Manage access keys; save and rotate the keyring.
     #[command(subcommand)]
     Key(KeyCommand),
@@ -127,6 +132,7 @@ impl OperatorCommand {
             Self::Role(command) => command.run(),
             Self::Policy(command) => command.run(),
             Self::Provider(command) => command.run(),
+            Self::Operator(command) => command.run(),
             Self::Key(command) => command.run(),
             Self::Kms(command) => command.run(),
             Self::Class(command) => command.run(),

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use iam::{EntityKind, EntitySpec, IdentityRecord, NewEntity, PageRequest};
+use iam::{EntityKind, EntitySpec, IdentityRecord, NewEntity, PageRequest, PasswordChange};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tenancy::identity::{self, Group, User};
@@ -37,7 +37,7 @@ tenant_operations! {
         tags: BTreeMap<String, String>,
     }
 
-    /// Removes a user. Refused while it has access keys, policies or groups, unless it is forced.
+    /// Removes a user. Refused while it has access keys, a password, policies or groups, unless it is forced.
     RemoveUser("remove_user") -> RemovedIdentity {
         /// The user's name.
         name: String,
@@ -45,6 +45,45 @@ tenant_operations! {
         #[serde(default)]
         forced: bool,
     }
+
+    /// Sets the password with which a user signs in to the console. Logins with its old password end.
+    SetPassword("set_password") -> ChangedPassword {
+        /// The user's name.
+        name: String,
+        /// 8 to 128 characters. By default the server makes one up, and the reply has it.
+        password: Option<PasswordText>,
+        /// The user must choose another password to sign in.
+        #[serde(default)]
+        temporary: bool,
+    }
+
+    /// Removes a user's password, and ends its logins.
+    RemovePassword("remove_password") -> ChangedPassword {
+        /// The user's name.
+        name: String,
+    }
+}
+
+/// A password; `Debug` hides it.
+#[derive(Serialize, Deserialize, JsonSchema)]
+#[serde(transparent)]
+pub struct PasswordText(pub String);
+
+impl std::fmt::Debug for PasswordText {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str("(not shown)")
+    }
+}
+
+/// A user whose password was set or removed.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ChangedPassword {
+    /// The user's name.
+    pub user: String,
+    /// Whether it has a password now.
+    pub has_password: bool,
+    /// The password that the server has made up. No later reply has it.
+    pub password: Option<PasswordText>,
 }
 
 /// A user.
@@ -55,6 +94,9 @@ pub struct UserInfo {
     pub identity: IdentityInfo,
     /// The names of its groups.
     pub groups: Vec<String>,
+    /// Whether it has a password for the console.
+    #[serde(default)]
+    pub has_password: bool,
 }
 
 /// A user with its access keys.
@@ -98,8 +140,37 @@ impl CreateUser {
 impl RemoveUser {
     async fn perform(self, scope: TenantScope<'_>) -> IdentityResult<RemovedIdentity> {
         let UserDetails { user, keys } = show(&scope, &self.name).await?;
-        let holdings = [("access keys", keys.len()), ("groups", user.groups.len())];
+        let holdings = [
+            ("access keys", keys.len()),
+            ("groups", user.groups.len()),
+            ("passwords", usize::from(user.has_password)),
+        ];
         scope.remove(EntityKind::User, user.identity, &holdings, self.forced).await
+    }
+}
+
+impl SetPassword {
+    async fn perform(self, scope: TenantScope<'_>) -> IdentityResult<ChangedPassword> {
+        let (user, name) = (scope.find::<User>(&self.name).await?, Some(self.name.as_str()));
+        let random = format!("{:032x}", scope.control.runtime.entropy.u128());
+        let password = self.password.as_ref().map_or(&random, |given| &given.0);
+        if user.password.is_some() {
+            let change =
+                PasswordChange { password: Some(password), needs_reset: Some(self.temporary) };
+            scope.iam.update_login_profile(&scope.actor, name, change).await?;
+        } else {
+            scope.iam.create_login_profile(&scope.actor, name, password, self.temporary).await?;
+        }
+        let password = self.password.is_none().then_some(PasswordText(random));
+        Ok(ChangedPassword { user: user.head.name, has_password: true, password })
+    }
+}
+
+impl RemovePassword {
+    async fn perform(self, scope: TenantScope<'_>) -> IdentityResult<ChangedPassword> {
+        let user = scope.find::<User>(&self.name).await?.head.name;
+        scope.iam.remove_password(&scope.actor, &user).await?;
+        Ok(ChangedPassword { user, has_password: false, password: None })
     }
 }
 
@@ -117,5 +188,5 @@ async fn describe(scope: &TenantScope<'_>, user: &User) -> IdentityResult<UserIn
         groups.extend(group.map(|group| group.head.name));
     }
     let identity = scope.describe(user, &user.policies, user.boundary.as_ref()).await?;
-    Ok(UserInfo { identity, groups })
+    Ok(UserInfo { identity, groups, has_password: user.password.is_some() })
 }

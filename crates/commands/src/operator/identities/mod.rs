@@ -1,6 +1,7 @@
-//! `undercroft user`, `group`, `role`, `policy` and `provider`: the identities of a tenant.
+//! `undercroft user`, `group`, `role`, `policy`, `provider` and `operator`: the identities of a tenant.
 
 mod groups;
+mod operators;
 mod policies;
 mod providers;
 mod roles;
@@ -10,6 +11,7 @@ mod users;
 use clap::Args;
 
 pub(super) use groups::GroupCommand;
+pub(super) use operators::NamedOperatorCommand;
 pub(super) use policies::PolicyCommand;
 pub(super) use providers::ProviderCommand;
 pub(super) use roles::RoleCommand;

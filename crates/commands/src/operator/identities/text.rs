@@ -8,7 +8,7 @@ use control::identities::groups::GroupDetails;
 use control::identities::policies::{PolicyDetails, PolicyInfo};
 use control::identities::providers::ProviderInfo;
 use control::identities::roles::RoleInfo;
-use control::identities::users::{UserDetails, UserInfo};
+use control::identities::users::{ChangedPassword, UserDetails, UserInfo};
 use control::identities::{IdentityInfo, RemovedIdentity};
 
 use crate::operator::tables::{Row, columns, document, readable};
@@ -47,8 +47,9 @@ impl Row for RoleInfo {
 
 impl Render for UserDetails {
     fn render(&self, out: &mut String) -> fmt::Result {
-        let UserInfo { identity, groups } = &self.user;
-        lines(identity, &[("Groups", list(groups))], out)?;
+        let UserInfo { identity, groups, has_password } = &self.user;
+        let password = if *has_password { "yes" } else { "no" }.to_owned();
+        lines(identity, &[("Groups", list(groups)), ("Password", password)], out)?;
         writeln!(out)?;
         if self.keys.is_empty() {
             let tenant = identity.arn.split(':').nth(4).unwrap_or_default();
@@ -57,6 +58,17 @@ impl Render for UserDetails {
             writeln!(out, "It has no access key. Create one: {command}")?;
         }
         self.keys.render(out)
+    }
+}
+
+impl Render for ChangedPassword {
+    fn render(&self, out: &mut String) -> fmt::Result {
+        let user = &self.user;
+        match (&self.password, self.has_password) {
+            (Some(made), _) => writeln!(out, "The password of {user}, shown only now: {}", made.0),
+            (None, true) => writeln!(out, "The password of {user} was set."),
+            (None, false) => writeln!(out, "The password of {user} was removed."),
+        }
     }
 }
 

@@ -1,9 +1,14 @@
 //! `undercroft user`.
 
+use std::path::PathBuf;
+
 use clap::Subcommand;
-use control::identities::users::{CreateUser, ListUsers, RemoveUser, ShowUser};
+use control::identities::users::{
+    CreateUser, ListUsers, PasswordText, RemovePassword, RemoveUser, SetPassword, ShowUser,
+};
 
 use super::{NamedArgs, TenantArgs, pair};
+use crate::operator::document;
 
 /// `user`.
 #[derive(Debug, Subcommand)]
@@ -31,11 +36,27 @@ pub enum UserCommand {
     List(TenantArgs),
     /// Show a user's groups, policies and access keys.
     Show(NamedArgs),
+    /// Set a user's password for the console.
+    ///
+    /// Without --file, makes up a password and prints it once. Logins with the old password end.
+    Password {
+        /// File whose first line is the password, or - for standard input.
+        #[arg(long, value_name = "FILE")]
+        file: Option<PathBuf>,
+        /// Make the user choose another password at the next sign-in.
+        #[arg(long)]
+        temporary: bool,
+        /// Remove the password.
+        #[arg(long, conflicts_with_all = ["file", "temporary"])]
+        remove: bool,
+        #[command(flatten)]
+        user: NamedArgs,
+    },
     /// Delete a user.
     ///
-    /// Fails while it has access keys, policies or groups.
+    /// Fails while it has access keys, a password, policies or groups.
     Delete {
-        /// Delete it even if it has access keys, policies or groups.
+        /// Delete it even if it has access keys, a password, policies or groups.
         ///
         /// Also deletes its access keys and inline policies.
         #[arg(long)]
@@ -61,6 +82,14 @@ impl UserCommand {
             }
             Self::List(of) => of.run(|tenant| ListUsers { tenant }),
             Self::Show(user) => user.run(|name, tenant| ShowUser { name, tenant }),
+            Self::Password { remove: true, user, .. } => {
+                user.run(|name, tenant| RemovePassword { name, tenant })
+            }
+            Self::Password { file, temporary, user, .. } => {
+                let text = file.map(|file| document::read_as("password", &file)).transpose()?;
+                let password = text.map(|text| PasswordText(text.lines().take(1).collect()));
+                user.run(|name, tenant| SetPassword { name, password, temporary, tenant })
+            }
             Self::Delete { forced, user } => {
                 user.run(|name, tenant| RemoveUser { name, forced, tenant })
             }
