@@ -1,5 +1,6 @@
 //! Answers one request to the admin listener.
 
+use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -13,6 +14,7 @@ use membership::operators::OperatorToken;
 use runtime::{Clock, Workers};
 
 use crate::arguments::percent_decode;
+use crate::console::ConsolePlace;
 use crate::metrics::MetricsHandle;
 use crate::reply::{self, Index, Liveness, Problem, Readiness, Response, json};
 use crate::routes::{self, Action, ROUTES};
@@ -40,6 +42,8 @@ pub struct AdminFace {
     pub token: OperatorToken,
     /// Lets other machines steer workers without the token.
     pub steers_without_token: bool,
+    /// `None` if this process serves no console.
+    pub console: Option<ConsolePlace>,
     /// The program's version.
     pub version: &'static str,
 }
@@ -48,7 +52,7 @@ pub struct AdminFace {
 pub(crate) struct Router {
     /// Unset while the process starts.
     face: Arc<OnceLock<AdminFace>>,
-    is_loopback: bool,
+    address: SocketAddr,
     bodies: Budget,
     clock: Arc<dyn Clock>,
 }
@@ -88,11 +92,11 @@ impl Face for Router {
 impl Router {
     pub(crate) fn new(
         face: Arc<OnceLock<AdminFace>>,
-        is_loopback: bool,
+        address: SocketAddr,
         clock: Arc<dyn Clock>,
     ) -> Self {
         let bodies = Budget::new(BODIES_MAX_BYTES, clock.clone(), BODY_WAIT);
-        Self { face, is_loopback, bodies, clock }
+        Self { face, address, bodies, clock }
     }
 
     async fn dispatch(
@@ -101,7 +105,7 @@ impl Router {
         body: IncomingBody,
         exchange: &mut Exchange,
     ) -> Result<Response, Problem> {
-        if self.is_loopback {
+        if self.address.ip().is_loopback() {
             guards::check_host(head)?;
         }
         let face = || self.face.get().ok_or_else(Problem::starting);
@@ -112,7 +116,7 @@ impl Router {
         Ok(match &route.action {
             // This asks nothing: a restart does not help a process whose drives are gone.
             Action::Live => json(StatusCode::OK, &Liveness { status: "live" }),
-            Action::Index => face()?.index(),
+            Action::Index => face()?.index(head, self.address),
             Action::Health => face()?.health().await,
             Action::Ready => face()?.readiness().await,
             Action::Metrics => face()?.metrics().await,
@@ -172,7 +176,10 @@ impl AdminFace {
         Err(Problem::new(StatusCode::UNAUTHORIZED, "unauthorized", message))
     }
 
-    fn index(&self) -> Response {
+    fn index(&self, head: &Parts, address: SocketAddr) -> Response {
+        if let Some(redirect) = self.console.as_ref().and_then(|it| it.redirect(head, address)) {
+            return redirect;
+        }
         let endpoints = ROUTES
             .iter()
             .map(|route| (format!("{} {}", route.method, route.path), route.summary.as_str()));

@@ -6,6 +6,7 @@
 //! Not here: what the operations do (crate `control`), and connections (crate `front`).
 
 mod arguments;
+mod console;
 mod face;
 mod guards;
 mod metrics;
@@ -14,6 +15,7 @@ mod reply;
 mod routes;
 mod server;
 
+pub use console::ConsolePlace;
 pub use face::AdminFace;
 pub use metrics::{InstallError, MetricsHandle, Upkeep};
 pub use server::AdminServer;

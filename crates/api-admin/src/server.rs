@@ -34,18 +34,30 @@ pub struct AdminServer {
 
 impl AdminServer {
     /// Starts to answer on `listener`: `/livez` with 200, and every other path with 503 until [`Self::serve`]. Install the metrics recorder first.
+    /// A listener that the console will share has the console's `limits`.
     ///
     /// # Errors
     /// When the operating system does not report the listener's address.
-    pub fn start(listener: Listener, config: PipelineConfig) -> std::io::Result<Self> {
+    pub fn start(
+        listener: Listener,
+        config: PipelineConfig,
+        limits: Option<Limits>,
+    ) -> std::io::Result<Self> {
         let (address, face) = (listener.local_addr()?, Arc::new(OnceLock::new()));
-        let router =
-            Router::new(face.clone(), address.ip().is_loopback(), config.runtime.clock.clone());
+        let (limits, clock) = (limits.unwrap_or(LIMITS), config.runtime.clock.clone());
+        let own =
+            Arc::new(Pipeline::new(Router::new(face.clone(), address, clock.clone()), config));
+        own.limit_connections(limits.max_connections);
+        let started = face.clone();
+        let answer = move |request, peer| {
+            let console =
+                started.get().and_then(|face| face.console.as_ref()?.pipeline_for(&request));
+            let pipeline = console.unwrap_or_else(|| own.clone());
+            async move { pipeline.handle(request, peer).await }
+        };
         let (running, dropped) = oneshot::channel();
-        let shutdown = Box::pin(async { drop(dropped.await) });
-        let task = tokio::spawn(
-            Arc::new(Pipeline::new(router, config)).serve(listener, LIMITS, b"", shutdown),
-        );
+        let shutdown = async { drop(dropped.await) };
+        let task = tokio::spawn(front::serve(listener, limits, clock, b"", answer, shutdown));
         Ok(Self { address, face, running, task })
     }
 

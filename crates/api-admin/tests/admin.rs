@@ -126,7 +126,8 @@ async fn health_metrics_index_and_strangers() {
     assert!(MetricsHandle::install("9.9.9").is_err());
     let any = "127.0.0.1:0".parse().expect("an address");
     let listener = Listener::bind(any, None).await.expect("a free port");
-    let server = AdminServer::start(listener, PipelineConfig::new(Runtime::real())).expect("bound");
+    let server =
+        AdminServer::start(listener, PipelineConfig::new(Runtime::real()), None).expect("bound");
     let token = OperatorToken::new(Secret::new(TOKEN)).expect("long enough");
     let (health, executor) = (source.clone(), source.clone());
     let face = AdminFace {
@@ -137,6 +138,7 @@ async fn health_metrics_index_and_strangers() {
         executor,
         token,
         steers_without_token: false,
+        console: None,
         version: "9.9.9",
     };
     let address = server.address();

@@ -98,6 +98,7 @@ impl Client {
         command.env("AWS_SECRET_ACCESS_KEY", ROOT.secret_access_key);
         command.env("AWS_DEFAULT_REGION", "us-east-1").env("AWS_ENDPOINT_URL", server.s3());
         command.env("UC_ENDPOINT", server.s3()).env("UC_ADMIN", server.admin());
+        command.env("UC_CONSOLE", server.console());
         command.env("AWS_ENDPOINT_URL_DYNAMODB", server.tables()).env("UC_TABLES", server.tables());
         command.env("PYTHONPATH", Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/startup"));
         command.envs(soak::is_on().then_some(("UC_SOAK", "1")));

@@ -131,6 +131,7 @@ impl Launch {
             child,
             s3: String::new(),
             tables: String::new(),
+            console: String::new(),
             admin: String::new(),
             log,
             launch: self.clone(),
@@ -210,6 +211,7 @@ pub struct Server {
     child: Child,
     s3: String,
     tables: String,
+    console: String,
     admin: String,
     log: Arc<Mutex<VecDeque<String>>>,
     launch: Launch,
@@ -247,6 +249,11 @@ impl Server {
     /// `http://host:port` of the face for tables; empty when it has none.
     pub fn tables(&self) -> &str {
         &self.tables
+    }
+
+    /// `http://host:port` of the console; empty when it has none. Its port is a free one whenever that of S3 is.
+    pub fn console(&self) -> &str {
+        &self.console
     }
 
     /// `http://host:port` of the admin face.
@@ -421,6 +428,7 @@ impl Server {
         match line.trim_start() {
             text if text.starts_with("S3 endpoint") => self.s3 = url,
             text if text.starts_with("Tables endpoint") => self.tables = url,
+            text if text.starts_with("Console:") => self.console = url,
             text if text.starts_with("Admin endpoint") => self.admin = url,
             _ => {}
         }

@@ -1,14 +1,15 @@
 //! `server DIR...`, MinIO's command line, rewritten as one of `serve`.
 
 use std::ffi::{OsStr, OsString};
-use std::path::PathBuf;
+use std::net::SocketAddr;
+use std::path::{Path, PathBuf};
 
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches as _};
 use settings::{EnvironmentVariables, SettingsCatalog, listen_address, refusal};
 
 use crate::ellipsis::expand;
-use crate::variables::{self, ADDRESS, CONSOLE_ADDRESS, VOLUMES};
+use crate::variables::{self, ADDRESS, CONSOLE_ADDRESS, CONSOLE_LISTEN, VOLUMES};
 
 /// The usual ports of our other listeners, which MinIO's flags may claim.
 const OTHER_LISTENERS: [(&str, u16); 2] = [("admin-listen", 9001), ("tables-listen", 8000)];
@@ -33,7 +34,7 @@ struct MinioArgs {
     /// Address of the S3 API. [default: MINIO_ADDRESS]
     #[arg(long, value_name = "ADDR:PORT")]
     address: Option<String>,
-    /// Address of health checks, metrics and the admin API. [default: MINIO_CONSOLE_ADDRESS]
+    /// Address of the console, health checks, metrics and the admin API. [default: MINIO_CONSOLE_ADDRESS]
     #[arg(long, value_name = "ADDR:PORT")]
     console_address: Option<String>,
     /// Serve HTTPS with public.crt and private.key in this directory.
@@ -71,7 +72,9 @@ pub fn as_serve(
     let minio = MinioArgs::from_arg_matches(&matches)?;
     let mut warnings = variables::apply(environment)?;
     let mut flags: Vec<_> = serve.get_arguments().flat_map(|arg| given(arg, &matches)).collect();
-    let translated = minio.flags(environment, &mut warnings)?;
+    let own_admin = flags.iter().find(|(name, _)| *name == "admin-listen");
+    let own_admin = own_admin.and_then(|(_, text)| listen_address(text.as_ref()?.to_str()?).ok());
+    let translated = minio.flags(environment, own_admin, &mut warnings)?;
     // Our own flag wins over MinIO's, but drives add up.
     let is_open = |name: &str| name == "data" || flags.iter().all(|(own, _)| *own != name);
     let translated: Vec<_> = translated.into_iter().filter(|(name, _)| is_open(name)).collect();
@@ -94,10 +97,11 @@ fn given<'a>(arg: &'a Arg, matches: &ArgMatches) -> Vec<(&'a str, Option<OsStrin
 }
 
 impl MinioArgs {
-    /// The flags of `serve` with the same meaning.
+    /// The flags of `serve` with the same meaning. `own_admin` is the value of our flag `--admin-listen`.
     fn flags(
         self,
         environment: &EnvironmentVariables,
+        own_admin: Option<SocketAddr>,
         warnings: &mut Vec<String>,
     ) -> Result<Vec<(&'static str, OsString)>, clap::Error> {
         let variable =
@@ -118,7 +122,7 @@ impl MinioArgs {
         for dir in &dirs {
             flags.extend(drives(dir)?.into_iter().map(|dir| ("data", dir.into())));
         }
-        let mut ports = Vec::new();
+        let (mut ports, mut console) = (Vec::new(), None);
         for (name, flag, text, fallback) in [
             ("s3-listen", "--address", self.address, ADDRESS),
             ("admin-listen", "--console-address", self.console_address, CONSOLE_ADDRESS),
@@ -129,7 +133,14 @@ impl MinioArgs {
             let address = listen_address(text.trim_matches(['"', '\'']))
                 .map_err(|why| refusal(format!("invalid value {text:?} for {place}: {why}")))?;
             ports.push(address.port());
+            console = console.or((fallback == CONSOLE_ADDRESS).then_some(address));
             flags.push((name, address.to_string().into()));
+        }
+        if let Some(address) = console.filter(|_| !variable(CONSOLE_LISTEN).is_some_and(is_set)) {
+            // With its own flag the admin listener stays private, unless it has this port anyway.
+            let is_apart = own_admin.is_some_and(|admin| admin.port() != address.port());
+            let place = if is_apart { address.to_string() } else { "admin".to_owned() };
+            flags.push(("console-listen", place.into()));
         }
         for (name, port) in OTHER_LISTENERS {
             let variable = format!("UNDERCROFT_{}", name.to_uppercase().replace('-', "_"));
@@ -140,19 +151,20 @@ impl MinioArgs {
                 flags.push((name, "127.0.0.1:0".into()));
             }
         }
-        match self.certs_dir {
-            Some(dir) if dir.join("public.crt").try_exists().unwrap_or(true) => {
-                flags.push(("tls-cert", dir.join("public.crt").into()));
-                flags.push(("tls-key", dir.join("private.key").into()));
-            }
-            Some(dir) => warnings
-                .push(format!("--certs-dir has no effect: {} has no public.crt", dir.display())),
-            None => {}
-        }
+        flags.extend(self.certs_dir.into_iter().flat_map(|dir| certificate(&dir, warnings)));
         flags.extend(self.quiet.then(|| ("log-level", "warn".into())));
         flags.extend(self.json.then(|| ("log-format", "json".into())));
         Ok(flags)
     }
+}
+
+fn certificate(dir: &Path, warnings: &mut Vec<String>) -> Vec<(&'static str, OsString)> {
+    let (cert, key) = (dir.join("public.crt"), dir.join("private.key"));
+    if cert.try_exists().unwrap_or(true) {
+        return vec![("tls-cert", cert.into()), ("tls-key", key.into())];
+    }
+    warnings.push(format!("--certs-dir has no effect: {} has no public.crt", dir.display()));
+    Vec::new()
 }
 
 fn drives(dir: &str) -> Result<Vec<String>, clap::Error> {
@@ -176,6 +188,7 @@ mod tests {
     fn rewritten(line: &str, variables: &[(&str, &str)]) -> Result<String, String> {
         let serve = Command::new("serve")
             .arg(Arg::new("data").long("data").required(true).action(ArgAction::Append))
+            .arg(Arg::new("admin").long("admin-listen"))
             .arg(Arg::new("level").long("log-level").default_value("info"))
             .arg(Arg::new("tls").long("tls").action(ArgAction::SetTrue));
         let mut environment = variables.iter().copied().collect();
@@ -188,12 +201,21 @@ mod tests {
     fn flags_of_minio_become_ours() {
         for (line, flags) in [
             ("/d{1...2} --json", "--data=/d1 --data=/d2 --log-format=json"),
-            ("--console-address \":9090\" /d", "--data=/d --admin-listen=0.0.0.0:9090"),
+            (
+                "--console-address \":9090\" /d",
+                "--data=/d --admin-listen=0.0.0.0:9090 --console-listen=admin",
+            ),
+            (
+                "--console-address :2 --admin-listen :1",
+                "--admin-listen=:1 --console-listen=0.0.0.0:2",
+            ),
             ("/d --address :9001", "--data=/d --s3-listen=0.0.0.0:9001 --admin-listen=127.0.0.1:0"),
             ("--tls /d --quiet --log-level debug", "--log-level=debug --tls --data=/d"),
         ] {
             assert_eq!(rewritten(line, &[]).as_deref(), Ok(flags));
         }
+        let flags = rewritten("--console-address :1", &[("MINIO_BROWSER", "off")]);
+        assert_eq!(flags.as_deref(), Ok("--admin-listen=0.0.0.0:1"));
         let flags = rewritten("", &[(VOLUMES, "/a /b"), (ADDRESS, "localhost:1")]);
         assert_eq!(flags.as_deref(), Ok("--data=/a --data=/b --s3-listen=127.0.0.1:1"));
     }

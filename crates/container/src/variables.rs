@@ -10,13 +10,17 @@ const KEYS: [&str; 2] = ["UNDERCROFT_ACCESS_KEY_ID", "UNDERCROFT_SECRET_ACCESS_K
 const MINIO_KEYS: [[&str; 2]; 2] =
     [["MINIO_ROOT_USER", "MINIO_ROOT_PASSWORD"], ["MINIO_ACCESS_KEY", "MINIO_SECRET_KEY"]];
 /// The first alias that is set wins.
-const ALIASES: [(&str, &str); 4] = [
+const ALIASES: [(&str, &str); 6] = [
     ("MINIO_SITE_REGION", "UNDERCROFT_REGION"),
     ("MINIO_REGION", "UNDERCROFT_REGION"),
     ("MINIO_REGION_NAME", "UNDERCROFT_REGION"),
     ("MINIO_DOMAIN", "UNDERCROFT_DOMAIN"),
+    ("MINIO_BROWSER_REDIRECT_URL", "UNDERCROFT_CONSOLE_URL"),
+    ("MINIO_SERVER_URL", "UNDERCROFT_S3_URL"),
 ];
 const BUCKETS: &str = "MINIO_DEFAULT_BUCKETS";
+const BROWSER: &str = "MINIO_BROWSER";
+pub(crate) const CONSOLE_LISTEN: &str = "UNDERCROFT_CONSOLE_LISTEN";
 pub(crate) const ADDRESS: &str = "MINIO_ADDRESS";
 pub(crate) const CONSOLE_ADDRESS: &str = "MINIO_CONSOLE_ADDRESS";
 pub(crate) const VOLUMES: &str = "MINIO_VOLUMES";
@@ -41,12 +45,18 @@ pub(crate) fn apply(environment: &mut EnvironmentVariables) -> Result<Vec<String
             environment.set_from_alias(name, alias, value);
         }
     }
+    let browser = environment.get(BROWSER).map(|value| value.to_string_lossy().to_lowercase());
+    if browser.is_some_and(|value| {
+        ["off", "false", "0", "disabled"].contains(&value.trim_matches(['"', '\'']))
+    }) {
+        environment.set_from_alias(CONSOLE_LISTEN, BROWSER, "off".into());
+    }
     let mut warnings = apply_buckets(environment);
     let is_read = |name: &str| {
         let key = name.strip_suffix("_FILE").unwrap_or(name);
         MINIO_KEYS.as_flattened().contains(&key)
             || ALIASES.iter().any(|(alias, _)| *alias == name)
-            || [BUCKETS, ADDRESS, CONSOLE_ADDRESS, VOLUMES].contains(&name)
+            || [BUCKETS, BROWSER, ADDRESS, CONSOLE_ADDRESS, VOLUMES].contains(&name)
     };
     let theirs = environment.names().filter(|name| name.starts_with("MINIO_"));
     let ignored: Vec<_> = theirs.filter(|name| !is_read(name) && !is_service_link(name)).collect();
@@ -136,11 +146,11 @@ mod tests {
 
     #[test]
     fn variables_without_an_effect_are_named() {
-        let variables = "MINIO_REGION_NAME=eu MINIO_DEFAULT_BUCKETS=one;two:public MINIO_BROWSER=off MINIO_PORT=tcp";
+        let variables = "MINIO_REGION_NAME=eu MINIO_DEFAULT_BUCKETS=one;two:public MINIO_UPDATE=off MINIO_PORT=tcp";
         let (values, warnings) = applied(variables).expect("usable");
         assert_eq!((values.as_str(), warnings.len()), ("eu one,two", 2));
         assert!(
-            warnings[0].contains("two stays private") && warnings[1].ends_with(": MINIO_BROWSER")
+            warnings[0].contains("two stays private") && warnings[1].ends_with(": MINIO_UPDATE")
         );
     }
 }

@@ -1,10 +1,11 @@
-//! What a person sees at the start. The lines `S3 endpoint`, `Tables endpoint` and `Admin endpoint` are stable: programs read
-//! them.
+//! What a person sees at the start. The lines `S3 endpoint`, `Tables endpoint`, `Admin endpoint` and `Console` are stable:
+//! programs read them.
 
 use std::fmt::Write as _;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::Path;
 
+use console::PublicUrl;
 use host::secrets::KeyOrigin;
 use tenancy::AccessKey;
 
@@ -24,6 +25,10 @@ pub(crate) struct Banner<'a> {
     pub(crate) is_keyring_missing: bool,
     /// Where health and metrics listen, if they do.
     pub(crate) admin: Option<SocketAddr>,
+    /// The address that serves the console, if any does.
+    pub(crate) console: Option<SocketAddr>,
+    /// The console's address behind a proxy.
+    pub(crate) console_url: Option<&'a PublicUrl>,
     /// The certificates, if the listeners use TLS.
     pub(crate) tls: Option<&'a TlsSummary>,
     /// The region that clients sign for.
@@ -81,6 +86,12 @@ impl Banner<'_> {
             }
             Err(why) => writeln!(out, "Tables endpoint: none: {why}")?,
         }
+        if let Some(console) = self.console {
+            let public = self.console_url.map_or(String::new(), |url| format!("public: {url}/; "));
+            let url = self.url(console);
+            writeln!(out, "Console:         {url}  ({public}sign in with the access key below)")?;
+        }
+        // Programs take this line for the last of the endpoints.
         writeln!(out, "Admin endpoint:  {admin}  (GET /health, GET /metrics)")?;
         if let Some(website) = self.website {
             writeln!(out, "Websites:        {}", self.url(website))?;
@@ -252,6 +263,8 @@ mod tests {
             keyring: Path::new("keyring.json"),
             is_keyring_missing: false,
             admin: Some("[::1]:9001".parse().expect("an address")),
+            console: Some("0.0.0.0:9002".parse().expect("an address")),
+            console_url: None,
             tls: None,
             region: "us-east-1",
             metadata: "5 replicas".to_owned(),
@@ -280,6 +293,7 @@ mod tests {
         assert!(line("S3 endpoint").ends_with("http://127.0.0.1:9000"));
         assert!(line("Tables endpoint").contains("http://127.0.0.1:8000 "));
         assert!(line("Admin endpoint").contains("http://[::1]:9001 "));
+        assert!(line("Console").contains("http://127.0.0.1:9002 "));
         assert!(text.contains("the-secret-itself") && text.contains("5 replicas"), "{text}");
         assert!(line("Keyring").contains("keyring.json (keep a copy"));
         assert!(!text.contains("DEGRADED"));

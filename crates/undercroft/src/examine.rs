@@ -10,7 +10,7 @@ use net::NodeAddress;
 
 use crate::config::{DevArgs, ServeArgs, ServerConfig};
 use crate::output::{self, WithText};
-use crate::process;
+use crate::{process, web_console};
 
 const EXIT_CODES: &str = "\
 Exit codes:
@@ -84,6 +84,8 @@ fn setup(config: ServerConfig, peers: Vec<NodeAddress>) -> anyhow::Result<Machin
             .tables_listen
             .map(|wanted| port("--tables-listen", wanted.address, wanted.is_asked, true)),
         config.website.website_listen.map(|address| port("--website-listen", address, true, true)),
+        web_console::own_address(&config)
+            .map(|wanted| port("--console-listen", wanted.address, wanted.is_asked, true)),
         config.admin_listen.map(|address| port("--admin-listen", address, true, false)),
     ];
     let tls =

@@ -1,24 +1,26 @@
-//! The listeners for S3, websites, tables and operators: binds them, all with the same TLS or none, and runs their faces.
+//! The listeners for S3, websites, tables, the console and operators: binds them, all with the same TLS or none, and runs their faces.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use anyhow::Context as _;
-use api_admin::{AdminFace, AdminServer};
-use api_s3::S3Config;
+use api_admin::{AdminFace, AdminServer, ConsolePlace};
+use api_s3::{S3Config, S3Server};
+use control::Control;
 use front::tls::{OwnFiles, PreferredHttp, ServedCertificates, Tls};
 use front::{Listener, PipelineConfig};
-use futures::future::BoxFuture;
+use futures::future::{BoxFuture, OptionFuture};
 use runtime::disk::Disk;
-use runtime::{Runtime, Worker, Workers};
+use runtime::{Runtime, Worker};
 use tenancy::audit::AuditSink;
 use tokio::net::TcpSocket;
 use tokio::sync::watch;
 use tokio::task::{JoinError, JoinHandle, JoinSet};
 
-use crate::config::ServerConfig;
+use crate::config::{ServerConfig, Wanted};
 use crate::tables::{self, Faces};
 use crate::tls::{self, TlsSummary};
+use crate::web_console::{self, ConsoleParts};
 
 const NO_CLIENTS: &str = "this machine does not serve clients";
 
@@ -46,7 +48,9 @@ impl EarlyListeners {
         // A machine without an admin listener has no listener at all.
         let Some(admin) = config.admin_listen else { return Ok(early) };
         let tables = config.tables_listen.map(|wanted| wanted.address);
-        let addresses = [config.s3_listen, config.website.website_listen, tables, Some(admin)];
+        let console = web_console::own_address(config).map(|wanted| wanted.address);
+        let addresses =
+            [config.s3_listen, config.website.website_listen, tables, console, Some(admin)];
         let domains = [config.domains.as_slice(), &config.website.website_domain].concat();
         let names = tls::machine_names(addresses.into_iter().flatten(), &domains, &*disk);
         let proxies = config.audit.outbound.proxies()?;
@@ -70,6 +74,7 @@ impl EarlyListeners {
         // An outside store may serve no tables.
         let tables =
             config.tables_listen.filter(|wanted| wanted.is_asked && config.wishes.url.is_none());
+        let console = web_console::own_address(config).filter(|it| it.is_asked && is_gateway);
         for (purpose, flag, address) in [
             ("websites", "--website-listen", website_address(config).filter(|_| is_gateway)),
             ("S3", "--s3-listen", config.s3_listen.filter(|_| is_gateway)),
@@ -78,6 +83,7 @@ impl EarlyListeners {
                 "--tables-listen",
                 tables.filter(|_| is_gateway).map(|wanted| wanted.address),
             ),
+            ("the console", "--console-listen", console.map(|wanted| wanted.address)),
             (
                 "administration",
                 "--admin-listen",
@@ -108,16 +114,13 @@ impl EarlyListeners {
         config: &ServerConfig,
         address: SocketAddr,
     ) -> std::io::Result<AdminServer> {
-        let pipeline = PipelineConfig {
-            slow_request: config.slow_request,
-            trusted_proxies: config.trusted_proxies.clone(),
-            audit: self.audit.clone(),
-            ..PipelineConfig::new(self.runtime.clone())
-        };
-        AdminServer::start(self.listen(address, PreferredHttp::Http2).await?, pipeline)
+        let pipeline = own_pipeline(config, &self.runtime, self.audit.clone());
+        let limits = web_console::shares_admin(config).then(|| web_console::limits(config));
+        AdminServer::start(self.listen(address, PreferredHttp::Http2).await?, pipeline, limits)
     }
 
-    /// Binds the other listeners. The process must own its metadata directory: TLS may write there.
+    /// Binds the other listeners. The process must own its metadata directory: TLS may write there. `console_obstacle` is a reason to
+    /// leave the console's default port alone.
     ///
     /// # Errors
     /// When an address cannot be used, or a certificate cannot be stored.
@@ -126,11 +129,14 @@ impl EarlyListeners {
         config: &ServerConfig,
         is_gateway: bool,
         has_tables: bool,
+        console_obstacle: Option<&str>,
     ) -> anyhow::Result<Listeners> {
         let mut listeners = Listeners {
             s3: None,
             website: None,
             tables: Err(NO_CLIENTS.to_owned()),
+            console: None,
+            shares_admin: web_console::shares_admin(config),
             admin: self.admin.take(),
             tls: self.tls.as_ref().map(|tls| TlsSummary::new(&config.tls, tls)),
             tls_workers: Vec::new(),
@@ -144,6 +150,12 @@ impl EarlyListeners {
             let cannot = || cannot_listen("websites", "--website-listen", address);
             listeners.website = Some(website.with_context(cannot)?);
         }
+        let console = web_console::own_address(config).filter(|_| is_gateway);
+        if let Some(Wanted { address, is_asked: true }) = console {
+            let listener = self.listen(address, PreferredHttp::Http2).await;
+            let cannot = || cannot_listen("the console", "--console-listen", address);
+            listeners.console = Some(listener.with_context(cannot)?);
+        }
         if let Some(wanted) = config.tables_listen.filter(|_| is_gateway) {
             listeners.tables = tables::bind(wanted, has_tables, self.tls.as_ref()).await?;
         }
@@ -152,9 +164,16 @@ impl EarlyListeners {
             let cannot = || cannot_listen("administration", "--admin-listen", address);
             listeners.admin = Some(admin.with_context(cannot)?);
         }
-        match &self.tls {
-            Some(tls) => listeners.tls_workers = tls.start().await?,
-            None => listeners.warn_if_exposed(),
+        if let Some(tls) = &self.tls {
+            listeners.tls_workers = tls.start().await?;
+        }
+        // This comes last, so that the default port is never one that another listener was given.
+        if let Some(Wanted { address, is_asked: false }) = console {
+            let listen = |address| self.listen(address, PreferredHttp::Http2);
+            listeners.console = web_console::bind_default(address, console_obstacle, listen).await;
+        }
+        if self.tls.is_none() {
+            listeners.warn_if_exposed();
         }
         Ok(listeners)
     }
@@ -166,10 +185,21 @@ pub(crate) struct Listeners {
     website: Option<Listener>,
     /// Or why there is none.
     tables: Result<Listener, String>,
+    console: Option<Listener>,
+    /// Whether the admin listener serves the console, if this machine serves clients.
+    shares_admin: bool,
     admin: Option<AdminServer>,
     /// `None` when the listeners speak plain HTTP.
     pub(crate) tls: Option<TlsSummary>,
     tls_workers: Vec<Box<dyn Worker>>,
+}
+
+/// The faces that answer on the [`Listeners`]. The console stands on them and on `control`.
+pub(crate) struct ServedFaces {
+    pub(crate) s3: S3Config,
+    pub(crate) tables: Option<Faces>,
+    pub(crate) admin: AdminFace,
+    pub(crate) control: Arc<Control>,
 }
 
 impl Listeners {
@@ -191,6 +221,13 @@ impl Listeners {
         self.admin.as_ref().map(AdminServer::address)
     }
 
+    pub(crate) fn console_address(&self) -> Option<SocketAddr> {
+        match &self.console {
+            Some(console) => console.local_addr().ok(),
+            None => self.admin_address().filter(|_| self.shares_admin && self.s3.is_some()),
+        }
+    }
+
     fn warn_if_exposed(&self) {
         let (s3, tables) = (self.s3_address(), self.tables_address().ok());
         let all = [
@@ -198,6 +235,7 @@ impl Listeners {
             ("websites", self.website_address()),
             ("tables", tables),
             ("admin", self.admin_address()),
+            ("the console", self.console_address()),
         ];
         if let Some(warning) = tls::exposure_warning(all) {
             tracing::warn!("{warning}");
@@ -206,33 +244,45 @@ impl Listeners {
 
     /// Serves until `stopped`, and starts the workers of TLS: an ACME CA can now reach the listeners.
     pub(crate) fn serve(
-        self,
-        mut s3: S3Config,
-        tables: Option<Faces>,
-        admin: AdminFace,
-        workers: &Workers,
+        mut self,
+        config: &ServerConfig,
+        ServedFaces { mut s3, tables, mut admin, control }: ServedFaces,
         stopped: &watch::Receiver<bool>,
     ) -> (JoinSet<anyhow::Result<&'static str>>, JoinHandle<Result<(), JoinError>>) {
-        self.tls_workers.into_iter().for_each(|worker| workers.start(worker));
-        s3.website.listener = self.website;
-        if let (Some(_), Some(logs)) = (&self.s3, &s3.bucket_logs) {
-            workers.start(logs.clone());
-        }
+        self.tls_workers.drain(..).for_each(|worker| control.workers.start(worker));
+        s3.website.listener = self.website.take();
         let mut clients = JoinSet::new();
-        let ended = until(stopped.clone());
-        clients.spawn(async {
-            match self.s3 {
-                Some(listener) => {
-                    let logs = s3.bucket_logs.clone();
-                    api_s3::S3Server::new(s3).serve(listener, ended).await;
-                    if let Some(logs) = logs {
-                        logs.flush().await;
-                    }
-                }
-                None => ended.await,
+        let (ended, console_address) = (until(stopped.clone()), self.console_address());
+        if let Some((address, listener)) = self.s3_address().zip(self.s3.take()) {
+            let (logs, credentials) = (s3.bucket_logs.clone(), s3.credentials.clone());
+            logs.iter().for_each(|logs| control.workers.start(logs.clone()));
+            let pipeline = own_pipeline(config, &s3.runtime, s3.gate.audit_sink());
+            let (server, is_tls) = (S3Server::new(s3), self.tls.is_some());
+            let tables_port = self.tables_address().ok().map(|address| address.port());
+            let tables = tables.as_ref().map(|faces| (faces.pipeline.clone(), tables_port));
+            let s3 = (server.pipeline(), address.port());
+            let parts = ConsoleParts { control, credentials, pipeline, s3, tables, is_tls };
+            let mut console = None;
+            if let Some(address) = console_address {
+                let pipeline = parts.into_pipeline(config);
+                admin.console = Some(match (&self.console, &config.console.console_url) {
+                    (None, _) => ConsolePlace::Shared(pipeline.clone()),
+                    (Some(_), Some(url)) => ConsolePlace::Url(url.to_string()),
+                    (Some(_), None) => ConsolePlace::Listener { address, is_tls },
+                });
+                let (limits, ended) = (web_console::limits(config), until(stopped.clone()));
+                console =
+                    self.console.map(|it| pipeline.serve(it, limits, web_console::TOO_MANY, ended));
             }
-            Ok("S3")
-        });
+            clients.spawn(async move {
+                // The console's requests to S3 write bucket logs, too.
+                tokio::join!(server.serve(listener, ended), OptionFuture::from(console));
+                if let Some(logs) = logs {
+                    logs.flush().await;
+                }
+                Ok("S3")
+            });
+        }
         if let (Ok(listener), Some(faces)) = (self.tables, tables) {
             let ended = until(stopped.clone());
             clients.spawn(async {
@@ -252,6 +302,20 @@ impl Listeners {
     }
 }
 
+/// The pipeline of a listener that is not metered: the console's calls to S3 and tables are metered there.
+fn own_pipeline(
+    config: &ServerConfig,
+    runtime: &Runtime,
+    audit: Option<Arc<dyn AuditSink>>,
+) -> PipelineConfig {
+    PipelineConfig {
+        slow_request: config.slow_request,
+        trusted_proxies: config.trusted_proxies.clone(),
+        audit,
+        ..PipelineConfig::new(runtime.clone())
+    }
+}
+
 /// Websites are served together with S3.
 fn website_address(config: &ServerConfig) -> Option<SocketAddr> {
     config.s3_listen.and(config.website.website_listen)
@@ -265,8 +329,14 @@ fn try_bind(address: SocketAddr) -> std::io::Result<()> {
 }
 
 fn cannot_listen(purpose: &str, flag: &str, address: SocketAddr) -> String {
+    let hint = match address.port() {
+        web_console::DEFAULT_PORT => {
+            ", or move another server's console off this port with its --console-listen"
+        }
+        _ => "",
+    };
     format!(
-        "{address} cannot be used for {purpose}; name another with {flag} (port 0 picks a free one)"
+        "{address} cannot be used for {purpose}; name another with {flag} (port 0 picks a free one){hint}"
     )
 }
 

@@ -24,6 +24,7 @@ mod tables;
 mod tls;
 mod together;
 mod traces;
+mod web_console;
 mod website;
 
 use std::os::unix::process::CommandExt as _;

@@ -66,7 +66,7 @@ pub(crate) struct TlsArgs {
         requires = "acme_domain",
         value_parser = settings::listen_address
     )]
-    acme_http_listen: Option<SocketAddr>,
+    pub(crate) acme_http_listen: Option<SocketAddr>,
 }
 
 impl TlsArgs {

@@ -40,6 +40,10 @@ pub(crate) async fn run(
     let front = machines.iter().position(|machine| has_role(machine, Role::Gateway)).unwrap_or(0);
     let metrics = MetricsHandle::install(env!("CARGO_PKG_VERSION"))?;
     let count = machines.len();
+    let node_ports: Vec<_> = machines
+        .iter()
+        .filter_map(|machine| Some(machine.reach.as_ref()?.listen().port()))
+        .collect();
     let mut configs = Vec::with_capacity(count);
     for (at, machine) in machines.into_iter().enumerate() {
         let mut config = ServerConfig::of(machine, args.accept_empty.clone(), args.server.clone())?;
@@ -47,6 +51,7 @@ pub(crate) async fn run(
             (config.s3_listen, config.tables_listen, config.admin_listen) = (None, None, None);
         }
         config.share_process(count);
+        config.node_ports.clone_from(&node_ports);
         config.metrics = Some(metrics.clone());
         configs.push(config);
     }

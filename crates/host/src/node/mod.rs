@@ -174,6 +174,11 @@ impl Node {
         &self.reach.zone
     }
 
+    /// The addresses at which other machines reach this one.
+    pub fn reach(&self) -> &Reach {
+        &self.reach
+    }
+
     /// The cluster that it is a node of, once it is one.
     pub fn cluster(&self) -> Option<String> {
         self.facts().as_ref().map(|facts| facts.cluster.clone())

@@ -21,6 +21,7 @@ use crate::logs::LogArgs;
 use crate::tls::TlsArgs;
 use crate::traces::TraceArgs;
 use crate::values::{day_length, long_time, secret, time};
+use crate::web_console::ConsoleArgs;
 use crate::website::WebsiteArgs;
 
 /// `dev`: drives are folders side by side, so that losing one can be tried with `rm`.
@@ -117,6 +118,9 @@ pub(crate) struct ServerArgs {
         value_parser = listen_address
     )]
     pub(crate) admin_listen: SocketAddr,
+    /// The web console.
+    #[command(flatten)]
+    pub(crate) console: ConsoleArgs,
     /// Region that S3 clients must sign for. [default: the cluster file's, else us-east-1]
     #[arg(long, value_name = "NAME", env = "UNDERCROFT_REGION")]
     pub(crate) region: Option<String>,
@@ -193,7 +197,7 @@ pub(crate) struct ServerArgs {
     /// with format 1 or 2]
     #[arg(long, value_name = "BOOL", env = "UNDERCROFT_STEER_WITHOUT_TOKEN", value_parser = clap::builder::BoolishValueParser::new())]
     pub(crate) steer_without_token: Option<bool>,
-    /// Close idle S3, website and table connections after this time.
+    /// Close idle S3, website, table and console connections after this time.
     ///
     /// Keep it above your proxy's idle timeout.
     #[arg(long, value_name = "TIME", env = "UNDERCROFT_IDLE_TIMEOUT", default_value = "60s", value_parser = idle_time)]
@@ -273,6 +277,9 @@ pub(crate) struct ServerArgs {
     /// The directory for AssumeRoleWithLDAPIdentity.
     #[command(flatten)]
     pub(crate) ldap: federation::LdapOptions,
+    /// The OIDC provider of the console.
+    #[command(flatten)]
+    pub(crate) sign_on: federation::SignOnOptions,
     /// Certificates for HTTPS.
     #[command(flatten)]
     pub(crate) tls: TlsArgs,

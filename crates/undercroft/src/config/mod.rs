@@ -96,6 +96,10 @@ pub(crate) struct ServerConfig {
     pub(crate) tables_listen: Option<Wanted>,
     /// See [`ServerArgs::admin_listen`]; the same.
     pub(crate) admin_listen: Option<SocketAddr>,
+    /// The address of the console, and the public addresses.
+    pub(crate) console: crate::web_console::ConsoleArgs,
+    /// The ports on which the machines of this process will listen for other machines, as far as the settings name them.
+    pub(crate) node_ports: Vec<u16>,
     /// File of the cluster's keyring.
     pub(crate) keyring: PathBuf,
     /// Whether that is one of the operator's own, which is copied nowhere.
@@ -106,6 +110,8 @@ pub(crate) struct ServerConfig {
     pub(crate) audit: crate::auditing::AuditArgs,
     /// See [`ServerArgs::ldap`].
     pub(crate) ldap: federation::LdapOptions,
+    /// See [`ServerArgs::sign_on`].
+    pub(crate) sign_on: federation::SignOnOptions,
     /// See [`ServerArgs::rid_service`].
     pub(crate) rid_service: String,
     /// See [`ServerArgs::region`].
@@ -270,11 +276,14 @@ impl ServerConfig {
                 is_asked: server.tables_listen.is_some(),
             }),
             admin_listen: Some(server.admin_listen),
+            console: server.console,
+            node_ports: Vec::new(),
             has_own_keyring: server.keyring.is_some(),
             keyring: server.keyring.unwrap_or(keyring),
             kms: server.kms,
             audit: server.audit,
             ldap: server.ldap,
+            sign_on: server.sign_on,
             rid_service: server.rid_service,
             any_region: server.any_region || (server.is_minio_form && server.region.is_none()),
             buckets: server.buckets.into_iter().flat_map(|list| list.0).collect(),

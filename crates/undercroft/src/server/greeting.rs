@@ -70,6 +70,8 @@ pub(super) fn banner(
         s3: listeners.s3_address(),
         website: listeners.website_address(),
         admin: listeners.admin_address(),
+        console: listeners.console_address(),
+        console_url: config.console.console_url.as_ref(),
         tls: listeners.tls.as_ref(),
         region: &config.region,
         metadata,

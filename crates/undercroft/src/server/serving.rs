@@ -35,10 +35,10 @@ use super::shutdown::until_asked;
 use super::{NO_SIGNALS, Start, VERSION, accepted, services};
 use crate::config::{Purpose, ServerConfig};
 use crate::identities::Identities;
-use crate::listeners::{EarlyListeners, Listeners};
+use crate::listeners::{EarlyListeners, Listeners, ServedFaces};
 use crate::signals::Signals;
 use crate::tables::{self, Faces};
-use crate::{process, running};
+use crate::{process, running, web_console};
 
 pub(super) async fn serve_engine(
     config: &ServerConfig,
@@ -53,15 +53,15 @@ pub(super) async fn serve_engine(
     let (secrets, identities) = prepare_records(config, start, &keys, &engine, &workers).await?;
     let throttle = engine.throttle().clone();
     let (tables, table_workers) = tables::engine(cluster, runtime, &secrets, throttle);
-    let listeners =
-        early.bind_rest(config, start.has_role(Role::Gateway), tables.is_some()).await?;
+    let (is_gateway, obstacle) =
+        (start.has_role(Role::Gateway), console_obstacle(config, start).await);
+    let listeners = early.bind_rest(config, is_gateway, tables.is_some(), obstacle).await?;
     let whereabouts = Whereabouts::new(cluster.metadata_location(&config.meta));
     let source = health_source(start, &engine, &whereabouts, &workers, &secrets);
     let mut census = CensusWorker::new(&source);
     let data = data_facts(config, cluster, &engine, &mut census).await;
     let banner = banner(config, cluster, &keys, &listeners, data, &secrets);
     let sweeps = Sweeps::new(engine.clone());
-    workers.start(start.metrics.upkeep());
     let watch = drive_watch(config, cluster, sweeps.clone());
     let (files, access_keys) = (cluster.maker.files(), secrets.access_keys.clone());
     let token = admin_token::find(config.admin_token.clone(), files, &*runtime.entropy)?;
@@ -74,6 +74,7 @@ pub(super) async fn serve_engine(
         identities: identities.clone(),
     };
     let (control, duties) = take_part(config, start, followed, &engine, &sweeps, offers).await?;
+    workers.start(start.metrics.upkeep(control.traffic.clone()));
     if config.purpose == Purpose::Make {
         workers.stop();
         say(&made(cluster));
@@ -131,10 +132,12 @@ async fn serve_clients(
         executor: control.clone(),
         token,
         steers_without_token: steers_without_token(config, start.cluster).await,
+        console: None,
         version: VERSION,
     };
-    let _registered = serve_commands(config, control, &listeners, stopped.clone()).await;
-    let (clients, admin) = listeners.serve(s3_config, of_tables, face, &workers, &stopped);
+    let _registered = serve_commands(config, control.clone(), &listeners, stopped.clone()).await;
+    let faces = ServedFaces { s3: s3_config, tables: of_tables, admin: face, control };
+    let (clients, admin) = listeners.serve(config, faces, &stopped);
     let signals = Signals::listen().context(NO_SIGNALS)?;
     start.guard.inspect(|guard| guard.abort());
     announce(config, start.service, banner);
@@ -170,7 +173,7 @@ fn serve_commands(
 async fn steers_without_token(config: &ServerConfig, cluster: &Cluster) -> bool {
     let is_open = match config.steer_without_token {
         Some(is_open) => is_open,
-        None => matches!(membership::version::began_with(&*cluster.kv).await, Ok(None)),
+        None => is_of_earlier_release(cluster).await,
     };
     if is_open && config.admin_listen.is_some() {
         tracing::warn!(
@@ -179,6 +182,23 @@ async fn steers_without_token(config: &ServerConfig, cluster: &Cluster) -> bool 
         );
     }
     is_open
+}
+
+async fn is_of_earlier_release(cluster: &Cluster) -> bool {
+    matches!(membership::version::began_with(&*cluster.kv).await, Ok(None))
+}
+
+/// A reason why the console leaves its default port alone, though it may be free now.
+async fn console_obstacle(config: &ServerConfig, start: &Start<'_>) -> Option<&'static str> {
+    let own = start.node.map(|node| node.reach().listen().port());
+    let acme = config.tls.acme_http_listen.map(|address| address.port());
+    if config.node_ports.iter().chain(&own).chain(&acme).any(|port| *port == web_console::DEFAULT_PORT) {
+        return Some("another listener of this process has that port");
+    }
+    // A second server on a host often has the ports 9002 and 9003, and must still start after an upgrade of the first.
+    let is_older = is_of_earlier_release(start.cluster).await;
+    is_older
+        .then_some("this store is older than the console, so another server may expect that port")
 }
 
 fn drive_watch(config: &ServerConfig, cluster: &Cluster, sweeps: Sweeps) -> DriveWatch {
@@ -205,6 +225,7 @@ fn s3_config(
     });
     let usage_face = api_usage::UsageFace::new(api_usage::UsageFaceConfig {
         kv: control.kv.clone(),
+        patterns: control.patterns.clone(),
         usage: control.usage.clone(),
         gate: identities.gate.clone(),
         credentials: credentials.clone(),

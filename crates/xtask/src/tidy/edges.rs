@@ -84,7 +84,7 @@ const CRATES: &[(&str, u32, &str)] = &[
         13,
         "types runtime bucket-logs lifecycle bucket-web front tenancy bucket-keys objects",
     ),
-    ("api-usage", 13, "types runtime kv front tenancy usage costs"),
+    ("api-usage", 13, "types runtime kv front tenancy usage costs access-patterns"),
     ("api-iam", 13, "types runtime front tenancy iam"),
     ("api-dynamodb", 13, "types runtime front tenancy tables"),
     ("api-documents", 13, "types runtime front tenancy tables membership control"),
