@@ -218,7 +218,7 @@ class Identities(unittest.TestCase):
             ("InvalidInput", IAM.attach_user_policy, {"UserName": name, "PolicyArn": "arn:aws:s3:::not-a-policy"}),
             ("NoSuchEntity", IAM.attach_user_policy, {"UserName": name, "PolicyArn": PREFIX + "policy/readonly"}),
             ("NoSuchEntity", IAM.get_login_profile, {"UserName": name}),
-            ("NotImplemented", IAM.create_login_profile, {"UserName": name, "Password": "unused"}),
+            ("NotImplemented", IAM.create_account_alias, {"AccountAlias": "unused"}),
             ("SignatureDoesNotMatch", client(sigv4.Identity(ROOT.key_id, "wrong", REGION)).list_users, {}),
         ]:
             with self.subTest(code=code, operation=operation.__name__), self.refused(code):

@@ -80,3 +80,33 @@ fn a_directory_must_be_listed_and_have_a_trusted_certificate() {
     server.await_log("certificate");
     server.stop();
 }
+
+#[test]
+fn the_console_signs_in_users_of_ldap_and_oidc() {
+    soak::needs!(Python, Program("slapd"), Program("openssl"));
+    const TOKEN: &str = "the-admin-token-of-this-test-0123456789";
+    let (slapd, scratch) = (directory(), Scratch::with_other_account());
+    let certificate = slapd.certificate().display().to_string();
+    let free = std::net::TcpListener::bind("127.0.0.1:0").and_then(|socket| socket.local_addr());
+    let port = free.expect("a free port").port().to_string();
+    let role = |name| format!("--console-oidc-role=arn:aws:iam::{}:role/{name}", OTHER.account);
+    let secret = scratch.path().join("ldap.password");
+    let server = start(
+        launch(&scratch, &slapd.url())
+            .arg(format!("--outbound-ca-file={certificate}"))
+            .arg(format!("--admin-token={TOKEN}"))
+            .arg(format!("--console-oidc-issuer=https://127.0.0.1:{port}/realm"))
+            .arg("--console-oidc-client-id=app")
+            .arg(format!("--console-oidc-secret-file={}", secret.display()))
+            .arg(role("admins"))
+            .arg(role("staff")),
+    );
+    let finished = Client::script("console/federated_logins.py", &server, &scratch)
+        .env("UC_CERTIFICATE", &certificate)
+        .env("UC_ISSUER_PORT", &port)
+        .env("UC_ADMIN_TOKEN", TOKEN)
+        .env("UC_TENANT", OTHER.account)
+        .succeed();
+    assert!(finished.stdout.contains("ran 3 failed 0"), "{finished}");
+    server.stop();
+}
