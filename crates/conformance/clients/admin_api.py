@@ -192,9 +192,10 @@ def identities(api: Api) -> None:
     assert len(change("POST /v1/users/{id}/password", "ann")["password"]) == 32
     change("POST /v1/users/{id}/password", "ann", 400, password="short")
     assert change("DELETE /v1/users/{id}/password", "ann")["has_password"] is False
-    assert [added["name"] for added in change("POST /v1/operators", kind="group", name="staff")["operators"]] == ["staff"]
+    staff = {"tenant": "other", "kind": "group", "name": "staff"}
+    assert [added["name"] for added in api.call("POST /v1/operators", body=staff)["operators"]] == ["staff"]
     assert api.call("GET /v1/operators")["operators"][0]["kind"] == "group"
-    assert change("POST /v1/operators/remove", kind="group", name="staff")["operators"] == []
+    assert api.call("POST /v1/operators/remove", body=staff)["operators"] == []
     assert change("POST /v1/groups/{id}/add", "staff", user="ann")["members"] == ["ann"]
     assert change("POST /v1/groups/{id}/remove", "staff", user="ann")["members"] == []
     [provider] = change("POST /v1/providers", url=url, client_ids=["app"])
