@@ -8,6 +8,7 @@ x-environment: &environment
   UNDERCROFT_JOIN_SECRET: ${UNDERCROFT_JOIN_SECRET?make one with openssl rand -hex 32}
   UNDERCROFT_JOIN: grpc://node1:7400,grpc://node2:7400,grpc://node3:7400,grpc://node4:7400
   UNDERCROFT_NODE_LISTEN: 0.0.0.0:7400
+  UNDERCROFT_CONSOLE_LISTEN: 0.0.0.0:9002
   UNDERCROFT_DATA: /data
 
 x-node: &node
@@ -27,28 +28,36 @@ services:
     environment:
       <<: *environment
       UNDERCROFT_NODE_URL: grpc://node1:7400
-    ports: ["127.0.0.1:9010:9000", "127.0.0.1:8010:8000", "127.0.0.1:9011:9001"]
+      UNDERCROFT_S3_URL: http://127.0.0.1:9010
+      UNDERCROFT_TABLES_URL: http://127.0.0.1:8010
+    ports: ["127.0.0.1:9010:9000", "127.0.0.1:8010:8000", "127.0.0.1:9011:9001", "127.0.0.1:9012:9002"]
     volumes: ["node1:/data"]
   node2:
     <<: *node
     environment:
       <<: *environment
       UNDERCROFT_NODE_URL: grpc://node2:7400
-    ports: ["127.0.0.1:9020:9000", "127.0.0.1:8020:8000", "127.0.0.1:9021:9001"]
+      UNDERCROFT_S3_URL: http://127.0.0.1:9020
+      UNDERCROFT_TABLES_URL: http://127.0.0.1:8020
+    ports: ["127.0.0.1:9020:9000", "127.0.0.1:8020:8000", "127.0.0.1:9021:9001", "127.0.0.1:9022:9002"]
     volumes: ["node2:/data"]
   node3:
     <<: *node
     environment:
       <<: *environment
       UNDERCROFT_NODE_URL: grpc://node3:7400
-    ports: ["127.0.0.1:9030:9000", "127.0.0.1:8030:8000", "127.0.0.1:9031:9001"]
+      UNDERCROFT_S3_URL: http://127.0.0.1:9030
+      UNDERCROFT_TABLES_URL: http://127.0.0.1:8030
+    ports: ["127.0.0.1:9030:9000", "127.0.0.1:8030:8000", "127.0.0.1:9031:9001", "127.0.0.1:9032:9002"]
     volumes: ["node3:/data"]
   node4:
     <<: *node
     environment:
       <<: *environment
       UNDERCROFT_NODE_URL: grpc://node4:7400
-    ports: ["127.0.0.1:9040:9000", "127.0.0.1:8040:8000", "127.0.0.1:9041:9001"]
+      UNDERCROFT_S3_URL: http://127.0.0.1:9040
+      UNDERCROFT_TABLES_URL: http://127.0.0.1:8040
+    ports: ["127.0.0.1:9040:9000", "127.0.0.1:8040:8000", "127.0.0.1:9041:9001", "127.0.0.1:9042:9002"]
     volumes: ["node4:/data"]
 
 volumes:

@@ -10,11 +10,13 @@ services:
       UNDERCROFT_SECRET_ACCESS_KEY: ${UNDERCROFT_SECRET_ACCESS_KEY:?make one with openssl rand -hex 20}
       # Names the store for `docker compose exec undercroft undercroft status` and `doctor`.
       UNDERCROFT_DATA: /data
+      UNDERCROFT_CONSOLE_LISTEN: 0.0.0.0:9002
       UNDERCROFT_BUCKETS: ${UNDERCROFT_BUCKETS:-data}
     ports:
       - 127.0.0.1:9000:9000 # S3
       - 127.0.0.1:8000:8000 # tables
       - 127.0.0.1:9001:9001 # health and metrics, without credentials
+      - 127.0.0.1:9002:9002 # the console
     volumes: ["data:/data"]
     init: true
     read_only: true

@@ -10,7 +10,7 @@ services:
   node4: *behind-proxy
   proxy:
     image: caddy:2
-    ports: ["127.0.0.1:9000:9000", "127.0.0.1:8000:8000"]
+    ports: ["127.0.0.1:9000:9000", "127.0.0.1:8000:8000", "127.0.0.1:9002:9002"]
     volumes: ["./Caddyfile:/etc/caddy/Caddyfile:ro"]
     networks:
       default:

@@ -32,6 +32,7 @@ spec:
   ports:
     - {name: s3, port: 9000, targetPort: s3}
     - {name: tables, port: 8000, targetPort: tables}
+    - {name: console, port: 9002, targetPort: console}
 ---
 # Gives each pod its name.
 apiVersion: v1
@@ -124,6 +125,8 @@ spec:
               value: "0.0.0.0:9000"
             - name: UNDERCROFT_TABLES_LISTEN
               value: "0.0.0.0:8000"
+            - name: UNDERCROFT_CONSOLE_LISTEN
+              value: "0.0.0.0:9002"
             - name: UNDERCROFT_ACCESS_KEY_ID
               valueFrom: {secretKeyRef: {name: "undercroft", key: access-key-id, optional: false}}
             - name: UNDERCROFT_ADMIN_TOKEN
@@ -136,6 +139,7 @@ spec:
             - {name: s3, containerPort: 9000}
             - {name: tables, containerPort: 8000}
             - {name: admin, containerPort: 9001}
+            - {name: console, containerPort: 9002}
             - {name: nodes, containerPort: 7400}
           # /livez answers while the pod waits for the others, so the wait causes no restart.
           startupProbe:

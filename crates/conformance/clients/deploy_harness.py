@@ -173,7 +173,7 @@ class Process:
 
     container: Container
     root: Path
-    ports: dict[str, int] = field(default_factory=lambda: {port: free_port() for port in ("9000", "8000", "9001", "7400")})
+    ports: dict[str, int] = field(default_factory=lambda: {port: free_port() for port in ("9000", "8000", "9001", "9002", "7400")})
     env: dict[str, str] = field(default_factory=dict)
     child: subprocess.Popen[bytes] | None = None
 

@@ -41,7 +41,7 @@ serviceAccountName: ""
 automountServiceAccountToken: false
 
 tls:
-  # A Secret of type kubernetes.io/tls. It turns on HTTPS for S3, tables and the admin listener.
+  # A Secret of type kubernetes.io/tls. It turns on HTTPS for S3, tables, the console and the admin listener.
   existingSecret: ""
 
 service:

@@ -21,7 +21,7 @@ class Terminal:
             # Stands for the settings file that the guides assume.
             self._environment["UNDERCROFT_DATA"] = ",".join(map(str, machine.drives))
         self._places = {"grpc://10.0.0.4:7400": free_url()}
-        for face, port in (("S3", 9000), ("TABLES", 8000), ("ADMIN", 9001)):
+        for face, port in (("S3", 9000), ("TABLES", 8000), ("ADMIN", 9001), ("CONSOLE", 9002)):
             address = free_url().removeprefix("grpc://")
             self._places[f"127.0.0.1:{port}"] = self._environment[f"UNDERCROFT_{face}_LISTEN"] = address
         mounts = {"/mnt/backups": "backups", "/media/safe": "safe"} | {f"/mnt/disk{n}": f"d{n}" for n in (1, 2, 3)}

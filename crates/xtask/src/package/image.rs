@@ -135,7 +135,7 @@ fn configuration(build: &ReleaseBuild, layer_sha256: &str) -> anyhow::Result<Val
                 "UNDERCROFT_TABLES_LISTEN=0.0.0.0:8000",
                 "UNDERCROFT_ADMIN_LISTEN=0.0.0.0:9001",
             ],
-            "ExposedPorts": { "8000/tcp": {}, "9000/tcp": {}, "9001/tcp": {} },
+            "ExposedPorts": { "8000/tcp": {}, "9000/tcp": {}, "9001/tcp": {}, "9002/tcp": {} },
             "Volumes": { "/data": {} },
             "StopSignal": "SIGTERM",
             // Docker's extension of the OCI configuration.

@@ -21,6 +21,7 @@ spec:
   ports:
     - {name: s3, port: 9000, targetPort: s3}
     - {name: tables, port: 8000, targetPort: tables}
+    - {name: console, port: 9002, targetPort: console}
 ---
 # Gives each pod its name.
 apiVersion: v1

@@ -72,6 +72,10 @@ spec:
             - name: UNDERCROFT_{{ $name }}_LISTEN
               value: "{{ $.Values.listenAddress }}:{{ $port }}"
             {{- end }}
+            {{- if not (hasKey .Values.settings "console-listen") }}
+            - name: UNDERCROFT_CONSOLE_LISTEN
+              value: "{{ .Values.listenAddress }}:9002"
+            {{- end }}
             {{- range $key, $optional := dict "access-key-id" false "secret-access-key" false "join-secret" true "admin-token" true }}
             - name: UNDERCROFT_{{ $key | upper | replace "-" "_" }}
               valueFrom: {secretKeyRef: {name: {{ quote $.Values.existingSecret }}, key: {{ $key }}, optional: {{ $optional }}}}
@@ -99,6 +103,7 @@ spec:
             - {name: s3, containerPort: 9000}
             - {name: tables, containerPort: 8000}
             - {name: admin, containerPort: 9001}
+            - {name: console, containerPort: 9002}
             - {name: nodes, containerPort: 7400}
           # /livez answers while the pod waits for the others, so the wait causes no restart.
           startupProbe:
