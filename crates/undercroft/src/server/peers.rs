@@ -115,22 +115,7 @@ pub(super) async fn take_part(
         traffic: TrafficHistory::new(runtime.clock.clone()),
     };
     let Some(followed) = followed else { return Ok((control, None)) };
-    let part = Part {
-        id: followed.id,
-        cluster: followed.cluster,
-        records: &records,
-        keychain: keychain.clone(),
-        drives: cluster.carrier.clone(),
-        history: match &cluster.store {
-            Store::Replicas(raft) => Some(raft.history()),
-            Store::Outside(..) => None,
-            Store::Single(_) => bail!("{STILL_SINGLE}"),
-        },
-        shares_keys: !config.has_own_credentials,
-        join_secret: config.join_secret.clone(),
-        teller,
-        memory_bytes: config.memory.peer_bytes(),
-    };
+    let part = own_part(config, cluster, &followed, &records, keychain.clone(), teller)?;
     let (node, id) = (followed.node.clone(), followed.id);
     let invitations = node.begin(part).await?;
     keyring.fetch_if_missing().await;
@@ -141,6 +126,33 @@ pub(super) async fn take_part(
     let duties = PeerDuties { node: Arc::downgrade(&node), lease, duty, reaper, sync };
     control.membership = Some(Membership { node, id, records, invitations, last_nodes });
     Ok((control, Some(duties)))
+}
+
+/// The handles with which this machine answers the others.
+fn own_part<'a>(
+    config: &ServerConfig,
+    cluster: &Cluster,
+    followed: &ClusterSync,
+    records: &'a Records,
+    keychain: tenancy::Keychain,
+    teller: StatusServer,
+) -> anyhow::Result<Part<'a>> {
+    Ok(Part {
+        id: followed.id,
+        cluster: followed.cluster,
+        records,
+        keychain,
+        drives: cluster.carrier.clone(),
+        history: match &cluster.store {
+            Store::Replicas(raft) => Some(raft.history()),
+            Store::Outside(..) => None,
+            Store::Single(_) => bail!("{STILL_SINGLE}"),
+        },
+        shares_keys: !config.has_own_credentials,
+        join_secret: config.join_secret.clone(),
+        teller,
+        memory_bytes: config.memory.peer_bytes(),
+    })
 }
 
 fn usage_handle(

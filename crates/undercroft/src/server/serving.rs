@@ -80,7 +80,7 @@ pub(super) async fn serve_engine(
         say(&made(cluster));
         return Ok(());
     }
-    let (mut upkeep, traffic) = services::register(config, start, &control, &source);
+    let (mut upkeep, traffic) = services::register(start, &control, &source);
     tables.iter().for_each(|tables| tables.set_growth_limit(control.quotas.growth_limit()));
     control.quotas.load().await.context("reading the quotas of tenants")?;
     upkeep.extend(table_workers);
@@ -192,7 +192,13 @@ async fn is_of_earlier_release(cluster: &Cluster) -> bool {
 async fn console_obstacle(config: &ServerConfig, start: &Start<'_>) -> Option<&'static str> {
     let own = start.node.map(|node| node.reach().listen().port());
     let acme = config.tls.acme_http_listen.map(|address| address.port());
-    if config.node_ports.iter().chain(&own).chain(&acme).any(|port| *port == web_console::DEFAULT_PORT) {
+    if config
+        .node_ports
+        .iter()
+        .chain(&own)
+        .chain(&acme)
+        .any(|port| *port == web_console::DEFAULT_PORT)
+    {
         return Some("another listener of this process has that port");
     }
     // A second server on a host often has the ports 9002 and 9003, and must still start after an upgrade of the first.

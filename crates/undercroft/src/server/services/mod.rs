@@ -23,7 +23,6 @@ use runtime::Worker;
 use tenancy::metering::RequestMeter;
 
 use super::Start;
-use crate::config::ServerConfig;
 
 #[rustfmt::skip]
 const SERVICES: &[fn(&mut Services<'_>)] = &[
@@ -42,7 +41,6 @@ const SERVICES: &[fn(&mut Services<'_>)] = &[
 
 /// The handles that a service may use, and the place where it adds its workers and health checks.
 struct Services<'a> {
-    config: &'a ServerConfig,
     start: &'a Start<'a>,
     control: &'a Control,
     health: &'a ServerHealth,
@@ -77,13 +75,11 @@ impl Services<'_> {
 
 /// Registers all services, and returns their workers, meters and limits.
 pub(super) fn register(
-    config: &ServerConfig,
     start: &Start<'_>,
     control: &Control,
     health: &ServerHealth,
 ) -> (Vec<Box<dyn Worker>>, TenantTraffic) {
     let mut services = Services {
-        config,
         start,
         control,
         health,
