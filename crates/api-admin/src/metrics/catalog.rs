@@ -177,6 +177,8 @@ mod tests {
             "tests",
             "tests.rs",
             "metrics/catalog.rs",
+            // It reads metrics by their prefix, and records none.
+            "health/traffic.rs",
         ];
         if skipped.iter().any(|name| path.ends_with(name)) {
             return;

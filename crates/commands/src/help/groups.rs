@@ -62,7 +62,6 @@ pub(super) const COMMON_SETTINGS: &[&str] = &[
     "s3-listen",
     "tables-listen",
     "admin-listen",
-    "console-listen",
     "tls-cert",
     "tls-key",
     "tls-self-signed",
