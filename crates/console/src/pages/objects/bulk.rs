@@ -1,0 +1,214 @@
+//! Deletes and undeletes objects and folders in steps of bounded work.
+//!
+//! The form has the fields `object` and `folder`, each encoded and repeated. The reply tells the script how many of them are finished,
+//! objects first, and where the next one continues. The server keeps no state between steps.
+
+use std::fmt::Write as _;
+
+use http::{Method, header};
+use serde::{Deserialize, Serialize};
+use types::limits::LIST_PAGE_MAX_KEYS;
+
+use super::listing::{KeyRange, ListPosition, ListedEntry};
+use super::names;
+use crate::faces::FaceClient;
+use crate::problem::Problem;
+use crate::reply::{Outcome, Reply};
+use crate::visit::Visit;
+
+/// The most listings in a step.
+const STEP_LISTINGS: usize = 25;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum BulkChange {
+    Delete,
+    DeleteVersions,
+    Undelete,
+}
+
+/// A selected row.
+pub(super) struct SelectedItem {
+    pub(super) key: String,
+    pub(super) is_folder: bool,
+}
+
+#[derive(Default, Serialize)]
+struct StepReport {
+    finished: usize,
+    after: ListPosition,
+    changed: usize,
+    failed: usize,
+    /// The first failure.
+    failure: Option<String>,
+}
+
+#[derive(Deserialize)]
+struct DeleteResult {
+    #[serde(default, rename = "Error")]
+    errors: Vec<DeleteError>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "PascalCase")]
+struct DeleteError {
+    key: String,
+    message: String,
+}
+
+pub(super) fn selection(visit: &Visit) -> Result<Vec<SelectedItem>, Problem> {
+    let mut items = Vec::new();
+    for (field, is_folder) in [("object", false), ("folder", true)] {
+        for value in visit.form.all(field) {
+            let key = names::decoded(value)?;
+            // As a prefix, such a value would match more than the user has seen.
+            if key.is_empty() || (is_folder && !key.ends_with('/')) {
+                return Err(Problem::invalid("A key is empty, or a folder lacks its final slash."));
+            }
+            items.push(SelectedItem { key, is_folder });
+        }
+    }
+    if items.is_empty() {
+        return Err(Problem::invalid("Select at least one object or folder."));
+    }
+    Ok(items)
+}
+
+pub(super) async fn delete(visit: &Visit) -> Outcome {
+    let is_final = visit.form.is_checked("versions");
+    run(visit, if is_final { BulkChange::DeleteVersions } else { BulkChange::Delete }).await
+}
+
+pub(super) async fn undelete(visit: &Visit) -> Outcome {
+    run(visit, BulkChange::Undelete).await
+}
+
+async fn run(visit: &Visit, change: BulkChange) -> Outcome {
+    let items = selection(visit)?;
+    let report = Box::pin(step(visit, &items, change)).await?;
+    if visit.head.headers.get(header::ACCEPT).is_some_and(|accept| accept == "application/json") {
+        return Reply::json(&report);
+    }
+    match report.failure {
+        Some(failure) => Err(Problem::invalid(failure)),
+        None if report.finished < items.len() => {
+            Err(Problem::invalid("Only a part is done. Send the form again."))
+        }
+        None => Ok(Reply::Back),
+    }
+}
+
+async fn step(
+    visit: &Visit,
+    items: &[SelectedItem],
+    change: BulkChange,
+) -> Result<StepReport, Problem> {
+    let (client, bucket) = (visit.client()?, visit.path.text("bucket"));
+    let mut report = StepReport::default();
+    report.after.key = names::decoded(visit.form.text("after"))?;
+    report.after.version = visit.form.text("after_version").to_owned();
+    let (mut targets, mut listings) = (Vec::new(), 0);
+    while let Some(SelectedItem { key, is_folder }) = items.get(report.finished)
+        && targets.len() < LIST_PAGE_MAX_KEYS
+        && listings < STEP_LISTINGS
+    {
+        if change == BulkChange::Delete && !is_folder {
+            targets.push(ListedEntry { key: key.clone(), ..ListedEntry::default() });
+            report.finished += 1;
+            continue;
+        }
+        let (after, max_keys) = (&report.after, LIST_PAGE_MAX_KEYS - targets.len());
+        let range = KeyRange { bucket, prefix: key, delimiter: "", after, max_keys };
+        let page = match change {
+            BulkChange::Delete => range.objects(&client).await?,
+            _ if *is_folder => range.versions(&client).await?,
+            _ => range.versions(&client).await?.only(key),
+        };
+        listings += 1;
+        targets.extend(match change {
+            BulkChange::Undelete => hiding_markers(page.entries),
+            _ => page.entries,
+        });
+        report.finished += usize::from(page.next.is_none());
+        report.after = page.next.unwrap_or_default();
+        // The next page must see the effect of this one: see `hiding_markers`.
+        if !report.after.key.is_empty() {
+            break;
+        }
+    }
+    let errors = remove(&client, bucket, &targets).await?;
+    let is_counted = |entry: &&ListedEntry| change != BulkChange::Undelete || entry.is_latest;
+    report.changed = targets.iter().filter(is_counted).count().saturating_sub(errors.len());
+    report.failed = errors.len();
+    report.failure =
+        errors.first().map(|error| format!("{}: {}", names::shown(&error.key), error.message));
+    Ok(report)
+}
+
+/// The delete markers above each key's newest version. If a page ends among them, their removal makes the next one the latest.
+fn hiding_markers(mut entries: Vec<ListedEntry>) -> Vec<ListedEntry> {
+    let mut is_hiding = false;
+    entries.retain(|entry| {
+        is_hiding = entry.is_marker() && (entry.is_latest || is_hiding);
+        is_hiding
+    });
+    entries
+}
+
+async fn remove(
+    client: &FaceClient,
+    bucket: &str,
+    targets: &[ListedEntry],
+) -> Result<Vec<DeleteError>, Problem> {
+    if targets.is_empty() {
+        return Ok(Vec::new());
+    }
+    let call = client.bucket(Method::POST, bucket).flag("delete").body(delete_document(targets));
+    let reply = call.checksummed().bytes().await?;
+    // The XML library refuses a reference to NUL, which a key may have.
+    let reply = String::from_utf8_lossy(&reply).replace("&#x0;", "␀");
+    Ok(quick_xml::de::from_str::<DeleteResult>(&reply).map_err(Problem::internal)?.errors)
+}
+
+/// A serialiser would leave line breaks as they are, and XML parsers may rewrite those.
+fn delete_document(targets: &[ListedEntry]) -> String {
+    let mut xml = "<Delete><Quiet>true</Quiet>".to_owned();
+    for ListedEntry { key, version_id, .. } in targets {
+        xml += "<Object><Key>";
+        for character in key.chars() {
+            match character {
+                '\u{1}'..' ' | '<' | '>' | '&' => _ = write!(xml, "&#{};", u32::from(character)),
+                _ => xml.push(character),
+            }
+        }
+        xml += "</Key>";
+        if !version_id.is_empty() {
+            _ = write!(xml, "<VersionId>{version_id}</VersionId>");
+        }
+        xml += "</Object>";
+    }
+    xml + "</Delete>"
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn undelete_removes_only_the_markers_on_top() {
+        // A capital is a key's latest entry; `m` is a marker and `v` a version.
+        let entry = |(index, kind): (usize, char)| ListedEntry {
+            version_id: index.to_string(),
+            is_latest: kind.is_uppercase(),
+            size: kind.eq_ignore_ascii_case(&'v').then_some(0),
+            ..ListedEntry::default()
+        };
+        let markers = hiding_markers("mMmvmVmM".char_indices().map(entry).collect());
+        assert_eq!(markers.iter().map(|entry| &*entry.version_id).collect::<String>(), "127");
+    }
+
+    #[test]
+    fn keys_are_escaped() {
+        let entry = ListedEntry { key: "<\r&".to_owned(), ..ListedEntry::default() };
+        assert!(delete_document(&[entry]).contains("<Object><Key>&#60;&#13;&#38;</Key></Object>"));
+    }
+}
