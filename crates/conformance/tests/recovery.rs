@@ -181,6 +181,18 @@ fn a_restore_on_a_new_machine_keeps_the_present_members() {
 }
 
 #[test]
+fn a_machine_without_its_identity_refuses_to_restore_a_cluster() {
+    soak::needs!(Python);
+    let ([first, ..], servers, file) = backed_up_cluster();
+    drop(servers);
+    let copies = ["meta", "drive/meta"].map(|dir| first.home.path().join(dir));
+    copies.iter().for_each(|dir| std::fs::remove_dir_all(dir).expect("a copy of its files"));
+
+    restore(&first, &[&file]).refused("has lost its identity");
+    assert!(copies.iter().all(|dir| !dir.join("engine.json").exists()));
+}
+
+#[test]
 fn two_restores_and_a_forced_replica_each_leave_one_store() {
     soak::needs!(Python);
     let ([first, second, third], servers, file) = backed_up_cluster();

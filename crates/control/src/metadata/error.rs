@@ -38,6 +38,13 @@ pub enum MetadataError {
     /// The layout in a backup is not valid.
     #[error("the backup's record of the drives cannot be understood. Nothing was changed")]
     BackupLayout(#[source] serde_json::Error),
+    /// No start could use the restored metadata.
+    #[error(
+        "the backup is of a cluster of several machines, and this machine has lost its identity. Nothing was changed. \
+         Restore on another machine, give the --meta of the last start, or put a saved machine.copy.json and the \
+         keyring back into the metadata directory"
+    )]
+    NoIdentity,
     /// A copy's source is its target.
     #[error("--from and --to are the same. Nothing was changed")]
     SameLocation,
@@ -97,9 +104,11 @@ impl OperationError for MetadataError {
             | Self::WrongSource { .. }
             | Self::SeveralMachines
             | Self::TablesInEtcd => ErrorKind::Invalid,
-            Self::Running | Self::Stopped | Self::StoppedMeanwhile | Self::HoldRemoved => {
-                ErrorKind::Conflict
-            }
+            Self::Running
+            | Self::Stopped
+            | Self::StoppedMeanwhile
+            | Self::HoldRemoved
+            | Self::NoIdentity => ErrorKind::Conflict,
             Self::UnknownHold(_) => ErrorKind::NotFound,
             Self::NoClusterRecord | Self::BackupLayout(_) => ErrorKind::Corrupt,
             Self::NoThread | Self::Client(_) | Self::Host(_) => ErrorKind::Unavailable,

@@ -2,6 +2,7 @@
 //!
 //! Both take two steps, so that the operator can refuse in between: a plan locks the drives and lists the risks, and executing it renames the existing metadata and writes the new.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -78,7 +79,7 @@ impl<'a> RestorePlan<'a> {
     /// Verifies the backup in `file` and locks the drives. The restored store gets `replicas` replicas, or as many as a first start would create.
     ///
     /// # Errors
-    /// When the store is running, or the backup is damaged or belongs to another cluster.
+    /// When the store is running, the backup is damaged or belongs to another cluster, or this machine could not start with it.
     pub async fn new(
         place: &'a StorePlace,
         file: &'a Path,
@@ -93,7 +94,11 @@ impl<'a> RestorePlan<'a> {
         let wishes = Wishes { replicas, url: place.wishes.url.clone(), ..Wishes::default() };
         let origin = find_origin(place, lost).await?;
         let plan = Self { warnings: Vec::new(), place, file, wishes, summary, remake, origin };
-        Ok(Self { warnings: plan.find_risks()?, ..plan })
+        let layout = plan.layout()?.unwrap_or_else(Layout::empty);
+        if plan.origin.is_none() && plan.is_of_several_machines(&layout)? {
+            return Err(MetadataError::NoIdentity);
+        }
+        Ok(Self { warnings: plan.find_risks(layout), ..plan })
     }
 
     /// The backup's date and what every restore undoes. Unlike a warning, this needs no consent.
@@ -130,7 +135,15 @@ impl<'a> RestorePlan<'a> {
         })
     }
 
-    fn find_risks(&self) -> Result<Vec<String>, MetadataError> {
+    /// The drives of `dev` are nodes too, but no record lists them as machines.
+    fn is_of_several_machines(&self, layout: &Layout) -> Result<bool, MetadataError> {
+        let nodes = BTreeSet::from_iter(layout.drives.iter().map(|drive| drive.node));
+        let Some(second) = nodes.iter().nth(1) else { return Ok(false) };
+        let key = kv::control::NODE.key(&[second]).map_err(anyhow::Error::from)?;
+        Ok(read_record(&*self.place.disk, self.file, &key).or_outcome(UNCHANGED)?.is_some())
+    }
+
+    fn find_risks(&self, mut layout: Layout) -> Vec<String> {
         let (remake, revision) = (&self.remake, self.summary.header.revision);
         let mut risks = Vec::from_iter(self.origin.as_ref().and_then(cluster_warning));
         let in_the_way = displayed(&remake.in_the_way()).join(", ");
@@ -147,7 +160,6 @@ impl<'a> RestorePlan<'a> {
                  so all writes after the backup (revision {revision}) are lost."
             ));
         }
-        let mut layout = self.layout()?.unwrap_or_else(Layout::empty);
         layout.drives.retain(|drive| self.origin.as_ref().is_none_or(|it| it.node() == drive.node));
         let missing = remake.missing(&layout);
         if !missing.is_empty() {
@@ -158,7 +170,7 @@ impl<'a> RestorePlan<'a> {
                 missing.join(", ")
             ));
         }
-        Ok(risks)
+        risks
     }
 
     /// The layout in the backup.
