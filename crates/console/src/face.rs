@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use front::{Api, Budget, Exchange, Face, IncomingBody, ReplyBody};
 use futures::future::BoxFuture;
-use http::{Method, Request, Response, StatusCode, header};
+use http::{Method, Request, Response, StatusCode};
 use minijinja::value::Value;
 use parking_lot::Mutex;
 use runtime::Claimant;
@@ -27,6 +27,8 @@ const SIGN_IN_FORM_MAX_BYTES: usize = 16 << 10;
 const FORM_WAIT: Duration = Duration::from_secs(30);
 /// The memory for forms on their way in and pages on their way out.
 const MEMORY_BYTES: usize = 32 << 20;
+/// A download holds its part for long, so pages must not wait for the same memory.
+const ARCHIVE_MEMORY_BYTES: usize = 128 << 20;
 const MEMORY_WAIT: Duration = Duration::from_secs(10);
 const HTML: &str = "text/html; charset=utf-8";
 
@@ -37,6 +39,7 @@ pub struct ConsoleFace {
     config: Arc<ConsoleConfig>,
     templates: PageTemplates,
     memory: Budget,
+    archive_memory: Budget,
 }
 
 impl Face for ConsoleFace {
@@ -64,8 +67,9 @@ impl Face for ConsoleFace {
 impl ConsoleFace {
     /// Over these handles.
     pub fn new(config: ConsoleConfig) -> Self {
-        let memory = Budget::new(MEMORY_BYTES, config.control.runtime.clock.clone(), MEMORY_WAIT);
-        Self { config: Arc::new(config), templates: PageTemplates::new(), memory }
+        let budget = |bytes| Budget::new(bytes, config.control.runtime.clock.clone(), MEMORY_WAIT);
+        let [memory, archive_memory] = [MEMORY_BYTES, ARCHIVE_MEMORY_BYTES].map(budget);
+        Self { config: Arc::new(config), templates: PageTemplates::new(), memory, archive_memory }
     }
 
     /// Returns the visit, and its path without the prefix that a proxy has left on it.
@@ -89,6 +93,7 @@ impl ConsoleFace {
             form: Fields::default(),
             login: None,
             body: Mutex::new(Some(body)),
+            archive_memory: self.archive_memory.clone(),
             head,
         };
         (visit, path)
@@ -117,6 +122,7 @@ impl ConsoleFace {
             Some(login) => exchange.admit(Some(login.key.account)).await?,
             None => exchange.admit_anonymous().await?,
         }
+        visit.archive_memory = self.archive_memory.of(exchange.claimant());
         if visit.head.method == Method::POST && route.method == Method::GET {
             return self.submit(visit, route, exchange).await;
         }
@@ -139,7 +145,7 @@ impl ConsoleFace {
         // A request that waits for memory holds none.
         drop((body, share));
         match outcome {
-            Err(problem) if wants_json(visit) => Err(problem),
+            Err(problem) if visit.wants_json() => Err(problem),
             Err(problem) => match (route.handler)(visit).await {
                 page @ Ok(Reply::Page(..)) => {
                     note_error(&problem, exchange);
@@ -204,7 +210,7 @@ impl ConsoleFace {
         exchange: &mut Exchange,
     ) -> Response<ReplyBody> {
         note_error(problem, exchange);
-        let response = if wants_json(visit) {
+        let response = if visit.wants_json() {
             Ok(with_body(problem.status, "application/json", json!(problem).to_string()))
         } else if problem.status == StatusCode::UNAUTHORIZED {
             let sign_in = Link::to(["sign-in"]).with("next", visit.here.as_str());
@@ -222,10 +228,6 @@ impl ConsoleFace {
             with_body(problem.status, "text/plain; charset=utf-8", problem.message.clone())
         })
     }
-}
-
-fn wants_json(visit: &Visit) -> bool {
-    visit.head.headers.get(header::ACCEPT).is_some_and(|accept| accept == "application/json")
 }
 
 fn note_error(problem: &Problem, exchange: &mut Exchange) {

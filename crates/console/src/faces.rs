@@ -180,6 +180,13 @@ impl FaceCall<'_> {
         collect(self.send().await?.into_body()).await
     }
 
+    /// For a copy or a completion: S3 reports their late failures in the body of a reply of status 200.
+    pub(crate) async fn confirm(self) -> Result<(), Problem> {
+        let body = self.bytes().await?;
+        let problem = refusal(StatusCode::SERVICE_UNAVAILABLE, &body);
+        if problem.code.is_empty() { Ok(()) } else { Err(problem) }
+    }
+
     pub(crate) async fn xml<T: DeserializeOwned>(self) -> Result<T, Problem> {
         quick_xml::de::from_reader(&*self.bytes().await?).map_err(Problem::internal)
     }
@@ -220,7 +227,7 @@ async fn collect(body: OutgoingBody) -> Result<Bytes, Problem> {
 }
 
 fn refusal(status: StatusCode, body: &[u8]) -> Problem {
-    let document = match body.first() {
+    let document = match body.trim_ascii_start().first() {
         Some(b'<') => quick_xml::de::from_reader(body).ok(),
         _ => serde_json::from_slice(body).ok(),
     };

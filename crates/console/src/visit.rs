@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use control::Operation;
-use front::{GuessPacer, IncomingBody, RequestInfo};
+use front::{Budget, GuessPacer, IncomingBody, RequestInfo};
+use http::header;
 use http::request::Parts;
 use iam::{Actor, Iam};
 use parking_lot::Mutex;
@@ -34,6 +35,8 @@ pub(crate) struct Visit {
     pub(crate) form: Fields,
     pub(crate) login: Option<Login>,
     pub(crate) body: Mutex<Option<IncomingBody>>,
+    /// The visitor's share of the memory for the directories of ZIP files.
+    pub(crate) archive_memory: Budget,
 }
 
 impl Visit {
@@ -51,6 +54,11 @@ impl Visit {
 
     pub(crate) fn context(&self) -> RequestContext {
         self.info.context(self.now())
+    }
+
+    /// Whether a script of the console sent the request.
+    pub(crate) fn wants_json(&self) -> bool {
+        self.head.headers.get(header::ACCEPT).is_some_and(|accept| accept == "application/json")
     }
 
     /// The unread body of a request to an endpoint.

@@ -6,7 +6,9 @@ mod cluster;
 mod objects;
 mod sign_in;
 mod tables;
+mod tags;
 mod usage;
+mod xml;
 
 use crate::routes::MenuSection;
 

@@ -6,7 +6,7 @@ use types::percent;
 
 use super::policy::PolicyDraft;
 use super::stored::{BucketStore, SettingKind, fingerprint, parse, unless_unset};
-use super::xml::XmlNode;
+use crate::pages::xml::XmlNode;
 use crate::problem::{Problem, UnlessDenied as _};
 use crate::reply::{Outcome, Reply};
 use crate::visit::Visit;

@@ -4,7 +4,7 @@ use serde_json::{Value, json};
 
 use super::general::{NUMBER_MAX, whole_number};
 use super::stored::{BucketStore, SettingKind, fingerprint, rule_position};
-use super::xml::XmlNode;
+use crate::pages::xml::XmlNode;
 use crate::problem::Problem;
 use crate::reply::{Outcome, Reply};
 use crate::visit::Visit;

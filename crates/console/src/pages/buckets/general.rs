@@ -1,6 +1,5 @@
 //! The small settings of a bucket: versioning, object lock, tags and quota; and its deletion.
 
-use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
 use control::quotas::{LimitValue, SetBucketQuota};
@@ -8,8 +7,9 @@ use http::Method;
 use serde_json::{Value, json};
 
 use super::stored::{BucketStore, SettingKind};
-use super::xml::XmlNode;
 use crate::fields::Fields;
+use crate::pages::tags::{self, TagChange};
+use crate::pages::xml::XmlNode;
 use crate::problem::Problem;
 use crate::reply::{Link, Outcome, Reply};
 use crate::visit::Visit;
@@ -77,31 +77,18 @@ pub(super) async fn set_lock(visit: &Visit) -> Outcome {
     Ok(Reply::Back)
 }
 
-pub(super) fn tags_of(root: &XmlNode) -> BTreeMap<&str, &str> {
-    let tags = root.all("TagSet").flat_map(|set| &set.children);
-    tags.map(|tag| (tag.at("Key"), tag.at("Value"))).collect()
-}
-
 pub(super) async fn set_tag(visit: &Visit) -> Outcome {
-    let (key, value) = (visit.form.required("key")?, visit.form.text("value").trim());
-    change_tag(visit, key, Some(value)).await.map_err(|problem| {
-        let is_value = problem.message.to_lowercase().contains("value");
-        problem.at(if is_value { "value" } else { "key" })
-    })
+    change_tag(visit, tags::typed(&visit.form)?).await.map_err(tags::blame)
 }
 
 pub(super) async fn delete_tag(visit: &Visit) -> Outcome {
-    change_tag(visit, visit.form.text("key"), None).await
+    change_tag(visit, (visit.form.text("key"), None)).await
 }
 
-async fn change_tag(visit: &Visit, key: &str, value: Option<&str>) -> Outcome {
+async fn change_tag(visit: &Visit, change: TagChange<'_>) -> Outcome {
     let store = BucketStore::of(visit)?;
-    let stored = store.read(TAGGING).await?;
-    let others = tags_of(&stored).into_iter().filter(|(own, _)| *own != key);
-    let tags = others.chain(value.map(|value| (key, value))).map(|(key, value)| {
-        XmlNode::branch("Tag", [XmlNode::leaf("Key", key), XmlNode::leaf("Value", value)])
-    });
-    let set = Some(XmlNode::branch("TagSet", tags)).filter(|set| !set.children.is_empty());
+    let set = tags::changed(&store.read(TAGGING).await?, change);
+    let set = Some(set).filter(|set| !set.children.is_empty());
     store.write(TAGGING, &XmlNode::branch(TAGGING.1, set)).await?;
     Ok(Reply::Back)
 }

@@ -9,7 +9,6 @@ pub(super) mod listing;
 mod policy;
 mod settings;
 pub(super) mod stored;
-mod xml;
 
 use crate::files::embed;
 use crate::routes::Audience::SignedIn;

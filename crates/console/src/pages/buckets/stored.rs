@@ -6,8 +6,8 @@ use aws_lc_rs::digest::{SHA256, digest};
 use http::{Method, StatusCode};
 use types::{ErrorKind, hex};
 
-use super::xml::XmlNode;
 use crate::faces::{FaceCall, FaceClient};
+use crate::pages::xml::XmlNode;
 use crate::problem::Problem;
 use crate::visit::Visit;
 
@@ -50,12 +50,12 @@ impl<'a> BucketStore<'a> {
     }
 }
 
-pub(super) fn parse(document: &[u8]) -> Result<XmlNode, Problem> {
+pub(in crate::pages) fn parse(document: &[u8]) -> Result<XmlNode, Problem> {
     XmlNode::parse(document).ok_or_else(|| Problem::internal("S3 answered with malformed XML"))
 }
 
 /// Tells a missing setting from a missing bucket. S3 answers 405 if another tenant asks for the policy.
-pub(super) fn unless_unset<T>(result: Result<T, Problem>) -> Result<Option<T>, Problem> {
+pub(in crate::pages) fn unless_unset<T>(result: Result<T, Problem>) -> Result<Option<T>, Problem> {
     match result {
         Ok(found) => Ok(Some(found)),
         Err(problem) => match problem.status {

@@ -51,6 +51,9 @@ pub(super) async fn show(visit: &Visit) -> Outcome {
     let data = json!({
         "bucket": bucket,
         "prefix": prefix,
+        "name": names::shown(names::split_name(folder).1.trim_end_matches('/')),
+        "endpoint": visit.endpoint_url(&visit.config.s3_endpoint),
+        "command_target": names::shell_word(&format!("s3://{bucket}/{folder}")),
         "folder": folder,
         "search": search,
         "trail": names::trail(folder),

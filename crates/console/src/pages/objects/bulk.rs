@@ -5,11 +5,12 @@
 
 use std::fmt::Write as _;
 
-use http::{Method, header};
+use http::Method;
 use serde::{Deserialize, Serialize};
+use serde_json::json;
 use types::limits::LIST_PAGE_MAX_KEYS;
 
-use super::listing::{KeyRange, ListPosition, ListedEntry};
+use super::listing::{FolderWalk, KeyRange, ListPosition, ListedEntry};
 use super::names;
 use crate::faces::FaceClient;
 use crate::problem::Problem;
@@ -18,6 +19,8 @@ use crate::visit::Visit;
 
 /// The most listings in a step.
 const STEP_LISTINGS: usize = 25;
+/// No page has more rows.
+const SELECTED_MAX: usize = LIST_PAGE_MAX_KEYS;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum BulkChange {
@@ -67,8 +70,8 @@ pub(super) fn selection(visit: &Visit) -> Result<Vec<SelectedItem>, Problem> {
             items.push(SelectedItem { key, is_folder });
         }
     }
-    if items.is_empty() {
-        return Err(Problem::invalid("Select at least one object or folder."));
+    if !(1..=SELECTED_MAX).contains(&items.len()) {
+        return Err(Problem::invalid(format!("Select 1 to {SELECTED_MAX} objects or folders.")));
     }
     Ok(items)
 }
@@ -82,14 +85,29 @@ pub(super) async fn undelete(visit: &Visit) -> Outcome {
     run(visit, BulkChange::Undelete).await
 }
 
+/// Counts the current objects in the selected folders, as far as one step gets.
+pub(super) async fn measure(visit: &Visit) -> Outcome {
+    let (client, bucket) = (visit.client()?, visit.path.text("bucket"));
+    let (mut objects, mut bytes, mut is_partial) = (0, 0_u64, false);
+    for folder in selection(visit)?.iter().filter(|item| item.is_folder) {
+        let mut walk = FolderWalk::new(bucket, &folder.key);
+        while !is_partial && let Some(entries) = walk.next(&client).await? {
+            objects += entries.len();
+            bytes += entries.iter().filter_map(|entry| entry.size).sum::<u64>();
+            is_partial = objects > STEP_LISTINGS * LIST_PAGE_MAX_KEYS;
+        }
+    }
+    Reply::json(&json!({ "objects": objects, "bytes": bytes, "is_partial": is_partial }))
+}
+
 async fn run(visit: &Visit, change: BulkChange) -> Outcome {
     let items = selection(visit)?;
     let report = Box::pin(step(visit, &items, change)).await?;
-    if visit.head.headers.get(header::ACCEPT).is_some_and(|accept| accept == "application/json") {
+    if visit.wants_json() {
         return Reply::json(&report);
     }
     match report.failure {
-        Some(failure) => Err(Problem::invalid(failure)),
+        Some(failure) => Err(Problem::denied(failure)),
         None if report.finished < items.len() => {
             Err(Problem::invalid("Only a part is done. Send the form again."))
         }

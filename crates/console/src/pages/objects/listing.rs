@@ -3,6 +3,7 @@
 use http::Method;
 use serde::de::Error as _;
 use serde::{Deserialize, Deserializer, Serialize};
+use types::limits::LIST_PAGE_MAX_KEYS;
 use types::percent;
 
 use crate::faces::{FaceCall, FaceClient};
@@ -131,6 +132,31 @@ impl From<ListDocument> for ListedPage {
         };
         let next = ListPosition { key, version: document.next_version_id_marker };
         Self { entries, folders, next: document.is_truncated.then_some(next) }
+    }
+}
+
+/// All current objects under a prefix, a page at a time.
+pub(super) struct FolderWalk<'a> {
+    bucket: &'a str,
+    prefix: &'a str,
+    next: Option<ListPosition>,
+}
+
+impl<'a> FolderWalk<'a> {
+    pub(super) fn new(bucket: &'a str, prefix: &'a str) -> Self {
+        Self { bucket, prefix, next: Some(ListPosition::default()) }
+    }
+
+    pub(super) async fn next(
+        &mut self,
+        client: &FaceClient,
+    ) -> Result<Option<Vec<ListedEntry>>, Problem> {
+        let Some(after) = self.next.take() else { return Ok(None) };
+        let (bucket, prefix, max_keys) = (self.bucket, self.prefix, LIST_PAGE_MAX_KEYS);
+        let range = KeyRange { bucket, prefix, delimiter: "", after: &after, max_keys };
+        let page = Box::pin(range.objects(client)).await?;
+        self.next = page.next;
+        Ok(Some(page.entries))
     }
 }
 

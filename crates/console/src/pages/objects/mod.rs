@@ -1,5 +1,124 @@
-//! The pages on objects.
+//! The objects of a bucket: the list, the page of one object, uploads and downloads.
 
-use crate::routes::MenuSection;
+mod archive;
+mod browse;
+mod bulk;
+mod changes;
+mod content;
+mod details;
+mod listing;
+mod names;
+mod upload;
 
-pub(super) static SECTION: MenuSection = MenuSection { name: "buckets", routes: &[], files: &[] };
+use http::header::AsHeaderName;
+use http::{HeaderMap, Method};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc2822;
+
+use super::buckets::actions;
+use crate::faces::{FaceCall, FaceClient};
+use crate::files::embed;
+use crate::problem::Problem;
+use crate::reply::Link;
+use crate::routes::Audience::SignedIn;
+use crate::routes::{FormAction, MenuSection, Route};
+use crate::visit::Visit;
+
+/// The forms without a notice answer a script, or with a file or a page of their own.
+const LIST: &[FormAction] = actions! {
+    "CreateFolder" "The folder was created." browse::create_folder;
+    "MeasureFolders" "" bulk::measure;
+    "DeleteObjects" "The selection was deleted." bulk::delete;
+    "UndeleteObjects" "The object is back." bulk::undelete;
+    "DownloadSelection" "" archive::of_selection;
+    "BeginUpload" "" upload::begin;
+    "FinishUpload" "" upload::finish;
+    "CancelUpload" "" upload::cancel;
+};
+
+const DETAILS: &[FormAction] = actions! {
+    "ShareObject" "" details::share;
+    "DeleteObject" "The object was deleted." changes::delete;
+    "UndeleteObject" "The object is back." bulk::undelete;
+    "DeleteVersion" "The version was deleted." changes::delete_version;
+    "RestoreVersion" "A copy of the old version is now the current one." changes::restore_version;
+    "SetObjectTag" "The tag was saved." changes::set_tag;
+    "DeleteObjectTag" "The tag was deleted." changes::delete_tag;
+    "SetRetention" "The retention was saved." changes::set_retention;
+    "SetLegalHold" "The legal hold was saved." changes::set_legal_hold;
+};
+
+pub(super) static SECTION: MenuSection = MenuSection {
+    name: "buckets",
+    routes: &[
+        Route::page("/buckets/{bucket}", "Objects", SignedIn, |v| Box::pin(browse::show(v)), LIST),
+        Route::page(
+            "/buckets/{bucket}/object",
+            "Object",
+            SignedIn,
+            |visit| Box::pin(details::show(visit)),
+            DETAILS,
+        ),
+        Route::endpoint(Method::PUT, "/buckets/{bucket}/upload", "Upload", |visit| {
+            Box::pin(upload::put(visit))
+        }),
+        Route::endpoint(Method::GET, "/buckets/{bucket}/download", "Download", |visit| {
+            Box::pin(content::download(visit))
+        }),
+        Route::endpoint(Method::GET, "/buckets/{bucket}/preview", "Preview", |visit| {
+            Box::pin(content::preview(visit))
+        }),
+        Route::endpoint(Method::GET, "/buckets/{bucket}/zip", "DownloadFolder", |visit| {
+            Box::pin(archive::of_folder(visit))
+        }),
+    ],
+    files: embed![
+        "templates/objects/browse.html",
+        "templates/objects/details.html",
+        "templates/objects/dialogs.html",
+        "templates/objects/versions.html",
+        "assets/objects.css",
+        "assets/requests.js",
+        "assets/selection.js",
+        "assets/transfer.js",
+        "assets/uploads.js",
+    ],
+};
+
+/// The object that a URL names.
+struct NamedObject<'a> {
+    client: FaceClient,
+    bucket: &'a str,
+    key: &'a str,
+    /// Empty for the current version.
+    version: &'a str,
+}
+
+impl<'a> NamedObject<'a> {
+    fn of(visit: &'a Visit) -> Result<Self, Problem> {
+        let (key, version) = (visit.query.text("key"), visit.query.text("version"));
+        Ok(Self { client: visit.client()?, bucket: visit.path.text("bucket"), key, version })
+    }
+
+    fn call(&self, method: Method) -> Result<FaceCall<'_>, Problem> {
+        Ok(self.client.object(method, self.bucket, self.key)?.query("versionId", self.version))
+    }
+
+    /// The page of the current version.
+    fn link(&self) -> Link {
+        Link::to(["buckets", self.bucket, "object"]).with("key", self.key)
+    }
+
+    fn folder_link(&self) -> Link {
+        browse::link(self.bucket, names::split_name(self.key).0)
+    }
+}
+
+fn header_text(headers: &HeaderMap, name: impl AsHeaderName) -> Option<&str> {
+    headers.get(name)?.to_str().ok()
+}
+
+fn modified_ms(reply: &HeaderMap) -> Option<i64> {
+    let time = OffsetDateTime::parse(header_text(reply, "last-modified")?, &Rfc2822).ok()?;
+    Some(time.unix_timestamp() * 1000)
+}

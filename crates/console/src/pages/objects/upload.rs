@@ -1,6 +1,6 @@
 //! Uploads. They pass through the console, so a bucket needs no CORS rule; no body is held in memory.
 //!
-//! An upload replaces an object only if it has the field `replace`.
+//! The browser sends the CRC32 of each body, which S3 verifies. An upload replaces an object only if it has the field `replace`.
 
 use http::{Method, StatusCode, header};
 use http_body::Body as _;
@@ -39,15 +39,12 @@ pub(super) async fn put(visit: &Visit) -> Outcome {
     let unknown_length =
         || Problem::new(StatusCode::LENGTH_REQUIRED, "LengthRequired", "State the file's length.");
     let length = body.size_hint().exact().ok_or_else(unknown_length)?;
-    let mut call = client.object(Method::PUT, visit.path.text("bucket"), query.text("key"))?;
-    call = match query.optional("upload") {
+    let call = client.object(Method::PUT, visit.path.text("bucket"), query.text("key"))?;
+    let call = match query.optional("upload") {
         Some(upload) => call.query("uploadId", upload).query("partNumber", query.required("part")?),
         None => guarded(typed(call, header_text(&visit.head.headers, header::CONTENT_TYPE)), query),
     };
-    // A bucket with a default retention demands a checksum.
-    if let Some(checksum) = query.optional("crc32") {
-        call = call.header("x-amz-checksum-crc32", checksum);
-    }
+    let call = call.header("x-amz-checksum-crc32", query.required("crc32")?);
     let reply = call.send_stream(body, length).await?;
     Reply::json(&json!({ "etag": header_text(reply.headers(), header::ETAG) }))
 }
@@ -62,6 +59,8 @@ pub(super) async fn begin(visit: &Visit) -> Outcome {
         return Err(Problem::new(StatusCode::PRECONDITION_FAILED, "PreconditionFailed", message));
     }
     let call = client.object(Method::POST, bucket, &key)?.flag("uploads");
+    let call = call.header("x-amz-checksum-algorithm", "CRC32");
+    let call = call.header("x-amz-checksum-type", "FULL_OBJECT");
     let begun: BegunUpload = typed(call, visit.form.optional("type")).xml().await?;
     Reply::json(&json!({ "upload": begun.upload_id }))
 }
@@ -74,7 +73,7 @@ pub(super) async fn finish(visit: &Visit) -> Outcome {
     let part = etags.map(|(part_number, e_tag)| UploadedPart { part_number, e_tag }).collect();
     let call =
         client.object(Method::POST, bucket, &key)?.query("uploadId", form.required("upload")?);
-    guarded(call, form).document(&CompleteMultipartUpload { part })?.bytes().await?;
+    guarded(call, form).document(&CompleteMultipartUpload { part })?.confirm().await?;
     Reply::json(&json!({}))
 }
 

@@ -4,7 +4,7 @@ use serde::Serialize;
 
 use crate::fields::Fields;
 use crate::pages::buckets::general::{NUMBER_MAX, whole_number};
-use crate::pages::buckets::xml::XmlNode;
+use crate::pages::xml::XmlNode;
 use crate::problem::Problem;
 
 const MARKERS: &str = "ExpiredObjectDeleteMarker";

@@ -9,7 +9,7 @@ use serde_json::{Value, json};
 
 use self::form::RuleForm;
 use super::stored::{BucketStore, SettingKind, fingerprint, parse, rule_position, unless_unset};
-use super::xml::XmlNode;
+use crate::pages::xml::XmlNode;
 use crate::problem::Problem;
 use crate::reply::{Outcome, Reply};
 use crate::visit::Visit;

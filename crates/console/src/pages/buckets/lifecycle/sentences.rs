@@ -3,7 +3,7 @@
 use types::units::ByteSize;
 
 use super::form::conditions;
-use crate::pages::buckets::xml::XmlNode;
+use crate::pages::xml::XmlNode;
 
 pub(super) fn scope(rule: &XmlNode) -> String {
     let phrase = |condition: &XmlNode| {
