@@ -66,7 +66,10 @@ export async function send(url, body, signal, onProgress = () => {}) {
     } catch (error) {
       onProgress(0);
       if (!(error instanceof Refusal && error.isPassing) || tries === TRIES) throw error;
-      await new Promise((resolve) => setTimeout(resolve, PAUSE_MS * 2 ** (tries - 1)));
+      await new Promise((resolve) => {
+        setTimeout(resolve, PAUSE_MS * 2 ** (tries - 1));
+        signal?.addEventListener("abort", resolve, { once: true });
+      });
     }
   }
 }

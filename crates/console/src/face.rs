@@ -58,7 +58,7 @@ impl Face for ConsoleFace {
                 Ok(response) => response,
                 Err(problem) => self.refuse(&visit, &problem, exchange),
             };
-            guards::harden(response.headers_mut());
+            guards::harden(&visit.head, response.headers_mut());
             response
         })
     }

@@ -90,7 +90,7 @@ mod tests {
         let mut environment = Environment::new();
         register(&mut environment);
         for (expression, text) in [
-            (r#"url("a", "b/?", key="x/&y", none=none, empty="")"#, "../a/b%2F%3F?key=x/%26y"),
+            (r#"url("a", "b/?", key="x/&y", nothing=none, empty="")"#, "../a/b%2F%3F?key=x/%26y"),
             ("1002003|number", "1,002,003"),
             (r#"1|counted("key") ~ 0|counted("policy", "policies")"#, "1 key0 policies"),
             ("86400000|rfc3339", "1970-01-02T00:00:00Z"),

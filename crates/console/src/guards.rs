@@ -41,10 +41,13 @@ pub(crate) fn check_origin(head: &Parts, public_url: Option<&PublicUrl>) -> Resu
 }
 
 /// Adds the headers that a handler has not set itself.
-pub(crate) fn harden(headers: &mut HeaderMap) {
+pub(crate) fn harden(request: &Parts, headers: &mut HeaderMap) {
+    // A browser that sends no `Sec-Fetch-Site` would ignore this header, and log an error.
+    if request.headers.contains_key("sec-fetch-site") {
+        headers.insert("cross-origin-opener-policy", HeaderValue::from_static("same-origin"));
+    }
     for (name, value) in [
         ("content-security-policy", CONTENT_SECURITY_POLICY),
-        ("cross-origin-opener-policy", "same-origin"),
         ("cross-origin-resource-policy", "same-origin"),
         ("x-content-type-options", "nosniff"),
         ("referrer-policy", "same-origin"),
