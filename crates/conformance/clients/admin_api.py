@@ -1,6 +1,7 @@
 """Calls every operation in the admin listener's OpenAPI document, and holds each request and answer against its schema.
 
-Usage: admin_api.py EMPTY_DIRECTORY. The server is the first machine of a cluster; a second one has joined and is not running.
+Usage: admin_api.py EMPTY_DIRECTORY. The server is the first machine of a cluster and has a schedule of backups; a second one has
+joined and is not running.
 """
 
 import http.client
@@ -11,6 +12,7 @@ import time
 import urllib.error
 import urllib.parse
 import urllib.request
+from pathlib import Path
 from typing import Any
 
 import boto3
@@ -314,6 +316,20 @@ def jobs(api: Api) -> None:
     api.call("POST /workers/{name}/resume", "jobs")
 
 
+def backups(api: Api) -> None:
+    """The schedule writes its first backup at the start, and the second one only because it is asked to."""
+    directory, deadline = Path(api.call("GET /v1/backups")["schedule"]["dir"]), time.monotonic() + 120
+
+    def await_files(count: int) -> None:
+        while api.call("GET /v1/backups")["schedule"]["next_in_s"] == 0 or len(list(directory.glob("*.backup"))) != count:
+            assert time.monotonic() < deadline, list(directory.iterdir())
+            time.sleep(0.1)
+
+    await_files(1)
+    assert api.call("POST /v1/backups")["error"] is None
+    await_files(2)
+
+
 def nodes_and_tokens(api: Api) -> None:
     token = api.call("POST /v1/tokens", body={"valid_s": 60, "label": "spare"})["id"]
     assert [t["used_by"] for t in api.call("GET /v1/tokens") if t["id"] == token] == [None]
@@ -321,8 +337,6 @@ def nodes_and_tokens(api: Api) -> None:
     api.call("DELETE /v1/tokens/{id}", token, expect=404)
     assert api.call("GET /v1/upgrade") == api.call("POST /v1/upgrade/finalize")
     assert all(period["failed"] <= period["requests"] for period in api.call("GET /v1/traffic")["periods"])
-    assert api.call("GET /v1/backups")["schedule"] is None
-    api.call("POST /v1/backups", expect=400)
     assert api.call("GET /v1/sealing")["began_at_ms"] is None
     assert api.call("POST /v1/sealing")["began_at_ms"] == api.call("GET /v1/sealing")["began_at_ms"]
     absent, running = (node["id"] for node in sorted(api.call("GET /v1/nodes"), key=lambda node: node["is_up"]))
@@ -354,6 +368,7 @@ def main() -> None:
     kms_keys(api)
     usage(api)
     jobs(api)
+    backups(api)
     nodes_and_tokens(api)
     drives(api, sys.argv[1])
     reports(api)

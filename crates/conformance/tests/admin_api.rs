@@ -22,7 +22,8 @@ fn commands_manage_identities_and_explain_decisions() {
 fn every_operation_answers_as_the_published_schema_says() {
     soak::needs!(Python);
     let (scratch, mut first) = (Scratch::new(), Machine::first(Place::Here));
-    first.launch = first.launch.env("UNDERCROFT_ADMIN_TOKEN", TOKEN);
+    let backups = format!("--backup-dir={}", scratch.folder("copies").display());
+    first.launch = first.launch.env("UNDERCROFT_ADMIN_TOKEN", TOKEN).arg(backups);
     let server = first.start();
     let _not_running = first.invite(Place::Here);
     let client = Client::script("admin_api.py", &server, &scratch).env("UC_ADMIN_TOKEN", TOKEN);
