@@ -8,6 +8,7 @@ mod boto3;
 mod clients;
 mod clocks;
 mod cluster;
+mod console;
 mod console_listener;
 mod costs;
 mod deploy;

@@ -2,7 +2,7 @@
 //! inspect packages. Does nothing when all is there.
 //!
 //! Debian packages for the clients that are programs and for PostgreSQL, a Python environment in `.venv` with the
-//! versions pinned in `crates/conformance/requirements.txt` for those that are Python. Of etcd, slapd and promtool only the
+//! versions pinned in `crates/conformance/requirements.txt` for those that are Python. Of etcd, nginx, slapd and promtool only the
 //! programs are needed: their packages are unpacked into `.servers` and not installed. Debian has neither helm nor actionlint, so they come
 //! from conda-forge, as does Node unless the machine has a recent one. npm installs the console's checkers into `node_modules`. The
 //! machine's configuration chooses the mirrors.
@@ -51,9 +51,13 @@ const NODE_MODULES: &str = "node_modules";
 /// The validator of cost exports. It needs a newer Python than Debian 12 has, so it gets its own.
 const FOCUS_VALIDATOR: [&str; 2] = ["focus-validator==2.2.1", "pyarrow<22"];
 const POSTGRESQL: &str = "postgresql";
-/// Programs that are unpacked, each with the packages that may have it: Debian 13 moved promtool into a package of its own.
-const UNPACKED: [(&str, &[&str]); 2] =
-    [("etcd", &["etcd-server"]), ("promtool", &["promtool", "prometheus"])];
+/// Programs that are unpacked: folder, program, an argument that succeeds at once, and the packages that may have it. Debian 13 moved
+/// promtool into a package of its own.
+const UNPACKED: [(&str, &str, &str, &[&str]); 3] = [
+    ("usr/bin", "etcd", "--version", &["etcd-server"]),
+    ("usr/sbin", "nginx", "-v", &["nginx"]),
+    ("usr/bin", "promtool", "--version", &["promtool", "prometheus"]),
+];
 /// The LDAP server, and those of its libraries that curl and Python do not bring. Installing it would start a service.
 const SLAPD: [&str; 3] = ["libltdl7", "libwrap0", "slapd"];
 /// Packages are unpacked here. Crates `soak`, `servers` and `conformance` look there too.
@@ -165,8 +169,8 @@ fn missing(root: &Path) -> Vec<InstallStep> {
     if !has_postgresql() {
         steps.push(InstallStep::Postgres);
     }
-    for (program, packages) in UNPACKED {
-        if !has("usr/bin", program, "--version") {
+    for (folder, program, argument, packages) in UNPACKED {
+        if !has(folder, program, argument) {
             steps.push(InstallStep::Unpack { program, packages });
         }
     }

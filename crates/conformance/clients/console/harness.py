@@ -55,7 +55,8 @@ def client(service: str, identity: Identity = ROOT) -> Any:
 def exchange(method: str, url: str, headers: Mapping[str, str], body: bytes | None = None) -> "Page":
     """Sends one request, and follows no redirect."""
     parts = urllib.parse.urlsplit(url)
-    connection = http.client.HTTPConnection(parts.netloc, timeout=LIMIT_S)
+    connect = http.client.HTTPSConnection if parts.scheme == "https" else http.client.HTTPConnection
+    connection = connect(parts.netloc, timeout=LIMIT_S)
     try:
         connection.request(method, parts.path + (f"?{parts.query}" if parts.query else ""), body, dict(headers))
         reply = connection.getresponse()
@@ -101,6 +102,10 @@ def wait_for(condition: Callable[[], T], what: str = "the condition") -> T:
         assert time.monotonic() < deadline, f"waited {LIMIT_S} s for {what}"
         time.sleep(0.1)
     return result
+
+
+def origin(url: str) -> str:
+    return "://".join(urllib.parse.urlsplit(url)[:2])
 
 
 def link(path: str, **query: str) -> str:
@@ -184,7 +189,7 @@ class Visitor:
         self.cookies: dict[str, str] = {}
         if identity:
             page = self.post("/sign-in", "SignInWithKey", access_key=identity.key_id, secret_key=identity.secret)
-            assert page.status == 200 and page.path != "/sign-in", page
+            assert page.status == 200 and not page.path.endswith("/sign-in"), page
 
     def request(self, method: str, path: str, body: bytes | None = None, headers: Mapping[str, str] | None = None, follow: bool = True) -> Page:
         """`path` may be a whole URL of the console."""
@@ -192,7 +197,7 @@ class Visitor:
         assert url.startswith(self.console), f"{url} leaves the console"
         own = {"Cookie": "; ".join(f"{name}={value}" for name, value in self.cookies.items())} if self.cookies else {}
         if method not in ("GET", "HEAD"):
-            own["Origin"] = "http://" + urllib.parse.urlsplit(url).netloc
+            own["Origin"] = origin(url)
         page = exchange(method, url, own | dict(headers or {}), body)
         for line in page.headers.get_all("set-cookie", []):
             for name, cookie in SimpleCookie(line).items():

@@ -107,6 +107,12 @@ class Passwords(ConsoleCase):
         iam.put_user_policy(UserName=name, PolicyName="deny", PolicyDocument=json.dumps(deny))
         with self.assertRaisesRegex(own.exceptions.ClientError, "not authorized"):
             own.change_password(OldPassword=SECOND, NewPassword=FIRST)
+        iam.delete_user_policy(UserName=name, PolicyName="deny")
+        boundary = iam.create_policy(PolicyName=name, PolicyDocument=json.dumps(deny))["Policy"]["Arn"]
+        iam.put_user_permissions_boundary(UserName=name, PermissionsBoundary=boundary)
+        visitor = Visitor()
+        with_password(visitor, name, SECOND)
+        self.assertEqual(visitor.post("/account", "ChangePassword", password=SECOND, new_password=FIRST, repeated=FIRST).status, 403)
 
     def test_a_temporary_password_must_be_replaced(self) -> None:
         name, visitor = user_with_password(is_temporary=True), Visitor()
