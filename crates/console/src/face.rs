@@ -40,6 +40,7 @@ pub struct ConsoleFace {
     templates: PageTemplates,
     memory: Budget,
     archive_memory: Budget,
+    known_operators: login::KnownOperators,
 }
 
 impl Face for ConsoleFace {
@@ -69,7 +70,8 @@ impl ConsoleFace {
     pub fn new(config: ConsoleConfig) -> Self {
         let budget = |bytes| Budget::new(bytes, config.control.runtime.clock.clone(), MEMORY_WAIT);
         let [memory, archive_memory] = [MEMORY_BYTES, ARCHIVE_MEMORY_BYTES].map(budget);
-        Self { config: Arc::new(config), templates: PageTemplates::new(), memory, archive_memory }
+        let (config, templates) = (Arc::new(config), PageTemplates::new());
+        Self { config, templates, memory, archive_memory, known_operators: Arc::default() }
     }
 
     /// Returns the visit, and its path without the prefix that a proxy has left on it.
@@ -92,6 +94,7 @@ impl ConsoleFace {
             query: Fields::default(),
             form: Fields::default(),
             login: None,
+            known_operators: self.known_operators.clone(),
             body: Mutex::new(Some(body)),
             archive_memory: self.archive_memory.clone(),
             head,

@@ -7,6 +7,7 @@
 //! secret itself, because browsers send cookies to every port of a host: a cookie signs no request to S3.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 use aws_lc_rs::constant_time::verify_slices_are_equal;
@@ -29,7 +30,7 @@ const METADATA_WAIT: Duration = Duration::from_secs(2);
 const KNOWN_OPERATORS_MAX: usize = 1024;
 
 /// The operators' logins as this process last verified them. They let the cluster's pages say why the metadata does not answer.
-static KNOWN_OPERATORS: Mutex<BTreeMap<AccessKeyId, SignedInUser>> = Mutex::new(BTreeMap::new());
+pub(crate) type KnownOperators = Arc<Mutex<BTreeMap<AccessKeyId, SignedInUser>>>;
 
 /// A verified login.
 #[derive(Clone)]
@@ -142,7 +143,7 @@ pub(crate) async fn recognise(visit: &Visit) -> Result<Option<Login>, Problem> {
         return Ok(None);
     };
     let only_looks = visit.head.method == Method::GET && visit.here.as_str().starts_with("cluster");
-    let known = only_looks.then(|| KNOWN_OPERATORS.lock().get(&key.id).cloned()).flatten();
+    let known = only_looks.then(|| visit.known_operators.lock().get(&key.id).cloned()).flatten();
     let who = match known {
         None => verify(visit, &key).await?,
         Some(known) => {
@@ -162,7 +163,7 @@ async fn verify(visit: &Visit, key: &AccessKey) -> Result<Option<SignedInUser>, 
         Problem::of_kind(ErrorKind::Unavailable, message)
     })?;
     let who = state.map(|state| describe(visit, key, state));
-    let mut known = KNOWN_OPERATORS.lock();
+    let mut known = visit.known_operators.lock();
     known.remove(&key.id);
     if let Some(who) = who.as_ref().filter(|who| who.is_operator) {
         if known.len() >= KNOWN_OPERATORS_MAX {
@@ -175,7 +176,7 @@ async fn verify(visit: &Visit, key: &AccessKey) -> Result<Option<SignedInUser>, 
 
 /// Ends a login on the server.
 pub(crate) async fn end(visit: &Visit, login: &Login) -> Result<(), Problem> {
-    KNOWN_OPERATORS.lock().remove(&login.key.id);
+    visit.known_operators.lock().remove(&login.key.id);
     Ok(visit.config.control.iam.end_login(&login.key.principal()).await?)
 }
 

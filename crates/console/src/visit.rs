@@ -14,7 +14,7 @@ use types::UnixMillis;
 use crate::config::{ConsoleConfig, PublicEndpoint};
 use crate::fields::Fields;
 use crate::guards;
-use crate::login::Login;
+use crate::login::{KnownOperators, Login};
 use crate::problem::Problem;
 use crate::reply::Link;
 
@@ -34,6 +34,7 @@ pub(crate) struct Visit {
     /// Empty unless a form was posted.
     pub(crate) form: Fields,
     pub(crate) login: Option<Login>,
+    pub(crate) known_operators: KnownOperators,
     pub(crate) body: Mutex<Option<IncomingBody>>,
     /// The visitor's share of the memory for the directories of ZIP files.
     pub(crate) archive_memory: Budget,

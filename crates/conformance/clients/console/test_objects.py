@@ -192,34 +192,34 @@ class Lists(ObjectCase):
             self.assertEqual(self.act("DeleteObjects", folder=folder).status, 400)
 
     def test_a_user_with_one_folder(self) -> None:
-        self.fill(["home/ann/open", "home/ann/secret", "home/bob/file"])
+        self.fill(["people/ann/open", "people/ann/secret", "people/bob/file"])
         arn = f"arn:aws:s3:::{self.bucket}"
         listing = allow("s3:ListBucket", arn) | {
-            "Condition": {"StringLike": {"s3:prefix": "home/ann/*"}}
+            "Condition": {"StringLike": {"s3:prefix": "people/ann/*"}}
         }
         ann = Visitor(
             new_user(
                 unique("ann"),
                 listing,
-                allow(["s3:GetObject", "s3:DeleteObject"], f"{arn}/home/ann/open"),
+                allow(["s3:GetObject", "s3:DeleteObject"], f"{arn}/people/ann/open"),
             )
         )
         self.assert_shows(ann.get(self.path), "You may not list this folder")
         self.assertEqual(
-            names(ann.get(self.path, search="home/ann/")), ["open", "secret"]
+            names(ann.get(self.path, search="people/ann/")), ["open", "secret"]
         )
         self.assert_shows(
-            ann.get(self.page_of("home/ann/open")),
-            "home/ann/open",
+            ann.get(self.page_of("people/ann/open")),
+            "people/ann/open",
             "Your policies do not let you see this",
         )
-        files = self.unzip(ann.get(f"{self.path}/zip", prefix="home/ann/"))
+        files = self.unzip(ann.get(f"{self.path}/zip", prefix="people/ann/"))
         self.assertEqual(list(files), ["open", "NOT-IN-THIS-ARCHIVE.txt"])
-        self.assertIn(b"home/ann/secret", files["NOT-IN-THIS-ARCHIVE.txt"])
-        step = self.act("DeleteObjects", ann, folder="home/ann/").json()
+        self.assertIn(b"people/ann/secret", files["NOT-IN-THIS-ARCHIVE.txt"])
+        step = self.act("DeleteObjects", ann, folder="people/ann/").json()
         self.assertEqual(
             (step["changed"], step["failed"], step["failure"].split(":")[0]),
-            (1, 1, "home/ann/secret"),
+            (1, 1, "people/ann/secret"),
         )
 
 
