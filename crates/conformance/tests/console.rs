@@ -21,8 +21,8 @@ fn script(name: &str, server: &Server, scratch: &Scratch) -> Client {
 
 fn pass(script: Client) {
     let finished = script.succeed();
-    let is_summary = |line: &str| line.starts_with("ran ") && !line.starts_with("ran 0 ");
-    assert!(finished.stdout.lines().any(is_summary), "{finished}");
+    let said = &finished.stdout;
+    assert!(said.contains(" failed 0 skipped 0") && !said.contains("ran 0 "), "{finished}");
 }
 
 fn stop(server: Server) {
@@ -92,7 +92,10 @@ fn usage() {
 #[test]
 fn browser_journeys() {
     soak::needs!(Python, Program("chromium"), File(AXE));
-    under_dev("test_browser_journeys.py", "");
+    let scratch = Scratch::with_other_account();
+    let server = started(&with_flags(Launch::serve(&scratch, &["a", "b", "c", "d", "e"]), ""));
+    pass(script("test_browser_journeys.py", &server, &scratch));
+    stop(server);
 }
 
 /// `dev` has no pages on machines.

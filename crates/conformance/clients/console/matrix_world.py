@@ -10,7 +10,16 @@ from collections.abc import Callable
 from typing import Any
 
 from botocore.exceptions import ClientError
-from harness import Visitor, admin, allow, client, new_tenant, new_user, wait_for
+from harness import (
+    Identity,
+    Visitor,
+    admin,
+    allow,
+    client,
+    new_tenant,
+    new_user,
+    wait_for,
+)
 
 TENANT, PASSWORD = "victimcorp", "the-first-password"
 READS = ["s3:Get*", "s3:List*", "iam:Get*", "iam:List*", "undercroft:Get*", "ce:Get*"]
@@ -48,7 +57,7 @@ def columns(path: str, *names: str) -> list[list[Any]]:
 class World:
     def __init__(self) -> None:
         self.owner, self.stranger, staff = (
-            new_tenant(TENANT),
+            self.new_victim(),
             new_tenant("strangers"),
             new_tenant("operatorscorp"),
         )
@@ -83,6 +92,11 @@ class World:
             "the pause",
         )
         wait_for(self.has_backed_up, "the first backup")
+
+    def new_victim(self) -> Identity:
+        admin("POST", f"/v1/tenants/{TENANT}", {})
+        key = admin("POST", "/v1/keys", {"tenant": TENANT, "label": "canarylabel"})
+        return Identity(key["access_key_id"], key["secret_access_key"])
 
     def fill(self) -> None:
         self.s3.create_bucket(Bucket="canarybucket")
@@ -162,7 +176,7 @@ class World:
             "spare_key": lambda: next(
                 it["id"]
                 for it in admin("GET", f"/v1/keys?tenant={TENANT}")
-                if it["label"] == "canaryowner"
+                if it["label"] == "owner"
             ),
             "hold": lambda: self.holds()[0],
             "new_directory": lambda: tempfile.mkdtemp(prefix="added-drive"),

@@ -44,8 +44,7 @@ FORGERS = [
     {"Origin": ENDPOINT},
     {"Origin": origin(CONSOLE), "Sec-Fetch-Site": "same-site"},
 ]
-# The stranger makes a key of that name in its own tenant.
-CANARY, DRIVE = "canary(?!stranger)[a-z]+", r"added-drive|/uc-\w+/drive"
+CANARY, DRIVE = "canary[a-z]+", r"added-drive|/uc-\w+/drive"
 FLAGS = {"plain", "reads", "waits", "fails"}
 
 
