@@ -138,5 +138,6 @@ const wrong = document.querySelector("[aria-invalid], [data-error]");
 if (wrong instanceof HTMLElement) {
   wrong.closest("details")?.toggleAttribute("open", true);
   wrong.focus();
+  if (wrong instanceof HTMLInputElement && wrong.type === "text") wrong.setSelectionRange(wrong.value.length, wrong.value.length);
 }
 void followLiveParts();
