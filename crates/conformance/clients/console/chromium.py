@@ -61,7 +61,8 @@ class Tab:
             self.faults.append(f"{message.text} ({message.location['url']})")
 
     def note_request(self, request: Request) -> None:
-        if not request.url.startswith((f"{self.console}/", "data:", "blob:")):
+        # Chromium's viewer of PDFs loads its own parts from `chrome:`.
+        if not request.url.startswith((f"{self.console}/", "data:", "blob:", "chrome:", "chrome-extension:")):
             self.faults.append(f"a request left the console: {request.url}")
 
     def take_faults(self) -> list[str]:
@@ -117,5 +118,11 @@ class Tab:
         return self.page.evaluate(OVERFLOW)
 
     def photograph(self, file: Path, whole: bool = True) -> None:
+        # Playwright's `full_page` leaves tiles unpainted on a busy machine, so the window grows instead.
+        window = self.page.viewport_size
+        assert window
+        if whole:
+            self.page.set_viewport_size({"width": window["width"], "height": self.page.evaluate("document.documentElement.scrollHeight")})
         # Hiding the caret would inject a style, which the CSP forbids.
-        self.page.screenshot(path=file, full_page=whole, caret="initial")
+        self.page.screenshot(path=file, caret="initial")
+        self.page.set_viewport_size(window)

@@ -1,0 +1,44 @@
+"""Chromium opens every page: light, dark and narrow. The server must be new, and needs `--usage-hour=1s --lifecycle-day=1s`."""
+
+import unittest
+
+import samples
+from chromium import REPOSITORY, Tab, launch
+from harness import main
+from tour import NO_PAGES, View, all_views, audit, inspect, machine_views
+
+
+class Pages(unittest.TestCase):
+    views: list[View]
+
+    @classmethod
+    def setUpClass(cls) -> None:
+        cls.views = all_views(*samples.fill())
+
+    def test_the_tour_has_every_page(self) -> None:
+        routes = [line.split() for line in (REPOSITORY / "crates/console/routes.txt").read_text().splitlines()]
+        pages = {name for method, _, name, _ in routes if method == "GET"} - NO_PAGES
+        self.assertEqual(
+            {view.route for view in self.views + machine_views()}, pages, "give each page a view in tour.py"
+        )
+
+    def test_no_page_or_dialog_has_a_fault(self) -> None:
+        samples.make_traffic(1)
+        faults, dialogs = audit(self.views)
+        self.assertFalse(faults, "\n" + "\n".join(faults))
+        self.assertLessEqual({"CreateUser", "SaveLifecycleRule", "DrainDrive"}, dialogs)
+
+    def test_the_inspection_notices_faults(self) -> None:
+        with launch() as browser:
+            tab = Tab(browser)
+            tab.go("/sign-in")
+            markup = f"<button></button><pre style='color: red'>{'wide' * 30}</pre>"
+            with tab.page.expect_console_message():
+                tab.page.evaluate("markup => document.body.insertAdjacentHTML('beforeend', markup)", markup)
+            found = "\n".join(inspect(tab) + tab.take_faults())
+        for fault in ("light: button-name", "narrow: the page is", "Content Security Policy"):
+            self.assertIn(fault, found)
+
+
+if __name__ == "__main__":
+    main()
