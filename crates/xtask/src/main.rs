@@ -1,4 +1,4 @@
-//! Development tasks: `cargo xtask verify | fix | tidy | setup | test | measure | package`.
+//! Development tasks: `cargo xtask verify | fix | tidy | setup | test | measure | screenshots | package`.
 //!
 //! A tool for the people who work on Undercroft; nothing of it is in the product, so the rule that only
 //! `runtime` touches files and the environment does not bind it.
@@ -6,6 +6,7 @@
 
 mod measure;
 mod package;
+mod screenshots;
 mod setup;
 mod test;
 mod tidy;
@@ -38,6 +39,8 @@ enum Task {
     Test(test::TestArgs),
     /// Measures the release binary, alone or against peers, and prints the table of docs/reference/performance.md.
     Measure(measure::MeasureArgs),
+    /// Photographs the console with sample data, into docs/images. Install the font Inter first.
+    Screenshots(screenshots::ScreenshotArgs),
     /// Builds the tarball, the .deb, the .rpm, the image and the chart into target/package.
     Package(package::PackageArgs),
 }
@@ -72,6 +75,7 @@ fn run(task: Task) -> anyhow::Result<()> {
         Task::Setup => setup::run(&root),
         Task::Test(args) => test::run(&root, &args),
         Task::Measure(args) => measure::run(&root, &args),
+        Task::Screenshots(args) => screenshots::run(&root, &args),
         Task::Package(args) => package::run(&root, &args),
     }
 }

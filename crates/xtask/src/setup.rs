@@ -341,7 +341,7 @@ fn runs(program: &str, arguments: &[&str]) -> bool {
     command.status().is_ok_and(|status| status.success())
 }
 
-fn execute(program: &str, arguments: &[&str]) -> anyhow::Result<()> {
+pub(crate) fn execute(program: &str, arguments: &[&str]) -> anyhow::Result<()> {
     eprintln!("+ {program} {}", arguments.join(" "));
     let status = Command::new(program)
         .args(arguments)
