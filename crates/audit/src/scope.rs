@@ -3,7 +3,7 @@
 use std::str::FromStr;
 
 /// The verbs of the actions that change something or issue credentials.
-const CHANGING_VERBS: &str = "Add Assume Attach Bypass Create Delete Detach GetFederationToken GetSessionToken Put Remove Set Tag Untag Update";
+const CHANGING_VERBS: &str = "Add Assume Attach Bypass Change Create Delete Detach GetFederationToken GetSessionToken Put Remove Set Tag Untag Update";
 /// The actions with such a verb that write only data.
 const DATA_WRITES: [&str; 11] = [
     "s3:PutObject",

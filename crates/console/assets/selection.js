@@ -43,6 +43,7 @@ async function showSelection() {
   }
   const objects = inside.objects + ticked.length - folders.length;
   const bytes = ticked.reduce((sum, box) => sum + Number(box.dataset.size), inside.bytes);
+  if (objects === 0) return say("No current objects.");
   say(`${inside.is_partial ? "At least " : ""}${counted(objects, "object")}, ${size(bytes)}.`);
 }
 

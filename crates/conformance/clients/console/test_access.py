@@ -50,6 +50,12 @@ class AccessCase(ConsoleCase):
 
 
 class Users(AccessCase):
+    def test_a_refused_form_asks_for_its_password_again(self) -> None:
+        page = self.console.submit("/access", "CreateUser", name="n", password="long enough", grant="read", bucket="no-such")
+        self.assertIn("Type the password again", page.text)
+        self.assertRegex(page.html, r'name="password"[^>]* required')
+        self.assertNotIn("long enough", page.html)
+
     def test_one_form_makes_a_writer_of_one_bucket_whose_settings_work(self) -> None:
         page = self.console.submit(
             "/access", "CreateUser", name=self.name, password=PASSWORD, grant="write", bucket=self.bucket, key="on"
@@ -312,6 +318,7 @@ class Explanations(AccessCase):
         ]
         self.assertEqual(errors[0], errors[1])
         self.assertIn("s3:GetObject", self.explain(user, "", "GetObjekt", "b/k").field_errors["action"])
+        self.assertIn("s3:ListAllMyBuckets", self.explain(user, "", "s3:ListBuckets", "*").field_errors["action"])
 
 
 if __name__ == "__main__":

@@ -206,6 +206,12 @@ class BucketSettings(ConsoleCase):
         self.assertNotIn(self.name, names(self.done("DeleteBucket")))
         self.assertEqual(self.console.get(self.path).status, 404)
 
+    def test_a_prefix_that_matches_nothing_is_refused(self) -> None:
+        page = f"/buckets/{self.bucket}/settings"
+        self.assert_refused(self.console.post(page, "AllowPublicRead", prefix="/public/"), "prefix")
+        for prefix in ("/logs/", "logs/*"):
+            self.assert_refused(self.console.post(page, "SaveLifecycleRule", prefix=prefix, expire_days="1"), says="a star")
+
 
 if __name__ == "__main__":
     main()

@@ -311,8 +311,8 @@ class Transfers(ObjectCase):
             "big": big,
             "empty/": b"",
             "_../up": b"1",
-            "a_b": b"2",
-            "a_b_": b"3",
+            "_a_b": b"2",
+            "a_b": b"3",
             "ü/_": b"4",
         }
         self.assertTrue(

@@ -181,7 +181,7 @@ async fn find_caller<'a>(
 ///
 /// # Errors
 /// The text names no single action.
-pub fn action_name(text: &str) -> IdentityResult<String> {
+pub(crate) fn action_name(text: &str) -> IdentityResult<String> {
     let is_word = |word: &str| {
         !word.is_empty() && word.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')
     };
@@ -195,6 +195,19 @@ pub fn action_name(text: &str) -> IdentityResult<String> {
             actions::nearest(text).unwrap_or("s3:GetObject")
         ))),
     }
+}
+
+/// The spelling of an action. Refuses one that no request to this server needs, such as the name of an operation.
+///
+/// # Errors
+/// The message names the nearest action.
+pub fn known_action_name(text: &str) -> IdentityResult<String> {
+    action::find(text).map(|known| known.name.to_owned()).ok_or_else(|| {
+        let nearest = actions::nearest(text).unwrap_or("s3:GetObject");
+        IdentityError::Invalid(format!(
+            "no request needs {text:?}: give an action such as {nearest}"
+        ))
+    })
 }
 
 /// The ARN of a resource as people type it, such as `s3://BUCKET/KEY` or a table's name.

@@ -1,6 +1,6 @@
 //! "Why was this denied?": decides a described request, and shows the statement that decided if the visitor may read its policy.
 
-use control::identities::explain::{action_name, mismatch, resource_arn};
+use control::identities::explain::{known_action_name, mismatch, resource_arn};
 use http::Method;
 use iam::{EntityKind, EntityRef, ExplainedSender};
 use serde_json::{Value, json};
@@ -62,7 +62,7 @@ fn split_listing(action: &str, mut arn: String) -> (String, KeyValues) {
 
 async fn decide(visit: &Visit) -> Result<Value, Problem> {
     let ((iam, actor), query) = (visit.iam()?, &visit.query);
-    let action = action_name(query.required("action")?);
+    let action = known_action_name(query.required("action")?);
     let action = action.map_err(|error| Problem::invalid(error).at("action"))?;
     let (typed, region) = (query.required("resource")?, visit.config.control.gate.region());
     if typed.len() > RESOURCE_MAX_BYTES {
@@ -84,9 +84,6 @@ async fn decide(visit: &Visit) -> Result<Value, Problem> {
     let foreign = "This tenant has no such resource. For another tenant's, ask its owner: both sides must allow the request.";
     let explained = explained.ok_or_else(|| Problem::invalid(foreign).at("resource"))?;
     let mut warnings = Vec::from_iter(mismatch(&action, &arn));
-    if action::find(&action).is_none() {
-        warnings.push(format!("No request to this server needs the action {action}."));
-    }
     if explained.unversioned_denial.is_some() {
         warnings.push("A statement denies this if the object has no version id.".to_owned());
     }

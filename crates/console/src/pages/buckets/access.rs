@@ -91,9 +91,8 @@ async fn write_policy(store: &BucketStore<'_>, text: String) -> Result<(), Probl
 
 pub(super) async fn allow_reading(visit: &Visit) -> Outcome {
     let (store, prefix) = (BucketStore::of(visit)?, visit.form.text("prefix"));
-    if prefix.contains(['*', '?', '$']) {
-        let message =
-            "Write the beginning of the keys without * ? or $. For a pattern, edit the policy.";
+    if prefix.contains(['*', '?', '$']) || prefix.starts_with('/') {
+        let message = "Write the beginning of the keys, such as public/, without a first slash and without * ? or $. For a pattern, edit the policy.";
         return Err(Problem::invalid(message).at("prefix"));
     }
     let of_tenant = tenant_block(visit, &store).await.as_ref().map(switches_of).unwrap_or_default();

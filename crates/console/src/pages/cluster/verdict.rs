@@ -26,7 +26,10 @@ struct NextStep {
 
 impl HealthVerdict {
     pub(super) fn of(status: &ClusterStatus) -> Self {
-        let (health, tolerance) = (&status.health, status.tolerance_in_words());
+        // As a page's first sentence, "may be lost" reads like an alarm.
+        let tolerance =
+            status.tolerance_in_words().replace("may be lost now", "can fail without loss");
+        let health = &status.health;
         let (tone, sentence) = match health.status {
             Status::Unhealthy => ("bad", outage(health).to_owned()),
             _ if health.unrecoverable > 0 => ("bad", "Some data is damaged beyond repair.".into()),
@@ -116,6 +119,8 @@ fn precaution(status: &ClusterStatus) -> NextStep {
     };
     if let Some(drive) = drives.iter().find(is_empty) {
         NextStep::new(format!("The drive {} is empty: remove it.", drive.path)).at_drive(drive)
+    } else if health.warnings.iter().chain(&health.notes).any(|it| it.contains("key save")) {
+        NextStep::new("Save a copy of the keyring, which all data needs: undercroft key save FILE")
     } else if health.backups.as_ref().is_some_and(|backups| backups.last_age_s.is_none()) {
         NextStep::new("Make a backup of the metadata: none is on record.")
             .at("Set up backups", &["backups"])
@@ -159,7 +164,7 @@ mod tests {
         let safe = verdict(&["up"], json!({}));
         assert_eq!(
             (safe.tone, &*safe.sentence),
-            ("good", "Your data is safe: 2 drives may be lost now.")
+            ("good", "Your data is safe: 2 drives can fail without loss.")
         );
         for (changes, tone) in [
             (json!({ "drives_may_be_lost_now": 0 }), ""),

@@ -92,12 +92,7 @@ async fn plan(visit: &Visit, items: &[SelectedItem], folder: &str) -> Result<Arc
     let (mut entries, mut memory, mut bytes) = (BTreeMap::new(), Share::default(), 0);
     let mut add = |key: String, size: Option<u64>| {
         bytes += ENTRY_BYTES + KEY_COPIES * key.len();
-        let mut path = path_of(key.strip_prefix(folder).unwrap_or(&key));
-        // An object with bytes may be named like a folder, and two keys may give one path.
-        while entries.contains_key(&path) || (path.ends_with('/') && size != Some(0)) {
-            path.push('_');
-        }
-        entries.insert(path, key);
+        place(&mut entries, key, folder, size == Some(0));
         bytes
     };
     for item in items {
@@ -127,6 +122,23 @@ async fn plan(visit: &Visit, items: &[SelectedItem], folder: &str) -> Result<Arc
         return Err(Problem::denied(format!("You may not read {}.", names::shown(first))));
     }
     Ok(ArchivePlan { client, bucket: bucket.to_owned(), entries, _memory: memory })
+}
+
+/// Gives a key a path of its own. Of two keys with one path, that which needed no change keeps it.
+fn place(entries: &mut BTreeMap<String, String>, mut key: String, folder: &str, is_empty: bool) {
+    let own = key.strip_prefix(folder).unwrap_or(&key);
+    let mut path = path_of(own);
+    if path.ends_with('/') && !is_empty {
+        path.push('_');
+    } else if path == own
+        && let Some(holder) = entries.get_mut(&path)
+    {
+        std::mem::swap(holder, &mut key);
+    }
+    while entries.contains_key(&path) {
+        path.insert(names::split_name(&path).0.len(), '_');
+    }
+    entries.insert(path, key);
 }
 
 /// A path that stays inside the folder where it is unpacked.

@@ -21,6 +21,7 @@ use crate::visit::Visit;
 const STEP_LISTINGS: usize = 25;
 /// No page has more rows.
 const SELECTED_MAX: usize = LIST_PAGE_MAX_KEYS;
+const UNDELETE_DENIED: &str = "undeleting needs s3:DeleteObjectVersion. Without it, open the object and restore its newest version.";
 
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum BulkChange {
@@ -55,6 +56,7 @@ struct DeleteResult {
 #[serde(rename_all = "PascalCase")]
 struct DeleteError {
     key: String,
+    code: String,
     message: String,
 }
 
@@ -157,8 +159,10 @@ async fn step(
     let is_counted = |entry: &&ListedEntry| change != BulkChange::Undelete || entry.is_latest;
     report.changed = targets.iter().filter(is_counted).count().saturating_sub(errors.len());
     report.failed = errors.len();
-    report.failure =
-        errors.first().map(|error| format!("{}: {}", names::shown(&error.key), error.message));
+    report.failure = errors.first().map(|DeleteError { key, code, message }| {
+        let is_barred = change == BulkChange::Undelete && code == "AccessDenied";
+        format!("{}: {}", names::shown(key), if is_barred { UNDELETE_DENIED } else { message })
+    });
     Ok(report)
 }
 

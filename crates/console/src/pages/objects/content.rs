@@ -20,6 +20,8 @@ const SANDBOX: &str = "sandbox; default-src 'none'; style-src 'unsafe-inline'; i
 const PDF_POLICY: &str =
     "default-src 'none'; object-src 'self'; style-src 'unsafe-inline'; frame-ancestors 'self'";
 const PDF: &str = "application/pdf";
+/// The characters from 0x80 on that differ from Latin-1.
+const WINDOWS_1252: &str = "€\u{81}‚ƒ„…†‡ˆ‰Š‹Œ\u{8d}Ž\u{8f}\u{90}‘’“”•–—˜™š›œ\u{9d}žŸ";
 const TEXT_PREVIEW_BYTES: u64 = 64 << 10;
 
 /// The media types that have a preview, with their extensions.
@@ -85,7 +87,7 @@ pub(super) async fn text(
     Ok(decode(&bytes).map(|text| TextPreview { text, shown_bytes }))
 }
 
-/// Reads UTF-8, and UTF-16 with its mark. Bytes of another encoding show as replacement characters.
+/// Reads UTF-8, UTF-16 with its mark, and else Windows-1252. The bytes may end within a character.
 fn decode(bytes: &[u8]) -> Option<String> {
     let wide = |rest: &[u8], unit: fn([u8; 2]) -> u16| {
         String::from_utf16_lossy(&rest.as_chunks().0.iter().copied().map(unit).collect::<Vec<_>>())
@@ -93,10 +95,15 @@ fn decode(bytes: &[u8]) -> Option<String> {
     let text = match bytes {
         [0xff, 0xfe, rest @ ..] => wide(rest, u16::from_le_bytes),
         [0xfe, 0xff, rest @ ..] => wide(rest, u16::from_be_bytes),
-        [0xef, 0xbb, 0xbf, rest @ ..] | rest => String::from_utf8_lossy(rest).into_owned(),
+        [0xef, 0xbb, 0xbf, rest @ ..] => String::from_utf8_lossy(rest).into_owned(),
+        _ if str::from_utf8(bytes).is_err_and(|error| error.error_len().is_some()) => {
+            let own = |byte: u8| WINDOWS_1252.chars().nth(usize::from(byte.checked_sub(0x80)?));
+            bytes.iter().map(|&byte| own(byte).unwrap_or(byte.into())).collect()
+        }
+        _ => String::from_utf8_lossy(bytes).into_owned(),
     };
-    let is_odd = |c: &char| *c == '\u{fffd}' || (c.is_control() && !c.is_whitespace());
-    let is_text = text.chars().filter(is_odd).count() * 5 <= text.chars().count();
+    let is_odd = |c: &char| c.is_control() && !c.is_whitespace() && *c != '\x1b';
+    let is_text = text.chars().filter(is_odd).count() * 20 <= text.chars().count();
     (is_text && !text.contains('\0')).then_some(text)
 }
 
@@ -159,7 +166,8 @@ mod tests {
             (&b"\xef\xbb\xbfa\r\n"[..], Some("a\r\n")),
             (b"\xff\xfea\0\xe9\0", Some("aé")),
             (b"\xfe\xff\0a\0", Some("a")),
-            (b"Gr\xfcezi wohl", Some("Gr\u{fffd}ezi wohl")),
+            (b"Gr\xf6\xdfe \x80 \x9f\xa0", Some("Größe € Ÿ\u{a0}")),
+            (b"\xc3\xa9\xc3", Some("é\u{fffd}")),
             (b"a long text with a \0", None),
             (b"\x1f\x8b\x08\xf3ab", None),
         ] {

@@ -50,7 +50,7 @@ pub(super) fn decoded(value: &str) -> Result<String, Problem> {
 
 /// One segment of a path, which no file system takes for a parent, a drive or several segments.
 pub(super) fn file_name(segment: &str) -> String {
-    let is_unsafe = |character| is_invisible(character) || matches!(character, '/' | '\\' | ':');
+    let is_unsafe = |character| is_invisible(character) || r#"/\:*?"<>|"#.contains(character);
     let name = segment.replace(is_unsafe, "_");
     // Windows drops final dots and spaces.
     if name.trim_matches(['.', ' ']).is_empty() { format!("_{name}") } else { name }
@@ -88,7 +88,7 @@ mod tests {
         assert_eq!(names, ["_..", "_", "_.. ", "C__x", "a.b"]);
         assert_eq!(
             disposition("attachment", "é\"\r\n;.txt"),
-            "attachment; filename=\"_____.txt\"; filename*=UTF-8''%C3%A9%22__%3B.txt"
+            "attachment; filename=\"_____.txt\"; filename*=UTF-8''%C3%A9___%3B.txt"
         );
         assert_eq!(shell_word("it's $x").as_deref(), Some(r"'it'\''s $x'"));
         assert_eq!(shell_word("a\nb"), None);

@@ -72,6 +72,17 @@ impl RuleForm {
         Ok(typed)
     }
 
+    /// S3 accepts such a prefix, but it matches hardly any key. A rule that has one already may keep it.
+    pub(super) fn check_prefix(&self, stored: &XmlNode) -> Result<(), Problem> {
+        let is_odd = self.prefix.starts_with('/') || self.prefix.ends_with('*');
+        if is_odd && self.prefix != Self::of(stored).prefix {
+            let message =
+                "Write the beginning of the keys, such as logs/, without a first slash or a star.";
+            return Err(Problem::invalid(message).at("prefix"));
+        }
+        Ok(())
+    }
+
     pub(super) fn apply(&self, rule: &mut XmlNode) {
         let old = Self::of(rule);
         if self.name != old.name {

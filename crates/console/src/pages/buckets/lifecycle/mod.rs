@@ -43,6 +43,7 @@ pub(super) async fn save(visit: &Visit) -> Outcome {
                 root.children.len() - 1
             }
         };
+        typed.check_prefix(&root.children[position])?;
         root.children.iter_mut().for_each(form::use_filter);
         typed.apply(&mut root.children[position]);
         let id = root.children[position].at("ID");
