@@ -111,7 +111,9 @@ async fn set(
         "group" => Some(EntityKind::Group.named(name)),
         "role" => Some(EntityKind::Role.named(name)),
         _ => {
-            return Err(IdentityError::Invalid("the kind must be user, group, role or root".into()));
+            return Err(IdentityError::Invalid(
+                "the kind must be user, group, role or root".into(),
+            ));
         }
     };
     let scope = TenantScope::open(control, Some(tenant).filter(|it| !it.is_empty())).await?;

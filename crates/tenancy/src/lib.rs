@@ -27,7 +27,9 @@ use kv::{InvalidKey, Key, KvError};
 
 pub use credentials::{AccessKey, CredentialKind, Credentials, MadeKey, Principal, Secret};
 pub use email::{EmailAddress, InvalidEmail};
-pub use gate::{AclUse, DecisionCause, SimulatedDecision, SimulatedIdentity, Simulation, TableCase};
+pub use gate::{
+    AclUse, DecisionCause, SimulatedDecision, SimulatedIdentity, Simulation, TableCase,
+};
 pub use gate::{
     Caller, ExplainedCaller, Explanation, Gate, KeyUse, Refusal, Requester, Resource, UploadProof,
 };
