@@ -3,6 +3,8 @@
 //! One lane: at most one piece of background work runs at a time in a process, the more urgent kind first. A
 //! piece is small (about a tenth of a second), so that whoever is more urgent never waits long. One that hangs, as
 //! a disk may, does not hold the others up for ever: it is left to itself.
+//!
+//! [`Urgency::Critical`] work is exempt: it takes no place in the lane, never rests, and causes no rest.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -16,6 +18,8 @@ use crate::Clock;
 /// How urgent a piece of background work is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Urgency {
+    /// Data has no redundancy left: one more failure loses it.
+    Critical,
     /// Bytes are at risk.
     Repair,
     /// Everything else.
@@ -61,6 +65,11 @@ pub struct Foreground(Arc<Throttle>);
 
 /// The right to do one piece of background work; ends when dropped.
 pub struct Turn<'a> {
+    _place: Option<LanePlace<'a>>,
+}
+
+/// Holds the lane. Dropping it charges the elapsed time.
+struct LanePlace<'a> {
     throttle: &'a Throttle,
     number: u64,
     began: Duration,
@@ -95,6 +104,9 @@ impl Throttle {
 
     /// Waits for a turn.
     pub async fn turn(&self, urgency: Urgency) -> Turn<'_> {
+        if urgency == Urgency::Critical {
+            return Turn { _place: None };
+        }
         let waiting = (urgency == Urgency::Repair).then(|| Waiting::new(&self.urgent));
         let asked = self.clock.monotonic();
         loop {
@@ -111,7 +123,8 @@ impl Throttle {
                 state.turns += 1;
                 let number = state.turns;
                 state.current = Some((number, now));
-                return Turn { throttle: self, number, began: now, permit };
+                let place = LanePlace { throttle: self, number, began: now, permit };
+                return Turn { _place: Some(place) };
             }
             drop(permit);
             let wait = if yields { LOOK } else { rest.min(LOOK) };
@@ -168,7 +181,7 @@ impl Drop for Foreground {
     }
 }
 
-impl Drop for Turn<'_> {
+impl Drop for LanePlace<'_> {
     fn drop(&mut self) {
         let now = self.throttle.clock.monotonic();
         let worked = now.saturating_sub(self.began).min(TURN_MAX);
@@ -252,6 +265,27 @@ mod tests {
         clock.advance(LOOK);
         settle().await;
         next.await.expect("nobody is disturbed");
+    }
+
+    #[test]
+    fn critical_work_never_waits_and_causes_no_rest() {
+        let (clock, throttle) = throttle();
+        let _busy = throttle.foreground();
+        let at_once = |urgency| {
+            let mut context = std::task::Context::from_waker(std::task::Waker::noop());
+            match std::pin::pin!(throttle.turn(urgency)).poll(&mut context) {
+                std::task::Poll::Ready(turn) => Some(turn),
+                std::task::Poll::Pending => None,
+            }
+        };
+        let critical = at_once(Urgency::Critical).expect("the lane is free");
+        clock.advance(Duration::from_secs(1));
+        drop(critical);
+        let upkeep = at_once(Urgency::Upkeep).expect("no rest is due");
+        assert!(at_once(Urgency::Critical).is_some(), "the lane is taken");
+        clock.advance(Duration::from_secs(1));
+        drop(upkeep);
+        assert!(at_once(Urgency::Repair).is_none() && at_once(Urgency::Critical).is_some());
     }
 
     #[tokio::test]

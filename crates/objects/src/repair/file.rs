@@ -119,11 +119,30 @@ impl Engine {
         home: Home,
         location: &BlobLocation,
     ) -> Result<Vec<Stored>, Failure> {
-        let margins = 0..=u8::try_from(location.geometry.parity()).unwrap_or(u8::MAX);
-        let keys: Vec<_> = margins.clone().map(|m| repair::key(home, m, location.id)).collect();
-        let found = self.inner.kv.multi_get(&keys).await?;
+        Ok(self.tasks_of_all(&[(home, location)]).await?.pop().unwrap_or_default())
+    }
+
+    /// The tasks of each blob, with one read.
+    pub(super) async fn tasks_of_all(
+        &self,
+        blobs: &[(Home, &BlobLocation)],
+    ) -> Result<Vec<Vec<Stored>>, Failure> {
+        let mut keys = Vec::new();
+        for (home, location) in blobs {
+            keys.extend(margins(location).map(|margin| repair::key(*home, margin, location.id)));
+        }
+        let mut found = self.inner.kv.multi_get(&keys).await?.into_iter();
+        Ok(blobs.iter().map(|(home, blob)| self.decode_tasks(*home, blob, &mut found)).collect())
+    }
+
+    fn decode_tasks(
+        &self,
+        home: Home,
+        location: &BlobLocation,
+        found: impl Iterator<Item = Option<kv::Versioned>>,
+    ) -> Vec<Stored> {
         let mut stored = Vec::new();
-        for (margin, found) in margins.zip(found) {
+        for (margin, found) in margins(location).zip(found) {
             if let Some(found) = found {
                 // One that does not decode says nothing, and is replaced.
                 let task = Repair::decode(&found.value).unwrap_or_else(|error| {
@@ -135,8 +154,13 @@ impl Engine {
                 stored.push(Stored { margin, task, revision: found.revision });
             }
         }
-        Ok(stored)
+        stored
     }
+}
+
+/// The margins under which a task of this blob may be filed.
+fn margins(location: &BlobLocation) -> std::ops::RangeInclusive<u8> {
+    0..=u8::try_from(location.geometry.parity()).unwrap_or(u8::MAX)
 }
 
 /// Puts `new` in the place of the `stored` tasks of a blob.

@@ -1,33 +1,29 @@
-//! Looking at one blob and making it whole: what its record says against what its drives have, the bytes moved, and
-//! the new copies committed under the revision of the record that was read.
+//! Looks at blobs: compares their records with what their drives have, and makes a [`Job`] of each that needs shards.
 //!
-//! Not here: what is to be done (`plan`), and when (`mod`, `queue`).
+//! Not here: what is to be done (`plan`), when (`mod`, `queue`), and doing it (`mend`, `new_copies`).
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use blobs::{BlobStore, Held, Made, OnDamage, Rebuild, ShardCopy, StoredBlob};
+use blobs::BlobStore;
 use futures::future::join_all;
-use kv::{Guard, Key};
+use kv::{Guard, Key, Versioned};
 use net::{DriveState, Presence, ScrubBudget, ShardError, ShardId};
 use object_records::blob::{self, Blob};
 use object_records::reference::Target;
-use object_records::repair::{Fault, Missed, Reason};
+use object_records::repair::{Fault, Reason};
 use object_records::{BlobLocation, CopyPlace, Home, Record as _};
-use parking_lot::Mutex;
 use runtime::Urgency;
 use types::{BlobId, CopyId, DriveId, Revision};
 
-use super::file::{self, Finding, Stored, replace_tasks, task_for};
+use super::file::{self, Stored, replace_tasks, task_for};
 use super::plan::{Drives, Plan, Seen, plan};
 use super::queue::Queued;
 use super::retired::pack;
 use crate::engine::Engine;
-use crate::error::{Failure, ReadError};
-use crate::metadata::commit::Verdict;
+use crate::error::Failure;
 use crate::metadata::ledger::Ledger;
-use crate::repair::damage;
 
 /// How long a drive may think about whether it has a copy.
 const ASK_MAX: Duration = Duration::from_secs(10);
@@ -35,8 +31,6 @@ const ASK_MAX: Duration = Duration::from_secs(10);
 const VERIFY_MAX: Duration = Duration::from_secs(120);
 /// How long one turn of background work is held, about.
 pub(crate) const TURN: Duration = Duration::from_millis(100);
-/// How often a commit is tried again because tasks have changed, and not the blob.
-const COMMITS_MAX: usize = 4;
 
 /// How the drives are now.
 #[derive(Clone, Default)]
@@ -67,8 +61,8 @@ pub(crate) struct Job {
     pub(super) blob: Blob,
     pub(super) revision: Revision,
     pub(super) tasks: Vec<Stored>,
-    plan: Plan,
-    urgency: Urgency,
+    pub(super) plan: Plan,
+    pub(super) urgency: Urgency,
 }
 
 /// Whether shards of a blob can move.
@@ -93,15 +87,6 @@ pub(super) enum Mended {
     Lost,
 }
 
-/// New copies of which nobody can say whether they were committed.
-pub(super) struct Doubt {
-    home: Home,
-    blob: BlobId,
-    /// The revision that the open commit guards.
-    guarded: Revision,
-    made: Made,
-}
-
 impl Job {
     pub(super) fn key(&self) -> Key {
         blob::key(self.home, self.id())
@@ -111,6 +96,11 @@ impl Job {
         self.blob.location.id
     }
 
+    /// Whether its shards are whole and only change drives.
+    pub(super) fn is_move(&self) -> bool {
+        self.urgency == Urgency::Upkeep
+    }
+
     /// Bytes of memory that mending holds.
     pub(super) fn memory_bytes(&self) -> usize {
         let location = &self.blob.location;
@@ -118,7 +108,7 @@ impl Job {
     }
 
     /// The reason that is left once all shards are whole.
-    fn reason_left(&self, blobs: &BlobStore) -> Option<Reason> {
+    pub(super) fn reason_left(&self, blobs: &BlobStore) -> Option<Reason> {
         let location = &self.blob.location;
         let is = |reason| self.tasks.iter().any(|stored| stored.task.reason == reason);
         let is_small = location.geometry.total() < blobs.wanted(location.asked).total();
@@ -127,26 +117,68 @@ impl Job {
     }
 }
 
+/// A blob's record and tasks, as they were read.
+struct StoredState {
+    record: Blob,
+    revision: Revision,
+    tasks: Vec<Stored>,
+}
+
 impl Engine {
-    /// Looks at the blob of a task. Removes the task when there is nothing to do.
-    pub(super) async fn look_at(&self, queued: &Queued, now: &Now) -> Result<Look, Failure> {
-        let Queued { key, revision, blob, home } = queued;
-        let Some(found) = self.inner.kv.get(&blob::key(*home, *blob)).await? else {
+    /// Looks at the blobs of some tasks, with two reads of the store and one question to each drive. Removes the tasks
+    /// that need nothing.
+    pub(super) async fn look_at_all(
+        &self,
+        queued: &[Queued],
+        now: &Now,
+    ) -> Result<Vec<Result<Look, Failure>>, Failure> {
+        let keys: Vec<Key> = queued.iter().map(|it| blob::key(it.home, it.blob)).collect();
+        let decode = |found: Versioned| Ok((Blob::decode(&found.value)?, found.revision));
+        let found = self.inner.kv.multi_get(&keys).await?.into_iter();
+        let found: Vec<Option<Result<(Blob, Revision), Failure>>> =
+            found.map(|found| found.map(decode)).collect();
+        let blobs: Vec<(Home, &BlobLocation)> = (queued.iter().zip(&found))
+            .filter_map(|(it, found)| Some((it.home, &found.as_ref()?.as_ref().ok()?.0.location)))
+            .collect();
+        let mut tasks = self.tasks_of_all(&blobs).await?.into_iter();
+        let present = &self.presences(&blobs).await;
+        let looks = queued.iter().zip(found).map(|(queued, found)| {
+            let state = found.map(|found| {
+                let (record, revision) = found?;
+                Ok::<_, Failure>(StoredState {
+                    record,
+                    revision,
+                    tasks: tasks.next().unwrap_or_default(),
+                })
+            });
+            async move { self.look_at(queued, state.transpose()?, present, now).await }
+        });
+        Ok(join_all(looks).await)
+    }
+
+    async fn look_at(
+        &self,
+        queued: &Queued,
+        state: Option<StoredState>,
+        present: &HashMap<ShardId, Seen>,
+        now: &Now,
+    ) -> Result<Look, Failure> {
+        let Queued { key, blob, home, .. } = queued;
+        let Some(StoredState { record, revision, tasks }) = state else {
             // Collected: an id is never used again.
             let mut ledger = Ledger::new(self.now());
-            ledger.guard(Guard::Revision(key.clone(), *revision));
+            ledger.guard(Guard::Revision(key.clone(), queued.revision));
             ledger.delete(key.clone());
             self.commit_once(ledger.finish()).await?;
             return Ok(Look::Done);
         };
-        let record = Blob::decode(&found.value)?;
-        let tasks = self.tasks_of(*home, &record.location).await?;
         let named = file::named(&record.location, &tasks);
-        let seen = self.see(&record, &named).await;
-        let (topology, revision) = (self.topology(), found.revision);
+        let seen = self.see(&record, &named, present).await;
+        let topology = self.topology();
         let drives = Drives { layout: &topology.layout, states: &now.states, out: &now.out };
         let plan = plan(&record.location, &seen, &drives);
-        let urgency = Urgency::Repair;
+        let has_redundancy = plan.make.len() + plan.wait.len() < record.location.geometry.parity();
+        let urgency = if has_redundancy { Urgency::Repair } else { Urgency::Critical };
         let job = Box::new(Job { home: *home, blob: record, revision, tasks, plan, urgency });
         let needed = job.blob.location.geometry.data();
         let plan = &job.plan;
@@ -246,12 +278,13 @@ impl Engine {
         &self,
         record: &Blob,
         named: &BTreeMap<(u8, CopyId), Fault>,
+        present: &HashMap<ShardId, Seen>,
     ) -> Vec<(CopyPlace, Seen)> {
         let id = record.location.id;
         let looks = record.location.copies.iter().map(|place| async move {
             let shard = ShardId { blob: id, index: place.index, copy: place.copy };
             let fault = named.get(&(place.index, place.copy));
-            let seen = self.presence(place.drive, shard).await;
+            let seen = present.get(&shard).copied().unwrap_or(Seen::Away);
             let doubted = matches!(fault, Some(Fault::Corrupt | Fault::Missing));
             let seen = match seen {
                 Seen::Whole if doubted => self.verified(place.drive, shard).await,
@@ -262,19 +295,35 @@ impl Engine {
         join_all(looks).await
     }
 
-    pub(super) async fn presence(&self, drive: DriveId, shard: ShardId) -> Seen {
-        let asked = self.inner.carrier.presence(drive, vec![shard]);
-        let answer = tokio::select! {
-            biased;
-            answer = asked => answer,
-            () = self.inner.runtime.clock.sleep(ASK_MAX) => Err(ShardError::Away(drive)),
-        };
-        match answer.as_deref() {
-            Ok([Presence::Whole]) => Seen::Whole,
-            Ok([Presence::Damaged]) => Seen::Corrupt,
-            Ok([Presence::Absent]) => Seen::Absent,
-            Ok(_) | Err(_) => Seen::Away,
+    /// Asks each drive once for all copies of `blobs`. The copies of a drive that does not answer are left out.
+    async fn presences(&self, blobs: &[(Home, &BlobLocation)]) -> HashMap<ShardId, Seen> {
+        let mut by_drive: BTreeMap<DriveId, Vec<ShardId>> = BTreeMap::new();
+        for (_, blob) in blobs {
+            for CopyPlace { index, drive, copy } in blob.copies.iter().copied() {
+                by_drive.entry(drive).or_default().push(ShardId { blob: blob.id, index, copy });
+            }
         }
+        let asks = by_drive.into_iter().map(|(drive, ids)| async move {
+            let seen = self.presence_of(drive, ids.clone()).await;
+            ids.into_iter().zip(seen)
+        });
+        join_all(asks).await.into_iter().flatten().collect()
+    }
+
+    pub(super) async fn presence(&self, drive: DriveId, shard: ShardId) -> Seen {
+        self.presence_of(drive, vec![shard]).await.pop().unwrap_or(Seen::Away)
+    }
+
+    /// Empty when the drive does not answer.
+    async fn presence_of(&self, drive: DriveId, shards: Vec<ShardId>) -> Vec<Seen> {
+        let asked = self.inner.carrier.presence(drive, shards);
+        let answer = runtime::timeout(&*self.inner.runtime.clock, ASK_MAX, asked).await;
+        let seen = |presence| match presence {
+            Presence::Whole => Seen::Whole,
+            Presence::Damaged => Seen::Corrupt,
+            Presence::Absent => Seen::Absent,
+        };
+        answer.into_iter().flatten().flatten().map(seen).collect()
     }
 
     /// Reads one copy as a scrub does: from the disk, where it is.
@@ -318,204 +367,6 @@ impl Engine {
         Ok(Ready::Now(Box::new(Job { home, blob, revision, tasks, plan, urgency })))
     }
 
-    /// Does a job of any size, in as many turns as it takes.
-    pub(super) async fn mend_alone(
-        &self,
-        job: &Job,
-        doubts: &Mutex<Vec<Doubt>>,
-    ) -> Result<Mended, Failure> {
-        let held = self.inner.blobs.budget().acquire_patiently(job.memory_bytes()).await;
-        self.mend(job, held, true, doubts).await
-    }
-
-    /// Does small jobs, as many in one turn as there is memory for. What became of each, in their order.
-    pub(super) async fn mend_together(
-        &self,
-        jobs: &[Job],
-        doubts: &Mutex<Vec<Doubt>>,
-    ) -> Vec<Result<Mended, Failure>> {
-        let mut mended = Vec::with_capacity(jobs.len());
-        while let Some(rest @ [first, ..]) = jobs.get(mended.len()..) {
-            let sizes: Vec<usize> = rest.iter().map(Job::memory_bytes).collect();
-            let held = self.inner.blobs.budget().acquire_some(&sizes).await;
-            let _turn = self.inner.throttle.turn(first.urgency).await;
-            let mend = |(job, held)| self.mend(job, held, false, doubts);
-            mended.extend(join_all(rest.iter().zip(held).map(mend)).await);
-        }
-        mended
-    }
-
-    /// Makes the shards of a job and commits them, in turns if it is to take several. `held` is what
-    /// [`Job::memory_bytes`] says.
-    async fn mend(
-        &self,
-        job: &Job,
-        held: Held,
-        in_turns: bool,
-        doubts: &Mutex<Vec<Doubt>>,
-    ) -> Result<Mended, Failure> {
-        let Some(_mark) = self.inner.upkeep.begin_repair(job.id()) else {
-            return Ok(Mended::Again);
-        };
-        let damage: Arc<Mutex<Vec<Missed>>> = Arc::default();
-        let on_damage: OnDamage = {
-            let damage = damage.clone();
-            Arc::new(move |_, found| damage.lock().push(damage::missed(found)))
-        };
-        let location = &job.blob.location;
-        let mut sources = location.to_stored();
-        sources.copies.retain(|copy| job.plan.sources.iter().any(|place| place.copy == copy.copy));
-        let (home, make) = (job.home.bucket(), &job.plan.make);
-        let began = self.inner.runtime.clock.monotonic();
-        let rebuild = self.inner.blobs.rebuild(home, sources, make, on_damage, held).await;
-        let rebuild = match job.urgency {
-            Urgency::Repair => rebuild,
-            Urgency::Upkeep => rebuild.taking_over(&location.shard_copies()),
-        };
-        let made = match self.move_bytes(rebuild, in_turns.then_some(job.urgency)).await {
-            Ok(made) => made,
-            Err(error) => {
-                tracing::warn!(blob = %job.id(), %error, "a blob could not be repaired now");
-                return Ok(if error == ReadError::Corrupt { Mended::Lost } else { Mended::No });
-            }
-        };
-        if made.copies().is_empty() {
-            return Ok(Mended::No);
-        }
-        let written = StoredBlob { copies: made.copies().to_vec(), ..location.to_stored() };
-        let mended = self.commit_copies(job, made, doubts).await?;
-        if let Mended::Yes { .. } = mended {
-            self.inner.damage.repaired(job.id());
-            self.recheck_slow_write(job.home, &written, began).await;
-            let met = std::mem::take(&mut *damage.lock());
-            self.file_met(job, met).await?;
-            if job.urgency == Urgency::Upkeep
-                && let Err(failure) = self.tell_owners(job.home, job.id()).await
-            {
-                tracing::debug!(blob = %job.id(), %failure, "objects have an old hint");
-            }
-        }
-        Ok(mended)
-    }
-
-    /// In turns of this urgency, if any.
-    async fn move_bytes(
-        &self,
-        mut rebuild: Rebuild,
-        turns: Option<Urgency>,
-    ) -> Result<Made, ReadError> {
-        let clock = &self.inner.runtime.clock;
-        let mut more = true;
-        while more {
-            let _turn = match turns {
-                Some(urgency) => Some(self.inner.throttle.turn(urgency).await),
-                None => None,
-            };
-            let until = clock.monotonic() + TURN;
-            while more && (turns.is_none() || clock.monotonic() < until) {
-                more = rebuild.advance().await?;
-            }
-        }
-        Ok(rebuild.commit().await)
-    }
-
-    /// Damage of other copies, met while these were made.
-    async fn file_met(&self, job: &Job, met: Vec<Missed>) -> Result<(), Failure> {
-        let is_known = |missed: &Missed| job.plan.bad.contains_key(&(missed.index, missed.copy));
-        let copies: Vec<Missed> = met.into_iter().filter(|missed| !is_known(missed)).collect();
-        if copies.is_empty() {
-            return Ok(());
-        }
-        let finding = Finding { home: job.home, blob: job.id(), reason: Reason::Read, copies };
-        self.file_repair(&[finding]).await.map(|_| ())
-    }
-
-    async fn commit_copies(
-        &self,
-        job: &Job,
-        mut made: Made,
-        doubts: &Mutex<Vec<Doubt>>,
-    ) -> Result<Mended, Failure> {
-        let mut tasks = job.tasks.clone();
-        for _ in 0..COMMITS_MAX {
-            let (mut ledger, location, whole) = self.batch(job, &tasks, made.copies());
-            // A new drive relieves the full ones only if shards can move.
-            ledger.use_reserve();
-            made.release();
-            match self.commit_once(ledger.finish()).await {
-                Ok(Verdict::Committed(_)) => {
-                    self.note_spread(&location);
-                    let bytes = job.blob.location.shard_bytes() * made.copies().len() as u64;
-                    return Ok(Mended::Yes { bytes, whole });
-                }
-                // The blob's record has changed: nothing that was decided counts.
-                Ok(Verdict::Conflict(0)) => {
-                    made.hold();
-                    self.give_back(job.id(), made).await;
-                    return Ok(Mended::Again);
-                }
-                Ok(Verdict::Conflict(_)) => {
-                    made.hold();
-                    tasks = self.tasks_of(job.home, &job.blob.location).await?;
-                }
-                Err(Failure::Unknown) => {
-                    let (home, blob, guarded) = (job.home, job.id(), job.revision);
-                    doubts.lock().push(Doubt { home, blob, guarded, made });
-                    return Ok(Mended::Again);
-                }
-                Err(failure) => {
-                    made.hold();
-                    return Err(failure);
-                }
-            }
-        }
-        self.give_back(job.id(), made).await;
-        Ok(Mended::Again)
-    }
-
-    async fn give_back(&self, blob: BlobId, mut made: Made) {
-        made.release();
-        self.inner.blobs.remove(blob, made.copies()).await;
-    }
-
-    /// The batch that puts new copies in their places, its first guard the blob's record; the new location; and
-    /// whether nothing is left to do then.
-    fn batch(
-        &self,
-        job: &Job,
-        tasks: &[Stored],
-        new: &[ShardCopy],
-    ) -> (Ledger, BlobLocation, bool) {
-        let mut location = job.blob.location.clone();
-        let is_replaced = |place: &CopyPlace| new.iter().any(|copy| copy.index == place.index);
-        let replaced = location.copies.iter().copied().filter(is_replaced).collect();
-        location.copies.retain(|place| !is_replaced(place));
-        let place = |c: &ShardCopy| CopyPlace { index: c.index, drive: c.drive, copy: c.copy };
-        location.copies.extend(new.iter().map(place));
-        location.copies.sort_unstable_by_key(|place| place.index);
-        let mut ledger = Ledger::new(self.now());
-        ledger.guard(Guard::Revision(job.key(), job.revision));
-        let record = Blob { location: location.clone(), created_at: job.blob.created_at };
-        ledger.put(job.key(), record.encode());
-        ledger.file_copies(job.home, job.id(), replaced);
-        let mut bad = file::named(&location, tasks);
-        bad.extend(job.plan.bad.iter().map(|(&copy, &fault)| (copy, fault)));
-        let is_current = |(index, copy): &(u8, CopyId)| {
-            location.copies.iter().any(|c| (c.index, c.copy) == (*index, *copy))
-        };
-        // What was seen to be whole when the job was looked at is not bad, whatever its task says.
-        bad.retain(|copy, _| is_current(copy) && job.plan.bad.contains_key(copy));
-        let small = job.reason_left(&self.inner.blobs);
-        let reason = small.or(job.tasks.first().map(|stored| stored.task.reason));
-        let (margin, mut task) =
-            task_for(&location, &bad, reason.unwrap_or(Reason::Scrub), job.home);
-        task.filed_at = job.tasks.first().map_or(self.now(), |stored| stored.task.filed_at);
-        let whole = task.missed.is_empty();
-        let left = (!whole || small.is_some()).then_some((margin, &task));
-        replace_tasks(&mut ledger, job.home, job.id(), tasks, left);
-        (ledger, location, whole)
-    }
-
     /// Puts the task of a blob that cannot be made whole in front of all others.
     pub(super) async fn mark_lost(&self, job: &Job) -> Result<(), Failure> {
         if matches!(job.tasks.first(), Some(first) if first.margin == 0) {
@@ -528,47 +379,5 @@ impl Engine {
         ledger.guard(Guard::Revision(job.key(), job.revision));
         replace_tasks(&mut ledger, job.home, job.id(), &job.tasks, Some((0, &task)));
         self.commit_once(ledger.finish()).await.map(|_| ())
-    }
-
-    /// Finds out what became of commits whose outcome was not known. Those that are still open are left in
-    /// `doubts`.
-    pub(super) async fn settle(&self, doubts: &Mutex<Vec<Doubt>>) -> Result<(), Failure> {
-        let open = std::mem::take(&mut *doubts.lock());
-        let mut open = open.into_iter();
-        while let Some(mut doubt) = open.next() {
-            match self.settle_one(&doubt).await {
-                Ok(true) => {}
-                Ok(false) => {
-                    doubt.made.hold();
-                    self.give_back(doubt.blob, doubt.made).await;
-                }
-                Err(failure) => {
-                    doubts.lock().extend(std::iter::once(doubt).chain(open));
-                    return Err(failure);
-                }
-            }
-        }
-        Ok(())
-    }
-
-    /// Whether the copies were committed. When the record is as it was, it is put once more: whatever happens to
-    /// the open commit then, its guard no longer holds.
-    async fn settle_one(&self, doubt: &Doubt) -> Result<bool, Failure> {
-        loop {
-            let key = blob::key(doubt.home, doubt.blob);
-            let Some(found) = self.inner.kv.get(&key).await? else { return Ok(false) };
-            let copies = Blob::decode(&found.value)?.location.shard_copies();
-            if doubt.made.copies().iter().any(|copy| copies.contains(copy)) {
-                return Ok(true);
-            }
-            if found.revision != doubt.guarded {
-                return Ok(false);
-            }
-            let mut ledger = Ledger::new(self.now());
-            ledger.guard(Guard::Revision(key.clone(), found.revision));
-            ledger.put(key, found.value);
-            // On a conflict the next look tells.
-            self.commit_once(ledger.finish()).await?;
-        }
     }
 }

@@ -1,11 +1,13 @@
 //! Drives join and leave while the engine runs, and the copies follow: no more of them than must, and nobody notices.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use erasure::{BlobShape, Geometry};
 use futures::future::join;
 use net::ShardTransport as _;
+use net::interpose::{Call, Interposed, Interposer};
 use object_records::object::{self, Body, Object};
 use object_records::rebalance as schema;
 use object_records::{BlobLocation, Record as _};
@@ -212,6 +214,23 @@ async fn a_restart_goes_on_where_it_was() {
     all_is_well(&world).await;
 }
 
+/// Takes a drive away in the middle of a batch of moves.
+struct LossAmidMoves {
+    drives: Arc<net::LocalTransport>,
+    lost: DriveId,
+    begun: AtomicU64,
+    away: parking_lot::Mutex<Option<Arc<shards::Store>>>,
+}
+
+#[async_trait::async_trait]
+impl Interposer for LossAmidMoves {
+    async fn before(&self, call: Call, _: DriveId) {
+        if call == Call::Create && self.begun.fetch_add(1, Ordering::SeqCst) == 10 {
+            *self.away.lock() = self.drives.detach(self.lost);
+        }
+    }
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn drives_that_go_away_meanwhile_harm_nothing() {
     const COUNT: u64 = 100;
@@ -222,13 +241,13 @@ async fn drives_that_go_away_meanwhile_harm_nothing() {
     assert!(world.engine.set_layout(world.layout.clone(), Geometry::default_for(9)));
     // One that copies go to, and one that they come from.
     for lost in [new, DriveId::new(3)] {
-        let mut worker = rebalancer(&world.engine);
+        let (drives, begun, away) = (world.carrier.clone(), 0.into(), None.into());
+        let loss = Arc::new(LossAmidMoves { drives, lost, begun, away });
+        let carrier = Interposed::new(world.carrier.clone(), loss.clone());
+        let mut worker = rebalancer(&world.engine_with(|config| config.carrier = carrier).await);
         worker.round_asked();
-        while worker.gauge().done == 0 {
-            assert_eq!(worker.step().await, Ok(Progress::More));
-        }
-        let away = world.carrier.detach(lost).expect("a drive");
         while worker.step().await.expect("a step") == Progress::More {}
+        let away = loss.away.lock().take().expect("the moves have begun");
         all_are_there(&world, COUNT).await;
         world.carrier.attach(lost, away);
     }

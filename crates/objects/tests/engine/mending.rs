@@ -1,0 +1,105 @@
+//! Small blobs are repaired in batches, and data without redundancy escapes the throttle.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use futures::FutureExt as _;
+use kv::{Batch, Guard, Kv, KvError, Outcome};
+use net::interpose::Call;
+use net::{ShardId, ShardTransport as _};
+use object_records::blob;
+use runtime::{SimClock, Throttle, Urgency};
+use types::{BatchId, DriveId};
+
+use crate::repair::{Crew, all_is_whole, blobs};
+use crate::support::*;
+
+/// Stores `count` small blobs, deletes the first `lost` shards of each, and files their tasks.
+async fn damaged(count: u64, lost: usize) -> World {
+    let world = World::new().await;
+    let put = async |n: u64| world.put(&n.to_string(), &bytes(60_000, n)).await;
+    futures::future::join_all((0..count).map(put)).await;
+    for blob in blobs(&world).await {
+        for place in &blob.location.copies[..lost] {
+            let id = ShardId { blob: blob.location.id, index: place.index, copy: place.copy };
+            assert!(world.carrier.delete(place.drive, id).await.expect("deleted"));
+        }
+    }
+    Crew::of(&world.engine).run("sweep").await;
+    world
+}
+
+/// Counts the batches that guard blobs. Before the first, another process rewrites the record of its third blob.
+struct Rival {
+    engine: objects::Engine,
+    batches: AtomicU64,
+}
+
+#[async_trait::async_trait]
+impl kv::interpose::Interposer for Rival {
+    async fn commit(&self, inner: &dyn Kv, id: BatchId, batch: Batch) -> Result<Outcome, KvError> {
+        let blob_key = |guard: &Guard| match guard {
+            Guard::Revision(key, _) => blob::parse_key(key.as_bytes()).map(|_| key.clone()),
+            _ => None,
+        };
+        let keys: Vec<_> = batch.guards.iter().filter_map(blob_key).collect();
+        assert!(batch.guards.len() + batch.writes.len() <= types::limits::SMALL_BATCH_MAX_OPS);
+        if !keys.is_empty() && self.batches.fetch_add(1, Ordering::SeqCst) == 0 {
+            let record = inner.get(&keys[2]).await?.expect("a record");
+            let mut rewrite = Batch::default();
+            rewrite.put(keys[2].clone(), record.value);
+            inner.commit(self.engine.next_batch_id(), rewrite).await?;
+        }
+        inner.commit(id, batch).await
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn small_blobs_share_commits_and_a_conflict_repeats_only_its_blob() {
+    const BLOBS: u64 = 38;
+    let world = damaged(BLOBS, 1).await;
+    let rival = Arc::new(Rival { engine: world.engine.clone(), batches: AtomicU64::new(0) });
+    let kv = kv::interpose::Interposed::new(world.kv.clone(), rival.clone());
+    let engine = world.engine_with(|config| config.kv = kv).await;
+    Crew::of(&engine).run("repair").await;
+    assert_eq!(engine.metrics_snapshot().repaired_blobs, BLOBS);
+    let batches = rival.batches.load(Ordering::SeqCst);
+    assert_eq!(batches, 4, "two, one of them again without a blob, and that blob alone");
+    all_is_whole(&world).await;
+    let shards = world.engine.drive_statuses().await.iter().map(|(_, it)| it.shards).sum::<u64>();
+    assert_eq!(shards, BLOBS * DRIVES, "the copy of the conflict was removed");
+}
+
+/// Each read takes a millisecond.
+struct SlowReads(Arc<SimClock>);
+
+#[async_trait::async_trait]
+impl net::interpose::Interposer for SlowReads {
+    async fn before(&self, call: Call, _: DriveId) {
+        if call == Call::Read {
+            self.0.advance(Duration::from_millis(1));
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn under_load_only_a_repair_with_redundancy_left_must_rest() {
+    for (lost, rests) in [(1, true), (2, false)] {
+        let (world, clock) = (damaged(1, lost).await, Arc::new(SimClock::default()));
+        let throttle = Arc::new(Throttle::new(clock.clone(), 0.2));
+        let slow = Arc::new(SlowReads(clock));
+        let engine = world.engine_with(|config| {
+            config.carrier = net::interpose::Interposed::new(world.carrier.clone(), slow);
+            config.throttle = throttle.clone();
+        });
+        let (engine, _client) = (engine.await, throttle.foreground());
+        let mut repair =
+            engine.workers().into_iter().find(|it| it.name() == "repair").expect("one");
+        while engine.metrics_snapshot().repaired_blobs == 0 {
+            repair.step().await.expect("a step");
+        }
+        assert_eq!(throttle.turn(Urgency::Repair).now_or_never().is_none(), rests, "{lost} lost");
+        all_is_whole(&world).await;
+    }
+}
