@@ -18,7 +18,9 @@ use crate::node::{Node, times_of_others};
 use crate::small_file::read_text;
 
 const VERSION: u32 = 1;
-/// How often it looks, and remembers the time.
+/// The file is rewritten when its time is this far off, a small part of the day that a start tolerates.
+const REMEMBER_AFTER_MS: u64 = 15 * 60 * 1000;
+/// The period of the check.
 const INTERVAL: Duration = Duration::from_secs(60);
 /// Machines whose clocks are this close agree.
 const AGREEMENT: Duration = Duration::from_secs(10 * 60);
@@ -55,6 +57,11 @@ fn parse(text: Option<&String>) -> anyhow::Result<Option<UnixMillis>> {
 
 fn remember(files: &MachineFiles, certain: UnixMillis) -> anyhow::Result<()> {
     files.put(FILE, &serde_json::to_string(&Stored { v: VERSION, certain_ms: certain })?)
+}
+
+fn is_stale(files: &MachineFiles, certain: UnixMillis) -> bool {
+    let stored = parse(files.get(FILE).as_deref()).ok().flatten();
+    stored.is_none_or(|stored| stored.0.abs_diff(certain.0) >= REMEMBER_AFTER_MS)
 }
 
 /// Bounds a clock without a history by the median of the other machines' clocks.
@@ -145,7 +152,9 @@ impl Worker for ClockCheck {
                 self.clock.confirm();
             }
         }
-        self.store().await.map_err(|error| format!("{error:#}"))?;
+        if is_stale(&self.files, self.clock.settle()) {
+            self.store().await.map_err(|error| format!("{error:#}"))?;
+        }
         match self.clock.doubtful() {
             None => Ok(Progress::Idle(INTERVAL)),
             Some(ahead) => Err(format!(
@@ -173,7 +182,9 @@ mod tests {
         let now = open(&files()).now();
         assert!(open(&files()).doubtful().is_none(), "a first start believes its clock");
         let long_ago = UnixMillis(now.0 - week.as_millis() as u64);
+        assert!(is_stale(&files(), long_ago));
         remember(&files(), long_ago).expect("written");
+        assert!(!is_stale(&files(), UnixMillis(long_ago.0 + 60_000)) && is_stale(&files(), now));
         let clock = open(&files());
         assert!(clock.doubtful().is_some_and(|ahead| ahead >= week), "{:?}", clock.doubtful());
         assert!(clock.certain().0 < now.0 - 6 * 24 * 3600 * 1000);

@@ -5,10 +5,14 @@
 //! was stopped for longer may still think that it has the lease when it wakes: that does no harm, for what it commits
 //! bears [`Held::guard`], which does not hold any more.
 //!
+//! Each beat is a synced commit, so a holder may *rest*: it deletes the beat, and from then on only reads. No rival takes
+//! a resting lease. One that doubts the holder *challenges* it by writing the beat, and takes the lease if that beat stays
+//! for the term. A holder that has read no beat counts its term from before that read, so its term ends first.
+//!
 //! | key | value |
 //! |---|---|
 //! | `/leases/NAME/holder` | who has it: `{"v":1,"session":"…","label":"…","taken_at_ms":…}`; changes only when somebody else takes it, so that guards on it bear renewals |
-//! | `/leases/NAME/beat` | empty; only its revision counts |
+//! | `/leases/NAME/beat` | empty; only its revision counts. Absent while the holder rests |
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -104,6 +108,11 @@ impl Lease {
         Ok(Self { kv, clock, writer, label: label.to_owned(), term, keys, seen: None })
     }
 
+    /// The store that keeps the lease.
+    pub fn store(&self) -> &dyn Kv {
+        &*self.kv
+    }
+
     /// How long to wait between two calls of [`Self::tend`].
     pub fn pause(&self) -> Duration {
         self.term / TENDED_PER_TERM
@@ -116,48 +125,64 @@ impl Lease {
     /// When the store does not answer, or nobody can say what became of the renewal. What was held before counts until
     /// it ends.
     pub async fn tend(&mut self) -> Result<Option<Held>, KvError> {
-        // Before the beat changes, so that the lease ends here before it can be taken elsewhere.
-        let begun = self.clock.monotonic();
+        self.tend_quietly(false, |_| std::future::ready(false)).await
+    }
+
+    /// As [`Self::tend`], without commits while the holder works.
+    ///
+    /// `may_rest` promises that every rival knows of resting; those of format 2 take a resting lease. `is_working` says
+    /// whether another process still uses its resting lease. A wrong answer costs two commits or delays a takeover.
+    ///
+    /// # Errors
+    /// As [`Self::tend`].
+    pub async fn tend_quietly<F: Future<Output = bool>>(
+        &mut self,
+        may_rest: bool,
+        is_working: impl FnOnce(Holder) -> F,
+    ) -> Result<Option<Held>, KvError> {
+        // Before the beat is read or changed, so that the lease ends here before it can be taken elsewhere.
+        let until = self.clock.monotonic() + self.term;
         let [holder, beat] = self.read().await?;
         let id = (self.writer)();
         let held_by = holder.as_ref().map(|found| parse(&self.keys[0], found)).transpose()?;
         let revisions = [&holder, &beat].map(|found| found.as_ref().map(|found| found.revision));
-        let is_mine = held_by.is_some_and(|holder| holder.session == id.session);
-        if !is_mine && holder.is_some() && !self.is_silent(revisions) {
-            return Ok(None);
-        }
-        let [holder_key, beat_key] = self.keys.clone();
+        let [key, beat_key] = self.keys.clone();
         let mut batch = Batch::default();
-        batch.unchanged(holder_key.clone(), revisions[0]);
-        if !is_mine {
-            let holder = Holder {
-                v: control::FORMAT_VERSION,
-                session: id.session,
-                label: self.label.clone(),
-                taken_at: self.clock.now(),
-            };
-            let text = control::encode(&holder)?;
-            // It may have been renewed since it was read.
-            batch.unchanged(beat_key.clone(), revisions[1]).put(holder_key.clone(), text);
+        batch.unchanged(key.clone(), revisions[0]);
+        match held_by.zip(revisions[0]) {
+            Some((holder, revision)) if holder.session == id.session => {
+                match (may_rest, beat) {
+                    (true, None) => return Ok(Some(Held { key, revision, until })),
+                    (true, Some(_)) => batch.write(Write::Delete(beat_key)),
+                    (false, _) => batch.put(beat_key, Vec::new()),
+                };
+                let renewed = crate::commit_known(&*self.kv, id, batch).await?;
+                Ok(renewed.map(|_| Held { key, revision, until }))
+            }
+            Some((holder, revision)) if beat.is_none() => {
+                if !is_working(holder).await {
+                    batch.unchanged(beat_key.clone(), None).put(beat_key, Vec::new());
+                    let challenge = crate::commit_known(&*self.kv, id, batch).await?;
+                    let revisions = [Some(revision), challenge];
+                    self.seen = Some(Seen { revisions, since: self.clock.monotonic() });
+                }
+                Ok(None)
+            }
+            Some(_) if !self.is_silent(revisions) => Ok(None),
+            _ => {
+                let holder = Holder {
+                    v: control::FORMAT_VERSION,
+                    session: id.session,
+                    label: self.label.clone(),
+                    taken_at: self.clock.now(),
+                };
+                // It may have been renewed since it was read.
+                batch.unchanged(beat_key.clone(), revisions[1]);
+                batch.put(key.clone(), control::encode(&holder)?).put(beat_key, Vec::new());
+                let taken = crate::commit_known(&*self.kv, id, batch).await?;
+                Ok(taken.map(|revision| Held { key, revision, until }))
+            }
         }
-        batch.put(beat_key, Vec::new());
-        let Some(committed) = crate::commit_known(&*self.kv, id, batch).await? else {
-            return Ok(None);
-        };
-        self.seen = None;
-        let revision = revisions[0].filter(|_| is_mine).unwrap_or(committed);
-        Ok(Some(Held { key: holder_key, revision, until: begun + self.term }))
-    }
-
-    /// Extends `held` without a write, for a holder that knows of no rival. `None` if a rival has taken the lease. One
-    /// may take it at any time now, and only [`Held::guard`] protects against that.
-    ///
-    /// # Errors
-    /// When the store does not answer.
-    pub async fn prolong(&self, held: Held) -> Result<Option<Held>, KvError> {
-        let until = self.clock.monotonic() + self.term;
-        let holder = self.kv.get(&held.key).await?;
-        Ok(holder.filter(|holder| holder.revision == held.revision).map(|_| Held { until, ..held }))
     }
 
     /// Gives the lease back, so that the next one need not wait.
@@ -205,7 +230,7 @@ impl Lease {
 /// garbage needs one.
 pub(crate) fn is_renewal(batch: &Batch) -> bool {
     let is_of_lease = |write: &Write| match write {
-        Write::Put(key, _) => key.as_bytes().starts_with(PATH.as_bytes()),
+        Write::Put(key, _) | Write::Delete(key) => key.as_bytes().starts_with(PATH.as_bytes()),
         _ => false,
     };
     !batch.writes.is_empty() && batch.writes.iter().all(is_of_lease)
@@ -266,6 +291,10 @@ mod tests {
         lease.tend().await.expect("answers")
     }
 
+    async fn tend_quietly(lease: &mut Lease, may_rest: bool, is_working: bool) -> Option<Held> {
+        lease.tend_quietly(may_rest, |_| std::future::ready(is_working)).await.expect("answers")
+    }
+
     /// Whether a batch with this guard commits.
     async fn write(bed: &Bed, writer: &BatchIds, guard: Guard) -> bool {
         let mut batch = Batch::default();
@@ -296,6 +325,32 @@ mod tests {
         assert_eq!(tend(&mut first).await, None, "it is somebody else's now");
         let holder = first.holder().await.expect("answers").expect("there is one");
         assert_eq!((holder.session, &*holder.label), (SessionId::new(2), "node 2"));
+    }
+
+    #[tokio::test]
+    async fn a_resting_holder_commits_nothing_and_is_replaced_a_term_after_a_challenge() {
+        let bed = Bed::new();
+        let (mut first, mut second) = (bed.lease(1).await, bed.lease(2).await);
+        tend_quietly(&mut first, true, true).await.expect("it is free");
+        let held = tend_quietly(&mut first, true, true).await.expect("it begins to rest");
+        let resting = bed.kv.revision().await.expect("answers");
+        while bed.clock.monotonic() < Duration::from_secs(3600) {
+            bed.clock.advance(first.pause());
+            assert_eq!(tend_quietly(&mut second, true, true).await, None);
+            let held = tend_quietly(&mut first, true, true).await.expect("it rests");
+            assert!(held.is_valid(bed.clock.monotonic() + first.pause()));
+        }
+        assert_eq!(bed.kv.revision().await.expect("answers"), resting);
+
+        assert_eq!(tend(&mut second).await, None, "a challenge takes nothing");
+        assert!(tend_quietly(&mut first, true, true).await.is_some());
+        bed.clock.advance(TERM);
+        assert_eq!(tend(&mut second).await, None, "the first challenge was answered");
+        bed.clock.advance(TERM - Duration::from_millis(1));
+        assert_eq!(tend(&mut second).await, None, "not yet");
+        bed.clock.advance(Duration::from_millis(1));
+        assert!(tend(&mut second).await.is_some(), "the second was not");
+        assert!(!write(&bed, &first.writer, held.guard()).await);
     }
 
     #[tokio::test]
@@ -350,7 +405,10 @@ mod tests {
             let asleep = step / 50 % leases.len();
             let awake = (asleep + 1 + dice.nonzero_u64() as usize % 3) % leases.len();
             let (lease, held) = &mut leases[awake];
-            *held = tend(lease).await;
+            // Holders begin and cease to rest, and rivals doubt them at random.
+            let (may_rest, is_working) =
+                (step / 400 % 2 == 1, dice.nonzero_u64().is_multiple_of(3));
+            *held = tend_quietly(lease, may_rest, is_working).await;
             holders.extend(held.as_ref().map(Held::revision));
             let now = bed.clock.monotonic();
             let valid = leases

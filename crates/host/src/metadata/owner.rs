@@ -27,10 +27,15 @@ pub enum SessionOwner {
 impl SessionOwner {
     /// The owner of an open or ended session.
     pub fn of(session: &SessionInfo) -> Self {
-        let node = session.label.strip_prefix(NODE).and_then(|rest| rest.split_once(BETWEEN));
+        Self::of_label(&session.label)
+    }
+
+    /// The inverse of [`Self::label`].
+    pub(crate) fn of_label(label: &str) -> Self {
+        let node = label.strip_prefix(NODE).and_then(|rest| rest.split_once(BETWEEN));
         match node.and_then(|(id, _)| id.parse().ok()) {
             Some(id) => Self::Node(id),
-            None if session.label == CONTROL => Self::FirstStart,
+            None if label == CONTROL => Self::FirstStart,
             None => Self::Other,
         }
     }

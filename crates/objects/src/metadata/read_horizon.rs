@@ -122,8 +122,12 @@ impl Engine {
     /// # Errors
     /// [`Failure::Kv`].
     pub(crate) async fn report_oldest_read(&self) -> Result<(), Failure> {
+        self.report_oldest_read_at(self.inner.kv.revision().await?).await
+    }
+
+    async fn report_oldest_read_at(&self, newest: Revision) -> Result<(), Failure> {
         let inner = &self.inner;
-        inner.reads.saw(inner.kv.revision().await?);
+        inner.reads.saw(newest);
         let oldest = inner.reads.oldest();
         // What was told last is only noted afterwards, so that what failed is told again.
         if oldest.0 > inner.reads.told.load(Ordering::Acquire) {
@@ -137,11 +141,22 @@ impl Engine {
 /// Reports the oldest open read every few seconds.
 pub(crate) struct Reporter {
     engine: Engine,
+    /// The session was open at this revision. Only a commit ends it, so an idle store is not asked again.
+    checked: Option<Revision>,
 }
 
 impl Reporter {
     pub(crate) fn new(engine: Engine) -> Self {
-        Self { engine }
+        Self { engine, checked: None }
+    }
+
+    async fn look(&mut self) -> Result<(), Failure> {
+        let newest = self.engine.inner.kv.revision().await?;
+        if self.checked != Some(newest) {
+            self.engine.check_session().await?;
+            self.checked = Some(newest);
+        }
+        self.engine.report_oldest_read_at(newest).await
     }
 }
 
@@ -163,11 +178,7 @@ impl Worker for Reporter {
     }
 
     async fn step(&mut self) -> Result<Progress, String> {
-        let look = async || {
-            self.engine.check_session().await?;
-            self.engine.report_oldest_read().await
-        };
-        look().await.map_err(|failure| failure.to_string())?;
+        self.look().await.map_err(|failure| failure.to_string())?;
         Ok(Progress::Idle(INTERVAL))
     }
 }
