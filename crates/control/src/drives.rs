@@ -117,6 +117,8 @@ pub struct DriveInfo {
     pub used_bytes: u64,
     /// Free bytes of its file system beyond the reserve; `null` while it is away.
     pub free_bytes: Option<u64>,
+    /// The end of its last complete scrub, in milliseconds since 1970; `null` before the first.
+    pub scrubbed_at_ms: Option<u64>,
     /// Its directory on its node.
     pub path: String,
 }
@@ -341,6 +343,7 @@ pub(crate) fn listed(control: &Control, report: &Report) -> Vec<DriveInfo> {
             capacity_bytes: drive.capacity_bytes,
             used_bytes: report.map_or(0, |report| report.used_bytes),
             free_bytes: report.filter(|it| it.capacity_bytes > 0).map(|it| it.room_bytes),
+            scrubbed_at_ms: report.and_then(|report| report.scrubbed_at_ms),
             path: drive.path_hint,
         }
     };

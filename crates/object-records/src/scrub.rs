@@ -1,4 +1,4 @@
-//! How far the scrub of a drive is, so that it goes on there after a restart. Written at most once a slice: what was
+//! How far the scrub of a drive is, so that it goes on there after a restart. Written once an hour: what was
 //! verified since is verified again.
 //!
 //! A control record with a JSON value, because people read it: `/scrub/{drive}`, where the drive is 16 hexadecimal

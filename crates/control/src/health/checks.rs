@@ -1,10 +1,12 @@
 //! Lets any part of the server add its findings to health, so that the report need not know that part.
 
+use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use futures::future::join_all;
 use host::latest::Latest;
 use runtime::Clock;
+use types::DriveId;
 
 use super::gather::PATIENCE;
 use crate::jobs::JobInfo;
@@ -30,6 +32,8 @@ pub struct Findings {
     pub backups: Option<super::BackupHealth>,
     /// The running jobs.
     pub jobs: Vec<JobInfo>,
+    /// The end of each drive's last scrub, in milliseconds since 1970.
+    pub scrubbed_at: BTreeMap<DriveId, u64>,
 }
 
 /// The registered checks.
@@ -63,6 +67,7 @@ impl HealthChecks {
             all.notes.extend(found.notes);
             all.gauges.extend(found.gauges);
             all.jobs.extend(found.jobs);
+            all.scrubbed_at.extend(found.scrubbed_at);
             all.backups = all.backups.or(found.backups);
         }
         all

@@ -12,6 +12,7 @@ mod machine_files;
 mod redundancy;
 mod reply;
 mod report;
+mod scrub;
 #[cfg(test)]
 mod testing;
 mod tolerance;
@@ -27,9 +28,10 @@ pub use keyring::KeyringReport;
 pub use lifecycle::LifecycleCheck;
 pub use net::DriveState;
 pub use redundancy::{Exposure, RedundancyReport};
-pub use reply::{DriveHealth, Health, HealthSummary, MetadataHealth, NodeHealth, Replica};
+pub use reply::{CacheHealth, DriveHealth, Health, HealthSummary, MetadataHealth, NodeHealth, Replica};
 pub use report::{
     DriveCondition, DriveReport, HealthSource, MemberReport, MetadataReport, NodeCondition,
     NodeReport, ReplicaState, Report, WorkerReports,
 };
+pub use scrub::ScrubCheck;
 pub use tolerance::MachinesReport;

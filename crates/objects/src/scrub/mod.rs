@@ -4,12 +4,14 @@
 //! Not here: what becomes of what they find. Lost copies become tasks for `repair`; copies that no record names are
 //! judged by `collect`.
 
+mod drives;
 mod judge;
 mod pace;
 mod sweep;
 mod verify;
 
 use std::future::Future;
+use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
@@ -18,6 +20,7 @@ use types::DriveId;
 
 use crate::engine::Engine;
 
+pub use drives::{DriveScrub, ScrubScope};
 pub(crate) use sweep::Sweep;
 pub(crate) use verify::Scrub;
 
@@ -40,9 +43,10 @@ pub struct ScrubMetrics {
     pub blobs: u64,
 }
 
-/// The counters behind [`ScrubMetrics`].
+/// The scope of the scrub, and the counters behind [`ScrubMetrics`].
 #[derive(Default)]
 pub(crate) struct Figures {
+    scope: OnceLock<ScrubScope>,
     frames: AtomicU64,
     bytes: AtomicU64,
     corrupt: AtomicU64,

@@ -12,6 +12,8 @@ pub(super) const SLICE_EVERY_MAX: Duration = Duration::from_secs(300);
 const MAKE_UP_MAX: Duration = Duration::from_secs(3600);
 /// Without a time for a pass, the next begins after this.
 const REST_MIN: Duration = Duration::from_secs(10);
+/// Positions are saved at least this often; a restart verifies the shards since then again.
+const SAVE_EVERY_MAX: Duration = Duration::from_secs(3600);
 /// Slices of a short pass.
 const SLICES_MIN: u32 = 64;
 
@@ -127,6 +129,16 @@ impl Tour {
 /// Time between the slices of a drive.
 pub(super) fn interval(pass: Duration) -> Duration {
     if pass.is_zero() { REST_MIN } else { SLICE_EVERY_MAX.min(pass / SLICES_MIN) }
+}
+
+/// Time between the saves of a machine's positions.
+pub(super) fn save_interval(pass: Duration) -> Duration {
+    SAVE_EVERY_MAX.min(pass / SLICES_MIN)
+}
+
+/// Whether a drive whose last pass ended `age` ago is late. A drive that grows takes longer than `pass`.
+pub(super) fn is_overdue(age: Duration, pass: Duration) -> bool {
+    !pass.is_zero() && age > pass.saturating_add(pass / 2).saturating_add(2 * SAVE_EVERY_MAX)
 }
 
 /// What part of `used` bytes is due after `elapsed`, at least one.

@@ -32,7 +32,7 @@ struct Watched {
     lies_once: AtomicBool,
     /// The drive that never answers; 0 for none.
     hanging: AtomicU64,
-    /// Drives that are about to say which copies they have.
+    /// Drives that are about to answer.
     answering: AtomicU64,
 }
 
@@ -53,14 +53,12 @@ impl Interposer for Watched {
     async fn before(&self, call: Call, drive: DriveId) {
         if matches!(call, Call::Presence | Call::Scrub) {
             self.hang(drive).await;
-        }
-        if call == Call::Presence {
             self.answering.fetch_add(1, Ordering::SeqCst);
         }
     }
 
     fn after(&self, call: Call, _: DriveId) {
-        if call == Call::Presence {
+        if matches!(call, Call::Presence | Call::Scrub) {
             self.answering.fetch_sub(1, Ordering::SeqCst);
         }
     }
@@ -109,6 +107,7 @@ impl Scrubber {
             region: String::new(),
             label: "scrubber".to_owned(),
             memory_budget_bytes: 1 << 20,
+            cache_bytes: 0,
             throttle: Arc::new(Throttle::new(clock.clone(), 0.2)),
             keys: objects::KeySources::seeded(1),
             upkeep: UpkeepOptions::default(),
@@ -289,7 +288,7 @@ async fn a_read_that_fails_once_is_no_damage() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_pass_visits_every_shard_once_while_others_come_and_go() {
     let world = World::new().await;
-    for n in 0..40_u64 {
+    for n in 0..80_u64 {
         world.put(&format!("k{n:02}"), &bytes(20_000, n)).await;
     }
     let scrubber = Scrubber::new(&world).await;
