@@ -18,6 +18,8 @@ const PARTS_MAX: u64 = 10_000;
 pub struct S3BenchConfig {
     /// Where the service listens.
     pub endpoint: Endpoint,
+    /// Further addresses of the same service. Connections take all addresses in turn.
+    pub more_endpoints: Vec<Endpoint>,
     /// The bucket to use. Made if it is missing, and then removed again unless [`Self::keep`].
     pub bucket: String,
     /// What to do.
@@ -44,10 +46,17 @@ pub struct S3BenchConfig {
     /// The objects stand there from an earlier run with the same prefix, size and number, and
     /// [`Self::keep`].
     pub prepared: bool,
+    /// With `put`, stores the objects that [`Self::prepared`] reads, from this number on, and ends
+    /// early at [`Self::objects`]. Needs a prefix and [`Self::keep`].
+    pub fill_from: Option<u64>,
+    /// Scatters the keys below the prefix. Otherwise they ascend, which spares an LSM tree most merges.
+    pub random_keys: bool,
     /// Leave bucket and objects behind.
     pub keep: bool,
     /// Sign a SHA-256 of every body instead of `UNSIGNED-PAYLOAD`.
     pub sign_payload: bool,
+    /// Adds the count of each latency to the report, so that runs can be merged.
+    pub histogram: bool,
     /// Processes of the server on this machine, whose processor time and memory are reported too.
     pub server_pids: Vec<u32>,
 }
@@ -83,6 +92,12 @@ impl S3BenchConfig {
         }
         if self.prepared && self.op == Operation::Delete {
             return Err(BenchError::OutOfRange("objects to delete must be prepared afresh"));
+        }
+        let can_fill = self.op == Operation::Put && self.part_size.is_none();
+        if self.fill_from.is_some() && !(can_fill && self.prefix.is_some() && self.keep) {
+            return Err(BenchError::OutOfRange(
+                "a fill puts whole objects below a prefix, and keeps them",
+            ));
         }
         Ok(())
     }

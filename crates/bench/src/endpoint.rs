@@ -65,6 +65,11 @@ impl Endpoint {
         whole.strip_suffix(default).unwrap_or(&whole).to_owned()
     }
 
+    /// The address of connection `number`: this one and those of `more` take turns.
+    pub(crate) fn in_turn<'a>(&'a self, more: &'a [Self], number: usize) -> &'a Self {
+        (number % (more.len() + 1)).checked_sub(1).map_or(self, |index| &more[index])
+    }
+
     /// Opens an HTTP/1.1 connection. `switch` has no effect under TLS, which must read every byte.
     pub(crate) async fn connect(
         &self,

@@ -33,15 +33,16 @@ pub(crate) struct Shared {
     /// Requests done and failed in this phase, for the progress bar.
     pub(crate) done: AtomicU64,
     pub(crate) failed: AtomicU64,
-    /// The next prepared object that nobody has deleted yet.
-    pub(crate) next_delete: AtomicU64,
+    /// The number of the next object to delete, or to store in a fill.
+    pub(crate) next_object: AtomicU64,
 }
 
 impl Shared {
-    /// A store on a connection of its own.
-    pub(crate) fn store(&self) -> Store {
+    /// A store on a connection of its own, whose `number` selects the endpoint.
+    pub(crate) fn store(&self, number: usize) -> Store {
         let S3BenchConfig { endpoint, bucket, credentials, region, sign_payload, .. } =
             &self.config;
+        let endpoint = endpoint.in_turn(&self.config.more_endpoints, number);
         let clock = self.runtime.clock.clone();
         let connection =
             Connection::new(endpoint, credentials.clone(), region, *sign_payload, clock);
@@ -50,7 +51,10 @@ impl Shared {
 
     /// The key of a prepared object.
     pub(crate) fn prepared_key(&self, index: u64) -> String {
-        format!("{}o{index:010}", self.prefix)
+        match self.config.random_keys {
+            true => format!("{}o{:016x}", self.prefix, scatter(index)),
+            false => format!("{}o{index:010}", self.prefix),
+        }
     }
 
     /// What the keys of all prepared objects, and of no others, begin with.
@@ -60,7 +64,16 @@ impl Shared {
 
     /// The key of an object that a worker puts while it is measured.
     pub(crate) fn put_key(&self, worker: usize, index: u64) -> String {
-        format!("{}w{worker:04}-{index:010}", self.prefix)
+        match self.config.random_keys {
+            true => format!("{}w{:016x}", self.prefix, scatter(((worker as u64) << 40) | index)),
+            false => format!("{}w{worker:04}-{index:010}", self.prefix),
+        }
+    }
+
+    /// Takes the number of the next object to delete or to fill in; `None` after the last.
+    fn take_object(&self) -> Option<u64> {
+        let index = self.next_object.fetch_add(1, Ordering::Relaxed);
+        (index < self.config.objects).then_some(index)
     }
 }
 
@@ -88,7 +101,7 @@ pub(crate) struct Worker {
 impl Worker {
     pub(crate) fn new(shared: Arc<Shared>, number: usize) -> Self {
         let random = SplitMix(shared.runtime.entropy.nonzero_u64());
-        let (store, tallies) = (shared.store(), Tallies::default());
+        let (store, tallies) = (shared.store(number), Tallies::default());
         Self { shared, number, store, random, tallies, put: 0..0, page: (None, 0) }
     }
 
@@ -151,16 +164,13 @@ impl Worker {
     fn next(&mut self) -> Option<Step> {
         let objects = self.shared.config.objects;
         Some(match self.shared.config.op {
+            Operation::Put if self.shared.config.fill_from.is_some() => {
+                Step::Fill(self.shared.prepared_key(self.shared.take_object()?))
+            }
             Operation::Put => Step::Put,
             Operation::Get => Step::Get(self.random.below(objects)),
             Operation::List => Step::List,
-            Operation::Delete => {
-                let index = self.shared.next_delete.fetch_add(1, Ordering::Relaxed);
-                if index >= objects {
-                    return None;
-                }
-                Step::Delete(self.shared.prepared_key(index))
-            }
+            Operation::Delete => Step::Delete(self.shared.prepared_key(self.shared.take_object()?)),
             Operation::Mixed => match self.random.below(10) {
                 0..7 => Step::Get(self.random.below(objects)),
                 7..9 => Step::Put,
@@ -188,6 +198,10 @@ impl Worker {
                 }
                 let body = self.shared.source.payload(offset, size);
                 self.store.put(&new_key(), body).await.map(|()| size)
+            }
+            Step::Fill(key) => {
+                let body = self.shared.source.payload(self.random.next(), size);
+                self.store.put(&key, body).await.map(|()| size)
             }
             Step::Get(index) => {
                 let key = self.shared.prepared_key(index);
@@ -221,6 +235,7 @@ impl Worker {
 /// One request.
 enum Step {
     Put,
+    Fill(String),
     Get(u64),
     Delete(String),
     List,
@@ -229,12 +244,17 @@ enum Step {
 impl Step {
     fn operation(&self) -> Operation {
         match self {
-            Self::Put => Operation::Put,
+            Self::Put | Self::Fill(_) => Operation::Put,
             Self::Get(_) => Operation::Get,
             Self::Delete(_) => Operation::Delete,
             Self::List => Operation::List,
         }
     }
+}
+
+/// Maps numbers one to one to numbers that look random.
+pub(crate) fn scatter(number: u64) -> u64 {
+    SplitMix(number).next()
 }
 
 /// SplitMix64 (Steele, Lea, Flood 2014): which object comes next need not be a secret.

@@ -45,6 +45,9 @@ pub struct Report {
     /// Keys that listings returned, when there were listings.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub keys_listed: Option<u64>,
+    /// Successful requests by their latency in microseconds, if the configuration asks for it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub histogram_us: Option<BTreeMap<u64, u64>>,
     /// Failed requests by what went wrong.
     pub errors_by_kind: BTreeMap<String, u64>,
     /// Objects of this run that could not be removed afterwards.
@@ -136,6 +139,11 @@ impl Tally {
         self.bytes += other.bytes;
     }
 
+    pub(crate) fn histogram_us(&self) -> BTreeMap<u64, u64> {
+        let recorded = self.latencies_us.iter_recorded();
+        recorded.map(|step| (step.value_iterated_to(), step.count_at_value())).collect()
+    }
+
     pub(crate) fn measured(&self, seconds: f64) -> Measured {
         let requests = self.latencies_us.len();
         let rate = |amount: f64| if seconds > 0.0 { amount / seconds } else { 0.0 };
@@ -191,16 +199,20 @@ impl Tallies {
         self.keys_listed += other.keys_listed;
     }
 
-    /// All operations together, and each by itself if there were several.
-    pub(crate) fn measured(&self, seconds: f64) -> (Measured, BTreeMap<Operation, Measured>) {
+    pub(crate) fn total(&self) -> Tally {
         let mut total = Tally::default();
         self.by_operation.values().for_each(|tally| total.merge(tally));
+        total
+    }
+
+    /// All operations together, and each by itself if there were several.
+    pub(crate) fn measured(&self, seconds: f64) -> (Measured, BTreeMap<Operation, Measured>) {
         let each = |(&op, tally): (&Operation, &Tally)| (op, tally.measured(seconds));
         let by_operation = match self.by_operation.len() {
             0 | 1 => BTreeMap::new(),
             _ => self.by_operation.iter().map(each).collect(),
         };
-        (total.measured(seconds), by_operation)
+        (self.total().measured(seconds), by_operation)
     }
 }
 
@@ -292,6 +304,7 @@ mod tests {
             total,
             by_operation,
             keys_listed: Some(50),
+            histogram_us: None,
             errors_by_kind: tallies.failures.iter().map(|(f, &n)| (f.to_string(), n)).collect(),
             not_removed: 0,
             server: Some(ServerUse {

@@ -11,7 +11,7 @@ use runtime::{Clock, Runtime};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
-use crate::load::{Outcome, Shared, SplitMix, Worker};
+use crate::load::{Outcome, Shared, Worker, scatter};
 use crate::multipart::PartQueue;
 use crate::payload::Source;
 use crate::process::Watch;
@@ -59,10 +59,10 @@ pub async fn run_s3(
         prefix,
         done: AtomicU64::new(0),
         failed: AtomicU64::new(0),
-        next_delete: AtomicU64::new(0),
+        next_object: AtomicU64::new(config.fill_from.unwrap_or(0)),
         config,
     });
-    let mut store = shared.store();
+    let mut store = shared.store(0);
     let connected = store.connect().await;
     connected.map_err(|source| BenchError::Connect {
         endpoint: shared.config.endpoint.clone(),
@@ -135,7 +135,7 @@ async fn measure(
     }
     if config.op == Operation::Delete {
         // What is left over, and everything if there is doubt about any.
-        let deleted = shared.next_delete.load(Ordering::Relaxed).min(config.objects);
+        let deleted = shared.next_object.load(Ordering::Relaxed).min(config.objects);
         keys.prepared.start = if tallies.failures.is_empty() { deleted } else { 0 };
     }
     let report = report(shared, &tallies, seconds);
@@ -164,6 +164,7 @@ fn report(shared: &Shared, tallies: &Tallies, seconds: f64) -> Report {
         seconds,
         total,
         by_operation,
+        histogram_us: shared.config.histogram.then(|| tallies.total().histogram_us()),
         keys_listed: (tallies.keys_listed > 0).then_some(tallies.keys_listed),
         errors_by_kind,
         not_removed: 0,
@@ -262,7 +263,7 @@ async fn each(
         first: Mutex::new(None),
     });
     let workers: JoinSet<()> =
-        (0..shared.config.concurrency).map(|_| state.clone().work()).collect();
+        (0..shared.config.concurrency).map(|number| state.clone().work(number)).collect();
     let clock = shared.runtime.clock.as_ref();
     let tick = || progress.at(state.next.load(Ordering::Relaxed).min(len));
     while_ticking(clock, workers.join_all(), tick).await;
@@ -280,9 +281,9 @@ struct EachState {
 }
 
 impl EachState {
-    async fn work(self: Arc<Self>) {
+    async fn work(self: Arc<Self>, number: usize) {
         let shared = &self.shared;
-        let mut store = shared.store();
+        let mut store = shared.store(number);
         loop {
             let index = self.next.fetch_add(1, Ordering::Relaxed);
             if index >= self.len {
@@ -292,7 +293,7 @@ impl EachState {
             let mut tries = 1;
             let failure = loop {
                 let outcome = match self.task.kind {
-                    Kind::Put => put_whole(shared, &mut store, &key, SplitMix(index).next()).await,
+                    Kind::Put => put_whole(shared, &mut store, &key, scatter(index)).await,
                     Kind::Delete => store.delete(&key).await,
                 };
                 match outcome {

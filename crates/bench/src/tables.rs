@@ -16,7 +16,7 @@ use types::units::ByteSize;
 
 use crate::config::{InvalidText, named};
 use crate::connection::{Call, Connection, Take};
-use crate::load::SplitMix;
+use crate::load::{SplitMix, scatter};
 use crate::payload::Payload;
 use crate::process::Watch;
 use crate::report::{Measured, ServerUse, Tally, write_failures, write_head, write_server};
@@ -37,6 +37,8 @@ const TRIES: u32 = 5;
 pub struct TablesBenchConfig {
     /// Where the service listens.
     pub endpoint: Endpoint,
+    /// Further addresses of the same service. Connections take all addresses in turn.
+    pub more_endpoints: Vec<Endpoint>,
     /// The table to use. Made, and then removed again unless [`Self::keep`].
     pub table: String,
     /// What to do.
@@ -55,10 +57,32 @@ pub struct TablesBenchConfig {
     pub items: u64,
     /// The items stand there from an earlier run with [`Self::keep`].
     pub prepared: bool,
+    /// With `put`, stores the items that [`Self::prepared`] reads, from this number on, and ends
+    /// early at [`Self::items`].
+    pub fill_from: Option<u64>,
+    /// Gives each item a partition of its own, in scattered order. Only for `put` and `get`.
+    pub random_keys: bool,
     /// Leave the table behind.
     pub keep: bool,
+    /// Adds the count of each latency to the report, so that runs can be merged.
+    pub histogram: bool,
     /// Processes of the server on this machine, whose processor time and memory are reported too.
     pub server_pids: Vec<u32>,
+}
+
+impl TablesBenchConfig {
+    fn check(&self) -> Result<(), &'static str> {
+        if self.concurrency == 0 || self.items == 0 {
+            return Err("concurrency and the number of items are at least 1");
+        }
+        if self.fill_from.is_some() && self.op != TablesOperation::Put {
+            return Err("only put fills a table");
+        }
+        if self.random_keys && !matches!(self.op, TablesOperation::Put | TablesOperation::Get) {
+            return Err("only put and get take random keys");
+        }
+        Ok(())
+    }
 }
 
 /// What is measured.
@@ -122,6 +146,9 @@ pub struct TablesReport {
     pub seconds: f64,
     /// What came out; bytes are those of replies.
     pub total: Measured,
+    /// Successful requests by their latency in microseconds, if the configuration asks for it.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub histogram_us: Option<BTreeMap<u64, u64>>,
     /// Failed requests by what went wrong.
     pub errors_by_kind: BTreeMap<String, u64>,
     /// What the server used, when its processes were named.
@@ -164,18 +191,18 @@ pub async fn run_tables(
     runtime: &Runtime,
     progress: &Progress,
 ) -> Result<TablesReport, BenchError> {
-    if config.concurrency == 0 || config.items == 0 {
-        return Err(BenchError::OutOfRange("concurrency and the number of items are at least 1"));
-    }
+    config.check().map_err(BenchError::OutOfRange)?;
     let watch = Watch::new(config.server_pids.clone());
     watch.cpu()?;
     let run = runtime.entropy.nonzero_u64();
-    let padding = "x".repeat(usize::try_from(config.size.0).unwrap_or_default().saturating_sub(40));
-    let (runtime, next) = (runtime.clone(), AtomicU64::new(0));
+    // Random letters: a store that compresses would shrink a run of one letter to nothing.
+    let letter = |at: u64| char::from(b'a' + (scatter(run ^ at) % 26) as u8);
+    let padding = (0..config.size.0.saturating_sub(40)).map(letter).collect();
+    let (runtime, next) = (runtime.clone(), AtomicU64::new(config.fill_from.unwrap_or(0)));
     let table = json!(config.table).to_string();
     let shared = Arc::new(Shared { config, runtime, run, padding, table, next });
     let config = &shared.config;
-    let mut connection = shared.connection();
+    let mut connection = shared.connection(0);
     let connected = connection.connect().await;
     let endpoint = config.endpoint.clone();
     connected.map_err(|source| BenchError::Connect { endpoint, source })?;
@@ -197,8 +224,9 @@ pub async fn run_tables(
 }
 
 impl Shared {
-    fn connection(&self) -> Connection {
+    fn connection(&self, number: usize) -> Connection {
         let TablesBenchConfig { endpoint, credentials, region, .. } = &self.config;
+        let endpoint = endpoint.in_turn(&self.config.more_endpoints, number);
         let clock = self.runtime.clock.clone();
         Connection::for_tables(endpoint, credentials.clone(), region, clock)
     }
@@ -234,23 +262,33 @@ impl Shared {
         format!(r#""pk":{{"S":"{partition}"}},"sk":{{"N":"{number}"}}"#)
     }
 
-    fn item(&self, partition: impl fmt::Display, number: u64) -> String {
-        let (key, padding) = (Self::key(partition, number), &self.padding);
+    fn prepared_key(&self, item: u64) -> String {
+        match self.config.random_keys {
+            true => Self::key(format_args!("{:016x}", scatter(item)), 0),
+            false => Self::key(item / PARTITION, item % PARTITION),
+        }
+    }
+
+    fn item(&self, key: &str) -> String {
+        let padding = &self.padding;
         format!(r#"{{{key},"data":{{"S":"{padding}"}}}}"#)
     }
 
-    /// What the next request is, and what it wants.
-    fn request(&self, random: &mut SplitMix) -> (&'static str, String) {
+    /// The operation and the body of the next request; `None` at the end of a fill.
+    fn request(&self, random: &mut SplitMix) -> Option<(&'static str, String)> {
         let table = &self.table;
-        match self.config.op {
+        Some(match self.config.op {
             TablesOperation::Put => {
                 let number = self.next.fetch_add(1, Ordering::Relaxed);
-                let item = self.item(format_args!("{:016x}-{number}", self.run), 0);
+                let item = self.item(&match self.config.fill_from {
+                    Some(_) if number >= self.config.items => return None,
+                    Some(_) => self.prepared_key(number),
+                    None => Self::key(format_args!("{:016x}-{number}", self.run), 0),
+                });
                 ("PutItem", format!(r#"{{"TableName":{table},"Item":{item}}}"#))
             }
             TablesOperation::Get => {
-                let item = random.below(self.config.items);
-                let key = Self::key(item / PARTITION, item % PARTITION);
+                let key = self.prepared_key(random.below(self.config.items));
                 ("GetItem", format!(r#"{{"TableName":{table},"Key":{{{key}}}}}"#))
             }
             TablesOperation::Query => {
@@ -283,7 +321,7 @@ impl Shared {
                     format!(r#"{{"TableName":{table},"Key":{{{key}}},{update},{values}}}"#),
                 )
             }
-        }
+        })
     }
 }
 
@@ -306,7 +344,7 @@ async fn prepare(shared: &Arc<Shared>, progress: &Progress) -> Result<(), Failur
     }
     progress.phase("preparing", config.items);
     let mut workers: JoinSet<Result<(), Failure>> =
-        (0..config.concurrency).map(|_| store_items(shared.clone())).collect();
+        (0..config.concurrency).map(|number| store_items(shared.clone(), number)).collect();
     let all = async {
         while let Some(done) = workers.join_next().await {
             done.unwrap_or(Err(Failure::Unfinished))?;
@@ -317,15 +355,15 @@ async fn prepare(shared: &Arc<Shared>, progress: &Progress) -> Result<(), Failur
     while_ticking(clock.as_ref(), all, tick).await
 }
 
-async fn store_items(shared: Arc<Shared>) -> Result<(), Failure> {
-    let (mut connection, items) = (shared.connection(), shared.config.items);
+async fn store_items(shared: Arc<Shared>, number: usize) -> Result<(), Failure> {
+    let (mut connection, items) = (shared.connection(number), shared.config.items);
     loop {
         let first = shared.next.fetch_add(BATCH, Ordering::Relaxed);
         if first >= items {
             return Ok(());
         }
         let put = |item: u64| {
-            let item = shared.item(item / PARTITION, item % PARTITION);
+            let item = shared.item(&shared.prepared_key(item));
             format!(r#"{{"PutRequest":{{"Item":{item}}}}}"#)
         };
         let puts: Vec<String> = (first..items.min(first + BATCH)).map(put).collect();
@@ -351,8 +389,9 @@ async fn measure(
     let cpu_before = watch.cpu()?;
     let began = clock.monotonic();
     let deadline = began + config.duration;
-    let workers: JoinSet<_> =
-        (0..config.concurrency).map(|_| work(shared.clone(), deadline, done.clone())).collect();
+    let workers: JoinSet<_> = (0..config.concurrency)
+        .map(|number| work(shared.clone(), number, deadline, done.clone()))
+        .collect();
     let mut rss_peak_bytes = watch.resident_bytes();
     let outcomes = while_ticking(clock.as_ref(), workers.join_all(), || {
         rss_peak_bytes = rss_peak_bytes.max(watch.resident_bytes());
@@ -382,6 +421,7 @@ async fn measure(
         items: config.items,
         seconds,
         total,
+        histogram_us: config.histogram.then(|| all.histogram_us()),
         errors_by_kind,
         server,
     })
@@ -389,16 +429,17 @@ async fn measure(
 
 async fn work(
     shared: Arc<Shared>,
+    number: usize,
     deadline: Duration,
     done: Arc<AtomicU64>,
 ) -> (Tally, Vec<Failure>) {
     let clock = shared.runtime.clock.clone();
     let mut random = SplitMix(shared.runtime.entropy.nonzero_u64());
-    let (mut connection, mut tally) = (shared.connection(), Tally::default());
+    let (mut connection, mut tally) = (shared.connection(number), Tally::default());
     let mut failures = Vec::new();
     let mut began = clock.monotonic();
     while began < deadline {
-        let (what, body) = shared.request(&mut random);
+        let Some((what, body)) = shared.request(&mut random) else { break };
         match ask(&mut connection, what, body).await {
             Ok(len) => {
                 tally.success(clock.monotonic().saturating_sub(began), len);

@@ -13,6 +13,7 @@ use types::units::ByteSize;
 fn config(stub: &Stub, op: Operation) -> S3BenchConfig {
     S3BenchConfig {
         endpoint: stub.endpoint().parse().expect("an endpoint"),
+        more_endpoints: vec![],
         bucket: "bench-bucket".to_owned(),
         op,
         size: ByteSize(5000),
@@ -29,6 +30,9 @@ fn config(stub: &Stub, op: Operation) -> S3BenchConfig {
         objects: 20,
         prefix: None,
         prepared: false,
+        fill_from: None,
+        random_keys: false,
+        histogram: false,
         keep: false,
         sign_payload: false,
         server_pids: vec![],
@@ -53,6 +57,45 @@ async fn puts_are_counted_and_removed() {
     assert_eq!(stub.count("bad signature"), 0);
     assert_eq!((report.objects, report.not_removed), (0, 0));
     assert!(stub.is_empty());
+}
+
+#[tokio::test]
+async fn a_fill_in_steps_stores_each_scattered_key_once() {
+    let stub = Stub::start().await;
+    let kept = |op| S3BenchConfig {
+        prefix: Some("aged/".to_owned()),
+        random_keys: true,
+        histogram: true,
+        keep: true,
+        ..config(&stub, op)
+    };
+    for (first, objects) in [(0, 7), (7, 20)] {
+        let (fill_from, duration) = (Some(first), Duration::from_secs(36_000));
+        let fill = S3BenchConfig { fill_from, objects, duration, ..kept(Operation::Put) };
+        let report = run(fill).await.expect("a report");
+        assert_eq!(report.total.requests, objects - first);
+        assert_eq!(report.histogram_us.expect("counts").values().sum::<u64>(), objects - first);
+    }
+    // The listing checks the number of keys.
+    for op in [Operation::Get, Operation::List] {
+        let report = run(S3BenchConfig { prepared: true, ..kept(op) }).await.expect("a report");
+        assert_eq!(report.errors_by_kind, [].into());
+    }
+    assert_eq!(stub.count("PUT object"), 20);
+}
+
+#[tokio::test]
+async fn connections_take_the_endpoints_in_turn() {
+    let stubs = [Stub::start().await, Stub::start().await];
+    let on = |stub| S3BenchConfig { keep: true, ..config(stub, Operation::Put) };
+    // The stand-ins share no state, so the second needs its own bucket.
+    run(on(&stubs[1])).await.expect("a report");
+    let before = stubs[1].count("PUT object");
+    let more_endpoints = vec![on(&stubs[1]).endpoint];
+    let report = run(S3BenchConfig { more_endpoints, ..on(&stubs[0]) }).await.expect("a report");
+    let puts = [stubs[0].count("PUT object"), stubs[1].count("PUT object") - before];
+    assert!(puts[0] >= 2 && puts[1] >= 1, "{puts:?}");
+    assert_eq!(puts[0] + puts[1], report.total.requests);
 }
 
 #[tokio::test]
@@ -261,6 +304,7 @@ async fn settings_out_of_range_are_refused() {
         S3BenchConfig { range_size: Some(ByteSize(5001)), ..good.clone() },
         S3BenchConfig { range_size: Some(ByteSize(1)), op: Operation::Put, ..good.clone() },
         S3BenchConfig { prepared: true, ..good.clone() },
+        S3BenchConfig { fill_from: Some(0), ..good.clone() },
         S3BenchConfig { region: "a<b".to_owned(), ..good.clone() },
         S3BenchConfig { bucket: String::new(), ..good },
     ] {

@@ -15,8 +15,10 @@ use crate::bench_trust::TrustArgs;
 #[derive(Args)]
 pub(crate) struct BenchS3Args {
     /// URL of the S3 endpoint.
-    #[arg(long, value_name = "URL", env = "AWS_ENDPOINT_URL")]
-    endpoint: Endpoint,
+    ///
+    /// Repeat it to spread the connections over the machines of a cluster.
+    #[arg(long, value_name = "URL", env = "AWS_ENDPOINT_URL", required = true)]
+    endpoint: Vec<Endpoint>,
     #[command(flatten)]
     trust: TrustArgs,
     /// Bucket to use.
@@ -57,6 +59,17 @@ pub(crate) struct BenchS3Args {
     /// Give the same --prefix, --size and --objects.
     #[arg(long, requires = "prefix")]
     prepared: bool,
+    /// With put, store the objects that --prepared reads, from this number on.
+    ///
+    /// The run ends at --objects or after --duration. The next one continues from the sum of this number, the requests
+    /// and the errors.
+    #[arg(long, value_name = "N", requires_all = ["prefix", "keep"])]
+    fill_from: Option<u64>,
+    /// Scatter the keys, as hashes and UUIDs are.
+    ///
+    /// Otherwise the keys of each connection ascend. Give it also with --prepared.
+    #[arg(long)]
+    random_keys: bool,
     /// Keep the bucket and its objects.
     #[arg(long)]
     keep: bool,
@@ -69,6 +82,9 @@ pub(crate) struct BenchS3Args {
     /// Print JSON.
     #[arg(long)]
     json: bool,
+    /// Add the count of each latency to the JSON.
+    #[arg(long, requires = "json")]
+    histogram: bool,
     /// Access key id.
     #[arg(long, value_name = "ID", env = "AWS_ACCESS_KEY_ID")]
     access_key_id: String,
@@ -91,8 +107,10 @@ impl std::fmt::Debug for BenchS3Args {
 
 impl BenchS3Args {
     fn config(self) -> anyhow::Result<S3BenchConfig> {
+        let (endpoint, more_endpoints) = self.trust.apply_to_all(self.endpoint)?;
         Ok(S3BenchConfig {
-            endpoint: self.trust.apply(self.endpoint)?,
+            endpoint,
+            more_endpoints,
             bucket: self.bucket,
             op: self.op,
             size: self.size,
@@ -109,6 +127,9 @@ impl BenchS3Args {
             objects: self.objects,
             prefix: self.prefix,
             prepared: self.prepared,
+            fill_from: self.fill_from,
+            random_keys: self.random_keys,
+            histogram: self.histogram,
             keep: self.keep,
             sign_payload: self.sign_payload,
             server_pids: self.server_pids,

@@ -15,8 +15,10 @@ use crate::bench_trust::TrustArgs;
 #[derive(Args)]
 pub(crate) struct BenchTablesArgs {
     /// URL of the DynamoDB endpoint.
-    #[arg(long, value_name = "URL", env = "AWS_ENDPOINT_URL_DYNAMODB")]
-    endpoint: Endpoint,
+    ///
+    /// Repeat it to spread the connections over the machines of a cluster.
+    #[arg(long, value_name = "URL", env = "AWS_ENDPOINT_URL_DYNAMODB", required = true)]
+    endpoint: Vec<Endpoint>,
     #[command(flatten)]
     trust: TrustArgs,
     /// Table to create.
@@ -47,6 +49,17 @@ pub(crate) struct BenchTablesArgs {
     /// Give the same --table and --items.
     #[arg(long)]
     prepared: bool,
+    /// With put, store the items that --prepared reads, from this number on.
+    ///
+    /// The run ends at --items or after --duration. The next one continues from the sum of this number, the requests
+    /// and the errors.
+    #[arg(long, value_name = "N")]
+    fill_from: Option<u64>,
+    /// Scatter the keys, as hashes and UUIDs are.
+    ///
+    /// Otherwise each 100 prepared items share a partition. Give it also with --prepared.
+    #[arg(long)]
+    random_keys: bool,
     /// Keep the table.
     #[arg(long)]
     keep: bool,
@@ -56,6 +69,9 @@ pub(crate) struct BenchTablesArgs {
     /// Print JSON.
     #[arg(long)]
     json: bool,
+    /// Add the count of each latency to the JSON.
+    #[arg(long, requires = "json")]
+    histogram: bool,
     /// Access key id.
     #[arg(long, value_name = "ID", env = "AWS_ACCESS_KEY_ID")]
     access_key_id: String,
@@ -79,8 +95,10 @@ impl std::fmt::Debug for BenchTablesArgs {
 /// When the measurement cannot be made; failed requests are in the report instead.
 pub(crate) async fn run(args: BenchTablesArgs) -> anyhow::Result<()> {
     let json = args.json;
+    let (endpoint, more_endpoints) = args.trust.apply_to_all(args.endpoint)?;
     let config = TablesBenchConfig {
-        endpoint: args.trust.apply(args.endpoint)?,
+        endpoint,
+        more_endpoints,
         table: args.table,
         op: args.op,
         size: args.size,
@@ -94,6 +112,9 @@ pub(crate) async fn run(args: BenchTablesArgs) -> anyhow::Result<()> {
         region: args.region,
         items: args.items,
         prepared: args.prepared,
+        fill_from: args.fill_from,
+        random_keys: args.random_keys,
+        histogram: args.histogram,
         keep: args.keep,
         server_pids: args.server_pids,
     };

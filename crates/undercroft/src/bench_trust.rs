@@ -17,11 +17,20 @@ pub(crate) struct TrustArgs {
 }
 
 impl TrustArgs {
-    /// Gives an https endpoint its roots.
+    /// Gives https endpoints their roots, and returns the first endpoint and the others.
     ///
     /// # Errors
     /// When the file cannot be read or holds no certificate.
-    pub(crate) fn apply(&self, endpoint: Endpoint) -> anyhow::Result<Endpoint> {
+    pub(crate) fn apply_to_all(
+        &self,
+        endpoints: Vec<Endpoint>,
+    ) -> anyhow::Result<(Endpoint, Vec<Endpoint>)> {
+        let mut trusting = endpoints.into_iter().map(|endpoint| self.apply(endpoint));
+        let first = trusting.next().context("name an --endpoint")??;
+        Ok((first, trusting.collect::<Result<_, _>>()?))
+    }
+
+    fn apply(&self, endpoint: Endpoint) -> anyhow::Result<Endpoint> {
         if !endpoint.is_https() {
             return Ok(endpoint);
         }
