@@ -337,6 +337,9 @@ def nodes_and_tokens(api: Api) -> None:
     api.call("DELETE /v1/tokens/{id}", token, expect=404)
     assert api.call("GET /v1/upgrade") == api.call("POST /v1/upgrade/finalize")
     assert all(period["failed"] <= period["requests"] for period in api.call("GET /v1/traffic")["periods"])
+    assert api.call("POST /v1/encryption/disable") == api.call("GET /v1/encryption") == {"is_on": False}
+    api.call("POST /v1/sealing", expect=400)
+    assert api.call("POST /v1/encryption/enable") == api.call("GET /v1/encryption") == {"is_on": True}
     assert api.call("GET /v1/sealing")["began_at_ms"] is None
     assert api.call("POST /v1/sealing")["began_at_ms"] == api.call("GET /v1/sealing")["began_at_ms"]
     absent, running = (node["id"] for node in sorted(api.call("GET /v1/nodes"), key=lambda node: node["is_up"]))

@@ -73,6 +73,8 @@ impl Launch {
             .arg("--s3-listen=127.0.0.1:0")
             .arg("--tables-listen=127.0.0.1:0")
             .arg("--admin-listen=127.0.0.1:0")
+            // A test that damages drives must read them.
+            .env("UNDERCROFT_OBJECT_CACHE", "0")
             .env("UNDERCROFT_ACCESS_KEY_ID", ROOT.access_key_id)
             .env("UNDERCROFT_SECRET_ACCESS_KEY", ROOT.secret_access_key)
     }

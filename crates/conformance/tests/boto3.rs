@@ -19,7 +19,7 @@ fn script_on_replicas(name: &str, at_least: u32) {
 
 fn script_on(name: &str, at_least: u32, domain: Option<&str>, launch: fn(&Scratch) -> Launch) {
     let scratch = Scratch::with_other_account();
-    let launch = launch(&scratch);
+    let launch = launch(&scratch).env("UNDERCROFT_OBJECT_CACHE", "16MiB");
     let started = match domain {
         Some(domain) => launch.arg(format!("--domain={domain}")).start(),
         None => launch.start(),

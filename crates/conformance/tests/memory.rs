@@ -35,3 +35,27 @@ fn a_budget_that_is_too_small_is_refused_before_anything_is_made() {
     assert!(said.contains("--memory is 67 MB") && said.contains("at least 256 MB"), "{said}");
     assert!(!scratch.data().join("meta").exists());
 }
+
+#[test]
+fn hot_objects_fill_the_cache_up_to_its_limit() {
+    let scratch = Scratch::new();
+    let launch = Launch::light(&scratch).arg("--object-cache=4MiB");
+    let server = launch.start().expect("it starts");
+    let id = format!("--access-key-id={}", ROOT.access_key_id);
+    let secret = format!("--secret-access-key={}", ROOT.secret_access_key);
+    let bench = ["bench", "s3", "--endpoint", server.s3(), &id, &secret, "--op=get"];
+    let load = ["--size=1MiB", "--objects=6", "--concurrency=2", "--duration=500ms"];
+    let figure = |name: &str| {
+        let metrics = get(server.admin(), "/metrics").expect("metrics").text();
+        metric(&metrics, &format!("undercroft_object_cache_{name}"), &[]).expect(name)
+    };
+    let has_hits = |_| {
+        undercroft(&scratch, &[&bench[..], &load].concat()).succeeded();
+        figure("hits_total") > 0.0
+    };
+    assert!((0..20).any(has_hits));
+    assert_eq!(figure("limit_bytes"), f64::from(4 << 20));
+    assert!(figure("bytes") > 0.0 && figure("bytes") <= figure("limit_bytes"));
+    assert_eq!(server.health()["object_cache"]["limit_bytes"], 4 << 20);
+    server.stop();
+}

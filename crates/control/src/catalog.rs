@@ -3,6 +3,7 @@
 use crate::access::{GetTierAdvice, ListIdlePrefixes, ListTopObjects};
 use crate::backups::{GetBackups, StartBackup};
 use crate::costs::{ExportCosts, GetCosts, ListPrices, RemovePrices, SetPrices};
+use crate::encryption::{DisableEncryption, EnableEncryption, GetEncryption};
 use crate::health::traffic::GetTraffic;
 use crate::identities::{attachments, explain, groups, policies, providers, roles, users};
 use crate::jobs::{CancelJob, ListJobs, ShowJob, StartJob};
@@ -124,6 +125,9 @@ pub static OPERATIONS: &[Entry] = &[
     Entry::routed::<ShowJob>(Get, "/v1/jobs/{id}"),
     Entry::routed::<CancelJob>(Post, "/v1/jobs/{id}/cancel"),
     Entry::routed::<StartJob>(Post, "/v1/jobs/{id}/start"),
+    Entry::routed::<GetEncryption>(Get, "/v1/encryption"),
+    Entry::routed::<EnableEncryption>(Post, "/v1/encryption/enable"),
+    Entry::routed::<DisableEncryption>(Post, "/v1/encryption/disable"),
     Entry::routed::<sealing::GetSealing>(Get, "/v1/sealing"),
     Entry::routed::<sealing::StartSealing>(Post, "/v1/sealing"),
     Entry::routed::<logs::GetLogLevel>(Get, "/v1/log/level"),
@@ -307,6 +311,9 @@ mod tests {
         }
 
         fn kms(&mut self) {
+            self.fleet(GetEncryption, "encryption", Value::Null);
+            self.fleet(EnableEncryption, "enable_encryption", Value::Null);
+            self.fleet(DisableEncryption, "disable_encryption", Value::Null);
             let (x, key) = (|| "x".to_owned(), || json!({ "name": "x", "tenant": null }));
             self.fleet(
                 kms::ListKmsKeys { tenant: Some(x()) },

@@ -15,6 +15,7 @@ pub mod client;
 pub mod clock;
 pub mod costs;
 pub mod drives;
+pub mod encryption;
 mod handles;
 pub mod health;
 pub mod identities;

@@ -38,12 +38,23 @@ pub struct SealingStatus {
 
 /// An operation on the sealing scan failed.
 #[derive(Debug, thiserror::Error)]
-#[error(transparent)]
-pub struct SealingError(#[from] Failure);
+pub enum SealingError {
+    /// The scan would encrypt the objects that the operator wants unencrypted.
+    #[error(
+        "default encryption is off, so no object was sealed: run `undercroft encryption on` first"
+    )]
+    EncryptionOff,
+    /// The upgrade is not finalized, or the store failed.
+    #[error(transparent)]
+    Engine(#[from] Failure),
+}
 
 impl OperationError for SealingError {
     fn kind(&self) -> ErrorKind {
-        self.0.kind()
+        match self {
+            Self::EncryptionOff => ErrorKind::Invalid,
+            Self::Engine(failure) => failure.kind(),
+        }
     }
 }
 
@@ -53,6 +64,9 @@ impl Operation for StartSealing {
     type Error = SealingError;
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        if control.engine.is_encryption_off().await? {
+            return Err(SealingError::EncryptionOff);
+        }
         Ok(status(Some(control.engine.start_sealing().await?)))
     }
 }

@@ -1,11 +1,12 @@
 //! One memory budget for the process, and its division among the consumers.
 //!
-//! The binary makes a [`MemoryBudget`] at the start and passes each share down as a plain option. There are two kinds of share:
+//! The binary makes a [`MemoryBudget`] at the start and passes each share down as a plain option. There are three kinds of share:
 //!
 //! * Metadata caches and memtables fill under any lasting load. They get a part of at most [`USUAL_BYTES`], unless the operator
 //!   states a larger budget: a large machine has other tenants, and its page cache holds the same blocks.
 //! * Requests hold memory only while they run, and wait when their share is used up. These shares follow the whole budget, up to
 //!   a size at which memory no longer limits throughput.
+//! * The cache of hot objects gets only memory that the other shares leave, so it never takes the room of a request.
 //!
 //! The budget sizes the consumers; nothing counts allocations. The part that no share names is for code, stacks, connections,
 //! the drives' buffers and the allocator's free pages.
@@ -30,6 +31,8 @@ const WORKING_BYTES: u64 = 170_000_000;
 /// A larger memtable lengthens a start and saves little.
 const MEMTABLE_MAX_BYTES: u64 = 32 * MIB;
 const STORE_MIN_BYTES: u64 = 8 * MIB;
+/// Without a setting the object cache stays below this: the page cache holds the same bytes, sealed.
+const OBJECT_CACHE_USUAL_BYTES: u64 = 1024 * MIB;
 /// A listener accepts one connection for each of these in the budget.
 const BYTES_PER_CONNECTION: u64 = 512 << 10;
 
@@ -147,9 +150,24 @@ impl MemoryBudget {
         self.share(3, 128 * MIB)
     }
 
+    /// The share of the object cache: `setting`, or else a tenth of the budget, as far as the other shares leave room.
+    pub fn object_cache_bytes(&self, setting: Option<u64>) -> usize {
+        let whole = self.shared_by(1);
+        let rest = self.total_bytes - whole.metadata().bytes();
+        let unshared = rest.saturating_sub(whole.request_bytes() + self.total_bytes / 10);
+        let room = unshared.min(rest.saturating_sub(WORKING_BYTES) / 2);
+        let usual = (self.total_bytes / 10).min(OBJECT_CACHE_USUAL_BYTES);
+        usize::try_from(setting.unwrap_or(usual).min(room)).unwrap_or(usize::MAX)
+    }
+
     /// Connections that each listener for clients can afford.
     pub fn connections(&self) -> usize {
         usize::try_from(self.total_bytes / BYTES_PER_CONNECTION).unwrap_or(usize::MAX)
+    }
+
+    fn request_bytes(&self) -> u64 {
+        let s3 = self.body_bytes() + 2 * self.listing_bytes();
+        (s3 + self.peer_bytes() + self.dynamodb_bytes() + self.document_bytes()) as u64
     }
 
     fn share(&self, percent: u64, max_bytes: u64) -> usize {
@@ -210,11 +228,6 @@ mod tests {
         MemoryBudget::new(setting, &limits)
     }
 
-    fn request_bytes(budget: &MemoryBudget) -> u64 {
-        let s3 = budget.body_bytes() + 2 * budget.listing_bytes();
-        (s3 + budget.peer_bytes() + budget.dynamodb_bytes() + budget.document_bytes()) as u64
-    }
-
     #[test]
     fn the_setting_precedes_the_cgroup_and_that_the_machine() {
         let found = |setting, cgroup| {
@@ -240,9 +253,23 @@ mod tests {
     fn the_shares_leave_room_for_the_rest() {
         for total in [MIN_BYTES, USUAL_BYTES, GIB, 2 * GIB, 4 * GIB, 64 * GIB, u64::MAX] {
             let budget = budget(Some(total), None).expect("large enough");
-            let shares = request_bytes(&budget) + budget.metadata().bytes();
+            let shares = budget.request_bytes() + budget.metadata().bytes();
             assert!(shares <= total / 100 * 85, "{shares} of {total}");
+            let with_cache = shares + budget.object_cache_bytes(Some(u64::MAX)) as u64;
+            assert!(with_cache <= total - total / 10, "{with_cache} of {total}");
         }
+    }
+
+    #[test]
+    fn the_object_cache_takes_its_setting_as_far_as_there_is_room() {
+        let megabytes = |total, setting| {
+            budget(total, None).expect("large enough").object_cache_bytes(setting) / 1_000_000
+        };
+        let totals = [Some(MIN_BYTES), Some(USUAL_BYTES), Some(4_000_000_000), None];
+        assert_eq!(totals.map(|total| megabytes(total, None)), [14, 28, 400, 1073]);
+        assert_eq!(totals.map(|total| megabytes(total, Some(0))), [0; 4]);
+        assert_eq!(megabytes(Some(USUAL_BYTES), Some(GIB)), 28);
+        assert_eq!(megabytes(None, Some(8_000_000_000)), 8000);
     }
 
     #[test]

@@ -65,12 +65,16 @@ kinds! {
     BUCKET_KEYS: "/bucket-keys/*", Json;
     /// A storage class.
     CLASS: "/classes/*", Json;
+    /// The mark of a machine's next orderly stop.
+    CLEAN_STOP: "/stops/*", Json;
     /// What a cluster is.
     CLUSTER: "/cluster", Json;
     /// The switch of orphan collection.
     COLLECTION: "/collection", Json;
     /// A table that was deleted and still has records.
     DROPPED_TABLE: "/dropped-tables/*", Empty;
+    /// The switch of default encryption.
+    ENCRYPTION: "/encryption", Json;
     /// A login of the console that was signed out: by its expiry and key.
     ENDED_LOGIN: "/ended-logins/*/*", Json;
     /// The bytes that holds keep from collection.
@@ -113,6 +117,8 @@ kinds! {
     QUOTA: "/quotas/*", Json;
     /// How far blobs are moved to where the layout wants them.
     REBALANCE: "/rebalance", Json;
+    /// Tells the machines of new repair tasks.
+    REPAIR_NEWS: "/repairs", Json;
     /// A report, its sink and its cursor.
     REPORT: "/reports/*", Json;
     /// A restore of an archived version that has work left.
@@ -123,10 +129,14 @@ kinds! {
     SCRUB: "/scrub/*", Json;
     /// The progress of the sealing of old objects.
     SEALING_SCAN: "/sealing", Json;
+    /// The machines that share repair and collection.
+    SHARES: "/shares", Json;
     /// The uses of raw space, and their history.
     SPACE: "/space", Json;
     /// The last wish for a sweep.
     SWEEP: "/sweep", Json;
+    /// The position of the current sweep, or the end of the last.
+    SWEEP_PASS: "/sweep-pass", Json;
     /// A table.
     TABLE: "/tenants/*/tables/*", Json;
     /// Work that waits for an index or a stream of a table.

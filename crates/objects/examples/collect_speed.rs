@@ -149,6 +149,7 @@ async fn open(dir: &Path) -> World {
         region: "us-east-1".to_owned(),
         label: "measurement".to_owned(),
         memory_budget_bytes: 512 << 20,
+        cache_bytes: 0,
         keys: objects::KeySources::seeded(1),
         upkeep: UpkeepOptions::default(),
     };

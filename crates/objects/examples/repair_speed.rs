@@ -252,6 +252,7 @@ async fn open(dir: &Path) -> World {
         region: "us-east-1".to_owned(),
         label: "measurement".to_owned(),
         memory_budget_bytes: 192 << 20,
+        cache_bytes: 0,
         throttle: Arc::new(Throttle::new(runtime.clock, 0.2)),
         keys: objects::KeySources::seeded(1),
         upkeep: UpkeepOptions::default(),

@@ -22,6 +22,7 @@ use tracing::Instrument as _;
 use types::{BatchId, DriveId, SessionId, UnixMillis, UploadId, VersionId};
 
 use crate::archive::RestoreWorker;
+use crate::bodies::cache::{CacheMetrics, ObjectCache};
 use crate::collect::{self, Collector, Compactor};
 use crate::error::Failure;
 use crate::expiry::{ExpiryState, LifecycleWorker};
@@ -58,6 +59,8 @@ pub struct EngineConfig {
     pub label: String,
     /// Bytes that all bodies under way may hold in memory together.
     pub memory_budget_bytes: usize,
+    /// Bytes for the cache of hot stripes; 0 turns it off.
+    pub cache_bytes: usize,
     /// What keeps background work from being in the way.
     pub throttle: Arc<Throttle>,
     /// How the background workers behave.
@@ -100,8 +103,12 @@ pub struct EngineMetrics {
     pub repaired_blobs: u64,
     /// Bytes of shards that repair has written.
     pub repaired_bytes: u64,
-    /// Blobs of which fewer shards are whole than it takes to read them, as far as repair knows now.
+    /// Bytes of shards that this process has moved for rebalancing.
+    pub moved_bytes: u64,
+    /// Blobs of which fewer shards are whole than it takes to read them, as far as this machine's repair knows now.
     pub unrecoverable: u64,
+    /// The cache of hot stripes.
+    pub cache: CacheMetrics,
 }
 
 /// Room that is missing for an object.
@@ -125,6 +132,7 @@ pub(crate) struct Figures {
     pub(crate) unknown_outcomes: AtomicU64,
     pub(crate) repaired_blobs: AtomicU64,
     pub(crate) repaired_bytes: AtomicU64,
+    pub(crate) moved_bytes: AtomicU64,
     pub(crate) unrecoverable: AtomicU64,
 }
 
@@ -137,6 +145,7 @@ pub struct Engine {
 pub(crate) struct Inner {
     pub(crate) kv: Arc<dyn Kv>,
     pub(crate) blobs: BlobStore,
+    pub(crate) cache: Option<Arc<ObjectCache>>,
     pub(crate) md5: Md5Pool,
     pub(crate) runtime: Runtime,
     pub(crate) reads: Arc<OpenReads>,
@@ -154,6 +163,7 @@ pub(crate) struct Inner {
     pub(crate) carrier: Arc<dyn ShardTransport>,
     pub(crate) classes: Classes,
     pub(crate) encryption: SettingCache<BucketEncryption>,
+    pub(crate) switch: crate::sealing::SeenSwitch,
     pub(crate) web: crate::settings::web::WebCaches,
     pub(crate) logging: SettingCache<crate::BucketLogging>,
     pub(crate) keys: BucketKeys,
@@ -195,6 +205,7 @@ impl Engine {
         let inner = Inner {
             kv,
             blobs,
+            cache: ObjectCache::new(config.cache_bytes, runtime.clock.clone()),
             md5: Md5Pool::new(runtime.clock.clone()),
             runtime,
             reads,
@@ -212,6 +223,7 @@ impl Engine {
             carrier,
             classes: Classes::default(),
             encryption: SettingCache::default(),
+            switch: Default::default(),
             logging: SettingCache::default(),
             web: Default::default(),
             keys,
@@ -225,7 +237,7 @@ impl Engine {
         };
         let engine = Self { inner: Arc::new(inner) };
         engine.class_table(Duration::ZERO).await?;
-        engine.has_format_2().await?;
+        engine.encrypts_by_default().await?;
         engine.look_for_settled_refills().await?;
         Ok(engine)
     }
@@ -409,7 +421,9 @@ impl Engine {
             open_reads: self.inner.reads.count(),
             repaired_blobs: figures.repaired_blobs.load(Ordering::Relaxed),
             repaired_bytes: figures.repaired_bytes.load(Ordering::Relaxed),
-            unrecoverable: figures.unrecoverable.load(Ordering::Relaxed),
+            moved_bytes: figures.moved_bytes.load(Ordering::Relaxed),
+            unrecoverable: self.unrecoverable(),
+            cache: self.inner.cache.as_ref().map(|cache| cache.metrics()).unwrap_or_default(),
         }
     }
 
@@ -434,7 +448,17 @@ impl Engine {
         &self,
         keys: [Key; N],
     ) -> Result<[Option<kv::Versioned>; N], Failure> {
-        let found = self.inner.kv.multi_get(&keys).instrument(spans::metadata_read()).await?;
+        self.look_from(keys, kv::ReadFloor::default()).await
+    }
+
+    /// The same from a floor, and never older than the revision under which an open read registers.
+    pub(crate) async fn look_from<const N: usize>(
+        &self,
+        keys: [Key; N],
+        floor: kv::ReadFloor,
+    ) -> Result<[Option<kv::Versioned>; N], Failure> {
+        let read = self.inner.kv.multi_get_from(&keys, floor.including(self.inner.reads.begin()));
+        let (found, _) = read.instrument(spans::metadata_read()).await?;
         found.try_into().map_err(|_| Failure::Damaged("answer of the metadata store"))
     }
 }

@@ -141,6 +141,7 @@ impl Gateway {
             region: "us-east-1".to_owned(),
             label: self.label(),
             memory_budget_bytes: MEMORY_BYTES,
+            cache_bytes: 0,
             throttle: Arc::new(Throttle::new(clock, 0.5)),
             keys: objects::KeySources::seeded(1),
             upkeep: UpkeepOptions {

@@ -1,11 +1,11 @@
-//! The settings for Vault and for named keys.
+//! The settings for default encryption, Vault and named keys.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 
 use anyhow::{Context as _, bail};
 use bucket_keys::KeyName;
-use clap::Args;
+use clap::{Args, ValueEnum};
 use control::kms::{self, KmsError};
 use objects::{Engine, Failure};
 use outbound::ProxyRules;
@@ -14,9 +14,21 @@ use runtime::disk::RealDisk;
 use types::AccountId;
 use vault::{VaultAddress, VaultOptions, VaultTransit};
 
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum SwitchState {
+    On,
+    Off,
+}
+
 /// Options for the keys of objects.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct KmsArgs {
+    /// Encrypt objects whose request and bucket name no encryption.
+    ///
+    /// Turn it off only if all drives are encrypted. The cluster records the first value that a machine starts with;
+    /// after that only `undercroft encryption` changes it. [default: on]
+    #[arg(long, value_name = "on|off", env = "UNDERCROFT_DEFAULT_ENCRYPTION")]
+    default_encryption: Option<SwitchState>,
     /// SSE-KMS keys to create at each start.
     ///
     /// The tenant of the first access key owns them.
@@ -63,6 +75,11 @@ impl KmsArgs {
             VaultOptions { address, token_file, ca_file, proxies, mount, key, is_decrypt_only };
         let transit = VaultTransit::new(options, Arc::new(RealDisk), runtime.clock.clone())?;
         Ok(Some(Arc::new(transit)))
+    }
+
+    /// The setting `default-encryption`.
+    pub(crate) fn encrypts_by_default(&self) -> Option<bool> {
+        self.default_encryption.map(|state| state == SwitchState::On)
     }
 
     /// Creates the keys of the setting `kms-keys`.

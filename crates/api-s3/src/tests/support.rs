@@ -100,6 +100,7 @@ impl Server {
             region: REGION.to_owned(),
             label: "test".to_owned(),
             memory_budget_bytes: 256 << 20,
+            cache_bytes: 16 << 20,
             throttle: Arc::new(runtime::Throttle::new(runtime.clock.clone(), 1.0)),
             keys: objects::KeySources::seeded(1),
             upkeep: objects::UpkeepOptions::default(),

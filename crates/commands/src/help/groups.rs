@@ -15,7 +15,16 @@ pub(super) const COMMANDS: &[(&str, &[&str])] = &[
     (
         "Manage access",
         &[
-            "tenant", "user", "group", "role", "policy", "provider", "operator", "key", "kms",
+            "tenant",
+            "user",
+            "group",
+            "role",
+            "policy",
+            "provider",
+            "operator",
+            "key",
+            "kms",
+            "encryption",
             "secret",
         ],
     ),
@@ -24,7 +33,7 @@ pub(super) const COMMANDS: &[(&str, &[&str])] = &[
 
 /// Each heading with its settings. `tls` also stands for every `tls-…`; the first match counts.
 pub(super) const SETTINGS: &[(&str, &[&str])] = &[
-    ("Drives and memory", &["data", "keep-free", "scrub", "repair", "memory"]),
+    ("Drives and memory", &["data", "keep-free", "scrub", "repair", "memory", "object-cache"]),
     ("Cluster", &["config", "node", "zone", "role", "join"]),
     ("Console sign-in with OIDC", &["console-oidc"]),
     (
@@ -46,7 +55,7 @@ pub(super) const SETTINGS: &[(&str, &[&str])] = &[
         "Authentication",
         &["access-key", "secret", "credentials", "admin", "steer", "signature", "refuse"],
     ),
-    ("Encryption", &["keyring", "kms", "vault"]),
+    ("Encryption", &["default-encryption", "keyring", "kms", "vault"]),
     ("LDAP", &["ldap"]),
     ("Logs and traces", &["log", "access-log", "slow-request", "otlp", "trace"]),
     ("Audit", &["audit", "bucket-log"]),

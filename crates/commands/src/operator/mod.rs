@@ -4,6 +4,7 @@ mod access;
 mod cluster;
 mod costs;
 mod document;
+mod encryption;
 mod identities;
 mod jobs;
 mod join;
@@ -29,6 +30,7 @@ use self::cluster::{
     ClassCommand, ClockCommand, DriveCommand, NodeCommand, TokenCommand, UpgradeCommand,
 };
 use self::costs::{CostsArgs, PriceCommand};
+use self::encryption::EncryptionCommand;
 use self::identities::{
     GroupCommand, NamedOperatorCommand, PolicyCommand, ProviderCommand, RoleCommand, UserCommand,
 };
@@ -94,6 +96,9 @@ pub enum OperatorCommand {
     /// Manage SSE-KMS encryption keys.
     #[command(subcommand)]
     Kms(KmsCommand),
+    /// Turn the default encryption of objects on or off.
+    #[command(subcommand)]
+    Encryption(EncryptionCommand),
     /// Manage storage classes and their erasure coding.
     #[command(subcommand)]
     Class(ClassCommand),
@@ -135,6 +140,7 @@ impl OperatorCommand {
             Self::Operator(command) => command.run(),
             Self::Key(command) => command.run(),
             Self::Kms(command) => command.run(),
+            Self::Encryption(command) => command.run(),
             Self::Class(command) => command.run(),
             Self::Report(command) => command.run(),
             Self::Job(command) => command.run(),

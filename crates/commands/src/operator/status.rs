@@ -4,7 +4,7 @@ use std::fmt::{self, Write as _};
 
 use control::health::{BackupHealth, DriveCondition, MetadataHealth, ReplicaState};
 use control::space::RawSpace;
-use control::status::{ClusterStatus, DrainProgress};
+use control::status::{ClusterStatus, DrainProgress, UpkeepShare};
 use control::workers::{WorkerActivity, WorkerProgress, WorkerStatus};
 use types::units::{ByteSize, TimeSpan};
 
@@ -13,7 +13,7 @@ use crate::output::{Render, cell};
 
 impl Render for ClusterStatus {
     fn render(&self, out: &mut String) -> fmt::Result {
-        let Self { health, nodes, drives, draining, work, jobs, space } = self;
+        let Self { health, nodes, drives, draining, work, shares, jobs, space } = self;
         writeln!(out, "The cluster is {}.", cell(&health.status))?;
         health.problems.iter().try_for_each(|problem| writeln!(out, "  * {problem}"))?;
         if !nodes.is_empty() {
@@ -28,8 +28,19 @@ impl Render for ClusterStatus {
         writeln!(out, "Tolerance: {}", self.tolerance_in_words())?;
         writeln!(out, "Metadata:  {}", metadata(&health.metadata))?;
         health.backups.iter().try_for_each(|it| writeln!(out, "Backup:    {}", backups(it)))?;
+        if let Some(cache) = health.object_cache.as_ref().filter(|cache| cache.bytes > 0) {
+            let (used, limit) = (ByteSize(cache.bytes), ByteSize(cache.limit_bytes));
+            writeln!(
+                out,
+                "Cache:     {used} of {limit} on this machine, {}% hits",
+                cache.hit_percent
+            )?;
+        }
         if health.under_replicated > 0 {
-            writeln!(out, "Repair:    {}", repair(work))?;
+            writeln!(out, "Repair:    {}", repair(work, shares))?;
+            if shares.len() > 1 {
+                shares.iter().try_for_each(|it| writeln!(out, "           {}", share(it)))?;
+            }
         }
         jobs.iter()
             .try_for_each(|job| writeln!(out, "Job:       {}: {}", job.id, progress(job)))?;
@@ -67,13 +78,20 @@ fn raw_space(space: &RawSpace, out: &mut String) -> fmt::Result {
     Ok(())
 }
 
-/// Claims progress only while the worker writes shards.
-fn repair(work: &[WorkerStatus]) -> String {
-    let mut running = work.iter().filter(|worker| worker.state == WorkerActivity::Running);
-    match running.find(|worker| worker.name == "repair" && worker.rate_per_second >= 1.0) {
-        Some(worker) => format!("rebuilds {} a second", ByteSize(worker.rate_per_second as u64)),
-        None => "rebuilds nothing at the moment".to_owned(),
+/// Claims progress only while a worker writes shards.
+fn repair(work: &[WorkerStatus], shares: &[UpkeepShare]) -> String {
+    let lone = work.iter().filter(|worker| shares.is_empty() && worker.name == "repair");
+    let workers = lone.chain(shares.iter().map(|share| &share.repair));
+    let running = workers.filter(|worker| worker.state == WorkerActivity::Running);
+    match running.map(|worker| worker.rate_per_second).sum::<f64>() as u64 {
+        0 => "rebuilds nothing at the moment".to_owned(),
+        rate => format!("rebuilds {} a second", ByteSize(rate)),
     }
+}
+
+fn share(UpkeepShare { node, name, percent, repair, .. }: &UpkeepShare) -> String {
+    let (state, done) = (repair.state.as_str(), ByteSize(repair.done));
+    format!("{name} ({node}): {percent} % of the blobs, {state}, {done} rebuilt")
 }
 
 fn metadata(metadata: &MetadataHealth) -> String {
@@ -163,6 +181,21 @@ mod tests {
             ],
             "work": [work("rebalance", "idle", 4 << 30), work("repair", "running", 1 << 30), json!({ "name": "collect" })],
         })
+    }
+
+    #[test]
+    fn the_repair_of_several_machines_is_summed_and_listed() {
+        let share = |number: u8, state: &str| {
+            let repair = json!({ "name": "repair", "state": state, "rate_per_second": 1024.0, "done": 2048 });
+            json!({ "node": format!("{number:016x}"), "name": "a", "percent": 33.3, "waiting_blobs": 0, "repair": repair })
+        };
+        let (mut status, mut text) = (sample(), String::new());
+        status["shares"] = json!([share(1, "running"), share(2, "running"), share(3, "idle")]);
+        let status = serde_json::from_value::<ClusterStatus>(status).expect("a status");
+        status.render(&mut text).expect("written");
+        let lines = "Repair:    rebuilds 2.0 KiB a second\n           \
+                     a (0000000000000001): 33.3 % of the blobs, running, 2.0 KiB rebuilt\n";
+        assert!(text.contains(lines), "{text}");
     }
 
     #[test]

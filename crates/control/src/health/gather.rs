@@ -60,6 +60,7 @@ pub struct ServerHealth {
     /// Epoch of the layout in the records.
     epoch: Latest<u64>,
     space: Latest<SpaceRecord>,
+    is_encryption_off: Latest<bool>,
     /// The way to other machines. Weak, because the node's listener holds this value.
     node: Weak<Node>,
     keyring: Arc<KeyringFiles>,
@@ -91,6 +92,7 @@ impl ServerHealth {
             counted: Notify::new(),
             epoch: Latest::new(clock.clone()),
             space: Latest::new(clock.clone()),
+            is_encryption_off: Latest::new(clock.clone()),
             node: node.map(Arc::downgrade).unwrap_or_default(),
             checks: HealthChecks::new(clock.clone()),
             clock,
@@ -201,7 +203,7 @@ impl ServerHealth {
                 .into_iter()
                 .chain(peers.smallest_margin)
                 .min(),
-            unrecoverable: peers.unrecoverable.unwrap_or(figures.unrecoverable),
+            unrecoverable: peers.unrecoverable + figures.unrecoverable,
         }
     }
 
@@ -259,6 +261,7 @@ impl ServerHealth {
             used_bytes: status.used_bytes,
             shards: status.shards,
             quarantine_bytes: status.quarantine_bytes,
+            scrubbed_at_ms: None,
         }
     }
 
@@ -316,12 +319,21 @@ impl ServerHealth {
 #[async_trait::async_trait]
 impl HealthSource for ServerHealth {
     async fn report(&self) -> Report {
-        let ((mut report, totals), found, record) =
-            tokio::join!(self.storage_report(), self.checks.findings(), self.space_record());
+        let ((mut report, totals), found, record, encryption) = tokio::join!(
+            self.storage_report(),
+            self.checks.findings(),
+            self.space_record(),
+            self.encryption_note()
+        );
         let held_bytes = found.backups.as_ref().and_then(|backups| backups.held_bytes);
         report.space = RawSpace::new(totals, &record, &self.shard_uses(held_bytes.unwrap_or(0)));
         report.notes.extend(report.space.note());
+        report.notes.extend(encryption);
+        report.add_cache(self.engine.metrics_snapshot().cache);
         report.jobs = found.jobs;
+        for drive in report.nodes.iter_mut().flat_map(|node| &mut node.drives) {
+            drive.scrubbed_at_ms = found.scrubbed_at.get(&drive.id).copied();
+        }
         report.problems.extend(found.problems);
         report.notes.extend(found.notes);
         report.gauges.extend(found.gauges);
@@ -331,6 +343,13 @@ impl HealthSource for ServerHealth {
 }
 
 impl ServerHealth {
+    async fn encryption_note(&self) -> Option<String> {
+        let engine = self.engine.clone();
+        let read = async move { engine.is_encryption_off().await.ok() };
+        let is_off = self.is_encryption_off.try_ask(PATIENCE, read).await.value()?;
+        is_off.then(|| crate::encryption::OFF_NOTE.to_owned())
+    }
+
     async fn space_record(&self) -> SpaceRecord {
         let kv = self.kv.clone();
         let read = async move { Some(SpaceRecord::read(&*kv).await.ok()?.0) };
@@ -376,6 +395,7 @@ impl ServerHealth {
                 ("undercroft_repair_operations_total", figures.repair_tasks),
                 ("undercroft_repaired_blobs_total", figures.repaired_blobs),
                 ("undercroft_repaired_bytes_total", figures.repaired_bytes),
+                ("undercroft_rebalanced_bytes_total", figures.moved_bytes),
                 ("undercroft_degraded_reads_total", figures.degraded_reads),
                 ("undercroft_degraded_writes_total", figures.degraded_writes),
                 ("undercroft_commit_conflicts_total", figures.conflicts),
@@ -391,6 +411,7 @@ impl ServerHealth {
                 ("undercroft_metadata_syncs_total", syncs),
             ],
             gauges: vec![
+                ("undercroft_upkeep_ranges", self.engine.held_ranges() as u64),
                 ("undercroft_open_reads", figures.open_reads),
                 ("undercroft_noncurrent_versions", figures.noncurrent),
                 ("undercroft_noncurrent_bytes", figures.noncurrent_bytes),

@@ -55,6 +55,19 @@ pub struct HealthSummary {
     pub metadata: MetadataHealth,
     /// Backups and their holds; `null` until the metadata has answered.
     pub backups: Option<super::BackupHealth>,
+    /// The object cache of the machine that answers; `null` if it is off.
+    pub object_cache: Option<CacheHealth>,
+}
+
+/// The cache of hot objects.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct CacheHealth {
+    /// The memory that it uses.
+    pub bytes: u64,
+    /// Its share of the memory budget.
+    pub limit_bytes: u64,
+    /// The share of stripes that GETs took from it since the start, 0 to 100.
+    pub hit_percent: u64,
 }
 
 /// The health of a node.
@@ -95,6 +108,8 @@ pub struct DriveHealth {
     pub shards: u64,
     /// Bytes of unreadable files that were set aside.
     pub quarantine_bytes: u64,
+    /// The end of its last complete scrub, in milliseconds since 1970; `null` before the first.
+    pub scrubbed_at_ms: Option<u64>,
 }
 
 /// The health of the metadata store.
@@ -158,6 +173,7 @@ impl HealthSummary {
     pub(crate) fn new(report: &Report, version: &str) -> Self {
         let (assessment, metadata) = (assess(report), &report.metadata);
         let of_metadata = report.metadata_tolerance();
+        let objects::CacheMetrics { bytes, limit_bytes, hits, misses } = report.cache;
         let limited = |count| (count < u32::MAX).then_some(count);
         Self {
             status: assessment.status,
@@ -173,6 +189,11 @@ impl HealthSummary {
             under_replicated: report.redundancy.under_replicated,
             unrecoverable: report.redundancy.unrecoverable,
             backups: report.backups.clone(),
+            object_cache: (limit_bytes > 0).then(|| CacheHealth {
+                bytes,
+                limit_bytes,
+                hit_percent: hits * 100 / (hits + misses).max(1),
+            }),
             metadata: MetadataHealth {
                 engine: metadata.engine.clone(),
                 replicas: metadata.replicas,
@@ -209,6 +230,7 @@ impl From<&DriveReport> for DriveHealth {
             used_bytes: drive.used_bytes,
             shards: drive.shards,
             quarantine_bytes: drive.quarantine_bytes,
+            scrubbed_at_ms: drive.scrubbed_at_ms,
         }
     }
 }

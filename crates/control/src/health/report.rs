@@ -52,6 +52,8 @@ pub struct Report {
     pub workers: WorkerReports,
     /// Objects in all buckets, when it is known cheaply.
     pub objects: Option<u64>,
+    /// The object cache of this process.
+    pub cache: objects::CacheMetrics,
     /// Counters of the process, by full metric name.
     pub counters: Vec<(&'static str, u64)>,
     /// Gauges of the process, by full metric name.
@@ -62,6 +64,14 @@ impl Report {
     /// The drives of all nodes.
     pub fn drives(&self) -> impl Iterator<Item = &DriveReport> {
         self.nodes.iter().flat_map(|node| &node.drives)
+    }
+
+    pub(super) fn add_cache(&mut self, cache: objects::CacheMetrics) {
+        self.cache = cache;
+        self.counters.push(("undercroft_object_cache_hits_total", cache.hits));
+        self.counters.push(("undercroft_object_cache_misses_total", cache.misses));
+        self.gauges.push(("undercroft_object_cache_bytes", cache.bytes));
+        self.gauges.push(("undercroft_object_cache_limit_bytes", cache.limit_bytes));
     }
 }
 
@@ -131,6 +141,8 @@ pub struct DriveReport {
     pub shards: u64,
     /// Bytes that could not be understood and are kept for people.
     pub quarantine_bytes: u64,
+    /// The end of its last complete scrub, in milliseconds since 1970; `None` before the first.
+    pub scrubbed_at_ms: Option<u64>,
 }
 
 impl DriveReport {

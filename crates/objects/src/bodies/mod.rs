@@ -1,5 +1,6 @@
 //! The bytes of objects on their way in and out.
 
+pub(crate) mod cache;
 pub(crate) mod intake;
 pub(crate) mod parts;
 pub(crate) mod selection;

@@ -15,7 +15,8 @@ use object_records::part::{self, Part};
 use object_records::{Home, Record as _, body};
 use tracing::Instrument as _;
 
-use crate::bodies::stream::Shared;
+use crate::bodies::cache::{BlobRead, ReadPath};
+use crate::bodies::stream::{Shared, as_read_error};
 use crate::engine::Engine;
 use crate::error::{Failure, GetError, ReadError};
 use crate::metadata::spans;
@@ -143,6 +144,7 @@ impl Engine {
         set: PartSet,
         key: Option<&BodyKey>,
         range: Range<u64>,
+        path: ReadPath,
     ) -> Result<OutputStream, Failure> {
         if range.is_empty() {
             return Ok(Box::pin(stream::empty()));
@@ -161,9 +163,9 @@ impl Engine {
             true => Some(self.inner.blobs.base(range.end - range.start, cut).await?),
             false => None,
         };
-        let read = self.read_part(set, key, &first, &range, None).await?;
+        let read = self.read_part(set, key, &first, &range, None, path).await?;
         let (key, at) = (key.map(|key| key.with_id(key.seal_id)), first.range().end);
-        let rest = Rest { engine: self.clone(), cursor, set, key, at, range, base };
+        let rest = Rest { engine: self.clone(), cursor, set, key, at, range, base, path };
         let rest = stream::try_unfold(rest, Rest::next).try_flatten();
         Ok(Box::pin(Shared::new(read.chain(rest))))
     }
@@ -176,6 +178,7 @@ impl Engine {
         located: &Located,
         range: &Range<u64>,
         base: Option<Arc<Held>>,
+        path: ReadPath,
     ) -> Result<OutputStream, Failure> {
         let own = located.range();
         let wanted = range.start.clamp(own.start, own.end) - own.start
@@ -190,8 +193,9 @@ impl Engine {
             _ => return Err(Failure::Damaged("seal of a part")),
         };
         if let Some(blob) = &located.part.blob {
-            let cipher = key.map(|key| key.cipher(located.part.len));
-            return self.open_plaintext((home, blob), cipher, wanted, base).await;
+            let (key, len) = (key.as_ref(), located.part.len);
+            let read = BlobRead { home, blob, key, len, range: wanted, base };
+            return self.open_stripes(read, path).await;
         }
         let record = body::part_key(home, set.upload, located.number);
         let found = self.inner.kv.get(&record).instrument(spans::metadata_read()).await?;
@@ -225,6 +229,7 @@ struct Rest {
     range: Range<u64>,
     /// Pays for all of it; `None` when there is nothing.
     base: Option<Arc<Held>>,
+    path: ReadPath,
 }
 
 impl Rest {
@@ -245,18 +250,8 @@ impl Rest {
             return Err(Failure::Damaged("part"));
         }
         self.at = located.range().end;
-        self.engine
-            .read_part(self.set, self.key.as_ref(), &located, &self.range, self.base.clone())
-            .await
-    }
-}
-
-/// What a failure in mid-stream is to the reader.
-fn as_read_error(failure: &Failure) -> ReadError {
-    match failure {
-        Failure::Read(error) => error.clone(),
-        Failure::Damaged(_) => ReadError::Corrupt,
-        _ => ReadError::Unavailable,
+        let (key, base) = (self.key.as_ref(), self.base.clone());
+        self.engine.read_part(self.set, key, &located, &self.range, base, self.path).await
     }
 }
 

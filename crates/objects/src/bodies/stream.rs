@@ -7,11 +7,20 @@ use bytes::Bytes;
 use futures::Stream;
 use parking_lot::Mutex;
 
-use crate::error::ReadError;
+use crate::error::{Failure, ReadError};
 use crate::metadata::read_horizon::OpenRead;
 use crate::model::OutputStream;
 
 type Item = Result<Bytes, ReadError>;
+
+/// The reader's error for a failure in mid-stream.
+pub(crate) fn as_read_error(failure: &Failure) -> ReadError {
+    match failure {
+        Failure::Read(error) => error.clone(),
+        Failure::Damaged(_) => ReadError::Corrupt,
+        _ => ReadError::Unavailable,
+    }
+}
 
 /// Makes a stream shareable between threads, as servers want it. It is only ever polled through an exclusive
 /// reference, so the lock is never taken.

@@ -1,6 +1,6 @@
 //! CopyObject: the copy shares the source's blob or part set, so no bytes move, whatever the size. Small bodies,
 //! which lie beside their object, are copied. The copy wraps the same data key under its own key. It rewrites the bytes
-//! only if the source is plaintext or has another storage class.
+//! only if exactly one of the two is plaintext, or the storage class changes.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -17,6 +17,7 @@ use tenancy::action::GetObject;
 use tenancy::{ObjectCheck, ObjectRef};
 use types::{Revision, StorageClass, VersionId, limits};
 
+use crate::bodies::cache::ReadPath;
 use crate::bodies::intake::{BodyTarget, Taken};
 use crate::engine::Engine;
 use crate::error::{CopyError, Failure, GetError, PutError};
@@ -54,7 +55,8 @@ impl Source {
         range: Range<u64>,
     ) -> Result<Option<OutputStream>, CopyError> {
         let StoredObject { object, beside, .. } = &self.stored;
-        let opened = engine.open_body(object, self.key.as_ref(), beside.clone(), range, self.began);
+        let (key, path) = (self.key.as_ref(), ReadPath::Drives);
+        let opened = engine.open_body(object, key, beside.clone(), range, self.began, path);
         opened.await.map_err(unreadable)
     }
 }
@@ -219,11 +221,11 @@ impl Engine {
             // Corrects a stale view of the format, which would store the copy as plaintext.
             self.require_format_2(sealing::FEATURE).await?;
         }
-        let key = self.new_body_key(&request.options.encryption).await?;
+        let key = self.new_body_key(&job.target.bucket, &request.options.encryption).await?;
         // Inline bodies are the same in all classes. Restored bytes stay on their tier for some days only.
         let moves = object.class != job.chosen.class || object.restore.is_some();
-        let gets_sealed = key.is_some() && object.seal.is_none();
-        if !gets_sealed && (!moves || object.body == Body::Inline) {
+        let changes_form = key.is_some() != object.seal.is_some();
+        if !changes_form && (!moves || object.body == Body::Inline) {
             job.rewritten = None;
             return Ok(true);
         }

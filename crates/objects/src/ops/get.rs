@@ -10,6 +10,7 @@ use object_records::{Home, Place, body};
 use tenancy::action::GetObject;
 use types::Revision;
 
+use crate::bodies::cache::{BlobRead, ReadPath};
 use crate::bodies::parts::{one, slice};
 use crate::bodies::selection::{self, Selected};
 use crate::bodies::stream::Open;
@@ -47,8 +48,10 @@ impl Engine {
             let selected = self.select(&found.object, request.selection, began).await?;
             let Some((selected, checksum)) = selected else { continue };
             let (beside, range) = (found.beside.take(), selected.range.clone());
-            let opened = self.open_body(&found.object, key.as_ref(), beside, range, began).await?;
-            if let Some(body) = opened {
+            // Nothing that a customer's key has opened outlives the request.
+            let path = if customer.is_some() { ReadPath::Drives } else { ReadPath::Cache };
+            let opened = self.open_body(&found.object, key.as_ref(), beside, range, began, path);
+            if let Some(body) = opened.await? {
                 return Ok(GetResult {
                     info: self.info(place, found, selected, checksum).await,
                     body,
@@ -184,6 +187,7 @@ impl Engine {
         beside: Option<Versioned>,
         range: Range<u64>,
         began: Revision,
+        path: ReadPath,
     ) -> Result<Option<OutputStream>, Failure> {
         assert_eq!(key.is_some(), object.seal.is_some(), "exactly a sealed object has a key");
         if let Body::Inline = object.body {
@@ -192,10 +196,11 @@ impl Engine {
         }
         let Some(read) = self.inner.reads.open(began) else { return Ok(None) };
         let stream = match &object.body {
-            Body::Parts(set) => self.open_parts(*set, key, range).await?,
+            Body::Parts(set) => self.open_parts(*set, key, range, path).await?,
             Body::Blob { home, blob } if !range.is_empty() => {
-                let cipher = key.map(|key| key.cipher(object.len));
-                self.open_plaintext((Home::of(*home), blob), cipher, range, None).await?
+                let (home, len) = (Home::of(*home), object.len);
+                self.open_stripes(BlobRead { home, blob, key, len, range, base: None }, path)
+                    .await?
             }
             Body::Blob { .. } | Body::Inline => one(Bytes::new()),
         };

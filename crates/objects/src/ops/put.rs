@@ -18,7 +18,7 @@ use crate::error::{Failure, PutError};
 use crate::metadata::bucket_settings::BucketState;
 use crate::metadata::commit::Committer;
 use crate::metadata::ledger::{Ledger, degraded};
-use crate::metadata::proof::{self, WriteProof};
+use crate::metadata::proof::{self, FirstRead, WriteProof};
 use crate::metadata::versions::{Displaced, KeyState};
 use crate::model::{
     ObjectHeaders, PutRequest, StoredChecksum, Tags, WriteConditions, WriteOptions, WriteResult,
@@ -37,6 +37,7 @@ struct PutTerms<'a> {
     bucket: &'a BucketRef,
     encryption: EncryptionRequest,
     key: Option<BodyKey>,
+    floor: FirstRead,
 }
 
 impl PutTerms<'_> {
@@ -80,6 +81,7 @@ impl Engine {
         if request.len > limits::PUT_MAX_BYTES {
             return Err(PutError::TooLarge);
         }
+        let floor = FirstRead::new(proof.writer.read_floor());
         let (target, read_check) = proof.into_parts();
         let place = Place::of(&target);
         let PutRequest { len, headers, class, digests, conditions, body, mut options } = request;
@@ -87,11 +89,11 @@ impl Engine {
         let Chosen { class, asked } = self.choose_class(place.home, class).await?;
         let has_digest = digests.md5.is_some() || digests.checksum.is_some();
         let WriteOptions { tags, lock, encryption, acl } = options;
-        let (bucket, key) = (&target.bucket, self.new_body_key(&encryption).await?);
+        let (bucket, key) = (&target.bucket, self.new_body_key(&target.bucket, &encryption).await?);
         let mut terms =
-            PutTerms { conditions, read_check, lock, has_digest, bucket, encryption, key };
+            PutTerms { conditions, read_check, lock, has_digest, bucket, encryption, key, floor };
         let key = terms.key.as_ref();
-        if len > limits::INLINE_MAX_BYTES as u64 {
+        if len > limits::WHOLE_COPY_MAX_BYTES as u64 {
             // The commit decides; this spares the client from sending what cannot be stored.
             if !terms.are_plain() || (!has_digest && len > limits::PART_MIN_BYTES) {
                 self.read_for_put(place, &terms).await?;
@@ -138,7 +140,7 @@ impl Engine {
         place: Place<'_>,
         terms: &PutTerms<'_>,
     ) -> Result<(KeyState, ObjectLock), PutError> {
-        let key = self.read_key(place).await?;
+        let key = self.read_key_from(place, terms.floor.take()).await?;
         if key.head.is_some() {
             self.inner.new_keys.end(place.home.bucket());
         }

@@ -45,7 +45,7 @@ impl EncryptionRequest {
 }
 
 impl Engine {
-    /// The bucket's default; `None` until the cluster has format 2, because new objects are not encrypted until then.
+    /// The bucket's default; `None` if it stores new objects as plaintext.
     ///
     /// # Errors
     /// [`Failure`].
@@ -55,11 +55,11 @@ impl Engine {
     ) -> Result<Option<BucketEncryption>, Failure> {
         match self.read_setting(Home::of(proof.into_resource().id)).await? {
             (_, Some(setting)) => Ok(Some(setting)),
-            (_, None) => Ok(self.has_format_2().await?.then(BucketEncryption::default)),
+            (_, None) => Ok(self.encrypts_by_default().await?.then(BucketEncryption::default)),
         }
     }
 
-    /// Replaces the bucket's default; `None` restores SSE-S3. Stored objects keep their encryption.
+    /// Replaces the bucket's default; `None` restores that of the cluster. Stored objects keep their encryption.
     ///
     /// # Errors
     /// [`Failure::Seal`] when the named key does not exist or is disabled.
@@ -87,8 +87,11 @@ impl Engine {
         bucket: &BucketState,
         seal: Option<&Seal>,
     ) -> Result<bool, Failure> {
-        let Some(seal) = seal else { return Ok(!self.has_format_2().await?) };
         let default = self.inner.encryption.get(self, bucket).await?;
-        Ok(seal.encryption == EncryptionRequest::BucketDefault.resolve(default.as_deref())?)
+        if default.is_none() && !self.encrypts_by_default().await? {
+            return Ok(seal.is_none());
+        }
+        let wanted = EncryptionRequest::BucketDefault.resolve(default.as_deref())?;
+        Ok(seal.is_some_and(|seal| seal.encryption == wanted))
     }
 }

@@ -3,22 +3,27 @@
 //! A write seals its body before it knows which key will wrap the data key. It wraps for the revision of the bucket that its commit
 //! guards, so a new default holds at once on all nodes.
 //!
-//! `bodies.rs` applies a key to bytes, and `defaults.rs` keeps the default of a bucket. Not here: the cipher (`keys::frames`) and
-//! the keys of buckets (crate `bucket-keys`).
+//! `bodies.rs` applies a key to bytes, `defaults.rs` keeps the default of a bucket, and `switch.rs` that of the cluster. Not here:
+//! the cipher (`keys::frames`) and the keys of buckets (crate `bucket-keys`).
 
 mod bodies;
 mod defaults;
+mod switch;
+
+use std::hash::{Hash, Hasher};
 
 use bucket_keys::{DataKey, KeyChoice, KeyError};
 pub use keys::CustomerKey;
 use keys::OpenError;
 use object_records::Home;
 use object_records::seal::{BucketEncryption, EncryptionInfo, KmsOptions, Seal};
+use object_records::setting::BucketSetting;
 use runtime::Entropy;
 use tenancy::BucketRef;
 use types::{BucketId, ErrorKind};
 
 pub(crate) use bodies::{open_inline, seal_inline};
+pub(crate) use switch::SeenSwitch;
 
 use crate::engine::Engine;
 use crate::error::Failure;
@@ -102,6 +107,12 @@ pub(crate) struct BodyKey {
     pub(crate) seal_id: u128,
 }
 
+impl Hash for BodyKey {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        (&*self.data_key, self.seal_id).hash(state);
+    }
+}
+
 impl BodyKey {
     pub(crate) fn random(entropy: &dyn Entropy) -> Self {
         let mut data_key = DataKey::default();
@@ -121,15 +132,24 @@ impl BodyKey {
 }
 
 impl Engine {
-    /// The key for a new body; `None` until the cluster has format 2.
+    /// The key for a new body; `None` if it is stored as plaintext.
     pub(crate) async fn new_body_key(
         &self,
+        bucket: &BucketRef,
         request: &EncryptionRequest,
     ) -> Result<Option<BodyKey>, Failure> {
-        if *request != EncryptionRequest::BucketDefault {
+        let is_sealed = if *request != EncryptionRequest::BucketDefault {
             self.require_format_2(FEATURE).await?;
-        }
-        Ok(self.has_format_2().await?.then(|| BodyKey::random(self.inner.runtime.entropy.as_ref())))
+            true
+        } else if self.encrypts_by_default().await? {
+            true
+        } else if self.has_format_2().await? {
+            let state = self.read_bucket(Home::of(bucket.id)).await?;
+            state.flags.settings.contains(BucketSetting::Encryption)
+        } else {
+            false
+        };
+        Ok(is_sealed.then(|| BodyKey::random(self.inner.runtime.entropy.as_ref())))
     }
 
     /// The seal for a body under `key`. The commit must guard `state`.
@@ -147,7 +167,7 @@ impl Engine {
             }
             (None, None) => Ok(None),
             (None, Some(_)) => {
-                // The write began before the upgrade was finalized. After this read its repetition gets a key.
+                // The write began before the bucket had a default. After this read its repetition gets a key.
                 self.require_format_2(FEATURE).await?;
                 let reason = "the bucket's encryption was set during this request; repeat it";
                 Err(SealError::KeyUnavailable(reason.to_owned()).into())

@@ -14,6 +14,7 @@ use tenancy::BucketRef;
 
 use super::parts::PartWalk;
 use super::{BodyDestination, BodyMove, MovedBody, PartSetDraft};
+use crate::bodies::cache::ReadPath;
 use crate::bodies::intake::{BodyTarget, TakeError};
 use crate::engine::Engine;
 use crate::error::{Failure, GetError};
@@ -38,7 +39,7 @@ impl Engine {
         place: Place<'_>,
         name: VersionName,
     ) -> Result<Option<u64>, Failure> {
-        let stored = match self.find_object_with_body(place, Some(name)).await {
+        let stored = match self.find_object_with_body(place, Some(name), Default::default()).await {
             Ok(stored) if stored.object.seal.is_none() => stored,
             Err(GetError::Failure(failure)) => return Err(failure),
             Ok(_) | Err(_) => return Ok(None),
@@ -141,8 +142,8 @@ impl BodyMove<'_> {
         let Self { engine, place, stored, .. } = *self;
         let PlainPiece { offset, len, md5, blob } = piece;
         let (beside, began) = (stored.beside.clone(), engine.inner.reads.begin());
-        let plain =
-            engine.open_body(&stored.object, None, beside, offset..offset + len, began).await?;
+        let (range, path) = (offset..offset + len, ReadPath::Drives);
+        let plain = engine.open_body(&stored.object, None, beside, range, began, path).await?;
         let (plain, (send, receive)) = (plain.ok_or(Failure::Contended)?, mpsc::channel(0));
         let asked = blob.map(|blob| blob.asked).unwrap_or_default();
         let target = BodyTarget { home: place.home, asked, key: Some(key) };

@@ -1,7 +1,7 @@
 //! The worker `seal`: once an operator starts it, it scans all versions and seals those that were stored in plain bytes.
 //!
 //! A version may move behind the scan's position, as when it becomes current again. So passes repeat until one finds nothing to
-//! do. Not here: sealing one version (`transition/seal.rs`).
+//! do. It rests while default encryption is off. Not here: sealing one version (`transition/seal.rs`).
 
 use std::ops::ControlFlow;
 use std::time::Duration;
@@ -125,6 +125,10 @@ impl BacklogSealer {
             self.gauge.round = None;
             return Ok(Progress::Idle(POLL));
         };
+        if self.engine.is_encryption_off().await? {
+            self.gauge.round = None;
+            return Ok(Progress::Idle(POLL));
+        }
         let page = self.read_page(scan.position()).await?;
         for (bucket, key, name) in &page.unsealed {
             self.seal(Place { home: Home::of(*bucket), key }, *name, &mut scan).await?;

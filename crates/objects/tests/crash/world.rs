@@ -197,6 +197,7 @@ async fn engine(kv: Arc<dyn Kv>, carrier: Arc<LocalTransport>, runtime: Runtime)
         region: "us-east-1".to_owned(),
         label: "test".to_owned(),
         memory_budget_bytes: 64 << 20,
+        cache_bytes: 0,
         keys: objects::KeySources::seeded(1),
         upkeep: UpkeepOptions { scrub_pass: Duration::from_secs(60), ..Default::default() },
     };

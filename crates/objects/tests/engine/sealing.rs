@@ -29,11 +29,11 @@ pub async fn write(world: &World, key: kv::Key, value: ::bytes::Bytes) {
     world.kv.commit(world.engine.next_batch_id(), batch).await.expect("a commit");
 }
 
-fn customer(byte: u8) -> CustomerKey {
+pub fn customer(byte: u8) -> CustomerKey {
     CustomerKey::new(&[byte; 32]).expect("256 bits")
 }
 
-fn named(key_id: &str) -> KmsOptions {
+pub fn named(key_id: &str) -> KmsOptions {
     KmsOptions { key_id: key_id.to_owned(), context: String::new(), has_bucket_key: false }
 }
 
@@ -60,12 +60,12 @@ pub fn copy_request(from: &EncryptionRequest, to: &EncryptionRequest) -> CopyReq
     }
 }
 
-async fn put(world: &World, key: &str, content: &[u8], how: &EncryptionRequest) -> WriteResult {
+pub async fn put(world: &World, key: &str, content: &[u8], how: &EncryptionRequest) -> WriteResult {
     let request = PutRequest { options: options(how), ..request(content) };
     world.try_put(key, request).await.expect("a put")
 }
 
-async fn get(
+pub async fn get(
     world: &World,
     (bucket, key): (&str, &str),
     selection: Selection,
@@ -80,7 +80,7 @@ async fn get(
     }
 }
 
-async fn record(world: &World, key: &str) -> (kv::Key, Object) {
+pub async fn record(world: &World, key: &str) -> (kv::Key, Object) {
     let proof = world.on::<tenancy::action::GetObject>(key).await;
     let key = object::key(Home::of(proof.resource().bucket.id), key);
     let found = world.kv.get(&key).await.expect("a read").expect("an object");

@@ -369,6 +369,7 @@ fn config(kv: &Arc<dyn Kv>, carrier: &Arc<LocalTransport>, layout: &Layout) -> E
         region: "us-east-1".to_owned(),
         label: "test".to_owned(),
         memory_budget_bytes: 256 << 20,
+        cache_bytes: 0,
         throttle: Arc::new(runtime::Throttle::new(Runtime::real().clock, 1.0)),
         keys: objects::KeySources::seeded(1),
         upkeep: UpkeepOptions::default(),

@@ -147,6 +147,7 @@ impl World {
             region: "us-east-1".to_owned(),
             label: "test".to_owned(),
             memory_budget_bytes: MEMORY_BYTES,
+            cache_bytes: 0,
             throttle: Arc::new(Throttle::new(self.clock.clone(), 1.0)),
             keys: objects::KeySources::seeded(1),
             upkeep: UpkeepOptions { scrub_pass: Duration::from_secs(60), ..Default::default() },

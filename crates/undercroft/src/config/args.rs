@@ -259,6 +259,12 @@ pub(crate) struct ServerArgs {
     /// memory]
     #[arg(long, value_name = "SIZE", env = "UNDERCROFT_MEMORY")]
     pub(crate) memory: Option<ByteSize>,
+    /// Memory for objects that are read repeatedly; 0 turns the cache off.
+    ///
+    /// It is part of --memory, and gets at most what requests and metadata leave. [default: a tenth of --memory, at most
+    /// 1GiB]
+    #[arg(long, value_name = "SIZE", env = "UNDERCROFT_OBJECT_CACHE")]
+    pub(crate) object_cache: Option<ByteSize>,
     /// Act as a release with this format, to test upgrades.
     #[arg(long, value_name = "N", hide = true, default_value_t = membership::version::SPEAKS)]
     pub(crate) speaks: u32,

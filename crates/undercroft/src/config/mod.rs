@@ -142,6 +142,8 @@ pub(crate) struct ServerConfig {
     pub(crate) keep_free: KeepFree,
     /// See [`ServerArgs::memory`].
     pub(crate) memory: MemoryBudget,
+    /// See [`ServerArgs::object_cache`].
+    pub(crate) object_cache: Option<u64>,
     /// See [`crate::traces::TraceArgs::slow_request`].
     pub(crate) slow_request: Duration,
     /// See [`crate::traces::TraceArgs::trusted_proxies`].
@@ -299,6 +301,7 @@ impl ServerConfig {
             repair_after: server.repair_after,
             keep_free: server.keep_free,
             memory,
+            object_cache: server.object_cache.map(|size| size.0),
             slow_request: server.traces.slow_request,
             trusted_proxies: server.traces.trusted_proxies.into_iter().collect(),
             tls: server.tls,

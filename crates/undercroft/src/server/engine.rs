@@ -90,6 +90,13 @@ async fn start_engine(
         Mode::Dev { .. } => "dev",
         Mode::Serve { .. } => "serve",
     };
+    let cache_bytes = config.memory.object_cache_bytes(config.object_cache);
+    if config.object_cache.is_some_and(|asked| asked > cache_bytes as u64) {
+        tracing::warn!(
+            mib = cache_bytes >> 20,
+            "the object cache is smaller than --object-cache, because the budget has no more room: raise --memory"
+        );
+    }
     let engine = EngineConfig {
         kv: cluster.kv.clone(),
         carrier,
@@ -101,6 +108,7 @@ async fn start_engine(
             .owner()
             .label(&format!("undercroft {command}, process {}", std::process::id())),
         memory_budget_bytes: config.memory.body_bytes(),
+        cache_bytes,
         throttle: Arc::new(Throttle::new(runtime.clock.clone(), BACKGROUND_SHARE)),
         // The keyring comes later, from its file.
         keys: KeySources { keyring: None, service: expiring.vault.clone().map(|it| it as _) },

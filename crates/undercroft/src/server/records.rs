@@ -40,6 +40,9 @@ pub(super) async fn prepare_records(
     let (gate, now) = (identities.gate.clone(), start.runtime.clock.now());
     buckets::make(&config.buckets, &keys.first, gate, engine, now).await?;
     config.kms.create_keys(engine, keys.first.account).await?;
+    if let Some(is_on) = config.kms.encrypts_by_default() {
+        control::encryption::apply_setting(engine, &identities.gate, is_on, now).await?;
+    }
     Ok((secrets, identities))
 }
 

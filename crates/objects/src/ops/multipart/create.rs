@@ -39,7 +39,7 @@ impl Engine {
         }
         self.check_options(&mut options, &place.bucket).await?;
         let WriteOptions { tags, lock, encryption, acl } = options;
-        let key = self.new_body_key(&encryption).await?;
+        let key = self.new_body_key(&place.bucket, &encryption).await?;
         let Chosen { class, asked } = self.choose_class(place.home, class).await?;
         let initiated = self.now();
         let record = Upload {
