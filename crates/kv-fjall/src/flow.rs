@@ -17,6 +17,7 @@ use parking_lot::{Condvar, Mutex};
 use runtime::off_the_runtime;
 
 use super::Slice;
+use super::merger::Merger;
 use super::room::Room;
 
 /// Beyond a memtable of ours, where the library would take it away itself: never reached, for a batch is smaller, and
@@ -47,6 +48,7 @@ pub(super) struct Change {
 
 /// See the module.
 pub(super) struct Flow {
+    merger: Merger,
     database: Database,
     /// Keyspaces, and the size at which the memtable of each is taken away.
     spaces: Vec<(Keyspace, u64)>,
@@ -61,18 +63,26 @@ pub(super) struct Flow {
 #[derive(PartialEq, Eq)]
 struct Progress {
     compactions: usize,
+    /// The versions of the keyspaces, added up: our own merges raise them too.
+    versions: u64,
     /// Memtables that wait, and runs of the first level, of each keyspace.
     spaces: Vec<(usize, usize)>,
 }
 
 impl Flow {
-    pub(super) fn new(database: Database, spaces: Vec<(Keyspace, u64)>, room: Arc<Room>) -> Self {
-        let whole_batch = Mutex::new(());
-        Self { database, spaces, whole_batch, journals_max: JOURNALS_MAX, patience: PATIENCE, room }
+    pub(super) fn new(
+        database: Database,
+        spaces: Vec<(Keyspace, u64)>,
+        room: Arc<Room>,
+    ) -> std::io::Result<Self> {
+        let (merger, whole_batch) = (Merger::start(room.clone())?, Mutex::new(()));
+        let (journals_max, patience) = (JOURNALS_MAX, PATIENCE);
+        Ok(Self { merger, database, spaces, whole_batch, journals_max, patience, room })
     }
 
     /// Writes a batch to the journal, syncs that, and then puts the batch into the memtables.
     pub(super) fn write_journaled(&self, changes: Vec<Change>) -> Result<(), fjall::Error> {
+        self.check_merger()?;
         let mut batch = self.database.batch().durability(Some(PersistMode::SyncData));
         for Change { space, key, value } in changes {
             let (space, _) = &self.spaces[space];
@@ -102,7 +112,12 @@ impl Flow {
 
     /// Fails when a worker has failed. The library tells that only through a call that writes.
     fn check_workers(&self) -> Result<(), fjall::Error> {
+        self.check_merger()?;
         self.database.persist(PersistMode::Buffer)
+    }
+
+    fn check_merger(&self) -> Result<(), fjall::Error> {
+        if self.merger.has_failed() { Err(fjall::Error::Poisoned) } else { Ok(()) }
     }
 
     /// Waits until a batch may be written.
@@ -113,6 +128,7 @@ impl Flow {
         if !self.is_behind() {
             return Ok(());
         }
+        self.merger.wake();
         off_the_runtime(|| self.wait_for_workers(|| !self.is_behind()))
     }
 
@@ -159,6 +175,7 @@ impl Flow {
     fn rotate_one(&self, space: &Keyspace) -> Result<bool, KvError> {
         let _whole = self.whole_batch.lock();
         let rotated = space.rotate_memtable();
+        self.merger.wake();
         rotated.map_err(|e| self.room.failure("cannot take a memtable away", e))
     }
 
@@ -174,6 +191,7 @@ impl Flow {
         };
         Progress {
             compactions: self.database.compactions_completed(),
+            versions: self.spaces.iter().map(|(space, _)| space.tree.current_version().id()).sum(),
             spaces: self.spaces.iter().map(count).collect(),
         }
     }
@@ -363,6 +381,7 @@ mod tests {
                 vec![(space.clone(), MEMTABLE_BYTES)],
                 library.room.clone(),
             )
+            .expect("starts")
         };
         let tree = space.tree.clone();
         let standing = tree.get_flush_lock();
@@ -382,7 +401,8 @@ mod tests {
         let dir = tempfile::tempdir().expect("a directory");
         let (library, spaces) = open(dir.path(), &["busy", "quiet"]);
         let limits = spaces.iter().map(|space| (space.keyspace.clone(), MEMTABLE_BYTES)).collect();
-        let mut flow = Flow::new(library.database.clone(), limits, library.room.clone());
+        let mut flow =
+            Flow::new(library.database.clone(), limits, library.room.clone()).expect("starts");
         write(&library, &spaces[1], 1).expect("writes");
         let quiet = || spaces[1].keyspace.tree.active_memtable().size();
         let fill = |flow: &Flow| {

@@ -11,6 +11,7 @@ mod cache;
 mod flow;
 mod journal;
 mod layout;
+mod merger;
 mod next_merge;
 pub mod reader;
 pub mod reads;
@@ -51,6 +52,9 @@ const OPEN_BYTES: u64 = 1 << 20;
 
 /// Memtables of fewer bytes replay faster than they flush.
 const FLUSH_MIN_BYTES: u64 = 4 << 20;
+
+/// Flushed memtables that are merged together, in keyspaces that are made now. Twice the library's default writes a third less.
+const MERGED_RUNS: u8 = 8;
 
 /// The cache of point reads is this many times smaller than that of blocks. It fills only in a replica that serves reads.
 const POINT_CACHE_DIVISOR: u64 = 2;
@@ -221,7 +225,8 @@ impl Library {
             // Out of reach, as are the limits of memtables: see `flow.rs`.
             .max_journaling_size(u64::MAX)
             .open()?;
-        let strategy = Arc::new(Leveled::default().with_table_target_size(settings.table_bytes));
+        let strategy = Leveled::default().with_l0_threshold(MERGED_RUNS);
+        let strategy = Arc::new(strategy.with_table_target_size(settings.table_bytes));
         let open = |(name, memtable_bytes): &(&str, u64)| {
             let options = || {
                 KeyspaceCreateOptions::default()
@@ -241,7 +246,7 @@ impl Library {
         let room =
             Room::new(database.clone(), opened.clone(), durability, disk.clone(), dir.to_owned());
         let room = Arc::new(room);
-        let flow = Arc::new(Flow::new(database.clone(), opened, room.clone()));
+        let flow = Arc::new(Flow::new(database.clone(), opened, room.clone())?);
         let keep_open = Arc::new(KeepOpen(Some(database.clone())));
         Ok((Self { database, durability, flow, room, cache, keep_open }, spaces))
     }

@@ -36,6 +36,10 @@ const RECORDS_PER_DELETION: u64 = 100;
 /// What a table spends on a record apart from its key and value, in bytes.
 const RECORD_OVERHEAD_BYTES: u64 = 16;
 const LEVELS: usize = 7;
+/// Merges that can wait begin only with so many times the spare bytes free: readers may keep the tables that they replace.
+const SPARES_FOR_MERGES: u64 = 4;
+/// With so many runs in the first level a merge cannot wait, because the writer soon would.
+const URGENT_RUNS: usize = 12;
 
 /// See the module.
 pub(super) struct Room {
@@ -49,6 +53,16 @@ pub(super) struct Room {
     merges: AtomicU64,
     /// The library's sequence number at the start of the last reclaim that was not put off.
     reclaimed_at: AtomicU64,
+}
+
+/// The outcome of [`Room::merge_step`].
+pub(super) enum MergeStep {
+    Merged,
+    /// Its worker writes or merges tables now.
+    LibraryWorks,
+    /// Readers keep merged tables, or room is short.
+    HeldBack,
+    Done,
 }
 
 /// What changes when tables are merged or moved.
@@ -185,6 +199,35 @@ impl Room {
         Ok(())
     }
 
+    /// Takes the step that the library would take next in each keyspace, and removes the tables that no reader needs. Blocks.
+    pub(super) fn merge_step(&self) -> Result<MergeStep, KvError> {
+        let trees = || self.spaces.iter().map(|(space, _)| &space.tree);
+        if self.database.active_compactions() > 0
+            || trees().any(|it| it.sealed_memtable_count() > 0)
+        {
+            return Ok(MergeStep::LibraryWorks);
+        }
+        let has_room = self.available() >= SPARES_FOR_MERGES * self.spare_bytes();
+        let mut has_merged = false;
+        for (space, _) in &self.spaces {
+            if has_room || space.tree.l0_run_count() >= URGENT_RUNS {
+                let (before, strategy) = (shape(space), space.config.compaction_strategy.clone());
+                space.tree.compact(strategy, self.watermark()).map_err(unmerged)?;
+                has_merged |= shape(space) != before;
+            }
+        }
+        let keeps_versions = || trees().any(|tree| tree.version_free_list_len() > 0);
+        if keeps_versions() {
+            self.remove_versions()?;
+        }
+        self.measure();
+        Ok(match has_merged {
+            true => MergeStep::Merged,
+            false if keeps_versions() || !has_room => MergeStep::HeldBack,
+            false => MergeStep::Done,
+        })
+    }
+
     /// Sinks tables step by step. Returns true when a step changes nothing, false when room or the steps run out.
     fn sink_until_stuck(
         &self,
@@ -258,6 +301,10 @@ impl Room {
         // As a write that changes nothing would: later reads see the newest version.
         supervisor.snapshot_tracker.publish(supervisor.seqno.next());
         refresh();
+        self.remove_versions()
+    }
+
+    fn remove_versions(&self) -> Result<(), KvError> {
         (0..SNAPSHOTS_PER_ROUND).for_each(|_| drop(self.database.snapshot()));
         let watermark = self.watermark();
         for (space, _) in &self.spaces {
