@@ -12,12 +12,18 @@ use types::{DriveId, RefillId};
 /// never trusted with the bytes.
 #[async_trait::async_trait]
 pub trait ShardTransport: Send + Sync + 'static {
-    /// Begins a shard on `drive`. Refused at once when the drive is away, suspect or full.
+    /// Begins a shard on `drive`. Refused when the drive is away, suspect or full: at once, but a shard of one frame for another
+    /// node only at its commit.
     async fn create(
         &self,
         drive: DriveId,
         header: ShardHeader,
     ) -> Result<Box<dyn ShardWriter>, ShardError>;
+
+    /// Whether `drive` is reached without the network, while others are not.
+    fn is_local(&self, _drive: DriveId) -> bool {
+        false
+    }
 
     /// Reads `count` frames from `first` on (fewer at the end of the shard), in order and unverified: the
     /// caller verifies. They are slices of few buffers.

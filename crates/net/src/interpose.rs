@@ -64,6 +64,10 @@ type Answer<T> = Result<T, ShardError>;
 
 #[async_trait::async_trait]
 impl ShardTransport for Interposed {
+    fn is_local(&self, drive: DriveId) -> bool {
+        self.inner.is_local(drive)
+    }
+
     async fn create(&self, drive: DriveId, header: ShardHeader) -> Answer<Box<dyn ShardWriter>> {
         self.pass(Call::Create, drive, self.inner.create(drive, header)).await
     }

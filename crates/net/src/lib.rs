@@ -9,6 +9,7 @@
 //! to which drive. Engines see [`ShardTransport`] and never a drive's store; what they need of its vocabulary is re-exported here.
 
 mod address;
+mod bundle;
 mod carrier;
 pub mod conformance;
 mod fingerprint;

@@ -11,6 +11,14 @@ pub(crate) const MESSAGE_MAX_BYTES: usize = 4 << 20;
 pub(crate) const MESSAGE_FRAMES: usize = 16;
 /// Frames that a server reads from a drive before it sends them.
 pub(crate) const READ_FRAMES: u32 = 64;
+/// Questions in one bundle.
+pub(crate) const BUNDLE_QUESTIONS: usize = 64;
+/// A bundle, or a message of its answers, takes no further part once it has this many bytes.
+pub(crate) const BUNDLE_BYTES: usize = 1 << 20;
+/// The longest time for which questions gather behind a bundle that is not answered yet.
+pub(crate) const BUNDLE_WAIT: Duration = Duration::from_millis(2);
+/// A node that has refused a bundle gets single calls for this long.
+pub(crate) const UNBUNDLED_FOR: Duration = Duration::from_secs(60);
 /// Headers, or copies asked for, in one message.
 pub(crate) const PAGE_MAX: usize = 4096;
 /// Shards in one slice of a scrub.
@@ -69,6 +77,7 @@ pub(crate) const DATAGRAM_MAX_BYTES: u16 = 6400;
 pub(crate) const SOCKET_BUFFER_BYTES: usize = 16 << 20;
 
 const _: () = assert!(MESSAGE_FRAMES * (FRAME_BYTES + 32) < MESSAGE_MAX_BYTES);
+const _: () = assert!(3 * BUNDLE_BYTES < MESSAGE_MAX_BYTES);
 const _: () = assert!(PAGE_MAX * 96 < MESSAGE_MAX_BYTES);
 const _: () =
     assert!((1 + HEARSAY_MAX) * (FACTS_MAX_BYTES + 10 * FACTS_MAX + 64) < GOSSIP_MESSAGE_MAX_BYTES);

@@ -1,7 +1,7 @@
 //! The carrier to the drives of another node.
 //!
 //! Every call has a deadline; a node that does not keep it counts as a drive that is away. Nothing is repeated here:
-//! the engine knows better which drive to ask next.
+//! the engine knows better which drive to ask next. Shards of one frame and deletions travel in bundles (`bundle.rs`).
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,8 +15,9 @@ use shards::{
 use types::limits::FRAME_BYTES;
 use types::{DriveId, RefillId};
 
+use crate::bundle::Bundler;
 use crate::limits::{Deadlines, MESSAGE_FRAMES, PAGE_MAX};
-use crate::link::{Call, Link, LinkError, within};
+use crate::link::{Call, Link, LinkError, Message, within};
 use crate::wire::{
     self, Answer, Ask, Failure, Feed, List, Malformed, Operation, Read, Request, Scrub,
 };
@@ -27,13 +28,17 @@ pub struct RemoteTransport {
     link: Arc<dyn Link>,
     clock: Arc<dyn Clock>,
     deadlines: Deadlines,
+    /// Apart from the changes, so that no read waits for a sync.
+    reads: Arc<Bundler>,
+    changes: Arc<Bundler>,
 }
 
 impl RemoteTransport {
     /// A carrier over `link`, which leads to [`Service::Shards`](crate::Service::Shards). Nothing is connected before the
     /// first call.
     pub fn new(link: Arc<dyn Link>, clock: Arc<dyn Clock>, deadlines: Deadlines) -> Self {
-        Self { link, clock, deadlines }
+        let [reads, changes] = [(); 2].map(|()| Bundler::new(link.clone(), clock.clone()));
+        Self { link, clock, deadlines, reads, changes }
     }
 
     async fn begin(
@@ -44,22 +49,6 @@ impl RemoteTransport {
         let mut call = self.link.open().await?;
         call.send(wire::pack(&Request::new(drive, operation))).await?;
         Ok(call)
-    }
-
-    /// `exchange` within `limit`, and once more when the node knows nothing of it: a connection that breaks is noticed by
-    /// the call that comes next.
-    async fn within<T, F: Future<Output = Result<T, Failure>>>(
-        &self,
-        limit: Duration,
-        exchange: impl Fn() -> F,
-    ) -> Result<T, Failure> {
-        let again = async {
-            match exchange().await {
-                Err(Failure::Link(LinkError::Unreached(_))) => exchange().await,
-                done => done,
-            }
-        };
-        within(&*self.clock, limit, again).await
     }
 
     /// One question, one answer.
@@ -74,7 +63,7 @@ impl RemoteTransport {
             call.finish();
             Ok(answer(&mut *call).await?.0)
         };
-        self.within(limit, exchange).await
+        twice_within(&*self.clock, limit, exchange).await
     }
 
     async fn frames(
@@ -85,6 +74,13 @@ impl RemoteTransport {
         count: u32,
     ) -> Result<Vec<Frame>, Failure> {
         let read = Operation::Read(Read { id: Some(id.into()), first, count });
+        if count <= 1 {
+            let question = vec![wire::pack(&Request::new(drive, read))];
+            return match ask_bundled(&self.reads, question, 1).await? {
+                (Answer::Done(_), frames) => Ok(frames),
+                _ => Err(UNEXPECTED.into()),
+            };
+        }
         let mut call = self.begin(drive, read).await?;
         call.finish();
         let mut frames = Vec::new();
@@ -129,6 +125,43 @@ impl RemoteTransport {
     }
 }
 
+/// `exchange` within `limit`, and once more when the node knows nothing of it: a connection that breaks is noticed by the
+/// call that comes next.
+async fn twice_within<T, F: Future<Output = Result<T, Failure>>>(
+    clock: &dyn Clock,
+    limit: Duration,
+    exchange: impl Fn() -> F,
+) -> Result<T, Failure> {
+    let again = async {
+        match exchange().await {
+            Err(Failure::Link(LinkError::Unreached(_))) => exchange().await,
+            done => done,
+        }
+    };
+    within(clock, limit, again).await
+}
+
+/// The last answer to a short question, and the frames before it. Fewer than `least` messages mean that the node gave up.
+async fn ask_bundled(
+    bundler: &Arc<Bundler>,
+    question: Vec<Message>,
+    least: usize,
+) -> Result<(Answer, Vec<Frame>), Failure> {
+    let heard = bundler.ask(question).await?;
+    let (is_whole, mut frames, mut last) = (heard.len() >= least, Vec::new(), None);
+    for message in heard {
+        last = match wire::unpack_reply(message)? {
+            (Answer::Frames(heads), payloads) => {
+                frames.extend(wire::join(heads, payloads)?);
+                None
+            }
+            (answer, _) => Some(answer),
+        };
+    }
+    let last = last.filter(|_| is_whole).ok_or_else(|| LinkError::Cut("no answer".to_owned()))?;
+    Ok((last, frames))
+}
+
 /// An answer to something else.
 const UNEXPECTED: Malformed = Malformed("an answer to something else");
 
@@ -163,7 +196,13 @@ impl ShardTransport for RemoteTransport {
         drive: DriveId,
         header: ShardHeader,
     ) -> Result<Box<dyn ShardWriter>, ShardError> {
-        let begun = self.within(self.deadlines.ask, || self.begin_shard(drive, header));
+        if header.frames() <= 1 {
+            let (bundler, clock) = (self.changes.clone(), self.clock.clone());
+            let (frames, limit) = (Vec::new(), self.deadlines.commit);
+            return Ok(Box::new(WholeWriter { drive, header, frames, bundler, clock, limit }));
+        }
+        let begun =
+            twice_within(&*self.clock, self.deadlines.ask, || self.begin_shard(drive, header));
         let call = begun.await.map_err(heard(drive))?;
         let (clock, deadlines) = (self.clock.clone(), self.deadlines);
         Ok(Box::new(RemoteWriter { drive, id: header.id, call, clock, deadlines }))
@@ -177,7 +216,7 @@ impl ShardTransport for RemoteTransport {
         count: u32,
     ) -> Result<Vec<Frame>, ShardError> {
         let frames = || self.frames(drive, id, first, count);
-        self.within(self.deadlines.transfer, frames).await.map_err(heard(drive))
+        twice_within(&*self.clock, self.deadlines.transfer, frames).await.map_err(heard(drive))
     }
 
     async fn header(&self, drive: DriveId, id: ShardId) -> Result<ShardHeader, ShardError> {
@@ -190,8 +229,9 @@ impl ShardTransport for RemoteTransport {
     }
 
     async fn delete(&self, drive: DriveId, id: ShardId) -> Result<bool, ShardError> {
-        let asked = self.ask(drive, self.deadlines.ask, Operation::Delete(id.into()));
-        match asked.await.map_err(heard(drive))? {
+        let question = wire::pack(&Request::new(drive, Operation::Delete(id.into())));
+        let ask = || ask_bundled(&self.changes, vec![question.clone()], 1);
+        match twice_within(&*self.clock, self.deadlines.ask, ask).await.map_err(heard(drive))?.0 {
             Answer::Deleted(was_there) => Ok(was_there),
             _ => Err(Failure::from(UNEXPECTED).of(drive)),
         }
@@ -275,6 +315,40 @@ impl ShardTransport for RemoteTransport {
     async fn refilled(&self, drive: DriveId, refill: RefillId) -> Result<(), ShardError> {
         let asked = self.ask(drive, self.deadlines.ask, Operation::Refilled(refill.get()));
         match asked.await.map_err(heard(drive))? {
+            Answer::Done(_) => Ok(()),
+            _ => Err(Failure::from(UNEXPECTED).of(drive)),
+        }
+    }
+}
+
+/// A shard of one frame for another node. It stays here until its commit, which is one question.
+struct WholeWriter {
+    drive: DriveId,
+    header: ShardHeader,
+    frames: Vec<Frame>,
+    bundler: Arc<Bundler>,
+    clock: Arc<dyn Clock>,
+    limit: Duration,
+}
+
+#[async_trait::async_trait]
+impl ShardWriter for WholeWriter {
+    async fn write(&mut self, frames: Vec<Frame>) -> Result<(), ShardError> {
+        self.frames.extend(frames);
+        let is_too_long = self.frames.iter().any(|frame| frame.payload.len() > FRAME_BYTES);
+        if self.frames.len() > 1 || is_too_long {
+            return Err(ShardError::Misuse(self.header.id));
+        }
+        Ok(())
+    }
+
+    async fn commit(self: Box<Self>) -> Result<(), ShardError> {
+        let Self { drive, header, frames, bundler, clock, limit } = *self;
+        let create = Request::new(drive, Operation::Create(header.into()));
+        let question = [wire::pack(&create), wire::feed_whole(frames)];
+        // The first "done" only says that the shard was begun.
+        let ask = || ask_bundled(&bundler, question.to_vec(), 2);
+        match twice_within(&*clock, limit, ask).await.map_err(heard(drive))?.0 {
             Answer::Done(_) => Ok(()),
             _ => Err(Failure::from(UNEXPECTED).of(drive)),
         }

@@ -54,6 +54,10 @@ impl Routes {
 
 #[async_trait::async_trait]
 impl ShardTransport for Routes {
+    fn is_local(&self, drive: DriveId) -> bool {
+        !self.table.read().drives.contains_key(&drive)
+    }
+
     async fn create(
         &self,
         drive: DriveId,

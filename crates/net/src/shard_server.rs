@@ -5,6 +5,8 @@
 
 use std::sync::Arc;
 
+use bytes::Bytes;
+use futures::StreamExt as _;
 use runtime::Clock;
 use shards::ShardHeader;
 use tokio::sync::{Semaphore, SemaphorePermit};
@@ -12,6 +14,7 @@ use types::limits::FRAME_BYTES;
 use types::{DriveId, NodeId, RefillId};
 
 use crate::ShardTransport;
+use crate::bundle::{self, PartCall};
 use crate::limits::{MESSAGE_FRAMES, PAGE_MAX, READ_FRAMES, SLICE_MAX, ServeLimits};
 use crate::link::{Call, LinkError, Message, within};
 use crate::wire::{self, Answer, Ask, Empty, Failure, Feed, Operation, Read, Reply};
@@ -30,7 +33,7 @@ pub struct ShardServer {
 #[async_trait::async_trait]
 impl crate::Answer for ShardServer {
     async fn answer(&self, peer: NodeId, mut call: Box<dyn Call>) {
-        if let Err(error) = self.converse(&mut *call).await {
+        if let Err(error) = self.converse_with_all(&mut *call).await {
             tracing::debug!(%peer, %error, "a call was not answered to its end");
         }
     }
@@ -47,9 +50,29 @@ impl ShardServer {
         Self { carrier, clock, limits, room }
     }
 
-    async fn converse(&self, call: &mut dyn Call) -> Result<(), LinkError> {
+    /// Answers the question of a call, or all of its bundle.
+    async fn converse_with_all(&self, call: &mut dyn Call) -> Result<(), LinkError> {
         let first = within(&*self.clock, self.limits.stalled, call.receive()).await?;
         let Some(request) = first else { return Ok(()) };
+        let Some(parts) = bundle::parts(&request) else {
+            return self.converse(call, request).await;
+        };
+        let converse = |mut part: PartCall| async move {
+            if let Ok(Some(request)) = part.receive().await
+                && let Err(error) = self.converse(&mut part, request).await
+            {
+                tracing::debug!(%error, "a question of a bundle was not answered to its end");
+            }
+            part
+        };
+        let mut answers = Box::pin(bundle::answers(parts?, converse));
+        while let Some(message) = answers.next().await {
+            self.say(call, message).await?;
+        }
+        Ok(())
+    }
+
+    async fn converse(&self, call: &mut dyn Call, request: Bytes) -> Result<(), LinkError> {
         let (drive, operation) = wire::unpack_request(request);
         let outcome = match operation {
             Ok(operation) => self.perform(call, drive, operation).await,
@@ -172,7 +195,6 @@ impl ShardServer {
 mod tests {
     use std::collections::HashMap;
 
-    use bytes::Bytes;
     use parking_lot::Mutex;
     use runtime::SimClock;
 

@@ -128,6 +128,12 @@ pub(crate) fn feed(frames: Vec<Frame>) -> Message {
     pack_with(&Feed { frames: Some(frames), commit: false }, payloads)
 }
 
+/// All frames of a shard, and the order to commit it.
+pub(crate) fn feed_whole(frames: Vec<Frame>) -> Message {
+    let (frames, payloads) = split(frames);
+    pack_with(&Feed { frames: Some(frames), commit: true }, payloads)
+}
+
 /// Frames that a server has read.
 pub(crate) fn answer_frames(frames: Vec<Frame>) -> Message {
     let (frames, payloads) = split(frames);

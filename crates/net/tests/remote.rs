@@ -140,6 +140,38 @@ async fn conforms(transport: Transport) {
     net::conformance::run(&carrier, DRIVE, DriveId::new(6)).await;
 }
 
+async fn write_whole(
+    carrier: &dyn ShardTransport,
+    drive: DriveId,
+    header: ShardHeader,
+) -> Result<(), ShardError> {
+    let mut writer = carrier.create(drive, header).await?;
+    writer.write(frames(&header, 0..header.frames())).await?;
+    writer.commit().await
+}
+
+/// More bytes than a message holds, both ways; every third shard is for a drive that the node lacks.
+async fn small_shards_in_bundles_each_get_their_own_answer(transport: Transport) {
+    let pair = Pair::new(transport);
+    let listener = pair.serve(store()).await;
+    let carrier = &pair.carrier(listener.address().port(), Deadlines::default());
+    let one = async |sequence| {
+        let (header, lacking) = (header(sequence, 1), DriveId::new(6));
+        if sequence % 3 == 0 {
+            let refused = write_whole(carrier, lacking, header).await;
+            return assert_eq!(refused, Err(ShardError::Away(lacking)));
+        }
+        assert_eq!(write_whole(carrier, DRIVE, header).await, Ok(()));
+        assert_eq!(carrier.read(DRIVE, header.id, 0, 1).await, Ok(frames(&header, 0..1)));
+        assert_eq!(carrier.delete(DRIVE, header.id).await, Ok(true));
+        assert_eq!(
+            carrier.read(DRIVE, header.id, 0, 1).await,
+            Err(ShardError::NotFound(header.id))
+        );
+    };
+    futures::future::join_all((1..=120).map(one)).await;
+}
+
 async fn routes_conform(transport: Transport) {
     let pair = Pair::new(transport);
     let listener = pair.serve(store()).await;
@@ -218,8 +250,9 @@ async fn who_shows_no_certificate_is_refused(transport: Transport) {
 }
 
 async fn every_method_fails(carrier: &dyn ShardTransport) {
-    let (header, away) = (header(1, 1), ShardError::Away(DRIVE));
+    let (small, header, away) = (header(2, 1), header(1, 2), ShardError::Away(DRIVE));
     assert_eq!(carrier.create(DRIVE, header).await.err(), Some(away.clone()));
+    assert_eq!(write_whole(carrier, DRIVE, small).await, Err(away.clone()));
     assert_eq!(carrier.read(DRIVE, header.id, 0, 1).await, Err(away.clone()));
     assert_eq!(carrier.header(DRIVE, header.id).await, Err(away.clone()));
     assert_eq!(carrier.delete(DRIVE, header.id).await, Err(away.clone()));
@@ -378,6 +411,7 @@ macro_rules! over_each {
 over_each!([
     conforms,
     routes_conform,
+    small_shards_in_bundles_each_get_their_own_answer,
     strangers_are_refused,
     who_shows_no_certificate_is_refused,
     a_silent_node_is_away,
