@@ -73,6 +73,7 @@ mod tests;
 mod transport;
 mod types;
 mod watching;
+mod witnesses;
 
 use std::collections::{BTreeMap, BTreeSet, HashSet};
 use std::sync::Arc;
@@ -576,7 +577,15 @@ impl Kv for Raft {
     }
 
     async fn multi_get(&self, keys: &[Key]) -> Result<Vec<Option<Versioned>>, KvError> {
-        self.shared.multi_get(keys).await
+        Ok(self.shared.multi_get(keys, kv::ReadFloor::default()).await?.0)
+    }
+
+    async fn multi_get_from(
+        &self,
+        keys: &[Key],
+        floor: kv::ReadFloor,
+    ) -> Result<(Vec<Option<Versioned>>, kv::ReadFloor), KvError> {
+        self.shared.multi_get(keys, floor).await
     }
 
     async fn scan(

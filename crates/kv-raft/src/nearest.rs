@@ -140,6 +140,14 @@ impl Kv for Nearest {
         self.ask(|kv| kv.multi_get(keys)).await
     }
 
+    async fn multi_get_from(
+        &self,
+        keys: &[Key],
+        floor: kv::ReadFloor,
+    ) -> Result<(Vec<Option<Versioned>>, kv::ReadFloor), KvError> {
+        self.ask(|kv| kv.multi_get_from(keys, floor)).await
+    }
+
     async fn scan(
         &self,
         range: &KeyRange,

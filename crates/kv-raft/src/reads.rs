@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use ::types::Revision;
 use futures::future::{Either, select};
-use kv::{Direction, Key, KeyRange, KvError, Page, Reader, Step, Versioned};
+use kv::{Direction, Key, KeyRange, KvError, Page, ReadFloor, Reader, Step, Versioned};
 use kv_fjall::reader::Shown;
 use kv_fjall::reads::{Extent, disk_hangs, is_disk_hang};
 
@@ -33,15 +33,30 @@ impl Shared {
         self.read(replica, Extent::Keys, move |view| view.get(&key)).await
     }
 
-    /// See [`kv::Kv::multi_get`].
-    pub(super) async fn multi_get(&self, keys: &[Key]) -> Result<Vec<Option<Versioned>>, KvError> {
-        let replica = self.fresh().await?;
+    /// See [`kv::Kv::multi_get_from`].
+    pub(super) async fn multi_get(
+        &self,
+        keys: &[Key],
+        floor: ReadFloor,
+    ) -> Result<(Vec<Option<Versioned>>, ReadFloor), KvError> {
+        let replica = match floor.revision().and_then(|revision| self.showing(revision)) {
+            Some(replica) => replica,
+            None => self.fresh().await?,
+        };
+        let floor = replica.machine.revision().map_or(floor, ReadFloor::at);
         if let Some(found) = replica.machine.cached(|view| view.all_cached(keys)) {
-            return Ok(found);
+            return Ok((found, floor));
         }
         let keys: Arc<[Key]> = keys.into();
-        self.read(replica, Extent::Keys, move |view| keys.iter().map(|key| view.get(key)).collect())
-            .await
+        let read = move |view: &dyn Shown| keys.iter().map(|key| view.get(key)).collect();
+        Ok((self.read(replica, Extent::Keys, read).await?, floor))
+    }
+
+    /// The best replica to read, if it has this revision already.
+    fn showing(&self, revision: Revision) -> Option<Arc<Replica>> {
+        let leader = self.leader.borrow().as_ref().map(|leader| leader.id);
+        let replica = self.readable(leader, None).filter(|_| !self.is_closed())?;
+        replica.machine.revision().is_ok_and(|shown| shown >= revision).then_some(replica)
     }
 
     /// See [`kv::Kv::scan`].

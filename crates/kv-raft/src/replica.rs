@@ -14,7 +14,7 @@ use kv::engine::{Headroom, headroom};
 use kv_fjall::Reclaimer;
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::errors::{ClientWriteError, RaftError};
-use openraft::{Config, LinearizerOption, SnapshotPolicy};
+use openraft::{Config, SnapshotPolicy};
 use parking_lot::Mutex;
 use runtime::disk::{Lock, Space};
 use runtime::{Clock, Runtime, Thread, off_the_runtime};
@@ -28,12 +28,12 @@ use super::machine::{self, Cause, Failure, Machine, MachineHandle, MachineOption
 use super::network::Network;
 use super::options::{Place, RaftOptions};
 use super::reads::LATE;
-use super::rounds::Rounds;
 use super::snapshots;
 use super::transport::{
-    Answering, Ask, Chunks, Proposed, ReadIndex, SnapshotMeta, Told, Transport, Unreached,
+    Answering, Ask, Chunks, Proposed, SnapshotMeta, Told, Transport, Unreached,
 };
 use super::types::{LeaderId, LogId, Payload, TypeConfig, Vote};
+use super::witnesses::ReadConfirmer;
 
 /// The consensus library.
 pub(super) type Library = openraft::Raft<TypeConfig, Machine>;
@@ -88,11 +88,7 @@ pub(super) struct Replica {
     pub(super) machine: MachineHandle,
     pub(super) log: Arc<Log>,
     fence: Arc<Fence>,
-    rounds: Arc<Rounds>,
-    transport: Arc<dyn Transport>,
-    /// See [`Network::announced`].
-    announced: Arc<AtomicU64>,
-    election: Duration,
+    pub(super) reads: Arc<ReadConfirmer>,
     clock: Arc<dyn Clock>,
     /// What its directory took up when it was last measured.
     disk_bytes: Mutex<Option<u64>>,
@@ -343,6 +339,7 @@ impl Replica {
             handle.clone(),
             setup.runtime.clock.clone(),
         ));
+        let reads = ReadConfirmer::new(setup, id, library.clone(), handle.clone(), announced);
         Ok(Arc::new(Self {
             id,
             place: place.clone(),
@@ -350,10 +347,7 @@ impl Replica {
             machine: handle,
             log,
             fence: setup.fence.clone(),
-            rounds: Arc::default(),
-            transport: setup.transport.clone(),
-            announced,
-            election: setup.options.election,
+            reads,
             clock: setup.runtime.clock.clone(),
             disk_bytes: Mutex::new(None),
             lock: Mutex::new(Some(lock.into())),
@@ -540,11 +534,6 @@ impl Replica {
         self.library.runtime_config().elect(may);
     }
 
-    /// Whether it leads, as far as it knows.
-    pub(super) fn is_leader(&self) -> bool {
-        self.library.is_leader()
-    }
-
     /// Puts a proposal into the log if it leads.
     pub(super) async fn propose(&self, payload: Payload) -> Proposed {
         let pause = self.machine.brake();
@@ -556,43 +545,6 @@ impl Replica {
             Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_))) => Proposed::NotHere,
             Err(other) => Proposed::Doubtful(other.to_string()),
         }
-    }
-
-    /// Up to which entry a read that begins now must see, if it leads.
-    pub(super) async fn read_index(&self) -> ReadIndex {
-        if !self.is_leader() {
-            return ReadIndex::NotHere("it is not the leader".to_owned());
-        }
-        if let Some(index) = self.read_index_among_neighbours() {
-            return ReadIndex::At(index);
-        }
-        let (library, patience) = (self.library.clone(), self.election);
-        let round = move || {
-            let library = library.clone();
-            async move {
-                let option = LinearizerOption::new(Some(Duration::ZERO), true);
-                match library.get_read_linearizer(option.with_wait_timeout(patience)).await {
-                    Ok(linearizer) => ReadIndex::At(linearizer.read_log_id().index()),
-                    Err(error) => ReadIndex::NotHere(error.to_string()),
-                }
-            }
-        };
-        self.rounds.join(round).await
-    }
-
-    /// The read index without a round of messages, if all voters are in this process and still follow this replica.
-    ///
-    /// Their votes prove that no later leader exists. This one has applied an entry of its own term, and so all of earlier
-    /// terms; any later entry that a replica shows, it has applied or announced itself.
-    pub(super) fn read_index_among_neighbours(&self) -> Option<u64> {
-        let applied = self.machine.applied().log_id.filter(|id| id.leader_id.node_id == self.id)?;
-        let membership = self.library.server_metrics().borrow_watched().membership_config.clone();
-        let follows = |id| {
-            self.transport.neighbour(id).is_some_and(|voter| voter.follows(&applied.leader_id))
-                && !self.fence.is_lost(id)
-        };
-        let is_confirmed = membership.voter_ids().all(follows);
-        is_confirmed.then(|| applied.index.max(self.announced.load(Ordering::SeqCst)))
     }
 
     /// The hashes of what it holds as of the entry `index`, which is yet to come.
@@ -698,7 +650,9 @@ impl Answering for Replica {
                 Told::Transfer(answer.map_err(unreached)?)
             }
             Ask::Propose(payload) => Told::Proposed(self.propose(payload).await),
-            Ask::ReadIndex => Told::ReadIndex(self.read_index().await),
+            Ask::ReadIndex => Told::ReadIndex(self.reads.read_index(None).await),
+            Ask::WitnessedIndex(seen) => Told::ReadIndex(self.reads.read_index(Some(seen)).await),
+            Ask::Witness(asked) => Told::Witnessed(self.reads.witness(asked)),
             Ask::Hash(at) => Told::Hashes(self.hash_at(at).await.map_err(unreached)?),
         })
     }

@@ -24,7 +24,8 @@ use super::replica::{Replica, Setup};
 use super::room::Room;
 use super::rounds::Rounds;
 use super::transport::{Answering, Ask, LocalTransport, Proposed, ReadIndex, Told};
-use super::types::{Payload, StoredMembership};
+use super::types::{Payload, StoredMembership, Vote};
+use super::witnesses;
 
 /// How long somebody waits before asking the same leader again.
 const PAUSE: Duration = Duration::from_millis(20);
@@ -74,15 +75,26 @@ pub(super) struct NotReplicated {
 /// Asks the leader, which is in another process, for a read index. A leader that is silent holds up nobody for long.
 async fn ask_for_index(
     setup: Arc<Setup>,
-    from: Option<ReplicaId>,
+    here: Arc<[ReplicaId]>,
     mut known: watch::Receiver<Option<Leader>>,
 ) -> ReadIndex {
     let Some(leader) = known.borrow_and_update().clone() else {
         return ReadIndex::NotHere("nobody leads".to_owned());
     };
+    let followed = Vote::new(leader.term, leader.id).leader_id;
+    let seen = witnesses::seen_here(&*setup.transport, followed, here.iter().copied());
+    let from = seen.voters.first().or(here.first()).copied();
+    let ask = |ask| setup.transport.ask(from, (leader.id, &leader.node), ask);
+    let asking = async {
+        match ask(Ask::WitnessedIndex(seen)).await {
+            // Version 0.2 knows no witnesses.
+            Err(_) => ask(Ask::ReadIndex).await,
+            told => told,
+        }
+    };
     let told = tokio::select! {
         biased;
-        told = setup.transport.ask(from, (leader.id, &leader.node), Ask::ReadIndex) => told,
+        told = asking => told,
         _ = known.changed() => return ReadIndex::NotHere("the leader changed".to_owned()),
         () = setup.runtime.clock.sleep(2 * setup.options.election) => {
             return ReadIndex::NotHere("the leader is silent".to_owned());
@@ -288,12 +300,12 @@ impl Shared {
 
     async fn read_index_at(&self, leader: &Leader) -> ReadIndex {
         if let Some(replica) = self.replica(leader.id) {
-            return replica.read_index().await;
+            return replica.reads.read_index(None).await;
         }
         let (setup, known) = (self.setup.clone(), self.leader.subscribe());
-        let from = self.any().map(|replica| replica.id);
+        let here: Arc<[ReplicaId]> = self.replicas.read().keys().copied().collect();
         // Whoever leads when the round starts, which may be another one by then.
-        let round = move || ask_for_index(setup.clone(), from, known.clone());
+        let round = move || ask_for_index(setup.clone(), here.clone(), known.clone());
         self.rounds.join(round).await
     }
 

@@ -40,6 +40,10 @@ pub(crate) enum Ask {
     Propose(Payload),
     /// Up to which entry a read that begins now must see; only the leader says.
     ReadIndex,
+    /// The same, by a process that has seen these witnesses since its reads began.
+    WitnessedIndex(Witnesses),
+    /// By the leader: which of these replicas are in this process and still follow it.
+    Witness(Witnesses),
     /// For the hashes of what it holds as of this entry, which is yet to come.
     Hash(u64),
 }
@@ -51,7 +55,15 @@ pub(crate) enum Told {
     Transfer(TransferAnswer),
     Proposed(Proposed),
     ReadIndex(ReadIndex),
+    Witnessed(Witnesses),
     Hashes(Vec<RangeHash>),
+}
+
+/// Voters whose newest vote is for this leader.
+#[derive(Clone, Debug)]
+pub(crate) struct Witnesses {
+    pub(crate) leader: LeaderId,
+    pub(crate) voters: Vec<ReplicaId>,
 }
 
 /// What came of a proposal.

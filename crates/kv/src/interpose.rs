@@ -163,6 +163,15 @@ impl Kv for Interposed {
         self.inner().multi_get(keys).await
     }
 
+    async fn multi_get_from(
+        &self,
+        keys: &[Key],
+        floor: crate::ReadFloor,
+    ) -> Result<(Vec<Option<Versioned>>, crate::ReadFloor), KvError> {
+        self.by.before(Call::MultiGet(keys)).await?;
+        self.inner().multi_get_from(keys, floor).await
+    }
+
     async fn scan(&self, range: &KeyRange, limit: usize, way: Direction) -> Result<Page, KvError> {
         self.by.before(Call::Scan).await?;
         self.inner().scan(range, limit, way).await

@@ -28,6 +28,7 @@ mod commit_known;
 pub mod control;
 mod cursor;
 pub mod engine;
+mod floor;
 pub mod interpose;
 mod key;
 pub mod lease;
@@ -49,6 +50,7 @@ use types::{BatchId, ErrorKind, Revision, SessionId, UnixMillis};
 pub use batch::{Batch, BatchTooLarge, Guard, Write, decode_counter, encode_counter};
 pub use commit_known::{commit_known, commit_repeating};
 pub use cursor::Cursor;
+pub use floor::ReadFloor;
 pub use key::{CONTROL_SPACE, DATA_SPACE, InvalidKey, Key, KeyRange, decode_text, encode_text};
 pub use new_keys::NewKeyRun;
 pub use snapshot::read_snapshot;
@@ -286,6 +288,15 @@ pub trait Kv: Send + Sync + 'static {
 
     /// Several records at one revision, in the order asked for.
     async fn multi_get(&self, keys: &[Key]) -> Result<Vec<Option<Versioned>>, KvError>;
+
+    /// As [`Self::multi_get`], but any revision from `floor` on will do. Also gives the floor for the request's next read.
+    async fn multi_get_from(
+        &self,
+        keys: &[Key],
+        floor: ReadFloor,
+    ) -> Result<(Vec<Option<Versioned>>, ReadFloor), KvError> {
+        Ok((self.multi_get(keys).await?, floor))
+    }
 
     /// Entries of `range`, at most `limit` (1 to `types::limits::KV_SCAN_MAX_ENTRIES`).
     async fn scan(

@@ -12,6 +12,7 @@ pub struct Authorized<A: Action> {
     principal: Option<Principal>,
     resource: A::Resource,
     check: ObjectCheck,
+    floor: kv::ReadFloor,
 }
 
 impl<A: Action> Authorized<A> {
@@ -20,7 +21,17 @@ impl<A: Action> Authorized<A> {
         resource: A::Resource,
         pending: Option<Box<PendingDecision>>,
     ) -> Self {
-        Self { principal, resource, check: ObjectCheck { pending, twin: None } }
+        let check = ObjectCheck { pending, twin: None };
+        Self { principal, resource, check, floor: kv::ReadFloor::default() }
+    }
+
+    pub(crate) fn with_floor(self, floor: kv::ReadFloor) -> Self {
+        Self { floor, ..self }
+    }
+
+    /// The floor of the gate's read, which spares the engine's first read a round among the replicas.
+    pub fn read_floor(&self) -> kv::ReadFloor {
+        self.floor
     }
 
     pub(crate) fn with_twin(mut self, twin: Option<Box<PendingDecision>>) -> Self {

@@ -12,6 +12,7 @@
 //!  6 read index  nothing
 //!  7 snapshot    vote, last log id, membership: bytes, as in `machine/record.rs`; its chunks follow
 //!  8 hash        at entry (8)
+//!  9 read index with witnesses, 10 witness   witnesses; version 0.2 does not know them, and answers "none"
 //! answer    version (1 byte: 1), kind (1), body
 //!  0 none        why: bytes
 //!  1 append      0 success · 1 partial: log id · 2 conflict · 3 higher vote: vote
@@ -22,6 +23,8 @@
 //!  6 installed   vote
 //!  7 report      see `report.rs`
 //!  8 hashes      count, each: prefix: bytes, records (8), hash (8)
+//!  9 witnessed   witnesses
+//! witnesses term (8), leader (16), count, replicas (16 each)
 //! vote      term (8), replica (16), committed (1)
 //! ```
 
@@ -35,7 +38,7 @@ use super::super::log::{self, decode_entry, encode_entry, entry_id};
 use super::super::machine::{RangeHash, decode_membership, encode_membership, log_id, put_log_id};
 use super::super::transport::{
     AppendAnswer, AppendRequest, Ask, Proposed, ReadIndex, SnapshotMeta, Told, TransferAnswer,
-    TransferRequest, VoteAnswer, VoteRequest,
+    TransferRequest, VoteAnswer, VoteRequest, Witnesses,
 };
 use super::super::types::{Entry, LogId, Payload, Vote};
 use super::report::{read_report, write_report};
@@ -137,6 +140,8 @@ impl Question {
                 out.bytes(&payload.0);
             }
             What::Ask(Ask::ReadIndex) => out.0.put_u8(6),
+            What::Ask(Ask::WitnessedIndex(seen)) => write_witnesses(&mut out, 9, seen),
+            What::Ask(Ask::Witness(asked)) => write_witnesses(&mut out, 10, asked),
             What::Ask(Ask::Hash(at)) => out.numbered(8, *at),
             What::Snapshot(vote, meta) => {
                 out.0.put_u8(7);
@@ -206,10 +211,7 @@ impl Answer {
             Self::Told(Told::ReadIndex(index)) => {
                 out.0.put_u8(5);
                 match index {
-                    ReadIndex::At(index) => {
-                        out.0.put_u8(0);
-                        out.0.put_u64(*index);
-                    }
+                    ReadIndex::At(index) => out.numbered(0, *index),
                     ReadIndex::NotHere(why) => {
                         out.0.put_u8(1);
                         out.bytes(why.as_bytes());
@@ -224,6 +226,7 @@ impl Answer {
                 out.0.put_u8(7);
                 write_report(&mut out, report);
             }
+            Self::Told(Told::Witnessed(seen)) => write_witnesses(&mut out, 9, seen),
             Self::Told(Told::Hashes(ranges)) => {
                 out.0.put_u8(8);
                 out.count(ranges.len());
@@ -269,6 +272,7 @@ impl Answer {
                 6 => Self::Installed(read_vote(input)?),
                 7 => Self::Report(read_report(input)?),
                 8 => Self::Told(Told::Hashes(input.all(read_range_hash)?)),
+                9 => Self::Told(Told::Witnessed(read_witnesses(input)?)),
                 _ => return None,
             })
         })
@@ -287,6 +291,13 @@ fn write_vote(out: &mut Out, vote: &Vote) {
     out.0.put_u64(vote.leader_id.term);
     write_replica(out, vote.leader_id.node_id);
     out.0.put_u8(u8::from(vote.committed));
+}
+
+fn write_witnesses(out: &mut Out, kind: u8, Witnesses { leader, voters }: &Witnesses) {
+    out.numbered(kind, leader.term);
+    write_replica(out, leader.node_id);
+    out.count(voters.len());
+    voters.iter().for_each(|id| write_replica(out, *id));
 }
 
 fn write_vote_request(out: &mut Out, request: &VoteRequest) {
@@ -361,6 +372,11 @@ fn read_vote(input: &mut In) -> Option<Vote> {
     })
 }
 
+fn read_witnesses(input: &mut In) -> Option<Witnesses> {
+    let leader = Vote::new(input.u64()?, read_replica(input)?).leader_id;
+    Some(Witnesses { leader, voters: input.all(read_replica)? })
+}
+
 fn read_vote_request(input: &mut In) -> Option<VoteRequest> {
     Some(VoteRequest {
         vote: read_vote(input)?,
@@ -393,6 +409,8 @@ fn read_what(input: &mut In) -> Option<What> {
         5 => Ask::Propose(Payload(input.bytes()?)),
         6 => Ask::ReadIndex,
         8 => Ask::Hash(input.u64()?),
+        9 => Ask::WitnessedIndex(read_witnesses(input)?),
+        10 => Ask::Witness(read_witnesses(input)?),
         7 => {
             let (vote, last_log_id) = (read_vote(input)?, read_log_id(input)?);
             let last_membership = decode_membership(&input.bytes()?).ok()?;

@@ -26,12 +26,15 @@ async fn a_deposed_leader_answers_no_read_and_the_others_go_on() {
     let deposed = leader(&store).expect("leads");
     faults.isolate(deposed.drive, bed.options.places.iter().map(|place| place.drive));
     let replica = store.shared.replica(deposed).expect("is open");
-    assert!(matches!(replica.read_index().await, ReadIndex::NotHere(_)), "it cannot confirm");
+    assert!(
+        matches!(replica.reads.read_index(None).await, ReadIndex::NotHere(_)),
+        "it cannot confirm"
+    );
     // The call waits for a new leader.
     must(&store, 2, put("/a", b"2")).await;
     assert_ne!(leader(&store), Some(deposed));
     assert_eq!(value(&store, "/a").await.as_deref(), Some(&b"2"[..]));
-    assert!(matches!(replica.read_index().await, ReadIndex::NotHere(_)));
+    assert!(matches!(replica.reads.read_index(None).await, ReadIndex::NotHere(_)));
     let mut seen = Vec::new();
     while seen.len() < 2 {
         let Ok(std::ops::ControlFlow::Continue(events)) = watcher.next().await else {
@@ -53,7 +56,7 @@ async fn a_leader_among_neighbours_answers_no_read_after_a_later_vote() {
     must(&store, 1, put("/a", b"1")).await;
     settled(&store, 3).await;
     let replicas = store.shared.open_replicas();
-    let confirmed = || replicas.iter().position(|one| one.read_index_among_neighbours().is_some());
+    let confirmed = || replicas.iter().position(|one| one.reads.confirmed(&[]).is_some());
     let mut leads = None;
     until("the leader needs no round", async || {
         leads = confirmed();
@@ -68,7 +71,7 @@ async fn a_leader_among_neighbours_answers_no_read_after_a_later_vote() {
         vote.term += 1;
         follower.log.save_vote(vote, Box::new(drop)).expect("is taken");
     }
-    assert_eq!(leader[0].1.read_index_among_neighbours(), None);
+    assert_eq!(leader[0].1.reads.confirmed(&[]), None);
     close(&store).await;
 }
 

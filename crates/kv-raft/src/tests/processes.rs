@@ -94,6 +94,43 @@ async fn replicas_come_to_those_that_join_and_outlive_the_first_one() {
     }
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn a_follower_and_the_leader_confirm_a_read_and_its_floor_needs_neither_again() {
+    let mut machines = Machines::begin_with(3, |options| {
+        options.deadline = Duration::from_secs(2);
+    })
+    .await;
+    machines.want(&[0, 1, 2], 3);
+    machines.reach(0, &[0, 1, 2]).await;
+    must(&machines.stores[0], 1, put("/a", b"1")).await;
+    let id = leader(&machines.stores[0]).expect("there is a leader");
+    let leading = machines.bed.number(id.drive);
+    let (follower, keys) = (machines.stores[(leading + 1) % 3].clone(), [key("/a")]);
+    let read = follower.multi_get_from(&keys, kv::ReadFloor::default()).await;
+    let (found, floor) = read.expect("reads");
+    let written = found[0].as_ref().expect("was acknowledged").revision;
+    assert!(floor.revision() >= Some(written));
+
+    let replica = machines.stores[leading].shared.replica(id).expect("is open");
+    let term = replica.machine.applied().log_id.expect("has applied").leader_id;
+    let voters: Vec<_> = follower.shared.open_replicas().iter().map(|one| one.id).collect();
+    let seen = |leader| [crate::transport::Witnesses { leader, voters: voters.clone() }];
+    assert_eq!(replica.reads.confirmed(&[]), None, "one of three");
+    assert!(replica.reads.confirmed(&seen(term)).is_some());
+    let former = crate::types::Vote::new(term.term.wrapping_sub(1), id).leader_id;
+    assert_eq!(replica.reads.confirmed(&seen(former)), None, "a witness of another term");
+    drop(replica);
+
+    for number in [(leading + 2) % 3, leading] {
+        machines.stop(number).await;
+    }
+    assert_eq!(follower.multi_get_from(&keys, floor).await.expect("reads").0, found);
+    let later = floor.including(Revision(u64::MAX));
+    assert!(follower.multi_get_from(&keys, later).await.is_err(), "it lacks that revision");
+    assert!(follower.multi_get(&keys).await.is_err(), "a new request needs a majority");
+    close(&follower).await;
+}
+
 /// Elections never time out here, so the next leader is the replica that was asked to lead.
 #[tokio::test(flavor = "multi_thread", worker_threads = 4)]
 async fn a_process_that_ends_hands_over_and_comes_back_as_a_follower() {

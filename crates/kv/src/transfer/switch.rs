@@ -231,6 +231,14 @@ impl Kv for Switch {
         self.store().multi_get(keys).await
     }
 
+    async fn multi_get_from(
+        &self,
+        keys: &[Key],
+        floor: crate::ReadFloor,
+    ) -> Result<(Vec<Option<Versioned>>, crate::ReadFloor), KvError> {
+        self.store().multi_get_from(keys, floor).await
+    }
+
     async fn scan(&self, range: &KeyRange, limit: usize, way: Direction) -> Result<Page, KvError> {
         self.store().scan(range, limit, way).await
     }

@@ -65,13 +65,17 @@ impl<A: VersionedAction<Depends = OnRevision>> VersionProof<A> {
     }
 
     pub(crate) fn into_target(self) -> VersionTarget {
+        let floor = FirstRead::new(match &self {
+            Self::Current(proof) => proof.read_floor(),
+            Self::Named(proof, _) => proof.read_floor(),
+        });
         let (is_signed, (object, check), name) = match self {
             Self::Current(proof) => (proof.principal().is_some(), proof.into_object(), None),
             Self::Named(proof, name) => {
                 (proof.principal().is_some(), proof.into_object(), Some(name))
             }
         };
-        VersionTarget { object, name, check, is_signed }
+        VersionTarget { object, name, check, is_signed, floor }
     }
 }
 
@@ -104,6 +108,20 @@ pub(crate) struct VersionTarget {
     name: Option<VersionName>,
     check: ObjectCheck,
     is_signed: bool,
+    floor: FirstRead,
+}
+
+/// The gate's floor, for a request's first read. A read that follows a conflict must see the winner, so it has none.
+pub(crate) struct FirstRead(parking_lot::Mutex<kv::ReadFloor>);
+
+impl FirstRead {
+    pub(crate) fn new(floor: kv::ReadFloor) -> Self {
+        Self(floor.into())
+    }
+
+    pub(crate) fn take(&self) -> kv::ReadFloor {
+        std::mem::take(&mut self.0.lock())
+    }
 }
 
 impl VersionTarget {
@@ -172,7 +190,7 @@ impl Engine {
         &self,
         target: &VersionTarget,
     ) -> Result<StoredObject, GetError> {
-        target.admit(self.find_object(target.place(), target.name).await?)
+        target.admit(self.find_object(target.place(), target.name, target.floor.take()).await?)
     }
 
     /// As [`Self::find_permitted`], with the inline body.
@@ -180,7 +198,8 @@ impl Engine {
         &self,
         target: &VersionTarget,
     ) -> Result<StoredObject, GetError> {
-        target.admit(self.find_object_with_body(target.place(), target.name).await?)
+        let floor = target.floor.take();
+        target.admit(self.find_object_with_body(target.place(), target.name, floor).await?)
     }
 
     /// Refuses a caller whom the stored object refuses now, so that a face need not read a body first. Reads nothing if the gate has decided.
@@ -195,7 +214,7 @@ impl Engine {
         if !check.is_pending() {
             return Ok(());
         }
-        let found = self.find_object(Place::of(object), name).await?.object;
+        let found = self.find_object(Place::of(object), name, Default::default()).await?.object;
         let facts = ObjectFacts { tags: &pairs(check, &found.tags), acl: found.acl.as_ref() };
         if check.refuses(facts) { Err(Failure::AccessDenied.into()) } else { Ok(()) }
     }

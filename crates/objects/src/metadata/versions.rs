@@ -1,7 +1,7 @@
 //! Finds the versions of a key, and reads what a change to them depends on. [`crate::metadata::ledger`] makes the changes.
 
 use bytes::Bytes;
-use kv::{Direction, Versioned};
+use kv::{Direction, ReadFloor, Versioned};
 use object_records::bucket::Versioning;
 use object_records::object::Object;
 use object_records::version::{self, Version, VersionName, VersionNaming};
@@ -113,7 +113,15 @@ impl BucketState {
 
 impl Engine {
     pub(crate) async fn read_key(&self, place: Place<'_>) -> Result<KeyState, Failure> {
-        KeyState::from_look_up(place, self.look(place.head_keys()).await?)
+        self.read_key_from(place, ReadFloor::default()).await
+    }
+
+    pub(crate) async fn read_key_from(
+        &self,
+        place: Place<'_>,
+        floor: ReadFloor,
+    ) -> Result<KeyState, Failure> {
+        KeyState::from_look_up(place, self.look_from(place.head_keys(), floor).await?)
     }
 
     /// Reads the rest of what a new head displaces; most writes read nothing here. `None`: the head has changed.
@@ -224,9 +232,10 @@ impl Engine {
         &self,
         place: Place<'_>,
         name: Option<VersionName>,
+        floor: ReadFloor,
     ) -> Result<StoredObject, GetError> {
         if name.is_none() {
-            let key = self.read_key(place).await?;
+            let key = self.read_key_from(place, floor).await?;
             return as_object(key.bucket, key.head, name);
         }
         let (key, found) = self.find_version(place, name).await?;
@@ -238,15 +247,17 @@ impl Engine {
         &self,
         place: Place<'_>,
         name: Option<VersionName>,
+        mut floor: ReadFloor,
     ) -> Result<StoredObject, GetError> {
         for _ in 0..LOOKS_MAX {
+            let floor = std::mem::take(&mut floor);
             let mut found = match name {
-                Some(VersionName::Id(_)) => self.find_object(place, name).await?,
+                Some(VersionName::Id(_)) => self.find_object(place, name, floor).await?,
                 Some(VersionName::Null) | None => {
                     let [bucket, object, marker] = place.head_keys();
                     let unversioned = body::current_key(place.home, place.key);
                     let [bucket, object, marker, beside] =
-                        self.look([bucket, object, marker, unversioned]).await?;
+                        self.look_from([bucket, object, marker, unversioned], floor).await?;
                     let key = KeyState::from_look_up(place, [bucket, object, marker])?;
                     let naming = key.object().map(|object| object.lineage.naming);
                     if naming == Some(VersionNaming::Unversioned) {
@@ -254,7 +265,7 @@ impl Engine {
                         return Ok(StoredObject { beside, ..found });
                     }
                     match name {
-                        Some(_) => self.find_object(place, name).await?,
+                        Some(_) => self.find_object(place, name, floor).await?,
                         None => as_object(key.bucket, key.head, name)?,
                     }
                 }
@@ -264,7 +275,7 @@ impl Engine {
             }
             let keys =
                 [place.object_key(&found.object, found.is_head), place.body_key(&found.object)];
-            let [record, beside] = self.look(keys).await?;
+            let [record, beside] = self.look_from(keys, floor).await?;
             found.beside = beside;
             // A sealed, versioned body never moves or changes, so it still fits a record that has changed meanwhile.
             let is_same = record.is_some_and(|record| record.revision == found.revision);

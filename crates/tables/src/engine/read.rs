@@ -106,8 +106,9 @@ impl Engine {
         key: &Item,
         is_consistent: bool,
     ) -> Result<Option<Item>, ReadError> {
-        let (place, keys) = (proof.into_resource(), std::slice::from_ref(key));
-        let found = self.inner.get(&place, keys, usize::MAX, is_consistent).await?;
+        let (floor, keys) = (proof.read_floor(), std::slice::from_ref(key));
+        let found =
+            self.inner.get((proof.resource(), floor), keys, usize::MAX, is_consistent).await?;
         Ok(found.into_iter().next().flatten())
     }
 
@@ -122,7 +123,7 @@ impl Engine {
         enough: usize,
         is_consistent: bool,
     ) -> Result<Vec<Option<Item>>, ReadError> {
-        self.inner.get(&proof.into_resource(), keys, enough, is_consistent).await
+        self.inner.get((proof.resource(), proof.read_floor()), keys, enough, is_consistent).await
     }
 
     /// Items of one partition, in the order of their sort keys, or `backward`. `condition` says which, once the keys are known. `shown` makes of
@@ -179,7 +180,7 @@ impl Engine {
 impl Inner {
     pub(super) async fn get(
         &self,
-        place: &TableRef,
+        (place, floor): (&TableRef, kv::ReadFloor),
         keys: &[Item],
         enough: usize,
         is_consistent: bool,
@@ -187,7 +188,8 @@ impl Inner {
         let known = self.admitted(place, |known| known.admit_read(None)).await?;
         kv::transact_with(&self.config.runtime, known, |known| async move {
             let places = places_of(&known, keys);
-            let found = self.fetch(&known, places.as_deref().unwrap_or_default(), enough).await?;
+            let (wanted, floor) = (places.as_deref(), floor.including(known.revision));
+            let found = self.fetch(&known, wanted.unwrap_or_default(), enough, floor).await?;
             match found {
                 Some(items) => {
                     known.take_reads(&items, is_consistent);
@@ -205,14 +207,15 @@ impl Inner {
         known: &CachedTable,
         places: &[Key],
         enough: usize,
+        floor: kv::ReadFloor,
     ) -> Result<Option<Vec<Option<Item>>>, ReadError> {
         let (mut items, mut bytes) = (Vec::with_capacity(places.len()), 0);
         loop {
             let rest = places.get(items.len()..).unwrap_or_default();
             let places = rest.get(..ITEMS_AT_ONCE).unwrap_or(rest);
             let keys = [std::slice::from_ref(&known.key), places].concat();
-            let found = self.config.kv.multi_get(&keys).await.map_err(Failure::from)?;
-            let mut found = found.into_iter();
+            let found = self.config.kv.multi_get_from(&keys, floor).await;
+            let mut found = found.map_err(Failure::from)?.0.into_iter();
             let table = found.next().flatten();
             if table.map(|table| table.revision) != Some(known.revision) {
                 return Ok(None);

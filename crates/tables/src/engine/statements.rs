@@ -58,7 +58,7 @@ impl Engine {
         select: &Select,
         is_consistent: bool,
     ) -> Result<Option<Item>, ReadError> {
-        let place = proof.into_resource();
+        let (floor, place) = (proof.read_floor(), proof.into_resource());
         if let Some(index) = &select.index {
             let known = self.inner.table(&place).await?;
             let index = known.table.definition.indexes().find(|one| one.name == *index);
@@ -68,7 +68,7 @@ impl Engine {
         let condition = select.condition.as_ref().ok_or(ReadError::NoKey)?;
         let key = self.inner.key_in(&place, |keys| key_alone(condition, keys)).await?;
         let keys = [key.ok_or(ReadError::NoKey)?];
-        let found = self.inner.get(&place, &keys, usize::MAX, is_consistent).await?;
+        let found = self.inner.get((&place, floor), &keys, usize::MAX, is_consistent).await?;
         Ok(found.into_iter().next().flatten())
     }
 

@@ -52,6 +52,7 @@ pub struct Case {
     pub(super) table_arn: String,
     pub(super) region: Arc<str>,
     pub(super) steps: StepCounter,
+    pub(super) floor: kv::ReadFloor,
 }
 
 impl Case {

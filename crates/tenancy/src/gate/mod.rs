@@ -342,6 +342,6 @@ impl Gate {
         let question = case::Question::of::<A>(&arn);
         let pending = case.require(self, requester, question)?;
         let proof = Authorized::new(requester.caller.principal().cloned(), resource, pending);
-        Ok(proof.with_twin(case.pending_twin(self, requester, question)))
+        Ok(proof.with_floor(case.floor).with_twin(case.pending_twin(self, requester, question)))
     }
 }

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use kv::{Key, KvError, Versioned, control};
+use kv::{Key, KvError, ReadFloor, Versioned, control};
 use types::{AccountId, BucketName, ObjectKey};
 
 use super::cache::{ResourceRules, TenantState};
@@ -34,7 +34,7 @@ impl Resource for AccountId {
     type Name = Self;
 
     async fn resolve(gate: &Gate, caller: Caller<'_>, id: Self) -> Result<(Self, Case), Refusal> {
-        let (tenant, _) = gate.look_up(caller, None).await?;
+        let (tenant, ..) = gate.look_up(caller, None).await?;
         Ok((id, gate.case(caller, tenant, id).await?))
     }
 
@@ -74,10 +74,10 @@ impl Resource for BucketRef {
         name: BucketName,
     ) -> Result<(Self, Case), Refusal> {
         let key = directory::name_key(&name)?;
-        let (tenant, found) = gate.look_up(caller, Some(&key)).await?;
+        let (tenant, found, floor) = gate.look_up(caller, Some(&key)).await?;
         let found = found.ok_or(Refusal::NoSuchBucket)?;
         let entry: BucketEntry = control::decode(&key, &found.value)?;
-        let mut case = gate.case(caller, tenant, entry.owner).await?;
+        let mut case = Case { floor, ..gate.case(caller, tenant, entry.owner).await? };
         if entry.has_access {
             case.rules = Some(gate.bucket_rules(&name, &entry, &found).await?);
         }
@@ -124,8 +124,8 @@ impl Resource for TableRef {
     ) -> Result<(Self, Case), Refusal> {
         let owner = owner.map_or_else(|| own_account(caller), Ok)?;
         let key = sharing::table_key(owner, &name)?;
-        let (tenant, found) = gate.look_up(caller, Some(&key)).await?;
-        let mut case = gate.case(caller, tenant, owner).await?;
+        let (tenant, found, floor) = gate.look_up(caller, Some(&key)).await?;
+        let mut case = Case { floor, ..gate.case(caller, tenant, owner).await? };
         case.rules = found.map(|found| gate.cache.table(key, &found));
         case.table_arn =
             ["arn:aws:dynamodb:", &gate.region, ":", &owner.to_string(), ":table/", name.as_str()]
@@ -191,16 +191,24 @@ impl Gate {
         &self,
         caller: Caller<'_>,
         resource: Option<&Key>,
-    ) -> Result<(Option<Arc<TenantState>>, Option<Versioned>), KvError> {
+    ) -> Result<(Option<Arc<TenantState>>, Option<Versioned>, ReadFloor), KvError> {
+        let unknown = ReadFloor::default();
         match (caller.principal(), resource) {
-            (None, None) => Ok((None, None)),
-            (None, Some(resource)) => Ok((None, self.kv.get(resource).await?)),
-            (Some(caller), None) => Ok((Some(self.read_tenant(caller.account).await?), None)),
+            (None, None) => Ok((None, None, unknown)),
+            (Some(caller), None) => {
+                Ok((Some(self.read_tenant(caller.account).await?), None, unknown))
+            }
+            (None, Some(resource)) => {
+                let keys = std::slice::from_ref(resource);
+                let (mut found, floor) = self.kv.multi_get_from(keys, unknown).await?;
+                Ok((None, found.pop().flatten(), floor))
+            }
             (Some(caller), Some(resource)) => {
                 let keys = [account::record_key(caller.account)?, resource.clone()];
-                let mut found = self.kv.multi_get(&keys).await?.into_iter();
+                let (found, floor) = self.kv.multi_get_from(&keys, unknown).await?;
+                let mut found = found.into_iter();
                 let tenant = self.cache.tenant(caller.account, &keys[0], found.next().flatten())?;
-                Ok((Some(tenant), found.next().flatten()))
+                Ok((Some(tenant), found.next().flatten(), floor))
             }
         }
     }
@@ -232,6 +240,7 @@ impl Gate {
             table_arn,
             region: self.region.clone(),
             steps: StepCounter::default(),
+            floor: ReadFloor::default(),
         })
     }
 

@@ -76,6 +76,6 @@ impl TableCase<'_> {
         let requester = Requester { caller: self.principal.into(), context, keys, acl_use: None };
         self.case.require(self.gate, requester, Question::of::<A>(self.arn()))?;
         let table = TableRef { id: keys_from.or(self.table.id), ..self.table.clone() };
-        Ok(Authorized::new(Some(self.principal.clone()), table, None))
+        Ok(Authorized::new(Some(self.principal.clone()), table, None).with_floor(self.case.floor))
     }
 }

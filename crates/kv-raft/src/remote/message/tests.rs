@@ -165,6 +165,21 @@ fn every_message_goes_there_and_back() {
 
 /// By these nodes of different releases understand each other: a change of any is another version.
 #[test]
+fn witnesses_are_golden_and_come_back() {
+    let seen = || Witnesses { leader: Vote::new(2, id(1)).leader_id, voters: vec![id(3)] };
+    let body = [&2u64.to_be_bytes()[..], &id(1).to_bytes(), &[0, 0, 0, 1], &id(3).to_bytes()];
+    let ending = |kind: u8| [&[kind][..], &body.concat()].concat();
+    for (kind, ask) in [(9, Ask::WitnessedIndex(seen())), (10, Ask::Witness(seen()))] {
+        let bytes = asked(None, What::Ask(ask));
+        assert!(bytes.ends_with(&ending(kind)), "{bytes:?}");
+        assert_eq!(Question::decode(bytes.clone()).expect("parses").encode(), bytes);
+    }
+    let bytes = Answer::Told(Told::Witnessed(seen())).encode();
+    assert_eq!(bytes[1..], ending(9));
+    assert_eq!(Answer::decode(bytes.clone()).expect("parses").encode(), bytes);
+}
+
+#[test]
 fn the_bytes_are_golden() {
     let sum = |messages: Vec<Bytes>| twox_hash::XxHash3_64::oneshot(&messages.concat());
     let read_index = asked(None, What::Ask(Ask::ReadIndex));
