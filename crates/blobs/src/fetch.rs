@@ -176,7 +176,11 @@ impl Fetcher {
             (Some(place), None) if latency.is_late(place.drive, now) => Trust::Slow,
             (Some(_), None) => Trust::Good,
         });
-        Grid::new(rows, wanted, trust.collect())
+        let mut grid = Grid::new(rows, wanted, trust.collect());
+        let places = self.shards.iter().filter_map(|shard| shard.place);
+        let local = places.filter(|place| self.store.carrier.is_local(place.drive));
+        local.for_each(|place| grid.set_local(usize::from(place.index)));
+        grid
     }
 
     fn start(

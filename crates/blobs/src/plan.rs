@@ -2,8 +2,8 @@
 //!
 //! A window of stripes is a grid of cells, one for each shard and stripe. The reader says what it wants and
 //! what became of what it asked; the grid says what to ask for now. A healthy read asks for the wanted data
-//! frames and nothing else; for a frame that is lost or late it asks for as many others of the same stripe as
-//! bring it back.
+//! frames and nothing else, but of a whole stripe it takes this machine's shards first: decoding costs less than the network.
+//! For a frame that is lost or late it asks for as many others of the same stripe as bring it back.
 
 use std::ops::Range;
 
@@ -60,13 +60,20 @@ pub(crate) struct Grid {
     /// For each data shard the stripes whose frame of it is wanted.
     wanted: Vec<Range<usize>>,
     trust: Vec<Trust>,
+    /// A bit for each shard on this machine.
+    local: u32,
 }
 
 impl Grid {
     /// `trust` has one entry for each of the `k + m` shards, `wanted` one for each of the `k` data shards.
     pub(crate) fn new(stripes: usize, wanted: Vec<Range<usize>>, trust: Vec<Trust>) -> Self {
         let cells = vec![Cell::Untouched; stripes * trust.len()];
-        Self { data: wanted.len(), stripes, cells, wanted, trust }
+        Self { data: wanted.len(), stripes, cells, wanted, trust, local: 0 }
+    }
+
+    /// Notes that a shard is on this machine.
+    pub(crate) fn set_local(&mut self, shard: usize) {
+        self.local |= 1 << shard;
     }
 
     /// A verified frame has come, late or not.
@@ -142,7 +149,10 @@ impl Grid {
                 continue;
             }
             complete = false;
-            self.ask_wanted(stripe, &mut new);
+            // A whole stripe takes `k` frames, whichever they are.
+            if self.wanted(stripe).count() < self.data {
+                self.ask_wanted(stripe, &mut new);
+            }
             if !self.ask_others(stripe, &mut new) {
                 return Next::Hopeless(stripe);
             }
@@ -159,7 +169,7 @@ impl Grid {
         }
     }
 
-    /// Makes up for wanted frames that will not come or are late. Whether they can still be had.
+    /// Asks for `k` frames in all, unless the wanted ones are coming in time. Whether they can still be had.
     fn ask_others(&mut self, stripe: usize, new: &mut Vec<(usize, usize)>) -> bool {
         let expected = |grid: &Self, shard| match grid.cell(shard, stripe) {
             Cell::Here(_) => true,
@@ -172,7 +182,9 @@ impl Grid {
         let total = self.trust.len();
         let mut sure = (0..total).filter(|&shard| expected(self, shard)).count();
         for level in [Trust::Good, Trust::Slow] {
-            for shard in 0..total {
+            let local = self.local;
+            let on = |here| (0..total).filter(move |shard| (local >> shard & 1 == 1) == here);
+            for shard in on(true).chain(on(false)) {
                 if sure < self.data && self.trust[shard] == level && self.ask(shard, stripe, new) {
                     sure += 1;
                 }
@@ -243,6 +255,26 @@ mod tests {
         assert_eq!(grid.next(), Next::Wait(vec![]));
         asks.iter().for_each(|ask| arrive(&mut grid, ask));
         assert_eq!(grid.next(), Next::Complete);
+    }
+
+    #[test]
+    fn a_whole_stripe_takes_local_parity_and_a_part_of_one_does_not() {
+        let mut grid = grid(&[0..2, 0..1, 0..1, 0..1], 2, 2);
+        [2, 5].into_iter().for_each(|shard| grid.set_local(shard));
+        let asks = vec![ask(0, 0..2), ask(1, 0..1), ask(2, 0..1), ask(5, 0..1)];
+        assert_eq!(grid.next(), Next::Wait(asks.clone()));
+        assert_eq!(grid.next(), Next::Wait(vec![]));
+        asks.iter().for_each(|ask| arrive(&mut grid, ask));
+        assert_eq!(grid.next(), Next::Complete);
+    }
+
+    #[test]
+    fn a_late_local_copy_is_replaced_by_a_remote_one() {
+        let mut grid = grid(std::slice::from_ref(&(0..1)), 2, 1);
+        grid.set_local(2);
+        assert_eq!(grid.next(), Next::Wait(vec![ask(2, 0..1)]));
+        grid.set_trust(2, Trust::Slow);
+        assert_eq!(grid.next(), Next::Wait(vec![ask(0, 0..1)]));
     }
 
     #[test]
