@@ -30,7 +30,7 @@ impl Fleet {
         self.machines.push(machine);
     }
 
-    /// Has all data brought to where it is to be. One of the machines does it, whichever that is.
+    /// Has all data brought to where it is to be. One of the machines leads, whichever that is.
     fn rebalance(&self) {
         self.servers.iter().for_each(|server| server.finish_round("rebalance", LIMIT));
     }
@@ -50,6 +50,24 @@ impl Fleet {
 
 fn dataset(server: &Server, scratch: &Scratch, args: &[&str]) {
     Client::script("dataset.py", server, scratch).args(args).succeed();
+}
+
+/// Every machine with drives holds ranges, most have repaired, and no gateway has.
+fn assert_repair_is_shared(fleet: &Fleet, gateways: &[Server]) {
+    let repaired = |server: &Server| server.metric("undercroft_repaired_blobs_total");
+    let counts: Vec<f64> = fleet.servers.iter().map(repaired).collect();
+    assert!(counts.iter().filter(|count| **count > 0.0).count() > counts.len() / 2, "{counts:?}");
+    assert!(gateways.iter().all(|gateway| repaired(gateway) == 0.0));
+    let begin = Instant::now();
+    loop {
+        let shares = fleet.machines[0].ask(&["status"])["shares"].clone();
+        let even = shares.as_array().into_iter().flatten().filter(|it| it["percent"] == 12.5);
+        if even.count() == fleet.servers.len() {
+            return;
+        }
+        assert!(begin.elapsed() < LIMIT, "{shares:#}");
+        std::thread::sleep(Duration::from_millis(200));
+    }
 }
 
 #[test]
@@ -132,6 +150,7 @@ fn eight_machines_bear_losses_and_changes_and_clients_notice_none() {
         status["status"] == "healthy" && status["drives_may_be_lost_now"] == 2
     });
     println!("all is well after {:?}", begin.elapsed());
+    assert_repair_is_shared(&fleet, &fronts);
     for front in &fronts {
         dataset(front, &clients, &["check", "base"]);
         ["one", "two"].into_iter().for_each(|name| check_churn(name, front, &clients));

@@ -1,7 +1,7 @@
 //! Tells health why repair or rebalancing waits.
 //!
-//! The node with the upkeep lease counts the blobs that wait. Each node names the obstacles from its own view of the
-//! drives.
+//! Each node counts the blobs that wait in its share. A report sums them, and names the obstacles from its own view of
+//! the drives.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -31,9 +31,11 @@ impl RepairCheck {
         Self { engine, node: node.map(Arc::downgrade).unwrap_or_default() }
     }
 
-    async fn waits_on_peer(&self) -> Option<RepairWaits> {
-        let statuses = self.node.upgrade()?.peer_statuses(PEER_PATIENCE).await;
-        statuses.into_values().find(|status| status.has_duty).map(|status| status.waits)
+    async fn waits(&self) -> RepairWaits {
+        let own = self.engine.repair_waits();
+        let Some(node) = self.node.upgrade() else { return own };
+        let peers = node.peer_statuses(PEER_PATIENCE).await.into_values();
+        peers.filter(|it| it.does_upkeep()).fold(own, |sum, status| sum.plus(status.waits))
     }
 
     async fn backup_note(&self, waits: RepairWaits) -> Option<String> {
@@ -52,7 +54,7 @@ impl RepairCheck {
 impl HealthCheck for RepairCheck {
     async fn findings(&self) -> Option<Findings> {
         let engine = &self.engine;
-        let waits = self.waits_on_peer().await.unwrap_or_else(|| engine.repair_waits());
+        let waits = self.waits().await;
         let RepairWaits { repairs, postponed, moves, exposed, .. } = waits;
         let mut found = Findings::default();
         if repairs + moves > 0 {

@@ -1,12 +1,14 @@
 //! The status of the whole cluster. It answers within a second, also while the metadata is unavailable.
 
+use std::collections::BTreeMap;
 use std::convert::Infallible;
 
 use host::node::{NodeStatus, WorkerActivity, WorkerStatus};
 use membership::nodes::Node;
+use objects::UPKEEP_RANGES;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use types::DriveId;
+use types::{DriveId, NodeId};
 
 use crate::drives::{self, DriveInfo};
 use crate::handles::{Control, Membership};
@@ -39,6 +41,9 @@ pub struct ClusterStatus {
     pub draining: Vec<DrainProgress>,
     /// The workers of the node that holds the upkeep lease.
     pub work: Vec<WorkerStatus>,
+    /// The machines that repair and collect; empty on a server without peers.
+    #[serde(default)]
+    pub shares: Vec<UpkeepShare>,
     /// The running jobs.
     #[serde(default)]
     pub jobs: Vec<JobInfo>,
@@ -71,6 +76,22 @@ impl ClusterStatus {
     }
 }
 
+/// A machine's part in repair and collection.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct UpkeepShare {
+    /// The node's id.
+    #[schemars(with = "String")]
+    pub node: NodeId,
+    /// Its host name.
+    pub name: String,
+    /// Its part of all blobs, from 0 to 100.
+    pub percent: f64,
+    /// Blobs of its part that it cannot repair now.
+    pub waiting_blobs: u64,
+    /// Its worker `repair`.
+    pub repair: WorkerStatus,
+}
+
 /// The progress of emptying a drive.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct DrainProgress {
@@ -101,6 +122,7 @@ impl Operation for GetStatus {
         let mut health = HealthSummary::new(&report, control.version);
         health.notes.extend(pending_upgrade);
         let nodes = nodes::listed(recorded, &statuses);
+        let shares = shares(&nodes, &statuses);
         let on_duty = statuses.into_values().find(|status| status.has_duty);
         let on_duty = on_duty.unwrap_or_else(|| control.node_status.status());
         Ok(ClusterStatus {
@@ -109,10 +131,25 @@ impl Operation for GetStatus {
             drives: drives::listed(control, &report),
             draining: draining(control, &on_duty, &report),
             work: on_duty.workers,
+            shares,
             jobs: report.jobs,
             space: Some(report.space),
         })
     }
+}
+
+fn shares(nodes: &[ListedNode], statuses: &BTreeMap<NodeId, NodeStatus>) -> Vec<UpkeepShare> {
+    let share = |(id, status): (&NodeId, &NodeStatus)| {
+        let listed = nodes.iter().find(|listed| listed.node.id == *id);
+        Some(UpkeepShare {
+            node: *id,
+            name: listed.map(|listed| listed.node.name.clone()).unwrap_or_default(),
+            percent: (1000.0 * status.ranges as f64 / UPKEEP_RANGES as f64).round() / 10.0,
+            waiting_blobs: status.waits.repairs + status.waits.postponed,
+            repair: status.workers.iter().find(|worker| worker.name == "repair")?.clone(),
+        })
+    };
+    statuses.iter().filter(|(_, status)| status.ranges > 0).filter_map(share).collect()
 }
 
 async fn last_known_nodes(control: &Control) -> Vec<Node> {
@@ -124,7 +161,7 @@ async fn last_known_nodes(control: &Control) -> Vec<Node> {
     last_nodes.try_ask(PATIENCE, list).await.value().unwrap_or_default()
 }
 
-/// Only the node that moves the data knows how much is left.
+/// Only the node that plans the moves knows how much is left.
 fn draining(control: &Control, on_duty: &NodeStatus, report: &Report) -> Vec<DrainProgress> {
     let mover = on_duty.workers.iter().find(|worker| worker.name == REBALANCE);
     let mover = mover.filter(|worker| worker.state == WorkerActivity::Running);

@@ -3,7 +3,7 @@
 //! [`cluster`] opens the drives and the store that [`metadata`] chooses; [`watch`] supervises the drives while the server runs. [`node`] connects the
 //! machine to its peers and applies the cluster's changes to it. [`home`], [`secrets`] and [`keyring`] keep its own files, and [`clock`] decides whether
 //! the machine's time can be trusted. [`limits`] reads how much memory and how many cores the process may use, and [`memory`]
-//! divides that memory. [`forming`] joins or founds a cluster unattended.
+//! divides that memory. [`forming`] joins or founds a cluster unattended, and [`restart`] decides whether a start needs a sweep.
 //!
 //! Not here: the command line, HTTP, and what operators request (crate `control`).
 
@@ -22,6 +22,7 @@ pub mod places;
 pub mod processor;
 pub mod records;
 pub mod recovery;
+pub mod restart;
 pub mod secrets;
 mod small_file;
 mod system_files;

@@ -42,6 +42,7 @@ pub mod seal;
 pub mod sealing_scan;
 pub mod setting;
 pub mod sql;
+pub mod upkeep;
 pub mod upload;
 pub mod usage;
 pub mod version;

@@ -15,7 +15,7 @@ use std::io;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, AtomicU64, Ordering};
 
 use parking_lot::Mutex;
 use runtime::disk::Disk;
@@ -69,6 +69,8 @@ pub(crate) struct Files {
     commits: Commits,
     /// Held while a name comes or goes.
     census: Mutex<Census>,
+    /// The shards that were there when the store opened, once the census is done.
+    pub(crate) found: AtomicI64,
     syncs: DirSync,
     stagings: Stagings,
     early_sync: EarlySync,
@@ -112,6 +114,7 @@ impl Files {
             dirs,
             commits: Commits::default(),
             census: Mutex::default(),
+            found: AtomicI64::new(0),
             syncs: DirSync::default(),
             stagings: Stagings::default(),
             early_sync: EarlySync::default(),
@@ -193,6 +196,9 @@ impl Files {
         renamed.map_err(|error| self.drive.write_failed("rename", temp, &error))?;
         if census.has_counted(key) {
             self.drive.count(file_bytes(header.stored_len()));
+        } else {
+            // The census will take this new shard for an old one.
+            self.found.fetch_sub(1, Ordering::Relaxed);
         }
         Ok(self.syncs.ticket(key))
     }
@@ -236,6 +242,8 @@ impl Files {
             Ok(len) => {
                 if census.has_counted(key) {
                     self.drive.uncount(len);
+                } else {
+                    self.found.fetch_add(1, Ordering::Relaxed);
                 }
                 Ok((true, Some(self.syncs.ticket(key))))
             }
@@ -373,6 +381,7 @@ impl Files {
             let len = self.drive.disk.open(&self.path(&id), false).and_then(|file| file.len());
             if let Ok(len) = len {
                 self.drive.count(len);
+                self.found.fetch_add(1, Ordering::Relaxed);
             }
         }
     }

@@ -21,6 +21,7 @@ mod scrub;
 mod segments;
 mod shard;
 mod sink;
+mod stop_mark;
 mod store;
 mod system_entries;
 

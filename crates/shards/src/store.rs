@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::sync::mpsc::channel;
 use std::time::Duration;
 
@@ -22,6 +23,7 @@ use crate::frame::CHECKSUM_BYTES;
 use crate::pool::Pool;
 use crate::segments::{self, Queue, Request, Segments};
 use crate::sink::ShardSink;
+use crate::stop_mark::StopMark;
 use crate::{
     Compacted, DriveStatus, Frame, Identity, OpenError, Presence, ScrubBudget, ScrubSlice,
     ShardError, ShardHeader, ShardId, identity, scrub,
@@ -99,6 +101,10 @@ pub struct Store {
     core: Arc<Core>,
     appender: Mutex<Option<Thread>>,
     counted: watch::Receiver<bool>,
+    /// The mark of the last stop, less the shards that the segments had at the start.
+    stopped: Option<StopMark>,
+    /// See [`Store::mark_stop`].
+    stopping: Mutex<Option<u64>>,
 }
 
 /// What the parts of a store share.
@@ -196,6 +202,9 @@ impl Store {
         let files = Arc::new(Files::open(drive.clone(), cache.clone())?);
         let segments = Arc::new(Segments::new(drive.clone(), cache.clone()));
         let appender = segments::recover(&drive, &segments, &cache)?;
+        let stopped = StopMark::read(&drive).and_then(|mark| {
+            Some(StopMark { shards: mark.shards.checked_sub(drive.status().shards)?, ..mark })
+        });
         let has_threads = drive.options.has_threads();
         let (queue, thread) = if has_threads {
             let (queue, requests) = Queue::to_thread();
@@ -219,7 +228,8 @@ impl Store {
         });
         let (done, counted) = watch::channel(false);
         count(&core, done);
-        Ok(Arc::new(Self { identity, core, appender: Mutex::new(thread), counted }))
+        let (appender, stopping) = (Mutex::new(thread), Mutex::default());
+        Ok(Arc::new(Self { identity, core, appender, counted, stopped, stopping }))
     }
 
     /// Who this drive is.
@@ -489,6 +499,18 @@ impl Store {
         let _ = runtime::until(&mut counted, |done| *done).await;
     }
 
+    /// Makes [`Store::close`] leave the mark of the orderly stop `stop` on the drive.
+    pub fn mark_stop(&self, stop: u64) {
+        *self.stopping.lock() = Some(stop);
+    }
+
+    /// Whether the drive had the mark of `stop` when it opened, and as many shards as at that stop. Waits for their count.
+    pub async fn is_as_stopped(&self, stop: u64) -> bool {
+        let Some(mark) = self.stopped.filter(|mark| mark.stop == stop) else { return false };
+        self.counted().await;
+        u64::try_from(self.core.files.found.load(Ordering::Relaxed)) == Ok(mark.shards)
+    }
+
     /// Refuses new requests, finishes the old, seals the open segment, ends the threads and lets the lock go.
     /// Shards that are not committed are lost. Closing twice is harmless. With a disk that hangs it gives up after
     /// ten seconds; the lock is then held until the disk answers or the process ends.
@@ -538,10 +560,16 @@ impl Store {
         if thread.is_none() && has_threads {
             return done();
         }
-        let core = self.core.clone();
+        let (core, stop) = (self.core.clone(), self.stopping.lock().take());
         let end = move || {
             thread.into_iter().for_each(Thread::join);
             [&core.background, &core.writes, &core.reads].into_iter().for_each(Pool::close);
+            let shards = core.drive.status().shards;
+            if let Some(stop) = stop.filter(|_| core.drive.check_in_place().is_ok())
+                && let Err(error) = (StopMark { stop, shards }).write(&core.drive)
+            {
+                tracing::warn!(drive = %core.drive.id, %error, "cannot mark the stop: the next start sweeps");
+            }
             core.drive.unlock();
             done();
         };

@@ -1,5 +1,5 @@
 //! What nodes tell each other of how they are: which of them looks after the cluster's data, and how far that is. Asked
-//! when an operator asks. And the cluster's keyring, for those that have none.
+//! when an operator asks. And the cluster's keyring, for those that have none, and the leader's orders to move shards.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -7,10 +7,11 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use kv::KvError;
+use kv::lease::Holder;
 use membership::Records;
 use membership::nodes::{self, NodeState};
 use net::{Answer, Call, LinkError, Message, Service};
-use objects::{Engine, RecentShards};
+use objects::{Engine, MoveOrder, MoveReport, RecentShards};
 use runtime::{Clock, Workers};
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -21,8 +22,9 @@ use super::directory::Directory;
 use super::upkeep_lease::UpkeepLease;
 use super::worker_status::WorkerStatus;
 use crate::keyring::{KeyringFiles, KeyringHolders, OtherMachines};
+use crate::metadata::SessionOwner;
 
-/// How long a keyring is waited for.
+/// The timeout of a question to another node.
 const PATIENCE: Duration = Duration::from_secs(2);
 
 /// What is asked. A node of an older release answers everything as if it were `{}`.
@@ -31,6 +33,17 @@ const PATIENCE: Duration = Duration::from_secs(2);
 struct Question {
     /// The text of the keyring's file is wanted, and not how the node is.
     keyring: bool,
+    /// Shards are to move; the answer is a `MoveReport` or null. Sent only in format 3.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    moves: Option<Vec<MoveOrder>>,
+    /// Only [`DutyAnswer`] is wanted.
+    duty: bool,
+}
+
+/// The part of [`NodeStatus`] that rivals for the upkeep lease poll.
+#[derive(Serialize, Deserialize)]
+struct DutyAnswer {
+    has_duty: bool,
 }
 
 /// The answer then; nothing where there is none either.
@@ -42,8 +55,11 @@ struct KeyringText {
 /// The status that a node reports to its peers.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub struct NodeStatus {
-    /// It repairs, scrubs and collects for all.
+    /// It holds the upkeep lease.
     pub has_duty: bool,
+    /// The ranges whose blobs it repairs and collects; absent before 0.3.
+    #[serde(default)]
+    pub ranges: usize,
     /// Its background workers.
     pub workers: Vec<WorkerStatus>,
     /// Bytes that are left on drives that are being emptied, as far as it knows.
@@ -69,6 +85,13 @@ pub struct NodeStatus {
     keyring_holders: Option<KeyringHolders>,
 }
 
+impl NodeStatus {
+    /// Whether its counts of waiting and unreadable blobs are current. An older release keeps them after it has lost the lease.
+    pub fn does_upkeep(&self) -> bool {
+        self.has_duty || self.ranges > 0
+    }
+}
+
 /// The damage that other nodes report.
 #[derive(Default)]
 pub struct PeerDamage {
@@ -78,8 +101,8 @@ pub struct PeerDamage {
     pub recent_shards: BTreeMap<NodeId, Option<RecentShards>>,
     /// The nodes that did not answer.
     pub silent: BTreeSet<NodeId>,
-    /// Unreadable blobs, if one of these nodes holds the upkeep lease.
-    pub unrecoverable: Option<u64>,
+    /// Unreadable blobs in their shares.
+    pub unrecoverable: u64,
     /// The places that hold the keyring, for each node that answered; `None` from an older release.
     pub keyring_holders: BTreeMap<NodeId, Option<KeyringHolders>>,
 }
@@ -87,13 +110,13 @@ pub struct PeerDamage {
 /// Collects the damage from the nodes that answer within `patience`.
 pub async fn damage_of_others(node: &Node, patience: Duration) -> PeerDamage {
     let answers = node.peer_statuses(patience).await;
-    let on_duty = answers.values().find(|status| status.has_duty);
+    let on_duty = answers.values().filter(|status| status.does_upkeep());
     let known = node.directory.addresses().into_keys();
     PeerDamage {
         recent_shards: answers.iter().map(|(id, it)| (*id, it.recent_shards.clone())).collect(),
         silent: known.filter(|id| !answers.contains_key(id)).collect(),
         smallest_margin: answers.values().filter_map(|status| status.smallest_margin).min(),
-        unrecoverable: on_duty.and_then(|status| status.unrecoverable),
+        unrecoverable: on_duty.filter_map(|status| status.unrecoverable).sum(),
         keyring_holders: answers.into_iter().map(|(id, it)| (id, it.keyring_holders)).collect(),
     }
 }
@@ -102,10 +125,10 @@ pub async fn damage_of_others(node: &Node, patience: Duration) -> PeerDamage {
 #[derive(Clone)]
 pub struct StatusServer {
     workers: Arc<Workers>,
-    duty: UpkeepLease,
-    engine: Engine,
+    pub(super) duty: UpkeepLease,
+    pub(super) engine: Engine,
     keyring: Arc<KeyringFiles>,
-    records: Records,
+    pub(super) records: Records,
 }
 
 impl StatusServer {
@@ -127,6 +150,7 @@ impl StatusServer {
         let figures = self.engine.metrics_snapshot();
         NodeStatus {
             has_duty: self.duty.is_ours(),
+            ranges: self.engine.held_ranges(),
             workers,
             draining: draining.filter_map(|(drive, left)| Some((drive, left?))).collect(),
             waits: self.engine.repair_waits(),
@@ -137,6 +161,15 @@ impl StatusServer {
             keyring_holders: Some(self.keyring.holders()),
         }
     }
+
+    /// Declines until the worker `rebalance` has started here, and while an operator has paused it.
+    async fn move_shards(&self, orders: &[MoveOrder]) -> Option<MoveReport> {
+        if self.workers.states().get("rebalance").is_none_or(|worker| worker.paused) {
+            return None;
+        }
+        let moved = self.engine.move_shards(orders).await;
+        moved.inspect_err(|error| tracing::warn!(%error, "cannot move shards for the leader")).ok()
+    }
 }
 
 #[async_trait::async_trait]
@@ -144,8 +177,11 @@ impl Answer for StatusServer {
     async fn answer(&self, peer: NodeId, mut call: Box<dyn Call>) {
         let Ok(Some(question)) = call.receive().await else { return };
         let question: Question = serde_json::from_slice(&question).unwrap_or_default();
-        let text = match question.keyring {
-            true => {
+        let text = match question {
+            Question { moves: Some(orders), .. } => {
+                serde_json::to_vec(&self.move_shards(&orders).await)
+            }
+            Question { keyring: true, .. } => {
                 // A certificate is not enough: whoever had the authority's key could make one for a node that there is not.
                 let is_known = nodes::get(&self.records, peer).await;
                 let is_known = is_known.is_ok_and(|node| node.state.is_trusted());
@@ -153,7 +189,10 @@ impl Answer for StatusServer {
                 let keyring = keyring.map(|keyring| keyring.to_text().to_string());
                 serde_json::to_vec(&KeyringText { keyring })
             }
-            false => serde_json::to_vec(&self.status()),
+            Question { duty: true, .. } => {
+                serde_json::to_vec(&DutyAnswer { has_duty: self.duty.is_ours() })
+            }
+            Question { .. } => serde_json::to_vec(&self.status()),
         };
         let Ok(text) = text else { return };
         // Whoever asked may have gone.
@@ -164,9 +203,27 @@ impl Answer for StatusServer {
 }
 
 impl Node {
+    pub(super) async fn order_moves(
+        &self,
+        node: NodeId,
+        orders: &[MoveOrder],
+    ) -> Option<MoveReport> {
+        let question = Question { moves: Some(orders.to_vec()), ..Question::default() };
+        ask::<Option<MoveReport>>(&self.directory, node, &question).await.ok()?
+    }
+
     /// Asks all other nodes for their status at once; leaves out those that do not answer within `patience`.
     pub async fn peer_statuses(&self, patience: Duration) -> BTreeMap<NodeId, NodeStatus> {
         ask_each(&self.directory, &*self.runtime.clock, &Question::default(), patience).await
+    }
+
+    /// Whether `holder` of the upkeep lease confirms in time that it still uses it.
+    pub(super) async fn confirms_duty(&self, holder: Holder) -> bool {
+        let SessionOwner::Node(node) = SessionOwner::of_label(&holder.label) else { return false };
+        let question = Question { duty: true, ..Question::default() };
+        let answer = ask(&self.directory, node, &question);
+        let answer = runtime::timeout(&*self.runtime.clock, PATIENCE, answer).await;
+        matches!(answer, Some(Ok(DutyAnswer { has_duty: true })))
     }
 }
 
@@ -188,8 +245,9 @@ pub struct Others {
 impl OtherMachines for Others {
     async fn keyrings(&self) -> BTreeMap<NodeId, String> {
         let (directory, clock) = (&self.node.directory, &*self.node.runtime.clock);
+        let question = Question { keyring: true, ..Question::default() };
         let answers: BTreeMap<NodeId, KeyringText> =
-            ask_each(directory, clock, &Question { keyring: true }, PATIENCE).await;
+            ask_each(directory, clock, &question, PATIENCE).await;
         answers.into_iter().filter_map(|(node, answer)| Some((node, answer.keyring?))).collect()
     }
 

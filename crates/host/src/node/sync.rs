@@ -98,20 +98,37 @@ fn voters(drives: Vec<&placement::Drive>, asked: Option<usize>) -> usize {
 #[derive(Clone)]
 pub struct Sweeps {
     engine: Engine,
-    /// Others are to hear of it. At first, for drives of this node were away before it started.
+    has_peers: bool,
+    /// The request has yet to be sent to the metadata.
     is_asked: Arc<AtomicBool>,
+    /// Set until the metadata has the request.
+    is_unsent: Arc<AtomicBool>,
 }
 
 impl Sweeps {
-    /// Of this engine, and of those of other nodes.
-    pub fn new(engine: Engine) -> Self {
-        Self { engine, is_asked: Arc::new(AtomicBool::new(true)) }
+    /// Of this engine, and of those of other nodes if it `has_peers`.
+    pub fn new(engine: Engine, has_peers: bool) -> Self {
+        Self { engine, has_peers, is_asked: Arc::default(), is_unsent: Arc::default() }
     }
 
     /// Asks for one.
     pub fn ask(&self) {
         self.engine.sweep();
-        self.is_asked.store(true, Ordering::Relaxed);
+        self.ask_leader();
+    }
+
+    pub(crate) fn ask_after_start(&self) {
+        if self.has_peers { self.ask_leader() } else { self.engine.sweep_after_start() }
+    }
+
+    pub(super) fn ask_leader(&self) {
+        self.is_asked.store(self.has_peers, Ordering::Relaxed);
+    }
+
+    /// Whether a stop would lose a request.
+    pub(crate) fn is_pending(&self) -> bool {
+        [&self.is_asked, &self.is_unsent].iter().any(|flag| flag.load(Ordering::Relaxed))
+            || self.engine.has_pending_sweep()
     }
 }
 
@@ -125,9 +142,10 @@ pub struct SyncWorker {
     keychain: Keychain,
     sweeps: Sweeps,
     layout: Option<Revision>,
-    swept: Option<Revision>,
     /// Of the directory, when the ways to the drives were laid.
     routed: u64,
+    /// The store's revision before the last complete look.
+    looked: Option<Revision>,
     /// When this node wants another certificate, once its present one was read.
     renew_at: Option<UnixMillis>,
 }
@@ -142,14 +160,24 @@ impl SyncWorker {
         keychain: Keychain,
         sweeps: Sweeps,
     ) -> Self {
-        let (layout, swept, routed, renew_at) = (None, None, 0, None);
-        Self { followed, engine, kv, records, keychain, sweeps, layout, swept, routed, renew_at }
+        let (layout, routed, looked, renew_at) = (None, 0, None, None);
+        Self { followed, engine, kv, records, keychain, sweeps, layout, routed, looked, renew_at }
     }
 
     async fn look(&mut self) -> anyhow::Result<()> {
         self.follow_sweeps().await?;
+        let revision = Some(self.kv.revision().await?);
+        if self.looked != revision || self.routed != self.followed.node.directory.version() {
+            self.looked = None;
+            self.follow_records().await?;
+            self.looked = revision;
+        }
+        self.renew().await
+    }
+
+    /// Reads all nodes and the layout, which grow with the cluster.
+    async fn follow_records(&mut self) -> anyhow::Result<()> {
         let nodes = self.follow_nodes().await?;
-        self.renew().await?;
         let Some((layout, revision)) = read_layout(&*self.kv).await? else { return Ok(()) };
         if self.layout == Some(revision) {
             return Ok(());
@@ -178,16 +206,17 @@ impl SyncWorker {
 
     /// Hands on that a sweep was asked for here, and hears of those that were asked for elsewhere.
     async fn follow_sweeps(&mut self) -> anyhow::Result<()> {
-        if self.sweeps.is_asked.swap(false, Ordering::Relaxed)
-            && let Err(error) = membership::sweeps::ask(&self.records).await
-        {
-            self.sweeps.is_asked.store(true, Ordering::Relaxed);
-            return Err(error.into());
+        let Sweeps { is_asked, is_unsent, .. } = &self.sweeps;
+        if is_asked.load(Ordering::Relaxed) {
+            is_unsent.store(true, Ordering::Relaxed);
+            is_asked.store(false, Ordering::Relaxed);
+            let sent = membership::sweeps::ask(&self.records).await;
+            is_asked.fetch_or(sent.is_err(), Ordering::Relaxed);
+            is_unsent.store(false, Ordering::Relaxed);
+            sent?;
         }
-        let asked = membership::sweeps::last(&self.records).await?;
-        if asked > self.swept {
-            self.engine.sweep();
-            self.swept = asked;
+        if let Some(revision) = membership::sweeps::last(&self.records).await? {
+            self.engine.note_sweep_request(revision);
         }
         Ok(())
     }

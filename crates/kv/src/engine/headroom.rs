@@ -16,7 +16,7 @@ const LAST_SHARE: u64 = 4;
 /// Below this share of the reserve tenants add no record, as a divisor.
 const SCARCE_SHARE: u64 = 2;
 /// The records that an operator adds on the way out of a full store. No tenant can add one.
-const OPERATOR_KINDS: [ControlKind; 11] = [
+const OPERATOR_KINDS: [ControlKind; 12] = [
     control::CLUSTER,
     control::COLLECTION,
     control::HELD_BYTES,
@@ -27,6 +27,7 @@ const OPERATOR_KINDS: [ControlKind; 11] = [
     control::LAYOUT,
     control::NODE,
     control::REBALANCE,
+    control::SHARES,
     control::SWEEP,
 ];
 /// Operators are warned before the reserve is reached: when this share of the file system's size is left above it, as a

@@ -1,4 +1,4 @@
-//! Giving space back inside segments: each drive in turn, a piece at a time.
+//! Giving space back inside segments: each drive in turn, a piece at a time. In format 3 each machine compacts its own.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -20,7 +20,7 @@ const LEFT_ALONE: Duration = Duration::from_secs(600);
 /// The worker.
 pub(crate) struct Compactor {
     engine: Engine,
-    /// Which drive of the layout is next.
+    /// The place of the next drive among those that this machine compacts.
     at: usize,
     /// Whether this round has come to anything.
     found: bool,
@@ -59,10 +59,16 @@ impl Worker for Compactor {
         "Copies what is left of mostly empty segment files, to give their space back."
     }
 
+    fn is_local(&self) -> bool {
+        true
+    }
+
     async fn step(&mut self) -> Result<Progress, String> {
         let inner = &self.engine.inner;
-        let drive = self.engine.topology().layout.drives.get(self.at).map(|drive| drive.id);
-        let Some(drive) = drive else {
+        let topology = self.engine.topology();
+        let drives = topology.layout.drives.iter();
+        let drive = drives.filter(|drive| self.engine.compacts_for(drive.node)).nth(self.at);
+        let Some(drive) = drive.map(|drive| drive.id) else {
             let found = std::mem::take(&mut self.found);
             self.at = 0;
             return Ok(if found { Progress::More } else { Progress::Idle(INTERVAL) });

@@ -18,6 +18,7 @@ use super::{Filed, blobs::seal, pages};
 use crate::engine::Engine;
 use crate::error::Failure;
 use crate::metadata::scan::Scope;
+use crate::metadata::share::Share;
 
 /// Garbage records that one step looks up at once.
 const PAGE: usize = 64;
@@ -46,7 +47,8 @@ impl HeldCount {
     pub async fn step(&mut self, engine: &Engine) -> Result<bool, Failure> {
         let _turn = engine.inner.throttle.turn(Urgency::Upkeep).await;
         let (kv, last) = (&*engine.inner.kv, *self.filed.end());
-        let mut page = pages::read(kv, &Scope::All, self.from.as_ref(), last, PAGE).await?;
+        let mut page =
+            pages::read(kv, &Scope::All, Share::ALL, self.from.as_ref(), last, PAGE).await?;
         page.filed.retain(|filed| self.filed.contains(&filed.revision));
         if self.seen.len() > SEEN_MAX {
             self.seen.clear();

@@ -15,7 +15,7 @@
 //!
 //! There are as many tokens as buckets and tables, and few of them have garbage. So a tour goes to those that this process
 //! filed something under, or that had some left the last time; and now and then one goes to all, for other processes file
-//! garbage, too.
+//! garbage, too. In a cluster each machine collects the garbage of its share (`upkeep/shares`).
 //!
 //! Beside that, copies that this process knows to be void are deleted here. Not here: shards that no record names
 //! (`orphans`), and giving space back inside segments (`compact`).
@@ -47,6 +47,7 @@ pub use orphans::{Orphan, OrphanJudge};
 use crate::engine::Engine;
 use crate::error::Failure;
 use crate::metadata::scan::Scope;
+use crate::metadata::share::Share;
 use batch::Item;
 use copies::{Silent, VoidLeft};
 use pages::Filed;
@@ -84,6 +85,7 @@ impl Shared {
 /// The worker.
 pub(crate) struct Collector {
     engine: Engine,
+    share: Share,
     tour: Option<Tour>,
     /// When the next tour begins at the latest, on the monotonic clock.
     next: Duration,
@@ -117,6 +119,7 @@ impl Collector {
     pub(crate) fn new(engine: Engine) -> Self {
         Self {
             engine,
+            share: Share::ALL,
             tour: None,
             next: Duration::ZERO,
             next_wide: Duration::ZERO,
@@ -158,7 +161,7 @@ impl Collector {
         let (kv, from) = (engine.inner.kv.as_ref(), tour.from.as_ref());
         let clock = &engine.inner.runtime.clock;
         let began = clock.monotonic();
-        let mut page = pages::read(kv, &tour.scope, from, horizon, PAGE).await?;
+        let mut page = pages::read(kv, &tour.scope, self.share, from, horizon, PAGE).await?;
         tour.reading += clock.monotonic().saturating_sub(began);
         tour.unreadable += page.unreadable;
         tour.tokens.append(&mut page.tokens);
@@ -219,8 +222,19 @@ impl Worker for Collector {
         "Removes what nothing refers to any more, once no read needs it."
     }
 
+    fn is_local(&self) -> bool {
+        true
+    }
+
     async fn step(&mut self) -> Result<Progress, String> {
         self.engine.collect_void(&mut self.void).await;
+        let share = self.engine.share();
+        if std::mem::replace(&mut self.share, share) != share {
+            (self.tour, self.next_wide) = (None, Duration::ZERO);
+        }
+        if share == Share::NONE {
+            return Ok(Progress::Idle(LOOK));
+        }
         let mut tour = match self.tour.take() {
             Some(tour) => tour,
             None => match self.begin().await.map_err(|failure| failure.to_string())? {

@@ -8,6 +8,10 @@ use object_records::{Home, Kind, Record as _, kind_range};
 use types::{Revision, Token};
 
 use crate::metadata::scan::{self, Scope};
+use crate::metadata::share::Share;
+
+/// Records of other machines that one page skips: a snapshot does not live long.
+const SKIPPED_MAX: usize = 20_000;
 
 /// A garbage record.
 #[derive(Clone, Debug)]
@@ -21,6 +25,13 @@ pub(super) struct Filed {
 impl Filed {
     pub(super) fn home(&self) -> Home {
         Home::of(self.record.home)
+    }
+
+    fn is_in(&self, share: Share) -> bool {
+        match self.candidate {
+            Candidate::Blob(id) | Candidate::Copies(id) => share.holds(&id.to_bytes()),
+            Candidate::PartSet(id) | Candidate::Remainder(id) => share.holds(&id.to_bytes()),
+        }
     }
 }
 
@@ -36,11 +47,12 @@ pub(super) struct Page {
     pub(super) unreadable: u64,
 }
 
-/// Garbage filed up to `horizon` under the tokens of `scope`, at most `limit` records, from the first key at or behind `from`
-/// on.
+/// Garbage of `share` filed up to `horizon` under the tokens of `scope`, at most `limit` records, from the first key at or
+/// behind `from` on.
 pub(super) async fn read(
     kv: &dyn Kv,
     scope: &Scope,
+    share: Share,
     from: Option<&Key>,
     horizon: Revision,
     limit: usize,
@@ -50,7 +62,7 @@ pub(super) async fn read(
         return Ok(Page::default());
     };
     let end = kind_range(Token(u32::MAX), Kind::Garbage).end().clone();
-    let (mut page, mut leaps) = (Page::default(), 0);
+    let (mut page, mut leaps, mut skipped) = (Page::default(), 0, 0);
     let Some(range) = KeyRange::new(start, end) else { return Ok(page) };
     let mut visit = |key: &[u8], value: &[u8], _| {
         let Some((token, kind)) = scan::place_of(key) else { return Step::Next };
@@ -74,11 +86,12 @@ pub(super) async fn read(
                 .map_or(Step::Stop, |next| scan::leap(&mut leaps, &mut page.next, begin(next)));
         }
         match filed {
-            Some(filed) if page.filed.len() == limit => {
+            Some(filed) if page.filed.len() == limit || skipped == SKIPPED_MAX => {
                 page.next = Some(filed.key);
                 return Step::Stop;
             }
-            Some(filed) => page.filed.push(filed),
+            Some(filed) if filed.is_in(share) => page.filed.push(filed),
+            Some(_) => skipped += 1,
             None => page.unreadable += 1,
         }
         Step::Next
@@ -138,7 +151,7 @@ mod tests {
     async fn tour(store: &Memory, scope: &Scope) -> (BTreeSet<u64>, usize) {
         let (mut found, mut pieces, mut from) = (BTreeSet::new(), 0, None);
         loop {
-            let page = read(store, scope, from.as_ref(), Revision(u64::MAX), 2).await;
+            let page = read(store, scope, Share::ALL, from.as_ref(), Revision(u64::MAX), 2).await;
             let page = page.expect("a page");
             assert!(page.filed.len() <= 2 && page.unreadable == 0);
             found.extend(page.filed.iter().map(|filed| filed.home().bucket().get()));

@@ -12,5 +12,6 @@ pub(crate) mod proof;
 pub(crate) mod read_horizon;
 pub(crate) mod retention_clock;
 pub(crate) mod scan;
+pub(crate) mod share;
 pub(crate) mod spans;
 pub(crate) mod versions;

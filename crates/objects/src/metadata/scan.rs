@@ -53,7 +53,7 @@ impl Scope {
     }
 }
 
-/// Tokens under which records of one kind wait for a worker, as far as this process knows: what it files itself, and what
+/// Tokens under which records of one kind wait for a worker, as far as this process knows: what it files or is sent, and what
 /// the last tour of all tokens has found.
 #[derive(Default)]
 pub(crate) struct TokenIndex(Mutex<Tokens>);
@@ -64,11 +64,24 @@ struct Tokens {
     known: Option<BTreeSet<u32>>,
     /// Filed since the tour under way began.
     filed: BTreeSet<u32>,
+    /// Filed by this process, and not yet announced to the others.
+    untold: BTreeSet<u32>,
 }
 
 impl TokenIndex {
-    /// A record was filed under this token.
+    /// This process has filed a record under this token.
     pub(crate) fn note(&self, token: u32) {
+        self.hear(token);
+        self.0.lock().untold.insert(token);
+    }
+
+    /// The tokens under which this process has filed records since the last call.
+    pub(crate) fn take_untold(&self) -> BTreeSet<u32> {
+        std::mem::take(&mut self.0.lock().untold)
+    }
+
+    /// Some process has filed a record under this token.
+    pub(crate) fn hear(&self, token: u32) {
         let mut tokens = self.0.lock();
         tokens.filed.insert(token);
         if let Some(known) = &mut tokens.known {

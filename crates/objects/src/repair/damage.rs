@@ -243,13 +243,16 @@ pub(crate) struct Census {
     engine: Engine,
     /// Latest start of the next census, on the monotonic clock.
     due: Duration,
+    /// The same while tasks wait in a cluster: other machines finish them unnoticed.
+    due_soon: Duration,
     /// Duration of the last census.
     took: Duration,
-    /// Sweeps requested before the last census. A drive that returns, or a new layout, requests one on every machine.
-    sweeps: u64,
+    /// Wakes of repair before the last census. A drive that returns, or a new layout, causes one on every machine.
+    wakes: u64,
 }
 
 const CENSUS_INTERVAL: Duration = Duration::from_secs(15);
+const CENSUS_SOON: Duration = Duration::from_secs(2);
 /// The census rests this many times as long as it took.
 const CENSUS_REST: u32 = 50;
 /// But no longer than this: repair learns from it of tasks that other machines have filed.
@@ -257,7 +260,8 @@ const CENSUS_REST_MAX: Duration = Duration::from_secs(600);
 
 impl Census {
     pub(crate) fn new(engine: Engine) -> Self {
-        Self { engine, due: Duration::ZERO, took: Duration::ZERO, sweeps: 0 }
+        let zero = Duration::ZERO;
+        Self { engine, due: zero, due_soon: zero, took: zero, wakes: 0 }
     }
 }
 
@@ -278,16 +282,20 @@ impl Worker for Census {
     async fn step(&mut self) -> Result<Progress, String> {
         let clock = &self.engine.inner.runtime.clock;
         let began = clock.monotonic();
-        let sweeps = self.engine.inner.upkeep.sweeps.load(Ordering::Acquire);
-        if sweeps == self.sweeps && began < self.due {
+        let upkeep = &self.engine.inner.upkeep;
+        let wakes = upkeep.wakes.load(Ordering::Acquire);
+        let has_tasks = upkeep.margins.smallest().flatten().is_some();
+        let is_soon = has_tasks && began >= self.due_soon && self.engine.is_upkeep_shared();
+        if wakes == self.wakes && began < self.due && !is_soon {
             return Ok(Progress::Idle(INTERVAL));
         }
         self.engine.take_census().await.map_err(|e| e.to_string())?;
         let now = clock.monotonic();
         let took = now.saturating_sub(began);
         // One slow census may have waited for an election; two show a large store.
-        let rest = (took.min(self.took) * CENSUS_REST).clamp(CENSUS_INTERVAL, CENSUS_REST_MAX);
-        (self.due, self.took, self.sweeps) = (now + rest, took, sweeps);
+        let rest = (took.min(self.took) * CENSUS_REST).min(CENSUS_REST_MAX);
+        (self.due, self.due_soon) = (now + rest.max(CENSUS_INTERVAL), now + rest.max(CENSUS_SOON));
+        (self.took, self.wakes) = (took, wakes);
         Ok(Progress::Idle(INTERVAL))
     }
 

@@ -6,13 +6,18 @@
 //! nothing. A blob that cannot be helped now rests for a while that grows, and is looked at again at once when a
 //! drive comes back.
 //!
+//! In a cluster each machine handles the tasks of its share (`upkeep/shares`).
+//!
 //! Copies of whole blobs that should be on other drives are moved by the same means ([`rebalance`]), once nothing is
 //! left to be made whole.
 
 mod adopt;
 pub(crate) mod damage;
 mod file;
+mod mend;
+mod movers;
 mod moves;
+mod new_copies;
 mod plan;
 mod queue;
 mod rebalance;
@@ -25,7 +30,6 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use futures::future::join_all;
 use net::DriveState;
 use parking_lot::Mutex;
 use runtime::{Gauge, Progress, Urgency, Worker};
@@ -33,19 +37,23 @@ use types::{BlobId, DriveId};
 
 use crate::engine::Engine;
 use crate::error::Failure;
+use crate::metadata::share::Share;
 
 pub use adopt::{AdoptError, AdoptedPage};
 pub(crate) use file::{Finding, replace_tasks};
+use new_copies::Doubt;
+pub(crate) use movers::MoveDoubts;
+pub use movers::{MoveOrder, MoveReport};
 use queue::{Queue, Queued};
 pub(crate) use rebalance::Rebalancer;
 pub use rebalance::{Remaining, has_spare_room};
-use rebuild_blob::{Doubt, Look, Mended, Now};
+use rebuild_blob::{Look, Mended, Now};
 pub(crate) use rebuild_blob::{Job, TURN};
 
 /// Tasks looked at together.
-const AT_ONCE: usize = 64;
+const AT_ONCE: usize = 256;
 /// Small blobs made whole together.
-const SMALL_AT_ONCE: usize = 32;
+const SMALL_AT_ONCE: usize = 256;
 /// Up to this length a blob is small.
 const SMALL_BYTES: u64 = 1 << 20;
 /// How often the tasks are gone over when nothing was filed here.
@@ -66,8 +74,10 @@ pub(crate) struct Repairer {
     looked: Option<Duration>,
     /// When the next round begins; `None` while one is under way.
     rest_until: Option<Duration>,
-    /// The number of sweeps that were asked for when the tasks were last woken.
-    sweeps: u64,
+    /// The number of wakes that the queue has followed.
+    wakes: u64,
+    /// Tasks were filed during this round, so another follows at once.
+    has_news: bool,
     asked: bool,
     /// Whether tasks went since the last census.
     changed: bool,
@@ -82,6 +92,8 @@ pub(crate) struct Repairer {
     postponed: HashSet<BlobId>,
     /// When the last round ended.
     ended: Duration,
+    /// Of the next look. It escapes the throttle only after a look that found critical work to do.
+    urgency: Urgency,
     doubts: Mutex<Vec<Doubt>>,
     bytes: u64,
 }
@@ -94,7 +106,8 @@ impl Repairer {
             now: Now::default(),
             looked: None,
             rest_until: None,
-            sweeps: 0,
+            wakes: 0,
+            has_news: false,
             asked: false,
             changed: false,
             large: VecDeque::new(),
@@ -104,6 +117,7 @@ impl Repairer {
             lost: HashSet::new(),
             postponed: HashSet::new(),
             ended: Duration::ZERO,
+            urgency: Urgency::Repair,
             doubts: Mutex::default(),
             bytes: 0,
         }
@@ -125,40 +139,48 @@ impl Repairer {
         let statuses: Vec<_> = statuses.iter().map(|(drive, at)| (drive.id, *at)).collect();
         let states: Vec<(DriveId, DriveState)> =
             statuses.iter().map(|(drive, status)| (*drive, status.state)).collect();
-        if engine.inner.upkeep.refills.observe(&statuses, now) {
-            tracing::info!("a drive was made again, empty: what it lacks is looked for");
-            engine.sweep();
+        if engine.leads() {
+            engine.watch_drives(&statuses, &states, now);
         }
-        let out_after = engine.inner.options.out_after;
-        let changes = engine.inner.upkeep.absences.observe(&states, now, out_after);
         // Also drives that records name and the layout does not are out; those are found one by one.
         let out = states.iter().map(|(drive, _)| *drive).filter(|drive| engine.is_out(*drive));
         self.now =
             Now { out: Arc::new(out.collect()), states: Arc::new(states.into_iter().collect()) };
-        if changes.returned || changes.gone_out {
-            tracing::info!(
-                ?changes,
-                "drives have changed: all blobs are compared with what the drives have"
-            );
-            engine.sweep();
+    }
+
+    /// Forgets the blobs of ranges that have gone to other machines.
+    fn follow_share(&mut self) {
+        let share = self.engine.share();
+        if std::mem::replace(&mut self.queue.share, share) == share {
+            return;
         }
-        if changes.returned {
-            engine.inner.upkeep.drive_returned.notify_one();
-        }
-        if changes.returned_late {
-            engine.inner.upkeep.rebalance_asked.notify_one();
-        }
+        let holds = |blob: &BlobId| share.holds(&blob.to_bytes());
+        self.large.retain(|job| holds(&job.id()));
+        self.reencodes.retain(|job| holds(&job.id()));
+        self.lost.retain(holds);
+        self.postponed.retain(holds);
+        self.count_lost();
+        self.asked = true;
     }
 
     /// Takes note of what others asked for.
     fn listen(&mut self) {
         let shared = &self.engine.inner.upkeep;
-        let sweeps = shared.sweeps.load(Ordering::Acquire);
+        let wakes = shared.wakes.load(Ordering::Acquire);
         let filed = shared.repair_filed.notified().now_or_never().is_some();
-        if std::mem::take(&mut self.asked) || sweeps != self.sweeps {
-            self.sweeps = sweeps;
+        if std::mem::take(&mut self.asked) || wakes != self.wakes {
+            (self.wakes, self.looked) = (wakes, self.looked.filter(|_| self.engine.leads()));
             self.queue.wake();
         } else if filed {
+            let heard = shared.shares.heard_margin.lock().take();
+            let margin = heard.into_iter().chain(shared.margins.smallest().flatten()).min();
+            let is_urgent = margin.is_some_and(|margin| self.queue.has_passed(margin));
+            let is_under_way = self.rest_until.is_none() && !self.round_over;
+            // A restart would skip the backlog of slower machines again, each time a sweep files a page.
+            self.has_news = is_under_way && !is_urgent && self.queue.share != Share::ALL;
+            if self.has_news {
+                return;
+            }
             self.queue.restart();
         } else if self.rest_until.is_none_or(|until| self.monotonic() < until) {
             return;
@@ -167,7 +189,13 @@ impl Repairer {
     }
 
     async fn work(&mut self) -> Result<Progress, Failure> {
-        self.look_at_drives().await;
+        if self.engine.leads() {
+            self.look_at_drives().await;
+        }
+        self.follow_share();
+        if self.queue.share == Share::NONE {
+            return self.engine.settle(&self.doubts).await.map(|()| Progress::Idle(LOOK));
+        }
         if let Some(job) = self.large.pop_front() {
             let mended = self.engine.mend_alone(&job, &self.doubts).await;
             self.note(&job, mended).await?;
@@ -184,7 +212,11 @@ impl Repairer {
             let tasks = self.queue.next(kv.as_ref(), scope, AT_ONCE, now).await;
             let tasks = tasks.map_err(Failure::from)?;
             self.round_over = tasks.is_none();
-            self.follow(tasks.unwrap_or_default()).await?;
+            let tasks = tasks.unwrap_or_default();
+            if !tasks.is_empty() {
+                self.look_at_drives().await;
+            }
+            self.follow(tasks).await?;
         } else if let Some(job) = self.reencodes.pop_front() {
             if self.engine.reencode(job.home, job.id()).await? {
                 self.reencoded = true;
@@ -219,7 +251,7 @@ impl Repairer {
     /// Nothing is left that can be done now: the figures are brought up to date.
     async fn end_round(&mut self) -> Result<Progress, Failure> {
         self.round_over = false;
-        if std::mem::take(&mut self.reencoded) {
+        if std::mem::take(&mut self.reencoded) | std::mem::take(&mut self.has_news) {
             return Ok(Progress::More);
         }
         if std::mem::take(&mut self.changed) {
@@ -243,8 +275,8 @@ impl Repairer {
     async fn look(&mut self, tasks: Vec<Queued>) -> Result<(Vec<Job>, Vec<Job>), Failure> {
         let looks = {
             let engine = &self.engine;
-            let _turn = engine.inner.throttle.turn(Urgency::Repair).await;
-            join_all(tasks.iter().map(|queued| engine.look_at(queued, &self.now))).await
+            let _turn = engine.inner.throttle.turn(self.urgency).await;
+            engine.look_at_all(&tasks, &self.now).await?
         };
         let (mut small, mut large, mut seen) = (Vec::new(), Vec::new(), HashSet::new());
         for (queued, look) in tasks.iter().zip(looks) {
@@ -274,6 +306,8 @@ impl Repairer {
                 Err(failure) => return Err(failure),
             }
         }
+        let urgencies = small.iter().chain(&large).map(|job| job.urgency);
+        self.urgency = urgencies.min().unwrap_or(Urgency::Repair);
         Ok((small, large))
     }
 
@@ -348,6 +382,10 @@ impl Worker for Repairer {
 
     fn about(&self) -> &'static str {
         "Makes shards again that are missing or damaged, those of the most endangered objects first."
+    }
+
+    fn is_local(&self) -> bool {
+        true
     }
 
     async fn step(&mut self) -> Result<Progress, String> {

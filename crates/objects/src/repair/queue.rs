@@ -10,6 +10,7 @@ use object_records::{Home, Kind, Record as _};
 use types::{BlobId, Revision, Token};
 
 use crate::metadata::scan::{self, Scope};
+use crate::metadata::share::Share;
 
 /// Tasks that one look goes over at most, taken or not: a snapshot does not live long.
 const LOOK_MAX: usize = 20_000;
@@ -32,6 +33,8 @@ pub(super) struct Queued {
 /// Goes over the tasks in rounds: all of the smallest margin, then all of the next.
 #[derive(Default)]
 pub(super) struct Queue {
+    /// The round skips the tasks of other machines.
+    pub(super) share: Share,
     /// Where this round looks; `None` before it begins.
     scope: Option<Scope>,
     level: u8,
@@ -55,6 +58,11 @@ impl Queue {
     pub(super) fn restart(&mut self) {
         (self.scope, self.level, self.from) = (None, 0, None);
         (self.higher, self.over) = (None, false);
+    }
+
+    /// Whether the round has passed the tasks of this margin.
+    pub(super) fn has_passed(&self, margin: u8) -> bool {
+        margin < self.level
     }
 
     /// Looks at all blobs again that could not be helped.
@@ -123,8 +131,10 @@ impl Queue {
         let (level, mut seen) = (self.level, 0);
         let (mut found, mut higher, mut stopped) = (Vec::new(), self.higher, None);
         let mut leaps = 0;
-        let resting = &self.resting;
-        let is_resting = |blob| resting.get(&blob).is_some_and(|rest| rest.until > now);
+        let (resting, share) = (&self.resting, self.share);
+        let is_due = |blob: BlobId| {
+            share.holds(&blob.to_bytes()) && resting.get(&blob).is_none_or(|rest| rest.until <= now)
+        };
         let mut visit = |key: &[u8], value: &[u8], revision| {
             match place(key, level, scope) {
                 Place::Elsewhere(next) => {
@@ -138,9 +148,8 @@ impl Queue {
                 }
                 Place::Here(blob) => {
                     seen += 1;
-                    let task = Repair::decode(value);
-                    if let (Ok(task), Ok(key), false) =
-                        (task, Key::new(key.to_vec()), is_resting(blob))
+                    if is_due(blob)
+                        && let (Ok(task), Ok(key)) = (Repair::decode(value), Key::new(key.to_vec()))
                     {
                         found.push(Queued { key, revision, blob, home: Home::of(task.home) });
                     }

@@ -8,8 +8,10 @@
 //! on there after a restart. Copies that could not move are looked after by another pass: when a drive returns, and once in
 //! a while.
 //!
-//! A pass also begins when a sweep or a repair sees a blob that does not survive a machine or zone although it could. Every
-//! start asks for a sweep, so this finds the blobs of older releases, too.
+//! A pass also begins when a sweep or a repair sees a blob that does not survive a machine or zone although it could. The
+//! first start after an upgrade asks for a sweep, so this finds the blobs of older releases, too.
+//!
+//! The leader runs the pass and re-encodes; all machines move shards for it ([`super::movers`]).
 //!
 //! A process may have a stale layout, so a drive's absence from the layout never proves that its copies are useless. Such
 //! copies are rebuilt elsewhere and committed as usual; the drive's own scrub later finds what could not be deleted there.
@@ -24,15 +26,14 @@ use kv::{Batch, Key};
 use net::{DriveState, DriveStatus};
 use object_records::reference::Target;
 use object_records::{BlobLocation, Record as _, blob, kind_of, rebalance as schema};
-use parking_lot::Mutex;
 use placement::DriveRole;
 use runtime::{Gauge, Progress, Urgency, Worker};
-use types::{BlobId, DriveId, Token};
+use types::{BlobId, DriveId, NodeId, Token};
 
+use super::movers::{MoveOrder, MoveOutcome};
 use super::moves::{Balance, Moves};
-use super::rebuild_blob::{Doubt, Mended, Ready};
 use super::retired::pack;
-use super::{Job, SMALL_AT_ONCE, SMALL_BYTES};
+use super::{SMALL_AT_ONCE, SMALL_BYTES};
 use crate::engine::Engine;
 use crate::error::Failure;
 use crate::metadata::scan::Homes;
@@ -48,6 +49,8 @@ const AGAIN_MIN: Duration = Duration::from_secs(4);
 const AGAIN: Duration = Duration::from_secs(60);
 /// It rests this many times as long as the last one took to go over the records.
 const REST: u32 = 10;
+/// Batches of one step for each machine, so that fast machines need not wait for a slow one after each batch.
+const BATCHES_EACH: usize = 2;
 
 /// Whether a drive can take `bytes` of optional work and still keep a fiftieth of its size for clients.
 pub fn has_spare_room(status: &DriveStatus, bytes: u64) -> bool {
@@ -67,7 +70,6 @@ pub(crate) struct Rebalancer {
     bytes: u64,
     /// Bytes moved and to be moved, of the last pass.
     last: Option<(u64, u64)>,
-    doubts: Mutex<Vec<Doubt>>,
 }
 
 /// A pass under way.
@@ -184,7 +186,6 @@ impl Rebalancer {
             pause: Duration::ZERO,
             bytes: 0,
             last: None,
-            doubts: Mutex::default(),
         }
     }
 
@@ -193,7 +194,7 @@ impl Rebalancer {
     }
 
     async fn work(&mut self) -> Result<Progress, Failure> {
-        self.engine.settle(&self.doubts).await?;
+        self.engine.settle_moves().await?;
         let is_asked = std::mem::take(&mut self.is_asked);
         let epoch = self.engine.topology().layout.epoch;
         let pass = self.pass.take().filter(|pass| pass.record.epoch == epoch);
@@ -202,12 +203,17 @@ impl Rebalancer {
             pass => pass,
         };
         let Some(mut pass) = pass else { return Ok(Progress::Idle(LOOK)) };
-        if self.engine.inner.upkeep.repairing.load(Ordering::Acquire) {
+        let movers = match self.engine.inner.upkeep.repairing.load(Ordering::Acquire) {
+            true => None,
+            false if pass.waiting.is_empty() => Some(Vec::new()),
+            false => self.engine.movers().await,
+        };
+        let Some(movers) = movers else {
             self.pass = Some(pass);
             return Ok(Progress::Idle(LOOK));
-        }
+        };
         // After a failure it goes on from what is recorded.
-        if self.advance(&mut pass).await? {
+        if self.advance(&mut pass, &movers).await? {
             self.pass = Some(pass);
             return Ok(Progress::More);
         }
@@ -283,7 +289,7 @@ impl Rebalancer {
     }
 
     /// Does a piece of a pass. Whether there is more.
-    async fn advance(&mut self, pass: &mut Pass) -> Result<bool, Failure> {
+    async fn advance(&mut self, pass: &mut Pass, movers: &[NodeId]) -> Result<bool, Failure> {
         let began = self.now();
         if pass.waiting.is_empty() {
             match std::mem::replace(&mut pass.stage, Stage::End) {
@@ -292,7 +298,7 @@ impl Rebalancer {
                 Stage::End => return Ok(false),
             }
         } else {
-            self.move_some(pass).await?;
+            self.move_some(pass, movers).await?;
         }
         if !pass.has_moved {
             pass.reading += self.now().saturating_sub(began);
@@ -366,40 +372,47 @@ impl Rebalancer {
         active.map(|(drive, status)| (drive.id, status)).collect()
     }
 
-    /// Moves what waits: some small blobs together, or a large one.
-    async fn move_some(&mut self, pass: &mut Pass) -> Result<(), Failure> {
+    /// Moves what waits, in batches: some small blobs together, or a large one.
+    async fn move_some(&mut self, pass: &mut Pass, movers: &[NodeId]) -> Result<(), Failure> {
         let is_small = |task: &&Task| task.blob.len <= SMALL_BYTES && !task.moves.is_recut;
-        let small = pass.waiting.iter().take(SMALL_AT_ONCE).take_while(is_small).count();
-        let mut tasks: Vec<Task> = pass.waiting.drain(..small.max(1)).collect();
-        let mut ready = Vec::with_capacity(tasks.len());
-        self.look_at_drives(pass).await;
-        for task in &mut tasks {
-            ready.push(self.prepare(pass, task).await?);
+        let count = if movers.is_empty() { 1 } else { BATCHES_EACH * (movers.len() + 1) };
+        let most = pass.waiting.len().div_ceil(count).min(SMALL_AT_ONCE);
+        let (mut ordered, mut batches) = (Vec::new(), Vec::new());
+        for _ in 0..count {
+            let small = pass.waiting.iter().take(most).take_while(is_small).count();
+            let len = small.max(1).min(pass.waiting.len());
+            let (tasks, mut batch): (Vec<Task>, _) = (pass.waiting.drain(..len).collect(), vec![]);
+            self.look_at_drives(pass).await;
+            for mut task in tasks {
+                if let Some(order) = self.prepare(pass, &mut task).await? {
+                    batch.push(order);
+                    ordered.push(task);
+                }
+            }
+            batches.extend((!batch.is_empty()).then_some(batch));
         }
-        let (tasks, jobs): (Vec<&Task>, Vec<Job>) =
-            tasks.iter().zip(ready).filter_map(|(task, job)| Some((task, job?))).unzip();
-        let mended = match &jobs[..] {
-            [job] if small == 0 => vec![self.engine.mend_alone(job, &self.doubts).await],
-            jobs => self.engine.mend_together(jobs, &self.doubts).await,
-        };
-        let mut failed = Ok(());
-        for (task, mended) in tasks.into_iter().zip(mended) {
-            match mended {
-                Ok(Mended::Yes { bytes, .. }) => self.note_moved(pass, task, bytes),
-                Ok(Mended::Again | Mended::Lost) => pass.keep(task),
-                Ok(Mended::No) => {
+        let outcomes = self.engine.move_batches(movers, &batches).await?;
+        for (task, outcome) in ordered.iter().zip(outcomes) {
+            match outcome {
+                MoveOutcome::Moved(bytes) => self.note_moved(pass, task, bytes),
+                MoveOutcome::Gone => {}
+                MoveOutcome::Later => pass.keep(task),
+                MoveOutcome::Failed => {
                     pass.blocked +=
                         u64::from(task.moves.stuck == 0 && pass.balance.is_urgent(&task.blob));
                     pass.keep(task);
                 }
-                Err(failure) => failed = Err(failure),
             }
         }
-        failed
+        Ok(())
     }
 
     /// What is to be done for a task now. `None`: it is done, or left for another pass.
-    async fn prepare(&mut self, pass: &mut Pass, task: &mut Task) -> Result<Option<Job>, Failure> {
+    async fn prepare(
+        &mut self,
+        pass: &mut Pass,
+        task: &mut Task,
+    ) -> Result<Option<MoveOrder>, Failure> {
         let engine = self.engine.clone();
         let Some(home) = self.homes.find(&engine, task.token, &task.blob).await? else {
             pass.keep(task);
@@ -418,15 +431,8 @@ impl Rebalancer {
             pass.blocked += u64::from(task.moves.stuck > 0);
         }
         pass.record.left += task.moves.stuck as u64;
-        if task.moves.shards.is_empty() {
-            return Ok(None);
-        }
-        match engine.ready_to_move(home, &task.blob, &task.moves.shards).await? {
-            Ready::Now(job) => return Ok(Some(*job)),
-            Ready::Later => pass.keep(task),
-            Ready::Gone => {}
-        }
-        Ok(None)
+        let shards = &task.moves.shards;
+        Ok((!shards.is_empty()).then(|| MoveOrder::new(home, &task.blob, shards)))
     }
 
     /// A blob that is only exposed waits until the wanted geometry can be written without filling the drives.
@@ -514,8 +520,8 @@ impl Rebalancer {
 }
 
 impl Engine {
-    /// The drives that are being emptied, and the bytes that are left on each as far as this process knows: it learns it when
-    /// it is the one that moves them.
+    /// The drives that are being emptied, and the bytes that are left on each as far as this process knows: only the
+    /// leader counts them.
     pub fn draining(&self) -> BTreeMap<DriveId, Option<u64>> {
         let (topology, known) = (self.topology(), self.inner.upkeep.draining.lock());
         let drives = topology.layout.drives.iter();

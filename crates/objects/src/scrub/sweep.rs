@@ -1,29 +1,34 @@
 //! The worker `sweep`: goes over all blob records, asks the drives for the copies that they name, and files repair
-//! tasks for those that are lost. Once soon after a start, on request, once in the time of a scrub pass, and
-//! for drives that were made again empty, until one round has found nothing missing on them.
+//! tasks for those that are lost. On request, once in the time of a scrub pass, and for drives that were made again empty,
+//! until one round has found nothing missing on them. Only the leader sweeps: it moves no bytes.
+//!
+//! In format 3 it saves its position and its end, so a restart or a new leader continues the round and begins no other.
+//! Without that record a round begins soon after the start.
 //!
 //! A record is read before the drives are asked, and its copies were durable before it was written: so a copy that is
 //! absent is lost, or was replaced meanwhile. Filing reads the record again and ignores copies that it does not
 //! name any more.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use blobs::StoredBlob;
 use futures::FutureExt as _;
 use futures::future::join_all;
-use kv::Key;
-use net::{Presence, ShardError, ShardId};
+use kv::{Batch, Key, KvError, control};
+use net::{DriveState, Presence, ShardError, ShardId};
 use object_records::repair::{Fault, Missed, Reason};
-use object_records::{BlobLocation, CopyPlace, Home};
+use object_records::upkeep::SweepPass;
+use object_records::{BlobLocation, CopyPlace, Home, Record as _};
 use runtime::{Gauge, Progress, Urgency, Worker};
-use types::{DriveId, Token};
+use types::{DriveId, Revision, Token};
 
 use super::add;
 use super::pace::Size;
 use crate::engine::Engine;
 use crate::error::Failure;
+use crate::metadata::commit::Verdict;
 use crate::metadata::scan::Homes;
 use crate::repair::Finding;
 use crate::upkeep::refills;
@@ -32,6 +37,8 @@ use crate::upkeep::refills;
 const AFTER_START: Duration = Duration::from_secs(10);
 /// How soon it is noticed that a round was asked for.
 const LOOK_EVERY: Duration = Duration::from_secs(1);
+/// The interval at which the position is saved, and the record is read for the work of another leader.
+const SAVE_EVERY: Duration = Duration::from_secs(10);
 /// Rounds follow each other no faster, however short a scrub pass is.
 const ROUND_EVERY_MIN: Duration = Duration::from_secs(600);
 /// A drive that takes longer to say what it has is left out.
@@ -55,6 +62,15 @@ pub(crate) struct Sweep {
     /// Blobs of the last round.
     last: Option<u64>,
     homes: Homes,
+    started: Duration,
+    /// The current or last round, as the record shows it or will.
+    pass: Option<SweepPass>,
+    /// The revision of the record that this worker has last read or written.
+    revision: Option<Revision>,
+    /// Whether the cluster uses format 3.
+    may_save: bool,
+    next_load: Duration,
+    next_save: Duration,
 }
 
 /// A round under way.
@@ -76,6 +92,8 @@ struct Looked {
     losses: Vec<Loss>,
     /// Drives that could not say what they have.
     silent: Vec<DriveId>,
+    /// Those of them that are offline.
+    away: Vec<DriveId>,
     /// What the last of them said, unless it is away.
     error: Option<String>,
 }
@@ -89,28 +107,123 @@ struct Loss {
 
 impl Sweep {
     pub(crate) fn new(engine: Engine) -> Self {
-        let due = engine.inner.runtime.clock.monotonic() + AFTER_START;
-        let (size, homes) = (Size::new(PIECE_MIN, PIECE_MAX), Homes::default());
-        Self { engine, round: None, due, is_asked: false, size, done: 0, last: None, homes }
+        let started = engine.inner.runtime.clock.monotonic();
+        Self {
+            engine,
+            round: None,
+            due: started + AFTER_START,
+            is_asked: false,
+            size: Size::new(PIECE_MIN, PIECE_MAX),
+            done: 0,
+            last: None,
+            homes: Homes::default(),
+            started,
+            pass: None,
+            revision: None,
+            may_save: false,
+            next_load: Duration::ZERO,
+            next_save: Duration::ZERO,
+        }
     }
 
     fn now(&self) -> Duration {
         self.engine.inner.runtime.clock.monotonic()
     }
 
-    fn should_begin(&mut self) -> bool {
-        // All are taken: one round answers them together.
-        let asked = self.engine.inner.upkeep.sweep_asked.notified().now_or_never().is_some();
-        let (now, upkeep) = (self.now(), &self.engine.inner.upkeep);
-        let is_repairing = upkeep.repairing.load(Ordering::Acquire);
-        let for_refills = upkeep.refills.wants_sweep(now, is_repairing);
-        std::mem::take(&mut self.is_asked) || asked || for_refills || now >= self.due
+    fn interval(&self) -> Duration {
+        self.engine.inner.options.scrub_pass.max(ROUND_EVERY_MIN)
     }
 
-    fn begin(&self) -> Round {
-        let began = self.now();
-        let refills = self.engine.inner.upkeep.refills.begin(began);
-        Round { began, refills, ..Round::default() }
+    /// Takes over the saved round, if another process has written the record.
+    async fn load(&mut self) -> Result<(), Failure> {
+        let (engine, now) = (self.engine.clone(), self.now());
+        if now < self.next_load {
+            return Ok(());
+        }
+        let kv = &*engine.inner.kv;
+        self.may_save = self.may_save || tenancy::formats::is_format_3(kv).await?;
+        let found = if self.may_save { kv.get(&pass_key()?).await? } else { None };
+        self.next_load = now + SAVE_EVERY;
+        let Some(found) = found.filter(|it| Some(it.revision) != self.revision) else {
+            return Ok(());
+        };
+        self.revision = Some(found.revision);
+        // The next round replaces a damaged record.
+        let Ok(pass) = SweepPass::decode(&found.value) else { return Ok(()) };
+        let requests = &engine.inner.upkeep.sweep;
+        // The saved round replaces this one, whose cause must not be lost.
+        self.is_asked |= requests.is_unsaved.load(Ordering::Acquire);
+        for drive in &pass.skipped {
+            if engine.inner.carrier.status(*drive).await.state != DriveState::Away {
+                requests.returned.lock().insert(*drive);
+            }
+        }
+        // A resumed round has not seen all records, so it ends no refill.
+        let (from, blobs) = (pass.position(), pass.blobs);
+        let resumed = Round { from, blobs, began: now, ..Round::default() };
+        self.round = pass.ended_at_ms.is_none().then_some(resumed);
+        if let Some(ended) = pass.ended_at_ms {
+            // A wrong clock advances the next round, or delays it by one interval at most.
+            let age = Duration::from_millis(engine.now().0.saturating_sub(ended.0));
+            (self.due, self.last) = (now + self.interval().saturating_sub(age), Some(blobs));
+        }
+        self.pass = Some(pass);
+        Ok(())
+    }
+
+    /// A failure only costs the progress since the last save, so the round goes on, also in a full store.
+    async fn save(&mut self, round: &Round, has_ended: bool) {
+        self.next_save = self.now() + SAVE_EVERY;
+        let engine = &self.engine;
+        let Some(pass) = &mut self.pass else { return };
+        pass.set_position(round.from.as_ref());
+        (pass.blobs, pass.ended_at_ms) = (round.blobs, has_ended.then(|| engine.now()));
+        let mut is_safe = has_ended;
+        if let (true, Ok(key)) = (self.may_save, pass_key()) {
+            let mut batch = Batch::default();
+            batch.put(key, pass.encode());
+            match engine.commit_once(batch).await {
+                Ok(Verdict::Committed(revision)) => {
+                    (self.revision, is_safe) = (Some(revision), true);
+                }
+                outcome => tracing::debug!(?outcome, "the position of the sweep is not saved"),
+            }
+        }
+        engine.inner.upkeep.sweep.is_unsaved.fetch_and(!is_safe, Ordering::AcqRel);
+    }
+
+    fn should_begin(&self) -> bool {
+        let (now, upkeep) = (self.now(), &self.engine.inner.upkeep);
+        let (requests, is_set) = (&upkeep.sweep, |flag: &AtomicBool| flag.load(Ordering::Acquire));
+        let returned = std::mem::take(&mut *requests.returned.lock());
+        let recorded = requests.recorded.load(Ordering::Acquire);
+        // A restore may renumber revisions, so any other request counts as new.
+        let is_new = recorded != 0 && self.pass.as_ref().is_none_or(|it| it.answers.0 != recorded);
+        let is_outdated = self.pass.as_ref().is_some_and(|pass| {
+            pass.epoch < self.engine.topology().layout.epoch
+                || pass.skipped.iter().any(|drive| returned.contains(drive))
+        });
+        self.is_asked
+            || is_set(&requests.is_asked)
+            || is_new
+            || is_outdated
+            || (is_set(&requests.after_start) && now >= self.started + AFTER_START)
+            || upkeep.refills.wants_sweep(now, is_set(&upkeep.repairing))
+            || now >= self.due
+    }
+
+    /// One round answers all requests together.
+    fn begin(&mut self) -> Round {
+        let (began, upkeep) = (self.now(), &self.engine.inner.upkeep);
+        let requests = &upkeep.sweep;
+        requests.is_unsaved.store(true, Ordering::Release);
+        requests.is_asked.store(false, Ordering::Release);
+        requests.after_start.store(false, Ordering::Release);
+        let answers = Revision(requests.recorded.load(Ordering::Acquire));
+        let epoch = self.engine.topology().layout.epoch;
+        self.pass = Some(SweepPass { v: 1, answers, epoch, ..SweepPass::default() });
+        (self.is_asked, self.next_save) = (false, began);
+        Round { began, refills: upkeep.refills.begin(began), ..Round::default() }
     }
 
     /// Looks for the copies of a page of blobs.
@@ -123,7 +236,12 @@ impl Sweep {
         let next = engine.visit_blobs(round.from.as_ref(), self.size.get(), &mut note).await?;
         let count = blobs.len();
         blobs.iter().for_each(|(_, blob)| engine.note_spread(blob));
-        let Looked { losses, silent, error } = engine.losses(blobs, PATIENCE).await;
+        let Looked { losses, silent, away, error } = engine.losses(blobs, PATIENCE).await;
+        if let Some(SweepPass { skipped, .. }) = &mut self.pass {
+            skipped.extend(away);
+            skipped.sort_unstable();
+            skipped.dedup();
+        }
         silent.into_iter().for_each(|drive| round.refills.lacks(drive));
         self.size.took(self.now().saturating_sub(began));
         drop(turn);
@@ -157,9 +275,9 @@ impl Sweep {
 
     async fn end(&mut self, round: Round) -> Result<Progress, String> {
         self.last = Some(round.blobs);
-        let every = self.engine.inner.options.scrub_pass.max(ROUND_EVERY_MIN);
+        self.save(&round, true).await;
         let now = self.now();
-        self.due = now + every;
+        self.due = now + self.interval();
         self.engine.inner.upkeep.refills.end(now, now.saturating_sub(round.began));
         for (drive, refill) in round.refills.done() {
             match self.engine.inner.carrier.refilled(drive, refill).await {
@@ -181,6 +299,10 @@ impl Sweep {
             None => Ok(Progress::Idle(LOOK_EVERY)),
         }
     }
+}
+
+fn pass_key() -> Result<Key, KvError> {
+    Ok(control::SWEEP_PASS.key(&[])?)
 }
 
 impl Engine {
@@ -212,7 +334,7 @@ impl Engine {
             }
         }
         let mut lost: Vec<Vec<Missed>> = blobs.iter().map(|_| Vec::new()).collect();
-        let (mut silent, mut error) = (Vec::new(), None);
+        let (mut silent, mut away, mut error) = (Vec::new(), Vec::new(), None);
         let ask = by_drive.into_iter().map(|(drive, places)| {
             let answer = self.lost_on(drive, places, &blobs, patience);
             async move { (drive, answer.await) }
@@ -226,7 +348,7 @@ impl Engine {
                     lost.get_mut(at).into_iter().for_each(|lost| lost.push(missed));
                 }),
                 // It is told elsewhere, and asked again when it is back or has been away for too long.
-                Err(ShardError::Away(_)) => {}
+                Err(ShardError::Away(_)) => away.push(drive),
                 Err(failed) => error = Some(failed.to_string()),
             }
         }
@@ -236,7 +358,7 @@ impl Engine {
             copies,
         });
         let losses = losses.filter(|loss| !loss.copies.is_empty() || loss.location.lacks_shards());
-        Looked { losses: losses.collect(), silent, error }
+        Looked { losses: losses.collect(), silent, away, error }
     }
 
     /// Which of these copies on `drive` are lost; each with the number of its blob.
@@ -299,6 +421,7 @@ impl Worker for Sweep {
     }
 
     async fn step(&mut self) -> Result<Progress, String> {
+        self.load().await.map_err(|failure| failure.to_string())?;
         let mut round = match self.round.take() {
             Some(round) => round,
             None if self.should_begin() => self.begin(),
@@ -307,6 +430,9 @@ impl Worker for Sweep {
         let outcome = self.piece(&mut round).await;
         if outcome.is_ok() && round.from.is_none() {
             return self.end(round).await;
+        }
+        if outcome.is_ok() && self.now() >= self.next_save {
+            self.save(&round, false).await;
         }
         self.round = Some(round);
         outcome.map(|()| Progress::More).map_err(|failure| failure.to_string())

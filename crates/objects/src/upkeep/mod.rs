@@ -9,15 +9,17 @@ pub(crate) mod recent;
 mod reencode;
 pub(crate) mod refills;
 pub(crate) mod seal_backlog;
+pub(crate) mod shares;
 pub(crate) mod survey;
+mod sweeps;
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
 use blobs::VoidQueue;
-use net::DriveState;
+use net::{DriveState, DriveStatus};
 use parking_lot::Mutex;
 use placement::DriveRole;
 use tokio::sync::Notify;
@@ -25,8 +27,15 @@ use types::{BlobId, DriveId};
 
 use crate::engine::Engine;
 use crate::metadata::scan::TokenIndex;
+use crate::metadata::share::Share;
+use crate::repair::MoveDoubts;
 use crate::upkeep::margin::Margins;
 use crate::upkeep::refills::Refills;
+use crate::upkeep::shares::Shares;
+use crate::upkeep::sweeps::SweepRequests;
+
+/// The documented log target of repair.
+const REPAIR_LOG: &str = "objects::repair";
 
 /// How the background workers behave.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -62,18 +71,33 @@ pub struct RepairWaits {
     pub held: Option<(u64, types::UnixMillis)>,
 }
 
+impl RepairWaits {
+    /// The waits of two machines together.
+    pub fn plus(self, other: Self) -> Self {
+        Self {
+            repairs: self.repairs + other.repairs,
+            postponed: self.postponed + other.postponed,
+            moves: self.moves + other.moves,
+            exposed: self.exposed + other.exposed,
+            held: self.held.or(other.held),
+        }
+    }
+}
+
 /// What the workers know of each other.
 pub(crate) struct Shared {
-    /// Blobs that are being repaired or encoded again now: copies of them that no record names yet are not orphans.
+    /// Blobs that this process repairs or encodes again now. That only saves work: another machine's scrub may file their new
+    /// copies as garbage, but it raises the revision of the blob's record, so the repair conflicts.
     in_repair: Mutex<HashSet<BlobId>>,
     /// A repair task was filed, or those that wait may be worth another look.
     pub(crate) repair_filed: Notify,
     /// Where repair tasks wait.
     pub(crate) repairs: TokenIndex,
-    /// A pass over all blob records was asked for.
-    pub(crate) sweep_asked: Notify,
-    /// How often a pass was asked for.
-    pub(crate) sweeps: AtomicU64,
+    pub(crate) shares: Shares,
+    pub(crate) move_doubts: MoveDoubts,
+    pub(crate) sweep: SweepRequests,
+    /// Counts the changes of drives and shares, after which waiting tasks deserve a retry.
+    pub(crate) wakes: AtomicU64,
     /// A pass over all blobs was asked for that brings them to where they should be.
     pub(crate) rebalance_asked: Notify,
     /// Set when a blob was seen that rebalancing should spread.
@@ -103,8 +127,10 @@ impl Shared {
             in_repair: Mutex::default(),
             repair_filed: Notify::new(),
             repairs: TokenIndex::default(),
-            sweep_asked: Notify::new(),
-            sweeps: AtomicU64::new(0),
+            shares: Shares::default(),
+            move_doubts: MoveDoubts::default(),
+            sweep: SweepRequests::default(),
+            wakes: AtomicU64::new(0),
             rebalance_asked: Notify::new(),
             saw_exposed: AtomicBool::new(false),
             waits: Mutex::default(),
@@ -147,28 +173,53 @@ impl Drop for InRepair<'_> {
 /// Drives that are away or suspect, and since when this process has seen them so, on the monotonic clock.
 #[derive(Default)]
 pub(crate) struct Absences {
-    since: Mutex<HashMap<DriveId, Absence>>,
+    since: Mutex<BTreeMap<DriveId, Absence>>,
 }
 
 #[derive(Clone, Copy)]
 struct Absence {
     since: Duration,
-    /// Whether somebody was told that it is out.
+    /// Whether it was reported as out.
     told: bool,
+    was_suspect: bool,
 }
 
 /// What has changed since drives were last looked at.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Changes {
-    /// A drive is there again.
-    pub(crate) returned: bool,
-    /// And that was away for so long that others have its copies by now.
+    /// Drives that are there again.
+    pub(crate) returned: Vec<DriveId>,
+    /// One of them had failed calls, so it may have lost shards.
+    pub(crate) returned_suspect: bool,
+    /// One of them was away for so long that others have its copies by now.
     pub(crate) returned_late: bool,
     /// A drive has been away for so long that its copies are to be made again elsewhere.
     pub(crate) gone_out: bool,
 }
 
+impl Absence {
+    fn new(since: Duration) -> Self {
+        Self { since, told: false, was_suspect: false }
+    }
+}
+
 impl Absences {
+    /// The absent drives and those of them that are out, both ascending.
+    fn lists(&self) -> (Vec<DriveId>, Vec<DriveId>) {
+        let since = self.since.lock();
+        let out = since.iter().filter(|(_, absence)| absence.told).map(|(drive, _)| *drive);
+        (since.keys().copied().collect(), out.collect())
+    }
+
+    /// Takes over the leader's [`Self::lists`]. If this machine leads later, the waits continue.
+    fn adopt(&self, away: &[DriveId], out: &[DriveId], now: Duration) {
+        let mut since = self.since.lock();
+        since.retain(|drive, _| away.contains(drive));
+        for drive in away {
+            since.entry(*drive).or_insert(Absence::new(now)).told = out.contains(drive);
+        }
+    }
+
     /// Takes note of how the drives are now.
     pub(crate) fn observe(
         &self,
@@ -182,11 +233,13 @@ impl Absences {
         for (drive, state) in states {
             if matches!(state, DriveState::Up | DriveState::Full) {
                 let absence = since.remove(drive);
-                changes.returned |= absence.is_some();
+                changes.returned.extend(absence.map(|_| *drive));
+                changes.returned_suspect |= absence.is_some_and(|absence| absence.was_suspect);
                 changes.returned_late |= absence.is_some_and(|absence| absence.told);
                 continue;
             }
-            let absence = since.entry(*drive).or_insert(Absence { since: now, told: false });
+            let absence = since.entry(*drive).or_insert(Absence::new(now));
+            absence.was_suspect |= *state == DriveState::Suspect;
             if !absence.told && now >= absence.since + out_after {
                 absence.told = true;
                 changes.gone_out = true;
@@ -195,25 +248,61 @@ impl Absences {
         changes
     }
 
-    /// How long this drive has been away or suspect; `None` when it is not.
-    pub(crate) fn length(&self, drive: DriveId, now: Duration) -> Option<Duration> {
-        self.since.lock().get(&drive).map(|absence| now.saturating_sub(absence.since))
+    fn is_out(&self, drive: DriveId, now: Duration, out_after: Duration) -> bool {
+        let since = self.since.lock();
+        since.get(&drive).is_some_and(|absence| absence.told || now >= absence.since + out_after)
     }
 }
 
 impl Engine {
-    /// Asks for a pass over all blob records, which files repair tasks for copies that are not where they should
-    /// be: a drive has come back, or has been replaced by an empty one. Tasks that wait are looked at again.
-    pub fn sweep(&self) {
-        let shared = &self.inner.upkeep;
-        shared.sweeps.fetch_add(1, Ordering::AcqRel);
-        shared.sweep_asked.notify_one();
-        shared.repair_filed.notify_one();
+    /// The blobs that wait in this machine's share, and on the leader those of rebalancing.
+    pub fn repair_waits(&self) -> RepairWaits {
+        let mut waits = *self.inner.upkeep.waits.lock();
+        if self.share() == Share::NONE {
+            (waits.repairs, waits.postponed) = (0, 0);
+        }
+        if !self.leads() {
+            (waits.moves, waits.exposed, waits.held) = (0, 0, None);
+        }
+        waits
     }
 
-    /// What this process's workers wait with. Current only on the node with the upkeep lease.
-    pub fn repair_waits(&self) -> RepairWaits {
-        *self.inner.upkeep.waits.lock()
+    /// The unreadable blobs in this machine's share.
+    pub(crate) fn unrecoverable(&self) -> u64 {
+        let counted = self.inner.figures.unrecoverable.load(Ordering::Relaxed);
+        if self.share() == Share::NONE { 0 } else { counted }
+    }
+
+    /// Follows the drives on the leader, and asks for the sweeps and passes that their changes need.
+    pub(crate) fn watch_drives(
+        &self,
+        statuses: &[(DriveId, DriveStatus)],
+        states: &[(DriveId, DriveState)],
+        now: Duration,
+    ) {
+        let upkeep = &self.inner.upkeep;
+        if upkeep.refills.observe(statuses, now) {
+            tracing::info!(target: REPAIR_LOG, "a drive was made again, empty: what it lacks is looked for");
+            self.sweep();
+        }
+        let changes = upkeep.absences.observe(states, now, self.inner.options.out_after);
+        let has_returned = !changes.returned.is_empty();
+        // In format 3 a machine asks for a sweep itself if its drives may have changed while they were away.
+        let is_doubted =
+            changes.returned_suspect || changes.returned_late || !self.is_upkeep_shared();
+        if changes.gone_out || (has_returned && is_doubted) {
+            tracing::info!(target: REPAIR_LOG, ?changes, "drives have changed: all blobs are compared with what the drives have");
+            self.sweep();
+        } else if has_returned {
+            upkeep.sweep.returned.lock().extend(&changes.returned);
+            self.wake_repairs();
+        }
+        if has_returned {
+            upkeep.drive_returned.notify_one();
+        }
+        if changes.returned_late {
+            upkeep.rebalance_asked.notify_one();
+        }
     }
 
     /// Tells rebalancing if it should spread this blob.
@@ -233,9 +322,11 @@ impl Engine {
             Some(DriveRole::Disabled) => return false,
             Some(DriveRole::Active | DriveRole::Draining | DriveRole::Metadata) => {}
         }
-        let now = inner.runtime.clock.monotonic();
-        let away = inner.upkeep.absences.length(drive, now);
-        away.is_some_and(|away| away >= inner.options.out_after)
+        inner.upkeep.absences.is_out(
+            drive,
+            inner.runtime.clock.monotonic(),
+            inner.options.out_after,
+        )
     }
 }
 
@@ -254,12 +345,18 @@ mod tests {
         assert_eq!(observe(DriveState::Up, 0), nothing);
         assert_eq!(observe(DriveState::Away, 5), nothing);
         assert_eq!(observe(DriveState::Suspect, 14), nothing);
-        assert_eq!(absences.length(drive, second(14)), Some(second(9)));
-        assert_eq!(observe(DriveState::Away, 15), Changes { gone_out: true, ..nothing });
+        assert!(!absences.is_out(drive, second(14), second(10)));
+        assert!(absences.is_out(drive, second(15), second(10)));
+        assert_eq!(observe(DriveState::Away, 15), Changes { gone_out: true, ..nothing.clone() });
         assert_eq!(observe(DriveState::Away, 16), nothing);
-        let back = Changes { returned: true, returned_late: true, ..nothing };
+        let back = Changes {
+            returned: vec![drive],
+            returned_suspect: true,
+            returned_late: true,
+            gone_out: false,
+        };
         assert_eq!(observe(DriveState::Full, 17), back);
-        assert_eq!(absences.length(drive, second(17)), None);
+        assert!(!absences.is_out(drive, second(99), second(10)));
         assert_eq!(observe(DriveState::Up, 18), nothing);
     }
 

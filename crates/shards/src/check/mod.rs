@@ -202,9 +202,10 @@ struct Check<'a> {
 }
 
 /// What a drive's directory may hold. `meta` and `credentials.json` are beside drives of `serve`.
-const KNOWN: [&str; 9] = [
+const KNOWN: [&str; 10] = [
     "drive.json",
     "drive.json.tmp",
+    "stopped.json",
     "lock",
     "segments",
     "files",

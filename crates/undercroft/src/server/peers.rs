@@ -16,7 +16,7 @@ use host::cluster::Cluster;
 use host::keyring::{Alone, KeyringRotation, OtherMachines, Secrets};
 use host::latest::Latest;
 use host::metadata::{Store, Whereabouts, replica_dir, single_dir};
-use host::node::{ClusterSync, Node, Sweeps, SyncWorker};
+use host::node::{ClusterSync, Node, ShareKeeper, Sweeps, SyncWorker};
 use host::node::{DeadSessionReaper, Others, Part, StatusServer, UpkeepLease, shared};
 use host::watch::DriveOrders;
 use kv::lease::{BatchIds, Lease};
@@ -54,6 +54,7 @@ pub(super) struct PeerDuties {
     lease: Option<Lease>,
     duty: UpkeepLease,
     reaper: DeadSessionReaper,
+    shares: ShareKeeper,
     sync: SyncWorker,
 }
 
@@ -61,6 +62,7 @@ impl PeerDuties {
     /// Adds these duties to `workers`, and ties the workers that are not local to the upkeep lease.
     pub(super) fn share(self, mut workers: Vec<Box<dyn Worker>>) -> Vec<Box<dyn Worker>> {
         workers.push(Box::new(self.reaper));
+        workers.push(Box::new(self.shares));
         let mut workers = shared(workers, self.lease, &self.duty, self.node);
         workers.push(Box::new(self.sync));
         workers
@@ -115,15 +117,18 @@ pub(super) async fn take_part(
         traffic: TrafficHistory::new(runtime.clock.clone()),
     };
     let Some(followed) = followed else { return Ok((control, None)) };
+    let shares =
+        ShareKeeper::new(followed.node.clone(), followed.id, teller.clone(), sweeps.clone());
     let part = own_part(config, cluster, &followed, &records, keychain.clone(), teller)?;
     let (node, id) = (followed.node.clone(), followed.id);
+    engine.set_scrub_scope(duty.scrub_scope(id));
     let invitations = node.begin(part).await?;
     keyring.fetch_if_missing().await;
     let reaper = DeadSessionReaper::new(node.clone(), kv.clone(), config.repair_after);
     let (engine, sweeps, known) = (engine.clone(), sweeps.clone(), records.clone());
     let sync = SyncWorker::new(followed, engine, kv, known, keychain, sweeps);
     let (lease, last_nodes) = (upkeep_lease(start, writer)?, Latest::new(runtime.clock.clone()));
-    let duties = PeerDuties { node: Arc::downgrade(&node), lease, duty, reaper, sync };
+    let duties = PeerDuties { node: Arc::downgrade(&node), lease, duty, reaper, shares, sync };
     control.membership = Some(Membership { node, id, records, invitations, last_nodes });
     Ok((control, Some(duties)))
 }

@@ -16,6 +16,7 @@ use host::cluster::Cluster;
 use host::metadata::Whereabouts;
 use host::node::{ClusterSync, Sweeps};
 use host::places::Mode;
+use host::restart::RestartCheck;
 use host::secrets::Keys;
 use host::secrets::admin_token;
 use host::watch::DriveWatch;
@@ -61,7 +62,7 @@ pub(super) async fn serve_engine(
     let mut census = CensusWorker::new(&source);
     let data = data_facts(config, cluster, &engine, &mut census).await;
     let banner = banner(config, cluster, &keys, &listeners, data, &secrets);
-    let sweeps = Sweeps::new(engine.clone());
+    let sweeps = Sweeps::new(engine.clone(), followed.is_some());
     let watch = drive_watch(config, cluster, sweeps.clone());
     let (files, access_keys) = (cluster.maker.files(), secrets.access_keys.clone());
     let token = admin_token::find(config.admin_token.clone(), files, &*runtime.entropy)?;
@@ -95,8 +96,11 @@ pub(super) async fn serve_engine(
     let mut following = JoinSet::new();
     following.spawn(async move { access_keys.follow().await });
     following.spawn(control.quotas.clone().follow());
+    let restart = RestartCheck::new(cluster, engine, sweeps);
+    let mut checking = JoinSet::new();
+    checking.spawn(restart.clone().check());
     let served = Served { control, workers, identities, credentials, tables, token, traffic };
-    serve_clients(config, start, served, listeners, &banner).await
+    serve_clients(config, start, served, listeners, &banner).await.map(|()| restart.mark_stop())
 }
 
 /// The handles behind the listeners.

@@ -1,4 +1,4 @@
-//! Jobs, and the workers of the machine that does the cluster's upkeep.
+//! Jobs, the machines' shares of repair, and the workers of the machine that leads the upkeep.
 
 use control::jobs::{CancelJob, ListJobs, StartJob};
 use control::status::GetStatus;
@@ -14,7 +14,8 @@ pub(super) async fn list(visit: &Visit) -> Outcome {
         true => Some(ListPage::asked(visit, visit.operate(ListJobs).await?)?),
         false => None,
     };
-    Reply::page("cluster/jobs.html", json!({ "jobs": jobs, "workers": status.work }))
+    let values = json!({ "jobs": jobs, "workers": status.work, "shares": status.shares });
+    Reply::page("cluster/jobs.html", values)
 }
 
 pub(super) async fn cancel(visit: &Visit) -> Outcome {
