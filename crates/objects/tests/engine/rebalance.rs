@@ -244,9 +244,11 @@ async fn drives_that_go_away_meanwhile_harm_nothing() {
         let (drives, begun, away) = (world.carrier.clone(), 0.into(), None.into());
         let loss = Arc::new(LossAmidMoves { drives, lost, begun, away });
         let carrier = Interposed::new(world.carrier.clone(), loss.clone());
-        let mut worker = rebalancer(&world.engine_with(|config| config.carrier = carrier).await);
+        let engine = world.engine_with(|config| config.carrier = carrier).await;
+        let mut worker = rebalancer(&engine);
         worker.round_asked();
         while worker.step().await.expect("a step") == Progress::More {}
+        engine.stop().await;
         let away = loss.away.lock().take().expect("the moves have begun");
         all_are_there(&world, COUNT).await;
         world.carrier.attach(lost, away);
