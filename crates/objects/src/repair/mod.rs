@@ -127,6 +127,11 @@ impl Repairer {
         self.engine.inner.runtime.clock.monotonic()
     }
 
+    /// Once ranges are assigned, the leader watches the drives with each assignment, also while its own repair is paused.
+    fn watches_drives(&self) -> bool {
+        self.engine.leads() && !self.engine.is_upkeep_shared()
+    }
+
     /// Looks how the drives are, once in a while.
     async fn look_at_drives(&mut self) {
         let now = self.monotonic();
@@ -136,12 +141,11 @@ impl Repairer {
         self.looked = Some(now);
         let engine = &self.engine;
         let statuses = engine.drive_statuses().await;
-        let statuses: Vec<_> = statuses.iter().map(|(drive, at)| (drive.id, *at)).collect();
-        let states: Vec<(DriveId, DriveState)> =
-            statuses.iter().map(|(drive, status)| (*drive, status.state)).collect();
-        if engine.leads() {
-            engine.watch_drives(&statuses, &states, now);
+        if self.watches_drives() {
+            engine.watch_drives(&statuses);
         }
+        let states: Vec<(DriveId, DriveState)> =
+            statuses.iter().map(|(drive, status)| (drive.id, status.state)).collect();
         // Also drives that records name and the layout does not are out; those are found one by one.
         let out = states.iter().map(|(drive, _)| *drive).filter(|drive| engine.is_out(*drive));
         self.now =
@@ -169,7 +173,7 @@ impl Repairer {
         let wakes = shared.wakes.load(Ordering::Acquire);
         let filed = shared.repair_filed.notified().now_or_never().is_some();
         if std::mem::take(&mut self.asked) || wakes != self.wakes {
-            (self.wakes, self.looked) = (wakes, self.looked.filter(|_| self.engine.leads()));
+            (self.wakes, self.looked) = (wakes, self.looked.filter(|_| self.watches_drives()));
             self.queue.wake();
         } else if filed {
             let heard = shared.shares.heard_margin.lock().take();
@@ -189,7 +193,7 @@ impl Repairer {
     }
 
     async fn work(&mut self) -> Result<Progress, Failure> {
-        if self.engine.leads() {
+        if self.watches_drives() {
             self.look_at_drives().await;
         }
         self.follow_share();

@@ -21,7 +21,7 @@ use std::time::Duration;
 use blobs::VoidQueue;
 use net::{DriveState, DriveStatus};
 use parking_lot::Mutex;
-use placement::DriveRole;
+use placement::{Drive, DriveRole};
 use tokio::sync::Notify;
 use types::{BlobId, DriveId};
 
@@ -274,18 +274,15 @@ impl Engine {
     }
 
     /// Follows the drives on the leader, and asks for the sweeps and passes that their changes need.
-    pub(crate) fn watch_drives(
-        &self,
-        statuses: &[(DriveId, DriveStatus)],
-        states: &[(DriveId, DriveState)],
-        now: Duration,
-    ) {
-        let upkeep = &self.inner.upkeep;
-        if upkeep.refills.observe(statuses, now) {
+    pub(crate) fn watch_drives(&self, drives: &[(Drive, DriveStatus)]) {
+        let (upkeep, now) = (&self.inner.upkeep, self.inner.runtime.clock.monotonic());
+        let statuses: Vec<_> = drives.iter().map(|(drive, status)| (drive.id, *status)).collect();
+        let states: Vec<_> = statuses.iter().map(|(id, status)| (*id, status.state)).collect();
+        if upkeep.refills.observe(&statuses, now) {
             tracing::info!(target: REPAIR_LOG, "a drive was made again, empty: what it lacks is looked for");
             self.sweep();
         }
-        let changes = upkeep.absences.observe(states, now, self.inner.options.out_after);
+        let changes = upkeep.absences.observe(&states, now, self.inner.options.out_after);
         let has_returned = !changes.returned.is_empty();
         // In format 3 a machine asks for a sweep itself if its drives may have changed while they were away.
         let is_doubted =

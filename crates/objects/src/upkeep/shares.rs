@@ -113,13 +113,16 @@ impl Engine {
         self.settle_moves().await
     }
 
-    /// Assigns the ranges evenly to `nodes`, if the cluster uses format 3. The leader calls it after
-    /// [`Self::follow_shares`]; it writes only a change.
+    /// Assigns the ranges evenly to `nodes` and records the absent drives, if the cluster uses format 3. The leader calls
+    /// it after each [`Self::follow_shares`]; it writes only a change.
     ///
     /// # Errors
     /// Those of the metadata store.
     pub async fn assign_ranges(&self, nodes: Vec<NodeId>) -> Result<(), Failure> {
         let upkeep = &self.inner.upkeep;
+        if self.is_upkeep_shared() {
+            self.watch_drives(&self.drive_statuses().await);
+        }
         let (away, out) = upkeep.absences.lists();
         let wanted = RangeAssignment { v: 1, nodes, away, out };
         let known = upkeep.shares.assignment.lock().clone();

@@ -2,7 +2,6 @@
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock, Weak};
-use std::time::Duration;
 
 use erasure::Geometry;
 use futures::FutureExt as _;
@@ -181,9 +180,7 @@ async fn all_machines_follow_the_leader_in_giving_up_a_drive() {
     for _ in 0..2 {
         fleet.clock.advance(UpkeepOptions::default().out_after);
         fleet.engines[0].assign_ranges(vec![NodeId::new(1)]).await.expect("assigned");
-        fleet.crews[0].run("repair").await;
     }
-    fleet.engines[0].assign_ranges(vec![NodeId::new(1)]).await.expect("assigned");
     fleet.sweep().await;
     fleet.run("repair").await;
     assert!(matches!(fleet.repaired()[..], [0, blobs] if blobs > 0), "{:?}", fleet.repaired());
@@ -272,21 +269,19 @@ async fn a_drive_that_returns_unchanged_causes_a_sweep_only_if_one_skipped_it() 
     let world = World::new().await;
     world.use_format_3().await;
     fill(&world, 4).await;
-    let mut fleet = Fleet::of(&world, 2).await;
+    let fleet = Fleet::of(&world, 2).await;
     let mut sweep = crate::sweeps::sweeper(&fleet.engines[0]);
     for (sweeps_meanwhile, blobs) in [(false, 0), (true, 4)] {
         sweep.round_asked();
         crate::sweeps::finish(&mut *sweep).await;
         let store = world.carrier.detach(LOST).expect("a drive");
-        fleet.clock.advance(Duration::from_secs(2));
-        fleet.crews[0].run("repair").await;
+        fleet.assign(0..2).await;
         if sweeps_meanwhile {
             sweep.round_asked();
             crate::sweeps::finish(&mut *sweep).await;
         }
         world.carrier.attach(LOST, store);
-        fleet.clock.advance(Duration::from_secs(2));
-        fleet.crews[0].run("repair").await;
+        fleet.assign(0..2).await;
         assert_eq!(crate::sweeps::finish(&mut *sweep).await, blobs);
     }
 }
