@@ -6,6 +6,7 @@
 use erasure::Geometry;
 use placement::{DomainKind, DriveTier, FailureDomains, Layout};
 use types::DriveId;
+use types::limits::WHOLE_COPY_MAX_BYTES;
 
 use crate::drives::BlobSpec;
 
@@ -49,6 +50,15 @@ impl Topology {
         // Drives may have left since it was asked.
         let narrowed = asked.geometry.and_then(|asked| asked.narrowed(self.layout.room(|_| true)));
         narrowed.unwrap_or(self.geometry)
+    }
+
+    /// The demands on a body of `len` plain bytes in a class that has `asked` this. A small one gets whole copies, one more than
+    /// the class has parity. With less parity than two it is cut like the others, and so gains parity when they do.
+    pub fn spec_for(&self, asked: BlobSpec, len: u64) -> BlobSpec {
+        let parity = asked.geometry.unwrap_or(self.geometry).parity();
+        let is_whole = len <= WHOLE_COPY_MAX_BYTES as u64 && parity >= 2;
+        let copies = u8::try_from(parity).ok().and_then(|parity| Geometry::new(1, parity));
+        BlobSpec { geometry: copies.filter(|_| is_whole).or(asked.geometry), ..asked }
     }
 
     /// How a blob is cut while only these drives are `up`; `None` if it cannot be stored. The default geometry gives up

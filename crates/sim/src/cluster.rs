@@ -11,7 +11,7 @@ use kv::memory::Memory;
 use net::ShardId;
 use parking_lot::Mutex;
 use placement::{Drive, DriveRole, DriveTier, Layout};
-use types::limits::INLINE_MAX_BYTES;
+use types::limits::{INLINE_MAX_BYTES, WHOLE_COPY_MAX_BYTES};
 use types::{DriveId, NodeId, UnixMillis};
 
 use crate::content::Content;
@@ -102,12 +102,13 @@ impl Cluster {
         Arc::new(cluster)
     }
 
-    /// A body that nothing else has: beside its record, in one stripe, or in several.
+    /// A body that nothing else has: in the metadata, as whole copies, in one stripe, or in several.
     pub(crate) fn new_content(&self) -> Content {
         let number = self.contents.fetch_add(1, Ordering::Relaxed);
         let least = match self.env.dice.below(10) {
             0..3 => 100,
-            3..9 => INLINE_MAX_BYTES as u64 + 1,
+            3..5 => INLINE_MAX_BYTES as u64 + 1,
+            5..9 => WHOLE_COPY_MAX_BYTES as u64 + 1,
             _ => 140_000,
         };
         Content(least + number)

@@ -33,8 +33,10 @@ pub const FRAME_BYTES: usize = 64 * 1024;
 /// Shards of one blob, data and parity together.
 pub const SHARDS_MAX: usize = 32;
 /// Objects up to this size are stored inside the key-value store, beside their record.
-/// Measured: see `docs/reference/performance.md`.
-pub const INLINE_MAX_BYTES: usize = 8 * 1024;
+/// Every replica rewrites them in each merge: see `docs/internals/tuning.md`. Versions up to 0.2 stored 8 KiB there.
+pub const INLINE_MAX_BYTES: usize = 1024;
+/// Longer bodies up to this size are stored as whole copies, which take fewer writes and one read.
+pub const WHOLE_COPY_MAX_BYTES: usize = 8 * 1024;
 /// Shards of at least this payload length get a file of their own; smaller ones share segments.
 pub const SHARD_FILE_MIN_BYTES: u64 = 1 << 20;
 

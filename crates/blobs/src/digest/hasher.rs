@@ -6,7 +6,7 @@
 use bytes::Bytes;
 use md5_lanes::Md5State;
 use tokio::runtime::{Handle, RuntimeFlavor};
-use types::limits::INLINE_MAX_BYTES;
+use types::limits::WHOLE_COPY_MAX_BYTES;
 
 use super::md5_pool::{Md5Pool, Md5Stream};
 use super::quick::Quick;
@@ -58,7 +58,7 @@ impl Hasher {
         Self { md5, checksum }
     }
 
-    /// Like [`Self::new`], with the MD5 of a body of `len_bytes` in `pool`. An inline body is too short to gain from that, and a
+    /// Like [`Self::new`], with the MD5 of a body of `len_bytes` in `pool`. A small body is too short to gain from that, and a
     /// runtime of one thread (simulations) must not depend on other threads.
     pub fn pooled(
         pool: &Md5Pool,
@@ -68,7 +68,7 @@ impl Hasher {
     ) -> Self {
         let mut hasher = Self::new(md5, checksum);
         if matches!(hasher.md5, Md5Mode::InPlace(_))
-            && len_bytes > INLINE_MAX_BYTES as u64
+            && len_bytes > WHOLE_COPY_MAX_BYTES as u64
             && Handle::try_current().is_ok_and(|h| h.runtime_flavor() == RuntimeFlavor::MultiThread)
         {
             hasher.md5 = Md5Mode::Pooled(pool.open(len_bytes));

@@ -99,8 +99,9 @@ impl Pass {
             let survives = group.spread.survives_machine_and_zone();
             for (exposure, survives) in self.result.exposure.iter_mut().zip(survives) {
                 let count = match blob.location.asked.geometry {
-                    Some(_) => &mut exposure.chosen,
-                    None => &mut exposure.by_default,
+                    // The whole copies of a small body only need to be moved.
+                    Some(asked) if asked.data() > 1 || asked.parity() < 2 => &mut exposure.chosen,
+                    _ => &mut exposure.by_default,
                 };
                 *count += u64::from(is_whole && !survives);
             }

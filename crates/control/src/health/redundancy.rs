@@ -104,7 +104,7 @@ impl RedundancyReport {
         let counts = counts.into_iter().filter(|(count, _)| *count > 0);
         let mut problems: Vec<_> = counts.map(|(count, what)| format!("{count} {what}")).collect();
         if self.refuses_writes() {
-            problems.push("too few drives are left to write objects over 8 KiB".to_owned());
+            problems.push("too few drives are left to write objects over 1 KiB".to_owned());
         }
         if self.is_uncounted {
             problems.push(COUNTING.to_owned());

@@ -52,7 +52,7 @@ impl RestoreWorker {
         let (engine, task) = (&self.engine, RestoreTask::decode(&entry.value)?);
         let place = Place { home: Home::of(task.bucket), key: &task.key };
         let name = task.version.map_or(VersionName::Null, VersionName::Id);
-        let stored = match engine.find_object(place, Some(name)).await {
+        let stored = match engine.find_object(place, Some(name), Default::default()).await {
             Ok(stored) if engine.is_archive(&stored.object.class) => stored,
             Err(GetError::Failure(failure)) if !matches!(failure, Failure::NoSuchBucket) => {
                 return Err(failure);

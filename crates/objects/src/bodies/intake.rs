@@ -93,7 +93,7 @@ impl Engine {
             let cipher = key.map(|key| key.cipher(len));
             let blob = blobs.write_sealed(
                 home.bucket(),
-                asked,
+                blobs.topology().spec_for(asked, len),
                 len,
                 &mut body,
                 &mut hasher,

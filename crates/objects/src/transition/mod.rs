@@ -135,7 +135,7 @@ impl BodyMove<'_> {
 
     fn spec_for(&self, blob: &BlobLocation) -> BlobSpec {
         match self.to {
-            BodyDestination::Class(spec) => spec,
+            BodyDestination::Class(spec) => self.engine.topology().spec_for(spec, blob.len),
             BodyDestination::Tier(tier) => BlobSpec { tier, ..blob.asked },
             BodyDestination::Unchanged => blob.asked,
         }

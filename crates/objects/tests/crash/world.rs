@@ -398,7 +398,8 @@ impl World {
         let mut named = BTreeSet::new();
         for (id, record) in self.records().await {
             let location = record.location;
-            if location.geometry != wanted() || location.copies.len() != wanted().total() {
+            let wanted = location.asked.geometry.unwrap_or(wanted());
+            if location.geometry != wanted || location.copies.len() != wanted.total() {
                 return Err(format!("blob {id} is {location:?}"));
             }
             let shard =

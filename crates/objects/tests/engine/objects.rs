@@ -27,6 +27,33 @@ async fn objects_of_every_size_come_back() {
     crate::collect::ends_clean(&world).await;
 }
 
+#[tokio::test(flavor = "multi_thread")]
+async fn small_bodies_are_whole_copies_that_survive_as_many_drives() {
+    use types::limits::{INLINE_MAX_BYTES, WHOLE_COPY_MAX_BYTES};
+    let cases = [
+        (5, INLINE_MAX_BYTES, 0),
+        (5, INLINE_MAX_BYTES + 1, 3),
+        (5, WHOLE_COPY_MAX_BYTES, 3),
+        (5, WHOLE_COPY_MAX_BYTES + 1, 5),
+        (4, WHOLE_COPY_MAX_BYTES, 4),
+    ];
+    for (drives, len, shards) in cases {
+        let (world, content) = (World::sized(drives, |kv| kv).await, bytes(len, 1));
+        world.put("k", &content).await;
+        assert_eq!(world.check_shards().await, shards, "{len} bytes on {drives} drives");
+        assert!(world.check().await.repairs.is_empty(), "it lacks nothing");
+        let all = world.carrier.drives();
+        let pairs = all.iter().flat_map(|a| all.iter().map(move |b| [*a, *b]));
+        for lost in pairs.filter(|[a, b]| a < b && drives == 5) {
+            let stores = lost.map(|drive| world.carrier.detach(drive).expect("is there"));
+            assert_eq!(world.get("k").await.as_ref(), Some(&content), "without {lost:?}");
+            for (drive, store) in lost.into_iter().zip(stores) {
+                world.carrier.attach(drive, store);
+            }
+        }
+    }
+}
+
 fn hex_md5(content: &[u8]) -> String {
     use md5::Digest as _;
     types::hex::encode(&md5::Md5::digest(content))

@@ -26,7 +26,7 @@ pub const fn inline(seed: u64) -> Content {
 
 /// One stripe of shards.
 pub const fn blob(seed: u64) -> Content {
-    Content { len: types::limits::INLINE_MAX_BYTES + 1000, seed }
+    Content { len: types::limits::WHOLE_COPY_MAX_BYTES + 1000, seed }
 }
 
 /// Several stripes of shards.

@@ -23,7 +23,8 @@ pub(crate) async fn check(cluster: &Cluster) -> Result<(), String> {
     for (id, blob) in &records.blobs {
         let wrong = |why: &str| Err(format!("blob {id} {why}: {blob:?}"));
         let indexes: BTreeSet<u8> = blob.copies.iter().map(|copy| copy.index).collect();
-        if blob.geometry != cluster.geometry || indexes.len() != cluster.geometry.total() {
+        let wanted = blob.asked.geometry.unwrap_or(cluster.geometry);
+        if blob.geometry != wanted || indexes.len() != wanted.total() {
             return wrong("has too few shards");
         }
         if !truth::copies(blob).all(|copy| whole.contains(&copy)) {
