@@ -290,7 +290,12 @@ impl Client {
                 found_or_lost(found, |found| Reply::Found(vec![found]))
             }
             Call::MultiGet(keys) => {
-                found_or_lost(self.answer(store.multi_get(keys)).await, Reply::Found)
+                // As a request reads: the gate first, and then the engine from its floor.
+                let read = async {
+                    let (_, floor) = store.multi_get_from(&[], kv::ReadFloor::default()).await?;
+                    Ok(store.multi_get_from(keys, floor).await?.0)
+                };
+                found_or_lost(self.answer(read).await, Reply::Found)
             }
             Call::Scan(range, limit, way) => {
                 found_or_lost(self.answer(store.scan(range, *limit, *way)).await, Reply::Page)

@@ -54,6 +54,10 @@ async fn reply(line: &mut dyn Line, answer: Result<Answer, KvError>) -> Result<(
 async fn once(store: &dyn Kv, question: Question) -> Result<Answer, KvError> {
     Ok(match question {
         Question::Get(keys) => Answer::Found(store.multi_get(&keys).await?),
+        Question::GetFrom(floor, keys) => {
+            let (found, floor) = store.multi_get_from(&keys, floor).await?;
+            Answer::FoundFrom(floor, found)
+        }
         Question::Scan(range, limit, direction) => {
             Answer::Page(store.scan(&range, limit, direction).await?)
         }

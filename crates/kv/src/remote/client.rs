@@ -21,7 +21,12 @@ use crate::{
 /// The records that other nodes hold. Closing it ends its calls, and not the store; so does dropping it.
 pub struct Client {
     shared: Arc<Shared>,
+    /// Until this time of the monotonic clock, reads name no floor.
+    floorless_until: parking_lot::Mutex<Duration>,
 }
+
+/// A node that refuses a floor may be of version 0.2; the next one is sent after this time.
+const FLOORLESS_FOR: Duration = Duration::from_secs(10);
 
 impl Client {
     /// Asks these nodes, over lines that [`super::answer`] is at the other end of. Nothing is asked before the first
@@ -34,7 +39,7 @@ impl Client {
     ) -> Arc<Self> {
         let shared = Shared::new(peers, runtime, options);
         shared.set_nodes(nodes);
-        Arc::new(Self { shared: Arc::new(shared) })
+        Arc::new(Self { shared: Arc::new(shared), floorless_until: Duration::ZERO.into() })
     }
 
     /// Asks these nodes from now on, also on behalf of calls that are waiting.
@@ -126,6 +131,30 @@ impl Kv for Client {
         }
         match self.ask(Question::Get(keys.to_vec())).await? {
             Answer::Found(found) if found.len() == keys.len() => Ok(found),
+            _ => Err(mismatched()),
+        }
+    }
+
+    async fn multi_get_from(
+        &self,
+        keys: &[Key],
+        floor: crate::ReadFloor,
+    ) -> Result<(Vec<Option<Versioned>>, crate::ReadFloor), KvError> {
+        let (now, deadline) = (self.shared.runtime.clock.monotonic(), self.shared.deadline());
+        if keys.len() > KEYS_MAX || now < *self.floorless_until.lock() {
+            return Ok((self.multi_get(keys).await?, floor));
+        }
+        let mut call = self.shared.call(&Question::GetFrom(floor, keys.to_vec()), deadline);
+        let answer = match call.next().await.ok_or_else(|| call.unavailable())?.0 {
+            Err(KvError::Unavailable(_)) => {
+                *self.floorless_until.lock() = now + FLOORLESS_FOR;
+                self.shared.ask(&Question::Get(keys.to_vec()), deadline).await?.0
+            }
+            answer => answer?,
+        };
+        match answer {
+            Answer::FoundFrom(floor, found) if found.len() == keys.len() => Ok((found, floor)),
+            Answer::Found(found) if found.len() == keys.len() => Ok((found, floor)),
             _ => Err(mismatched()),
         }
     }

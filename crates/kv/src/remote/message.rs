@@ -10,6 +10,7 @@
 //!  4 sessions, 5 revision, 6 status   nothing
 //!  7 snapshot   maybe its life, in milliseconds (8); gets and scans of it follow
 //!  8 watch      prefix, behind which revision (8)
+//!  9 get from   maybe the floor (8), then as 1; version 0.2 refuses it
 //! answer    version (1 byte: 1), kind (1), body
 //!  0 refused    error
 //!  1 found      count (4), for each key maybe: value: bytes, revision (8)
@@ -20,6 +21,7 @@
 //!  6 status     engine, replicas (4), disk bytes (8), commits (8), syncs (8), count (4), members
 //!  7 events     count (4), events; the first answer to a watch has none and says that it has begun
 //!  8 closed     nothing: the watched store has
+//!  9 found from   maybe the next floor (8), then as 1
 //! member    id, drive (8), state (1), maybe applied (8), maybe lag (8), maybe disk bytes (8), maybe trouble: bytes
 //! state     0 leader · 1 follower · 2 learner · 3 candidate · 4 down
 //! ```
@@ -33,7 +35,7 @@ use crate::codec::{In, Out};
 use crate::engine::{Demand, Done};
 use crate::{
     Direction, Entry, Event, Key, KeyRange, KvError, KvStatus, MemberState, MemberStatus, Page,
-    SessionInfo, Versioned,
+    ReadFloor, SessionInfo, Versioned,
 };
 
 const VERSION: u8 = 1;
@@ -46,6 +48,7 @@ const ENGINES: [&str; 5] = ["lsm", "raft", "postgres", "etcd", "memory"];
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Question {
     Get(Vec<Key>),
+    GetFrom(ReadFloor, Vec<Key>),
     Scan(KeyRange, usize, Direction),
     Change(Demand),
     Sessions,
@@ -59,6 +62,7 @@ pub(super) enum Question {
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Answer {
     Found(Vec<Option<Versioned>>),
+    FoundFrom(ReadFloor, Vec<Option<Versioned>>),
     Page(Page),
     Done(Done),
     Sessions(Vec<SessionInfo>),
@@ -91,6 +95,10 @@ impl Question {
         match self {
             Self::Get(keys) => {
                 out.0.put_u8(1);
+                out.all(keys, Out::key);
+            }
+            Self::GetFrom(floor, keys) => {
+                out.floored(*floor);
                 out.all(keys, Out::key);
             }
             Self::Scan(range, limit, direction) => {
@@ -148,6 +156,7 @@ impl Question {
                 6 => Self::Status,
                 7 => Self::Snapshot(input.maybe(In::u64)?.map(Duration::from_millis)),
                 8 => Self::Watch(Key::of_prefix(input.bytes()?)?, Revision(input.u64()?)),
+                9 => Self::GetFrom(input.floor()?, input.few(In::key)?),
                 _ => return None,
             })
         })
@@ -165,6 +174,10 @@ pub(super) fn encode_answer(answer: &Result<Answer, KvError>) -> Bytes {
         }
         Ok(Answer::Found(found)) => {
             out.0.put_u8(1);
+            out.all(found, |out, found| out.maybe(found.as_ref(), Out::versioned));
+        }
+        Ok(Answer::FoundFrom(floor, found)) => {
+            out.floored(*floor);
             out.all(found, |out, found| out.maybe(found.as_ref(), Out::versioned));
         }
         Ok(Answer::Page(page)) => {
@@ -217,12 +230,19 @@ pub(super) fn decode_answer(message: Bytes) -> Result<Result<Answer, KvError>, S
             6 => Answer::Status(input.status()?),
             7 => Answer::Events(input.all(In::event)?),
             8 => Answer::Closed,
+            9 => Answer::FoundFrom(input.floor()?, input.few(|it| it.maybe(In::versioned))?),
             _ => return None,
         }))
     })
 }
 
 impl Out {
+    /// The kind that has a floor, and the floor.
+    fn floored(&mut self, floor: ReadFloor) {
+        self.0.put_u8(9);
+        self.maybe(floor.revision().as_ref(), |out, revision| out.0.put_u64(revision.0));
+    }
+
     fn versioned(&mut self, found: &Versioned) {
         self.bytes(&found.value);
         self.0.put_u64(found.revision.0);
@@ -255,6 +275,10 @@ impl Out {
 }
 
 impl In {
+    fn floor(&mut self) -> Option<ReadFloor> {
+        Some(self.maybe(Self::u64)?.map(Revision).map(ReadFloor::at).unwrap_or_default())
+    }
+
     /// As many as are counted, and no more than may be asked for at once.
     fn few<T>(&mut self, mut one: impl FnMut(&mut Self) -> Option<T>) -> Option<Vec<T>> {
         let mut left = KEYS_MAX;

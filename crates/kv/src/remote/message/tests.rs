@@ -38,6 +38,19 @@ fn questions(value: &Bytes) -> Vec<Question> {
     ]
 }
 
+#[test]
+fn floors_are_golden_and_come_back() {
+    let question = Question::GetFrom(ReadFloor::at(Revision(3)), vec![key("/a")]);
+    let bytes = question.encode();
+    assert_eq!(bytes[..11], *b"\x01\x09\x01\0\0\0\0\0\0\0\x03");
+    assert_eq!(bytes[11..], Question::Get(vec![key("/a")]).encode()[2..]);
+    assert_eq!(Question::decode(bytes), Ok(question));
+    let answer = || Answer::FoundFrom(ReadFloor::default(), vec![None]);
+    let bytes = encode_answer(&Ok(answer()));
+    assert_eq!(bytes, &b"\x01\x09\0\0\0\0\x01\0"[..]);
+    assert_eq!(decode_answer(bytes).expect("parses").expect("is no refusal"), answer());
+}
+
 fn status() -> KvStatus {
     let state = [
         MemberState::Leader,
