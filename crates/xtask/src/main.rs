@@ -38,7 +38,7 @@ enum Task {
     /// Runs `setup`, builds every test program and runs some of them side by side.
     Test(test::TestArgs),
     /// Measures the release binary, alone or against peers, and prints the table of docs/reference/performance.md.
-    Measure(measure::MeasureArgs),
+    Measure(Box<measure::MeasureArgs>),
     /// Photographs the console with sample data, into docs/images. Install the font Inter first.
     Screenshots(screenshots::ScreenshotArgs),
     /// Builds the tarball, the .deb, the .rpm, the image and the chart into target/package.

@@ -1,37 +1,62 @@
-//! `cargo xtask measure`: the table of `docs/reference/performance.md`, measured on this machine.
+//! `cargo xtask measure`: the tables of `docs/reference/performance.md`, measured on this machine.
 //!
-//! Starts Undercroft and its peers on directories of their own, and loads them in turns with
-//! `undercroft bench`. It is not a test: a figure proves nothing about correctness.
+//! Starts Undercroft, its former builds and its peers on directories of their own, and loads them
+//! with `undercroft bench`. It is not a test: a figure proves nothing about correctness.
 
+mod admin;
 mod background;
+mod cluster;
+mod counters;
+mod cpu_cap;
+mod disk;
+mod footprint;
 mod load;
+mod network;
 mod peers;
+mod plan;
 mod process;
+mod repair;
 mod rows;
+mod s5cmd;
+mod series;
 mod servers;
+mod sustained;
 mod table;
 mod tenants;
 mod turns;
 
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicUsize;
 
 use anyhow::{Context as _, bail};
 use clap::Args;
 
 use peers::PeerKind;
-use rows::ServerSetup;
+use plan::MeasurePlan;
+use repair::RepairArgs;
+use rows::{DatasetSizes, ServerSetup};
 use servers::ServerProgram;
+use sustained::{SustainedArgs, SustainedLoad};
 
 /// Options of `cargo xtask measure`.
 #[derive(Args, Clone)]
 pub(crate) struct MeasureArgs {
-    /// The binary to measure, which also generates the load. [default: built in the release profile]
+    /// The binary to measure. [default: built in the release profile]
     #[arg(long)]
     binary: Option<PathBuf>,
-    /// A former Undercroft binary, measured as one more column.
+    /// The binary that generates the load. [default: --binary]
     #[arg(long, value_name = "BINARY")]
-    former: Option<PathBuf>,
-    /// Keeps the cluster of --binary in format 1, which encrypts no object: the peers do not encrypt either.
+    generator: Option<PathBuf>,
+    /// A former Undercroft binary, measured as one more column under its file name. Repeatable.
+    #[arg(long, value_name = "BINARY")]
+    former: Vec<PathBuf>,
+    /// A flag for the servers of --binary, which otherwise have their default settings. Repeatable.
+    #[arg(long = "server-flag", value_name = "FLAG", allow_hyphen_values = true)]
+    server_flags: Vec<String>,
+    /// Writes keys in ascending order instead of at random.
+    #[arg(long)]
+    ascending_keys: bool,
+    /// Turns default encryption off for --binary: the peers do not encrypt either.
     #[arg(long)]
     unencrypted: bool,
     /// Peers to measure in turns with Undercroft. Repeatable, or with commas.
@@ -43,7 +68,7 @@ pub(crate) struct MeasureArgs {
     /// The rows to measure. [default: those of docs/reference/performance.md]
     #[arg(long, value_name = "ROW", value_delimiter = ',', num_args = 1.., ignore_case = true, value_parser = rows::names())]
     rows: Vec<String>,
-    /// Measures only the rows of these setups. [default: all]
+    /// Measures only the rows of these setups. [default: all but cluster; dev with --sustained, --memory and --idle]
     #[arg(long, value_name = "SETUP", value_delimiter = ',', num_args = 1.., ignore_case = true)]
     setups: Vec<ServerSetup>,
     /// Runs of each server in each row; the table has their median.
@@ -61,11 +86,29 @@ pub(crate) struct MeasureArgs {
     /// Objects that the listing is measured over. [default: 100000, or 2000 with --against]
     #[arg(long)]
     list_objects: Option<u64>,
+    /// Objects that small GETs choose from; s5cmd copies a quarter as many small files.
+    #[arg(long, default_value_t = 10_000, value_parser = clap::value_parser!(u64).range(1..))]
+    small_objects: u64,
+    /// Objects of 64 MiB that large GETs choose from; s5cmd copies a tenth as many large files.
+    #[arg(long, default_value_t = 40, value_parser = clap::value_parser!(u64).range(1..))]
+    large_objects: u64,
     /// Drives of the setups dev and tls, and of --background, --neighbour and --usage.
     #[arg(long, default_value_t = 5)]
     nodes: u16,
-    /// Instead of the table: how fast scrub and repair are, and what they cost clients.
-    #[arg(long, group = "instead", conflicts_with_all = ["against", "former", "rows", "setups"])]
+    /// Instead of the table: minutes of writes, such as put-4k or table-32k, then warm and cold reads.
+    #[arg(long, group = "instead", value_name = "LOAD", value_delimiter = ',', num_args = 0.., default_missing_value = "put-4k", conflicts_with = "rows")]
+    sustained: Vec<SustainedLoad>,
+    /// Instead of the table: the repair of a drive in clusters of these sizes, such as 4,8. Needs root.
+    #[arg(long, group = "instead", value_name = "MACHINES", value_delimiter = ',', num_args = 1.., value_parser = clap::value_parser!(u8).range(4..=64), conflicts_with_all = ["against", "rows", "setups"])]
+    repair: Vec<u8>,
+    /// Instead of the table: the peak memory of servers with this budget, such as 512MB.
+    #[arg(long, group = "instead", value_name = "SIZE", conflicts_with_all = ["against", "rows"])]
+    memory: Option<String>,
+    /// Instead of the table: the bytes that servers without clients write in this time.
+    #[arg(long, group = "instead", value_name = "SECONDS", value_parser = clap::value_parser!(u32).range(1..), conflicts_with = "rows")]
+    idle: Option<u32>,
+    /// Instead of the table: how fast scrub and repair are in one process, and what they cost clients.
+    #[arg(long, group = "instead", conflicts_with_all = ["against", "rows", "setups"])]
     background: bool,
     /// Instead of the table: the share that a tenant with 4 connections keeps next to one with 64.
     #[arg(long, group = "instead", conflicts_with_all = ["against", "former", "rows", "setups"])]
@@ -73,12 +116,15 @@ pub(crate) struct MeasureArgs {
     /// Instead of the table: the time of `undercroft usage` with this many buckets. Needs curl.
     #[arg(long, value_name = "BUCKETS", group = "instead", conflicts_with_all = ["against", "former", "rows", "setups"])]
     usage: Option<u32>,
+    #[command(flatten)]
+    fill: SustainedArgs,
+    #[command(flatten)]
+    loss: RepairArgs,
 }
 
 impl MeasureArgs {
-    /// Further flags for the server of `--binary`.
-    fn own_flags(&self) -> &'static [&'static str] {
-        if self.unencrypted { &["--speaks=1"] } else { &[] }
+    fn setups_or_dev(&self) -> Vec<ServerSetup> {
+        if self.setups.is_empty() { vec![ServerSetup::Dev] } else { self.setups.clone() }
     }
 }
 
@@ -89,39 +135,74 @@ pub(crate) fn run(root: &Path, args: &MeasureArgs) -> anyhow::Result<()> {
         bail!("{} exists: remove it or name another --dir", dir.display());
     }
     // Peers need minutes to store a long listing with synced writes.
-    let list_objects = args.list_objects.unwrap_or(match args.against.is_empty() {
-        true => 100_000,
-        false => 2_000,
-    });
-    let rows = rows::select(&args.rows, &args.setups, list_objects);
+    let listed = args.list_objects.unwrap_or(if args.against.is_empty() { 100_000 } else { 2_000 });
+    let sizes = DatasetSizes { listed, small: args.small_objects, large: args.large_objects };
+    let rows = rows::select(&args.rows, &args.setups, sizes);
     if rows.is_empty() {
         bail!("none of these --rows runs in these --setups");
     }
-    let binary = match &args.binary {
-        Some(binary) => existing(binary)?,
-        None => {
-            super::cargo(root, &["build", "--release", "-p", "undercroft"])?;
-            root.join("target/release/undercroft")
-        }
-    };
-    if args.background || args.neighbour || args.usage.is_some() {
-        let flags = args.own_flags();
-        let server =
-            servers::start_undercroft(&binary, &dir.join("undercroft"), args.nodes, flags)?;
-        return match args.usage {
-            Some(buckets) => tenants::usage(&binary, &server, buckets, args.rounds),
-            None if args.neighbour => tenants::neighbour(&binary, &server, args),
-            None => background::measure(&binary, &server, &server.data_dir(), &args.duration),
-        };
+    let needs_network = args.setups.contains(&ServerSetup::Cluster) || !args.repair.is_empty();
+    if needs_network {
+        network::ensure_permitted()?;
     }
-    let mut programs = vec![ServerProgram::Undercroft];
-    if let Some(former) = &args.former {
+    let mut plan = prepare(root, args, dir)?;
+    if rows.iter().any(|row| row.transfer.is_some()) {
+        plan.s5cmd = Some(s5cmd::install(&root.join(&args.peers_dir))?);
+    }
+    // Last, because the build and the installations need the host's network.
+    if needs_network {
+        network::isolate()?;
+    }
+    if !args.sustained.is_empty() {
+        sustained::measure(&plan, &args.sustained)?;
+    } else if !args.repair.is_empty() {
+        repair::measure(&plan, &args.repair)?;
+    } else if let Some(budget) = &args.memory {
+        footprint::memory(&plan, budget);
+    } else if let Some(seconds) = args.idle {
+        footprint::idle(&plan, seconds.into())?;
+    } else if args.background || args.neighbour || args.usage.is_some() {
+        plan.programs.iter().try_for_each(|program| measure_alone(&plan, program))?;
+    } else {
+        turns::measure(&plan, &rows)?;
+    }
+    plan.verdict()
+}
+
+/// Builds or finds the binaries, and installs the peers.
+fn prepare<'a>(
+    root: &Path,
+    args: &'a MeasureArgs,
+    dir: PathBuf,
+) -> anyhow::Result<MeasurePlan<'a>> {
+    if args.binary.is_none() && !network::is_isolated() {
+        super::cargo(root, &["build", "--release", "-p", "undercroft"])?;
+    }
+    let binary = existing(args.binary.as_ref().unwrap_or(&root.join("target/release/undercroft")))?;
+    let generator = existing(args.generator.as_ref().unwrap_or(&binary))?;
+    let mut programs = vec![ServerProgram::Undercroft(binary)];
+    for former in &args.former {
         programs.push(ServerProgram::Former(existing(former)?));
     }
     for kind in PeerKind::ALL.into_iter().filter(|kind| args.against.contains(kind)) {
         programs.push(ServerProgram::Peer(kind.install(&root.join(&args.peers_dir))?));
     }
-    turns::measure(&turns::MeasurePlan { generator: &binary, programs, rows, dir, args })
+    Ok(MeasurePlan { generator, programs, s5cmd: None, dir, args, failures: AtomicUsize::new(0) })
+}
+
+/// Runs `--background`, `--neighbour` or `--usage` on one build.
+fn measure_alone(plan: &MeasurePlan<'_>, program: &ServerProgram) -> anyhow::Result<()> {
+    let (args, binary) = (plan.args, program.binary().context("a peer cannot run this")?);
+    if plan.programs.len() > 1 {
+        println!("\n### {}\n", program.title());
+    }
+    let server =
+        servers::start_undercroft(binary, &plan.new_dir(), args.nodes, &plan.flags(program))?;
+    match args.usage {
+        Some(buckets) => tenants::usage(binary, &server, buckets, args.rounds),
+        None if args.neighbour => tenants::neighbour(binary, &server, args),
+        None => background::measure(&plan.generator, &server, &server.data_dir(), &args.duration),
+    }
 }
 
 /// The absolute path of a binary, because each server runs in its own directory.

@@ -1,14 +1,13 @@
 //! How fast scrub and repair are, and what they cost clients: windows with and without them, alternating, because
 //! the machine may have other things to do.
 
-use std::io::{Read as _, Write as _};
-use std::net::TcpStream;
 use std::path::Path;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context as _, bail};
 use serde_json::Value;
 
+use super::admin;
 use super::load::{self, BenchReport};
 use super::servers::RunningServer;
 use super::table::median;
@@ -141,7 +140,7 @@ fn compare(
             with.push(report.total.requests_per_second);
         }
         let [without, with, moved] = [without, with, moved].map(median);
-        println!("| {name} | {without:.0}/s | {with:.0}/s | {:.2} | {moved:.0} |", with / without);
+        println!("| {name} | {without:.0}/s | {with:.0}/s | {:.2} | {moved:.1} |", with / without);
     }
     post(subject, &format!("/workers/{worker}/pause")).map(drop)
 }
@@ -184,18 +183,5 @@ fn post(subject: &RunningServer, path: &str) -> anyhow::Result<Value> {
 }
 
 fn ask(subject: &RunningServer, method: &str, path: &str) -> anyhow::Result<Value> {
-    let address = subject.admin.trim_start_matches("http://").trim_end_matches('/');
-    let mut stream = TcpStream::connect(address)?;
-    write!(
-        stream,
-        "{method} {path} HTTP/1.1\r\nhost: {address}\r\ncontent-length: 0\r\nconnection: close\r\n\r\n"
-    )?;
-    let mut answer = String::new();
-    stream.read_to_string(&mut answer)?;
-    let (head, body) = answer.split_once("\r\n\r\n").context("no answer")?;
-    let status = head.split_whitespace().nth(1).unwrap_or_default();
-    if !matches!(status, "200" | "503") {
-        bail!("{method} {path}: {head}");
-    }
-    serde_json::from_str(body).with_context(|| format!("{method} {path}: no JSON in {body:?}"))
+    admin::json(subject.first(), method, path)
 }

@@ -1,4 +1,4 @@
-//! Installs and starts the peers: on loopback, with generated secrets, without telemetry or update
+//! Installs and starts the peers: on private addresses, with generated secrets, without telemetry or update
 //! checks, and with every sync that they offer.
 //!
 //! The versions are pinned because [`PeerKind::note`] states what `strace` shows for them. Trace
@@ -7,11 +7,13 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::Context as _;
+use anyhow::{Context as _, ensure};
 use clap::ValueEnum;
 
+use super::cluster;
+use super::network::{self, NetworkHost};
 use super::process::{ServerProcess, free_ports, output, random_hex};
-use super::servers::{AccessKey, RunningServer, ShardGeometry};
+use super::servers::{AccessKey, RunningMachine, RunningServer, ShardGeometry};
 
 /// Another S3 server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -36,8 +38,8 @@ impl PeerKind {
     pub(super) fn note(self) -> &'static str {
         match self {
             Self::Minio => {
-                "has the drives and the geometry of the row. It syncs the files of a write, but not \
-                 their directories."
+                "has the drives and the geometry of the row. It does not encrypt. It syncs the files \
+                 of a write, but not their directories."
             }
             Self::Seaweedfs => {
                 "keeps one copy, and one process serves all rows. **It syncs no write**: its S3 gateway \
@@ -91,25 +93,47 @@ impl InstalledPeer {
         }
     }
 
-    /// A command that sees neither the user's variables nor the user's home directory.
     fn command(&self, dir: &Path) -> Command {
         let mut command = Command::new(&self.program);
-        command.env_clear().env("HOME", dir).env("TMPDIR", dir).current_dir(dir);
+        confine(&mut command, dir);
         command
     }
 
     fn start_minio(&self, dir: &Path, shards: ShardGeometry) -> anyhow::Result<RunningServer> {
         let (key, [port]) = (AccessKey::random()?, free_ports()?);
         let mut command = self.command(dir);
-        command.args(["server", "--quiet", &format!("--address=127.0.0.1:{port}")]);
+        configure_minio(&mut command, &format!("127.0.0.1:{port}"), &key, shards);
         command.args((0..shards.data + shards.parity).map(|drive| dir.join(format!("d{drive}"))));
-        command.env("MINIO_ROOT_USER", &key.id).env("MINIO_ROOT_PASSWORD", &key.secret);
-        command.env("MINIO_STORAGE_CLASS_STANDARD", format!("EC:{}", shards.parity));
-        let unwanted = ["MINIO_UPDATE", "MINIO_CALLHOME_ENABLE", "MINIO_BROWSER"];
-        command.envs(unwanted.map(|name| (name, "off")));
-        // Without this, MinIO refuses drives on the root file system.
-        command.env("MINIO_CI_CD", "1");
-        Ok(RunningServer::peer(ServerProcess::start(&mut command, dir, &[], &[])?, key, port))
+        Ok(RunningServer::peer(ServerProcess::start(command, dir, &[], &[])?, key, port))
+    }
+
+    /// Starts MinIO on the machines and drives of the setup `cluster`.
+    pub(super) fn start_cluster(&self, dir: &Path) -> anyhow::Result<RunningServer> {
+        ensure!(self.kind == PeerKind::Minio, "among the peers, only MinIO runs as a cluster");
+        let (key, hosts) = (AccessKey::random()?, network::hosts(cluster::MACHINES)?);
+        let address = |host: &NetworkHost| format!("{}:9000", host.address);
+        let mut drives = Vec::new();
+        for host in &hosts {
+            let url =
+                |drive| format!("http://{}{}/{drive}", address(host), host.dir(dir).display());
+            drives.extend(cluster::DRIVES.map(url));
+        }
+        let mut machines = Vec::new();
+        for host in hosts {
+            let (mut command, dir) = (host.command(&self.program), host.dir(dir));
+            confine(&mut command, &dir);
+            configure_minio(&mut command, &address(&host), &key, cluster::GEOMETRY);
+            command.args(&drives);
+            let process = ServerProcess::start(command, &dir, &[], &[])?;
+            machines.push(RunningMachine::new(
+                process,
+                format!("http://{}", address(&host)),
+                Some(host),
+            ));
+        }
+        // MinIO serves with a quorum of its drives, and would write fewer shards until all are connected.
+        std::thread::sleep(cluster::STEADY);
+        Ok(RunningServer::new(machines, key))
     }
 
     fn start_seaweedfs(&self, dir: &Path) -> anyhow::Result<RunningServer> {
@@ -125,7 +149,7 @@ impl InstalledPeer {
             sockets.push(format!("/tmp/seaweedfs-{part}-grpc-{grpc}.sock"));
         }
         command.env("AWS_ACCESS_KEY_ID", &key.id).env("AWS_SECRET_ACCESS_KEY", &key.secret);
-        let process = ServerProcess::start(&mut command, dir, &[], &sockets)?;
+        let process = ServerProcess::start(command, dir, &[], &sockets)?;
         Ok(RunningServer::peer(process, key, ports[0]))
     }
 
@@ -152,7 +176,7 @@ api_bind_addr = "127.0.0.1:{port}"
             command
         };
         let files = [("garage.toml", settings.as_str())];
-        let process = ServerProcess::start(&mut garage("server"), dir, &files, &[])?;
+        let process = ServerProcess::start(garage("server"), dir, &files, &[])?;
         process.retry(|| output(&mut garage("status")))?;
         let node = output(&mut garage("node id --quiet"))?;
         let node = node.split('@').next().unwrap_or_default().trim();
@@ -167,4 +191,20 @@ api_bind_addr = "127.0.0.1:{port}"
         output(&mut garage("key allow --create-bucket measure"))?;
         Ok(RunningServer::peer(process, key, port))
     }
+}
+
+/// Hides the user's variables and home directory from a command.
+fn confine(command: &mut Command, dir: &Path) {
+    command.env_clear().env("HOME", dir).env("TMPDIR", dir).current_dir(dir);
+}
+
+/// Adds everything but the drives.
+fn configure_minio(command: &mut Command, address: &str, key: &AccessKey, shards: ShardGeometry) {
+    command.args(["server", "--quiet", &format!("--address={address}")]);
+    command.env("MINIO_ROOT_USER", &key.id).env("MINIO_ROOT_PASSWORD", &key.secret);
+    command.env("MINIO_STORAGE_CLASS_STANDARD", format!("EC:{}", shards.parity));
+    let unwanted = ["MINIO_UPDATE", "MINIO_CALLHOME_ENABLE", "MINIO_BROWSER"];
+    command.envs(unwanted.map(|name| (name, "off")));
+    // Without this, MinIO refuses drives on the root file system.
+    command.env("MINIO_CI_CD", "1");
 }

@@ -3,11 +3,14 @@
 use std::path::Path;
 use std::process::Command;
 
-use super::MeasureArgs;
 use super::load::BenchReport;
+use super::plan::MeasurePlan;
 use super::process::output;
-use super::rows::{RateUnit, ServerSetup, TableRow};
+use super::rows::{RateUnit, TableRow};
 use super::servers::{ServerProgram, ShardGeometry};
+
+/// From this load on, the client takes enough of a small machine to limit the rate.
+const BUSY_CLIENT_CORES: f64 = 0.25;
 
 /// The runs of one server in one row.
 pub(super) enum TableCell {
@@ -34,7 +37,7 @@ impl TableCell {
         )
     }
 
-    fn text(&self, unit: RateUnit) -> String {
+    pub(super) fn text(&self, unit: RateUnit) -> String {
         let (Self::Measured(reports), Some([rate, cpu])) = (self, self.medians(unit)) else {
             return if matches!(self, Self::Failed) { "failed" } else { "" }.to_owned();
         };
@@ -44,9 +47,19 @@ impl TableCell {
             RateUnit::Requests | RateUnit::Keys => format!("{cpu:.3} ms"),
         };
         let (rate, peak_mb) = (with_unit(unit, rate), peak_bytes.unwrap_or(0) / 1_000_000);
+        let mut text = format!("**{rate}**, {cpu}");
+        let p99 = median(reports.iter().map(|report| report.total.latency_ms.p99).collect());
+        if p99 > 0.0 {
+            text += &format!(", p99 {p99:.*} ms", usize::from(p99 < 10.0));
+        }
+        text += &format!(", {peak_mb} MB");
+        let client_cores = median(reports.iter().map(|report| report.client_cores).collect());
+        if client_cores >= BUSY_CLIENT_CORES {
+            text += &format!(", client {client_cores:.1} cores");
+        }
         match reports.iter().map(|report| report.total.errors).sum() {
-            0u64 => format!("**{rate}**, {cpu}, {peak_mb} MB"),
-            errors => format!("**{rate}**, {cpu}, {peak_mb} MB, {errors} errors"),
+            0u64 => text,
+            errors => format!("{text}, {errors} errors"),
         }
     }
 }
@@ -71,12 +84,17 @@ pub(super) fn rate_text(unit: RateUnit, report: &BenchReport) -> String {
     with_unit(unit, rate(unit, report))
 }
 
-fn with_unit(unit: RateUnit, rate: f64) -> String {
-    let mut digits = format!("{rate:.0}");
+/// A whole number with commas between its thousands.
+pub(super) fn grouped(number: f64) -> String {
+    let mut digits = format!("{:.0}", number.max(0.0).abs());
     for place in (1..digits.len()).rev().skip(2).step_by(3) {
         digits.insert(place, ',');
     }
     digits
+}
+
+fn with_unit(unit: RateUnit, rate: f64) -> String {
+    grouped(rate)
         + match unit {
             RateUnit::Bytes => " MB/s",
             RateUnit::Requests => "/s",
@@ -91,17 +109,35 @@ pub(super) fn median(mut figures: Vec<f64>) -> f64 {
     f64::midpoint(at(figures.len().saturating_sub(1) / 2), at(figures.len() / 2))
 }
 
-/// The first two lines of the table.
-pub(super) fn head(programs: &[ServerProgram]) -> String {
-    let mut titles = vec!["request", "drives"];
-    titles.extend(programs.iter().map(ServerProgram::title));
-    if programs.iter().any(ServerProgram::is_minio) {
-        titles.extend(["rate ÷ MinIO", "CPU ÷ MinIO"]);
-    }
-    format!("| {} |\n{}|", titles.join(" | "), "|---".repeat(titles.len()))
+/// A line of any Markdown table.
+pub(super) fn line_of(cells: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+    cells.into_iter().fold("|".to_owned(), |line, cell| format!("{line} {} |", cell.as_ref()))
 }
 
-/// One line of the table; `cells` has one cell for each program.
+/// The first two lines of any Markdown table.
+pub(super) fn head_of(titles: impl IntoIterator<Item = impl AsRef<str>>) -> String {
+    let titles: Vec<_> = titles.into_iter().collect();
+    let rule = "|---".repeat(titles.len());
+    format!("{}\n{rule}|", line_of(titles))
+}
+
+/// The columns that Undercroft's figures are divided by: the first former build, and MinIO.
+fn baselines(programs: &[ServerProgram]) -> impl Iterator<Item = usize> {
+    let former = programs.iter().position(|program| matches!(program, ServerProgram::Former(_)));
+    former.into_iter().chain(programs.iter().position(ServerProgram::is_minio))
+}
+
+/// The first two lines of the table of rows.
+pub(super) fn head(programs: &[ServerProgram]) -> String {
+    let mut titles = vec!["request".to_owned(), "drives".to_owned()];
+    titles.extend(programs.iter().map(ServerProgram::title));
+    for column in baselines(programs) {
+        titles.extend(["rate", "CPU"].map(|name| format!("{name} ÷ {}", programs[column].title())));
+    }
+    head_of(titles)
+}
+
+/// One line of that table; `cells` has one cell for each program.
 pub(super) fn line(
     row: &TableRow,
     geometry: ShardGeometry,
@@ -109,16 +145,12 @@ pub(super) fn line(
     cells: &[TableCell],
     remark: &str,
 ) -> String {
-    let tls = if row.setup == ServerSetup::Tls { ", TLS" } else { "" };
-    let mut texts = vec![
-        format!("{}{remark}", row.title),
-        format!("{}+{}{tls}", geometry.data, geometry.parity),
-    ];
+    let mut texts = vec![format!("{}{remark}", row.title), row.setup.label(geometry)];
     texts.extend(cells.iter().map(|cell| cell.text(row.load.unit)));
-    if let Some(minio) = programs.iter().position(ServerProgram::is_minio) {
-        texts.extend(ratios(row.load.unit, &cells[0], &cells[minio]));
+    for column in baselines(programs) {
+        texts.extend(ratios(row.load.unit, &cells[0], &cells[column]));
     }
-    format!("| {} |", texts.join(" | "))
+    line_of(texts)
 }
 
 fn ratios(unit: RateUnit, ours: &TableCell, theirs: &TableCell) -> [String; 2] {
@@ -128,17 +160,19 @@ fn ratios(unit: RateUnit, ours: &TableCell, theirs: &TableCell) -> [String; 2] {
     }
 }
 
-/// The list below the table.
-pub(super) fn notes(programs: &[ServerProgram], args: &MeasureArgs, dir: &Path) -> String {
-    let MeasureArgs { rounds, duration, .. } = args;
+/// The list below a table, with the `method` of its measurement.
+pub(super) fn notes(plan: &MeasurePlan<'_>, method: &str) -> String {
+    let settings = match plan.flags(&plan.programs[0]).join(" ").as_str() {
+        "" => "has its default settings, and so encrypts every object".to_owned(),
+        flags => format!("runs with `{flags}`"),
+    };
+    let keys = if plan.args.ascending_keys { "ascend" } else { "are random" };
     let mut notes = vec![
-        format!("* Machine: {}. All drives and the load generator share it.", machine(dir)),
-        format!(
-            "* A cell has the rate and the server's processor time, for a GiB or a request, as \
-             medians of {rounds} runs of {duration}, and the server's peak resident memory."
-        ),
+        format!("* Machine: {}. All drives and the load generator share it.", machine(&plan.dir)),
+        format!("* Undercroft {settings}. Keys {keys}."),
+        format!("* {method}"),
     ];
-    for program in programs {
+    for program in &plan.programs {
         if let ServerProgram::Peer(peer) = program {
             notes.push(format!("* {} {} {}", program.title(), peer.version, peer.kind.note()));
         }
@@ -195,5 +229,16 @@ mod tests {
         assert_eq!([theirs.text(unit), cell(&[]).text(unit)], ["failed", ""]);
         assert_eq!(ratios(unit, &ours, &theirs), ["", ""]);
         assert_eq!(with_unit(RateUnit::Keys, 1_234_567.0), "1,234,567 keys/s");
+    }
+
+    #[test]
+    fn cells_show_the_latency_and_a_busy_client() {
+        let text = |p99, client_cores| {
+            let mut report = BenchReport { client_cores, ..BenchReport::default() };
+            report.total.latency_ms.p99 = p99;
+            TableCell::Measured(vec![report]).text(RateUnit::Requests)
+        };
+        assert_eq!(text(2.34, 0.1), "**0/s**, 0.000 ms, p99 2.3 ms, 0 MB");
+        assert_eq!(text(61.2, 0.62), "**0/s**, 0.000 ms, p99 61 ms, 0 MB, client 0.6 cores");
     }
 }

@@ -32,8 +32,7 @@ pub(super) fn neighbour(
             args.duration
         );
         let report = bench_as(binary, server, key, &line.split(' ').collect::<Vec<_>>())?;
-        ensure!(report.total.errors == 0, "requests failed: {:?}", report.errors_by_kind);
-        Ok(report.total.requests_per_second)
+        anyhow::Ok(report.without_errors()?.total.requests_per_second)
     };
     let modest = |flags| rate(&key, MODEST_CONNECTIONS, flags);
     let greedy = |flags| rate(&server.key, GREEDY_CONNECTIONS, flags);
@@ -87,7 +86,7 @@ pub(super) fn usage(
         curl.args(["--aws-sigv4", "aws:amz:us-east-1:s3", "--user"]);
         curl.arg(format!("{}:{}", server.key.id, server.key.secret));
         curl.args(["-X", "PUT", "-H", "x-amz-content-sha256: UNSIGNED-PAYLOAD", "--data", body]);
-        output(curl.arg(format!("{}/measured-[1-{buckets}]{key}", server.s3)))?;
+        output(curl.arg(format!("{}/measured-[1-{buckets}]{key}", server.first().s3)))?;
     }
     let mut seconds = Vec::new();
     for _ in 0..rounds {

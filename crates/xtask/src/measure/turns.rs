@@ -3,31 +3,19 @@
 
 use std::collections::BTreeSet;
 use std::io::IsTerminal as _;
-use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use anyhow::bail;
+use anyhow::Context as _;
 
-use super::MeasureArgs;
-use super::load::{BenchReport, bench};
-use super::rows::{RateUnit, ServerSetup, TableRow};
-use super::servers::{RunningServer, ServerProgram, ShardGeometry, start_undercroft};
+use super::disk;
+use super::load::BenchReport;
+use super::plan::MeasurePlan;
+use super::rows::{RateUnit, TableRow};
+use super::servers::{RunningServer, ShardGeometry};
 use super::table::{self, TableCell};
 
-/// Proves that a server is ready. SeaweedFS takes one object before it is.
-const PROBE: &str = "s3 --op get --size 64KiB --objects 2 --concurrency 1 --duration 1ms --keep";
-/// The length of the uncounted run that prepares a dataset and fills the caches.
+/// The length of the uncounted run that fills the caches.
 const WARM_UP: &str = "500ms";
-
-/// Everything that one table needs.
-pub(super) struct MeasurePlan<'a> {
-    pub(super) generator: &'a Path,
-    /// Undercroft comes first.
-    pub(super) programs: Vec<ServerProgram>,
-    pub(super) rows: Vec<TableRow>,
-    pub(super) dir: PathBuf,
-    pub(super) args: &'a MeasureArgs,
-}
 
 /// A column's server during the rows that share it.
 struct ColumnServer {
@@ -38,20 +26,20 @@ struct ColumnServer {
 }
 
 /// Prints each row as soon as it is measured. A server that fails costs only its own cells.
-pub(super) fn measure(plan: &MeasurePlan<'_>) -> anyhow::Result<()> {
-    let in_row = |row| plan.programs.iter().filter(|program| program.runs(row)).count();
+pub(super) fn measure(plan: &MeasurePlan<'_>, rows: &[TableRow]) -> anyhow::Result<()> {
+    let in_row = |row: &TableRow| {
+        plan.programs.iter().filter(|program| program.runs(row.setup, row.is_for_tables())).count()
+    };
     let mut progress = TableProgress {
         began: Instant::now(),
-        cells: plan.rows.iter().map(in_row).sum(),
+        cells: rows.iter().map(in_row).sum(),
         cells_begun: 0,
         repeating: Duration::ZERO,
-        failures: 0,
     };
     println!("{}", table::head(&plan.programs));
     let mut servers: Vec<ColumnServer> = Vec::new();
-    // Fresh servers for each size bound the disk space, and keep one load's memory out of the next.
-    for stage in plan.rows.chunk_by(|a, b| (a.setup, a.load.size) == (b.setup, b.load.size)) {
-        let geometry = restart(plan, &stage[0], &mut servers, &mut progress)?;
+    for stage in rows.chunk_by(TableRow::shares_servers) {
+        let geometry = restart(plan, &stage[0], &mut servers, &progress)?;
         for row in stage {
             let (cells, rounds) = measure_row(plan, row, &mut servers, &mut progress);
             let remark = match rounds < plan.args.rounds {
@@ -62,10 +50,13 @@ pub(super) fn measure(plan: &MeasurePlan<'_>) -> anyhow::Result<()> {
             println!("{}", table::line(row, geometry, &plan.programs, &cells, &remark));
         }
     }
-    println!("\n{}", table::notes(&plan.programs, plan.args, &plan.dir));
-    if progress.failures > 0 {
-        bail!("{} starts or runs had failures; the table marks their cells", progress.failures);
-    }
+    let method = format!(
+        "A cell has the rate, the servers' processor time for a GiB or a request, and p99, as \
+         medians of {} runs of {}; then the servers' peak resident memory, and the client's \
+         processor time if that may limit the rate. Reads choose at random, and come from memory.",
+        plan.args.rounds, plan.args.duration
+    );
+    println!("\n{}", table::notes(plan, &method));
     Ok(())
 }
 
@@ -74,37 +65,23 @@ fn restart(
     plan: &MeasurePlan<'_>,
     row: &TableRow,
     servers: &mut Vec<ColumnServer>,
-    progress: &mut TableProgress,
+    progress: &TableProgress,
 ) -> anyhow::Result<ShardGeometry> {
-    let dir = |program: &ServerProgram| plan.dir.join(program.title().to_lowercase());
-    let drives = row.setup.drives(plan.args.nodes);
-    let tls = (row.setup == ServerSetup::Tls).then_some("--tls-self-signed");
-    let flags = [plan.args.own_flags(), tls.as_slice()].concat();
-    let ready = |server: RunningServer| {
-        let probe: Vec<&str> = PROBE.split(' ').collect();
-        server.process.retry(|| bench(plan.generator, &server, &probe))?;
-        anyhow::Ok(server)
-    };
     let fresh = |column, server| ColumnServer { column, server, prepared: BTreeSet::new() };
+    let runs = |column: usize| plan.programs[column].runs(row.setup, row.is_for_tables());
     progress.show("starting the servers");
     servers.retain(|kept| {
-        let program = &plan.programs[kept.column];
-        kept.server.is_some() && program.starts_slowly() && program.runs(row)
+        kept.server.is_some() && plan.programs[kept.column].starts_slowly() && runs(kept.column)
     });
-    let first = ready(start_undercroft(plan.generator, &dir(&plan.programs[0]), drives, &flags)?)?;
+    let first = plan.start(&plan.programs[0], row.setup, None, &[])?;
     let geometry = first.geometry()?;
     servers.push(fresh(0, Some(first)));
-    for (column, program) in plan.programs.iter().enumerate().filter(|(_, one)| one.runs(row)) {
-        let started = match program {
-            ServerProgram::Undercroft => continue,
-            _ if servers.iter().any(|kept| kept.column == column) => continue,
-            ServerProgram::Former(binary) => {
-                start_undercroft(binary, &dir(program), drives, tls.as_slice())
-            }
-            ServerProgram::Peer(peer) => peer.start(&dir(program), geometry),
-        };
-        let fail = |error| progress.fail(&format!("{}: {error:#}", program.title()));
-        servers.push(fresh(column, started.and_then(ready).map_err(fail).ok()));
+    for (column, program) in plan.programs.iter().enumerate().skip(1) {
+        if runs(column) && servers.iter().all(|kept| kept.column != column) {
+            let started = plan.start(program, row.setup, Some(geometry), &[]);
+            progress.clear();
+            servers.push(fresh(column, plan.tolerate(&program.title(), started)));
+        }
     }
     Ok(geometry)
 }
@@ -126,20 +103,16 @@ fn measure_row(
         for turn in servers.iter_mut() {
             let name = format!("{}: {}", row.title, plan.programs[turn.column].title());
             let outcome = run_once(plan, row, turn);
-            match &outcome {
-                Some(Ok(report)) if report.total.errors > 0 => {
-                    progress.fail(&format!("{name}: {:?}", report.errors_by_kind));
-                }
-                Some(Ok(report)) => {
+            progress.clear();
+            let report = outcome.and_then(|outcome| plan.tolerate(&name, outcome));
+            match &report {
+                Some(report) => {
+                    plan.tolerate(&name, report.ensure_no_errors());
                     progress.show(&format!("{name} {}", table::rate_text(row.load.unit, report)));
                 }
-                Some(Err(error)) => {
-                    progress.fail(&format!("{name}: {error:#}"));
-                    turn.server = None;
-                }
-                None => {}
+                None => turn.server = None,
             }
-            cells[turn.column].add(outcome.and_then(Result::ok));
+            cells[turn.column].add(report);
         }
         if round > 0 {
             progress.repeating += began.elapsed();
@@ -157,25 +130,35 @@ fn run_once(
     turn: &mut ColumnServer,
 ) -> Option<anyhow::Result<BenchReport>> {
     let server = turn.server.as_ref()?;
-    let run = |more: &[&str]| {
-        let arguments: Vec<&str> = row.arguments.iter().map(String::as_str).collect();
-        let report = bench(plan.generator, server, &[&arguments, more].concat());
-        server.process.settle();
-        report
-    };
-    let duration = plan.args.duration.as_str();
-    let Some(dataset) = row.load.dataset else { return Some(run(&["--duration", duration])) };
-    if turn.prepared.insert(dataset) {
-        // A listing has few streams, but many connections store its objects faster.
-        let prepared = match row.load.unit {
-            RateUnit::Keys => bench(plan.generator, server, &row.fill_arguments()),
-            RateUnit::Bytes | RateUnit::Requests => run(&["--duration", WARM_UP]),
-        };
-        if prepared.is_err() {
-            return Some(prepared);
+    let report = match (row.transfer, row.load.dataset) {
+        (Some(transfer), _) => plan
+            .s5cmd
+            .as_ref()
+            .context("s5cmd is missing")
+            .and_then(|s5cmd| transfer.run(s5cmd, server)),
+        (None, None) => {
+            plan.bench(server, &format!("{} --duration {}", row.line, plan.args.duration))
         }
+        (None, Some(dataset)) => {
+            let prepared =
+                if turn.prepared.insert(dataset) { prepare(plan, row, server) } else { Ok(()) };
+            let line = format!("{} --duration {} --prepared", row.line, plan.args.duration);
+            prepared.and_then(|()| plan.bench(server, &line))
+        }
+    };
+    server.settle();
+    Some(report)
+}
+
+/// Stores the row's dataset and fills the caches.
+fn prepare(plan: &MeasurePlan<'_>, row: &TableRow, server: &RunningServer) -> anyhow::Result<()> {
+    plan.bench(server, &row.fill_line())?;
+    if row.load.unit == RateUnit::Bytes {
+        server.dirs().try_for_each(disk::preload)?;
     }
-    Some(run(&["--duration", duration, "--prepared"]))
+    plan.bench(server, &format!("{} --duration {WARM_UP} --prepared", row.line))?;
+    server.settle();
+    Ok(())
 }
 
 /// Keeps the schedule and shows it on standard error: one changing line on a terminal, else a line
@@ -186,7 +169,6 @@ struct TableProgress {
     cells_begun: usize,
     /// The time in rounds after the first of each row.
     repeating: Duration,
-    failures: usize,
 }
 
 impl TableProgress {
@@ -202,12 +184,6 @@ impl TableProgress {
         let end = if std::io::stderr().is_terminal() { "" } else { "\n" };
         let seconds = self.began.elapsed().as_secs();
         eprint!("[{}/{} cells, {seconds} s] {text}{end}", self.cells_begun, self.cells);
-    }
-
-    fn fail(&mut self, text: &str) {
-        self.clear();
-        self.failures += 1;
-        eprintln!("failed: {text}");
     }
 
     fn clear(&self) {
