@@ -59,6 +59,7 @@ impl HealthSource for Switch {
             used_bytes: 1,
             shards: 1,
             quarantine_bytes: 0,
+            scrubbed_at_ms: None,
         };
         Report {
             nodes: vec![NodeReport {

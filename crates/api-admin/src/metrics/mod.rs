@@ -119,6 +119,8 @@ fn record_drives(report: &Report) {
             gauge!("undercroft_node_shards", &labels).set(drive.shards as f64);
             gauge!("undercroft_node_disk_quarantine_bytes", &labels)
                 .set(drive.quarantine_bytes as f64);
+            let scrubbed_at = drive.scrubbed_at_ms.unwrap_or(0) / 1000;
+            gauge!("undercroft_drive_scrubbed_timestamp_seconds", &labels).set(scrubbed_at as f64);
             for (condition, state) in DriveCondition::ALL {
                 let [node, drive_id] = labels.clone();
                 let labels = [node, drive_id, ("state", state.to_owned())];
@@ -220,6 +222,7 @@ mod tests {
             used_bytes: 10,
             shards: 3,
             quarantine_bytes: 0,
+            scrubbed_at_ms: Some(7_000),
         };
         let drives = vec![drive(1, DriveState::Up), drive(2, DriveState::Away)];
         let scrub = WorkerState {

@@ -28,7 +28,9 @@ pub use keyring::KeyringReport;
 pub use lifecycle::LifecycleCheck;
 pub use net::DriveState;
 pub use redundancy::{Exposure, RedundancyReport};
-pub use reply::{CacheHealth, DriveHealth, Health, HealthSummary, MetadataHealth, NodeHealth, Replica};
+pub use reply::{
+    CacheHealth, DriveHealth, Health, HealthSummary, MetadataHealth, NodeHealth, Replica,
+};
 pub use report::{
     DriveCondition, DriveReport, HealthSource, MemberReport, MetadataReport, NodeCondition,
     NodeReport, ReplicaState, Report, WorkerReports,

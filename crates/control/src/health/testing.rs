@@ -41,6 +41,7 @@ pub(super) fn cluster(machines: u64, each: u64) -> Report {
         used_bytes: 10,
         shards: 3,
         quarantine_bytes: 0,
+        scrubbed_at_ms: None,
     };
     let node = |id: NodeId| NodeReport {
         id,

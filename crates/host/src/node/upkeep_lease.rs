@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use kv::lease::{Held, Lease};
 use runtime::{Clock, Gauge, Progress, Worker};
+use tenancy::formats::is_format_3;
 
 use super::Node;
 
@@ -23,6 +24,12 @@ impl UpkeepLease {
     /// It has it not.
     pub fn new(clock: Arc<dyn Clock>) -> Self {
         Self { clock, held: Arc::default() }
+    }
+
+    /// The scope of the scrub on this `node`.
+    pub fn scrub_scope(&self, node: types::NodeId) -> objects::ScrubScope {
+        let lease = self.clone();
+        objects::ScrubScope { node, has_lease: Box::new(move || lease.is_ours()) }
     }
 
     /// Whether this node has it.
@@ -66,18 +73,14 @@ impl Worker for Tending {
     }
 
     fn about(&self) -> &'static str {
-        "Agrees with the other nodes on who repairs, scrubs and collects for all."
+        "Agrees with the other nodes on who repairs and collects for all."
     }
 
     async fn step(&mut self) -> Result<Progress, String> {
-        let is_alone =
-            self.node.upgrade().is_some_and(|node| node.directory.addresses().is_empty());
-        let before = self.duty.held.lock().unwrap_or_else(PoisonError::into_inner).clone();
-        let held = match before.filter(|_| is_alone) {
-            // Each renewal costs a sync on every replica, and no peer is there to read it.
-            Some(held) => self.lease.prolong(held).await,
-            None => self.lease.tend().await,
-        };
+        let Some(node) = self.node.upgrade() else { return Ok(Progress::Idle(LOOK)) };
+        let may_rest = node.directory.addresses().is_empty()
+            || is_format_3(self.lease.store()).await.map_err(|error| error.to_string())?;
+        let held = self.lease.tend_quietly(may_rest, |holder| node.confirms_duty(holder)).await;
         let held = held.map_err(|error| error.to_string())?;
         let had = self.duty.is_ours();
         if held.is_some() && !had {

@@ -1,6 +1,6 @@
 //! Repair, scrub, collection and lifecycle of objects.
 
-use control::health::LifecycleCheck;
+use control::health::{LifecycleCheck, ScrubCheck};
 use control::repair_waits::RepairCheck;
 
 use super::Services;
@@ -9,5 +9,6 @@ pub(super) fn register(services: &mut Services<'_>) {
     let (engine, start) = (&services.control.engine, services.start);
     services.workers.extend(engine.workers());
     services.add_check(RepairCheck::new(engine.clone(), start.node));
+    services.add_check(ScrubCheck(engine.clone()));
     services.add_check(LifecycleCheck::new(engine.clone(), start.runtime.clock.clone()));
 }
