@@ -88,7 +88,7 @@ impl OrphanJudge {
             return Ok(Orphan::Named);
         }
         if !self.on
-            || engine.inner.upkeep.is_in_repair(blob)
+            || engine.inner.upkeep.in_repair.contains(blob)
             || engine.could_use(&location, header).await
         {
             return Ok(Orphan::Kept);

@@ -20,7 +20,7 @@ use super::new_copies::{Doubt, NewCopies};
 use super::rebuild_blob::{Job, Mended, TURN};
 use crate::engine::Engine;
 use crate::error::{Failure, ReadError};
-use crate::upkeep::InRepair;
+use crate::repair::marks::InRepair;
 
 /// Bytes of the small blobs of one turn.
 const GROUP_BYTES: u64 = 32 << 20;
@@ -87,7 +87,7 @@ impl Engine {
         held: Held,
         turns: Option<Urgency>,
     ) -> WrittenShards<'a> {
-        let mark = self.inner.upkeep.begin_repair(job.id()).ok_or(Mended::Again)?;
+        let mark = self.inner.upkeep.in_repair.begin(job.id()).ok_or(Mended::Again)?;
         let damage: Arc<Mutex<Vec<Missed>>> = Arc::default();
         let on_damage: OnDamage = {
             let damage = damage.clone();

@@ -14,6 +14,7 @@
 mod adopt;
 pub(crate) mod damage;
 mod file;
+mod marks;
 mod mend;
 mod movers;
 mod moves;
@@ -41,14 +42,15 @@ use crate::metadata::share::Share;
 
 pub use adopt::{AdoptError, AdoptedPage};
 pub(crate) use file::{Finding, replace_tasks};
-use new_copies::Doubt;
+pub(crate) use marks::RepairMarks;
 pub(crate) use movers::MoveDoubts;
 pub use movers::{MoveOrder, MoveReport};
+use new_copies::Doubt;
 use queue::{Queue, Queued};
 pub(crate) use rebalance::Rebalancer;
 pub use rebalance::{Remaining, has_spare_room};
-use rebuild_blob::{Look, Mended, Now};
 pub(crate) use rebuild_blob::{Job, TURN};
+use rebuild_blob::{Look, Mended, Now};
 
 /// Tasks looked at together.
 const AT_ONCE: usize = 256;

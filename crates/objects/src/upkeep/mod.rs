@@ -13,7 +13,7 @@ pub(crate) mod shares;
 pub(crate) mod survey;
 mod sweeps;
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
@@ -23,12 +23,12 @@ use net::{DriveState, DriveStatus};
 use parking_lot::Mutex;
 use placement::{Drive, DriveRole};
 use tokio::sync::Notify;
-use types::{BlobId, DriveId};
+use types::DriveId;
 
 use crate::engine::Engine;
 use crate::metadata::scan::TokenIndex;
 use crate::metadata::share::Share;
-use crate::repair::MoveDoubts;
+use crate::repair::{MoveDoubts, RepairMarks};
 use crate::upkeep::margin::Margins;
 use crate::upkeep::refills::Refills;
 use crate::upkeep::shares::Shares;
@@ -88,7 +88,7 @@ impl RepairWaits {
 pub(crate) struct Shared {
     /// Blobs that this process repairs or encodes again now. That only saves work: another machine's scrub may file their new
     /// copies as garbage, but it raises the revision of the blob's record, so the repair conflicts.
-    in_repair: Mutex<HashSet<BlobId>>,
+    pub(crate) in_repair: RepairMarks,
     /// A repair task was filed, or those that wait may be worth another look.
     pub(crate) repair_filed: Notify,
     /// Where repair tasks wait.
@@ -124,7 +124,7 @@ pub(crate) struct Shared {
 impl Shared {
     pub(crate) fn new(void: Arc<VoidQueue>) -> Self {
         Self {
-            in_repair: Mutex::default(),
+            in_repair: RepairMarks::default(),
             repair_filed: Notify::new(),
             repairs: TokenIndex::default(),
             shares: Shares::default(),
@@ -143,30 +143,6 @@ impl Shared {
             refills: Refills::default(),
             margins: Margins::default(),
         }
-    }
-
-    /// Marks `blob` as being repaired; `None` when it is already.
-    pub(crate) fn begin_repair(&self, blob: BlobId) -> Option<InRepair<'_>> {
-        let is_first = self.in_repair.lock().insert(blob);
-        // Made only if it counts: when one is dropped, the blob is not marked any more.
-        is_first.then(|| InRepair { shared: self, blob })
-    }
-
-    /// Whether `blob` is being repaired or encoded again now.
-    pub(crate) fn is_in_repair(&self, blob: BlobId) -> bool {
-        self.in_repair.lock().contains(&blob)
-    }
-}
-
-/// A blob that is being repaired; no longer when this is dropped.
-pub(crate) struct InRepair<'a> {
-    shared: &'a Shared,
-    blob: BlobId,
-}
-
-impl Drop for InRepair<'_> {
-    fn drop(&mut self) {
-        self.shared.in_repair.lock().remove(&self.blob);
     }
 }
 
@@ -329,8 +305,6 @@ impl Engine {
 
 #[cfg(test)]
 mod tests {
-    use types::SessionId;
-
     use super::*;
 
     #[test]
@@ -355,16 +329,5 @@ mod tests {
         assert_eq!(observe(DriveState::Full, 17), back);
         assert!(!absences.is_out(drive, second(99), second(10)));
         assert_eq!(observe(DriveState::Up, 18), nothing);
-    }
-
-    #[test]
-    fn a_blob_is_repaired_by_one_at_a_time() {
-        let shared = Shared::new(Arc::default());
-        let blob = BlobId { session: SessionId::new(1), sequence: 2 };
-        let first = shared.begin_repair(blob);
-        assert!(first.is_some() && shared.begin_repair(blob).is_none());
-        assert!(shared.is_in_repair(blob), "whoever came second has ended the work of the first");
-        drop(first);
-        assert!(shared.begin_repair(blob).is_some());
     }
 }

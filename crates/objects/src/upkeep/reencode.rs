@@ -68,7 +68,7 @@ impl Engine {
     /// # Errors
     /// As the metadata store has them; what has been done is kept.
     pub(crate) async fn reencode(&self, home: Home, id: BlobId) -> Result<bool, Failure> {
-        let Some(_mark) = self.inner.upkeep.begin_repair(id) else { return Ok(false) };
+        let Some(_mark) = self.inner.upkeep.in_repair.begin(id) else { return Ok(false) };
         let Some(found) = self.inner.kv.get(&blob::key(home, id)).await? else { return Ok(true) };
         let location = Blob::decode(&found.value)?.location;
         if !self.has_owner(home, &location).await? {
