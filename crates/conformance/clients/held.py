@@ -23,9 +23,9 @@ def fill() -> None:
     upload["UploadId"] = s3.create_multipart_upload(**upload)["UploadId"]
     etag = s3.upload_part(**upload, PartNumber=1, Body=data(MIB))["ETag"]
     s3.complete_multipart_upload(**upload, MultipartUpload={"Parts": [{"PartNumber": 1, "ETag": etag}]})
-    s3.put_object(Bucket="versioned", Key="before", Body=data(8000))
+    s3.put_object(Bucket="versioned", Key="before", Body=data(1000))
     s3.put_bucket_versioning(Bucket="versioned", VersioningConfiguration={"Status": "Enabled"})
-    s3.put_object(Bucket="versioned", Key="after", Body=data(8000))
+    s3.put_object(Bucket="versioned", Key="after", Body=data(1000))
 
 
 def delete() -> None:

@@ -79,10 +79,24 @@ impl Engine {
         declared: DeclaredDigests,
         algorithm: Option<ChecksumAlgorithm>,
     ) -> Result<Taken, TakeError> {
+        let is_inline = len <= limits::INLINE_MAX_BYTES as u64;
+        self.take_body_as(is_inline, target, len, body, declared, algorithm).await
+    }
+
+    /// The same for a stored body that keeps its form, whatever the inline limit was when it was written.
+    pub(crate) async fn take_body_as(
+        &self,
+        is_inline: bool,
+        target: BodyTarget<'_>,
+        len: u64,
+        body: BodyStream,
+        declared: DeclaredDigests,
+        algorithm: Option<ChecksumAlgorithm>,
+    ) -> Result<Taken, TakeError> {
         let BodyTarget { home, asked, key } = target;
         let algorithm = declared.checksum.as_ref().map(|c| c.algorithm).or(algorithm);
         let mut hasher = Hasher::pooled(&self.inner.md5, len, true, algorithm);
-        let bytes = if len <= limits::INLINE_MAX_BYTES as u64 {
+        let bytes = if is_inline && len <= limits::WHOLE_COPY_MAX_BYTES as u64 {
             let budget = self.inner.blobs.budget();
             let held = budget.acquire(len as usize).await.map_err(|Busy| StoreError::Busy)?;
             let bytes = seal_inline(key, collect(len, body, &mut hasher).await?);

@@ -8,7 +8,7 @@ use object_records::Home;
 
 /// Where a taken body is.
 pub(crate) enum TakenBytes {
-    /// In memory: the stored form of at most `types::limits::INLINE_MAX_BYTES`, and what pays for them.
+    /// In memory: the stored form of an inline body, and what pays for them.
     Inline { bytes: Bytes, _held: Held },
     /// On drives.
     Blob(Pending),

@@ -8,14 +8,14 @@ use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use keys::frames::{FrameCipher, PLAIN_FRAME_BYTES, TAG_BYTES};
 use object_records::{BlobLocation, Home};
-use types::limits::INLINE_MAX_BYTES;
+use types::limits::WHOLE_COPY_MAX_BYTES;
 
 use super::BodyKey;
 use crate::engine::Engine;
 use crate::error::Failure;
 use crate::model::OutputStream;
 
-const _: () = assert!(INLINE_MAX_BYTES <= PLAIN_FRAME_BYTES, "an inline body is one frame");
+const _: () = assert!(WHOLE_COPY_MAX_BYTES <= PLAIN_FRAME_BYTES, "an inline body is one frame");
 
 impl BodyKey {
     /// The cipher for a body of `len` plaintext bytes.

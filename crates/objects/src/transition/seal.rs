@@ -147,7 +147,8 @@ impl BodyMove<'_> {
         let (plain, (send, receive)) = (plain.ok_or(Failure::Contended)?, mpsc::channel(0));
         let asked = blob.map(|blob| blob.asked).unwrap_or_default();
         let target = BodyTarget { home: place.home, asked, key: Some(key) };
-        let take = engine.take_body(
+        let take = engine.take_body_as(
+            blob.is_none(),
             target,
             len,
             Box::pin(receive),
