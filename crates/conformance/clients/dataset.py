@@ -18,8 +18,8 @@ from sigv4 import UNSIGNED, Response, Wire
 
 BUCKET = "dataset"
 NAMESPACE = "{http://s3.amazonaws.com/doc/2006-03-01/}"
-INLINE = [0, 1, 100, 8 * KIB]
-SIZES = INLINE + [8 * KIB + 1, 64 * KIB, 192 * KIB + 1, 777_777, 3 * MIB, 3 * MIB + 1]
+INLINE = [0, 1, KIB]
+SIZES = INLINE + [8 * KIB, 8 * KIB + 1, 64 * KIB, 192 * KIB + 1, 777_777, 3 * MIB, 3 * MIB + 1]
 SMALL = 30
 PARTS = {"two": [PART_MIN, 11]}
 RANGES = 4 if SOAK else 1

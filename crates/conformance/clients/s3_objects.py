@@ -8,8 +8,8 @@ from typing import Any
 from cases import Case, main
 from common import KIB, MIB, boto, data, md5, request, ask, signed, unique
 
-# Around every border there is: inline, frame, stripe of three, shard file.
-SIZES = [0, 1, 2, 100, 4 * KIB, 8 * KIB - 1, 8 * KIB, 8 * KIB + 1, 64 * KIB - 1, 64 * KIB, 64 * KIB + 1]
+# Around every border there is: inline, whole copies, frame, stripe of three, shard file.
+SIZES = [0, 1, 2, KIB, KIB + 1, 8 * KIB - 1, 8 * KIB, 8 * KIB + 1, 64 * KIB - 1, 64 * KIB, 64 * KIB + 1]
 SIZES += [192 * KIB - 1, 192 * KIB, 192 * KIB + 1, 200_003, MIB, 3 * MIB - 1, 3 * MIB + 1, 7 * MIB + 11]
 HOUR = datetime.timedelta(hours=1)
 

@@ -75,7 +75,7 @@ fn two_of_five_drives_lost_and_then_a_third() {
     let found = script("dataset.py", &server, &scratch, &["survey", "whole"]);
     let failed = found["failed_keys"].as_array().cloned().unwrap_or_default();
     assert!(failed.iter().any(|key| key == "size-3145729"), "{found}");
-    for inline in ["size-0", "size-1", "size-100", "size-8192"] {
+    for inline in ["size-0", "size-1", "size-1024"] {
         assert!(failed.iter().all(|key| key != inline), "{inline} failed: {found}");
     }
     // What was written onto three drives as 2+1 bears the loss of one.
