@@ -108,7 +108,7 @@ mod tests {
     use super::*;
     use crate::{Durability, Library, Settings};
 
-    /// With the library's steps alone, the writer of this store waits for ever after a few MiB.
+    /// Each memtable makes four tables, which need more than the library's one step.
     #[test]
     fn random_keys_keep_the_upper_levels_small() {
         const TABLE_BYTES: u64 = 16 << 10;
