@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, HashSet};
 use std::sync::atomic::Ordering;
 
+use futures::future::join_all;
 use kv::Guard;
 use object_records::blob::{self, Blob};
 use object_records::repair::{self, Fault, Missed, Reason, Repair};
@@ -16,10 +17,14 @@ use crate::engine::Engine;
 use crate::error::Failure;
 use crate::metadata::ledger::Ledger;
 
-/// Findings looked at together.
-const AT_ONCE: usize = 40;
 /// Guards and writes in one batch; the limit is `types::limits::SMALL_BATCH_MAX_OPS`.
 const BATCH_OPS: usize = 90;
+/// Guards and writes for a blob that has no task yet.
+const NEW_TASK_OPS: usize = 3;
+/// Findings in one batch.
+const CHUNK: usize = BATCH_OPS / NEW_TASK_OPS;
+/// Batches under way, which the store syncs together.
+const CHUNKS_AT_ONCE: usize = 16;
 /// How often a finding is looked at again because its blob or task has changed meanwhile.
 const ATTEMPTS: usize = 4;
 
@@ -51,8 +56,10 @@ impl Engine {
     /// As the metadata store has them; some findings may have been filed. Filing again is harmless.
     pub(crate) async fn file_repair(&self, findings: &[Finding]) -> Result<usize, Failure> {
         let mut filed = 0;
-        for chunk in findings.chunks(AT_ONCE) {
-            filed += self.file_chunk(chunk).await?;
+        for chunks in findings.chunks(CHUNKS_AT_ONCE * CHUNK) {
+            for count in join_all(chunks.chunks(CHUNK).map(|chunk| self.file_chunk(chunk))).await {
+                filed += count?;
+            }
         }
         if filed > 0 {
             self.inner.figures.repair_tasks.fetch_add(filed as u64, Ordering::Relaxed);
@@ -86,27 +93,30 @@ impl Engine {
         let mut in_batch = HashSet::new();
         let keys: Vec<_> = findings.iter().map(|f| blob::key(f.home, f.blob)).collect();
         let records = self.inner.kv.multi_get(&keys).await?;
-        for (at, (finding, (key, record))) in
-            findings.iter().zip(keys.into_iter().zip(records)).enumerate()
-        {
-            let Some(record) = record else { continue };
-            let Ok(record) = Blob::decode(&record.value) else {
-                tracing::error!(blob = %finding.blob, "the blob's record is damaged; no repair is filed");
-                continue;
-            };
+        let mut found = Vec::new();
+        for (at, (finding, record)) in findings.iter().zip(records).enumerate() {
+            match record.map(|record| Blob::decode(&record.value)) {
+                Some(Ok(record)) => found.push((at, finding, record.location)),
+                Some(Err(_)) => {
+                    tracing::error!(blob = %finding.blob, "the blob's record is damaged; no repair is filed");
+                }
+                None => {}
+            }
+        }
+        let blobs: Vec<_> = found.iter().map(|(_, finding, blob)| (finding.home, blob)).collect();
+        let tasks = self.tasks_of_all(&blobs).await?;
+        for ((at, finding, location), stored) in found.into_iter().zip(tasks) {
             // A batch changes a key once.
             if !in_batch.insert(finding.blob) {
                 return Ok((ledger, at, count));
             }
-            let location = record.location;
-            let stored = self.tasks_of(finding.home, &location).await?;
             let Some((margin, mut task)) = merged(&location, &stored, finding) else { continue };
-            ops += 3 + 2 * stored.len();
+            ops += NEW_TASK_OPS + 2 * stored.len();
             if ops > BATCH_OPS && count > 0 {
                 return Ok((ledger, at, count));
             }
             task.filed_at = self.now();
-            ledger.guard(Guard::Exists(key));
+            ledger.guard(Guard::Exists(blob::key(finding.home, finding.blob)));
             replace_tasks(&mut ledger, finding.home, location.id, &stored, Some((margin, &task)));
             count += 1;
         }

@@ -155,9 +155,9 @@ pub(super) struct Size {
 }
 
 impl Size {
-    /// Between `min` (at least 1) and `max`, beginning with the least.
-    pub(super) fn new(min: u64, max: u64) -> Self {
-        Self { now: min, min, max }
+    /// Begins at `first` (at least 1), and at most doubles with each piece until it is between `min` and `max`.
+    pub(super) fn new(first: u64, min: u64, max: u64) -> Self {
+        Self { now: first, min, max }
     }
 
     /// As it is now.
@@ -170,7 +170,7 @@ impl Size {
         let twice = self.now.saturating_mul(2);
         let fitting = u128::from(self.now) * PIECE.as_micros() / took.as_micros().max(1);
         let fitting = u64::try_from(fitting).unwrap_or(u64::MAX);
-        self.now = fitting.min(twice).clamp(self.min, self.max);
+        self.now = fitting.clamp(self.min, self.max).min(twice);
     }
 }
 
@@ -255,7 +255,9 @@ mod tests {
 
     #[test]
     fn pieces_grow_and_shrink_with_the_time_they_take() {
-        let mut size = Size::new(4, 1000);
+        let mut size = Size::new(1, 4, 1000);
+        size.took(Duration::from_secs(60));
+        assert_eq!(size.get(), 2);
         for _ in 0..10 {
             size.took(Duration::from_millis(1));
         }

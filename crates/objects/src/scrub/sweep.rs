@@ -45,9 +45,10 @@ const ROUND_EVERY_MIN: Duration = Duration::from_secs(600);
 const PATIENCE: Duration = Duration::from_secs(60);
 /// The same limit after a slow write, whose client waits.
 const RECHECK_PATIENCE: Duration = Duration::from_secs(2);
-/// Blobs of a piece.
-const PIECE_MIN: u64 = 8;
-/// See [`PIECE_MIN`].
+/// Blobs in the first piece.
+const PIECE_FIRST: u64 = 8;
+/// Under load a piece mostly waits for its two round trips, so a smaller one would end no sooner.
+const PIECE_MIN: u64 = 256;
 const PIECE_MAX: u64 = 1024;
 
 /// Looks for all copies.
@@ -113,7 +114,7 @@ impl Sweep {
             round: None,
             due: started + AFTER_START,
             is_asked: false,
-            size: Size::new(PIECE_MIN, PIECE_MAX),
+            size: Size::new(PIECE_FIRST, PIECE_MIN, PIECE_MAX),
             done: 0,
             last: None,
             homes: Homes::default(),

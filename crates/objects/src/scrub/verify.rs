@@ -69,7 +69,7 @@ struct ReadPiece {
 
 impl ScrubbedDrive {
     fn new(tour: Tour) -> Self {
-        let size = Size::new(1, PARTS);
+        let size = Size::new(1, 1, PARTS);
         Self { tour, size, is_in_slice: false, piece: None, is_unsaved: false, is_new: true }
     }
 

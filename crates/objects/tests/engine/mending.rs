@@ -14,9 +14,10 @@ use types::{BatchId, DriveId};
 
 use crate::repair::{Crew, all_is_whole, blobs};
 use crate::support::*;
+use crate::sweeps::{finish, sweeper};
 
-/// Stores `count` small blobs, deletes the first `lost` shards of each, and files their tasks.
-async fn damaged(count: u64, lost: usize) -> World {
+/// Stores `count` small blobs, and deletes the first `lost` shards of each.
+async fn with_losses(count: u64, lost: usize) -> World {
     let world = World::new().await;
     let put = async |n: u64| world.put(&n.to_string(), &bytes(60_000, n)).await;
     futures::future::join_all((0..count).map(put)).await;
@@ -26,8 +27,44 @@ async fn damaged(count: u64, lost: usize) -> World {
             assert!(world.carrier.delete(place.drive, id).await.expect("deleted"));
         }
     }
+    world
+}
+
+/// The same, with their tasks filed.
+async fn damaged(count: u64, lost: usize) -> World {
+    let world = with_losses(count, lost).await;
     Crew::of(&world.engine).run("sweep").await;
     world
+}
+
+/// Counts the reads of the store, each of which takes a second, as in an overloaded cluster.
+struct SlowStore {
+    clock: Arc<SimClock>,
+    reads: AtomicU64,
+}
+
+#[async_trait::async_trait]
+impl kv::interpose::Interposer for SlowStore {
+    async fn before(&self, _: kv::interpose::Call<'_>) -> Result<(), KvError> {
+        self.reads.fetch_add(1, Ordering::SeqCst);
+        self.clock.advance(Duration::from_secs(1));
+        Ok(())
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_sweep_over_a_slow_store_finds_and_files_many_blobs_with_each_read() {
+    const BLOBS: u64 = 240;
+    let (world, clock) = (with_losses(BLOBS, 1).await, Arc::new(SimClock::default()));
+    let slow = Arc::new(SlowStore { clock: clock.clone(), reads: AtomicU64::new(0) });
+    let kv = kv::interpose::Interposed::new(world.kv.clone(), slow.clone());
+    let engine = world.engine_with(|config| (config.kv, config.runtime.clock) = (kv, clock)).await;
+    let (mut sweep, before) = (sweeper(&engine), slow.reads.load(Ordering::SeqCst));
+    sweep.round_asked();
+    assert_eq!(finish(&mut *sweep).await, BLOBS);
+    assert_eq!(engine.metrics_snapshot().repair_tasks, BLOBS);
+    let reads = slow.reads.load(Ordering::SeqCst) - before;
+    assert!(reads < BLOBS / 5, "{reads} reads");
 }
 
 /// Counts the batches that guard blobs. Before the first, another process rewrites the record of its third blob.
