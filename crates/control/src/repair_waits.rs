@@ -101,10 +101,49 @@ fn obstacles(drives: &[(Drive, DriveStatus)]) -> String {
         Some(format!("drive(s) {}{more} are {kind}", ids.chunks(NAMED_MAX).next()?.join(", ")))
     };
     let sentences: Vec<_> = [OFFLINE, FULL, DISABLED].into_iter().filter_map(sentence).collect();
-    if sentences.is_empty() {
-        return "the last attempt failed, or found too few drives with enough space. It is repeated; if this lasts, \
-                see the log or add a drive"
+    if !sentences.is_empty() {
+        return sentences.join("; ");
+    }
+    // Blobs are counted when a round ends, so the count from before a replacement stays during the refill.
+    if drives.iter().any(|(_, status)| status.refill.is_some()) {
+        return "they get their turn while the replaced drive is refilled. If this outlasts the refill, see the log"
             .to_owned();
     }
-    sentences.join("; ")
+    "the last attempt failed, or found too few drives with enough space. It is repeated; if this lasts, see the log \
+     or add a drive"
+        .to_owned()
+}
+
+#[cfg(test)]
+mod tests {
+    use placement::DriveTier;
+    use types::{DriveId, NodeId, RefillId};
+
+    use super::*;
+
+    #[test]
+    fn a_refill_is_not_reported_as_a_failed_repair() {
+        const ROOM: u64 = 1 << 40;
+        let drive = Drive {
+            id: DriveId::new(1),
+            node: NodeId::new(1),
+            zone: String::new(),
+            tier: DriveTier::Hot,
+            capacity_bytes: ROOM,
+            state: DriveRole::Active,
+            path_hint: String::new(),
+        };
+        let up = DriveStatus {
+            state: DriveState::Up,
+            capacity_bytes: ROOM,
+            available_bytes: ROOM,
+            room_bytes: ROOM,
+            ..DriveStatus::AWAY
+        };
+        let refilling = DriveStatus { refill: Some(RefillId::new(1)), ..up };
+        let why = |all: [DriveStatus; 2]| obstacles(&all.map(|status| (drive.clone(), status)));
+        assert!(why([up, up]).starts_with("the last attempt failed"));
+        assert!(why([up, refilling]).starts_with("they get their turn"));
+        assert!(why([DriveStatus::AWAY, refilling]).contains("offline"));
+    }
 }
