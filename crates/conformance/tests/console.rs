@@ -114,10 +114,16 @@ fn browser_objects() {
     under_dev("test_browser_objects.py", "--nodes=1");
 }
 
+/// Each class has the time of a whole script.
 #[test]
 fn browser_pages() {
     soak::needs!(Python, Program("chromium"), File(AXE));
-    under_dev("test_browser_pages.py", FAST_DAYS);
+    let scratch = Scratch::with_other_account();
+    let server = started(&with_flags(Launch::light(&scratch), FAST_DAYS));
+    for class in ["Tour", "DataPages", "AccessPages", "ClusterPages"] {
+        pass(script("test_browser_pages.py", &server, &scratch).arg(class));
+    }
+    stop(server);
 }
 
 #[test]

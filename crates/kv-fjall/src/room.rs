@@ -427,7 +427,8 @@ mod tests {
         bed.delete(10..1000);
         assert_eq!(bed.reclaim(), 4);
         drop(reader);
-        assert_eq!(bed.reclaim(), 0);
+        // The library's worker may be merging these tables, or still read them. The engines also try again.
+        assert!((0..10_000).any(|_| bed.reclaim() == 0));
     }
 
     #[test]

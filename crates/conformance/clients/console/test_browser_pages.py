@@ -5,28 +5,33 @@ import unittest
 import samples
 from chromium import REPOSITORY, Tab, launch
 from harness import main
-from tour import NO_PAGES, View, all_views, audit, inspect, machine_views
+from tour import NO_PAGES, View, access_views, audit, cluster_views, data_views, inspect, machine_views, visitor_views
 
 
-class Pages(unittest.TestCase):
+def assert_faultless(case: unittest.TestCase, views: list[View], dialog: str) -> None:
+    samples.make_traffic(1)
+    faults, dialogs = audit(views)
+    case.assertFalse(faults, "\n" + "\n".join(faults))
+    case.assertIn(dialog, dialogs)
+
+
+class Tour(unittest.TestCase):
+    """Runs first: it stores the samples."""
+
     views: list[View]
 
     @classmethod
     def setUpClass(cls) -> None:
-        cls.views = all_views(*samples.fill())
+        cls.views = visitor_views(*samples.fill())
 
     def test_the_tour_has_every_page(self) -> None:
         routes = [line.split() for line in (REPOSITORY / "crates/console/routes.txt").read_text().splitlines()]
         pages = {name for method, _, name, _ in routes if method == "GET"} - NO_PAGES
-        self.assertEqual(
-            {view.route for view in self.views + machine_views()}, pages, "give each page a view in tour.py"
-        )
+        views = self.views + data_views() + access_views() + cluster_views() + machine_views()
+        self.assertEqual({view.route for view in views}, pages, "give each page a view in tour.py")
 
-    def test_no_page_or_dialog_has_a_fault(self) -> None:
-        samples.make_traffic(1)
-        faults, dialogs = audit(self.views)
-        self.assertFalse(faults, "\n" + "\n".join(faults))
-        self.assertLessEqual({"CreateUser", "SaveLifecycleRule", "DrainDrive"}, dialogs)
+    def test_no_page_of_a_newcomer_or_a_reader_has_a_fault(self) -> None:
+        assert_faultless(self, self.views, "CreateBucket")
 
     def test_the_inspection_notices_faults(self) -> None:
         with launch() as browser:
@@ -38,6 +43,21 @@ class Pages(unittest.TestCase):
             found = "\n".join(inspect(tab) + tab.take_faults())
         for fault in ("light: button-name", "narrow: the page is", "Content Security Policy"):
             self.assertIn(fault, found)
+
+
+class DataPages(unittest.TestCase):
+    def test_no_page_or_dialog_has_a_fault(self) -> None:
+        assert_faultless(self, data_views(), "SaveLifecycleRule")
+
+
+class AccessPages(unittest.TestCase):
+    def test_no_page_or_dialog_has_a_fault(self) -> None:
+        assert_faultless(self, access_views(), "CreateUser")
+
+
+class ClusterPages(unittest.TestCase):
+    def test_no_page_or_dialog_has_a_fault(self) -> None:
+        assert_faultless(self, cluster_views(), "DrainDrive")
 
 
 if __name__ == "__main__":

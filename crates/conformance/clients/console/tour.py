@@ -115,17 +115,18 @@ def machine_views() -> list[View]:
     ]
 
 
-def all_views(reader: Identity, newcomer: Identity) -> list[View]:
+def visitor_views(reader: Identity, newcomer: Identity) -> list[View]:
     """Takes the keys that `samples.fill` returns."""
     return [
-        *data_views(),
-        *access_views(),
-        *cluster_views(),
         View("Buckets-empty", "/buckets", newcomer),
         View("Usage-empty", "/usage", newcomer),
         View("Users-denied", "/access", reader),
         View("Cluster-denied", "/cluster", reader, 403),
     ]
+
+
+def all_views(reader: Identity, newcomer: Identity) -> list[View]:
+    return [*data_views(), *access_views(), *cluster_views(), *visitor_views(reader, newcomer)]
 
 
 def walk(browser: Browser, views: list[View]) -> Iterator[tuple[View, Tab]]:
