@@ -168,3 +168,22 @@ tests:
           - {labels: '{alertname="UndercroftFullSoon"}', value: 1}
           - {labels: '{alertname="UndercroftCorruptionFound"}', value: 1}
           - {labels: '{alertname="UndercroftWorkerFailing"}', value: 1}
+
+  - name: targets of events and replication that fail, first briefly
+    interval: 1m
+    input_series:
+      - {series: 'undercroft_event_targets_failing{job="undercroft",instance="a"}', values: 1x10 0x10 1x30}
+      - {series: 'undercroft_event_gaps{job="undercroft",instance="a"}', values: 0x30 1x20}
+      - {series: 'undercroft_replication_links_failing{job="undercroft",instance="a"}', values: 1x10 0x10 1x30}
+      - {series: 'undercroft_replication_lag_seconds{job="undercroft",instance="a"}', values: 0+60x50}
+      - {series: 'undercroft_replication_failed_versions{job="undercroft",instance="a"}', values: 0x20 3x30}
+    promql_expr_test:
+      - {expr: *firing, eval_time: 20m, exp_samples: []}
+      - expr: *firing
+        eval_time: 45m
+        exp_samples:
+          - {labels: '{alertname="UndercroftEventsFailing"}', value: 1}
+          - {labels: '{alertname="UndercroftEventsLost"}', value: 1}
+          - {labels: '{alertname="UndercroftReplicationFailing"}', value: 1}
+          - {labels: '{alertname="UndercroftReplicationLate"}', value: 1}
+          - {labels: '{alertname="UndercroftVersionsNotReplicated"}', value: 1}

@@ -179,6 +179,40 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} gets no keys from Vault."
           description: GET /health on its admin listener has Vault's answer.
+      - alert: UndercroftEventsFailing
+        expr: max by (namespace, job) (undercroft_event_targets_failing) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "Events of {{ $labels.job }} do not reach a target."
+          description: Run undercroft event list for the cause. The events wait meanwhile.
+      - alert: UndercroftEventsLost
+        expr: max by (namespace, job) (undercroft_event_gaps) > 0
+        labels: {severity: warning}
+        annotations:
+          summary: "A target of {{ $labels.job }} has lost events in the last day."
+          description: Run undercroft event list, and let the target's application list the bucket.
+      - alert: UndercroftReplicationFailing
+        expr: max by (namespace, job) (undercroft_replication_links_failing) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} cannot replicate to a target."
+          description: Run undercroft replicate list for the cause. The changes wait meanwhile.
+      - alert: UndercroftReplicationLate
+        expr: max by (namespace, job) (undercroft_replication_lag_seconds) > 900
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "The replication of {{ $labels.job }} is {{ $value | humanizeDuration }} behind."
+          description: Run undercroft replicate list, and check the line and its bandwidth limit.
+      - alert: UndercroftVersionsNotReplicated
+        expr: max by (namespace, job) (undercroft_replication_failed_versions) > 0
+        for: 15m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.job }} has given up replicating {{ $value }} versions."
+          description: Run undercroft replicate list for the cause, and after a remedy undercroft replicate resync.
       - alert: UndercroftWorkerFailing
         expr: avg_over_time(undercroft_worker_state{state="failed"}[10m]) > 0.5
         for: 30m

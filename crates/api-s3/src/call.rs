@@ -139,6 +139,13 @@ pub(crate) struct Call {
     has_length: bool,
 }
 
+impl CallHead {
+    /// Whether the request is another site's write.
+    pub(crate) fn is_replica(&self) -> bool {
+        crate::route::is_replica(self.operation, &self.headers)
+    }
+}
+
 impl std::ops::Deref for Call {
     type Target = CallHead;
 
@@ -207,6 +214,11 @@ impl Call {
     /// The engine.
     pub(crate) fn engine(&self) -> &objects::Engine {
         &self.shared.config.engine
+    }
+
+    /// The services for events and replication.
+    pub(crate) fn feeds(&self) -> ApiResult<&crate::FeedServices> {
+        self.shared.config.feeds.as_ref().ok_or_else(|| ApiError::unbuilt("events and replication"))
     }
 
     /// The bucket.

@@ -39,6 +39,8 @@ pub struct S3Config {
     pub runtime: Runtime,
     /// The collector of buckets' access logs; with `None` their setting is only stored.
     pub bucket_logs: Option<bucket_logs::BucketLogs>,
+    /// The services behind the rules for events and replication; with `None` these answer "not implemented".
+    pub feeds: Option<FeedServices>,
     /// The meters and limits of tenants.
     pub traffic: Arc<TenantTraffic>,
     /// Limits.
@@ -47,6 +49,16 @@ pub struct S3Config {
     pub website: WebsiteConfig,
     /// Further faces that share the listener, such as IAM and STS.
     pub other_faces: Vec<Box<dyn front::Face>>,
+}
+
+/// The services that read buckets' feeds.
+pub struct FeedServices {
+    /// Has the targets of events.
+    pub events: events::Events,
+    /// Has the targets of replication.
+    pub replication: replication::Replication,
+    /// Turns true when the server stops, which ends the watches.
+    pub stopped: tokio::sync::watch::Receiver<bool>,
 }
 
 /// The hosts and the port of static websites. The default serves none.

@@ -3,7 +3,7 @@
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http::header;
-use objects::Shortage;
+use objects::{ChangeRequest, RequestOrigin, Shortage};
 use tenancy::action::{ListBucket, ListBucketVersions};
 
 use crate::call::Call;
@@ -24,6 +24,7 @@ pub(crate) fn perform(call: Call) -> BoxFuture<'static, ApiResult<Reply>> {
             Some(document) => document.answer(operation, call).boxed(),
             None => operation.run(call),
         };
+        let answer = objects::on_behalf_of(origin(&witness), answer);
         let mut reply = match objects::charged_to(witness.claimant(), answer).await {
             Ok(reply) => reply,
             Err(error) => return Err(final_error(&witness, error).boxed().await),
@@ -36,6 +37,20 @@ pub(crate) fn perform(call: Call) -> BoxFuture<'static, ApiResult<Reply>> {
         }
         Ok(reply)
     })
+}
+
+/// The facts that the events of the call's changes name. The most frequent calls change nothing.
+fn origin(call: &Call) -> RequestOrigin {
+    if matches!(call.operation, Operation::GetObject | Operation::HeadObject) {
+        return RequestOrigin::default();
+    }
+    let access_key =
+        call.principal.as_ref().map(|it| it.access_key.as_str().to_owned()).unwrap_or_default();
+    let (id, client) = (call.context.request_id.unwrap_or_default(), call.context.source);
+    RequestOrigin {
+        request: ChangeRequest { id, access_key, client },
+        is_form: call.operation == Operation::PostObject,
+    }
 }
 
 async fn final_error(call: &Call, error: ApiError) -> ApiError {

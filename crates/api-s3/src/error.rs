@@ -118,6 +118,7 @@ codes! {
     PreconditionFailed = 412 "PreconditionFailed" "At least one of the pre-conditions you specified did not hold";
     QuotaExceeded = 403 "QuotaExceeded" "The write would exceed a quota.";
     ReplicationConfigurationNotFound = 404 "ReplicationConfigurationNotFoundError" "The replication configuration was not found";
+    ReplicationPermissionCheck = 400 "ReplicationPermissionCheck" "The key may write replicas. A check stores nothing.";
     RequestTimeTooSkewed = 403 "RequestTimeTooSkewed" "The difference between the request time and the current time is too large.";
     RequestTimeout = 400 "RequestTimeout" "Your socket connection to the server was not read from or written to within the timeout period. Idle connections will be closed.";
     RestoreAlreadyInProgress = 409 "RestoreAlreadyInProgress" "Object restore is already in progress";

@@ -53,7 +53,7 @@ mod website;
 mod xml;
 mod xml_shape;
 
-pub use config::{S3Config, S3Limits, WebsiteConfig};
+pub use config::{FeedServices, S3Config, S3Limits, WebsiteConfig};
 pub use health::HealthCheck;
 pub use server::S3Server;
 

@@ -19,7 +19,7 @@ fn unavailable(message: &'static str) -> ApiError {
     ApiError::with(Code::ServiceUnavailable, message)
 }
 
-fn of_kind(kind: ErrorKind) -> ApiError {
+pub(crate) fn of_kind(kind: ErrorKind) -> ApiError {
     match kind {
         ErrorKind::Invalid => Code::InvalidRequest.into(),
         ErrorKind::NotFound => Code::NoSuchKey.into(),
@@ -80,6 +80,17 @@ pub(crate) fn failure(error: Failure) -> ApiError {
         Failure::Lock(error) => lock::error(error),
         Failure::Seal(error) => encryption::error(error),
         Failure::Archive(error) => restore::error(error),
+        Failure::Replica(error) => crate::features::replica::error(error),
+    }
+}
+
+/// Rules for events or replication that cannot be stored.
+pub(crate) fn rule_fault(fault: bucket_rules::RuleFault) -> ApiError {
+    match fault {
+        bucket_rules::RuleFault::Invalid(message) => ApiError::with(Code::InvalidArgument, message),
+        bucket_rules::RuleFault::NotImplemented(message) => {
+            ApiError::with(Code::NotImplemented, message)
+        }
     }
 }
 

@@ -5,6 +5,7 @@ use http::{HeaderMap, Method};
 
 use crate::address::Target;
 use crate::error::{ApiError, ApiResult};
+use crate::features::replica;
 use crate::features::version::{IF_SIZE_HEADER, IF_TIME_HEADER};
 use crate::headers::checksum_algorithm_of;
 use crate::ops::Operation;
@@ -95,6 +96,9 @@ const HEADER_PREFIXES: &[&str] = &[
     "x-goog-copy-source",
     "x-goog-encryption-",
     "x-goog-if-",
+    // MinIO sends the ciphertext of an SSE-C object under these.
+    "x-minio-replication-encrypted-",
+    "x-minio-replication-server-side-",
     "x-minio-source-",
     "x-oss-copy-source",
     "x-tigris-",
@@ -143,6 +147,9 @@ pub(crate) fn check_headers(operation: Operation, headers: &HeaderMap) -> ApiRes
         let is_harmless = operation == Operation::DeleteBucket && name == "x-minio-force-delete";
         let is_condition = operation == Operation::DeleteObject
             && [IF_SIZE_HEADER, IF_TIME_HEADER].contains(&name);
+        if replica::reads_header(crate::route::is_replica(operation, headers), name) {
+            continue;
+        }
         // Every read is consistent.
         if is_harmless || is_condition || name == "x-tigris-consistent" {
             continue;

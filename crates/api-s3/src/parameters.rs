@@ -101,6 +101,7 @@ fn of_read(operation: Operation) -> &'static [&'static str] {
         Operation::GetObjectRetention => &["retention", "versionId"],
         Operation::GetObjectTagging => &["tagging", "versionId"],
         Operation::GetPublicAccessBlock => &["publicAccessBlock"],
+        Operation::ListenBucketNotification => &["events", "ping", "prefix", "suffix"],
         Operation::ListBucketAnalyticsConfigurations => &["analytics", "continuation-token"],
         Operation::ListBucketIntelligentTieringConfigurations => {
             &["continuation-token", "intelligent-tiering"]
@@ -112,12 +113,17 @@ fn of_read(operation: Operation) -> &'static [&'static str] {
 }
 
 /// Refuses what a request says in its query and the operation does not know.
-pub(crate) fn check(method: &Method, operation: Operation, query: &Query) -> ApiResult<()> {
+pub(crate) fn check(
+    method: &Method,
+    operation: Operation,
+    query: &Query,
+    is_replica: bool,
+) -> ApiResult<()> {
     let known = of(operation);
     let is_read = [Method::GET, Method::HEAD].contains(method);
     for (name, value) in query.iter() {
-        if known.contains(&name) || starts_with(name, "x-") || belongs_to_presigned_url(name, query)
-        {
+        let is_known = known.contains(&name) || (is_replica && name == "versionId");
+        if is_known || starts_with(name, "x-") || belongs_to_presigned_url(name, query) {
             continue;
         }
         // A sub-resource is written without a value. So may be the parameters of another listing.

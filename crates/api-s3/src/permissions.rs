@@ -12,7 +12,7 @@ use crate::billing::BilledResource;
 use crate::call::Call;
 use crate::condition_keys::{KeyScope, RequestKeys};
 use crate::error::{ApiResult, Code};
-use crate::features::version;
+use crate::features::{replica, version};
 use crate::headers::expected_owner;
 use crate::telemetry::authorization;
 use crate::{copy_source, mapping};
@@ -155,6 +155,9 @@ impl Call {
 
     /// That the caller may continue an upload. The condition keys that describe the object are those of the request that began it.
     pub(crate) async fn may_continue(&mut self, id: UploadId) -> ApiResult<Authorized<PutObject>> {
+        if self.is_replica() {
+            return Box::pin(replica::may_write(self)).await;
+        }
         let (object, context) = (self.object()?, self.expecting(EXPECTED_OWNER)?);
         if let Some(proof) = self.may_early::<PutObject>(object, context).await? {
             return Ok(proof);

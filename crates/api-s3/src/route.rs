@@ -5,7 +5,7 @@ use http::{HeaderMap, Method};
 
 use crate::address::Target;
 use crate::error::{ApiError, ApiResult, Code};
-use crate::features::version;
+use crate::features::{replica, version};
 use crate::ops::Operation;
 use crate::query::Query;
 use crate::{changes, not_implemented, parameters};
@@ -62,7 +62,8 @@ pub(crate) fn route(
             return Err(not_allowed(method));
         }
     }
-    check_version(operation, query)?;
+    let is_replica = is_replica(operation, headers);
+    check_version(operation, query, is_replica)?;
     let copies = [Operation::CopyObject, Operation::UploadPartCopy].contains(&operation);
     if headers.contains_key(COPY_SOURCE) && !copies {
         return Err(ApiError::argument(
@@ -71,7 +72,7 @@ pub(crate) fn route(
             "This operation does not accept x-amz-copy-source.",
         ));
     }
-    parameters::check(method, operation, query)?;
+    parameters::check(method, operation, query, is_replica)?;
     not_implemented::check_headers(operation, headers)?;
     Ok(operation)
 }
@@ -125,6 +126,7 @@ fn read_of_bucket(name: &str, one: bool) -> Option<Operation> {
         "analytics" => Operation::ListBucketAnalyticsConfigurations,
         "cors" => Operation::GetBucketCors,
         "encryption" => Operation::GetBucketEncryption,
+        "events" => Operation::ListenBucketNotification,
         "intelligent-tiering" if one => Operation::GetBucketIntelligentTieringConfiguration,
         "intelligent-tiering" => Operation::ListBucketIntelligentTieringConfigurations,
         "inventory" if one => Operation::GetBucketInventoryConfiguration,
@@ -212,9 +214,9 @@ fn object(method: &Method, query: &Query, headers: &HeaderMap) -> ApiResult<Oper
 }
 
 /// Refuses a version id that is malformed, or that the operation does not take.
-fn check_version(operation: Operation, query: &Query) -> ApiResult<()> {
+fn check_version(operation: Operation, query: &Query, is_replica: bool) -> ApiResult<()> {
     let Some(version) = query.get("versionId") else { return Ok(()) };
-    if !parameters::of(operation).contains(&"versionId") {
+    if !is_replica && !parameters::of(operation).contains(&"versionId") {
         return Err(ApiError::argument(
             "versionId",
             crate::address::clip(version),
@@ -226,6 +228,24 @@ fn check_version(operation: Operation, query: &Query) -> ApiResult<()> {
 
 fn not_allowed(method: &Method) -> ApiError {
     ApiError::new(Code::MethodNotAllowed).detail("Method", method.as_str())
+}
+
+/// Whether the request is another site's write.
+pub(crate) fn is_replica(operation: Operation, headers: &HeaderMap) -> bool {
+    use Operation::{
+        AbortMultipartUpload, CompleteMultipartUpload, CopyObject, CreateMultipartUpload,
+        DeleteObject, PutObject, UploadPart,
+    };
+    matches!(
+        operation,
+        PutObject
+            | CopyObject
+            | DeleteObject
+            | CreateMultipartUpload
+            | UploadPart
+            | CompleteMultipartUpload
+            | AbortMultipartUpload
+    ) && replica::is_marked(headers)
 }
 
 #[cfg(test)]

@@ -151,6 +151,9 @@ impl Service {
         let principal = verified.as_ref().map(|verified| &verified.principal);
         admit(exchange, principal).await?;
         misdirected::check_buckets(&self.shared.config, principal, &admitted).await?;
+        if admitted.operation == Operation::ListenBucketNotification {
+            exchange.begin_waiting();
+        }
         dispatch::perform(Call::new(self.shared.clone(), admitted, verified, wire, acl_uses)).await
     }
 

@@ -64,12 +64,7 @@ impl Face for UsageFace {
     }
 
     fn claims(&self, head: &Parts) -> bool {
-        // The only slashes of the header are those of `KEY/DATE/REGION/SERVICE/aws4_request`.
-        head.headers.get(header::AUTHORIZATION).is_some_and(|value| {
-            let mut parts = value.as_bytes().split(|byte| *byte == b'/');
-            value.as_bytes().starts_with(b"AWS4-")
-                && parts.nth(3) == Some(Service::CE.name().as_bytes())
-        })
+        Service::CE.is_named_by(&head.headers)
     }
 
     fn answer<'a>(

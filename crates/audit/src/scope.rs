@@ -5,7 +5,7 @@ use std::str::FromStr;
 /// The verbs of the actions that change something or issue credentials.
 const CHANGING_VERBS: &str = "Add Assume Attach Bypass Change Create Delete Detach GetFederationToken GetSessionToken Put Remove Set Tag Untag Update";
 /// The actions with such a verb that write only data.
-const DATA_WRITES: [&str; 11] = [
+const DATA_WRITES: [&str; 13] = [
     "s3:PutObject",
     "s3:DeleteObject",
     "s3:DeleteObjectVersion",
@@ -13,6 +13,8 @@ const DATA_WRITES: [&str; 11] = [
     "s3:PutObjectVersionTagging",
     "s3:DeleteObjectTagging",
     "s3:DeleteObjectVersionTagging",
+    "sqs:DeleteMessage",
+    "sqs:ChangeMessageVisibility",
     "dynamodb:PutItem",
     "dynamodb:UpdateItem",
     "dynamodb:DeleteItem",

@@ -8,6 +8,7 @@ use std::time::Duration;
 use serde::Serialize;
 use types::units::ByteSize;
 
+use crate::Credentials;
 use crate::{BenchError, Endpoint};
 
 /// S3's limit on the parts of one upload.
@@ -182,25 +183,6 @@ pub(crate) fn named<T: Copy>(
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("expected {0}")]
 pub struct InvalidText(pub(crate) &'static str);
-
-/// An access key and its secret; the secret does not show in debug output.
-#[derive(Clone)]
-pub struct Credentials {
-    /// The access key id.
-    pub access_key_id: String,
-    /// The secret.
-    pub secret_access_key: String,
-    /// The token of temporary credentials.
-    pub session_token: Option<String>,
-}
-
-impl fmt::Debug for Credentials {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Credentials")
-            .field("access_key_id", &self.access_key_id)
-            .finish_non_exhaustive()
-    }
-}
 
 #[cfg(test)]
 mod tests {

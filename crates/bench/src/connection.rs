@@ -11,8 +11,8 @@ use runtime::Clock;
 
 use crate::discard::DiscardSwitch;
 use crate::payload::Payload;
-use crate::sign::{EMPTY_SHA256, Signer, UNSIGNED_PAYLOAD, Unsigned, stamp};
 use crate::{Credentials, Endpoint, Failure, xml};
+use s3_client::sign::{EMPTY_SHA256, Signer, UNSIGNED_PAYLOAD, Unsigned, stamp};
 
 /// Most bytes kept of a reply that is read into memory; a page of a listing is well below.
 const REPLY_MAX_BYTES: usize = 16 << 20;

@@ -17,15 +17,15 @@ mod process;
 mod progress;
 mod report;
 mod run;
-mod sign;
 mod store;
 mod tables;
 mod xml;
 
-pub use config::{Credentials, InvalidText, Operation, S3BenchConfig};
+pub use config::{InvalidText, Operation, S3BenchConfig};
 pub use endpoint::{Endpoint, InvalidEndpoint};
 pub use error::{BenchError, Failure};
 pub use progress::Progress;
 pub use report::{Latency, Measured, Report, ServerUse};
 pub use run::run_s3;
+pub use s3_client::Credentials;
 pub use tables::{TablesBenchConfig, TablesOperation, TablesReport, run_tables};

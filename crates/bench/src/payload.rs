@@ -9,7 +9,7 @@ use bytes::Bytes;
 use hyper::body::{Body, Frame, SizeHint};
 use runtime::Entropy;
 
-use crate::sign::hex;
+use s3_client::sign::hex;
 
 /// Length of the buffer: not a multiple of any block size, so that a server that stores equal
 /// blocks once finds none in an object that goes round the buffer several times.

@@ -16,9 +16,9 @@ use crate::multipart::PartQueue;
 use crate::payload::Source;
 use crate::process::Watch;
 use crate::report::{Measured, ServerUse, Tallies};
-use crate::sign::hex;
 use crate::store::Store;
 use crate::{BenchError, Failure, Operation, Progress, Report, S3BenchConfig};
+use s3_client::sign::hex;
 
 /// How often progress is shown and memory is sampled.
 const TICK: Duration = Duration::from_millis(200);

@@ -6,8 +6,8 @@ use http::Method;
 
 use crate::connection::{Call, Connection, Take};
 use crate::payload::Payload;
-use crate::sign::encode;
 use crate::{Failure, xml};
+use s3_client::sign::encode;
 
 /// Keys asked for in one page of a listing.
 const PAGE_KEYS: &str = "1000";

@@ -119,7 +119,8 @@ fn browser_objects() {
 fn browser_pages() {
     soak::needs!(Python, Program("chromium"), File(AXE));
     let scratch = Scratch::with_other_account();
-    let server = started(&with_flags(Launch::light(&scratch), FAST_DAYS));
+    let launch = Launch::light(&scratch).arg("--allow-outbound=127.0.0.1");
+    let server = started(&with_flags(launch, FAST_DAYS));
     for class in ["Tour", "DataPages", "AccessPages", "ClusterPages"] {
         pass(script("test_browser_pages.py", &server, &scratch).arg(class));
     }
@@ -130,7 +131,10 @@ fn browser_pages() {
 fn every_route_refuses_all_but_its_rightful_identities() {
     soak::needs!(Python);
     let (scratch, first) = (Scratch::new(), Machine::first(Place::Here));
-    let server = started(&with_flags(first.launch.clone(), "--backup-dir=copies"));
+    let server = started(&with_flags(
+        first.launch.clone(),
+        "--backup-dir=copies --allow-outbound=127.0.0.1",
+    ));
     let _to_be_removed = [(); 2].map(|()| first.invite(Place::Here));
     pass(script("test_matrix.py", &server, &scratch));
     stop(server);

@@ -17,6 +17,7 @@ mod drive_loss;
 mod durability_kill;
 mod encryption;
 mod failing_disks;
+mod feeds;
 mod formats;
 mod full_disk;
 mod fuzz_smoke;

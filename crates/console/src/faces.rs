@@ -96,6 +96,16 @@ impl FaceClient {
         self.call(&self.config.s3, Service::CE, Method::GET, path.to_owned())
     }
 
+    /// A request to the tenant's queues.
+    pub(crate) async fn sqs(&self, operation: &str, input: &Value) -> Result<Value, Problem> {
+        self.call(&self.config.s3, Service::SQS, Method::POST, "/".to_owned())
+            .header("content-type", "application/x-amz-json-1.0")
+            .header("x-amz-target", &format!("AmazonSQS.{operation}"))
+            .body(input.to_string())
+            .json()
+            .await
+    }
+
     pub(crate) async fn dynamodb(&self, operation: &str, input: &Value) -> Result<Value, Problem> {
         let absent = || Problem::of_kind(ErrorKind::NotImplemented, "This server has no tables.");
         let pipeline = self.config.tables.as_ref().ok_or_else(absent)?;

@@ -13,8 +13,8 @@ use crate::operation::Method::{Delete, Get, Post};
 use crate::operators::{AddOperator, ListOperators, RemoveOperator};
 use crate::reports::{AddReport, ListReports, RemoveReport, ShowReport};
 use crate::{
-    classes, clock, drives, keys, kms, logs, losses, metadata, nodes, quotas, rotations, sealing,
-    status, tenants, tokens, upgrade, usage,
+    classes, clock, drives, event_targets, keys, kms, links, logs, losses, metadata, nodes, quotas,
+    rotations, sealing, status, tenants, tokens, upgrade, usage,
 };
 
 /// Every operation. A line here gives it a message on the control socket and, with a route, a path in the admin API and in the OpenAPI document.
@@ -117,6 +117,15 @@ pub static OPERATIONS: &[Entry] = &[
     Entry::routed::<ShowReport>(Get, "/v1/reports/{id}"),
     Entry::routed::<AddReport>(Post, "/v1/reports/{id}"),
     Entry::routed::<RemoveReport>(Delete, "/v1/reports/{id}"),
+    Entry::routed::<event_targets::ListEventTargets>(Get, "/v1/event-targets"),
+    Entry::routed::<event_targets::AddEventTarget>(Post, "/v1/event-targets/{id}"),
+    Entry::routed::<event_targets::RemoveEventTarget>(Delete, "/v1/event-targets/{id}"),
+    Entry::routed::<event_targets::ReplayEvents>(Post, "/v1/event-targets/{id}/replay"),
+    Entry::routed::<links::ListLinks>(Get, "/v1/replication"),
+    Entry::routed::<links::AddLink>(Post, "/v1/replication/{id}"),
+    Entry::routed::<links::RemoveLink>(Delete, "/v1/replication/{id}"),
+    Entry::routed::<links::ResyncLink>(Post, "/v1/replication/{id}/resync"),
+    Entry::routed::<links::VerifyLink>(Get, "/v1/replication/{id}/verify"),
     Entry::routed::<clock::GetClock>(Get, "/v1/clock"),
     Entry::routed::<clock::ConfirmClock>(Post, "/v1/clock/confirm"),
     Entry::routed::<upgrade::GetUpgrade>(Get, "/v1/upgrade"),
@@ -282,7 +291,18 @@ mod tests {
                     "create_policy update_policy put_inline_policy",
                     json!({ "name": "x", "document": "y" }),
                 ),
-                ("reports", json!({})),
+                ("reports event_targets replication_links", json!({})),
+                ("add_event_target", json!({ "name": "x", "to": "y" })),
+                ("remove_event_target", json!({ "name": "x" })),
+                ("replay_events", json!({ "name": "x", "since": "1h" })),
+                (
+                    "add_replication",
+                    json!({ "bucket": "x", "url": "y", "access_key_id": "a", "secret_access_key": "b" }),
+                ),
+                (
+                    "remove_replication resync_replication verify_replication",
+                    json!({ "bucket": "x" }),
+                ),
                 ("show_report remove_report", json!({ "name": "x" })),
                 ("add_report", json!({ "name": "x", "sink": "y" })),
                 ("show_job cancel_job start_job", json!({ "id": "x" })),

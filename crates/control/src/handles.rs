@@ -50,6 +50,8 @@ pub struct Control {
     pub writer: BatchIds,
     /// Long, resumable work.
     pub jobs: Jobs,
+    /// The targets and queues of bucket events.
+    pub events: events::Events,
     /// The quotas and rate limits of tenants.
     pub quotas: Arc<quotas::TenantQuotas>,
     /// Reports on drives, metadata and redundancy.

@@ -12,7 +12,7 @@ use crate::operation::{Method, Progress, Refusal, Request};
 const TARGET_FIELDS: &str = "tenant kind name id user group role policies groups boundary forced uses_acls no_limit email no_email url \
                              size objects requests bandwidth \
                              bucket class path file tier geometry filter label all_tenants keyring trust_users trust_tenants trust_provider \
-                             since prices currency";
+                             since prices currency keeps_deleted revives";
 /// The longest value of one argument in a report.
 const VALUE_MAX_CHARS: usize = 256;
 /// Operations that change nothing, although they have no route with `GET`.

@@ -71,12 +71,24 @@ kinds! {
     CLUSTER: "/cluster", Json;
     /// The switch of orphan collection.
     COLLECTION: "/collection", Json;
+    /// A queue that was deleted and still has messages.
+    DROPPED_QUEUE: "/dropped-queues/*", Json;
     /// A table that was deleted and still has records.
     DROPPED_TABLE: "/dropped-tables/*", Empty;
     /// The switch of default encryption.
     ENCRYPTION: "/encryption", Json;
     /// A login of the console that was signed out: by its expiry and key.
     ENDED_LOGIN: "/ended-logins/*/*", Json;
+    /// A webhook or a NATS subject that takes events: by account and name.
+    EVENT_TARGET: "/event-targets/*/*", Json;
+    /// A feed and its consumers.
+    FEED: "/feeds/*", Json;
+    /// The progress of a consumer: by feed and name.
+    FEED_CONSUMER: "/feed-consumers/*/*", Json;
+    /// Rises with each restore of the metadata.
+    FEED_EPOCH: "/feed-epoch", Json;
+    /// Changes with the record of any feed.
+    FEED_NEWS: "/feed-news", Empty;
     /// The bytes that holds keep from collection.
     HELD_BYTES: "/held-bytes", Json;
     /// What holds collection back.
@@ -113,12 +125,16 @@ kinds! {
     OPERATOR: "/operators/*/*", Json;
     /// The price book.
     PRICES: "/prices", Json;
+    /// A queue of events: by account and name.
+    QUEUE: "/queues/*/*", Json;
     /// The quota and rate limits of a tenant.
     QUOTA: "/quotas/*", Json;
     /// How far blobs are moved to where the layout wants them.
     REBALANCE: "/rebalance", Json;
     /// Tells the machines of new repair tasks.
     REPAIR_NEWS: "/repairs", Json;
+    /// A bucket on another server that takes replicas: by source bucket and name.
+    REPLICATION_TARGET: "/replication-targets/*/*", Json;
     /// A report, its sink and its cursor.
     REPORT: "/reports/*", Json;
     /// A restore of an archived version that has work left.

@@ -1,5 +1,6 @@
 //! Buckets, their counters and their settings.
 
+use bucket_rules::{NotificationRules, ReplicationRules};
 use bucket_web::{CorsRules, WebsiteRules};
 use kv::{Entry, KvError, control};
 use lifecycle::LifecycleRules;
@@ -70,6 +71,15 @@ impl Checker<'_> {
         if flags.has_lock && flags.versioning != Versioning::Enabled {
             let message =
                 format!("Bucket {name} has object lock, but its versioning is not enabled.");
+            self.problem(ProblemKind::Setting, None, message);
+        }
+        let has_rules = [BucketSetting::Notification, BucketSetting::Replication]
+            .iter()
+            .any(|it| flags.settings.contains(*it));
+        let lacks_feed =
+            flags.has_feed && self.reader.get(&control::FEED.key(&[&id])?).await?.is_none();
+        if lacks_feed || (has_rules && !flags.has_feed) {
+            let message = format!("Bucket {name} has no feed for its events or its replication.");
             self.problem(ProblemKind::Setting, None, message);
         }
         for which in BucketSetting::ALL.into_iter().filter(|which| flags.settings.contains(*which))
@@ -163,6 +173,8 @@ fn decodes(which: BucketSetting, value: &[u8]) -> bool {
         BucketSetting::Cors => CorsRules::decode(value).is_ok(),
         BucketSetting::Website => WebsiteRules::decode(value).is_ok(),
         BucketSetting::Logging => BucketLogging::decode(value).is_ok(),
+        BucketSetting::Notification => NotificationRules::decode(value).is_ok(),
+        BucketSetting::Replication => ReplicationRules::decode(value).is_ok(),
         BucketSetting::RequestPayment
         | BucketSetting::Accelerate
         | BucketSetting::Analytics

@@ -246,6 +246,7 @@ impl<'a> Checker<'a> {
             Kind::Noncurrent => self.noncurrent(entry, here).await?,
             Kind::Marker => self.marker(entry, here).await?,
             Kind::VersionBody => self.version_body(entry).await?,
+            Kind::Name => self.version_name(entry, here).await?,
             Kind::Upload => self.upload(entry, here).await?,
             Kind::Pulse => self.pulse(entry, here),
             Kind::Part => self.part(entry, here).await?,
@@ -255,6 +256,8 @@ impl<'a> Checker<'a> {
             Kind::Reference => self.reference(entry, here).await?,
             Kind::Garbage => self.garbage(entry),
             Kind::Repair => self.repair(entry),
+            // No other record depends on these, and they outlive their bucket.
+            Kind::Feed | Kind::Queue => {}
         }
         Ok(())
     }

@@ -207,6 +207,9 @@ impl Subject {
             VersionNaming::Unversioned => None,
             VersionNaming::Null => Some("null".to_owned()),
             VersionNaming::Id => Some(id.to_string()),
+            VersionNaming::Foreign(name) => {
+                Some(object_records::version::VersionName::Uuid(name).to_string())
+            }
         };
         Self { version, ..self }
     }

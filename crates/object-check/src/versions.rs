@@ -3,6 +3,7 @@
 use kv::{Entry, KvError};
 use object_records::bucket::Versioning;
 use object_records::counter::Counter;
+use object_records::name::{self, NameRecord};
 use object_records::object::{self, Object};
 use object_records::usage::StoredAs;
 use object_records::version::{self, Version, VersionName, VersionNaming};
@@ -79,7 +80,7 @@ impl<'a> Checker<'a> {
             VersionNaming::Unversioned if head.object().is_none() => {
                 "The delete marker has no version."
             }
-            VersionNaming::Null | VersionNaming::Id if is_off => {
+            VersionNaming::Null | VersionNaming::Id | VersionNaming::Foreign(_) if is_off => {
                 "It is a version, but its bucket never had versioning."
             }
             _ if lineage.noncurrent_since.is_some() => {
@@ -151,6 +152,42 @@ impl<'a> Checker<'a> {
         }
         let has_null = matches!(&head, Found::Good(head) if head.name() == VersionName::Null);
         Ok(VersionChain { bucket: place.home.bucket(), key: place.key.to_owned(), head, has_null })
+    }
+
+    /// The name of a version that is not removed must lead to it.
+    pub(super) async fn version_name(
+        &mut self,
+        entry: &Entry,
+        here: &Around<'a>,
+    ) -> Result<(), KvError> {
+        let parsed = name::parse_key(entry.key.as_bytes());
+        let Some(place) =
+            parsed.as_ref().and_then(|(bucket, key)| keys::place(here.token, *bucket, key))
+        else {
+            self.key_problem(entry);
+            return Ok(());
+        };
+        let subject = Some(self.subject(place.home.bucket(), place.key));
+        let (name, id) = match NameRecord::decode(&entry.value) {
+            Ok(NameRecord { removed: Some(_), .. }) => return Ok(()),
+            Ok(NameRecord { name, id: Some(id), .. }) => (name, id),
+            _ => {
+                self.undecodable(NameRecord::NAME, subject, entry);
+                return Ok(());
+            }
+        };
+        for key in [place.current_key(), place.marker_key(), place.noncurrent_key(id)] {
+            if matches!(self.get::<Version>(&key).await?, Found::Good(it) if it.id() == id && it.name() == name)
+            {
+                return Ok(());
+            }
+        }
+        self.problem(
+            ProblemKind::VersionOrder,
+            subject,
+            format!("The name {name} leads to no version."),
+        );
+        Ok(())
     }
 
     /// The object of this id, current or noncurrent.

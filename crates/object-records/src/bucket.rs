@@ -46,6 +46,8 @@ pub struct BucketFlags {
     pub has_totals: bool,
     /// The limits of these totals.
     pub quota: Quota,
+    /// Whether each change to a version adds an entry to the bucket's feed. It needs format 3.
+    pub has_feed: bool,
 }
 
 /// How much of a bucket the counters of [`crate::usage`] cover. It only rises.
@@ -108,6 +110,8 @@ struct Wire {
     quota_bytes: Option<u64>,
     #[prost(uint64, optional, tag = "12")]
     quota_objects: Option<u64>,
+    #[prost(bool, tag = "13")]
+    has_feed: bool,
 }
 
 impl Record for Bucket {
@@ -127,6 +131,7 @@ impl Record for Bucket {
             has_totals: self.flags.has_totals,
             quota_bytes: self.flags.quota.bytes,
             quota_objects: self.flags.quota.objects,
+            has_feed: self.flags.has_feed,
         };
         codec::seal(if self.flags == BucketFlags::default() { 1 } else { 2 }, &wire)
     }
@@ -147,6 +152,7 @@ impl Record for Bucket {
             counting: *countings.get(wire.counting as usize).ok_or(Undecodable(Self::NAME))?,
             has_totals: wire.has_totals,
             quota: Quota { bytes: wire.quota_bytes, objects: wire.quota_objects },
+            has_feed: wire.has_feed,
         };
         Ok(Self {
             flags,

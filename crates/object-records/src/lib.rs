@@ -13,6 +13,7 @@ pub mod blob;
 pub mod body;
 pub mod bucket;
 pub mod bucket_tags;
+pub mod change;
 mod checksum;
 pub mod class;
 mod codec;
@@ -29,6 +30,7 @@ mod location;
 pub mod lock;
 pub mod logging;
 pub mod manifest;
+pub mod name;
 pub mod object;
 pub mod part;
 mod place;
@@ -36,7 +38,9 @@ pub mod pulse;
 pub mod rebalance;
 pub mod reference;
 pub mod repair;
+pub mod replica;
 pub mod restore;
+mod rules;
 pub mod scrub;
 pub mod seal;
 pub mod sealing_scan;
@@ -82,6 +86,8 @@ pub enum Kind {
     Marker = 0x13,
     /// The body of a small version in a versioned bucket: as [`Kind::Noncurrent`]. See [`body`].
     VersionBody = 0x14,
+    /// The name of a foreign or removed version: `bucket id (8), key (escaped), name (16)`. See [`name`].
+    Name = 0x15,
     /// An upload in progress: `bucket id (8), key (escaped), upload id (16)`. See [`upload`].
     Upload = 0x20,
     /// Changes whenever a part of an upload does: `upload id (16)`. See [`pulse`].
@@ -101,11 +107,15 @@ pub enum Kind {
     Garbage = 0x40,
     /// A blob that has fewer whole shards than it should: `margin (1), blob id (16)`. See [`repair`].
     Repair = 0x50,
+    /// The changes of a bucket, which outlive it. The crate `feed` owns the keys; see [`change`] for the entries.
+    Feed = feed::KEY_KIND,
+    /// The messages of a queue, under the queue's own token. The crate `events` owns them.
+    Queue = 0x59,
 }
 
 impl Kind {
     /// All kinds, in the order of their bytes.
-    pub const ALL: [Self; 17] = [
+    pub const ALL: [Self; 20] = [
         Self::Bucket,
         Self::Counter,
         Self::Setting,
@@ -114,6 +124,7 @@ impl Kind {
         Self::Noncurrent,
         Self::Marker,
         Self::VersionBody,
+        Self::Name,
         Self::Upload,
         Self::Pulse,
         Self::Part,
@@ -123,6 +134,8 @@ impl Kind {
         Self::Reference,
         Self::Garbage,
         Self::Repair,
+        Self::Feed,
+        Self::Queue,
     ];
 
     /// Its byte.

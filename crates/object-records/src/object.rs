@@ -11,6 +11,7 @@ use types::{BucketId, StorageClass, UnixMillis, UploadId, VersionId};
 use super::codec::{self, Record, Undecodable, halves, whole};
 use super::key::{self, Home};
 use super::lock::{self, ObjectLock};
+use super::replica::{FactsWire, ReplicationFacts};
 use super::restore::{self, Restore};
 use super::seal::{self, Seal};
 use super::version::{DeleteMarker, Lineage, Version, VersionNaming};
@@ -50,6 +51,8 @@ pub struct Object {
     pub acl: Option<Acl>,
     /// Whether the counters of its class include it: see [`crate::usage`]. Never set in `STANDARD`.
     pub is_counted: bool,
+    /// Its part in replication.
+    pub replication: ReplicationFacts,
 }
 
 /// Where an object's bytes are.
@@ -181,6 +184,8 @@ struct Wire {
     acl: Option<acl::Wire>,
     #[prost(bool, tag = "24")]
     is_counted: bool,
+    #[prost(message, optional, tag = "25")]
+    replication: Option<FactsWire>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -191,6 +196,8 @@ struct WireLineage {
     null_version: Vec<u8>,
     #[prost(uint64, optional, tag = "3")]
     noncurrent_since_ms: Option<u64>,
+    #[prost(bytes = "vec", optional, tag = "4")]
+    foreign_name: Option<Vec<u8>>,
 }
 
 #[derive(Clone, PartialEq, prost::Oneof)]
@@ -299,6 +306,7 @@ impl Record for Object {
             restore: self.restore.map(Restore::to_wire),
             acl: self.acl.as_ref().map(acl::to_wire),
             is_counted: self.is_counted,
+            replication: self.replication.to_wire(),
         };
         let is_format_1 = wire.lineage.is_none()
             && wire.tags.is_empty()
@@ -339,6 +347,7 @@ impl Object {
             restore: codec::optional(Self::NAME, wire.restore, Restore::from_wire)?,
             acl: codec::optional(Self::NAME, wire.acl, acl::from_wire)?,
             is_counted: wire.is_counted,
+            replication: ReplicationFacts::from_wire(wire.replication).ok_or(wrong)?,
         })
     }
 
@@ -361,6 +370,7 @@ pub(super) fn encode_marker(marker: &DeleteMarker) -> Bytes {
         version_low,
         body: Some(WireBody::Marker(WireInline {})),
         lineage: lineage_to_wire(marker.lineage),
+        replication: marker.replication.to_wire(),
         ..Wire::default()
     };
     codec::seal(2, &wire)
@@ -375,6 +385,8 @@ pub(super) fn decode_version(value: &[u8]) -> Result<Version, Undecodable> {
         version: VersionId::new(whole(wire.version_high, wire.version_low)),
         last_modified: UnixMillis(wire.last_modified_ms),
         lineage: lineage_from_wire(wire.lineage).ok_or(Undecodable(Object::NAME))?,
+        replication: ReplicationFacts::from_wire(wire.replication)
+            .ok_or(Undecodable(Object::NAME))?,
     }))
 }
 
@@ -383,6 +395,10 @@ fn lineage_to_wire(lineage: Lineage) -> Option<WireLineage> {
         is_null: lineage.naming == VersionNaming::Null,
         null_version: lineage.null_version.map_or_else(Vec::new, |id| id.to_bytes().to_vec()),
         noncurrent_since_ms: lineage.noncurrent_since.map(|since| since.0),
+        foreign_name: match lineage.naming {
+            VersionNaming::Foreign(name) => Some(name.to_bytes().to_vec()),
+            _ => None,
+        },
     })
 }
 
@@ -392,7 +408,11 @@ fn lineage_from_wire(wire: Option<WireLineage>) -> Option<Lineage> {
         [] => None,
         id => Some(VersionId::from_slice(id)?),
     };
-    let naming = if wire.is_null { VersionNaming::Null } else { VersionNaming::Id };
+    let naming = match wire.foreign_name {
+        Some(name) => VersionNaming::Foreign(VersionId::from_slice(&name)?),
+        None if wire.is_null => VersionNaming::Null,
+        None => VersionNaming::Id,
+    };
     Some(Lineage {
         naming,
         null_version,
@@ -501,6 +521,7 @@ mod tests {
             restore: None,
             acl: None,
             is_counted: false,
+            replication: Default::default(),
         }
     }
 

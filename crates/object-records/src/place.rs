@@ -68,7 +68,7 @@ impl<'a> Place<'a> {
     pub fn body_key(self, object: &Object) -> Key {
         match object.lineage.naming {
             VersionNaming::Unversioned => body::current_key(self.home, self.key),
-            VersionNaming::Null | VersionNaming::Id => {
+            VersionNaming::Null | VersionNaming::Id | VersionNaming::Foreign(_) => {
                 version::body_key(self.home, self.key, object.version)
             }
         }

@@ -34,11 +34,15 @@ pub enum BucketSetting {
     Website = 9,
     /// The target of access logs.
     Logging = 10,
+    /// The rules for events.
+    Notification = 11,
+    /// The rules for replication.
+    Replication = 12,
 }
 
 impl BucketSetting {
     /// All of them.
-    pub const ALL: [Self; 11] = [
+    pub const ALL: [Self; 13] = [
         Self::Tags,
         Self::Lifecycle,
         Self::Encryption,
@@ -50,6 +54,8 @@ impl BucketSetting {
         Self::Cors,
         Self::Website,
         Self::Logging,
+        Self::Notification,
+        Self::Replication,
     ];
 }
 

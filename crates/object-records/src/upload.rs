@@ -11,6 +11,7 @@ use types::{AccountId, BucketId, StorageClass, UnixMillis, UploadId};
 use super::codec::{self, Record, Undecodable};
 use super::key::{self, Home};
 use super::lock::{self, ObjectLock};
+use super::replica::{ReplicaSource, SourceWire};
 use super::seal::{self, Seal};
 use super::{BlobSpec, Kind, acl, checksum, class, headers, location};
 use super::{ObjectHeaders, Tags};
@@ -44,6 +45,8 @@ pub struct Upload {
     pub is_counted: bool,
     /// Set by an abort that has lost a race against a part. The upload can then only be aborted.
     pub is_closed: bool,
+    /// Set if the object to be is a replica.
+    pub replica: Option<Box<ReplicaSource>>,
 }
 
 /// The record's key.
@@ -133,6 +136,8 @@ struct Wire {
     is_counted: bool,
     #[prost(bool, tag = "16")]
     is_closed: bool,
+    #[prost(message, optional, tag = "17")]
+    replica: Option<SourceWire>,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -172,6 +177,7 @@ impl Record for Upload {
                 .collect(),
             is_counted: self.is_counted,
             is_closed: self.is_closed,
+            replica: self.replica.as_ref().map(|source| source.to_wire()),
         };
         let is_format_1 = wire.tags.is_empty()
             && wire.lock.is_none()
@@ -207,6 +213,8 @@ impl Record for Upload {
             condition_keys: wire.condition_keys.into_iter().map(|it| (it.key, it.value)).collect(),
             is_counted: wire.is_counted,
             is_closed: wire.is_closed,
+            replica: codec::optional(Self::NAME, wire.replica, ReplicaSource::from_wire)?
+                .map(Box::new),
         })
     }
 }
@@ -235,6 +243,7 @@ mod tests {
             condition_keys: Vec::new(),
             is_counted: false,
             is_closed: false,
+            replica: None,
         };
         golden(&record, "0108fbd095ffbc31102a180322042a026e6f");
         let marked = Upload { is_counted: true, is_closed: true, ..record.clone() };

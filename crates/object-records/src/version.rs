@@ -7,6 +7,8 @@
 //!
 //! An ordered id is 64 bits of milliseconds, then 64 random bits. Its time exceeds that of the version it replaced, whatever the clock says.
 
+use std::fmt;
+
 use bytes::Bytes;
 use kv::{Key, KeyRange};
 use types::{BucketId, UnixMillis, VersionId};
@@ -15,6 +17,7 @@ use super::Kind;
 use super::codec::{Record, Undecodable};
 use super::key::{self, Home};
 use super::object::{self, Object};
+use super::replica::ReplicationFacts;
 
 /// An object or a delete marker.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,6 +38,8 @@ pub struct DeleteMarker {
     pub last_modified: UnixMillis,
     /// Its place among the versions of its key.
     pub lineage: Lineage,
+    /// Its part in replication.
+    pub replication: ReplicationFacts,
 }
 
 /// The place of a version among the versions of its key.
@@ -58,6 +63,8 @@ pub enum VersionNaming {
     Null,
     /// Enabled: the name is the id.
     Id,
+    /// A replica whose site has given it this UUID. Its id comes from its date; see [`super::name`].
+    Foreign(VersionId),
 }
 
 /// A version as clients name it.
@@ -67,6 +74,76 @@ pub enum VersionName {
     Null,
     /// Any other.
     Id(VersionId),
+    /// A number that is spelled as a UUID, as MinIO spells every id.
+    Uuid(VersionId),
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct NameWire {
+    #[prost(bytes = "vec", tag = "1")]
+    number: Vec<u8>,
+    #[prost(bool, tag = "2")]
+    is_uuid: bool,
+}
+
+impl VersionName {
+    /// Reads `null`, 32 hexadecimal digits, or a UUID.
+    pub fn parse(text: &str) -> Option<Self> {
+        match Vec::from_iter(text.split('-').take(6).map(str::len))[..] {
+            [4] => (text == "null").then_some(Self::Null),
+            [32] => text.parse().ok().map(Self::Id),
+            [8, 4, 4, 4, 12] => text.replace('-', "").parse().ok().map(Self::Uuid),
+            _ => None,
+        }
+    }
+
+    /// The name without its spelling; 0 for `null`.
+    pub fn number(self) -> u128 {
+        match self {
+            Self::Null => 0,
+            Self::Id(number) | Self::Uuid(number) => number.get(),
+        }
+    }
+
+    /// The same number as a UUID. A look-up by this spelling finds own and foreign versions.
+    #[must_use]
+    pub fn as_uuid(self) -> Self {
+        if let Self::Id(number) = self { Self::Uuid(number) } else { self }
+    }
+
+    pub(super) fn to_wire(self) -> NameWire {
+        let number =
+            if self == Self::Null { Vec::new() } else { self.number().to_be_bytes().into() };
+        NameWire { number, is_uuid: matches!(self, Self::Uuid(_)) }
+    }
+
+    pub(super) fn from_wire(wire: &NameWire) -> Option<Self> {
+        if wire.number.is_empty() {
+            return Some(Self::Null);
+        }
+        VersionId::from_slice(&wire.number).map(if wire.is_uuid { Self::Uuid } else { Self::Id })
+    }
+}
+
+impl fmt::Display for VersionName {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Null => out.write_str("null"),
+            Self::Id(id) => id.fmt(out),
+            Self::Uuid(number) => {
+                let it = number.to_string();
+                write!(
+                    out,
+                    "{}-{}-{}-{}-{}",
+                    &it[..8],
+                    &it[8..12],
+                    &it[12..16],
+                    &it[16..20],
+                    &it[20..]
+                )
+            }
+        }
+    }
 }
 
 impl Lineage {
@@ -74,6 +151,7 @@ impl Lineage {
     pub fn name(self, id: VersionId) -> VersionName {
         match self.naming {
             VersionNaming::Id => VersionName::Id(id),
+            VersionNaming::Foreign(name) => VersionName::Uuid(name),
             VersionNaming::Unversioned | VersionNaming::Null => VersionName::Null,
         }
     }
@@ -98,6 +176,29 @@ impl Version {
         match self {
             Self::Object(object) => object.lineage,
             Self::Marker(marker) => marker.lineage,
+        }
+    }
+
+    /// Whether `name` is its name in any spelling, or the id of a foreign version.
+    pub fn has_name(&self, name: VersionName) -> bool {
+        let own = self.name();
+        own.as_uuid() == name.as_uuid()
+            || (own != VersionName::Null && name == VersionName::Id(self.id()))
+    }
+
+    /// Its id, or for an unversioned object the id that it gets among versions.
+    pub fn ordered_id(&self) -> VersionId {
+        match self.lineage().naming {
+            VersionNaming::Unversioned => ordered_id(self.last_modified(), self.id()),
+            _ => self.id(),
+        }
+    }
+
+    /// Its part in replication.
+    pub fn replication(&self) -> ReplicationFacts {
+        match self {
+            Self::Object(object) => object.replication,
+            Self::Marker(marker) => marker.replication,
         }
     }
 
@@ -178,7 +279,7 @@ pub fn body_key(home: Home, text: &str, id: VersionId) -> Key {
     versioned_key(home, Kind::VersionBody, text, id)
 }
 
-fn versioned_key(home: Home, kind: Kind, text: &str, id: VersionId) -> Key {
+pub(super) fn versioned_key(home: Home, kind: Kind, text: &str, id: VersionId) -> Key {
     let inverted = (!id.get()).to_be_bytes();
     key::build(home.token(), kind, &[&home.bucket().to_bytes(), &escaped(text), &inverted])
 }
@@ -219,7 +320,12 @@ mod tests {
 
     fn marker(lineage: Lineage) -> Version {
         let (version, last_modified) = (VersionId::new(0x99), UnixMillis(1_700_000_000_123));
-        Version::Marker(DeleteMarker { version, last_modified, lineage })
+        Version::Marker(DeleteMarker {
+            version,
+            last_modified,
+            lineage,
+            replication: Default::default(),
+        })
     }
 
     #[test]
@@ -236,6 +342,24 @@ mod tests {
         let key = noncurrent_key(Home::of(BucketId::new(7)), "a\0", VersionId::new(1));
         let expected = [&b"\x12\0\0\0\0\0\0\0\x07a\0\xff\0\x01"[..], &[0xff; 15], &[0xfe]].concat();
         assert_eq!(key.as_bytes()[key::HEAD_LEN - 1..], expected);
+    }
+
+    #[test]
+    fn a_foreign_version_has_two_spellings_and_its_id() {
+        let text = "0123abcd-0000-4000-8000-00000000000f";
+        let name = VersionName::parse(text).expect("a name");
+        let naming = VersionNaming::Foreign(VersionId::new(name.number()));
+        let version = marker(Lineage { naming, ..Lineage::default() });
+        round_trips(&version);
+        assert_eq!(version.name().to_string(), text);
+        for other in [text.replace('-', ""), version.id().to_string()] {
+            assert!(version.has_name(VersionName::parse(&other).expect("a name")));
+        }
+        assert!(!version.has_name(VersionName::Null));
+        assert_eq!(
+            [&text[1..], &text.replace('a', "g"), "none"].map(VersionName::parse),
+            [None; 3]
+        );
     }
 
     proptest! {

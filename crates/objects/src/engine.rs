@@ -166,6 +166,7 @@ pub(crate) struct Inner {
     pub(crate) switch: crate::sealing::SeenSwitch,
     pub(crate) web: crate::settings::web::WebCaches,
     pub(crate) logging: SettingCache<crate::BucketLogging>,
+    pub(crate) rules: crate::settings::feeds::RuleCaches,
     pub(crate) keys: BucketKeys,
     pub(crate) format: SeenFormat,
     pub(crate) expiry: ExpiryState,
@@ -226,6 +227,7 @@ impl Engine {
             switch: Default::default(),
             logging: SettingCache::default(),
             web: Default::default(),
+            rules: Default::default(),
             keys,
             format: SeenFormat::default(),
             expiry: ExpiryState::default(),
@@ -348,6 +350,7 @@ impl Engine {
             Box::new(LifecycleWorker::new(self.clone())),
             Box::new(RestoreWorker::new(self.clone())),
             Box::new(BacklogSealer::new(self.clone())),
+            Box::new(upkeep::removed_names::NameSweeper::new(self.clone())),
         ]
     }
 

@@ -63,6 +63,9 @@ pub enum Failure {
     /// The version is archived, or is not.
     #[error(transparent)]
     Archive(#[from] ArchiveError),
+    /// The bucket or the key refuses a replica.
+    #[error(transparent)]
+    Replica(#[from] ReplicaError),
 }
 
 impl Failure {
@@ -84,6 +87,7 @@ impl Failure {
             Self::Lock(error) => Self::Lock(error.clone()),
             Self::Seal(error) => Self::Seal(error.clone()),
             Self::Archive(error) => Self::Archive(error.clone()),
+            Self::Replica(error) => Self::Replica(*error),
             Self::Kv(error) => Self::Kv(match error {
                 KvError::Unavailable(text) => KvError::Unavailable(text.clone()),
                 KvError::Full(text) => KvError::Full(text.clone()),
@@ -105,6 +109,7 @@ impl Failure {
             Self::Lock(error) => error.kind(),
             Self::Seal(error) => error.kind(),
             Self::Archive(error) => error.kind(),
+            Self::Replica(_) => ErrorKind::Conflict,
             Self::Kv(error) => error.kind(),
             Self::AccessDenied | Self::Quota(_) => ErrorKind::Denied,
             Self::Unknown => ErrorKind::Unknown,
@@ -122,6 +127,26 @@ impl From<Undecodable> for Failure {
     fn from(error: Undecodable) -> Self {
         Self::Damaged(error.0)
     }
+}
+
+/// The bucket or the key refuses a replica.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum ReplicaError {
+    /// Replication needs enabled versioning on both sides.
+    #[error("Replication needs a bucket whose versioning is enabled.")]
+    NotVersioned,
+    /// This site has removed the version.
+    #[error("This version was deleted here, so it is not stored again.")]
+    Removed,
+    /// The key has the version already.
+    #[error("This version is stored already.")]
+    Stored,
+    /// The key has other content under the version's name.
+    #[error("Another object has this version id here. It was kept.")]
+    Differs,
+    /// The id has no place among the versions of a key.
+    #[error("The version id of a replica must be a UUID, null, or an id that Undercroft has made.")]
+    UnusableId,
 }
 
 /// CreateBucket.

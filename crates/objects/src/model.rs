@@ -7,6 +7,7 @@ pub use blobs::{BodyStream, OutputStream};
 use erasure::Geometry;
 use lifecycle::ExpiryDate;
 use object_records::lock::ObjectLock;
+use object_records::replica::ReplicaSource;
 use object_records::restore::Restore;
 use object_records::seal::EncryptionInfo;
 use object_records::version::VersionName;
@@ -15,6 +16,7 @@ use tenancy::policy::acl::Acl;
 use types::{AccountId, BucketId, BucketName, PartNumber, StorageClass, UnixMillis, UploadId};
 
 use crate::sealing::{CustomerKey, EncryptionRequest};
+use crate::settings::feeds::ReplicationStatus;
 
 /// The tags, lock, encryption and ACL that a write asks for.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -27,6 +29,8 @@ pub struct WriteOptions {
     pub encryption: EncryptionRequest,
     /// The owner and the grants; `None` is private to the bucket's owner, also for a copy.
     pub acl: Option<Acl>,
+    /// Makes the object a replica. The face has verified `s3:ReplicateObject`. A copy ignores it.
+    pub replica: Option<Box<ReplicaSource>>,
 }
 
 /// `If-Match` and `If-None-Match` of a write, against the current object.
@@ -188,6 +192,8 @@ pub struct ObjectInfo {
     pub acl: Option<Acl>,
     /// Its retention and legal hold.
     pub lock: ObjectLock,
+    /// Its state, if it is a replica or a rule sends it.
+    pub replication: Option<ReplicationStatus>,
     /// Its restore, if it is archived.
     pub restore: Option<Restore>,
 }
@@ -355,6 +361,8 @@ pub struct CompleteRequest {
     pub checksum_kind: Option<ChecksumKind>,
     /// The whole object's length, if the client declares it (`x-amz-mp-object-size`).
     pub declared_len: Option<u64>,
+    /// The date and the ETag of an upload that began as a replica.
+    pub replica: Option<Box<ReplicaSource>>,
     /// To hold at the commit.
     pub conditions: WriteConditions,
     /// The key of an object that was written with one.

@@ -17,6 +17,20 @@ pub(crate) fn forbidden_kind(address: IpAddr) -> Option<&'static str> {
     }
 }
 
+/// Whether `address` belongs to a private or carrier network. Tenants' targets must not have one.
+pub(crate) fn is_private(address: IpAddr) -> bool {
+    let is_private_v4 = |address: Ipv4Addr| {
+        address.is_private() || matches!(address.octets(), [100, 64..=127, ..] | [198, 18 | 19, ..])
+    };
+    match address {
+        IpAddr::V4(address) => is_private_v4(address),
+        IpAddr::V6(address) => {
+            matches!(address.segments()[0], 0xfc00..=0xfdff | 0xfec0..=0xfeff)
+                || embedded_v4(address).is_some_and(is_private_v4)
+        }
+    }
+}
+
 fn kind_v4(address: Ipv4Addr) -> Option<&'static str> {
     match address.octets() {
         [0, ..] => Some("an unspecified"),

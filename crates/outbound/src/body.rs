@@ -52,7 +52,11 @@ impl ReplyBody {
         }
     }
 
-    pub(crate) async fn read_all(mut self, max_bytes: usize) -> Result<Bytes, OutboundError> {
+    /// The whole body.
+    ///
+    /// # Errors
+    /// As [`Self::next_chunk`], and when it exceeds `max_bytes`.
+    pub async fn read_all(mut self, max_bytes: usize) -> Result<Bytes, OutboundError> {
         let mut all = BytesMut::new();
         while let Some(chunk) = self.next_chunk().await? {
             if chunk.len() > max_bytes - all.len() {

@@ -72,6 +72,13 @@ impl OutboundClient {
         Self(Arc::new(ConnectionPool::new(OutboundGuard::open(), tls, proxies, clock)))
     }
 
+    /// A client with `guard` and a larger pool of its own, for a service that makes many calls at once.
+    #[must_use]
+    pub fn for_service(&self, guard: OutboundGuard) -> Self {
+        let it = self.0.connector.clone();
+        Self(Arc::new(ConnectionPool::sized(guard, it.tls, it.proxies, it.clock, 4)))
+    }
+
     /// The guard alone.
     pub fn guard(&self) -> &OutboundGuard {
         &self.0.connector.guard

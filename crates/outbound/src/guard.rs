@@ -6,7 +6,7 @@ use std::str::FromStr;
 use runtime::Clock;
 use tokio::net::{TcpStream, lookup_host};
 
-use crate::address::forbidden_kind;
+use crate::address::{forbidden_kind, is_private};
 use crate::dial::connect_tcp;
 use crate::target::host_and_port;
 use crate::{Endpoint, MalformedTarget, OutboundError};
@@ -31,6 +31,7 @@ impl FromStr for AllowedHost {
 pub struct OutboundGuard {
     allowed: Vec<AllowedHost>,
     is_open: bool,
+    refuses_private: bool,
     /// Tests have servers only on loopback.
     #[cfg(test)]
     pub(crate) takes_loopback_as_public: bool,
@@ -40,6 +41,12 @@ impl OutboundGuard {
     /// With the operator's exemptions.
     pub fn new(allowed: Vec<AllowedHost>) -> Self {
         Self { allowed, ..Self::default() }
+    }
+
+    /// The same guard, which also refuses private networks.
+    #[must_use]
+    pub fn public_only(&self) -> Self {
+        Self { refuses_private: true, ..self.clone() }
     }
 
     /// Exempts every target.
@@ -76,7 +83,8 @@ impl OutboundGuard {
             .into_iter()
             .filter(|it| !(self.takes_loopback_as_public && it.is_loopback()))
             .collect();
-        match addresses.into_iter().find_map(forbidden_kind) {
+        let private = |it| (self.refuses_private && is_private(it)).then_some("a private");
+        match addresses.into_iter().find_map(|it| forbidden_kind(it).or_else(|| private(it))) {
             Some(kind) => Err(OutboundError::ForbiddenAddress(endpoint.clone(), kind)),
             None if endpoint.is_tls => Ok(()),
             None => Err(OutboundError::NotEncrypted(endpoint.clone())),
@@ -141,6 +149,27 @@ mod tests {
         ] {
             let error = guard().check(&endpoint(url)).expect_err(url);
             assert!(error.is_refusal() && error.to_string().contains(reason), "{error}");
+        }
+    }
+
+    #[test]
+    fn tenants_reach_private_networks_only_by_the_list() {
+        let guard = OutboundGuard::new(vec!["10.0.0.7".parse().unwrap()]);
+        let check =
+            |guard: &OutboundGuard, host| guard.check(&Endpoint::parse(host, 443, true).unwrap());
+        for host in [
+            "10.0.0.8",
+            "172.31.0.1",
+            "192.168.1.1",
+            "100.64.0.1",
+            "[fd12::1]",
+            "[::ffff:10.0.0.8]",
+        ] {
+            assert!(check(&guard, host).is_ok(), "{host}");
+            assert!(check(&guard.public_only(), host).is_err_and(|it| it.is_refusal()), "{host}");
+        }
+        for host in ["10.0.0.7", "172.32.0.1", "[2001:db8::1]"] {
+            assert!(check(&guard.public_only(), host).is_ok(), "{host}");
         }
     }
 

@@ -11,9 +11,10 @@ use crate::{AllowedHost, ProxyRules, TrustedRoots};
 /// The flags for outbound connections.
 #[derive(Clone, Debug, Default, clap::Args)]
 pub struct OutboundOptions {
-    /// OIDC, LDAP or webhook target that may be local or lack TLS.
+    /// Outside server that may be local or lack TLS.
     ///
-    /// Other targets need TLS, and must not have a loopback or link-local address.
+    /// Other servers need TLS, and must not have a loopback or link-local address. Tenants' webhooks must not have a
+    /// private one either.
     #[arg(
         long = "allow-outbound",
         id = "allow_outbound",
@@ -23,7 +24,7 @@ pub struct OutboundOptions {
     )]
     pub allowed: Vec<AllowedHost>,
 
-    /// PEM file with additional CAs for OIDC, LDAP, webhooks and traces.
+    /// PEM file with additional CAs for outside servers.
     #[arg(
         long = "outbound-ca-file",
         id = "outbound_ca_file",
@@ -34,7 +35,7 @@ pub struct OutboundOptions {
 
     /// Obey HTTPS_PROXY, HTTP_PROXY and NO_PROXY.
     ///
-    /// They apply to OIDC, webhooks, Vault, ACME and traces.
+    /// They apply to OIDC, webhooks, replication, Vault, ACME and traces.
     // Off by default: releases 0.1 and 0.2 ignore the variables, and an upgrade must not cut a server off from Vault.
     #[arg(
         long = "outbound-use-proxy",

@@ -54,12 +54,23 @@ impl ConnectionPool {
         proxies: ProxyRules,
         clock: Arc<dyn Clock>,
     ) -> Self {
-        let (guard, places) = (Arc::new(guard), Arc::new(Semaphore::new(KEPT_MAX)));
+        Self::sized(guard, tls, proxies, clock, 1)
+    }
+
+    /// A pool that keeps `factor` times the usual number of connections.
+    pub(crate) fn sized(
+        guard: OutboundGuard,
+        tls: TlsClient,
+        proxies: ProxyRules,
+        clock: Arc<dyn Clock>,
+        factor: usize,
+    ) -> Self {
+        let (guard, places) = (Arc::new(guard), Arc::new(Semaphore::new(factor * KEPT_MAX)));
         let connector =
             GuardedConnector { guard, tls, proxies, clock, opened: Arc::default(), places };
         let mut builder = Client::builder(TokioExecutor::new());
         builder.pool_timer(TokioTimer::new()).pool_idle_timeout(IDLE_MAX);
-        let [reusing, fresh] = [KEPT_PER_SERVER_MAX, 0]
+        let [reusing, fresh] = [factor * KEPT_PER_SERVER_MAX, 0]
             .map(|kept| builder.pool_max_idle_per_host(kept).build(connector.clone()));
         Self { connector, reusing, fresh }
     }

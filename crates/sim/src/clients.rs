@@ -124,7 +124,9 @@ impl Client {
             way.engine.put_versioning(way.bucket(BUCKET).await?, is_enabled).await.map_err(
                 |error| match error {
                     VersioningError::Failure(failure) => no(failure),
-                    VersioningError::Locked => panic!("a bucket without lock answered: {error}"),
+                    VersioningError::Locked | VersioningError::Replicated => {
+                        panic!("a plain bucket answered: {error}")
+                    }
                 },
             )
         };

@@ -1,6 +1,6 @@
 //! The proof that the gate was asked and said yes.
 
-use crate::action::{Action, OnRevision, Unconditional};
+use crate::action::{Action, OnRevision, PutObject, ReplicateObject, Unconditional};
 use crate::gate::PendingDecision;
 use crate::policy::ObjectFacts;
 use crate::{ObjectRef, Principal};
@@ -71,6 +71,14 @@ impl<A: Action> Authorized<A> {
         A: Action<Resource = ObjectRef>,
     {
         (self.resource, self.check)
+    }
+}
+
+impl Authorized<ReplicateObject> {
+    /// The proof for the write of the replica, which needs no `s3:PutObject`.
+    pub fn into_write(self) -> Authorized<PutObject> {
+        let Self { principal, resource, check, floor } = self;
+        Authorized { principal, resource, check, floor }
     }
 }
 

@@ -2,8 +2,8 @@
 //! inspect packages. Does nothing when all is there.
 //!
 //! Debian packages for the clients that are programs and for PostgreSQL, a Python environment in `.venv` with the
-//! versions pinned in `crates/conformance/requirements.txt` for those that are Python. Of etcd, nginx, slapd and promtool only the
-//! programs are needed: their packages are unpacked into `.servers` and not installed. Debian has neither helm nor actionlint, so they come
+//! versions pinned in `crates/conformance/requirements.txt` for those that are Python. Of etcd, NATS, nginx, slapd and promtool only the
+//! programs are needed: their packages are unpacked into `.servers` and not installed. Debian lacks helm, actionlint, MinIO and mc, so they come
 //! from conda-forge, as does Node unless the machine has a recent one. npm installs the console's checkers into `node_modules`. The
 //! machine's configuration chooses the mirrors.
 //!
@@ -39,7 +39,9 @@ const DATA: [(&str, &str); 2] = [
 ];
 const REQUIREMENTS: &str = "crates/conformance/requirements.txt";
 /// Programs of conda-forge: package, program, and an argument that succeeds at once. The next major version may change flags and output.
-const CONDA: [(&str, &str, &str); 3] = [
+const CONDA: [(&str, &str, &str); 5] = [
+    ("minio-client", "mc", "--version"),
+    ("minio-server=2025.01.20.14.49.07", "minio", "--version"),
     ("kubernetes-helm=4", "helm", "version"),
     ("actionlint=1", "actionlint", "-version"),
     // This feature marks Node 20.19, the oldest that eslint supports. Debian 12 has Node 18.
@@ -53,7 +55,8 @@ const FOCUS_VALIDATOR: [&str; 2] = ["focus-validator==2.2.1", "pyarrow<22"];
 const POSTGRESQL: &str = "postgresql";
 /// Programs that are unpacked: folder, program, an argument that succeeds at once, and the packages that may have it. Debian 13 moved
 /// promtool into a package of its own.
-const UNPACKED: [(&str, &str, &str, &[&str]); 3] = [
+const UNPACKED: [(&str, &str, &str, &[&str]); 4] = [
+    ("usr/sbin", "nats-server", "--version", &["nats-server"]),
     ("usr/bin", "etcd", "--version", &["etcd-server"]),
     ("usr/sbin", "nginx", "-v", &["nginx"]),
     ("usr/bin", "promtool", "--version", &["promtool", "prometheus"]),
@@ -187,7 +190,12 @@ fn missing(root: &Path) -> Vec<InstallStep> {
         steps.push(InstallStep::Focus);
     }
     for (package, program, argument) in CONDA {
-        if !has(&format!("{program}/bin"), program, argument) {
+        // Debian's `mc` is another program, and the tests need this release of MinIO.
+        let is_there = match package.starts_with("minio") {
+            true => root.join(SERVERS).join(program).join("bin").join(program).exists(),
+            false => has(&format!("{program}/bin"), program, argument),
+        };
+        if !is_there {
             steps.push(InstallStep::Conda { program, package });
         }
     }

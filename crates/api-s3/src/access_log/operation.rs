@@ -8,7 +8,7 @@ use crate::address::Target;
 use crate::query::Query;
 
 /// The sub-resources, and their names on a bucket. The first that a request has names it.
-const SUBRESOURCES: [(&str, &str); 29] = [
+const SUBRESOURCES: [(&str, &str); 30] = [
     ("uploadId", "UPLOAD"),
     ("uploads", "UPLOADS"),
     ("accelerate", "ACCELERATE"),
@@ -31,6 +31,7 @@ const SUBRESOURCES: [(&str, &str); 29] = [
     ("policy", "BUCKETPOLICY"),
     ("policyStatus", "POLICY_STATUS"),
     ("publicAccessBlock", "PUBLIC_ACCESS_BLOCK"),
+    ("replication", "REPLICATION"),
     ("requestPayment", "REQUEST_PAYMENT"),
     ("restore", "RESTORE"),
     ("retention", "OBJECT_LOCK_RETENTION"),

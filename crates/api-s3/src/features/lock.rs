@@ -53,7 +53,10 @@ fn requested_retention(call: &CallHead) -> ApiResult<Option<Retention>> {
     let unknown =
         || ApiError::argument(MODE, clip(mode), "The mode must be GOVERNANCE or COMPLIANCE.");
     let mode = parse_mode(mode).ok_or_else(unknown)?;
-    Ok(Some(Retention::new(mode, future_date(UNTIL, until, call.context.time)?)))
+    // The retention of a replica may have ended on its way.
+    let is_replica = call.is_replica();
+    let now = if is_replica { UnixMillis(0) } else { call.context.time };
+    Ok(Some(Retention::new(mode, future_date(UNTIL, until, now)?)))
 }
 
 fn requested_hold(call: &CallHead) -> ApiResult<Option<bool>> {

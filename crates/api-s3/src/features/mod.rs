@@ -6,6 +6,7 @@ pub(crate) mod expiration;
 pub(crate) mod lock;
 mod ownership;
 pub(crate) mod permission;
+pub(crate) mod replica;
 pub(crate) mod restore;
 pub(crate) mod stored;
 pub(crate) mod tags;
@@ -26,10 +27,17 @@ pub(crate) async fn write_options(
     proof: &Authorized<PutObject>,
 ) -> ApiResult<WriteOptions> {
     let encryption = encryption::of_write(call, proof.resource().bucket.owner)?;
+    let (tags, lock, replica) = if call.is_replica() {
+        let (source, tags, lock) = Box::pin(replica::requested(call)).await?;
+        (Some(tags), lock, Some(Box::new(source)))
+    } else {
+        (tags::of_write(call).await?, lock::requested(call).await?, None)
+    };
     Ok(WriteOptions {
-        tags: tags::of_write(call).await?,
-        lock: lock::requested(call).await?,
+        tags,
+        lock,
         encryption,
+        replica,
         acl: ownership::of_write(call, proof).await?,
     })
 }
@@ -44,6 +52,7 @@ pub(crate) async fn copy_options(
         tags: tags::of_copy(call).await?,
         lock: lock::requested(call).await?,
         encryption,
+        replica: None,
         acl: ownership::of_write(call, proof).await?,
     })
 }
@@ -85,4 +94,5 @@ pub(crate) fn describe_object(call: &Call, owner: AccountId, reply: &mut Reply, 
     tags::describe(call, reply, &info.tags);
     lock::describe(reply, &info.lock);
     restore::describe(reply, info.restore.as_ref());
+    replica::describe(reply, info.replication);
 }

@@ -1,16 +1,14 @@
-//! Version ids on the wire: `null`, or 32 hexadecimal digits.
+//! Version ids on the wire: `null`, 32 hexadecimal digits, or the UUID of a replica.
 
 use http::header::{self, HeaderName};
 use objects::VersionName;
-use types::{UnixMillis, VersionId};
+use types::UnixMillis;
 
 use crate::address::clip;
 use crate::dates::http_date;
 use crate::error::{ApiError, ApiResult, Code};
 use crate::reply::Reply;
 
-/// The id of a version that was written without versioning.
-const NULL: &str = "null";
 pub(crate) const HEADER: &str = "x-amz-version-id";
 pub(crate) const MARKER_HEADER: &str = "x-amz-delete-marker";
 /// Conditions of DeleteObject.
@@ -22,15 +20,11 @@ pub(crate) const IF_TIME_HEADER: &str = "x-amz-if-match-last-modified-time";
 /// # Errors
 /// `NoSuchVersion` for an id that only AWS could have made, `InvalidArgument` for anything else.
 pub(crate) fn parse(name: &'static str, text: &str) -> ApiResult<VersionName> {
-    match text {
-        NULL => Ok(VersionName::Null),
-        "" => Err(ApiError::argument(name, "", "Version id cannot be the empty string")),
-        text if is_id(text) => match text.parse::<VersionId>() {
-            Ok(id) => Ok(VersionName::Id(id)),
-            Err(_) => Err(ApiError::new(Code::NoSuchVersion).detail("VersionId", text)),
-        },
-        text => Err(ApiError::argument(name, clip(text), "Invalid version id specified")),
-    }
+    VersionName::parse(text).ok_or_else(|| match text {
+        "" => ApiError::argument(name, "", "Version id cannot be the empty string"),
+        text if is_id(text) => ApiError::new(Code::NoSuchVersion).detail("VersionId", text),
+        text => ApiError::argument(name, clip(text), "Invalid version id specified"),
+    })
 }
 
 /// Whether AWS could have made this id.
@@ -39,10 +33,7 @@ fn is_id(text: &str) -> bool {
 }
 
 pub(crate) fn text(version: VersionName) -> String {
-    match version {
-        VersionName::Null => NULL.to_owned(),
-        VersionName::Id(id) => id.to_string(),
-    }
+    version.to_string()
 }
 
 pub(crate) fn describe(reply: &mut Reply, header: &'static str, version: Option<VersionName>) {

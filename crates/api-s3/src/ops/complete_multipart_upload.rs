@@ -28,11 +28,13 @@ pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
     let document =
         call.document("CompleteMultipartUpload", DOCUMENT_MAX_BYTES, |_, _| Ok(())).await?;
     let parts = parts(&*document.ok_or(Code::MalformedXml)?)?;
+    let is_replica = call.is_replica();
     let request = CompleteRequest {
         checksum: whole_checksum(&call.headers, parts.len())?,
         checksum_kind: checksum_kind(&call.headers)?,
         declared_len: declared_len(&call.headers)?,
         conditions,
+        replica: is_replica.then(|| features::replica::source(&call).map(Box::new)).transpose()?,
         customer_key: features::encryption::customer_key(&call)?,
         parts,
     };

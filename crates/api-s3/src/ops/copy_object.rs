@@ -13,6 +13,7 @@ use crate::condition_keys::{KeyScope, of_object_tags};
 use crate::dates::iso8601;
 use crate::error::{ApiError, ApiResult, Code};
 use crate::features::permission;
+use crate::features::replica;
 use crate::headers::{
     checksum_element, checksum_kind_name, named_algorithm, object_headers, only_header,
     read_conditions, storage_class, website_redirect, write_conditions,
@@ -22,6 +23,9 @@ use crate::xml::Writer;
 use crate::{copy_source, features, mapping};
 
 pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
+    if call.is_replica() {
+        return Box::pin(update_replica(&call)).await;
+    }
     let target = call.may_object::<PutObject>().await?;
     let owner = target.resource().bucket.owner;
     let mut request = CopyRequest {
@@ -67,6 +71,22 @@ async fn kept_tags(call: &mut Call, request: &CopyRequest) -> ApiResult<Option<T
         permission::on_new_object::<PutObjectTagging>(call, None).await?;
     }
     Ok(Some(info.tags))
+}
+
+/// Another site sends the tags and the lock of a version as a copy onto itself.
+async fn update_replica(call: &Call) -> ApiResult<Reply> {
+    let proof = replica::may::<tenancy::action::ReplicateObject>(call).await?;
+    let (owner, (source, tags, lock)) =
+        (proof.resource().bucket.owner, replica::requested(call).await?);
+    let (from, name) = copy_source::read(&call.headers)?;
+    if from != call.object()? || name.map_or(0, |name| name.number()) != source.name.number() {
+        return Err(ApiError::with(
+            Code::InvalidRequest,
+            "The copy of a replica must name the same version twice.",
+        ));
+    }
+    let result = call.engine().update_replica(proof, &source, &tags, lock).await;
+    Ok(copied(call, owner, "CopyObjectResult", &result.map_err(|error| mapping::get(error, None))?))
 }
 
 fn copied_headers(call: &Call) -> ApiResult<CopyHeaders> {

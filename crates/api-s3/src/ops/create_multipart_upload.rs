@@ -2,7 +2,6 @@
 
 use http::HeaderMap;
 use objects::{ChecksumAlgorithm, ChecksumKind, NewUpload};
-use tenancy::action::PutObject;
 
 use crate::call::Call;
 use crate::condition_keys::KeyScope;
@@ -18,7 +17,7 @@ use crate::{features, mapping};
 pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     let checksum = checksum(&call.headers)?;
     let (headers, class) = (object_headers(&call.headers)?, storage_class(&call.headers)?);
-    let proof = call.may_object::<PutObject>().await?;
+    let proof = features::replica::may_write(&call).await?;
     let owner = proof.resource().bucket.owner;
     let options = features::write_options(&call, &proof).await?;
     let condition_keys = call.keys(KeyScope::Operation).of_upload();

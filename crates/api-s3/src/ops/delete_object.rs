@@ -7,6 +7,7 @@ use objects::{
 };
 use tenancy::action::{
     Action, BypassGovernanceRetention, DeleteObject, DeleteObjectVersion, GetObject,
+    ReplicateDelete,
 };
 use tenancy::{Authorized, ObjectRef};
 use types::ObjectKey;
@@ -16,12 +17,15 @@ use crate::call::Call;
 use crate::condition_keys::KeyScope;
 use crate::dates::parse_http_date;
 use crate::error::{ApiError, ApiResult, Code};
-use crate::features::version;
+use crate::features::{replica, version};
 use crate::headers::write_conditions;
 use crate::mapping;
 use crate::reply::Reply;
 
 pub(super) async fn run(call: Call) -> ApiResult<Reply> {
+    if call.is_replica() {
+        return Box::pin(delete_replica(&call)).await;
+    }
     let name = call.query.get("versionId").map(|text| version::parse("versionId", text));
     let target =
         DeleteTarget::new(call.key()?.clone(), name.transpose()?, conditions(&call.headers)?)?;
@@ -32,6 +36,34 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
         reply.set_amz(version::MARKER_HEADER, "true");
     }
     version::describe(&mut reply, version::HEADER, marker.or(target.name));
+    Ok(reply)
+}
+
+/// Stores another site's delete marker, or removes a version that it has removed.
+async fn delete_replica(call: &Call) -> ApiResult<Reply> {
+    let (proof, source) = (replica::may::<ReplicateDelete>(call).await?, replica::source(call)?);
+    if call.query.nonempty("versionId").is_none() {
+        return Err(ApiError::argument(
+            "versionId",
+            "",
+            "The delete of a replica must name a version.",
+        ));
+    }
+    let outcome = match replica::names_marker(&call.headers) {
+        true => {
+            call.engine()
+                .mark_replica(proof, &source, replica::toggles_markers(&call.headers))
+                .await
+        }
+        false => call.engine().remove_replica(proof, &source).await,
+    };
+    let mut reply = Reply::empty(StatusCode::NO_CONTENT);
+    if let DeleteOutcome::Marked(_) | DeleteOutcome::MarkerRemoved =
+        outcome.map_err(mapping::failure)?
+    {
+        reply.set_amz(version::MARKER_HEADER, "true");
+    }
+    version::describe(&mut reply, version::HEADER, Some(source.name));
     Ok(reply)
 }
 

@@ -26,12 +26,14 @@ mod list_objects_v2;
 mod list_parts;
 mod listing;
 mod logging;
+mod notification;
 mod object_acl;
 mod object_lock;
 mod object_reply;
 mod post_object;
 mod public_access_block;
 mod put_object;
+mod replication;
 mod resource_tags;
 mod restore_object;
 mod stored_settings;
@@ -41,6 +43,7 @@ mod unset_settings;
 mod upload_part;
 mod upload_part_copy;
 mod versioning;
+mod watch;
 mod website;
 
 use futures::future::BoxFuture;
@@ -148,6 +151,12 @@ operations! {
     DeleteBucketWebsite: website::delete_bucket_website;
     GetBucketLogging: logging::get_bucket_logging;
     PutBucketLogging: logging::put_bucket_logging;
+    GetBucketNotificationConfiguration: notification::get_rules;
+    PutBucketNotificationConfiguration: notification::put_rules;
+    ListenBucketNotification: watch;
+    GetBucketReplication: replication::get_rules;
+    PutBucketReplication: replication::put_rules;
+    DeleteBucketReplication: replication::delete_rules;
     GetBucketVersioning: versioning::get_bucket_versioning;
     PutBucketVersioning: versioning::put_bucket_versioning;
     GetBucketPolicy: bucket_policy::get_bucket_policy;
@@ -167,7 +176,5 @@ operations! {
     DeleteAccountPublicAccessBlock: public_access_block::delete_of_account;
     GetBucketAbac: unset_settings::get_bucket_abac;
     GetBucketInventoryConfiguration: unset_settings::get_bucket_inventory_configuration;
-    GetBucketNotificationConfiguration: unset_settings::get_bucket_notification_configuration;
-    GetBucketReplication: unset_settings::get_bucket_replication;
     ListBucketInventoryConfigurations: unset_settings::list_bucket_inventory_configurations;
 }

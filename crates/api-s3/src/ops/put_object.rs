@@ -2,7 +2,6 @@
 //! checked on every read by the frames that they are stored in.
 
 use objects::PutRequest;
-use tenancy::action::PutObject;
 
 use super::object_reply::written;
 use crate::call::Call;
@@ -17,7 +16,7 @@ pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
     let class = storage_class(&call.headers)?;
     let digests = declared_digests(&call.headers, &body)?;
     let conditions = write_conditions(&call.headers)?;
-    let proof = call.may_object::<PutObject>().await?;
+    let proof = features::replica::may_write(&call).await?;
     let owner = proof.resource().bucket.owner;
     let proof = features::permission::to_compare(&call, proof, &conditions).await?;
     let options = features::write_options(&call, &proof.writer).await?;

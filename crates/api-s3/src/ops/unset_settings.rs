@@ -32,8 +32,6 @@ settings_of_buckets! {
     get_bucket_inventory_configuration: GetInventoryConfiguration = Answer::Missing(Code::NoSuchConfiguration);
     list_bucket_inventory_configurations: GetInventoryConfiguration =
         Answer::Found("ListInventoryConfigurationsResult", EMPTY_LIST);
-    get_bucket_notification_configuration: GetBucketNotification = Answer::Found("NotificationConfiguration", "");
-    get_bucket_replication: GetReplicationConfiguration = Answer::Missing(Code::ReplicationConfigurationNotFound);
 }
 
 fn answer(call: &Call, answer: Answer) -> ApiResult<Reply> {

@@ -15,6 +15,7 @@ const DOCUMENT_MAX_BYTES: usize = 4 << 10;
 
 pub(super) async fn get_bucket_versioning(call: Call) -> ApiResult<Reply> {
     let proof = call.may_bucket::<GetBucketVersioning>().await?;
+    let id = proof.resource().id;
     let status = match call.engine().get_versioning(proof).await.map_err(mapping::failure)? {
         Versioning::Off => None,
         Versioning::Enabled => Some("Enabled"),
@@ -24,7 +25,10 @@ pub(super) async fn get_bucket_versioning(call: Call) -> ApiResult<Reply> {
     xml.open_root(ROOT);
     xml.optional("Status", status);
     xml.close(ROOT);
-    Ok(Reply::xml(xml.finish()))
+    let mut reply = Reply::xml(xml.finish());
+    // Shows another site that this server takes replicas, and whether the bucket is its own.
+    reply.set_amz("x-undercroft-bucket-id", &id.to_string());
+    Ok(reply)
 }
 
 pub(super) async fn put_bucket_versioning(mut call: Call) -> ApiResult<Reply> {
@@ -35,6 +39,10 @@ pub(super) async fn put_bucket_versioning(mut call: Call) -> ApiResult<Reply> {
         VersioningError::Locked => ApiError::with(
             Code::InvalidBucketState,
             "This bucket has object lock, so its versioning cannot be suspended.",
+        ),
+        VersioningError::Replicated => ApiError::with(
+            Code::InvalidBucketState,
+            "This bucket has replication rules, so its versioning cannot be suspended. Delete the rules first.",
         ),
         VersioningError::Failure(failure) => mapping::failure(failure),
     })?;

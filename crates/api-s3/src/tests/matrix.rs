@@ -99,6 +99,7 @@ fn request_for_setting(operation: Operation) -> Request {
         Operation::ListBucketIntelligentTieringConfigurations => read("?intelligent-tiering="),
         Operation::ListBucketInventoryConfigurations => read("?inventory="),
         Operation::ListBucketMetricsConfigurations => read("?metrics="),
+        Operation::ListenBucketNotification => read("?events="),
         Operation::ListObjectVersions => read("?versions="),
         Operation::GetObjectAcl => read("/k?acl="),
         Operation::GetObjectLegalHold => read("/k?legal-hold="),
@@ -168,6 +169,7 @@ fn actions_of(operation: Operation) -> Vec<String> {
             "PutObject"
         }
         "GetBucketNotificationConfiguration" => "GetBucketNotification",
+        "PutBucketNotificationConfiguration" => "PutBucketNotification",
         "DeleteBucketLifecycle" => "PutLifecycleConfiguration",
         "DeleteBucketPolicy" | "DeleteBucketWebsite" | "DeleteBucket" => name,
         _ => return vec![format!("s3:{}", action_of_setting(name))],

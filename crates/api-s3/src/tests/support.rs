@@ -113,6 +113,7 @@ impl Server {
             region: REGION.to_owned(),
             any_region: false,
             bucket_logs: None,
+            feeds: None,
             domains: vec!["localhost".to_owned()],
             signature_version_2: true,
             signature_version_2_headers: false,

@@ -11,6 +11,7 @@ pub(super) const COMMANDS: &[(&str, &[&str])] = &[
         &["status", "health", "job", "doctor", "check", "log", "clock", "bench"],
     ),
     ("Track usage and costs", &["usage", "quota", "costs", "price", "access", "report"]),
+    ("Connect other systems", &["event", "replicate"]),
     ("Manage the cluster", &["node", "drive", "token", "class", "meta", "upgrade"]),
     (
         "Manage access",
@@ -33,7 +34,10 @@ pub(super) const COMMANDS: &[(&str, &[&str])] = &[
 
 /// Each heading with its settings. `tls` also stands for every `tls-…`; the first match counts.
 pub(super) const SETTINGS: &[(&str, &[&str])] = &[
-    ("Drives and memory", &["data", "keep-free", "scrub", "repair", "memory", "object-cache"]),
+    (
+        "Drives and memory",
+        &["data", "keep-free", "scrub", "repair", "memory", "object-cache", "feed-limit"],
+    ),
     ("Cluster", &["config", "node", "zone", "role", "join"]),
     ("Console sign-in with OIDC", &["console-oidc"]),
     (

@@ -5,6 +5,7 @@ mod cluster;
 mod costs;
 mod document;
 mod encryption;
+mod events;
 mod identities;
 mod jobs;
 mod join;
@@ -13,6 +14,7 @@ mod kms;
 mod logs;
 mod losses;
 mod quotas;
+mod replicate;
 mod reports;
 mod status;
 mod tables;
@@ -105,6 +107,12 @@ pub enum OperatorCommand {
     /// Send usage and costs to a bucket, PostgreSQL or a webhook.
     #[command(subcommand)]
     Report(ReportCommand),
+    /// Manage the targets of bucket events.
+    #[command(subcommand)]
+    Event(events::EventCommand),
+    /// Copy buckets to another site, and verify the copies.
+    #[command(subcommand)]
+    Replicate(replicate::ReplicateCommand),
     /// Watch, cancel and continue long background work.
     #[command(subcommand)]
     Job(JobCommand),
@@ -143,6 +151,8 @@ impl OperatorCommand {
             Self::Encryption(command) => command.run(),
             Self::Class(command) => command.run(),
             Self::Report(command) => command.run(),
+            Self::Event(command) => command.run(),
+            Self::Replicate(command) => command.run(),
             Self::Job(command) => command.run(),
             Self::Upgrade(command) => command.run(),
             Self::Clock(command) => command.run(),

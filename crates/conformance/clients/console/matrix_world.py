@@ -11,6 +11,7 @@ from typing import Any
 
 from botocore.exceptions import ClientError
 from harness import (
+    ENDPOINT,
     Identity,
     Visitor,
     admin,
@@ -33,7 +34,7 @@ BUCKET_SETTINGS = [
     "bucket_lifecycle_configuration",
     "bucket_policy",
 ]
-BUCKET_SETTINGS += ["public_access_block", "bucket_cors", "bucket_tagging"]
+BUCKET_SETTINGS += ["public_access_block", "bucket_cors", "bucket_tagging", "bucket_notification_configuration"]
 
 
 def policy(*statements: dict[str, Any]) -> str:
@@ -101,6 +102,11 @@ class World:
     def fill(self) -> None:
         self.s3.create_bucket(Bucket="canarybucket")
         self.s3.put_object(Bucket="canarybucket", Key="a", Body=b"a")
+        client("sqs", self.owner).create_queue(QueueName="canaryevents")
+        rule = {"QueueArn": f"arn:aws:sqs:us-east-1:{self.account}:canaryevents", "Events": ["s3:ObjectCreated:*"]}
+        self.s3.put_bucket_notification_configuration(
+            Bucket="canarybucket", NotificationConfiguration={"QueueConfigurations": [rule]}
+        )
         self.s3.create_bucket(Bucket="files", ObjectLockEnabledForBucket=True)
         self.s3.put_bucket_tagging(
             Bucket="files", Tagging={"TagSet": [{"Key": "a", "Value": "canarytag"}]}
@@ -156,6 +162,7 @@ class World:
         """The value of `$name` in a case, as of now."""
         values: dict[str, Callable[[], str]] = {
             "tenant": lambda: TENANT,
+            "endpoint": lambda: ENDPOINT,
             "password": lambda: PASSWORD,
             "stranger_key": lambda: self.stranger.key_id,
             "stranger_secret": lambda: self.stranger.secret,
@@ -293,6 +300,8 @@ class World:
                 columns(f"/v1/keys?tenant={tenant['tenant']}", "id")
                 for tenant in admin("GET", "/v1/tenants")
             ),
+            columns("/v1/event-targets", "name"),
+            columns("/v1/replication", "name"),
             columns("/v1/tokens", "id"),
             columns("/v1/jobs", "id", "state"),
             columns("/v1/nodes", "id", "state"),

@@ -9,7 +9,7 @@ import zlib
 from concurrent.futures import ThreadPoolExecutor
 from typing import Any
 
-from harness import Identity, admin, allow, client, data, new_tenant, new_user
+from harness import ENDPOINT, Identity, admin, allow, client, data, new_tenant, new_user
 
 KIB, MIB = 1 << 10, 1 << 20
 FOLDER = "2026/iceland/"
@@ -81,6 +81,19 @@ def create_buckets() -> None:
     )
     admin("POST", "/v1/buckets/photos/quota", {"size": "50MiB"})
     admin("POST", "/v1/buckets/backups/quota", {"size": "1GiB", "objects": 1000})
+
+
+def create_feeds() -> None:
+    """The server needs `--allow-outbound=127.0.0.1`: another tenant stands in for the second site."""
+    account, site = client("sts").get_caller_identity()["Account"], new_tenant("second-site")
+    client("sqs").create_queue(QueueName="thumbnails")
+    rule = {"QueueArn": f"arn:aws:sqs:us-east-1:{account}:thumbnails", "Events": ["s3:ObjectCreated:*"]}
+    rule["Filter"] = {"Key": {"FilterRules": [{"Name": "suffix", "Value": ".png"}]}}
+    client("s3").put_bucket_notification_configuration(
+        Bucket="photos", NotificationConfiguration={"QueueConfigurations": [rule]}
+    )
+    key = {"access_key_id": site.key_id, "secret_access_key": site.secret}
+    admin("POST", "/v1/replication/photos", {"url": f"{ENDPOINT}/photos-copy", "prefix": "originals/", **key})
 
 
 def put_objects() -> None:
@@ -217,6 +230,7 @@ def fill() -> tuple[Identity, Identity]:
     # The prices are high, so that megabytes cost more than a cent.
     admin("POST", "/v1/prices", {"since": "2020-01-01", "prices": {"hot": "20000", "warm": "8000", "egress": "900"}})
     create_buckets()
+    create_feeds()
     put_objects()
     create_tables()
     return create_users(), create_tenants()

@@ -5,7 +5,7 @@ import json
 from collections.abc import Callable, Iterator
 
 from chromium import Tab, launch
-from harness import ROOT, Identity, admin, client, link
+from harness import ENDPOINT, ROOT, Identity, admin, client, link
 from playwright.sync_api import Browser
 from samples import FIRST_ORDER, FOLDER, LONG_BUCKET, LONG_KEY, LONG_USER, PHOTO
 
@@ -96,6 +96,9 @@ def cluster_views() -> list[View]:
         View("Jobs", "/cluster/jobs"),
         View("Tenants", "/cluster/tenants"),
         View("Tenant", "/cluster/tenants/research"),
+        View("EventTargets", "/cluster/events"),
+        View("EventTargets-added", "/cluster/events", then=sending("AddEventTarget", name="indexer", url=ENDPOINT)),
+        View("Replication", "/cluster/replication"),
         View("Backups", "/cluster/backups"),
         View("Operators", "/cluster/operators"),
     ]

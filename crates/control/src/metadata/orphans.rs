@@ -207,6 +207,9 @@ pub(super) async fn keep(
     let mut batch = Batch::default();
     batch.unchanged(hold::switch_key(), found.map(|found| found.revision));
     batch.put(hold::switch_key(), switch.encode());
+    if is_restore && tenancy::formats::is_format_3(&**kv).await? {
+        feed::mark_restore(&**kv, &mut batch, runtime.clock.now()).await?;
+    }
     let revision = commit_alone(kv.clone(), runtime.clone(), batch).await?;
     Ok(OrphansKept { orphan_collection: OrphanCollection::Off, revision })
 }

@@ -108,6 +108,7 @@ pub struct Exchange {
     audit: Option<Box<AuditWatch>>,
     observer: Option<Box<EndObserver>>,
     ticket: Option<Ticket>,
+    is_waiting: bool,
 }
 
 impl Exchange {
@@ -201,6 +202,11 @@ impl Exchange {
         self.summary.tenant.map_or(Claimant::Anonymous, Claimant::Tenant)
     }
 
+    /// The request now waits for events by design. It frees its place, slows no repair and never counts as slow.
+    pub fn begin_waiting(&mut self) {
+        (self.ticket, self.is_waiting) = (None, true);
+    }
+
     /// Frees the place of an anonymous request, whose client may never read its refusal.
     pub(super) fn release_if_anonymous(&mut self) {
         self.ticket.take_if(|ticket| ticket.is_anonymous());
@@ -246,6 +252,7 @@ impl Exchange {
             audit: instruments.audit.clone().map(watch),
             observer: None,
             ticket: None,
+            is_waiting: false,
             instruments,
         }
     }
@@ -304,7 +311,8 @@ impl Exchange {
         let (Instruments { slow, metrics, .. }, summary) = (&*self.instruments, &self.summary);
         let client = self.meter.waited();
         let total = phases.total.saturating_sub(client) + self.stalled;
-        if summary.is_probe || !slow.is_slow(total, summary.bytes_in + summary.bytes_out) {
+        let bytes = summary.bytes_in + summary.bytes_out;
+        if summary.is_probe || self.is_waiting || !slow.is_slow(total, bytes) {
             return;
         }
         metrics.count_slow(summary.operation);

@@ -49,6 +49,19 @@ impl Service {
     pub const STS: Self = Self("sts");
     /// Usage and costs, under the name of Cost Explorer.
     pub const CE: Self = Self("ce");
+    /// Queues of bucket events.
+    pub const SQS: Self = Self("sqs");
+    /// Webhooks for bucket events.
+    pub const SNS: Self = Self("sns");
+
+    /// Whether the `Authorization` header has a signature of Version 4 for this service. Verifies nothing.
+    pub fn is_named_by(self, headers: &http::HeaderMap) -> bool {
+        // The only slashes of the header are those of `KEY/DATE/REGION/SERVICE/aws4_request`.
+        headers.get(http::header::AUTHORIZATION).is_some_and(|value| {
+            let mut parts = value.as_bytes().split(|byte| *byte == b'/');
+            value.as_bytes().starts_with(b"AWS4-") && parts.nth(3) == Some(self.0.as_bytes())
+        })
+    }
 
     /// The name in a credential scope.
     pub const fn name(self) -> &'static str {

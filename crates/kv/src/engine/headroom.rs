@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use crate::control::{self, ControlKind};
-use crate::{Batch, Guard, Key, KvError, Write, lease};
+use crate::{Batch, Guard, Key, KvError, KvStatus, Write, lease};
 
 /// Bytes that a batch may put for each key that it removes, and still make the store smaller.
 const PUT_BYTES_PER_DELETE: usize = 1024;
@@ -157,6 +157,17 @@ pub fn warning(room: u64, total: u64, reserve: u64) -> Option<String> {
     Some(what.to_owned())
 }
 
+impl KvStatus {
+    /// Whether a replica reports a [`warning`].
+    pub fn is_short_of_room(&self) -> bool {
+        let troubles = self.members.iter().map(|member| &member.trouble).chain([&self.trouble]);
+        let mut texts = troubles.flatten();
+        texts.any(|text| {
+            text.contains("file system is full") || text.contains("file system is nearly full")
+        })
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -269,5 +280,9 @@ mod tests {
             assert_eq!(warned(room, total), is_warned, "{room} of {total}");
         }
         assert_eq!(warning(0, 1000, 0), None, "no reserve");
+        for (room, is_short) in [(0, true), (200, true), (260, true), (900, false)] {
+            let trouble = warning(room, 1000, 256);
+            assert_eq!(KvStatus { trouble, ..KvStatus::default() }.is_short_of_room(), is_short);
+        }
     }
 }

@@ -9,12 +9,14 @@ mod worker;
 
 use std::num::NonZeroU32;
 
+use bucket_rules::ChangeKind;
 use object_records::object::Object;
+use object_records::replica::ChangeCause;
 use object_records::restore::{self, Restore, RestoreTask};
 use object_records::version::VersionName;
 use object_records::{Place, Record as _};
 use tenancy::action::RestoreObject;
-use types::{ErrorKind, StorageClass, UnixMillis};
+use types::{ErrorKind, StorageClass, UnixMillis, VersionId};
 
 pub(crate) use worker::RestoreWorker;
 
@@ -87,8 +89,10 @@ impl Engine {
             };
             let state = state.map_err(Failure::from)?;
             let mut ledger = Ledger::new(self.now());
+            ledger.bucket_unchanged(&found.bucket);
+            ledger.announce_object(place, ChangeKind::RestoreBegun, object);
             if let Some(old) = object.restore.filter(|old| old.due() != state.due()) {
-                ledger.delete(restore::task_key(old.due(), object.version));
+                ledger.delete(restore::task_key(old.due(), task_id(place, object)));
             }
             set_restore(&mut ledger, place, object, state);
             ledger.update(place, object, found.revision, found.is_head);
@@ -123,10 +127,17 @@ impl Engine {
 fn set_restore(ledger: &mut Ledger, place: Place<'_>, object: &mut Object, state: Restore) {
     object.restore = Some(state);
     let version = match object.lineage.name(object.version) {
-        VersionName::Id(id) => Some(id),
+        VersionName::Id(_) | VersionName::Uuid(_) => Some(object.version),
         VersionName::Null => None,
     };
     let (bucket, key) = (place.home.bucket(), place.key.to_owned());
     let task = RestoreTask { v: 1, due_ms: state.due(), bucket, key, version };
-    ledger.put(restore::task_key(task.due_ms, object.version), task.encode());
+    ledger.put(restore::task_key(task.due_ms, task_id(place, object)), task.encode());
+}
+
+/// A replica shares its id with its source, which may lie in another bucket of this cluster.
+fn task_id(place: Place<'_>, object: &Object) -> VersionId {
+    let is_replica = object.replication.cause == ChangeCause::Replica;
+    let bucket = if is_replica { place.home.bucket().get() } else { 0 };
+    VersionId::new(object.version.get() ^ u128::from(bucket))
 }

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use bucket_rules::ChangeKind;
 use kv::{Direction, Entry, Guard, Key};
 use object_records::object::Object;
 use object_records::restore::{self, Restore, RestoreTask};
@@ -70,6 +71,7 @@ impl RestoreWorker {
                 let finish = |object: &mut Object, ledger: &mut Ledger| {
                     remove(ledger, entry);
                     set_restore(ledger, place, object, engine.ready_for(days));
+                    ledger.announce_object(place, ChangeKind::Restored, object);
                 };
                 BodyMove { engine, place, stored: &stored, to }.run(finish).await
             }
@@ -83,7 +85,9 @@ impl RestoreWorker {
                     BodyDestination::Class(engine.choose_class(place.home, class).await?.asked);
                 let finish = |object: &mut Object, ledger: &mut Ledger| {
                     remove(ledger, entry);
-                    object.restore = None;
+                    if object.restore.take().is_some() {
+                        ledger.announce_object(place, ChangeKind::RestoreEnded, object);
+                    }
                 };
                 BodyMove { engine, place, stored: &stored, to }.run(finish).await.map(|_| false)
             }

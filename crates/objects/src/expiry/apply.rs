@@ -6,6 +6,7 @@ use kv::KvError;
 use lifecycle::VersionAction;
 use object_records::bucket::Versioning;
 use object_records::lifecycle_scan::ScanPosition;
+use object_records::replica::ChangeCause;
 use object_records::version::Version;
 use object_records::{Place, upload};
 use runtime::Urgency;
@@ -14,7 +15,8 @@ use types::StorageClass;
 use super::page::{DueRecord, DueSubject, RuleJudge};
 use crate::error::Failure;
 use crate::metadata::ledger::Ledger;
-use crate::metadata::versions::{KeyState, StoredObject};
+use crate::metadata::versions::{KeyState, StoredObject, StoredVersion};
+use crate::settings::feeds::ReplicationStatus;
 
 /// Concurrent commits share a sync of the metadata store.
 const EXPIRIES_AT_ONCE: usize = 64;
@@ -38,7 +40,7 @@ enum ActionOutcome {
     /// The label for the metric.
     Done(&'static str),
     Conflict,
-    /// A lock keeps the version, or the marker hides one.
+    /// A lock or replication keeps the version, or the marker hides one.
     Refused,
 }
 
@@ -106,23 +108,45 @@ impl RuleJudge<'_> {
                 return self.commit(ledger, "aborted").await;
             }
         };
+        if self.awaits_replication(&due.key, stored).await? {
+            return Ok(ActionOutcome::Refused);
+        }
         let is_versioned_head = stored.is_head && bucket.flags.versioning != Versioning::Off;
         let planned = match stored.version {
             Version::Object(_) if is_versioned_head => {
-                engine.plan_marker(place, KeyState { bucket, head: Some(stored.clone()) }).await?
+                engine
+                    .plan_marker(
+                        place,
+                        KeyState { bucket, head: Some(stored.clone()) },
+                        ChangeCause::Lifecycle,
+                    )
+                    .await?
             }
-            // Only a new head adds a version to a key, so the guard on the marker keeps this answer true.
+            // Each new version of a key changes its head, so the guard on the marker keeps this answer true.
             Version::Marker(_)
                 if stored.is_head && engine.read_successor(place, stored).await?.is_some() =>
             {
                 return Ok(ActionOutcome::Refused);
             }
-            _ => Some(engine.plan_removal(place, &bucket, stored, false).await?),
+            _ => Some(
+                engine.plan_removal(place, &bucket, stored, false, ChangeCause::Lifecycle).await?,
+            ),
         };
         match planned {
             Some((ledger, _)) => self.commit(ledger, "expired").await,
             None => Ok(ActionOutcome::Conflict),
         }
+    }
+
+    /// As on AWS, the rules spare a version that replication has not sent, or has given up.
+    async fn awaits_replication(&self, key: &str, stored: &StoredVersion) -> Result<bool, Failure> {
+        let (facts, untagged) = (stored.version.replication(), &Default::default());
+        if !self.bucket.is_replicated() || facts.cause != ChangeCause::Client {
+            return Ok(false);
+        }
+        let tags = stored.version.object().map_or(untagged, |object| &object.tags);
+        let status = self.engine.sending_status(&self.bucket, key, tags, facts, stored.revision);
+        Ok(Box::pin(status).await?.is_some_and(|status| status != ReplicationStatus::Completed))
     }
 
     async fn commit(&self, ledger: Ledger, label: &'static str) -> Result<ActionOutcome, Failure> {
@@ -139,6 +163,9 @@ impl RuleJudge<'_> {
         let Some(object) = stored.version.object().cloned() else {
             return Ok(ActionOutcome::Refused);
         };
+        if self.awaits_replication(&due.key, stored).await? {
+            return Ok(ActionOutcome::Refused);
+        }
         let (bucket, revision, is_head) = (self.bucket, stored.revision, stored.is_head);
         let stored = StoredObject { bucket, object, revision, is_head, beside: None };
         let place = Place { home: bucket.home, key: &due.key };

@@ -35,6 +35,10 @@ impl BucketState {
         let Bucket { owner, flags, .. } = Bucket::decode(&found.value)?;
         Ok(Self { home, revision: found.revision, owner, flags })
     }
+
+    pub(crate) fn is_replicated(&self) -> bool {
+        self.flags.settings.contains(BucketSetting::Replication)
+    }
 }
 
 /// The value of a setting's record.

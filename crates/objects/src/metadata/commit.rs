@@ -202,8 +202,10 @@ impl Filed {
     /// What a write files.
     fn by(write: &Write) -> Option<Self> {
         match write {
-            // Nothing else is stamped.
-            Write::PutStamped(prefix, ..) => Some(Self::Garbage(place_of(prefix.as_bytes())?.0)),
+            Write::PutStamped(prefix, ..) => {
+                let (token, kind) = place_of(prefix.as_bytes())?;
+                (kind == Kind::Garbage.byte()).then_some(Self::Garbage(token))
+            }
             Write::Put(key, _) => {
                 let (token, kind) = place_of(key.as_bytes())?;
                 (kind == Kind::Repair.byte()).then_some(Self::Repair(token))

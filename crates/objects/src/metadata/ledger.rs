@@ -1,17 +1,22 @@
-//! The ledger of one batch: it makes every change to a version, and keeps references, garbage records and counters
-//! in step with it, so that every operation does so in the same way.
+//! The ledger of one batch: it makes every change to a version, and keeps references, garbage records, counters
+//! and the feed in step with it, so that every operation does so in the same way.
 
 use std::collections::BTreeSet;
 
 use blobs::{StoredBlob, Topology};
+use bucket_rules::ChangeKind;
 use bytes::Bytes;
+use feed::Feed;
 use kv::{Batch, Guard, Key, Write};
 use object_records::bucket::{Counting, Versioning};
+use object_records::change::ObjectChange;
 use object_records::counter::Counter;
 use object_records::garbage::{self, Candidate, Garbage};
+use object_records::name::{self, NameRecord};
 use object_records::object::Object;
 use object_records::reference::{Owner, Target, target_of};
 use object_records::repair::{Reason, Repair};
+use object_records::replica::{ChangeCause, ReplicationFacts};
 use object_records::version::{self, DeleteMarker, Lineage, Version, VersionName, VersionNaming};
 use object_records::{
     BlobLocation, CopyPlace, Home, Place, Record as _, blob, body, bucket, counter, reference,
@@ -19,8 +24,9 @@ use object_records::{
 };
 use types::{BlobId, Revision, StorageClass, UnixMillis, VersionId};
 
-use crate::error::Failure;
+use crate::error::{Failure, ReplicaError};
 use crate::metadata::bucket_settings::BucketState;
+use crate::metadata::changes;
 use crate::metadata::counts::CounterChanges;
 use crate::metadata::lock::LockWaiver;
 use crate::metadata::versions::{Displaced, KeyState, StoredVersion};
@@ -34,6 +40,9 @@ pub(crate) struct Ledger {
     /// A batch may file one candidate only once.
     filed: BTreeSet<Candidate>,
     now: UnixMillis,
+    cause: ChangeCause,
+    /// The entries for the bucket's feed.
+    changes: Vec<Bytes>,
 }
 
 impl Ledger {
@@ -44,7 +53,14 @@ impl Ledger {
             bucket: None,
             filed: BTreeSet::new(),
             now,
+            cause: ChangeCause::Client,
+            changes: Vec::new(),
         }
+    }
+
+    /// The same ledger for the changes of another actor than a client.
+    pub(crate) fn caused_by(self, cause: ChangeCause) -> Self {
+        Self { cause, ..self }
     }
 
     /// The position that the next guard will have.
@@ -96,8 +112,13 @@ impl Ledger {
         displaced: &Displaced,
         new: &mut Object,
         bytes: &[u8],
+        kind: ChangeKind,
     ) -> Result<(), Failure> {
         (new.version, new.lineage) = self.displace(place, displaced, new.version, false)?;
+        // A copy keeps the ETag of its source.
+        let has_foreign_etag = new.replication.has_foreign_etag;
+        new.replication = ReplicationFacts { has_foreign_etag, ..self.new_facts() };
+        self.announce_object(place, kind, new);
         self.mark(new);
         self.overwrite(place.current_key(), new.encode());
         self.attach(place, new, bytes);
@@ -113,9 +134,130 @@ impl Ledger {
         marker: DeleteMarker,
     ) -> Result<VersionName, Failure> {
         let (id, lineage) = self.displace(place, displaced, marker.version, true)?;
+        let marker = DeleteMarker { replication: self.new_facts(), ..marker };
         self.enter(place, Version::Marker(marker).placed(id, lineage), true);
         self.use_reserve();
+        let is_expiry = self.cause == ChangeCause::Lifecycle;
+        let kind = if is_expiry { ChangeKind::ExpiryMarked } else { ChangeKind::Marked };
+        self.announce(place, kind, lineage.name(id), None);
         Ok(lineage.name(id))
+    }
+
+    /// Adds another site's version at the place of its id, which may lie below the head. The key has no version of its
+    /// name. Guards the bucket, whose versioning is enabled.
+    pub(crate) fn import(
+        &mut self,
+        place: Place<'_>,
+        Displaced { key, moving_body, .. }: &Displaced,
+        new: Version,
+        bytes: &[u8],
+        kind: ChangeKind,
+    ) -> Result<(), Failure> {
+        self.key_unchanged(place, key);
+        let (id, name, naming) = (new.id(), new.name(), new.lineage().naming);
+        let mut null_version = key.head.as_ref().and_then(|it| it.version.lineage().null_version);
+        let mut is_head = true;
+        if let Some(head) = &key.head {
+            let head_id = head.version.ordered_id();
+            if head_id == id {
+                return Err(ReplicaError::Differs.into());
+            }
+            is_head = head_id < id;
+            match (is_head, head.version.name(), name) {
+                (true, VersionName::Null, _) => null_version = Some(head_id),
+                (_, _, VersionName::Null) => null_version = Some(id).filter(|_| !is_head),
+                _ => {}
+            }
+            // A head that stays is rewritten too: its revision tells others that the key has no new version.
+            let lineage = self.lineage(head.version.lineage().naming, !is_head, null_version);
+            self.reseat(place, head, head_id, lineage, moving_body);
+        }
+        self.guard(Guard::Absent(place.noncurrent_key(id)));
+        let mut new = new.placed(id, self.lineage(naming, is_head, null_version));
+        let ReplicationFacts { cause, written_under, .. } = self.new_facts();
+        match &mut new {
+            Version::Object(object) => {
+                object.replication =
+                    ReplicationFacts { cause, written_under, ..object.replication };
+                self.attach(place, object, bytes);
+            }
+            Version::Marker(marker) => {
+                marker.replication = self.new_facts();
+                self.use_reserve();
+            }
+        }
+        if let VersionName::Uuid(_) = name {
+            let record = NameRecord { name, id: Some(id), removed: None };
+            self.overwrite(name::key(place, name), record.encode());
+        }
+        self.announce(place, kind, name, new.object());
+        self.enter(place, new, is_head);
+        Ok(())
+    }
+
+    /// The lineage of a version in a bucket with versioning. Only a head names the null version.
+    fn lineage(&self, naming: VersionNaming, is_head: bool, null: Option<VersionId>) -> Lineage {
+        Lineage {
+            naming: if naming == VersionNaming::Unversioned { VersionNaming::Null } else { naming },
+            null_version: null.filter(|_| is_head),
+            noncurrent_since: (!is_head).then_some(self.now),
+        }
+    }
+
+    /// The facts of a version that this batch adds.
+    fn new_facts(&self) -> ReplicationFacts {
+        let replicated = self.bucket.filter(BucketState::is_replicated);
+        // Other buckets may be of format 2, and lifecycle rules matter only to replication.
+        let is_noted = replicated.is_some() || self.cause == ChangeCause::Replica;
+        ReplicationFacts {
+            cause: if is_noted { self.cause } else { ChangeCause::Client },
+            written_under: replicated.map_or(0, |bucket| bucket.revision.0),
+            ..ReplicationFacts::default()
+        }
+    }
+
+    /// Adds a change to the bucket's feed, if it has one. The caller has guarded the bucket.
+    pub(crate) fn announce_object(&mut self, place: Place<'_>, kind: ChangeKind, object: &Object) {
+        self.announce(place, kind, object.lineage.name(object.version), Some(object));
+    }
+
+    fn announce(
+        &mut self,
+        place: Place<'_>,
+        kind: ChangeKind,
+        name: VersionName,
+        object: Option<&Object>,
+    ) {
+        let Some(bucket) = self.bucket.filter(|bucket| bucket.flags.has_feed) else { return };
+        let origin = changes::origin();
+        let change = ObjectChange {
+            kind: if origin.is_form && kind == ChangeKind::Put { ChangeKind::Post } else { kind },
+            cause: self.cause,
+            key: place.key.to_owned(),
+            version: bucket.shown_name(name),
+            content: object.map(|object| (object.len, object.etag)),
+            request: origin.request,
+        };
+        self.changes.push(change.encode());
+    }
+
+    /// Records that the version `name` is removed, so that no other site brings it back.
+    pub(crate) fn bury(&mut self, place: Place<'_>, name: VersionName, id: Option<VersionId>) {
+        let record = NameRecord { name, id, removed: Some((self.now, self.cause)) };
+        self.overwrite(name::key(place, name), record.encode());
+    }
+
+    /// The bucket is unchanged, and the key has got no version.
+    pub(crate) fn key_unchanged(&mut self, place: Place<'_>, key: &KeyState) {
+        self.bucket_unchanged(&key.bucket);
+        match &key.head {
+            Some(head) => {
+                self.guard(Guard::Revision(place.version_key(&head.version, true), head.revision))
+            }
+            None => [place.current_key(), place.marker_key()]
+                .into_iter()
+                .for_each(|key| self.guard(Guard::Absent(key))),
+        }
     }
 
     /// Clears the head's place. Gives the id and lineage of the next head, whose random bits are those of `random`.
@@ -145,17 +287,13 @@ impl Ledger {
             Some(head) => {
                 let (is_null, lineage) =
                     (head.version.name() == VersionName::Null, head.version.lineage());
-                let id = match lineage.naming {
-                    VersionNaming::Unversioned => {
-                        version::ordered_id(head.version.last_modified(), head.version.id())
-                    }
-                    VersionNaming::Null | VersionNaming::Id => head.version.id(),
-                };
+                let id = head.version.ordered_id();
                 time = time.max(UnixMillis(version::time_of(id).0.saturating_add(1)));
                 if is_null && naming != VersionNaming::Id {
                     self.destroy(place, head, LockWaiver::default())?;
                 } else {
-                    self.demote(place, head, id, &displaced.moving_body);
+                    let demoted = self.lineage(lineage.naming, false, None);
+                    self.reseat(place, head, id, demoted, &displaced.moving_body);
                 }
                 if naming == VersionNaming::Id {
                     null_version = if is_null { Some(id) } else { lineage.null_version };
@@ -173,29 +311,25 @@ impl Ledger {
         Ok((id, Lineage { naming, null_version, noncurrent_since: None }))
     }
 
-    /// Makes the head noncurrent under `id`. An unversioned object changes its id here, so its reference and its inline body move.
-    fn demote(
+    /// Gives the head `id` and `lineage`, which may make it noncurrent. An unversioned object changes its id here, so its
+    /// reference and its inline body move.
+    fn reseat(
         &mut self,
         place: Place<'_>,
         head: &StoredVersion,
         id: VersionId,
+        lineage: Lineage,
         moving_body: &[u8],
     ) {
         self.leave(place, head);
-        let naming = if head.version.name() == VersionName::Null {
-            VersionNaming::Null
-        } else {
-            VersionNaming::Id
-        };
-        let lineage = Lineage { naming, null_version: None, noncurrent_since: Some(self.now) };
-        let demoted = head.version.clone().placed(id, lineage);
-        if let (Some(old), Some(new)) = (head.version.object(), demoted.object())
+        let seated = head.version.clone().placed(id, lineage);
+        if let (Some(old), Some(new)) = (head.version.object(), seated.object())
             && old.lineage.naming == VersionNaming::Unversioned
         {
             self.detach(place, old);
             self.attach(place, new, moving_body);
         }
-        self.enter(place, demoted, false);
+        self.enter(place, seated, lineage.noncurrent_since.is_none());
     }
 
     /// Removes a version for good, unless its lock keeps it. The `successor` of a head takes its place. The caller guards the bucket.
@@ -207,6 +341,17 @@ impl Ledger {
         waiver: LockWaiver,
     ) -> Result<(), Failure> {
         self.destroy(place, old, waiver)?;
+        let (name, is_expiry) = (old.version.name(), self.cause == ChangeCause::Lifecycle);
+        let kind = if is_expiry { ChangeKind::Expired } else { ChangeKind::Removed };
+        self.announce(place, kind, name, None);
+        let facts = old.version.replication();
+        let was_shared = facts.cause == ChangeCause::Replica || facts.written_under > 0;
+        if was_shared
+            || self.cause == ChangeCause::Replica
+            || self.bucket.is_some_and(|it| it.is_replicated())
+        {
+            self.bury(place, name, Some(old.version.id()));
+        }
         if let Some(successor) = successor {
             self.leave(place, &successor);
             self.use_reserve();
@@ -362,6 +507,9 @@ impl Ledger {
     /// The batch.
     pub(crate) fn finish(mut self) -> Batch {
         self.counts.write(&mut self.batch, self.bucket);
+        if let Some(bucket) = self.bucket.filter(|_| !self.changes.is_empty()) {
+            Feed(bucket.home.bucket().get()).append(&mut self.batch, self.now, &self.changes);
+        }
         self.batch
     }
 }

@@ -3,6 +3,7 @@
 //! A retention ends when the wall clock has passed its date and [`crate::metadata::retention_clock`] its deadline. The ledger asks
 //! [`LockWaiver::check_removal`] before it destroys any version.
 
+use bucket_rules::ChangeKind;
 use object_records::Home;
 use object_records::bucket::Versioning;
 use object_records::lock::{DefaultRetention, ObjectLock, Retention, RetentionMode};
@@ -121,7 +122,7 @@ impl LockWaiver {
 }
 
 impl BucketState {
-    fn require_lock(&self) -> Result<(), Failure> {
+    pub(crate) fn require_lock(&self) -> Result<(), Failure> {
         if self.flags.has_lock { Ok(()) } else { Err(LockError::NotEnabled.into()) }
     }
 }
@@ -166,6 +167,29 @@ impl Engine {
         let now = self.lock_time().await?;
         let retention = asked.retention.or(default.map(|default| default.counted_from(now.wall)));
         Ok(ObjectLock { retention: retention.map(|retention| now.start(retention)), ..asked })
+    }
+
+    /// The retention of a version after another site has sent `new`. It is never weaker than `old`.
+    pub(crate) async fn merge_retention(
+        &self,
+        bucket: &BucketState,
+        old: Option<Retention>,
+        new: Option<Retention>,
+    ) -> Result<Option<Retention>, Failure> {
+        let differs =
+            |new: &Retention| old.is_none_or(|old| (old.mode, old.until) != (new.mode, new.until));
+        let Some(new) = new.filter(differs) else { return Ok(old) };
+        bucket.require_lock()?;
+        let now = self.lock_time().await?;
+        let new = now.start(new);
+        let Some(old) = old else { return Ok(Some(new)) };
+        let has_ended = LockWaiver { now, bypasses_governance: false }.check_lifted(old).is_ok();
+        if new.until < old.until
+            || (new.mode == RetentionMode::Governance && new.mode != old.mode && !has_ended)
+        {
+            return Ok(Some(old));
+        }
+        Ok(Some(Retention { deadline_ms: new.deadline_ms.max(old.deadline_ms), ..new }))
     }
 
     /// Turns object lock on, and replaces the default retention.
@@ -215,8 +239,9 @@ impl Engine {
         self.require_lock_of(&target).await?;
         let bypasses_governance = bypass.is_some_and(|proof| *proof.resource() == target.object);
         let waiver = LockWaiver { now: self.lock_time().await?, bypasses_governance };
-        let changed =
-            self.update_object(&target, |object| Ok(waiver.retain(&mut object.lock, retention)?));
+        let changed = self.update_object(&target, ChangeKind::Retained, |object| {
+            Ok(waiver.retain(&mut object.lock, retention)?)
+        });
         changed.await.map(drop)
     }
 
@@ -231,7 +256,7 @@ impl Engine {
     ) -> Result<(), GetError> {
         let target = proof.into().into_target();
         self.require_lock_of(&target).await?;
-        let changed = self.update_object(&target, |object| {
+        let changed = self.update_object(&target, ChangeKind::Held, |object| {
             object.lock.legal_hold = Some(is_on);
             Ok(())
         });

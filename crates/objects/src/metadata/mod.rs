@@ -1,6 +1,7 @@
 //! Reads and changes records for operations and workers: versions, locks, the ledger, commits and scans.
 
 pub(crate) mod bucket_settings;
+pub(crate) mod changes;
 pub(crate) mod commit;
 pub(crate) mod counts;
 pub(crate) mod formats;

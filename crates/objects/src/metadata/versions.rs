@@ -1,12 +1,15 @@
 //! Finds the versions of a key, and reads what a change to them depends on. [`crate::metadata::ledger`] makes the changes.
 
+use bucket_rules::ChangeKind;
 use bytes::Bytes;
 use kv::{Direction, ReadFloor, Versioned};
 use object_records::bucket::Versioning;
+use object_records::name::{self, NameRecord};
 use object_records::object::Object;
+use object_records::replica::ReplicationFacts;
 use object_records::version::{self, Version, VersionName, VersionNaming};
 use object_records::{Etag, Place, Record as _, body};
-use types::{Revision, VersionId};
+use types::{Revision, UnixMillis, VersionId};
 
 use crate::engine::Engine;
 use crate::error::{Failure, GetError};
@@ -172,6 +175,15 @@ impl Engine {
         StoredVersion::from_look_up(found, false)
     }
 
+    pub(crate) async fn read_name(
+        &self,
+        place: Place<'_>,
+        name: VersionName,
+    ) -> Result<Option<(NameRecord, Revision)>, Failure> {
+        let [found] = self.look([name::key(place, name)]).await?;
+        found.map(|found| Ok((NameRecord::decode(&found.value)?, found.revision))).transpose()
+    }
+
     /// The version that becomes current when `head` is removed. The scan begins at the head's id, behind all newer versions that were deleted.
     pub(crate) async fn read_successor(
         &self,
@@ -192,7 +204,7 @@ impl Engine {
         StoredVersion::from_look_up(found, false)
     }
 
-    /// A key's state and its version of this name (`None`: the head), at one revision. One read, or two for a noncurrent null version.
+    /// A key's state and its version of this name (`None`: the head), at one revision. One read, or two for a UUID and for a noncurrent null version.
     pub(crate) async fn find_version(
         &self,
         place: Place<'_>,
@@ -200,6 +212,10 @@ impl Engine {
     ) -> Result<(KeyState, Option<StoredVersion>), Failure> {
         let mut wanted = match name {
             Some(VersionName::Id(id)) => Some(id),
+            Some(name @ VersionName::Uuid(number)) => {
+                let record = Box::pin(self.read_name(place, name)).await?;
+                record.and_then(|(record, _)| record.id).or(Some(number))
+            }
             Some(VersionName::Null) | None => None,
         };
         for _ in 0..LOOKS_MAX {
@@ -213,7 +229,7 @@ impl Engine {
                 }
             };
             let is_it =
-                |stored: &StoredVersion| name.is_none_or(|name| stored.version.name() == name);
+                |stored: &StoredVersion| name.is_none_or(|name| stored.version.has_name(name));
             if let Some(head) = key.head.clone().filter(is_it) {
                 return Ok((key, Some(head)));
             }
@@ -252,7 +268,9 @@ impl Engine {
         for _ in 0..LOOKS_MAX {
             let floor = std::mem::take(&mut floor);
             let mut found = match name {
-                Some(VersionName::Id(_)) => self.find_object(place, name, floor).await?,
+                Some(VersionName::Id(_) | VersionName::Uuid(_)) => {
+                    self.find_object(place, name, floor).await?
+                }
                 Some(VersionName::Null) | None => {
                     let [bucket, object, marker] = place.head_keys();
                     let unversioned = body::current_key(place.home, place.key);
@@ -292,6 +310,7 @@ impl Engine {
     pub(crate) async fn update_object(
         &self,
         target: &VersionTarget,
+        kind: ChangeKind,
         change: impl Fn(&mut Object) -> Result<(), Failure>,
     ) -> Result<StoredObject, GetError> {
         let place = target.place();
@@ -299,8 +318,21 @@ impl Engine {
         kv::transact(&self.inner.runtime, || async {
             let mut found = self.find_permitted(target).await?;
             change(&mut found.object)?;
+            let facts = &mut found.object.replication;
+            if found.bucket.is_replicated() || *facts != ReplicationFacts::default() {
+                // The change must win over the one that it replaces, whatever the clocks say.
+                let later = |at: UnixMillis| self.now().max(UnixMillis(at.0.saturating_add(1)));
+                match kind {
+                    ChangeKind::Tagged | ChangeKind::Untagged => {
+                        facts.tags_at = later(facts.tags_at)
+                    }
+                    ChangeKind::Held => facts.hold_at = later(facts.hold_at),
+                    _ => {}
+                }
+            }
             let mut ledger = Ledger::new(self.now());
             ledger.bucket_unchanged(&found.bucket);
+            ledger.announce_object(place, kind, &found.object);
             ledger.update(place, &found.object, found.revision, found.is_head);
             ledger.use_reserve();
             Ok(committer.commit(ledger.finish()).await?.is_committed().then_some(found))

@@ -1,5 +1,6 @@
 //! GetObjectAcl and PutObjectAcl. An object's owner and grants lie in its record; the face decides those of a new object.
 
+use bucket_rules::ChangeKind;
 use object_records::version::VersionName;
 use tenancy::BucketRef;
 use tenancy::action::{GetObjectAcl, PutObjectAcl};
@@ -58,7 +59,7 @@ impl Engine {
             return if is_same { Ok(name) } else { Err(Failure::AccessDenied.into()) };
         }
         self.require_format_2(FEATURE).await?;
-        let changed = self.update_object(&target, |object| {
+        let changed = self.update_object(&target, ChangeKind::AclChanged, |object| {
             let owner = object.acl.as_ref().map_or(Some(bucket.owner), |acl| acl.owner);
             let acl =
                 acl_for(owner).filter(|acl| acl.owner == owner).ok_or(Failure::AccessDenied)?;

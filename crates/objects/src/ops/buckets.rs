@@ -47,6 +47,7 @@ pub(crate) struct SeenBucket {
     markers: Option<Revision>,
     bytes: Option<Revision>,
     has_usage: bool,
+    has_feed: bool,
 }
 
 impl SeenBucket {
@@ -97,6 +98,9 @@ impl Engine {
                 .map_err(Failure::from)?;
             tenancy::sharing::release(&mut batch, place.id).map_err(Failure::from)?;
             bucket_keys::release(&mut batch, place.id).map_err(Failure::from)?;
+            if seen.has_feed {
+                Box::pin(self.end_feed(home, &mut batch)).await?;
+            }
             match committer.commit(batch).await? {
                 Verdict::Committed(_) => Ok(Attempt::Done(())),
                 Verdict::Conflict(OBJECTS_GUARD | MARKERS_GUARD) => {
@@ -131,14 +135,15 @@ impl Engine {
         let [bucket, objects, markers, bytes] =
             self.look([bucket::key(home), objects, markers, bytes]).await?;
         let bucket = bucket.ok_or(Failure::NoSuchBucket)?;
+        let flags = Bucket::decode(&bucket.value).ok().map(|record| record.flags);
         let revision = |found: Option<kv::Versioned>| found.map(|found| found.revision);
         Ok(SeenBucket {
             bucket: Some(bucket.revision),
             objects: revision(objects),
             markers: revision(markers),
             bytes: revision(bytes),
-            has_usage: !Bucket::decode(&bucket.value)
-                .is_ok_and(|it| it.flags.counting == Counting::Off),
+            has_usage: flags.is_none_or(|flags| flags.counting != Counting::Off),
+            has_feed: flags.is_none_or(|flags| flags.has_feed),
         })
     }
 

@@ -6,6 +6,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use blobs::digest::{ChecksumAlgorithm, ChecksumKind, ChecksumValue, Hasher};
+use bucket_rules::ChangeKind;
 use futures::StreamExt as _;
 use kv::{Attempt, Guard};
 use object_records::object::{Body, Object};
@@ -202,7 +203,7 @@ impl Engine {
         taken: Option<&mut TakenBytes>,
     ) -> Result<Verdict, Failure> {
         if let Some(body) = taken {
-            ledger.push(to, displaced, object, body.inline())?;
+            ledger.push(to, displaced, object, body.inline(), ChangeKind::Copy)?;
             return committer.commit_growth(ledger, Some(body)).await;
         }
         guard_target(&mut ledger, object);
@@ -210,7 +211,7 @@ impl Engine {
             Body::Inline => inline_bytes(&source.object, source.beside.clone())?,
             _ => bytes::Bytes::new(),
         };
-        ledger.push(to, displaced, object, &bytes)?;
+        ledger.push(to, displaced, object, &bytes, ChangeKind::Copy)?;
         committer.commit_growth(ledger, None).await
     }
 

@@ -6,6 +6,7 @@ use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use kv::Attempt;
 use object_records::bucket::Versioning;
+use object_records::replica::ChangeCause;
 use object_records::version::{DeleteMarker, Lineage, Version, VersionName};
 use object_records::{Home, Place, bucket, object};
 use tenancy::action::{BypassGovernanceRetention, DeleteObject, GetObject};
@@ -27,6 +28,8 @@ use crate::model::{EtagCondition, Tags};
 /// Keys in one batch: each takes at most a guard, two deletes and a garbage record, and all share the bucket's guard and eleven
 /// counters, which suffice for three classes other than `STANDARD`.
 const KEYS_PER_BATCH: usize = (limits::SMALL_BATCH_MAX_OPS - 12) / 4;
+/// The same in a bucket with a feed, where each key adds an entry, and all share its counter.
+const FED_KEYS_PER_BATCH: usize = (limits::SMALL_BATCH_MAX_OPS - 13) / 5;
 /// Batches under way at once for one request.
 const BATCHES_AT_ONCE: usize = 8;
 /// Deletes of one request that run at once, each with a batch of its own.
@@ -118,7 +121,7 @@ impl DeleteOrder {
     fn version_id(&self) -> Option<VersionId> {
         match self.name? {
             VersionName::Id(id) => Some(id),
-            VersionName::Null => None,
+            VersionName::Null | VersionName::Uuid(_) => None,
         }
     }
 }
@@ -242,10 +245,16 @@ impl Engine {
                 }
             }
             let planned = match found {
-                _ if adds_marker => self.plan_marker(place, key).await?,
+                _ if adds_marker => self.plan_marker(place, key, ChangeCause::Client).await?,
                 Some(found) => Some(
-                    self.plan_removal(place, &key.bucket, &found, order.bypasses_governance)
-                        .await?,
+                    self.plan_removal(
+                        place,
+                        &key.bucket,
+                        &found,
+                        order.bypasses_governance,
+                        ChangeCause::Client,
+                    )
+                    .await?,
                 ),
                 None => return Ok(Attempt::Done(DeleteOutcome::Absent)),
             };
@@ -262,7 +271,8 @@ impl Engine {
         order: &DeleteOrder,
         bucket: &BucketState,
     ) -> Result<bool, Failure> {
-        if bucket.flags.versioning != Versioning::Suspended || order.version_id().is_some() {
+        let names_other = order.name.is_some_and(|name| name != VersionName::Null);
+        if bucket.flags.versioning != Versioning::Suspended || names_other {
             return Ok(bucket.flags.versioning == Versioning::Off);
         }
         let null = self.find_version(Place::of(&order.target), Some(VersionName::Null));
@@ -274,11 +284,17 @@ impl Engine {
         &self,
         place: Place<'_>,
         key: KeyState,
+        cause: ChangeCause,
     ) -> Result<Option<(Ledger, DeleteOutcome)>, Failure> {
         let Some(displaced) = self.read_displaced(place, key).await? else { return Ok(None) };
         let (version, last_modified) = (self.new_version(), self.now());
-        let marker = DeleteMarker { version, last_modified, lineage: Lineage::default() };
-        let mut ledger = Ledger::new(last_modified);
+        let marker = DeleteMarker {
+            version,
+            last_modified,
+            lineage: Lineage::default(),
+            replication: Default::default(),
+        };
+        let mut ledger = Ledger::new(last_modified).caused_by(cause);
         let name = ledger.push_marker(place, &displaced, marker)?;
         Ok(Some((ledger, DeleteOutcome::Marked(name))))
     }
@@ -290,6 +306,7 @@ impl Engine {
         bucket: &BucketState,
         version: &StoredVersion,
         bypasses_governance: bool,
+        cause: ChangeCause,
     ) -> Result<(Ledger, DeleteOutcome), Failure> {
         let (waiver, outcome) = match &version.version {
             Version::Object(object) => {
@@ -297,7 +314,7 @@ impl Engine {
             }
             Version::Marker(_) => (LockWaiver::default(), DeleteOutcome::MarkerRemoved),
         };
-        let mut ledger = Ledger::new(self.now());
+        let mut ledger = Ledger::new(self.now()).caused_by(cause);
         ledger.bucket_unchanged(bucket);
         let successor =
             if version.is_head { self.read_successor(place, version).await? } else { None };
@@ -305,7 +322,7 @@ impl Engine {
         Ok((ledger, outcome))
     }
 
-    /// Removes distinct keys of an unversioned bucket in one batch. Gives no results if each key must go its own way.
+    /// Removes distinct keys of an unversioned bucket in one batch. A key without a result must go its own way.
     async fn delete_batch(
         &self,
         home: Home,
@@ -337,7 +354,8 @@ impl Engine {
             let mut ledger = Ledger::new(self.now());
             ledger.bucket_unchanged(&bucket);
             let mut outcomes = Vec::with_capacity(keys.len());
-            for ((_, key), found) in keys.iter().zip(found) {
+            let most = if bucket.flags.has_feed { FED_KEYS_PER_BATCH } else { KEYS_PER_BATCH };
+            for ((_, key), found) in keys.iter().zip(found).take(most) {
                 let Some(head) = StoredVersion::from_look_up(found, true)? else {
                     outcomes.push(DeleteOutcome::Absent);
                     continue;

@@ -6,6 +6,7 @@ use blobs::digest::ChecksumKind;
 use bytes::Bytes;
 use kv::Versioned;
 use object_records::object::{Body, Object};
+use object_records::replica::ChangeCause;
 use object_records::{Home, Place, body};
 use tenancy::action::GetObject;
 use types::Revision;
@@ -24,6 +25,7 @@ use crate::model::{
     Selection, StoredChecksum,
 };
 use crate::sealing::{BodyKey, CustomerKey, check_customer_key, open_inline};
+use crate::settings::feeds::ReplicationStatus;
 
 impl Engine {
     /// An object's facts and bytes. The first bytes have been read and verified when this returns.
@@ -127,8 +129,18 @@ impl Engine {
         selected: Selected,
         checksum: Option<StoredChecksum>,
     ) -> ObjectInfo {
-        let StoredObject { bucket, object, is_head, .. } = found;
+        let StoredObject { bucket, object, is_head, revision, .. } = found;
+        let (tags, facts) = (&object.tags, object.replication);
         ObjectInfo {
+            replication: match facts.cause {
+                ChangeCause::Replica => Some(ReplicationStatus::Replica),
+                _ if !bucket.is_replicated() => None,
+                // The bytes are readable without it.
+                _ => Box::pin(self.sending_status(&bucket, place.key, tags, facts, revision))
+                    .await
+                    .ok()
+                    .flatten(),
+            },
             expiry: if is_head { self.expiry_of(&bucket, place.key, &object).await } else { None },
             version: bucket.shown_name(object.lineage.name(object.version)),
             encryption: object.seal.map(|seal| seal.encryption),

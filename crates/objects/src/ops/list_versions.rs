@@ -8,9 +8,10 @@ use std::cmp::Reverse;
 
 use kv::{Key, KeyRange, Reader, Step};
 use object_records::bucket::Versioning;
+use object_records::name::{self, NameRecord};
 use object_records::object::{self, VersionSummary};
 use object_records::version::{self, VersionName};
-use object_records::{Home, Kind, Place, Undecodable, bucket};
+use object_records::{Home, Kind, Place, Record as _, Undecodable, bucket};
 use tenancy::Authorized;
 use tenancy::action::ListBucketVersions;
 use tracing::Instrument as _;
@@ -97,7 +98,7 @@ impl Engine {
     }
 }
 
-async fn read_page(
+pub(super) async fn read_page(
     reader: &dyn Reader,
     home: Home,
     request: &VersionsRequest,
@@ -130,8 +131,14 @@ async fn resume_id(
     place: Place<'_>,
     name: VersionName,
 ) -> Result<Option<VersionId>, Failure> {
-    if let VersionName::Id(id) = name {
-        return Ok(Some(id));
+    match name {
+        VersionName::Id(id) => return Ok(Some(id)),
+        VersionName::Uuid(number) => {
+            let found = reader.get(&name::key(place, name)).await?;
+            let record = found.map(|found| NameRecord::decode(&found.value)).transpose()?;
+            return Ok(record.map_or(Some(number), |record| record.id));
+        }
+        VersionName::Null => {}
     }
     let [_, object, marker] = place.head_keys();
     let Some(head) = reader.multi_get(&[object, marker]).await?.into_iter().flatten().next() else {

@@ -2,10 +2,12 @@
 
 use blobs::StoredBlob;
 use blobs::digest::ChecksumKind;
+use bucket_rules::ChangeKind;
 use kv::Attempt;
 use object_records::lock::ObjectLock;
 use object_records::object::{Body, Object};
-use object_records::version::Lineage;
+use object_records::replica::ReplicaSource;
+use object_records::version::{Lineage, Version};
 use object_records::{BlobLocation, Etag, Place};
 use tenancy::{BucketRef, ObjectCheck};
 use types::{StorageClass, limits};
@@ -25,6 +27,7 @@ use crate::model::{
 };
 use crate::ops::acl;
 use crate::ops::estimated::ESTIMATE_ERROR_MAX_BYTES;
+use crate::ops::replica::{self, ReplicaPlace};
 use crate::sealing::{BodyKey, EncryptionRequest};
 use crate::settings::classes::Chosen;
 
@@ -87,8 +90,9 @@ impl Engine {
         let PutRequest { len, headers, class, digests, conditions, body, mut options } = request;
         self.check_options(&mut options, &target.bucket).await?;
         let Chosen { class, asked } = self.choose_class(place.home, class).await?;
-        let has_digest = digests.md5.is_some() || digests.checksum.is_some();
-        let WriteOptions { tags, lock, encryption, acl } = options;
+        let WriteOptions { tags, lock, encryption, acl, replica } = options;
+        // MinIO sends no digest with a replica.
+        let has_digest = digests.md5.is_some() || digests.checksum.is_some() || replica.is_some();
         let (bucket, key) = (&target.bucket, self.new_body_key(&target.bucket, &encryption).await?);
         let mut terms =
             PutTerms { conditions, read_check, lock, has_digest, bucket, encryption, key, floor };
@@ -115,7 +119,12 @@ impl Engine {
             acl,
             ..self.object_of(place, class, headers, &taken)
         };
-        Box::pin(self.commit_put(place, object, &terms, taken)).await
+        match replica {
+            Some(source) => {
+                Box::pin(self.commit_replica(place, object, &source, &terms, taken)).await
+            }
+            None => Box::pin(self.commit_put(place, object, &terms, taken)).await,
+        }
     }
 
     /// Refuses options that the cluster cannot store yet, and drops an ACL that needs no place in the record.
@@ -125,6 +134,9 @@ impl Engine {
         bucket: &BucketRef,
     ) -> Result<(), Failure> {
         options.acl = acl::stored_form(options.acl.take(), bucket);
+        if options.replica.is_some() {
+            self.require_format_3(replica::FEATURE).await?;
+        }
         if options.acl.is_some() {
             self.require_format_2(acl::FEATURE).await?;
         }
@@ -186,7 +198,7 @@ impl Engine {
             };
             object.last_modified = self.now();
             let mut ledger = Ledger::new(object.last_modified);
-            ledger.push(place, &displaced, &mut object, body.inline())?;
+            ledger.push(place, &displaced, &mut object, body.inline(), ChangeKind::Put)?;
             let is_committed = match committer.commit_growth(ledger, Some(&mut *body)).await {
                 Err(Failure::Quota(_)) if predicted.is_some() => false,
                 verdict => verdict?.is_committed(),
@@ -201,6 +213,44 @@ impl Engine {
                 Some(_) => new_keys.end(place.home.bucket()),
             }
             Ok(Attempt::Done(self.result_of(place, &bucket, object).await))
+        })
+        .await
+    }
+
+    /// Stores another site's version. If the key has it already, only its tags and its lock count.
+    async fn commit_replica(
+        &self,
+        place: Place<'_>,
+        object: Object,
+        source: &ReplicaSource,
+        terms: &PutTerms<'_>,
+        mut taken: Taken,
+    ) -> Result<WriteResult, PutError> {
+        let committer = &Committer::new(self, place.current_key());
+        let sent = &self.as_replica(Object { lock: terms.lock, ..object }, source)?;
+        kv::transact_with(&self.inner.runtime, &mut taken.bytes, |body| async move {
+            let (mut ledger, displaced) = match self.place_replica(place, source).await? {
+                Some(ReplicaPlace::Free(ledger, displaced)) => (ledger, displaced),
+                Some(ReplicaPlace::Taken(bucket, stored)) => {
+                    let merged = self.merge_replica(place, &bucket, *stored, sent, committer);
+                    return Ok(merged.await?.map_or(Attempt::Retry(body), Attempt::Done));
+                }
+                None => return Ok(Attempt::Retry(body)),
+            };
+            let state = &displaced.key.bucket;
+            let object = Object {
+                lock: self.lock_for_write(state, terms.lock, true).await?,
+                seal: self
+                    .seal_for(terms.bucket, state, &terms.encryption, terms.key.as_ref())
+                    .await?,
+                ..sent.clone()
+            };
+            let version = Version::Object(object.clone());
+            ledger.import(place, &displaced, version, body.inline(), ChangeKind::Put)?;
+            if !committer.commit_growth(*ledger, Some(&mut *body)).await?.is_committed() {
+                return Ok(Attempt::Retry(body));
+            }
+            Ok(Attempt::Done(self.result_of(place, state, object).await))
         })
         .await
     }
@@ -256,6 +306,7 @@ impl Engine {
             restore: None,
             acl: None,
             is_counted: false,
+            replication: Default::default(),
         }
     }
 

@@ -1,5 +1,6 @@
 //! The tags of objects and buckets. The face validates keys and values; an object's tags lie in its record, a bucket's in a setting.
 
+use bucket_rules::ChangeKind;
 use object_records::bucket_tags::BucketTags;
 use object_records::setting::{self, BucketSetting};
 use object_records::version::VersionName;
@@ -93,7 +94,8 @@ impl Engine {
         if !tags.is_empty() {
             self.require_format_2("tagging").await?;
         }
-        let changed = self.update_object(&target, |object| {
+        let kind = if tags.is_empty() { ChangeKind::Untagged } else { ChangeKind::Tagged };
+        let changed = self.update_object(&target, kind, |object| {
             object.tags.clone_from(&tags);
             Ok(())
         });

@@ -2,6 +2,7 @@
 
 use object_records::Home;
 use object_records::bucket::Versioning;
+use object_records::setting::BucketSetting;
 use tenancy::Authorized;
 use tenancy::action::{GetBucketVersioning, PutBucketVersioning};
 
@@ -14,6 +15,9 @@ pub enum VersioningError {
     /// A bucket with object lock must keep its versions.
     #[error("versioning cannot be suspended in a bucket with object lock")]
     Locked,
+    /// Replication sends versions.
+    #[error("versioning cannot be suspended in a bucket with replication rules")]
+    Replicated,
     /// See [`Failure`].
     #[error(transparent)]
     Failure(#[from] Failure),
@@ -51,6 +55,9 @@ impl Engine {
             flags.versioning = match is_enabled {
                 true => Versioning::Enabled,
                 false if flags.has_lock => return Err(VersioningError::Locked),
+                false if flags.settings.contains(BucketSetting::Replication) => {
+                    return Err(VersioningError::Replicated);
+                }
                 false => Versioning::Suspended,
             };
             Ok(())

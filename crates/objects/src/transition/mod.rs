@@ -10,6 +10,7 @@ mod draft;
 mod parts;
 mod seal;
 
+use bucket_rules::ChangeKind;
 use object_records::object::{Body, Object};
 use object_records::{BlobLocation, BlobSpec, Home, Place};
 use placement::DriveTier;
@@ -71,8 +72,10 @@ impl Engine {
         } else {
             BodyDestination::Class(asked)
         };
-        let finish =
-            |object: &mut Object, _: &mut Ledger| (object.class, object.restore) = (class, restore);
+        let finish = |object: &mut Object, ledger: &mut Ledger| {
+            (object.class, object.restore) = (class, restore);
+            ledger.announce_object(place, ChangeKind::Transitioned, object);
+        };
         BodyMove { engine: self, place, stored, to }.run(finish).await
     }
 }
@@ -109,8 +112,8 @@ impl BodyMove<'_> {
             object.body = body;
             ledger.attach(place, &object, &[]);
         }
-        finish(&mut object, &mut ledger);
         ledger.bucket_unchanged(&stored.bucket);
+        finish(&mut object, &mut ledger);
         ledger.reclassify(place.home, &stored.object, &mut object, stored.is_head);
         ledger.update(place, &object, stored.revision, stored.is_head);
         let committer = Committer::new(engine, place.current_key());

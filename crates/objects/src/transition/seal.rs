@@ -87,7 +87,8 @@ impl BodyMove<'_> {
         let seal = engine
             .seal_for(&bucket, &stored.bucket, &EncryptionRequest::Managed, Some(&key))
             .await?;
-        let md5 = (object.etag.parts == 0).then_some(object.etag.md5);
+        let is_md5 = object.etag.parts == 0 && !object.replication.has_foreign_etag;
+        let md5 = is_md5.then_some(object.etag.md5);
         let whole = |blob| PlainPiece { offset: 0, len: object.len, md5, blob };
         let (moved, inline) = match &object.body {
             Body::Inline => (MovedBody::InPlace, Some(self.seal_piece(whole(None), &key).await?)),

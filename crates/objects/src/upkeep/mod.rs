@@ -8,6 +8,7 @@ mod margin;
 pub(crate) mod recent;
 mod reencode;
 pub(crate) mod refills;
+pub(crate) mod removed_names;
 pub(crate) mod seal_backlog;
 pub(crate) mod shares;
 pub(crate) mod survey;

@@ -2,6 +2,7 @@
 
 pub mod ce;
 mod dynamodb;
+pub mod events;
 pub mod iam;
 mod s3;
 pub mod sts;
@@ -59,6 +60,16 @@ impl Action for ReadOwnSettings {
     const NAME: &'static str = "undercroft:ReadOwnSettings";
 }
 
+/// The server's replication of a bucket to a target that an operator has named. See [`crate::Gate::own_replication`].
+#[derive(Debug)]
+pub enum ReplicateOwnBucket {}
+
+impl Action for ReplicateOwnBucket {
+    type Resource = BucketRef;
+    type Depends = Unconditional;
+    const NAME: &'static str = "undercroft:ReplicateOwnBucket";
+}
+
 /// The server's own read of a table's record. No policy names it; see [`crate::TableCase::own_schema`].
 #[derive(Debug)]
 pub enum ReadTableSchema {}
@@ -80,10 +91,8 @@ pub struct KnownAction {
 
 /// Every action that this server authorises.
 pub fn all() -> impl Iterator<Item = KnownAction> {
-    [S3_ACTIONS, DYNAMODB_ACTIONS, iam::IAM_ACTIONS, sts::STS_ACTIONS, ce::CE_ACTIONS]
-        .into_iter()
-        .flatten()
-        .copied()
+    let (iam, sts, events) = (iam::IAM_ACTIONS, sts::STS_ACTIONS, events::EVENT_ACTIONS);
+    [S3_ACTIONS, DYNAMODB_ACTIONS, iam, sts, ce::CE_ACTIONS, events].into_iter().flatten().copied()
 }
 
 /// The action of this name, without regard to case.

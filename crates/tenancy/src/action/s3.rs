@@ -186,6 +186,18 @@ actions! {
     DeleteBucketWebsite: BucketRef = "s3:DeleteBucketWebsite";
     /// Set the target of the bucket's access logs.
     PutBucketLogging: BucketRef = "s3:PutBucketLogging";
+    /// Replace the rules for the bucket's events.
+    PutBucketNotification: BucketRef = "s3:PutBucketNotification";
+    /// Follow the bucket's events, under MinIO's name.
+    ListenBucketNotification: BucketRef = "s3:ListenBucketNotification";
+    /// Replace or remove the replication rules.
+    PutReplicationConfiguration: BucketRef = "s3:PutReplicationConfiguration";
+    /// Store a version with the id, date and lock that it has on another site.
+    ReplicateObject: ObjectRef = "s3:ReplicateObject";
+    /// Give a replica tags.
+    ReplicateTags: ObjectRef = "s3:ReplicateTags";
+    /// Store another site's delete marker, or remove a version that it has removed.
+    ReplicateDelete: ObjectRef = "s3:ReplicateDelete";
     /// Replace the object's access control list.
     PutObjectAcl: ObjectRef = "s3:PutObjectAcl" on OnRevision;
     /// Replace the access control list of a named version.

@@ -28,7 +28,7 @@ use self::case::Case;
 use self::key_uses::KeyUses;
 use self::pace::DecisionPacer;
 use crate::account::{self, Tenant};
-use crate::action::{Action, ReadOwnSettings};
+use crate::action::{Action, ReadOwnSettings, ReplicateOwnBucket};
 use crate::audit::{AuditSink, ChangeEvent};
 use crate::policy::{ConditionKeys, Decision, KeyValues, RequestContext, Subject};
 use crate::{Authorized, BucketRef, ObjectRef, Principal, TenantQueues};
@@ -274,6 +274,17 @@ impl Gate {
     ) -> Result<Authorized<ReadOwnSettings>, Refusal> {
         let (bucket, _) = BucketRef::resolve(self, Caller::Unsigned(None), bucket).await?;
         Ok(Authorized::new(None, bucket, None))
+    }
+
+    /// Lets the server read a bucket's versions for its replication targets, and set up their rules for an operator.
+    ///
+    /// # Errors
+    /// The bucket is missing or cannot be looked up.
+    pub async fn own_replication(
+        &self,
+        bucket: BucketName,
+    ) -> Result<Authorized<ReplicateOwnBucket>, Refusal> {
+        Ok(Authorized::new(None, self.own_settings(bucket).await?.into_resource(), None))
     }
 
     /// The user, role or root behind a principal, as of now.

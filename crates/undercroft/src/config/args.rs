@@ -265,6 +265,12 @@ pub(crate) struct ServerArgs {
     /// 1GiB]
     #[arg(long, value_name = "SIZE", env = "UNDERCROFT_OBJECT_CACHE")]
     pub(crate) object_cache: Option<ByteSize>,
+    /// Most changes that a bucket keeps for its events and replication.
+    ///
+    /// Each takes about 150 bytes of metadata, and its key. Beyond the limit the oldest are dropped: their events are
+    /// lost, and replication resyncs.
+    #[arg(long, value_name = "N", env = "UNDERCROFT_FEED_LIMIT", default_value_t = 2_000_000, value_parser = clap::value_parser!(u64).range(100..))]
+    pub(crate) feed_limit: u64,
     /// Act as a release with this format, to test upgrades.
     #[arg(long, value_name = "N", hide = true, default_value_t = membership::version::SPEAKS)]
     pub(crate) speaks: u32,

@@ -132,6 +132,8 @@ pub(crate) struct ServerConfig {
     pub(crate) lifecycle_day: Option<Duration>,
     /// See [`ServerArgs::usage_hour`].
     pub(crate) usage_hour: Option<Duration>,
+    /// See [`ServerArgs::feed_limit`].
+    pub(crate) feed_limit: u64,
     /// See [`ServerArgs::backups`].
     pub(crate) backups: Option<control::backups::BackupSchedule>,
     /// See [`ServerArgs::scrub_pass`].
@@ -296,6 +298,7 @@ impl ServerConfig {
             signature_version_2_headers: server.signature_v2_headers,
             lifecycle_day: None,
             usage_hour: server.usage_hour,
+            feed_limit: server.feed_limit,
             backups: server.backups.schedule()?,
             scrub_pass: server.scrub_pass,
             repair_after: server.repair_after,

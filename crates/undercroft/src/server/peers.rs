@@ -93,6 +93,7 @@ pub(super) async fn take_part(
     let mut control = Control {
         quotas: TenantQuotas::new(kv.clone(), runtime.clone(), writer.clone(), usage.clone()),
         usage,
+        events: events_handle(config, start, &writer, &keychain),
         patterns: AccessPatterns::new(kv.clone(), runtime.clone(), writer.clone(), engine.clone()),
         kv: kv.clone(),
         runtime: runtime.clone(),
@@ -158,6 +159,20 @@ fn own_part<'a>(
         teller,
         memory_bytes: config.memory.peer_bytes(),
     })
+}
+
+fn events_handle(
+    config: &ServerConfig,
+    start: &Start<'_>,
+    writer: &BatchIds,
+    keychain: &tenancy::Keychain,
+) -> events::Events {
+    let feeds = feed::FeedStore {
+        kv: start.cluster.kv.clone(),
+        writer: writer.clone(),
+        runtime: start.runtime.clone(),
+    };
+    events::Events::new(feeds, &config.region, keychain.clone(), &start.auditing.outbound)
 }
 
 fn usage_handle(

@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use api_admin::AdminFace;
-use api_s3::{S3Config, S3Limits, WebsiteConfig};
+use api_events::EventsFace;
+use api_s3::{FeedServices, S3Config, S3Limits, WebsiteConfig};
 use bucket_logs::{BucketLogs, BucketLogsConfig};
 use control::Control;
 use control::health::{CensusWorker, readiness};
@@ -81,7 +82,7 @@ pub(super) async fn serve_engine(
         say(&made(cluster));
         return Ok(());
     }
-    let (mut upkeep, traffic) = services::register(start, &control, &source);
+    let (mut upkeep, traffic) = services::register(config, start, &control, &source);
     tables.iter().for_each(|tables| tables.set_growth_limit(control.quotas.growth_limit()));
     control.quotas.load().await.context("reading the quotas of tenants")?;
     upkeep.extend(table_workers);
@@ -125,7 +126,7 @@ async fn serve_clients(
     let (engine, usage) = (control.engine.clone(), control.usage.clone());
     let patterns = control.patterns.clone();
     let (stop, stopped) = watch::channel(false);
-    let s3_config = s3_config(config, start, &identities, credentials, &control, traffic);
+    let s3_config = s3_config(config, start, &identities, credentials, &control, traffic, &stopped);
     let of_tables = tables
         .map(|tables| Faces::new(config, tables, &s3_config, control.tenants(), token.clone()));
     let face = AdminFace {
@@ -223,6 +224,7 @@ fn s3_config(
     credentials: Credentials,
     control: &Control,
     traffic: TenantTraffic,
+    stopped: &watch::Receiver<bool>,
 ) -> S3Config {
     let (engine, health) = (control.engine.clone(), control.health.clone());
     let Start { runtime, .. } = *start;
@@ -241,10 +243,22 @@ fn s3_config(
         credentials: credentials.clone(),
         clock: runtime.clock.clone(),
     });
+    let (events, stopped) = (control.events.clone(), stopped.clone());
+    let queues = EventsFace::new(
+        events.clone(),
+        identities.gate.clone(),
+        credentials.clone(),
+        stopped.clone(),
+    );
     S3Config {
+        feeds: Some(FeedServices { events, replication: control.replication(), stopped }),
         bucket_logs: Some(bucket_logs),
         traffic: Arc::new(traffic),
-        other_faces: vec![identities.face(config, runtime, &credentials), Box::new(usage_face)],
+        other_faces: vec![
+            Box::new(queues),
+            identities.face(config, runtime, &credentials),
+            Box::new(usage_face),
+        ],
         engine,
         gate: identities.gate.clone(),
         credentials,

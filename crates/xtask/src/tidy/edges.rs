@@ -19,11 +19,14 @@ const CRATES: &[(&str, u32, &str)] = &[
     ("placement", 1, "types runtime"),
     ("lifecycle", 1, "types"),
     ("bucket-web", 1, "types"),
+    ("bucket-rules", 1, "types"),
     ("shards", 1, "types runtime"),
     ("kv", 1, "types runtime"),
     ("container", 2, "settings runtime outbound"),
     ("otlp", 2, "types runtime outbound"),
     ("net", 2, "types runtime outbound shards"),
+    ("feed", 2, "types runtime kv"),
+    ("s3-client", 2, "types runtime outbound"),
     ("kv-fjall", 2, "types runtime kv"),
     ("kv-postgres", 2, "types runtime kv"),
     ("kv-etcd", 2, "types runtime kv"),
@@ -38,18 +41,32 @@ const CRATES: &[(&str, u32, &str)] = &[
     ("jobs", 5, "types runtime kv tenancy"),
     ("audit", 5, "types runtime outbound logging tenancy"),
     ("bucket-keys", 5, "types runtime keys kv tenancy"),
-    ("object-records", 6, "types keys erasure placement lifecycle bucket-web net kv tenancy blobs"),
-    ("object-check", 7, "types keys erasure lifecycle bucket-web net kv tenancy object-records"),
+    (
+        "object-records",
+        6,
+        "types keys erasure placement lifecycle bucket-web bucket-rules net kv feed tenancy blobs",
+    ),
+    (
+        "object-check",
+        7,
+        "types keys erasure lifecycle bucket-web bucket-rules net kv tenancy object-records",
+    ),
     (
         "objects",
         8,
         "types runtime keys erasure placement lifecycle bucket-web net kv tenancy blobs bucket-keys \
-         object-check object-records",
+         bucket-rules feed object-check object-records",
     ),
     ("vault", 8, "runtime outbound bucket-keys"),
     ("membership", 8, "types runtime placement net kv tenancy"),
     ("tables", 8, "types runtime keys kv tenancy"),
     ("front", 8, "types runtime outbound tenancy"),
+    ("events", 9, "types runtime outbound bucket-rules kv feed tenancy object-records"),
+    (
+        "replication",
+        9,
+        "types runtime outbound bucket-rules kv feed s3-client tenancy object-records objects",
+    ),
     ("bucket-logs", 9, "types runtime tenancy objects"),
     (
         "host",
@@ -71,7 +88,7 @@ const CRATES: &[(&str, u32, &str)] = &[
         12,
         "types runtime keys erasure placement shards net kv tenancy bucket-keys objects membership \
          tables iam host logging outbound object-check object-records \
-         jobs usage costs quotas access-patterns reports",
+         jobs usage costs quotas access-patterns reports bucket-rules feed events replication",
     ),
     (
         "commands",
@@ -82,21 +99,22 @@ const CRATES: &[(&str, u32, &str)] = &[
     (
         "api-s3",
         13,
-        "types runtime bucket-logs lifecycle bucket-web front tenancy bucket-keys objects",
+        "types runtime bucket-logs lifecycle bucket-web front tenancy bucket-keys objects bucket-rules events replication",
     ),
+    ("api-events", 13, "types runtime md5-lanes bucket-rules front tenancy events"),
     ("api-usage", 13, "types runtime kv front tenancy usage costs access-patterns"),
     ("api-iam", 13, "types runtime front tenancy iam"),
     ("api-dynamodb", 13, "types runtime front tenancy tables"),
     ("api-documents", 13, "types runtime front tenancy tables membership control"),
     ("api-admin", 13, "types runtime front membership control"),
     ("console", 13, "types runtime front tenancy federation iam usage costs control"),
-    ("bench", 13, "types runtime outbound"),
+    ("bench", 13, "types runtime outbound s3-client"),
     (
         "undercroft",
         14,
         "types runtime outbound audit bucket-logs otlp logging systemd keys erasure shards net kv tenancy objects membership tables \
          bucket-keys vault front federation host iam control commands doctor api-s3 api-dynamodb api-documents api-iam api-admin bench settings container \
-         jobs usage costs quotas access-patterns reports api-usage console",
+         jobs usage costs quotas access-patterns reports api-usage console feed events replication api-events",
     ),
     (
         "sim",

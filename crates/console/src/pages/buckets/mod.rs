@@ -2,6 +2,7 @@
 
 mod access;
 mod cors;
+mod feeds;
 mod general;
 mod lifecycle;
 mod list;
@@ -39,6 +40,8 @@ const SETTINGS: &[FormAction] = actions! {
     "SetPublicAccessBlock" "The public access block was saved." access::set_block;
     "SaveCorsRule" "The CORS rule was saved." cors::save;
     "DeleteCorsRule" "The CORS rule was deleted." cors::delete;
+    "AddEventRule" "The bucket now sends these events." feeds::add_event_rule;
+    "DeleteEventRule" "The rule for events was deleted." feeds::delete_event_rule;
     "SetBucketTag" "The tag was saved." general::set_tag;
     "DeleteBucketTag" "The tag was deleted." general::delete_tag;
     "SetBucketQuota" "The quota was saved." general::set_quota;
@@ -65,6 +68,7 @@ pub(super) static SECTION: MenuSection = MenuSection {
         "templates/buckets/versions.html",
         "templates/buckets/lifecycle.html",
         "templates/buckets/cors.html",
+        "templates/buckets/feeds.html",
         "assets/buckets.css",
     ],
 };

@@ -1,4 +1,4 @@
-//! The operators' pages: health, machines, drives, jobs, tenants, backups and operators.
+//! The operators' pages: health, machines, drives, jobs, tenants, events, replication, backups and operators.
 //!
 //! The judgement and its reasons are those of `undercroft status`. The pages on health, machines and drives need only
 //! that status, which also answers while the metadata does not.
@@ -6,6 +6,7 @@
 mod backups;
 mod charts;
 mod drives;
+mod events;
 mod fleet;
 mod jobs;
 mod joining;
@@ -14,6 +15,7 @@ mod machines;
 mod operators;
 mod overview;
 mod paging;
+mod replication;
 mod suspension;
 mod tenants;
 mod verdict;
@@ -88,6 +90,16 @@ pub(super) static SECTION: MenuSection = MenuSection {
             "DeleteTenantKey" => tenants::delete_key, "The key was deleted.";
             "DeleteTenant" => tenants::delete, "The tenant was deleted.";
         ),
+        page!("/cluster/events", "EventTargets", events::list,
+            "AddEventTarget" => events::add, "The target was added.";
+            "ReplayEvents" => events::replay, "The events are sent again.";
+            "RemoveEventTarget" => events::remove, "The target was removed.";
+        ),
+        page!("/cluster/replication", "Replication", replication::list,
+            "AddReplication" => replication::add, "The replication has begun.";
+            "ResyncReplication" => replication::resync, "The resync has begun.";
+            "RemoveReplication" => replication::remove, "The replication has ended. The target keeps its replicas.";
+        ),
         page!("/cluster/backups", "Backups", backups::show,
             "StartBackup" => backups::start, "The backup has begun.";
             "RemoveHold" => backups::remove_hold, "The hold has ended.";
@@ -102,6 +114,7 @@ pub(super) static SECTION: MenuSection = MenuSection {
         "templates/cluster/backups.html",
         "templates/cluster/drive.html",
         "templates/cluster/drive_loss.html",
+        "templates/cluster/events.html",
         "templates/cluster/frame.html",
         "templates/cluster/jobs.html",
         "templates/cluster/join.html",
@@ -109,10 +122,12 @@ pub(super) static SECTION: MenuSection = MenuSection {
         "templates/cluster/machine_loss.html",
         "templates/cluster/machines.html",
         "templates/cluster/new_key.html",
+        "templates/cluster/new_target.html",
         "templates/cluster/noted.html",
         "templates/cluster/operators.html",
         "templates/cluster/overview.html",
         "templates/cluster/parts.html",
+        "templates/cluster/replication.html",
         "templates/cluster/tenant.html",
         "templates/cluster/tenants.html",
     ],

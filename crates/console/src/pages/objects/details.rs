@@ -19,7 +19,7 @@ use crate::visit::Visit;
 const PAGE_VERSIONS: usize = 20;
 
 /// The headers that the page shows if an object has them, with their labels.
-const FACTS: [(&str, &str); 12] = [
+const FACTS: [(&str, &str); 13] = [
     ("content-type", "Type"),
     ("content-encoding", "Encoding"),
     ("content-language", "Language"),
@@ -27,6 +27,7 @@ const FACTS: [(&str, &str); 12] = [
     ("cache-control", "Cache control"),
     ("x-amz-storage-class", "Storage class"),
     ("x-amz-server-side-encryption", "Encryption"),
+    ("x-amz-replication-status", "Replication"),
     ("x-amz-checksum-crc32", "CRC32"),
     ("x-amz-checksum-crc32c", "CRC32C"),
     ("x-amz-checksum-crc64nvme", "CRC64NVME"),

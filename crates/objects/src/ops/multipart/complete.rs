@@ -5,25 +5,28 @@ use std::collections::HashMap;
 use std::sync::Arc;
 
 use blobs::digest::{self, ChecksumAlgorithm, ChecksumKind, ChecksumValue};
+use bucket_rules::ChangeKind;
 use kv::{Guard, Reader, Step, Versioned};
 use object_records::garbage::Candidate;
 use object_records::manifest::{self, Manifest};
 use object_records::object::{Body, Object, PartSet};
 use object_records::part::{self, Part};
+use object_records::replica::ReplicaSource;
 use object_records::upload::Upload;
-use object_records::version::Lineage;
+use object_records::version::{Lineage, Version};
 use object_records::{Etag, Place, Record as _, Undecodable, pulse};
 use types::{UploadId, limits};
 
 use super::UploadPlace;
 use crate::engine::Engine;
-use crate::error::{CompleteError, Failure};
+use crate::error::{CompleteError, Failure, ReplicaError};
 use crate::metadata::commit::Committer;
 use crate::metadata::counts::StoredAmount;
 use crate::metadata::ledger::Ledger;
 use crate::metadata::proof::{self, WriteProof};
-use crate::metadata::versions::KeyState;
+use crate::metadata::versions::{Displaced, KeyState};
 use crate::model::{CompleteRequest, CompletedPart, StoredChecksum, WriteResult};
+use crate::ops::replica::ReplicaPlace;
 use crate::sealing::check_customer_key;
 
 impl Engine {
@@ -57,30 +60,30 @@ impl Engine {
             let mut object = self.object_from(place, &upload, request, &listed)?;
             check_key(&object, request, object.checksum.is_some())?;
             object.lock = self.lock_for_write(&found.key.bucket, upload.lock, true).await?;
-            let Some(displaced) = self.read_displaced(target, found.key).await? else {
-                return Ok(None);
+            let planned = match &upload.replica {
+                Some(source) => {
+                    Box::pin(self.plan_replica(target, source, request, &mut object)).await?
+                }
+                None => {
+                    let displaced = self.read_displaced(target, found.key).await?;
+                    displaced.map(|displaced| (Ledger::new(object.last_modified), displaced))
+                }
             };
-            let mut ledger = Ledger::new(object.last_modified);
+            let Some((mut ledger, displaced)) = planned else { return Ok(None) };
             ledger.guard(Guard::Revision(place.record_key(), upload_revision));
-            let pulse_key = pulse::key(place.home, place.id);
-            ledger.guard(match found.pulse {
-                Some(revision) => Guard::Revision(pulse_key.clone(), revision),
-                None => Guard::Absent(pulse_key.clone()),
-            });
-            ledger.delete(place.record_key());
-            ledger.delete(pulse_key);
-            let parts = StoredAmount {
-                count: listed.parts.len() as u64 + listed.left_out.count,
-                bytes: object.len + listed.left_out.bytes,
-            };
-            ledger.counts.upload(place.home, &upload, parts, -1);
-            let mut manifest = Manifest::of(listed.lengths(), object.last_modified);
-            manifest.condition_keys = upload.condition_keys;
-            ledger.put(manifest::key(place.home, place.id), manifest.encode());
-            if listed.left_out.count > 0 {
-                ledger.file(place.home, Candidate::Remainder(place.id));
+            ledger.guard_unchanged(pulse::key(place.home, place.id), found.pulse);
+            self.end_upload(&mut ledger, place, &upload, &listed);
+            if upload.replica.is_some() {
+                ledger.import(
+                    target,
+                    &displaced,
+                    Version::Object(object.clone()),
+                    &[],
+                    ChangeKind::Completed,
+                )?;
+            } else {
+                ledger.push(target, &displaced, &mut object, &[], ChangeKind::Completed)?;
             }
-            ledger.push(target, &displaced, &mut object, &[])?;
             if !committer.commit_growth(ledger, None).await?.is_committed() {
                 return Ok(None);
             }
@@ -88,6 +91,48 @@ impl Engine {
         };
         let attempt = || Box::pin(kv::read_snapshot(&*self.inner.kv, attempt));
         kv::transact(&self.inner.runtime, attempt).await
+    }
+
+    /// Replaces the upload's records by the manifest of the listed parts.
+    fn end_upload(
+        &self,
+        ledger: &mut Ledger,
+        place: &UploadPlace,
+        upload: &Upload,
+        listed: &Listed,
+    ) {
+        ledger.delete(place.record_key());
+        ledger.delete(pulse::key(place.home, place.id));
+        let parts = StoredAmount {
+            count: listed.parts.len() as u64 + listed.left_out.count,
+            bytes: listed.lengths().map(|(_, len)| len).sum::<u64>() + listed.left_out.bytes,
+        };
+        ledger.counts.upload(place.home, upload, parts, -1);
+        let mut manifest = Manifest::of(listed.lengths(), self.now());
+        manifest.condition_keys.clone_from(&upload.condition_keys);
+        ledger.put(manifest::key(place.home, place.id), manifest.encode());
+        if listed.left_out.count > 0 {
+            ledger.file(place.home, Candidate::Remainder(place.id));
+        }
+    }
+
+    /// Gives `object` the name that the upload began with, and the date and the ETag of the request.
+    async fn plan_replica(
+        &self,
+        target: Place<'_>,
+        begun: &ReplicaSource,
+        request: &CompleteRequest,
+        object: &mut Object,
+    ) -> Result<Option<(Ledger, Displaced)>, Failure> {
+        let last = request.replica.as_deref().unwrap_or(begun);
+        let (written_ns, etag) = (last.written_ns.or(begun.written_ns), last.etag.or(begun.etag));
+        let source = ReplicaSource { written_ns, etag, ..*begun };
+        *object = self.as_replica(object.clone(), &source)?;
+        match self.place_replica(target, &source).await? {
+            Some(ReplicaPlace::Free(ledger, displaced)) => Ok(Some((*ledger, *displaced))),
+            Some(ReplicaPlace::Taken(..)) => Err(ReplicaError::Stored.into()),
+            None => Ok(None),
+        }
     }
 
     fn object_from(
@@ -125,6 +170,7 @@ impl Engine {
             restore: None,
             acl: upload.acl.clone(),
             is_counted: false,
+            replication: Default::default(),
         })
     }
 }

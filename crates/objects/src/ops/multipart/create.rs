@@ -1,19 +1,21 @@
 //! CreateMultipartUpload.
 
 use kv::Guard;
-use object_records::Record as _;
 use object_records::bucket::Counting;
 use object_records::upload::Upload;
+use object_records::{Place, Record as _};
 use tenancy::Authorized;
 use tenancy::action::PutObject;
 
 use super::UploadPlace;
 use crate::engine::Engine;
-use crate::error::UploadError;
+use crate::error::{Failure, ReplicaError, UploadError};
 use crate::metadata::commit::Committer;
 use crate::metadata::counts::StoredAmount;
 use crate::metadata::ledger::Ledger;
 use crate::model::{CreatedUpload, NewUpload, WriteOptions};
+use crate::ops::replica::ReplicaPlace;
+use crate::sealing::{BodyKey, EncryptionRequest};
 use crate::settings::classes::Chosen;
 
 impl Engine {
@@ -38,7 +40,15 @@ impl Engine {
             condition_keys.clear();
         }
         self.check_options(&mut options, &place.bucket).await?;
-        let WriteOptions { tags, lock, encryption, acl } = options;
+        let WriteOptions { tags, lock, encryption, acl, replica } = options;
+        if let Some(source) = &replica {
+            let target = Place { home: place.home, key: &place.key };
+            if let Some(ReplicaPlace::Taken(..)) =
+                Box::pin(self.place_replica(target, source)).await?
+            {
+                return Err(Failure::from(ReplicaError::Stored).into());
+            }
+        }
         let key = self.new_body_key(&place.bucket, &encryption).await?;
         let Chosen { class, asked } = self.choose_class(place.home, class).await?;
         let initiated = self.now();
@@ -56,12 +66,24 @@ impl Engine {
             condition_keys,
             is_counted: false,
             is_closed: false,
+            replica,
         };
+        self.commit_upload(&place, &record, &encryption, key.as_ref()).await
+    }
+
+    async fn commit_upload(
+        &self,
+        place: &UploadPlace,
+        record: &Upload,
+        encryption: &EncryptionRequest,
+        key: Option<&BodyKey>,
+    ) -> Result<CreatedUpload, UploadError> {
+        let (id, lock, initiated) = (place.id, record.lock, record.initiated);
         let committer = Committer::new(self, place.record_key());
         kv::transact(&self.inner.runtime, || async {
             let found = self.read_bucket(place.home).await?;
             self.lock_for_write(&found, lock, true).await?;
-            let seal = self.seal_for(&place.bucket, &found, &encryption, key.as_ref()).await?;
+            let seal = self.seal_for(&place.bucket, &found, encryption, key).await?;
             let abort_date = self.abort_date_of(&found, &place.key, initiated).await;
             let created = CreatedUpload {
                 id,

@@ -2,6 +2,7 @@
 
 mod backups;
 mod clock;
+mod feeds;
 mod identities;
 mod job_runner;
 mod keyring;
@@ -23,6 +24,7 @@ use runtime::Worker;
 use tenancy::metering::RequestMeter;
 
 use super::Start;
+use crate::config::ServerConfig;
 
 #[rustfmt::skip]
 const SERVICES: &[fn(&mut Services<'_>)] = &[
@@ -37,10 +39,12 @@ const SERVICES: &[fn(&mut Services<'_>)] = &[
     identities::register,
     patterns::register,
     reports::register,
+    feeds::register,
 ];
 
 /// The handles that a service may use, and the place where it adds its workers and health checks.
 struct Services<'a> {
+    config: &'a ServerConfig,
     start: &'a Start<'a>,
     control: &'a Control,
     health: &'a ServerHealth,
@@ -75,11 +79,13 @@ impl Services<'_> {
 
 /// Registers all services, and returns their workers, meters and limits.
 pub(super) fn register(
+    config: &ServerConfig,
     start: &Start<'_>,
     control: &Control,
     health: &ServerHealth,
 ) -> (Vec<Box<dyn Worker>>, TenantTraffic) {
     let mut services = Services {
+        config,
         start,
         control,
         health,

@@ -1,41 +1,59 @@
-//! AWS Signature Version 4, in the header, for the few requests that a load generator makes.
+//! AWS Signature Version 4, in the header.
 //!
 //! <https://docs.aws.amazon.com/AmazonS3/latest/API/sig-v4-header-based-auth.html>. Not here:
 //! presigned URLs and signed chunks.
 
-use std::fmt::Write as _;
+use std::fmt::{self, Write as _};
 
 use aws_lc_rs::{digest, hmac};
 use time::UtcDateTime;
 use time::macros::format_description;
 use types::{UnixMillis, percent};
 
-use crate::Credentials;
-
 /// Stands for a body that the signature does not cover.
-pub(crate) const UNSIGNED_PAYLOAD: &str = "UNSIGNED-PAYLOAD";
+pub const UNSIGNED_PAYLOAD: &str = "UNSIGNED-PAYLOAD";
 
 /// The SHA-256 of no bytes.
-pub(crate) const EMPTY_SHA256: &str =
-    "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
+pub const EMPTY_SHA256: &str = "e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855";
 
 const ALGORITHM: &str = "AWS4-HMAC-SHA256";
 
-/// What of a request is signed.
-pub(crate) struct Unsigned<'a> {
-    pub(crate) method: &'a str,
+/// An access key and its secret; the secret does not show in debug output.
+#[derive(Clone)]
+pub struct Credentials {
+    /// The access key id.
+    pub access_key_id: String,
+    /// The secret.
+    pub secret_access_key: String,
+    /// The token of temporary credentials.
+    pub session_token: Option<String>,
+}
+
+impl fmt::Debug for Credentials {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Credentials")
+            .field("access_key_id", &self.access_key_id)
+            .finish_non_exhaustive()
+    }
+}
+
+/// The signed parts of a request.
+pub struct Unsigned<'a> {
+    /// In capitals.
+    pub method: &'a str,
     /// Percent-encoded, from the slash on.
-    pub(crate) path: &'a str,
+    pub path: &'a str,
     /// Percent-encoded and in the order of the names, without the question mark.
-    pub(crate) query: &'a str,
+    pub query: &'a str,
     /// Names in lower case and in order, values without surrounding blanks. Holds `host`,
     /// `x-amz-content-sha256` and `x-amz-date`.
-    pub(crate) headers: &'a [(&'a str, &'a str)],
-    pub(crate) payload_hash: &'a str,
+    pub headers: &'a [(&'a str, &'a str)],
+    /// The SHA-256 of the body in hexadecimal, or [`UNSIGNED_PAYLOAD`].
+    pub payload_hash: &'a str,
 }
 
 /// Signs requests for one identity in one region. Remembers the key of the day.
-pub(crate) struct Signer {
+pub struct Signer {
     credentials: Credentials,
     region: String,
     service: &'static str,
@@ -44,7 +62,8 @@ pub(crate) struct Signer {
 }
 
 impl Signer {
-    pub(crate) fn new(credentials: Credentials, region: String, service: &'static str) -> Self {
+    /// For a service such as `s3`.
+    pub fn new(credentials: Credentials, region: String, service: &'static str) -> Self {
         Self {
             credentials,
             region,
@@ -54,12 +73,13 @@ impl Signer {
         }
     }
 
-    pub(crate) fn session_token(&self) -> Option<&str> {
+    /// The value of `x-amz-security-token`.
+    pub fn session_token(&self) -> Option<&str> {
         self.credentials.session_token.as_deref()
     }
 
     /// The value of the `Authorization` header. `stamp` is the value of `x-amz-date`.
-    pub(crate) fn authorization(&mut self, stamp: &str, request: &Unsigned<'_>) -> String {
+    pub fn authorization(&mut self, stamp: &str, request: &Unsigned<'_>) -> String {
         let day = stamp.get(..8).unwrap_or(stamp);
         if self.day != day {
             self.key =
@@ -97,17 +117,17 @@ fn signing_key(secret: &str, day: &str, region: &str, service: &str) -> hmac::Ke
 }
 
 /// Lower-case hexadecimal.
-pub(crate) fn hex(bytes: impl AsRef<[u8]>) -> String {
+pub fn hex(bytes: impl AsRef<[u8]>) -> String {
     types::hex::encode(bytes.as_ref())
 }
 
 /// Percent-encodes all but `A-Z a-z 0-9 - . _ ~`, and the slash only where it separates.
-pub(crate) fn encode(text: &str, keep_slash: bool) -> String {
+pub fn encode(text: &str, keep_slash: bool) -> String {
     percent::encode(text, if keep_slash { percent::PATH } else { percent::COMPONENT }).collect()
 }
 
 /// The time as `x-amz-date` has it, such as `20130524T000000Z`.
-pub(crate) fn stamp(now: UnixMillis) -> String {
+pub fn stamp(now: UnixMillis) -> String {
     let form = format_description!("[year][month][day]T[hour][minute][second]Z");
     let time = UtcDateTime::from_unix_timestamp(now.seconds().cast_signed()).ok();
     time.and_then(|time| time.format(form).ok()).unwrap_or_default()

@@ -1,0 +1,153 @@
+//! The face behind the front's pipeline: signature, admission, operation, and the frame of replies.
+
+use std::time::Duration;
+
+use events::Events;
+use front::signature::{Service, Verifier};
+use front::{Api, Budget, Exchange, Face, IncomingBody, ReplyBody, receive};
+use futures::future::BoxFuture;
+use http::header::{self, HeaderValue};
+use http::request::Parts;
+use http::{Request, Response, StatusCode};
+use serde_json::{Value, json};
+use tenancy::{Credentials, Gate};
+use tokio::sync::watch;
+
+use crate::call::{EventCall, clip};
+use crate::error::{ApiError, ApiResult};
+use crate::{query, sns, sqs};
+
+const BODY_MAX_BYTES: usize = 32 << 10;
+const BUDGET_BYTES: usize = 8 << 20;
+const WAIT: Duration = Duration::from_secs(10);
+const TARGET: &str = "x-amz-target";
+
+/// Answers the requests that are signed for the services `sqs` and `sns`.
+pub struct EventsFace {
+    events: Events,
+    gate: Gate,
+    stopped: watch::Receiver<bool>,
+    verifier: Verifier,
+    bodies: Budget,
+}
+
+impl Face for EventsFace {
+    /// Like IAM's requests, these concern a whole tenant, so they share its logs and metrics.
+    fn api(&self) -> Api {
+        Api::Iam
+    }
+
+    fn claims(&self, head: &Parts) -> bool {
+        Service::SQS.is_named_by(&head.headers) || Service::SNS.is_named_by(&head.headers)
+    }
+
+    fn answer<'a>(
+        &'a self,
+        request: Request<IncomingBody>,
+        exchange: &'a mut Exchange,
+    ) -> BoxFuture<'a, Response<ReplyBody>> {
+        Box::pin(async move {
+            let (head, body) = request.into_parts();
+            let service =
+                if Service::SQS.is_named_by(&head.headers) { Service::SQS } else { Service::SNS };
+            let answer = self.run(&head, body, service, exchange).await;
+            let mut reply = Response::new(ReplyBody::Empty);
+            if let Err(error) = &answer {
+                exchange.set_error_code(error.code);
+                let code = HeaderValue::from_str(&format!("{};{}", error.code, error.fault()));
+                reply.headers_mut().extend(
+                    code.ok().map(|it| (http::HeaderName::from_static("x-amzn-query-error"), it)),
+                );
+            }
+            *reply.status_mut() =
+                answer.as_ref().map_or_else(|error| error.status, |_| StatusCode::OK);
+            let (media_type, text) = match answer {
+                _ if !head.headers.contains_key(TARGET) => {
+                    ("text/xml", query::reply(service, &answer, exchange.info().id.as_str()))
+                }
+                Ok((_, output)) => ("application/x-amz-json-1.0", output.to_string()),
+                Err(error) => {
+                    let shape = format!("com.amazonaws.sqs#{}", error.shape());
+                    (
+                        "application/x-amz-json-1.0",
+                        json!({ "__type": shape, "message": error.message }).to_string(),
+                    )
+                }
+            };
+            reply.headers_mut().insert(header::CONTENT_TYPE, HeaderValue::from_static(media_type));
+            reply.map(|_| ReplyBody::Bytes(text.into()))
+        })
+    }
+}
+
+impl EventsFace {
+    /// Long polls end when `stopped` turns true.
+    pub fn new(
+        events: Events,
+        gate: Gate,
+        credentials: Credentials,
+        stopped: watch::Receiver<bool>,
+    ) -> Self {
+        let bodies = Budget::new(BUDGET_BYTES, events.feeds.runtime.clock.clone(), WAIT);
+        Self { events, gate, stopped, verifier: Verifier::new(credentials), bodies }
+    }
+
+    /// Returns the operation's name and output.
+    async fn run(
+        &self,
+        head: &Parts,
+        body: IncomingBody,
+        service: Service,
+        exchange: &mut Exchange,
+    ) -> ApiResult<(&'static str, Value)> {
+        exchange.mark_checked();
+        let (context, pacer) =
+            (exchange.info().context(self.events.feeds.runtime.clock.now()), exchange.pacer());
+        let body = |tenant| async move {
+            body.claim_connection(tenant).map_err(front::BodyError::Busy)?;
+            ApiResult::Ok(receive(body, BODY_MAX_BYTES, WAIT, &self.bodies.of(tenant)).await?)
+        };
+        let (principal, (body, memory)) =
+            self.verifier.authenticate(head, service, context.time, &pacer, body).await?;
+        let (name, input) = read_input(head, &body)?;
+        drop((body, memory));
+        let operations = if service == Service::SQS { sqs::OPERATIONS } else { sns::OPERATIONS };
+        let operation = operations.iter().find(|it| **it == name).ok_or_else(|| {
+            let (name, built) = (clip(&name), operations.join(", "));
+            ApiError::not_implemented(format!(
+                "{name} is not implemented. Only buckets send here, and clients have: {built}."
+            ))
+        })?;
+        exchange.set_operation(operation);
+        exchange.admit(Some(principal.account)).await?;
+        let host = head.headers.get(header::HOST).and_then(|host| host.to_str().ok());
+        let host = host.or(head.uri.authority().map(|it| it.as_str())).unwrap_or_default();
+        let origin = format!("{}://{host}", if context.is_secure { "https" } else { "http" });
+        let (events, gate, stopped, keys) =
+            (&self.events, &self.gate, &self.stopped, front::client_keys(&head.headers));
+        let call = EventCall { events, gate, stopped, principal, context, keys, origin, input };
+        let output = match service {
+            Service::SQS => Box::pin(sqs::run(&call, operation, exchange)).await?,
+            _ => Box::pin(sns::run(&call, operation)).await?,
+        };
+        Ok((operation, output))
+    }
+}
+
+/// The operation's name and input, in either protocol.
+fn read_input(head: &Parts, body: &[u8]) -> ApiResult<(String, Value)> {
+    let Some(target) = head.headers.get(TARGET) else {
+        let mut input = query::input(head.uri.query().unwrap_or_default().as_bytes(), body);
+        // Older clients post to the queue's URL.
+        if input["QueueUrl"].is_null() {
+            input["QueueUrl"] = head.uri.path().into();
+        }
+        return Ok((crate::call::text(&input, "Action")?.to_owned(), input));
+    };
+    let name = target.to_str().unwrap_or_default().trim_start_matches("AmazonSQS.");
+    let input = serde_json::from_slice(body).ok().filter(Value::is_object);
+    Ok((
+        name.to_owned(),
+        input.ok_or_else(|| ApiError::invalid("The body must be a JSON object."))?,
+    ))
+}

@@ -1,0 +1,13 @@
+//! The parts of SQS and SNS that bucket events need, on the S3 listener: requests that are signed for one of them.
+//!
+//! SQS has a JSON and a query protocol, SNS only the second. Operations take and give JSON, and `query` translates.
+//! Every other operation of both services answers "not implemented".
+
+mod call;
+mod error;
+mod face;
+mod query;
+mod sns;
+mod sqs;
+
+pub use face::EventsFace;

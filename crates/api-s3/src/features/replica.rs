@@ -1,0 +1,145 @@
+//! Writes that keep a version's id, date and ETag, in MinIO's headers. They need the `s3:Replicate*` permissions in place
+//! of those of an ordinary write.
+
+use http::{HeaderMap, header};
+use objects::{
+    Etag, ObjectLock, ReplicaError, ReplicaSource, ReplicationStatus, Tags, VersionName,
+};
+use tenancy::Authorized;
+use tenancy::action::{Action, PutObject, ReplicateObject, ReplicateTags};
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+use types::UnixMillis;
+
+use super::{lock, tags, version};
+use crate::address::clip;
+use crate::call::Call;
+use crate::error::{ApiError, ApiResult, Code};
+use crate::headers::{only_header, write_conditions};
+use crate::reply::Reply;
+
+const STATUS: &str = "x-amz-replication-status";
+const REQUEST: &str = "x-minio-source-replication-request";
+const CHECK: &str = "x-minio-source-replication-check";
+const DATE: &str = "x-minio-source-mtime";
+const ETAG: &str = "x-minio-source-etag";
+const MARKER: &str = "x-minio-source-deletemarker";
+const TAGS_AT: &str = "x-minio-source-replication-tagging-timestamp";
+const HOLD_AT: &str = "x-minio-source-replication-legalhold-timestamp";
+/// A retention only grows, so the time of its change does not matter.
+const RETENTION_AT: &str = "x-minio-source-replication-retention-timestamp";
+/// Asks MinIO not to consult its own targets. This server never does.
+const PROXY: &str = "x-minio-source-proxy-request";
+const REVIVE: &str = "x-undercroft-revive";
+
+fn is_set(headers: &HeaderMap, name: &str) -> bool {
+    headers.get(name).is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"true"))
+}
+
+/// Whether the headers are those of another site's write.
+pub(crate) fn is_marked(headers: &HeaderMap) -> bool {
+    is_set(headers, REQUEST) || headers.get(STATUS).is_some_and(|status| status == "REPLICA")
+}
+
+/// Whether this request may have the header `name`, which no other may.
+pub(crate) fn reads_header(is_replica: bool, name: &str) -> bool {
+    name == PROXY
+        || ([REQUEST, CHECK, DATE, ETAG, MARKER, TAGS_AT, HOLD_AT, RETENTION_AT].contains(&name)
+            && is_replica)
+}
+
+/// The proof for a replica's request. MinIO's check of a key ends here.
+pub(crate) async fn may<A: Action<Resource = tenancy::ObjectRef>>(
+    call: &Call,
+) -> ApiResult<Authorized<A>> {
+    let proof = call.may_object::<A>().await?;
+    if call.headers.contains_key(CHECK) {
+        return Err(Code::ReplicationPermissionCheck.into());
+    }
+    if write_conditions(&call.headers)? != Default::default() {
+        return Err(ApiError::with(
+            Code::InvalidRequest,
+            "The write of a replica has no conditions.",
+        ));
+    }
+    Ok(proof)
+}
+
+/// The proof for a write of bytes, whether of a replica or not.
+pub(crate) async fn may_write(call: &Call) -> ApiResult<Authorized<PutObject>> {
+    if call.is_replica() {
+        return Ok(Box::pin(may::<ReplicateObject>(call)).await?.into_write());
+    }
+    call.may_object::<PutObject>().await
+}
+
+/// The identity, the tags and the lock of a replica.
+pub(crate) async fn requested(call: &Call) -> ApiResult<(ReplicaSource, Tags, ObjectLock)> {
+    let (source, tags) = (source(call)?, tags::requested(call)?);
+    if !tags.is_empty() || source.tags_at.0 > 0 {
+        call.may_object::<ReplicateTags>().await?;
+    }
+    Ok((source, tags, lock::of_headers(call)?))
+}
+
+/// MinIO names no version for an object that was written without versioning.
+pub(crate) fn source(call: &Call) -> ApiResult<ReplicaSource> {
+    let name = call
+        .query
+        .nonempty("versionId")
+        .map(|text| version::parse("versionId", text))
+        .transpose()?;
+    let millis = |name| {
+        Ok::<_, ApiError>(UnixMillis(nanos(&call.headers, name)?.unwrap_or_default() / 1_000_000))
+    };
+    Ok(ReplicaSource {
+        name: name.unwrap_or(VersionName::Null),
+        written_ns: nanos(&call.headers, DATE)?,
+        etag: only_header(&call.headers, ETAG)?
+            .and_then(|text| Etag::parse(text.trim_matches('"'))),
+        tags_at: millis(TAGS_AT)?,
+        hold_at: millis(HOLD_AT)?,
+        revives: is_set(&call.headers, REVIVE),
+    })
+}
+
+fn nanos(headers: &HeaderMap, name: &'static str) -> ApiResult<Option<u64>> {
+    let Some(text) = only_header(headers, name)? else { return Ok(None) };
+    let nanos = OffsetDateTime::parse(text, &Rfc3339)
+        .ok()
+        .and_then(|time| time.unix_timestamp_nanos().try_into().ok());
+    nanos.map(Some).ok_or_else(|| {
+        ApiError::argument(name, clip(text), "The time must be in RFC 3339, and after 1970.")
+    })
+}
+
+/// Whether a delete names a marker.
+pub(crate) fn names_marker(headers: &HeaderMap) -> bool {
+    is_set(headers, MARKER)
+}
+
+/// Whether the sender is MinIO, which removes a marker with the request that adds it.
+pub(crate) fn toggles_markers(headers: &HeaderMap) -> bool {
+    headers.get(header::USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"MinIO"))
+}
+
+pub(crate) fn describe(reply: &mut Reply, status: Option<ReplicationStatus>) {
+    let text = match status {
+        None => return,
+        Some(ReplicationStatus::Pending) => "PENDING",
+        Some(ReplicationStatus::Completed) => "COMPLETED",
+        Some(ReplicationStatus::Failed) => "FAILED",
+        Some(ReplicationStatus::Replica) => "REPLICA",
+    };
+    reply.set_amz(STATUS, text);
+}
+
+pub(crate) fn error(error: ReplicaError) -> ApiError {
+    let code = match error {
+        ReplicaError::NotVersioned => Code::InvalidBucketState,
+        // MinIO takes this answer as done.
+        ReplicaError::Removed | ReplicaError::Stored => Code::PreconditionFailed,
+        ReplicaError::Differs | ReplicaError::UnusableId => Code::InvalidRequest,
+    };
+    ApiError::with(code, error.to_string())
+}

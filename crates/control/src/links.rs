@@ -1,0 +1,345 @@
+//! Operations on replication, and its part in health. A link is one bucket and one of its targets.
+
+use bucket_rules::ReplicationRule;
+use replication::{Credentials, LinkStatus, NewLink, Replication, ReplicationError, TargetKind};
+use schemars::JsonSchema;
+use serde::{Deserialize, Serialize};
+use types::ErrorKind;
+use types::units::TimeSpan;
+
+use crate::event_targets::{FeedBacklog, shorten};
+use crate::handles::Control;
+use crate::health::{Findings, HealthCheck};
+use crate::metadata::SecretUrl;
+use crate::operation::{Operation, OperationError, Progress};
+
+/// AWS's threshold for replication that is late.
+const LATE_S: u64 = 15 * 60;
+
+/// Replicates a bucket to a bucket on another server. Creates that bucket, enables versioning on both, and tests the key.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct AddLink {
+    /// The source.
+    pub bucket: String,
+    /// `https://HOST[:PORT]/BUCKET`.
+    #[schemars(with = "String")]
+    pub url: SecretUrl,
+    /// The id of a key of the target.
+    pub access_key_id: String,
+    /// That key's secret.
+    #[schemars(with = "String")]
+    pub secret_access_key: SecretUrl,
+    /// The target's name in the bucket's rules; by default that of its bucket.
+    pub name: Option<String>,
+    /// The target's region; by default this cluster's.
+    pub region: Option<String>,
+    /// `undercroft`, `minio` or `s3`; by default the target's answer decides.
+    #[schemars(with = "Option<String>")]
+    pub kind: Option<TargetKind>,
+    /// Only keys that begin with this.
+    pub prefix: Option<String>,
+    /// The storage class of the replicas.
+    pub class: Option<String>,
+    /// The most bytes a second.
+    pub bandwidth: Option<u64>,
+    /// The target keeps the versions that clients delete for good.
+    #[serde(default)]
+    pub keeps_deleted: bool,
+    /// Only versions that are written from now on.
+    #[serde(default)]
+    pub only_new: bool,
+    /// Replaces a target of this name and its rules. With the same URL it keeps its position.
+    #[serde(default)]
+    pub replace: bool,
+}
+
+/// Lists the replication targets of all buckets, with their backlog.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ListLinks;
+
+/// Ends the replication to a target, and forgets its key. The target keeps its replicas.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct RemoveLink {
+    /// The source.
+    pub bucket: String,
+    /// The target; needed if the bucket has several.
+    pub name: Option<String>,
+}
+
+/// Starts to send every version that a target lacks.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ResyncLink {
+    /// The source.
+    pub bucket: String,
+    /// The target; needed if the bucket has several.
+    pub name: Option<String>,
+    /// Also the versions that were deleted at the target.
+    #[serde(default)]
+    pub revives: bool,
+}
+
+/// Compares one page of both sides of a link.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct VerifyLink {
+    /// The source.
+    pub bucket: String,
+    /// The target; needed if the bucket has several.
+    pub name: Option<String>,
+    /// The `next` of the former page.
+    pub after: Option<String>,
+}
+
+/// A link and its progress.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct LinkInfo {
+    /// The source.
+    pub bucket: String,
+    /// The target's name.
+    pub name: String,
+    /// Its address.
+    pub url: String,
+    /// `undercroft`, `minio` or `s3`.
+    pub kind: String,
+    /// The most bytes a second.
+    pub bandwidth: Option<u64>,
+    /// `current`, `sending`, `resyncing` or `failing`; `unused` while no enabled rule names it.
+    pub state: String,
+    /// The versions that a running resync has passed.
+    pub scanned: Option<u64>,
+    /// Versions that were given up since the last resync began.
+    pub failed: u64,
+    /// The key and the cause of the last of them.
+    pub last_failure: Option<String>,
+    /// Its backlog.
+    #[serde(flatten)]
+    pub backlog: FeedBacklog,
+}
+
+/// One page of a comparison.
+#[derive(Debug, Default, Serialize, Deserialize, JsonSchema)]
+pub struct LinkComparison {
+    /// The versions of the source that were compared.
+    pub compared: u64,
+    /// The versions that differ.
+    pub differences: Vec<LinkDifference>,
+    /// Whether the link still has work, which may explain them.
+    pub is_behind: bool,
+    /// The position of the next page; null at the end.
+    pub next: Option<String>,
+}
+
+/// A version that is not the same on both sides.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct LinkDifference {
+    /// Its key.
+    pub key: String,
+    /// Its id.
+    pub version: String,
+    /// The difference.
+    pub difference: String,
+}
+
+/// Names the links that fail, lag or have given versions up.
+pub struct LinkCheck(pub Replication);
+
+impl OperationError for ReplicationError {
+    fn kind(&self) -> ErrorKind {
+        self.kind()
+    }
+}
+
+impl Operation for AddLink {
+    const NAME: &'static str = "add_replication";
+    const PATH_FIELD: &'static str = "bucket";
+    type Reply = LinkInfo;
+    type Error = ReplicationError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        let rule = ReplicationRule {
+            prefix: self.prefix.unwrap_or_default(),
+            storage_class: self.class,
+            markers: Some(true),
+            deletes: Some(!self.keeps_deleted),
+            existing: Some(!self.only_new),
+            replica_changes: Some(true),
+            ..ReplicationRule::default()
+        };
+        let (access_key_id, secret_access_key) = (self.access_key_id, self.secret_access_key.0);
+        let new = NewLink {
+            bucket: self.bucket,
+            name: self.name,
+            url: self.url.0,
+            key: Credentials { access_key_id, secret_access_key, session_token: None },
+            region: self.region,
+            kind: self.kind,
+            bandwidth: self.bandwidth,
+            rule,
+            replaces: self.replace,
+        };
+        let replication = control.replication();
+        let target = Box::pin(replication.add(new)).await?;
+        Ok(LinkInfo::new(&replication.link(&target.bucket, Some(&target.name)).await?))
+    }
+}
+
+impl Operation for ListLinks {
+    const NAME: &'static str = "replication_links";
+    type Reply = Vec<LinkInfo>;
+    type Error = ReplicationError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        list(&control.replication()).await
+    }
+}
+
+impl Operation for RemoveLink {
+    const NAME: &'static str = "remove_replication";
+    const PATH_FIELD: &'static str = "bucket";
+    type Reply = LinkInfo;
+    type Error = ReplicationError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        let replication = control.replication();
+        let link = replication.link(&self.bucket, self.name.as_deref()).await?;
+        Box::pin(replication.remove(&link.target)).await?;
+        Ok(LinkInfo::new(&link))
+    }
+}
+
+impl Operation for ResyncLink {
+    const NAME: &'static str = "resync_replication";
+    const PATH_FIELD: &'static str = "bucket";
+    type Reply = LinkInfo;
+    type Error = ReplicationError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        let replication = control.replication();
+        let target = replication.link(&self.bucket, self.name.as_deref()).await?.target;
+        replication.resync(&target, self.revives).await?;
+        Ok(LinkInfo::new(&replication.link(&target.bucket, Some(&target.name)).await?))
+    }
+}
+
+impl Operation for VerifyLink {
+    const NAME: &'static str = "verify_replication";
+    const PATH_FIELD: &'static str = "bucket";
+    type Reply = LinkComparison;
+    type Error = ReplicationError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        let replication = control.replication();
+        let link = replication.link(&self.bucket, self.name.as_deref()).await?;
+        let page = Box::pin(replication.verify(&link, self.after.as_deref())).await?;
+        let differences = page.differences.into_iter();
+        let differences = differences.map(|it| LinkDifference {
+            key: it.key,
+            version: it.version,
+            difference: it.what.to_owned(),
+        });
+        let is_behind = LinkInfo::new(&link).state != "current";
+        Ok(LinkComparison {
+            compared: page.compared,
+            differences: differences.collect(),
+            is_behind,
+            next: page.next,
+        })
+    }
+}
+
+impl Control {
+    /// The cluster's replication. Each call makes a pool of connections.
+    pub fn replication(&self) -> Replication {
+        Replication {
+            feeds: self.events.feeds.clone(),
+            engine: self.engine.clone(),
+            gate: self.gate.clone(),
+            keychain: self.keyring.keychain.clone(),
+            outbound: self.outbound.for_service(self.outbound.guard().clone()),
+        }
+    }
+}
+
+async fn list(replication: &Replication) -> Result<Vec<LinkInfo>, ReplicationError> {
+    let links = replication.links().await?;
+    Ok(links
+        .iter()
+        .filter(|link| !link.is_orphan || link.progress.is_some())
+        .map(LinkInfo::new)
+        .collect())
+}
+
+impl LinkInfo {
+    fn new(LinkStatus { target, progress, .. }: &LinkStatus) -> Self {
+        let (progress, state) = (progress.as_ref(), progress.as_ref().map(|it| &it.state));
+        let refused = state.and_then(|state| state.refused.as_ref());
+        let word = match progress {
+            None => "unused",
+            Some(it) if it.state.failure.is_some() => "failing",
+            Some(it) if it.state.rescan.is_some() => "resyncing",
+            Some(it) if it.pending > 0 => "sending",
+            Some(_) => "current",
+        };
+        Self {
+            bucket: target.bucket.clone(),
+            name: target.name.clone(),
+            url: target.url.clone(),
+            kind: target.kind.as_str().to_owned(),
+            bandwidth: target.bandwidth,
+            state: word.to_owned(),
+            scanned: state.and_then(|state| Some(state.rescan.as_ref()?.done)),
+            failed: refused.map_or(0, |refused| refused.count),
+            last_failure: refused.map(|refused| refused.cause.clone()),
+            backlog: progress.map(FeedBacklog::of).unwrap_or_default(),
+        }
+    }
+}
+
+#[async_trait::async_trait]
+impl HealthCheck for LinkCheck {
+    async fn findings(&self) -> Option<Findings> {
+        let (all, now) = (list(&self.0).await.ok()?, self.0.feeds.runtime.clock.now());
+        let mut found = Findings::default();
+        for LinkInfo { bucket, name, backlog, scanned, failed, last_failure, .. } in &all {
+            let (link, pending) =
+                (format!("the replication of {bucket} to {name}"), backlog.pending);
+            if let Some(cause) = backlog.lasting_error(now) {
+                found.problems.push(format!("{link} fails, and will catch up on {pending} changes once the target works: {cause}"));
+            } else if backlog.lag_s >= LATE_S {
+                let lag = TimeSpan::from_secs(backlog.lag_s / 60 * 60);
+                found.problems.push(format!(
+                    "{link} is {lag} behind, with {pending} changes: check the line and its limit"
+                ));
+            } else if let Some(scanned) = scanned {
+                found.notes.push(format!("{link} resyncs, and has passed {scanned} versions"));
+            }
+            // Any tenant can write a version that cannot be sent, so this leaves the status alone.
+            if let Some(last) = last_failure {
+                found.notes.push(format!(
+                    "{link} has given up {failed} versions, the last at {last}; after a remedy run `undercroft replicate resync {bucket}`"
+                ));
+            }
+        }
+        shorten(&mut found.problems, "replicate");
+        shorten(&mut found.notes, "replicate");
+        let count = |is_so: &dyn Fn(&LinkInfo) -> bool| {
+            all.iter().filter(|link| is_so(link)).count() as u64
+        };
+        found.gauges = vec![
+            (
+                "undercroft_replication_links_failing",
+                count(&|link| link.backlog.lasting_error(now).is_some()),
+            ),
+            ("undercroft_replication_links_resyncing", count(&|link| link.scanned.is_some())),
+            (
+                "undercroft_replication_pending_changes",
+                all.iter().map(|link| link.backlog.pending).sum(),
+            ),
+            (
+                "undercroft_replication_lag_seconds",
+                all.iter().map(|link| link.backlog.lag_s).max().unwrap_or_default(),
+            ),
+            ("undercroft_replication_failed_versions", all.iter().map(|link| link.failed).sum()),
+        ];
+        Some(found)
+    }
+}

@@ -1,0 +1,74 @@
+//! The errors of targets and queues. No message quotes a URL or a secret.
+
+use kv::{Contended, KvError};
+use outbound::{MalformedTarget, OutboundError};
+use types::ErrorKind;
+
+/// An operation on a target or a queue has failed.
+#[derive(Debug, thiserror::Error)]
+pub enum EventError {
+    /// The request needs a correction, which the text names.
+    #[error("{0}")]
+    Invalid(String),
+    /// The tenant has no queue of this name.
+    #[error("the queue {0} does not exist")]
+    NoQueue(String),
+    /// The tenant has no webhook or NATS target of this name.
+    #[error("the target {0} does not exist")]
+    NoTarget(String),
+    /// The name is taken, with other settings.
+    #[error("{0} exists with other settings")]
+    Exists(String),
+    /// A tenant has tried to change a target of the operator.
+    #[error("the operator has made the target {0}, and only the operator can change it")]
+    OperatorsTarget(String),
+    /// The tenant has the most queues or targets that it may have.
+    #[error("a tenant has at most {0} {1}: delete one first")]
+    TooMany(usize, &'static str),
+    /// The message is not under way with this receipt.
+    #[error("the message was deleted, has returned to the queue, or was received again")]
+    StaleReceipt,
+    /// The cluster uses an older format.
+    #[error("events need format 3: upgrade all machines, then run `undercroft upgrade finalize`")]
+    NotFinalized,
+    /// The secret can be neither sealed nor opened.
+    #[error(
+        "this machine lacks the keyring, which encrypts the target's secrets: see `undercroft status`"
+    )]
+    NoKeyring,
+    /// The address is malformed.
+    #[error("the target's address is malformed: {0}")]
+    Address(#[from] MalformedTarget),
+    /// The guard has refused the server, or the connection has failed.
+    #[error(transparent)]
+    Outbound(#[from] OutboundError),
+    /// The store has failed.
+    #[error(transparent)]
+    Kv(#[from] KvError),
+}
+
+impl EventError {
+    /// The caller's next step.
+    pub fn kind(&self) -> ErrorKind {
+        match self {
+            Self::Invalid(_) | Self::Address(_) | Self::Outbound(_) | Self::StaleReceipt => {
+                ErrorKind::Invalid
+            }
+            Self::NoQueue(_) | Self::NoTarget(_) => ErrorKind::NotFound,
+            Self::Exists(_) | Self::TooMany(..) | Self::NotFinalized => ErrorKind::Conflict,
+            Self::OperatorsTarget(_) => ErrorKind::Denied,
+            Self::NoKeyring => ErrorKind::Unavailable,
+            Self::Kv(error) => error.kind(),
+        }
+    }
+
+    pub(crate) fn invalid(remedy: impl Into<String>) -> Self {
+        Self::Invalid(remedy.into())
+    }
+}
+
+impl From<Contended> for EventError {
+    fn from(error: Contended) -> Self {
+        Self::Kv(error.into())
+    }
+}

@@ -1,0 +1,158 @@
+//! The handle of the service, and the routes from buckets to targets.
+
+use std::sync::Arc;
+
+use bucket_rules::{EventTarget, NotificationRules, is_target_name};
+use feed::{ConsumerStatus, FeedStore};
+use kv::control::{self, ControlKind};
+use kv::{Cursor, Key, KeyRange, KvError};
+use object_records::change::EVENT_CONSUMERS;
+use outbound::OutboundClient;
+use serde::de::DeserializeOwned;
+use tenancy::Keychain;
+use types::{AccountId, UnixMillis};
+
+use crate::error::EventError;
+use crate::queues::QueueReaders;
+
+/// The events of a cluster.
+#[derive(Clone)]
+pub struct Events {
+    /// The buckets' feeds.
+    pub feeds: FeedStore,
+    /// The region in ARNs and events.
+    pub region: Arc<str>,
+    pub(crate) keychain: Keychain,
+    pub(crate) for_operators: OutboundClient,
+    pub(crate) for_tenants: OutboundClient,
+    pub(crate) readers: Arc<QueueReaders>,
+}
+
+/// The deliveries of one bucket to one target.
+#[derive(Clone, Debug)]
+pub struct EventRoute {
+    /// The target.
+    pub target: EventTarget,
+    /// The bucket and the backlog.
+    pub status: ConsumerStatus,
+}
+
+/// The effect of a replay on one bucket.
+#[derive(Clone, Debug)]
+pub struct ReplayOutcome {
+    /// The bucket's name.
+    pub bucket: String,
+    /// The changes that are read again. The rules choose among them.
+    pub changes: u64,
+    /// The time of the oldest change that the bucket's feed still has.
+    pub oldest: Option<UnixMillis>,
+}
+
+impl Events {
+    /// Targets are reached through the guard of `outbound`; those of tenants only in public networks.
+    pub fn new(
+        feeds: FeedStore,
+        region: &str,
+        keychain: Keychain,
+        outbound: &OutboundClient,
+    ) -> Self {
+        Self {
+            feeds,
+            region: region.into(),
+            keychain,
+            for_operators: outbound.for_service(outbound.guard().clone()),
+            for_tenants: outbound.for_service(outbound.guard().public_only()),
+            readers: Arc::default(),
+        }
+    }
+
+    /// Refuses rules whose targets are not those of `tenant`, or do not exist.
+    ///
+    /// # Errors
+    /// [`EventError`].
+    pub async fn check_targets(
+        &self,
+        tenant: AccountId,
+        rules: &NotificationRules,
+    ) -> Result<(), EventError> {
+        let mut accounts = rules.rules.iter().filter_map(|rule| EventTarget::parse(&rule.arn)?.1);
+        if accounts.any(|account| account != tenant.to_string()) {
+            let remedy = format!("a bucket sends only to targets of its own tenant, {tenant}");
+            return Err(EventError::invalid(remedy));
+        }
+        for target in rules.by_target().keys() {
+            match target {
+                EventTarget::Queue(name) => drop(self.queue(tenant, name).await?),
+                EventTarget::Push(name) => drop(self.target(tenant, name).await?),
+            }
+        }
+        Ok(())
+    }
+
+    /// The routes of one tenant's buckets, or of all.
+    ///
+    /// # Errors
+    /// Those of the store.
+    pub async fn routes(&self, tenant: Option<AccountId>) -> Result<Vec<EventRoute>, KvError> {
+        let all =
+            self.feeds.consumers(EVENT_CONSUMERS, |feed| tenant.is_none_or(|it| it == feed.tenant));
+        let route =
+            |status: ConsumerStatus| Some(EventRoute { target: target_of(&status.name)?, status });
+        Ok(all.await?.into_iter().filter_map(route).collect())
+    }
+
+    /// Sends the kept events from `since` on again on a route.
+    ///
+    /// # Errors
+    /// Those of the store.
+    pub async fn replay(
+        &self,
+        route: &EventRoute,
+        since: UnixMillis,
+    ) -> Result<ReplayOutcome, KvError> {
+        let ConsumerStatus { feed, name, owner, .. } = &route.status;
+        let (changes, oldest) = self.feeds.replay(*feed, EVENT_CONSUMERS, name, since).await?;
+        Ok(ReplayOutcome { bucket: owner.clone(), changes, oldest })
+    }
+
+    pub(crate) async fn require_format_3(&self) -> Result<(), EventError> {
+        let is_3 = tenancy::formats::is_format_3(&*self.feeds.kv).await?;
+        if is_3 { Ok(()) } else { Err(EventError::NotFinalized) }
+    }
+
+    /// The records of `kind` of one tenant, or of all.
+    pub(crate) async fn read_all<T: DeserializeOwned>(
+        &self,
+        kind: ControlKind,
+        tenant: Option<AccountId>,
+    ) -> Result<Vec<T>, KvError> {
+        let prefix = tenant.map_or_else(|| kind.prefix(&[]), |tenant| kind.prefix(&[&tenant]))?;
+        let (mut cursor, mut all) =
+            (Cursor::live(&*self.feeds.kv, KeyRange::prefix(&prefix)), Vec::new());
+        while let Some(entry) = cursor.next().await? {
+            all.push(control::decode(&entry.key, &entry.value)?);
+        }
+        Ok(all)
+    }
+}
+
+/// The target of a consumer of the feed.
+pub(crate) fn target_of(consumer: &str) -> Option<EventTarget> {
+    match consumer.split_once('.')? {
+        ("queue", name) => Some(EventTarget::Queue(name.to_owned())),
+        ("push", name) => Some(EventTarget::Push(name.to_owned())),
+        _ => None,
+    }
+}
+
+/// The key of a tenant's queue or target.
+pub(crate) fn record_key(
+    kind: ControlKind,
+    tenant: AccountId,
+    name: &str,
+) -> Result<Key, EventError> {
+    if !is_target_name(name) {
+        return Err(EventError::invalid("a name has 1 to 80 letters, digits, -, _ and ."));
+    }
+    Ok(kind.key(&[&tenant, &name]).map_err(KvError::from)?)
+}

@@ -1,0 +1,31 @@
+//! Feeds: entries that commit in the batch of their cause, so that a consumer misses no acknowledged write and sees no
+//! refused one.
+//!
+//! The owner of a [`Feed`] appends to it, and names its consumers through a [`FeedEdit`]. A [`FeedWorker`] gives each
+//! consumer a lane, which hands the entries to a [`FeedSink`] at least once and in order for a key. The [`FeedKeeper`]
+//! removes entries; when it must remove some that a consumer has not read, it moves that cursor and records the gap.
+//!
+//! Not here: the meaning of an entry.
+
+mod edit;
+mod keeper;
+mod lane;
+mod log;
+mod records;
+mod sink;
+mod store;
+#[cfg(test)]
+mod tests;
+mod window;
+mod worker;
+
+pub use edit::FeedEdit;
+pub use keeper::{FeedKeeper, FeedOwner};
+pub use log::{Feed, FeedCursor, FeedEntry, KEY_KIND};
+pub use records::{
+    ConsumerFailure, ConsumerState, FeedGap, FeedRecord, FeedRescan, FeedSubscription,
+    RefusedEntries, mark_restore, read_epoch,
+};
+pub use sink::{ConsumerKind, DeliveryOutcome, FeedSink, RescanStep};
+pub use store::{ConsumerStatus, FeedStore};
+pub use worker::FeedWorker;

@@ -1,0 +1,188 @@
+//! The facts that replication keeps inside the records of versions and uploads. They need format 3.
+
+use types::{UnixMillis, VersionId};
+
+use super::Etag;
+use super::version::{NameWire, VersionName, ordered_id};
+
+const NANOS_PER_MILLI: u64 = 1_000_000;
+/// The bits of a foreign version's id that come from its name. The nanoseconds of its date lie above them.
+const NAME_BITS: u32 = 44;
+
+/// The actor that has added or removed a version. The numbers are stored.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ChangeCause {
+    /// A client of this site.
+    #[default]
+    Client = 0,
+    /// Another site. Such a change is not sent on.
+    Replica = 1,
+    /// A lifecycle rule. Each site applies its own.
+    Lifecycle = 2,
+}
+
+/// A version's part in replication. The default takes no room.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct ReplicationFacts {
+    /// The actor that has added it.
+    pub cause: ChangeCause,
+    /// The revision of its bucket's record at its write, if the bucket had rules; else 0.
+    pub written_under: u64,
+    /// The last change of its tags, or 0. Of two sites' tags the later ones stay.
+    pub tags_at: UnixMillis,
+    /// The same for its legal hold.
+    pub hold_at: UnixMillis,
+    /// Set when its ETag comes from another site and is not derived from its bytes.
+    pub has_foreign_etag: bool,
+    /// One bit for each destination that replication has given up.
+    pub failed_slots: u8,
+}
+
+/// The identity that a version has on the site that sends it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReplicaSource {
+    /// Its name.
+    pub name: VersionName,
+    /// Its date in nanoseconds since 1970; `None` for the time of the commit.
+    pub written_ns: Option<u64>,
+    /// Its ETag; `None` for that of its bytes.
+    pub etag: Option<Etag>,
+    /// See [`ReplicationFacts::tags_at`].
+    pub tags_at: UnixMillis,
+    /// See [`ReplicationFacts::hold_at`].
+    pub hold_at: UnixMillis,
+    /// Whether it is stored although this site has removed it.
+    pub revives: bool,
+}
+
+impl ChangeCause {
+    pub(super) fn from_code(code: u32) -> Option<Self> {
+        [Self::Client, Self::Replica, Self::Lifecycle].get(code as usize).copied()
+    }
+}
+
+impl ReplicaSource {
+    /// Its date, and the id that orders it among the versions of its key. Every site derives the same id from a name
+    /// and a date, and so chooses the same current version.
+    pub fn date_and_id(&self, now: UnixMillis, random: VersionId) -> (UnixMillis, VersionId) {
+        let nanos = self.written_ns.unwrap_or(now.0.saturating_mul(NANOS_PER_MILLI));
+        let date = UnixMillis(nanos / NANOS_PER_MILLI);
+        let id = match self.name {
+            VersionName::Id(id) => id,
+            VersionName::Null => ordered_id(date, random),
+            VersionName::Uuid(name) => {
+                let low =
+                    (nanos % NANOS_PER_MILLI) << NAME_BITS | (name.get() as u64 % (1 << NAME_BITS));
+                ordered_id(date, VersionId::new(low.into()))
+            }
+        };
+        (date, id)
+    }
+
+    pub(super) fn to_wire(self) -> SourceWire {
+        SourceWire {
+            name: Some(self.name.to_wire()),
+            written_ns: self.written_ns,
+            etag: self.etag.map(Etag::to_text),
+            tags_at_ms: self.tags_at.0,
+            hold_at_ms: self.hold_at.0,
+            revives: self.revives,
+        }
+    }
+
+    pub(super) fn from_wire(wire: SourceWire) -> Option<Self> {
+        Some(Self {
+            name: VersionName::from_wire(&wire.name?)?,
+            written_ns: wire.written_ns,
+            etag: wire.etag.as_deref().and_then(Etag::parse),
+            tags_at: UnixMillis(wire.tags_at_ms),
+            hold_at: UnixMillis(wire.hold_at_ms),
+            revives: wire.revives,
+        })
+    }
+}
+
+/// The date of a foreign version in nanoseconds: the inverse of [`ReplicaSource::date_and_id`].
+pub fn foreign_date_ns(id: VersionId) -> u64 {
+    let millis = super::version::time_of(id).0;
+    millis.saturating_mul(NANOS_PER_MILLI).saturating_add(id.get() as u64 >> NAME_BITS)
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct SourceWire {
+    #[prost(message, optional, tag = "1")]
+    name: Option<NameWire>,
+    #[prost(uint64, optional, tag = "2")]
+    written_ns: Option<u64>,
+    #[prost(string, optional, tag = "3")]
+    etag: Option<String>,
+    #[prost(uint64, tag = "4")]
+    tags_at_ms: u64,
+    #[prost(uint64, tag = "5")]
+    hold_at_ms: u64,
+    #[prost(bool, tag = "6")]
+    revives: bool,
+}
+
+#[derive(Clone, PartialEq, prost::Message)]
+pub(super) struct FactsWire {
+    #[prost(uint32, tag = "1")]
+    cause: u32,
+    #[prost(uint64, tag = "2")]
+    written_under: u64,
+    #[prost(uint64, tag = "3")]
+    tags_at_ms: u64,
+    #[prost(uint64, tag = "4")]
+    hold_at_ms: u64,
+    #[prost(bool, tag = "5")]
+    has_foreign_etag: bool,
+    #[prost(uint32, tag = "6")]
+    failed_slots: u32,
+}
+
+impl ReplicationFacts {
+    pub(super) fn to_wire(self) -> Option<FactsWire> {
+        (self != Self::default()).then_some(FactsWire {
+            cause: self.cause as u32,
+            written_under: self.written_under,
+            tags_at_ms: self.tags_at.0,
+            hold_at_ms: self.hold_at.0,
+            has_foreign_etag: self.has_foreign_etag,
+            failed_slots: self.failed_slots.into(),
+        })
+    }
+
+    pub(super) fn from_wire(wire: Option<FactsWire>) -> Option<Self> {
+        let wire = wire.unwrap_or_default();
+        Some(Self {
+            cause: ChangeCause::from_code(wire.cause)?,
+            written_under: wire.written_under,
+            tags_at: UnixMillis(wire.tags_at_ms),
+            hold_at: UnixMillis(wire.hold_at_ms),
+            has_foreign_etag: wire.has_foreign_etag,
+            failed_slots: wire.failed_slots.try_into().ok()?,
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+
+    use super::*;
+
+    proptest! {
+        #[test]
+        fn foreign_ids_sort_by_date_and_keep_it(dates: [u64; 2], names: [u128; 2]) {
+            let [first, second] = [0, 1].map(|at| {
+                let (name, zero) = (VersionName::Uuid(VersionId::new(names[at])), UnixMillis(0));
+                let written_ns = Some(dates[at]);
+                let source = ReplicaSource { name, written_ns, etag: None, tags_at: zero, hold_at: zero, revives: false };
+                assert_eq!(ReplicaSource::from_wire(source.to_wire()), Some(source));
+                source.date_and_id(zero, VersionId::new(0)).1
+            });
+            prop_assert_eq!([first, second].map(foreign_date_ns), dates);
+            prop_assert!(dates[0] >= dates[1] || first < second);
+        }
+    }
+}

@@ -1,0 +1,25 @@
+//! Copies the versions of buckets to other servers, from the buckets' feeds.
+//!
+//! A *link* is one bucket and one of its targets, and one consumer of the feed. An entry only names a version: the link
+//! reads that version as it is now, so a late or repeated entry does no harm. After a gap, and for versions that are
+//! older than their rule, a scan of the bucket takes the place of the entries.
+//!
+//! Not here: the rules (`bucket-rules`), and the receiving side (`objects`, `api-s3`).
+
+mod error;
+mod handle;
+mod link;
+mod pace;
+mod rescan;
+mod setup;
+mod sink;
+mod target;
+mod upload;
+mod verify;
+mod wire;
+
+pub use error::ReplicationError;
+pub use handle::{LinkStatus, NewLink, Replication};
+pub use s3_client::Credentials;
+pub use target::{ReplicationTarget, TargetKind, TargetSweeper};
+pub use verify::{VerifyPage, VersionDifference};

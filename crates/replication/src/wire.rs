@@ -1,0 +1,156 @@
+//! The headers and documents that describe a version to a target. Those of replicas are MinIO's.
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use object_records::object::Object;
+use object_records::replica::foreign_date_ns;
+use object_records::version::{self, Version, VersionName};
+use objects::{ChecksumAlgorithm, ChecksumValue, RetentionMode, Tags};
+use s3_client::S3Request;
+use s3_client::sign::encode;
+use time::UtcDateTime;
+use time::format_description::well_known::Rfc3339;
+use types::UnixMillis;
+
+use crate::target::TargetKind;
+
+const NANOS_PER_MILLI: u64 = 1_000_000;
+
+impl TargetKind {
+    /// The name of a version as the target spells it.
+    pub(crate) fn spell(self, name: VersionName) -> String {
+        if self == Self::Minio { name.as_uuid() } else { name }.to_string()
+    }
+
+    /// The date that the target gets, in nanoseconds. MinIO orders versions by their dates, so it gets the time in the
+    /// id, which is later than the date if a key was written twice in a millisecond or a clock was behind.
+    pub(crate) fn date_ns(self, version: &Version) -> u64 {
+        match version.name() {
+            VersionName::Uuid(_) => foreign_date_ns(version.id()),
+            VersionName::Id(id) if self == Self::Minio => {
+                version::time_of(id).0.saturating_mul(NANOS_PER_MILLI)
+            }
+            _ => version.last_modified().0.saturating_mul(NANOS_PER_MILLI),
+        }
+    }
+
+    /// Whether it takes checksums of this algorithm. Other servers may refuse any.
+    pub(crate) fn takes(self, algorithm: ChecksumAlgorithm) -> bool {
+        use ChecksumAlgorithm::{Crc32, Crc32c, Sha1, Sha256};
+        self == Self::Undercroft
+            || (self == Self::Minio && [Crc32, Crc32c, Sha1, Sha256].contains(&algorithm))
+    }
+}
+
+pub(crate) fn time_text(nanos: u64) -> String {
+    let time = UtcDateTime::from_unix_timestamp_nanos(nanos.into()).ok();
+    time.and_then(|time| time.format(&Rfc3339).ok()).unwrap_or_default()
+}
+
+/// A retention may end after the nanoseconds of 64 bits.
+pub(crate) fn date_text(at: UnixMillis) -> String {
+    let time = UtcDateTime::from_unix_timestamp_nanos(i128::from(at.0) * 1_000_000).ok();
+    time.and_then(|time| time.format(&Rfc3339).ok()).unwrap_or_default()
+}
+
+/// Marks a request as replication's.
+pub(crate) fn of_replication(request: S3Request) -> S3Request {
+    request.header("x-minio-source-replication-request", "true")
+}
+
+/// Makes a write that of the replica `name`.
+pub(crate) fn as_replica(request: S3Request, name: &str) -> S3Request {
+    of_replication(request).header("x-amz-replication-status", "REPLICA").query("versionId", name)
+}
+
+/// Adds the date and the ETag of a version.
+pub(crate) fn with_identity(request: S3Request, kind: TargetKind, version: &Version) -> S3Request {
+    let request = request.header("x-minio-source-mtime", time_text(kind.date_ns(version)));
+    match version.object() {
+        Some(object) => request.header("x-minio-source-etag", object.etag.to_text()),
+        None => request,
+    }
+}
+
+/// Adds the headers, the tags and the lock of an object.
+pub(crate) fn with_metadata(
+    mut request: S3Request,
+    kind: TargetKind,
+    object: &Object,
+) -> S3Request {
+    let headers = &object.headers;
+    for (name, text) in [
+        ("content-type", &headers.content_type),
+        ("content-encoding", &headers.content_encoding),
+        ("content-disposition", &headers.content_disposition),
+        ("content-language", &headers.content_language),
+        ("cache-control", &headers.cache_control),
+        ("expires", &headers.expires),
+    ] {
+        let Some(text) = text else { continue };
+        // The bytes that a reader gets here: ISO-8859-1 if the text fits.
+        let latin1: Option<Vec<u8>> = text.chars().map(|it| u8::try_from(it).ok()).collect();
+        request = request.raw_header(name, latin1.unwrap_or_else(|| text.clone().into_bytes()));
+    }
+    let user =
+        headers.user.iter().map(|(name, value)| (format!("x-amz-meta-{name}"), value.clone()));
+    let (retention, facts) = (object.lock.retention, object.replication);
+    let changed_at = |at: UnixMillis| (kind != TargetKind::S3 && at.0 > 0).then(|| date_text(at));
+    let others = [
+        ("x-amz-website-redirect-location", headers.website_redirect.clone()),
+        ("x-amz-tagging", (!object.tags.is_empty()).then(|| tags_header(&object.tags))),
+        ("x-amz-object-lock-mode", retention.map(|it| mode_name(it.mode).to_owned())),
+        ("x-amz-object-lock-retain-until-date", retention.map(|it| date_text(it.until))),
+        (
+            "x-amz-object-lock-legal-hold",
+            (object.lock.legal_hold == Some(true)).then(|| "ON".to_owned()),
+        ),
+        ("x-minio-source-replication-tagging-timestamp", changed_at(facts.tags_at)),
+        ("x-minio-source-replication-legalhold-timestamp", changed_at(facts.hold_at)),
+    ];
+    let others = others.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?)));
+    user.chain(others).fold(request, |request, (name, value)| request.header(&name, value))
+}
+
+pub(crate) fn mode_name(mode: RetentionMode) -> &'static str {
+    match mode {
+        RetentionMode::Governance => "GOVERNANCE",
+        RetentionMode::Compliance => "COMPLIANCE",
+    }
+}
+
+fn tags_header(tags: &Tags) -> String {
+    Vec::from_iter(
+        tags.iter().map(|(key, value)| format!("{}={}", encode(key, false), encode(value, false))),
+    )
+    .join("&")
+}
+
+/// The name of an algorithm in headers and, behind `Checksum`, in documents.
+pub(crate) fn algorithm_name(algorithm: ChecksumAlgorithm) -> String {
+    format!("{algorithm:?}").to_ascii_uppercase()
+}
+
+pub(crate) fn with_checksum(request: S3Request, checksum: Option<&ChecksumValue>) -> S3Request {
+    let Some(checksum) = checksum else { return request };
+    let name = algorithm_name(checksum.algorithm()).to_ascii_lowercase();
+    request.header(&format!("x-amz-checksum-{name}"), checksum.to_base64())
+}
+
+/// Lets the target verify the body against the digest of its first upload.
+pub(crate) fn with_md5(request: S3Request, md5: &[u8]) -> S3Request {
+    request.header("content-md5", BASE64_STANDARD.encode(md5))
+}
+
+pub(crate) fn with_document(request: S3Request, document: String) -> S3Request {
+    with_md5(request, ChecksumValue::of(ChecksumAlgorithm::Md5, document.as_bytes()).as_bytes())
+        .document(document)
+}
+
+/// A tag has no character that XML must escape.
+pub(crate) fn tagging_document(tags: &Tags) -> String {
+    let tags = tags
+        .iter()
+        .map(|(key, value)| format!("<Tag><Key>{key}</Key><Value>{value}</Value></Tag>"));
+    format!("<Tagging><TagSet>{}</TagSet></Tagging>", String::from_iter(tags))
+}

@@ -1,0 +1,22 @@
+//! The readers of buckets' feeds: events and replication.
+
+use control::event_targets::EventCheck;
+use control::links::LinkCheck;
+use events::QueueSweeper;
+use feed::{FeedKeeper, FeedWorker};
+use replication::TargetSweeper;
+
+use super::Services;
+
+pub(super) fn register(services: &mut Services<'_>) {
+    let (control, limit) = (services.control, services.config.feed_limit);
+    let (events, replication, feeds) =
+        (&control.events, control.replication(), &control.events.feeds);
+    services.add_check(EventCheck(events.clone()));
+    services.add_check(LinkCheck(replication.clone()));
+    services.add_worker(FeedKeeper::new(feeds.clone(), control.engine.clone(), limit));
+    services.add_worker(FeedWorker::new(feeds.clone(), events.clone()));
+    services.add_worker(QueueSweeper::new(events.clone()));
+    services.add_worker(FeedWorker::new(feeds.clone(), replication.clone()));
+    services.add_worker(TargetSweeper(replication));
+}
