@@ -107,6 +107,13 @@ class Queues(EventCase):
         self.s3.put_bucket_lifecycle_configuration(Bucket=self.bucket, LifecycleConfiguration={"Rules": [rule]})
         self.assertEqual([summary(record) for record in self.take(1)], [("LifecycleExpiration:Delete", "old")])
 
+    def test_a_restore_has_three_events(self) -> None:
+        self.route(self.arn, ["s3:ObjectRestore:*"])
+        self.put("cold", data(20_000), StorageClass="GLACIER")
+        self.s3.restore_object(Bucket=self.bucket, Key="cold", RestoreRequest={"Days": 1})
+        expected = [(f"ObjectRestore:{it}", "cold") for it in ("Post", "Completed", "Delete")]
+        self.assertEqual([summary(record) for record in self.take(3)], expected)
+
     def test_a_message_is_hidden_until_it_is_deleted_or_its_time_ends(self) -> None:
         self.route(self.arn, CREATED)
         [first] = wait_for(self.receive, "the test event")

@@ -142,6 +142,14 @@ class OneWay(LinkCase):
             (self.status("clash"), self.status("after"), HERE.link(self.bucket)["failed"]), ("FAILED", "COMPLETED", 1)
         )
 
+    def test_an_object_under_its_writers_key_is_named_as_failed(self) -> None:
+        self.link()
+        key = {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": "k" * 32}
+        self.put("secret", b"x", **key)
+        HERE.catch_up(self.bucket)
+        self.assertEqual(self.get("secret", **key)["ReplicationStatus"], "FAILED")
+        self.assertIn("SSE-C", HERE.link(self.bucket)["last_failure"])
+
     def test_the_bandwidth_is_limited(self) -> None:
         self.link("--bandwidth", "1MiB")
         begin = time.monotonic()

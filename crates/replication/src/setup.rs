@@ -104,9 +104,9 @@ impl TargetSetup<'_> {
         let request = self.client.object(Method::PUT, &format!("{}undercroft-check", self.prefix));
         let request = as_replica(request, "00000000-0000-4000-8000-000000000001");
         match request.header("x-minio-source-replication-check", "true").send().await {
-            Err(error) if error.code() != "ReplicationPermissionCheck" => Err(
-                ReplicationError::Target("write a replica, which needs s3:ReplicateObject", error),
-            ),
+            Err(error) if error.code() != "ReplicationPermissionCheck" => {
+                Err(ReplicationError::Target("write a replica (s3:ReplicateObject)", error))
+            }
             _ => Ok(()),
         }
     }

@@ -54,6 +54,7 @@ pub(crate) async fn may<A: Action<Resource = tenancy::ObjectRef>>(
 ) -> ApiResult<Authorized<A>> {
     let proof = call.may_object::<A>().await?;
     if call.headers.contains_key(CHECK) {
+        call.engine().require_format_3("a replica").await.map_err(crate::mapping::failure)?;
         return Err(Code::ReplicationPermissionCheck.into());
     }
     if write_conditions(&call.headers)? != Default::default() {

@@ -29,9 +29,11 @@ pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
         call.document("CompleteMultipartUpload", DOCUMENT_MAX_BYTES, |_, _| Ok(())).await?;
     let parts = parts(&*document.ok_or(Code::MalformedXml)?)?;
     let is_replica = call.is_replica();
+    // MinIO's replication declares a checksum that its upload was not begun with.
+    let declared = if is_replica { &HeaderMap::new() } else { &call.headers };
     let request = CompleteRequest {
-        checksum: whole_checksum(&call.headers, parts.len())?,
-        checksum_kind: checksum_kind(&call.headers)?,
+        checksum: whole_checksum(declared, parts.len())?,
+        checksum_kind: checksum_kind(declared)?,
         declared_len: declared_len(&call.headers)?,
         conditions,
         replica: is_replica.then(|| features::replica::source(&call).map(Box::new)).transpose()?,

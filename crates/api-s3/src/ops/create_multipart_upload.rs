@@ -15,7 +15,9 @@ use crate::xml::Writer;
 use crate::{features, mapping};
 
 pub(super) async fn run(call: Call) -> ApiResult<Reply> {
-    let checksum = checksum(&call.headers)?;
+    // MinIO's replication names a type without an algorithm.
+    let is_unnamed = call.is_replica() && !call.headers.contains_key("x-amz-checksum-algorithm");
+    let checksum = if is_unnamed { None } else { checksum(&call.headers)? };
     let (headers, class) = (object_headers(&call.headers)?, storage_class(&call.headers)?);
     let proof = features::replica::may_write(&call).await?;
     let owner = proof.resource().bucket.owner;

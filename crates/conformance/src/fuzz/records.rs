@@ -29,6 +29,8 @@ pub(super) fn records(data: &[u8]) {
     one::<Repair>(data);
     one::<Hold>(data);
     one::<Switch>(data);
+    one::<object_records::change::ObjectChange>(data);
+    one::<object_records::name::NameRecord>(data);
     if let (Ok(object), Ok(summary)) = (Object::decode(data), Summary::decode(data)) {
         assert_eq!(
             (object.len, object.etag, object.last_modified),

@@ -15,6 +15,7 @@ const RECHECK: Duration = Duration::from_secs(2);
 #[derive(Default)]
 pub(crate) struct SeenFormat {
     is_2: AtomicBool,
+    is_3: AtomicBool,
     /// The last read that found format 1, on the monotonic clock.
     read_at: Mutex<Option<Duration>>,
 }
@@ -36,8 +37,15 @@ impl Engine {
         if is_2 { Ok(()) } else { Err(Failure::NotFinalized(feature)) }
     }
 
-    pub(crate) async fn require_format_3(&self, feature: &'static str) -> Result<(), Failure> {
-        let is_3 = tenancy::formats::is_format_3(&*self.inner.kv).await?;
+    /// Refuses `feature` unless the cluster uses format 3.
+    ///
+    /// # Errors
+    /// [`Failure::NeedsFormat3`], or the store's error.
+    pub async fn require_format_3(&self, feature: &'static str) -> Result<(), Failure> {
+        let seen = &self.inner.format.is_3;
+        let is_3 =
+            seen.load(Ordering::Relaxed) || tenancy::formats::is_format_3(&*self.inner.kv).await?;
+        seen.fetch_or(is_3, Ordering::Relaxed);
         if is_3 { Ok(()) } else { Err(Failure::NeedsFormat3(feature)) }
     }
 

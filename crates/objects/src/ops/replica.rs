@@ -25,7 +25,7 @@ use crate::metadata::versions::{Displaced, StoredVersion};
 use crate::model::WriteResult;
 use crate::ops::delete::DeleteOutcome;
 
-pub(crate) const FEATURE: &str = "replicas";
+pub(crate) const FEATURE: &str = "a replica";
 /// The end of the year 9999. Ids that other servers make at random lie far beyond it.
 const ID_TIME_MAX: UnixMillis = UnixMillis(253_402_300_799_999);
 

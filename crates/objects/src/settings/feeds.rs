@@ -154,7 +154,7 @@ impl Engine {
         let consumers = BTreeMap::from_iter(rules.by_target().into_iter().map(consumer));
         let committer = Committer::new(self, bucket::key(home));
         kv::transact(&self.inner.runtime, || async {
-            let mut change = self.begin_feed_change(home, "rules for events").await?;
+            let mut change = self.begin_feed_change(home, "a rule for events").await?;
             change.set(value);
             change.feed.subscribe(EVENT_CONSUMERS, consumers.clone()).await?;
             change.commit(&committer).await
@@ -207,7 +207,7 @@ impl Engine {
         mut rules: ReplicationRules,
         committer: &Committer<'_>,
     ) -> Result<Option<()>, Failure> {
-        let mut change = self.begin_feed_change(bucket.home, "replication rules").await?;
+        let mut change = self.begin_feed_change(bucket.home, "replication").await?;
         if change.read != bucket.revision {
             return Ok(None);
         }
@@ -235,7 +235,7 @@ impl Engine {
         proof: &Authorized<ReplicateOwnBucket>,
         enables: bool,
     ) -> Result<bool, Failure> {
-        self.require_format_3("replication rules").await?;
+        self.require_format_3("replication").await?;
         let bucket = self.read_bucket(Home::of(proof.resource().id)).await?;
         if enables && bucket.flags.versioning != Versioning::Enabled {
             self.update_bucket(bucket.home, |flags| {
