@@ -149,6 +149,21 @@ class OneWay(LinkCase):
         HERE.catch_up(self.bucket)
         self.assertEqual(self.get("secret", **key)["ReplicationStatus"], "FAILED")
         self.assertIn("SSE-C", HERE.link(self.bucket)["last_failure"])
+        self.assertIn("never sent", HERE.run("replicate", "verify", self.bucket).stdout)
+
+    def test_a_new_key_keeps_the_options_and_a_new_bucket_is_filled(self) -> None:
+        self.link("--keep-deleted", "--prefix", "p/", "--bandwidth", "20MB")
+        self.link("--replace")
+        link = HERE.link(self.bucket)
+        self.assertEqual((link["keeps_deleted"], link["prefixes"], link["bandwidth"]), (True, ["p/"], 20_000_000))
+        self.put("p/a")
+        self.put("private")
+        HERE.catch_up(self.bucket)
+        other, flags = f"{self.bucket}-new", ["--replace", "--keep-deleted=false", "--bandwidth", "0"]
+        link = HERE.replicate(self.bucket, f"{THERE.endpoint}/{other}", "--name", self.bucket, *flags)
+        self.assertEqual((link["keeps_deleted"], link["prefixes"], link["bandwidth"]), (False, ["p/"], None))
+        HERE.catch_up(self.bucket)
+        self.assertEqual([key for key, *_ in versions(THERE.s3, other)], ["p/a"])
 
     def test_the_bandwidth_is_limited(self) -> None:
         self.link("--bandwidth", "1MiB")

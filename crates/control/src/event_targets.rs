@@ -230,7 +230,7 @@ impl Operation for ReplayEvents {
         });
         if routes.is_empty() {
             return Err(invalid(
-                "no such bucket of this tenant sends to that target: see `undercroft event list`",
+                "this tenant has no such target, or no such bucket sends to it: see `undercroft event list`",
             )
             .into());
         }

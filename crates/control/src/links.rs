@@ -1,7 +1,8 @@
 //! Operations on replication, and its part in health. A link is one bucket and one of its targets.
 
-use bucket_rules::ReplicationRule;
-use replication::{Credentials, LinkStatus, NewLink, Replication, ReplicationError, TargetKind};
+use replication::{
+    Credentials, LinkStatus, NewLink, Replication, ReplicationError, RuleOptions, TargetKind,
+};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use types::ErrorKind;
@@ -40,15 +41,13 @@ pub struct AddLink {
     pub prefix: Option<String>,
     /// The storage class of the replicas.
     pub class: Option<String>,
-    /// The most bytes a second.
+    /// The most bytes a second; 0 for no limit.
     pub bandwidth: Option<u64>,
     /// The target keeps the versions that clients delete for good.
-    #[serde(default)]
-    pub keeps_deleted: bool,
+    pub keeps_deleted: Option<bool>,
     /// Only versions that are written from now on.
-    #[serde(default)]
-    pub only_new: bool,
-    /// Replaces a target of this name and its rules. With the same URL it keeps its position.
+    pub only_new: Option<bool>,
+    /// Changes a target of this name. It keeps the options that this request leaves out.
     #[serde(default)]
     pub replace: bool,
 }
@@ -102,6 +101,10 @@ pub struct LinkInfo {
     pub kind: String,
     /// The most bytes a second.
     pub bandwidth: Option<u64>,
+    /// The prefixes of its rules; an empty one stands for all keys.
+    pub prefixes: Vec<String>,
+    /// Whether the target keeps all versions that clients delete for good.
+    pub keeps_deleted: bool,
     /// `current`, `sending`, `resyncing` or `failing`; `unused` while no enabled rule names it.
     pub state: String,
     /// The versions that a running resync has passed.
@@ -155,15 +158,7 @@ impl Operation for AddLink {
     type Error = ReplicationError;
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
-        let rule = ReplicationRule {
-            prefix: self.prefix.unwrap_or_default(),
-            storage_class: self.class,
-            markers: Some(true),
-            deletes: Some(!self.keeps_deleted),
-            existing: Some(!self.only_new),
-            replica_changes: Some(true),
-            ..ReplicationRule::default()
-        };
+        let Self { prefix, class, keeps_deleted, only_new, .. } = self;
         let (access_key_id, secret_access_key) = (self.access_key_id, self.secret_access_key.0);
         let new = NewLink {
             bucket: self.bucket,
@@ -173,7 +168,7 @@ impl Operation for AddLink {
             region: self.region,
             kind: self.kind,
             bandwidth: self.bandwidth,
-            rule,
+            options: RuleOptions { prefix, class, keeps_deleted, only_new },
             replaces: self.replace,
         };
         let replication = control.replication();
@@ -269,7 +264,8 @@ async fn list(replication: &Replication) -> Result<Vec<LinkInfo>, ReplicationErr
 }
 
 impl LinkInfo {
-    fn new(LinkStatus { target, progress, .. }: &LinkStatus) -> Self {
+    fn new(link @ LinkStatus { target, progress, .. }: &LinkStatus) -> Self {
+        let rules = link.rules();
         let (progress, state) = (progress.as_ref(), progress.as_ref().map(|it| &it.state));
         let refused = state.and_then(|state| state.refused.as_ref());
         let word = match progress {
@@ -285,6 +281,8 @@ impl LinkInfo {
             url: target.url.clone(),
             kind: target.kind.as_str().to_owned(),
             bandwidth: target.bandwidth,
+            keeps_deleted: rules.iter().all(|rule| rule.deletes != Some(true)),
+            prefixes: rules.into_iter().map(|rule| rule.prefix).collect(),
             state: word.to_owned(),
             scanned: state.and_then(|state| Some(state.rescan.as_ref()?.done)),
             failed: refused.map_or(0, |refused| refused.count),
@@ -299,9 +297,9 @@ impl HealthCheck for LinkCheck {
     async fn findings(&self) -> Option<Findings> {
         let (all, now) = (list(&self.0).await.ok()?, self.0.feeds.runtime.clock.now());
         let mut found = Findings::default();
-        for LinkInfo { bucket, name, backlog, scanned, failed, last_failure, .. } in &all {
+        for LinkInfo { bucket, url, backlog, scanned, failed, last_failure, .. } in &all {
             let (link, pending) =
-                (format!("the replication of {bucket} to {name}"), backlog.pending);
+                (format!("the replication of {bucket} to {url}"), backlog.pending);
             if let Some(cause) = backlog.lasting_error(now) {
                 found.problems.push(format!("{link} fails, and will catch up on {pending} changes once the target works: {cause}"));
             } else if backlog.lag_s >= LATE_S {
@@ -315,7 +313,7 @@ impl HealthCheck for LinkCheck {
             // Any tenant can write a version that cannot be sent, so this leaves the status alone.
             if let Some(last) = last_failure {
                 found.notes.push(format!(
-                    "{link} has given up {failed} versions, the last at {last}; after a remedy run `undercroft replicate resync {bucket}`"
+                    "{link} has given up versions ({failed}), the last at {last}; after a remedy run `undercroft replicate resync {bucket}`"
                 ));
             }
         }

@@ -114,7 +114,8 @@ impl TestBed {
     }
 
     async fn subscribe(&self, wanted: Option<FeedSubscription>) {
-        let edit = FeedEdit::open(&*self.store.kv, FEED, "bucket", AccountId::default());
+        let edit =
+            FeedEdit::open(&*self.store.kv, FEED, "bucket", AccountId::new(1).expect("an id"));
         let (mut edit, mut batch) = (edit.await.expect("a feed"), Batch::default());
         let wanted = BTreeMap::from_iter(wanted.map(|it| ("one".to_owned(), it)));
         edit.subscribe(GROUP, wanted).await.expect("it subscribes");

@@ -297,7 +297,7 @@ mod tests {
                 checksum: checksum::from_code(code).expect("a code"),
                 class,
                 asked, tags: Tags::new(), lock: ObjectLock::default(), seal: None, acl: None, condition_keys: Vec::new(),
-                is_counted: code > 5, is_closed: code > 8 });
+                is_counted: code > 5, is_closed: code > 8, replica: None });
         }
 
         #[test]

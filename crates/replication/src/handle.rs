@@ -50,12 +50,63 @@ pub struct NewLink {
     pub region: Option<String>,
     /// By default the target's answer decides.
     pub kind: Option<TargetKind>,
-    /// The most bytes a second.
+    /// The most bytes a second; 0 lifts the limit.
     pub bandwidth: Option<u64>,
-    /// The filter and the switches of its rule.
-    pub rule: ReplicationRule,
-    /// Whether it may replace a target of its name, and that target's rules.
+    /// The filter and the switches of its rules.
+    pub options: RuleOptions,
+    /// Whether it may replace a target of its name. That target keeps what this request leaves out.
     pub replaces: bool,
+}
+
+/// Changes to a target's rules. A new target gets all keys, old versions and deletions.
+#[derive(Debug)]
+pub struct RuleOptions {
+    /// The start of the keys.
+    pub prefix: Option<String>,
+    /// The storage class of the replicas; empty for the target's own.
+    pub class: Option<String>,
+    /// Whether the target keeps versions that are deleted here.
+    pub keeps_deleted: Option<bool>,
+    /// Whether versions that are older than the rule stay here.
+    pub only_new: Option<bool>,
+}
+
+impl RuleOptions {
+    fn apply(&self, all: &mut ReplicationRules, name: &str) {
+        if !all.rules.iter().any(|rule| rule.destination == name) {
+            let highest = all.rules.iter().filter_map(|old| old.priority).max().unwrap_or_default();
+            all.rules.push(ReplicationRule {
+                id: name.to_owned(),
+                is_enabled: true,
+                priority: Some(highest.saturating_add(1)),
+                destination: name.to_owned(),
+                markers: Some(true),
+                deletes: Some(true),
+                existing: Some(true),
+                replica_changes: Some(true),
+                ..ReplicationRule::default()
+            });
+        }
+        for rule in all.rules.iter_mut().filter(|rule| rule.destination == name) {
+            if let Some(prefix) = &self.prefix {
+                rule.prefix.clone_from(prefix);
+            }
+            if let Some(class) = &self.class {
+                rule.storage_class = Some(class.clone()).filter(|class| !class.is_empty());
+            }
+            rule.deletes = self.keeps_deleted.map(|keeps| !keeps).or(rule.deletes);
+            rule.existing = self.only_new.map(|only_new| !only_new).or(rule.existing);
+        }
+    }
+}
+
+impl LinkStatus {
+    /// The enabled rules that name the target.
+    pub fn rules(&self) -> Vec<ReplicationRule> {
+        let spec = self.progress.as_ref().map(|it| it.subscription.spec.clone());
+        let rules = spec.and_then(|spec| serde_json::from_value::<ReplicationRules>(spec).ok());
+        rules.unwrap_or_default().rules
+    }
 }
 
 /// A target and its progress.
@@ -78,25 +129,30 @@ impl Replication {
         let (source, (endpoint, remote)) = (self.source(&new.bucket).await?, split_url(&new.url)?);
         let (bucket_id, name) =
             (source.resource().id, new.name.clone().unwrap_or_else(|| remote.clone()));
-        if new.bandwidth.is_some_and(|it| it < BANDWIDTH_MIN) {
+        if new.bandwidth.is_some_and(|it| (1..BANDWIDTH_MIN).contains(&it)) {
             return Err(ReplicationError::invalid("the bandwidth must be at least 64KiB a second"));
         }
-        let former = self.find_target(bucket_id, &name).await?.map(|(target, _)| target);
+        let is_former =
+            |it: &LinkStatus| it.target.bucket_id == bucket_id && it.target.name == name;
+        let former = self.links().await?.into_iter().find(is_former);
         if former.is_some() && !new.replaces {
             return Err(ReplicationError::Exists(name));
         }
         let has_lock = self.engine.prepare_replication(&source, false).await?;
         let url = format!("{}/{remote}", endpoint.origin());
-        let region = new.region.clone().unwrap_or_else(|| self.engine.region().to_owned());
-        let client = self.client(&url, &region, new.key.clone())?;
-        let setup = TargetSetup {
-            client: &client,
-            source: bucket_id,
-            has_lock,
-            region: &region,
-            prefix: &new.rule.prefix,
-        };
-        let kind = Box::pin(setup.run(new.kind)).await?;
+        let same = former.as_ref().map(|it| &it.target).filter(|it| it.url == url);
+        let region = new.region.as_deref().or(same.map(|it| &*it.region));
+        let region = region.unwrap_or(self.engine.region()).to_owned();
+        let prefix =
+            new.options.prefix.clone().or_else(|| Some(former.as_ref()?.rules().pop()?.prefix));
+        let (client, prefix) =
+            (&self.client(&url, &region, new.key.clone())?, &prefix.unwrap_or_default());
+        let setup = TargetSetup { client, source: bucket_id, has_lock, region: &region, prefix };
+        let (kind, is_created) = Box::pin(setup.run(new.kind.or(same.map(|it| it.kind)))).await?;
+        let bandwidth = new.bandwidth.or(former.as_ref().and_then(|it| it.target.bandwidth));
+        // The cursor says nothing about another bucket.
+        let must_fill = former.as_ref().is_some_and(|it| it.progress.is_some())
+            && (same.is_none() || is_created);
         let target = ReplicationTarget {
             v: FORMAT_VERSION,
             bucket: new.bucket.clone(),
@@ -105,16 +161,19 @@ impl Replication {
             url,
             region,
             kind,
-            bandwidth: new.bandwidth,
+            bandwidth: bandwidth.filter(|limit| *limit > 0),
             sealed_secret: String::new(),
         };
         self.engine.prepare_replication(&source, true).await?;
-        // The cursor says nothing about another bucket.
-        if former.is_some_and(|former| former.url != target.url) {
-            self.set_rule(&source, &target.name, None).await?;
-        }
         self.store_target(&target, &new.key).await?;
-        self.set_rule(&source, &target.name, Some(&new.rule)).await?;
+        let edit = |all: &mut ReplicationRules| {
+            new.options.apply(all, &target.name);
+            all.validate().map_err(ReplicationError::from)
+        };
+        Box::pin(self.engine.change_replication_rules(&source, edit)).await?;
+        if must_fill {
+            self.rescan(&target, FeedRescan::default()).await?;
+        }
         Ok(target)
     }
 
@@ -136,28 +195,6 @@ impl Replication {
             Ok(self.feeds.commit(batch).await?.then_some(()))
         })
         .await
-    }
-
-    /// Makes `rule` the only one for the target `name`.
-    async fn set_rule(
-        &self,
-        source: &SourceProof,
-        name: &str,
-        rule: Option<&ReplicationRule>,
-    ) -> Result<(), ReplicationError> {
-        let edit = |all: &mut ReplicationRules| {
-            all.rules.retain(|old| old.destination != name);
-            let highest = all.rules.iter().filter_map(|old| old.priority).max().unwrap_or_default();
-            all.rules.extend(rule.map(|rule| ReplicationRule {
-                id: name.to_owned(),
-                is_enabled: true,
-                priority: Some(highest.saturating_add(1)),
-                destination: name.to_owned(),
-                ..rule.clone()
-            }));
-            Ok(all.validate()?)
-        };
-        Box::pin(self.engine.change_replication_rules(source, edit)).await
     }
 
     /// All links, by bucket and name.
@@ -223,7 +260,11 @@ impl Replication {
     /// [`ReplicationError`].
     pub async fn remove(&self, target: &ReplicationTarget) -> Result<(), ReplicationError> {
         if let Some(source) = self.source_by_id(&target.bucket, target.bucket_id).await? {
-            self.set_rule(&source, &target.name, None).await?;
+            let edit = |all: &mut ReplicationRules| {
+                all.rules.retain(|rule| rule.destination != target.name);
+                Ok::<_, ReplicationError>(())
+            };
+            Box::pin(self.engine.change_replication_rules(&source, edit)).await?;
         }
         let mut batch = Batch::default();
         batch.write(Write::Delete(ReplicationTarget::key(target.bucket_id, &target.name)?));
@@ -240,8 +281,15 @@ impl Replication {
         target: &ReplicationTarget,
         revives: bool,
     ) -> Result<(), ReplicationError> {
-        let since_ms = self.feeds.runtime.clock.now();
-        let rescan = FeedRescan { since_ms, is_full: true, revives, ..FeedRescan::default() };
+        self.rescan(target, FeedRescan { is_full: true, revives, ..FeedRescan::default() }).await
+    }
+
+    async fn rescan(
+        &self,
+        target: &ReplicationTarget,
+        rescan: FeedRescan,
+    ) -> Result<(), ReplicationError> {
+        let rescan = FeedRescan { since_ms: self.feeds.runtime.clock.now(), ..rescan };
         transact(&self.feeds.runtime, || async {
             let edit = FeedEdit::find(&*self.feeds.kv, Feed(target.bucket_id.get())).await?;
             let (mut edit, mut batch) = (edit.ok_or_else(no_rule)?, Batch::default());

@@ -19,7 +19,7 @@ mod verify;
 mod wire;
 
 pub use error::ReplicationError;
-pub use handle::{LinkStatus, NewLink, Replication};
+pub use handle::{LinkStatus, NewLink, Replication, RuleOptions};
 pub use s3_client::Credentials;
 pub use target::{ReplicationTarget, TargetKind, TargetSweeper};
 pub use verify::{VerifyPage, VersionDifference};

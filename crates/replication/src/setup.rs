@@ -26,22 +26,27 @@ fn failed(step: &'static str) -> impl Fn(S3Error) -> ReplicationError {
 }
 
 impl TargetSetup<'_> {
-    /// Returns the kind of the target.
+    /// Returns the kind of the target, and whether its bucket is new.
     pub(crate) async fn run(
         &self,
         asked: Option<TargetKind>,
-    ) -> Result<TargetKind, ReplicationError> {
+    ) -> Result<(TargetKind, bool), ReplicationError> {
+        let mut is_created = false;
         let versioning = |method| self.client.bucket(method).query("versioning", "");
         let reply = match versioning(Method::GET).send().await {
             Err(error) if error.code() == "NoSuchBucket" => {
-                self.create().send().await.map_err(failed("create the target's bucket"))?;
+                self.create()
+                    .send()
+                    .await
+                    .map_err(failed("create the target's bucket (you may create it yourself)"))?;
+                is_created = true;
                 versioning(Method::GET).send().await
             }
             reply => reply,
         };
         let reply = match reply {
             Err(error) if error.status() == Some(501) && !self.has_lock => {
-                return Ok(TargetKind::S3);
+                return Ok((TargetKind::S3, is_created));
             }
             reply => reply.map_err(failed("read the target's versioning"))?,
         };
@@ -62,7 +67,7 @@ impl TargetSetup<'_> {
         if kind != TargetKind::S3 {
             self.test_key().await?;
         }
-        Ok(kind)
+        Ok((kind, is_created))
     }
 
     fn create(&self) -> S3Request {

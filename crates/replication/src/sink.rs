@@ -121,6 +121,12 @@ impl LinkSink {
                 tracing::warn!(bucket, target = name, key, %error, "a version is not replicated");
                 ("refused", Ok(DeliveryOutcome::Refused(format!("{key:.200?}: {error}"))))
             }
+            Err(SendError::Target(error)) if error.code() == "NoSuchBucket" => (
+                "retried",
+                Err(format!(
+                    "{error}; `undercroft replicate add --replace` creates and fills it again"
+                )),
+            ),
             Err(error) => ("retried", Err(error.to_string())),
         };
         if outcome.is_ok() {

@@ -142,6 +142,9 @@ impl OpenLink {
         });
         let finding = match found.as_ref().map(|found| found.version.object()) {
             None => None,
+            Some(_) if found.as_ref().is_some_and(|found| found.needs_customer_key()) => {
+                Some(Some("never sent: only its writer has its key (SSE-C)"))
+            }
             Some(None) => Some(
                 (!self.has_marker(&key, name).await.map_err(unreadable)?)
                     .then_some("marker missing at the target"),

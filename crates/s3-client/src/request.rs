@@ -94,7 +94,11 @@ impl S3Request {
             if head.status.is_success() { StatusCode::SERVICE_UNAVAILABLE } else { head.status };
         let reason = status.canonical_reason().unwrap_or_default();
         let message = if message.is_empty() { reason } else { &message };
-        Err(S3Error::Refused { status, code: printable(&code), message: printable(message) })
+        Err(S3Error::Refused {
+            status,
+            code: printable(&code),
+            message: printable(message.trim_end_matches('.')),
+        })
     }
 
     fn build(mut self) -> Option<Request<RequestBody>> {

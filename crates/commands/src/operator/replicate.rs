@@ -67,12 +67,12 @@ pub struct AddLinkArgs {
     #[arg(long, value_name = "PREFIX")]
     prefix: Option<String>,
     /// Keep versions at the target when a client deletes them for good.
-    #[arg(long)]
-    keep_deleted: bool,
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    keep_deleted: Option<bool>,
     /// Leave out the versions that exist now.
-    #[arg(long)]
-    only_new: bool,
-    /// Most bytes a second, such as 20MB.
+    #[arg(long, value_name = "BOOL", num_args = 0..=1, require_equals = true, default_missing_value = "true")]
+    only_new: Option<bool>,
+    /// Most bytes a second, such as 20MB; 0 for no limit.
     #[arg(long, value_name = "SIZE")]
     bandwidth: Option<ByteSize>,
     /// Storage class of the replicas. [default: that of the target's bucket]
@@ -84,7 +84,7 @@ pub struct AddLinkArgs {
     /// Kind of the target's server. [default: by its answer]
     #[arg(long, value_name = "KIND", value_parser = ["undercroft", "minio", "s3"])]
     kind: Option<String>,
-    /// Replace the target's key, limit and rules.
+    /// Change an existing target. It keeps the options that you leave out.
     #[arg(long)]
     replace: bool,
     #[command(flatten)]
@@ -208,9 +208,11 @@ fn verify(LinkArgs { bucket, name, call }: &LinkArgs) -> anyhow::Result<()> {
         true => {
             "the link still has work: see `undercroft replicate list`, and verify again".to_owned()
         }
-        false => format!("`undercroft replicate resync {bucket}` sends what the target lacks"),
+        false => format!(
+            "`undercroft replicate resync {bucket}` sends what the target lacks, except with SSE-C"
+        ),
     };
-    ensure!(differing == 0, "{differing} versions differ; {remedy}");
+    ensure!(differing == 0, "versions that differ: {differing}; {remedy}");
     Ok(())
 }
 
@@ -231,17 +233,19 @@ impl Row for LinkInfo {
             ("name", cell(&self.name)),
             ("target", cell(&self.url)),
             ("kind", cell(&self.kind)),
+            ("prefix", cell(&Some(self.prefixes.join(" ")).filter(|it| !it.is_empty()))),
+            ("deleted_versions", if self.keeps_deleted { "kept" } else { "deleted" }.to_owned()),
             ("state", cell(&self.state)),
             ("pending", cell(&self.backlog.pending)),
             ("lag", TimeSpan::from_secs(self.backlog.lag_s).to_string()),
             ("scanned", cell(&self.scanned)),
             ("failed", cell(&self.failed)),
-            readable("bandwidth_bytes", cell(&self.bandwidth)),
+            ("bandwidth", cell(&self.bandwidth.map(|limit| format!("{}/s", ByteSize(limit))))),
         ]
     }
 
     fn warning(&self) -> Option<String> {
-        let link = format!("the replication of {} to {}", self.bucket, self.name);
+        let link = format!("the replication of {} to {}", self.bucket, self.url);
         let failure =
             self.backlog.error.as_ref().map(|cause| format!("{link} fails: {}", cell(cause)));
         failure

@@ -106,7 +106,7 @@ async fn perform(world: &World, step: Step) -> Result<(), Failure> {
                 engine.put_versioning(world.on_bucket().await, matches!(step, Step::Enable)).await;
             result.map_err(|error| match error {
                 VersioningError::Failure(failure) => failure,
-                VersioningError::Locked => panic!("{error}"),
+                VersioningError::Locked | VersioningError::Replicated => panic!("{error}"),
             })
         }
         Step::EnableLock => engine.put_lock_configuration(world.on_bucket().await, None).await,
@@ -156,6 +156,7 @@ pub async fn check(world: &World, allowed: &[History]) -> bool {
             [FIRST, SECOND, THIRD, blob(23)].into_iter().find(is_read).expect("known bytes");
         found.push(match version.name() {
             VersionName::Null => Null(content),
+            VersionName::Uuid(_) => panic!("the bucket has no replicas"),
             VersionName::Id(_) if object.lock.legal_hold == Some(true) => {
                 let refused = perform(world, Step::Remove(at)).await;
                 assert!(matches!(refused, Err(Failure::Lock(_))), "{refused:?}");

@@ -517,6 +517,7 @@ fn told_versioning(result: Result<(), VersioningError>) -> Told {
     match result {
         Ok(()) => Told::Done,
         Err(VersioningError::Locked) => Told::Locked,
+        Err(VersioningError::Replicated) => panic!("the bucket has no replication"),
         Err(VersioningError::Failure(failure)) => told_failure(failure),
     }
 }

@@ -25,11 +25,11 @@ pub(super) async fn add(visit: &Visit) -> Outcome {
         secret_access_key: SecretUrl(form.required("secret")?.to_owned()),
         region: form.optional("region").map(str::to_owned),
         kind: None,
-        prefix: Some(form.text("prefix").to_owned()),
+        prefix: Some(form.text("prefix").to_owned()).filter(|prefix| !prefix.is_empty()),
         class: None,
         bandwidth: form.parsed::<ByteSize>("bandwidth")?.map(|limit| limit.0),
-        keeps_deleted: form.is_checked("keeps_deleted"),
-        only_new: false,
+        keeps_deleted: form.is_checked("keeps_deleted").then_some(true),
+        only_new: None,
         replace: form.is_checked("replace"),
     };
     visit.operate(request).await?;
