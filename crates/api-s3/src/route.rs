@@ -329,6 +329,7 @@ mod tests {
                 "GetBucketIntelligentTieringConfiguration",
             ),
             ("GET", "/abc?intelligent-tiering", &[], "ListBucketIntelligentTieringConfigurations"),
+            ("GET", "/abc?events=s3:ObjectCreated:*&ping=10", &[], "ListenBucketNotification"),
             ("GET", "/abc?inventory&id=a", &[], "GetBucketInventoryConfiguration"),
             ("GET", "/abc?inventory", &[], "ListBucketInventoryConfigurations"),
             ("GET", "/abc?lifecycle", &[], "GetBucketLifecycleConfiguration"),

@@ -47,8 +47,8 @@ class NotBuilt(Case):
     # The methods and sub-resources of S3 that are not built. s3_model.py sends all other combinations.
     BUCKET = {
         "GET": "metadataTable session",
-        "PUT": "inventory notification replication",
-        "DELETE": "inventory metadataTable replication",
+        "PUT": "abac inventory",
+        "DELETE": "inventory metadataTable",
     }
     OBJECT = {"GET": "torrent", "POST": "select"}
 
@@ -68,7 +68,7 @@ class NotBuilt(Case):
 
     def test_boto3_knows_the_code(self) -> None:
         with self.refused(501, "NotImplemented"):
-            self.s3.delete_bucket_replication(Bucket=self.bucket)
+            self.s3.delete_bucket_inventory_configuration(Bucket=self.bucket, Id="a")
         with self.refused(501, "NotImplemented"):
             self.s3.get_object_torrent(Bucket=self.bucket, Key="k")
 

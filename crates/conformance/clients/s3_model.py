@@ -35,6 +35,7 @@ BUILT = set(
     PutBucketMetricsConfiguration PutBucketRequestPayment PutBucketTagging PutBucketVersioning PutObjectLegalHold
     DeleteBucketOwnershipControls DeleteBucketPolicy DeletePublicAccessBlock
     PutBucketAcl PutBucketOwnershipControls PutBucketPolicy PutPublicAccessBlock
+    DeleteBucketReplication PutBucketNotification PutBucketNotificationConfiguration PutBucketReplication
     PutObjectAcl PutObjectLockConfiguration PutObjectRetention PutObjectTagging RestoreObject""".split()
 )
 # In the model it differs from ListBuckets by one optional parameter, and by its host.

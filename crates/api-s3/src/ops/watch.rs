@@ -55,7 +55,7 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
         .any(|pattern| ChangeKind::ALL.iter().any(|kind| kind.is_selected_by(pattern)))
     {
         return Err(ApiError::with(
-            Code::NotImplemented,
+            Code::InvalidArgument,
             "None of these events occurs here. Watch s3:ObjectCreated:*.",
         ));
     }
