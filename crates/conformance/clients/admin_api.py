@@ -276,6 +276,30 @@ def reports(api: Api) -> None:
     api.call("GET /v1/reports/{id}", "lake", expect=404)
 
 
+def add_targets(api: Api) -> None:
+    """This server stands in for the webhook and for the second site."""
+    s3, key = common.boto(), {"access_key_id": common.ROOT.key_id, "secret_access_key": common.ROOT.secret}
+    s3.create_bucket(Bucket="source")
+    arn = api.call("POST /v1/event-targets/{id}", "hook", {"to": common.ENDPOINT})["arn"]
+    api.call("POST /v1/event-targets/{id}", "hook", {"to": common.ENDPOINT}, expect=409)
+    rules = {"TopicConfigurations": [{"TopicArn": arn, "Events": ["s3:ObjectCreated:*"]}]}
+    s3.put_bucket_notification_configuration(Bucket="source", NotificationConfiguration=rules)
+    assert [target["bucket"] for target in api.call("GET /v1/event-targets")] == ["source"]
+    assert api.call("POST /v1/event-targets/{id}/replay", "hook", {"since": "1h"})[0]["changes"] == 0
+    api.call("POST /v1/replication/{id}", "missing", {"url": f"{common.ENDPOINT}/replica", **key}, expect=404)
+    api.call("POST /v1/replication/{id}", "source", {"url": f"{common.ENDPOINT}/replica", **key})
+    assert [link["kind"] for link in api.call("GET /v1/replication")] == ["undercroft"]
+
+
+def remove_targets(api: Api) -> None:
+    """Their secrets must open after the rotations."""
+    api.call("POST /v1/replication/{id}/resync", "source", {})
+    assert api.call("GET /v1/replication/{id}/verify", "source")["differences"] == []
+    api.call("DELETE /v1/replication/{id}", "source")
+    api.call("DELETE /v1/event-targets/{id}", "hook")
+    api.call("DELETE /v1/event-targets/{id}", "hook", expect=404)
+
+
 def rotations(api: Api) -> None:
     for wrong in [None, {"tenant": "other", "keyring": True}, {"keyring": False}]:
         api.call("POST /v1/rotations", body=wrong, expect=400)
@@ -375,7 +399,9 @@ def main() -> None:
     nodes_and_tokens(api)
     drives(api, sys.argv[1])
     reports(api)
+    add_targets(api)
     rotations(api)
+    remove_targets(api)
     assert api.succeeded == set(api.operations), f"not called: {sorted(set(api.operations) - api.succeeded)}"
 
 

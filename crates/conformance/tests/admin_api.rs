@@ -24,6 +24,7 @@ fn every_operation_answers_as_the_published_schema_says() {
     let (scratch, mut first) = (Scratch::new(), Machine::first(Place::Here));
     let backups = format!("--backup-dir={}", scratch.folder("copies").display());
     first.launch = first.launch.env("UNDERCROFT_ADMIN_TOKEN", TOKEN).arg(backups);
+    first.launch = first.launch.arg("--allow-outbound=127.0.0.1");
     let server = first.start();
     let _not_running = first.invite(Place::Here);
     let client = Client::script("admin_api.py", &server, &scratch).env("UC_ADMIN_TOKEN", TOKEN);

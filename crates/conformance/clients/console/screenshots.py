@@ -33,6 +33,7 @@ def server(program: Path) -> Iterator[None]:
     command = [
         str(program),
         "dev",
+        "--allow-outbound=127.0.0.1",
         "--dir=data",
         "--backup-dir=backups",
         "--access-log=off",

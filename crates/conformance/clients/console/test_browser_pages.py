@@ -1,4 +1,4 @@
-"""Chromium opens every page: light, dark and narrow. The server must be new, and needs `--usage-hour=1s --lifecycle-day=1s`."""
+"""Chromium opens every page: light, dark and narrow. The server must be new, and needs the flags of its test in `console.rs`."""
 
 import unittest
 

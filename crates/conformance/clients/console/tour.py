@@ -128,10 +128,6 @@ def visitor_views(reader: Identity, newcomer: Identity) -> list[View]:
     ]
 
 
-def all_views(reader: Identity, newcomer: Identity) -> list[View]:
-    return [*data_views(), *access_views(), *cluster_views(), *visitor_views(reader, newcomer)]
-
-
 def walk(browser: Browser, views: list[View]) -> Iterator[tuple[View, Tab]]:
     """Opens each view in the light look, in a tab of its visitor."""
     tabs: dict[str, Tab] = {}
