@@ -1,4 +1,4 @@
-"""Writes to the machines in the file `endpoints` until the file `stop` exists, and compares the events with the answers.
+"""Writes to the machines in the file `endpoints` until the file `stop` exists, and compares events and replicas with the answers.
 
 The file `progress` has the number of acknowledged writes whose event has arrived.
 """
@@ -59,6 +59,9 @@ def run() -> None:
         Bucket=BUCKET, NotificationConfiguration={"TopicConfigurations": [rule]}
     )
 
+    second = client("s3", os.environ["UC_SECOND"])
+    site.replicate(BUCKET, f"{os.environ['UC_SECOND']}/{BUCKET}")
+
     def arrived() -> dict[str, Any]:
         """By version, in the order of their first arrival."""
         return {record["s3"]["object"]["versionId"]: record["s3"]["object"] for record in hook.records()}
@@ -79,6 +82,7 @@ def run() -> None:
         return {version for _, version, *_ in versions(s3, BUCKET)} ^ arrived().keys()
 
     wait_for(lambda: not lacking(), lacking)
+    wait_for(lambda: versions(s3, BUCKET) == versions(second, BUCKET), "the second site")
     events = arrived()
     assert acknowledged <= events.keys(), acknowledged - events.keys()
     assert refused and not refused & {event.get("eTag") for event in events.values()}

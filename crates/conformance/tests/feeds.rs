@@ -120,7 +120,7 @@ fn feeds_begin_with_the_upgrade_and_survive_a_restore() {
 
 /// Each machine is killed in turn, so the one that delivers is among them.
 #[test]
-fn each_acknowledged_write_has_its_event_while_machines_are_killed() {
+fn each_acknowledged_write_has_its_event_and_its_replica_while_machines_are_killed() {
     soak::needs!(Python);
     let start = |machine: &Machine| started(&machine.launch.clone().arg(LOOPBACK));
     let (scratch, first) = (Scratch::new(), Machine::first(Place::Here));
@@ -137,6 +137,8 @@ fn each_acknowledged_write_has_its_event_while_machines_are_killed() {
     announce(&servers);
     let writers =
         script("events_kill.py", &servers[0], &scratch).env("UC_META", &meta_in(first.home.path()));
+    let there = Site::start();
+    let writers = there.as_second_of(writers);
     let writers = std::thread::spawn(|| writers.succeed());
     let progress =
         || std::fs::read_to_string(file("progress")).map_or(0, |it| it.parse().unwrap_or(0_u64));
@@ -159,4 +161,5 @@ fn each_acknowledged_write_has_its_event_while_machines_are_killed() {
     let report = writers.join().expect("the script has passed").report();
     assert!(report["acknowledged"].as_u64() >= Some(6 * EVENTS_PER_STEP), "{report}");
     first.assert_records_decode();
+    there.finish();
 }
