@@ -122,7 +122,7 @@ def replication_rate(name: str, source: str, target: str) -> None:
     keys = [
         it["Key"]
         for page in client("s3", source).get_paginator("list_objects_v2").paginate(Bucket="copied")
-        for it in page["Contents"]
+        for it in page.get("Contents", [])
     ]
     while keys:
         page = s3.list_objects_v2(Bucket="copied", StartAfter=after).get("Contents", [])
