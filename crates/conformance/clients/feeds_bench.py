@@ -93,9 +93,9 @@ def cost_of_the_feed(site: Site) -> None:
     create(site.s3, "plain")
     announce(site, "fed", Webhook(lambda: 503).url)
     rates: dict[str, list[float]] = {"plain": [], "fed": []}
-    for bucket in ["plain", "fed", "fed", "plain"] * 4:
+    for bucket in ["plain", "fed", "fed", "plain"] * 10:
         rates[bucket].append(
-            bench(site.endpoint, bucket, "--op", "put", "--duration", "3s", *SMALL)["total"]["requests_per_second"]
+            bench(site.endpoint, bucket, "--op", "put", "--duration", "1s", *SMALL)["total"]["requests_per_second"]
         )
     print("PUTs a second:", {bucket: round(statistics.median(runs)) for bucket, runs in rates.items()})
 
@@ -141,14 +141,15 @@ def memory_mb(pid: int) -> int:
 def memory_of_a_backlog() -> None:
     """A restart empties the caches that the writes have filled."""
     hook = Webhook(lambda: 503)
-    for count in (1000, BACKLOG):
-        name = f"backlog-{count}"
+    for count, waits in [(1000, True), (BACKLOG, True), (BACKLOG, False)]:
+        name = f"backlog-{count}-{waits}"
         with undercroft(name) as site:
-            announce(site, "waiting", hook.url)
+            announce(site, "waiting", hook.url) if waits else create(site.s3, "waiting")
             fill(site.endpoint, "waiting", count, "--size", "1", "--concurrency", "128")
         with undercroft(name) as site:
             time.sleep(40)
-            print(f"{site.ask('event', 'list')[0]['pending']} waiting changes: {memory_mb(site.pid)} MB")
+            pending = sum(target["pending"] for target in site.ask("event", "list"))
+            print(f"{count} objects, {pending} waiting changes: {memory_mb(site.pid)} MB")
 
 
 if __name__ == "__main__":
