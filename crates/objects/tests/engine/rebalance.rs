@@ -272,7 +272,11 @@ async fn a_drain_goes_on_as_soon_as_a_drive_returns_that_it_waited_for() {
     let mut world = World::sized(6, |kv| kv).await;
     assert!(world.engine.set_layout(world.layout.clone(), geometry));
     fill(&world, COUNT).await;
-    let (leaves, returns) = (DriveId::new(2), DriveId::new(5));
+    // One blob has the first drive, and only the second one to go to.
+    let copies = blobs(&world).await.remove(0).location.copies;
+    let is_spare = |drive: &DriveId| copies.iter().all(|copy| copy.drive != *drive);
+    let returns = world.layout.drives.iter().map(|drive| drive.id).find(is_spare).expect("a spare");
+    let leaves = copies[0].drive;
     let drain = |drive: &mut placement::Drive| drive.state = DriveRole::Draining;
     world.layout = world.layout.with_change(leaves, drain).expect("there");
     assert!(world.engine.set_layout(world.layout.clone(), geometry));
