@@ -1,0 +1,114 @@
+//! Decides which versions of a key exist, when the drives disagree. Pure.
+//!
+//! A drive that was away lacks new versions and keeps deleted ones. So a version counts if the drives that have it
+//! suffice to read it, and a marker if most drives of its set have it. Every other record is named, unless a later
+//! write of the same id has replaced it.
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+use std::path::PathBuf;
+
+use crate::meta::{VersionFacts, VersionRecord};
+
+/// A version, with the drives that have it.
+#[derive(Debug)]
+pub struct FoundVersion {
+    /// Its facts.
+    pub facts: VersionFacts,
+    /// The metadata that most drives have.
+    pub metadata: BTreeMap<String, Vec<u8>>,
+    /// The key's directory on each drive, and that drive's record.
+    pub(crate) copies: Vec<(PathBuf, VersionRecord)>,
+}
+
+/// The state of one erasure set for one key.
+pub(crate) struct SetView {
+    pub(crate) records: Vec<(PathBuf, VersionRecord)>,
+    /// Drives that have answered, with or without the key.
+    pub(crate) known: usize,
+    /// Drives that are missing, or whose record is damaged.
+    pub(crate) unknown: usize,
+}
+
+/// The versions of all sets, newest first.
+pub(crate) fn decide(sets: Vec<SetView>) -> Vec<FoundVersion> {
+    let mut all: Vec<(bool, FoundVersion)> = Vec::new();
+    for SetView { mut records, known, unknown } in sets {
+        records.sort_by(|(_, a), (_, b)| {
+            (&a.facts.id, a.facts.date_ns, &a.facts.data_dir).cmp(&(
+                &b.facts.id,
+                b.facts.date_ns,
+                &b.facts.data_dir,
+            ))
+        });
+        for copies in records.chunk_by(|(_, a), (_, b)| a.facts == b.facts) {
+            let votes = |it: &&(PathBuf, VersionRecord)| {
+                copies.iter().filter(|(_, other)| other.metadata == it.1.metadata).count()
+            };
+            let Some((_, VersionRecord { facts, metadata, .. })) = copies.iter().max_by_key(votes)
+            else {
+                continue;
+            };
+            let needed = if facts.is_marker { known.div_ceil(2) } else { facts.data_shards };
+            let is_leftover = copies.len() + if facts.is_marker { 0 } else { unknown } < needed;
+            let unreadable = match is_leftover {
+                true => {
+                    Some("too few drives have it: it was deleted, its write failed, or it is lost")
+                }
+                false if copies.len() < needed => Some("too few of its drives are here and intact"),
+                false => facts.unreadable,
+            };
+            let facts = VersionFacts { unreadable, ..facts.clone() };
+            all.push((
+                is_leftover,
+                FoundVersion { facts, metadata: metadata.clone(), copies: copies.to_vec() },
+            ));
+        }
+    }
+    all.sort_by_cached_key(|(is_leftover, it)| {
+        (
+            it.facts.id.clone(),
+            *is_leftover,
+            Reverse(it.facts.date_ns),
+            it.facts.unreadable.is_some(),
+        )
+    });
+    all.dedup_by(|(_, later), (_, kept)| later.facts.id == kept.facts.id);
+    let mut versions = Vec::from_iter(all.into_iter().map(|(_, version)| version));
+    versions.sort_by_key(|it| Reverse(it.facts.date_ns));
+    versions
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Each write is a date and its number of drives, in a set of 3 + 3 with `unknown` drives missing.
+    fn decided(writes: &[(u64, usize)], unknown: usize) -> Vec<(u64, bool)> {
+        let record = |date_ns| {
+            let facts = VersionFacts {
+                id: "null".to_owned(),
+                date_ns,
+                data_shards: 3,
+                ..VersionFacts::default()
+            };
+            (PathBuf::new(), VersionRecord { facts, ..VersionRecord::default() })
+        };
+        let records =
+            writes.iter().flat_map(|&(date, drives)| vec![record(date); drives]).collect();
+        let found = decide(vec![SetView { records, known: 6 - unknown, unknown }]);
+        found.iter().map(|it| (it.facts.date_ns, it.facts.unreadable.is_none())).collect()
+    }
+
+    #[test]
+    fn a_stale_or_failed_write_never_stands_for_the_object() {
+        assert_eq!(decided(&[(1, 2), (2, 4)], 0), [(2, true)], "two drives missed the overwrite");
+        assert_eq!(decided(&[(1, 4), (2, 2)], 0), [(1, true)], "the overwrite failed");
+        assert_eq!(
+            decided(&[(1, 3), (2, 1)], 2),
+            [(2, false)],
+            "the missing drives may have the overwrite"
+        );
+        assert_eq!(decided(&[(1, 2)], 0), [(1, false)], "two drives missed the delete");
+    }
+}
