@@ -13,9 +13,9 @@ use tenancy::{Authorized, Gate, Keychain, Refusal};
 use types::{BucketId, BucketName};
 
 use crate::error::ReplicationError;
-use crate::pace::BANDWIDTH_MIN;
 use crate::setup::TargetSetup;
 use crate::target::{ReplicationTarget, TargetKind, split_url};
+use s3_client::pace::BANDWIDTH_MIN;
 
 /// The proof with which a link reads its bucket.
 pub(crate) type SourceProof = Authorized<ReplicateOwnBucket>;

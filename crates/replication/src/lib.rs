@@ -9,11 +9,12 @@
 mod error;
 mod handle;
 mod link;
-mod pace;
+
 mod rescan;
 mod setup;
 mod sink;
 mod target;
+mod turns;
 mod upload;
 mod verify;
 mod wire;

@@ -16,9 +16,10 @@ use types::{BucketId, Revision};
 
 use crate::error::ReplicationError;
 use crate::handle::{Replication, SourceProof};
-use crate::pace::{BandwidthLimit, KeyTurns};
 use crate::target::{ReplicationTarget, TargetKind};
+use crate::turns::KeyTurns;
 use crate::wire;
+use s3_client::pace::BandwidthLimit;
 
 /// Bodies that a link streams at once.
 pub(crate) const STREAMS_MAX: usize = 4;
@@ -269,7 +270,8 @@ impl OpenLink {
                 .await?;
             return Ok(());
         }
-        wire::with_document(setting(Method::PUT, "tagging"), wire::tagging_document(&object.tags))
+        setting(Method::PUT, "tagging")
+            .checked_document(wire::tagging_document(&object.tags))
             .send()
             .await?;
         if let Some(retention) = object.lock.retention.filter(|it| it.until > self.clock.now()) {
@@ -277,11 +279,11 @@ impl OpenLink {
             let document = format!(
                 "<Retention><Mode>{mode}</Mode><RetainUntilDate>{until}</RetainUntilDate></Retention>"
             );
-            wire::with_document(setting(Method::PUT, "retention"), document).send().await?;
+            setting(Method::PUT, "retention").checked_document(document).send().await?;
         }
         if object.lock.legal_hold == Some(true) {
             let document = "<LegalHold><Status>ON</Status></LegalHold>".to_owned();
-            wire::with_document(setting(Method::PUT, "legal-hold"), document).send().await?;
+            setting(Method::PUT, "legal-hold").checked_document(document).send().await?;
         }
         Ok(())
     }

@@ -37,7 +37,7 @@ impl OpenLink {
             [only] => only.prefix.clone(),
             _ => String::new(),
         };
-        let list = ListRequest { prefix, delimiter: None, after, max: PAGE_VERSIONS };
+        let list = ListRequest { prefix, after, max: PAGE_VERSIONS, ..ListRequest::default() };
         let request =
             VersionsRequest { list, after_version: version.and_then(|it| VersionName::parse(&it)) };
         let mut page = Box::pin(self.engine.export_listing(source, &request)).await?;

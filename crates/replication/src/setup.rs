@@ -55,7 +55,7 @@ impl TargetSetup<'_> {
             let document = format!(
                 "<VersioningConfiguration {NAMESPACE}><Status>Enabled</Status></VersioningConfiguration>"
             );
-            match crate::wire::with_document(versioning(Method::PUT), document).send().await {
+            match versioning(Method::PUT).checked_document(document).send().await {
                 Err(error) if error.status() == Some(501) && kind == TargetKind::S3 => {}
                 reply => drop(reply.map_err(failed("enable the target's versioning"))?),
             }

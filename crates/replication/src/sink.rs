@@ -144,7 +144,7 @@ impl LinkSink {
             SendError::Source(failure) => {
                 ![ErrorKind::Unavailable, ErrorKind::Unknown].contains(&failure.kind())
             }
-            SendError::Target(S3Error::Refused { status, code, message }) => {
+            SendError::Target(S3Error::Refused { status, code, message, .. }) => {
                 match status.as_u16() {
                     _ if PASSING_CODES.contains(&code.as_str()) => false,
                     403 if message.contains("object lock") => true,

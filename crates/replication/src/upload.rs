@@ -19,8 +19,8 @@ use s3_client::{S3Request, parse_xml};
 use serde::Deserialize;
 
 use crate::link::{OpenLink, STREAMS_MAX, SendError, SendReason};
-use crate::pace::PIECE_BYTES;
 use crate::wire;
+use s3_client::pace::PIECE_BYTES;
 
 /// A body of up to this length is sent from memory, on a kept connection.
 const BUFFERED_MAX_BYTES: u64 = 256 << 10;

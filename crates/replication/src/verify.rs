@@ -109,7 +109,8 @@ impl Replication {
                 (checks.buffered(CONCURRENCY).try_collect::<Vec<_>>().await?, next, true)
             }
             VerifyPosition::Target(after) => {
-                let page = link.client.list_versions(after.as_ref()).await.map_err(unreadable)?;
+                let query = s3_client::VersionQuery { after: after.clone(), ..Default::default() };
+                let page = link.client.list_versions(&query).await.map_err(unreadable)?;
                 let checks =
                     stream::iter(page.versions).map(|listed| Box::pin(link.compare_listed(listed)));
                 let next = page.next.map(|next| VerifyPosition::Target(Some(next)));
@@ -209,7 +210,7 @@ impl OpenLink {
         &self,
         listed: RemoteVersion,
     ) -> Result<(String, String, VersionFinding), ReplicationError> {
-        let RemoteVersion { key, version_id, is_latest, last_modified } = listed;
+        let RemoteVersion { key, version_id, is_latest, last_modified, .. } = listed;
         let Some(rule) = self.rule_of_key(&key) else { return Ok((key, version_id, None)) };
         let is_mirror = rule.deletes == Some(true) && rule.sends_markers();
         let name = VersionName::parse(&version_id)

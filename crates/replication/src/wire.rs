@@ -142,11 +142,6 @@ pub(crate) fn with_md5(request: S3Request, md5: &[u8]) -> S3Request {
     request.header("content-md5", BASE64_STANDARD.encode(md5))
 }
 
-pub(crate) fn with_document(request: S3Request, document: String) -> S3Request {
-    with_md5(request, ChecksumValue::of(ChecksumAlgorithm::Md5, document.as_bytes()).as_bytes())
-        .document(document)
-}
-
 /// A tag has no character that XML must escape.
 pub(crate) fn tagging_document(tags: &Tags) -> String {
     let tags = tags

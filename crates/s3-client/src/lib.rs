@@ -2,6 +2,7 @@
 //!
 //! Not here: retries, and the order of calls. The callers know which requests may be repeated.
 
+pub mod pace;
 mod request;
 pub mod sign;
 mod versions;
@@ -15,7 +16,7 @@ use runtime::Clock;
 
 pub use request::{S3Request, parse_xml};
 pub use sign::Credentials;
-pub use versions::{RemotePage, RemoteVersion};
+pub use versions::{RemotePage, RemoteVersion, VersionQuery};
 
 /// One bucket on one server.
 #[derive(Clone)]
@@ -44,6 +45,8 @@ pub enum S3Error {
         code: String,
         /// The server's text, cut and without control characters.
         message: String,
+        /// The region to sign for, if the server names one.
+        region: Option<String>,
     },
     /// A key or a header has no form in HTTP.
     #[error("a header cannot be sent")]
@@ -82,6 +85,25 @@ impl BucketClient {
     ) -> Self {
         let signer = Mutex::new(sign::Signer::new(credentials, region.to_owned(), "s3"));
         Self(Arc::new(ClientState { outbound, clock, endpoint, bucket: bucket.to_owned(), signer }))
+    }
+
+    /// The same server and key for another bucket, and perhaps another region.
+    #[must_use]
+    pub fn sibling(&self, bucket: &str, region: Option<&str>) -> Self {
+        let (state, signer) = (&self.0, self.0.signer.lock());
+        let place = (state.endpoint.clone(), bucket);
+        Self::new(
+            state.outbound.clone(),
+            state.clock.clone(),
+            place,
+            signer.credentials().clone(),
+            region.unwrap_or(signer.region()),
+        )
+    }
+
+    /// A request to an encoded path of the server, such as `/`.
+    pub fn server(&self, method: Method, path: &str) -> S3Request {
+        S3Request::new(self.clone(), method, path.to_owned())
     }
 
     /// A request to the bucket.

@@ -4,9 +4,12 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use aws_lc_rs::digest::{SHA256, digest};
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
-use http::{HeaderName, HeaderValue, Method, Request, StatusCode};
-use outbound::{HttpReply, RequestBody};
+use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, Response, StatusCode};
+use md5_lanes::Md5State;
+use outbound::{HttpReply, ReplyBody, RequestBody};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 
@@ -37,6 +40,7 @@ pub struct S3Request {
 struct ErrorDocument {
     code: String,
     message: String,
+    region: Option<String>,
 }
 
 impl S3Request {
@@ -65,9 +69,19 @@ impl S3Request {
     }
 
     /// Sends a document that the signature covers.
-    pub fn document(self, text: String) -> Self {
-        let payload = sign::hex(digest(&SHA256, text.as_bytes()));
-        Self { payload, body: RequestBody::Repeatable(text.into()), ..self }
+    pub fn document(self, bytes: impl Into<Bytes>) -> Self {
+        let bytes = bytes.into();
+        Self {
+            payload: sign::hex(digest(&SHA256, &bytes)),
+            body: RequestBody::Repeatable(bytes),
+            ..self
+        }
+    }
+
+    /// [`Self::document`] with `Content-MD5`, which the settings of buckets need.
+    pub fn checked_document(self, bytes: impl Into<Bytes>) -> Self {
+        let bytes = bytes.into();
+        self.header("content-md5", BASE64_STANDARD.encode(Md5State::digest(&bytes))).document(bytes)
     }
 
     /// Sends `len` bytes that the signature does not cover.
@@ -81,24 +95,27 @@ impl S3Request {
     /// # Errors
     /// [`S3Error`], also for an error document in a reply of status 200.
     pub async fn send(self) -> Result<HttpReply, S3Error> {
+        let (head, body) = self.open().await?.into_parts();
+        let body = body.read_all(REPLY_MAX_BYTES).await?;
+        if body[..body.len().min(256)].windows(7).any(|tag| tag == b"<Error>") {
+            return Err(refusal(StatusCode::SERVICE_UNAVAILABLE, &head.headers, &body));
+        }
+        Ok(HttpReply { status: head.status, headers: head.headers, body })
+    }
+
+    /// Returns a reply of status 2xx, whose body is yet to be read.
+    ///
+    /// # Errors
+    /// [`S3Error`].
+    pub async fn open(self) -> Result<Response<ReplyBody>, S3Error> {
         let client = self.client.clone();
         let request = self.build().ok_or(S3Error::Unsendable)?;
-        let (head, body) = client.0.outbound.send(request, SILENCE_MAX).await?.into_parts();
-        let body = body.read_all(REPLY_MAX_BYTES).await?;
-        let is_late_error = body[..body.len().min(256)].windows(7).any(|tag| tag == b"<Error>");
-        if head.status.is_success() && !is_late_error {
-            return Ok(HttpReply { status: head.status, headers: head.headers, body });
+        let reply = client.0.outbound.send(request, SILENCE_MAX).await?;
+        if reply.status().is_success() {
+            return Ok(reply);
         }
-        let ErrorDocument { code, message } = parse_xml(&body).unwrap_or_default();
-        let status =
-            if head.status.is_success() { StatusCode::SERVICE_UNAVAILABLE } else { head.status };
-        let reason = status.canonical_reason().unwrap_or_default();
-        let message = if message.is_empty() { reason } else { &message };
-        Err(S3Error::Refused {
-            status,
-            code: printable(&code),
-            message: printable(message.trim_end_matches('.')),
-        })
+        let (head, body) = reply.into_parts();
+        Err(refusal(head.status, &head.headers, &body.read_all(REPLY_MAX_BYTES).await?))
     }
 
     fn build(mut self) -> Option<Request<RequestBody>> {
@@ -108,6 +125,8 @@ impl S3Request {
         let host = authority.strip_suffix(usual_port).unwrap_or(&authority);
         let own = [("host", host), ("x-amz-date", &stamp), ("x-amz-content-sha256", &self.payload)];
         self.signed.extend(own.map(|(name, value)| (name.to_owned(), value.to_owned())));
+        let token = state.signer.lock().session_token().map(str::to_owned);
+        self.signed.extend(token.map(|token| ("x-amz-security-token".to_owned(), token)));
         let pairs = self.query.iter().map(|(name, value)| format!("{name}={value}"));
         let query = Vec::from_iter(pairs).join("&");
         let folded =
@@ -134,6 +153,22 @@ impl S3Request {
             request.headers_mut().insert(name, HeaderValue::from_bytes(value).ok()?);
         }
         Some(request)
+    }
+}
+
+/// MinIO's admin API writes its errors in JSON.
+fn refusal(status: StatusCode, headers: &HeaderMap, body: &[u8]) -> S3Error {
+    let document = serde_json::from_slice(body).ok().or_else(|| parse_xml(body).ok());
+    let ErrorDocument { code, message, region } = document.unwrap_or_default();
+    let message =
+        if message.is_empty() { status.canonical_reason().unwrap_or_default() } else { &message };
+    let in_header = || Some(headers.get("x-amz-bucket-region")?.to_str().ok()?.to_owned());
+    let region = region.or_else(in_header).filter(|it| !it.is_empty()).map(|it| printable(&it));
+    S3Error::Refused {
+        status,
+        code: printable(&code),
+        message: printable(message.trim_end_matches('.')),
+        region,
     }
 }
 

@@ -73,6 +73,14 @@ impl Signer {
         }
     }
 
+    pub(crate) fn credentials(&self) -> &Credentials {
+        &self.credentials
+    }
+
+    pub(crate) fn region(&self) -> &str {
+        &self.region
+    }
+
     /// The value of `x-amz-security-token`.
     pub fn session_token(&self) -> Option<&str> {
         self.credentials.session_token.as_deref()

@@ -1,0 +1,178 @@
+//! The headers, the tags and the lock of a version, in one form for all stores.
+
+use std::collections::BTreeMap;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+use types::percent;
+
+pub(crate) const USER_PREFIX: &str = "x-amz-meta-";
+/// The stored headers. Listings show all but the last two.
+pub(crate) const HEADERS: [&str; 7] = [
+    "content-type",
+    "content-encoding",
+    "content-disposition",
+    "content-language",
+    "cache-control",
+    "expires",
+    "x-amz-website-redirect-location",
+];
+const CHECKSUMS: [&str; 5] = ["crc32", "crc32c", "crc64nvme", "sha1", "sha256"];
+/// The types of an object that was given none.
+const DEFAULT_TYPES: [&str; 2] = ["binary/octet-stream", "application/octet-stream"];
+
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct VersionDetails {
+    /// Those of [`HEADERS`], and user metadata, as they are sent.
+    pub(crate) headers: BTreeMap<String, Vec<u8>>,
+    pub(crate) tags: BTreeMap<String, String>,
+    /// The mode, and the end in nanoseconds since 1970, cut to milliseconds.
+    pub(crate) retention: Option<(String, i128)>,
+    pub(crate) has_hold: bool,
+    pub(crate) class: Option<String>,
+    /// `AES256`, or `aws:kms`.
+    pub(crate) encryption: Option<String>,
+    pub(crate) checksum: Option<VersionChecksum>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct VersionChecksum {
+    /// In lower case.
+    pub(crate) algorithm: &'static str,
+    /// In base64; that of an object in parts may end in `-COUNT`.
+    pub(crate) value: String,
+    pub(crate) is_full_object: bool,
+}
+
+pub(crate) fn parse_time(text: &str) -> Option<i128> {
+    OffsetDateTime::parse(text.trim(), &Rfc3339).ok().map(OffsetDateTime::unix_timestamp_nanos)
+}
+
+pub(crate) fn time_text(nanos: i128) -> String {
+    OffsetDateTime::from_unix_timestamp_nanos(nanos)
+        .ok()
+        .and_then(|it| it.format(&Rfc3339).ok())
+        .unwrap_or_default()
+}
+
+impl VersionDetails {
+    /// From the headers of a reply, the metadata in a listing, or that on MinIO's drives.
+    pub(crate) fn of<'a>(pairs: impl Iterator<Item = (&'a str, &'a [u8])>) -> Self {
+        let mut all = BTreeMap::<String, Vec<u8>>::new();
+        for (name, value) in pairs {
+            all.entry(name.to_ascii_lowercase())
+                .and_modify(|it| it.extend([b",", value].concat()))
+                .or_insert_with(|| value.to_vec());
+        }
+        let text = |name: &str| {
+            Some(String::from_utf8_lossy(all.get(name)?).into_owned()).filter(|it| !it.is_empty())
+        };
+        let until = text("x-amz-object-lock-retain-until-date").and_then(|it| parse_time(&it));
+        let is_full_object = text("x-amz-checksum-type").is_some_and(|it| it == "FULL_OBJECT");
+        let checksum = |algorithm| {
+            let value = text(&format!("x-amz-checksum-{algorithm}"))?;
+            Some(VersionChecksum {
+                algorithm,
+                value,
+                is_full_object: is_full_object || algorithm == "crc64nvme",
+            })
+        };
+        let mut details = Self {
+            headers: BTreeMap::new(),
+            tags: parse_tags(&text("x-amz-tagging").unwrap_or_default()),
+            retention: text("x-amz-object-lock-mode")
+                .map(|it| it.to_ascii_uppercase())
+                .zip(until.map(|it| it - it % 1_000_000)),
+            has_hold: text("x-amz-object-lock-legal-hold")
+                .is_some_and(|it| it.eq_ignore_ascii_case("ON")),
+            class: text("x-amz-storage-class").filter(|it| it != "STANDARD"),
+            encryption: text("x-amz-server-side-encryption"),
+            checksum: CHECKSUMS.into_iter().find_map(checksum),
+        };
+        all.retain(|name, _| HEADERS.contains(&name.as_str()) || name.starts_with(USER_PREFIX));
+        details.headers = all;
+        details
+    }
+
+    /// Forgets a retention that has ended, which no server would take.
+    pub(crate) fn unexpired_at(mut self, now_ns: i128) -> Self {
+        self.retention.take_if(|(_, until)| *until <= now_ns);
+        self
+    }
+
+    /// Whether both have the same headers, as far as listings show them, in whatever encoding.
+    pub(crate) fn has_headers_of(&self, other: &Self) -> bool {
+        let comparable = |details: &Self| {
+            let all = details.headers.iter().map(|(name, value)| (name.clone(), decoded(value)));
+            let is_idle = |(name, value): &(String, String)| {
+                HEADERS[5..].contains(&name.as_str())
+                    || (name == HEADERS[0] && DEFAULT_TYPES.contains(&value.as_str()))
+                    || (name == HEADERS[1] && value == "aws-chunked")
+                    || value.is_empty()
+            };
+            Vec::from_iter(all.filter(|it| !is_idle(it)))
+        };
+        self.headers == other.headers || comparable(self) == comparable(other)
+    }
+
+    pub(crate) fn has_lock_of(&self, other: &Self) -> bool {
+        (&self.retention, self.has_hold) == (&other.retention, other.has_hold)
+    }
+
+    /// Whether it has anything that a file cannot keep.
+    pub(crate) fn exceeds_file(&self) -> bool {
+        self.headers.keys().any(|name| name != HEADERS[0])
+            || !self.tags.is_empty()
+            || !self.has_lock_of(&Self::default())
+    }
+
+    pub(crate) fn tags_query(&self) -> String {
+        let encode = |text| String::from_iter(percent::encode(text, percent::COMPONENT));
+        Vec::from_iter(
+            self.tags.iter().map(|(key, value)| format!("{}={}", encode(key), encode(value))),
+        )
+        .join("&")
+    }
+}
+
+fn parse_tags(query: &str) -> BTreeMap<String, String> {
+    let decode =
+        |text: &str| percent::decode(&text.replace('+', " ")).unwrap_or_else(|| text.to_owned());
+    let pairs = query
+        .split('&')
+        .filter(|it| !it.is_empty())
+        .map(|it| it.split_once('=').unwrap_or((it, "")));
+    pairs.map(|(key, value)| (decode(key), decode(value))).collect()
+}
+
+/// The text of a header that may be in the encoded words of RFC 2047.
+fn decoded(value: &[u8]) -> String {
+    let word = |word: &str| {
+        let [charset, form, data] = <[&str; 3]>::try_from(Vec::from_iter(
+            word.strip_prefix("=?")?.strip_suffix("?=")?.split('?'),
+        ))
+        .ok()?;
+        match form.to_ascii_uppercase().as_str() {
+            _ if !charset.eq_ignore_ascii_case("utf-8") => None,
+            "B" => String::from_utf8(BASE64_STANDARD.decode(data).ok()?).ok(),
+            _ => percent::decode(&data.replace('%', "%25").replace('=', "%").replace('_', " ")),
+        }
+    };
+    let text = String::from_utf8_lossy(value);
+    text.split(' ').map(word).collect::<Option<String>>().unwrap_or_else(|| text.trim().to_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn metadata_is_compared_without_its_encoding() {
+        let of =
+            |value: &str| VersionDetails::of([("X-Amz-Meta-Name", value.as_bytes())].into_iter());
+        assert!(of("ä b").has_headers_of(&of("=?UTF-8?B?w6Q=?= =?UTF-8?q?_b?=")));
+        assert!(!of("ä b").has_headers_of(&of("=?UTF-8?B?w6Q=?=")));
+    }
+}

@@ -1,0 +1,24 @@
+//! `undercroft mirror`: copies buckets between S3 servers, directories and MinIO's drives. It is a client, and links no engine.
+//!
+//! It keeps no state. A *pass* lists both sides in order, and changes the target where they differ. Passes repeat until
+//! one changes nothing, and that pass is the report. So a run can be killed at any time, and memory does not grow with
+//! the number of keys.
+//!
+//! Undercroft and MinIO keep each version's id, date and ETag. Other targets get the current objects.
+
+mod copy;
+mod details;
+mod fault;
+mod identities;
+mod key;
+mod pass;
+mod progress;
+mod report;
+mod run;
+mod settings;
+mod stores;
+
+pub use fault::MirrorFault;
+pub use report::MirrorReport;
+pub use run::{MirrorOptions, run};
+pub use stores::{MirrorPlace, ServerPlace, StoreKind};

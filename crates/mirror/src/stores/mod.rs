@@ -1,0 +1,280 @@
+//! The places that a mirror reads and writes.
+
+mod drives;
+pub(crate) mod folder;
+mod listing;
+pub(crate) mod server;
+
+use std::ops::Range;
+use std::path::PathBuf;
+use std::sync::Arc;
+
+use bytes::Bytes;
+use futures::stream::{self, BoxStream, StreamExt as _};
+use minio_drives::{FoundVersion, MinioDrives, OpenError, SYSTEM_FOLDER};
+use minio_forms::identities::IdentityExport;
+use outbound::{Endpoint, OutboundClient};
+use runtime::Clock;
+use runtime::disk::RealDisk;
+use s3_client::Credentials;
+use tokio::sync::mpsc;
+
+use self::drives::DriveStore;
+use self::folder::FolderStore;
+use self::server::ServerStore;
+use crate::details::{VersionChecksum, VersionDetails};
+use crate::fault::{FaultKind, MirrorFault, MirrorResult};
+use crate::report::{Findings, Severity};
+
+/// The id of a version that was written without versioning.
+pub(crate) const NULL_ID: &str = "null";
+
+pub(crate) type ByteStream = BoxStream<'static, MirrorResult<Bytes>>;
+
+/// A source or a target, as the operator names it.
+pub enum MirrorPlace {
+    /// An S3 server.
+    Server(ServerPlace),
+    /// One directory of files, or the drives of a MinIO.
+    Directories(Vec<PathBuf>),
+}
+
+/// A server, or a part of it.
+pub struct ServerPlace {
+    /// Its address.
+    pub endpoint: Endpoint,
+    /// Empty, `BUCKET` or `BUCKET/PREFIX`.
+    pub path: String,
+    /// The key that signs.
+    pub credentials: Credentials,
+    /// Its kind, if a proxy hides that.
+    pub kind: Option<StoreKind>,
+}
+
+/// The program behind a place.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum StoreKind {
+    /// Undercroft.
+    Undercroft,
+    /// MinIO.
+    Minio,
+    /// Any other S3 server.
+    S3,
+    /// The drives of a MinIO.
+    Drives,
+    /// A directory of files.
+    Folder,
+}
+
+impl StoreKind {
+    /// Whether it takes versions with their ids, dates and ETags.
+    pub(crate) fn takes_versions(self) -> bool {
+        matches!(self, Self::Undercroft | Self::Minio)
+    }
+
+    pub(crate) fn is_minios(self) -> bool {
+        matches!(self, Self::Minio | Self::Drives)
+    }
+}
+
+/// A key in a bucket. The bucket of a directory is one of its folders, or empty for the directory itself.
+#[derive(Clone, Debug)]
+pub(crate) struct KeyAddress {
+    pub(crate) bucket: Arc<str>,
+    pub(crate) key: String,
+}
+
+/// A version or a delete marker in a listing.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct ListedVersion {
+    pub(crate) id: String,
+    pub(crate) date_ns: i128,
+    pub(crate) is_marker: bool,
+    pub(crate) size: u64,
+    /// Without quotes; empty for a file.
+    pub(crate) etag: String,
+    /// Set if the listing has them.
+    pub(crate) details: Option<Box<VersionDetails>>,
+    pub(crate) unreadable: Option<String>,
+    pub(crate) on_drives: Option<Arc<FoundVersion>>,
+}
+
+#[derive(Debug)]
+pub(crate) struct ListedKey {
+    pub(crate) key: String,
+    /// Newest first.
+    pub(crate) versions: Vec<ListedVersion>,
+}
+
+/// A part that a version was uploaded in.
+#[derive(Clone, Debug)]
+pub(crate) struct SourcePart {
+    pub(crate) len: u64,
+    pub(crate) checksum: Option<VersionChecksum>,
+}
+
+/// The reading side of a place. Its calls make one attempt, except for listings.
+#[async_trait::async_trait]
+pub(crate) trait ObjectStore: Send + Sync + 'static {
+    fn kind(&self) -> StoreKind;
+
+    async fn buckets(&self) -> MirrorResult<Vec<String>>;
+
+    /// Fails if the bucket does not exist, so that a mistyped name creates nothing in the target.
+    async fn require(&self, _: &KeyAddress) -> MirrorResult<()> {
+        Ok(())
+    }
+
+    /// The keys that begin with `from.key`, in the order of their bytes. The stream ends after a failure.
+    fn list(self: Arc<Self>, from: KeyAddress) -> BoxStream<'static, MirrorResult<ListedKey>>;
+
+    async fn describe(
+        &self,
+        at: &KeyAddress,
+        version: &ListedVersion,
+    ) -> MirrorResult<VersionDetails>;
+
+    /// Reads a range, or else the whole version with its details.
+    async fn read(
+        &self,
+        at: &KeyAddress,
+        version: &ListedVersion,
+        range: Option<Range<u64>>,
+    ) -> MirrorResult<(VersionDetails, ByteStream)>;
+
+    /// The part at `index` of a version in parts.
+    async fn part(
+        &self,
+        _: &KeyAddress,
+        _: &ListedVersion,
+        _index: usize,
+    ) -> MirrorResult<Option<SourcePart>> {
+        Ok(None)
+    }
+
+    /// The document of a setting such as `lifecycle`, if the bucket has it.
+    async fn setting(&self, _bucket: &str, _name: &'static str) -> MirrorResult<Option<Bytes>> {
+        Ok(None)
+    }
+
+    /// Its identities, and the key of its root if that is known.
+    async fn identities(&self) -> MirrorResult<Option<(IdentityExport, Option<Credentials>)>> {
+        Ok(None)
+    }
+}
+
+/// The writing side.
+#[derive(Clone)]
+pub(crate) enum MirrorTarget {
+    Server(Arc<ServerStore>),
+    Folder(Arc<FolderStore>),
+}
+
+impl MirrorTarget {
+    pub(crate) fn store(&self) -> Arc<dyn ObjectStore> {
+        match self {
+            Self::Server(server) => server.clone(),
+            Self::Folder(folder) => folder.clone(),
+        }
+    }
+}
+
+impl MirrorPlace {
+    /// The bucket and the prefix that it names; `None` for a whole server or a directory.
+    pub(crate) fn scope(&self) -> Option<KeyAddress> {
+        let Self::Server(ServerPlace { path, .. }) = self else { return None };
+        let (bucket, prefix) = path.split_once('/').unwrap_or((path, ""));
+        let slash = if prefix.is_empty() || prefix.ends_with('/') { "" } else { "/" };
+        (!bucket.is_empty())
+            .then(|| KeyAddress { bucket: bucket.into(), key: format!("{prefix}{slash}") })
+    }
+
+    pub(crate) async fn open_source(
+        self,
+        client: &OutboundClient,
+        clock: &Arc<dyn Clock>,
+        findings: &mut Findings,
+    ) -> MirrorResult<Arc<dyn ObjectStore>> {
+        let dirs = match self {
+            Self::Server(place) => {
+                return Ok(Arc::new(
+                    ServerStore::connect(place, "the source", client, clock).await?,
+                ));
+            }
+            Self::Directories(dirs) => dirs,
+        };
+        if let [dir] = &dirs[..]
+            && !dir.join(SYSTEM_FOLDER).exists()
+        {
+            return Ok(Arc::new(FolderStore::existing(dir)?));
+        }
+        match MinioDrives::open(Arc::new(RealDisk), &dirs) {
+            Ok(drives) => {
+                drives.notes.iter().for_each(|note| findings.add(Severity::Note, note, ""));
+                if drives.lost_sets > 0 {
+                    findings.add(
+                        Severity::Left,
+                        "an erasure set has no drive here, so its objects cannot even be named",
+                        "",
+                    );
+                }
+                Ok(Arc::new(DriveStore(Arc::new(drives))))
+            }
+            Err(OpenError::PlainFiles(dir)) => {
+                let cause = "in MinIO's old plain files, only the files are read: no metadata, settings or users";
+                findings.add(Severity::Left, cause, "");
+                Ok(Arc::new(FolderStore::existing(&dir)?))
+            }
+            Err(error) => Err(MirrorFault::new(FaultKind::Refused, error)),
+        }
+    }
+
+    pub(crate) async fn open_target(
+        self,
+        client: &OutboundClient,
+        clock: &Arc<dyn Clock>,
+    ) -> MirrorResult<MirrorTarget> {
+        match self {
+            Self::Server(place) => Ok(MirrorTarget::Server(Arc::new(
+                ServerStore::connect(place, "the target", client, clock).await?,
+            ))),
+            Self::Directories(dirs) => match &dirs[..] {
+                [dir]
+                    if ![SYSTEM_FOLDER, ".undercroft", "drive.json"]
+                        .iter()
+                        .any(|it| dir.join(it).exists()) =>
+                {
+                    Ok(MirrorTarget::Folder(Arc::new(FolderStore(dir.clone()))))
+                }
+                _ => Err(MirrorFault::new(
+                    FaultKind::Refused,
+                    "the target is a server's drive: name the running server instead",
+                )),
+            },
+        }
+    }
+}
+
+/// The items that `produce` sends from a thread that may block. It ends when `send` returns `false`.
+fn from_thread<T: Send + 'static>(
+    ahead: usize,
+    produce: impl FnOnce(&dyn Fn(T) -> bool) + Send + 'static,
+) -> BoxStream<'static, T> {
+    let (sender, mut receiver) = mpsc::channel(ahead);
+    let thread =
+        tokio::task::spawn_blocking(move || produce(&|item| sender.blocking_send(item).is_ok()));
+    // A panic must not pass for the end of the items.
+    let end = stream::once(thread).filter_map(|ended| async move {
+        ended.err().map(|error| std::panic::resume_unwind(error.into_panic()))
+    });
+    stream::poll_fn(move |context| receiver.poll_recv(context)).chain(end).boxed()
+}
+
+/// The versions of exactly one key, by a listing of its own.
+pub(crate) async fn versions_of(
+    store: Arc<dyn ObjectStore>,
+    at: &KeyAddress,
+) -> MirrorResult<Vec<ListedVersion>> {
+    let first = store.list(at.clone()).next().await.transpose()?;
+    Ok(first.filter(|it| it.key == at.key).map(|it| it.versions).unwrap_or_default())
+}
