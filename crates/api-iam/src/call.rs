@@ -24,6 +24,8 @@ pub struct IamConfig {
     pub region: String,
     /// The base domains of S3's virtual-host style. An unsigned request to a bucket's host belongs to S3.
     pub domains: Vec<String>,
+    /// MinIO's dialect: AssumeRole ignores a `RoleArn` that is not of the caller's tenant or another one here.
+    pub ignores_foreign_roles: bool,
 }
 
 /// An admitted request.

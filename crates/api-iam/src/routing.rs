@@ -60,7 +60,7 @@ pub(crate) fn is_ours(head: &Parts, domains: &[String]) -> bool {
         return QueryApi::of_credential(credential).is_some();
     }
     !query.has("AWSAccessKeyId")
-        && !is_bucket_host(head, domains)
+        && !front::is_bucket_host(head, domains)
         && (query.has("Action") || (head.method == Method::POST && is_form(head)))
 }
 
@@ -68,16 +68,6 @@ fn is_form(head: &Parts) -> bool {
     let value = head.headers.get(header::CONTENT_TYPE).and_then(|value| value.to_str().ok());
     let media_type = value.and_then(|value| value.split(';').next()).unwrap_or_default();
     media_type.trim().eq_ignore_ascii_case("application/x-www-form-urlencoded")
-}
-
-fn is_bucket_host(head: &Parts, domains: &[String]) -> bool {
-    let named = head.headers.get(header::HOST).and_then(|host| host.to_str().ok());
-    let host = head.uri.host().or(named).unwrap_or_default();
-    let host =
-        host.split(':').next().unwrap_or_default().trim_end_matches('.').to_ascii_lowercase();
-    let domains = || domains.iter().map(|domain| domain.trim_matches('.').to_ascii_lowercase());
-    !domains().any(|domain| host == domain)
-        && domains().any(|domain| host.ends_with(&format!(".{domain}")))
 }
 
 #[cfg(test)]

@@ -22,6 +22,8 @@ pub struct S3Config {
     pub region: String,
     /// Whether requests may be signed for any region, and new buckets may name any.
     pub any_region: bool,
+    /// Set when the server behaves as MinIO does where that differs from AWS.
+    pub dialect: Option<minio_forms::MinioDialect>,
     /// Base domains of virtual-host style (`BUCKET.DOMAIN`), without a port. Path style is always understood.
     /// `["localhost"]` is a good value when none is configured.
     pub domains: Vec<String>,

@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use bucket_web::{CorsGrant, CorsRequest, CorsRules};
+use bucket_web::{CorsGrant, CorsRequest, CorsRule, CorsRules};
 use front::Exchange;
 use http::header::{self, HeaderMap, HeaderName, HeaderValue};
 use http::request::Parts;
@@ -17,6 +17,7 @@ use crate::address::{Target, clip};
 use crate::billing::BilledResource as _;
 use crate::config::S3Config;
 use crate::error::{ApiError, ApiResult, Code};
+use crate::features::dialect;
 use crate::mapping;
 use crate::reply::Reply;
 use crate::telemetry::describe;
@@ -35,12 +36,15 @@ pub(crate) struct BucketCors {
     gate: tenancy::Gate,
     engine: objects::Engine,
     look_ups: Semaphore,
+    /// The origins that may use a bucket without rules.
+    default_origins: Option<Vec<String>>,
 }
 
 impl BucketCors {
     pub(crate) fn new(config: &S3Config) -> Self {
         let (gate, engine) = (config.gate.clone(), config.engine.clone());
-        Self { gate, engine, look_ups: Semaphore::new(LOOK_UPS_MAX) }
+        let default_origins = config.dialect.as_ref().map(|dialect| dialect.cors_origins.clone());
+        Self { gate, engine, look_ups: Semaphore::new(LOOK_UPS_MAX), default_origins }
     }
 
     /// Whether the reply to a request needs [`Self::add_headers`].
@@ -71,14 +75,24 @@ impl BucketCors {
                 .detail("Method", clip(method))
                 .detail("ResourceType", if target.key().is_some() { "OBJECT" } else { "BUCKET" })
         };
-        let bucket = target.bucket().ok_or_else(|| forbidden("Bucket not found"))?;
         exchange.mark_checked();
         exchange.admit_anonymous().await.map_err(|_| Code::SlowDown)?;
-        let (bucket, rules) = match self.rules(bucket).await {
-            Err(error) if error.code() == Code::NoSuchBucket => Err(forbidden("Bucket not found")),
-            found => found?.ok_or_else(|| forbidden("CORS is not enabled for this bucket.")),
-        }?;
         let request = CorsRequest { origin, method, headers: &headers };
+        let mut reply = Reply::empty(StatusCode::OK);
+        let (bucket, rules) = match self.rules(target.bucket()).await {
+            Ok(Some(found)) => found,
+            Err(error) if error.code() != Code::NoSuchBucket => return Err(error),
+            _ if self.grant_by_default(&mut reply, request) => return Ok(reply),
+            _ if self.default_origins.is_some() => {
+                return Err(forbidden(
+                    "No CORS rule and no entry of MINIO_API_CORS_ALLOW_ORIGIN allows this origin.",
+                ));
+            }
+            Ok(None) => {
+                return Err(dialect::hint(forbidden("CORS is not enabled for this bucket.")));
+            }
+            Err(_) => return Err(forbidden("Bucket not found")),
+        };
         let grant = rules.grant(request).ok_or_else(|| {
             forbidden(
                 "This CORS request is not allowed. No CORS rule of the bucket allows its Origin together with its \
@@ -86,16 +100,30 @@ impl BucketCors {
             )
         })?;
         bucket.charge()?;
-        let mut reply = Reply::empty(StatusCode::OK);
         reply.headers.insert(header::VARY, VARY);
         set_grant(&mut reply, request, grant);
         Ok(reply)
     }
 
     /// Lets the page that sent a request read the reply, if a rule allows it. Rules that cannot be read allow nothing.
-    pub(crate) async fn add_headers(&self, head: &Parts, bucket: &BucketName, reply: &mut Reply) {
+    pub(crate) async fn add_headers(
+        &self,
+        head: &Parts,
+        bucket: Option<&BucketName>,
+        reply: &mut Reply,
+    ) {
         let Some(origin) = text(&head.headers, header::ORIGIN) else { return };
-        let Ok(Some((_, rules))) = self.rules(bucket).await else { return };
+        let rules = match self.rules(bucket).await {
+            Ok(Some((_, rules))) => rules,
+            Err(error) if error.code() != Code::NoSuchBucket => return,
+            _ => {
+                self.grant_by_default(
+                    reply,
+                    CorsRequest { origin, method: head.method.as_str(), headers: &[] },
+                );
+                return;
+            }
+        };
         // Also without a grant: a cache must not give this reply to an allowed origin.
         reply.headers.insert(header::VARY, VARY);
         // As on AWS, an announced method counts outside a preflight, too. A page cannot set that header.
@@ -107,7 +135,30 @@ impl BucketCors {
         }
     }
 
-    async fn rules(&self, bucket: &BucketName) -> ApiResult<Option<(BucketRef, Arc<CorsRules>)>> {
+    /// Applies the default of MinIO's dialect, which allows its origins everything. No cookie authorises a request here.
+    fn grant_by_default(&self, reply: &mut Reply, request: CorsRequest<'_>) -> bool {
+        let Some(origins) = &self.default_origins else { return false };
+        reply.headers.insert(header::VARY, VARY);
+        if !origins.iter().any(|pattern| minio_forms::matches_glob(pattern, request.origin)) {
+            return false;
+        }
+        // With credentials, a browser takes no wildcard.
+        let exposed_headers =
+            reply.headers.keys().map(ToString::to_string).chain(["date".to_owned()]).collect();
+        let rule = CorsRule {
+            methods: vec![request.method.to_owned()],
+            exposed_headers,
+            ..CorsRule::default()
+        };
+        set_grant(reply, request, CorsGrant { rule: &rule, is_for_any_origin: false });
+        true
+    }
+
+    async fn rules(
+        &self,
+        bucket: Option<&BucketName>,
+    ) -> ApiResult<Option<(BucketRef, Arc<CorsRules>)>> {
+        let bucket = bucket.ok_or(Code::NoSuchBucket)?;
         let _turn = self.look_ups.acquire().await.map_err(|_| Code::ServiceUnavailable)?;
         let proof = self.gate.own_settings(bucket.clone()).await.map_err(mapping::refusal)?;
         let rules = self.engine.applied_cors(&proof).await.map_err(mapping::failure)?;

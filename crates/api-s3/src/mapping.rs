@@ -158,7 +158,12 @@ pub(crate) fn sharing(error: objects::SharingError) -> ApiError {
         SharingError::InvalidPolicy(error) => {
             ApiError::with(Code::MalformedPolicy, error.to_string())
         }
-        SharingError::PublicPolicy => blocked("BlockPublicPolicy", "policies"),
+        SharingError::PublicPolicy => {
+            let error = blocked("BlockPublicPolicy", "policies");
+            let message =
+                format!("{} With `--dialect minio`, new buckets do not have it.", error.message());
+            error.saying(message)
+        }
         SharingError::PublicAcl => blocked("BlockPublicAcls", "ACLs"),
         SharingError::AclsDisabled => Code::AccessControlListNotSupported.into(),
         SharingError::AclInUse => ApiError::with(

@@ -143,15 +143,15 @@ pub(crate) fn check_query(method: &Method, target: &Target, query: &Query) -> Ap
 pub(crate) fn check_headers(operation: Operation, headers: &HeaderMap) -> ApiResult<()> {
     for (name, value) in headers {
         let name = name.as_str();
-        // MinIO's clients send it with every removal of a bucket by force. One that is not empty stays, and the answer says so.
-        let is_harmless = operation == Operation::DeleteBucket && name == "x-minio-force-delete";
+        let is_delete = matches!(operation, Operation::DeleteBucket | Operation::DeleteObject);
+        let is_force = is_delete && name == "x-minio-force-delete";
         let is_condition = operation == Operation::DeleteObject
             && [IF_SIZE_HEADER, IF_TIME_HEADER].contains(&name);
         if replica::reads_header(crate::route::is_replica(operation, headers), name) {
             continue;
         }
         // Every read is consistent.
-        if is_harmless || is_condition || name == "x-tigris-consistent" {
+        if is_force || is_condition || name == "x-tigris-consistent" {
             continue;
         }
         let text = value.to_str().unwrap_or("?");

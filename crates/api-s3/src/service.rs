@@ -68,9 +68,8 @@ impl Face for Service {
                 });
             if BucketCors::concerns(&parts)
                 && let Ok(target) = self.target(&parts)
-                && let Some(bucket) = target.bucket()
             {
-                Box::pin(self.cors.add_headers(&parts, bucket, &mut reply)).await;
+                Box::pin(self.cors.add_headers(&parts, target.bucket(), &mut reply)).await;
             }
             if let Some(logged) = logged {
                 logged.complete(&self.shared.config, exchange, &mut reply).await;

@@ -6,6 +6,7 @@ pub mod check;
 pub mod help;
 pub mod machine;
 pub mod meta;
+pub mod mirror;
 pub mod operator;
 pub mod output;
 pub mod places;

@@ -172,6 +172,9 @@ def tenants_and_keys(api: Api) -> None:
     api.call("DELETE /v1/tenants/{id}", "acme", expect=409)
     api.call("DELETE /v1/keys/{id}", key)
     api.call("DELETE /v1/keys/{id}", key, expect=404)
+    assert api.call("POST /v1/keys/{id}", "app@acme", {"tenant": "acme", "secret": "not-a-secret"})[0]["id"] == "app@acme"
+    api.call("POST /v1/keys/{id}", "app@acme", {"secret": "not-a-secret"}, expect=409)
+    api.call("DELETE /v1/keys/{id}", "app@acme")
     assert api.call("DELETE /v1/tenants/{id}", "acme") == tenant
     api.call("GET /v1/tenants/{id}", "acme", expect=404)
 

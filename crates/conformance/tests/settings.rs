@@ -132,7 +132,7 @@ fn minios_command_line_starts_a_server_that_passes_its_health_checks() {
     when_ready(|| link("mc", "ready local"));
     when_ready(|| run(&scratch, "health"));
     assert_refused(&link("curl", &format!("{}/one", server.s3())), &["not curl"]);
-    assert_refused(&link("mc", "mb local/three"), &["not mc", "UNDERCROFT_BUCKETS"]);
+    assert_refused(&link("mc", "mirror . local/one"), &["Undercroft's mc", "from-minio.md"]);
     server.stop();
 
     let server =
@@ -151,7 +151,7 @@ fn a_start_that_cannot_work_makes_nothing() {
     scratch.folder("old/.minio.sys");
     assert_refused(
         &run(&scratch, &format!("server old {FREE_PORTS}")),
-        &["MinIO's data", "rclone"],
+        &["MinIO's data", "undercroft mirror old"],
     );
     assert_eq!(std::fs::read_dir(old).expect("there").count(), 1);
     std::fs::set_permissions(closed, std::fs::Permissions::from_mode(0o555)).expect("set");

@@ -4,7 +4,10 @@
 const EXPANSION_MAX: usize = 1024;
 
 /// Expands each `{FIRST...LAST}`. A leading zero pads the numbers.
-pub(crate) fn expand(text: &str) -> Result<Vec<String>, String> {
+///
+/// # Errors
+/// A malformed or huge range.
+pub fn expand(text: &str) -> Result<Vec<String>, String> {
     let parts = text.split_once('{').and_then(|(head, rest)| Some((head, rest.split_once('}')?)));
     let Some((head, (range, tail))) = parts.filter(|_| text.contains("..") || text.contains('…'))
     else {

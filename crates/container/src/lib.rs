@@ -3,6 +3,7 @@
 //!
 //! Not here: MinIO's health endpoints (crate `api-s3`).
 
+mod dialect;
 mod ellipsis;
 mod names;
 mod probe;
@@ -10,6 +11,8 @@ mod server;
 mod variables;
 mod volumes;
 
+pub use dialect::{DRIVE_FOLDER, Dialect, MinioSettings, MinioWebhook};
+pub use ellipsis::expand;
 pub use names::{ProgramCall, program_call};
 pub use probe::{HealthProbe, ProbeError};
 pub use server::{as_serve, server_command};

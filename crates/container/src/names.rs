@@ -1,7 +1,7 @@
 //! The names under which old compose files call programs in the image: `minio`, `mc` and `curl`.
 
 use std::ffi::OsString;
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs as _};
 use std::path::Path;
 
 use settings::refusal;
@@ -24,10 +24,12 @@ const CURL_SWITCHES: [&str; 6] =
 const CURL_LETTERS: &str = "fsSkILiq";
 const CURL_LIMITS: [&str; 4] = ["-m", "--max-time", "--connect-timeout", "--retry"];
 
-const NO_CURL: &str = "this is Undercroft, not curl: it only answers health checks on loopback, such as \
+const NO_CURL: &str = "this is Undercroft, not curl: it only runs health checks on loopback or in a private network, such as \
                        `curl -f http://localhost:9000/minio/health/live`. `undercroft health` does the same";
-const NO_MC: &str = "this is Undercroft, not mc: it only answers `mc ready local`. To make buckets at the \
-                     start, set UNDERCROFT_BUCKETS; for all else, use an S3 client from another image";
+/// The first words of mc's commands. An image that replaces mc's own gets them without the program's name.
+const MC_COMMANDS: [&str; 6] = ["alias", "mb", "rb", "anonymous", "admin", "ready"];
+/// A page of MinIO's console, which some health checks fetch.
+const CONSOLE_PAGE: &str = "/minio/index.html";
 
 /// The meaning of a command line. Each list of arguments begins with the program's name.
 #[derive(Debug, PartialEq, Eq)]
@@ -38,12 +40,14 @@ pub enum ProgramCall {
     Server(Vec<OsString>),
     /// A health check in curl's form.
     Curl(HealthProbe),
+    /// A command of mc, without the program's name.
+    Mc(Vec<String>),
 }
 
 /// Classifies `args` by the name of the program, or by a first argument that names one.
 ///
 /// # Errors
-/// When they ask `mc` or `curl` for more than a health check.
+/// When they ask `curl` for more than a health check.
 pub fn program_call(mut args: Vec<OsString>) -> Result<ProgramCall, clap::Error> {
     let name_at = |args: &[OsString], at: usize| {
         let name = Path::new(args.get(at)?).file_name()?;
@@ -55,12 +59,16 @@ pub fn program_call(mut args: Vec<OsString>) -> Result<ProgramCall, clap::Error>
     let words: Vec<_> = args.iter().skip(1).map(|arg| arg.to_string_lossy()).collect();
     let words: Vec<&str> = words.iter().map(AsRef::as_ref).collect();
     let command = words.iter().enumerate().find(|(_, word)| !word.starts_with('-'));
+    let mc = || ProgramCall::Mc(words.iter().map(|word| (*word).to_owned()).collect());
     match (name_at(&args, 0), command) {
         (Some("curl"), _) => curl(&words).map(ProgramCall::Curl).ok_or_else(|| refusal(NO_CURL)),
-        (Some("mc"), Some((_, &"ready"))) => {
+        (Some("mc"), Some((at, &"ready")))
+            if words.get(at + 1).is_none_or(|it| *it == "local" || it.starts_with('-')) =>
+        {
             Ok(ProgramCall::Own(vec!["undercroft".into(), "health".into()]))
         }
-        (Some("mc"), _) => Err(refusal(NO_MC)),
+        (Some("mc"), _) => Ok(mc()),
+        (None, Some((0, word))) if MC_COMMANDS.contains(word) => Ok(mc()),
         (_, Some((at, &"server"))) => {
             args.remove(at + 1);
             Ok(ProgramCall::Server(args))
@@ -75,6 +83,8 @@ fn curl(words: &[&str]) -> Option<HealthProbe> {
         let letters = word.strip_prefix('-');
         if CURL_LIMITS.contains(&word) {
             words.next()?.parse::<f64>().ok()?;
+        } else if ["-A", "--user-agent"].contains(&word) {
+            words.next()?;
         } else if ["-o", "--output"].contains(&word) {
             words.next().filter(|file| *file == "/dev/null")?;
         } else if letters.is_none() && probe.is_none() {
@@ -92,16 +102,29 @@ fn health_url(url: &str) -> Option<HealthProbe> {
     let (scheme, rest) = url.split_once("://").unwrap_or(("http", url));
     let is_tls = ["http", "https"].contains(&scheme).then_some(scheme == "https")?;
     let (authority, path) = rest.split_at(rest.find('/')?);
-    let path = HEALTH_PATHS.into_iter().find(|known| *known == path)?;
+    let path = if path == CONSOLE_PAGE {
+        "/livez"
+    } else {
+        HEALTH_PATHS.into_iter().find(|known| *known == path)?
+    };
     let (host, port) = match authority.rsplit_once(':').filter(|_| !authority.ends_with(']')) {
         Some((host, port)) => (host, port.parse().ok()?),
         None => (authority, if is_tls { 443 } else { 80 }),
     };
     let ip: IpAddr = match host {
         "localhost" | "0.0.0.0" => Ipv4Addr::LOCALHOST.into(),
-        host => host.trim_matches(['[', ']']).parse().ok()?,
+        host if host.contains('@') => return None,
+        host => (host.trim_matches(['[', ']']), port).to_socket_addrs().ok()?.min()?.ip(),
     };
-    ip.is_loopback().then_some(HealthProbe { address: SocketAddr::new(ip, port), is_tls, path })
+    let is_private = match ip {
+        IpAddr::V4(ip) => ip.is_private(),
+        IpAddr::V6(ip) => ip.is_unique_local(),
+    };
+    (ip.is_loopback() || is_private).then_some(HealthProbe {
+        address: SocketAddr::new(ip, port),
+        is_tls,
+        path,
+    })
 }
 
 #[cfg(test)]
@@ -123,11 +146,16 @@ mod tests {
         assert_eq!(call("mc ready local"), Ok(ProgramCall::Own(words("undercroft health"))));
         let own = "undercroft tenant create server";
         assert_eq!(call(own), Ok(ProgramCall::Own(words(own))));
-        assert!(call("mc mb local/a").expect_err("no mc").contains("UNDERCROFT_BUCKETS"));
+        for line in ["mc mb local/a", "undercroft mb local/a"] {
+            assert_eq!(
+                call(line),
+                Ok(ProgramCall::Mc(vec!["mb".to_owned(), "local/a".to_owned()]))
+            );
+        }
     }
 
     #[test]
-    fn curl_takes_only_health_checks_on_loopback() {
+    fn curl_takes_only_health_checks_of_near_hosts() {
         let probe = |address: &str, is_tls, path| {
             Ok(ProgramCall::Curl(HealthProbe {
                 address: address.parse().expect("valid"),

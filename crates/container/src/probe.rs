@@ -1,4 +1,4 @@
-//! Asks a server on this machine whether it is healthy, by HTTP or HTTPS.
+//! Asks a server whether it is healthy, by HTTP or HTTPS.
 //!
 //! The probe accepts any certificate: it sends no secret, and certificates name the public host rather than loopback.
 

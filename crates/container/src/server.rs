@@ -8,8 +8,10 @@ use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Args, Command, FromArgMatches as _};
 use settings::{EnvironmentVariables, SettingsCatalog, listen_address, refusal};
 
+use crate::dialect;
 use crate::ellipsis::expand;
 use crate::variables::{self, ADDRESS, CONSOLE_ADDRESS, CONSOLE_LISTEN, VOLUMES};
+use crate::volumes::drive_of;
 
 /// The usual ports of our other listeners, which MinIO's flags may claim.
 const OTHER_LISTENERS: [(&str, u16); 2] = [("admin-listen", 9001), ("tables-listen", 8000)];
@@ -40,6 +42,14 @@ struct MinioArgs {
     /// Serve HTTPS with public.crt and private.key in this directory.
     #[arg(long, short = 'S', value_name = "DIR")]
     certs_dir: Option<PathBuf>,
+    /// With --dialect minio, a directory whose folder certs stands for --certs-dir. [default: ~/.minio]
+    #[arg(long, short = 'C', value_name = "DIR")]
+    config_dir: Option<PathBuf>,
+
+    /// Ignored: ETags are always those of S3.
+    #[arg(long, alias = "no-compat", hide = true)]
+    compat: bool,
+
     /// Log only warnings and errors.
     #[arg(long)]
     quiet: bool,
@@ -49,6 +59,9 @@ struct MinioArgs {
     /// Ignored: the log never contains secrets.
     #[arg(long)]
     anonymous: bool,
+
+    #[arg(skip)]
+    is_dialect: bool,
 }
 
 /// The subcommand `server` with MinIO's flags, for the help.
@@ -69,9 +82,12 @@ pub fn as_serve(
     let own = serve.get_arguments().map(|arg| SettingsCatalog::optional(arg.clone()).hide(true));
     let command = server_command().bin_name("undercroft server").args(own);
     let matches = command.try_get_matches_from(args)?;
-    let minio = MinioArgs::from_arg_matches(&matches)?;
-    let mut warnings = variables::apply(environment)?;
+    let mut minio = MinioArgs::from_arg_matches(&matches)?;
     let mut flags: Vec<_> = serve.get_arguments().flat_map(|arg| given(arg, &matches)).collect();
+    let flag = flags.iter().find(|(name, _)| *name == "dialect").and_then(|(_, it)| it.as_deref());
+    minio.is_dialect = dialect::is_minio(flag, environment);
+    let mut warnings = variables::apply(environment, minio.is_dialect)?;
+    minio.find_certificates(environment, &mut warnings);
     let own_admin = flags.iter().find(|(name, _)| *name == "admin-listen");
     let own_admin = own_admin.and_then(|(_, text)| listen_address(text.as_ref()?.to_str()?).ok());
     let translated = minio.flags(environment, own_admin, &mut warnings)?;
@@ -97,6 +113,24 @@ fn given<'a>(arg: &'a Arg, matches: &ArgMatches) -> Vec<(&'a str, Option<OsStrin
 }
 
 impl MinioArgs {
+    /// MinIO serves HTTPS as soon as its folder has a certificate.
+    fn find_certificates(
+        &mut self,
+        environment: &EnvironmentVariables,
+        warnings: &mut Vec<String>,
+    ) {
+        let at_home = environment.get("HOME").map(|home| Path::new(home).join(".minio"));
+        let dir = self.config_dir.take().or(at_home).map(|dir| dir.join("certs"));
+        match dir.filter(|dir| self.certs_dir.is_none() && dir.join("public.crt").exists()) {
+            Some(dir) if self.is_dialect => self.certs_dir = Some(dir),
+            Some(dir) => warnings.push(format!(
+                "the certificate in {} is not used: give --certs-dir, or `--dialect minio`",
+                dir.display()
+            )),
+            None => {}
+        }
+    }
+
     /// The flags of `serve` with the same meaning. `own_admin` is the value of our flag `--admin-listen`.
     fn flags(
         self,
@@ -120,7 +154,11 @@ impl MinioArgs {
         }
         let mut flags = Vec::new();
         for dir in &dirs {
-            flags.extend(drives(dir)?.into_iter().map(|dir| ("data", dir.into())));
+            flags.extend(
+                drives(dir)?
+                    .into_iter()
+                    .map(|dir| ("data", drive_of(dir.into(), self.is_dialect).into())),
+            );
         }
         let (mut ports, mut console) = (Vec::new(), None);
         for (name, flag, text, fallback) in [

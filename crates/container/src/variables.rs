@@ -3,7 +3,10 @@
 use std::ffi::OsString;
 use std::path::Path;
 
+use minio_forms::anonymous::AnonymousAccess;
 use settings::{EnvironmentVariables, is_service_link, read_secret, refusal};
+
+use crate::dialect;
 
 const KEYS: [&str; 2] = ["UNDERCROFT_ACCESS_KEY_ID", "UNDERCROFT_SECRET_ACCESS_KEY"];
 /// The current names, then the older ones.
@@ -38,7 +41,10 @@ pub fn unused_keys(environment: &EnvironmentVariables) -> Option<String> {
 }
 
 /// Sets our variables from MinIO's; ours win. Returns warnings about what has no effect.
-pub(crate) fn apply(environment: &mut EnvironmentVariables) -> Result<Vec<String>, clap::Error> {
+pub(crate) fn apply(
+    environment: &mut EnvironmentVariables,
+    is_minio: bool,
+) -> Result<Vec<String>, clap::Error> {
     apply_keys(environment)?;
     for (alias, name) in ALIASES {
         if let Some(value) = environment.get(alias).map(OsString::from) {
@@ -51,17 +57,21 @@ pub(crate) fn apply(environment: &mut EnvironmentVariables) -> Result<Vec<String
     }) {
         environment.set_from_alias(CONSOLE_LISTEN, BROWSER, "off".into());
     }
-    let mut warnings = apply_buckets(environment);
+    let mut warnings = apply_buckets(environment, is_minio);
     let is_read = |name: &str| {
         let key = name.strip_suffix("_FILE").unwrap_or(name);
         MINIO_KEYS.as_flattened().contains(&key)
             || ALIASES.iter().any(|(alias, _)| *alias == name)
+            || (is_minio && dialect::reads(name))
             || [BUCKETS, BROWSER, ADDRESS, CONSOLE_ADDRESS, VOLUMES].contains(&name)
     };
     let theirs = environment.names().filter(|name| name.starts_with("MINIO_"));
     let ignored: Vec<_> = theirs.filter(|name| !is_read(name) && !is_service_link(name)).collect();
     if !ignored.is_empty() {
         warnings.push(format!("these variables of MinIO have no effect: {}", ignored.join(", ")));
+    }
+    if ignored.iter().any(|name| dialect::reads(name)) {
+        warnings.push("`--dialect minio` reads MinIO's variables for CORS and webhooks".to_owned());
     }
     Ok(warnings)
 }
@@ -96,20 +106,28 @@ fn apply_keys(environment: &mut EnvironmentVariables) -> Result<(), clap::Error>
 }
 
 /// Reads `NAME[:POLICY]`, separated by commas, semicolons or spaces.
-fn apply_buckets(environment: &mut EnvironmentVariables) -> Vec<String> {
-    let Some(list) = environment.get(BUCKETS).map(|list| list.to_string_lossy().into_owned())
-    else {
+pub(crate) fn default_buckets(environment: &EnvironmentVariables) -> Vec<(String, String)> {
+    let Some(list) = environment.get(BUCKETS).map(|list| list.to_string_lossy()) else {
         return Vec::new();
     };
     let entries =
         list.split([',', ';', ' ']).map(|entry| entry.split_once(':').unwrap_or((entry, "none")));
-    let names: Vec<_> = entries.clone().map(|(name, _)| name).collect();
-    environment.set_from_alias("UNDERCROFT_BUCKETS", BUCKETS, names.join(",").into());
-    let public = entries.filter(|(_, policy)| !["none", "private"].contains(policy));
-    let warning = |(name, policy)| {
-        format!("{BUCKETS}: the bucket {name} stays private; the policy `{policy}` has no effect")
+    entries.map(|(name, policy)| (name.to_owned(), policy.to_owned())).collect()
+}
+
+fn apply_buckets(environment: &mut EnvironmentVariables, is_minio: bool) -> Vec<String> {
+    let entries = default_buckets(environment);
+    if !entries.is_empty() {
+        let names = Vec::from_iter(entries.iter().map(|(name, _)| name.as_str()));
+        environment.set_from_alias("UNDERCROFT_BUCKETS", BUCKETS, names.join(",").into());
+    }
+    let warning = |(name, policy): (String, String)| {
+        let is_known = AnonymousAccess::parse(&policy).is_some();
+        let cure = if is_known { " without `--dialect minio`" } else { "" };
+        let is_met = ["none", "private"].contains(&policy.as_str()) || (is_minio && is_known);
+        (!is_met).then(|| format!("{BUCKETS}: the bucket {name} stays private; the policy `{policy}` has no effect{cure}"))
     };
-    public.map(warning).collect()
+    entries.into_iter().filter_map(warning).collect()
 }
 
 #[cfg(test)]
@@ -122,7 +140,7 @@ mod tests {
     fn applied(variables: &str) -> Result<(String, Vec<String>), String> {
         let mut environment =
             variables.split(' ').filter_map(|pair| pair.split_once('=')).collect();
-        let warnings = apply(&mut environment).map_err(|error| error.to_string())?;
+        let warnings = apply(&mut environment, false).map_err(|error| error.to_string())?;
         let names = KEYS.into_iter().chain(["UNDERCROFT_REGION", "UNDERCROFT_BUCKETS"]);
         let values = names.filter_map(|name| environment.get(name)?.to_str());
         Ok((values.collect::<Vec<_>>().join(" "), warnings))

@@ -7,20 +7,23 @@ use rustix::fs::{Access, access};
 use rustix::io::Errno;
 use rustix::process::{getgid, getuid};
 
+use crate::DRIVE_FOLDER;
+
 /// The file that marks a drive of ours.
 const IDENTITY: &str = "drive.json";
+const MINIO_SYSTEM: &str = ".minio.sys";
 
 /// A directory cannot become a drive.
 #[derive(Debug, thiserror::Error)]
 pub enum VolumeError {
     /// MinIO has used it.
     #[error(
-        "{} holds MinIO's data (.minio.sys), which Undercroft cannot read. Nothing was changed. Start on a new, \
-         empty volume; to keep the objects, copy them from the running MinIO with `mc mirror --preserve`. \
-         No copy keeps old versions, and rclone also drops locks and tags: see docs/start/from-minio.md",
-        .0.display()
+        "{dirs} holds MinIO's data (.minio.sys). Nothing was changed. Start on a new, empty volume, and copy the \
+         buckets, versions and users into it with `undercroft mirror {dirs} http://HOST:9000`, which only reads \
+         the old one. See docs/start/from-minio.md",
+        dirs = Vec::from_iter(.0.iter().map(|dir| dir.to_string_lossy())).join(" ")
     )]
-    MinioData(PathBuf),
+    MinioData(Vec<PathBuf>),
     /// This process may not write to it.
     #[error(
         "user {user} cannot write to {}, which belongs to user {owner}. Nothing was changed. Run `chown -R \
@@ -49,13 +52,22 @@ pub fn check_volumes(dirs: &[PathBuf]) -> Result<(), VolumeError> {
     if dirs.iter().any(|dir| dir.join(IDENTITY).exists() && check_volume(dir).is_ok()) {
         return Ok(());
     }
+    let of_minio =
+        Vec::from_iter(dirs.iter().filter(|dir| dir.join(MINIO_SYSTEM).exists()).cloned());
+    if !of_minio.is_empty() {
+        return Err(VolumeError::MinioData(of_minio));
+    }
     dirs.iter().try_for_each(|dir| check_volume(dir))
 }
 
+/// The directory of the drive on a volume. A drive stays where it was made, whatever the dialect of a later start.
+pub(crate) fn drive_of(volume: PathBuf, is_dialect: bool) -> PathBuf {
+    let inner = volume.join(DRIVE_FOLDER);
+    let is_taken = [IDENTITY, MINIO_SYSTEM].iter().any(|name| volume.join(name).exists());
+    if inner.exists() || (is_dialect && !is_taken) { inner } else { volume }
+}
+
 fn check_volume(dir: &Path) -> Result<(), VolumeError> {
-    if dir.join(".minio.sys").exists() {
-        return Err(VolumeError::MinioData(dir.to_owned()));
-    }
     let existing = dir.ancestors().find_map(|path| Some((path, path.metadata().ok()?.uid())));
     match existing {
         Some((path, owner))

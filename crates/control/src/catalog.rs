@@ -69,6 +69,7 @@ pub static OPERATIONS: &[Entry] = &[
     Entry::routed::<RemovePrices>(Delete, "/v1/prices/{id}"),
     Entry::routed::<keys::ListKeys>(Get, "/v1/keys"),
     Entry::routed::<keys::CreateKey>(Post, "/v1/keys"),
+    Entry::routed::<keys::ImportKey>(Post, "/v1/keys/{id}"),
     Entry::routed::<keys::DisableKey>(Post, "/v1/keys/{id}/disable"),
     Entry::routed::<keys::EnableKey>(Post, "/v1/keys/{id}/enable"),
     Entry::routed::<keys::RemoveKey>(Delete, "/v1/keys/{id}"),
@@ -286,6 +287,7 @@ mod tests {
                     json!({ "name": "x" }),
                 ),
                 ("access_top access_idle access_advice", json!({})),
+                ("import_key", json!({ "id": "x", "secret": "y" })),
                 ("add_member remove_member", json!({ "name": "x", "user": "y" })),
                 (
                     "create_policy update_policy put_inline_policy",

@@ -1,16 +1,18 @@
 //! Operations on the access keys in the cluster's records. Keys from a credentials file are changed in that file.
 
-use iam::IamError;
+use iam::{IamError, KeyWrite};
 use kv::KvError;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use tenancy::access_keys::{self, AccessKeyError, Listed};
+use tenancy::Secret;
+use tenancy::access_keys::{self, AccessKeyError, KeySettings, Listed};
 use tenancy::account::TenantError;
 use tenancy::identity::{self, User};
 use types::{AccessKeyId, AccountId, ErrorKind, InvalidName, UnixMillis};
 
 use crate::handles::Control;
 use crate::identities::{IdentityError, TenantScope};
+use crate::metadata::SecretUrl;
 use crate::operation::{Operation, OperationError, Progress};
 use crate::tenants::{TenantInfo, TenantsError};
 
@@ -37,6 +39,23 @@ pub struct CreateKey {
 pub struct CreateUserKey {
     /// The user's name.
     pub user: String,
+    /// The tenant's name or account number; the root account by default.
+    pub tenant: Option<String>,
+    /// One word for the key's purpose.
+    #[serde(default)]
+    pub label: String,
+}
+
+/// Creates an access key with a chosen id and secret, such as one that an application has already.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct ImportKey {
+    /// The access key id: 3 to 128 letters, digits and `_-.@+`.
+    pub id: String,
+    /// The secret: 8 to 256 characters.
+    #[schemars(with = "String")]
+    pub secret: SecretUrl,
+    /// The user's name; none for a key of the tenant's root.
+    pub user: Option<String>,
     /// The tenant's name or account number; the root account by default.
     pub tenant: Option<String>,
     /// One word for the key's purpose.
@@ -87,6 +106,11 @@ pub struct KeyInfo {
     pub last_used_at_ms: Option<UnixMillis>,
     /// The service of its last use, such as `s3`.
     pub last_service: Option<String>,
+    /// The key's own policy, which narrows the rights of its user or root.
+    pub policy: Option<String>,
+    /// The time from which it is refused, in milliseconds since 1970.
+    #[schemars(with = "Option<u64>")]
+    pub expires_at_ms: Option<UnixMillis>,
 }
 
 /// A new access key with its secrets.
@@ -186,6 +210,24 @@ impl Operation for CreateUserKey {
     }
 }
 
+impl Operation for ImportKey {
+    const NAME: &'static str = "import_key";
+    type Reply = Vec<KeyInfo>;
+    type Error = IdentityError;
+
+    async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
+        let scope = TenantScope::open(control, self.tenant.as_deref()).await?;
+        let secret = Some(Secret::new(self.secret.0));
+        let settings = KeySettings { secret, label: Some(self.label), ..KeySettings::default() };
+        scope
+            .iam
+            .put_key(&scope.actor, (self.user.as_deref(), &self.id), &settings, KeyWrite::Create)
+            .await?;
+        let (made, _) = scope.iam.key_last_use(&scope.actor, &self.id).await?;
+        Ok(describe(control, vec![made.key]).await.map_err(IamError::from)?)
+    }
+}
+
 impl Operation for DisableKey {
     const NAME: &'static str = "disable_key";
     type Reply = Vec<KeyInfo>;
@@ -259,6 +301,8 @@ pub(crate) async fn describe(
             user,
             last_used_at_ms,
             last_service,
+            policy: key.limits.policy,
+            expires_at_ms: key.limits.expires_at_ms,
         });
     }
     Ok(described)

@@ -66,6 +66,13 @@ impl Events {
         }
     }
 
+    /// The same, whose operators' targets may lack TLS or lie on loopback, as in MinIO.
+    #[must_use]
+    pub fn lenient_to_operators(self) -> Self {
+        let guard = self.for_operators.guard().lenient();
+        Self { for_operators: self.for_operators.for_service(guard), ..self }
+    }
+
     /// Refuses rules whose targets are not those of `tenant`, or do not exist.
     ///
     /// # Errors

@@ -8,6 +8,7 @@ mod client_keys;
 mod error_codes;
 mod guesses;
 mod gzip;
+mod hosts;
 mod idle;
 mod listener;
 mod pipeline;
@@ -19,6 +20,7 @@ pub use client_keys::client_keys;
 pub use error_codes::code_of;
 pub use guesses::{GuessPacer, PasswordAttempt};
 pub use gzip::decode_gzip;
+pub use hosts::is_bucket_host;
 pub use idle::Idle;
 pub use listener::{HYPER_MAX_HEADERS, Limits, Listener, Peer, TlsFacts, serve};
 pub use pipeline::{

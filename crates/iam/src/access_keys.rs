@@ -32,7 +32,7 @@ impl KeyHolder {
         }
     }
 
-    fn id(&self) -> Option<&EntityId> {
+    pub(crate) fn id(&self) -> Option<&EntityId> {
         if let Self::User(user) = self { Some(&user.head().id) } else { None }
     }
 
@@ -51,7 +51,7 @@ pub struct KeyInfo {
     pub user: Option<String>,
 }
 
-fn parse_id(id: &str) -> IamResult<AccessKeyId> {
+pub(crate) fn parse_id(id: &str) -> IamResult<AccessKeyId> {
     AccessKeyId::new(id).map_err(|_| {
         IamError::Validation("The specified value for accessKeyId is invalid.".to_owned())
     })
@@ -198,7 +198,7 @@ impl Transaction<'_> {
     }
 
     /// [`Self::key_holder`] for a change. A session of root would escape its policies and its expiry through a key of root.
-    async fn holder_to_change(
+    pub(crate) async fn holder_to_change(
         &mut self,
         action: IamAction,
         user: Option<&str>,
@@ -209,6 +209,13 @@ impl Transaction<'_> {
             && matches!(&principal.credential, CredentialKind::Temporary(session) if !session.is_login)
         {
             let message = "Temporary credentials cannot create or change the access keys of root.";
+            return Err(IamError::Denied(message.into()));
+        }
+        if let Actor::Signed { principal, .. } = self.actor
+            && self.iam.is_limited(principal).await?
+        {
+            let message =
+                "A key with a policy or an expiry of its own cannot create or change access keys.";
             return Err(IamError::Denied(message.into()));
         }
         Ok(holder)
@@ -229,7 +236,7 @@ impl Transaction<'_> {
     }
 
     /// The keys of a user, or of root. Root's have no index, because format 1 has them too.
-    fn keys_of<'a>(&'a self, holder: &'a KeyHolder) -> Pending<'a, Vec<Listed>> {
+    pub(crate) fn keys_of<'a>(&'a self, holder: &'a KeyHolder) -> Pending<'a, Vec<Listed>> {
         Box::pin(async move {
             if let KeyHolder::User(identity) = holder {
                 let IdentityRecord::User(user) = &identity.record else {

@@ -42,7 +42,9 @@ pub enum IamError {
     #[error("Users, roles and policies need format 2: run `undercroft upgrade finalize` first.")]
     NeedsFormat2,
     /// The cluster still uses format 2.
-    #[error("Passwords and operators need format 3: run `undercroft upgrade finalize` first.")]
+    #[error(
+        "Passwords, operators and chosen keys need format 3: run `undercroft upgrade finalize` first."
+    )]
     NeedsFormat3,
     /// A new password is too short or too long.
     #[error("{0}")]
@@ -101,6 +103,8 @@ impl From<AccessKeyError> for IamError {
         match error {
             AccessKeyError::Unknown(id) => Self::no_key(id.as_str()),
             AccessKeyError::NoAccount(_) => Self::NoSuchEntity(error.to_string()),
+            AccessKeyError::Unusable(_) => Self::Validation(error.to_string()),
+            AccessKeyError::Taken(_) => Self::AlreadyExists(error.to_string()),
             AccessKeyError::NoKeyring | AccessKeyError::Contended => {
                 Self::Unavailable(error.to_string())
             }

@@ -9,6 +9,7 @@
 mod access_keys;
 mod account;
 pub mod check;
+mod chosen_keys;
 mod entities;
 mod error;
 mod explanation;
@@ -40,6 +41,7 @@ use tenancy::{Gate, Principal, RequestContext, TenantQueues};
 use types::AccountId;
 
 pub use access_keys::{KeyHolder, KeyInfo};
+pub use chosen_keys::KeyWrite;
 pub use entities::{EntitySpec, NewEntity};
 pub use error::IamError;
 pub use explanation::ExplainedSender;

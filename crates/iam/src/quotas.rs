@@ -48,6 +48,8 @@ quotas! {
     TRUST_POLICY_SIZE: "AssumeRolePolicySize" = 2048;
 }
 
+/// MinIO gives a user any number of service accounts.
+pub(crate) const CHOSEN_KEYS: Quota = Quota { name: "ChosenKeysPerUser", max: 1000 };
 pub(crate) const TAGS: Quota = Quota { name: "TagsPerEntity", max: 50 };
 pub(crate) const CLIENT_IDS: Quota = Quota { name: "ClientIdsPerOpenIdConnectProvider", max: 100 };
 pub(crate) const THUMBPRINTS: Quota = Quota { name: "ThumbprintsPerOpenIdConnectProvider", max: 5 };

@@ -36,6 +36,8 @@ pub struct ReplicationFacts {
     pub has_foreign_etag: bool,
     /// One bit for each destination that replication has given up.
     pub failed_slots: u8,
+    /// Set when an import has brought it, so that another bucket may have a version of the same id.
+    pub is_imported: bool,
 }
 
 /// The identity that a version has on the site that sends it.
@@ -53,6 +55,9 @@ pub struct ReplicaSource {
     pub hold_at: UnixMillis,
     /// Whether it is stored although this site has removed it.
     pub revives: bool,
+    /// Set when the version moves here for good. It then counts as this site's own, needs no versioning, and gets no
+    /// default retention.
+    pub is_import: bool,
 }
 
 impl ChangeCause {
@@ -62,19 +67,25 @@ impl ChangeCause {
 }
 
 impl ReplicaSource {
+    /// The actor that its write is recorded under.
+    pub fn cause(&self) -> ChangeCause {
+        if self.is_import { ChangeCause::Client } else { ChangeCause::Replica }
+    }
+
     /// Its date, and the id that orders it among the versions of its key. Every site derives the same id from a name
     /// and a date, and so chooses the same current version.
     pub fn date_and_id(&self, now: UnixMillis, random: VersionId) -> (UnixMillis, VersionId) {
         let nanos = self.written_ns.unwrap_or(now.0.saturating_mul(NANOS_PER_MILLI));
         let date = UnixMillis(nanos / NANOS_PER_MILLI);
+        let by_date = |bits: VersionId| {
+            let low =
+                (nanos % NANOS_PER_MILLI) << NAME_BITS | (bits.get() as u64 % (1 << NAME_BITS));
+            ordered_id(date, VersionId::new(low.into()))
+        };
         let id = match self.name {
             VersionName::Id(id) => id,
-            VersionName::Null => ordered_id(date, random),
-            VersionName::Uuid(name) => {
-                let low =
-                    (nanos % NANOS_PER_MILLI) << NAME_BITS | (name.get() as u64 % (1 << NAME_BITS));
-                ordered_id(date, VersionId::new(low.into()))
-            }
+            VersionName::Null => by_date(random),
+            VersionName::Uuid(name) => by_date(name),
         };
         (date, id)
     }
@@ -87,6 +98,7 @@ impl ReplicaSource {
             tags_at_ms: self.tags_at.0,
             hold_at_ms: self.hold_at.0,
             revives: self.revives,
+            is_import: self.is_import,
         }
     }
 
@@ -98,6 +110,7 @@ impl ReplicaSource {
             tags_at: UnixMillis(wire.tags_at_ms),
             hold_at: UnixMillis(wire.hold_at_ms),
             revives: wire.revives,
+            is_import: wire.is_import,
         })
     }
 }
@@ -122,6 +135,8 @@ pub(super) struct SourceWire {
     hold_at_ms: u64,
     #[prost(bool, tag = "6")]
     revives: bool,
+    #[prost(bool, tag = "7")]
+    is_import: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -138,6 +153,8 @@ pub(super) struct FactsWire {
     has_foreign_etag: bool,
     #[prost(uint32, tag = "6")]
     failed_slots: u32,
+    #[prost(bool, tag = "7")]
+    is_imported: bool,
 }
 
 impl ReplicationFacts {
@@ -149,6 +166,7 @@ impl ReplicationFacts {
             hold_at_ms: self.hold_at.0,
             has_foreign_etag: self.has_foreign_etag,
             failed_slots: self.failed_slots.into(),
+            is_imported: self.is_imported,
         })
     }
 
@@ -161,6 +179,7 @@ impl ReplicationFacts {
             hold_at: UnixMillis(wire.hold_at_ms),
             has_foreign_etag: wire.has_foreign_etag,
             failed_slots: wire.failed_slots.try_into().ok()?,
+            is_imported: wire.is_imported,
         })
     }
 }
@@ -177,7 +196,7 @@ mod tests {
             let [first, second] = [0, 1].map(|at| {
                 let (name, zero) = (VersionName::Uuid(VersionId::new(names[at])), UnixMillis(0));
                 let written_ns = Some(dates[at]);
-                let source = ReplicaSource { name, written_ns, etag: None, tags_at: zero, hold_at: zero, revives: false };
+                let source = ReplicaSource { name, written_ns, etag: None, tags_at: zero, hold_at: zero, is_import: false, revives: false };
                 assert_eq!(ReplicaSource::from_wire(source.to_wire()), Some(source));
                 source.date_and_id(zero, VersionId::new(0)).1
             });

@@ -31,6 +31,8 @@ pub struct WriteOptions {
     pub acl: Option<Acl>,
     /// Makes the object a replica. The face has verified `s3:ReplicateObject`. A copy ignores it.
     pub replica: Option<Box<ReplicaSource>>,
+    /// Lets a body without a declared digest get a lock.
+    pub waives_digest: bool,
 }
 
 /// `If-Match` and `If-None-Match` of a write, against the current object.
@@ -263,6 +265,8 @@ pub struct ListRequest {
     pub after: Option<String>,
     /// Most keys and common prefixes together, 0 to 1000.
     pub max: usize,
+    /// Whether the objects come with their [`ListedObject::details`].
+    pub has_details: bool,
 }
 
 /// A page of objects.
@@ -295,6 +299,19 @@ pub struct ListedObject {
     pub class: StorageClass,
     /// Its restore, if it is archived.
     pub restore: Option<Restore>,
+    /// Set if the request asks for it. The permission to list does not cover it.
+    pub details: Option<Box<ListedDetails>>,
+}
+
+/// The metadata of a listed object.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct ListedDetails {
+    /// Its stored headers.
+    pub headers: ObjectHeaders,
+    /// Its tags.
+    pub tags: Tags,
+    /// Its lock.
+    pub lock: ObjectLock,
 }
 
 /// CreateMultipartUpload.

@@ -32,6 +32,7 @@ pub struct OutboundGuard {
     allowed: Vec<AllowedHost>,
     is_open: bool,
     refuses_private: bool,
+    is_lenient: bool,
     /// Tests have servers only on loopback.
     #[cfg(test)]
     pub(crate) takes_loopback_as_public: bool,
@@ -47,6 +48,12 @@ impl OutboundGuard {
     #[must_use]
     pub fn public_only(&self) -> Self {
         Self { refuses_private: true, ..self.clone() }
+    }
+
+    /// The same guard, which also admits loopback and plain HTTP. Link-local addresses stay refused.
+    #[must_use]
+    pub fn lenient(&self) -> Self {
+        Self { is_lenient: true, ..self.clone() }
     }
 
     /// Exempts every target.
@@ -84,9 +91,10 @@ impl OutboundGuard {
             .filter(|it| !(self.takes_loopback_as_public && it.is_loopback()))
             .collect();
         let private = |it| (self.refuses_private && is_private(it)).then_some("a private");
-        match addresses.into_iter().find_map(|it| forbidden_kind(it).or_else(|| private(it))) {
+        let mut judged = addresses.into_iter().filter(|it| !(self.is_lenient && it.is_loopback()));
+        match judged.find_map(|it| forbidden_kind(it).or_else(|| private(it))) {
             Some(kind) => Err(OutboundError::ForbiddenAddress(endpoint.clone(), kind)),
-            None if endpoint.is_tls => Ok(()),
+            None if endpoint.is_tls || self.is_lenient => Ok(()),
             None => Err(OutboundError::NotEncrypted(endpoint.clone())),
         }
     }

@@ -40,6 +40,8 @@ pub enum CredentialKind {
     Configured,
     /// The cluster's records, which name its user.
     Recorded,
+    /// The same, with a secret that a person has chosen and that can be guessed.
+    Chosen,
     /// A session token with this content.
     Temporary(Arc<Session>),
 }
@@ -195,9 +197,14 @@ impl Credentials {
         given.or_else(|| self.made.read().get(&id)?.1.as_ref().map(|made| made.key.clone()))
     }
 
+    /// Whether the configuration has a key of this id.
+    pub fn is_configured(&self, id: &str) -> bool {
+        AccessKeyId::new(id).is_ok_and(|id| self.given.contains_key(&id))
+    }
+
     /// The key that this token belongs to: its id, a dot, and what only its owner knows.
     pub fn find_token(&self, token: &str) -> Option<AccessKey> {
-        let id = AccessKeyId::new(token.split_once('.')?.0).ok()?;
+        let id = AccessKeyId::new(token.rsplit_once('.')?.0).ok()?;
         let made = self.made.read();
         let made = made.get(&id)?.1.as_ref();
         made.filter(|made| made.token.is_of(token)).map(|made| made.key.clone())

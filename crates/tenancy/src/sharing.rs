@@ -42,6 +42,11 @@ impl BucketAccess {
         Self { v: FORMAT_VERSION, policy: None, acl: None, ownership: None, block: None }
     }
 
+    /// The settings of a new bucket in MinIO's dialect, which has no public access block.
+    pub fn unblocked(tenant: &crate::account::TenantSettings) -> Self {
+        Self { block: None, ..Self::of_new_bucket(tenant) }
+    }
+
     /// The settings of a new bucket in a tenant with these settings.
     pub fn of_new_bucket(tenant: &crate::account::TenantSettings) -> Self {
         if tenant.uses_acls { Self::with_acls() } else { Self::default() }

@@ -90,7 +90,7 @@ impl ObjectKey {
     }
 }
 
-/// An access key id: 3 to 128 of `A-Z a-z 0-9 _ -`. Not a secret.
+/// An access key id: 3 to 128 of `A-Z a-z 0-9 _ - . @ +`. Not a secret.
 #[derive(Clone, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AccessKeyId(String);
 
@@ -103,10 +103,15 @@ impl AccessKeyId {
         if text.len() > 128 {
             return Err(InvalidName::TooLong);
         }
-        if !text.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'_' || b == b'-') {
+        if !text.bytes().all(|b| b.is_ascii_alphanumeric() || b"_-.@+".contains(&b)) {
             return Err(InvalidName::Malformed);
         }
         Ok(Self(text.to_owned()))
+    }
+
+    /// Whether releases 0.1 and 0.2 take this spelling.
+    pub fn is_plain(&self) -> bool {
+        !self.0.contains(['.', '@', '+'])
     }
 
     /// The id.

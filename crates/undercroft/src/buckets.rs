@@ -3,8 +3,11 @@
 use std::str::FromStr;
 
 use anyhow::Context as _;
-use objects::{CreateBucketError, Engine};
+use container::MinioSettings;
+use objects::{BucketSetup, CreateBucketError, Engine};
 use tenancy::action::CreateBucket;
+use tenancy::identity::StoredPolicy;
+use tenancy::sharing::BucketAccess;
 use tenancy::{AccessKey, Gate, RequestContext};
 use types::{BucketName, UnixMillis};
 
@@ -32,8 +35,8 @@ impl FromStr for BucketList {
 pub(crate) async fn make(
     names: &[BucketName],
     key: &AccessKey,
-    gate: Gate,
-    engine: &Engine,
+    (gate, engine): (Gate, &Engine),
+    minio: Option<&MinioSettings>,
     now: UnixMillis,
 ) -> anyhow::Result<()> {
     let caller = key.principal();
@@ -43,7 +46,17 @@ pub(crate) async fn make(
         };
         let proof =
             gate.authorize::<CreateBucket>(&caller, bucket.clone(), &RequestContext::at(now)).await;
-        match engine.create_bucket(proof.with_context(failed)?).await {
+        let proof = proof.with_context(failed)?;
+        let access = minio.map(|minio| {
+            let public = minio.public_buckets.iter().find(|(name, _)| name == bucket.as_str());
+            let text = public.and_then(|(name, access)| access.apply(None, name, ""));
+            let policy = text.map(|text| StoredPolicy { text, principal_ids: Default::default() });
+            BucketAccess { policy, ..BucketAccess::unblocked(&proof.resource().tenant) }
+        });
+        match engine
+            .create_bucket_with(proof, BucketSetup { access, ..BucketSetup::default() })
+            .await
+        {
             Ok(_) => tracing::info!(%bucket, "made a bucket"),
             Err(CreateBucketError::OwnedByYou) => {}
             Err(CreateBucketError::Taken) => {

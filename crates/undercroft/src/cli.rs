@@ -70,6 +70,12 @@ pub(crate) enum Command {
     /// The commands that send one request to a running server.
     #[command(flatten)]
     Operator(OperatorCommand),
+    /// Copy buckets with their versions, settings and users.
+    ///
+    /// Copies from an S3 server, a directory or MinIO's drives, and only what differs. Ends with a report that compares
+    /// both sides. Exits with 0 if they are equal, 1 if not, and 3 if the source has something that cannot be carried
+    /// over. See docs/operate/mirror.md.
+    Mirror(commands::mirror::MirrorArgs),
     /// Diagnose disks, limits, clock, ports and peers.
     ///
     /// Reports each problem with its remedy. Takes the options of `serve`.

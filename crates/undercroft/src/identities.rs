@@ -31,6 +31,7 @@ impl Identities {
             runtime: runtime.clone(),
             region: config.region.clone(),
             domains: config.domains.clone(),
+            ignores_foreign_roles: config.minio.is_some(),
         }))
     }
 

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use clap::FromArgMatches as _;
-use container::{HealthProbe, ProgramCall};
+use container::{Dialect, HealthProbe, MinioSettings, ProgramCall};
 use settings::{EnvironmentVariables, LayerRules, ResolvedSettings, SettingsCatalog};
 
 use crate::cli::{self, Cli, Command};
@@ -35,6 +35,8 @@ pub(crate) enum Invocation {
     Own(Box<(Command, ResolvedSettings)>),
     /// A health check under the name `curl`.
     Curl(HealthProbe),
+    /// A command under the name `mc`.
+    Mc(Vec<String>),
 }
 
 /// The command line, with its settings.
@@ -52,6 +54,7 @@ pub(crate) fn read() -> Result<Invocation, clap::Error> {
     let (args, mut warnings, is_minio) =
         match container::program_call(std::env::args_os().collect())? {
             ProgramCall::Curl(probe) => return Ok(Invocation::Curl(probe)),
+            ProgramCall::Mc(words) => return Ok(Invocation::Mc(words)),
             ProgramCall::Own(args) => (args, Vec::new(), false),
             ProgramCall::Server(args) => {
                 let (args, warnings) =
@@ -72,11 +75,16 @@ pub(crate) fn read() -> Result<Invocation, clap::Error> {
     if let Some(server) = command.server_args() {
         server.keys.locate(&resolved);
         server.is_minio_form = is_minio;
+        server.minio = (server.dialect == Dialect::Minio)
+            .then(|| MinioSettings::read(&environment))
+            .transpose()?;
         warnings.extend(container::unused_keys(&environment).filter(|_| !is_minio));
         warnings.extend(server.keys.minio_warning().filter(|_| is_minio));
     }
     if let Command::Doctor(doctor) = &mut command {
-        doctor.serve.server.keys.locate(&resolved);
+        let server = &mut doctor.serve.server;
+        server.keys.locate(&resolved);
+        server.minio = (server.dialect == Dialect::Minio).then(MinioSettings::default);
     }
     resolved.warnings.append(&mut warnings);
     Ok(Invocation::Own(Box::new((command, resolved))))

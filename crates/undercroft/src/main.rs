@@ -51,6 +51,7 @@ fn main() -> ExitCode {
     let (command, resolved) = match invocation::read() {
         Ok(Invocation::Own(own)) => *own,
         Ok(Invocation::Curl(probe)) => return health::as_curl(probe),
+        Ok(Invocation::Mc(words)) => return init_client::run(words),
         Err(error) => return check::usage(&error),
     };
     let result = run(command, &resolved);
@@ -107,6 +108,7 @@ fn run(mut command: Command, resolved: &ResolvedSettings) -> anyhow::Result<Exit
         Command::Check(args) => return Ok(check::run(args)),
         Command::Doctor(args) => return args.run(),
         Command::Meta(command) => return meta::run(command),
+        Command::Mirror(args) => return args.run(),
         Command::Join(args) => operator::join(args)?,
         Command::Secret(args) => args.run()?,
         Command::Status(args) => return args.run(),

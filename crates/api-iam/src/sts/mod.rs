@@ -49,7 +49,7 @@ async fn get_federation_token(call: &Call) -> ApiResult<Xml> {
 async fn assume_role(call: &Call) -> ApiResult<Xml> {
     let params = &call.params;
     refuse_mfa(params)?;
-    let request = RoleRequest {
+    let mut request = RoleRequest {
         external_id: given(params, "ExternalId"),
         source_identity: given(params, "SourceIdentity"),
         tags: SessionTags {
@@ -58,6 +58,12 @@ async fn assume_role(call: &Call) -> ApiResult<Xml> {
         },
         ..role_request(params)?
     };
+    if call.config.ignores_foreign_roles
+        && let Some(arn) = &request.role_arn
+        && !call.iam().is_arn_of_tenant(arn).await?
+    {
+        request.role_arn = None;
+    }
     let issued =
         call.iam().assume_role((call.principal()?, &call.context, &call.client), request).await?;
     Ok(describe(deliver(call, &issued), &issued, ROLE_USER))

@@ -83,6 +83,7 @@ impl Bench {
         let gate = Gate::new(kv.clone());
         let iam = Iam::new(kv.clone(), runtime.clone(), writer.clone(), gate, keys.clone());
         let face = IamFace::new(IamConfig {
+            ignores_foreign_roles: false,
             iam: iam.clone(),
             credentials,
             runtime: runtime.clone(),

@@ -129,9 +129,9 @@ pub(crate) fn error(error: LockError) -> ApiError {
             Code::InvalidBucketState,
             "Object Lock needs versioning. Enable it with PutBucketVersioning first.",
         ),
-        LockError::MissingDigest => ApiError::with(
+        LockError::MissingDigest => super::dialect::hint(ApiError::with(
             Code::InvalidRequest,
             "Content-MD5 OR x-amz-checksum- HTTP header is required for Put Object requests with Object Lock parameters",
-        ),
+        )),
     }
 }

@@ -1,6 +1,7 @@
 //! The headers of features that several operations share. Each module reads its request headers, writes its reply headers and maps its errors.
 
 pub(crate) mod acl;
+pub(crate) mod dialect;
 pub(crate) mod encryption;
 pub(crate) mod expiration;
 pub(crate) mod lock;
@@ -38,6 +39,7 @@ pub(crate) async fn write_options(
         lock,
         encryption,
         replica,
+        waives_digest: dialect::is_on(call),
         acl: ownership::of_write(call, proof).await?,
     })
 }
@@ -53,6 +55,7 @@ pub(crate) async fn copy_options(
         lock: lock::requested(call).await?,
         encryption,
         replica: None,
+        waives_digest: false,
         acl: ownership::of_write(call, proof).await?,
     })
 }

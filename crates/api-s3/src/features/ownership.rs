@@ -6,7 +6,7 @@ use tenancy::{Authorized, BucketRef};
 use types::AccountId;
 
 use super::acl::{CannedAcl, RequestedAcl, not_supported};
-use super::permission;
+use super::{dialect, permission};
 use crate::call::Call;
 use crate::error::ApiResult;
 
@@ -21,12 +21,17 @@ pub(super) async fn of_write(call: &Call, proof: &Authorized<PutObject>) -> ApiR
     let Some(mut requested) = RequestedAcl::from_headers(&call.headers)? else {
         return has_acls.then(|| PRIVATE.to_acl(writer, bucket.owner)).transpose();
     };
+    // MinIO has no ACLs, and ignores the headers.
+    if !has_acls && dialect::is_on(call) {
+        return Ok(None);
+    }
     let (has_emails, held) = (requested.has_emails(), held_by(writer));
     if has_emails && has_acls {
         permission::on_new_object::<PutObjectAcl>(call, Some(&held)).await?;
         requested = requested.resolve_emails(call).await?;
     }
-    let Some(acl) = resolve(&requested, writer, bucket)? else { return Ok(None) };
+    let hint = |error| if has_acls { error } else { dialect::hint(error) };
+    let Some(acl) = resolve(&requested, writer, bucket).map_err(hint)? else { return Ok(None) };
     if !has_emails && acl != PRIVATE.to_acl(writer, bucket.owner)? {
         permission::on_new_object::<PutObjectAcl>(call, Some(&held)).await?;
     }

@@ -31,6 +31,8 @@ const RETENTION_AT: &str = "x-minio-source-replication-retention-timestamp";
 /// Asks MinIO not to consult its own targets. This server never does.
 const PROXY: &str = "x-minio-source-proxy-request";
 const REVIVE: &str = "x-undercroft-revive";
+/// See [`ReplicaSource::is_import`].
+const IMPORT: &str = "x-undercroft-import";
 
 fn is_set(headers: &HeaderMap, name: &str) -> bool {
     headers.get(name).is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"true"))
@@ -101,6 +103,7 @@ pub(crate) fn source(call: &Call) -> ApiResult<ReplicaSource> {
         tags_at: millis(TAGS_AT)?,
         hold_at: millis(HOLD_AT)?,
         revives: is_set(&call.headers, REVIVE),
+        is_import: is_set(&call.headers, IMPORT),
     })
 }
 

@@ -1,13 +1,17 @@
 //! The operations on a bucket's policy.
 
 use http::{HeaderValue, StatusCode, header};
+use minio_forms::policy::{PolicyPlace, translate};
+use objects::SharingError;
 use tenancy::action::{self, Action};
-use tenancy::policy::PolicyKind;
+use tenancy::policy::{Policy, PolicyKind};
 use tenancy::{Authorized, BucketRef};
+use types::BucketName;
 
 use super::strict_document::verify;
 use crate::call::Call;
 use crate::error::{ApiError, ApiResult, Code};
+use crate::features::dialect;
 use crate::mapping;
 use crate::reply::Reply;
 use crate::xml::Writer;
@@ -46,8 +50,24 @@ pub(super) async fn put_bucket_policy(mut call: Call) -> ApiResult<Reply> {
     if normalized_len(text) > POLICY_MAX_BYTES {
         return Err(too_long());
     }
-    call.engine().put_bucket_policy(proof, text).await.map_err(mapping::sharing)?;
+    let translated = in_our_language(text, call.bucket()?);
+    let text = translated.as_deref().filter(|_| dialect::is_on(&call)).unwrap_or(text);
+    call.engine().put_bucket_policy(proof, text).await.map_err(|error| match error {
+        SharingError::InvalidPolicy(_) if translated.is_some() => {
+            dialect::hint(mapping::sharing(error))
+        }
+        error => mapping::sharing(error),
+    })?;
     Ok(Reply::empty(StatusCode::NO_CONTENT))
+}
+
+/// The exact equal of a policy that only MinIO's grammar takes.
+fn in_our_language(text: &str, bucket: &BucketName) -> Option<String> {
+    let is_valid = |text: &str| Policy::parse(text, PolicyKind::Bucket(bucket)).is_ok();
+    let original = serde_json::from_str(text).ok().filter(|_| !is_valid(text))?;
+    let translated =
+        translate(&original, PolicyPlace::Bucket).ok().filter(|it| it.narrowings.is_empty())?;
+    translated.text.filter(|text| is_valid(text))
 }
 
 pub(super) async fn delete_bucket_policy(call: Call) -> ApiResult<Reply> {

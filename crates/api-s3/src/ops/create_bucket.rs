@@ -7,7 +7,7 @@ use objects::{BUCKET_TAGS_MAX, BucketSetup, Tags};
 use tenancy::NewBucket;
 use tenancy::action::{self, Action, CreateBucket, Unconditional};
 use tenancy::policy::KeyValues;
-use tenancy::policy::acl::Acl;
+use tenancy::policy::acl::{Acl, ObjectOwnership};
 use tenancy::sharing::BucketAccess;
 
 use super::bucket_acl::parse_ownership;
@@ -15,6 +15,7 @@ use super::strict_document::fields;
 use crate::call::Call;
 use crate::error::{ApiError, ApiResult, Code};
 use crate::features::acl::RequestedAcl;
+use crate::features::dialect;
 use crate::features::tags::{self, DOCUMENT_MAX_BYTES};
 use crate::headers::only_header;
 use crate::reply::Reply;
@@ -85,7 +86,9 @@ async fn read_configuration(call: &mut Call) -> ApiResult<Tags> {
 
 /// The ownership and the ACL that the headers ask for, over the defaults of the tenant.
 async fn requested_access(call: &Call, bucket: &NewBucket) -> ApiResult<BucketAccess> {
-    let mut access = BucketAccess::of_new_bucket(&bucket.tenant);
+    let of_tenant =
+        if dialect::is_on(call) { BucketAccess::unblocked } else { BucketAccess::of_new_bucket };
+    let mut access = of_tenant(&bucket.tenant);
     if let Some(text) = only_header(&call.headers, OWNERSHIP_HEADER)? {
         let message =
             "The ownership must be BucketOwnerEnforced, BucketOwnerPreferred or ObjectWriter.";
@@ -94,6 +97,9 @@ async fn requested_access(call: &Call, bucket: &NewBucket) -> ApiResult<BucketAc
         require::<action::PutBucketOwnershipControls>(call).await?;
     }
     let Some(requested) = RequestedAcl::from_headers(&call.headers)? else { return Ok(access) };
+    if dialect::is_on(call) && access.ownership == Some(ObjectOwnership::BucketOwnerEnforced) {
+        return Ok(access);
+    }
     let (owner, private) = (bucket.owner, Acl::private(bucket.owner));
     if !requested.has_emails() && requested.to_acl(Some(owner), owner)? == private {
         return Ok(access);

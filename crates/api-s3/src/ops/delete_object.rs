@@ -12,6 +12,7 @@ use tenancy::action::{
 use tenancy::{Authorized, ObjectRef};
 use types::ObjectKey;
 
+use super::forced_delete;
 use crate::address::clip;
 use crate::call::Call;
 use crate::condition_keys::KeyScope;
@@ -25,6 +26,20 @@ use crate::reply::Reply;
 pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     if call.is_replica() {
         return Box::pin(delete_replica(&call)).await;
+    }
+    if forced_delete::is_asked(&call)? {
+        let path = Some(call.key()?.as_str().trim_matches('/')).filter(|path| !path.is_empty());
+        if path.is_none()
+            || call.query.has("versionId")
+            || conditions(&call.headers)? != DeleteConditions::default()
+        {
+            return Err(ApiError::with(
+                Code::InvalidRequest,
+                "A forced deletion takes a path, and no version or condition.",
+            ));
+        }
+        Box::pin(forced_delete::purge(&call, path)).await?;
+        return Ok(Reply::empty(StatusCode::NO_CONTENT));
     }
     let name = call.query.get("versionId").map(|text| version::parse("versionId", text));
     let target =

@@ -9,9 +9,11 @@ use tenancy::action::{GetLifecycleConfiguration, PutLifecycleConfiguration};
 
 use crate::call::Call;
 use crate::error::{ApiError, ApiResult, Code};
+use crate::features::dialect;
 use crate::headers::only_header;
 use crate::mapping;
 use crate::reply::Reply;
+use crate::xml::Element;
 
 /// Room for the largest valid configuration, indented.
 const DOCUMENT_MAX_BYTES: usize = 2 << 20;
@@ -35,7 +37,15 @@ pub(super) async fn put_bucket_lifecycle_configuration(mut call: Call) -> ApiRes
     let minimum = requested_minimum(&call.headers)?;
     // The tree keeps its share of the memory budget until the commit, for the rules that are made from it.
     let root = super::strict_document::read(&mut call, document::ROOT, DOCUMENT_MAX_BYTES).await?;
-    let rules = LifecycleRules { rules: document::read(&root)?, minimum };
+    let rules = match document::read(&root) {
+        Ok(rules) => rules,
+        Err(error) => match document::read(&document::with_filters(Element::clone(&root))) {
+            Ok(rules) if dialect::is_on(&call) => rules,
+            Ok(_) => return Err(dialect::hint(error)),
+            Err(other) => return Err(if dialect::is_on(&call) { other } else { error }),
+        },
+    };
+    let rules = LifecycleRules { rules, minimum };
     call.engine().put_lifecycle(proof, rules).await.map_err(put_error)?;
     let mut reply = Reply::empty(StatusCode::OK);
     reply.set_amz(MINIMUM_HEADER, minimum_name(minimum));

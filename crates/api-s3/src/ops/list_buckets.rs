@@ -1,11 +1,14 @@
 //! ListBuckets: the caller's own buckets. `bucket-region` is understood: every bucket is in this region.
 
-use tenancy::action::ListAllMyBuckets;
+use tenancy::action::{GetBucketLocation, ListAllMyBuckets, ListBucket};
+use types::BucketName;
 
 use super::listing::{Token, owner, parse_limit};
 use crate::call::Call;
+use crate::condition_keys::KeyScope;
 use crate::dates::iso8601;
 use crate::error::ApiResult;
+use crate::features::dialect;
 use crate::mapping;
 use crate::reply::Reply;
 use crate::xml::Writer;
@@ -24,19 +27,29 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     let elsewhere = call.query.nonempty("bucket-region").is_some_and(|asked| asked != region);
     let mut buckets = Vec::new();
     let mut more = false;
+    // In MinIO's dialect, a caller without the permission sees the buckets that it may use.
+    let is_filtered = dialect::is_on(&call)
+        && !call.is_permitted::<ListAllMyBuckets>(account, KeyScope::Operation).await?;
     while !elsewhere && buckets.len() < max {
-        let proof = call.may::<ListAllMyBuckets>(account).await?;
+        let proof = match is_filtered {
+            true => call.shared.config.gate.own_bucket_list(account),
+            false => call.may::<ListAllMyBuckets>(account).await?,
+        };
         let wanted = (max - buckets.len()).min(ENGINE_PAGE_MAX);
         let page = call.engine().list_buckets(proof, prefix, after.as_deref(), wanted).await;
         let (page, has_more) = page.map_err(mapping::failure)?;
         after = page.last().map(|b| b.name.as_str().to_owned());
         more = has_more && !page.is_empty();
-        buckets.extend(page);
+        for bucket in page {
+            if !is_filtered || may_use(&call, &bucket.name).await {
+                buckets.push(bucket);
+            }
+        }
         if !more {
             break;
         }
     }
-    if elsewhere {
+    if elsewhere || (is_filtered && buckets.is_empty()) {
         call.may::<ListAllMyBuckets>(account).await?;
     }
     let mut xml = Writer::new();
@@ -59,4 +72,12 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     }
     xml.close("ListAllMyBucketsResult");
     Ok(Reply::xml(xml.finish()))
+}
+
+async fn may_use(call: &Call, bucket: &BucketName) -> bool {
+    call.is_permitted::<ListBucket>(bucket.clone(), KeyScope::Listing("")).await.unwrap_or(false)
+        || call
+            .is_permitted::<GetBucketLocation>(bucket.clone(), KeyScope::Operation)
+            .await
+            .unwrap_or(false)
 }

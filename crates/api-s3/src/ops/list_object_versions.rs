@@ -4,10 +4,10 @@ use objects::{ListedVersion, VersionEntry, VersionName, VersionsRequest};
 use tenancy::BucketRef;
 use tenancy::action::ListBucketVersions;
 
+use super::listed_metadata::hide_forbidden;
 use super::listing::{Listing, owner, parse_position};
 use crate::address::clip;
 use crate::call::Call;
-use crate::dates::iso8601;
 use crate::error::{ApiError, ApiResult};
 use crate::features::version;
 use crate::query::Query;
@@ -15,13 +15,18 @@ use crate::reply::Reply;
 use crate::xml::Writer;
 
 pub(super) async fn run(call: Call) -> ApiResult<Reply> {
-    let listing = Listing::read(&call, "max-keys")?;
+    let listing = Listing::read(&call, "max-keys")?.with_metadata(&call.query);
     let key_marker = parse_position(&call.query, "key-marker")?;
     let after_version = version_marker(&call.query, key_marker.is_some())?;
     let proof = call.may_bucket::<ListBucketVersions>().await?;
     let bucket = proof.resource().clone();
     let request = VersionsRequest { list: listing.request(key_marker.clone()), after_version };
-    let page = listing.fetch(call.engine().list_versions(proof, request)).await?;
+    let mut page = listing.fetch(call.engine().list_versions(proof, request)).await?;
+    let objects = Vec::from_iter(page.versions.iter_mut().filter_map(|it| match &mut it.entry {
+        VersionEntry::Object(object) => Some((object, Some(it.name))),
+        VersionEntry::Marker { .. } => None,
+    }));
+    Box::pin(hide_forbidden(&call, objects)).await?;
     let positions = |xml: &mut Writer| {
         listing.encoding.write(xml, "KeyMarker", key_marker.as_deref().unwrap_or_default());
         xml.text("VersionIdMarker", &after_version.map(version::text).unwrap_or_default());
@@ -47,7 +52,7 @@ fn write_version(xml: &mut Writer, listing: &Listing, listed: &ListedVersion, bu
     match &listed.entry {
         VersionEntry::Object(object) => listing.attributes(xml, object, Some(bucket)),
         VersionEntry::Marker { last_modified, .. } => {
-            xml.text("LastModified", &iso8601(*last_modified));
+            xml.text("LastModified", &listing.date(*last_modified));
             owner(xml, "Owner", bucket.owner);
         }
     }

@@ -2,6 +2,7 @@
 
 use tenancy::action::ListBucket;
 
+use super::listed_metadata::hide_forbidden;
 use super::listing::{Listing, Token, parse_position};
 use crate::call::Call;
 use crate::error::ApiResult;
@@ -9,13 +10,14 @@ use crate::reply::Reply;
 use crate::xml::Writer;
 
 pub(super) async fn run(call: Call) -> ApiResult<Reply> {
-    let listing = Listing::read(&call, "max-keys")?;
+    let listing = Listing::read(&call, "max-keys")?.with_metadata(&call.query);
     let start_after = parse_position(&call.query, "start-after")?;
     let after = Token::read(&call.query)?.or_else(|| start_after.clone());
     let fetch_owner = call.query.get("fetch-owner") == Some("true");
     let proof = call.may_bucket::<ListBucket>().await?;
     let bucket = proof.resource().clone();
-    let page = listing.fetch(call.engine().list_objects(proof, listing.request(after))).await?;
+    let mut page = listing.fetch(call.engine().list_objects(proof, listing.request(after))).await?;
+    Box::pin(hide_forbidden(&call, page.objects.iter_mut().map(|it| (it, None)).collect())).await?;
     let positions = |xml: &mut Writer| {
         xml.optional("ContinuationToken", call.query.get("continuation-token"));
         xml.optional("NextContinuationToken", page.next.as_deref().map(Token::write).as_deref());

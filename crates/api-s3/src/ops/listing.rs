@@ -6,11 +6,12 @@ use objects::{
     VersionPage,
 };
 use tenancy::BucketRef;
-use types::{AccountId, BucketName, limits};
+use types::{AccountId, BucketName, UnixMillis, limits};
 
+use super::listed_metadata;
 use crate::address::clip;
 use crate::call::Call;
-use crate::dates::iso8601;
+use crate::dates::{iso8601, iso8601_millis};
 use crate::error::{ApiError, ApiResult};
 use crate::features::{acl, restore};
 use crate::headers::{checksum_kind_name, checksum_name};
@@ -27,6 +28,7 @@ pub(super) struct Listing {
     pub(super) prefix: String,
     pub(super) delimiter: Option<String>,
     shows_restores: bool,
+    has_details: bool,
 }
 
 /// A page of objects or of versions.
@@ -63,13 +65,24 @@ impl Listing {
             prefix: query.get("prefix").unwrap_or_default().to_owned(),
             delimiter: query.nonempty("delimiter").map(str::to_owned),
             shows_restores: restore::is_wanted_in_listing(&call.headers),
+            has_details: false,
         })
+    }
+
+    /// The same listing, with the metadata of its objects if the query asks for it.
+    pub(super) fn with_metadata(self, query: &Query) -> Self {
+        match query.get("metadata") == Some("true") {
+            true => {
+                Self { has_details: true, max: self.max.min(listed_metadata::PAGE_MAX), ..self }
+            }
+            false => self,
+        }
     }
 
     /// The engine's request for the keys that follow `after`.
     pub(super) fn request(&self, after: Option<String>) -> ListRequest {
         let (prefix, delimiter) = (self.prefix.clone(), self.delimiter.clone());
-        ListRequest { prefix, delimiter, after, max: self.max }
+        ListRequest { prefix, delimiter, after, max: self.max, has_details: self.has_details }
     }
 
     /// Awaits the engine's page, unless the page can only be empty.
@@ -110,6 +123,11 @@ impl Listing {
         Reply::xml(xml.finish())
     }
 
+    /// In whole seconds, as on AWS. MinIO's listing with metadata has milliseconds.
+    pub(super) fn date(&self, at: UnixMillis) -> String {
+        if self.has_details { iso8601_millis(at) } else { iso8601(at) }
+    }
+
     /// Writes an object as both versions of ListObjects show it.
     pub(super) fn contents(
         &self,
@@ -130,7 +148,7 @@ impl Listing {
         object: &ListedObject,
         owners_of: Option<&BucketRef>,
     ) {
-        xml.text("LastModified", &iso8601(object.last_modified));
+        xml.text("LastModified", &self.date(object.last_modified));
         xml.etag(&object.etag);
         checksum(xml, object.checksum);
         xml.number("Size", object.len);
@@ -141,6 +159,7 @@ impl Listing {
         if let Some(state) = object.restore.filter(|_| self.shows_restores) {
             restore::write_status(xml, state);
         }
+        listed_metadata::write(xml, object);
     }
 }
 

@@ -126,6 +126,11 @@ fn read_rule(call: &Call, element: &Element) -> ApiResult<NotificationRule> {
             }
         }
     }
+    // By default `mc event add` asks for reads too, which cause no events.
+    let is_read = |event: &String| event.starts_with("s3:ObjectAccessed:");
+    if crate::features::dialect::is_on(call) && !rule.events.iter().all(is_read) {
+        rule.events.retain(|event| !is_read(event));
+    }
     if rule.id.is_empty() {
         rule.id = format!("{:016x}", call.shared.config.runtime.entropy.nonzero_u64());
     }

@@ -28,7 +28,12 @@ pub(super) async fn put_bucket_tagging(mut call: Call) -> ApiResult<Reply> {
     let proof = call.may_bucket::<action::PutBucketTagging>().await?;
     let tags = read_tagging(&mut call, BUCKET_TAGS_MAX).await?;
     call.engine().put_bucket_tags(proof, tags).await.map_err(mapping::failure)?;
-    Ok(Reply::empty(StatusCode::NO_CONTENT))
+    // minio-js takes 204 for an error.
+    Ok(Reply::empty(if crate::features::dialect::is_on(&call) {
+        StatusCode::OK
+    } else {
+        StatusCode::NO_CONTENT
+    }))
 }
 
 pub(super) async fn delete_bucket_tagging(call: Call) -> ApiResult<Reply> {

@@ -50,6 +50,11 @@ pub(super) async fn put_bucket_versioning(mut call: Call) -> ApiResult<Reply> {
 }
 
 fn is_enabled(document: &Element) -> ApiResult<bool> {
+    let excludes =
+        |it: &&Element| ["ExcludedPrefixes", "ExcludeFolders"].contains(&it.name.as_str());
+    if let Some(element) = document.children.iter().find(excludes) {
+        return Err(ApiError::unbuilt(&format!("{ROOT}/{}", element.name)));
+    }
     let [status, mfa_delete] =
         fields(document, ["Status", "MfaDelete"])?.map(|field| field.map(|_| text(field)));
     match (status.transpose()?, mfa_delete.transpose()?) {

@@ -56,7 +56,7 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     {
         return Err(ApiError::with(
             Code::InvalidArgument,
-            "None of these events occurs here. Watch s3:ObjectCreated:*.",
+            "A specified event is not supported for notifications. None of these events occurs here. Watch s3:ObjectCreated:*.",
         ));
     }
     let (events, bucket) = (&call.feeds()?.events, proof.resource());

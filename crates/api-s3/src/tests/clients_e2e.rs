@@ -151,14 +151,14 @@ async fn what_is_not_known_is_not_left_out() {
         server.ask(method, path, b"").await.refused(501, "NotImplemented");
     }
     let headers = [
-        ("DELETE", "/photos/k", "x-minio-force-delete"),
+        ("PUT", "/photos/k", "x-minio-force-delete"),
         ("PUT", "/photos/k", "x-amz-meta-snowball-auto-extract"),
     ];
     for (method, path, header) in headers {
         let request = Request::new(method, path).header(header, "true").sign(OWNER);
         server.send(&request).await.refused(501, "NotImplemented");
     }
-    let force = Request::new("DELETE", "/photos").header("x-minio-force-delete", "true");
+    let force = Request::new("DELETE", "/photos").header("x-minio-force-delete", "false");
     server.send(&force.sign(OWNER)).await.refused(409, "BucketNotEmpty");
     let lost = Request::new("PUT", "/photos/k?x-amz-copy-source=photos%2Fj").sign(OWNER);
     server.send(&lost).await.refused(400, "InvalidArgument");

@@ -112,6 +112,7 @@ impl Server {
             credentials: credentials.clone(),
             region: REGION.to_owned(),
             any_region: false,
+            dialect: None,
             bucket_logs: None,
             feeds: None,
             domains: vec!["localhost".to_owned()],

@@ -64,7 +64,7 @@ impl Face for WebsiteFace {
                 error_page::render(&error, None, exchange.info().id.as_str())
             });
             if let (Ok(bucket), true) = (&bucket, BucketCors::concerns(&head)) {
-                self.cors.add_headers(&head, bucket, &mut reply).await;
+                self.cors.add_headers(&head, Some(bucket), &mut reply).await;
             }
             if let Some(logged) = logged {
                 logged.complete(&self.shared.config, exchange, &mut reply).await;

@@ -11,7 +11,7 @@ pub(super) const COMMANDS: &[(&str, &[&str])] = &[
         &["status", "health", "job", "doctor", "check", "log", "clock", "bench"],
     ),
     ("Track usage and costs", &["usage", "quota", "costs", "price", "access", "report"]),
-    ("Connect other systems", &["event", "replicate"]),
+    ("Connect other systems", &["event", "replicate", "mirror"]),
     ("Manage the cluster", &["node", "drive", "token", "class", "meta", "upgrade"]),
     (
         "Manage access",
@@ -54,7 +54,10 @@ pub(super) const SETTINGS: &[(&str, &[&str])] = &[
     ),
     ("TLS", &["tls", "acme"]),
     ("Metadata and backups", &["meta", "metadata", "backup"]),
-    ("Buckets and tables", &["region", "any-region", "buckets", "domain", "website", "rid"]),
+    (
+        "Buckets and tables",
+        &["region", "any-region", "dialect", "buckets", "domain", "website", "rid"],
+    ),
     (
         "Authentication",
         &["access-key", "secret", "credentials", "admin", "steer", "signature", "refuse"],

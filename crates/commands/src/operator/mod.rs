@@ -14,7 +14,7 @@ mod kms;
 mod logs;
 mod losses;
 mod quotas;
-mod replicate;
+pub(crate) mod replicate;
 mod reports;
 mod status;
 mod tables;

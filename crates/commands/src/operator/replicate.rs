@@ -132,10 +132,7 @@ impl ReplicateCommand {
 
 impl AddLinkArgs {
     fn run(self) -> anyhow::Result<()> {
-        let (access_key_id, secret) = parse_key(&read_as("key", &self.key_file)?).with_context(|| {
-            let file = self.key_file.display();
-            format!("{file} must hold exactly one key: ID:SECRET, or the output of `undercroft key create`")
-        })?;
+        let (access_key_id, secret) = read_key(&self.key_file)?;
         self.link.call.run(AddLink {
             bucket: self.link.bucket,
             url: SecretUrl(self.to),
@@ -154,6 +151,16 @@ impl AddLinkArgs {
     }
 }
 
+/// The id and the secret in a file.
+pub(crate) fn read_key(file: &std::path::Path) -> anyhow::Result<(String, String)> {
+    parse_key(&read_as("key", file)?).with_context(|| {
+        format!(
+            "{} must hold exactly one key: ID:SECRET, or the output of `undercroft key create`",
+            file.display()
+        )
+    })
+}
+
 /// Finds the id and the secret under their usual names, in JSON, INI, shell or plain text.
 fn parse_key(text: &str) -> Option<(String, String)> {
     let lines =
@@ -168,8 +175,8 @@ fn parse_key(text: &str) -> Option<(String, String)> {
         let name = name.to_ascii_lowercase().replace(|it: char| !it.is_ascii_alphabetic(), "");
         let value = value.trim().trim_matches(['"', '\'']).to_owned();
         match name.trim_start_matches("export").trim_start_matches("aws") {
-            "accesskey" | "accesskeyid" => ids.push(value),
-            "secretkey" | "secretaccesskey" => secrets.push(value),
+            "accesskey" | "accesskeyid" | "miniorootuser" => ids.push(value),
+            "secretkey" | "secretaccesskey" | "miniorootpassword" => secrets.push(value),
             _ => {}
         }
     }

@@ -131,6 +131,7 @@ impl Row for KeyInfo {
             readable("created_at_ms", cell(&self.created_at_ms)),
             ("user", self.user.clone().unwrap_or_else(|| ROOT.to_owned())),
             readable("last_used_at_ms", cell(&self.last_used_at_ms)),
+            readable("expires_at_ms", cell(&self.expires_at_ms)),
         ]
     }
 }

@@ -105,6 +105,12 @@ pub enum KeyCommand {
         /// One word that describes the key's purpose.
         #[arg(long, value_name = "LABEL", default_value = "")]
         label: String,
+        /// Give the key this id, as for an application that has a key already.
+        #[arg(long, value_name = "ID", requires = "secret_file")]
+        id: Option<String>,
+        /// File with the secret of --id; - reads standard input.
+        #[arg(long, value_name = "FILE", requires = "id")]
+        secret_file: Option<std::path::PathBuf>,
         #[command(flatten)]
         call: CallArgs,
     },
@@ -208,10 +214,32 @@ impl KeyCommand {
     /// When the server refuses, or none is running.
     pub(crate) fn run(self) -> anyhow::Result<()> {
         match self {
+            Self::Create {
+                id: Some(id),
+                secret_file: Some(file),
+                user,
+                root,
+                tenant,
+                label,
+                call,
+            } => {
+                anyhow::ensure!(
+                    user.is_some() || root,
+                    "say whose key it is: --user NAME, or --root"
+                );
+                let secret = document::read(&file)?.trim_end_matches(['\r', '\n']).to_owned();
+                call.run(keys::ImportKey {
+                    id,
+                    secret: control::metadata::SecretUrl(secret),
+                    user,
+                    tenant,
+                    label,
+                })
+            }
             Self::Create { user: Some(user), tenant, label, call, .. } => {
                 call.run(keys::CreateUserKey { user, tenant, label })
             }
-            Self::Create { user: None, root, tenant, label, call } => {
+            Self::Create { user: None, root, tenant, label, call, .. } => {
                 call.run(keys::CreateKey { tenant, label })?;
                 if !root {
                     eprintln!("{ROOT_NOTICE}");

@@ -211,7 +211,9 @@ pub async fn paced<T>(
     signer: fn(&T) -> &Principal,
 ) -> Result<T, SignatureError> {
     use SignatureError::{AbsentHeader, Mismatch, NoKeyring, SessionToken, UnknownKey};
-    if verdict.as_ref().is_ok_and(|it| signer(it).credential != CredentialKind::Configured) {
+    let is_guessable =
+        |kind: &_| matches!(kind, CredentialKind::Configured | CredentialKind::Chosen);
+    if verdict.as_ref().is_ok_and(|it| !is_guessable(&signer(it).credential)) {
         return verdict;
     }
     if let Err(error) = &verdict {

@@ -104,7 +104,7 @@ pub(crate) enum Refusal {
     /// A directory that is neither a drive nor empty.
     #[error(
         "{} is no drive of this system and is not empty (there is {entry:?}). Nothing was changed. Give an \
-         empty or new directory", path.display()
+         empty or new directory. `server --dialect minio` takes a directory's folders as buckets", path.display()
     )]
     NotEmpty {
         /// The directory.

@@ -102,6 +102,10 @@ impl Iam {
     /// A login for a long-term key whose secret the caller has verified.
     pub async fn login_with_key(&self, key: &Principal) -> Result<IssuedSession, StsError> {
         let origin = SessionOrigin::Key(source_key(key, "the console")?);
+        if self.is_limited(key).await? {
+            let message = "A key with a policy or an expiry of its own cannot sign in.";
+            return Err(StsError::AccessDenied(message.to_owned()));
+        }
         self.issue(SessionDraft::new(key.account, origin, LOGIN_SECONDS), &request()).await
     }
 
@@ -180,7 +184,7 @@ impl Iam {
             Err(_) => return Ok(None),
         };
         let (operator_keys, has_password) =
-            self.operator_keys(principal.account, login, &subject).await?;
+            self.operator_keys(principal.account, Some(&login.origin), &subject).await?;
         let keys = [vec![ended_key(principal, login)?], operator_keys].concat();
         let mut found = self.kv.multi_get(&keys).await?.into_iter();
         if found.next().flatten().is_some() {
@@ -192,22 +196,43 @@ impl Iam {
         Ok(Some(LoginState { subject, tenant, is_operator, has_password, expires_at }))
     }
 
+    /// Whether a long-term key without limits belongs to an operator. The root of `trusted` counts as one.
+    pub async fn is_operator(
+        &self,
+        key: &Principal,
+        trusted: Option<AccountId>,
+    ) -> Result<bool, IamError> {
+        if matches!(key.credential, CredentialKind::Temporary(_)) || self.is_limited(key).await? {
+            return Ok(false);
+        }
+        let subject = match self.caller_identity(key).await {
+            Ok(subject) => subject,
+            Err(StsError::Kv(error)) => return Err(error.into()),
+            Err(_) => return Ok(false),
+        };
+        if subject.kind == SubjectKind::Root && trusted == Some(key.account) {
+            return Ok(true);
+        }
+        let (keys, _) = self.operator_keys(key.account, None, &subject).await?;
+        Ok(!keys.is_empty() && self.kv.multi_get(&keys).await?.iter().any(Option::is_some))
+    }
+
     /// The records of which one makes a login an operator's, and whether its user has a password.
     async fn operator_keys(
         &self,
         account: AccountId,
-        login: &Session,
+        origin: Option<&SessionOrigin>,
         subject: &Subject,
     ) -> Result<(Vec<Key>, bool), KvError> {
-        let (ids, has_password) = match (&subject.kind, &login.origin) {
+        let (ids, has_password) = match (&subject.kind, origin) {
             (SubjectKind::Root, _) => return Ok((vec![operator_key(account, None)?], false)),
             (SubjectKind::User(user), _) => {
                 let user = identity::find::<User>(&*self.kv, account, &user.id).await?;
                 let of = |it: User| ([it.groups, vec![it.head.id]].concat(), it.password.is_some());
                 user.map(of).unwrap_or_default()
             }
-            (_, SessionOrigin::Role { role, .. }) => (vec![role.clone()], false),
-            (_, SessionOrigin::Directory { groups, .. }) => (groups.clone(), false),
+            (_, Some(SessionOrigin::Role { role, .. })) => (vec![role.clone()], false),
+            (_, Some(SessionOrigin::Directory { groups, .. })) => (groups.clone(), false),
             _ => (Vec::new(), false),
         };
         let keys = ids.iter().map(|id| operator_key(account, Some(id)));

@@ -85,7 +85,9 @@ impl Iam {
 pub(super) fn source_key(caller: &Principal, operation: &str) -> Result<SourceKey, StsError> {
     match caller.credential {
         CredentialKind::Configured => Ok(SourceKey::Configured(caller.access_key.clone())),
-        CredentialKind::Recorded => Ok(SourceKey::Recorded(caller.access_key.clone())),
+        CredentialKind::Recorded | CredentialKind::Chosen => {
+            Ok(SourceKey::Recorded(caller.access_key.clone()))
+        }
         CredentialKind::Temporary(_) => {
             Err(StsError::AccessDenied(format!("Cannot call {operation} with session credentials")))
         }

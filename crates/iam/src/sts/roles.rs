@@ -36,6 +36,17 @@ pub struct WebSession {
 }
 
 impl Iam {
+    /// Whether the account in an ARN is a tenant here.
+    ///
+    /// # Errors
+    /// Those of the store.
+    pub async fn is_arn_of_tenant(&self, arn: &str) -> Result<bool, StsError> {
+        let Some(account) = arn.split(':').nth(4).and_then(|it| it.parse().ok()) else {
+            return Ok(false);
+        };
+        Ok(tenancy::account::find(&*self.kv, account).await?.is_some())
+    }
+
     /// AssumeRole. Without a role, the session has the caller's own rights, narrowed by the session policies.
     ///
     /// # Errors

@@ -137,7 +137,8 @@ fn set_restore(ledger: &mut Ledger, place: Place<'_>, object: &mut Object, state
 
 /// A replica shares its id with its source, which may lie in another bucket of this cluster.
 fn task_id(place: Place<'_>, object: &Object) -> VersionId {
-    let is_replica = object.replication.cause == ChangeCause::Replica;
+    let is_replica =
+        object.replication.cause == ChangeCause::Replica || object.replication.is_imported;
     let bucket = if is_replica { place.home.bucket().get() } else { 0 };
     VersionId::new(object.version.get() ^ u128::from(bucket))
 }

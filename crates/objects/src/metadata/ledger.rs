@@ -144,15 +144,22 @@ impl Ledger {
     }
 
     /// Adds another site's version at the place of its id, which may lie below the head. The key has no version of its
-    /// name. Guards the bucket, whose versioning is enabled.
+    /// name, unless the bucket has no versioning: then it replaces the object. Guards the bucket.
     pub(crate) fn import(
         &mut self,
         place: Place<'_>,
-        Displaced { key, moving_body, .. }: &Displaced,
+        displaced: &Displaced,
         new: Version,
         bytes: &[u8],
         kind: ChangeKind,
     ) -> Result<(), Failure> {
+        let Displaced { key, moving_body, .. } = displaced;
+        if key.bucket.flags.versioning == Versioning::Off {
+            let Version::Object(mut object) = new else {
+                return Err(ReplicaError::NotVersioned.into());
+            };
+            return self.push(place, displaced, &mut object, bytes, kind);
+        }
         self.key_unchanged(place, key);
         let (id, name, naming) = (new.id(), new.name(), new.lineage().naming);
         let mut null_version = key.head.as_ref().and_then(|it| it.version.lineage().null_version);
@@ -345,7 +352,9 @@ impl Ledger {
         let kind = if is_expiry { ChangeKind::Expired } else { ChangeKind::Removed };
         self.announce(place, kind, name, None);
         let facts = old.version.replication();
-        let was_shared = facts.cause == ChangeCause::Replica || facts.written_under > 0;
+        let has_name_record = matches!(name, VersionName::Uuid(_));
+        let was_shared =
+            facts.cause == ChangeCause::Replica || facts.written_under > 0 || has_name_record;
         if was_shared
             || self.cause == ChangeCause::Replica
             || self.bucket.is_some_and(|it| it.is_replicated())

@@ -4,8 +4,8 @@
 use std::borrow::Cow;
 
 use kv::{KeyRange, Reader, Step};
-use object_records::object::{self, Summary};
-use object_records::{Home, Undecodable, bucket};
+use object_records::object::{self, Object, Summary};
+use object_records::{Home, Record as _, Undecodable, bucket};
 use tenancy::Authorized;
 use tenancy::action::ListBucket;
 use tracing::Instrument as _;
@@ -14,7 +14,7 @@ use types::limits;
 use crate::engine::Engine;
 use crate::error::Failure;
 use crate::metadata::spans;
-use crate::model::{ListPage, ListRequest, ListedObject};
+use crate::model::{ListPage, ListRequest, ListedDetails, ListedObject};
 
 impl Engine {
     /// A page of a bucket's objects.
@@ -41,7 +41,14 @@ impl Engine {
                 }
             }
         });
-        let objects = self.visit_page(home, range, &mut walk).await?;
+        let objects = match request.has_details {
+            true => {
+                let page: Vec<DetailedObject> =
+                    Box::pin(self.visit_page(home, range, &mut walk)).await?;
+                page.into_iter().map(|it| it.0).collect()
+            }
+            false => self.visit_page(home, range, &mut walk).await?,
+        };
         Ok(ListPage { objects, next: walk.next(), prefixes: walk.prefixes })
     }
 
@@ -123,7 +130,39 @@ impl Listable for ListedObject {
     fn decode(key: String, (): (), value: &[u8]) -> Result<Self, Undecodable> {
         let Summary { len, etag, last_modified, checksum, class, restore, owner } =
             Summary::decode(value)?;
-        Ok(Self { key, owner, len, etag: etag.to_text(), last_modified, checksum, class, restore })
+        Ok(Self {
+            key,
+            owner,
+            len,
+            etag: etag.to_text(),
+            last_modified,
+            checksum,
+            class,
+            restore,
+            details: None,
+        })
+    }
+}
+
+/// An object with its details, which take the whole record.
+pub(crate) struct DetailedObject(pub(crate) ListedObject);
+
+impl Listable for DetailedObject {
+    type Id = ();
+
+    fn range(home: Home, prefix: &str) -> KeyRange {
+        ListedObject::range(home, prefix)
+    }
+
+    fn parse_key(key: &[u8]) -> Result<(Cow<'_, str>, ()), Undecodable> {
+        ListedObject::parse_key(key)
+    }
+
+    fn decode(key: String, (): (), value: &[u8]) -> Result<Self, Undecodable> {
+        let Object { headers, tags, lock, .. } =
+            Object::decode(&bytes::Bytes::copy_from_slice(value))?;
+        let details = Some(Box::new(ListedDetails { headers, tags, lock }));
+        Ok(Self(ListedObject { details, ..ListedObject::decode(key, (), value)? }))
     }
 }
 

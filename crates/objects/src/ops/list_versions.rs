@@ -22,7 +22,7 @@ use crate::error::Failure;
 use crate::metadata::bucket_settings::BucketState;
 use crate::metadata::spans;
 use crate::model::{ListRequest, ListedObject};
-use crate::ops::list::{Begin, Listable as _, Walk, cut};
+use crate::ops::list::{Begin, DetailedObject, Listable as _, Walk, cut};
 
 /// A page of a listing of versions.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -117,7 +117,8 @@ pub(super) async fn read_page(
         Versioning::Off => &[VersionSource::Objects],
         _ => &[VersionSource::Objects, VersionSource::Markers, VersionSource::Noncurrent],
     };
-    let mut merge = VersionMerge { home, walk, start, rows: Vec::new() };
+    let mut merge =
+        VersionMerge { home, walk, start, has_details: list.has_details, rows: Vec::new() };
     for &source in sources {
         merge.add(reader, source).instrument(spans::metadata_read()).await?;
     }
@@ -196,10 +197,16 @@ enum PageRow {
 }
 
 impl PageRow {
-    fn decode(key: String, value: &[u8], is_latest: bool) -> Result<Self, Undecodable> {
+    fn decode(
+        key: String,
+        value: &[u8],
+        is_latest: bool,
+        has_details: bool,
+    ) -> Result<Self, Undecodable> {
         let VersionSummary { id, lineage, marked_at } = VersionSummary::decode(value)?;
         let entry = match marked_at {
             Some(last_modified) => VersionEntry::Marker { key, last_modified },
+            None if has_details => VersionEntry::Object(DetailedObject::decode(key, (), value)?.0),
             None => VersionEntry::Object(ListedObject::decode(key, (), value)?),
         };
         Ok(Self::Version(ListedVersion { name: lineage.name(id), is_latest, entry }, id))
@@ -235,6 +242,7 @@ struct VersionMerge<'a> {
     home: Home,
     walk: Walk<'a>,
     start: PageStart<'a>,
+    has_details: bool,
     rows: Vec<PageRow>,
 }
 
@@ -292,7 +300,12 @@ impl VersionMerge<'_> {
                 (PageRow::Prefix(prefix), Step::SeekTo(end))
             }
             None => (
-                PageRow::decode(key.into_owned(), value, source != VersionSource::Noncurrent)?,
+                PageRow::decode(
+                    key.into_owned(),
+                    value,
+                    source != VersionSource::Noncurrent,
+                    self.has_details,
+                )?,
                 Step::Next,
             ),
         };

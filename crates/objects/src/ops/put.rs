@@ -90,9 +90,12 @@ impl Engine {
         let PutRequest { len, headers, class, digests, conditions, body, mut options } = request;
         self.check_options(&mut options, &target.bucket).await?;
         let Chosen { class, asked } = self.choose_class(place.home, class).await?;
-        let WriteOptions { tags, lock, encryption, acl, replica } = options;
+        let WriteOptions { tags, lock, encryption, acl, replica, waives_digest } = options;
         // MinIO sends no digest with a replica.
-        let has_digest = digests.md5.is_some() || digests.checksum.is_some() || replica.is_some();
+        let has_digest = digests.md5.is_some()
+            || digests.checksum.is_some()
+            || replica.is_some()
+            || waives_digest;
         let (bucket, key) = (&target.bucket, self.new_body_key(&target.bucket, &encryption).await?);
         let mut terms =
             PutTerms { conditions, read_check, lock, has_digest, bucket, encryption, key, floor };
@@ -239,7 +242,7 @@ impl Engine {
             };
             let state = &displaced.key.bucket;
             let object = Object {
-                lock: self.lock_for_write(state, terms.lock, true).await?,
+                lock: self.lock_for_replica(*state, terms.lock, Some(source)).await?,
                 seal: self
                     .seal_for(terms.bucket, state, &terms.encryption, terms.key.as_ref())
                     .await?,

@@ -50,17 +50,24 @@ impl Engine {
             (VersionName::Null, _) => VersionName::Null,
             (name, id) => VersionName::Id(id.unwrap_or(VersionId::new(name.number()))),
         };
-        let (key, found) = self.find_version(place, Some(name)).await?;
-        if key.bucket.flags.versioning != Versioning::Enabled {
-            return Err(ReplicaError::NotVersioned.into());
+        let (mut key, mut found) = self.find_version(place, Some(name)).await?;
+        match key.bucket.flags.versioning {
+            Versioning::Enabled => {}
+            // An import places its versions as if versioning were enabled.
+            Versioning::Suspended if source.is_import => {
+                key.bucket.flags.versioning = Versioning::Enabled
+            }
+            // It replaces the object, as any write does.
+            Versioning::Off if source.is_import && name == VersionName::Null => found = None,
+            _ => return Err(ReplicaError::NotVersioned.into()),
         }
         if let Some(found) = found {
             return Ok(Some(ReplicaPlace::Taken(key.bucket, Box::new(found))));
         }
-        let mut ledger = Ledger::new(self.now()).caused_by(ChangeCause::Replica);
+        let mut ledger = Ledger::new(self.now()).caused_by(source.cause());
         ledger.guard_unchanged(name::key(place, source.name), read);
         if let Some(record) = record {
-            if record.removed.is_some() && !source.revives {
+            if record.removed.is_some() && !source.revives && !source.is_import {
                 return Err(ReplicaError::Removed.into());
             }
             ledger.delete(name::key(place, source.name));
@@ -98,9 +105,21 @@ impl Engine {
             tags_at: source.tags_at,
             hold_at: source.hold_at,
             has_foreign_etag: etag != object.etag,
+            is_imported: source.is_import,
             ..ReplicationFacts::default()
         };
         Ok(Object { last_modified, version, lineage, etag, replication, ..object })
+    }
+
+    /// The lock of a new replica. An import keeps exactly the lock that it had.
+    pub(crate) async fn lock_for_replica(
+        &self,
+        mut bucket: BucketState,
+        asked: ObjectLock,
+        source: Option<&ReplicaSource>,
+    ) -> Result<ObjectLock, Failure> {
+        bucket.flags.default_retention.take_if(|_| source.is_some_and(|it| it.is_import));
+        self.lock_for_write(&bucket, asked, true).await
     }
 
     /// Merges the tags and the lock of `sent` into the stored version of its name. `None` after a conflict.

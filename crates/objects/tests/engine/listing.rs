@@ -131,6 +131,7 @@ async fn listings_are_those_of_the_model() {
     let requests = prop::collection::vec(
         (optional(), optional(), optional(), 1_usize..6).prop_map(
             |(prefix, delimiter, after, max)| ListRequest {
+                has_details: false,
                 prefix: prefix.unwrap_or_default(),
                 delimiter,
                 after,

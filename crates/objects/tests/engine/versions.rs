@@ -272,6 +272,7 @@ impl RandomRun {
 
     async fn compare(&self) {
         let list = ListRequest {
+            has_details: false,
             prefix: self.pick(&["", "", "a", "a/", "a\0"]).to_owned(),
             delimiter: self.pick(&[None, Some("/"), Some("\0")]).map(str::to_owned),
             after: self.pick(&[None, None, Some("a"), Some("a/x"), Some("a.")]).map(str::to_owned),

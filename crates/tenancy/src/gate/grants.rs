@@ -38,6 +38,12 @@ impl Grants {
         }
     }
 
+    /// Sets the policies of a session. The policy of its key becomes the boundary; `false` if there is one already.
+    fn narrow(&mut self, policies: Vec<NamedPolicy>) -> bool {
+        let of_key = self.session.replace(policies).and_then(|mut all| all.pop());
+        of_key.is_none_or(|policy| self.boundary.replace(policy).is_none())
+    }
+
     pub(super) fn root(account: AccountId) -> Self {
         Self::new(Subject::new(Some(account), SubjectKind::Root))
     }
@@ -115,11 +121,16 @@ impl<'a> GrantsReader<'a> {
     }
 
     async fn key(&mut self, id: &AccessKeyId) -> Result<Option<Grants>, KvError> {
-        match access_keys::holder(self.snapshot, id).await? {
-            Some((account, None)) if account == self.account => Ok(Some(Grants::root(account))),
-            Some((account, Some(user))) if account == self.account => self.user(&user).await,
-            _ => Ok(None),
-        }
+        let key = access_keys::holder(self.snapshot, id).await?;
+        let Some(key) = key.filter(|key| key.account == self.account) else { return Ok(None) };
+        let grants = match &key.user {
+            Some(user) => self.user(user).await?,
+            None => Some(Grants::root(key.account)),
+        };
+        let policy =
+            key.limits.policy.map(|text| self.inline(format!("the policy of key {id}"), &text));
+        let (session, expires_at) = (policy.map(|it| vec![it]), key.limits.expires_at_ms);
+        Ok(grants.map(|grants| Grants { session, expires_at, ..grants }))
     }
 
     async fn source_key(&mut self, key: &SourceKey) -> Result<Option<Grants>, KvError> {
@@ -178,7 +189,9 @@ impl<'a> GrantsReader<'a> {
             for policy in &policies.attached {
                 all.push(self.attached(policy).await?);
             }
-            grants.session = Some(all);
+            if !grants.narrow(all) {
+                return Ok(None);
+            }
         }
         let subject = &mut grants.subject;
         let is_replaced =
@@ -190,7 +203,8 @@ impl<'a> GrantsReader<'a> {
         let is_stand_in = session.is_login
             && matches!(session.origin, SessionOrigin::Key(_) | SessionOrigin::Password { .. });
         subject.token_issued_at = (!is_stand_in).then_some(session.issued_at);
-        grants.expires_at = Some(session.expires_at);
+        grants.expires_at =
+            Some(grants.expires_at.map_or(session.expires_at, |end| end.min(session.expires_at)));
         Ok(Some(grants))
     }
 
@@ -216,8 +230,7 @@ impl<'a> GrantsReader<'a> {
                 grants.subject.kind =
                     SubjectKind::Federated { name: name.clone(), issuer, is_of_root };
                 // A guest has no rights but those of its session policies.
-                grants.session = Some(Vec::new());
-                Ok(Some(grants))
+                Ok(grants.narrow(Vec::new()).then_some(grants))
             }
             SessionOrigin::Directory { name, groups } => {
                 let kind =

@@ -33,7 +33,9 @@ impl KeyUses {
         };
         let at = requester.context.time;
         let is_due = at.0.abs_diff(grants.use_noted_at.load(Ordering::Relaxed)) >= NOTE_INTERVAL_MS;
-        if is_due && principal.credential == CredentialKind::Recorded {
+        if is_due
+            && matches!(principal.credential, CredentialKind::Recorded | CredentialKind::Chosen)
+        {
             grants.use_noted_at.store(at.0, Ordering::Relaxed);
             let service = action.split(':').next().unwrap_or_default().to_owned();
             self.0.lock().insert(principal.access_key.clone(), KeyUse { at, service });

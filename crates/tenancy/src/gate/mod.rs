@@ -28,7 +28,7 @@ use self::case::Case;
 use self::key_uses::KeyUses;
 use self::pace::DecisionPacer;
 use crate::account::{self, Tenant};
-use crate::action::{Action, ReadOwnSettings, ReplicateOwnBucket};
+use crate::action::{Action, ListAllMyBuckets, ReadOwnSettings, ReplicateOwnBucket};
 use crate::audit::{AuditSink, ChangeEvent};
 use crate::policy::{ConditionKeys, Decision, KeyValues, RequestContext, Subject};
 use crate::{Authorized, BucketRef, ObjectRef, Principal, TenantQueues};
@@ -262,6 +262,37 @@ impl Gate {
             pacer.spend(case.steps.take()).await;
         }
         Ok(answers)
+    }
+
+    /// [`Self::permits`] for each key of a bucket, with one look-up.
+    ///
+    /// # Errors
+    /// The bucket is missing or cannot be looked up.
+    pub async fn permits_entries<A: Action<Resource = ObjectRef>>(
+        &self,
+        requester: Requester<'_>,
+        bucket: BucketName,
+        entries: &[(&str, impl ConditionKeys)],
+    ) -> Result<Vec<bool>, Refusal> {
+        let (bucket, case) = BucketRef::resolve(self, requester.caller, bucket).await?;
+        let tenant = requester.caller.principal().map_or(bucket.owner, |it| it.account);
+        let (mut answers, mut pacer) = (Vec::new(), DecisionPacer::new(self, tenant));
+        for (key, keys) in entries {
+            let (arn, requester) =
+                (format!("{}/{key}", bucket.arn(&case)), Requester { keys, ..requester });
+            let question = case::Question::of::<A>(&arn);
+            answers.push(
+                case.decide(requester, question).decision == Decision::Allow
+                    && case.twin_denial(requester, question).is_none(),
+            );
+            pacer.spend(case.steps.take()).await;
+        }
+        Ok(answers)
+    }
+
+    /// Lets the server list a tenant's buckets, to show a caller those that it may use.
+    pub fn own_bucket_list(&self, account: types::AccountId) -> Authorized<ListAllMyBuckets> {
+        Authorized::new(None, account, None)
     }
 
     /// Lets the server read a bucket's CORS rules, website and logging, which it applies for every caller.

@@ -129,6 +129,17 @@ pub(crate) struct ServerArgs {
     /// `server` does so unless you set a region.
     #[arg(long, env = "UNDERCROFT_ANY_REGION")]
     pub(crate) any_region: bool,
+    /// Behave as AWS or as MinIO where the two differ.
+    ///
+    /// With minio, new buckets may be public, browsers may use every bucket, and root is an operator for `mc admin`. See
+    /// docs/start/from-minio.md.
+    #[arg(long, value_name = "NAME", env = "UNDERCROFT_DIALECT", default_value = "aws")]
+    pub(crate) dialect: container::Dialect,
+
+    /// Set in MinIO's dialect.
+    #[arg(skip)]
+    pub(crate) minio: Option<container::MinioSettings>,
+
     /// Comma-separated buckets to create at each start.
     ///
     /// The tenant of the first access key owns them.

@@ -1,8 +1,9 @@
 //! The root account's access key, if the settings give one.
 
-use anyhow::{Context as _, bail};
+use anyhow::{Context as _, bail, ensure};
 use clap::Args;
 use host::secrets::{KeyPair, SECRET_MIN_CHARS, check_secret};
+use minio_forms::DIALECT_HINT;
 use settings::ResolvedSettings;
 use tenancy::Secret;
 use types::AccessKeyId;
@@ -51,7 +52,7 @@ impl KeyArgs {
     ///
     /// # Errors
     /// When one half is missing or unusable.
-    pub(crate) fn pair(self) -> anyhow::Result<Option<KeyPair>> {
+    pub(crate) fn pair(self, is_dialect: bool) -> anyhow::Result<Option<KeyPair>> {
         let [of_id, of_secret] = self.origins;
         let (id, secret) = match (self.access_key_id, self.secret_access_key) {
             (None, None) => return Ok(None),
@@ -64,10 +65,21 @@ impl KeyArgs {
         let id = AccessKeyId::new(id.expose()).with_context(|| {
             format!("{of_id}: `access-key-id` needs 3 to 128 letters, digits, - and _")
         })?;
-        let is_minios = of_secret.contains("variable MINIO_");
+        ensure!(
+            is_dialect || id.is_plain(),
+            "{of_id}: `access-key-id` needs 3 to 128 letters, digits, - and _. {DIALECT_HINT}"
+        );
+        let is_minios = is_dialect || of_secret.contains("variable MINIO_");
         let min_chars = if is_minios { MINIO_SECRET_MIN_CHARS } else { SECRET_MIN_CHARS };
-        check_secret(secret.expose(), min_chars)
-            .with_context(|| format!("{of_secret}: `secret-access-key` is not usable"))?;
+        let fits_dialect = secret.expose().chars().count() >= MINIO_SECRET_MIN_CHARS
+            && !secret.expose().contains(char::is_control);
+        if let Err(why) = check_secret(secret.expose(), min_chars)
+            && !(is_dialect && fits_dialect)
+        {
+            let cure =
+                if fits_dialect && is_minios { format!(". {DIALECT_HINT}") } else { String::new() };
+            bail!("{of_secret}: `secret-access-key` is not usable: {why}{cure}");
+        }
         Ok(Some(KeyPair { id, secret }))
     }
 

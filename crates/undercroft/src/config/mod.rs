@@ -118,6 +118,8 @@ pub(crate) struct ServerConfig {
     pub(crate) region: String,
     /// See [`ServerArgs::any_region`].
     pub(crate) any_region: bool,
+    /// See [`ServerArgs::minio`].
+    pub(crate) minio: Option<container::MinioSettings>,
     /// See [`ServerArgs::buckets`].
     pub(crate) buckets: Vec<BucketName>,
     /// See [`ServerArgs::domains`].
@@ -273,7 +275,8 @@ impl ServerConfig {
             shares_process: false,
             has_own_credentials: server.credentials.is_some(),
             credentials: server.credentials.unwrap_or_else(|| home.join(KEYS)),
-            pair: server.keys.pair()?,
+            pair: server.keys.pair(server.minio.is_some())?,
+            minio: server.minio,
             s3_listen: Some(server.s3_listen),
             tables_listen: Some(Wanted {
                 address: server.tables_listen.unwrap_or(TABLES),

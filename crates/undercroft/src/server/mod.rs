@@ -4,6 +4,7 @@
 //! `services` that stand on the engines.
 
 mod accepted;
+mod dialect;
 mod engine;
 mod expiry;
 mod files;

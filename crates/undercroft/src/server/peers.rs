@@ -172,7 +172,9 @@ fn events_handle(
         writer: writer.clone(),
         runtime: start.runtime.clone(),
     };
-    events::Events::new(feeds, &config.region, keychain.clone(), &start.auditing.outbound)
+    let events =
+        events::Events::new(feeds, &config.region, keychain.clone(), &start.auditing.outbound);
+    if config.minio.is_some() { events.lenient_to_operators() } else { events }
 }
 
 fn usage_handle(

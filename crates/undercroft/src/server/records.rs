@@ -38,7 +38,7 @@ pub(super) async fn prepare_records(
     let identities =
         Identities::new(config, start.cluster, start.runtime, &secrets, start.auditing)?;
     let (gate, now) = (identities.gate.clone(), start.runtime.clock.now());
-    buckets::make(&config.buckets, &keys.first, gate, engine, now).await?;
+    buckets::make(&config.buckets, &keys.first, (gate, engine), config.minio.as_ref(), now).await?;
     config.kms.create_keys(engine, keys.first.account).await?;
     if let Some(is_on) = config.kms.encrypts_by_default() {
         control::encryption::apply_setting(engine, &identities.gate, is_on, now).await?;

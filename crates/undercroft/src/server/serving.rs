@@ -34,7 +34,7 @@ use super::health::{health_check, health_source, with_shard_search};
 use super::peers::{Offers, take_part};
 use super::records::prepare_records;
 use super::shutdown::until_asked;
-use super::{NO_SIGNALS, Start, VERSION, accepted, services};
+use super::{NO_SIGNALS, Start, VERSION, accepted, dialect, services};
 use crate::config::{Purpose, ServerConfig};
 use crate::identities::Identities;
 use crate::listeners::{EarlyListeners, Listeners, ServedFaces};
@@ -85,6 +85,7 @@ pub(super) async fn serve_engine(
     let (mut upkeep, traffic) = services::register(config, start, &control, &source);
     tables.iter().for_each(|tables| tables.set_growth_limit(control.quotas.growth_limit()));
     control.quotas.load().await.context("reading the quotas of tenants")?;
+    dialect::start(config, &control, &keys.first).await?;
     upkeep.extend(table_workers);
     let upkeep = if let Some(duties) = duties { duties.share(upkeep) } else { upkeep };
     let upkeep = with_shard_search(upkeep, &control, &source, config.repair_after).await;
@@ -222,7 +223,7 @@ fn s3_config(
     start: &Start<'_>,
     identities: &Identities,
     credentials: Credentials,
-    control: &Control,
+    control: &Arc<Control>,
     traffic: TenantTraffic,
     stopped: &watch::Receiver<bool>,
 ) -> S3Config {
@@ -258,12 +259,14 @@ fn s3_config(
             Box::new(queues),
             identities.face(config, runtime, &credentials),
             Box::new(usage_face),
+            dialect::admin_face(config, control, &credentials),
         ],
         engine,
         gate: identities.gate.clone(),
         credentials,
         region: config.region.clone(),
         any_region: config.any_region,
+        dialect: config.minio.as_ref().map(|minio| minio.s3.clone()),
         domains: config.domains.clone(),
         signature_version_2: config.signature_version_2,
         signature_version_2_headers: config.signature_version_2_headers,

@@ -28,9 +28,11 @@ const BANNED: &[(Scope, &str, &str)] = &[
     (Scope::Everywhere, concat!("/ho", "me/"), "a path of one machine"),
 ];
 
-const TALKERS: [&str; 6] = [
+const TALKERS: [&str; 8] = [
     "crates/undercroft/",
     "crates/commands/",
+    "crates/mirror/",
+    "crates/init-client/",
     "crates/bench/",
     "crates/xtask/",
     "crates/conformance/",

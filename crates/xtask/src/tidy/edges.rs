@@ -20,16 +20,20 @@ const CRATES: &[(&str, u32, &str)] = &[
     ("lifecycle", 1, "types"),
     ("bucket-web", 1, "types"),
     ("bucket-rules", 1, "types"),
+    ("minio-forms", 1, "types"),
     ("shards", 1, "types runtime"),
     ("kv", 1, "types runtime"),
-    ("container", 2, "settings runtime outbound"),
+    ("container", 2, "settings runtime outbound minio-forms"),
     ("otlp", 2, "types runtime outbound"),
     ("net", 2, "types runtime outbound shards"),
     ("feed", 2, "types runtime kv"),
-    ("s3-client", 2, "types runtime outbound"),
+    ("s3-client", 2, "types runtime outbound md5-lanes"),
+    ("minio-drives", 2, "types runtime erasure minio-forms"),
     ("kv-fjall", 2, "types runtime kv"),
     ("kv-postgres", 2, "types runtime kv"),
     ("kv-etcd", 2, "types runtime kv"),
+    ("mirror", 3, "types runtime outbound s3-client md5-lanes minio-forms minio-drives"),
+    ("init-client", 3, "types runtime outbound s3-client md5-lanes minio-forms"),
     ("logging", 3, "runtime otlp"),
     ("kv-local", 3, "types runtime kv kv-fjall"),
     ("kv-raft", 3, "types runtime kv kv-fjall"),
@@ -93,17 +97,19 @@ const CRATES: &[(&str, u32, &str)] = &[
     (
         "commands",
         13,
-        "types runtime settings logging net tenancy membership host control usage costs",
+        "types runtime settings logging net tenancy membership host control usage costs container outbound s3-client mirror minio-forms",
     ),
     ("doctor", 13, "types runtime outbound shards net membership front host control"),
     (
         "api-s3",
         13,
-        "types runtime bucket-logs lifecycle bucket-web front tenancy bucket-keys objects bucket-rules events replication",
+        "types runtime bucket-logs lifecycle bucket-web front tenancy bucket-keys objects bucket-rules events replication \
+         minio-forms",
     ),
     ("api-events", 13, "types runtime md5-lanes bucket-rules front tenancy events"),
     ("api-usage", 13, "types runtime kv front tenancy usage costs access-patterns"),
     ("api-iam", 13, "types runtime front tenancy iam"),
+    ("api-minio", 13, "types runtime front tenancy iam control minio-forms"),
     ("api-dynamodb", 13, "types runtime front tenancy tables"),
     ("api-documents", 13, "types runtime front tenancy tables membership control"),
     ("api-admin", 13, "types runtime front membership control"),
@@ -114,7 +120,8 @@ const CRATES: &[(&str, u32, &str)] = &[
         14,
         "types runtime outbound audit bucket-logs otlp logging systemd keys erasure shards net kv tenancy objects membership tables \
          bucket-keys vault front federation host iam control commands doctor api-s3 api-dynamodb api-documents api-iam api-admin bench settings container \
-         jobs usage costs quotas access-patterns reports api-usage console feed events replication api-events",
+         jobs usage costs quotas access-patterns reports api-usage console feed events replication api-events \
+         api-minio init-client minio-forms",
     ),
     (
         "sim",
@@ -126,7 +133,7 @@ const CRATES: &[(&str, u32, &str)] = &[
         "conformance",
         15,
         "types runtime soak servers shards kv kv-raft tenancy tables api-s3 api-dynamodb sim \
-         object-records",
+         object-records minio-drives",
     ),
 ];
 

@@ -32,6 +32,17 @@ pub(super) fn read(root: &Element) -> ApiResult<Vec<LifecycleRule>> {
     KnownChildren::of(root, &["Rule"])?.all("Rule").map(read_rule).collect()
 }
 
+/// A document in MinIO's dialect, whose rules need no filter, as AWS would have it.
+pub(super) fn with_filters(mut root: Element) -> Element {
+    root.children.retain(|child| child.name != "ExpiryUpdatedAt");
+    for rule in &mut root.children {
+        if !rule.children.iter().any(|child| child.name == "Filter" || child.name == "Prefix") {
+            rule.children.push(Element { name: "Filter".to_owned(), ..Element::default() });
+        }
+    }
+    root
+}
+
 /// Writes the rules as the client wrote them.
 pub(super) fn write(rules: &[LifecycleRule]) -> Vec<u8> {
     let mut xml = Writer::new();

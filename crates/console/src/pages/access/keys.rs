@@ -26,6 +26,8 @@ pub(super) async fn rows(visit: &Visit, user: Option<&str>) -> Result<Option<Val
             "id": key.id.as_str(),
             "label": key.label,
             "is_disabled": key.is_disabled,
+            "has_policy": key.limits.policy.is_some(),
+            "expires_at": key.limits.expires_at_ms,
             "created_at": key.created_at,
             "is_use_known": last_use.is_some(),
             "used_at": last_use.and_then(|(_, used)| used).map(|used| used.at),

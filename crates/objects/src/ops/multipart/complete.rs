@@ -59,7 +59,9 @@ impl Engine {
             let listed = Listed::read(reader.as_ref(), place, request).await?;
             let mut object = self.object_from(place, &upload, request, &listed)?;
             check_key(&object, request, object.checksum.is_some())?;
-            object.lock = self.lock_for_write(&found.key.bucket, upload.lock, true).await?;
+            object.lock = self
+                .lock_for_replica(found.key.bucket, upload.lock, upload.replica.as_deref())
+                .await?;
             let planned = match &upload.replica {
                 Some(source) => {
                     Box::pin(self.plan_replica(target, source, request, &mut object)).await?

@@ -40,7 +40,7 @@ impl Engine {
             condition_keys.clear();
         }
         self.check_options(&mut options, &place.bucket).await?;
-        let WriteOptions { tags, lock, encryption, acl, replica } = options;
+        let WriteOptions { tags, lock, encryption, acl, replica, .. } = options;
         if let Some(source) = &replica {
             let target = Place { home: place.home, key: &place.key };
             if let Some(ReplicaPlace::Taken(..)) =

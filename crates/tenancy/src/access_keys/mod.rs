@@ -4,6 +4,8 @@
 //! Every process has all of them at hand ([`Credentials`]) and watches the records, so a key can be used, and can be no more, within
 //! milliseconds everywhere.
 
+mod chosen;
+
 use std::collections::HashMap;
 use std::convert::Infallible;
 use std::ops::ControlFlow;
@@ -18,6 +20,7 @@ use runtime::Runtime;
 use serde::{Deserialize, Serialize};
 use types::{AccessKeyId, AccountId, ErrorKind, Revision, UnixMillis, hex, limits};
 
+pub use self::chosen::{KeyLimits, KeySettings, SECRET_MIN_CHARS};
 use crate::credentials::{MadeKey, random_secret};
 use crate::identity::{self, IdentityRevision, SourceKey, User};
 use crate::policy::EntityId;
@@ -51,6 +54,12 @@ struct Record {
     /// Format 3: the number of times that it was enabled again. Sessions of another generation have ended.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     generation: Option<u64>,
+    /// Format 3: set if a person has chosen its secret.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    is_chosen: bool,
+    /// Format 3.
+    #[serde(flatten)]
+    limits: KeyLimits,
 }
 
 /// The part of a [`Record`] that names its tenant.
@@ -74,12 +83,15 @@ pub struct Listed {
     pub label: String,
     /// The user that it belongs to; `None` for root.
     pub user: Option<EntityId>,
+    /// Its own policy and its end.
+    pub limits: KeyLimits,
 }
 
 impl Listed {
     fn new(id: AccessKeyId, record: Record) -> Self {
-        let Record { account, is_disabled, created_at_ms: created_at, label, user, .. } = record;
-        Self { id, account, is_disabled, created_at, label, user }
+        let Record { account, is_disabled, created_at_ms: created_at, label, user, limits, .. } =
+            record;
+        Self { id, account, is_disabled, created_at, label, user, limits }
     }
 }
 
@@ -122,6 +134,12 @@ pub enum AccessKeyError {
     /// The account is not there.
     #[error("there is no tenant {0} any more")]
     NoAccount(AccountId),
+    /// A chosen id or secret is not usable.
+    #[error("{0}")]
+    Unusable(&'static str),
+    /// Another identity has a key of this id.
+    #[error("the access key id {0} is taken: choose another")]
+    Taken(AccessKeyId),
     /// Nothing can be sealed.
     #[error(
         "the cluster's keyring is not on this machine yet, so no secret can be kept: see its log, and try again"
@@ -146,6 +164,8 @@ impl AccessKeyError {
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Unknown(_) | Self::NoAccount(_) => ErrorKind::NotFound,
+            Self::Unusable(_) => ErrorKind::Invalid,
+            Self::Taken(_) => ErrorKind::Conflict,
             Self::NoKeyring | Self::Contended => ErrorKind::Unavailable,
             Self::Kv(error) => error.kind(),
         }
@@ -240,6 +260,8 @@ impl AccessKeys {
             label: label.to_owned(),
             user,
             generation: None,
+            is_chosen: false,
+            limits: KeyLimits::default(),
         };
         let stored = control::encode(&record)?;
         batch.guard(sealer.guard());
@@ -512,15 +534,15 @@ pub fn sealed_secret(record: &[u8]) -> Option<String> {
     Some(control::parse::<Record>(record)?.secret)
 }
 
-/// The account and the user of an enabled key.
+/// An enabled key.
 pub(crate) async fn holder(
     snapshot: &dyn Reader,
     id: &AccessKeyId,
-) -> Result<Option<(AccountId, Option<EntityId>)>, KvError> {
+) -> Result<Option<Listed>, KvError> {
     let key = record_key(id)?;
     let Some(found) = snapshot.get(&key).await? else { return Ok(None) };
     let record: Record = control::decode(&key, &found.value)?;
-    Ok((!record.is_disabled).then_some((record.account, record.user)))
+    Ok((!record.is_disabled).then(|| Listed::new(id.clone(), record)))
 }
 
 /// The generation of a key; `None` for its first.
@@ -550,7 +572,7 @@ fn open(id: &AccessKeyId, stored: &[u8], keyring: &Keyring) -> Option<MadeKey> {
         account: record.account,
         id: id.clone(),
         secret: Secret::new(secret),
-        kind: CredentialKind::Recorded,
+        kind: if record.is_chosen { CredentialKind::Chosen } else { CredentialKind::Recorded },
     };
     Some(MadeKey { key, token })
 }

@@ -1,0 +1,267 @@
+//! `mirror`: its flags, and the places and keys that they name.
+
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::time::Duration;
+
+use anyhow::{Context as _, bail, ensure};
+use clap::{Args, ValueEnum};
+use minio_forms::aliases::{AliasFile, ServerAlias, config_dir};
+use mirror::{MirrorOptions, MirrorPlace, MirrorReport, ServerPlace, StoreKind};
+use outbound::{Endpoint, OutboundClient, OutboundOptions};
+use runtime::Runtime;
+use runtime::disk::RealDisk;
+use s3_client::Credentials;
+use s3_client::pace::BANDWIDTH_MIN;
+use tokio::signal::unix::{SignalKind, signal};
+use types::units::ByteSize;
+
+use crate::operator::replicate::read_key;
+use crate::output::{self, Render};
+
+/// `mirror`.
+#[derive(Debug, Args)]
+pub struct MirrorArgs {
+    /// Source: URL[/BUCKET[/PREFIX]], an alias of mc in place of the URL, a directory, or MinIO's drives.
+    ///
+    /// Name several drives one by one, or as /data{1...4}.
+    #[arg(value_name = "FROM", required = true)]
+    from: Vec<String>,
+    /// Target: URL[/BUCKET[/PREFIX]], an alias of mc in place of the URL, or a directory.
+    #[arg(value_name = "TO")]
+    to: String,
+    /// File with the source's key, as ID:SECRET. [default: the alias's key, else AWS_ACCESS_KEY_ID]
+    #[arg(long, value_name = "FILE")]
+    from_key_file: Option<PathBuf>,
+    /// File with the target's key. [default: the alias's key, else AWS_ACCESS_KEY_ID]
+    #[arg(long, value_name = "FILE")]
+    to_key_file: Option<PathBuf>,
+    /// Only compare, and change nothing.
+    #[arg(long)]
+    dry_run: bool,
+    /// Keep copying until Ctrl-C, then finish with the settings and the report.
+    #[arg(long, conflicts_with = "dry_run")]
+    watch: bool,
+    /// Pause between the passes of --watch.
+    #[arg(long, value_name = "TIME", default_value = "5s", value_parser = crate::values::time)]
+    interval: Duration,
+    /// Remove what only the target has, and overwrite what is newer there.
+    ///
+    /// It never bypasses a retention.
+    #[arg(long)]
+    delete: bool,
+    /// Also read both sides and compare their bytes.
+    #[arg(long)]
+    verify: bool,
+    /// Leave MinIO's users, groups, policies and keys behind.
+    #[arg(long)]
+    no_users: bool,
+    /// Most bytes a second, such as 50MB.
+    #[arg(long, value_name = "SIZE")]
+    bandwidth: Option<ByteSize>,
+    /// Keys to copy at once.
+    #[arg(long, value_name = "N", default_value_t = 32, value_parser = clap::value_parser!(u16).range(1..=512))]
+    parallel: u16,
+    /// The source's program, if a proxy hides it.
+    #[arg(long, value_name = "KIND")]
+    from_kind: Option<ServerKind>,
+    /// The target's program, if a proxy hides it.
+    #[arg(long, value_name = "KIND")]
+    to_kind: Option<ServerKind>,
+    /// PEM file with additional CAs.
+    #[arg(long, value_name = "FILE", env = "AWS_CA_BUNDLE")]
+    ca_file: Option<PathBuf>,
+    /// Print the report as JSON, with all names.
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Clone, Copy, Debug, ValueEnum)]
+enum ServerKind {
+    Undercroft,
+    Minio,
+    S3,
+}
+
+impl Render for MirrorReport {
+    fn render(&self, out: &mut String) -> std::fmt::Result {
+        std::fmt::Write::write_fmt(out, format_args!("{self}"))
+    }
+}
+
+fn variable(name: &str) -> Option<String> {
+    std::env::var_os(name).map(|it| it.to_string_lossy().into_owned()).filter(|it| !it.is_empty())
+}
+
+fn alias(name: &str) -> Option<ServerAlias> {
+    #[allow(clippy::disallowed_methods, reason = "an operator's file")]
+    let stored = || {
+        serde_json::from_slice::<AliasFile>(
+            &std::fs::read(config_dir(variable).join("config.json")).ok()?,
+        )
+        .ok()
+    };
+    variable(&format!("MC_HOST_{name}"))
+        .and_then(|it| ServerAlias::of_variable(&it))
+        .or_else(|| stored()?.aliases.remove(name))
+}
+
+/// `None` for a directory. `side` is `from` or `to`.
+fn server(
+    text: &str,
+    side: &str,
+    key_file: Option<&Path>,
+    kind: Option<ServerKind>,
+) -> anyhow::Result<Option<MirrorPlace>> {
+    let (first, rest) = text.split_once('/').unwrap_or((text, ""));
+    let known = if text.contains("://") { None } else { alias(first) };
+    let url = known
+        .as_ref()
+        .map_or(text.to_owned(), |it| format!("{}/{rest}", it.url.trim_end_matches('/')));
+    let Some((scheme, rest)) = url.split_once("://") else { return Ok(None) };
+    let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
+    ensure!(
+        !authority.contains('@'),
+        "a URL takes no key, because other users can read a command line: give --{side}-key-file"
+    );
+    let endpoint = match scheme {
+        "http" => Endpoint::parse(authority, 80, false)?,
+        "https" => Endpoint::parse(authority, 443, true)?,
+        _ => bail!(
+            "name a server as http://HOST:PORT/BUCKET or https://HOST/BUCKET, not with {scheme}://"
+        ),
+    };
+    let (access_key_id, secret_access_key, token) = match (
+        key_file,
+        known,
+        variable("AWS_ACCESS_KEY_ID").zip(variable("AWS_SECRET_ACCESS_KEY")),
+    ) {
+        (Some(file), ..) => read_key(file).map(|(id, secret)| (id, secret, None))?,
+        (None, Some(it), _) if !it.access_key.is_empty() => {
+            (it.access_key, it.secret_key, Some(it.session_token))
+        }
+        (None, _, Some((id, secret))) => (id, secret, variable("AWS_SESSION_TOKEN")),
+        _ => bail!(
+            "there is no key for {}: give --{side}-key-file, or name an alias of mc",
+            endpoint.origin()
+        ),
+    };
+    let credentials = Credentials {
+        access_key_id,
+        secret_access_key,
+        session_token: token.filter(|it| !it.is_empty()),
+    };
+    let kind = kind.map(|it| [StoreKind::Undercroft, StoreKind::Minio, StoreKind::S3][it as usize]);
+    Ok(Some(MirrorPlace::Server(ServerPlace {
+        endpoint,
+        path: path.to_owned(),
+        credentials,
+        kind,
+    })))
+}
+
+/// Resolves at the first SIGINT or SIGTERM. A second one ends the process.
+async fn first_signal() {
+    let (Ok(mut interrupt), Ok(mut terminate)) =
+        (signal(SignalKind::interrupt()), signal(SignalKind::terminate()))
+    else {
+        return std::future::pending().await;
+    };
+    tokio::select! { _ = interrupt.recv() => {}, _ = terminate.recv() => {} }
+    tokio::spawn(async move {
+        tokio::select! { _ = interrupt.recv() => {}, _ = terminate.recv() => {} }
+        eprintln!(
+            "undercroft: interrupted. All that was copied stays; run the same command to go on"
+        );
+        std::process::exit(130);
+    });
+}
+
+impl MirrorArgs {
+    fn places(&self) -> anyhow::Result<[MirrorPlace; 2]> {
+        let from =
+            match server(&self.from[0], "from", self.from_key_file.as_deref(), self.from_kind)? {
+                Some(_) if self.from.len() > 1 => {
+                    bail!("only the drives of a MinIO can be several sources")
+                }
+                Some(server) => server,
+                None => {
+                    let dirs = self
+                        .from
+                        .iter()
+                        .map(|it| container::expand(it).map_err(anyhow::Error::msg));
+                    MirrorPlace::Directories(
+                        dirs.collect::<anyhow::Result<Vec<_>>>()?
+                            .concat()
+                            .into_iter()
+                            .map(PathBuf::from)
+                            .collect(),
+                    )
+                }
+            };
+        let to = match server(&self.to, "to", self.to_key_file.as_deref(), self.to_kind)? {
+            Some(server) => server,
+            None => {
+                // A mistyped alias must not fill the local disk.
+                let is_path = self.to.starts_with(['/', '.'])
+                    || Path::new(self.to.split('/').next().unwrap_or_default()).is_dir();
+                ensure!(
+                    is_path,
+                    "{0} is no alias of mc, no URL and no directory: write ./{0} for a new directory",
+                    self.to
+                );
+                MirrorPlace::Directories(vec![self.to.clone().into()])
+            }
+        };
+        if let (MirrorPlace::Directories(sources), MirrorPlace::Directories(_)) = (&from, &to) {
+            let target = std::path::absolute(&self.to)?;
+            let overlaps = |it: &PathBuf| {
+                std::path::absolute(it)
+                    .is_ok_and(|it| target.starts_with(&it) || it.starts_with(&target))
+            };
+            ensure!(
+                !sources.iter().any(overlaps),
+                "the source and the target lie inside each other"
+            );
+        }
+        Ok([from, to])
+    }
+
+    /// Copies, prints the report, and returns its exit code.
+    ///
+    /// # Errors
+    /// When a side cannot be opened.
+    pub fn run(self) -> anyhow::Result<ExitCode> {
+        let (places, clock, bandwidth) =
+            (self.places()?, Runtime::real().clock, self.bandwidth.map(|it| it.0));
+        ensure!(
+            bandwidth.is_none_or(|it| it >= BANDWIDTH_MIN),
+            "--bandwidth must be at least {}",
+            ByteSize(BANDWIDTH_MIN)
+        );
+        let outbound =
+            OutboundOptions { allowed: Vec::new(), ca_file: self.ca_file, uses_proxy: true };
+        let tls = outbound.tls(&RealDisk).context("--ca-file cannot be used")?;
+        let client = OutboundClient::unguarded(tls, outbound.proxies()?, clock.clone());
+        let options = MirrorOptions {
+            is_dry: self.dry_run,
+            deletes: self.delete,
+            verifies: self.verify,
+            has_identities: !self.no_users,
+            watch: self.watch.then_some(self.interval),
+            bandwidth,
+            parallel: self.parallel.into(),
+        };
+        let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
+        let report = runtime.block_on(Box::pin(mirror::run(
+            places,
+            options,
+            (client, clock),
+            first_signal(),
+        )));
+        runtime.shutdown_background();
+        let report = report?;
+        output::print(&report, self.json)?;
+        Ok(ExitCode::from(report.exit_code))
+    }
+}
