@@ -132,7 +132,11 @@ fn standard_library() -> anyhow::Result<ThirdParty> {
 }
 
 /// A package of the build machine. `common` names the texts that its copyright file only refers to.
-fn debian_package(name: &str, licence: &str, common: &[&str]) -> anyhow::Result<ThirdParty> {
+pub(super) fn debian_package(
+    name: &str,
+    licence: &str,
+    common: &[&str],
+) -> anyhow::Result<ThirdParty> {
     let version = debian_version(name)?;
     let system = tools::read(Path::new("/etc/os-release"))?;
     let vendor = system.lines().find_map(|line| line.strip_prefix("ID=")).unwrap_or("debian");

@@ -1,6 +1,7 @@
-//! Builds the container image, with one layer, without a container engine.
+//! Builds the container images without a container engine: the default one, and one for MinIO's compose files that has
+//! a second layer.
 //!
-//! Two archives hold the same image. The OCI layout suits skopeo and registries. The format of `docker save` suits `docker load` and
+//! Two archives hold each image. The OCI layout suits skopeo and registries. The format of `docker save` suits `docker load` and
 //! `podman load`: from an OCI layout, Docker's containerd store would keep a name that it cannot resolve, because it lacks a registry.
 
 use std::path::{Path, PathBuf};
@@ -9,14 +10,14 @@ use serde_json::{Value, json};
 
 use super::payload::Payload;
 use super::tree::{self, FileTree};
-use super::{ReleaseBuild, SUMMARY, VERSION, tools};
+use super::{ReleaseBuild, SUMMARY, VERSION, compat, tools};
 
 const USER_ID: u32 = 65532;
 /// Names under which the program serves the commands and health checks of MinIO's compose files.
 const LINKS: [&str; 3] = ["curl", "mc", "minio"];
 /// Folders that compose files use as drives. A new volume takes the owner of the folder that it covers. Group 0 may write as well,
 /// for platforms that choose the user themselves.
-const DRIVES: [&str; 6] = ["data", "data1", "data2", "data3", "data4", "export"];
+pub(super) const DRIVES: [&str; 6] = ["data", "data1", "data2", "data3", "data4", "export"];
 /// Mozilla's authorities. The machine's own bundle may hold private ones.
 const CERTIFICATES: &str = "/usr/share/ca-certificates/mozilla";
 const NANOSECONDS: u64 = 1_000_000_000;
@@ -28,27 +29,42 @@ struct ImageBlob {
     descriptor: Value,
 }
 
-pub(super) fn build(build: &ReleaseBuild, payload: &Payload) -> anyhow::Result<[PathBuf; 2]> {
-    let plain_layer = layer(build, payload)?;
-    let tree = build.tree("image")?;
+pub(super) fn build(build: &ReleaseBuild, payload: &Payload) -> anyhow::Result<Vec<PathBuf>> {
+    let layers = [layer(build, payload)?, compat::layer(build, payload)?];
+    Ok([archives(build, &layers[..1])?, archives(build, &layers)?].concat())
+}
+
+fn archives(build: &ReleaseBuild, plain_layers: &[PathBuf]) -> anyhow::Result<[PathBuf; 2]> {
+    let (suffix, infix) = if plain_layers.len() > 1 { ("-compat", "compat.") } else { ("", "") };
+    let tree = build.tree(&format!("image{suffix}"))?;
     let unnamed = build.staging.join("blob");
     let store = |media_type| store_blob(&tree, &unnamed, media_type);
-    build.gzip(&plain_layer, &unnamed)?;
-    let layer = store("application/vnd.oci.image.layer.v1.tar+gzip")?;
-    std::fs::write(&unnamed, configuration(build, &tools::sha256(&plain_layer)?)?.to_string())?;
+    let (mut layers, mut sums) = (Vec::new(), Vec::new());
+    for plain in plain_layers {
+        build.gzip(plain, &unnamed)?;
+        layers.push(store("application/vnd.oci.image.layer.v1.tar+gzip")?);
+        sums.push(format!("sha256:{}", tools::sha256(plain)?));
+    }
+    let mut config = configuration(build, &sums)?;
+    if layers.len() > 1 {
+        compat::configure(&mut config["config"]);
+    }
+    std::fs::write(&unnamed, config.to_string())?;
     let config = store("application/vnd.oci.image.config.v1+json")?;
+    let name = format!("undercroft:{VERSION}{suffix}");
 
-    let name = format!("undercroft:{VERSION}");
-    let saved = json!([{ "Config": config.path, "RepoTags": [name], "Layers": [layer.path] }]);
+    let (paths, descriptors): (Vec<_>, Vec<_>) =
+        layers.into_iter().map(|it| (it.path, it.descriptor)).unzip();
+    let saved = json!([{ "Config": config.path, "RepoTags": [name], "Layers": paths }]);
     tree.write("manifest.json", &saved.to_string())?;
-    let for_docker = build.artefact("docker.tar");
+    let for_docker = build.artefact(&format!("{infix}docker.tar"));
     std::fs::rename(tree.archive()?, &for_docker)?;
 
     let manifest = json!({
         "schemaVersion": 2,
         "mediaType": MANIFEST_TYPE,
         "config": config.descriptor,
-        "layers": [layer.descriptor],
+        "layers": descriptors,
     });
     std::fs::write(&unnamed, manifest.to_string())?;
     let mut manifest = store(MANIFEST_TYPE)?.descriptor;
@@ -61,7 +77,7 @@ pub(super) fn build(build: &ReleaseBuild, payload: &Payload) -> anyhow::Result<[
     });
     tree.write("index.json", &index.to_string())?;
     tree.write("oci-layout", r#"{"imageLayoutVersion":"1.0.0"}"#)?;
-    let oci = build.artefact("oci.tar");
+    let oci = build.artefact(&format!("{infix}oci.tar"));
     std::fs::rename(tree.archive()?, &oci)?;
     Ok([for_docker, oci])
 }
@@ -112,7 +128,7 @@ fn layer(build: &ReleaseBuild, payload: &Payload) -> anyhow::Result<PathBuf> {
     Ok(archive)
 }
 
-fn configuration(build: &ReleaseBuild, layer_sha256: &str) -> anyhow::Result<Value> {
+fn configuration(build: &ReleaseBuild, layer_sums: &[String]) -> anyhow::Result<Value> {
     let mut date = tools::command("date");
     let created = tools::output(date.arg(format!("--date=@{}", build.epoch)).arg("+%FT%TZ"))?;
     let created = created.trim();
@@ -120,8 +136,8 @@ fn configuration(build: &ReleaseBuild, layer_sha256: &str) -> anyhow::Result<Val
         "created": created,
         "os": "linux",
         "architecture": build.architecture,
-        "rootfs": { "type": "layers", "diff_ids": [format!("sha256:{layer_sha256}")] },
-        "history": [{ "created": created, "created_by": "cargo xtask package" }],
+        "rootfs": { "type": "layers", "diff_ids": layer_sums },
+        "history": vec![json!({ "created": created, "created_by": "cargo xtask package" }); layer_sums.len()],
         "config": {
             "User": format!("{USER_ID}:{USER_ID}"),
             "Entrypoint": ["/usr/bin/undercroft"],

@@ -5,6 +5,7 @@
 //! The machine must run Debian or a derivative, which supplies the C library, certificates and time zones with their licences.
 
 mod binary;
+mod compat;
 mod components;
 mod deb;
 mod image;

@@ -80,11 +80,11 @@ impl Payload {
     }
 
     /// Installs the licences and the SBOM of the program and of `others`.
-    pub(super) fn install_notices(
-        &self,
+    pub(super) fn install_notices<'a>(
+        &'a self,
         tree: &FileTree,
         prefix: &str,
-        others: &[ThirdParty],
+        others: impl IntoIterator<Item = &'a ThirdParty>,
     ) -> anyhow::Result<()> {
         let components: Vec<_> = self.components.program.iter().chain(others).collect();
         let folder = format!("{prefix}/share/doc/undercroft");

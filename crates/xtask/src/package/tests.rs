@@ -114,7 +114,7 @@ const STOP: &str = "systemctl disable --now undercroft.service\n";
 fn packaging_again_elsewhere_gives_the_same_checksums() {
     needs_packaging!();
     let shell = ScratchShell::new("again");
-    assert_eq!(shell.run("cd \"$OUT\"; sha256sum --check SHA256SUMS").lines().count(), 6);
+    assert_eq!(shell.run("cd \"$OUT\"; sha256sum --check SHA256SUMS").lines().count(), 8);
     package(&shell.0);
     let checksums = |folder: &Path| tools::read(&folder.join(CHECKSUMS)).expect("is written");
     assert_eq!(checksums(&shell.0), checksums(&ARTEFACTS));
@@ -251,7 +251,18 @@ fn the_image_serves_by_itself_and_in_compose_files_written_for_minio() {
     ScratchShell::new("image").run(&format!(
         "unshare {flags} \"$REPOSITORY/.venv/bin/python\" -B \
          \"$REPOSITORY/crates/conformance/clients/containers.py\" \
-         \"$OUT\"/*.oci.tar \"$REPOSITORY\"/crates/xtask/tests/compose/*.yaml"
+         \"$OUT\"/*64.oci.tar \"$REPOSITORY\"/crates/xtask/tests/compose/*.yaml"
+    ));
+}
+
+#[test]
+fn the_second_image_runs_shell_scripts_and_stands_in_for_mc() {
+    let flags = "--net --pid --fork --kill-child --mount-proc";
+    needs_packaging!(Python, Program("ip"), Program("skopeo"), Program("umoci"), Namespaces(flags));
+    ScratchShell::new("compat").run(&format!(
+        "unshare {flags} \"$REPOSITORY/.venv/bin/python\" -B \
+         \"$REPOSITORY/crates/conformance/clients/compat_image.py\" \
+         \"$OUT\"/*.compat.oci.tar \"$REPOSITORY\"/crates/xtask/tests/with-shell.yaml"
     ));
 }
 
@@ -262,8 +273,8 @@ fn the_archive_for_docker_has_the_same_image_under_its_name() {
     let inspect =
         |image: &str| shell.run(&format!("skopeo --tmpdir . inspect --config --raw {image}"));
     let config =
-        inspect(&format!("docker-archive:$(ls \"$OUT\"/*.docker.tar):undercroft:{VERSION}"));
-    assert_eq!(config, inspect("oci-archive:$(ls \"$OUT\"/*.oci.tar)"));
+        inspect(&format!("docker-archive:$(ls \"$OUT\"/*64.docker.tar):undercroft:{VERSION}"));
+    assert_eq!(config, inspect("oci-archive:$(ls \"$OUT\"/*64.oci.tar)"));
     assert!(config.contains(r#""Test":["CMD","/usr/bin/undercroft","health"]"#), "{config}");
 }
 
