@@ -114,6 +114,11 @@ fn json_items() {
 }
 
 #[test]
+fn minio_meta() {
+    smoke("minio_meta");
+}
+
+#[test]
 fn policies() {
     smoke("policies");
 }

@@ -19,6 +19,7 @@ mod encryption;
 mod failing_disks;
 mod feeds;
 mod formats;
+mod from_minio;
 mod full_disk;
 mod fuzz_smoke;
 mod geometry;

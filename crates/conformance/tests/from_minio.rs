@@ -1,0 +1,40 @@
+//! The move from MinIO: `mirror`, the dialect and `mc admin`. The scripts start their own servers, and a real MinIO.
+
+use conformance::{Client, Launch, Scratch, server_binary};
+
+use crate::keys::started;
+
+/// The most servers that a script runs at once.
+const PORTS: usize = 4;
+
+fn pass(script: &str, classes: &[&str]) {
+    // A client takes its environment from a server.
+    let scratch = Scratch::new();
+    let server = started(&Launch::light(&scratch).arg("--nodes=1"));
+    let ports = [(); PORTS].map(|()| servers::free_port().to_string()).join(" ");
+    let script = Client::script(script, &server, &scratch).args(classes);
+    server.stop();
+    let finished = script
+        .env("UC_BINARY", &server_binary().display().to_string())
+        .env("UC_FREE_PORTS", &ports)
+        .succeed();
+    assert!(!finished.stdout.contains("ran 0 "), "{finished}");
+}
+
+#[test]
+fn minio_moves_in_under_kills_and_from_its_drives() {
+    soak::needs!(Python, Program("minio"), Program("mc"));
+    pass("mirror_suite.py", &["Move"]);
+}
+
+#[test]
+fn a_mirror_names_what_it_cannot_carry() {
+    soak::needs!(Python, Program("minio"), Program("mc"));
+    pass("mirror_suite.py", &["Unreadable", "Directories", "Failures"]);
+}
+
+#[test]
+fn mc_and_the_dialect_work_as_with_minio() {
+    soak::needs!(Python, Program("mc"));
+    pass("dialect_suite.py", &[]);
+}
