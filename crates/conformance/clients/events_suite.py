@@ -264,9 +264,11 @@ class Mc(EventCase):
             ".jpg",
         ]
         subprocess.run(command, env=os.environ | {"MC_HOST_uc": alias(ENDPOINT)}, check=True, capture_output=True)
-        self.put("a.jpg")
+        self.s3.put_object(Bucket=self.bucket, Key="d/a b.jpg", ContentType="image/jpeg")
         message = json.loads(wait_for(lambda: hook.requests, "the event")[0][1])
-        self.assertEqual((message["EventName"], message["Key"]), ("s3:ObjectCreated:Put", f"{self.bucket}/a.jpg"))
+        self.assertEqual((message["EventName"], message["Key"]), ("s3:ObjectCreated:Put", f"{self.bucket}/d/a b.jpg"))
+        described = message["Records"][0]["s3"]["object"]
+        self.assertEqual((described["key"], described["contentType"]), ("d%2Fa+b.jpg", "image/jpeg"))
 
 
 if __name__ == "__main__":

@@ -24,7 +24,7 @@ pub(crate) struct EventSource {
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum MessageForm {
     Aws,
-    /// MinIO's names begin with `s3:`, and its messages repeat the name and the key.
+    /// MinIO's names begin with `s3:`, and its messages repeat the name and the key, and have the content type.
     Minio,
     /// As MinIO's, with plain keys.
     Watch,
@@ -91,13 +91,18 @@ impl EventSource {
     }
 
     fn object(&self, entry: &FeedEntry, change: &ObjectChange, form: MessageForm) -> Value {
+        let encoded = |set| percent::encode(&change.key, set).to_string().replace("%20", "+");
         let key = match form {
+            MessageForm::Aws => encoded(percent::PATH),
+            MessageForm::Minio => encoded(percent::COMPONENT),
             MessageForm::Watch => change.key.clone(),
-            _ => percent::encode(&change.key, percent::PATH).to_string().replace("%20", "+"),
         };
         let mut object = json!({ "key": key, "sequencer": entry.cursor.sequencer(self.epoch) });
         if let Some((len, etag)) = change.content {
             (object["size"], object["eTag"]) = (len.into(), etag.to_text().into());
+        }
+        if form != MessageForm::Aws && !change.content_type.is_empty() {
+            object["contentType"] = change.content_type.as_str().into();
         }
         if let Some(version) = change.version {
             object["versionId"] = version.to_string().into();

@@ -28,6 +28,8 @@ pub struct ObjectChange {
     pub version: Option<VersionName>,
     /// The length and the ETag of the object; `None` for a delete marker.
     pub content: Option<(u64, Etag)>,
+    /// The object's content type; empty without one.
+    pub content_type: String,
     /// The request; the default for the server's own work.
     pub request: ChangeRequest,
 }
@@ -65,6 +67,8 @@ struct Wire {
     access_key: String,
     #[prost(string, tag = "10")]
     client: String,
+    #[prost(string, tag = "11")]
+    content_type: String,
 }
 
 impl Record for ObjectChange {
@@ -83,6 +87,7 @@ impl Record for ObjectChange {
             request: self.request.id,
             access_key: self.request.access_key.clone(),
             client: self.request.client.map(|client| client.to_string()).unwrap_or_default(),
+            content_type: self.content_type.clone(),
         };
         codec::seal(1, &wire)
     }
@@ -98,6 +103,7 @@ impl Record for ObjectChange {
             key: wire.key,
             version: codec::optional(Self::NAME, wire.version.as_ref(), VersionName::from_wire)?,
             content: wire.len.zip(etag),
+            content_type: wire.content_type,
             request: ChangeRequest { id, access_key, client },
         })
     }
@@ -116,6 +122,7 @@ mod tests {
             key: "k".to_owned(),
             version: Some(VersionName::Null),
             content: Some((5, Etag { md5: [0xaa; 16], parts: 2 })),
+            content_type: "t".to_owned(),
             request: ChangeRequest {
                 id: 1,
                 access_key: "A".to_owned(),
@@ -125,7 +132,9 @@ mod tests {
         let md5 = "aa".repeat(16);
         golden(
             &change,
-            &format!("01080310011a016b220028053210{md5}38024101000000000000004a014152033a3a31"),
+            &format!(
+                "01080310011a016b220028053210{md5}38024101000000000000004a014152033a3a315a0174"
+            ),
         );
     }
 }

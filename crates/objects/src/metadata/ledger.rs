@@ -243,6 +243,7 @@ impl Ledger {
             key: place.key.to_owned(),
             version: bucket.shown_name(name),
             content: object.map(|object| (object.len, object.etag)),
+            content_type: object.and_then(|it| it.headers.content_type.clone()).unwrap_or_default(),
             request: origin.request,
         };
         self.changes.push(change.encode());
