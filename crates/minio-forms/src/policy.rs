@@ -3,7 +3,7 @@
 //!
 //! The differences that it bridges:
 //!
-//! * `BUCKET/*` also names the bucket.
+//! * In an identity's policy, `BUCKET/*` also names the bucket.
 //! * An action on objects also covers their versions.
 //! * `admin:*` manages identities, and needs no `Resource`.
 //! * `aws:userid` is the user's name, and the keys of `jwt:` and `ldap:` do not exist here.
@@ -38,6 +38,7 @@ const FOREIGN_ACTIONS: [&str; 4] = [
     "s3:PutObjectFanOut",
     "s3:ResetBucketReplicationState",
 ];
+const CALLER_KEY: &str = "aws:PrincipalType";
 const FORCED_DELETE: &str = "s3:ForceDeleteBucket";
 /// The condition keys that have the same values here, in lower case.
 const SAME_KEYS: &str = "aws:sourceip aws:securetransport aws:currenttime aws:epochtime aws:referer aws:useragent \
@@ -144,8 +145,30 @@ pub fn translate(
             StatementTranslator { fields, place, is_allow, narrowings: &mut narrowings }.run()?,
         );
     }
+    // A deny would bind the bucket's owner too. A signed caller that escapes it must then miss the allows as well.
+    if place == PolicyPlace::Bucket && all.iter().any(|it| it["Effect"] == "Deny") {
+        for statement in &mut all {
+            statement["Condition"]["StringEquals"][CALLER_KEY] = json!(["Anonymous"]);
+        }
+    }
     narrowings.dedup();
     Ok(TranslatedPolicy { text: (!all.is_empty()).then(|| document(all)), narrowings })
+}
+
+/// A bucket's policy on its way back to MinIO, which refuses the test for anonymous callers and needs none.
+pub fn without_anonymous_tests(mut policy: Value) -> Value {
+    let statements = policy.get_mut("Statement").and_then(Value::as_array_mut);
+    for statement in statements.into_iter().flatten().filter_map(Value::as_object_mut) {
+        let Some(Value::Object(operators)) = statement.get_mut("Condition") else { continue };
+        if let Some(Value::Object(tests)) = operators.get_mut("StringEquals") {
+            tests.retain(|key, values| key != CALLER_KEY || one_or_more(values) != ["Anonymous"]);
+        }
+        operators.retain(|_, tests| *tests != json!({}));
+        if operators.is_empty() {
+            statement.remove("Condition");
+        }
+    }
+    policy
 }
 
 fn document(statements: Vec<Value>) -> String {
@@ -262,6 +285,10 @@ impl<'a> StatementTranslator<'a> {
         let has = |service| actions.iter().any(|it| it.starts_with(service));
         let mut all = Vec::new();
         if !self.is_allow {
+            if has("admin:") && !actions.contains(&"admin:*") && !is_negated {
+                self.narrowings
+                    .push("a deny of single actions of admin: denies all of them".to_owned());
+            }
             all.extend((has("admin:") || is_negated).then_some("iam:*"));
             all.extend(has("sts:").then_some("sts:*"));
         } else if actions.contains(&"admin:*") && !is_negated {
@@ -302,6 +329,7 @@ impl<'a> StatementTranslator<'a> {
             let Some(pattern) = self.with_variables(pattern, benefits) else { continue };
             if let Some((bucket, rest)) = pattern.split_once('/')
                 && rest.chars().all(|it| it == '*')
+                && self.place == PolicyPlace::Identity
             {
                 // A wildcard also crosses slashes, so a pattern of buckets could name more objects than the original.
                 let stem = bucket.strip_suffix('*').filter(|_| !rest.is_empty()).unwrap_or(bucket);
@@ -416,6 +444,8 @@ mod tests {
             of_user(allow("s3:GetObject", "*x/*"))[0]["Resource"],
             json!(["arn:aws:s3:::*x/*"])
         );
+        let (public, _) = translated(allow("s3:*", "b/*"), PolicyPlace::Bucket);
+        assert_eq!(public[0]["Resource"], json!(["arn:aws:s3:::b/*"]));
         assert_eq!(of_user(allow("*", "*"))[0]["Action"], json!(["s3:*"]));
         assert_eq!(
             of_user(allow("s3:*", "b/${aws:userid}"))[0]["Resource"],
