@@ -207,7 +207,7 @@ impl MirrorArgs {
                     || Path::new(self.to.split('/').next().unwrap_or_default()).is_dir();
                 ensure!(
                     is_path,
-                    "{0} is no alias of mc, no URL and no directory: write ./{0} for a new directory",
+                    "{0} is no alias of mc, no URL and no directory: write http://{0} for a server, or ./{0} for a new directory",
                     self.to
                 );
                 MirrorPlace::Directories(vec![self.to.clone().into()])

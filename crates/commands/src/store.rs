@@ -132,7 +132,13 @@ impl StoreArgs {
                 (Mode::Dev { dir, nodes: Some(0) }, meta)
             }
             None => {
-                let data = self.data.iter().map(|path| absolute(path));
+                // In MinIO's dialect, a drive lies in a folder of its volume.
+                let drive = |path: &PathBuf| {
+                    Some(path.join(container::DRIVE_FOLDER))
+                        .filter(|it| it.is_dir())
+                        .unwrap_or(path.clone())
+                };
+                let data = self.data.iter().map(|path| absolute(&drive(path)));
                 let data = data.collect::<anyhow::Result<Vec<_>>>()?;
                 let meta = match running::socket_dir(self.meta.as_deref(), &data) {
                     Some(meta) => meta,

@@ -55,12 +55,12 @@ class Dialects(Case):
         for answer in [
             signed("GET", f"/{self.bucket}/k", [("lambdaArn", "arn:minio:s3-object-lambda::redact:webhook")]),
             signed("DELETE", "/minio", headers={"x-tigris-snapshot-version": "1"}),
-            signed("PUT", "/minio/admin/v3/import-bucket-metadata", body=b"secrets"),
             signed("PUT", "/minio/k", headers={"x-goog-if-generation-match": "0"}),
             signed("PUT", "/minio/k", headers={"x-oss-forbid-overwrite": "true"}),
         ]:
             self.assert_refused_raw(answer, 501, "NotImplemented")
-        self.assertEqual(signed("PUT", "/minio/admin/v3/import-iam", body=b"secrets").status, 400)
+        for route, status in (("import-iam", 400), ("import-bucket-metadata", 501)):
+            self.assertEqual(signed("PUT", f"/minio/admin/v3/{route}", body=b"secrets").status, status)
         self.assertEqual(signed("PUT", "/minio/admin/videos/a", headers={"x-tigris-consistent": "true"}).status, 200)
         self.assertEqual(self.keys(Bucket="minio"), ["admin/videos/a"])
 

@@ -16,6 +16,9 @@ from collections.abc import Iterator
 from pathlib import Path
 from typing import Any
 
+import boto3
+from botocore import UNSIGNED
+from botocore.config import Config
 from cases import main
 from common import MIB, PART_MIN, ROOT, data, md5
 from feeds import client, put_in_parts, versions, wait_for
@@ -78,6 +81,8 @@ def fill(old: Store) -> None:
     rules = [{"ID": "old", "Status": "Enabled", "NoncurrentVersionExpiration": {"NoncurrentDays": 30}}]
     s3.put_bucket_lifecycle_configuration(Bucket="history", LifecycleConfiguration={"Rules": rules})
     old.mc("anonymous set download s/plain/dir/")
+    public = [allow("*", "paused/*", Principal="*"), allow("GetObject", "paused/k", effect="Deny", Principal="*")]
+    s3.put_bucket_policy(Bucket="paused", Policy=Path(policy_file(*public)).read_text())
 
 
 def add_identities(old: Store) -> None:
@@ -124,6 +129,11 @@ def rights(store: Store) -> dict[str, list[str]]:
         ("list_objects_v2", {"Bucket": "plain", "Prefix": "homely/"}),
         ("list_objects_v2", {"Bucket": "history"}),
         ("list_object_versions", {"Bucket": "history"}),
+        ("get_object", {"Bucket": "paused", "Key": "k"}),
+        ("put_object", {"Bucket": "paused", "Key": "x", **wrong}),
+        ("list_objects_v2", {"Bucket": "paused"}),
+        ("list_object_versions", {"Bucket": "paused"}),
+        ("delete_bucket", {"Bucket": "paused"}),
         ("get_bucket_versioning", {"Bucket": "history"}),
         ("get_bucket_location", {"Bucket": "locked"}),
         ("put_object", {"Bucket": "plain", "Key": "homely/x", **wrong}),
@@ -133,6 +143,7 @@ def rights(store: Store) -> dict[str, list[str]]:
         ("delete_object", {"Bucket": "history", "Key": "absent", "VersionId": absent}),
     ]
     clients = {it.key_id: client("s3", store.url, it) for it in KEYS}
+    clients["anonymous"] = boto3.client("s3", endpoint_url=store.url, config=Config(signature_version=UNSIGNED))
     refusals = ("AccessDenied", "InvalidAccessKeyId")
     return {
         name: [
@@ -187,6 +198,13 @@ def writer(s3: Any) -> Iterator[None]:
     finally:
         is_over.set()
         thread.join()
+
+
+def refusal_of(*words: str, **stores: Store) -> str:
+    child = start_mirror(*words, **stores)
+    output, errors = child.communicate()
+    assert (child.returncode, output) == (1, ""), errors
+    return errors
 
 
 class Move(unittest.TestCase):
@@ -272,6 +290,10 @@ class Move(unittest.TestCase):
         kept = named(mirror("old", "new", code=1, old=old, new=new), "differs")
         self.assertEqual(sorted(kept), ["history/extra", "plain/dir-x"], "only --delete loses what the target has")
         self.assertTrue(mirror("old", "new", "--delete", "--verify", old=old, new=new)["has_compared_bytes"])
+        self.assertIn("NoSuchBucket", named(mirror("old/typo", "new", code=1, old=old, new=new), "failed")["typo"])
+        new.s3.create_bucket(Bucket="other")
+        self.assertEqual(list(named(mirror("old", "new", "--delete", code=1, old=old, new=new), "differs")), ["other"])
+        new.s3.delete_bucket(Bucket="other")
 
     def test_minio_moves_in_while_it_runs_and_from_its_drives_and_out_again(self) -> None:
         with minio("six/{1...6}") as old, undercroft() as new:
@@ -312,9 +334,11 @@ class Move(unittest.TestCase):
             self.assertEqual(state(), before)
             rot(3)
             new.s3.delete_object(Bucket="plain", Key="SHA1")
-            lost = named(mirror("./six/{1...6}", "new", code=3, new=new), "not_carried_over")
+            lost = named(mirror("./six/{1...6}", "new", code=1, new=new), "differs")
             self.assertEqual(lost, {"plain/SHA1": "too many of its shards are missing or fail their hashes"})
-            few = named(mirror("./six/1", "./six/3", "new", "--delete", code=3, new=new), "not_carried_over")
+            few = named(mirror("./six/1", "./six/3", "new", "--delete", code=1, new=new), "differs")
+            for part in ("./six", "./six/1/plain"):
+                self.assertIn("is a drive of MinIO", refusal_of(part, "new/raw", new=new))
             self.assertIn("too few of its drives", few["locked/kept"])
             self.assertEqual(
                 new.s3.get_object(Bucket="plain", Key="late")["Body"].read(), b"late", "--delete trusts no guess"
@@ -376,7 +400,8 @@ class Directories(unittest.TestCase):
             self.assertEqual(store.s3.head_object(Bucket="files", Key="sub/a.html")["ContentType"], "text/html")
             self.assertEqual(mirror("./in", "s/files/sub", "--verify", s=store)["copied_versions"], 0)
             Path("outside").mkdir()
-            Path("deep/out").mkdir(parents=True)
+            self.assertIn("is it mounted", refusal_of("./outside", "s/files", "--delete", s=store))
+            mirror("s/files/sub", "./deep/out", s=store)
             Path("deep/out/link").symlink_to("../../outside")
             escapes = ["../escape", "x/../../escape", "/escape", "link/escape", "a-b/below"]
             for name in escapes:

@@ -80,9 +80,7 @@ def minio(drives: str, root: Identity = MINIO_ROOT, **more: str) -> Iterator[Sto
 def undercroft(*flags: str, root: Identity = ROOT, volume: str = "", **more: str) -> Iterator[Store]:
     """`server` on one drive. Once it has been killed, `check` must find nothing."""
     volume = volume or tempfile.mkdtemp(dir=".")
-    store = Store(
-        f"http://127.0.0.1:{next(PORTS)}", root, f"{volume}/.undercroft" if "--dialect=minio" in flags else volume
-    )
+    store = Store(f"http://127.0.0.1:{next(PORTS)}", root, volume)
     others = ["--admin-listen=127.0.0.1:0", "--tables-listen=127.0.0.1:0", "--console-listen=off", "--keep-free=0"]
     settings = {"MINIO_ROOT_USER": root.key_id, "MINIO_ROOT_PASSWORD": root.secret} | more
     with running(

@@ -151,7 +151,7 @@ fn a_start_that_cannot_work_makes_nothing() {
     scratch.folder("old/.minio.sys");
     assert_refused(
         &run(&scratch, &format!("server old {FREE_PORTS}")),
-        &["MinIO's data", "undercroft mirror old"],
+        &["MinIO's data", "undercroft mirror /"],
     );
     assert_eq!(std::fs::read_dir(old).expect("there").count(), 1);
     std::fs::set_permissions(closed, std::fs::Permissions::from_mode(0o555)).expect("set");

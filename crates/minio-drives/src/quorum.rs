@@ -17,6 +17,8 @@ pub struct FoundVersion {
     pub facts: VersionFacts,
     /// The metadata that most drives have.
     pub metadata: BTreeMap<String, Vec<u8>>,
+    /// Set when it exists, but too few of its drives are here to read it.
+    pub lacks_drives: bool,
     /// The key's directory on each drive, and that drive's record.
     pub(crate) copies: Vec<(PathBuf, VersionRecord)>,
 }
@@ -61,7 +63,12 @@ pub(crate) fn decide(sets: Vec<SetView>) -> Vec<FoundVersion> {
             let facts = VersionFacts { unreadable, ..facts.clone() };
             all.push((
                 is_leftover,
-                FoundVersion { facts, metadata: metadata.clone(), copies: copies.to_vec() },
+                FoundVersion {
+                    facts,
+                    lacks_drives: !is_leftover && copies.len() < needed,
+                    metadata: metadata.clone(),
+                    copies: copies.to_vec(),
+                },
             ));
         }
     }

@@ -6,6 +6,8 @@ use std::time::Duration;
 use runtime::Clock;
 use s3_client::S3Error;
 
+use crate::report::Severity;
+
 /// With the pauses, a call is given up after about 25 s.
 const ATTEMPTS: u32 = 8;
 const FIRST_PAUSE: Duration = Duration::from_millis(200);
@@ -30,6 +32,8 @@ pub(crate) enum FaultKind {
     Gone,
     /// No run can carry it over.
     Impossible,
+    /// The source has lost it, or drives are missing.
+    Damaged,
     /// The server has not built the call.
     Unbuilt,
     /// The operator must act.
@@ -59,12 +63,23 @@ impl MirrorFault {
         };
         let message = match &error {
             S3Error::Refused { status, code, message, .. } => {
-                format!("{side} answered {} {code}: {message}", status.as_u16())
+                let answer = format!("{} {code}", status.as_u16());
+                format!("{side} answered {}: {message}", answer.trim_end())
             }
-            S3Error::Malformed => format!("{side} does not answer as an S3 server does"),
+            S3Error::Malformed => {
+                format!("{side} does not answer as an S3 server does: is this its S3 port?")
+            }
             other => format!("{side} failed: {other}"),
         };
         Self { kind, code: error.code().to_owned(), message }
+    }
+
+    pub(crate) fn severity(&self) -> Severity {
+        match self.kind {
+            FaultKind::Impossible => Severity::Left,
+            FaultKind::Damaged => Severity::Differs,
+            _ => Severity::Failed,
+        }
     }
 
     pub(crate) fn is_gone(&self) -> bool {

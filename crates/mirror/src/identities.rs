@@ -28,6 +28,10 @@ pub(crate) async fn carry_identities(
         ("groups", export.groups.len()),
         ("service accounts", export.svcaccts.len()),
     ];
+    if root.is_none() {
+        let cause = "MinIO's root key is not known here: if applications use it, store it with `undercroft key create --root --id`";
+        findings.add_once(Severity::Note, cause);
+    }
     let root_name = root.as_ref().map(|it| it.access_key_id.clone()).unwrap_or_default();
     match root.filter(|it| it.access_key_id != server.credentials.access_key_id) {
         Some(key) if key.secret_access_key == DEFAULT_SECRET => findings.add(

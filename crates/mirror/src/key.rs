@@ -122,7 +122,9 @@ impl KeyPair<'_> {
     pub(crate) async fn reconcile(&self, from: Vec<ListedVersion>, to: Vec<ListedVersion>) {
         let unreadable =
             Vec::from_iter(from.iter().filter_map(|it| Some((it, it.unreadable.as_ref()?))));
-        unreadable.iter().for_each(|(version, why)| self.note(Severity::Left, why, version));
+        unreadable
+            .iter()
+            .for_each(|(version, why)| self.note(why.severity(), &why.message, version));
         let is_sure = unreadable.is_empty();
         if self.job.keeps_versions() {
             return Box::pin(self.reconcile_versions(from, to, is_sure)).await;
@@ -226,13 +228,8 @@ impl KeyPair<'_> {
         if let MirrorTarget::Folder(folder) = &self.job.target {
             folder.path_of(&self.to)?;
             if self.to.key.ends_with('/') {
-                if version.size > 0 {
-                    self.note(
-                        Severity::Left,
-                        "a key that ends in a slash becomes a folder, without its bytes",
-                        version,
-                    );
-                }
+                let severity = if version.size > 0 { Severity::Left } else { Severity::Note };
+                self.note(severity, "a key that ends in a slash becomes a folder, which is no object on the way back", version);
                 return if self.job.options.is_dry {
                     Ok(())
                 } else {

@@ -69,9 +69,7 @@ impl MirrorPass {
         if fault.kind == FaultKind::Passing {
             self.silent_calls.fetch_add(1, Ordering::Relaxed);
         }
-        let severity =
-            if fault.kind == FaultKind::Impossible { Severity::Left } else { Severity::Failed };
-        self.findings.lock().add(severity, &fault.message, name);
+        self.findings.lock().add(fault.severity(), &fault.message, name);
     }
 
     /// Fails when a side cannot be listed, or has stopped.

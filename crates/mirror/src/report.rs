@@ -123,11 +123,7 @@ impl Findings {
     /// Records a failure that has ended the work on a bucket.
     pub(crate) fn stop(&mut self, fault: &MirrorFault, bucket: &str) {
         self.has_stopped |= fault.kind == FaultKind::Passing;
-        self.add(
-            if fault.kind == FaultKind::Impossible { Severity::Left } else { Severity::Failed },
-            &fault.message,
-            bucket,
-        );
+        self.add(fault.severity(), &fault.message, bucket);
     }
 
     pub(crate) fn append(&mut self, other: Self) {
@@ -168,6 +164,9 @@ impl MirrorReport {
 
     fn verdict(&self) -> &'static str {
         match self.findings.first().map(|it| it.kind) {
+            Some(Severity::Failed) if self.is_dry_run => {
+                "The comparison is incomplete. Nothing was changed."
+            }
             Some(Severity::Failed) => {
                 "The copy is incomplete. All that was copied stays: mend the failures, and run this again."
             }

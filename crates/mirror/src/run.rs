@@ -25,6 +25,7 @@ use crate::stores::{KeyAddress, MirrorPlace, MirrorTarget, ObjectStore, StoreKin
 /// A source that still changes after this many passes is in use, and the report says so.
 const PASSES_MAX: u32 = 4;
 const STREAMS_MAX: usize = 8;
+const TROUBLE_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The operator's choices.
 #[derive(Clone, Debug)]
@@ -107,6 +108,10 @@ pub async fn run(
     let (scopes, mut remarks) = ([from.scope(), to.scope()], Findings::default());
     let [reader, writer] = [(); 2].map(|()| client.for_service(client.guard().clone()));
     let source = Box::pin(from.open_source(&reader, &clock, &mut remarks)).await?;
+    if options.deletes && source.kind() == StoreKind::Folder && source.buckets().await?.is_empty() {
+        let message = "the directory is empty, so --delete would empty the target. Nothing was changed: is it mounted?";
+        return Err(MirrorFault::new(FaultKind::Refused, message));
+    }
     let target = Box::pin(to.open_target(&writer, &clock)).await?;
     let job = Arc::new(MirrorJob {
         target_kind: target.store().kind(),
@@ -123,6 +128,7 @@ pub async fn run(
     });
     let mut display = JoinSet::new();
     display.spawn(job.progress.clone().show());
+    display.spawn(job.clone().tell_troubles());
     if let Some(pause) = job.options.watch {
         let mut ended = pin!(ended);
         tokio::select! {
@@ -262,6 +268,7 @@ impl MirrorJob {
         }
         if self.scopes.iter().all(Option::is_none) {
             self.identities(&mut outcome).await;
+            self.name_other_buckets(&pairs, &mut outcome.findings).await;
         }
         for mut pair in pairs {
             let mut tally = BucketTally { name: pair.name(), ..BucketTally::default() };
@@ -286,6 +293,39 @@ impl MirrorJob {
         Ok(outcome)
     }
 
+    /// A mirror removes no bucket: the target may have others for good reasons.
+    async fn name_other_buckets(&self, pairs: &[BucketPair], findings: &mut Findings) {
+        let MirrorTarget::Server(server) = &self.target else { return };
+        let severity = if self.options.deletes { Severity::Differs } else { Severity::Note };
+        match retry(&*self.clock, || server.buckets()).await {
+            Ok(names) => {
+                for name in
+                    names.iter().filter(|name| pairs.iter().all(|it| *it.to.bucket != **name))
+                {
+                    findings.add(
+                        severity,
+                        "only the target has this bucket, and a mirror removes none",
+                        name,
+                    );
+                }
+            }
+            Err(fault) => findings.stop(&fault, ""),
+        }
+    }
+
+    /// Says why nothing moves, while calls are repeated.
+    async fn tell_troubles(self: Arc<Self>) {
+        let mut last = None;
+        loop {
+            self.clock.sleep(TROUBLE_INTERVAL).await;
+            let trouble = self.source.take_trouble().or_else(|| self.target.store().take_trouble());
+            if let Some(trouble) = trouble.filter(|it| last.as_ref() != Some(it)) {
+                self.progress.say(&format!("Trying again: {trouble}"));
+                last = Some(trouble);
+            }
+        }
+    }
+
     async fn identities(&self, PassOutcome { findings, identities, .. }: &mut PassOutcome) {
         let origin = self.source.kind();
         if self.options.has_identities
@@ -295,13 +335,8 @@ impl MirrorJob {
             match Box::pin(carry_identities(self, findings)).await {
                 Ok(counts) => *identities = counts,
                 Err(fault) => {
-                    let severity = if fault.kind == FaultKind::Impossible {
-                        Severity::Left
-                    } else {
-                        Severity::Failed
-                    };
                     findings.add(
-                        severity,
+                        fault.severity(),
                         &format!("{fault}; --no-users leaves them out"),
                         "users, groups, policies and keys",
                     );

@@ -5,7 +5,7 @@
 
 use bytes::Bytes;
 use http::Method;
-use minio_forms::policy::{PolicyPlace, translate};
+use minio_forms::policy::{PolicyPlace, translate, without_anonymous_tests};
 use quick_xml::Reader;
 use quick_xml::events::Event;
 use serde_json::{Value, json};
@@ -297,6 +297,10 @@ impl BucketSettings<'_> {
                     .map(|it| versioning(&it))
             }
             "lifecycle" if translates => Some(with_filters(&document)),
+            "policy" if kind == StoreKind::Minio => serde_json::from_slice(&document)
+                .map(|it| without_anonymous_tests(it).to_string().into())
+                .ok()
+                .or(Some(document)),
             "policy" if translates => match serde_json::from_slice(&document)
                 .ok()
                 .and_then(|it| translate(&it, PolicyPlace::Bucket).ok())

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::stream::BoxStream;
+use minio_drives::meta::MetaError;
 use minio_drives::{FoundKey, FoundVersion, MinioDrives};
 use minio_forms::identities::IdentityExport;
 use runtime::off_the_runtime;
@@ -21,6 +22,13 @@ pub(super) struct DriveStore(pub(super) Arc<MinioDrives>);
 
 fn lost(error: std::io::Error) -> MirrorFault {
     MirrorFault::new(FaultKind::Impossible, error)
+}
+
+fn unreadable(why: &str, is_damaged: bool) -> Box<MirrorFault> {
+    Box::new(MirrorFault::new(
+        if is_damaged { FaultKind::Damaged } else { FaultKind::Impossible },
+        why,
+    ))
 }
 
 fn listed(found: FoundVersion) -> ListedVersion {
@@ -41,7 +49,7 @@ fn listed(found: FoundVersion) -> ListedVersion {
         etag: String::from_utf8_lossy(found.metadata.get("etag").map_or(&[], Vec::as_slice))
             .into_owned(),
         details: Some(Box::new(VersionDetails { checksum, ..VersionDetails::of(pairs) })),
-        unreadable: facts.unreadable.map(str::to_owned),
+        unreadable: facts.unreadable.map(|why| unreadable(why, found.lacks_drives)),
         on_drives: Some(Arc::new(found)),
     }
 }
@@ -60,15 +68,18 @@ impl ObjectStore for DriveStore {
         // The records of a key hold its small bodies, so few wait.
         from_thread(32, move |send| {
             self.0.walk(&from.bucket, &from.key, &mut |FoundKey { key, versions }| {
-                let unreadable = |why| {
+                let unlisted = |why: String| {
                     vec![ListedVersion {
                         id: NULL_ID.to_owned(),
-                        unreadable: Some(why),
+                        unreadable: Some(unreadable(
+                            &why,
+                            why != MetaError::OtherFormat.to_string(),
+                        )),
                         ..ListedVersion::default()
                     }]
                 };
                 let versions =
-                    versions.map_or_else(unreadable, |all| all.into_iter().map(listed).collect());
+                    versions.map_or_else(unlisted, |all| all.into_iter().map(listed).collect());
                 if send(Ok(ListedKey { key, versions })) {
                     ControlFlow::Continue(())
                 } else {
@@ -96,7 +107,8 @@ impl ObjectStore for DriveStore {
             version.on_drives.clone().ok_or_else(|| lost(std::io::ErrorKind::NotFound.into()))?;
         let mut blocks = self.0.read(found, range.unwrap_or(0..version.size));
         let bytes = from_thread(2, move |send| {
-            _ = blocks.all(|block| send(block.map(Bytes::from).map_err(lost)))
+            let damaged = |error| MirrorFault::new(FaultKind::Damaged, error);
+            _ = blocks.all(|block| send(block.map(Bytes::from).map_err(damaged)));
         });
         Ok((self.describe(at, version).await?, bytes))
     }

@@ -67,8 +67,8 @@ fn walk(
     for (key, name) in
         names.into_iter().filter(|(_, name)| !name.to_string_lossy().starts_with(UNFINISHED))
     {
-        let (path, unreadable) = (dir.join(&name), |why| ListedVersion {
-            unreadable: Some(why),
+        let (path, unreadable) = (dir.join(&name), |why: String| ListedVersion {
+            unreadable: Some(Box::new(MirrorFault::new(FaultKind::Impossible, why))),
             ..ListedVersion::default()
         });
         let version = match fs::metadata(&path) {

@@ -6,7 +6,7 @@ mod listing;
 pub(crate) mod server;
 
 use std::ops::Range;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -95,7 +95,7 @@ pub(crate) struct ListedVersion {
     pub(crate) etag: String,
     /// Set if the listing has them.
     pub(crate) details: Option<Box<VersionDetails>>,
-    pub(crate) unreadable: Option<String>,
+    pub(crate) unreadable: Option<Box<MirrorFault>>,
     pub(crate) on_drives: Option<Arc<FoundVersion>>,
 }
 
@@ -119,6 +119,11 @@ pub(crate) trait ObjectStore: Send + Sync + 'static {
     fn kind(&self) -> StoreKind;
 
     async fn buckets(&self) -> MirrorResult<Vec<String>>;
+
+    /// The last failure that may pass, if there was one since the former call.
+    fn take_trouble(&self) -> Option<String> {
+        None
+    }
 
     /// Fails if the bucket does not exist, so that a mistyped name creates nothing in the target.
     async fn require(&self, _: &KeyAddress) -> MirrorResult<()> {
@@ -206,6 +211,7 @@ impl MirrorPlace {
         if let [dir] = &dirs[..]
             && !dir.join(SYSTEM_FOLDER).exists()
         {
+            refuse_part_of_drives(dir)?;
             return Ok(Arc::new(FolderStore::existing(dir)?));
         }
         match MinioDrives::open(Arc::new(RealDisk), &dirs) {
@@ -213,7 +219,7 @@ impl MirrorPlace {
                 drives.notes.iter().for_each(|note| findings.add(Severity::Note, note, ""));
                 if drives.lost_sets > 0 {
                     findings.add(
-                        Severity::Left,
+                        Severity::Differs,
                         "an erasure set has no drive here, so its objects cannot even be named",
                         "",
                     );
@@ -252,6 +258,24 @@ impl MirrorPlace {
                 )),
             },
         }
+    }
+}
+
+/// The files in a drive of MinIO are shards, and must not pass for objects.
+#[allow(clippy::disallowed_methods, reason = "an operator's files")]
+fn refuse_part_of_drives(dir: &Path) -> MirrorResult<()> {
+    let whole = dir.canonicalize().unwrap_or_default();
+    let above = whole.ancestors().map(Path::to_owned);
+    let below = std::fs::read_dir(dir).into_iter().flatten().flatten().map(|it| it.path());
+    match above.chain(below).find(|it| it.join(SYSTEM_FOLDER).exists()) {
+        Some(drive) => Err(MirrorFault::new(
+            FaultKind::Refused,
+            format!(
+                "{} is a drive of MinIO: name all its drives as the source, and a single bucket in the target",
+                drive.display()
+            ),
+        )),
+        None => Ok(()),
     }
 }
 

@@ -35,6 +35,7 @@ pub(crate) struct ServerStore {
     pub(crate) region: Option<String>,
     root: BucketClient,
     clients: Mutex<HashMap<String, BucketClient>>,
+    trouble: Mutex<Option<String>>,
 }
 
 #[derive(Default, Deserialize)]
@@ -89,6 +90,7 @@ impl ServerStore {
             region: None,
             root,
             clients: Mutex::default(),
+            trouble: Mutex::default(),
         };
         let bucket = path.split('/').next().unwrap_or_default();
         let probe = |root: &BucketClient| match bucket {
@@ -106,7 +108,9 @@ impl ServerStore {
                 Some(region).filter(|it| it != DEFAULT_REGION),
             );
         }
+        let is_listing = |body: &[u8]| body.windows(5).take(256).any(|it| it == b"<List");
         match store.send(|| probe(&store.root)).await {
+            Ok(reply) if !is_listing(&reply.body) => Err(store.fault(S3Error::Malformed)),
             // A key may be allowed to list only a prefix.
             Err(fault)
                 if !fault.is_gone() && (bucket.is_empty() || fault.code != "AccessDenied") =>
@@ -151,7 +155,11 @@ impl ServerStore {
     }
 
     pub(crate) fn fault(&self, error: S3Error) -> MirrorFault {
-        MirrorFault::of_server(self.side, error)
+        let fault = MirrorFault::of_server(self.side, error);
+        if fault.kind == FaultKind::Passing {
+            *self.trouble.lock() = Some(fault.message.clone());
+        }
+        fault
     }
 
     pub(crate) fn client(&self, bucket: &str) -> BucketClient {
@@ -253,6 +261,10 @@ impl ObjectStore for ServerStore {
         self.kind
     }
 
+    fn take_trouble(&self) -> Option<String> {
+        self.trouble.lock().take()
+    }
+
     async fn buckets(&self) -> MirrorResult<Vec<String>> {
         let (mut names, mut request) = (Vec::new(), self.root.server(Method::GET, "/"));
         loop {
@@ -274,7 +286,8 @@ impl ObjectStore for ServerStore {
             self.client(&at.bucket)
                 .bucket(Method::GET)
                 .query("list-type", "2")
-                .query("max-keys", "0")
+                // For no keys, MinIO does not look for the bucket.
+                .query("max-keys", "1")
         };
         self.send(|| request().query("prefix", &at.key)).await.map(drop)
     }
