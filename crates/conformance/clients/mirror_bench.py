@@ -2,6 +2,7 @@
 
 import contextlib
 import os
+import re
 import shutil
 import socket
 import statistics
@@ -51,9 +52,13 @@ def copy(command: list[str], bucket: str, **stores: Store) -> tuple[float, int]:
     begin = time.monotonic()
     with open("tools.log", "ab") as log:
         child = subprocess.Popen([word.format(bucket) for word in command], env=variables, stdout=log, stderr=log)
-    _, status, usage = os.wait4(child.pid, 0)
-    assert status == 0, f"{command} has failed: see tools.log"
-    return time.monotonic() - begin, usage.ru_maxrss // 1000
+    # The peak that `wait4` reports includes this script's memory.
+    peaks = ["0"]
+    while child.poll() is None:
+        peaks = re.findall(r"VmHWM:\s*(\d+)", Path(f"/proc/{child.pid}/status").read_text()) or peaks
+        time.sleep(0.02)
+    assert child.returncode == 0, f"{command} has failed: see tools.log"
+    return time.monotonic() - begin, int(peaks[0]) // 1000
 
 
 def count_of(store: Store, bucket: str) -> int:
