@@ -10,7 +10,7 @@ import urllib.request
 from collections.abc import Iterator
 from typing import Any
 
-from botocore.exceptions import ClientError
+from botocore.exceptions import ClientError, ConnectionClosedError
 from common import REGION, ROOT
 from feeds import LIMIT_S, client, installed, running, wait_for
 from sigv4 import Identity
@@ -124,7 +124,11 @@ def named(report: Any, kind: str) -> dict[str, str]:
 def code_of(call: Any, **arguments: Any) -> str:
     """The error code of a request, or `ok`."""
     try:
-        call(**arguments)
+        try:
+            call(**arguments)
+        except ConnectionClosedError:
+            # MinIO closes some connections after a refusal, just as the next request takes them.
+            call(**arguments)
     except ClientError as error:
         return str(error.response["Error"]["Code"])
     return "ok"

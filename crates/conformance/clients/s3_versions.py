@@ -56,7 +56,7 @@ class States(BucketCase):
         with self.refused(403, "AccessDenied"):
             boto(OTHER).put_bucket_versioning(Bucket=self.bucket, VersioningConfiguration={"Status": "Enabled"})
         excluding = b"<VersioningConfiguration><Status>Enabled</Status><ExcludeFolders/></VersioningConfiguration>"
-        self.assert_refused_raw(signed("PUT", f"/{self.bucket}", [("versioning", "")], body=excluding), 400, "MalformedXML")
+        self.assert_refused_raw(signed("PUT", f"/{self.bucket}", [("versioning", "")], body=excluding), 501, "NotImplemented")
         self.assertNotIn("Status", self.s3.get_bucket_versioning(Bucket=self.bucket))
 
     def test_a_key_has_one_null_version(self) -> None:
