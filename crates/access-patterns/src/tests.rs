@@ -60,6 +60,7 @@ fn read(recorder: &ReadRecorder, bucket: &str, key: &str) {
     recorder.count(&MeteredRequest {
         payer: Some(&Payer { tenant: TENANT, resource }),
         read_key: Some(&ObjectKey::new(key).unwrap()),
+        extra_requests: 0,
         is_write: false,
         status: Some(200),
         bytes_in: 0,

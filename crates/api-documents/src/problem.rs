@@ -86,7 +86,7 @@ impl From<CreateError> for Problem {
 impl From<DeleteError> for Problem {
     fn from(error: DeleteError) -> Self {
         match error {
-            DeleteError::Protected => {
+            DeleteError::Protected | DeleteError::InUse | DeleteError::NeedsBackup => {
                 Self::new(StatusCode::CONFLICT, "conflict", error.to_string())
             }
             DeleteError::Failure(failure) => failure.into(),

@@ -10,6 +10,8 @@ use tenancy::{Credentials, Gate};
 pub struct Config {
     /// Where the tables are.
     pub engine: Engine,
+    /// Has their backups; with `None` these operations answer "not implemented".
+    pub backups: Option<table_backups::TableBackups>,
     /// Who may do what.
     pub gate: Gate,
     /// The access keys that may sign.

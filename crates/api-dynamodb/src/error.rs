@@ -91,6 +91,16 @@ codes! {
     NoTable = BAD_REQUEST "com.amazonaws.dynamodb.v20120810#TableNotFoundException";
     /// There is no such backup.
     NoBackup = BAD_REQUEST "com.amazonaws.dynamodb.v20120810#BackupNotFoundException";
+    /// The backup is being made or restored.
+    BackupInUse = BAD_REQUEST "com.amazonaws.dynamodb.v20120810#BackupInUseException";
+    /// The table has no point-in-time recovery.
+    NoRecovery = BAD_REQUEST "com.amazonaws.dynamodb.v20120810#PointInTimeRecoveryUnavailableException";
+    /// The table cannot be restored to this time.
+    RestoreTime = BAD_REQUEST "com.amazonaws.dynamodb.v20120810#InvalidRestoreTimeException";
+    /// The table cannot be exported at this time.
+    ExportTime = BAD_REQUEST "com.amazonaws.dynamodb.v20120810#InvalidExportTimeException";
+    /// The target of a restore exists.
+    TableExists = BAD_REQUEST "com.amazonaws.dynamodb.v20120810#TableAlreadyExistsException";
     /// There is no such export.
     NoExport = BAD_REQUEST "com.amazonaws.dynamodb.v20120810#ExportNotFoundException";
     /// There is no such global table.
@@ -166,6 +176,10 @@ impl ApiError {
     pub(crate) fn into_statement_error(self) -> Members {
         let code = self.statement_code();
         self.more.with("Code", &code).with("Message", &self.message)
+    }
+
+    pub(crate) fn into_message(self) -> String {
+        self.message
     }
 
     /// Which it is.

@@ -13,6 +13,7 @@ mod config;
 mod error;
 pub mod fuzzing;
 mod identity;
+mod item_lines;
 mod mapping;
 mod names;
 mod ops;
@@ -23,6 +24,7 @@ mod validation;
 mod wire;
 
 pub use config::{Config, Limits};
+pub use item_lines::{read_item_line, write_item_line};
 pub use ops::OPERATIONS;
 pub use service::Service;
 

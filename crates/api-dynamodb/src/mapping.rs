@@ -92,7 +92,8 @@ pub(crate) fn create(error: CreateError) -> ApiError {
 /// Why a table was not removed.
 pub(crate) fn delete(table: &NamedTable) -> impl Fn(DeleteError) -> ApiError + use<'_> {
     move |error| match error {
-        DeleteError::Protected => ApiError::invalid(error),
+        DeleteError::Protected | DeleteError::NeedsBackup => ApiError::invalid(error),
+        DeleteError::InUse => ApiError::new(Code::InUse, error),
         DeleteError::Failure(error) => of_table(table)(error),
     }
 }

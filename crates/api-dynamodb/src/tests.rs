@@ -50,6 +50,7 @@ async fn config() -> Config {
         secret: Secret::new("a secret"),
     };
     Config {
+        backups: None,
         engine,
         gate: Gate::new(kv).in_region(REGION),
         credentials: Credentials::new([key]),
@@ -717,9 +718,10 @@ async fn what_is_wrong_is_told_as_aws_does() {
         let expected = ("ValidationException".to_owned(), expected.to_owned());
         assert_eq!(refused(&service, operation, body).await, expected);
     }
-    for (operation, expected) in
-        [("CreateBackup", "NotImplementedException"), ("MakeCoffee", "UnknownOperationException")]
-    {
+    for (operation, expected) in [
+        ("CreateGlobalTable", "NotImplementedException"),
+        ("MakeCoffee", "UnknownOperationException"),
+    ] {
         assert_eq!(refused(&service, operation, json!({})).await.0, expected);
     }
     let nested = format!(

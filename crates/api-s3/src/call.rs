@@ -37,6 +37,8 @@ pub(crate) struct Shared {
     pub(crate) tree_memory: Budget,
     /// Memory for long replies.
     pub(crate) page_memory: Budget,
+    /// Memory for queries and for the unpacking of archives, each of which has a thread.
+    pub(crate) scan_memory: Budget,
 }
 
 /// Most elements of a document: more than 10,000 parts with a checksum each have.
@@ -97,6 +99,7 @@ fn tree_bytes(document: &[u8]) -> ApiResult<usize> {
 }
 
 /// A request without its body. Its signature, if it has one, is verified.
+#[derive(Clone)]
 pub(crate) struct CallHead {
     /// The operation that it asks for.
     pub(crate) operation: Operation,
@@ -189,6 +192,15 @@ impl Call {
             body: Mutex::new(body),
             has_length,
         }
+    }
+
+    /// A request without a body that this one causes.
+    pub(crate) fn derive(&self, head: CallHead) -> Self {
+        Self::assemble(self.shared.clone(), head, None)
+    }
+
+    pub(crate) fn head(&self) -> &CallHead {
+        &self.head
     }
 
     /// The same request without a body, for questions after its operation has ended.

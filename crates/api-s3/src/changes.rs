@@ -1,4 +1,4 @@
-//! The operations that change a sub-resource of a bucket or an object: their methods and parameters.
+//! The operations on a sub-resource of a bucket or an object that are no GET: their methods and parameters.
 
 use http::Method;
 
@@ -54,6 +54,10 @@ pub(crate) const CHANGES: &[ChangeRoute] = &[
     (Operation::DeleteBucketMetricsConfiguration, "DELETE", TargetKind::Bucket, &["metrics", "id"]),
     (Operation::PutBucketIntelligentTieringConfiguration, "PUT", TargetKind::Bucket, &["intelligent-tiering", "id"]),
     (Operation::DeleteBucketIntelligentTieringConfiguration, "DELETE", TargetKind::Bucket, &["intelligent-tiering", "id"]),
+    (Operation::PutBucketInventoryConfiguration, "PUT", TargetKind::Bucket, &["inventory", "id"]),
+    (Operation::DeleteBucketInventoryConfiguration, "DELETE", TargetKind::Bucket, &["inventory", "id"]),
+    (Operation::SelectObjectContent, "POST", TargetKind::Object, &["select", "select-type", "versionId"]),
+    (Operation::GetBundle, "POST", TargetKind::Bucket, &["bundle"]),
 ];
 
 /// The operation that `method` on sub-resource `name` is.

@@ -191,6 +191,10 @@ impl<'a> RequestKeys<'a> {
                 let asked = query.nonempty("max-keys").map_or(Ok(most), str::parse).ok()?;
                 Some(asked.min(most).to_string().into())
             }
+            "s3:functionname" if self.head.operation == Op::GetObjectThroughFunction => {
+                object_functions::ObjectFunction::name_in(query.get("lambdaArn")?)
+                    .map(Cow::Borrowed)
+            }
             // Routing has refused the parameter for every operation that does not use it.
             "s3:versionid" => Some(
                 version::text(version::parse("versionId", query.get("versionId")?).ok()?).into(),

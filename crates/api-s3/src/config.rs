@@ -43,6 +43,10 @@ pub struct S3Config {
     pub bucket_logs: Option<bucket_logs::BucketLogs>,
     /// The services behind the rules for events and replication; with `None` these answer "not implemented".
     pub feeds: Option<FeedServices>,
+    /// The functions on objects; with `None` they answer "not implemented".
+    pub functions: Option<object_functions::ObjectFunctions>,
+    /// The inventories of buckets; with `None` no bucket can have one.
+    pub inventories: Option<inventory::Inventories>,
     /// The meters and limits of tenants.
     pub traffic: Arc<TenantTraffic>,
     /// Limits.

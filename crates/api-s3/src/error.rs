@@ -129,6 +129,35 @@ codes! {
     TooManyConfigurations = 400 "TooManyConfigurations" "The bucket has the most configurations of this kind that it can have.";
     UnexpectedContent = 400 "UnexpectedContent" "This request does not support content";
     UnresolvableGrantByEmailAddress = 400 "UnresolvableGrantByEmailAddress" "No tenant has this e-mail address. Name the grantee by the twelve digits of its account.";
+    // Bundles, snapshots and functions.
+    BundleKeyNotFound = 404 "BundleKeyNotFound" "A key of the bundle does not exist.";
+    FunctionFailed = 502 "FunctionFailed" "The function has failed. Its operator finds the cause with `undercroft function list`.";
+    FunctionRefused = 400 "FunctionRefused" "The function has refused the request.";
+    LambdaArnNotFound = 404 "LambdaARNNotFound" "The function does not exist.";
+    NoSuchSnapshot = 404 "NoSuchSnapshot" "The snapshot does not exist.";
+    SnapshotAlreadyExists = 409 "SnapshotAlreadyExists" "The bucket has a snapshot of this name.";
+    UnsafeBundleKey = 400 "UnsafeBundleKey" "A tar with this key as a name could write outside its folder. Read it with GetObject.";
+    // Select.
+    CastFailed = 400 "CastFailed" "A value does not have the type that the query needs.";
+    CsvParsingError = 400 "CSVParsingError" "The file is not valid CSV.";
+    EvaluatorBindingDoesNotExist = 400 "EvaluatorBindingDoesNotExist" "The query names a column that does not exist.";
+    EvaluatorInvalidArguments = 400 "EvaluatorInvalidArguments" "A function has wrong arguments.";
+    ExpressionTooLong = 400 "ExpressionTooLong" "The query is too long.";
+    IntegerOverflow = 400 "IntegerOverflow" "A number is out of range.";
+    InvalidCompressionFormat = 400 "InvalidCompressionFormat" "CSV and JSON take GZIP, BZIP2 or ZSTD; Parquet takes NONE.";
+    InvalidExpressionType = 400 "InvalidExpressionType" "The ExpressionType must be SQL.";
+    InvalidRequestParameter = 400 "InvalidRequestParameter" "A parameter of the request is not valid.";
+    InvalidTextEncoding = 400 "InvalidTextEncoding" "The file is not UTF-8.";
+    JsonParsingError = 400 "JSONParsingError" "The file is not valid JSON.";
+    LexerInvalidChar = 400 "LexerInvalidChar" "The query has an invalid character.";
+    LikeInvalidInputs = 400 "LikeInvalidInputs" "A pattern is not valid.";
+    OverMaxParquetBlockSize = 400 "OverMaxParquetBlockSize" "A row group is too large.";
+    OverMaxRecordSize = 400 "OverMaxRecordSize" "A record is too long.";
+    ParquetParsingError = 400 "ParquetParsingError" "The file is not valid Parquet.";
+    ParseUnexpectedToken = 400 "ParseUnexpectedToken" "The query is not valid SQL.";
+    TruncatedInput = 400 "TruncatedInput" "The file is cut off or damaged.";
+    UnsupportedFunction = 400 "UnsupportedFunction" "The query has an unknown function.";
+    UnsupportedSyntax = 400 "UnsupportedSyntax" "The query has syntax that S3 Select lacks.";
     // 507 is in no SDK's list of statuses to retry, and MinIO's clients know this code.
     StorageFull = 507 "XMinioStorageFull" "Storage backend has reached its minimum free drive threshold. Please delete a few objects to proceed.";
     XAmzContentSha256Mismatch = 400 "XAmzContentSHA256Mismatch" "The provided 'x-amz-content-sha256' header does not match what was computed.";

@@ -18,6 +18,7 @@
 mod access_log;
 mod address;
 mod billing;
+mod blocking;
 mod body;
 mod call;
 mod changes;

@@ -81,6 +81,7 @@ pub(crate) fn failure(error: Failure) -> ApiError {
         Failure::Seal(error) => encryption::error(error),
         Failure::Archive(error) => restore::error(error),
         Failure::Replica(error) => crate::features::replica::error(error),
+        Failure::Snapshot(error) => crate::features::snapshot::error(error),
     }
 }
 

@@ -5,8 +5,8 @@ use http::{HeaderMap, Method};
 
 use crate::address::Target;
 use crate::error::{ApiError, ApiResult};
-use crate::features::replica;
 use crate::features::version::{IF_SIZE_HEADER, IF_TIME_HEADER};
+use crate::features::{replica, snapshot};
 use crate::headers::checksum_algorithm_of;
 use crate::ops::Operation;
 use crate::query::Query;
@@ -56,7 +56,6 @@ const SUBRESOURCES: &[&str] = &[
     "restore",
     "retention",
     "select",
-    "select-type",
     "session",
     "tagging",
     "torrent",
@@ -74,10 +73,13 @@ enum Allowed {
     Values(&'static [&'static str]),
 }
 
+/// Only a single PUT is unpacked.
+const SNOWBALL: &str = "x-amz-meta-snowball-auto-extract";
+
 /// Headers that ask for a feature that is not built.
 const HEADERS: &[(&str, Allowed)] = &[
     ("x-amz-bucket-namespace", Allowed::Values(&["global"])),
-    ("x-amz-meta-snowball-auto-extract", Allowed::Values(&["", "false"])),
+    (SNOWBALL, Allowed::Values(&["", "false"])),
     ("x-amz-mfa", Allowed::Never),
     ("x-amz-rename-source", Allowed::Never),
     ("x-amz-request-route", Allowed::Never),
@@ -132,6 +134,13 @@ pub(crate) fn check_path(path: &str, target: &Target) -> ApiResult<()> {
 
 /// Refuses a query that names something that is not built.
 pub(crate) fn check_query(method: &Method, target: &Target, query: &Query) -> ApiResult<()> {
+    // Ignoring it would give the original in place of a function's result.
+    if let Some((name, _)) = query
+        .iter()
+        .find(|(name, _)| *name != "lambdaArn" && name.eq_ignore_ascii_case("lambdaArn"))
+    {
+        return Err(ApiError::unbuilt(&format!("?{name}; write ?lambdaArn")));
+    }
     let built = |name| selected_by(method, target, name, query).is_some();
     match query.iter().find(|(name, _)| SUBRESOURCES.contains(name) && !built(name)) {
         Some((name, _)) => Err(ApiError::unbuilt(&format!("?{name}"))),
@@ -148,6 +157,11 @@ pub(crate) fn check_headers(operation: Operation, headers: &HeaderMap) -> ApiRes
         let is_condition = operation == Operation::DeleteObject
             && [IF_SIZE_HEADER, IF_TIME_HEADER].contains(&name);
         if replica::reads_header(crate::route::is_replica(operation, headers), name) {
+            continue;
+        }
+        if reads_tigris_header(operation, name)
+            || (operation == Operation::PutArchive && name == SNOWBALL)
+        {
             continue;
         }
         // Every read is consistent.
@@ -175,6 +189,25 @@ impl Allowed {
             Self::Never => false,
             Self::Values(values) => values.iter().any(|v| v.eq_ignore_ascii_case(text)),
         }
+    }
+}
+
+/// Whether `operation` understands the header `name` of Tigris.
+fn reads_tigris_header(operation: Operation, name: &str) -> bool {
+    use Operation as Op;
+    use snapshot::{ENABLE, FORK_SNAPSHOT, FORK_SOURCE, SNAPSHOT, VERSION};
+    match operation {
+        Op::CreateBucket => [ENABLE, FORK_SOURCE, FORK_SNAPSHOT].contains(&name),
+        Op::CreateSnapshot => [SNAPSHOT, ENABLE].contains(&name),
+        Op::ListSnapshots => name == SNAPSHOT,
+        Op::GetBundle if name.starts_with("x-tigris-bundle-") => true,
+        Op::DeleteSnapshot | Op::ListObjects | Op::ListObjectsV2 => name == VERSION,
+        Op::GetObject
+        | Op::HeadObject
+        | Op::GetBundle
+        | Op::SelectObjectContent
+        | Op::GetObjectThroughFunction => name == VERSION,
+        _ => false,
     }
 }
 

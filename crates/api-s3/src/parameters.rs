@@ -100,6 +100,7 @@ fn of_read(operation: Operation) -> &'static [&'static str] {
         Operation::GetObjectLockConfiguration => &["object-lock"],
         Operation::GetObjectRetention => &["retention", "versionId"],
         Operation::GetObjectTagging => &["tagging", "versionId"],
+        Operation::GetObjectThroughFunction => &["lambdaArn", "versionId"],
         Operation::GetPublicAccessBlock => &["publicAccessBlock"],
         Operation::ListenBucketNotification => &["events", "ping", "prefix", "suffix"],
         Operation::ListBucketAnalyticsConfigurations => &["analytics", "continuation-token"],

@@ -243,6 +243,11 @@ impl Call {
         })
     }
 
+    /// The request's context, with the owner that it expects for its bucket.
+    pub(crate) fn expecting_owner(&self) -> ApiResult<RequestContext> {
+        self.expecting(EXPECTED_OWNER)
+    }
+
     /// The request's context, with the owner that `header` expects.
     fn expecting(&self, header: &str) -> ApiResult<RequestContext> {
         Ok(self.context.expecting(expected_owner(&self.headers, header)?))

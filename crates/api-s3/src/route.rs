@@ -5,8 +5,8 @@ use http::{HeaderMap, Method};
 
 use crate::address::Target;
 use crate::error::{ApiError, ApiResult, Code};
-use crate::features::{replica, version};
-use crate::ops::Operation;
+use crate::features::{replica, snapshot, version};
+use crate::ops::{Operation, put_archive};
 use crate::query::Query;
 use crate::{changes, not_implemented, parameters};
 
@@ -57,6 +57,7 @@ pub(crate) fn route(
         (Target::Bucket(_), None) => bucket(method, query)?,
         (Target::Object(..), None) => object(method, query, headers)?,
     };
+    let operation = by_header(operation, headers);
     for (name, operations) in SUBRESOURCES {
         if query.has(name) && !operations.contains(&operation) {
             return Err(not_allowed(method));
@@ -75,6 +76,23 @@ pub(crate) fn route(
     parameters::check(method, operation, query, is_replica)?;
     not_implemented::check_headers(operation, headers)?;
     Ok(operation)
+}
+
+/// Other stores spell some operations as one of S3 with a header.
+fn by_header(operation: Operation, headers: &HeaderMap) -> Operation {
+    match operation {
+        Operation::CreateBucket if headers.contains_key(snapshot::SNAPSHOT) => {
+            Operation::CreateSnapshot
+        }
+        Operation::ListBuckets if headers.contains_key(snapshot::SNAPSHOT) => {
+            Operation::ListSnapshots
+        }
+        Operation::DeleteBucket if headers.contains_key(snapshot::VERSION) => {
+            Operation::DeleteSnapshot
+        }
+        Operation::PutObject if put_archive::is_asked(headers) => Operation::PutArchive,
+        other => other,
+    }
 }
 
 /// The operation that a request asks for with a sub-resource of [`selected_by`].
@@ -108,6 +126,7 @@ fn read_of(target: &Target, name: &str, query: &Query) -> Option<Operation> {
         Target::Object(..) => Some(match name {
             "acl" => Operation::GetObjectAcl,
             "attributes" => Operation::GetObjectAttributes,
+            "lambdaArn" => Operation::GetObjectThroughFunction,
             "legal-hold" => Operation::GetObjectLegalHold,
             "retention" => Operation::GetObjectRetention,
             "tagging" => Operation::GetObjectTagging,
@@ -306,6 +325,14 @@ mod tests {
         seen
     }
 
+    const ON_DATASETS: &[Case] = &[
+        ("GET", "/abc/k?lambdaArn=a", &[], "GetObjectThroughFunction"),
+        ("PUT", "/abc/k", &[("x-amz-meta-snowball-auto-extract", "true")], "PutArchive"),
+        ("PUT", "/abc", &[("x-tigris-snapshot", "true")], "CreateSnapshot"),
+        ("GET", "/", &[("x-tigris-snapshot", "abc")], "ListSnapshots"),
+        ("DELETE", "/abc", &[("x-tigris-snapshot-version", "1")], "DeleteSnapshot"),
+    ];
+
     #[test]
     fn every_operation_has_its_route() {
         let routes: &[Case] = &[
@@ -374,7 +401,7 @@ mod tests {
             ("GET", "/abc?list-type=2&marker=&metadata=true", &[], "ListObjectsV2"),
         ];
         let mut seen = routed_changes_and_control();
-        for (method, path, headers, name) in routes {
+        for (method, path, headers, name) in routes.iter().chain(ON_DATASETS) {
             assert_eq!(ask(method, path, headers), *name, "{method} {path}");
             seen.insert(*name);
         }
@@ -399,7 +426,7 @@ mod tests {
             ("GET", "/abc/k?torrent", &[], "NotImplemented"),
             ("GET", "/abc/k?acl&torrent", &[], "NotImplemented"),
             ("HEAD", "/abc/k?attributes", &[], "NotImplemented"),
-            ("POST", "/abc/k?select&select-type=2", &[], "NotImplemented"),
+            ("GET", "/abc/k?lambdaarn=a", &[], "NotImplemented"),
             ("DELETE", "/abc/k", IF_MATCH, "DeleteObject"),
             ("PUT", "/abc?uploads", &[], "MethodNotAllowed"),
             ("PUT", "/abc?delete", &[], "MethodNotAllowed"),

@@ -15,6 +15,7 @@ use tenancy::Principal;
 use crate::access_log::{LoggedRequest, RequestDoor};
 use crate::address::{Domains, Target, clip};
 use crate::billing::slow_down;
+use crate::blocking::SCAN_BYTES;
 use crate::body::Broken;
 use crate::call::{AclUses, Call, Shared, TREE_MAX_BYTES};
 use crate::config::S3Config;
@@ -111,9 +112,10 @@ impl Service {
         let xml_memory = budget(limits.xml_memory_bytes.max(XML_MEMORY_MIN_BYTES));
         let tree_memory = budget(limits.xml_memory_bytes.max(TREE_MAX_BYTES));
         let page_memory = budget(limits.page_memory_bytes.max(PAGE_BYTES));
+        let scan_memory = budget(limits.page_memory_bytes.max(4 * SCAN_BYTES));
         Self {
             cors: BucketCors::new(&config),
-            shared: Arc::new(Shared { config, xml_memory, tree_memory, page_memory }),
+            shared: Arc::new(Shared { config, xml_memory, tree_memory, page_memory, scan_memory }),
             policy,
             verifier,
             host_id: base64::engine::general_purpose::STANDARD.encode(host_id),

@@ -124,6 +124,7 @@ impl TestCluster {
             created_at_ms: created_at,
             has_access: false,
             has_quota: false,
+            is_internal: false,
         };
         directory::claim(&mut batch, &name, &entry).expect("a batch");
         BucketRef {

@@ -1,10 +1,7 @@
 //! Writes one batch as an object. The gate decides on it as on any PutObject, for the service principal of log delivery.
 
 use bytes::Bytes;
-use objects::{
-    ChecksumAlgorithm, DeclaredChecksum, DeclaredDigests, DeclaredValue, ObjectHeaders, PutError,
-    PutRequest, WriteOptions,
-};
+use objects::{PutError, PutRequest};
 use tenancy::action::PutObject;
 use tenancy::policy::acl::{Acl, Grant, Grantee, ObjectOwnership, Permission};
 use tenancy::policy::{KeyValues, Subject, SubjectKind};
@@ -89,21 +86,8 @@ pub(crate) async fn deliver(
         return Err(DeliveryError::NoTarget);
     }
 
-    // A bucket with a default retention takes only bodies with a digest.
-    let checksum =
-        DeclaredChecksum { algorithm: ChecksumAlgorithm::Crc32, value: DeclaredValue::None };
-    let request = PutRequest {
-        len: batch.text.len() as u64,
-        headers: ObjectHeaders {
-            content_type: Some("text/plain".to_owned()),
-            ..Default::default()
-        },
-        class: None,
-        digests: DeclaredDigests { md5: None, checksum: Some(checksum) },
-        conditions: Default::default(),
-        body: Box::pin(futures::stream::iter([Ok(Bytes::from(batch.text.clone()))])),
-        options: WriteOptions { acl: log_acl(target, &logging.grants), ..Default::default() },
-    };
+    let mut request = PutRequest::of_bytes(Bytes::from(batch.text.clone()), "text/plain");
+    request.options.acl = log_acl(target, &logging.grants);
     Box::pin(config.engine.put_object(proof, request)).await?;
     Ok(())
 }

@@ -292,6 +292,14 @@ def add_targets(api: Api) -> None:
     api.call("POST /v1/replication/{id}", "missing", {"url": f"{common.ENDPOINT}/replica", **key}, expect=404)
     api.call("POST /v1/replication/{id}", "source", {"url": f"{common.ENDPOINT}/replica", **key})
     assert [link["kind"] for link in api.call("GET /v1/replication")] == ["undercroft"]
+    function = {"to": common.ENDPOINT, "s3_url": common.ENDPOINT}
+    api.call("POST /v1/functions/{id}", "upper", function)
+    api.call("POST /v1/functions/{id}", "upper", function, expect=409)
+    assert [it["name"] for it in api.call("GET /v1/functions")] == ["upper"]
+    taken = api.call("POST /v1/buckets/{id}/snapshots", "source", {"name": "first"})
+    assert api.call("GET /v1/buckets/{id}/snapshots", "source")["snapshots"] == [taken]
+    api.call("POST /v1/buckets/{id}/fork", "source", {"fork": "fork", "snapshot": "first"})
+    api.call("POST /v1/buckets/{id}/snapshots/remove", "source", {"snapshot": "first"})
 
 
 def remove_targets(api: Api) -> None:
@@ -299,6 +307,7 @@ def remove_targets(api: Api) -> None:
     api.call("POST /v1/replication/{id}/resync", "source", {})
     assert api.call("GET /v1/replication/{id}/verify", "source")["differences"] == []
     api.call("DELETE /v1/replication/{id}", "source")
+    api.call("DELETE /v1/functions/{id}", "upper")
     api.call("DELETE /v1/event-targets/{id}", "hook")
     api.call("DELETE /v1/event-targets/{id}", "hook", expect=404)
 

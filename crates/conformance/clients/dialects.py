@@ -53,8 +53,8 @@ class Dialects(Case):
         self.s3.create_bucket(Bucket="minio")
         self.put("k")
         for answer in [
-            signed("GET", f"/{self.bucket}/k", [("lambdaArn", "arn:minio:s3-object-lambda::redact:webhook")]),
-            signed("DELETE", "/minio", headers={"x-tigris-snapshot-version": "1"}),
+            signed("PUT", "/minio/k", headers={"x-tigris-snapshot-version": "1"}),
+            signed("DELETE", "/minio", headers={"x-tigris-force-delete": "true"}),
             signed("PUT", "/minio/k", headers={"x-goog-if-generation-match": "0"}),
             signed("PUT", "/minio/k", headers={"x-oss-forbid-overwrite": "true"}),
         ]:

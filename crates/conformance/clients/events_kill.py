@@ -23,7 +23,7 @@ refused: set[str] = set()
 
 
 def endpoints() -> list[str]:
-    return Path("endpoints").read_text().split()
+    return Path("endpoints").read_text().split()[::2]
 
 
 def write(seed: int) -> None:

@@ -47,17 +47,17 @@ class NotBuilt(Case):
     # The methods and sub-resources of S3 that are not built. s3_model.py sends all other combinations.
     BUCKET = {
         "GET": "metadataTable session",
-        "PUT": "abac inventory",
-        "DELETE": "inventory metadataTable",
+        "PUT": "abac",
+        "DELETE": "metadataTable",
     }
-    OBJECT = {"GET": "torrent", "POST": "select"}
+    OBJECT = {"GET": "torrent"}
 
     def test_every_operation_that_is_not_built(self) -> None:
         self.put("k", b"body")
         tables = {"": self.BUCKET, "/k": self.OBJECT}
         cases = [(method, path, name) for path in tables for method, names in tables[path].items() for name in names.split()]
         for method, path, name in cases:
-            query = [(name, "")] + ([("select-type", "2")] if name == "select" else [])
+            query = [(name, "")]
             with self.subTest(f"{method} {path}?{name}"):
                 answer = signed(method, f"/{self.bucket}{path}", query, body=b"<x/>" if method != "GET" else b"")
                 self.assert_refused_raw(answer, 501, "NotImplemented")
@@ -68,7 +68,7 @@ class NotBuilt(Case):
 
     def test_boto3_knows_the_code(self) -> None:
         with self.refused(501, "NotImplemented"):
-            self.s3.delete_bucket_inventory_configuration(Bucket=self.bucket, Id="a")
+            self.s3.delete_bucket_metadata_table_configuration(Bucket=self.bucket)
         with self.refused(501, "NotImplemented"):
             self.s3.get_object_torrent(Bucket=self.bucket, Key="k")
 

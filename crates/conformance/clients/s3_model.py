@@ -36,6 +36,7 @@ BUILT = set(
     DeleteBucketOwnershipControls DeleteBucketPolicy DeletePublicAccessBlock
     PutBucketAcl PutBucketOwnershipControls PutBucketPolicy PutPublicAccessBlock
     DeleteBucketReplication PutBucketNotification PutBucketNotificationConfiguration PutBucketReplication
+    DeleteBucketInventoryConfiguration PutBucketInventoryConfiguration SelectObjectContent
     PutObjectAcl PutObjectLockConfiguration PutObjectRetention PutObjectTagging RestoreObject""".split()
 )
 # In the model it differs from ListBuckets by one optional parameter, and by its host.
@@ -80,7 +81,7 @@ UNBUILT_NAMES = set(SUBRESOURCES + PARAMETERS) - BUILT_PARAMETERS - SELECTORS
 def built_operation(method: str, target: int, name: str) -> Operation | None:
     """The built operation that a request with this single parameter asks for."""
     for operation in BUILT_OPERATIONS:
-        required = [name for name, _ in operation.query if name != "id"]
+        required = [name for name, _ in operation.query if name not in ("id", "select-type")]
         takes_it = required == [name] if required else name in operation.parameters
         if (operation.method, operation.target) == (method, target) and takes_it:
             return operation

@@ -9,34 +9,34 @@ use conformance::{Client, Launch, Machine, Place, Scratch, Server, server_binary
 use crate::keyring::ask;
 use crate::keys::started;
 
-const LOOPBACK: &str = "--allow-outbound=127.0.0.1";
+pub(crate) const LOOPBACK: &str = "--allow-outbound=127.0.0.1";
 /// The events that must arrive before and after each kill.
 const EVENTS_PER_STEP: u64 = 30;
 
 /// A server whose days last a second, and whose feeds are short.
-struct Site {
-    server: Server,
-    scratch: Scratch,
+pub(crate) struct Site {
+    pub(crate) server: Server,
+    pub(crate) scratch: Scratch,
 }
 
-fn meta_in(folder: &Path) -> String {
+pub(crate) fn meta_in(folder: &Path) -> String {
     folder.join("meta").display().to_string()
 }
 
-fn script(name: &str, server: &Server, scratch: &Scratch) -> Client {
+pub(crate) fn script(name: &str, server: &Server, scratch: &Scratch) -> Client {
     Client::script(name, server, scratch)
         .env("UC_BINARY", &server_binary().display().to_string())
         .env("UC_META", &meta_in(&scratch.data()))
         .env("UC_FREE_PORT", &servers::free_port().to_string())
 }
 
-fn pass(script: Client) {
+pub(crate) fn pass(script: Client) {
     let finished = script.succeed();
     assert!(!finished.stdout.contains("ran 0 "), "{finished}");
 }
 
 impl Site {
-    fn start() -> Self {
+    pub(crate) fn start() -> Self {
         let scratch = Scratch::with_other_account();
         let flags = ["--nodes=1", LOOPBACK, "--lifecycle-day=1s", "--feed-limit=200"];
         let server = started(&flags.into_iter().fold(Launch::light(&scratch), Launch::arg));
@@ -50,7 +50,7 @@ impl Site {
     }
 
     /// Expects that all records are of a known kind, and agree with each other.
-    fn finish(self) {
+    pub(crate) fn finish(self) {
         assert!(!self.server.log().contains("panicked at"), "{}", self.server.log());
         self.server.stop();
         undercroft(&self.scratch, &["check", "--dir", &self.scratch.data().display().to_string()])
@@ -118,11 +118,14 @@ fn feeds_begin_with_the_upgrade_and_survive_a_restore() {
     there.finish();
 }
 
-/// Each machine is killed in turn, so the one that delivers is among them.
-#[test]
-fn each_acknowledged_write_has_its_event_and_its_replica_while_machines_are_killed() {
-    soak::needs!(Python);
-    let start = |machine: &Machine| started(&machine.launch.clone().arg(LOOPBACK));
+/// Runs a script against three machines, and kills each in turn. See `events_kill.py` for the files that pace this.
+pub(crate) fn under_kills(
+    script_of: impl FnOnce(&Server, &Scratch) -> Client,
+    flags: &[&str],
+) -> (serde_json::Value, Vec<Server>, [Machine; 3]) {
+    let start = |machine: &Machine| {
+        started(&flags.iter().copied().fold(machine.launch.clone(), Launch::arg))
+    };
     let (scratch, first) = (Scratch::new(), Machine::first(Place::Here));
     let mut servers = vec![start(&first)];
     let others = [(); 2].map(|()| first.invite(Place::Here));
@@ -130,15 +133,14 @@ fn each_acknowledged_write_has_its_event_and_its_replica_while_machines_are_kill
     first.await_settled(3, 3);
     let file = |name: &str| scratch.path().join(name);
     let announce = |servers: &[Server]| {
-        let endpoints = Vec::from_iter(servers.iter().map(Server::s3)).join(" ");
+        let endpoints =
+            Vec::from_iter(servers.iter().map(|it| format!("{} {}", it.s3(), it.tables())))
+                .join("\n");
         std::fs::write(file("endpoints.new"), endpoints).expect("it is written");
         std::fs::rename(file("endpoints.new"), file("endpoints")).expect("it is renamed");
     };
     announce(&servers);
-    let writers =
-        script("events_kill.py", &servers[0], &scratch).env("UC_META", &meta_in(first.home.path()));
-    let there = Site::start();
-    let writers = there.as_second_of(writers);
+    let writers = script_of(&servers[0], &scratch).env("UC_META", &meta_in(first.home.path()));
     let writers = std::thread::spawn(|| writers.succeed());
     let progress =
         || std::fs::read_to_string(file("progress")).map_or(0, |it| it.parse().unwrap_or(0_u64));
@@ -159,7 +161,21 @@ fn each_acknowledged_write_has_its_event_and_its_replica_while_machines_are_kill
     }
     std::fs::write(file("stop"), "").expect("it is written");
     let report = writers.join().expect("the script has passed").report();
-    assert!(report["acknowledged"].as_u64() >= Some(6 * EVENTS_PER_STEP), "{report}");
     first.assert_records_decode();
+    let [second, third] = others;
+    (report, servers, [first, second, third])
+}
+
+/// Each machine is killed in turn, so the one that delivers is among them.
+#[test]
+fn each_acknowledged_write_has_its_event_and_its_replica_while_machines_are_killed() {
+    soak::needs!(Python);
+    let there = Site::start();
+    let writers = |server: &Server, scratch: &Scratch| {
+        there.as_second_of(script("events_kill.py", server, scratch))
+    };
+    let (report, servers, _machines) = under_kills(writers, &[LOOPBACK]);
+    drop(servers);
+    assert!(report["acknowledged"].as_u64() >= Some(6 * EVENTS_PER_STEP), "{report}");
     there.finish();
 }

@@ -139,6 +139,16 @@ fn statements() {
 }
 
 #[test]
+fn saved_files() {
+    smoke("saved_files");
+}
+
+#[test]
+fn select_queries() {
+    smoke("select_queries");
+}
+
+#[test]
 fn every_target_has_its_file() {
     let folder = concat!(env!("CARGO_MANIFEST_DIR"), "/../../fuzz/fuzz_targets");
     for target in TARGETS {

@@ -11,6 +11,7 @@ mod cluster;
 mod console;
 mod console_listener;
 mod costs;
+mod datasets;
 mod deploy;
 mod doctor;
 mod drive_loss;

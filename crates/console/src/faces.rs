@@ -245,7 +245,9 @@ fn refusal(status: StatusCode, body: &[u8]) -> Problem {
     let code = code.rsplit('#').next().unwrap_or_default();
     let status = match code {
         "AccessDeniedException" => StatusCode::FORBIDDEN,
-        "ResourceNotFoundException" => StatusCode::NOT_FOUND,
+        "ResourceNotFoundException" | "TableNotFoundException" | "BackupNotFoundException" => {
+            StatusCode::NOT_FOUND
+        }
         "ExpiredToken" | "ExpiredTokenException" => return Problem::signed_out(),
         _ => status,
     };

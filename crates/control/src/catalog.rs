@@ -13,8 +13,8 @@ use crate::operation::Method::{Delete, Get, Post};
 use crate::operators::{AddOperator, ListOperators, RemoveOperator};
 use crate::reports::{AddReport, ListReports, RemoveReport, ShowReport};
 use crate::{
-    classes, clock, drives, event_targets, keys, kms, links, logs, losses, metadata, nodes, quotas,
-    rotations, sealing, status, tenants, tokens, upgrade, usage,
+    classes, clock, drives, event_targets, functions, keys, kms, links, logs, losses, metadata,
+    nodes, quotas, rotations, sealing, snapshots, status, tenants, tokens, upgrade, usage,
 };
 
 /// Every operation. A line here gives it a message on the control socket and, with a route, a path in the admin API and in the OpenAPI document.
@@ -127,6 +127,13 @@ pub static OPERATIONS: &[Entry] = &[
     Entry::routed::<links::RemoveLink>(Delete, "/v1/replication/{id}"),
     Entry::routed::<links::ResyncLink>(Post, "/v1/replication/{id}/resync"),
     Entry::routed::<links::VerifyLink>(Get, "/v1/replication/{id}/verify"),
+    Entry::routed::<snapshots::ListSnapshots>(Get, "/v1/buckets/{id}/snapshots"),
+    Entry::routed::<snapshots::CreateSnapshot>(Post, "/v1/buckets/{id}/snapshots"),
+    Entry::routed::<snapshots::RemoveSnapshot>(Post, "/v1/buckets/{id}/snapshots/remove"),
+    Entry::routed::<snapshots::ForkBucket>(Post, "/v1/buckets/{id}/fork"),
+    Entry::routed::<functions::ListFunctions>(Get, "/v1/functions"),
+    Entry::routed::<functions::AddFunction>(Post, "/v1/functions/{id}"),
+    Entry::routed::<functions::RemoveFunction>(Delete, "/v1/functions/{id}"),
     Entry::routed::<clock::GetClock>(Get, "/v1/clock"),
     Entry::routed::<clock::ConfirmClock>(Post, "/v1/clock/confirm"),
     Entry::routed::<upgrade::GetUpgrade>(Get, "/v1/upgrade"),
@@ -293,9 +300,13 @@ mod tests {
                     "create_policy update_policy put_inline_policy",
                     json!({ "name": "x", "document": "y" }),
                 ),
-                ("reports event_targets replication_links", json!({})),
+                ("reports event_targets replication_links functions", json!({})),
                 ("add_event_target", json!({ "name": "x", "to": "y" })),
-                ("remove_event_target", json!({ "name": "x" })),
+                ("remove_event_target remove_function", json!({ "name": "x" })),
+                ("add_function", json!({ "name": "x", "to": "y", "s3_url": "z" })),
+                ("snapshots create_snapshot", json!({ "bucket": "x" })),
+                ("remove_snapshot", json!({ "bucket": "x", "snapshot": "y" })),
+                ("fork_bucket", json!({ "bucket": "x", "fork": "y" })),
                 ("replay_events", json!({ "name": "x", "since": "1h" })),
                 (
                     "add_replication",

@@ -52,6 +52,10 @@ pub struct Control {
     pub jobs: Jobs,
     /// The targets and queues of bucket events.
     pub events: events::Events,
+    /// The functions through which clients read objects.
+    pub functions: object_functions::ObjectFunctions,
+    /// `None` on a store that takes no tables.
+    pub table_backups: Option<table_backups::TableBackups>,
     /// The quotas and rate limits of tenants.
     pub quotas: Arc<quotas::TenantQuotas>,
     /// Reports on drives, metadata and redundancy.
@@ -118,6 +122,17 @@ pub struct Membership {
 pub struct NoCluster;
 
 impl Control {
+    /// The cluster's inventories.
+    pub fn inventories(&self) -> inventory::Inventories {
+        inventory::Inventories {
+            kv: self.kv.clone(),
+            runtime: self.runtime.clone(),
+            writer: self.writer.clone(),
+            engine: self.engine.clone(),
+            gate: self.gate.clone(),
+        }
+    }
+
     pub(crate) fn membership(&self) -> Result<&Membership, NoCluster> {
         self.membership.as_ref().ok_or(NoCluster)
     }

@@ -27,5 +27,5 @@ pub use pipeline::{
     ACCESS_LOG_TARGETS, AdmitError, Api, BrokenBody, Exchange, ExchangeEnd, Face, IncomingBody,
     IncompleteReply, IpRange, IpRangeError, OutgoingBody, OverRate, Pipeline, PipelineConfig,
     RateLimits, ReplyBody, RequestId, RequestInfo, TenantTraffic, TrustedProxies, charge,
-    limit_anonymous, note_copy_source, note_read, note_write,
+    limit_anonymous, note_copy_source, note_extra_requests, note_read, note_reads, note_write,
 };

@@ -89,6 +89,8 @@ kinds! {
     FEED_EPOCH: "/feed-epoch", Json;
     /// Changes with the record of any feed.
     FEED_NEWS: "/feed-news", Empty;
+    /// A function on objects: by account and name.
+    FUNCTION: "/functions/*/*", Json;
     /// The bytes that holds keep from collection.
     HELD_BYTES: "/held-bytes", Json;
     /// What holds collection back.
@@ -97,6 +99,8 @@ kinds! {
     IDENTITY: "/identities/*/*/*", Json;
     /// The identity that has a name: by account, kind and name.
     IDENTITY_NAME: "/identity-names/*/*/*", Json;
+    /// An inventory of a bucket, and its last run: by bucket and name.
+    INVENTORY: "/inventories/*/*", Json;
     /// A piece of long, resumable work.
     JOB: "/jobs/*", Json;
     /// The replacement of a tenant's keys.
@@ -147,6 +151,8 @@ kinds! {
     SEALING_SCAN: "/sealing", Json;
     /// The machines that share repair and collection.
     SHARES: "/shares", Json;
+    /// A fork that is being filled, or deleted snapshots whose objects are being freed: by bucket.
+    SNAPSHOT_WORK: "/snapshot-work/*", Json;
     /// The uses of raw space, and their history.
     SPACE: "/space", Json;
     /// The last wish for a sweep.
@@ -157,6 +163,14 @@ kinds! {
     TABLE: "/tenants/*/tables/*", Json;
     /// Work that waits for an index or a stream of a table.
     TABLE_JOB: "/table-indexes/*/*", Json;
+    /// A table that logs its changes for recovery, or has such a log left: by its id.
+    TABLE_LOG: "/table-logs/*", Json;
+    /// The name of the bucket that holds a tenant's backups of tables.
+    TABLE_STORE: "/table-stores/*", Json;
+    /// A backup, restore, export or import of a table: by account and id.
+    TABLE_TRANSFER: "/table-transfers/*/*", Json;
+    /// Marks a transfer that has steps left: by account and id.
+    TABLE_WORK: "/table-work/*/*", Empty;
     /// The resource policy of a table: by account and table.
     TABLE_POLICY: "/table-policies/*/*", Json;
     /// An account.

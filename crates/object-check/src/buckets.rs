@@ -11,6 +11,7 @@ use object_records::documents::SettingDocuments;
 use object_records::logging::BucketLogging;
 use object_records::seal::BucketEncryption;
 use object_records::setting::{self, BucketSetting};
+use object_records::snapshot::{self, SnapshotList};
 use object_records::usage::UsageCounter;
 use object_records::{Home, Kind, Record};
 use types::{BucketId, Token};
@@ -71,6 +72,10 @@ impl Checker<'_> {
         if flags.has_lock && flags.versioning != Versioning::Enabled {
             let message =
                 format!("Bucket {name} has object lock, but its versioning is not enabled.");
+            self.problem(ProblemKind::Setting, None, message);
+        }
+        if flags.is_filling && self.reader.get(&snapshot::work_key(id)).await?.is_none() {
+            let message = format!("Bucket {name} is an unfinished fork, and nothing fills it.");
             self.problem(ProblemKind::Setting, None, message);
         }
         let has_rules = [BucketSetting::Notification, BucketSetting::Replication]
@@ -175,6 +180,7 @@ fn decodes(which: BucketSetting, value: &[u8]) -> bool {
         BucketSetting::Logging => BucketLogging::decode(value).is_ok(),
         BucketSetting::Notification => NotificationRules::decode(value).is_ok(),
         BucketSetting::Replication => ReplicationRules::decode(value).is_ok(),
+        BucketSetting::Snapshots => SnapshotList::decode(value).is_ok(),
         BucketSetting::RequestPayment
         | BucketSetting::Accelerate
         | BucketSetting::Analytics

@@ -17,6 +17,7 @@ mod owners;
 mod parts;
 mod problem;
 mod sharing;
+mod snapshots;
 mod usage;
 mod versions;
 
@@ -247,6 +248,8 @@ impl<'a> Checker<'a> {
             Kind::Marker => self.marker(entry, here).await?,
             Kind::VersionBody => self.version_body(entry).await?,
             Kind::Name => self.version_name(entry, here).await?,
+            Kind::FormerHead => self.former_head(entry, here).await?,
+            Kind::Kept => self.kept(entry, here).await?,
             Kind::Upload => self.upload(entry, here).await?,
             Kind::Pulse => self.pulse(entry, here),
             Kind::Part => self.part(entry, here).await?,

@@ -22,6 +22,10 @@ pub(super) struct UsageTally {
 impl UsageTally {
     pub(super) fn object(&mut self, object: &Object, form: StoredAs) {
         self.add(UsageCounter::TotalObjects, 1);
+        if object.snapshot.is_kept {
+            self.add(UsageCounter::KeptObjects, 1);
+            self.add(UsageCounter::KeptBytes, object.len);
+        }
         if object.is_counted {
             self.add(UsageCounter::Classed, 1);
             self.in_class(&object.class, form, object.len);
@@ -87,6 +91,8 @@ fn describe(which: &UsageCounter) -> String {
         UsageCounter::Classed => "versions outside STANDARD".to_owned(),
         UsageCounter::TotalBytes => "bytes under the quota".to_owned(),
         UsageCounter::TotalObjects => "objects under the quota".to_owned(),
+        UsageCounter::KeptObjects => "objects that snapshots keep".to_owned(),
+        UsageCounter::KeptBytes => "bytes that snapshots keep".to_owned(),
         UsageCounter::Count(class, form) => format!("{class} {}", plural(form)),
         UsageCounter::Bytes(class, form) => format!("bytes in {class} {}", plural(form)),
     }

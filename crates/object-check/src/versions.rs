@@ -190,7 +190,7 @@ impl<'a> Checker<'a> {
         Ok(())
     }
 
-    /// The object of this id, current or noncurrent.
+    /// The object of this id: current, noncurrent or kept.
     pub(super) async fn object_by_id(
         &self,
         bucket: BucketId,
@@ -201,7 +201,7 @@ impl<'a> Checker<'a> {
             return Ok(Found::Absent);
         };
         let mut result = Found::Absent;
-        for key in [place.current_key(), place.noncurrent_key(id)] {
+        for key in [place.current_key(), place.noncurrent_key(id), place.kept_key(id)] {
             match self.get::<Version>(&key).await? {
                 Found::Good(Version::Object(object)) if object.version == id => {
                     return Ok(Found::Good(object));

@@ -48,6 +48,12 @@ pub struct BucketFlags {
     pub quota: Quota,
     /// Whether each change to a version adds an entry to the bucket's feed. It needs format 3.
     pub has_feed: bool,
+    /// The id of the last snapshot that was taken; see [`crate::snapshot`].
+    pub epoch: u64,
+    /// The id of its newest snapshot, or 0.
+    pub newest_snapshot: u64,
+    /// Set while the bucket is a fork that lacks some of its objects.
+    pub is_filling: bool,
 }
 
 /// How much of a bucket the counters of [`crate::usage`] cover. It only rises.
@@ -112,6 +118,12 @@ struct Wire {
     quota_objects: Option<u64>,
     #[prost(bool, tag = "13")]
     has_feed: bool,
+    #[prost(fixed64, tag = "14")]
+    epoch: u64,
+    #[prost(fixed64, tag = "15")]
+    newest_snapshot: u64,
+    #[prost(bool, tag = "16")]
+    is_filling: bool,
 }
 
 impl Record for Bucket {
@@ -132,6 +144,9 @@ impl Record for Bucket {
             quota_bytes: self.flags.quota.bytes,
             quota_objects: self.flags.quota.objects,
             has_feed: self.flags.has_feed,
+            epoch: self.flags.epoch,
+            newest_snapshot: self.flags.newest_snapshot,
+            is_filling: self.flags.is_filling,
         };
         codec::seal(if self.flags == BucketFlags::default() { 1 } else { 2 }, &wire)
     }
@@ -153,6 +168,9 @@ impl Record for Bucket {
             has_totals: wire.has_totals,
             quota: Quota { bytes: wire.quota_bytes, objects: wire.quota_objects },
             has_feed: wire.has_feed,
+            epoch: wire.epoch,
+            newest_snapshot: wire.newest_snapshot,
+            is_filling: wire.is_filling,
         };
         Ok(Self {
             flags,

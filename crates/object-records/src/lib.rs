@@ -45,6 +45,7 @@ pub mod scrub;
 pub mod seal;
 pub mod sealing_scan;
 pub mod setting;
+pub mod snapshot;
 pub mod sql;
 pub mod upkeep;
 pub mod upload;
@@ -88,6 +89,10 @@ pub enum Kind {
     VersionBody = 0x14,
     /// The name of a foreign or removed version: `bucket id (8), key (escaped), name (16)`. See [`name`].
     Name = 0x15,
+    /// A version that a snapshot saw as current: `bucket id (8), key (escaped), last epoch (8)`. See [`snapshot`].
+    FormerHead = 0x16,
+    /// A deleted object that a snapshot still sees: as [`Kind::Noncurrent`]. See [`snapshot`].
+    Kept = 0x17,
     /// An upload in progress: `bucket id (8), key (escaped), upload id (16)`. See [`upload`].
     Upload = 0x20,
     /// Changes whenever a part of an upload does: `upload id (16)`. See [`pulse`].
@@ -115,7 +120,7 @@ pub enum Kind {
 
 impl Kind {
     /// All kinds, in the order of their bytes.
-    pub const ALL: [Self; 20] = [
+    pub const ALL: [Self; 22] = [
         Self::Bucket,
         Self::Counter,
         Self::Setting,
@@ -125,6 +130,8 @@ impl Kind {
         Self::Marker,
         Self::VersionBody,
         Self::Name,
+        Self::FormerHead,
+        Self::Kept,
         Self::Upload,
         Self::Pulse,
         Self::Part,

@@ -14,6 +14,7 @@ use super::lock::{self, ObjectLock};
 use super::replica::{FactsWire, ReplicationFacts};
 use super::restore::{self, Restore};
 use super::seal::{self, Seal};
+use super::snapshot::SnapshotFacts;
 use super::version::{DeleteMarker, Lineage, Version, VersionNaming};
 use super::{BlobLocation, Etag, Kind, acl, checksum, class, headers, location};
 use super::{ObjectHeaders, ObjectOwner, StoredChecksum, Tags};
@@ -53,6 +54,8 @@ pub struct Object {
     pub is_counted: bool,
     /// Its part in replication.
     pub replication: ReplicationFacts,
+    /// Its part in snapshots.
+    pub snapshot: SnapshotFacts,
 }
 
 /// Where an object's bytes are.
@@ -112,6 +115,8 @@ pub struct VersionSummary {
     pub lineage: Lineage,
     /// The time of the delete, if the version is a marker.
     pub marked_at: Option<UnixMillis>,
+    /// See [`SnapshotFacts::since`].
+    pub current_since: u64,
 }
 
 /// The record's key.
@@ -186,6 +191,10 @@ struct Wire {
     is_counted: bool,
     #[prost(message, optional, tag = "25")]
     replication: Option<FactsWire>,
+    #[prost(fixed64, tag = "26")]
+    current_since: u64,
+    #[prost(bool, tag = "27")]
+    is_kept: bool,
 }
 
 #[derive(Clone, PartialEq, prost::Message)]
@@ -275,6 +284,8 @@ struct WireIdentity {
     marker: Option<WireInline>,
     #[prost(message, optional, tag = "18")]
     lineage: Option<WireLineage>,
+    #[prost(fixed64, tag = "26")]
+    current_since: u64,
 }
 
 impl Record for Object {
@@ -307,6 +318,8 @@ impl Record for Object {
             acl: self.acl.as_ref().map(acl::to_wire),
             is_counted: self.is_counted,
             replication: self.replication.to_wire(),
+            current_since: self.snapshot.since,
+            is_kept: self.snapshot.is_kept,
         };
         let is_format_1 = wire.lineage.is_none()
             && wire.tags.is_empty()
@@ -348,6 +361,7 @@ impl Object {
             acl: codec::optional(Self::NAME, wire.acl, acl::from_wire)?,
             is_counted: wire.is_counted,
             replication: ReplicationFacts::from_wire(wire.replication).ok_or(wrong)?,
+            snapshot: SnapshotFacts { since: wire.current_since, is_kept: wire.is_kept },
         })
     }
 
@@ -428,6 +442,7 @@ impl VersionSummary {
             id: VersionId::new(whole(wire.version_high, wire.version_low)),
             lineage: lineage_from_wire(wire.lineage).ok_or(Undecodable(Object::NAME))?,
             marked_at: wire.marker.map(|_| UnixMillis(wire.last_modified_ms)),
+            current_since: wire.current_since,
         })
     }
 }
@@ -521,6 +536,7 @@ mod tests {
             restore: None,
             acl: None,
             is_counted: false,
+            snapshot: Default::default(),
             replication: Default::default(),
         }
     }

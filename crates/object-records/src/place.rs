@@ -8,7 +8,7 @@ use types::VersionId;
 use super::object::{self, Object};
 use super::reference::Reference;
 use super::version::{self, Version, VersionNaming};
-use super::{Home, Record as _, body, bucket};
+use super::{Home, Kind, Record as _, body, bucket};
 
 /// Where an object is or will be.
 #[derive(Clone, Copy)]
@@ -52,7 +52,16 @@ impl<'a> Place<'a> {
 
     /// The key of an object's record.
     pub fn object_key(self, object: &Object, is_head: bool) -> Key {
-        if is_head { self.current_key() } else { self.noncurrent_key(object.version) }
+        match (is_head, object.snapshot.is_kept) {
+            (true, _) => self.current_key(),
+            (false, false) => self.noncurrent_key(object.version),
+            (false, true) => self.kept_key(object.version),
+        }
+    }
+
+    /// The key of a deleted object that snapshots keep.
+    pub fn kept_key(self, id: VersionId) -> Key {
+        version::versioned_key(self.home, Kind::Kept, self.key, id)
     }
 
     /// The key of an object or a delete marker.

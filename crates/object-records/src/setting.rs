@@ -38,11 +38,13 @@ pub enum BucketSetting {
     Notification = 11,
     /// The rules for replication.
     Replication = 12,
+    /// Its snapshots, and the origin of a fork.
+    Snapshots = 13,
 }
 
 impl BucketSetting {
     /// All of them.
-    pub const ALL: [Self; 13] = [
+    pub const ALL: [Self; 14] = [
         Self::Tags,
         Self::Lifecycle,
         Self::Encryption,
@@ -56,6 +58,7 @@ impl BucketSetting {
         Self::Logging,
         Self::Notification,
         Self::Replication,
+        Self::Snapshots,
     ];
 }
 

@@ -36,6 +36,10 @@ pub enum UsageCounter {
     TotalBytes,
     /// All objects, in a bucket that keeps totals.
     TotalObjects,
+    /// Deleted objects that snapshots keep. They count as noncurrent too.
+    KeptObjects,
+    /// Their lengths in bytes.
+    KeptBytes,
     /// The objects or parts of a class.
     Count(StorageClass, StoredAs),
     /// Their lengths in bytes.
@@ -50,6 +54,8 @@ impl UsageCounter {
             Self::Classed => build(home, 6, ""),
             Self::TotalBytes => build(home, 7, ""),
             Self::TotalObjects => build(home, 8, ""),
+            Self::KeptObjects => build(home, 9, ""),
+            Self::KeptBytes => build(home, 10, ""),
             Self::Count(class, form) => build(home, FIRST_COUNT + *form as u8, class.as_str()),
             Self::Bytes(class, form) => build(home, FIRST_BYTES + *form as u8, class.as_str()),
         }
@@ -64,6 +70,8 @@ impl UsageCounter {
             (6, []) => Self::Classed,
             (7, []) => Self::TotalBytes,
             (8, []) => Self::TotalObjects,
+            (9, []) => Self::KeptObjects,
+            (10, []) => Self::KeptBytes,
             (which, class) => {
                 let class = StorageClass::new(std::str::from_utf8(class).ok()?).ok()?;
                 let forms = [StoredAs::Current, StoredAs::Noncurrent, StoredAs::Part];

@@ -296,7 +296,7 @@ pub fn noncurrent_range_of_key(home: Home, text: impl AsRef<[u8]>) -> KeyRange {
     key::range(home.token(), Kind::Noncurrent, &[&home.bucket().to_bytes(), &escaped(text)])
 }
 
-/// The bucket, the object's key and the id in a key of `kind`: [`Kind::Noncurrent`] or [`Kind::VersionBody`].
+/// The bucket, the object's key and the id in a key of `kind`: [`Kind::Noncurrent`], [`Kind::Kept`] or [`Kind::VersionBody`].
 pub fn parse_key(key: &[u8], kind: Kind) -> Option<(BucketId, String, VersionId)> {
     let (_, rest) = key::split_kind(key, kind)?;
     let (bucket, rest) = key::take_bucket(rest)?;
@@ -304,7 +304,7 @@ pub fn parse_key(key: &[u8], kind: Kind) -> Option<(BucketId, String, VersionId)
     Some((bucket, text, VersionId::new(!VersionId::from_slice(inverted)?.get())))
 }
 
-fn escaped(text: impl AsRef<[u8]>) -> Vec<u8> {
+pub(super) fn escaped(text: impl AsRef<[u8]>) -> Vec<u8> {
     let mut escaped = Vec::with_capacity(text.as_ref().len() + 2);
     kv::encode_text(text, &mut escaped);
     escaped

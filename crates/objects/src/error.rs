@@ -66,6 +66,9 @@ pub enum Failure {
     /// The bucket or the key refuses a replica.
     #[error(transparent)]
     Replica(#[from] ReplicaError),
+    /// A snapshot or a fork is missing, or in the way.
+    #[error(transparent)]
+    Snapshot(#[from] SnapshotError),
 }
 
 impl Failure {
@@ -88,6 +91,7 @@ impl Failure {
             Self::Seal(error) => Self::Seal(error.clone()),
             Self::Archive(error) => Self::Archive(error.clone()),
             Self::Replica(error) => Self::Replica(*error),
+            Self::Snapshot(error) => Self::Snapshot(*error),
             Self::Kv(error) => Self::Kv(match error {
                 KvError::Unavailable(text) => KvError::Unavailable(text.clone()),
                 KvError::Full(text) => KvError::Full(text.clone()),
@@ -110,6 +114,7 @@ impl Failure {
             Self::Seal(error) => error.kind(),
             Self::Archive(error) => error.kind(),
             Self::Replica(_) => ErrorKind::Conflict,
+            Self::Snapshot(error) => error.kind(),
             Self::Kv(error) => error.kind(),
             Self::AccessDenied | Self::Quota(_) => ErrorKind::Denied,
             Self::Unknown => ErrorKind::Unknown,
@@ -410,3 +415,55 @@ from_contended!(
     CompleteError,
     CopyError
 );
+
+/// Most snapshots of a bucket.
+pub const SNAPSHOTS_MAX: usize = 1000;
+
+/// A snapshot or a fork is missing, or in the way. Nothing was changed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum SnapshotError {
+    /// The bucket has no snapshot of this id or name.
+    #[error("The bucket has no snapshot of this id or name.")]
+    NoSuchSnapshot,
+    /// The bucket keeps no versions.
+    #[error("Snapshots and forks need a bucket whose versioning is enabled.")]
+    NotVersioned,
+    /// The counters of the bucket are incomplete.
+    #[error("The usage of this bucket is still being counted after the upgrade. Try again later.")]
+    NotCounted,
+    /// No snapshot can have this name.
+    #[error("The name of a snapshot has up to 128 printable ASCII characters, not only digits.")]
+    InvalidName,
+    /// Another snapshot has this name.
+    #[error("The bucket has a snapshot of this name.")]
+    NameTaken,
+    /// The bucket has [`SNAPSHOTS_MAX`] snapshots, or as many forks are being filled from one.
+    #[error("A bucket keeps up to {SNAPSHOTS_MAX} snapshots and unfinished forks. Delete some.")]
+    TooMany,
+    /// The change needs a bucket without snapshots.
+    #[error("The bucket has snapshots. Delete them first.")]
+    HasSnapshots,
+    /// A fork still reads the snapshot.
+    #[error("A fork is being filled from this snapshot. Try again when it is complete.")]
+    InUse,
+    /// The bucket is a fork that lacks some of its objects.
+    #[error("This fork is still being filled from its snapshot. Try again later.")]
+    Filling,
+    /// The fork and its source would have different owners.
+    #[error("A fork must belong to the tenant that owns its source.")]
+    OtherTenant,
+}
+
+impl SnapshotError {
+    fn kind(self) -> ErrorKind {
+        match self {
+            Self::NoSuchSnapshot => ErrorKind::NotFound,
+            Self::InvalidName | Self::TooMany => ErrorKind::Invalid,
+            Self::NotVersioned | Self::NameTaken | Self::HasSnapshots | Self::InUse => {
+                ErrorKind::Conflict
+            }
+            Self::NotCounted | Self::Filling => ErrorKind::Unavailable,
+            Self::OtherTenant => ErrorKind::Denied,
+        }
+    }
+}

@@ -113,6 +113,26 @@ pub struct PutRequest {
     pub options: WriteOptions,
 }
 
+impl PutRequest {
+    /// For a file that a service has made. It gets a checksum, which a bucket with a default retention requires.
+    pub fn of_bytes(bytes: bytes::Bytes, media_type: &str) -> Self {
+        let checksum =
+            DeclaredChecksum { algorithm: ChecksumAlgorithm::Crc32, value: DeclaredValue::None };
+        Self {
+            len: bytes.len() as u64,
+            headers: ObjectHeaders {
+                content_type: Some(media_type.to_owned()),
+                ..Default::default()
+            },
+            class: None,
+            digests: DeclaredDigests { md5: None, checksum: Some(checksum) },
+            conditions: WriteConditions::default(),
+            body: Box::pin(futures::stream::iter((!bytes.is_empty()).then_some(Ok(bytes)))),
+            options: WriteOptions::default(),
+        }
+    }
+}
+
 /// What a write made.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WriteResult {

@@ -22,7 +22,7 @@ pub use clock::{Clock, RealClock, SimClock, timeout};
 pub use entropy::{Entropy, RealEntropy, SimEntropy};
 pub use fair::{Claimant, FairPermit, FairSemaphore};
 pub use proven::{AHEAD_MAX, ProvenClock, is_synchronised};
-pub use thread::{Thread, spawn_thread};
+pub use thread::{Thread, spawn_detached, spawn_thread};
 pub use throttle::{Foreground, Throttle, Turn, Urgency};
 pub use until::until;
 pub use worker::{Gauge, Progress, Worker};

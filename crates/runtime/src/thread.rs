@@ -32,6 +32,18 @@ impl Drop for Thread {
     }
 }
 
+/// Starts a thread that ends by itself, with a stack of `stack_bytes` for deep recursion. Only the used part takes memory.
+///
+/// # Errors
+/// When the operating system has no more threads.
+pub fn spawn_detached(
+    name: &str,
+    stack_bytes: usize,
+    body: impl FnOnce() + Send + 'static,
+) -> std::io::Result<()> {
+    std::thread::Builder::new().name(name.to_owned()).stack_size(stack_bytes).spawn(body).map(drop)
+}
+
 /// Starts a named thread. Its owner must make it end (close its channel) before dropping the handle.
 ///
 /// # Errors

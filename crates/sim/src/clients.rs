@@ -16,10 +16,10 @@ use crate::gateway::Gateway;
 use crate::history::What;
 
 /// Keys to which clients put.
-const PUT: [&str; 4] = ["a", "b", "c", "d"];
+pub(crate) const PUT: [&str; 4] = ["a", "b", "c", "d"];
 /// Keys to which they copy.
-const COPIED: [&str; 2] = ["x", "y"];
-const BUCKET: &str = "bucket";
+pub(crate) const COPIED: [&str; 2] = ["x", "y"];
+pub(crate) const BUCKET: &str = "bucket";
 /// A bucket that comes and goes, and its only key.
 const PASSING: &str = "passing";
 const GUEST: &str = "z";
@@ -34,13 +34,13 @@ const PIECE_MAX: Duration = Duration::from_secs(2);
 /// A client of a cluster.
 #[derive(Clone)]
 pub(crate) struct Client {
-    cluster: Arc<Cluster>,
-    principal: Principal,
+    pub(crate) cluster: Arc<Cluster>,
+    pub(crate) principal: Principal,
 }
 
 /// Why a request came to nothing.
 #[derive(Debug)]
-enum No {
+pub(crate) enum No {
     /// Certainly nothing was done, and why.
     Refused(String),
     /// There is no bucket for it.
@@ -51,10 +51,10 @@ enum No {
 
 /// One gateway, as a request sees it.
 #[derive(Clone)]
-struct Way {
+pub(crate) struct Way {
     client: Client,
-    engine: Engine,
-    gate: tenancy::Gate,
+    pub(crate) engine: Engine,
+    pub(crate) gate: tenancy::Gate,
 }
 
 impl Client {
@@ -67,7 +67,7 @@ impl Client {
     }
 
     /// What asks a gateway, if it runs.
-    fn way(&self, gateway: &Gateway) -> Option<Way> {
+    pub(crate) fn way(&self, gateway: &Gateway) -> Option<Way> {
         Some(Way { client: self.clone(), engine: gateway.engine()?, gate: gateway.gate() })
     }
 
@@ -161,7 +161,7 @@ impl Client {
     }
 
     /// Sends a request; whoever hears nothing for long gives up.
-    async fn send<T: Send + 'static>(
+    pub(crate) async fn send<T: Send + 'static>(
         &self,
         gateway: &Gateway,
         what: String,
@@ -333,7 +333,7 @@ impl Client {
 }
 
 impl Way {
-    async fn object<A: Action<Resource = ObjectRef>>(
+    pub(crate) async fn object<A: Action<Resource = ObjectRef>>(
         &self,
         key: &str,
     ) -> Result<Authorized<A>, No> {
@@ -346,7 +346,7 @@ impl Way {
             .map_err(denied)
     }
 
-    async fn bucket<A: Action<Resource = BucketRef>>(
+    pub(crate) async fn bucket<A: Action<Resource = BucketRef>>(
         &self,
         name: &str,
     ) -> Result<Authorized<A>, No> {
@@ -497,7 +497,7 @@ impl Way {
     }
 
     /// Reads a body to its end.
-    async fn read(&self, key: &str, mut found: GetResult) -> Result<(), No> {
+    pub(crate) async fn read(&self, key: &str, mut found: GetResult) -> Result<(), No> {
         let (content, mut at) = (Content(found.info.len), found.info.range.start);
         let env = &self.client.cluster.env;
         while let Some(piece) = found.body.next().await {
@@ -528,7 +528,7 @@ enum Found {
     Bytes(Box<GetResult>),
 }
 
-fn no(failure: Failure) -> No {
+pub(crate) fn no(failure: Failure) -> No {
     match failure {
         Failure::Unknown => No::Unknown,
         Failure::NoSuchBucket => No::Nowhere,
@@ -546,7 +546,7 @@ fn upload_no(key: &str, error: UploadError) -> No {
     }
 }
 
-fn denied(refusal: Refusal) -> No {
+pub(crate) fn denied(refusal: Refusal) -> No {
     match refusal {
         Refusal::Kv(error) => No::Refused(error.to_string()),
         Refusal::NoSuchBucket => No::Nowhere,

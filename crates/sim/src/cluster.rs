@@ -20,7 +20,7 @@ use crate::gateway::{Gateway, Parts};
 use crate::history::History;
 use crate::machine::Machine;
 use crate::network::Network;
-use crate::records::{SPARE, use_format_2};
+use crate::records::{SPARE, use_format};
 use crate::truth::{self, Harm, Records};
 use crate::{Plan, Weakness};
 
@@ -60,7 +60,7 @@ impl Cluster {
         let place = |drive| (DriveId::new(drive), NodeId::new(1 + (drive - 1) % machines));
         let places: Vec<(DriveId, NodeId)> = (1..=count).map(place).collect();
         let (network, store) = (Network::new(env.clone()), Memory::new());
-        use_format_2(&store).await;
+        use_format(&store, if plan.has_snapshots { 3 } else { 2 }).await;
         if plan.weakness == Weakness::RepeatedBatches {
             store.open_session(SPARE, "spare", UnixMillis(0)).await.expect("opened");
         }

@@ -56,7 +56,11 @@ impl History {
 
     /// An operation has ended as it was to.
     pub(crate) fn done(&self, key: &'static str, began: u64, what: What) {
-        let ended = self.begin();
+        self.done_between(key, (began, self.begin()), what);
+    }
+
+    /// An operation has taken effect between these moments.
+    pub(crate) fn done_between(&self, key: &'static str, (began, ended): (u64, u64), what: What) {
         self.add(key, Event { what, began, ended, is_certain: true });
     }
 

@@ -19,6 +19,7 @@ mod machine;
 mod network;
 mod play;
 mod records;
+mod snapshots;
 mod time;
 mod truth;
 
@@ -40,6 +41,8 @@ pub struct Plan {
     pub weakness: Weakness,
     /// The only check that counts; `None` for all.
     pub only: Option<&'static str>,
+    /// Whether the cluster uses format 3, and a client works with snapshots.
+    pub has_snapshots: bool,
 }
 
 /// What a cluster does wrong on purpose.

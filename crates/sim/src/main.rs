@@ -18,6 +18,9 @@ struct Args {
     /// Prints each step.
     #[arg(long)]
     trace: bool,
+    /// Adds a client that works with snapshots.
+    #[arg(long)]
+    snapshots: bool,
 }
 
 fn range(text: &str) -> Result<Range<u64>, String> {
@@ -31,7 +34,7 @@ fn main() -> ExitCode {
     let seeds = args.seed.map_or(args.seeds, |seed| seed..seed + 1);
     let (mut failed, count) = (0, seeds.end.saturating_sub(seeds.start));
     for seed in seeds {
-        let plan = Plan { is_told: args.trace, ..Plan::default() };
+        let plan = Plan { is_told: args.trace, has_snapshots: args.snapshots, ..Plan::default() };
         let outcome = run(seed, plan);
         if let Some(failure) = outcome.failure {
             failed += 1;

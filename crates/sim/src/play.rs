@@ -11,6 +11,7 @@ use crate::clients::Client;
 use crate::cluster::Cluster;
 use crate::env::Env;
 use crate::records::Trouble;
+use crate::snapshots::SnapshotClient;
 use crate::{Plan, Weakness, faults};
 
 const CLIENTS: usize = 4;
@@ -39,7 +40,10 @@ pub(crate) async fn play(env: Arc<Env>, plan: Plan) {
     let client = Client::new(cluster.clone());
     client.create_bucket().await;
     cluster.network.set_again(env.dice.below(3) * 30);
-    let clients: Vec<_> = (0..CLIENTS).map(|_| env.spawn(client.clone().run(REQUESTS))).collect();
+    let mut clients: Vec<_> =
+        (0..CLIENTS).map(|_| env.spawn(client.clone().run(REQUESTS))).collect();
+    let snapshots = plan.has_snapshots.then(|| SnapshotClient::new(client.clone()));
+    clients.extend(snapshots.clone().map(|it| env.spawn(it.run(2 * REQUESTS))));
     let mut others = vec![env.spawn(watch(cluster.clone()))];
     others.extend((0..2).map(|_| env.spawn(faults::run(cluster.clone()))));
     for client in clients {
@@ -48,7 +52,7 @@ pub(crate) async fn play(env: Arc<Env>, plan: Plan) {
     }
     others.iter().for_each(|task| task.abort());
     if env.failure().is_none() {
-        come_right(&cluster, &client).await;
+        come_right(&cluster, &client, snapshots).await;
     }
 }
 
@@ -78,7 +82,7 @@ fn note(cluster: &Cluster, check: &'static str, result: Result<(), String>) {
 }
 
 /// Ends all faults, starts everything anew, and lets the background do all that there is to do.
-async fn come_right(cluster: &Arc<Cluster>, client: &Client) {
+async fn come_right(cluster: &Arc<Cluster>, client: &Client, snapshots: Option<SnapshotClient>) {
     let env = &cluster.env;
     env.note(format_args!("all faults end"));
     cluster.network.heal();
@@ -106,6 +110,9 @@ async fn come_right(cluster: &Arc<Cluster>, client: &Client) {
     let last = cluster.gateways.last().unwrap_or(first);
     let slow = client.read_slowly(last, background.rounds(ROUNDS_SLOW)).await;
     note(cluster, "readable", slow);
+    if let Some(snapshots) = snapshots {
+        note(cluster, "readable", snapshots.end(first).await);
+    }
     note(cluster, "comes right", settle(cluster, &mut background).await);
     look(cluster).await;
     note(cluster, "readable", client.read_all(first).await);

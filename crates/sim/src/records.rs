@@ -73,12 +73,15 @@ impl Wire {
     }
 }
 
-/// Records that the cluster uses format 2, as the start of a new cluster does. The gateways then seal all bodies.
-pub(crate) async fn use_format_2(store: &Memory) {
+/// Records that the cluster uses this format, as the start of a new cluster does. The gateways then seal all bodies.
+pub(crate) async fn use_format(store: &Memory, format: u32) {
     let session = SessionId::new(u64::MAX - 1);
     store.open_session(session, "founder", UnixMillis(0)).await.expect("a session");
     let mut batch = Batch::default();
-    batch.put(kv::control::VERSION.key(&[]).expect("a key"), br#"{"v":1,"uses":2}"#.to_vec());
+    batch.put(
+        kv::control::VERSION.key(&[]).expect("a key"),
+        format!(r#"{{"v":1,"uses":{format}}}"#),
+    );
     store.commit(BatchId { session, sequence: 1 }, batch).await.expect("a commit");
     store.end_session(session).await.expect("ended");
 }

@@ -28,6 +28,14 @@ fn all_is_well() {
 }
 
 #[test]
+fn snapshots_and_forks_are_exact() {
+    for seed in 0..soak::size(25, 5000) {
+        let failure = run(seed, Plan { has_snapshots: true, ..Plan::default() }).failure;
+        assert_eq!(failure, None, "{} --snapshots", replay(seed));
+    }
+}
+
+#[test]
 fn a_seed_is_a_life() {
     for seed in 0..soak::size(8, 20) {
         let [first, second] = [(); 2].map(|()| run(seed, Plan::default()));

@@ -127,6 +127,16 @@ pub enum DeleteError {
         "Resource cannot be deleted as it is currently protected against deletion. Disable deletion protection first."
     )]
     Protected,
+    /// A cut of it is being read.
+    #[error(
+        "The table is being backed up, exported or restored from. Try again when that has ended."
+    )]
+    InUse,
+    /// It has point-in-time recovery, and so gets a last backup.
+    #[error(
+        "The table has point-in-time recovery. Turn that off, or delete it with DynamoDB's DeleteTable, which backs it up."
+    )]
+    NeedsBackup,
     /// Anything else.
     #[error(transparent)]
     Failure(#[from] Failure),

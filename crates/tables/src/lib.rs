@@ -17,6 +17,7 @@ pub mod expression;
 pub mod holdings;
 pub mod number;
 pub mod partiql;
+pub mod recovery;
 pub mod schema;
 pub mod settings;
 pub mod sortable;

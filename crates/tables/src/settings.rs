@@ -152,6 +152,15 @@ pub struct Settings {
     /// Streams of its changes, the newest last. One at most goes on.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub streams: Vec<Stream>,
+    /// Set while its changes are logged for recovery.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub log: Option<crate::recovery::TableLog>,
+    /// Set while it serves no items.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub phase: Option<crate::recovery::TablePhase>,
+    /// Set if it was restored.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub origin: Option<crate::recovery::TableOrigin>,
     /// Labels, which mean nothing here.
     pub tags: BTreeMap<String, String>,
 }

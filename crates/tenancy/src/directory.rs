@@ -32,6 +32,9 @@ pub struct BucketEntry {
     /// Whether the bucket's own record has a quota. One batch changes both.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub has_quota: bool,
+    /// Set if a service keeps its files here. The tenant pays for them, and no request reaches them. It needs format 3.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_internal: bool,
 }
 
 /// Adds to `batch` what claims `name`: it must be free, and is the entry's afterwards.

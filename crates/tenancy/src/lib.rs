@@ -31,7 +31,8 @@ pub use gate::{
     AclUse, DecisionCause, SimulatedDecision, SimulatedIdentity, Simulation, TableCase,
 };
 pub use gate::{
-    Caller, ExplainedCaller, Explanation, Gate, KeyUse, Refusal, Requester, Resource, UploadProof,
+    Caller, ExplainedCaller, Explanation, Gate, InternalBucket, KeyUse, Refusal, Requester,
+    Resource, UploadProof,
 };
 pub use keychain::{Keychain, Recorded, Rotation, RotationError, Sealer, SeenKeys, Stage};
 pub use policy::RequestContext;

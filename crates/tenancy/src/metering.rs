@@ -33,6 +33,8 @@ pub struct MeteredRequest<'a> {
     pub payer: Option<&'a Payer>,
     /// The object of the payer's bucket whose bytes the request has read.
     pub read_key: Option<&'a ObjectKey>,
+    /// The further requests that it stands for, such as the keys of a bundle after the first.
+    pub extra_requests: u64,
     /// Whether the operation changes data or settings.
     pub is_write: bool,
     /// The HTTP status; `None` if the client left before the reply.
@@ -48,7 +50,7 @@ pub trait RequestMeter: Send + Sync + 'static {
     /// Runs on the request's task, so it must not wait.
     fn count(&self, request: &MeteredRequest<'_>);
 
-    /// Receives the object that a successful copy has read. The request itself counts for its target.
+    /// Receives the object that a successful copy, bundle or query has read. The request itself counts for its target.
     fn count_copy_source(&self, _source: &crate::ObjectRef) {}
 }
 

@@ -48,6 +48,7 @@ fn entry(id: u64, owner: u64) -> BucketEntry {
     BucketEntry {
         has_access: false,
         has_quota: false,
+        is_internal: false,
         v: 1,
         id: BucketId::new(id),
         owner: account_id(owner),

@@ -216,7 +216,7 @@ macro_rules! serde_as_text {
         }
     )*};
 }
-serde_as_text!(AccessKeyId, TenantName);
+serde_as_text!(AccessKeyId, BucketName, TableName, TenantName);
 
 /// A part number: 1 to 10,000.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]

@@ -7,7 +7,7 @@ use anyhow::Context as _;
 use api_documents::{TablesConfig, TablesFace};
 use api_dynamodb::{Config, Limits, Service};
 use api_s3::S3Config;
-use control::tenants::Tenants;
+use control::Control;
 use front::tls::{PreferredHttp, Tls};
 use front::{Listener, Pipeline, PipelineConfig};
 use futures::future::BoxFuture;
@@ -15,6 +15,7 @@ use host::cluster::Cluster;
 use host::keyring::Secrets;
 use membership::operators::OperatorToken;
 use runtime::{Runtime, Throttle, Worker};
+use table_backups::{BackupConfig, TableBackups};
 use tables::engine::{Engine, EngineConfig};
 
 use crate::config::{ServerConfig, Wanted};
@@ -43,6 +44,29 @@ pub(crate) fn engine(
     }
     let workers = engine.workers(throttle);
     (Some(engine), workers)
+}
+
+/// The backups of `tables`, whose files `objects` stores.
+pub(crate) fn backups(
+    config: &ServerConfig,
+    cluster: &Cluster,
+    runtime: &Runtime,
+    tables: Engine,
+    objects: &objects::Engine,
+    gate: &tenancy::Gate,
+    secrets: &Secrets,
+) -> TableBackups {
+    TableBackups::new(BackupConfig {
+        kv: cluster.kv.clone(),
+        runtime: runtime.clone(),
+        writer: secrets.writer.clone(),
+        tables,
+        objects: objects.clone(),
+        gate: gate.clone(),
+        region: config.region.clone(),
+        write_item: api_dynamodb::write_item_line,
+        read_item: api_dynamodb::read_item_line,
+    })
 }
 
 /// Listens for clients of tables.
@@ -84,7 +108,7 @@ impl Faces {
         config: &ServerConfig,
         engine: Engine,
         s3: &S3Config,
-        tenants: Tenants,
+        control: &Control,
         operator_token: OperatorToken,
     ) -> Self {
         let S3Config { gate, credentials, runtime, .. } = s3;
@@ -95,12 +119,13 @@ impl Faces {
             region: config.region.clone(),
             runtime: runtime.clone(),
             limits: Limits { memory_bytes: config.memory.dynamodb_bytes(), ..Limits::default() },
+            backups: control.table_backups.clone(),
         });
         let plain = TablesFace::new(TablesConfig {
             engine,
             gate: gate.clone(),
             credentials: credentials.clone(),
-            tenants,
+            tenants: control.tenants(),
             operator_token,
             region: config.region.clone(),
             rid_service: config.rid_service.clone(),

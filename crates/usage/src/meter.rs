@@ -58,8 +58,8 @@ impl RequestMeter for Meter {
         static THREADS: AtomicUsize = AtomicUsize::new(0);
         thread_local!(static STRIPE: usize = THREADS.fetch_add(1, Ordering::Relaxed) % STRIPES);
         let traffic = Traffic {
-            reads: (!request.is_write).into(),
-            writes: request.is_write.into(),
+            reads: u64::from(!request.is_write) * (1 + request.extra_requests),
+            writes: u64::from(request.is_write) * (1 + request.extra_requests),
             client_errors: matches!(request.status, Some(400..500)).into(),
             server_errors: matches!(request.status, Some(500..)).into(),
             bytes_in: request.bytes_in,

@@ -117,6 +117,12 @@ const CATALOG: &[(&str, &[MetricRow])] = &[
         ("undercroft_reports_failing", Gauge, "", "Reports whose last delivery failed"),
         ("undercroft_reports_pending_hours", Gauge, "", "Undelivered hours of the slowest report"),
     ]),
+    ("Inventories, functions and table backups", &[
+        ("undercroft_inventories_failing", Gauge, "", "Inventories whose last delivery has failed"),
+        ("undercroft_functions_failing", Gauge, "", "Functions whose last call on this machine has failed"),
+        ("undercroft_table_logs_failing", Gauge, "", "Tables whose recovery log cannot be moved to the drives"),
+        ("undercroft_table_transfers_failing", Gauge, "", "Backups, restores, exports and imports that are tried again"),
+    ]),
     ("Events and replication", &[
         ("undercroft_event_deliveries_total", Counter, "result", "Attempts to deliver an event: delivered, failed"),
         ("undercroft_event_pending_changes", Gauge, "", "Changes that wait, summed over buckets and targets"),

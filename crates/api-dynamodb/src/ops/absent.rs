@@ -1,4 +1,4 @@
-//! Read operations on resources that cannot exist here: backups, exports, imports, bulk operations, global tables, contributor insights and Kinesis
+//! Read operations on resources that cannot exist here: bulk operations, global tables, contributor insights and Kinesis
 //! destinations. Lists are empty, and single resources are not found: programs ask before they do something else.
 //! <https://docs.aws.amazon.com/amazondynamodb/latest/APIReference/API_Operations_Amazon_DynamoDB.html>
 
@@ -24,21 +24,15 @@ macro_rules! lists {
 }
 
 lists! {
-    backups: ListBackups "BackupSummaries";
     bulk_operations: ListBulkOperations "BulkOperationsSummaryList";
-    exports: ListExports "ExportSummaries";
     global_tables: ListGlobalTables "GlobalTables";
-    imports: ListImports "ImportSummaryList";
 }
 
 /// The names and ARNs that these operations take.
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct Request {
-    backup_arn: Option<String>,
-    export_arn: Option<String>,
     global_table_name: Option<String>,
-    import_arn: Option<String>,
     index_name: Option<String>,
     table_name: Option<String>,
 }
@@ -54,24 +48,6 @@ fn none(
     breaches.need(at, name);
     breaches.finish()?;
     Err(ApiError::new(code, told(name.map_or("", String::as_str))))
-}
-
-pub(super) async fn backup(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
-    call.may_account::<action::DescribeBackup>().await?;
-    let told = |arn: &str| format!("Backup not found: {arn}");
-    none(Code::NoBackup, "backupArn", request.backup_arn.as_ref(), told)
-}
-
-pub(super) async fn export(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
-    call.may_account::<action::DescribeExport>().await?;
-    let told = |arn: &str| format!("Export not found: {arn}");
-    none(Code::NoExport, "exportArn", request.export_arn.as_ref(), told)
-}
-
-pub(super) async fn import(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
-    call.may_account::<action::DescribeImport>().await?;
-    let told = |arn: &str| format!("Import not found: Import with arn: {arn} doesn't exist");
-    none(Code::NoImport, "importArn", request.import_arn.as_ref(), told)
 }
 
 pub(super) async fn global_table(call: &Call, request: Request) -> ApiResult<Vec<u8>> {

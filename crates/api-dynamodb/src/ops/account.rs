@@ -1,16 +1,13 @@
-//! What is asked of the account and the service: DescribeLimits, DescribeEndpoints, DescribeContinuousBackups.
+//! What is asked of the account and the service: DescribeLimits, DescribeEndpoints.
 //! <https://docs.aws.amazon.com/amazondynamodb/latest/APIReference/API_DescribeLimits.html>,
-//! <https://docs.aws.amazon.com/amazondynamodb/latest/APIReference/API_DescribeEndpoints.html>,
-//! <https://docs.aws.amazon.com/amazondynamodb/latest/APIReference/API_DescribeContinuousBackups.html>
+//! <https://docs.aws.amazon.com/amazondynamodb/latest/APIReference/API_DescribeEndpoints.html>
 
 use serde::de::IgnoredAny;
 use serde_json::json;
-use tenancy::action::{DescribeContinuousBackups, DescribeEndpoints, DescribeLimits};
+use tenancy::action::{DescribeEndpoints, DescribeLimits};
 
-use super::describe_table::Request;
 use crate::call::{Call, write};
 use crate::error::{ApiError, ApiResult, Code};
-use crate::mapping;
 
 /// What AWS gives each account; nothing here is so strong that it would matter.
 const UNITS_MAX: u64 = 80_000;
@@ -35,20 +32,4 @@ pub(super) async fn endpoints(call: &Call, _: IgnoredAny) -> ApiResult<Vec<u8>> 
         ApiError::new(Code::Validation, "The request does not say which host it was sent to")
     })?;
     write(&json!({ "Endpoints": [{ "Address": host, "CachePeriodInMinutes": MINUTES }] }))
-}
-
-/// There are none, and none can be switched on: `UpdateContinuousBackups` is not built.
-pub(super) async fn continuous_backups(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
-    let name = call.table_itself(request.table_name.as_deref())?;
-    let table = call.table_for::<DescribeContinuousBackups>(&name, None).await?;
-    table.map_err(|failure| match failure {
-        tables::Failure::NoTable => {
-            ApiError::new(Code::NoTable, format!("Table not found: {name}"))
-        }
-        other => mapping::failure(other),
-    })?;
-    write(&json!({ "ContinuousBackupsDescription": {
-        "ContinuousBackupsStatus": "DISABLED",
-        "PointInTimeRecoveryDescription": { "PointInTimeRecoveryStatus": "DISABLED" },
-    } }))
 }

@@ -86,7 +86,19 @@ impl Encryption {
     }
 }
 
-pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
+pub(super) async fn run(call: &Call, mut request: Request) -> ApiResult<Vec<u8>> {
+    let (table, asked, settings, stream) = read(call, &mut request)?;
+    let (proof, policy) = authorize(call, &table, &settings, request.resource_policy).await?;
+    let made = call.engine().create_table_with_policy(proof, &asked, settings, stream, policy);
+    let made = made.await.map_err(mapping::create)?;
+    write(&json!({ "TableDescription": describe(call, &made, "ACTIVE") }))
+}
+
+/// The table that a request specifies, and the view of its stream.
+pub(super) fn read(
+    call: &Call,
+    request: &mut Request,
+) -> ApiResult<(NamedTable, tables::spec::TableSpec, Settings, Option<View>)> {
     let given = request.table_name.as_deref();
     let given = given.ok_or_else(|| {
         ApiError::invalid(
@@ -101,10 +113,10 @@ pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
     if let Some(throughput) = request.provisioned_throughput {
         throughput.check(&mut breaches);
     }
-    let specified = request.stream_specification.map(|stream| stream.read(&mut breaches));
+    let specified = request.stream_specification.as_ref().map(|stream| stream.read(&mut breaches));
     breaches.finish()?;
     let stream = specified.transpose()?.flatten();
-    let tells_sealing = request.encryption.map(|encryption| encryption.read()).transpose()?;
+    let tells_sealing = request.encryption.as_ref().map(Encryption::read).transpose()?;
     let billing = billing(is_provisioned.unwrap_or(true), request.provisioned_throughput)?;
     let on_demand = request.on_demand_throughput.map(RawOnDemand::read).transpose()?;
     let index_on_demand_limits = request.table.index_on_demand_limits()?;
@@ -123,14 +135,10 @@ pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
         is_infrequent: is_infrequent.unwrap_or_default(),
         tells_sealing: tells_sealing.unwrap_or_default(),
         is_protected: request.deletion_protection_enabled.unwrap_or_default(),
-        tags: read_tags(request.tags.unwrap_or_default())?,
+        tags: read_tags(request.tags.take().unwrap_or_default())?,
         ..Settings::default()
     };
-    let table = call.table_of(call.principal.account, name);
-    let (proof, policy) = authorize(call, &table, &settings, request.resource_policy).await?;
-    let made = call.engine().create_table_with_policy(proof, &asked, settings, stream, policy);
-    let made = made.await.map_err(mapping::create)?;
-    write(&json!({ "TableDescription": describe(call, &made, "ACTIVE") }))
+    Ok((call.table_of(call.principal.account, name), asked, settings, stream))
 }
 
 /// As on AWS, tags and a policy need the permissions of the operations that set them later.

@@ -21,6 +21,7 @@ mod list_tables;
 mod put_item;
 mod query;
 mod reading;
+mod recovery;
 mod resource_policy;
 mod scan;
 mod tags;
@@ -35,27 +36,21 @@ use std::future::ready;
 
 use futures::future::BoxFuture;
 
+use self::recovery::{backups, files, restores};
 use crate::call::{Call, read};
 use crate::error::{ApiError, ApiResult, Code};
 use crate::validation::{Breaches, quoted};
 
 /// What DynamoDB has and this server has not.
-const UNBUILT: [&str; 20] = [
+const UNBUILT: [&str; 13] = [
     "CancelBulkOperation",
-    "CreateBackup",
     "CreateGlobalTable",
-    "DeleteBackup",
     "DescribeBulkOperation",
     "DescribeTableReplicaAutoScaling",
     "DisableKinesisStreamingDestination",
     "EnableKinesisStreamingDestination",
-    "ExportTableToPointInTime",
-    "ImportTable",
-    "RestoreTableFromBackup",
-    "RestoreTableToPointInTime",
     "SearchVectors",
     "StartBulkPutItems",
-    "UpdateContinuousBackups",
     "UpdateContributorInsights",
     "UpdateGlobalTable",
     "UpdateGlobalTableSettings",
@@ -111,18 +106,20 @@ operations! {
     BatchExecuteStatement: batch_execute_statement::run;
     BatchGetItem: batch_get_item::run;
     BatchWriteItem: batch_write_item::run;
+    CreateBackup: backups::create;
     CreateTable: create_table::run;
+    DeleteBackup: backups::delete;
     DeleteItem: delete_item::run;
     DeleteResourcePolicy: resource_policy::delete;
     DeleteTable: delete_table::run;
-    DescribeBackup: absent::backup;
-    DescribeContinuousBackups: account::continuous_backups;
+    DescribeBackup: backups::describe_backup;
+    DescribeContinuousBackups: backups::describe_recovery;
     DescribeContributorInsights: absent::insights_of;
     DescribeEndpoints: account::endpoints;
-    DescribeExport: absent::export;
+    DescribeExport: files::describe_export;
     DescribeGlobalTable: absent::global_table;
     DescribeGlobalTableSettings: absent::global_table_settings;
-    DescribeImport: absent::import;
+    DescribeImport: files::describe_import;
     DescribeKinesisStreamingDestination: absent::destinations;
     DescribeLimits: account::limits;
     DescribeStream: describe_stream::run;
@@ -130,27 +127,32 @@ operations! {
     DescribeTimeToLive: time_to_live::describe;
     ExecuteStatement: execute_statement::run;
     ExecuteTransaction: execute_transaction::run;
+    ExportTableToPointInTime: files::export;
     GetItem: get_item::run;
     GetRecords: get_records::run;
     GetResourcePolicy: resource_policy::get;
     GetShardIterator: get_shard_iterator::run;
-    ListBackups: absent::backups;
+    ImportTable: files::import;
+    ListBackups: backups::list;
     ListBulkOperations: absent::bulk_operations;
     ListContributorInsights: absent::insights;
-    ListExports: absent::exports;
+    ListExports: files::list_exports;
     ListGlobalTables: absent::global_tables;
-    ListImports: absent::imports;
+    ListImports: files::list_imports;
     ListStreams: list_streams::run;
     ListTables: list_tables::run;
     ListTagsOfResource: tags::list;
     PutItem: put_item::run;
     PutResourcePolicy: resource_policy::put;
     Query: query::run;
+    RestoreTableFromBackup: restores::from_backup;
+    RestoreTableToPointInTime: restores::to_time;
     Scan: scan::run;
     TagResource: tags::tag;
     TransactGetItems: transact_get_items::run;
     TransactWriteItems: transact_write_items::run;
     UntagResource: tags::untag;
+    UpdateContinuousBackups: backups::update_recovery;
     UpdateItem: update_item::run;
     UpdateTable: update_table::run;
     UpdateTimeToLive: time_to_live::update;

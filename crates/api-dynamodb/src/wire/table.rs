@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Value as Json, json};
 use tables::definition::{Index, KeyAttribute, KeyKind, Keys, Projected};
 use tables::engine::Description;
+use tables::recovery::TablePhase;
 use tables::schema::table::Table;
 use tables::settings::{Billing, IndexChange, OnDemandChange, OnDemandLimit, Throughput};
 use tables::spec::{IndexSpec, KeyRole, KeySchema, ProjectionType, TableSpec};
@@ -312,6 +313,8 @@ pub(crate) struct Described {
     table_arn: String,
     table_id: String,
     table_status: &'static str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    restore_summary: Option<Json>,
     /// Seconds since 1970.
     creation_date_time: f64,
     attribute_definitions: Vec<Json>,
@@ -343,6 +346,27 @@ pub(crate) struct Described {
 
 /// The name that stands for a tenant's keys of tables, like AWS's managed key.
 pub(crate) const MANAGED_KEY: &str = "aws/dynamodb";
+
+fn phase_name(phase: TablePhase) -> &'static str {
+    match phase {
+        TablePhase::Creating => "CREATING",
+        TablePhase::Deleting => "DELETING",
+    }
+}
+
+fn restore_summary(call: &Call, table: &Description) -> Option<Json> {
+    let (settings, origin) = (&table.table.settings, table.table.settings.origin.as_ref()?);
+    let source = call.arn(table.owner, &origin.table);
+    let mut summary = json!({
+        "SourceTableArn": source,
+        "RestoreDateTime": origin.at_ms.0 as f64 / 1000.0,
+        "RestoreInProgress": settings.phase == Some(TablePhase::Creating),
+    });
+    if let Some(id) = &origin.backup {
+        summary["SourceBackupArn"] = format!("{source}/backup/{id}").into();
+    }
+    Some(summary)
+}
 
 fn sealing(call: &Call, table: &Description) -> Json {
     let key = format!("arn:aws:kms:{}:{}:key/{MANAGED_KEY}", call.config.region, table.owner);
@@ -393,7 +417,8 @@ pub(crate) fn describe(call: &Call, table: &Description, status: &'static str) -
         latest_stream_label: latest,
         table_name: table.name.to_string(),
         table_id: table_id(&table.table),
-        table_status: status,
+        table_status: settings.phase.map_or(status, phase_name),
+        restore_summary: restore_summary(call, table),
         creation_date_time: table.table.created_at_ms.0 as f64 / 1000.0,
         attribute_definitions: attributes.values().map(attribute).collect(),
         key_schema: key_schema(&definition.keys),

@@ -8,13 +8,14 @@ use crate::address::Target;
 use crate::query::Query;
 
 /// The sub-resources, and their names on a bucket. The first that a request has names it.
-const SUBRESOURCES: [(&str, &str); 30] = [
+const SUBRESOURCES: [(&str, &str); 32] = [
     ("uploadId", "UPLOAD"),
     ("uploads", "UPLOADS"),
     ("accelerate", "ACCELERATE"),
     ("acl", "ACL"),
     ("analytics", "ANALYTICS"),
     ("attributes", "OBJECT_ATTRIBUTES"),
+    ("bundle", "BUNDLE"),
     ("cors", "CORS"),
     ("delete", "MULTI_OBJECT_DELETE"),
     ("encryption", "ENCRYPTION"),
@@ -35,6 +36,7 @@ const SUBRESOURCES: [(&str, &str); 30] = [
     ("requestPayment", "REQUEST_PAYMENT"),
     ("restore", "RESTORE"),
     ("retention", "OBJECT_LOCK_RETENTION"),
+    ("select", "SELECT"),
     ("tagging", "TAGGING"),
     ("versioning", "VERSIONING"),
     ("versions", "BUCKETVERSIONS"),

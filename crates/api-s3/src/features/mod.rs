@@ -9,6 +9,7 @@ mod ownership;
 pub(crate) mod permission;
 pub(crate) mod replica;
 pub(crate) mod restore;
+pub(crate) mod snapshot;
 pub(crate) mod stored;
 pub(crate) mod tags;
 pub(crate) mod version;

@@ -15,8 +15,8 @@ use super::strict_document::fields;
 use crate::call::Call;
 use crate::error::{ApiError, ApiResult, Code};
 use crate::features::acl::RequestedAcl;
-use crate::features::dialect;
 use crate::features::tags::{self, DOCUMENT_MAX_BYTES};
+use crate::features::{dialect, snapshot};
 use crate::headers::only_header;
 use crate::reply::Reply;
 use crate::xml::{Element, Malformed};
@@ -42,17 +42,31 @@ pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
         Some(proof) => proof,
         None => call.may::<CreateBucket>(name.clone()).await?,
     };
-    let has_lock = asks_for_lock(&call.headers)?;
+    let (has_lock, is_versioned) =
+        (is_set(&call.headers, LOCK_HEADER)?, is_set(&call.headers, snapshot::ENABLE)?);
     if has_lock {
         require::<action::PutBucketObjectLockConfiguration>(&call).await?;
+    }
+    if has_lock || is_versioned {
         require::<action::PutBucketVersioning>(&call).await?;
     }
     if !tags.is_empty() {
         require::<action::S3TagResource>(&call).await?;
     }
     let access = Some(Box::pin(requested_access(&call, proof.resource())).await?);
-    let setup = BucketSetup { has_lock, tags, access };
-    call.engine().create_bucket_with(proof, setup).await.map_err(mapping::create_bucket)?;
+    let setup = BucketSetup { has_lock, is_versioned, is_internal: false, tags, access };
+    match only_header(&call.headers, snapshot::FORK_SOURCE)? {
+        Some(source) => Box::pin(super::snapshots::fork(&call, proof, setup, source)).await?,
+        None if call.headers.contains_key(snapshot::FORK_SNAPSHOT) => {
+            return Err(ApiError::with(
+                Code::InvalidRequest,
+                "A fork needs X-Tigris-Fork-Source-Bucket.",
+            ));
+        }
+        None => drop(
+            call.engine().create_bucket_with(proof, setup).await.map_err(mapping::create_bucket)?,
+        ),
+    }
     let mut reply = Reply::empty(StatusCode::OK);
     reply.set(header::LOCATION, &format!("/{name}"));
     Ok(reply)
@@ -118,11 +132,10 @@ async fn requested_access(call: &Call, bucket: &NewBucket) -> ApiResult<BucketAc
     Ok(access)
 }
 
-fn asks_for_lock(headers: &HeaderMap) -> ApiResult<bool> {
-    let text = only_header(headers, LOCK_HEADER)?.unwrap_or("false");
-    let invalid = |_| {
-        ApiError::argument(LOCK_HEADER, address::clip(text), "The value must be true or false.")
-    };
+fn is_set(headers: &HeaderMap, name: &'static str) -> ApiResult<bool> {
+    let text = only_header(headers, name)?.unwrap_or("false");
+    let invalid =
+        |_| ApiError::argument(name, address::clip(text), "The value must be true or false.");
     text.to_ascii_lowercase().parse().map_err(invalid)
 }
 

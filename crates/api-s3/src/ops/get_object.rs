@@ -2,24 +2,27 @@
 
 use http::{HeaderMap, header};
 use objects::{EtagCondition, GetError, GetRequest, Selection};
-use tenancy::action::GetObject;
 
 use super::object_reply::{Overrides, described};
 use crate::call::Call;
 use crate::dates::parse_http_date;
 use crate::error::{ApiError, ApiResult, Code};
-use crate::features::encryption;
+use crate::features::{encryption, snapshot};
 use crate::headers::{only_header, parse_range, read_conditions};
 use crate::mapping;
 use crate::reply::{Reply, ReplyBody};
 
 pub(super) async fn run(call: Call) -> ApiResult<Reply> {
+    let call = match call.query.get(object_functions::TICKET_PARAMETER) {
+        Some(ticket) => Box::pin(super::function::as_input(&call, ticket)).await?,
+        None => call,
+    };
     let (wanted, overrides) = (Wanted::read(&call)?, Overrides::read(&call.query)?);
-    let proof = call.may_version::<GetObject>().await?;
+    let proof = snapshot::may_read(&call).await?;
     let owner = proof.bucket().owner;
     let mut result = call.engine().get_object(proof, wanted.request.clone()).await;
     if let (Err(GetError::PreconditionFailed), Some(whole)) = (&result, &wanted.otherwise) {
-        let proof = call.may_version::<GetObject>().await?;
+        let proof = snapshot::may_read(&call).await?;
         result = call.engine().get_object(proof, whole.clone()).await;
     }
     let mut result = result.map_err(|error| mapping::get(error, range_text(&call.headers)))?;

@@ -1,20 +1,17 @@
 //! ListObjects, the first version: `marker` and `NextMarker`.
 
-use tenancy::action::ListBucket;
-
 use super::listing::{Listing, parse_position};
 use crate::call::Call;
 use crate::error::ApiResult;
+use crate::features::snapshot;
 use crate::reply::Reply;
 use crate::xml::Writer;
 
 pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     let listing = Listing::read(&call, "max-keys")?;
     let marker = parse_position(&call.query, "marker")?;
-    let proof = call.may_bucket::<ListBucket>().await?;
-    let bucket = proof.resource().clone();
-    let page = call.engine().list_objects(proof, listing.request(marker.clone()));
-    let page = listing.fetch(page).await?;
+    let (bucket, page) =
+        snapshot::list(&call, listing.has_room().then(|| listing.request(marker.clone()))).await?;
     let positions = |xml: &mut Writer| {
         listing.encoding.write(xml, "Marker", marker.as_deref().unwrap_or_default());
         // Without a delimiter the last key is the next marker, and AWS omits the element.

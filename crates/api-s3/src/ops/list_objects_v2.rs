@@ -1,11 +1,10 @@
 //! ListObjectsV2: opaque continuation tokens.
 
-use tenancy::action::ListBucket;
-
 use super::listed_metadata::hide_forbidden;
 use super::listing::{Listing, Token, parse_position};
 use crate::call::Call;
 use crate::error::ApiResult;
+use crate::features::snapshot;
 use crate::reply::Reply;
 use crate::xml::Writer;
 
@@ -14,9 +13,8 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     let start_after = parse_position(&call.query, "start-after")?;
     let after = Token::read(&call.query)?.or_else(|| start_after.clone());
     let fetch_owner = call.query.get("fetch-owner") == Some("true");
-    let proof = call.may_bucket::<ListBucket>().await?;
-    let bucket = proof.resource().clone();
-    let mut page = listing.fetch(call.engine().list_objects(proof, listing.request(after))).await?;
+    let (bucket, mut page) =
+        snapshot::list(&call, listing.has_room().then(|| listing.request(after))).await?;
     Box::pin(hide_forbidden(&call, page.objects.iter_mut().map(|it| (it, None)).collect())).await?;
     let positions = |xml: &mut Writer| {
         xml.optional("ContinuationToken", call.query.get("continuation-token"));

@@ -90,10 +90,15 @@ impl Listing {
         &self,
         page: impl Future<Output = Result<P, Failure>>,
     ) -> ApiResult<P> {
-        if self.max == 0 || beyond_every_key(&self.prefix) {
+        if !self.has_room() {
             return Ok(P::default());
         }
         page.await.map_err(mapping::failure)
+    }
+
+    /// Whether any key can be on the page.
+    pub(super) fn has_room(&self) -> bool {
+        self.max > 0 && !beyond_every_key(&self.prefix)
     }
 
     /// The reply for a page of objects or versions. `positions` writes where the page begins and ends; `entry` writes one object.

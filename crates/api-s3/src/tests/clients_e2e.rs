@@ -152,7 +152,7 @@ async fn what_is_not_known_is_not_left_out() {
     }
     let headers = [
         ("PUT", "/photos/k", "x-minio-force-delete"),
-        ("PUT", "/photos/k", "x-amz-meta-snowball-auto-extract"),
+        ("POST", "/photos/k?uploads=", "x-amz-meta-snowball-auto-extract"),
     ];
     for (method, path, header) in headers {
         let request = Request::new(method, path).header(header, "true").sign(OWNER);

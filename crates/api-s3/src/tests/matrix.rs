@@ -55,6 +55,20 @@ fn request_for(operation: Operation) -> Request {
         Operation::GetAccountPublicAccessBlock => request_for_account("GET"),
         Operation::PutAccountPublicAccessBlock => request_for_account("PUT"),
         Operation::DeleteAccountPublicAccessBlock => request_for_account("DELETE"),
+        Operation::GetObjectThroughFunction => Request::new(
+            "GET",
+            "/theirs/k?lambdaArn=arn%3Aminio%3As3-object-lambda%3A%3Aa%3Awebhook",
+        ),
+        Operation::PutArchive => {
+            Request::new("PUT", "/theirs/k").header("x-amz-meta-snowball-auto-extract", "true")
+        }
+        Operation::CreateSnapshot => {
+            Request::new("PUT", "/theirs").header("x-tigris-snapshot", "true")
+        }
+        Operation::ListSnapshots => Request::new("GET", "/").header("x-tigris-snapshot", "theirs"),
+        Operation::DeleteSnapshot => {
+            Request::new("DELETE", "/theirs").header("x-tigris-snapshot-version", "1")
+        }
         _ => request_for_setting(operation),
     }
 }
@@ -119,7 +133,8 @@ fn request_for_change(operation: Operation) -> Request {
         route.unwrap_or_else(|| panic!("{} has no request", operation.name()));
     let key = if *kind == TargetKind::Object { "/k" } else { "" };
     let id = if parameters.contains(&"id") { "&id=a" } else { "" };
-    Request::new(method, &format!("/theirs{key}?{}={id}", parameters[0]))
+    let kind = if parameters.contains(&"select-type") { "&select-type=2" } else { "" };
+    Request::new(method, &format!("/theirs{key}?{}={id}{kind}", parameters[0]))
 }
 
 pub(super) fn crc32(bytes: &[u8]) -> String {
@@ -161,7 +176,13 @@ fn actions_of(operation: Operation) -> Vec<String> {
         "ListObjectVersions" => "ListBucketVersions",
         "ListMultipartUploads" => "ListBucketMultipartUploads",
         "ListParts" => "ListMultipartUploadParts",
-        "HeadObject" => "GetObject",
+        "HeadObject" | "GetBundle" | "SelectObjectContent" => "GetObject",
+        "PutArchive" => "PutObject",
+        "CreateSnapshot" => "CreateBucketSnapshot",
+        "ListSnapshots" => "ListBucketSnapshots",
+        "DeleteSnapshot" => "DeleteBucketSnapshot",
+        // Either of two actions allows it.
+        "GetObjectThroughFunction" => "GetObject*",
         "GetObjectAttributes" => "GetObjectAttributes GetObject",
         "DeleteObjects" => "DeleteObject",
         "CopyObject" | "UploadPartCopy" => "PutObject GetObject",
@@ -275,7 +296,10 @@ async fn every_operation_for_every_identity() {
             server.ask("PUT", "/theirs/k", b"old").await.ok(200);
             let request = signed(operation, request_for(operation), Some(&signer));
             let answer = server.send(&request).await;
-            let is_served = answer.status != 403 && answer.status < 500;
+            // This server has no functions and no inventories.
+            let is_absent = answer.status == 501
+                && ["Function", "Inventory"].iter().any(|it| operation.name().contains(it));
+            let is_served = is_absent || (answer.status != 403 && answer.status < 500);
             let is_served = is_served && !answer.text().contains("AccessDenied");
             assert!(is_served, "{} by {}: {answer:?}", operation.name(), signer.key.key);
         }

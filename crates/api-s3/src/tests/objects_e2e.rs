@@ -610,9 +610,7 @@ async fn storage_classes() {
 async fn what_is_not_built_says_so() {
     let server = with_bucket().await;
     server.ask("PUT", "/bucket/k", b"x").await.ok(200);
-    for (method, path) in
-        [("PUT", "/bucket?abac="), ("PUT", "/bucket?inventory="), ("GET", "/bucket/k?torrent=")]
-    {
+    for (method, path) in [("PUT", "/bucket?abac="), ("GET", "/bucket/k?torrent=")] {
         server.ask(method, path, b"").await.refused(501, "NotImplemented");
     }
     let missing = "/bucket/k?versionId=J_OZAfQyIV9A8LxVtTgWURQa8T2ABEUb";

@@ -115,6 +115,8 @@ impl Server {
             dialect: None,
             bucket_logs: None,
             feeds: None,
+            functions: None,
+            inventories: None,
             domains: vec!["localhost".to_owned()],
             signature_version_2: true,
             signature_version_2_headers: false,

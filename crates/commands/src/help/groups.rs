@@ -11,6 +11,7 @@ pub(super) const COMMANDS: &[(&str, &[&str])] = &[
         &["status", "health", "job", "doctor", "check", "log", "clock", "bench"],
     ),
     ("Track usage and costs", &["usage", "quota", "costs", "price", "access", "report"]),
+    ("Work with data", &["snapshot", "function"]),
     ("Connect other systems", &["event", "replicate", "mirror"]),
     ("Manage the cluster", &["node", "drive", "token", "class", "meta", "upgrade"]),
     (

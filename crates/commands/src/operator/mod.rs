@@ -6,6 +6,7 @@ mod costs;
 mod document;
 mod encryption;
 mod events;
+mod functions;
 mod identities;
 mod jobs;
 mod join;
@@ -16,6 +17,7 @@ mod losses;
 mod quotas;
 pub(crate) mod replicate;
 mod reports;
+mod snapshots;
 mod status;
 mod tables;
 mod tenants;
@@ -113,6 +115,12 @@ pub enum OperatorCommand {
     /// Copy buckets to another site, and verify the copies.
     #[command(subcommand)]
     Replicate(replicate::ReplicateCommand),
+    /// Take snapshots of buckets, and fork them.
+    #[command(subcommand)]
+    Snapshot(snapshots::SnapshotCommand),
+    /// Manage the functions through which objects can be read.
+    #[command(subcommand)]
+    Function(functions::FunctionCommand),
     /// Watch, cancel and continue long background work.
     #[command(subcommand)]
     Job(JobCommand),
@@ -153,6 +161,8 @@ impl OperatorCommand {
             Self::Report(command) => command.run(),
             Self::Event(command) => command.run(),
             Self::Replicate(command) => command.run(),
+            Self::Snapshot(command) => command.run(),
+            Self::Function(command) => command.run(),
             Self::Job(command) => command.run(),
             Self::Upgrade(command) => command.run(),
             Self::Clock(command) => command.run(),

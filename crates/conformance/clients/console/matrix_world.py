@@ -87,12 +87,15 @@ class World:
         self.cookies = {who: Visitor(key).cookies for who, key in keys.items()}
         self.iam.delete_access_key(UserName="ended", AccessKeyId=ended.key_id)
         self.fill()
-        # A job must still run when its form cancels it.
+        self.pause_jobs()
+        wait_for(self.has_backed_up, "the first backup")
+
+    def pause_jobs(self) -> None:
+        """A job must still run when its form cancels it."""
         wait_for(
             lambda: admin("POST", "/workers/jobs/pause")["state"] == "paused",
             "the pause",
         )
-        wait_for(self.has_backed_up, "the first backup")
 
     def new_victim(self) -> Identity:
         admin("POST", f"/v1/tenants/{TENANT}", {})
@@ -239,6 +242,7 @@ class World:
             {name: read(self.s3.get_bucket_versioning, Bucket=name) for name in names},
             settings,
             quotas,
+            admin("GET", "/v1/buckets/files/snapshots")["snapshots"],
         )
 
     def objects(self) -> Any:
@@ -271,9 +275,24 @@ class World:
             wait_for(settled, "the indexes"),
             read(self.db.describe_time_to_live, TableName="records"),
         )
+
+        def backups() -> Any:
+            listed = self.db.list_backups(TableName="records")["BackupSummaries"]
+            tables = [self.db.describe_table(TableName=name)["Table"] for name in self.db.list_tables()["TableNames"]]
+            states = {it["BackupStatus"] for it in listed} | {it["TableStatus"] for it in tables}
+            return states <= {"AVAILABLE", "ACTIVE"} and [listed]
+
+        if not backups():
+            admin("POST", "/workers/jobs/resume")
+            wait_for(backups, "the backups")
+            wait_for(lambda: admin("GET", "/v1/jobs/table-backups")["state"] == "done", "the job")
+            self.pause_jobs()
+        recovery = self.db.describe_continuous_backups(TableName="records")["ContinuousBackupsDescription"]
         return (
             settings,
             expiry,
+            backups(),
+            recovery["PointInTimeRecoveryDescription"]["PointInTimeRecoveryStatus"],
             self.db.list_tables()["TableNames"],
             self.db.scan(TableName="records")["Items"],
         )

@@ -6,6 +6,7 @@
 
 mod backups;
 mod draw;
+mod files;
 mod minio;
 mod policies;
 mod raft_log;
@@ -26,7 +27,7 @@ pub struct Target {
 }
 
 /// All targets.
-pub const TARGETS: [Target; 18] = [
+pub const TARGETS: [Target; 20] = [
     Target { name: "segment_bytes", run: shard_files::bytes, seeds: shard_files::seeds },
     Target { name: "segment_fields", run: shard_files::fields, seeds: || vec![vec![7; 200]] },
     Target { name: "frames", run: shard_files::frames, seeds: || vec![vec![1; 90]] },
@@ -43,6 +44,8 @@ pub const TARGETS: [Target; 18] = [
     },
     Target { name: "forms", run: requests::forms, seeds: requests::form_seeds },
     Target { name: "minio_meta", run: minio::minio_meta, seeds: minio::seeds },
+    Target { name: "saved_files", run: files::saved_files, seeds: files::file_seeds },
+    Target { name: "select_queries", run: files::select_queries, seeds: files::query_seeds },
     Target { name: "policies", run: policies::policies, seeds: policies::seeds },
     Target { name: "stored_items", run: tables::stored_items, seeds: tables::stored_item_seeds },
     Target { name: "json_items", run: tables::json_items, seeds: tables::json_item_seeds },

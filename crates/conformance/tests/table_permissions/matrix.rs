@@ -2,6 +2,31 @@
 
 use super::*;
 
+/// This world has no service of backups, so a permitted request ends at a missing backup, bucket or service.
+const RECOVERY: [&str; 10] = [
+    "CreateBackup",
+    "DeleteBackup",
+    "DescribeBackup",
+    "DescribeExport",
+    "DescribeImport",
+    "ExportTableToPointInTime",
+    "ImportTable",
+    "RestoreTableFromBackup",
+    "RestoreTableToPointInTime",
+    "UpdateContinuousBackups",
+];
+
+fn recovery_request(arn: &str, table: &str) -> Json {
+    let new = format!("{table}-new");
+    json!({
+        "TableName": arn, "TableArn": arn, "SourceTableArn": arn, "TargetTableName": new, "BackupName": "name",
+        "BackupArn": format!("{arn}/backup/1"), "ExportArn": format!("{arn}/export/1"), "ImportArn": format!("{arn}/import/1"),
+        "UseLatestRestorableTime": true, "PointInTimeRecoverySpecification": { "PointInTimeRecoveryEnabled": true },
+        "S3Bucket": "absent", "S3BucketSource": { "S3Bucket": "absent" }, "InputFormat": "CSV",
+        "TableCreationParameters": table_spec(&new, ["p", "s"]),
+    })
+}
+
 impl TablesWorld {
     /// Callers of whom the last three have exactly `actions`; those before them lack the first action, or are not valid.
     async fn callers(&self, name: &str, actions: &[String]) -> [(&str, TestCaller); 8] {
@@ -42,13 +67,14 @@ impl TablesWorld {
             | "ListContributorInsights"
             | "DescribeLimits"
             | "DescribeEndpoints"
-            | "DescribeBackup"
-            | "DescribeExport"
-            | "DescribeImport"
             | "DescribeGlobalTable"
             | "DescribeGlobalTableSettings" => {
-                let names = json!({ "BackupArn": "a", "ExportArn": "a", "ImportArn": "a", "GlobalTableName": "a" });
-                return (operation, names, false);
+                return (operation, json!({ "GlobalTableName": "a" }), false);
+            }
+            _ if RECOVERY.contains(&operation) => {
+                let names_table =
+                    operation.ends_with("PointInTime") || !operation.starts_with(['D', 'R', 'I']);
+                return (operation, recovery_request(&arn, table), names_table);
             }
             "TransactGetItems" => ("GetItem", json!({ "TransactItems": [{ "Get": keyed }] })),
             "TransactWriteItems" => ("PutItem", json!({ "TransactItems": [{ "Put": keyed }] })),
@@ -98,7 +124,10 @@ async fn each_dynamodb_operation_needs_exactly_its_action() {
     let world = TablesWorld::new().await;
     for operation in api_dynamodb::OPERATIONS {
         let action = world.request_for(operation, "notes").await.0;
-        let callers = world.callers(operation, &[format!("dynamodb:{action}")]).await;
+        let mut actions = vec![format!("dynamodb:{action}")];
+        actions
+            .extend(operation.starts_with("Restore").then(|| "dynamodb:BatchWriteItem".to_owned()));
+        let callers = world.callers(operation, &actions).await;
         for (number, (who, caller)) in callers.iter().enumerate() {
             let (is_allowed, table) = (number >= 5, format!("{operation}{}", number.max(4)));
             if number == 0 || is_allowed {
@@ -118,7 +147,12 @@ async fn each_dynamodb_operation_needs_exactly_its_action() {
                     );
                     continue;
                 }
-                // Backups, exports and the like do not exist, nor does a policy.
+                (_, error) if is_allowed && RECOVERY.contains(operation) => {
+                    error.starts_with("NotImplemented")
+                        || error.ends_with("NotFoundException")
+                        || reply.to_string().contains("absent")
+                }
+                // Global tables and the like do not exist, nor does a policy.
                 (_, error) if is_allowed => {
                     error.is_empty()
                         || (error.ends_with("NotFoundException") && !error.starts_with("Resource"))

@@ -119,6 +119,7 @@ impl TablesWorld {
             region: REGION.to_owned(),
             runtime: r(),
             limits: Default::default(),
+            backups: None,
         });
         let token = membership::operators::OperatorToken::new(Secret::new("the-operators-token"));
         let documents = api_documents::TablesFace::new(api_documents::TablesConfig {

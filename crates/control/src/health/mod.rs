@@ -13,6 +13,7 @@ mod redundancy;
 mod reply;
 mod report;
 mod scrub;
+pub mod tenant_work;
 #[cfg(test)]
 mod testing;
 mod tolerance;

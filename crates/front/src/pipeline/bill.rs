@@ -84,6 +84,22 @@ pub fn note_write() {
     let _ = REQUEST.try_with(|meter| meter.bill.lock().is_write = true);
 }
 
+/// Notes that the request of this task reads, whatever its method, and reads these objects of its bucket.
+pub fn note_reads(objects: Vec<ObjectRef>) {
+    note_extra_requests(objects.len().saturating_sub(1) as u64);
+    let _ = REQUEST.try_with(|meter| meter.bill.lock().read_objects = Some(objects));
+}
+
+/// Counts the request of this task `count` more times, for its payer and against the rate limit of its caller.
+pub fn note_extra_requests(count: u64) {
+    let _ = REQUEST.try_with(|meter| {
+        meter.bill.lock().extra_requests += count;
+        if let Some(allowance) = meter.allowance.get() {
+            allowance.owe_requests(count, meter.clock.monotonic());
+        }
+    });
+}
+
 /// The facts that the face has reported about a request.
 #[derive(Default)]
 pub(super) struct RequestBill {
@@ -91,6 +107,8 @@ pub(super) struct RequestBill {
     has_several: bool,
     read_key: Option<ObjectKey>,
     copy_source: Option<Box<ObjectRef>>,
+    read_objects: Option<Vec<ObjectRef>>,
+    extra_requests: u64,
     is_write: bool,
     pub(super) is_exempt: bool,
 }
@@ -100,7 +118,9 @@ impl RequestBill {
         if self.is_exempt || request.is_probe {
             return;
         }
-        if let (Some(source), Some(StatusCode::OK)) = (&self.copy_source, request.status) {
+        let sources =
+            self.copy_source.as_deref().into_iter().chain(self.read_objects.iter().flatten());
+        for source in sources.filter(|_| request.status == Some(StatusCode::OK)) {
             traffic.meters.iter().for_each(|meter| meter.count_copy_source(source));
         }
         // DynamoDB denies with 400, also after it has allowed a part of a batch.
@@ -114,7 +134,8 @@ impl RequestBill {
         let request = MeteredRequest {
             payer: owner.or(signer.as_ref()),
             read_key: owner.and(self.read_key.as_ref()),
-            is_write: self.is_write || is_write(api, request),
+            extra_requests: self.extra_requests,
+            is_write: self.read_objects.is_none() && (self.is_write || is_write(api, request)),
             status: request.status.map(|status| status.as_u16()),
             bytes_in: request.bytes_in,
             bytes_out: request.bytes_out,

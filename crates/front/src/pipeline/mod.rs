@@ -39,7 +39,10 @@ use tenancy::audit::AuditSink;
 use tracing::Instrument as _;
 
 pub use admission::AdmitError;
-pub use bill::{TenantTraffic, charge, limit_anonymous, note_copy_source, note_read, note_write};
+pub use bill::{
+    TenantTraffic, charge, limit_anonymous, note_copy_source, note_extra_requests, note_read,
+    note_reads, note_write,
+};
 pub use exchange::{Exchange, ExchangeEnd, RequestInfo};
 pub use face::{Api, Face};
 pub use incoming::{BrokenBody, IncomingBody};

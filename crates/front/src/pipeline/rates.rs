@@ -80,6 +80,11 @@ impl RateAllowance {
         Ok(())
     }
 
+    /// Counts the further requests that an admitted one stands for. Later requests wait for this debt.
+    pub(super) fn owe_requests(&self, count: u64, now: Duration) {
+        self.requests.lock().take(count, now);
+    }
+
     /// Counts bytes that have already arrived.
     pub(super) fn take_bytes(&self, len: u64, now: Duration) {
         self.bytes.lock().take(len, now);

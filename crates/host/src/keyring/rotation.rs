@@ -428,6 +428,7 @@ mod tests {
                 created_at_ms: created_at,
                 has_access: false,
                 has_quota: false,
+                is_internal: false,
             };
             directory::claim(&mut batch, &name, &entry).expect("a batch");
             commit_known(&*self.custodian.kv, (self.writer)(), batch).await.expect("answers");

@@ -10,7 +10,7 @@ use serde_json::Value;
 use tenancy::{Keychain, Sealer};
 
 const KINDS: &[ControlKind] =
-    &[control::REPORT, control::EVENT_TARGET, control::REPLICATION_TARGET];
+    &[control::REPORT, control::EVENT_TARGET, control::REPLICATION_TARGET, control::FUNCTION];
 const FIELD: &str = "sealed_secret";
 
 /// Returns the number of secrets that it found under a former key. The caller repeats it until that is 0.

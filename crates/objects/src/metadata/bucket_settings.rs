@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use types::{AccountId, BucketId, Revision};
 
 use crate::engine::Engine;
-use crate::error::Failure;
+use crate::error::{Failure, SnapshotError};
 use crate::metadata::commit::Committer;
 use crate::metadata::ledger::Ledger;
 
@@ -29,8 +29,13 @@ pub(crate) struct BucketState {
 }
 
 impl BucketState {
-    /// From a look-up of the bucket's record.
+    /// From a look-up of the bucket's record. A fork serves nothing before it has all its objects.
     pub(crate) fn from_look_up(home: Home, found: Option<Versioned>) -> Result<Self, Failure> {
+        let bucket = Self::even_if_filling(home, found)?;
+        if bucket.flags.is_filling { Err(SnapshotError::Filling.into()) } else { Ok(bucket) }
+    }
+
+    pub(crate) fn even_if_filling(home: Home, found: Option<Versioned>) -> Result<Self, Failure> {
         let found = found.ok_or(Failure::NoSuchBucket)?;
         let Bucket { owner, flags, .. } = Bucket::decode(&found.value)?;
         Ok(Self { home, revision: found.revision, owner, flags })
@@ -131,7 +136,7 @@ impl Engine {
         home: Home,
     ) -> Result<(BucketState, Option<T>), Failure> {
         let [found, value] = self.look([bucket::key(home), setting::key(home, T::SETTING)]).await?;
-        let bucket = BucketState::from_look_up(home, found)?;
+        let bucket = BucketState::even_if_filling(home, found)?;
         if bucket.flags.settings.contains(T::SETTING) != value.is_some() {
             return Err(Failure::Damaged(T::NAME));
         }

@@ -55,6 +55,10 @@ impl CounterChanges {
         *self.basic.entry((home, bytes)).or_default() += sign * object.len as i64;
         self.total_objects += sign;
         self.total_bytes += sign * object.len as i64;
+        if object.snapshot.is_kept {
+            self.add(home, UsageCounter::KeptObjects, sign);
+            self.add(home, UsageCounter::KeptBytes, sign * object.len as i64);
+        }
         if object.is_counted {
             self.add(home, UsageCounter::Classed, sign);
             self.class(home, &object.class, form, StoredAmount::one(object.len), sign);

@@ -17,6 +17,7 @@ use object_records::object::Object;
 use object_records::reference::{Owner, Target, target_of};
 use object_records::repair::{Reason, Repair};
 use object_records::replica::{ChangeCause, ReplicationFacts};
+use object_records::snapshot::{self, FormerHead, SnapshotFacts};
 use object_records::version::{self, DeleteMarker, Lineage, Version, VersionName, VersionNaming};
 use object_records::{
     BlobLocation, CopyPlace, Home, Place, Record as _, blob, body, bucket, counter, reference,
@@ -118,6 +119,7 @@ impl Ledger {
         // A copy keeps the ETag of its source.
         let has_foreign_etag = new.replication.has_foreign_etag;
         new.replication = ReplicationFacts { has_foreign_etag, ..self.new_facts() };
+        new.snapshot = self.new_head();
         self.announce_object(place, kind, new);
         self.mark(new);
         self.overwrite(place.current_key(), new.encode());
@@ -180,12 +182,16 @@ impl Ledger {
             self.reseat(place, head, head_id, lineage, moving_body);
         }
         self.guard(Guard::Absent(place.noncurrent_key(id)));
+        if key.bucket.flags.epoch > 0 {
+            self.guard(Guard::Absent(place.kept_key(id)));
+        }
         let mut new = new.placed(id, self.lineage(naming, is_head, null_version));
         let ReplicationFacts { cause, written_under, .. } = self.new_facts();
         match &mut new {
             Version::Object(object) => {
                 object.replication =
                     ReplicationFacts { cause, written_under, ..object.replication };
+                object.snapshot = self.new_head();
                 self.attach(place, object, bytes);
             }
             Version::Marker(marker) => {
@@ -337,18 +343,29 @@ impl Ledger {
             self.detach(place, old);
             self.attach(place, new, moving_body);
         }
+        if lineage.noncurrent_since.is_some() {
+            self.note_former_head(place, &seated);
+        }
         self.enter(place, seated, lineage.noncurrent_since.is_none());
     }
 
     /// Removes a version for good, unless its lock keeps it. The `successor` of a head takes its place. The caller guards the bucket.
+    /// `kept` is set if a snapshot sees the version, and has the inline body of an unversioned object.
     pub(crate) fn remove(
         &mut self,
         place: Place<'_>,
         old: &StoredVersion,
         successor: Option<StoredVersion>,
         waiver: LockWaiver,
+        kept: Option<&[u8]>,
     ) -> Result<(), Failure> {
-        self.destroy(place, old, waiver)?;
+        match (old.version.object(), kept) {
+            (Some(object), Some(moving_body)) => {
+                waiver.check_removal(&object.lock)?;
+                self.keep(place, old, object, moving_body);
+            }
+            _ => self.destroy(place, old, waiver)?,
+        }
         let (name, is_expiry) = (old.version.name(), self.cause == ChangeCause::Lifecycle);
         let kind = if is_expiry { ChangeKind::Expired } else { ChangeKind::Removed };
         self.announce(place, kind, name, None);
@@ -356,7 +373,9 @@ impl Ledger {
         let has_name_record = matches!(name, VersionName::Uuid(_));
         let was_shared =
             facts.cause == ChangeCause::Replica || facts.written_under > 0 || has_name_record;
+        // A replica with the id of a kept version would take its reference.
         if was_shared
+            || kept.is_some()
             || self.cause == ChangeCause::Replica
             || self.bucket.is_some_and(|it| it.is_replicated())
         {
@@ -369,9 +388,55 @@ impl Ledger {
             let null_version = old.version.lineage().null_version.filter(|null| *null != id);
             let lineage =
                 Lineage { null_version, noncurrent_since: None, ..successor.version.lineage() };
-            self.enter(place, successor.version.placed(id, lineage), true);
+            let mut head = successor.version.placed(id, lineage);
+            if let Version::Object(object) = &mut head {
+                object.snapshot = self.new_head();
+            }
+            self.enter(place, head, true);
         }
         Ok(())
+    }
+
+    /// Takes a version from its key, and leaves it to the snapshots.
+    fn keep(&mut self, place: Place<'_>, old: &StoredVersion, object: &Object, moving_body: &[u8]) {
+        self.leave(place, old);
+        let kept = Object {
+            version: old.version.ordered_id(),
+            lineage: self.lineage(object.lineage.naming, false, None),
+            lock: Default::default(),
+            snapshot: SnapshotFacts { is_kept: true, ..object.snapshot },
+            ..object.clone()
+        };
+        if object.lineage.naming == VersionNaming::Unversioned {
+            self.detach(place, object);
+            self.attach(place, &kept, moving_body);
+        }
+        let kept = Version::Object(kept);
+        if old.is_head {
+            self.note_former_head(place, &kept);
+        }
+        self.use_reserve();
+        self.enter(place, kept, false);
+    }
+
+    /// Ends a kept version that no snapshot sees. The caller guards the bucket.
+    pub(crate) fn free(&mut self, place: Place<'_>, kept: &StoredVersion) -> Result<(), Failure> {
+        self.destroy(place, kept, LockWaiver::default())
+    }
+
+    /// The facts of an object that becomes current in this batch.
+    fn new_head(&self) -> SnapshotFacts {
+        SnapshotFacts { since: self.bucket.map_or(0, |it| it.flags.epoch), is_kept: false }
+    }
+
+    /// Records a head that leaves its place in this batch, if a snapshot sees it.
+    fn note_former_head(&mut self, place: Place<'_>, head: &Version) {
+        let (Some(bucket), Some(object)) = (self.bucket, head.object()) else { return };
+        let (since, until) = (object.snapshot.since, bucket.flags.epoch);
+        if since < bucket.flags.newest_snapshot {
+            let former = FormerHead { since, until, version: object.version };
+            self.put(snapshot::former_key(place, until), former.encode());
+        }
     }
 
     /// Rewrites the record of an object that was read at `revision`. Its id and length stay; the caller keeps its references right,

@@ -14,5 +14,6 @@ pub(crate) mod read_horizon;
 pub(crate) mod retention_clock;
 pub(crate) mod scan;
 pub(crate) mod share;
+pub(crate) mod snapshots;
 pub(crate) mod spans;
 pub(crate) mod versions;

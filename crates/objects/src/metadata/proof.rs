@@ -7,7 +7,10 @@ use object_records::Place;
 use object_records::bucket::Versioning;
 use object_records::seal::EncryptionInfo;
 use object_records::version::VersionName;
-use tenancy::action::{GetObject, OnRevision, PutObject, Unconditional, VersionedAction};
+use tenancy::action::{
+    GetObject, GetObjectThroughFunction, GetObjectVersion, OnRevision, PutObject, Unconditional,
+    VersionedAction,
+};
 use tenancy::policy::ObjectFacts;
 use tenancy::policy::acl::Acl;
 use tenancy::{Authorized, BucketRef, ObjectCheck, ObjectRef};
@@ -75,7 +78,43 @@ impl<A: VersionedAction<Depends = OnRevision>> VersionProof<A> {
                 (proof.principal().is_some(), proof.into_object(), Some(name))
             }
         };
-        VersionTarget { object, name, check, is_signed, floor }
+        VersionTarget { object, name, snapshot: None, check, is_signed, floor }
+    }
+}
+
+/// The permission to read an object: one of its versions, or the one that a snapshot sees.
+#[must_use]
+pub struct ReadProof(pub(crate) VersionTarget);
+
+impl ReadProof {
+    /// For the snapshot with this id or name. It may see deleted objects, so it needs the permission to read versions.
+    pub fn in_snapshot(proof: Authorized<GetObjectVersion>, snapshot: &str) -> Self {
+        let target = VersionProof::<GetObject>::Named(proof, VersionName::Null).into_target();
+        Self(VersionTarget { name: None, snapshot: Some(snapshot.into()), ..target })
+    }
+
+    /// For the input of a function. The face must give the caller neither these bytes nor these facts.
+    pub fn for_function(proof: Authorized<GetObjectThroughFunction>) -> Self {
+        let (floor, is_signed) = (FirstRead::new(proof.read_floor()), proof.principal().is_some());
+        let (object, check) = proof.into_object();
+        Self(VersionTarget { object, name: None, snapshot: None, check, is_signed, floor })
+    }
+
+    /// The object's bucket.
+    pub fn bucket(&self) -> &BucketRef {
+        &self.0.object.bucket
+    }
+}
+
+impl From<VersionProof<GetObject>> for ReadProof {
+    fn from(proof: VersionProof<GetObject>) -> Self {
+        Self(proof.into_target())
+    }
+}
+
+impl From<Authorized<GetObject>> for ReadProof {
+    fn from(proof: Authorized<GetObject>) -> Self {
+        VersionProof::Current(proof).into()
     }
 }
 
@@ -106,6 +145,7 @@ impl WriteProof {
 pub(crate) struct VersionTarget {
     pub(crate) object: ObjectRef,
     name: Option<VersionName>,
+    snapshot: Option<Box<str>>,
     check: ObjectCheck,
     is_signed: bool,
     floor: FirstRead,
@@ -190,6 +230,9 @@ impl Engine {
         &self,
         target: &VersionTarget,
     ) -> Result<StoredObject, GetError> {
+        if let Some(snapshot) = &target.snapshot {
+            return target.admit(Box::pin(self.find_in_snapshot(target.place(), snapshot)).await?);
+        }
         target.admit(self.find_object(target.place(), target.name, target.floor.take()).await?)
     }
 
@@ -198,6 +241,9 @@ impl Engine {
         &self,
         target: &VersionTarget,
     ) -> Result<StoredObject, GetError> {
+        if let Some(snapshot) = &target.snapshot {
+            return target.admit(Box::pin(self.find_in_snapshot(target.place(), snapshot)).await?);
+        }
         let floor = target.floor.take();
         target.admit(self.find_object_with_body(target.place(), target.name, floor).await?)
     }

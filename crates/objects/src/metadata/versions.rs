@@ -67,6 +67,17 @@ impl StoredVersion {
             is_head,
         }))
     }
+
+    /// From a look-up of a key's current object, and of the noncurrent and the kept version of `id`.
+    pub(crate) fn of_id(
+        [current, noncurrent, kept]: [Option<Versioned>; 3],
+        id: VersionId,
+    ) -> Result<Option<Self>, Failure> {
+        match noncurrent.or(kept) {
+            Some(found) => Self::from_look_up(Some(found), false),
+            None => Ok(Self::from_look_up(current, true)?.filter(|head| head.version.id() == id)),
+        }
+    }
 }
 
 impl StoredObject {
@@ -173,6 +184,16 @@ impl Engine {
     ) -> Result<Option<StoredVersion>, Failure> {
         let [found] = self.look([place.noncurrent_key(id)]).await?;
         StoredVersion::from_look_up(found, false)
+    }
+
+    /// The current, noncurrent or kept version of this id, in one read.
+    pub(crate) async fn read_by_id(
+        &self,
+        place: Place<'_>,
+        id: VersionId,
+    ) -> Result<Option<StoredVersion>, Failure> {
+        let keys = [place.current_key(), place.noncurrent_key(id), place.kept_key(id)];
+        StoredVersion::of_id(self.look(keys).await?, id)
     }
 
     pub(crate) async fn read_name(
@@ -341,7 +362,7 @@ impl Engine {
     }
 }
 
-fn as_object(
+pub(super) fn as_object(
     bucket: BucketState,
     found: Option<StoredVersion>,
     name: Option<VersionName>,

@@ -22,14 +22,14 @@ use kv::{Attempt, Step, Write};
 use object_records::bucket::{self, Bucket, Counting};
 use object_records::counter::{self, Counter};
 use object_records::setting::{self, BucketSetting};
-use object_records::{Home, Record as _, object, usage, version};
+use object_records::{Home, Record as _, object, snapshot, usage, version};
 use tenancy::Authorized;
 use tenancy::action::{DeleteBucket, ListAllMyBuckets};
 use tenancy::directory::{self, BucketEntry};
 use types::{BucketId, BucketName, Revision, limits};
 
 use crate::engine::Engine;
-use crate::error::{DeleteBucketError, Failure};
+use crate::error::{DeleteBucketError, Failure, SnapshotError};
 use crate::metadata::commit::{Committer, Verdict};
 use crate::metadata::ledger::Ledger;
 use crate::model::BucketInfo;
@@ -48,6 +48,7 @@ pub(crate) struct SeenBucket {
     bytes: Option<Revision>,
     has_usage: bool,
     has_feed: bool,
+    has_snapshot_work: bool,
 }
 
 impl SeenBucket {
@@ -73,7 +74,11 @@ impl Engine {
         let home = Home::of(place.id);
         let committer = &Committer::new(self, bucket::key(home));
         kv::transact_with(&self.inner.runtime, None, |searched_at| async move {
-            let seen = self.see_bucket(home).await?;
+            let mut seen = self.see_bucket(home).await?;
+            if seen.has_snapshot_work {
+                Box::pin(self.end_snapshot_work(place.id)).await?;
+                seen = self.see_bucket(home).await?;
+            }
             // The search is slow where many objects were deleted, so it runs once for each revision of the counters.
             if searched_at != Some((seen.objects, seen.markers)) {
                 self.refuse_objects(home).await?;
@@ -136,6 +141,9 @@ impl Engine {
             self.look([bucket::key(home), objects, markers, bytes]).await?;
         let bucket = bucket.ok_or(Failure::NoSuchBucket)?;
         let flags = Bucket::decode(&bucket.value).ok().map(|record| record.flags);
+        if flags.is_some_and(|flags| flags.newest_snapshot > 0) {
+            return Err(SnapshotError::HasSnapshots.into());
+        }
         let revision = |found: Option<kv::Versioned>| found.map(|found| found.revision);
         Ok(SeenBucket {
             bucket: Some(bucket.revision),
@@ -144,6 +152,7 @@ impl Engine {
             bytes: revision(bytes),
             has_usage: flags.is_none_or(|flags| flags.counting != Counting::Off),
             has_feed: flags.is_none_or(|flags| flags.has_feed),
+            has_snapshot_work: flags.is_some_and(|flags| flags.epoch > 0 || flags.is_filling),
         })
     }
 
@@ -159,6 +168,7 @@ impl Engine {
                 object::range(home, ""),
                 version::marker_range(home, ""),
                 version::noncurrent_range(home, ""),
+                snapshot::former_range(home, ""),
             ] {
                 reader.visit(&range, &mut visit).await?;
             }
@@ -181,7 +191,11 @@ impl Engine {
     ) -> Result<(Vec<BucketInfo>, bool), Failure> {
         let (owner, max) = (proof.into_resource(), max.min(limits::LIST_PAGE_MAX_KEYS));
         let kv = self.inner.kv.as_ref();
-        let (found, more) = directory::list(kv, owner, prefix, after, max).await?;
+        // A tenant has at most one internal bucket.
+        let (mut found, more) = directory::list(kv, owner, prefix, after, max + 1).await?;
+        found.retain(|(_, entry)| !entry.is_internal);
+        let more = more || found.len() > max;
+        found.truncate(max);
         let info = |(name, entry): (_, BucketEntry)| BucketInfo {
             name,
             id: entry.id,

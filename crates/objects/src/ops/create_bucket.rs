@@ -1,6 +1,8 @@
 //! CreateBucket: one batch claims the name and writes the bucket with its lock, tags and sharing.
 
-use kv::Guard;
+use futures::FutureExt as _;
+use futures::future::{self, BoxFuture};
+use kv::{Batch, Guard};
 use object_records::bucket::{self, Bucket, BucketFlags, Counting, Versioning};
 use object_records::bucket_tags::BucketTags;
 use object_records::setting::{self, BucketSetting};
@@ -21,6 +23,10 @@ use crate::model::{BucketInfo, Tags};
 pub struct BucketSetup {
     /// Turns object lock and versioning on.
     pub has_lock: bool,
+    /// Turns versioning on.
+    pub is_versioned: bool,
+    /// Hides it from requests; see [`BucketEntry::is_internal`].
+    pub is_internal: bool,
     /// Its tags.
     pub tags: Tags,
     /// Its ACL, ownership and public access block; `None` takes those that its tenant's settings give.
@@ -48,10 +54,27 @@ impl Engine {
         proof: Authorized<CreateBucket>,
         setup: BucketSetup,
     ) -> Result<BucketInfo, CreateBucketError> {
+        let plain = |_, record| future::ok((record, Batch::default())).boxed();
+        self.create_bucket_after(proof, setup, &plain).await
+    }
+
+    /// Makes a bucket in the batch that `begin` gives, which may change its record.
+    pub(crate) async fn create_bucket_after<'a>(
+        &self,
+        proof: Authorized<CreateBucket>,
+        setup: BucketSetup,
+        begin: &(
+             dyn Fn(BucketId, Bucket) -> BoxFuture<'a, Result<(Bucket, Batch), Failure>> + Sync
+         ),
+    ) -> Result<BucketInfo, CreateBucketError> {
         let (mut flags, tags) = (BucketFlags::default(), BucketTags::unless_empty(setup.tags));
         if setup.has_lock {
             self.require_format_2("object lock").await?;
             (flags.has_lock, flags.versioning) = (true, Versioning::Enabled);
+        }
+        if setup.is_versioned {
+            self.require_format_2("versions").await?;
+            flags.versioning = Versioning::Enabled;
         }
         if tags.is_some() {
             self.require_format_2("tagging").await?;
@@ -76,6 +99,7 @@ impl Engine {
             created_at_ms: created_at,
             has_access,
             has_quota: false,
+            is_internal: setup.is_internal,
         };
         let record =
             Bucket { name: name.clone(), owner, created_at, class: StorageClass::STANDARD, flags };
@@ -88,7 +112,7 @@ impl Engine {
                     false => CreateBucketError::Taken,
                 });
             }
-            let mut batch = kv::Batch::default();
+            let (record, mut batch) = begin(id, record.clone()).await?;
             directory::claim(&mut batch, name, &entry).map_err(Failure::from)?;
             batch.guard(Guard::Absent(bucket::key(home)));
             batch.put(bucket::key(home), record.encode());

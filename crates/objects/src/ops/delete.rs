@@ -318,7 +318,11 @@ impl Engine {
         ledger.bucket_unchanged(bucket);
         let successor =
             if version.is_head { self.read_successor(place, version).await? } else { None };
-        ledger.remove(place, version, successor, waiver)?;
+        let kept = match bucket.flags.newest_snapshot {
+            0 => None,
+            newest => Box::pin(self.read_keeping(place, version, newest, &mut ledger)).await?,
+        };
+        ledger.remove(place, version, successor, waiver, kept.as_deref())?;
         Ok((ledger, outcome))
     }
 
@@ -360,7 +364,7 @@ impl Engine {
                     outcomes.push(DeleteOutcome::Absent);
                     continue;
                 };
-                ledger.remove(Place { home, key }, &head, None, LockWaiver::default())?;
+                ledger.remove(Place { home, key }, &head, None, LockWaiver::default(), None)?;
                 outcomes.push(DeleteOutcome::Removed);
             }
             let batch = ledger.finish();

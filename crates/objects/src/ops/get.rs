@@ -8,7 +8,6 @@ use kv::Versioned;
 use object_records::object::{Body, Object};
 use object_records::replica::ChangeCause;
 use object_records::{Home, Place, body};
-use tenancy::action::GetObject;
 use types::Revision;
 
 use crate::bodies::cache::{BlobRead, ReadPath};
@@ -17,7 +16,7 @@ use crate::bodies::selection::{self, Selected};
 use crate::bodies::stream::Open;
 use crate::engine::Engine;
 use crate::error::{Failure, GetError};
-use crate::metadata::proof::VersionProof;
+use crate::metadata::proof::ReadProof;
 use crate::metadata::read_horizon::LOOKS_MAX;
 use crate::metadata::versions::StoredObject;
 use crate::model::{
@@ -34,10 +33,10 @@ impl Engine {
     /// [`GetError`].
     pub async fn get_object(
         &self,
-        proof: impl Into<VersionProof<GetObject>>,
+        proof: impl Into<ReadProof>,
         request: GetRequest,
     ) -> Result<GetResult, GetError> {
-        let source = proof.into().into_target();
+        let source = proof.into().0;
         let place = source.place();
         for _ in 0..LOOKS_MAX {
             let began = self.inner.reads.begin();
@@ -69,10 +68,10 @@ impl Engine {
     /// [`GetError`].
     pub async fn head_object(
         &self,
-        proof: impl Into<VersionProof<GetObject>>,
+        proof: impl Into<ReadProof>,
         request: GetRequest,
     ) -> Result<ObjectInfo, GetError> {
-        let source = proof.into().into_target();
+        let source = proof.into().0;
         let place = source.place();
         for _ in 0..LOOKS_MAX {
             let began = self.inner.reads.begin();
@@ -94,12 +93,12 @@ impl Engine {
     /// [`GetError`].
     pub async fn object_attributes(
         &self,
-        proof: impl Into<VersionProof<GetObject>>,
+        proof: impl Into<ReadProof>,
         conditions: ReadConditions,
         page: Option<PartsAfter>,
         customer_key: Option<&CustomerKey>,
     ) -> Result<ObjectAttributes, GetError> {
-        let source = proof.into().into_target();
+        let source = proof.into().0;
         let place = source.place();
         for _ in 0..LOOKS_MAX {
             let began = self.inner.reads.begin();
@@ -122,7 +121,7 @@ impl Engine {
         Err(Failure::Contended.into())
     }
 
-    async fn info(
+    pub(crate) async fn info(
         &self,
         place: Place<'_>,
         found: StoredObject,
@@ -207,7 +206,19 @@ impl Engine {
             return Ok(Some(one(slice(&plain, &range))));
         }
         let Some(read) = self.inner.reads.open(began) else { return Ok(None) };
-        let stream = match &object.body {
+        let stream = self.open_shards(object, key, range, path).await?;
+        Ok(Some(Box::pin(Open::new(stream, read))))
+    }
+
+    /// The plaintext of `range` of a body that is not inline. The caller keeps it from collection.
+    pub(crate) async fn open_shards(
+        &self,
+        object: &Object,
+        key: Option<&BodyKey>,
+        range: Range<u64>,
+        path: ReadPath,
+    ) -> Result<OutputStream, Failure> {
+        Ok(match &object.body {
             Body::Parts(set) => self.open_parts(*set, key, range, path).await?,
             Body::Blob { home, blob } if !range.is_empty() => {
                 let (home, len) = (Home::of(*home), object.len);
@@ -215,8 +226,7 @@ impl Engine {
                     .await?
             }
             Body::Blob { .. } | Body::Inline => one(Bytes::new()),
-        };
-        Ok(Some(Box::pin(Open::new(stream, read))))
+        })
     }
 }
 

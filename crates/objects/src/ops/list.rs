@@ -13,6 +13,7 @@ use types::limits;
 
 use crate::engine::Engine;
 use crate::error::Failure;
+use crate::metadata::bucket_settings::BucketState;
 use crate::metadata::spans;
 use crate::model::{ListPage, ListRequest, ListedDetails, ListedObject};
 
@@ -77,7 +78,7 @@ async fn read_entries<T: Listable>(
     range: Option<&KeyRange>,
     walk: &mut Walk<'_>,
 ) -> Result<Vec<T>, Failure> {
-    reader.get(&bucket::key(home)).await?.ok_or(Failure::NoSuchBucket)?;
+    BucketState::from_look_up(home, reader.get(&bucket::key(home)).await?)?;
     let Some(range) = range else { return Ok(Vec::new()) };
     let (mut entries, mut damaged) = (Vec::new(), None);
     let mut take = |key: &[u8], value: &[u8]| {

@@ -49,6 +49,8 @@ pub struct VersionPage {
 pub struct ListedVersion {
     /// Its name.
     pub name: VersionName,
+    /// The id that orders it.
+    pub id: VersionId,
     /// Whether it is the current version of its key.
     pub is_latest: bool,
     /// Its key and facts.
@@ -193,7 +195,7 @@ impl VersionSource {
 
 enum PageRow {
     Prefix(String),
-    Version(ListedVersion, VersionId),
+    Version(ListedVersion),
 }
 
 impl PageRow {
@@ -203,13 +205,13 @@ impl PageRow {
         is_latest: bool,
         has_details: bool,
     ) -> Result<Self, Undecodable> {
-        let VersionSummary { id, lineage, marked_at } = VersionSummary::decode(value)?;
+        let VersionSummary { id, lineage, marked_at, .. } = VersionSummary::decode(value)?;
         let entry = match marked_at {
             Some(last_modified) => VersionEntry::Marker { key, last_modified },
             None if has_details => VersionEntry::Object(DetailedObject::decode(key, (), value)?.0),
             None => VersionEntry::Object(ListedObject::decode(key, (), value)?),
         };
-        Ok(Self::Version(ListedVersion { name: lineage.name(id), is_latest, entry }, id))
+        Ok(Self::Version(ListedVersion { name: lineage.name(id), id, is_latest, entry }))
     }
 
     fn text(&self) -> &str {
@@ -219,7 +221,7 @@ impl PageRow {
     fn position(&self) -> (&str, Reverse<Option<VersionId>>) {
         match self {
             Self::Prefix(prefix) => (prefix, Reverse(None)),
-            Self::Version(version, id) => (version.key(), Reverse(Some(*id))),
+            Self::Version(version) => (version.key(), Reverse(Some(version.id))),
         }
     }
 
@@ -228,10 +230,10 @@ impl PageRow {
     fn markers(&self, following: &Self) -> (String, Option<VersionName>) {
         let name = match self {
             Self::Prefix(_) => None,
-            Self::Version(version, _) if version.is_latest && following.text() != self.text() => {
+            Self::Version(version) if version.is_latest && following.text() != self.text() => {
                 Some(version.name)
             }
-            Self::Version(_, id) => Some(VersionName::Id(*id)),
+            Self::Version(version) => Some(VersionName::Id(version.id)),
         };
         (self.text().to_owned(), name)
     }
@@ -326,7 +328,7 @@ impl VersionMerge<'_> {
         for row in self.rows {
             match row {
                 PageRow::Prefix(prefix) => page.prefixes.push(prefix),
-                PageRow::Version(version, _) => page.versions.push(version),
+                PageRow::Version(version) => page.versions.push(version),
             }
         }
         page

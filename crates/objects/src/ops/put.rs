@@ -309,6 +309,7 @@ impl Engine {
             restore: None,
             acl: None,
             is_counted: false,
+            snapshot: Default::default(),
             replication: Default::default(),
         }
     }

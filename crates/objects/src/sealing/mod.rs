@@ -212,6 +212,22 @@ impl Engine {
         Ok(Seal { id: key.seal_id, wrapped, encryption })
     }
 
+    /// The seal of an object of bucket `from`, for a record in `to` that shares its bytes.
+    pub(crate) async fn rewrap(
+        &self,
+        from: BucketId,
+        seal: &Seal,
+        to: &BucketRef,
+    ) -> Result<Seal, Failure> {
+        let choice = match &seal.encryption {
+            EncryptionInfo::Customer => return Ok(seal.clone()),
+            EncryptionInfo::Managed => KeyChoice::Managed,
+            EncryptionInfo::Named(options) => KeyChoice::Named(&options.key_id),
+        };
+        let data_key = self.inner.keys.unwrap(from, &seal.wrapped).await?;
+        Ok(Seal { wrapped: self.inner.keys.wrap(to, choice, &data_key).await?, ..seal.clone() })
+    }
+
     /// The key of an object or an upload in `bucket`; `None` for plain bytes.
     pub(crate) async fn unwrap_key(
         &self,

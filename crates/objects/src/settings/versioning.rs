@@ -7,7 +7,7 @@ use tenancy::Authorized;
 use tenancy::action::{GetBucketVersioning, PutBucketVersioning};
 
 use crate::engine::Engine;
-use crate::error::Failure;
+use crate::error::{Failure, SnapshotError};
 
 /// PutBucketVersioning failed.
 #[derive(Debug, thiserror::Error)]
@@ -57,6 +57,9 @@ impl Engine {
                 false if flags.has_lock => return Err(VersioningError::Locked),
                 false if flags.settings.contains(BucketSetting::Replication) => {
                     return Err(VersioningError::Replicated);
+                }
+                false if flags.newest_snapshot > 0 => {
+                    return Err(Failure::from(SnapshotError::HasSnapshots).into());
                 }
                 false => Versioning::Suspended,
             };

@@ -8,16 +8,16 @@ use object_records::bucket::Bucket;
 use object_records::manifest::{self, Manifest};
 use object_records::object::{Body, Object, PartSet};
 use object_records::part::Part;
-use object_records::version::VersionName;
 use object_records::{BlobLocation, Home, Place, Record as _};
 use tenancy::BucketRef;
+use types::VersionId;
 
 use super::parts::PartWalk;
 use super::{BodyDestination, BodyMove, MovedBody, PartSetDraft};
 use crate::bodies::cache::ReadPath;
 use crate::bodies::intake::{BodyTarget, TakeError};
 use crate::engine::Engine;
-use crate::error::{Failure, GetError};
+use crate::error::Failure;
 use crate::metadata::ledger::Ledger;
 use crate::metadata::pending::TakenBytes;
 use crate::model::DeclaredDigests;
@@ -37,13 +37,10 @@ impl Engine {
     pub(crate) async fn seal_version(
         &self,
         place: Place<'_>,
-        name: VersionName,
+        id: VersionId,
     ) -> Result<Option<u64>, Failure> {
-        let stored = match self.find_object_with_body(place, Some(name), Default::default()).await {
-            Ok(stored) if stored.object.seal.is_none() => stored,
-            Err(GetError::Failure(failure)) => return Err(failure),
-            Ok(_) | Err(_) => return Ok(None),
-        };
+        let found = self.read_with_body(place, self.read_bucket(place.home).await?, id).await?;
+        let Some(stored) = found.filter(|it| it.object.seal.is_none()) else { return Ok(None) };
         let change =
             BodyMove { engine: self, place, stored: &stored, to: BodyDestination::Unchanged };
         match change.seal().await {
@@ -60,7 +57,7 @@ impl Engine {
         }
     }
 
-    async fn read_bucket_ref(&self, place: Place<'_>) -> Result<BucketRef, Failure> {
+    pub(crate) async fn read_bucket_ref(&self, place: Place<'_>) -> Result<BucketRef, Failure> {
         let [found] = self.look([place.bucket_key()]).await?;
         let Versioned { value, .. } = found.ok_or(Failure::NoSuchBucket)?;
         let Bucket { name, owner, created_at, .. } = Bucket::decode(&value)?;

@@ -27,7 +27,7 @@ use object_records::version::Version;
 use object_records::{BlobLocation, Home, Place, Record as _, upload};
 use placement::DriveRole;
 use runtime::Urgency;
-use types::{BlobId, UploadId, VersionId};
+use types::{BlobId, UploadId};
 
 use crate::engine::Engine;
 use crate::error::{BodyError, Failure, ReadError};
@@ -312,20 +312,6 @@ impl Engine {
             ledger.release(home, Target::Blob(old), owner);
         }
         Ok(Some(ledger))
-    }
-
-    /// The current object or the noncurrent version of this id, in one read.
-    pub(crate) async fn read_by_id(
-        &self,
-        place: Place<'_>,
-        id: VersionId,
-    ) -> Result<Option<StoredVersion>, Failure> {
-        let [current, noncurrent] =
-            self.look([place.current_key(), place.noncurrent_key(id)]).await?;
-        if noncurrent.is_some() {
-            return StoredVersion::from_look_up(noncurrent, false);
-        }
-        Ok(StoredVersion::from_look_up(current, true)?.filter(|head| head.version.id() == id))
     }
 
     /// Whether the part has the blob, and will not be collected: its upload is going on, or its set includes it.

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use kv::{Batch, Key, control};
 use object_records::sealing_scan::{self, SealingScan};
-use object_records::version::{self, Version, VersionName};
+use object_records::version::{self, Version};
 use object_records::{Home, Kind, Place, Record as _, object};
 use runtime::{Gauge, Progress, Urgency, Worker};
-use types::{BucketId, Revision};
+use types::{BucketId, Revision, VersionId};
 
 use crate::engine::Engine;
 use crate::error::Failure;
@@ -80,7 +80,7 @@ pub(crate) struct BacklogSealer {
 struct ScanPage {
     examined: u64,
     damaged: u64,
-    unsealed: Vec<(BucketId, String, VersionName)>,
+    unsealed: Vec<(BucketId, String, VersionId)>,
     unsealed_bytes: u64,
     next: Option<Key>,
 }
@@ -99,8 +99,7 @@ impl ScanPage {
         };
         match Version::decode(value) {
             Ok(Version::Object(object)) if object.seal.is_none() => {
-                let name = object.lineage.name(object.version);
-                self.unsealed.extend(place().map(|(bucket, key)| (bucket, key, name)));
+                self.unsealed.extend(place().map(|(bucket, key)| (bucket, key, object.version)));
                 self.unsealed_bytes += object.len;
             }
             Ok(_) => {}
@@ -130,8 +129,8 @@ impl BacklogSealer {
             return Ok(Progress::Idle(POLL));
         }
         let page = self.read_page(scan.position()).await?;
-        for (bucket, key, name) in &page.unsealed {
-            self.seal(Place { home: Home::of(*bucket), key }, *name, &mut scan).await?;
+        for (bucket, key, id) in &page.unsealed {
+            self.seal(Place { home: Home::of(*bucket), key }, *id, &mut scan).await?;
         }
         scan.failed += page.damaged;
         scan.examined += page.examined;
@@ -156,7 +155,7 @@ impl BacklogSealer {
         let _turn = inner.throttle.turn(Urgency::Upkeep).await;
         let mut page = ScanPage::default();
         let mut visit = |kind, key: &[u8], value: &[u8], _| page.examine(kind, key, value);
-        let kinds = [Kind::Current, Kind::Noncurrent];
+        let kinds = [Kind::Current, Kind::Noncurrent, Kind::Kept];
         let piece = visit_piece(&*inner.kv, &kinds, from.as_ref(), &mut visit).await?;
         page.next = page.next.or(piece);
         Ok(page)
@@ -166,10 +165,10 @@ impl BacklogSealer {
     async fn seal(
         &self,
         place: Place<'_>,
-        name: VersionName,
+        id: VersionId,
         scan: &mut SealingScan,
     ) -> Result<(), Failure> {
-        match self.engine.seal_version(place, name).await {
+        match self.engine.seal_version(place, id).await {
             Ok(Some(len)) => {
                 scan.sealed += 1;
                 scan.sealed_bytes += len;
@@ -179,7 +178,7 @@ impl BacklogSealer {
             Err(Failure::NoSuchBucket) => {}
             Err(failure @ (Failure::Read(_) | Failure::Store(_) | Failure::Damaged(_))) => {
                 let (bucket, key) = (place.home.bucket(), place.key);
-                tracing::warn!(%bucket, key, version = ?name, %failure, "a version stays unsealed");
+                tracing::warn!(%bucket, key, version = %id, %failure, "a version stays unsealed");
                 scan.failed += 1;
             }
             Err(failure) => return Err(failure),

@@ -21,7 +21,7 @@ use crate::engine::Engine;
 use crate::error::Failure;
 use crate::metadata::counts::StoredAmount;
 
-const KEYS_PER_BUCKET: usize = 8;
+const KEYS_PER_BUCKET: usize = 10;
 const BUCKETS_PER_READ: usize = 64;
 const READS_AT_ONCE: usize = 4;
 
@@ -40,6 +40,8 @@ pub struct BucketUsage {
     pub markers: u64,
     /// Unfinished uploads.
     pub uploads: u64,
+    /// The deleted objects that only snapshots keep. They are among the noncurrent ones.
+    pub kept: StoredAmount,
     /// Its quota.
     pub quota: Quota,
     /// Unset until its recount ends: objects of other classes may show as `STANDARD`, and uploads may be missing.
@@ -156,7 +158,21 @@ fn keys_of(home: Home) -> [Key; KEYS_PER_BUCKET] {
     let [objects, bytes, noncurrent, noncurrent_bytes, markers] =
         Counter::ALL.map(|which| counter::key(home, which));
     let (uploads, classed) = (UsageCounter::Uploads.key(home), UsageCounter::Classed.key(home));
-    [bucket::key(home), objects, bytes, noncurrent, noncurrent_bytes, markers, uploads, classed]
+    let (kept, kept_bytes) =
+        (UsageCounter::KeptObjects.key(home), UsageCounter::KeptBytes.key(home));
+    let bucket = bucket::key(home);
+    [
+        bucket,
+        objects,
+        bytes,
+        noncurrent,
+        noncurrent_bytes,
+        markers,
+        uploads,
+        classed,
+        kept,
+        kept_bytes,
+    ]
 }
 
 /// Completes the look-up of [`keys_of`]. Most buckets need no further read.
@@ -168,7 +184,7 @@ async fn read_usage(
     let [Some(record), counters @ ..] = found else { return Ok(None) };
     // A damaged record must not hide the other buckets. Its bucket shows as not counted, and the recount reports it.
     let flags = Bucket::decode(&record.value).map(|record| record.flags).unwrap_or_default();
-    let [objects, bytes, noncurrent, noncurrent_bytes, markers, uploads, classed] =
+    let [objects, bytes, noncurrent, noncurrent_bytes, markers, uploads, classed, kept, kept_bytes] =
         counters.each_ref().map(|found| value_of(found.as_ref()).max(0) as u64);
     let mut classes = BTreeMap::<StorageClass, ClassUsage>::new();
     if let Some(range) = usage::class_range(Home::of(entry.id)).filter(|_| uploads + classed > 0) {
@@ -204,6 +220,7 @@ async fn read_usage(
         classes,
         markers,
         uploads,
+        kept: StoredAmount { count: kept, bytes: kept_bytes },
         quota: flags.quota,
         is_counted: flags.counting == Counting::Complete,
     }))

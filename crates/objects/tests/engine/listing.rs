@@ -76,6 +76,7 @@ async fn fill(world: &World, bucket: BucketInfo, keys: &BTreeSet<String>) {
                 restore: None,
                 acl: None,
                 is_counted: false,
+                snapshot: Default::default(),
                 replication: Default::default(),
             };
             batch.put(object::key(home, key), record.encode());

@@ -2,10 +2,7 @@
 
 use bytes::Bytes;
 use kv::Kv;
-use objects::{
-    ChecksumAlgorithm, DeclaredChecksum, DeclaredDigests, DeclaredValue, EtagCondition,
-    ObjectHeaders, PutError, PutRequest, WriteConditions,
-};
+use objects::{EtagCondition, PutError, PutRequest};
 use runtime::off_the_runtime;
 use tenancy::action::PutObject;
 use tenancy::{Principal, Refusal, RequestContext, Requester, directory};
@@ -110,21 +107,8 @@ impl BucketSink<'_> {
                 });
             }
         };
-        // A bucket with a default retention takes only bodies with a digest.
-        let checksum =
-            DeclaredChecksum { algorithm: ChecksumAlgorithm::Crc32, value: DeclaredValue::None };
-        let request = PutRequest {
-            len: body.len() as u64,
-            headers: ObjectHeaders {
-                content_type: Some(media_type.to_owned()),
-                ..Default::default()
-            },
-            class: None,
-            digests: DeclaredDigests { md5: None, checksum: Some(checksum) },
-            conditions: WriteConditions { if_match: None, if_none_match },
-            body: Box::pin(futures::stream::iter([Ok(Bytes::from(body))])),
-            options: Default::default(),
-        };
+        let mut request = PutRequest::of_bytes(Bytes::from(body), media_type);
+        request.conditions.if_none_match = if_none_match;
         Box::pin(reports.engine.put_object(proof, request)).await?;
         Ok(())
     }

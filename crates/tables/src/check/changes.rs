@@ -21,7 +21,9 @@ impl Checker<'_> {
         let (numbers, short) = numbers(self.reader, known, Kind::Change, behind).await?;
         self.short_keys(known, short);
         for number in numbers {
-            if !known.table.settings.streams.iter().any(|stream| stream.number == number) {
+            if number != crate::schema::place::LOG
+                && !known.table.settings.streams.iter().any(|stream| stream.number == number)
+            {
                 let message =
                     format!("There are changes of stream {number}, which it does not have.");
                 self.problem(ProblemKind::Stray, Some(&known.place), message);

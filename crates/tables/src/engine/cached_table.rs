@@ -142,6 +142,7 @@ impl CachedTable {
         new: Option<&Item>,
     ) -> Result<Growth, Failure> {
         batch.unchanged(at.clone(), revision);
+        self.log(batch, old, new)?;
         match new {
             Some(item) => batch.put(at.clone(), self.seal(at, &codec::encode(item))?),
             None => batch.write(Write::Delete(at.clone())),

@@ -172,7 +172,7 @@ impl Inner {
         found: &Found,
         job: &Job,
     ) -> Result<Option<Arc<CachedTable>>, Failure> {
-        match self.read_table(&job.table().ok_or(Failure::Damaged)?).await {
+        match self.read_any_table(&job.table().ok_or(Failure::Damaged)?).await {
             Ok(known) => Ok(Some(known).filter(|known| known.table.id == found.table)),
             Err(Failure::NoTable) => Ok(None),
             Err(failure) => Err(failure),

@@ -6,7 +6,10 @@
 
 mod authorization;
 pub(crate) mod cached_table;
+mod cuts;
 mod indexes;
+mod loading;
+mod log;
 mod policies;
 mod quota;
 mod read;
@@ -52,6 +55,9 @@ use write_coalescer::WriteCoalescer;
 
 pub use crate::schema::change::{Change, ChangeKind, Position};
 pub use authorization::{AccessError, TableFacts};
+pub use cuts::CutPage;
+pub use loading::FillsTable;
+pub use log::{LogEntry, LogUser, ReadsCuts, TableHandle};
 pub use policies::{ExpectedPolicy, TablePolicyError, ValidPolicy};
 pub use read::{Attributes, Found, Selection};
 pub use sealing::sealed_so_far;
@@ -146,16 +152,34 @@ impl Engine {
         &self,
         proof: Authorized<CreateTable>,
         spec: &TableSpec,
-        mut settings: Settings,
+        settings: Settings,
         stream: Option<View>,
         policy: Option<ValidPolicy>,
     ) -> Result<Description, CreateError> {
-        let place = proof.into_resource();
-        let mut definition = Definition::new(spec)?;
+        let nothing = |_| Ok(Batch::default());
+        self.create(
+            proof.into_resource(),
+            Definition::new(spec)?,
+            settings,
+            (stream, policy),
+            &nothing,
+        )
+        .await
+    }
+
+    /// Creates a table in the batch that `begin` gives for its id.
+    async fn create(
+        &self,
+        place: TableRef,
+        mut definition: Definition,
+        mut settings: Settings,
+        (stream, policy): (Option<View>, Option<ValidPolicy>),
+        begin: &(dyn Fn(TableId) -> Result<Batch, kv::KvError> + Sync),
+    ) -> Result<Description, CreateError> {
         settings.counts_collections = !definition.local.is_empty();
         let config = &self.inner.config;
         let id = TableId::new(config.runtime.entropy.nonzero_u64());
-        let (now, mut wanted) = (config.runtime.clock.now(), Batch::default());
+        let (now, mut wanted) = (config.runtime.clock.now(), begin(id).map_err(Failure::from)?);
         if let Some(view) = stream {
             let number =
                 settings.begin_stream(&mut definition, view, now).ok_or(Failure::Damaged)?;
@@ -209,7 +233,7 @@ impl Engine {
         &self,
         proof: Authorized<DescribeTable>,
     ) -> Result<Description, Failure> {
-        let known = self.inner.read_table(&proof.into_resource()).await?;
+        let known = self.inner.read_any_table(&proof.into_resource()).await?;
         self.inner.describe(&known).await
     }
 
@@ -254,17 +278,16 @@ impl Engine {
     ) -> Result<Description, DeleteError> {
         let place = proof.into_resource();
         let described = kv::transact(&self.inner.config.runtime, || async {
-            let known = self.inner.read_table(&place).await?;
-            if known.table.settings.is_protected {
-                return Err(DeleteError::Protected);
+            let known = self.inner.read_any_table(&place).await?;
+            let Settings { is_protected, log, .. } = &known.table.settings;
+            match log {
+                _ if *is_protected => return Err(DeleteError::Protected),
+                Some(log) if !log.cuts.is_empty() => return Err(DeleteError::InUse),
+                Some(_) => return Err(DeleteError::NeedsBackup),
+                None => {}
             }
             let described = self.inner.describe(&known).await?;
-            let mut batch = Batch::default();
-            batch.guard(Guard::Revision(known.key.clone(), known.revision));
-            batch.write(Write::Delete(known.key.clone()));
-            batch.write(Write::Delete(policies::key(&place)?));
-            batch.put(table::dropped(known.table.id).map_err(Failure::from)?, Vec::new());
-            Ok(self.inner.commit(batch).await?.then_some(described))
+            Ok(self.inner.commit(known.removal(Batch::default())?).await?.then_some(described))
         })
         .await?;
         self.inner.known.lock().remove(&any_table(&place));
@@ -402,8 +425,14 @@ impl Inner {
         }
     }
 
-    /// Reads a table's record. A later table of the same name is not the one that a proof with an id covers.
+    /// Reads the record of a table that serves requests.
     async fn read_table(&self, place: &TableRef) -> Result<Arc<CachedTable>, Failure> {
+        let known = self.read_any_table(place).await?;
+        if known.table.settings.phase.is_some() { Err(Failure::NoTable) } else { Ok(known) }
+    }
+
+    /// Reads a table's record. A later table of the same name is not the one that a proof with an id covers.
+    async fn read_any_table(&self, place: &TableRef) -> Result<Arc<CachedTable>, Failure> {
         let (wanted, place) = (place.id, &any_table(place));
         let key = table::key(place)?;
         let Some(found) = self.config.kv.get(&key).await? else {
@@ -432,7 +461,10 @@ impl Inner {
         if all.len() >= KNOWN_MAX {
             all.clear();
         }
-        all.insert(place.clone(), known.clone());
+        match known.table.settings.phase {
+            None => all.insert(place.clone(), known.clone()),
+            Some(_) => all.remove(place),
+        };
         if wanted.is_none_or(|id| id == known.table.id) { Ok(known) } else { Err(Failure::NoTable) }
     }
 
@@ -524,6 +556,17 @@ impl Inner {
             }
         }
         Ok(page.entries.len())
+    }
+}
+
+impl CachedTable {
+    /// Adds the removal of the table to `batch`.
+    fn removal(&self, mut batch: Batch) -> Result<Batch, Failure> {
+        self.guard(&mut batch);
+        batch.write(Write::Delete(self.key.clone()));
+        batch.write(Write::Delete(policies::key(&self.place)?));
+        batch.put(table::dropped(self.table.id)?, Vec::new());
+        Ok(batch)
     }
 }
 

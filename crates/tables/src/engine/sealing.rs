@@ -59,7 +59,7 @@ impl Engine {
         let Some(name) = rotation.table.clone() else { return inner.next_table(rotation).await };
         let recorded = inner.config.keychain.recorded(rotation.tenant).await?;
         let newest = recorded.ok_or(Failure::NoKeys)?.newest;
-        let known = match inner.read_table(&TableRef::new(rotation.tenant, name)).await {
+        let known = match inner.read_any_table(&TableRef::new(rotation.tenant, name)).await {
             Err(Failure::NoTable) => return inner.next_table(rotation).await,
             known => known?,
         };
@@ -103,7 +103,7 @@ impl Inner {
         table: TableId,
         next: Option<&Key>,
     ) -> Result<Option<Portion>, Failure> {
-        for kind in [Kind::Item, Kind::Entry, Kind::Change] {
+        for kind in [Kind::Item, Kind::Entry, Kind::Change, Kind::Former] {
             let all = all_of(table, kind);
             let rest = match next {
                 Some(next) => all.starting_at(next.clone()),

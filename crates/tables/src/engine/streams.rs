@@ -74,10 +74,20 @@ impl CachedTable {
             new: new.filter(|_| tells_new).cloned(),
             old: old.filter(|_| tells_old).cloned(),
         };
-        let prefix = changes(self.table.id, stream.number);
+        self.append(batch, stream.number, &change)
+    }
+
+    /// Adds a change to the stream of this number.
+    pub(super) fn append(
+        &self,
+        batch: &mut Batch,
+        stream: u16,
+        change: &Change,
+    ) -> Result<(), Failure> {
+        let prefix = changes(self.table.id, stream);
         // Each write of a batch has another number, and a later one a higher one.
         let number = batch.writes.len() as u32;
-        for (part, plain) in change::encode(&change) {
+        for (part, plain) in change::encode(change) {
             let suffix = [&number.to_be_bytes()[..], &[part]].concat();
             let sealed = self.seal_at(&[prefix.as_bytes(), &suffix].concat(), &plain)?;
             batch.write(Write::PutStamped(prefix.clone(), suffix.into(), sealed.into()));

@@ -23,7 +23,7 @@ use crate::value::{ITEM_MAX_BYTES, Item, check_shape, item_size};
 /// Changes of one item that go into one commit when a stream tells each of them: of the largest items, with both images, 7 MB.
 const TOLD_AT_ONCE: usize = 8;
 const _: () =
-    assert!((2 * TOLD_AT_ONCE + 2) * limits::KV_VALUE_MAX_BYTES <= limits::KV_BATCH_MAX_BYTES);
+    assert!((2 * TOLD_AT_ONCE + 3) * limits::KV_VALUE_MAX_BYTES <= limits::KV_BATCH_MAX_BYTES);
 
 /// An item before and after a write.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -396,7 +396,7 @@ impl Inner {
 }
 
 /// Whether an item can be stored. One of many tiny members is longer there than it counts, and may not fit into a value.
-fn fits(item: &Item) -> bool {
+pub(super) fn fits(item: &Item) -> bool {
     const PLAIN_MAX_BYTES: usize = limits::KV_VALUE_MAX_BYTES - 1024;
     match item_size(item) {
         // What is stored is never more than four times as long: a set of one empty text, in a list, counts 1 byte and takes 3.

@@ -6,7 +6,7 @@
 //! | `/dropped-tables/ID` | a table that is gone, and whose records are still to be removed |
 //! | `/table-indexes/ID/NUMBER` | an index that is still to be filled, or to be removed: `job.rs` |
 //! | `t`, token of the table (4), kind (1), table id (8), … | what is in it: `place.rs` |
-//! | the same with kind `64` | what became of its items: `change.rs` |
+//! | the same with kind `64` | what became of its items: `change.rs`. The stream `ffff` is the log for recovery |
 //! | `t`, token of the account (4), `63`, account (8), quarter (4), token (16) | a transaction that was made: `transaction.rs` |
 //!
 //! Items and entries of indexes are [`crate::codec`]'s bytes, sealed for their place under the tenant's key. Partition keys are not in the
@@ -35,9 +35,12 @@ pub(crate) enum Kind {
     Counter = 0x62,
     /// A change of an item, for a stream: `stream (2), revision (8), number (4), part (1)`. 0x63 is of transactions.
     Change = 0x64,
+    /// An item as it was at a cut that is being read, if it has changed since: `cut (8), partition (16), sort key`.
+    Former = 0x65,
 }
 
 impl Kind {
     /// All of them.
-    pub(crate) const ALL: [Self; 4] = [Self::Item, Self::Entry, Self::Counter, Self::Change];
+    pub(crate) const ALL: [Self; 5] =
+        [Self::Item, Self::Entry, Self::Counter, Self::Change, Self::Former];
 }

@@ -220,6 +220,24 @@ pub(crate) fn place_of_change(key: &Key) -> Option<(Position, u8)> {
     Some((Position { revision, number: u32::from_be_bytes(*number) }, part))
 }
 
+/// The number that stands, among those of streams, for the log for recovery.
+pub(crate) const LOG: u16 = u16::MAX;
+
+/// The part of an item's key behind the table: its position in a scan.
+pub(crate) fn position_of(item: &Key) -> &[u8] {
+    item.as_bytes().get(HEAD_BYTES..).unwrap_or_default()
+}
+
+/// The key of the item at `position`.
+pub(crate) fn item_at(table: TableId, position: &[u8]) -> Key {
+    build(table, Kind::Item, position)
+}
+
+/// The key under which a cut keeps the item at `position`.
+pub(crate) fn former(table: TableId, cut: u64, position: &[u8]) -> Key {
+    build(table, Kind::Former, &[&cut.to_be_bytes(), position].concat())
+}
+
 /// All entries of an index.
 pub(crate) fn all_entries(table: TableId, index: u16) -> KeyRange {
     KeyRange::prefix(&build(table, Kind::Entry, &index.to_be_bytes()))

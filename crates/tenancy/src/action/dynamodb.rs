@@ -78,11 +78,11 @@ actions! {
     /// Read the service's address.
     DescribeEndpoints: AccountId = "dynamodb:DescribeEndpoints";
     /// Look a backup up.
-    DescribeBackup: AccountId = "dynamodb:DescribeBackup";
+    DescribeBackup: TableRef = "dynamodb:DescribeBackup";
     /// Look an export up.
-    DescribeExport: AccountId = "dynamodb:DescribeExport";
+    DescribeExport: TableRef = "dynamodb:DescribeExport";
     /// Look an import up.
-    DescribeImport: AccountId = "dynamodb:DescribeImport";
+    DescribeImport: TableRef = "dynamodb:DescribeImport";
     /// Look a global table up.
     DescribeGlobalTable: AccountId = "dynamodb:DescribeGlobalTable";
     /// Look a global table's settings up.
@@ -99,4 +99,18 @@ actions! {
     ListGlobalTables: AccountId = "dynamodb:ListGlobalTables";
     /// List imports.
     ListImports: AccountId = "dynamodb:ListImports";
+    /// Back a table up.
+    CreateBackup: TableRef = "dynamodb:CreateBackup";
+    /// Remove a backup.
+    DeleteBackup: TableRef = "dynamodb:DeleteBackup";
+    /// Make a table from a backup.
+    RestoreTableFromBackup: TableRef = "dynamodb:RestoreTableFromBackup";
+    /// Make a table from a former state of another.
+    RestoreTableToPointInTime: TableRef = "dynamodb:RestoreTableToPointInTime";
+    /// Turn point-in-time recovery on or off.
+    UpdateContinuousBackups: TableRef = "dynamodb:UpdateContinuousBackups";
+    /// Write a former state of a table into a bucket.
+    ExportTableToPointInTime: TableRef = "dynamodb:ExportTableToPointInTime";
+    /// Make a table from the files in a bucket.
+    ImportTable: TableRef = "dynamodb:ImportTable";
 }

@@ -70,6 +70,24 @@ impl Action for ReplicateOwnBucket {
     const NAME: &'static str = "undercroft:ReplicateOwnBucket";
 }
 
+/// A read of every version in a bucket. No policy names it; see [`crate::Gate::authorize_all_versions`].
+#[derive(Debug)]
+pub enum ReadAllVersions {}
+
+impl Action for ReadAllVersions {
+    type Resource = BucketRef;
+    type Depends = Unconditional;
+    const NAME: &'static str = "undercroft:ReadAllVersions";
+}
+
+/// An action that the server performs on any bucket for its operator. See [`crate::Gate::for_operator`].
+pub trait OperatorAction: Action<Resource = BucketRef> {}
+
+impl OperatorAction for CreateBucketSnapshot {}
+impl OperatorAction for DeleteBucketSnapshot {}
+impl OperatorAction for ListBucketSnapshots {}
+impl OperatorAction for ReadAllVersions {}
+
 /// The server's own read of a table's record. No policy names it; see [`crate::TableCase::own_schema`].
 #[derive(Debug)]
 pub enum ReadTableSchema {}

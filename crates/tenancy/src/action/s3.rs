@@ -190,6 +190,16 @@ actions! {
     PutBucketNotification: BucketRef = "s3:PutBucketNotification";
     /// Follow the bucket's events, under MinIO's name.
     ListenBucketNotification: BucketRef = "s3:ListenBucketNotification";
+    /// Replace or remove an inventory configuration.
+    PutInventoryConfiguration: BucketRef = "s3:PutInventoryConfiguration";
+    /// Take a snapshot. AWS has neither this action nor the next three.
+    CreateBucketSnapshot: BucketRef = "s3:CreateBucketSnapshot";
+    /// List the bucket's snapshots.
+    ListBucketSnapshots: BucketRef = "s3:ListBucketSnapshots";
+    /// Delete a snapshot.
+    DeleteBucketSnapshot: BucketRef = "s3:DeleteBucketSnapshot";
+    /// Read the result of a function on the object.
+    GetObjectThroughFunction: ObjectRef = "s3:GetObjectThroughFunction" on OnRevision;
     /// Replace or remove the replication rules.
     PutReplicationConfiguration: BucketRef = "s3:PutReplicationConfiguration";
     /// Store a version with the id, date and lock that it has on another site.

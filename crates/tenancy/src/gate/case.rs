@@ -14,7 +14,7 @@ use crate::audit::{AuditEvent, AuditSink};
 use crate::policy::acl::ObjectOwnership;
 use crate::policy::{
     AccessRequest, AclRules, ConditionKey, ConditionKeys, Decision, KeyValues, ObjectFacts,
-    ObjectState, Policies, Reason, RequestContext, Subject, Verdict, decide, may_allow,
+    ObjectState, Policies, Reason, RequestContext, Subject, Verdict, decide, may_allow, must_allow,
 };
 use crate::sharing::BucketSharing;
 
@@ -211,20 +211,27 @@ impl Case {
         })
     }
 
-    /// Refuses a requester who may act on nothing that begins with the question's ARN.
-    pub(super) fn require_any(
+    /// Refuses a requester who may act on nothing that begins with the question's ARN, or with `needs_all` not on all of that.
+    pub(super) fn require_under(
         &self,
         gate: &Gate,
         requester: Requester<'_>,
         question: Question<'_>,
+        needs_all: bool,
     ) -> Result<(), Refusal> {
         let verdict = match self.admit(requester.context) {
             Ok(grants) => {
                 let request = self.request(grants, (requester.context, requester.keys), question);
-                if may_allow(&request, &self.policies(grants)) {
-                    return Ok(());
-                }
-                let reason = Reason::Rule("no policy allows it for any key");
+                let reason = match (needs_all, &self.policies(grants)) {
+                    (false, policies) if !may_allow(&request, policies) => {
+                        "no policy allows it for any key"
+                    }
+                    (true, policies) if !must_allow(&request, policies) => {
+                        "the policies do not allow it for every key"
+                    }
+                    _ => return Ok(()),
+                };
+                let reason = Reason::Rule(reason);
                 Verdict { decision: Decision::Deny, reason, steps: 0 }
             }
             Err(denial) => denial,

@@ -11,6 +11,7 @@ mod iam;
 mod key_uses;
 mod pace;
 mod resolve;
+mod services;
 mod simulate;
 mod table;
 #[cfg(test)]
@@ -38,6 +39,7 @@ pub(crate) use case::PendingDecision;
 pub use explain::{DecisionCause, ExplainedCaller, Explanation};
 pub use key_uses::KeyUse;
 pub use resolve::Resource;
+pub use services::InternalBucket;
 pub use simulate::{SimulatedDecision, SimulatedIdentity, Simulation};
 pub use table::TableCase;
 pub use upload::UploadProof;
@@ -240,7 +242,7 @@ impl Gate {
     ) -> Result<(), Refusal> {
         let (bucket, case) = BucketRef::resolve(self, requester.caller, bucket).await?;
         let objects = format!("{}/", bucket.arn(&case));
-        case.require_any(self, requester, case::Question::of::<A>(&objects))
+        case.require_under(self, requester, case::Question::of::<A>(&objects), false)
     }
 
     /// Looks the bucket up once and gives one answer for each key, in order. Each has condition keys of its own.

@@ -77,6 +77,9 @@ impl Resource for BucketRef {
         let (tenant, found, floor) = gate.look_up(caller, Some(&key)).await?;
         let found = found.ok_or(Refusal::NoSuchBucket)?;
         let entry: BucketEntry = control::decode(&key, &found.value)?;
+        if entry.is_internal {
+            return Err(Refusal::NoSuchBucket);
+        }
         let mut case = Case { floor, ..gate.case(caller, tenant, entry.owner).await? };
         if entry.has_access {
             case.rules = Some(gate.bucket_rules(&name, &entry, &found).await?);

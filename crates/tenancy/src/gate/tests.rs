@@ -165,6 +165,7 @@ impl TestTenant {
             created_at_ms: NOW,
             has_access,
             has_quota: false,
+            is_internal: false,
         };
         let value = control::encode(&entry).expect("JSON");
         batch.put(directory::name_key(&bucket()).expect("a key"), value);

@@ -100,6 +100,14 @@ pub fn may_allow(request: &AccessRequest<'_>, policies: &Policies<'_>) -> bool {
     evaluate(&EvaluationPass { is_prefix: true, ..pass }, policies).is_ok() || effort.is_exhausted()
 }
 
+/// Whether every resource that begins with `request.resource` is allowed. `true` is certain, `false` is not.
+pub(crate) fn must_allow(request: &AccessRequest<'_>, policies: &Policies<'_>) -> bool {
+    let effort = Effort::default();
+    let pass = favourable_pass(request, policies, KnowledgeLevel::Request, &effort);
+    let worst = EvaluationPass { is_prefix: true, favours_caller: false, ..pass };
+    evaluate(&worst, policies).is_ok() && !effort.is_exhausted()
+}
+
 fn favourable_pass<'a>(
     request: &'a AccessRequest<'a>,
     policies: &Policies<'_>,

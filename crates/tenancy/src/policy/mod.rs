@@ -28,6 +28,7 @@ mod variable;
 
 pub(crate) use context::AssumedKeys;
 pub use context::{ConditionKey, ConditionKeys, KeyValues, RequestContext, TlsVersion};
+pub(crate) use decide::must_allow;
 pub use decide::{decide, may_allow};
 pub(crate) use decide::{decide_denies, decide_identity};
 pub use document::Policy;

@@ -1,4 +1,4 @@
-//! The names of all S3 actions on AWS (<https://docs.aws.amazon.com/service-authorization/latest/reference/list_amazons3.html>).
+//! The names of our own S3 actions, and of all on AWS (<https://docs.aws.amazon.com/service-authorization/latest/reference/list_amazons3.html>).
 //!
 //! A bucket policy may name those that this server lacks. Never remove a name: a stored policy that has it would then deny everything.
 
@@ -39,7 +39,8 @@ const NAMES: &str = "\
     PutObjectVersionTagging PutReplicationConfiguration PutStorageLensConfiguration PutStorageLensConfigurationTagging ReplicateDelete \
     ReplicateObject ReplicateObjectAnnotation ReplicateTags RestoreObject SubmitMultiRegionAccessPointRoutes TagResource UntagResource \
     UpdateAccessGrantsLocation UpdateBucketMetadataAnnotationTableConfiguration UpdateBucketMetadataInventoryTableConfiguration \
-    UpdateBucketMetadataJournalTableConfiguration UpdateJobPriority UpdateJobStatus UpdateObjectEncryption UpdateStorageLensGroup";
+    UpdateBucketMetadataJournalTableConfiguration UpdateJobPriority UpdateJobStatus UpdateObjectEncryption UpdateStorageLensGroup \
+    CreateBucketSnapshot DeleteBucketSnapshot GetObjectThroughFunction ListBucketSnapshots";
 
 /// Whether a name without `s3:`, which may have wildcards, matches an action.
 pub(super) fn has_match(name: &str) -> bool {

@@ -45,7 +45,7 @@ pub(super) struct EvaluationPass<'a> {
     pub(super) request: &'a AccessRequest<'a>,
     pub(super) knows: KnowledgeLevel,
     pub(super) favours_caller: bool,
-    /// The request's resource stands for every ARN that begins with it. Such a pass favours the caller.
+    /// The request's resource stands for every ARN that begins with it.
     pub(super) is_prefix: bool,
     pub(super) has_boundary: bool,
     pub(super) has_guessed: Cell<bool>,
@@ -86,10 +86,12 @@ impl PolicyStatement {
     fn includes_resource(&self, pass: &EvaluationPass<'_>) -> bool {
         let (request, arn) = (pass.request, pass.request.resource);
         let match_benefits = self.is_allow != self.resources.is_negated;
-        self.resources.includes(|pattern| match (pass.is_prefix, match_benefits) {
-            (false, _) => pattern.matches(arn, request, pass.effort),
-            (true, true) => pattern.may_match_under(arn),
-            (true, false) => pattern.covers(arn, request, pass.effort),
+        self.resources.includes(|pattern| {
+            match (pass.is_prefix, match_benefits == pass.favours_caller) {
+                (false, _) => pattern.matches(arn, request, pass.effort),
+                (true, true) => pattern.may_match_under(arn),
+                (true, false) => pattern.covers(arn, request, pass.effort),
+            }
         })
     }
 

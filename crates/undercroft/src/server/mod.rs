@@ -125,7 +125,7 @@ async fn run_machine(
         expiring: &expiring,
     };
     let traces = traces.map(|traces| export(traces, &cluster));
-    let served = serve(&mut config, &start, &*disk, early).await;
+    let served = Box::pin(serve(&mut config, &start, &*disk, early)).await;
     auditing.close().await;
     if let Some(traces) = traces {
         traces.finish().await;

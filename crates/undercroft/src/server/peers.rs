@@ -22,9 +22,11 @@ use host::watch::DriveOrders;
 use kv::lease::{BatchIds, Lease};
 use membership::Records;
 use membership::nodes::Role;
+use object_functions::ObjectFunctions;
 use objects::Engine;
 use quotas::TenantQuotas;
 use runtime::{Worker, Workers};
+use table_backups::TableBackups;
 use usage::{EngineInventory, Usage, UsageConfig};
 
 use super::{Start, VERSION};
@@ -46,6 +48,7 @@ pub(super) struct Offers {
     /// Runs the workers of this process.
     pub(super) workers: Arc<Workers>,
     pub(super) identities: Identities,
+    pub(super) table_backups: Option<TableBackups>,
 }
 
 /// The background work that a machine has because of its peers.
@@ -94,6 +97,8 @@ pub(super) async fn take_part(
         quotas: TenantQuotas::new(kv.clone(), runtime.clone(), writer.clone(), usage.clone()),
         usage,
         events: events_handle(config, start, &writer, &keychain),
+        functions: functions_handle(config, start, &writer, &keychain),
+        table_backups: offers.table_backups,
         patterns: AccessPatterns::new(kv.clone(), runtime.clone(), writer.clone(), engine.clone()),
         kv: kv.clone(),
         runtime: runtime.clone(),
@@ -175,6 +180,24 @@ fn events_handle(
     let events =
         events::Events::new(feeds, &config.region, keychain.clone(), &start.auditing.outbound);
     if config.minio.is_some() { events.lenient_to_operators() } else { events }
+}
+
+fn functions_handle(
+    config: &ServerConfig,
+    start: &Start<'_>,
+    writer: &BatchIds,
+    keychain: &tenancy::Keychain,
+) -> ObjectFunctions {
+    let (kv, outbound) = (start.cluster.kv.clone(), &start.auditing.outbound);
+    let guard =
+        if config.minio.is_some() { outbound.guard().lenient() } else { outbound.guard().clone() };
+    ObjectFunctions::new(
+        kv,
+        start.runtime.clone(),
+        writer.clone(),
+        keychain.clone(),
+        outbound.for_service(guard),
+    )
 }
 
 fn usage_handle(

@@ -68,6 +68,9 @@ pub(super) async fn serve_engine(
     let (files, access_keys) = (cluster.maker.files(), secrets.access_keys.clone());
     let token = admin_token::find(config.admin_token.clone(), files, &*runtime.entropy)?;
     let offers = Offers {
+        table_backups: tables.clone().map(|tables| {
+            tables::backups(config, cluster, runtime, tables, &engine, &identities.gate, &secrets)
+        }),
         source: source.clone(),
         orders: watch.orders(),
         whereabouts,
@@ -128,8 +131,8 @@ async fn serve_clients(
     let patterns = control.patterns.clone();
     let (stop, stopped) = watch::channel(false);
     let s3_config = s3_config(config, start, &identities, credentials, &control, traffic, &stopped);
-    let of_tables = tables
-        .map(|tables| Faces::new(config, tables, &s3_config, control.tenants(), token.clone()));
+    let of_tables =
+        tables.map(|tables| Faces::new(config, tables, &s3_config, &control, token.clone()));
     let face = AdminFace {
         health: control.health.clone(),
         workers: workers.clone(),
@@ -254,6 +257,8 @@ fn s3_config(
     S3Config {
         feeds: Some(FeedServices { events, replication: control.replication(), stopped }),
         bucket_logs: Some(bucket_logs),
+        functions: Some(control.functions.clone()),
+        inventories: Some(control.inventories()),
         traffic: Arc::new(traffic),
         other_faces: vec![
             Box::new(queues),

@@ -191,8 +191,15 @@ fn bucket(tenant: u64, name: &str) -> Payer {
 
 fn read(usage: &Usage, payer: &Payer, bytes_out: u64) {
     let (payer, status) = (Some(payer), Some(200));
-    let request =
-        MeteredRequest { payer, read_key: None, is_write: false, status, bytes_in: 0, bytes_out };
+    let request = MeteredRequest {
+        payer,
+        read_key: None,
+        extra_requests: 0,
+        is_write: false,
+        status,
+        bytes_in: 0,
+        bytes_out,
+    };
     usage.meter().count(&request);
 }
 

@@ -11,6 +11,8 @@ const CRATES: &[(&str, u32, &str)] = &[
     ("soak", 0, ""),
     ("settings", 0, ""),
     ("md5-lanes", 0, ""),
+    ("saved-files", 0, ""),
+    ("select", 1, "saved-files"),
     ("servers", 1, "soak"),
     ("outbound", 1, "runtime"),
     ("systemd", 1, "types runtime"),
@@ -45,6 +47,7 @@ const CRATES: &[(&str, u32, &str)] = &[
     ("jobs", 5, "types runtime kv tenancy"),
     ("audit", 5, "types runtime outbound logging tenancy"),
     ("bucket-keys", 5, "types runtime keys kv tenancy"),
+    ("object-functions", 5, "types runtime outbound kv tenancy"),
     (
         "object-records",
         6,
@@ -72,6 +75,8 @@ const CRATES: &[(&str, u32, &str)] = &[
         "types runtime outbound bucket-rules kv feed s3-client tenancy object-records objects",
     ),
     ("bucket-logs", 9, "types runtime tenancy objects"),
+    ("inventory", 9, "types runtime kv tenancy jobs objects"),
+    ("table-backups", 9, "types runtime saved-files kv tenancy jobs objects tables"),
     (
         "host",
         9,
@@ -92,7 +97,8 @@ const CRATES: &[(&str, u32, &str)] = &[
         12,
         "types runtime keys erasure placement shards net kv tenancy bucket-keys objects membership \
          tables iam host logging outbound object-check object-records \
-         jobs usage costs quotas access-patterns reports bucket-rules feed events replication",
+         jobs usage costs quotas access-patterns reports bucket-rules feed events replication \
+         inventory object-functions table-backups",
     ),
     (
         "commands",
@@ -104,13 +110,13 @@ const CRATES: &[(&str, u32, &str)] = &[
         "api-s3",
         13,
         "types runtime bucket-logs lifecycle bucket-web front tenancy bucket-keys objects bucket-rules events replication \
-         minio-forms",
+         minio-forms saved-files select inventory object-functions",
     ),
     ("api-events", 13, "types runtime md5-lanes bucket-rules front tenancy events"),
     ("api-usage", 13, "types runtime kv front tenancy usage costs access-patterns"),
     ("api-iam", 13, "types runtime front tenancy iam"),
     ("api-minio", 13, "types runtime front tenancy iam control minio-forms"),
-    ("api-dynamodb", 13, "types runtime front tenancy tables"),
+    ("api-dynamodb", 13, "types runtime front tenancy tables table-backups"),
     ("api-documents", 13, "types runtime front tenancy tables membership control"),
     ("api-admin", 13, "types runtime front membership control"),
     ("console", 13, "types runtime front tenancy federation iam usage costs control"),
@@ -121,7 +127,7 @@ const CRATES: &[(&str, u32, &str)] = &[
         "types runtime outbound audit bucket-logs otlp logging systemd keys erasure shards net kv tenancy objects membership tables \
          bucket-keys vault front federation host iam control commands doctor api-s3 api-dynamodb api-documents api-iam api-admin bench settings container \
          jobs usage costs quotas access-patterns reports api-usage console feed events replication api-events \
-         api-minio init-client minio-forms",
+         api-minio init-client minio-forms object-functions table-backups",
     ),
     (
         "sim",
@@ -133,7 +139,7 @@ const CRATES: &[(&str, u32, &str)] = &[
         "conformance",
         15,
         "types runtime soak servers shards kv kv-raft tenancy tables api-s3 api-dynamodb sim \
-         object-records minio-drives",
+         object-records minio-drives saved-files select",
     ),
 ];
 

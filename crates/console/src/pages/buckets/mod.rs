@@ -9,6 +9,7 @@ mod list;
 pub(super) mod listing;
 mod policy;
 mod settings;
+mod snapshots;
 pub(super) mod stored;
 
 use crate::files::embed;
@@ -31,6 +32,9 @@ const SETTINGS: &[FormAction] = actions! {
     "EnableVersioning" "Versioning is on." general::enable_versioning;
     "SuspendVersioning" "Versioning is suspended." general::suspend_versioning;
     "SetObjectLock" "Object lock is on, and its default was saved." general::set_lock;
+    "TakeSnapshot" "The snapshot was taken." snapshots::take;
+    "ForkSnapshot" "The fork was created." snapshots::fork;
+    "DeleteSnapshot" "The snapshot was deleted." snapshots::delete;
     "SaveLifecycleRule" "The lifecycle rule was saved." lifecycle::save;
     "DeleteLifecycleRule" "The lifecycle rule was deleted." lifecycle::delete;
     "AllowPublicRead" "Anyone can now read these objects." access::allow_reading;
@@ -66,6 +70,7 @@ pub(super) static SECTION: MenuSection = MenuSection {
         "templates/buckets/settings.html",
         "templates/buckets/access.html",
         "templates/buckets/versions.html",
+        "templates/buckets/snapshots.html",
         "templates/buckets/lifecycle.html",
         "templates/buckets/cors.html",
         "templates/buckets/feeds.html",

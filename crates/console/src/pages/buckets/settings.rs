@@ -6,7 +6,7 @@ use usage::UsageReport;
 use super::general::{self, OBJECT_LOCK, TAGGING, VERSIONING};
 use super::listing::ListPage;
 use super::stored::BucketStore;
-use super::{access, cors, feeds, lifecycle};
+use super::{access, cors, feeds, lifecycle, snapshots};
 use crate::pages::tags;
 use crate::problem::UnlessDenied as _;
 use crate::reply::{Outcome, Reply};
@@ -37,6 +37,7 @@ pub(super) async fn show(visit: &Visit) -> Outcome {
         "lock": lock.as_ref().map(general::lock_view),
         "rules": rules,
         "cors": cors.map(|root| root.children.iter().map(cors::view).collect::<Vec<_>>()),
+        "datasets": Box::pin(snapshots::view(visit, &store)).await?,
         "feeds": Box::pin(feeds::view(&store)).await?,
         "tags": tags.as_ref().map(tags::of),
         "quota_size": usage.as_ref().and_then(|row| row.quota_bytes).map(general::exact_size),

@@ -6,6 +6,7 @@ mod item;
 mod item_text;
 mod list;
 mod partiql;
+mod recovery;
 mod settings;
 mod shape;
 
@@ -35,6 +36,11 @@ const SETTINGS: &[FormAction] = actions! {
     "CreateIndex" "The index was created. It answers once it has read all items." settings::create_index;
     "DeleteIndex" "The index was deleted." settings::delete_index;
     "SetTimeToLive" "The time to live was saved." settings::set_time_to_live;
+    "SetTableRecovery" "Point-in-time recovery was saved." recovery::set;
+    "RestoreTableToTime" "The new table is being filled." recovery::restore_to_time;
+    "CreateTableBackup" "The backup has begun." recovery::create_backup;
+    "RestoreTableBackup" "The new table is being filled." recovery::restore_backup;
+    "DeleteTableBackup" "The backup was deleted." recovery::delete_backup;
     "SetTableProtection" "The deletion protection was saved." settings::set_protection;
     "DeleteTable" "The table was deleted." settings::delete_table;
 };
@@ -63,5 +69,6 @@ pub(super) static SECTION: MenuSection = MenuSection {
         "templates/tables/item.html",
         "templates/tables/partiql.html",
         "templates/tables/settings.html",
+        "templates/tables/recovery.html",
     ],
 };

@@ -2,6 +2,7 @@
 
 use serde_json::json;
 
+use super::recovery;
 use super::shape::{TableClient, list_of, typed_index};
 use crate::problem::{Problem, UnlessDenied as _};
 use crate::reply::{Link, Outcome, Reply};
@@ -15,6 +16,7 @@ pub(super) async fn show(visit: &Visit) -> Outcome {
         "table": table.name,
         "shape": shape,
         "expiry": expiry.as_ref().map(|reply| &reply["TimeToLiveDescription"]),
+        "recovery": Box::pin(recovery::view(&table)).await?,
         "endpoint": visit.config.tables_endpoint.as_ref().map(|it| visit.endpoint_url(it)),
     });
     Reply::page("tables/settings.html", data)

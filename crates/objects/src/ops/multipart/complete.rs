@@ -172,6 +172,7 @@ impl Engine {
             restore: None,
             acl: upload.acl.clone(),
             is_counted: false,
+            snapshot: Default::default(),
             replication: Default::default(),
         })
     }

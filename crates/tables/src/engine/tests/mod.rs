@@ -27,6 +27,7 @@ mod check;
 mod indexes;
 mod model;
 mod new_items;
+mod recovery;
 mod sealing;
 mod streams;
 mod throughput;

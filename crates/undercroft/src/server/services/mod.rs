@@ -2,6 +2,7 @@
 
 mod backups;
 mod clock;
+mod datasets;
 mod feeds;
 mod identities;
 mod job_runner;
@@ -40,6 +41,7 @@ const SERVICES: &[fn(&mut Services<'_>)] = &[
     patterns::register,
     reports::register,
     feeds::register,
+    datasets::register,
 ];
 
 /// The handles that a service may use, and the place where it adds its workers and health checks.

@@ -1,0 +1,165 @@
+//! Backups, point-in-time recovery, exports and imports: what their operations share.
+//! <https://docs.aws.amazon.com/amazondynamodb/latest/developerguide/Backup-and-Restore.html>
+
+pub(super) mod backups;
+pub(super) mod files;
+pub(super) mod restores;
+
+use serde_json::{Value as Json, json};
+use table_backups::{BackupError, TableBackups, Transfer};
+use tables::{CreateError, Failure};
+use tenancy::action::Action;
+use tenancy::{Authorized, TableRef};
+use types::{TableName, UnixMillis};
+
+use super::unbuilt;
+use crate::call::{Call, write};
+use crate::error::{ApiError, ApiResult, Code};
+use crate::mapping;
+use crate::names::NamedTable;
+use crate::validation::Breaches;
+
+pub(super) fn service(call: &Call) -> ApiResult<&TableBackups> {
+    call.config.backups.as_ref().ok_or_else(|| unbuilt("The recovery of tables"))
+}
+
+fn required<'a>(at: &str, given: Option<&'a str>) -> ApiResult<&'a str> {
+    given.ok_or_else(|| Breaches::one("null", at, "Member must not be null"))
+}
+
+/// A table of the caller's own tenant: a backup lives in the account of its table.
+fn own_table(call: &Call, given: Option<&str>) -> ApiResult<NamedTable> {
+    let table = call.table_itself(given)?;
+    let refused = || {
+        ApiError::new(
+            Code::AccessDenied,
+            "Only a table's own tenant can back it up, restore it or export it.",
+        )
+    };
+    if table.is_foreign() { Err(refused()) } else { Ok(table) }
+}
+
+fn seconds(at: UnixMillis) -> f64 {
+    at.0 as f64 / 1000.0
+}
+
+/// The first whole second that is not before `at`.
+fn date(at: UnixMillis) -> String {
+    let time = time::OffsetDateTime::from_unix_timestamp(at.0.div_ceil(1000) as i64).ok();
+    time.and_then(|time| time.format(&time::format_description::well_known::Rfc3339).ok())
+        .unwrap_or_default()
+}
+
+fn millis(seconds: f64) -> UnixMillis {
+    UnixMillis((seconds * 1000.0).round() as u64)
+}
+
+fn table_arn(call: &Call, transfer: &Transfer) -> String {
+    call.arn(transfer.table.owner, transfer.table.name.as_str())
+}
+
+fn arn(call: &Call, transfer: &Transfer) -> String {
+    format!("{}/{}/{}", table_arn(call, transfer), transfer.noun(), transfer.id)
+}
+
+/// The permission to do `A` to the backup, export or import that `given` names, and that transfer.
+async fn find<A: Action<Resource = TableRef>>(
+    call: &Call,
+    noun: &str,
+    given: Option<&str>,
+) -> ApiResult<(Authorized<A>, Transfer)> {
+    let given = required(&format!("{noun}Arn"), given)?;
+    let missing = || match noun {
+        "backup" => ApiError::new(Code::NoBackup, format!("Backup not found: {given}")),
+        "export" => ApiError::new(Code::NoExport, format!("Export not found: {given}")),
+        _ => ApiError::new(
+            Code::NoImport,
+            format!("Import not found: Import with arn: {given} doesn't exist"),
+        ),
+    };
+    let own = call.split_arn(given).filter(|(owner, _)| *owner == call.principal.account);
+    let (name, id) =
+        own.and_then(|(_, rest)| rest.split_once(&format!("/{noun}/"))).ok_or_else(missing)?;
+    let table = call.table_of(call.principal.account, TableName::new(name).map_err(|_| missing())?);
+    let case = call.case(&table, Some(format!("{noun}/{id}"))).await?;
+    let proof = call.decide::<A>(&case, &Default::default()).await?;
+    match call.config.backups.as_ref().ok_or_else(missing)?.find(&proof, noun, id).await {
+        Ok(transfer) => Ok((proof, transfer)),
+        Err(BackupError::NotFound) => Err(missing()),
+        Err(error) => Err(refusal(error, &table)),
+    }
+}
+
+/// The caller's transfers of one kind, of one table or of all, the oldest first.
+async fn list(call: &Call, noun: &str, table: Option<&str>) -> ApiResult<Vec<Transfer>> {
+    let (table, own) =
+        (table.map(|it| call.table_itself(Some(it))).transpose()?, call.principal.account);
+    let Some(backups) = &call.config.backups else { return Ok(Vec::new()) };
+    let mut all =
+        backups.list(Some(own)).await.map_err(|error| ApiError::new(Code::Unavailable, error))?;
+    all.retain(|it| {
+        it.noun() == noun
+            && table.as_ref().is_none_or(|table| table.owner == own && table.name == it.table.name)
+    });
+    Ok(all)
+}
+
+/// The reply with up to `limit` of `all` behind the ARN `after`. `names` are those of the list and of the next position.
+fn page(
+    call: &Call,
+    all: &[Transfer],
+    (after, limit): (Option<&str>, Option<i64>),
+    names: [&str; 2],
+    summary: impl Fn(&Transfer) -> Json,
+) -> ApiResult<Vec<u8>> {
+    let mut breaches = Breaches::default();
+    let limit = breaches.limit(limit, 100);
+    breaches.finish()?;
+    let after = after.and_then(|arn| arn.rsplit('/').next());
+    let rest = &all[all.partition_point(|it| Some(it.id.as_str()) <= after)..];
+    let mut reply = json!({ names[0]: Vec::from_iter(rest.iter().take(limit).map(summary)) });
+    if let Some(last) = rest.get(limit.saturating_sub(1)).filter(|_| rest.len() > limit) {
+        reply[names[1]] = arn(call, last).into();
+    }
+    write(&without_nulls(reply))
+}
+
+/// AWS omits what it does not have.
+fn without_nulls(mut json: Json) -> Json {
+    match &mut json {
+        Json::Object(members) => {
+            members.retain(|_, member| !member.is_null());
+            members.values_mut().for_each(|member| *member = without_nulls(member.take()));
+        }
+        Json::Array(items) => items.iter_mut().for_each(|item| *item = without_nulls(item.take())),
+        _ => {}
+    }
+    json
+}
+
+pub(super) fn refusal(error: BackupError, table: &NamedTable) -> ApiError {
+    match error {
+        BackupError::NotFound => ApiError::new(Code::NoBackup, "Backup not found"),
+        BackupError::InUse => ApiError::new(Code::BackupInUse, error),
+        BackupError::NoRecovery => ApiError::new(
+            Code::NoRecovery,
+            format!("Point in time recovery is not enabled for table '{table}'"),
+        ),
+        BackupError::OutsideWindow(earliest) => ApiError::new(
+            Code::RestoreTime,
+            format!("{error} That reaches from {} until now.", date(earliest)),
+        ),
+        BackupError::TooMany => ApiError::new(Code::LimitExceeded, error),
+        BackupError::NotFinalized | BackupError::Failed(..) => ApiError::invalid(error),
+        BackupError::Delete(error) => mapping::delete(table)(error),
+        BackupError::Create(error @ CreateError::Exists(_)) => {
+            ApiError::new(Code::TableExists, error)
+        }
+        BackupError::Create(error) => mapping::create(error),
+        BackupError::Tables(Failure::NoTable) => {
+            ApiError::new(Code::NoTable, format!("Table not found: {table}"))
+        }
+        BackupError::Tables(failure) => mapping::failure(failure),
+        BackupError::Objects(failure) => ApiError::new(Code::Unavailable, failure),
+    }
+}

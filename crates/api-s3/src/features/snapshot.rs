@@ -1,0 +1,83 @@
+//! Snapshots and forks, in the headers of Tigris.
+
+use std::time::Duration;
+
+use objects::{ListPage, ListRequest, ReadProof, SnapshotError};
+use tenancy::BucketRef;
+use tenancy::action::{GetObject, GetObjectVersion, ListBucket, ListBucketVersions};
+
+use crate::call::{Call, CallHead};
+use crate::error::{ApiError, ApiResult, Code};
+use crate::headers::only_header;
+use crate::mapping;
+
+/// `true; name=NAME` takes a snapshot, and a bucket's name lists them.
+pub(crate) const SNAPSHOT: &str = "x-tigris-snapshot";
+/// The id or the name of a snapshot.
+pub(crate) const VERSION: &str = "x-tigris-snapshot-version";
+pub(crate) const ENABLE: &str = "x-tigris-enable-snapshot";
+pub(crate) const FORK_SOURCE: &str = "x-tigris-fork-source-bucket";
+pub(crate) const FORK_SNAPSHOT: &str = "x-tigris-fork-source-bucket-snapshot";
+
+/// For so long a request does the work that follows its commit. A job does the rest.
+pub(crate) const WORK_IN_REQUEST: Duration = Duration::from_secs(20);
+
+/// The snapshot that the request reads or deletes.
+pub(crate) fn named(head: &CallHead) -> ApiResult<Option<&str>> {
+    let snapshot = only_header(&head.headers, VERSION)?;
+    if snapshot.is_some() && head.query.has("versionId") {
+        return Err(ApiError::with(
+            Code::InvalidRequest,
+            "A read names a snapshot or a version, not both.",
+        ));
+    }
+    Ok(snapshot)
+}
+
+/// That the caller may read the object that the request names: the current one, a version, or that of a snapshot.
+pub(crate) async fn may_read(call: &Call) -> ApiResult<ReadProof> {
+    Ok(match named(call)? {
+        None => call.may_version::<GetObject>().await?.into(),
+        Some(snapshot) => {
+            ReadProof::in_snapshot(Box::pin(call.may_object::<GetObjectVersion>()).await?, snapshot)
+        }
+    })
+}
+
+/// A page of the bucket's objects, or of the snapshot that the request names. `None` only checks the permission.
+pub(crate) async fn list(
+    call: &Call,
+    request: Option<ListRequest>,
+) -> ApiResult<(BucketRef, ListPage)> {
+    let (bucket, page) = match named(call)? {
+        None => {
+            let proof = call.may_bucket::<ListBucket>().await?;
+            let bucket = proof.resource().clone();
+            let Some(request) = request else { return Ok((bucket, ListPage::default())) };
+            (bucket, call.engine().list_objects(proof, request).await)
+        }
+        Some(snapshot) => {
+            let proof = Box::pin(call.may_bucket::<ListBucketVersions>()).await?;
+            let bucket = proof.resource().clone();
+            let page =
+                call.engine().list_snapshot_objects(proof, snapshot, request.unwrap_or_default());
+            (bucket, Box::pin(page).await)
+        }
+    };
+    Ok((bucket, page.map_err(mapping::failure)?))
+}
+
+pub(crate) fn error(error: SnapshotError) -> ApiError {
+    let code = match error {
+        SnapshotError::NoSuchSnapshot => Code::NoSuchSnapshot,
+        SnapshotError::InvalidName => Code::InvalidArgument,
+        SnapshotError::TooMany => Code::TooManyConfigurations,
+        SnapshotError::NameTaken => Code::SnapshotAlreadyExists,
+        SnapshotError::NotVersioned | SnapshotError::HasSnapshots | SnapshotError::InUse => {
+            Code::InvalidBucketState
+        }
+        SnapshotError::NotCounted | SnapshotError::Filling => Code::ServiceUnavailable,
+        SnapshotError::OtherTenant => Code::AccessDenied,
+    };
+    ApiError::with(code, error.to_string())
+}

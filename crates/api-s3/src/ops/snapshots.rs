@@ -1,0 +1,103 @@
+//! Takes, lists and deletes snapshots, and makes forks. Tigris spells them as CreateBucket, ListBuckets and DeleteBucket.
+
+use std::time::Duration;
+
+use http::StatusCode;
+use objects::BucketSetup;
+use tenancy::Authorized;
+use tenancy::action::{
+    CreateBucket, CreateBucketSnapshot, DeleteBucketSnapshot, ListBucketSnapshots,
+};
+use types::BucketId;
+
+use super::listing::owner;
+use crate::address::{clip, parse_bucket};
+use crate::call::Call;
+use crate::condition_keys::KeyScope;
+use crate::dates::iso8601_millis;
+use crate::error::{ApiError, ApiResult};
+use crate::features::snapshot::{self, FORK_SNAPSHOT, SNAPSHOT, VERSION, WORK_IN_REQUEST};
+use crate::headers::only_header;
+use crate::mapping;
+use crate::reply::Reply;
+use crate::xml::Writer;
+
+pub(super) async fn create(call: Call) -> ApiResult<Reply> {
+    let text = only_header(&call.headers, SNAPSHOT)?.unwrap_or_default();
+    let name = match text.split_once(';').unwrap_or((text, "name=")) {
+        (flag, name) if flag.trim().eq_ignore_ascii_case("true") => {
+            name.trim().strip_prefix("name=")
+        }
+        _ => None,
+    };
+    let name = name.ok_or_else(|| {
+        ApiError::argument(SNAPSHOT, clip(text), "Write `true`, or `true; name=NAME`.")
+    })?;
+    let proof = call.may_bucket::<CreateBucketSnapshot>().await?;
+    let taken = call.engine().create_snapshot(proof, name).await.map_err(mapping::failure)?;
+    let mut reply = Reply::empty(StatusCode::OK);
+    reply.set_amz(VERSION, &taken.id.to_string());
+    Ok(reply)
+}
+
+/// Each snapshot stands in the place of a bucket, named `ID` or `ID; name=NAME`.
+pub(super) async fn list(call: Call) -> ApiResult<Reply> {
+    let bucket = parse_bucket(only_header(&call.headers, SNAPSHOT)?.unwrap_or_default())?;
+    let proof = call.may::<ListBucketSnapshots>(bucket).await?;
+    let mut xml = Writer::new();
+    xml.open_root("ListAllMyBucketsResult");
+    owner(&mut xml, "Owner", proof.resource().owner);
+    xml.open("Buckets");
+    for taken in call.engine().list_snapshots(proof).await.map_err(mapping::failure)? {
+        xml.open("Bucket");
+        match taken.name.as_str() {
+            "" => xml.number("Name", taken.id),
+            name => xml.text("Name", &format!("{}; name={name}", taken.id)),
+        }
+        xml.text("CreationDate", &iso8601_millis(taken.created_at()));
+        xml.close("Bucket");
+    }
+    xml.close("Buckets");
+    xml.close("ListAllMyBucketsResult");
+    Ok(Reply::xml(xml.finish()))
+}
+
+pub(super) async fn delete(call: Call) -> ApiResult<Reply> {
+    let proof = call.may_bucket::<DeleteBucketSnapshot>().await?;
+    let (bucket, named) = (proof.resource().id, snapshot::named(&call)?.unwrap_or_default());
+    call.engine().delete_snapshot(proof, named).await.map_err(mapping::failure)?;
+    begin_work(&call, bucket, Duration::from_secs(1)).await;
+    Ok(Reply::empty(StatusCode::NO_CONTENT))
+}
+
+/// The rest of a CreateBucket that names a source.
+pub(super) async fn fork(
+    call: &Call,
+    proof: Authorized<CreateBucket>,
+    setup: BucketSetup,
+    source: &str,
+) -> ApiResult<()> {
+    let keys = call.keys(KeyScope::Listing(""));
+    let source = call
+        .shared
+        .config
+        .gate
+        .authorize_all_versions(call.requester(&call.context, &keys), parse_bucket(source)?);
+    let source = source.await.map_err(mapping::refusal)?;
+    let (source_id, snapshot) = (source.resource().id, only_header(&call.headers, FORK_SNAPSHOT)?);
+    let fork = call
+        .engine()
+        .fork_bucket(proof, setup, source, snapshot)
+        .await
+        .map_err(mapping::create_bucket)?;
+    begin_work(call, fork.id, WORK_IN_REQUEST).await;
+    begin_work(call, source_id, Duration::from_secs(1)).await;
+    Ok(())
+}
+
+/// The request has succeeded, and the job `snapshots` continues the work and reports its errors.
+async fn begin_work(call: &Call, bucket: BucketId, time: Duration) {
+    if let Err(error) = Box::pin(call.engine().finish_snapshot_work(bucket, time)).await {
+        tracing::debug!(%bucket, %error, "the work on snapshots is left to its job");
+    }
+}

@@ -1,0 +1,63 @@
+//! Batches, snapshots, forks, Select, inventories, functions and the backups of tables, with their usual clients.
+
+use conformance::{Launch, Scratch, Server};
+
+use crate::feeds::{LOOPBACK, Site, meta_in, pass, script, under_kills};
+use crate::keyring::ask;
+use crate::keys::started;
+
+fn suite(name: &str) {
+    let site = Site::start();
+    pass(script(name, &site.server, &site.scratch));
+    site.finish();
+}
+
+#[test]
+fn bundles_snapshots_inventories_and_functions_work_with_their_clients() {
+    soak::needs!(Python);
+    suite("datasets_suite.py");
+}
+
+#[test]
+fn select_agrees_with_duckdb() {
+    soak::needs!(Python);
+    suite("select_suite.py");
+}
+
+#[test]
+fn tables_are_backed_up_restored_exported_and_imported() {
+    soak::needs!(Python);
+    suite("table_backups.py");
+}
+
+#[test]
+fn snapshots_and_restores_are_exact_while_machines_are_killed() {
+    soak::needs!(Python);
+    let writers = |server: &_, scratch: &_| script("datasets_kill.py", server, scratch);
+    let (report, servers, _machines) = under_kills(writers, &[]);
+    drop(servers);
+    assert!(report["snapshots"].as_u64() >= Some(5), "{report}");
+    assert!(report["transfers"].as_u64() >= Some(100), "{report}");
+}
+
+#[test]
+fn snapshots_and_backups_begin_with_the_upgrade_and_survive_a_restore() {
+    soak::needs!(Python);
+    let scratch = Scratch::new();
+    let launch = Launch::serve(&scratch, &["a"]).arg(LOOPBACK);
+    let step = |server: &Server, name: &str| {
+        let script = script("datasets_restore.py", server, &scratch).arg(name);
+        pass(script.env("UC_META", &meta_in(scratch.path())));
+    };
+    started(&launch.clone().arg("--speaks=2")).stop();
+    let server = started(&launch);
+    step(&server, "BeforeFinalize");
+    ask(&scratch, "upgrade finalize").succeeded();
+    step(&server, "AfterFinalize");
+    server.stop();
+    ask(&scratch, "meta restore saved.backup --yes --data=a").succeeded();
+    let server = started(&launch);
+    step(&server, "AfterRestore");
+    ask(&scratch, "meta verify").succeeded();
+    server.stop();
+}

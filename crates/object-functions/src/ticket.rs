@@ -1,0 +1,86 @@
+//! The ticket in a function's URL of the original. It opens one revision of one object, for 15 minutes, on any machine.
+
+use aws_lc_rs::hmac;
+use serde::{Deserialize, Serialize};
+use types::{AccountId, BucketId, UnixMillis, hex};
+
+use crate::registry::FunctionSecrets;
+use crate::{FunctionError, ObjectFunctions};
+
+/// The query parameter that has the ticket. Logs hide it by its name.
+pub const TICKET_PARAMETER: &str = "x-function-signature";
+const TERM_MS: u64 = 15 * 60_000;
+
+/// The revision of an object that a function may read.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InputObject {
+    /// The owner of its bucket and of the function.
+    pub tenant: AccountId,
+    /// Its bucket, whose name may get another owner.
+    pub bucket: BucketId,
+    /// Its ETag.
+    pub etag: String,
+    /// Its version, in a bucket that has versions.
+    pub version: Option<String>,
+    /// The snapshot through which the client has named it.
+    pub snapshot: Option<String>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct Ticket {
+    function: String,
+    expires_at_ms: UnixMillis,
+    object: InputObject,
+}
+
+fn signed_text(payload: &str, key: &str) -> String {
+    format!("{payload}\n{key}")
+}
+
+impl FunctionSecrets {
+    fn signer(&self) -> hmac::Key {
+        hmac::Key::new(hmac::HMAC_SHA256, self.ticket_key.as_bytes())
+    }
+
+    pub(crate) fn issue(
+        &self,
+        function: &str,
+        object: InputObject,
+        key: &str,
+        now: UnixMillis,
+    ) -> String {
+        let ticket = Ticket {
+            function: function.to_owned(),
+            expires_at_ms: UnixMillis(now.0 + TERM_MS),
+            object,
+        };
+        let payload = hex::encode(&serde_json::to_vec(&ticket).unwrap_or_default());
+        let signature = hmac::sign(&self.signer(), signed_text(&payload, key).as_bytes());
+        format!("{payload}.{}", hex::encode(signature.as_ref()))
+    }
+}
+
+impl ObjectFunctions {
+    /// The object that `ticket` opens under `key`; `None` if it is forged, for another key, expired or revoked.
+    ///
+    /// # Errors
+    /// Those of the store and of the keyring.
+    pub async fn verify(
+        &self,
+        ticket: &str,
+        key: &str,
+    ) -> Result<Option<InputObject>, FunctionError> {
+        let parse = || {
+            let (payload, signature) = ticket.split_once('.')?;
+            let claim: Ticket = serde_json::from_slice(&hex::decode(payload)?).ok()?;
+            Some((claim, signed_text(payload, key), hex::decode(signature)?))
+        };
+        let Some((claim, text, signature)) = parse() else { return Ok(None) };
+        let secrets = match self.open(claim.object.tenant, &claim.function).await {
+            Err(FunctionError::NotFound(_) | FunctionError::Invalid(_)) => return Ok(None),
+            opened => opened?.1,
+        };
+        let is_signed = hmac::verify(&secrets.signer(), text.as_bytes(), &signature).is_ok();
+        Ok((is_signed && self.runtime.clock.now() < claim.expires_at_ms).then_some(claim.object))
+    }
+}

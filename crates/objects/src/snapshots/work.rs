@@ -1,0 +1,191 @@
+//! The work that follows a fork or the deletion of a snapshot, in repeatable steps. Its record has the position, so the
+//! request that began it and a job on any machine may both advance it.
+
+use std::time::Duration;
+
+use futures::{StreamExt as _, TryStreamExt as _, stream};
+use kv::{Batch, Direction, Entry, Guard, Write, control};
+use object_records::snapshot::{self, FormerHead, SnapshotList, SnapshotWork};
+use object_records::{Home, Place, Record as _};
+use types::{BucketId, Revision};
+
+use crate::engine::Engine;
+use crate::error::{Failure, SnapshotError};
+use crate::metadata::bucket_settings::BucketState;
+use crate::metadata::ledger::Ledger;
+use crate::metadata::versions::StoredVersion;
+
+const FORMER_HEADS_PER_STEP: usize = 256;
+const COMMITS_AT_ONCE: usize = 32;
+
+/// The result of a step.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WorkStep {
+    /// The bucket has no work left.
+    Done,
+    /// The step has passed this many objects, and more may follow.
+    Advanced(u64),
+}
+
+impl Engine {
+    /// The buckets that have unfinished work.
+    ///
+    /// # Errors
+    /// Those of the store.
+    pub async fn snapshot_work(&self) -> Result<Vec<BucketId>, Failure> {
+        let all =
+            control::read_all::<SnapshotWork>(&*self.inner.kv, control::SNAPSHOT_WORK).await?;
+        Ok(all.into_iter().map(|(work, _)| work.bucket).collect())
+    }
+
+    /// Advances a bucket's work until it is done, or for about `time`. Gives whether it is done.
+    ///
+    /// # Errors
+    /// As [`Self::advance_snapshot_work`].
+    pub async fn finish_snapshot_work(
+        &self,
+        bucket: BucketId,
+        time: Duration,
+    ) -> Result<bool, Failure> {
+        let clock = &self.inner.runtime.clock;
+        let end = clock.monotonic().saturating_add(time);
+        while self.advance_snapshot_work(bucket).await? != WorkStep::Done {
+            if clock.monotonic() >= end {
+                return Ok(false);
+            }
+        }
+        Ok(true)
+    }
+
+    /// Does one step of a bucket's work.
+    ///
+    /// # Errors
+    /// Those of the store and of keys. The step can be repeated.
+    pub async fn advance_snapshot_work(&self, bucket: BucketId) -> Result<WorkStep, Failure> {
+        let Some((work, revision)) = self.read_work(bucket).await? else {
+            return Ok(WorkStep::Done);
+        };
+        let passed = match work.source {
+            Some(source) => Box::pin(self.fill_page(&work, source)).await,
+            None => Box::pin(self.free_page(&work)).await,
+        };
+        let passed = match passed {
+            // Another process has ended the fork, and its snapshot with it.
+            Err(_) if self.read_work(bucket).await?.is_none_or(|(_, now)| now != revision) => None,
+            passed => passed?,
+        };
+        let Some((count, after)) = passed else { return Ok(WorkStep::Advanced(0)) };
+        let (mut batch, key) = (Batch::default(), snapshot::work_key(bucket));
+        batch.unchanged(key.clone(), Some(revision));
+        match (after, work.source) {
+            (Some(after), _) => {
+                batch.put(key, SnapshotWork { after: Some(after), ..work }.encode());
+                self.commit_once(batch).await?;
+            }
+            (None, None) => {
+                batch.write(Write::Delete(key));
+                self.commit_once(batch).await?;
+            }
+            (None, Some(source)) => {
+                match Box::pin(self.end_fill((&work, revision), source)).await {
+                    Ok(_) | Err(Failure::Snapshot(SnapshotError::NoSuchSnapshot)) => {}
+                    Err(failure) => return Err(failure),
+                }
+            }
+        }
+        Ok(WorkStep::Advanced(count as u64))
+    }
+
+    /// Prepares the deletion of a bucket without snapshots: stops the filling of a fork, and frees what snapshots kept.
+    pub(crate) async fn end_snapshot_work(&self, bucket: BucketId) -> Result<(), Failure> {
+        while let Some((work, revision)) = self.read_work(bucket).await? {
+            match work.source {
+                Some(source) => drop(self.end_fill((&work, revision), source).await?),
+                None => drop(self.advance_snapshot_work(bucket).await?),
+            }
+        }
+        Ok(())
+    }
+
+    async fn read_work(
+        &self,
+        bucket: BucketId,
+    ) -> Result<Option<(SnapshotWork, Revision)>, Failure> {
+        Ok(control::read(&*self.inner.kv, &snapshot::work_key(bucket)).await?)
+    }
+
+    /// Removes the former heads behind `work.after` that no snapshot sees. The result is that of [`Self::fill_page`].
+    async fn free_page(
+        &self,
+        work: &SnapshotWork,
+    ) -> Result<Option<(usize, Option<String>)>, Failure> {
+        let home = Home::of(work.bucket);
+        let (bucket, list) = match self.read_setting::<SnapshotList>(home).await {
+            Err(Failure::NoSuchBucket) => return Ok(Some((0, None))),
+            read => read?,
+        };
+        let (list, all) = (list.unwrap_or_default(), snapshot::former_range(home, ""));
+        let rest = match &work.after {
+            Some(key) => all.starting_at(snapshot::former_range_of_key(home, key).end().clone()),
+            None => Some(all),
+        };
+        let Some(rest) = rest else { return Ok(Some((0, None))) };
+        let page = self.inner.kv.scan(&rest, FORMER_HEADS_PER_STEP, Direction::Forward).await?;
+        let (mut entries, mut last) = (page.entries, None);
+        if let Some(entry) = entries.last().filter(|_| page.more).cloned() {
+            // The position is a key, so the page ends with all records of one.
+            let key = key_of(&entry)?;
+            let of_key =
+                snapshot::former_range_of_key(home, &key).starting_at(entry.key.successor());
+            if let Some(range) = of_key {
+                let mut more = kv::Cursor::live(&*self.inner.kv, range);
+                while let Some(entry) = more.next().await? {
+                    entries.push(entry);
+                }
+            }
+            last = Some(key);
+        }
+        let mut removals = Vec::new();
+        for entry in &entries {
+            let former = FormerHead::decode(&entry.value)?;
+            // A snapshot that is newer than the list may see a record of a later epoch.
+            if former.until <= bucket.flags.epoch && !list.sees(&former) {
+                removals.push(self.remove_former_head(&bucket, entry, former));
+            }
+        }
+        let done: Vec<bool> =
+            stream::iter(removals).buffer_unordered(COMMITS_AT_ONCE).try_collect().await?;
+        Ok((!done.contains(&false)).then_some((entries.len(), last)))
+    }
+
+    /// The last former head of a kept version frees it. `false` after a conflict.
+    async fn remove_former_head(
+        &self,
+        bucket: &BucketState,
+        entry: &Entry,
+        former: FormerHead,
+    ) -> Result<bool, Failure> {
+        let key = key_of(entry)?;
+        let (place, mut ledger) = (Place { home: bucket.home, key: &key }, Ledger::new(self.now()));
+        ledger.bucket_unchanged(bucket);
+        ledger.use_reserve();
+        ledger.guard(Guard::Exists(entry.key.clone()));
+        ledger.delete(entry.key.clone());
+        let [kept] = self.look([place.kept_key(former.version)]).await?;
+        match StoredVersion::from_look_up(kept, false)? {
+            None => ledger.guard(Guard::Absent(place.kept_key(former.version))),
+            Some(kept) => {
+                match self.find_former_head_of(place, former.version, Some(&entry.key)).await? {
+                    Some(other) => ledger.guard(Guard::Exists(other)),
+                    None => ledger.free(place, &kept)?,
+                }
+            }
+        }
+        Ok(self.commit_once(ledger.finish()).await?.is_committed())
+    }
+}
+
+fn key_of(former: &Entry) -> Result<String, Failure> {
+    let parsed = snapshot::parse_former_key(former.key.as_bytes());
+    Ok(parsed.ok_or(Failure::Damaged(FormerHead::NAME))?.1)
+}

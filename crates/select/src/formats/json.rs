@@ -1,0 +1,165 @@
+//! JSON. A document of any size streams along the path after `FROM`, so only one record is in memory.
+
+use std::fmt;
+use std::ops::Range;
+
+use saved_files::Allowance;
+use serde::Deserialize as _;
+use serde::de::{self, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
+
+use super::{TextInput, from_start, from_within};
+use crate::error::{SelectError, SelectResult};
+use crate::query::PathStep;
+use crate::scan::Scan;
+use crate::value::Node;
+use crate::{RECORD_MAX_BYTES, SelectSource};
+
+/// The parser needs a byte for each level of a value that it skips.
+const SKIPPED_MAX_BYTES: u64 = 16 << 20;
+const TOO_LONG: &str = "a record is longer than 1 MiB, or a value beside the records than 16 MiB; name the records, as in FROM S3Object[*].items[*]";
+
+pub(super) fn read_lines(
+    source: &dyn SelectSource,
+    range: Range<u64>,
+    scan: &mut Scan<'_>,
+) -> SelectResult<u64> {
+    let (mut input, offset) = match range.start {
+        0 => (from_start(source)?, 0),
+        _ => from_within(source, &range, 1)?,
+    };
+    if range.start > 0 {
+        input.line(0, RECORD_MAX_BYTES)?;
+    }
+    let mut walk = PathWalk::new(scan);
+    while walk.scan.wants_more() && offset + input.consumed() < range.end {
+        walk.row += 1;
+        let Some(line) = input.line(walk.row, RECORD_MAX_BYTES)? else { break };
+        if !line.trim_ascii().is_empty() {
+            let mut json = serde_json::Deserializer::from_slice(line);
+            let read = walk.root().deserialize(&mut json).and_then(|()| json.end());
+            walk.conclude(read, |walk, error| {
+                format!("row {} is no JSON value of its own ({error}); other layouts need the type DOCUMENT", walk.row)
+            })?;
+        }
+    }
+    Ok(input.consumed())
+}
+
+pub(super) fn read_document(mut input: TextInput, scan: &mut Scan<'_>) -> SelectResult<u64> {
+    let mut walk = PathWalk { counts_records: true, ..PathWalk::new(scan) };
+    let mut json = serde_json::Deserializer::from_reader(walk.left.bound(&mut input, TOO_LONG));
+    while walk.scan.wants_more() {
+        walk.left.renew(SKIPPED_MAX_BYTES);
+        // Succeeds at the end of the file, and otherwise leaves the next value unread.
+        let read = match json.end() {
+            Ok(()) => break,
+            Err(error) if error.is_io() => Err(error),
+            Err(_) => walk.root().deserialize(&mut json),
+        };
+        walk.conclude(read, |_, error| format!("the file is no JSON: {error}"))?;
+    }
+    drop(json);
+    Ok(input.consumed())
+}
+
+struct PathWalk<'s, 'a> {
+    scan: &'s mut Scan<'a>,
+    left: Allowance,
+    /// The number of the line, or of the record if `counts_records`.
+    row: u64,
+    counts_records: bool,
+    /// The reason for which the walk has stopped the parser.
+    outcome: Option<SelectResult<()>>,
+}
+
+/// A value from which these steps lead to records.
+struct OnPath<'w, 's, 'a>(&'w mut PathWalk<'s, 'a>, &'a [PathStep]);
+
+impl<'s, 'a> PathWalk<'s, 'a> {
+    fn new(scan: &'s mut Scan<'a>) -> Self {
+        Self { scan, left: Allowance::default(), row: 0, counts_records: false, outcome: None }
+    }
+
+    fn root(&mut self) -> OnPath<'_, 's, 'a> {
+        let query = self.scan.query;
+        OnPath(self, &query.from)
+    }
+
+    fn conclude(
+        &mut self,
+        read: serde_json::Result<()>,
+        describe: impl Fn(&Self, &serde_json::Error) -> String,
+    ) -> SelectResult<()> {
+        match (self.outcome.take(), read) {
+            (Some(outcome), _) => outcome,
+            (None, Ok(())) => Ok(()),
+            (None, Err(error)) if error.is_io() => Err(std::io::Error::from(error).into()),
+            (None, Err(error)) => Err(SelectError::new("JSONParsingError", describe(self, &error))),
+        }
+    }
+}
+
+impl<'de> DeserializeSeed<'de> for OnPath<'_, '_, '_> {
+    type Value = ();
+
+    fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<(), D::Error> {
+        let Self(walk, []) = self else { return json.deserialize_any(self) };
+        walk.left.renew(RECORD_MAX_BYTES as u64);
+        let record = Node::deserialize(json)?;
+        walk.row += u64::from(walk.counts_records);
+        let taken = walk.scan.take_tree(&record, walk.row);
+        if taken.is_err() || !walk.scan.wants_more() {
+            walk.outcome = Some(taken);
+            return Err(de::Error::custom("stopped"));
+        }
+        Ok(())
+    }
+}
+
+/// A path finds no records in a scalar.
+macro_rules! skip_scalars {
+    ($($method:ident($($kind:ty)?);)*) => {$(
+        fn $method<E>(self $(, _: $kind)?) -> Result<(), E> {
+            Ok(())
+        }
+    )*};
+}
+
+impl<'de> Visitor<'de> for OnPath<'_, '_, '_> {
+    type Value = ();
+
+    fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        out.write_str("JSON")
+    }
+
+    skip_scalars! { visit_unit(); visit_bool(bool); visit_i64(i64); visit_u64(u64); visit_f64(f64); visit_str(&str); }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
+        let Self(walk, steps) = self;
+        for index in 0.. {
+            walk.left.renew(SKIPPED_MAX_BYTES);
+            let has_item = match [PathStep::Each, PathStep::Index(index)].contains(&steps[0]) {
+                true => items.next_element_seed(OnPath(walk, &steps[1..]))?.is_some(),
+                false => items.next_element::<IgnoredAny>()?.is_some(),
+            };
+            if !has_item {
+                break;
+            }
+        }
+        Ok(())
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<(), A::Error> {
+        let Self(walk, steps) = self;
+        loop {
+            walk.left.renew(SKIPPED_MAX_BYTES);
+            match members.next_key::<String>()? {
+                None => return Ok(()),
+                Some(name) if steps[0] == PathStep::Each || steps[0].names(&name) => {
+                    members.next_value_seed(OnPath(walk, &steps[1..]))?;
+                }
+                Some(_) => drop(members.next_value::<IgnoredAny>()?),
+            }
+        }
+    }
+}

@@ -1,0 +1,170 @@
+//! Queries on files in memory. `conformance` compares random ones with DuckDB, also on Parquet.
+
+use super::*;
+
+const PEOPLE: &str =
+    "name,age,year\nAda,36,1815-12-10T\n\"Li, Bo\",,2001-02-28T10:00+01:00\nCy,7,\n";
+const ORDERS: &str = r#"{"shop": "x", "orders": [{"id": 1, "tags": ["a", "b"], "to": {"z": 1.5, "City": null}}, {"id": "2"}]}"#;
+
+fn select(input: InputFormat, file: &str, sql: &str, range: Option<Range<u64>>) -> String {
+    let output = match input {
+        InputFormat::Csv(..) => OutputFormat::Csv(CsvDialect::default(), false),
+        _ => OutputFormat::Json("\n".to_owned()),
+    };
+    let request = SelectRequest { expression: sql.to_owned(), input, output, range, now_ms: 0 };
+    let source = Arc::new(file.as_bytes().to_vec());
+    let work = move || {
+        let mut result = Vec::new();
+        match run(&request, source, &mut result) {
+            Ok(_) => String::from_utf8(result).unwrap().trim_end().replace('\n', "/"),
+            Err(error) => error.to_string(),
+        }
+    };
+    std::thread::Builder::new().stack_size(STACK_BYTES).spawn(work).unwrap().join().unwrap()
+}
+
+fn csv(file: &str, sql: &str) -> String {
+    select(InputFormat::Csv(CsvDialect::default(), CsvHeader::Use), file, sql, None)
+}
+
+#[test]
+fn queries_on_csv() {
+    for (sql, expected) in [
+        ("select s.* from S3Object s limit 1", "Ada,36,1815-12-10T"),
+        (
+            "SELECT s.NAME, _2 + 1 FROM s3object AS s WHERE age > 10 OR age IS NULL;",
+            "Ada,37/\"Li, Bo\",",
+        ),
+        (
+            "select count(*), count(age), sum(age), avg(age), min(age), max(lower(name)) from S3Object",
+            "3,2,43,21.5,7,\"li, bo\"",
+        ),
+        ("select sum(age) from S3Object where false", ""),
+        ("select name from S3Object where age not in [7, 8] and name like '_d%'", "Ada"),
+        ("select name from S3Object where age between 7 and 7 and _9 is missing", "Cy"),
+        ("select extract(year from year) from S3Object where year is not null", "1815/2001"),
+        (
+            "select case when age < 18 then 'child' else 'other' end from S3Object",
+            "other/other/child",
+        ),
+    ] {
+        assert_eq!(csv(PEOPLE, sql), expected, "{sql}");
+    }
+}
+
+#[test]
+fn functions_follow_the_examples_of_aws() {
+    for (call, expected) in [
+        ("substring('123456789', -4, 7) || substring('123456789' from 8)", "1289"),
+        ("trim(leading from '  a ') || trim(both '12' from '1112211b2') || trim(' c ')", "a bc"),
+        (
+            "7 / 2, 7 / 2.0, -7 % 4, cast('1.9' as int), coalesce(null, missing, 3), nullif(1, 1)",
+            "3,3.5,-3,1,3,",
+        ),
+        ("'5%' like '_!%' escape '!', 'abcbd' like '%b_', char_length('ä')", "true,true,1"),
+        ("date_add(month, 13, to_timestamp('2010-01-31T'))", "2011-02-28T00:00:00Z"),
+        ("date_diff(year, to_timestamp('2010T'), to_timestamp('2011-12-31T'))", "1"),
+        (
+            "date_diff(day, to_timestamp('2010-01-01T23:00Z'), to_timestamp('2010-01-02T01:00Z'))",
+            "0",
+        ),
+        (
+            "to_string(to_timestamp('1969-07-20T20:18+08:00'), 'MMM d y h:mm a ''at'' XXX')",
+            "Jul 20 1969 8:18 PM at +08:00",
+        ),
+        ("utcnow()", "1970-01-01T00:00:00Z"),
+    ] {
+        assert_eq!(
+            csv(PEOPLE, &format!("select {call} from S3Object limit 1")),
+            expected,
+            "{call}"
+        );
+    }
+}
+
+#[test]
+fn queries_on_json() {
+    for (sql, expected) in [
+        ("select * from S3Object[*].orders[0].to", r#"{"z":1.5,"City":null}"#),
+        (
+            "select o.id, o.to.city, o.tags[1] from S3Object[*].orders[*] o",
+            r#"{"id":1,"city":null,"_3":"b"}/{"id":"2"}"#,
+        ),
+        (
+            "select o.tags as t from S3Object[*].orders[*] o where 'b' in o.tags",
+            r#"{"t":["a","b"]}"#,
+        ),
+        ("select count(*) from S3Object[*].orders[*] where orders.to is missing", r#"{"_1":1}"#),
+        ("select * from S3Object[*].orders[*].tags[*] limit 1", r#"{"_1":"a"}"#),
+    ] {
+        for input in [InputFormat::JsonLines, InputFormat::JsonDocument] {
+            assert_eq!(select(input, ORDERS, sql, None), expected, "{sql}");
+        }
+    }
+    let long = format!("[{}1]", "1234567,".repeat(200_000));
+    let count = |from| {
+        select(InputFormat::JsonDocument, &long, &format!("select count(*) from {from}"), None)
+    };
+    assert_eq!(count("S3Object[*][*]"), r#"{"_1":200001}"#);
+    assert!(count("S3Object").starts_with("OverMaxRecordSize"));
+}
+
+#[test]
+fn numbers_keep_their_meaning() {
+    assert_eq!(
+        csv("a,b\n1000,200\n9,10\nx,y\n", "select int(a) from S3Object where a > b"),
+        "1000"
+    );
+    let long = |sql| select(InputFormat::JsonLines, r#"{"id": 12345678901234567890}"#, sql, None);
+    assert_eq!(long("select _1.id from S3Object"), r#"{"id":"12345678901234567890"}"#);
+    assert!(long("select * from S3Object where id = 12345678901234567891").contains("Overflow"));
+}
+
+#[test]
+fn ranges_that_meet_give_each_record_once() {
+    let csv = InputFormat::Csv(CsvDialect::default(), CsvHeader::Use);
+    for (input, file) in [
+        (csv, "a\r\n1\r\n22\r\n\r\n3"),
+        (InputFormat::JsonLines, "{\"a\":1}\r\n\n{\"a\":22}\n{\"a\":3}"),
+    ] {
+        let part = |range| select(input.clone(), file, "select a from S3Object", range);
+        for cut in 0..file.len() as u64 + 2 {
+            let halves = [part(Some(0..cut)), part(Some(cut..u64::MAX))].join("/");
+            assert_eq!(halves.trim_matches('/'), part(None), "{cut}");
+        }
+    }
+}
+
+#[test]
+fn faults_name_their_place_and_cause() {
+    let nested = format!("select {}1{} from S3Object", "(".repeat(500), ")".repeat(500));
+    let negations = format!("select {}1 from S3Object", "not ".repeat(500));
+    for (file, sql, expected) in [
+        ("a\n1\n\nx\n", "select sum(a) from S3Object", "CastFailed: row 4: \"x\" is no number"),
+        (
+            "a;b\n1;2\n",
+            "select b from S3Object",
+            "row 1 is one field with ';' in it; set FieldDelimiter",
+        ),
+        ("a;b\n1;2\n", "select _2 from S3Object", "set FieldDelimiter"),
+        (
+            PEOPLE,
+            "select \"Name\" from S3Object",
+            "no column \"Name\": the columns are name, age, year",
+        ),
+        (PEOPLE, "select name, count(*) from S3Object", "each column must be one"),
+        (PEOPLE, "select name from S3Object order by 1", "no joins, GROUP BY or ORDER BY"),
+        (PEOPLE, "select 1 / 0 from S3Object", "division by zero"),
+        (PEOPLE, "select 9223372036854775807 + 1 from S3Object", "IntegerOverflow"),
+        (PEOPLE, &nested, "over 64 levels"),
+        (PEOPLE, &negations, "ParseUnexpectedToken"),
+        (
+            PEOPLE,
+            &format!("select {}1 from S3Object", "1+".repeat(3000)),
+            "over 2,048 names and operators",
+        ),
+    ] {
+        assert!(csv(file, sql).contains(expected), "{}", csv(file, sql));
+    }
+    assert_eq!(csv("a\n1", &format!("select {}1 from S3Object", "1+".repeat(2000))), "2001");
+}

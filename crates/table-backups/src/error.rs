@@ -1,0 +1,128 @@
+//! The errors of requests and of steps.
+
+use kv::KvError;
+use objects::{GetError, PutError};
+use tenancy::Refusal;
+use types::{ErrorKind, UnixMillis};
+
+/// A request was refused, or a step has failed.
+#[derive(Debug, thiserror::Error)]
+pub enum BackupError {
+    /// There is no such backup, export or import.
+    #[error("not found")]
+    NotFound,
+    /// The backup is being made or restored.
+    #[error("The backup is still CREATING, or a restore reads it. Try again when that has ended.")]
+    InUse,
+    /// The table has no point-in-time recovery.
+    #[error("Point in time recovery is not enabled for the table.")]
+    NoRecovery,
+    /// The time lies before this earliest one, or in the future.
+    #[error("The time is not within the table's restorable window.")]
+    OutsideWindow(UnixMillis),
+    /// The tenant has the most transfers under way.
+    #[error(
+        "A tenant runs up to 50 backups, restores, exports and imports at once. Try again later."
+    )]
+    TooMany,
+    /// The cluster does not use format 3.
+    #[error(
+        "Backups of tables need a finalized upgrade: the operator runs `undercroft upgrade finalize`."
+    )]
+    NotFinalized,
+    /// A retry cannot help: AWS's code for the fault, and its cause.
+    #[error("{1}")]
+    Failed(&'static str, String),
+    /// The table cannot be deleted.
+    #[error(transparent)]
+    Delete(#[from] tables::DeleteError),
+    /// The new table cannot be made.
+    #[error(transparent)]
+    Create(#[from] tables::CreateError),
+    /// The engine of tables or the store has failed.
+    #[error(transparent)]
+    Tables(#[from] tables::Failure),
+    /// The engine of objects has failed.
+    #[error(transparent)]
+    Objects(#[from] objects::Failure),
+}
+
+impl BackupError {
+    pub(crate) fn damaged(what: &str) -> Self {
+        Self::Failed("DataCorrupted", format!("{what} is missing or damaged"))
+    }
+
+    /// The code and the cause, unless a later attempt may succeed.
+    pub(crate) fn permanent(&self) -> Option<(&'static str, String)> {
+        let code = match self {
+            Self::Failed(code, _) => code,
+            Self::Tables(tables::Failure::NoTable) => {
+                return Some((
+                    "TableNotFound",
+                    "the table was deleted, or its log has got a gap".to_owned(),
+                ));
+            }
+            Self::Tables(tables::Failure::Quota(_)) | Self::Objects(objects::Failure::Quota(_)) => {
+                "QuotaExceeded"
+            }
+            Self::Objects(failure) if failure.kind() == ErrorKind::Corrupt => "DataCorrupted",
+            Self::Objects(failure)
+                if [ErrorKind::Denied, ErrorKind::Invalid].contains(&failure.kind()) =>
+            {
+                "S3AccessDenied"
+            }
+            _ => return None,
+        };
+        Some((code, self.to_string()))
+    }
+}
+
+impl From<KvError> for BackupError {
+    fn from(error: KvError) -> Self {
+        Self::Tables(error.into())
+    }
+}
+
+impl From<kv::InvalidKey> for BackupError {
+    fn from(error: kv::InvalidKey) -> Self {
+        KvError::from(error).into()
+    }
+}
+
+impl From<kv::Contended> for BackupError {
+    fn from(_: kv::Contended) -> Self {
+        Self::Tables(tables::Failure::Contended)
+    }
+}
+
+impl From<Refusal> for BackupError {
+    fn from(refusal: Refusal) -> Self {
+        match refusal {
+            Refusal::Kv(error) => error.into(),
+            Refusal::NoSuchBucket => {
+                Self::Failed("S3NoSuchBucket", "the bucket does not exist".to_owned())
+            }
+            Refusal::AccessDenied => {
+                Self::Failed("S3AccessDenied", "a policy denies access to the bucket".to_owned())
+            }
+        }
+    }
+}
+
+impl From<PutError> for BackupError {
+    fn from(error: PutError) -> Self {
+        match error {
+            PutError::Failure(failure) => failure.into(),
+            other => Self::Failed("S3WriteFailed", other.to_string()),
+        }
+    }
+}
+
+impl From<GetError> for BackupError {
+    fn from(error: GetError) -> Self {
+        match error {
+            GetError::Failure(failure) => failure.into(),
+            other => Self::Failed("S3ReadFailed", other.to_string()),
+        }
+    }
+}

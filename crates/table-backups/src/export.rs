@@ -1,0 +1,149 @@
+//! Writes an export in AWS's layout: `PREFIX/AWSDynamoDB/ID/`, with `data/*.json.gz` and two manifests.
+
+use std::io::Write as _;
+
+use base64::Engine as _;
+use base64::prelude::BASE64_STANDARD;
+use objects::{ChecksumAlgorithm, ChecksumValue, PutRequest};
+use serde_json::json;
+use tables::Item;
+use tenancy::Refusal;
+use tenancy::action::PutObject;
+use tenancy::policy::KeyValues;
+use time::OffsetDateTime;
+use time::format_description::well_known::Rfc3339;
+use types::{UnixMillis, hex};
+
+use crate::TableBackups;
+use crate::error::BackupError;
+use crate::store::object_key;
+use crate::transfer::{BucketFolder, Transfer};
+
+impl BucketFolder {
+    /// The start of the keys of all exports to this folder.
+    pub fn exports(prefix: &str) -> String {
+        match prefix.trim_end_matches('/') {
+            "" => "AWSDynamoDB/".to_owned(),
+            folder => format!("{folder}/AWSDynamoDB/"),
+        }
+    }
+
+    /// The key of one file of the export `id`.
+    pub fn export_key(&self, id: &str, name: &str) -> String {
+        format!("{}{id}/{name}", Self::exports(&self.prefix))
+    }
+}
+
+fn md5(bytes: &[u8]) -> Vec<u8> {
+    ChecksumValue::of(ChecksumAlgorithm::Md5, bytes).as_bytes().to_vec()
+}
+
+fn iso(at: UnixMillis) -> Option<String> {
+    OffsetDateTime::from_unix_timestamp_nanos(i128::from(at.0) * 1_000_000)
+        .ok()?
+        .format(&Rfc3339)
+        .ok()
+}
+
+/// The line of `manifest-files.json` waits among the transfer's own files.
+fn line_name(transfer: &Transfer, number: u64) -> String {
+    format!("{}/line-{number:010}", transfer.id)
+}
+
+impl TableBackups {
+    /// A repetition writes the same bytes.
+    pub(crate) async fn export_file(
+        &self,
+        transfer: &Transfer,
+        to: &BucketFolder,
+        number: u64,
+        items: &[Item],
+    ) -> Result<(), BackupError> {
+        let file = runtime::off_the_runtime(|| {
+            let mut file = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+            items
+                .iter()
+                .try_for_each(|item| file.write_all(((self.write_item)(item) + "\n").as_bytes()))
+                .and_then(|()| file.finish())
+        });
+        let (file, name) =
+            (file.expect("a vector takes any bytes"), format!("data/{number:010}.json.gz"));
+        let digest = md5(&file);
+        let line = json!({
+            "itemCount": items.len(),
+            "md5Checksum": BASE64_STANDARD.encode(&digest),
+            "etag": hex::encode(&digest),
+            "dataFileS3Key": to.export_key(&transfer.id, &name),
+        });
+        self.put_exported(transfer, to, &name, file).await?;
+        self.store(transfer.table.owner)
+            .await?
+            .create(&line_name(transfer, number), format!("{line}\n").into())
+            .await
+            .map(drop)
+    }
+
+    /// The summary comes last, so a reader who finds it finds everything.
+    pub(crate) async fn write_manifests(
+        &self,
+        transfer: &Transfer,
+        to: &BucketFolder,
+        at: UnixMillis,
+    ) -> Result<(), BackupError> {
+        let (Transfer { id, table, .. }, mut lines) = (transfer, Vec::new());
+        let store = self.store(table.owner).await?;
+        for number in 0..transfer.files {
+            lines.extend_from_slice(&store.read(&line_name(transfer, number)).await?);
+        }
+        let arn = format!("arn:aws:dynamodb:{}:{}:table/{}", self.region, table.owner, table.name);
+        let summary = json!({
+            "version": "2020-06-30",
+            "exportArn": format!("{arn}/export/{id}"),
+            "startTime": iso(transfer.began_at_ms),
+            "endTime": iso(self.runtime.clock.now()),
+            "tableArn": arn,
+            "exportTime": iso(at),
+            "s3Bucket": to.bucket,
+            "s3Prefix": Some(&to.prefix).filter(|prefix| !prefix.is_empty()),
+            "s3SseAlgorithm": "AES256",
+            "s3SseKmsKeyId": null,
+            "manifestFilesS3Key": to.export_key(id, "manifest-files.json"),
+            "billedSizeBytes": transfer.bytes,
+            "itemCount": transfer.items,
+            "outputFormat": "DYNAMODB_JSON",
+        });
+        for (name, bytes) in
+            [("manifest-files", lines), ("manifest-summary", summary.to_string().into_bytes())]
+        {
+            self.put_exported(
+                transfer,
+                to,
+                &format!("{name}.md5"),
+                hex::encode(&md5(&bytes)).into(),
+            )
+            .await?;
+            self.put_exported(transfer, to, &format!("{name}.json"), bytes).await?;
+        }
+        Ok(())
+    }
+
+    async fn put_exported(
+        &self,
+        transfer: &Transfer,
+        to: &BucketFolder,
+        name: &str,
+        bytes: Vec<u8>,
+    ) -> Result<(), BackupError> {
+        let place = (to.bucket.clone(), object_key(&to.export_key(&transfer.id, name))?);
+        let proof =
+            self.as_owner::<PutObject>(transfer.table.owner, place, &KeyValues::new()).await?;
+        if proof.resource().bucket.id != to.bucket_id {
+            return Err(Refusal::NoSuchBucket.into());
+        }
+        let media_type =
+            if name.ends_with(".gz") { "application/gzip" } else { "application/json" };
+        Box::pin(self.objects.put_object(proof, PutRequest::of_bytes(bytes.into(), media_type)))
+            .await?;
+        Ok(())
+    }
+}

@@ -1,0 +1,342 @@
+//! Fills a table from the files under a prefix. The first row that is no item fails the import, and is named.
+//!
+//! A compressed file can only be read from its start, so a thread keeps the current one open between the steps. After a
+//! restart it skips the rows that are stored.
+
+use std::io::{self, Read};
+use std::sync::Arc;
+
+use base64::Engine as _;
+use bytes::{Buf as _, Bytes};
+use futures::StreamExt as _;
+use objects::{EtagCondition, GetRequest, ListRequest, OutputStream};
+use saved_files::{CsvDialect, CsvReader, FileError, Input, decompressed};
+use tables::definition::{Definition, KeyKind};
+use tables::value::item_size;
+use tables::{Item, Value};
+use tenancy::Refusal;
+use tenancy::action::{GetObject, ListBucket};
+use tenancy::policy::KeyValues;
+use tokio::runtime::Handle;
+use tokio::sync::mpsc;
+
+use crate::TableBackups;
+use crate::error::BackupError;
+use crate::store::object_key;
+use crate::transfer::{BucketFolder, ImportFormat, Transfer, TransferKind, TransferStage};
+
+const STEP_ROWS: usize = 2048;
+const STEP_BYTES: usize = 1 << 20;
+/// An item of 400 KB may take several times that as JSON.
+const LINE_MAX_BYTES: usize = 4 << 20;
+const STACK_BYTES: usize = 8 << 20;
+/// The files of an export that have no items.
+const MANIFESTS: [&str; 5] = [
+    "manifest-files.json",
+    "manifest-files.md5",
+    "manifest-summary.json",
+    "manifest-summary.md5",
+    "_started",
+];
+
+/// A file whose next items follow the row `rows`.
+pub(crate) struct OpenFile {
+    key: String,
+    rows: u64,
+    pieces: mpsc::Receiver<Result<FilePiece, BackupError>>,
+}
+
+#[derive(Default)]
+struct FilePiece {
+    items: Vec<Item>,
+    bytes: usize,
+    /// The row of the last item.
+    row: u64,
+    is_last: bool,
+}
+
+impl TableBackups {
+    /// Stores the next items, or turns to the next file. Gives whether the import is complete.
+    pub(crate) async fn import_step(&self, transfer: &mut Transfer) -> Result<bool, BackupError> {
+        let (TransferKind::Import { from, format, .. }, TransferStage::Import { key, etag, rows }) =
+            (&transfer.kind, transfer.stage.clone())
+        else {
+            return Ok(true);
+        };
+        let (Some(key), Some(etag)) = (key.clone(), etag) else {
+            return match (self.next_file(transfer, from, key.clone()).await?, key) {
+                (None, None) => {
+                    Err(BackupError::Failed("S3NoSuchKey", "no file has this prefix".to_owned()))
+                }
+                (None, Some(_)) => Ok(true),
+                (Some((key, etag)), _) => {
+                    transfer.stage =
+                        TransferStage::Import { key: Some(key), etag: Some(etag), rows: 0 };
+                    Ok(false)
+                }
+            };
+        };
+        let open = self
+            .open_files
+            .lock()
+            .remove(&transfer.id)
+            .filter(|open| open.key == key && open.rows == rows);
+        let mut open = match open {
+            Some(open) => open,
+            None => self.open_file(transfer, (from, format), (&key, &etag), rows).await?,
+        };
+        let piece = open.pieces.recv().await.unwrap_or_else(|| Err(BackupError::damaged(&key)))?;
+        self.tables.load_items(&transfer.table, &piece.items).await?;
+        transfer.items += piece.items.len() as u64;
+        transfer.bytes += piece.bytes as u64;
+        transfer.stage = TransferStage::Import {
+            key: Some(key),
+            etag: Some(etag).filter(|_| !piece.is_last),
+            rows: piece.row,
+        };
+        if !piece.is_last {
+            self.open_files
+                .lock()
+                .insert(transfer.id.clone(), OpenFile { rows: piece.row, ..open });
+        }
+        Ok(false)
+    }
+
+    /// The key and the ETag of the first file behind `after` that may have items.
+    async fn next_file(
+        &self,
+        transfer: &Transfer,
+        from: &BucketFolder,
+        mut after: Option<String>,
+    ) -> Result<Option<(String, String)>, BackupError> {
+        let mut keys = KeyValues::new();
+        keys.push("s3:prefix", from.prefix.clone());
+        loop {
+            let proof = self
+                .as_owner::<ListBucket>(transfer.table.owner, from.bucket.clone(), &keys)
+                .await?;
+            if proof.resource().id != from.bucket_id {
+                return Err(Refusal::NoSuchBucket.into());
+            }
+            let request = ListRequest {
+                prefix: from.prefix.clone(),
+                after,
+                max: 16,
+                ..ListRequest::default()
+            };
+            let page = Box::pin(self.objects.list_objects(proof, request)).await?;
+            let is_manifest = |key: &str| {
+                key.contains("AWSDynamoDB/")
+                    && key.rsplit('/').next().is_some_and(|name| MANIFESTS.contains(&name))
+            };
+            let found =
+                page.objects.into_iter().find(|object| object.len > 0 && !is_manifest(&object.key));
+            if found.is_some() || page.next.is_none() {
+                return Ok(found.map(|object| (object.key, object.etag)));
+            }
+            after = page.next;
+        }
+    }
+
+    async fn open_file(
+        &self,
+        transfer: &Transfer,
+        (from, format): (&BucketFolder, &ImportFormat),
+        (key, etag): (&str, &str),
+        rows: u64,
+    ) -> Result<OpenFile, BackupError> {
+        let proof = self
+            .as_owner::<GetObject>(
+                transfer.table.owner,
+                (from.bucket.clone(), object_key(key)?),
+                &KeyValues::new(),
+            )
+            .await?;
+        if proof.resource().bucket.id != from.bucket_id {
+            return Err(Refusal::NoSuchBucket.into());
+        }
+        let mut request = GetRequest::default();
+        request.conditions.if_match = Some(EtagCondition::OneOf(vec![etag.to_owned()]));
+        let stream = Box::pin(self.objects.get_object(proof, request)).await?.body;
+        let (sender, pieces) = mpsc::channel(1);
+        let reader = FileReader {
+            table: self.tables.table_of(&transfer.table).await?.0,
+            read_item: self.read_item,
+            sender,
+            stored_rows: rows,
+            piece: FilePiece::default(),
+        };
+        let (name, format, runtime) = (key.to_owned(), format.clone(), Handle::current());
+        let read = move || {
+            reader.run(
+                &name,
+                &format,
+                BlockingFile { runtime, stream, piece: Bytes::new(), failure: None },
+            )
+        };
+        runtime::spawn_detached("import", STACK_BYTES, read)
+            .map_err(|_| tables::Failure::Contended)?;
+        Ok(OpenFile { key: key.to_owned(), rows, pieces })
+    }
+}
+
+struct BlockingFile {
+    runtime: Handle,
+    stream: OutputStream,
+    piece: Bytes,
+    /// Set if the store has failed, and not the file.
+    failure: Option<objects::Failure>,
+}
+
+impl Read for BlockingFile {
+    fn read(&mut self, out: &mut [u8]) -> io::Result<usize> {
+        while self.piece.is_empty() {
+            match self.runtime.block_on(self.stream.next()) {
+                Some(Ok(piece)) => self.piece = piece,
+                ended => {
+                    self.stream = Box::pin(futures::stream::empty());
+                    self.failure =
+                        self.failure.take().or(ended.and_then(Result::err).map(Into::into));
+                    return if self.failure.is_some() {
+                        Err(io::ErrorKind::Other.into())
+                    } else {
+                        Ok(0)
+                    };
+                }
+            }
+        }
+        let len = out.len().min(self.piece.len());
+        self.piece.copy_to_slice(&mut out[..len]);
+        Ok(len)
+    }
+}
+
+/// Turns the rows of one file into items. An error is the text for the user.
+struct FileReader {
+    table: Arc<tables::schema::table::Table>,
+    read_item: fn(&[u8]) -> Result<Item, String>,
+    sender: mpsc::Sender<Result<FilePiece, BackupError>>,
+    stored_rows: u64,
+    piece: FilePiece,
+}
+
+impl FileReader {
+    fn run(mut self, name: &str, format: &ImportFormat, mut file: BlockingFile) {
+        let input = decompressed(&mut file)
+            .map_err(FileError::from)
+            .and_then(Input::new)
+            .map_err(|error| error.to_string());
+        let read = input.and_then(|input| match format {
+            ImportFormat::Json => self.read_json(input),
+            ImportFormat::Csv(field, names) => self.read_csv(
+                CsvReader::new(input, CsvDialect { field: *field, ..CsvDialect::default() }),
+                names.clone(),
+            ),
+        });
+        drop(self.sender.blocking_send(match (file.failure.take(), read) {
+            (Some(failure), _) => Err(failure.into()),
+            (None, Err(cause)) => {
+                let cause = &cause[..cause.floor_char_boundary(500)];
+                Err(BackupError::Failed(
+                    "ItemValidationError",
+                    format!("{name}: {cause}. No table was made."),
+                ))
+            }
+            (None, Ok(())) => Ok(FilePiece { is_last: true, ..self.piece }),
+        }));
+    }
+
+    fn read_json(&mut self, mut input: Input<impl Read>) -> Result<(), String> {
+        for row in 1.. {
+            let Some(line) = input.line(row, LINE_MAX_BYTES).map_err(|error| error.to_string())?
+            else {
+                break;
+            };
+            if row > self.stored_rows && !line.trim_ascii().is_empty() {
+                self.take(row, (self.read_item)(line))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn read_csv(
+        &mut self,
+        mut csv: CsvReader<impl Read>,
+        mut names: Option<Vec<String>>,
+    ) -> Result<(), String> {
+        while csv.advance().map_err(|error| error.to_string())? {
+            let separator = csv.likely_separator();
+            let hint = || {
+                separator
+                    .map(|it| format!("; it has {it:?} in its only field, so set the Delimiter"))
+                    .unwrap_or_default()
+            };
+            let Some(names) = &names else {
+                let header = Vec::from_iter(csv.fields().map(|name| name.trim().to_owned()));
+                if let Some(key) =
+                    self.table.definition.keys.all().find(|key| !header.contains(&key.name))
+                {
+                    return Err(format!(
+                        "row {} names no column {:?}{}",
+                        csv.number(),
+                        key.name,
+                        hint()
+                    ));
+                }
+                names = Some(header);
+                continue;
+            };
+            if csv.number() > self.stored_rows {
+                let item = csv_item(&self.table.definition, names, &Vec::from_iter(csv.fields()));
+                self.take(csv.number(), item.map_err(|cause| cause + &hint()))?;
+            }
+        }
+        Ok(())
+    }
+
+    fn take(&mut self, row: u64, item: Result<Item, String>) -> Result<(), String> {
+        let admitted = item.and_then(|item| {
+            self.table.definition.admit(&item).map(|()| item).map_err(|error| error.to_string())
+        });
+        let item = admitted.map_err(|cause| format!("row {row}: {cause}"))?;
+        (self.piece.row, self.piece.bytes) = (row, self.piece.bytes + item_size(&item));
+        self.piece.items.push(item);
+        if self.piece.items.len() >= STEP_ROWS || self.piece.bytes >= STEP_BYTES {
+            self.sender
+                .blocking_send(Ok(std::mem::take(&mut self.piece)))
+                .map_err(|_| "the import has ended")?;
+        }
+        Ok(())
+    }
+}
+
+/// As on AWS, keys have their types, all else is text, and an empty field is no attribute.
+fn csv_item(definition: &Definition, names: &[String], fields: &[&str]) -> Result<Item, String> {
+    if fields.len() < names.len() || fields[names.len()..].iter().any(|field| !field.is_empty()) {
+        return Err(format!("it has {} fields, and the header {}", fields.len(), names.len()));
+    }
+    let mut item = Item::new();
+    for (name, field) in names.iter().zip(fields).filter(|(_, field)| !field.is_empty()) {
+        let mut keys =
+            definition.keys.all().chain(definition.indexes().flat_map(|index| index.keys.all()));
+        let value = match keys.find(|key| key.name == *name).map(|key| key.kind) {
+            Some(KeyKind::Number) => field.trim().parse().ok().map(Value::Number),
+            Some(KeyKind::Binary) => base64::prelude::BASE64_STANDARD
+                .decode(field.trim())
+                .ok()
+                .map(|it| Value::Binary(it.into())),
+            Some(KeyKind::String) | None => Some(Value::String((*field).to_owned())),
+        };
+        if item
+            .insert(
+                name.clone(),
+                value
+                    .ok_or_else(|| format!("{field:?} does not have the type of the key {name}"))?,
+            )
+            .is_some()
+        {
+            return Err(format!("two columns have the name {name:?}"));
+        }
+    }
+    Ok(item)
+}

@@ -1,0 +1,400 @@
+//! Begins, finds and deletes transfers. Each begins in one commit with its change to a table.
+
+use kv::Batch;
+use tables::DeleteError;
+use tables::definition::Definition;
+use tables::engine::{Description, ReadsCuts, TableHandle};
+use tables::recovery::{RECOVERY_MAX_DAYS, RecoveryWindow, TableOrigin};
+use tables::schema::table::Table;
+use tables::settings::Settings;
+use tenancy::action::{
+    Action, BatchWriteItem, CreateBackup, DeleteBackup, DeleteTable, ExportTableToPointInTime,
+    ImportTable, RestoreTableFromBackup, RestoreTableToPointInTime, UpdateContinuousBackups,
+};
+use tenancy::{Authorized, TableRef};
+use types::{AccountId, Revision, UnixMillis};
+
+use crate::TableBackups;
+use crate::archiver::LoggedTable;
+use crate::cut::CutReader;
+use crate::error::BackupError;
+use crate::transfer::{
+    BucketFolder, ImportFormat, Transfer, TransferKind, TransferStage, TransferStatus,
+};
+
+const RUNNING_MAX: usize = 50;
+
+/// What a restore reads.
+pub enum RestoreSource {
+    /// The backup of this id.
+    Backup(Authorized<RestoreTableFromBackup>, String),
+    /// A table at this time or else now.
+    Time(Authorized<RestoreTableToPointInTime>, Option<UnixMillis>),
+}
+
+/// The table that a restore or an import makes.
+pub struct RestoreTarget<A: Action> {
+    /// The permission to fill it.
+    pub proof: Authorized<A>,
+    /// Its keys and indexes.
+    pub definition: Definition,
+    /// Its settings.
+    pub settings: Settings,
+}
+
+/// The reader of the cut `id` of `table`, at `time` or else at the commit that begins it.
+fn cut_at(
+    id: u64,
+    table: &Table,
+    time: Option<UnixMillis>,
+    now: UnixMillis,
+) -> Result<CutReader, BackupError> {
+    let log = table.settings.log.as_ref();
+    let earliest = log.and_then(|log| log.window).ok_or(BackupError::NoRecovery)?.earliest(now);
+    // Clients round times to whole seconds.
+    if time.is_some_and(|time| time.seconds() < earliest.seconds() || time > now) {
+        return Err(BackupError::OutsideWindow(earliest));
+    }
+    let time = time.map(|time| time.max(earliest));
+    Ok(CutReader { id, next: time.and(log).map(|log| log.from), time, after: None })
+}
+
+impl TableBackups {
+    /// The id of a new transfer of `owner`, that of its cut, and the time.
+    async fn admit(&self, owner: AccountId) -> Result<(String, u64, UnixMillis), BackupError> {
+        if !tenancy::formats::is_format_3(&*self.kv).await? {
+            return Err(BackupError::NotFinalized);
+        }
+        if self.read_unfinished(Some(owner)).await?.len() >= RUNNING_MAX {
+            return Err(BackupError::TooMany);
+        }
+        let (now, random) = (self.runtime.clock.now(), self.runtime.entropy.nonzero_u64());
+        Ok((format!("{:014}-{:08x}", now.0, random as u32), random, now))
+    }
+
+    /// Stores the transfer that `make` gives for a table, in the commit that begins its cut.
+    async fn begin_copy<A: ReadsCuts>(
+        &self,
+        proof: Authorized<A>,
+        cut: u64,
+        make: &(dyn Fn(&TableHandle, &Description) -> Result<Transfer, BackupError> + Sync),
+    ) -> Result<(Transfer, Description), BackupError> {
+        let made = parking_lot::Mutex::new(None);
+        let user = |table: &TableHandle, described: &Description| {
+            let transfer = make(table, described)?;
+            let mut batch = transfer.batch(None)?;
+            *made.lock() = Some(transfer);
+            LoggedTable::mark(&mut batch, table)?;
+            Ok::<_, BackupError>(batch)
+        };
+        let described = Box::pin(self.tables.begin_cut(proof, cut, &user)).await?;
+        Ok((made.into_inner().expect("the commit had a transfer"), described))
+    }
+
+    /// Turns point-in-time recovery on for so many days, or off.
+    ///
+    /// # Errors
+    /// [`BackupError`].
+    pub async fn set_recovery(
+        &self,
+        proof: Authorized<UpdateContinuousBackups>,
+        days: Option<u8>,
+    ) -> Result<Option<RecoveryWindow>, BackupError> {
+        if !tenancy::formats::is_format_3(&*self.kv).await? {
+            return days.map_or(Ok(None), |_| Err(BackupError::NotFinalized));
+        }
+        let user = |table: &TableHandle, _: &Description| {
+            let mut batch = Batch::default();
+            LoggedTable::mark(&mut batch, table).map(|()| batch).map_err(BackupError::from)
+        };
+        Box::pin(self.tables.set_recovery(proof, days, &user)).await
+    }
+
+    /// Begins a backup of the table as it is now.
+    ///
+    /// # Errors
+    /// [`BackupError`].
+    pub async fn create_backup(
+        &self,
+        proof: Authorized<CreateBackup>,
+        name: &str,
+    ) -> Result<Transfer, BackupError> {
+        Ok(self.back_up(proof, name, None).await?.0)
+    }
+
+    /// Closes a table that has point-in-time recovery. It is deleted once a backup of it is complete.
+    ///
+    /// # Errors
+    /// [`BackupError`].
+    pub async fn delete_table(
+        &self,
+        proof: Authorized<DeleteTable>,
+    ) -> Result<Description, BackupError> {
+        let name = format!("{}$DeletedTableBackup", proof.resource().name);
+        Ok(self.back_up(proof, &name, Some(u64::from(RECOVERY_MAX_DAYS) * 86_400_000)).await?.1)
+    }
+
+    async fn back_up<A: ReadsCuts>(
+        &self,
+        proof: Authorized<A>,
+        name: &str,
+        term_ms: Option<u64>,
+    ) -> Result<(Transfer, Description), BackupError> {
+        let (id, cut, now) = self.admit(proof.resource().owner).await?;
+        self.begin_copy(proof, cut, &|table, described| {
+            let settings = &described.table.settings;
+            match A::PHASE {
+                Some(_) if settings.is_protected => return Err(DeleteError::Protected.into()),
+                Some(_) if settings.log.as_ref().is_some_and(|log| !log.cuts.is_empty()) => {
+                    return Err(DeleteError::InUse.into());
+                }
+                _ => {}
+            }
+            let (source, expires_at_ms) = (
+                Box::new((*described.table).clone()),
+                term_ms.map(|term| UnixMillis(now.0 + term)),
+            );
+            let kind = TransferKind::Backup {
+                name: name.to_owned(),
+                source,
+                expires_at_ms,
+                is_deleted: false,
+            };
+            let stage =
+                TransferStage::Copy(CutReader { id: cut, next: None, time: None, after: None });
+            Ok(Transfer::new(&id, table, kind, stage, now))
+        })
+        .await
+    }
+
+    /// Deletes a backup. Its files follow.
+    ///
+    /// # Errors
+    /// [`BackupError`].
+    pub async fn delete_backup(
+        &self,
+        proof: Authorized<DeleteBackup>,
+        id: &str,
+    ) -> Result<Transfer, BackupError> {
+        kv::transact(&self.runtime, || async {
+            let (mut backup, read) = self.find_of(proof.resource(), "backup", id).await?;
+            let reads_it = |(other, _): &(Transfer, _)| {
+                other.ended_at_ms.is_none() && matches!(&other.kind, TransferKind::Restore { backup: Some(it), .. } if it == id)
+            };
+            if backup.ended_at_ms.is_none() || self.read_unfinished(Some(backup.table.owner)).await?.iter().any(reads_it) {
+                return Err(BackupError::InUse);
+            }
+            if let TransferKind::Backup { is_deleted, .. } = &mut backup.kind {
+                (*is_deleted, backup.stage) = (true, TransferStage::Clean);
+            }
+            Ok(self.commit(backup.batch(Some(read))?).await?.then_some(backup))
+        })
+        .await
+    }
+
+    /// Makes a table, which serves once it has the items of `source`.
+    ///
+    /// # Errors
+    /// [`BackupError`].
+    pub async fn restore(
+        &self,
+        source: RestoreSource,
+        mut target: RestoreTarget<BatchWriteItem>,
+    ) -> Result<Description, BackupError> {
+        let (id, cut, now) = self.admit(target.proof.resource().owner).await?;
+        let (proof, time) = match source {
+            RestoreSource::Time(proof, time) => (proof, time),
+            RestoreSource::Backup(proof, backup) => {
+                let (found, _) = self.find_of(proof.resource(), "backup", &backup).await?;
+                if found.status() != TransferStatus::Complete {
+                    return Err(found
+                        .ended_at_ms
+                        .map_or(BackupError::InUse, |_| BackupError::NotFound));
+                }
+                let (table, backup) = (found.table.name.to_string(), Some(backup));
+                target.settings.origin =
+                    Some(TableOrigin { table, backup: backup.clone(), at_ms: found.began_at_ms });
+                let begin = |target: &TableHandle| {
+                    let kind =
+                        TransferKind::Restore { target: target.clone(), backup: backup.clone() };
+                    let begun =
+                        Transfer::new(&id, &found.table, kind, TransferStage::Deliver(0), now);
+                    Transfer { files: found.files, items: found.items, bytes: found.bytes, ..begun }
+                        .batch(None)
+                };
+                return Ok(Box::pin(self.tables.begin_loading(
+                    target.proof,
+                    target.definition,
+                    target.settings,
+                    &begin,
+                ))
+                .await?);
+            }
+        };
+        let table = proof.resource().name.to_string();
+        target.settings.origin =
+            Some(TableOrigin { table, backup: None, at_ms: time.unwrap_or(now) });
+        self.restore_to_time(proof, target, (&id, cut), (time, now)).await
+    }
+
+    /// Two tables change, so this takes two commits. After a crash between them the new table stays empty and closed, and
+    /// its user deletes it.
+    async fn restore_to_time(
+        &self,
+        proof: Authorized<RestoreTableToPointInTime>,
+        RestoreTarget { proof: to_fill, definition, settings }: RestoreTarget<BatchWriteItem>,
+        (id, cut): (&str, u64),
+        (time, now): (Option<UnixMillis>, UnixMillis),
+    ) -> Result<Description, BackupError> {
+        let (made, keys) = (parking_lot::Mutex::new(None), definition.keys.clone());
+        let begin = |target: &TableHandle| {
+            *made.lock() = Some(target.clone());
+            Ok(Batch::default())
+        };
+        let described =
+            Box::pin(self.tables.begin_loading(to_fill, definition, settings, &begin)).await?;
+        let target = made.into_inner().expect("the commit had a table");
+        let make = |table: &TableHandle, source: &Description| {
+            if source.table.definition.keys != keys {
+                return Err(tables::Failure::NoTable.into());
+            }
+            let kind = TransferKind::Restore { target: target.clone(), backup: None };
+            Ok(Transfer::new(
+                id,
+                table,
+                kind,
+                TransferStage::Copy(cut_at(cut, &source.table, time, now)?),
+                now,
+            ))
+        };
+        if let Err(error) = self.begin_copy(proof, cut, &make).await {
+            self.tables.end_loading(&target, false, Batch::default()).await?;
+            return Err(error);
+        }
+        Ok(described)
+    }
+
+    /// Begins an export of the table at `time`, or else as it is now.
+    ///
+    /// # Errors
+    /// [`BackupError`].
+    pub async fn export(
+        &self,
+        proof: Authorized<ExportTableToPointInTime>,
+        time: Option<UnixMillis>,
+        to: BucketFolder,
+        token: Option<String>,
+    ) -> Result<Transfer, BackupError> {
+        if let Some(same) = self.find_repeated(proof.resource(), "export", token.as_deref()).await?
+        {
+            return Ok(same);
+        }
+        let (id, cut, now) = self.admit(proof.resource().owner).await?;
+        let make = |table: &TableHandle, source: &Description| {
+            let kind = TransferKind::Export { at_ms: time.unwrap_or(now), to: to.clone() };
+            let begun = Transfer::new(
+                &id,
+                table,
+                kind,
+                TransferStage::Copy(cut_at(cut, &source.table, time, now)?),
+                now,
+            );
+            Ok(Transfer { token: token.clone(), ..begun })
+        };
+        Ok(self.begin_copy(proof, cut, &make).await?.0)
+    }
+
+    /// Makes a table, which serves once it has the items of the files in `from`.
+    ///
+    /// # Errors
+    /// [`BackupError`].
+    pub async fn import(
+        &self,
+        target: RestoreTarget<ImportTable>,
+        (from, format): (BucketFolder, ImportFormat),
+        request: serde_json::Value,
+        token: Option<String>,
+    ) -> Result<Transfer, BackupError> {
+        let place = target.proof.resource().clone();
+        if let Some(same) = self.find_repeated(&place, "import", token.as_deref()).await? {
+            return Ok(same);
+        }
+        let ((id, _, now), kind) =
+            (self.admit(place.owner).await?, TransferKind::Import { from, format, request });
+        let begin = |table: &TableHandle| {
+            let begun = Transfer::new(
+                &id,
+                table,
+                kind.clone(),
+                TransferStage::Import { key: None, etag: None, rows: 0 },
+                now,
+            );
+            Transfer { token: token.clone(), ..begun }.batch(None)
+        };
+        Box::pin(self.tables.begin_loading(
+            target.proof,
+            target.definition,
+            target.settings,
+            &begin,
+        ))
+        .await?;
+        Ok(self.find_of(&place, "import", &id).await?.0)
+    }
+
+    /// The backup, export or import `id` of the table that the proof names.
+    ///
+    /// # Errors
+    /// [`BackupError::NotFound`], or those of the store.
+    pub async fn find<A: Action<Resource = TableRef>>(
+        &self,
+        proof: &Authorized<A>,
+        noun: &str,
+        id: &str,
+    ) -> Result<Transfer, BackupError> {
+        Ok(self.find_of(proof.resource(), noun, id).await?.0)
+    }
+
+    /// The transfers of one tenant or of all, each tenant's oldest first.
+    ///
+    /// # Errors
+    /// Those of the store.
+    pub async fn list(&self, owner: Option<AccountId>) -> Result<Vec<Transfer>, BackupError> {
+        Ok(self
+            .read_all(owner)
+            .await?
+            .into_iter()
+            .map(|(transfer, _)| transfer)
+            .filter(|it| !it.is_deleted())
+            .collect())
+    }
+
+    async fn find_of(
+        &self,
+        table: &TableRef,
+        noun: &str,
+        id: &str,
+    ) -> Result<(Transfer, Revision), BackupError> {
+        let is_it = |(it, _): &(Transfer, _)| {
+            it.table.name == table.name && it.noun() == noun && !it.is_deleted()
+        };
+        self.read(table.owner, id).await?.filter(is_it).ok_or(BackupError::NotFound)
+    }
+
+    /// As on AWS, a token holds for eight hours.
+    async fn find_repeated(
+        &self,
+        table: &TableRef,
+        noun: &str,
+        token: Option<&str>,
+    ) -> Result<Option<Transfer>, BackupError> {
+        let since = self.runtime.clock.now().0.saturating_sub(8 * 3_600_000);
+        let is_it = |it: &Transfer| {
+            token.is_some()
+                && it.token.as_deref() == token
+                && it.table.name == table.name
+                && it.noun() == noun
+                && it.began_at_ms.0 > since
+        };
+        Ok(self.list(Some(table.owner)).await?.into_iter().find(is_it))
+    }
+}

@@ -1,0 +1,266 @@
+//! `/table-transfers/ACCOUNT/ID`: a backup, restore, export or import. `/table-work/ACCOUNT/ID` marks it while it has steps left.
+
+use kv::control::{self, FORMAT_VERSION, TABLE_TRANSFER, TABLE_WORK};
+use kv::{Batch, Cursor, Key, KeyRange, KvError, Write, commit_known};
+use serde::{Deserialize, Serialize};
+use tables::engine::TableHandle;
+use tables::schema::table::Table;
+use types::{AccountId, BucketId, BucketName, Revision, UnixMillis};
+
+use crate::TableBackups;
+use crate::cut::CutReader;
+
+/// A backup, restore, export or import.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+pub struct Transfer {
+    pub(crate) v: u32,
+    /// The end of its ARN. Ids sort by time.
+    pub id: String,
+    /// The source, or the table that an import fills.
+    pub table: TableHandle,
+    /// What it does.
+    pub kind: TransferKind,
+    /// The time of its request.
+    pub began_at_ms: UnixMillis,
+    /// The time at which it was complete or failed.
+    pub ended_at_ms: Option<UnixMillis>,
+    /// The items that it has copied or read.
+    pub items: u64,
+    /// Their size in bytes.
+    pub bytes: u64,
+    /// Why it has failed; while it runs, why its last step has.
+    pub failure: Option<TransferFailure>,
+    /// The client's token, which makes a repeated request harmless.
+    pub token: Option<String>,
+    pub(crate) stage: TransferStage,
+    /// The number of its files.
+    pub(crate) files: u64,
+}
+
+/// The kinds of transfers.
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum TransferKind {
+    /// A backup.
+    Backup {
+        /// Its name.
+        name: String,
+        /// The table's record at that time.
+        source: Box<Table>,
+        /// Set for the backup that the deletion of a table leaves.
+        expires_at_ms: Option<UnixMillis>,
+        /// Set once it is deleted.
+        is_deleted: bool,
+    },
+    /// A restore.
+    Restore {
+        /// The new table.
+        target: TableHandle,
+        /// The backup whose files it reads; it has its own after a cut.
+        backup: Option<String>,
+    },
+    /// An export.
+    Export {
+        /// The time whose items it writes.
+        at_ms: UnixMillis,
+        /// Its target.
+        to: BucketFolder,
+    },
+    /// An import.
+    Import {
+        /// Its source.
+        from: BucketFolder,
+        /// The form of the files.
+        format: ImportFormat,
+        /// The request, which the face shows again.
+        request: serde_json::Value,
+    },
+}
+
+/// Keys in a bucket on which the requester was found to have the permissions.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct BucketFolder {
+    /// The bucket.
+    pub bucket: BucketName,
+    /// Its id: the name may get another owner.
+    pub bucket_id: BucketId,
+    /// The start of the keys.
+    pub prefix: String,
+}
+
+/// The form of an import's files. They may be compressed.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ImportFormat {
+    /// `{"Item": …}` in each line.
+    Json,
+    /// CSV with this separator, and with these names in place of a first row.
+    Csv(char, Option<Vec<String>>),
+}
+
+/// The cause of a failure.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TransferFailure {
+    /// AWS's name for it.
+    pub code: String,
+    /// What happened.
+    pub message: String,
+    /// When.
+    pub at_ms: UnixMillis,
+}
+
+/// The state of a transfer for its user.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TransferStatus {
+    /// It has steps left.
+    Running,
+    /// It has succeeded.
+    Complete,
+    /// It has given up.
+    Failed,
+}
+
+#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub(crate) enum TransferStage {
+    /// It copies a cut into its files.
+    Copy(CutReader),
+    /// It turns its files, from this one on, into a table or an export.
+    Deliver(u64),
+    /// It reads a bucket: the key and the ETag of the current file, and the rows of it that are stored. Without an ETag,
+    /// that file is done.
+    Import {
+        key: Option<String>,
+        etag: Option<String>,
+        rows: u64,
+    },
+    /// It removes its files.
+    Clean,
+    Done,
+}
+
+impl Transfer {
+    pub(crate) fn new(
+        id: &str,
+        table: &TableHandle,
+        kind: TransferKind,
+        stage: TransferStage,
+        now: UnixMillis,
+    ) -> Self {
+        Self {
+            v: FORMAT_VERSION,
+            id: id.to_owned(),
+            table: table.clone(),
+            kind,
+            began_at_ms: now,
+            ended_at_ms: None,
+            items: 0,
+            bytes: 0,
+            failure: None,
+            token: None,
+            stage,
+            files: 0,
+        }
+    }
+
+    /// Its state.
+    pub fn status(&self) -> TransferStatus {
+        match (self.ended_at_ms, &self.failure) {
+            (None, _) => TransferStatus::Running,
+            (Some(_), None) => TransferStatus::Complete,
+            (Some(_), Some(_)) => TransferStatus::Failed,
+        }
+    }
+
+    /// `backup`, `restore`, `export` or `import`.
+    pub fn noun(&self) -> &'static str {
+        match self.kind {
+            TransferKind::Backup { .. } => "backup",
+            TransferKind::Restore { .. } => "restore",
+            TransferKind::Export { .. } => "export",
+            TransferKind::Import { .. } => "import",
+        }
+    }
+
+    pub(crate) fn is_deleted(&self) -> bool {
+        matches!(self.kind, TransferKind::Backup { is_deleted: true, .. })
+    }
+
+    /// The batch that stores it, if its record is still as it was `read`. A deleted one ends with its files.
+    pub(crate) fn batch(&self, read: Option<Revision>) -> Result<Batch, KvError> {
+        let (parts, mut batch): ([&dyn std::fmt::Display; 2], _) =
+            ([&self.table.owner, &self.id], Batch::default());
+        let (key, mark, is_done) = (
+            TABLE_TRANSFER.key(&parts)?,
+            TABLE_WORK.key(&parts)?,
+            self.stage == TransferStage::Done,
+        );
+        match is_done && self.is_deleted() {
+            true => drop(batch.unchanged(key.clone(), read).write(Write::Delete(key))),
+            false => control::put(&mut batch, key, read, self)?,
+        }
+        batch.write(if is_done {
+            Write::Delete(mark)
+        } else {
+            Write::Put(mark, Default::default())
+        });
+        Ok(batch)
+    }
+}
+
+impl TableBackups {
+    pub(crate) async fn commit(&self, batch: Batch) -> Result<bool, KvError> {
+        Ok(commit_known(&*self.kv, (self.writer)(), batch).await?.is_some())
+    }
+
+    pub(crate) async fn read(
+        &self,
+        owner: AccountId,
+        id: &str,
+    ) -> Result<Option<(Transfer, Revision)>, KvError> {
+        let Ok(key) = TABLE_TRANSFER.key(&[&owner, &id]) else { return Ok(None) };
+        control::read(&*self.kv, &key).await
+    }
+
+    pub(crate) async fn read_all(
+        &self,
+        owner: Option<AccountId>,
+    ) -> Result<Vec<(Transfer, Revision)>, KvError> {
+        let prefix = owner
+            .map_or_else(|| TABLE_TRANSFER.prefix(&[]), |owner| TABLE_TRANSFER.prefix(&[&owner]))?;
+        let (mut cursor, mut all) =
+            (Cursor::live(&*self.kv, KeyRange::prefix(&prefix)), Vec::new());
+        while let Some(entry) = cursor.next().await? {
+            all.push((control::decode(&entry.key, &entry.value)?, entry.revision));
+        }
+        Ok(all)
+    }
+
+    /// The transfers of all tenants that have not ended.
+    ///
+    /// # Errors
+    /// Those of the store.
+    pub async fn running(&self) -> Result<Vec<Transfer>, KvError> {
+        let all = self.read_unfinished(None).await?.into_iter().map(|(transfer, _)| transfer);
+        Ok(all.filter(|transfer| transfer.ended_at_ms.is_none()).collect())
+    }
+
+    /// The transfers that have steps left, the one that has waited longest first.
+    pub(crate) async fn read_unfinished(
+        &self,
+        owner: Option<AccountId>,
+    ) -> Result<Vec<(Transfer, Revision)>, KvError> {
+        let (marks, records) = (TABLE_WORK.prefix(&[])?, TABLE_TRANSFER.prefix(&[])?);
+        let prefix = owner.map_or(Ok(marks.clone()), |owner| TABLE_WORK.prefix(&[&owner]))?;
+        let (mut cursor, mut all) =
+            (Cursor::live(&*self.kv, KeyRange::prefix(&prefix)), Vec::new());
+        while let Some(mark) = cursor.next().await? {
+            let key = Key::new(
+                [records.as_bytes(), &mark.key.as_bytes()[marks.as_bytes().len()..]].concat(),
+            )?;
+            all.extend(control::read::<Transfer>(&*self.kv, &key).await?);
+        }
+        all.sort_by_key(|(_, revision)| *revision);
+        Ok(all)
+    }
+}

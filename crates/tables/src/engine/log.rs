@@ -1,0 +1,336 @@
+//! Turns a table's log for recovery on and off, reads it and trims it. [`crate::recovery`] explains it; a service moves it
+//! to the drives.
+
+use std::sync::Arc;
+
+use kv::{Batch, Cursor, KeyRange, Step, Write};
+use serde::{Deserialize, Serialize};
+use tenancy::action::{
+    Action, CreateBackup, DeleteTable, ExportTableToPointInTime, RestoreTableToPointInTime,
+    UpdateContinuousBackups,
+};
+use tenancy::{Authorized, TableRef};
+use types::{AccountId, Revision, TableId, TableName, UnixMillis};
+
+use super::cached_table::CachedTable;
+use super::{Description, Engine, Inner};
+use crate::codec;
+use crate::error::Failure;
+use crate::recovery::{RecoveryWindow, TableLog, TablePhase};
+use crate::schema::change::{self, Change, ChangeKind, Position};
+use crate::schema::place::{LOG, changes, changes_from, place_of_change};
+use crate::schema::table::Table;
+use crate::settings::Settings;
+use crate::value::Item;
+
+/// A table on which a permitted operation has begun work that outlives its request. Only the engine makes one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[non_exhaustive]
+pub struct TableHandle {
+    /// Its tenant.
+    pub owner: AccountId,
+    /// Its name.
+    pub name: TableName,
+    /// Its id.
+    pub id: TableId,
+}
+
+impl TableHandle {
+    pub(super) fn place(&self) -> TableRef {
+        TableRef { owner: self.owner, name: self.name.clone(), id: Some(self.id) }
+    }
+}
+
+/// An action that may copy a table as it was at a cut.
+pub trait ReadsCuts: Action<Resource = TableRef> {
+    /// The table's phase meanwhile.
+    const PHASE: Option<TablePhase> = None;
+}
+
+impl ReadsCuts for CreateBackup {}
+impl ReadsCuts for ExportTableToPointInTime {}
+impl ReadsCuts for RestoreTableToPointInTime {}
+impl ReadsCuts for DeleteTable {
+    const PHASE: Option<TablePhase> = Some(TablePhase::Deleting);
+}
+
+/// Gives the service's part of the batch that makes it a user of a table's log, or refuses.
+pub type LogUser<'a, E> = &'a (dyn Fn(&TableHandle, &Description) -> Result<Batch, E> + Sync);
+
+/// An item before a write.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LogEntry {
+    /// The commit of the write.
+    pub revision: Revision,
+    /// By the writer's clock.
+    pub at: UnixMillis,
+    /// Whether the item existed.
+    pub existed: bool,
+    /// The item, or else its key, in the form of [`codec`].
+    pub item: Vec<u8>,
+}
+
+impl CachedTable {
+    /// Logs the item as it was, if the table has a log and the item changes.
+    pub(super) fn log(
+        &self,
+        batch: &mut Batch,
+        old: Option<&Item>,
+        new: Option<&Item>,
+    ) -> Result<(), Failure> {
+        let Some(item) = old.or(new).filter(|_| self.table.settings.log.is_some() && old != new)
+        else {
+            return Ok(());
+        };
+        let (kind, keys) = match old {
+            None => (ChangeKind::Insert, self.table.definition.keys.of(item)),
+            Some(_) => (ChangeKind::Modify, Item::new()),
+        };
+        let at = self.runtime.clock.now();
+        self.append(
+            batch,
+            LOG,
+            &Change { kind, by_service: false, at, keys, new: None, old: old.cloned() },
+        )
+    }
+
+    fn handle(&self) -> TableHandle {
+        TableHandle { owner: self.place.owner, name: self.place.name.clone(), id: self.table.id }
+    }
+
+    /// Adds a change of the log and the phase to `batch`.
+    fn rewrite(
+        &self,
+        mut batch: Batch,
+        change: impl FnOnce(&mut TableLog, &mut Settings),
+    ) -> Result<Batch, Failure> {
+        let mut settings = self.table.settings.clone();
+        // No write has been logged since the record that has no log.
+        let mut log = settings.log.take().unwrap_or(TableLog {
+            from: self.revision,
+            window: None,
+            cuts: Vec::new(),
+        });
+        change(&mut log, &mut settings);
+        settings.log = Some(log).filter(|log| log.window.is_some() || !log.cuts.is_empty());
+        self.guard(&mut batch);
+        batch.put(
+            self.key.clone(),
+            self.table.with(self.table.definition.clone(), settings).encode()?,
+        );
+        Ok(batch)
+    }
+
+    fn log_from(&self, from: Revision) -> Option<KeyRange> {
+        changes_from(self.table.id, LOG, Position { revision: from, number: 0 })
+    }
+}
+
+impl Engine {
+    /// Turns point-in-time recovery on for so many days, or off. Gives its window.
+    ///
+    /// # Errors
+    /// [`Failure`], or those of `user`.
+    pub async fn set_recovery<E: From<Failure> + From<kv::Contended>>(
+        &self,
+        proof: Authorized<UpdateContinuousBackups>,
+        days: Option<u8>,
+        user: LogUser<'_, E>,
+    ) -> Result<Option<RecoveryWindow>, E> {
+        let change = |log: &mut TableLog, _: &mut Settings| {
+            let (now, old) = (self.inner.config.runtime.clock.now(), log.window);
+            let (since_ms, gap_at_ms) =
+                old.map_or((now, None), |old| (old.earliest(now), old.gap_at_ms));
+            log.window = days.map(|days| RecoveryWindow { since_ms, days, gap_at_ms });
+        };
+        let (handle, _) = self.join_log(proof.resource(), user, &change).await?;
+        Ok(self.table_of(&handle).await?.0.settings.log.as_ref().and_then(|log| log.window))
+    }
+
+    /// Keeps the log on for the cut `id`, until [`Self::end_cut`]. Gives the table as it was.
+    ///
+    /// # Errors
+    /// [`Failure`], or those of `user`.
+    pub async fn begin_cut<A: ReadsCuts, E: From<Failure> + From<kv::Contended>>(
+        &self,
+        proof: Authorized<A>,
+        id: u64,
+        user: LogUser<'_, E>,
+    ) -> Result<Description, E> {
+        let change = |log: &mut TableLog, settings: &mut Settings| {
+            log.cuts.push(id);
+            settings.phase = A::PHASE;
+        };
+        Ok(self.join_log(proof.resource(), user, &change).await?.1)
+    }
+
+    async fn join_log<E: From<Failure> + From<kv::Contended>>(
+        &self,
+        place: &TableRef,
+        user: LogUser<'_, E>,
+        change: &(dyn Fn(&mut TableLog, &mut Settings) + Sync),
+    ) -> Result<(TableHandle, Description), E> {
+        kv::transact(&self.inner.config.runtime, || async {
+            let known = self.inner.read_table(place).await?;
+            let (handle, described) = (known.handle(), self.inner.describe(&known).await?);
+            let batch = known.rewrite(user(&handle, &described)?, change)?;
+            Ok(self.inner.commit(batch).await?.then_some((handle, described)))
+        })
+        .await
+    }
+
+    /// Ends a cut in `batch`, whose guards may fail: then it gives `false`. A table that waits for this cut to be
+    /// complete is deleted, or else serves again.
+    ///
+    /// # Errors
+    /// [`Failure`].
+    pub async fn end_cut(
+        &self,
+        table: &TableHandle,
+        id: u64,
+        is_complete: bool,
+        batch: Batch,
+    ) -> Result<bool, Failure> {
+        let batch = match self.inner.find(table).await? {
+            None => batch,
+            Some(known)
+                if is_complete && known.table.settings.phase == Some(TablePhase::Deleting) =>
+            {
+                known.removal(batch)?
+            }
+            Some(known) => known.rewrite(batch, |log, settings| {
+                log.cuts.retain(|cut| *cut != id);
+                settings.phase = None;
+            })?,
+        };
+        self.inner.commit(batch).await
+    }
+
+    /// A table's record and its revision, in any phase.
+    ///
+    /// # Errors
+    /// [`Failure`].
+    pub async fn table_of(&self, table: &TableHandle) -> Result<(Arc<Table>, Revision), Failure> {
+        self.inner
+            .read_any_table(&table.place())
+            .await
+            .map(|known| (known.table.clone(), known.revision))
+    }
+
+    /// The entries of whole commits from `from` on, until they have about `max_bytes`; and whether more follow.
+    ///
+    /// # Errors
+    /// [`Failure`].
+    pub async fn read_log(
+        &self,
+        table: &TableHandle,
+        from: Revision,
+        max_bytes: usize,
+    ) -> Result<(Vec<LogEntry>, bool), Failure> {
+        let known = &self.inner.read_any_table(&table.place()).await?;
+        let Some(range) = &known.log_from(from) else { return Ok((Vec::new(), false)) };
+        // In one snapshot, so that a trim takes no entries from the middle.
+        kv::read_snapshot(&*self.inner.config.kv, |reader| async move {
+            let (mut records, mut entries, mut bytes) =
+                (Cursor::new(&*reader, range.clone()), Vec::<LogEntry>::new(), 0);
+            while let Some(record) = records.next().await? {
+                let (Position { revision, .. }, part) =
+                    place_of_change(&record.key).ok_or(Failure::Damaged)?;
+                if bytes >= max_bytes
+                    && entries.last().is_some_and(|last| last.revision != revision)
+                {
+                    return Ok((entries, true));
+                }
+                let plain = known.open_change(&record.key, &record.value)?;
+                bytes += plain.len() + size_of::<LogEntry>();
+                if part > 0 {
+                    entries.last_mut().ok_or(Failure::Damaged)?.item = plain;
+                    continue;
+                }
+                let (Change { kind, at, keys, old, .. }, _) =
+                    change::decode(&plain).ok_or(Failure::Damaged)?;
+                let item = codec::encode(&old.unwrap_or(keys));
+                entries.push(LogEntry { revision, at, existed: kind != ChangeKind::Insert, item });
+            }
+            Ok((entries, false))
+        })
+        .await
+    }
+
+    /// Removes some of the log's entries before `before`. Gives whether it found any.
+    ///
+    /// # Errors
+    /// [`Failure`].
+    pub async fn trim_log(&self, table: &TableHandle, before: Revision) -> Result<bool, Failure> {
+        let (all, kv) = (KeyRange::prefix(&changes(table.id, LOG)), &self.inner.config.kv);
+        let end = changes_from(table.id, LOG, Position { revision: before, number: 0 })
+            .map(|rest| rest.start().clone());
+        let Some(old) = end.and_then(|end| all.ending_before(end)) else { return Ok(false) };
+        let page =
+            kv.scan(&old, types::limits::KV_DELETE_RANGE_MAX_KEYS, kv::Direction::Forward).await?;
+        // A reader must find all entries of a commit or none, so a page ends with a commit if it has several.
+        let revision = |entry: &kv::Entry| place_of_change(&entry.key).map(|(at, _)| at.revision);
+        let open = page.entries.last().and_then(revision).filter(|_| page.more);
+        let whole =
+            page.entries.iter().rfind(|entry| revision(entry) != open).or(page.entries.last());
+        let range = page
+            .entries
+            .first()
+            .zip(whole)
+            .and_then(|(first, last)| KeyRange::new(first.key.clone(), last.key.successor()));
+        let Some(range) = range else { return Ok(false) };
+        let mut batch = Batch::default();
+        batch.use_reserve();
+        batch.write(Write::DeleteRange(range));
+        self.inner.commit(batch).await
+    }
+
+    /// If the log has over `max_bytes`, gives it up: the window begins again, and the cuts fail. Gives whether it did.
+    ///
+    /// # Errors
+    /// [`Failure`].
+    pub async fn break_long_log(
+        &self,
+        table: &TableHandle,
+        max_bytes: usize,
+    ) -> Result<bool, Failure> {
+        let known = self.inner.read_any_table(&table.place()).await?;
+        let Some(range) =
+            known.table.settings.log.as_ref().and_then(|log| known.log_from(log.from))
+        else {
+            return Ok(false);
+        };
+        let (reader, mut bytes) = (self.inner.config.kv.snapshot().await?, 0);
+        let mut count = |key: &[u8], value: &[u8], _| {
+            bytes += key.len() + value.len();
+            if bytes > max_bytes { Step::Stop } else { Step::Next }
+        };
+        reader.visit(&range, &mut count).await?;
+        if bytes <= max_bytes {
+            return Ok(false);
+        }
+        let now = self.inner.config.runtime.clock.now();
+        let batch = known.rewrite(Batch::default(), |log, _| {
+            (log.from, log.cuts) = (Revision(reader.revision().0 + 1), Vec::new());
+            log.window = log.window.map(|window| RecoveryWindow {
+                since_ms: now,
+                gap_at_ms: Some(now),
+                ..window
+            });
+        })?;
+        self.inner.commit(batch).await
+    }
+}
+
+impl Inner {
+    /// `None` once the table is deleted.
+    pub(super) async fn find(
+        &self,
+        table: &TableHandle,
+    ) -> Result<Option<Arc<CachedTable>>, Failure> {
+        match self.read_any_table(&table.place()).await {
+            Err(Failure::NoTable) => Ok(None),
+            found => found.map(Some),
+        }
+    }
+}
