@@ -43,7 +43,6 @@ def snapshots(site: Site) -> None:
     create(site.s3, "many")
     fill(site.endpoint, "many", KEYS, "--size", "16B", "--concurrency", "128")
     print(f"a snapshot of {KEYS} keys: {seconds(lambda: tigris.create_snapshot(site.s3, 'many'), 21) * 1000:.1f} ms")
-    print(f"a fork: {seconds(lambda: site.ask('snapshot', 'fork', 'many', 'fork'), 1):.1f} s")
 
 
 def query(s3: Any, key: str) -> None:
