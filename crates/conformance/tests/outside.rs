@@ -6,10 +6,12 @@
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use conformance::{Client, Launch, Load, Noise, Scratch, Server, back_off, check, get, meta};
+use conformance::{
+    Client, Launch, Load, Machine, Noise, Place, Scratch, Server, back_off, check, get, meta,
+};
 use serde_json::{Value, json};
 
-use crate::lifecycle::await_health;
+use crate::lifecycle::{await_health, await_status};
 
 const LIMIT: Duration = Duration::from_secs(120);
 /// What a load has to get done before something happens to the server, and afterwards.
@@ -367,4 +369,55 @@ fn tables_for_people_begin_at_the_move() {
     script("dataset.py", &server, &scratch, &["fill", "later"]);
     await_tables(postgres, &server, &scratch);
     server.stop();
+}
+
+#[test]
+fn three_machines_share_one_schema_over_tls_and_outlive_each_other() {
+    soak::needs!(Python, Postgres);
+    let (scratch, port) = (Scratch::new(), servers::free_port());
+    let [own, other] = ["own.pem", "other.pem"].map(|name| {
+        let made =
+            rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).expect("a certificate");
+        std::fs::write(scratch.path().join(name), made.cert.pem()).expect("written");
+        (made, scratch.path().join(name).display().to_string())
+    });
+    let postgres = servers::Postgres::start_with_tls(
+        port,
+        &own.0.cert.pem(),
+        &own.0.signing_key.serialize_pem(),
+    );
+    postgres.sql("postgres", "ALTER ROLE uc PASSWORD 'sesame'");
+    let flag =
+        |query: &str| format!("--metadata=postgres://uc:sesame@127.0.0.1:{port}/postgres?{query}");
+    for (query, cause) in [
+        (String::new(), "add sslmode=verify-full"),
+        (format!("sslmode=require&sslrootcert={}", other.1), "invalid peer certificate"),
+        ("sslmode=verify-full&sslrootcert=missing.pem".to_owned(), "sslrootcert=missing.pem"),
+    ] {
+        let home = Scratch::new();
+        let said =
+            Launch::serve(&home, &["drive"]).arg(flag(&query)).start().expect_err("a refusal").said;
+        assert!(said.contains(cause) && !said.contains("sesame"), "{said}");
+    }
+
+    let flag = flag(&format!("sslmode=verify-full&channel_binding=require&sslrootcert={}", own.1));
+    let start = |machine: &Machine| started(&machine.launch.clone().arg(&flag));
+    let first = Machine::first(Place::Here);
+    let mut servers = vec![start(&first)];
+    let others = [(); 2].map(|()| first.invite(Place::Here));
+    servers.extend(others.iter().map(start));
+    for (at, machine) in [&first, &others[0], &others[1]].into_iter().enumerate() {
+        for server in &servers {
+            await_status(server, "healthy");
+        }
+        let step = |server: &Server, name: &str| {
+            script("shared_schema.py", server, &scratch, &[name, &at.to_string()])
+        };
+        step(&servers[at], "write");
+        servers[at].kill9();
+        step(&servers[(at + 1) % 3], "read");
+        servers[at] = start(machine);
+    }
+    first.assert_records_decode();
+    assert!(servers.iter().all(|server| !server.log().contains("sesame")));
 }

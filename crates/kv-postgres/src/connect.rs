@@ -16,8 +16,9 @@ use kv::engine::closed;
 use kv::engine::remote::Backoff;
 use runtime::Clock;
 use tokio::task::JoinHandle;
-use tokio_postgres::tls::NoTlsStream;
-use tokio_postgres::{Client, Config, Connection, Error, NoTls, Socket};
+use tokio_postgres::tls::MakeTlsConnect;
+use tokio_postgres::{Client, Config, Connection, Error, Socket};
+use tokio_postgres_rustls::MakeRustlsConnect;
 
 use super::errors::{self, Remedy};
 use super::schema;
@@ -26,6 +27,8 @@ use super::url::Place;
 /// What a transaction may wait for its client before the server ends it: a process that is gone holds up the others
 /// no longer than this.
 const IDLE_IN_TRANSACTION: Duration = Duration::from_secs(5);
+
+type PgConnection = Connection<Socket, <MakeRustlsConnect as MakeTlsConnect<Socket>>::Stream>;
 
 /// A pool's purpose.
 #[derive(Clone, Copy)]
@@ -67,6 +70,7 @@ const KEEPALIVES_IDLE: Duration = Duration::from_secs(15);
 /// swallows what is sent does not keep the others from being tried.
 pub(super) struct Dialer {
     hosts: Vec<Config>,
+    tls: MakeRustlsConnect,
     /// The host that is tried first: the one that answered last, or the one behind those that did not.
     first: AtomicUsize,
     /// How long one of several hosts may take.
@@ -76,7 +80,11 @@ pub(super) struct Dialer {
 
 impl Dialer {
     /// For attempts that take as long as this.
-    pub(super) fn new(place: &Place, attempt: Duration, clock: Arc<dyn Clock>) -> Arc<Self> {
+    pub(super) fn new(
+        place: &Place,
+        attempt: Duration,
+        clock: Arc<dyn Clock>,
+    ) -> Result<Arc<Self>, KvError> {
         let mut hosts = place.each_host();
         let each = attempt / (hosts.len() as u32 + 1);
         for host in &mut hosts {
@@ -88,19 +96,23 @@ impl Dialer {
             }
             host.keepalives_idle(KEEPALIVES_IDLE);
         }
-        Arc::new(Self { hosts, first: AtomicUsize::new(0), each, clock })
+        Ok(Arc::new(Self {
+            hosts,
+            tls: place.tls.connector()?,
+            first: AtomicUsize::new(0),
+            each,
+            clock,
+        }))
     }
 
     /// A connection, which works when it is polled.
-    pub(super) async fn dial(
-        &self,
-    ) -> Result<(Client, Connection<Socket, NoTlsStream>), NoConnection> {
+    pub(super) async fn dial(&self) -> Result<(Client, PgConnection), NoConnection> {
         let mut why = NoConnection::Late;
         for _ in &self.hosts {
             let index = self.first.load(Ordering::Relaxed);
             let Some(host) = self.hosts.get(index % self.hosts.len()) else { break };
             let dialed = tokio::select! {
-                dialed = host.connect(NoTls) => dialed,
+                dialed = host.connect(self.tls.clone()) => dialed,
                 () = self.clock.sleep(self.each), if self.hosts.len() > 1 => {
                     self.pass_over(index);
                     continue;
@@ -126,7 +138,7 @@ impl Dialer {
     pub(super) async fn dial_within(
         &self,
         limit: Duration,
-    ) -> Result<(Client, Connection<Socket, NoTlsStream>), NoConnection> {
+    ) -> Result<(Client, PgConnection), NoConnection> {
         tokio::select! {
             dialed = self.dial() => dialed,
             () = self.clock.sleep(limit) => Err(NoConnection::Late),

@@ -62,6 +62,9 @@ pub(super) fn describe(error: &tokio_postgres::Error) -> String {
             text.push_str("; ");
             text.push_str(hint);
         }
+        if db.message().ends_with("no encryption") {
+            text.push_str("; if it wants TLS, add sslmode=verify-full");
+        }
         return text.replace('\n', " ");
     }
     let mut text = format!("PostgreSQL: {error}");
@@ -70,6 +73,9 @@ pub(super) fn describe(error: &tokio_postgres::Error) -> String {
         text.push_str(": ");
         text.push_str(&inner.to_string());
         cause = inner.source();
+    }
+    if text.contains("UnknownIssuer") {
+        text.push_str("; name its authority with sslrootcert=FILE");
     }
     text.replace('\n', " ")
 }

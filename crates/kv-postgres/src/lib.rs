@@ -32,6 +32,7 @@ mod snapshot;
 #[cfg(test)]
 mod tests;
 mod tidy;
+mod tls;
 mod turn;
 mod url;
 mod watch;
@@ -193,7 +194,7 @@ impl Postgres {
         Box::pin(async move {
             let place = url::parse(url)?;
             let deadline = options.deadline;
-            let dialer = Dialer::new(&place, deadline / 2, runtime.clock.clone());
+            let dialer = Dialer::new(&place, deadline / 2, runtime.clock.clone())?;
             let pool =
                 |connections| connect::pool(&place, &dialer, Purpose::short(connections, deadline));
             let long = Purpose {

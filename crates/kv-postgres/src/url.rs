@@ -4,6 +4,8 @@ use kv::KvError;
 use tokio_postgres::Config;
 use tokio_postgres::config::{Host, SslMode, TargetSessionAttrs};
 
+use super::tls::TlsChoice;
+
 /// The schema of a URL that names none.
 const DEFAULT_SCHEMA: &str = "undercroft";
 /// Longest name of a schema: the channel's name is longer, and both must fit into PostgreSQL's 63 bytes.
@@ -16,6 +18,7 @@ pub(super) struct Place {
     pub(super) config: Config,
     /// The schema that holds the tables.
     pub(super) schema: String,
+    pub(super) tls: TlsChoice,
 }
 
 impl Place {
@@ -79,6 +82,7 @@ fn one_host(all: &Config, index: usize) -> Config {
         one.keepalives_retries(retries);
     }
     one.ssl_mode(all.get_ssl_mode())
+        .ssl_negotiation(all.get_ssl_negotiation())
         .target_session_attrs(all.get_target_session_attrs())
         .channel_binding(all.get_channel_binding())
         .load_balance_hosts(all.get_load_balance_hosts());
@@ -93,21 +97,38 @@ pub(super) fn parse(url: &str) -> Result<Place, KvError> {
         return Err(refused("must begin with postgres:// or postgresql://"));
     }
     let mut schema = DEFAULT_SCHEMA.to_owned();
-    let mut kept: Vec<&str> = Vec::new();
+    let (mut kept, mut is_tls, mut authority) = (Vec::new(), false, None);
     for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
         match parameter.split_once('=') {
             Some(("schema", name)) => schema = name.to_owned(),
-            Some(("sslmode", mode)) if !matches!(mode, "disable" | "allow" | "prefer") => {
+            Some(("sslmode", "disable" | "allow" | "prefer")) => is_tls = false,
+            Some(("sslmode", "require" | "verify-ca" | "verify-full")) => is_tls = true,
+            Some(("sslmode", _)) => {
+                return Err(refused("has an unknown sslmode: use verify-full for TLS, or disable"));
+            }
+            Some(("sslrootcert", file)) => {
+                authority = Some(
+                    types::percent::decode(file)
+                        .ok_or_else(|| refused("has an sslrootcert that is no path"))?,
+                );
+            }
+            Some(("sslcert" | "sslkey", _)) => {
                 return Err(refused(
-                    "asks for TLS (sslmode), which this program does not speak to PostgreSQL: leave sslmode out \
-                     and keep the connection on a trusted network or in a tunnel",
+                    "names a client certificate, which is not supported: use a password",
                 ));
             }
-            // The library knows no `allow`, and plain is what either comes to.
-            Some(("sslmode", _)) => {}
             _ => kept.push(parameter),
         }
     }
+    let tls = match (is_tls, authority) {
+        (true, file) => TlsChoice::Verified(
+            file.filter(|file| file != "system").map(|file| file.to_string().into()),
+        ),
+        (false, None) => TlsChoice::Off,
+        (false, Some(_)) => {
+            return Err(refused("has sslrootcert, but would not use TLS: add sslmode=verify-full"));
+        }
+    };
     let letters = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
     let is_name = schema.starts_with(|c: char| c.is_ascii_lowercase() || c == '_')
         && schema.chars().all(letters)
@@ -124,11 +145,12 @@ pub(super) fn parse(url: &str) -> Result<Place, KvError> {
              letters like / ? # @ % in the password, and only parameters of libpq behind the ?",
         )
     })?;
-    config.ssl_mode(SslMode::Disable).target_session_attrs(TargetSessionAttrs::ReadWrite);
+    let mode = if is_tls { SslMode::Require } else { SslMode::Disable };
+    config.ssl_mode(mode).target_session_attrs(TargetSessionAttrs::ReadWrite);
     if config.get_application_name().is_none() {
         config.application_name("undercroft");
     }
-    Ok(Place { config, schema })
+    Ok(Place { config, schema, tls })
 }
 
 #[cfg(test)]
@@ -173,8 +195,9 @@ mod tests {
         for url in [
             "mysql://u:sesame@h/db",
             "postgres://u:sesame@h:port/db",
-            "postgres://u:sesame@h/db?sslmode=require",
-            "postgres://u:sesame@h/db?sslmode=verify-full",
+            "postgres://u:sesame@h/db?sslmode=sesame",
+            "postgres://u:sesame@h/db?sslmode=prefer&sslrootcert=ca.pem",
+            "postgres://u:sesame@h/db?sslmode=require&sslcert=own.pem",
             "postgres://u:sesame@h/db?schema=Mixed",
             "postgres://u:sesame@h/db?schema=a;drop",
             "postgres://u:sesame@h/db?schema=pg_catalog",
@@ -184,7 +207,24 @@ mod tests {
             assert!(!why.contains("sesame") && !why.contains("ame@"), "{why}");
             assert!(!why.contains('\n'), "{why}");
         }
-        assert!(refused("postgres://u@h/db?sslmode=require").contains("TLS"));
+    }
+
+    #[test]
+    fn a_mode_that_asks_for_tls_never_falls_back() {
+        for (query, mode, tls) in [
+            ("", SslMode::Disable, TlsChoice::Off),
+            ("sslmode=prefer", SslMode::Disable, TlsChoice::Off),
+            ("sslmode=require", SslMode::Require, TlsChoice::Verified(None)),
+            ("sslmode=verify-full&sslrootcert=system", SslMode::Require, TlsChoice::Verified(None)),
+            (
+                "sslrootcert=/a%20b.pem&sslmode=verify-ca",
+                SslMode::Require,
+                TlsChoice::Verified(Some("/a b.pem".into())),
+            ),
+        ] {
+            let place = parse(&format!("postgres://u@a,b/db?{query}")).expect("parses");
+            assert_eq!((place.each_host()[1].get_ssl_mode(), place.tls), (mode, tls), "{query}");
+        }
     }
 
     #[test]

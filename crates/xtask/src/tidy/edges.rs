@@ -32,7 +32,7 @@ const CRATES: &[(&str, u32, &str)] = &[
     ("s3-client", 2, "types runtime outbound md5-lanes"),
     ("minio-drives", 2, "types runtime erasure minio-forms"),
     ("kv-fjall", 2, "types runtime kv"),
-    ("kv-postgres", 2, "types runtime kv"),
+    ("kv-postgres", 2, "types runtime outbound kv"),
     ("kv-etcd", 2, "types runtime kv"),
     ("mirror", 3, "types runtime outbound s3-client md5-lanes minio-forms minio-drives"),
     ("init-client", 3, "types runtime outbound s3-client md5-lanes minio-forms"),
