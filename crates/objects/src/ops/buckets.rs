@@ -192,7 +192,8 @@ impl Engine {
         let (owner, max) = (proof.into_resource(), max.min(limits::LIST_PAGE_MAX_KEYS));
         let kv = self.inner.kv.as_ref();
         // A tenant has at most one internal bucket.
-        let (mut found, more) = directory::list(kv, owner, prefix, after, max + 1).await?;
+        let asked = max + usize::from(max > 0);
+        let (mut found, more) = directory::list(kv, owner, prefix, after, asked).await?;
         found.retain(|(_, entry)| !entry.is_internal);
         let more = more || found.len() > max;
         found.truncate(max);
