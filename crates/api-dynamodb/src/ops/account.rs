@@ -1,4 +1,4 @@
-//! What is asked of the account and the service: DescribeLimits, DescribeEndpoints.
+//! Answers DescribeLimits and DescribeEndpoints.
 //! <https://docs.aws.amazon.com/amazondynamodb/latest/APIReference/API_DescribeLimits.html>,
 //! <https://docs.aws.amazon.com/amazondynamodb/latest/APIReference/API_DescribeEndpoints.html>
 
