@@ -213,7 +213,8 @@ impl Room {
             if has_room || space.tree.l0_run_count() >= URGENT_RUNS {
                 let (before, strategy) = (shape(space), space.config.compaction_strategy.clone());
                 space.tree.compact(strategy, self.watermark()).map_err(unmerged)?;
-                has_merged |= shape(space) != before;
+                // A merge that the library has begun meanwhile hides its tables from ours, and may leave work.
+                has_merged |= self.database.active_compactions() > 0 || shape(space) != before;
             }
         }
         let keeps_versions = || trees().any(|tree| tree.version_free_list_len() > 0);
