@@ -193,7 +193,9 @@ fn a_drive_of_twice_the_size_holds_twice_the_data_and_no_more_moves_than_has_to(
         // What was moved is collected where it was.
         fleet.servers.iter().for_each(|server| server.run_worker("collect"));
         let used = fleet.used();
-        if total(&used) == written && moved(&fleet) > before {
+        // The first round may end on a machine that has not yet seen the new drive.
+        let is_filled = |(node, used): &(String, u64)| *node == double && *used > written * 3 / 13;
+        if total(&used) == written && used.iter().any(is_filled) {
             break used;
         }
         assert!(
