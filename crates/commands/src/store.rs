@@ -53,7 +53,7 @@ pub(crate) struct StoreArgs {
     )]
     #[arg(help_heading = STORE_HEADING)]
     node: Option<NodeId>,
-    /// PostgreSQL or etcd URL, if `serve` uses --metadata.
+    /// PostgreSQL, MongoDB or etcd URL, if `serve` uses --metadata.
     #[arg(
         long,
         value_name = "URL",

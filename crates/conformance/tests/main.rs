@@ -51,6 +51,7 @@ mod reports;
 mod request_pipeline;
 mod restarts;
 mod settings;
+mod sharded;
 mod sharing;
 mod sts;
 mod survival;

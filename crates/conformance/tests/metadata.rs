@@ -443,7 +443,7 @@ fn wrong_wishes_are_refused_and_make_nothing() {
         (&["--metadata-replicas=7"], "more than 5"),
         (&["--metadata-replicas=0"], "even"),
         (&["--nodes=3", "--metadata-replicas=5"], "at most 3"),
-        (&["--metadata=mysql://me:hunter2@db"], "neither postgres:// nor etcd://"),
+        (&["--metadata=mysql://me:hunter2@db"], "none of postgres://, mongodb:// and etcd://"),
         (&["--metadata=postgres://me:hunter2@127.0.0.1:1/none"], "cannot be opened"),
         (&["--metadata=etcd://me:hunter2@127.0.0.1:1"], "cannot be opened"),
         (&["--metadata=etcd://a", "--metadata-replicas=3"], "cannot be used with"),

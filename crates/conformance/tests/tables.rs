@@ -156,7 +156,7 @@ fn kills_lose_no_count_and_no_money() {
     end(server, &scratch);
 }
 
-fn await_size(path: &Path, bytes: u64) {
+pub(crate) fn await_size(path: &Path, bytes: u64) {
     let begin = Instant::now();
     while path.metadata().map_or(0, |found| found.len()) < bytes {
         assert!(begin.elapsed() < Duration::from_secs(60), "the load did not begin");

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use host::clock::ClockCheck;
 use host::keyring::KeyringRotation;
 use host::latest::Latest;
+use host::metadata::cluster_move::MoveFollower;
 use host::metadata::{SessionOwner, Whereabouts};
 use host::node::{Invitations, Node, NodeStatus, StatusServer};
 use host::watch::DriveOrders;
@@ -100,6 +101,22 @@ pub struct MetadataStore {
     pub local_dirs: Vec<PathBuf>,
     /// The disk of these directories and of backups.
     pub disk: Arc<dyn Disk>,
+}
+
+impl MetadataStore {
+    /// This machine's part in the moves of a cluster's metadata.
+    pub fn follower(&self, runtime: &Runtime) -> MoveFollower {
+        MoveFollower {
+            cluster: self.cluster.clone(),
+            switch: self.switch.clone(),
+            whereabouts: self.whereabouts.clone(),
+            dir: self.dir.clone(),
+            local_dirs: self.local_dirs.clone(),
+            disk: self.disk.clone(),
+            runtime: runtime.clone(),
+            following: Default::default(),
+        }
+    }
 }
 
 /// This node's membership in a cluster of several machines.

@@ -15,7 +15,7 @@ pub struct StorePlace {
     pub mode: Mode,
     /// Its metadata directory.
     pub meta: PathBuf,
-    /// The URL of its metadata, if that is in PostgreSQL or etcd.
+    /// The URL of its metadata, if that is in an outside store.
     pub wishes: Wishes,
     /// The disk of its directories.
     pub disk: Arc<dyn Disk>,

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use kv::control::{self, FORMAT_VERSION};
-use kv::{Batch, Kv, KvError, Write};
+use kv::{Batch, Kv, KvError, Slices, Write};
 use types::{AccountId, Revision, UnixMillis};
 
 use crate::log::{Feed, FeedCursor};
@@ -64,7 +64,7 @@ impl<'a> FeedEdit<'a> {
         read: Option<Revision>,
     ) -> Result<Self, KvError> {
         // Read first, so that no entry lies between the head and this revision.
-        let now = kv.revision().await?;
+        let now = kv.settled(Slices::one(Slices::slice_of(&record.feed.head_key()))).await?;
         let mut head = record.feed.head(kv).await?;
         head.revision = head.revision.max(now);
         Ok(Self { kv, record, read, head, states: BTreeMap::new() })

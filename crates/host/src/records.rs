@@ -383,10 +383,14 @@ async fn read<T: DeserializeOwned>(
 /// # Errors
 /// When that cannot be written.
 pub async fn tell_moved(kv: Arc<dyn Kv>, runtime: Runtime, to: &str) -> Result<(), RecordError> {
-    let moved = Moved { v: 1, to: to.to_owned() };
     let mut batch = Batch::default();
-    batch.put(key(control::MOVED)?, control::encode(&moved).map_err(RecordError::Codec)?);
+    mark_moved(&mut batch, to).map_err(RecordError::Codec)?;
     commit_alone(kv, runtime, batch).await.map(drop)
+}
+
+pub(crate) fn mark_moved(batch: &mut Batch, to: &str) -> Result<(), KvError> {
+    batch.put(control::MOVED.key(&[])?, control::encode(&Moved { v: 1, to: to.to_owned() })?);
+    Ok(())
 }
 
 /// The key of the only record of this kind.

@@ -6,7 +6,7 @@ use types::{Revision, limits};
 use crate::{Key, KeyRange};
 
 /// No record has this key: see [`Batch::use_reserve`].
-const RESERVE_MARK: &str = "/reserve";
+pub(crate) const RESERVE_MARK: &str = "/reserve";
 
 /// A condition that must hold when the batch commits.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -121,6 +121,8 @@ kinds! {
     LIFECYCLE_SCAN: "/lifecycle-scans/*", Json;
     /// Where the records of this store were moved to.
     MOVED: "/moved", Json;
+    /// The store from which the records of several machines were moved here.
+    MOVED_FROM: "/moved-from", Json;
     /// A key that a tenant names in requests for encryption.
     NAMED_KEY: "/tenants/*/named-keys/*", Json;
     /// A machine.
@@ -259,6 +261,29 @@ impl ControlKind {
 pub fn kind_of(key: &Key) -> Option<ControlKind> {
     let path = std::str::from_utf8(key.as_bytes()).ok()?;
     ALL.iter().find(|kind| kind.is_at(path)).copied()
+}
+
+/// Whether `key` is of a kind that requests read or guard, and that rarely changes. A sliced store changes such a record under
+/// the heads of all slices, so each process can cache it. The list is a stored format: all processes must have the same.
+pub fn is_shared(key: &Key) -> bool {
+    const SHARED: [ControlKind; 14] = [
+        TENANT,
+        TABLE,
+        BUCKET,
+        BUCKET_ACCESS,
+        TABLE_POLICY,
+        IDENTITY,
+        IDENTITY_NAME,
+        TENANT_KEYS,
+        BUCKET_KEYS,
+        NAMED_KEY,
+        QUEUE,
+        CLASS,
+        ENCRYPTION,
+        VERSION,
+    ];
+    let path = key.as_bytes().starts_with(b"/").then(|| std::str::from_utf8(key.as_bytes()));
+    matches!(path, Some(Ok(path)) if SHARED.iter().any(|kind| kind.is_at(path)))
 }
 
 /// Reads a JSON record and its revision.

@@ -10,7 +10,7 @@ use types::{BatchId, Revision, SessionId, UnixMillis};
 
 use crate::{
     Batch, Direction, Import, Key, KeyRange, Kv, KvError, KvStatus, Outcome, Page, Reader,
-    SessionInfo, Step, Versioned, Watcher,
+    SessionInfo, ShardStatus, Slices, Step, Versioned, Watcher,
 };
 
 /// A call that is about to be passed on.
@@ -229,6 +229,19 @@ impl Kv for Interposed {
     async fn revision(&self) -> Result<Revision, KvError> {
         self.by.before(Call::Revision).await?;
         self.inner().revision().await
+    }
+
+    async fn settled(&self, of: Slices) -> Result<Revision, KvError> {
+        self.by.before(Call::Revision).await?;
+        self.inner().settled(of).await
+    }
+
+    fn is_sliced(&self) -> bool {
+        self.inner().is_sliced()
+    }
+
+    fn shards(&self) -> Vec<ShardStatus> {
+        self.inner().shards()
     }
 
     async fn status(&self) -> Result<KvStatus, KvError> {

@@ -12,12 +12,13 @@
 //! | [`interpose`] | lets a test stand in front of any engine |
 //! | [`engine`], [`codec`] | parts that engines share |
 //!
-//! Not here: the engines that store durably (`kv-local` and `kv-raft` on `kv-fjall`, `kv-postgres`, `kv-etcd`), and the suite
+//! Not here: the engines that store durably (`kv-local` and `kv-raft` on `kv-fjall`, `kv-postgres`, `kv-etcd`, `kv-mongodb`), and the suite
 //! that every engine passes (`kv-testing`).
 //!
 //! The promises, in short (each is a test of the suite):
 //! * Batches are serializable and all or nothing. Guards see every batch that committed before.
-//! * Revisions are global, strictly rising and never reused.
+//! * Revisions are never reused, and rise strictly within each of the [`Slices`]. Only a store that is not
+//!   [sliced](Kv::is_sliced) orders all commits; elsewhere a commit's revision says nothing about other slices.
 //! * A batch repeated under its [`BatchId`] answers with its first outcome and has no second effect.
 //! * A batch of an ended session is [`Outcome::Fenced`]; that fence is what collection rests on.
 //! * [`Outcome::Committed`] means durable (but for `memory`, where nothing is).
@@ -36,6 +37,7 @@ pub mod line;
 pub mod memory;
 mod new_keys;
 pub mod remote;
+mod slices;
 mod snapshot;
 pub mod sql;
 mod transact;
@@ -53,6 +55,7 @@ pub use cursor::Cursor;
 pub use floor::ReadFloor;
 pub use key::{CONTROL_SPACE, DATA_SPACE, InvalidKey, Key, KeyRange, decode_text, encode_text};
 pub use new_keys::NewKeyRun;
+pub use slices::{ShardStatus, Slices};
 pub use snapshot::read_snapshot;
 pub use transact::{Attempt, Contended, transact, transact_with};
 
@@ -186,7 +189,7 @@ const VISIT_LEAP_ENTRIES: usize = 16;
 /// Reads at one revision.
 #[async_trait::async_trait]
 pub trait Reader: Send + Sync {
-    /// The revision that everything is read at.
+    /// The revision that everything is read at. In a sliced store it is only a bound: no record is newer.
     fn revision(&self) -> Revision;
 
     /// One record.
@@ -350,8 +353,24 @@ pub trait Kv: Send + Sync + 'static {
     /// All sessions that were ever opened and not yet forgotten, by id.
     async fn sessions(&self) -> Result<Vec<SessionInfo>, KvError>;
 
-    /// The newest revision.
+    /// The newest revision: every acknowledged commit is at or below it, and every later one above. A sliced store raises
+    /// all heads for that, so who asks often uses [`Self::settled`].
     async fn revision(&self) -> Result<Revision, KvError>;
+
+    /// The least head of these slices: none of their later commits is at or below it. Repeated calls raise idle heads.
+    async fn settled(&self, _of: Slices) -> Result<Revision, KvError> {
+        self.revision().await
+    }
+
+    /// Whether its [`Slices`] commit independently. Otherwise they share one head.
+    fn is_sliced(&self) -> bool {
+        false
+    }
+
+    /// The servers of a sliced store, as they were a moment ago.
+    fn shards(&self) -> Vec<ShardStatus> {
+        Vec::new()
+    }
 
     /// Figures for health and metrics.
     async fn status(&self) -> Result<KvStatus, KvError>;

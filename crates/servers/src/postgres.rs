@@ -183,6 +183,16 @@ impl Postgres {
         panic!("PostgreSQL did not start: {log}");
     }
 
+    /// The id of its first process, whose children the others are.
+    ///
+    /// # Panics
+    /// When it does not run.
+    pub fn process_id(&self) -> u32 {
+        let text =
+            std::fs::read_to_string(self.dir.path().join("data/postmaster.pid")).expect("it runs");
+        text.lines().next().and_then(|line| line.parse().ok()).expect("an id")
+    }
+
     /// Stops it at once, as a crash does: what was not acknowledged is gone, and it recovers when it is resumed.
     pub fn crash(&mut self) {
         if let Some((mut keeper, input)) = self.keeper.take() {

@@ -59,7 +59,8 @@ impl Cluster {
         let machines = count - dice.below(3);
         let place = |drive| (DriveId::new(drive), NodeId::new(1 + (drive - 1) % machines));
         let places: Vec<(DriveId, NodeId)> = (1..=count).map(place).collect();
-        let (network, store) = (Network::new(env.clone()), Memory::new());
+        let store = if plan.is_sliced { Memory::sliced() } else { Memory::new() };
+        let network = Network::new(env.clone());
         use_format(&store, if plan.has_snapshots { 3 } else { 2 }).await;
         if plan.weakness == Weakness::RepeatedBatches {
             store.open_session(SPARE, "spare", UnixMillis(0)).await.expect("opened");

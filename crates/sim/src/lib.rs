@@ -43,6 +43,8 @@ pub struct Plan {
     pub only: Option<&'static str>,
     /// Whether the cluster uses format 3, and a client works with snapshots.
     pub has_snapshots: bool,
+    /// Whether the metadata store has slices, whose heads drift apart.
+    pub is_sliced: bool,
 }
 
 /// What a cluster does wrong on purpose.

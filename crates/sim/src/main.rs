@@ -21,6 +21,9 @@ struct Args {
     /// Adds a client that works with snapshots.
     #[arg(long)]
     snapshots: bool,
+    /// Cuts the metadata store into slices.
+    #[arg(long)]
+    sliced: bool,
 }
 
 fn range(text: &str) -> Result<Range<u64>, String> {
@@ -34,7 +37,12 @@ fn main() -> ExitCode {
     let seeds = args.seed.map_or(args.seeds, |seed| seed..seed + 1);
     let (mut failed, count) = (0, seeds.end.saturating_sub(seeds.start));
     for seed in seeds {
-        let plan = Plan { is_told: args.trace, has_snapshots: args.snapshots, ..Plan::default() };
+        let plan = Plan {
+            is_told: args.trace,
+            has_snapshots: args.snapshots,
+            is_sliced: args.sliced,
+            ..Plan::default()
+        };
         let outcome = run(seed, plan);
         if let Some(failure) = outcome.failure {
             failed += 1;

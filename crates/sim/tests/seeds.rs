@@ -36,6 +36,16 @@ fn snapshots_and_forks_are_exact() {
 }
 
 #[test]
+fn all_is_well_with_sixteen_slices() {
+    for seed in 0..soak::size(30, 5000) {
+        let has_snapshots = seed % 3 == 0;
+        let failure = run(seed, Plan { is_sliced: true, has_snapshots, ..Plan::default() }).failure;
+        let flag = if has_snapshots { " --snapshots" } else { "" };
+        assert_eq!(failure, None, "{} --sliced{flag}", replay(seed));
+    }
+}
+
+#[test]
 fn a_seed_is_a_life() {
     for seed in 0..soak::size(8, 20) {
         let [first, second] = [(); 2].map(|()| run(seed, Plan::default()));

@@ -142,15 +142,28 @@ impl LogArchiver {
 
     async fn archive(&self, table: &TableHandle, from: Revision) -> Result<bool, BackupError> {
         let (tables, now) = (&self.backups.tables, self.backups.runtime.clock.now());
-        let (mut entries, has_more) = tables.read_log(table, from, SEGMENT_BYTES).await?;
+        let settled = self.backups.kv.settled(kv::Slices::ALL_DATA).await?;
+        let (mut entries, has_more) = tables.read_log(table, from..=settled, SEGMENT_BYTES).await?;
         // A writer's clock that runs ahead would otherwise end every later cut at its entry.
         let is_due = entries.iter().any(|entry| entry.at.0.abs_diff(now.0) >= SEGMENT_AGE_MS);
         let now = self.backups.runtime.clock.now();
         entries.iter_mut().for_each(|entry| entry.at = entry.at.min(now));
         let Some(last) = entries.last().filter(|_| has_more || is_due) else { return Ok(false) };
-        let (name, file) = segment::encode_log(table, &entries).expect("there are entries");
-        self.backups.store(table.owner).await?.create(&name, file).await?;
-        while tables.trim_log(table, Revision(last.revision.0 + 1)).await? {}
+        // What an interrupted trim has left of a segment must not become a second, partial one.
+        let (store, first) = (
+            self.backups.store(table.owner).await?,
+            segment::log_position(table, entries[0].revision),
+        );
+        let stored = store.list(&segment::log_folder(table), Some(first), 1).await?;
+        let end = match stored.first().and_then(|name| segment::log_end(name)) {
+            Some((end, _)) => end,
+            None => {
+                let (name, file) = segment::encode_log(table, &entries).expect("there are entries");
+                store.create(&name, file).await?;
+                last.revision
+            }
+        };
+        while tables.trim_log(table, Revision(end.0 + 1)).await? {}
         Ok(true)
     }
 

@@ -69,7 +69,8 @@ impl TableBackups {
     ) -> Result<bool, BackupError> {
         let from = cut.next.unwrap_or_default();
         // A segment is stored before its entries are trimmed. So if the live log lacks some, the next read finds them.
-        let (mut entries, mut has_more) = self.tables.read_log(table, from, LOG_PAGE_BYTES).await?;
+        let (mut entries, mut has_more) =
+            self.tables.read_log(table, from..=self.kv.revision().await?, LOG_PAGE_BYTES).await?;
         if let Some(store) = self.find_store(table.owner).await? {
             let most = if cut.time.is_some() { NAMES_PER_SEARCH } else { 1 };
             let names = store

@@ -6,7 +6,7 @@ use std::fmt;
 
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
-use crate::schema::place::EXPIRY;
+use crate::schema::place::FIRST_LOG;
 use crate::value::{Item, Kind, Value};
 
 /// Most partition keys, and most sort keys, of a global index. A table and a local index have one of each at most.
@@ -288,7 +288,7 @@ impl Index {
 impl Definition {
     /// A number that no index and no stream of the table has or had; `None` when there is none left.
     pub(crate) fn take_number(&mut self) -> Option<u16> {
-        let number = Some(self.next_index).filter(|number| *number < EXPIRY)?;
+        let number = Some(self.next_index).filter(|number| *number < FIRST_LOG)?;
         self.next_index = number + 1;
         Some(number)
     }

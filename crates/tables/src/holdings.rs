@@ -1,11 +1,11 @@
 //! The sizes of all tables, from the counters that each write changes in its commit.
 
-use kv::{Cursor, KeyRange, Kv, KvError, control, decode_counter};
+use kv::{Cursor, KeyRange, Kv, KvError, control};
 use types::limits::SMALL_BATCH_MAX_OPS;
 use types::{AccountId, TableName};
 
-use crate::schema::place::{Counter, counter};
-use crate::schema::table::{id_of, name_of};
+use crate::schema::place::{counters, counts};
+use crate::schema::table::{Table, id_of, name_of};
 
 /// The items of a table, without the entries of its indexes and streams.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -29,14 +29,18 @@ pub async fn of_tenant(kv: &dyn Kv, owner: AccountId) -> Result<Vec<TableHolding
         let (mut names, mut keys) = (Vec::new(), Vec::new());
         for entry in cursor.next_some(SMALL_BATCH_MAX_OPS / 2).await? {
             if let Some((name, id)) = name_of(&entry.key, owner).zip(id_of(&entry.value)) {
-                names.push(name);
-                keys.extend([counter(id, Counter::Items), counter(id, Counter::Bytes)]);
+                let first = keys.len();
+                keys.extend(counters(
+                    id,
+                    Table::decode(&entry.value).is_some_and(|it| it.settings.counts_by_slice),
+                ));
+                names.push((name, first..keys.len()));
             }
         }
-        let mut found = kv.multi_get(&keys).await?.into_iter();
-        let mut next = || u64::try_from(decode_counter(&found.next()??.value)?).ok();
-        for name in names {
-            let (items, bytes) = (next().unwrap_or(0), next().unwrap_or(0));
+        let found = kv.multi_get(&keys).await?;
+        for (name, own) in names {
+            let [items, bytes] =
+                counts(&found[own]).map(|count| u64::try_from(count.unwrap_or(0)).unwrap_or(0));
             holdings.push(TableHolding { name, items, bytes });
         }
     }

@@ -115,6 +115,27 @@ pub struct Stream {
     /// When it ended; `None` while it goes on.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub ended_at_ms: Option<UnixMillis>,
+    /// Whether it has a shard in each slice. Needs format 3.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_spread: bool,
+}
+
+impl Stream {
+    /// The numbers of its shards. Each is stored as a stream of its own.
+    pub fn shards(&self) -> std::ops::Range<u16> {
+        self.number..self.number.saturating_add(if self.is_spread {
+            kv::Slices::DATA as u16
+        } else {
+            1
+        })
+    }
+
+    /// The shard for the items of a slice. Its number ends with the slice's four bits, so it lies there too.
+    pub(crate) fn shard_of(&self, slice: usize) -> u16 {
+        self.shards()
+            .find(|shard| usize::from(*shard) % kv::Slices::DATA == slice)
+            .unwrap_or(self.number)
+    }
 }
 
 /// All of it.
@@ -136,6 +157,12 @@ pub struct Settings {
     /// Whether it is counted what each partition has, with its entries in local indexes. Not so in tables from before that was done.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub counts_collections: bool,
+    /// Whether its local indexes, its times of expiry and its log lie in the slices of their items. Needs format 3.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_spread: bool,
+    /// Whether its counters have a part in each slice. Needs format 3.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub counts_by_slice: bool,
     /// Whether it is said to be used rarely: `STANDARD_INFREQUENT_ACCESS`. That is told, and changes nothing.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_infrequent: bool,
@@ -259,7 +286,15 @@ impl Settings {
             return None;
         }
         let number = definition.take_number()?;
-        self.streams.push(Stream { number, view, begun_at_ms: now, ended_at_ms: None });
+        let stream = Stream {
+            number,
+            view,
+            begun_at_ms: now,
+            ended_at_ms: None,
+            is_spread: self.counts_by_slice,
+        };
+        stream.shards().skip(1).try_for_each(|_| definition.take_number().map(drop))?;
+        self.streams.push(stream);
         Some(number)
     }
 

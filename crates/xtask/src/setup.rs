@@ -3,7 +3,7 @@
 //!
 //! Debian packages for the clients that are programs and for PostgreSQL, a Python environment in `.venv` with the
 //! versions pinned in `crates/conformance/requirements.txt` for those that are Python. Of etcd, NATS, nginx, slapd and promtool only the
-//! programs are needed: their packages are unpacked into `.servers` and not installed. Debian lacks helm, actionlint, MinIO and mc, so they come
+//! programs are needed: their packages are unpacked into `.servers` and not installed. Debian lacks helm, actionlint, MongoDB, MinIO and mc, so they come
 //! from conda-forge, as does Node unless the machine has a recent one. npm installs the console's checkers into `node_modules`. The
 //! machine's configuration chooses the mirrors.
 //!
@@ -39,7 +39,9 @@ const DATA: [(&str, &str); 2] = [
 ];
 const REQUIREMENTS: &str = "crates/conformance/requirements.txt";
 /// Programs of conda-forge: package, program, and an argument that succeeds at once. The next major version may change flags and output.
-const CONDA: [(&str, &str, &str); 5] = [
+const CONDA: [(&str, &str, &str); 6] = [
+    // The packages of 8.x are debug builds.
+    ("mongodb=7.0", "mongod", "--version"),
     ("minio-client", "mc", "--version"),
     ("minio-server=2025.01.20.14.49.07", "minio", "--version"),
     ("kubernetes-helm=4", "helm", "version"),
@@ -190,8 +192,8 @@ fn missing(root: &Path) -> Vec<InstallStep> {
         steps.push(InstallStep::Focus);
     }
     for (package, program, argument) in CONDA {
-        // Debian's `mc` is another program, and the tests need this release of MinIO.
-        let is_there = match package.starts_with("minio") {
+        // Debian's `mc` is another program, and the tests need these releases of MinIO and MongoDB.
+        let is_there = match package.starts_with("minio") || program == "mongod" {
             true => root.join(SERVERS).join(program).join("bin").join(program).exists(),
             false => has(&format!("{program}/bin"), program, argument),
         };

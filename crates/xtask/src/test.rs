@@ -20,7 +20,7 @@ use serde::Deserialize;
 const LANES: usize = 3;
 
 /// The tests of these crates mostly wait for processes, elections and deadlines.
-const MOSTLY_WAITING: [&str; 3] = ["conformance", "kv-raft", "kv-etcd"];
+const MOSTLY_WAITING: [&str; 4] = ["conformance", "kv-raft", "kv-etcd", "kv-mongodb"];
 
 /// Tests that such a program runs at a time, at least.
 const WAITING_THREADS: usize = 4;
@@ -30,8 +30,9 @@ const MALLOC_TUNING: &str =
     "glibc.malloc.mmap_threshold=33554432:glibc.malloc.trim_threshold=268435456";
 
 /// The longest programs, longest first: they begin first, so that none of them is left alone at the end.
-const LONGEST: [&str; 9] = [
+const LONGEST: [&str; 10] = [
     "conformance",
+    "kv-mongodb",
     "kv-raft",
     "kv-postgres",
     "kv-etcd",

@@ -95,7 +95,7 @@ async fn authorize(
     (id, number): (TableId, u16),
 ) -> ApiResult<Authorized<GetRecords>> {
     let label_in = |table: Arc<Table>| {
-        let stream = table.settings.streams.iter().find(|stream| stream.number == number);
+        let stream = table.settings.streams.iter().find(|stream| stream.shards().contains(&number));
         stream.filter(|_| table.id == id).map(label)
     };
     let mut case = call.case(table, None).await?;

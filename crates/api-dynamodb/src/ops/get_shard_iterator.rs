@@ -90,15 +90,17 @@ pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
     let table = call.table_for::<GetShardIterator>(&named.table, Some(named.part())).await?;
     let table = table.map_err(mapping::failure)?;
     let stream = named.find(&table)?;
-    if request.shard_id.as_ref().is_none_or(|given| *given != shard(stream)) {
+    let Some(number) =
+        stream.shards().find(|number| request.shard_id == Some(shard(stream, *number)))
+    else {
         let told = "Requested resource not found: Shard does not exist";
         return Err(ApiError::new(Code::NotFound, told));
-    }
-    let stream = (table.id, stream.number);
+    };
+    let stream = (table.id, number);
     let at = match start {
         Start::Oldest => Position::default(),
         Start::Latest => {
-            let end = call.engine().end_of_stream(named.may(call).await?).await;
+            let end = call.engine().end_of_stream(named.may(call).await?, stream).await;
             end.map_err(mapping::failure)?
         }
         Start::Since => {

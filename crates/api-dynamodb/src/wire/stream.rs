@@ -53,9 +53,9 @@ pub(crate) fn label(stream: &Stream) -> String {
     begun.and_then(|begun| begun.format(format).ok()).unwrap_or_default()
 }
 
-/// The one shard of a stream: its changes have one order.
-pub(crate) fn shard(stream: &Stream) -> String {
-    format!("shardId-{:020}-{:08x}", stream.begun_at_ms.0, stream.number)
+/// `ShardId` of one of [`Stream::shards`].
+pub(crate) fn shard(stream: &Stream, number: u16) -> String {
+    format!("shardId-{:020}-{number:08x}", stream.begun_at_ms.0)
 }
 
 /// A stream that a request names.
@@ -204,8 +204,14 @@ mod tests {
     #[test]
     fn a_stream_is_labelled_by_its_beginning() {
         let begun_at_ms = UnixMillis(1_767_225_600_123);
-        let stream = Stream { number: 3, view: View::KeysOnly, begun_at_ms, ended_at_ms: None };
+        let stream = Stream {
+            number: 3,
+            view: View::KeysOnly,
+            begun_at_ms,
+            ended_at_ms: None,
+            is_spread: false,
+        };
         assert_eq!(label(&stream), "2026-01-01T00:00:00.123");
-        assert_eq!(shard(&stream), "shardId-00000001767225600123-00000003");
+        assert_eq!(shard(&stream, 3), "shardId-00000001767225600123-00000003");
     }
 }

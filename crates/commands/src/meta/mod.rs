@@ -52,9 +52,9 @@ pub enum MetaCommand {
     ///
     /// Each backup has a hold, which keeps the shards of its objects on the drives.
     Holds(HoldsArgs),
-    /// Move metadata to or from PostgreSQL or etcd.
+    /// Move metadata to or from PostgreSQL, MongoDB or etcd.
     ///
-    /// The server may run during a move to PostgreSQL or etcd. Stop it for the move back.
+    /// The server may run during a move to PostgreSQL, MongoDB or etcd. Stop it for the move back.
     Copy(CopyArgs),
 }
 

@@ -3,6 +3,7 @@
 use std::fmt::{self, Write as _};
 use std::path::Path;
 
+use control::health::MetadataShard;
 use control::metadata::{
     BackupSummary, CopySummary, ForcedReplica, HoldInfo, HoldList, LostMachines, MetadataSurvey,
     OrphanCollection, OrphanReport, OrphansKept, RemovedHold, Restored, SetAsideReplica,
@@ -35,6 +36,25 @@ impl Render for MetadataSurvey {
         if let Some(store) = &self.status.store {
             if self.status.available {
                 store_lines(store, out)?;
+            }
+            for MetadataShard { name, slices, has_control, records, disk_bytes, trouble } in
+                &store.shards
+            {
+                let slices = Vec::from_iter(slices.iter().map(usize::to_string)).join(" ");
+                let slices = if slices.is_empty() {
+                    "no slices".to_owned()
+                } else {
+                    format!("slices {slices}")
+                };
+                let control = if *has_control { " and the control records" } else { "" };
+                let why = trouble
+                    .as_ref()
+                    .map(|why| format!("; it does not answer: {why}"))
+                    .unwrap_or_default();
+                writeln!(
+                    out,
+                    "Shard:     {name}: {slices}{control}, {records} records, {disk_bytes} bytes{why}"
+                )?;
             }
             for member in &store.members {
                 let (drive, state) = (&member.drive, cell(&member.state));
@@ -162,8 +182,13 @@ impl Render for CopySummary {
             Self::AtRest(copied) => writeln!(
                 out,
                 "Moved {} records and compared them. From now on the store starts with its metadata there. The former place \
-                 is marked as old and otherwise unchanged; you can remove it once all is well.",
+                 is marked as old and otherwise unchanged; you can remove it once all is well. In a cluster, run this command on each \
+                 other machine too.",
                 copied.records
+            ),
+            Self::Followed { followed_to } => writeln!(
+                out,
+                "Another machine has moved the metadata to {followed_to}. This machine starts with it from now on."
             ),
         }
     }

@@ -33,7 +33,7 @@ pub struct Assessment {
     pub problems: Vec<String>,
     /// One sentence for each thing that is good to know and no problem: workers that rest or fail, drives on one disk.
     pub notes: Vec<String>,
-    /// What to know about the metadata store's durability; `None` when it has several replicas, or is in PostgreSQL or etcd.
+    /// What to know about the metadata store's durability; `None` when it has several replicas, or is in an outside store.
     pub metadata_warning: Option<String>,
 }
 

@@ -306,6 +306,7 @@ impl ServerHealth {
                     members: status.members.iter().map(MemberReport::from).collect(),
                     disk_bytes: status.disk_bytes,
                     trouble: status.trouble,
+                    shards: self.kv.shards(),
                     ..known
                 };
                 report.available = is_now && report.has_majority();

@@ -30,7 +30,8 @@ pub use lifecycle::LifecycleCheck;
 pub use net::DriveState;
 pub use redundancy::{Exposure, RedundancyReport};
 pub use reply::{
-    CacheHealth, DriveHealth, Health, HealthSummary, MetadataHealth, NodeHealth, Replica,
+    CacheHealth, DriveHealth, Health, HealthSummary, MetadataHealth, MetadataShard, NodeHealth,
+    Replica,
 };
 pub use report::{
     DriveCondition, DriveReport, HealthSource, MemberReport, MetadataReport, NodeCondition,

@@ -112,9 +112,38 @@ pub struct DriveHealth {
     pub scrubbed_at_ms: Option<u64>,
 }
 
+/// A server that holds slices of the metadata.
+#[derive(Debug, Serialize, Deserialize, JsonSchema)]
+pub struct MetadataShard {
+    /// Its name in MongoDB.
+    pub name: String,
+    /// The slices of data, from 0 to 15, of which it holds a part.
+    pub slices: Vec<usize>,
+    /// Whether it holds the control records.
+    pub has_control: bool,
+    /// The number of its records.
+    pub records: u64,
+    /// Their size on its disk.
+    pub disk_bytes: u64,
+    /// Why it does not answer.
+    pub trouble: Option<String>,
+}
+
+impl From<kv::ShardStatus> for MetadataShard {
+    fn from(
+        kv::ShardStatus { name, mut slices, records, disk_bytes, trouble }: kv::ShardStatus,
+    ) -> Self {
+        let has_control = slices.pop_if(|slice| *slice == kv::Slices::DATA).is_some();
+        Self { name, slices, has_control, records, disk_bytes, trouble }
+    }
+}
+
 /// The health of the metadata store.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct MetadataHealth {
+    /// Its shards, if it has slices.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shards: Vec<MetadataShard>,
     /// The engine's name.
     pub engine: String,
     /// Copies of every record.
@@ -195,6 +224,7 @@ impl HealthSummary {
                 hit_percent: hits * 100 / (hits + misses).max(1),
             }),
             metadata: MetadataHealth {
+                shards: metadata.shards.iter().cloned().map(MetadataShard::from).collect(),
                 engine: metadata.engine.clone(),
                 replicas: metadata.replicas,
                 available: metadata.available,

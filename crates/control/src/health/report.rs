@@ -206,7 +206,7 @@ pub struct MetadataReport {
     pub disk_bytes: u64,
     /// Where it is.
     pub path: String,
-    /// Whether it is in PostgreSQL or etcd, whose durability this process cannot judge.
+    /// Whether it is in an outside store, whose durability this process cannot judge.
     pub is_outside: bool,
     /// Whether it is a single store inside of a drive, and lost with that.
     pub is_in_a_drive: bool,
@@ -214,6 +214,8 @@ pub struct MetadataReport {
     pub wanted: u32,
     /// Its replicas, where it has its own.
     pub members: Vec<MemberReport>,
+    /// Its shards, where it has slices.
+    pub shards: Vec<kv::ShardStatus>,
     /// Why a single store is not as it should be, without a full stop; `None` when all is well.
     pub trouble: Option<String>,
 }

@@ -1,8 +1,10 @@
 //! Moving the metadata to another engine. This module moves a stopped store; a running one receives [`MoveMetadata`].
 
 use host::cluster::{AtRest, CLOSE_DEADLINE, Remake, Target};
-use host::metadata::{MetadataUrl, Store, Wishes, copy_at_rest};
+use host::metadata::cluster_move::ClusterMove;
+use host::metadata::{MetadataUrl, SessionOwner, Store, Wishes, copy_at_rest};
 use host::records::tell_moved;
+use kv::{Direction, KeyRange, KvError, control};
 use runtime::Runtime;
 use serde::Serialize;
 
@@ -24,6 +26,11 @@ pub enum CopySummary {
     Live(MovedLive),
     /// The store was stopped.
     AtRest(CopiedAtRest),
+    /// Another machine had moved it, and this one has followed.
+    Followed {
+        /// The location that counts now.
+        followed_to: String,
+    },
 }
 
 /// The moved metadata of a stopped store.
@@ -37,7 +44,7 @@ pub struct CopiedAtRest {
     pub put_aside: Vec<String>,
 }
 
-/// Parses a URL of PostgreSQL or etcd, or `local` (`None`) for the store's own directories.
+/// Parses a URL of an outside store, or `local` (`None`) for the store's own directories.
 ///
 /// # Errors
 /// When the URL is malformed.
@@ -68,6 +75,15 @@ pub async fn copy(
     } else {
         require_stopped(place).await?;
     }
+    let remake = Remake::begin(&place.disk, &place.mode, &place.meta)?;
+    if let Some(url) = to.as_ref().or(from.as_ref())
+        && remake.follow_move(url, to.is_some(), &place.runtime).await?
+    {
+        return Ok(CopySummary::Followed {
+            followed_to: to.as_ref().map_or(LOCAL, MetadataUrl::shown).to_owned(),
+        });
+    }
+    drop(remake);
     let wishes = |url| Wishes { replicas, url, ..Wishes::default() };
     let source = place.open_as(&wishes(from)).await?;
     let copied = copy_stopped(place, &source, &wishes(to), progress).await;
@@ -90,14 +106,18 @@ async fn copy_stopped(
     }
     let remake = Remake::begin(&place.disk, &place.mode, &place.meta)?;
     remake.check_cluster(&cluster)?;
-    let target =
+    let is_node = require_alone(source).await?;
+    let mut target =
         remake.prepare(&cluster, wishes, runtime).await.or_outcome("nothing was changed")?;
+    if let Target::Local { is_shared, .. } = &mut target {
+        *is_shared = is_node;
+    }
     // With a local target, the directories hold metadata from before the move to the source.
     let put_aside = match &wishes.url {
         None => displayed(&remake.put_aside(runtime, None)?),
         Some(_) => Vec::new(),
     };
-    let records = fill(&remake, source, &cluster, target, runtime, progress).await.or_outcome(format!(
+    let records = fill(&remake, (source, is_node), &cluster, target, runtime, progress).await.or_outcome(format!(
         "the metadata was not moved: the old place counts as before. Remove what is in the new one, and try again. Older \
          metadata was renamed: [{}]",
         put_aside.join(", ")
@@ -117,10 +137,28 @@ async fn copy_stopped(
     Ok(CopiedAtRest { cluster, records, put_aside })
 }
 
+/// Refuses a store that other machines may still write. Returns whether its machines are nodes.
+async fn require_alone(source: &AtRest) -> Result<bool, MetadataError> {
+    let nodes = KeyRange::prefix(&control::NODE.prefix(&[]).map_err(KvError::from)?);
+    let nodes = source.kv().scan(&nodes, 2, Direction::Forward).await?.entries.len();
+    if nodes > 1 && membership::version::used(&*source.kv()).await? < 3 {
+        return Err(MetadataError::NotFinalized);
+    }
+    let sessions = source.kv().sessions().await?.into_iter();
+    let open = sessions
+        .filter(|it| it.ended.is_none() && matches!(SessionOwner::of(it), SessionOwner::Node(_)));
+    let open = Vec::from_iter(open.map(|session| session.label));
+    if nodes > 1 && !open.is_empty() {
+        Err(MetadataError::InUse(open.join("; ")))
+    } else {
+        Ok(nodes > 0)
+    }
+}
+
 /// Creates the target, fills it, and marks it as the valid store. Returns the number of records.
 async fn fill(
     remake: &Remake<'_>,
-    source: &AtRest,
+    (source, is_node): (&AtRest, bool),
     cluster: &str,
     target: Target,
     runtime: &Runtime,
@@ -133,9 +171,16 @@ async fn fill(
         Ok(())
     };
     let copied = copy_at_rest(source.kv(), target.kv(), runtime, &mut on_progress).await;
+    // An older program does not know the record.
+    let is_told = is_node && copied.is_ok() && membership::version::used(&*source.kv()).await? >= 3;
+    let record = ClusterMove::new(&source.store.engine(), &target.engine()).filter(|_| is_told);
+    let told = match record {
+        Some(record) => record.commit_at_rest(source.kv(), target.kv(), runtime).await,
+        None => Ok(()),
+    };
     let closed = target.close(CLOSE_DEADLINE).await;
     let records = copied?.count;
-    closed?;
+    told.and(closed)?;
     remake.mark(cluster, target.engine())?;
     Ok(records)
 }

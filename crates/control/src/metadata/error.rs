@@ -56,9 +56,21 @@ pub enum MetadataError {
         /// The location in use.
         actual: String,
     },
-    /// A live move works on a single machine only.
-    #[error("the metadata of several machines cannot be moved while they run")]
-    SeveralMachines,
+    /// A machine of a cluster has not made its replicas yet.
+    #[error(
+        "the metadata of this machine is not in replicas yet. Nothing was changed: restart it, and try again"
+    )]
+    SingleStore,
+    /// The move would prevent a rollback.
+    #[error(
+        "this move needs format 3. Nothing was changed: run `undercroft upgrade finalize` first"
+    )]
+    NotFinalized,
+    /// Machines may still write to a store that is moved at rest.
+    #[error(
+        "other machines still use the metadata ({0}). Nothing was changed. Stop them; start and stop one that has crashed"
+    )]
+    InUse(String),
     /// The target's transactions are too small for tables.
     #[error(
         "there are tables, and the transactions of etcd are too small for them (see docs/operate/etcd.md). Nothing was \
@@ -102,7 +114,9 @@ impl OperationError for MetadataError {
             Self::MalformedHold(_)
             | Self::SameLocation
             | Self::WrongSource { .. }
-            | Self::SeveralMachines
+            | Self::SingleStore
+            | Self::NotFinalized
+            | Self::InUse(_)
             | Self::TablesInEtcd => ErrorKind::Invalid,
             Self::Running
             | Self::Stopped

@@ -1,10 +1,11 @@
-//! Moving the metadata of a running server to PostgreSQL or etcd.
+//! Moving the metadata of a running server to an outside store.
 
 use std::fmt;
 use std::path::Path;
 use std::time::Duration;
 
-use host::metadata::{Engine, Location, Marker, MetadataUrl, NotMarked, moved, outside};
+use host::metadata::cluster_move::ClusterMove;
+use host::metadata::{Engine, Foreign, Location, Marker, MetadataUrl, NotMarked, moved, outside};
 use host::records::tell_moved;
 use kv::Kv;
 use kv::transfer::{Copied, Copy, CopyProgress, Phase, TransferError};
@@ -14,6 +15,7 @@ use serde::{Deserialize, Serialize};
 use types::{Revision, limits};
 
 use super::PROGRESS_INTERVAL;
+use super::cluster_move::move_cluster;
 use super::error::MetadataError;
 use crate::handles::Control;
 use crate::operation::{Operation, Progress, Refusal};
@@ -23,7 +25,7 @@ pub const CHANGES_WAIT: Duration = Duration::from_secs(30);
 
 const OWN_DIRECTORIES: &str = "the store's own directories";
 
-/// Moves the metadata to PostgreSQL or etcd while the server serves.
+/// Moves the metadata to an outside store while the server serves.
 #[derive(Debug, Serialize, Deserialize)]
 pub struct MoveMetadata {
     /// The current location; `None` for the store's own directories.
@@ -66,9 +68,6 @@ impl Operation for MoveMetadata {
     type Error = MetadataError;
 
     async fn run(self, control: &Control, progress: &Progress) -> Result<Self::Reply, Self::Error> {
-        if control.membership.is_some() {
-            return Err(MetadataError::SeveralMachines);
-        }
         let parse = |url: &SecretUrl| MetadataUrl::parse(&url.0);
         let (from, to) = (self.from.as_ref().map(parse).transpose()?, parse(&self.to)?);
         let Control { store, runtime, .. } = control;
@@ -77,6 +76,9 @@ impl Operation for MoveMetadata {
         let former = Marker::read(&*store.disk, &store.dir)?;
         check_source(former.as_ref(), from.as_ref())?;
         check_target(&*store.switch, &to).await?;
+        if control.membership.is_some() && membership::version::used(&*store.switch).await? < 3 {
+            return Err(MetadataError::NotFinalized);
+        }
         progress(
             "the server moves the metadata; it goes on when this command is interrupted, and its log tells how it ends",
         );
@@ -89,6 +91,15 @@ impl Operation for MoveMetadata {
             fence_at_most: CHANGES_WAIT,
         };
         let next = Marker::new(&store.cluster, Engine::Outside(to.shown().to_owned()));
+        if let Some(membership) = &control.membership {
+            let record = former.and_then(|former| ClusterMove::new(&former.engine, &next.engine));
+            let record = record.ok_or(MetadataError::SingleStore)?;
+            let copied =
+                move_cluster(control, membership, &copy, (&opened, &to), &record, progress).await;
+            return copied
+                .map(|copied| summary(&store.cluster, &copied, &to))
+                .map_err(|error| not_moved(error, &to));
+        }
         let commit = async {
             // Writes are blocked now, so no table can appear after this check.
             let checked = check_target(&*store.switch, &to).await;
@@ -112,8 +123,11 @@ impl Operation for MoveMetadata {
     }
 }
 
-/// Refuses a target whose transactions are too small for the tables in `records`.
+/// Refuses a target whose transactions are too small for the tables in `records`, or that a rollback could not open.
 pub(super) async fn check_target(records: &dyn Kv, to: &MetadataUrl) -> Result<(), MetadataError> {
+    if to.engine() == Foreign::Mongo && membership::version::used(records).await? < 3 {
+        return Err(MetadataError::NotFinalized);
+    }
     let is_too_small = to.engine().batch_max_ops() < limits::KV_BATCH_MAX_OPS;
     if is_too_small && tables::schema::table::are_any(records).await? {
         return Err(MetadataError::TablesInEtcd);
@@ -182,8 +196,8 @@ fn summary(cluster: &str, copied: &Copied, to: &MetadataUrl) -> MovedLive {
     let changes_waited_ms = u64::try_from(copied.fenced_for.as_millis()).unwrap_or(u64::MAX);
     let text = format!(
         "Moved {records} records while the store was in use, and compared them; changes waited for {changes_waited_ms} ms. \
-         The store uses {} from now on, and starts with --metadata and that URL. The former place is marked as old and \
-         otherwise unchanged; you can remove it after the next start.\n",
+         The store uses {} from now on, and each machine starts with --metadata and that URL. The former place is \
+         marked as old and otherwise unchanged; you can remove it after the next start.\n",
         to.shown()
     );
     let (cluster, revision) = (cluster.to_owned(), copied.revision);

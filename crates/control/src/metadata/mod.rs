@@ -7,6 +7,7 @@
 
 mod adoption;
 mod backup;
+mod cluster_move;
 mod copy;
 mod error;
 mod holds;

@@ -9,7 +9,7 @@ use super::error::MetadataError;
 use super::orphans::{self, OrphanCollection};
 use crate::client;
 use crate::handles::Control;
-use crate::health::{MemberReport, Replica};
+use crate::health::{MemberReport, MetadataShard, Replica};
 use crate::operation::{Operation, Progress};
 use crate::place::StorePlace;
 
@@ -50,6 +50,9 @@ pub struct StoreDetails {
     pub orphan_collection: OrphanCollection,
     /// Its replicas on drives.
     pub members: Vec<Replica>,
+    /// Its shards, if it has slices.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub shards: Vec<MetadataShard>,
 }
 
 /// The state of a metadata store, and the metadata found in its directories.
@@ -134,7 +137,11 @@ async fn of_open(
     running: bool,
 ) -> Result<MetadataStatus, MetadataError> {
     let status = kv.status().await?;
-    let revision = kv.revision().await;
+    let shards = Vec::from_iter(kv.shards().into_iter().map(MetadataShard::from));
+    let revision = match shards.iter().any(|shard| shard.trouble.is_some()) {
+        true => Err(kv::KvError::Unavailable("a shard is away".to_owned())),
+        false => kv.revision().await,
+    };
     let error = revision.as_ref().err().map(ToString::to_string);
     let store = StoreDetails {
         running,
@@ -146,6 +153,7 @@ async fn of_open(
         disk_bytes: status.disk_bytes,
         orphan_collection: orphans::collection(kv).await,
         members: status.members.iter().map(|member| MemberReport::from(member).into()).collect(),
+        shards,
     };
     Ok(MetadataStatus { available: error.is_none(), error, store: Some(store) })
 }

@@ -54,6 +54,7 @@ pub(crate) use restored::note_dirs;
 pub use survey::{Found, look_at};
 
 use crate::home::MachineFiles;
+use crate::metadata::cluster_move::refuse_if_left;
 use crate::metadata::{self, Keeper, Location, SessionOwner, Unclear, Wishes, end_sessions_of};
 use crate::node::Node;
 use crate::places::Mode;
@@ -155,6 +156,7 @@ impl Opener<'_> {
     async fn open_with(&self, store: &metadata::Store, names: &Names) -> anyhow::Result<Cluster> {
         let kv = self.records(store);
         let known = self.check_node(&*kv).await?;
+        refuse_if_left(&*kv, &store.engine(), known.is_some()).await?;
         let by = known.map_or(SessionOwner::FirstStart, SessionOwner::Node);
         self.update_restored(&kv, by).await.context("updating the restored records")?;
         let mut control = Control::new(kv.clone(), self.runtime.clone(), by);

@@ -20,10 +20,12 @@ use super::store::raft_place;
 use super::survey::{self, Seen};
 use super::{CLOSE_DEADLINE, cannot};
 use crate::memory::MetadataMemory;
-use crate::metadata::Wishes;
+use crate::metadata::cluster_move::{ClusterMove, departed};
 use crate::metadata::restore_note::{FormerMetadata, SharedStore};
 use crate::metadata::{self, Engine, Marker, Store, Survey, outside, replica_dir, single_dir};
+use crate::metadata::{MetadataUrl, SessionOwner, Wishes};
 use crate::places::Mode;
+use crate::records::Control;
 
 /// See the module.
 pub struct Remake<'a> {
@@ -123,6 +125,49 @@ impl<'a> Remake<'a> {
         }
     }
 
+    /// Follows a move of the cluster's metadata that this machine has missed, if the store at `url` tells of one.
+    /// `is_target` says which end of the move that store is. Returns whether there was one.
+    ///
+    /// # Errors
+    /// When that store cannot be read, or the disk fails.
+    pub async fn follow_move(
+        &self,
+        url: &MetadataUrl,
+        is_target: bool,
+        runtime: &Runtime,
+    ) -> anyhow::Result<bool> {
+        let (Some(cluster), Some(own)) =
+            (self.cluster(), self.survey.marked().and_then(SharedStore::of))
+        else {
+            return Ok(false);
+        };
+        let kv = outside::open(url, Some(cluster), runtime.clone()).await?.kv();
+        let record =
+            Control::new(kv.clone(), runtime.clone(), SessionOwner::FirstStart).record().await?;
+        let (arrived, left) = (ClusterMove::read(&*kv).await?, departed(&*kv).await?);
+        kv.close(CLOSE_DEADLINE).await?;
+        let missed = match is_target {
+            true => arrived
+                .filter(|it| left.is_none() && it.from == own)
+                .map(|_| Engine::Outside(url.shown().to_owned())),
+            false if own != SharedStore::Url(url.shown().to_owned()) => None,
+            false => left
+                .filter(|it| matches!(it.to, SharedStore::History(_)))
+                .map(|it| it.to.engine())
+                .transpose()?,
+        };
+        let Some(engine) = missed.filter(|_| record.is_some_and(|record| record.id == cluster))
+        else {
+            return Ok(false);
+        };
+        self.mark(cluster, engine.clone())?;
+        match engine {
+            Engine::Replicas(history) => self.put_aside_other_histories(history, runtime),
+            _ => self.tell_moved(cluster, url.shown()),
+        }
+        Ok(true)
+    }
+
     /// Drives of this layout that were not found, by where they were.
     pub fn missing(&self, layout: &Layout) -> Vec<String> {
         let is_here = |drive: &Drive| {
@@ -152,12 +197,20 @@ impl<'a> Remake<'a> {
         self.rename_all(dirs, runtime)
     }
 
-    /// Renames the replicas of other histories, so that their drives can take new ones. One that stays is never opened.
+    /// Renames the replicas of other histories and those that a move has left, so that their drives can take new ones. One that
+    /// stays is never opened.
     pub(crate) fn put_aside_other_histories(&self, kept: HistoryId, runtime: &Runtime) {
-        for (dir, _) in self.survey.histories().filter(|(_, history)| *history != kept) {
-            match self.rename_all(vec![dir.to_owned()], runtime) {
+        let others = self
+            .survey
+            .histories()
+            .filter(|(_, history)| *history != kept)
+            .map(|(dir, _)| dir.to_owned());
+        let moved =
+            self.survey.replica_dirs().into_iter().filter(|dir| self.survey.moved(dir).is_some());
+        for dir in others.chain(moved) {
+            match self.rename_all(vec![dir.clone()], runtime) {
                 Ok(_) => tracing::warn!(
-                    "{} is from before the restore, and was put aside",
+                    "{} is from before the restore or the move, and was put aside",
                     dir.display()
                 ),
                 Err(error) => tracing::warn!("{error:#}"),
@@ -235,7 +288,7 @@ impl<'a> Remake<'a> {
         }
         // Best effort: nothing was done in it.
         let _ = kv.close(CLOSE_DEADLINE).await;
-        bail!("{} holds records already: give an empty schema or prefix", url.shown())
+        bail!("{} holds records already: give an empty schema, database or prefix", url.shown())
     }
 
     fn places(&self) -> Vec<kv_raft::Place> {

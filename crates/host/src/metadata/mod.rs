@@ -3,6 +3,7 @@
 //! the records.
 
 mod choice;
+pub mod cluster_move;
 mod convert;
 mod location;
 mod marker;

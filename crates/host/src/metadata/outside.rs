@@ -5,6 +5,7 @@ use std::sync::Arc;
 use anyhow::Context as _;
 use kv::{Kv, KvError};
 use kv_etcd::{Etcd, EtcdOptions};
+use kv_mongodb::{Mongo, MongoOptions};
 use kv_postgres::{Postgres, PostgresOptions};
 use runtime::Runtime;
 
@@ -17,6 +18,8 @@ pub enum Outside {
     Postgres(Arc<Postgres>),
     /// In etcd.
     Etcd(Arc<Etcd>),
+    /// In MongoDB.
+    Mongo(Arc<Mongo>),
 }
 
 /// Opens the store that the URL names, of this cluster where that is known; an empty one is made ready.
@@ -30,6 +33,7 @@ pub async fn open(
 ) -> anyhow::Result<Outside> {
     let opened = match url.engine() {
         Foreign::Etcd => etcd(url, runtime).await,
+        Foreign::Mongo => mongo(url, runtime).await,
         Foreign::Postgres => postgres(url, cluster, runtime).await,
     };
     opened.with_context(|| format!("the metadata store {} cannot be opened", url.shown()))
@@ -41,6 +45,7 @@ impl Outside {
         match self {
             Self::Postgres(_) => Foreign::Postgres,
             Self::Etcd(_) => Foreign::Etcd,
+            Self::Mongo(_) => Foreign::Mongo,
         }
     }
 
@@ -49,6 +54,7 @@ impl Outside {
         match self {
             Self::Postgres(store) => store.clone(),
             Self::Etcd(store) => store.clone(),
+            Self::Mongo(store) => store.clone(),
         }
     }
 
@@ -59,7 +65,7 @@ impl Outside {
     pub async fn belong(&self, cluster: &str) -> Result<(), KvError> {
         match self {
             Self::Postgres(store) => store.belong(cluster).await,
-            Self::Etcd(_) => Ok(()),
+            Self::Etcd(_) | Self::Mongo(_) => Ok(()),
         }
     }
 
@@ -84,4 +90,8 @@ async fn postgres(
 
 async fn etcd(url: &MetadataUrl, runtime: Runtime) -> anyhow::Result<Outside> {
     Ok(Outside::Etcd(Etcd::open(EtcdOptions::parse(url.whole())?, runtime).await?))
+}
+
+async fn mongo(url: &MetadataUrl, runtime: Runtime) -> anyhow::Result<Outside> {
+    Ok(Outside::Mongo(Mongo::open(url.whole(), runtime, MongoOptions::default()).await?))
 }

@@ -14,13 +14,15 @@ pub enum Foreign {
     Postgres,
     /// `etcd://`.
     Etcd,
+    /// `mongodb://`.
+    Mongo,
 }
 
 impl Foreign {
     /// The number of guards and writes that this engine accepts in one batch, whatever the server's settings.
     pub fn batch_max_ops(self) -> usize {
         match self {
-            Self::Postgres => limits::KV_BATCH_MAX_OPS,
+            Self::Postgres | Self::Mongo => limits::KV_BATCH_MAX_OPS,
             Self::Etcd => limits::SMALL_BATCH_MAX_OPS,
         }
     }
@@ -44,7 +46,11 @@ impl MetadataUrl {
         let engine = match scheme {
             "postgres" | "postgresql" => Foreign::Postgres,
             "etcd" => Foreign::Etcd,
-            _ => bail!("--metadata begins with neither postgres:// nor etcd://"),
+            "mongodb" => Foreign::Mongo,
+            "mongodb+srv" => {
+                bail!("mongodb+srv:// is not implemented: list the hosts behind mongodb://")
+            }
+            _ => bail!("--metadata begins with none of postgres://, mongodb:// and etcd://"),
         };
         if rest.is_empty() || rest.contains(|c: char| c.is_whitespace() || c.is_control()) {
             bail!("--metadata names no host, or has a blank in it");
@@ -79,7 +85,10 @@ impl fmt::Debug for MetadataUrl {
 /// secret.
 fn without_secrets(scheme: &str, rest: &str) -> String {
     let scheme = if scheme == "postgresql" { "postgres" } else { scheme };
-    let (rest, options) = rest.split_once('?').unwrap_or((rest, ""));
+    // A `?` begins the options, unless an @ follows before any option could: then it is part of the password.
+    let is_start = |at: &usize| !rest[*at..].split('=').next().unwrap_or_default().contains('@');
+    let start = rest.match_indices('?').map(|(at, _)| at).find(is_start);
+    let (rest, options) = start.map_or((rest, ""), |at| (&rest[..at], &rest[at + 1..]));
     let schema = options.split('&').find(|option| option.starts_with("schema="));
     let schema = schema.map(|schema| format!("?{schema}")).unwrap_or_default();
     // The last @ ends the password: it may hold an @ or a slash itself, though it should not.
@@ -105,6 +114,10 @@ mod tests {
             ("postgres://db/uc?password=hunter2&schema=a", "postgres://db/uc?schema=a"),
             ("postgres://:hunter2@db", "postgres://db"),
             ("etcd://root:hunter2@a:2379,b:2379/prefix", "etcd://root@a:2379,b:2379/prefix"),
+            (
+                "mongodb://uc:hun?ter2@a:1,b:1/db?tls=true&tlsCertificateKeyFilePassword=hunter2",
+                "mongodb://uc@a:1,b:1/db",
+            ),
             ("etcd://a:2379", "etcd://a:2379"),
         ] {
             let url = MetadataUrl::parse(text).expect("parses");

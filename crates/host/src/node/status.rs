@@ -23,6 +23,7 @@ use super::upkeep_lease::UpkeepLease;
 use super::worker_status::WorkerStatus;
 use crate::keyring::{KeyringFiles, KeyringHolders, OtherMachines};
 use crate::metadata::SessionOwner;
+use crate::metadata::cluster_move::{MoveFollower, MoveStep};
 
 /// The timeout of a question to another node.
 const PATIENCE: Duration = Duration::from_secs(2);
@@ -38,6 +39,9 @@ struct Question {
     moves: Option<Vec<MoveOrder>>,
     /// Only [`DutyAnswer`] is wanted.
     duty: bool,
+    /// A step in a move of the metadata; the answer is a `Result`. Sent only in format 3.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    metadata_move: Option<MoveStep>,
 }
 
 /// The part of [`NodeStatus`] that rivals for the upkeep lease poll.
@@ -129,6 +133,8 @@ pub struct StatusServer {
     pub(super) engine: Engine,
     keyring: Arc<KeyringFiles>,
     pub(super) records: Records,
+    /// This machine's part in moves of the metadata.
+    pub mover: Arc<MoveFollower>,
 }
 
 impl StatusServer {
@@ -139,8 +145,9 @@ impl StatusServer {
         engine: Engine,
         keyring: Arc<KeyringFiles>,
         records: Records,
+        mover: MoveFollower,
     ) -> Self {
-        Self { workers, duty, engine, keyring, records }
+        Self { workers, duty, engine, keyring, records, mover: Arc::new(mover) }
     }
 
     /// The current status of this node.
@@ -162,6 +169,11 @@ impl StatusServer {
         }
     }
 
+    /// A certificate is not enough: whoever had the authority's key could make one for a node that there is not.
+    async fn trusts(&self, peer: NodeId) -> bool {
+        nodes::get(&self.records, peer).await.is_ok_and(|node| node.state.is_trusted())
+    }
+
     /// Declines until the worker `rebalance` has started here, and while an operator has paused it.
     async fn move_shards(&self, orders: &[MoveOrder]) -> Option<MoveReport> {
         if self.workers.states().get("rebalance").is_none_or(|worker| worker.paused) {
@@ -181,10 +193,12 @@ impl Answer for StatusServer {
             Question { moves: Some(orders), .. } => {
                 serde_json::to_vec(&self.move_shards(&orders).await)
             }
+            Question { metadata_move: Some(step), .. } => match self.trusts(peer).await {
+                true => serde_json::to_vec(&self.mover.step(step).await),
+                false => return,
+            },
             Question { keyring: true, .. } => {
-                // A certificate is not enough: whoever had the authority's key could make one for a node that there is not.
-                let is_known = nodes::get(&self.records, peer).await;
-                let is_known = is_known.is_ok_and(|node| node.state.is_trusted());
+                let is_known = self.trusts(peer).await;
                 let keyring = self.keyring.keychain().keyring().filter(|_| is_known);
                 let keyring = keyring.map(|keyring| keyring.to_text().to_string());
                 serde_json::to_vec(&KeyringText { keyring })
@@ -210,6 +224,24 @@ impl Node {
     ) -> Option<MoveReport> {
         let question = Question { moves: Some(orders.to_vec()), ..Question::default() };
         ask::<Option<MoveReport>>(&self.directory, node, &question).await.ok()?
+    }
+
+    /// Asks each of `nodes` for a step in a move of the metadata. Returns what went wrong, for each that did not do it.
+    pub async fn order_step(
+        &self,
+        nodes: &[NodeId],
+        step: MoveStep,
+        patience: Duration,
+    ) -> Vec<String> {
+        let question = Question { metadata_move: Some(step), ..Question::default() };
+        let failure = async |node: &NodeId| {
+            let answer = ask::<Result<(), String>>(&self.directory, *node, &question);
+            match runtime::timeout(&*self.runtime.clock, patience, answer).await {
+                Some(Ok(done)) => Some(format!("machine {node}: {}", done.err()?)),
+                _ => Some(format!("machine {node} does not answer")),
+            }
+        };
+        join_all(nodes.iter().map(failure)).await.into_iter().flatten().collect()
     }
 
     /// Asks all other nodes for their status at once; leaves out those that do not answer within `patience`.

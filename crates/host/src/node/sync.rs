@@ -166,7 +166,7 @@ impl SyncWorker {
 
     async fn look(&mut self) -> anyhow::Result<()> {
         self.follow_sweeps().await?;
-        let revision = Some(self.kv.revision().await?);
+        let revision = Some(self.kv.settled(kv::Slices::CONTROL).await?);
         if self.looked != revision || self.routed != self.followed.node.directory.version() {
             self.looked = None;
             self.follow_records().await?;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use kv::{
     Batch, Direction, Event, Import, Key, KeyRange, Kv, KvError, KvStatus, Outcome, Page, Reader,
-    SessionInfo, Step, Versioned, Watcher,
+    SessionInfo, ShardStatus, Slices, Step, Versioned, Watcher,
 };
 use types::{BatchId, Revision, SessionId, UnixMillis};
 
@@ -118,6 +118,18 @@ impl Kv for Lossy {
     async fn revision(&self) -> Result<Revision, KvError> {
         let _ = self.inner.revision().await;
         self.inner.revision().await
+    }
+
+    async fn settled(&self, of: Slices) -> Result<Revision, KvError> {
+        self.inner.settled(of).await
+    }
+
+    fn is_sliced(&self) -> bool {
+        self.inner.is_sliced()
+    }
+
+    fn shards(&self) -> Vec<ShardStatus> {
+        self.inner.shards()
     }
 
     async fn status(&self) -> Result<KvStatus, KvError> {

@@ -20,6 +20,7 @@ mod lossy;
 mod model;
 mod reads;
 mod sessions;
+mod slices;
 mod values;
 mod watches;
 
@@ -137,6 +138,9 @@ const CHECKS: &[(&str, Check)] = checks![
     watches::watchers_resume_without_gaps_or_doubles,
     watches::watchers_begin_while_writers_race,
     watches::a_snapshot_and_a_watch_join,
+    slices::no_later_commit_is_at_or_below_the_settled_revision,
+    slices::pages_cross_slices_in_order,
+    slices::guards_on_what_is_only_read_exclude_each_other,
     model::random_batches_agree_with_a_map,
     values::a_closed_store_says_so,
 ];

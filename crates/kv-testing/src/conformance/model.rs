@@ -151,7 +151,7 @@ pub(super) async fn random_batches_agree_with_a_map(client: &Client) {
         match (client.commit(batch.clone()).await, failing) {
             (Outcome::Conflict(found), Some(expected)) => assert_eq!(found, expected),
             (Outcome::Committed(revision), None) => {
-                assert!(revision > last);
+                assert!(revision > last || client.store.is_sliced());
                 last = revision;
                 model.apply(&batch.writes, revision);
             }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ops::ControlFlow;
 
-use kv::{Batch, Direction, Event, Key, KeyRange, Watcher, Write};
+use kv::{Batch, Direction, Event, Key, KeyRange, Slices, Watcher, Write};
 use types::Revision;
 
 use super::{Client, at_once, path};
@@ -181,9 +181,11 @@ pub(super) async fn a_snapshot_and_a_watch_join(client: &Client) {
     let writing = writers(client, 6, 15);
     let mut caches = Vec::new();
     for _ in 0..4 {
+        let settled = client.store.settled(Slices::CONTROL).await.expect("answers");
         let reader = client.store.snapshot().await.expect("a snapshot");
         let page = reader.scan(&range, 100, Direction::Forward).await.expect("answers");
-        let watcher = client.store.watch(&path("/w/"), reader.revision()).await.expect("watches");
+        let after = if client.store.is_sliced() { settled } else { reader.revision() };
+        let watcher = client.store.watch(&path("/w/"), after).await.expect("watches");
         let cache: BTreeMap<Key, _> = page
             .entries
             .into_iter()

@@ -66,7 +66,13 @@ pub enum Verdict {
 /// Looks for an order that explains `history`, which begins with an empty store: none of its keys was ever
 /// written before.
 pub fn check(history: &History, budget: Budget) -> Verdict {
+    check_as(history, budget, false)
+}
+
+/// In a sliced store, only the revisions of one group of keys have an order.
+fn check_as(history: &History, budget: Budget, is_sliced: bool) -> Verdict {
     let scopes = match plan::groups(history) {
+        Ok(groups) if is_sliced => groups.into_iter().map(Scope::Keys).collect(),
         Ok(groups) if groups.len() > 1 => {
             let mut scopes: Vec<Scope> = groups.into_iter().map(Scope::Keys).collect();
             scopes.push(Scope::Everything);

@@ -12,7 +12,7 @@ use types::{BatchId, Revision, SessionId, UnixMillis};
 
 use super::history::{Call, History, Operation, Reply};
 use super::workload::{Group, Maker};
-use super::{Budget, Verdict, check};
+use super::{Budget, Verdict, check_as};
 
 /// How often what must be answered in the end is asked for.
 const LAST_TRIES: u32 = 5000;
@@ -112,8 +112,9 @@ impl Summary {
 pub async fn run(stores: Vec<Arc<dyn Kv>>, options: Options) -> Summary {
     let budget = options.budget;
     let seed = options.seed;
+    let is_sliced = stores.iter().any(|store| store.is_sliced());
     let (history, summary) = record(stores, options).await;
-    match check(&history, budget) {
+    match check_as(&history, budget, is_sliced) {
         Verdict::Linearizable => summary,
         Verdict::Violation(why) | Verdict::Undecided(why) => panic!("seed {seed}: {why}"),
     }
@@ -125,7 +126,12 @@ pub async fn run(stores: Vec<Arc<dyn Kv>>, options: Options) -> Summary {
 /// When the store did not come back.
 pub async fn record(stores: Vec<Arc<dyn Kv>>, options: Options) -> (History, Summary) {
     assert!(!stores.is_empty(), "a history needs a store");
-    let groups = Group::all(&options.space, options.groups.max(1));
+    let groups = match stores[0].is_sliced() {
+        true => {
+            (0..options.groups.max(1)).map(|number| Group::sliced(&options.space, number)).collect()
+        }
+        false => Group::all(&options.space, options.groups.max(1)),
+    };
     let shared = Arc::new(Shared {
         stores,
         groups,
@@ -310,6 +316,14 @@ impl Client {
                     // A snapshot whose records could not be read is one of no records.
                     match self.answer(reader.multi_get(keys)).await {
                         Some(Err(KvError::Corrupt(why))) => Reply::Damaged(why),
+                        // Its revision may be that of any slice, so it counts as a plain read.
+                        found if store.is_sliced() => {
+                            let reply = found_or_lost(found, Reply::Found);
+                            let (call, returned) =
+                                (Call::MultiGet(keys.clone()), returned.unwrap_or_default());
+                            self.note(invoked, returned, call, reply.clone());
+                            return reply;
+                        }
                         found => {
                             let found = found.and_then(Result::ok).unwrap_or_default();
                             Reply::Snapshot(reader.revision(), found)

@@ -17,12 +17,38 @@ pub(super) struct Group {
     plain: Vec<Key>,
     counter: Key,
     range: KeyRange,
+    /// An absent key that every batch guards. Its head gives the batches of several slices one order of revisions.
+    anchor: Option<Key>,
 }
 
 impl Group {
     /// Groups under `space`: control keys and data keys in turn.
     pub(super) fn all(space: &str, count: usize) -> Vec<Self> {
         (0..count).map(|number| Self::new(space, number, PLAIN)).collect()
+    }
+
+    /// For a sliced store: plain control keys, shared ones, and data in five slices.
+    #[allow(clippy::expect_used, reason = "a space of this length is the caller's contract")]
+    pub(super) fn sliced(space: &str, number: usize) -> Self {
+        let owner = [&[0x60][..], &(number as u64).to_be_bytes()].concat();
+        let data =
+            |rest: &[u8]| Key::data(Token::of(space.as_bytes()), &[&owner, rest]).expect("short");
+        let shared = |name: &str| {
+            Key::control(&format!("/identities/{space}/{number}/{name}")).expect("short")
+        };
+        let spread = |slice: usize| data(&[((number + 3 * slice) << 4) as u8]);
+        let (key, prefix): (&dyn Fn(usize) -> Key, _) = match number % 4 {
+            0 => return Self::new(space, number, PLAIN),
+            1 => (&|name| shared(&name.to_string()), shared("")),
+            _ => (&spread, data(&[])),
+        };
+        let anchor = Key::data(Token((number as u32) << 29), &[space.as_bytes(), &owner]).ok();
+        Self {
+            plain: (0..PLAIN).map(key).collect(),
+            counter: key(PLAIN),
+            range: KeyRange::prefix(&prefix),
+            anchor,
+        }
     }
 
     #[allow(clippy::expect_used, reason = "a space of this length is the caller's contract")]
@@ -40,6 +66,7 @@ impl Group {
             plain: (0..plain).map(|number| key(&format!("r{number}"))).collect(),
             counter: key("n"),
             range: KeyRange::prefix(&key("")),
+            anchor: None,
         }
     }
 
@@ -173,6 +200,7 @@ impl Maker {
                 batch.write(Write::Add(group.counter.clone(), 7));
             }
         }
+        batch.guards.extend(group.anchor.clone().map(Guard::Absent));
         batch
     }
 

@@ -33,6 +33,12 @@ async fn conforms() {
     crate::conformance::run(|| async { Memory::new() as Arc<dyn Kv> }).await;
 }
 
+#[tokio::test(flavor = "multi_thread", worker_threads = 4)]
+async fn conforms_and_is_linearizable_with_slices() {
+    crate::conformance::run(|| async { Memory::sliced() as Arc<dyn Kv> }).await;
+    linear::run_until_refused(|| Memory::sliced()).await;
+}
+
 /// A server that is made to be away.
 #[derive(Default)]
 struct Cable {

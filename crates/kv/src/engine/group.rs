@@ -20,6 +20,11 @@ pub trait Base {
     /// The newest revision.
     fn revision(&self) -> Revision;
 
+    /// The revision of the commit that follows `revision`.
+    fn revision_after(&self, revision: Revision) -> Revision {
+        Revision(revision.0 + 1)
+    }
+
     /// A record, without its value when that is longer than `limit` bytes.
     fn peek(&self, key: &Key, limit: usize) -> Result<Option<(Revision, Option<Bytes>)>, KvError>;
 
@@ -239,7 +244,7 @@ impl<'a, B: Base> Group<'a, B> {
                 return Ok(self.remember(id, memo));
             }
         }
-        let revision = Revision(self.revision.0 + 1);
+        let revision = self.base.revision_after(self.revision);
         let (stage, bytes) = self.stage(batch.writes, revision)?;
         if self.bytes - self.bytes_before + bytes > CHANGES_MAX_BYTES {
             return Err(crowded().into());
@@ -286,7 +291,7 @@ impl<'a, B: Base> Group<'a, B> {
         if let Some(ended) = record.info.ended {
             return Ok(ended);
         }
-        let revision = Revision(self.revision.0 + 1);
+        let revision = self.base.revision_after(self.revision);
         record.info.ended = Some(revision);
         let may_have_outcomes = record.may_have_outcomes();
         self.sessions.insert(id, record);

@@ -7,7 +7,7 @@ use types::Revision;
 
 use super::State;
 use crate::engine::{SessionRecord, closed};
-use crate::{Event, Import, KvError, SessionInfo};
+use crate::{Event, Import, KvError, SessionInfo, Slices};
 
 /// An import under way. Dropped before its end it leaves a store that serves nothing.
 pub(super) struct MemoryImport {
@@ -21,7 +21,7 @@ impl MemoryImport {
         {
             let mut state = state.lock();
             state.check_open()?;
-            if state.records.revision() != Revision(0) || !state.sessions.infos().is_empty() {
+            if state.newest(Slices::ALL) != Revision(0) || !state.sessions.infos().is_empty() {
                 let why = "the store already holds something: only one that was never written can be filled";
                 return Err(KvError::Unavailable(why.to_owned()));
             }
@@ -60,7 +60,7 @@ impl Import for MemoryImport {
                 self.newest
             )));
         }
-        state.records.seal(revision);
+        state.raise(Slices::ALL, revision);
         for info in sessions {
             state.sessions.put(SessionRecord::without_outcomes(info));
         }

@@ -5,6 +5,8 @@
 //! A commit lets the executor's other tasks go first, once; nothing else ever waits. Making an instance costs
 //! a few allocations.
 //!
+//! [`Memory::sliced`] lets the heads of [`Slices`] drift as far apart as the contract allows.
+//!
 //! A restart of the process around it is simulated by closing it (or just dropping what used it) and
 //! [`Memory::reopen`], which keeps the content as a disk would, then [`Memory::end_all_sessions`].
 
@@ -21,9 +23,9 @@ use types::{BatchId, Revision, SessionId, UnixMillis};
 use crate::engine::{self, Decided, Group, History, Seen, SessionTable, closed};
 use crate::{
     Batch, Direction, Import, Key, KeyRange, Kv, KvError, KvStatus, Outcome, Page, Reader,
-    SessionInfo, Versioned, Watcher,
+    SessionInfo, Slices, Versioned, Watcher,
 };
-use records::Records;
+use records::{Locked, Moment, Records};
 
 /// The engine.
 pub struct Memory {
@@ -34,6 +36,11 @@ pub struct Memory {
 
 struct State {
     records: Records,
+    is_sliced: bool,
+    /// All equal, unless it is sliced.
+    heads: [Revision; Slices::COUNT],
+    /// The newest head at the last call of [`Kv::settled`].
+    lagged: Revision,
     sessions: SessionTable,
     history: Arc<History>,
     commits: u64,
@@ -56,17 +63,27 @@ impl State {
         Ok(())
     }
 
-    fn apply(&mut self, decided: Decided) {
+    fn newest(&self, of: Slices) -> Revision {
+        of.iter().map(|slice| self.heads[slice]).max().unwrap_or_default()
+    }
+
+    fn raise(&mut self, slices: Slices, revision: Revision) {
+        slices.iter().for_each(|slice| self.heads[slice] = revision.max(self.heads[slice]));
+    }
+
+    fn apply(&mut self, slices: Slices, decided: Decided) {
         for (key, record) in decided.records {
             self.records.put(key, record.map(|record| record.value), decided.revision);
         }
-        self.records.seal(decided.revision);
+        self.raise(slices, decided.revision);
         decided.sessions.into_values().for_each(|record| self.sessions.put(record));
         for (id, memo) in decided.outcomes {
             self.sessions.remember(id, memo);
         }
         self.commits += decided.commits;
-        self.history.push(decided.changes);
+        if slices.meets(Slices::CONTROL) {
+            self.history.push(decided.changes);
+        }
     }
 
     /// Ends what does not outlive a process: snapshots and watchers.
@@ -83,6 +100,13 @@ impl Memory {
         Arc::new(Self::with_life(None))
     }
 
+    /// An empty sliced store. Only its control records can be watched.
+    pub fn sliced() -> Arc<Self> {
+        let store = Self::new();
+        store.state.lock().is_sliced = true;
+        store
+    }
+
     /// An empty store whose snapshots expire after `snapshot_life` on `clock`'s monotonic time.
     pub fn with_clock(clock: Arc<dyn Clock>, snapshot_life: Duration) -> Arc<Self> {
         Arc::new(Self::with_life(Some((clock, snapshot_life))))
@@ -91,6 +115,9 @@ impl Memory {
     fn with_life(life: Option<(Arc<dyn Clock>, Duration)>) -> Self {
         let state = State {
             records: Records::default(),
+            is_sliced: false,
+            heads: Default::default(),
+            lagged: Revision(0),
             sessions: SessionTable::default(),
             history: History::new(Revision(0)),
             commits: 0,
@@ -107,7 +134,7 @@ impl Memory {
     pub fn reopen(&self) {
         let mut state = self.state.lock();
         state.forget_readers();
-        state.history = History::new(state.records.revision());
+        state.history = History::new(state.newest(Slices::CONTROL));
         state.open = true;
     }
 
@@ -129,14 +156,18 @@ impl Memory {
     /// Runs `work` as a group of its own and makes what comes of it visible.
     fn decide<T>(
         &self,
-        work: impl FnOnce(&mut Group<'_, Records>) -> Result<T, KvError>,
+        slices: Slices,
+        work: impl FnOnce(&mut Group<'_, Locked<'_>>) -> Result<T, KvError>,
     ) -> Result<T, KvError> {
         let mut state = self.state.lock();
         state.check_open()?;
-        let mut group = Group::new(&state.records, &state.sessions);
+        let own = state.is_sliced.then_some(slices);
+        let slices = own.unwrap_or(Slices::ALL);
+        let locked = Locked { records: &state.records, head: state.newest(slices), slices: own };
+        let mut group = Group::new(&locked, &state.sessions);
         let result = work(&mut group)?;
         let decided = group.decide();
-        state.apply(decided);
+        state.apply(slices, decided);
         Ok(result)
     }
 }
@@ -152,12 +183,12 @@ impl Drop for Memory {
 #[async_trait::async_trait]
 impl Kv for Memory {
     async fn get(&self, key: &Key) -> Result<Option<Versioned>, KvError> {
-        self.read(|state| state.records.get(key, state.records.revision()))
+        self.read(|state| state.records.get(key, state.records.now()))
     }
 
     async fn multi_get(&self, keys: &[Key]) -> Result<Vec<Option<Versioned>>, KvError> {
         self.read(|state| {
-            let at = state.records.revision();
+            let at = state.records.now();
             keys.iter().map(|key| state.records.get(key, at)).collect()
         })
     }
@@ -168,19 +199,19 @@ impl Kv for Memory {
         limit: usize,
         direction: Direction,
     ) -> Result<Page, KvError> {
-        self.read(|state| state.records.scan(range, limit, direction, state.records.revision()))
+        self.read(|state| state.records.scan(range, limit, direction, state.records.now()))
     }
 
     async fn snapshot(&self) -> Result<Box<dyn Reader>, KvError> {
         let mut state = self.state.lock();
         state.check_open()?;
-        let revision = state.records.hold();
+        let (moment, revision) = (state.records.hold(), state.newest(Slices::ALL));
         let deadline = self.life.as_ref().map(|(clock, life)| {
             let deadline = clock.monotonic() + *life;
             (clock.clone(), deadline)
         });
         let (epoch, state) = (state.epoch, self.state.clone());
-        Ok(Box::new(Snapshot { state, revision, epoch, deadline }))
+        Ok(Box::new(Snapshot { state, moment, revision, epoch, deadline }))
     }
 
     async fn snapshot_for(&self, _life: Duration) -> Result<Box<dyn Reader>, KvError> {
@@ -195,7 +226,7 @@ impl Kv for Memory {
         batch.check_limits()?;
         // A task that only commits must not keep its thread for ever.
         tokio::task::yield_now().await;
-        let answer = self.decide(|group| match group.decided(id) {
+        let answer = self.decide(Slices::of_batch(&batch), |group| match group.decided(id) {
             Some(outcome) => Ok(outcome),
             None => Ok(group.commit(id, batch)?),
         });
@@ -208,6 +239,10 @@ impl Kv for Memory {
     }
 
     async fn watch(&self, prefix: &Key, after: Revision) -> Result<Box<dyn Watcher>, KvError> {
+        if self.is_sliced() && Slices::slice_of(prefix) != Slices::DATA {
+            let why = "watching data in a sliced store in memory is not implemented";
+            return Err(KvError::Unavailable(why.to_owned()));
+        }
         let watcher = self.read(|state| state.history.watch(prefix, after))??;
         Ok(Box::new(watcher))
     }
@@ -218,15 +253,15 @@ impl Kv for Memory {
         label: &str,
         now: UnixMillis,
     ) -> Result<(), KvError> {
-        self.decide(|group| group.open_session(id, label.to_owned(), now))
+        self.decide(Slices::ALL, |group| group.open_session(id, label.to_owned(), now))
     }
 
     async fn report_oldest_read(&self, id: SessionId, oldest: Revision) -> Result<(), KvError> {
-        self.decide(|group| group.report_oldest_read(id, oldest))
+        self.decide(Slices::CONTROL, |group| group.report_oldest_read(id, oldest))
     }
 
     async fn end_session(&self, id: SessionId) -> Result<Revision, KvError> {
-        self.decide(|group| group.end_session(id))
+        self.decide(Slices::ALL, |group| group.end_session(id))
     }
 
     async fn sessions(&self) -> Result<Vec<SessionInfo>, KvError> {
@@ -234,7 +269,26 @@ impl Kv for Memory {
     }
 
     async fn revision(&self) -> Result<Revision, KvError> {
-        self.read(|state| state.records.revision())
+        let mut state = self.state.lock();
+        state.check_open()?;
+        let newest = state.newest(Slices::ALL);
+        state.raise(Slices::ALL, newest);
+        Ok(newest)
+    }
+
+    async fn settled(&self, of: Slices) -> Result<Revision, KvError> {
+        let mut state = self.state.lock();
+        state.check_open()?;
+        if of.iter().count() > 1 {
+            let newest = state.newest(Slices::ALL);
+            let lagged = std::mem::replace(&mut state.lagged, newest);
+            state.raise(of, lagged);
+        }
+        Ok(of.iter().map(|slice| state.heads[slice]).min().unwrap_or_default())
+    }
+
+    fn is_sliced(&self) -> bool {
+        self.state.lock().is_sliced
     }
 
     async fn status(&self) -> Result<KvStatus, KvError> {
@@ -260,6 +314,7 @@ impl Kv for Memory {
 /// See [`Reader`].
 struct Snapshot {
     state: Arc<Mutex<State>>,
+    moment: Moment,
     revision: Revision,
     epoch: u64,
     deadline: Option<(Arc<dyn Clock>, Duration)>,
@@ -284,7 +339,7 @@ impl Drop for Snapshot {
     fn drop(&mut self) {
         let mut state = self.state.lock();
         if state.epoch == self.epoch {
-            state.records.release(self.revision);
+            state.records.release(self.moment);
         }
     }
 }
@@ -296,11 +351,11 @@ impl Reader for Snapshot {
     }
 
     async fn get(&self, key: &Key) -> Result<Option<Versioned>, KvError> {
-        self.read(|records| records.get(key, self.revision))
+        self.read(|records| records.get(key, self.moment))
     }
 
     async fn multi_get(&self, keys: &[Key]) -> Result<Vec<Option<Versioned>>, KvError> {
-        self.read(|records| keys.iter().map(|key| records.get(key, self.revision)).collect())
+        self.read(|records| keys.iter().map(|key| records.get(key, self.moment)).collect())
     }
 
     async fn scan(
@@ -309,6 +364,6 @@ impl Reader for Snapshot {
         limit: usize,
         direction: Direction,
     ) -> Result<Page, KvError> {
-        self.read(|records| records.scan(range, limit, direction, self.revision))
+        self.read(|records| records.scan(range, limit, direction, self.moment))
     }
 }

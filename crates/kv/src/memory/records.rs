@@ -1,5 +1,5 @@
 //! The records in memory: an ordered map that keeps, besides the newest value of a key, exactly those that a
-//! held revision still shows. Not here: guards and sessions.
+//! held moment still shows. Not here: guards and sessions.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Bound;
@@ -8,10 +8,14 @@ use bytes::Bytes;
 use types::{Revision, limits};
 
 use crate::engine::{Base, PAGE_BYTES};
-use crate::{Direction, Entry, Key, KeyRange, KvError, Page, Versioned};
+use crate::{Direction, Entry, Key, KeyRange, KvError, Page, Slices, Versioned};
 
-/// What a key was from a revision on; `None`: absent.
+/// Counts the changes of the map. Revisions cannot do that, since those of slices have no common order.
+pub(super) type Moment = u64;
+
+/// What a key was from a moment on; `None`: absent.
 struct Version {
+    since: Moment,
     revision: Revision,
     value: Option<Bytes>,
 }
@@ -21,42 +25,42 @@ struct Version {
 pub(super) struct Records {
     /// Versions oldest first. Never empty, and the first is never an absence.
     keys: BTreeMap<Key, Vec<Version>>,
-    revision: Revision,
-    /// Revisions that are held, by how often.
-    held: BTreeMap<Revision, usize>,
+    now: Moment,
+    /// Moments that are held, by how often.
+    held: BTreeMap<Moment, usize>,
     /// Keys with more than their newest value.
     stale: BTreeSet<Key>,
 }
 
 impl Records {
-    /// The newest revision.
-    pub(super) fn revision(&self) -> Revision {
-        self.revision
+    /// The present.
+    pub(super) fn now(&self) -> Moment {
+        self.now
     }
 
-    /// Sets or removes what has changed since the newest revision; [`Self::seal`] ends the change.
+    /// Sets or removes a record.
     pub(super) fn put(&mut self, key: Key, value: Option<Bytes>, revision: Revision) {
-        self.keys.entry(key.clone()).or_default().push(Version { revision, value });
+        self.now += 1;
+        self.keys.entry(key.clone()).or_default().push(Version {
+            since: self.now,
+            revision,
+            value,
+        });
         self.prune(key);
     }
 
-    /// From here on the newest revision is this one.
-    pub(super) fn seal(&mut self, revision: Revision) {
-        self.revision = revision;
-    }
-
     /// Keeps what is shown now until it is released.
-    pub(super) fn hold(&mut self) -> Revision {
-        *self.held.entry(self.revision).or_default() += 1;
-        self.revision
+    pub(super) fn hold(&mut self) -> Moment {
+        *self.held.entry(self.now).or_default() += 1;
+        self.now
     }
 
-    /// Ends one hold of a revision.
-    pub(super) fn release(&mut self, revision: Revision) {
-        let Some(count) = self.held.get_mut(&revision) else { return };
+    /// Ends one hold of a moment.
+    pub(super) fn release(&mut self, moment: Moment) {
+        let Some(count) = self.held.get_mut(&moment) else { return };
         *count -= 1;
         if *count == 0 {
-            self.held.remove(&revision);
+            self.held.remove(&moment);
             self.prune_all();
         }
     }
@@ -80,7 +84,7 @@ impl Records {
         let mut rest = std::mem::take(versions).into_iter().peekable();
         while let Some(version) = rest.next() {
             let shown = match rest.peek() {
-                Some(next) => self.held.range(version.revision..next.revision).next().is_some(),
+                Some(next) => self.held.range(version.since..next.since).next().is_some(),
                 None => true,
             };
             if shown && !(kept.is_empty() && version.value.is_none()) {
@@ -95,8 +99,8 @@ impl Records {
         }
     }
 
-    /// A record as of a revision that is the newest or held.
-    pub(super) fn get(&self, key: &Key, at: Revision) -> Option<Versioned> {
+    /// A record as of a moment that is present or held.
+    pub(super) fn get(&self, key: &Key, at: Moment) -> Option<Versioned> {
         shown(self.keys.get(key)?, at)
     }
 
@@ -106,7 +110,7 @@ impl Records {
         range: &KeyRange,
         limit: usize,
         direction: Direction,
-        at: Revision,
+        at: Moment,
     ) -> Page {
         let limit = limit.clamp(1, limits::KV_SCAN_MAX_ENTRIES);
         let found = self.within(range, at);
@@ -119,7 +123,7 @@ impl Records {
     fn within(
         &self,
         range: &KeyRange,
-        at: Revision,
+        at: Moment,
     ) -> impl DoubleEndedIterator<Item = (&Key, Versioned)> {
         let bounds = (Bound::Included(range.start()), Bound::Excluded(range.end()));
         self.keys
@@ -128,8 +132,8 @@ impl Records {
     }
 }
 
-fn shown(versions: &[Version], at: Revision) -> Option<Versioned> {
-    let version = versions.iter().rev().find(|version| version.revision <= at)?;
+fn shown(versions: &[Version], at: Moment) -> Option<Versioned> {
+    let version = versions.iter().rev().find(|version| version.since <= at)?;
     let value = version.value.clone()?;
     Some(Versioned { value, revision: version.revision })
 }
@@ -148,19 +152,32 @@ fn fill<'a>(found: impl Iterator<Item = (&'a Key, Versioned)>, limit: usize) -> 
     page
 }
 
-impl Base for Records {
+/// The records under the heads that a commit holds.
+pub(super) struct Locked<'a> {
+    pub(super) records: &'a Records,
+    /// The greatest of these heads.
+    pub(super) head: Revision,
+    /// `None` in a store that is not sliced.
+    pub(super) slices: Option<Slices>,
+}
+
+impl Base for Locked<'_> {
     fn revision(&self) -> Revision {
-        self.revision
+        self.head
+    }
+
+    fn revision_after(&self, revision: Revision) -> Revision {
+        self.slices.map_or(Revision(revision.0 + 1), |slices| slices.revision_after(revision))
     }
 
     fn peek(&self, key: &Key, limit: usize) -> Result<Option<(Revision, Option<Bytes>)>, KvError> {
-        let found = self.get(key, self.revision);
+        let found = self.records.get(key, self.records.now);
         Ok(found
             .map(|found| (found.revision, Some(found.value).filter(|value| value.len() <= limit))))
     }
 
     fn keys(&self, range: &KeyRange) -> impl Iterator<Item = Result<Key, KvError>> {
-        self.within(range, self.revision).map(|(key, _)| Ok(key.clone()))
+        self.records.within(range, self.records.now).map(|(key, _)| Ok(key.clone()))
     }
 }
 
@@ -173,11 +190,9 @@ mod tests {
     }
 
     /// Changes one key in a revision of its own.
-    fn change(records: &mut Records, text: &str, value: Option<&str>) -> Revision {
-        let revision = Revision(records.revision().0 + 1);
+    fn change(records: &mut Records, text: &str, value: Option<&str>) {
+        let revision = Revision(records.now() + 1);
         records.put(key(text), value.map(|value| Bytes::from(value.to_owned())), revision);
-        records.seal(revision);
-        revision
     }
 
     fn versions(records: &Records) -> usize {

@@ -42,7 +42,7 @@ const VERSION: u8 = 1;
 /// Most keys that are asked for at once: more are asked for in portions, of one snapshot.
 pub const KEYS_MAX: usize = 128;
 /// Names of engines, as [`KvStatus::engine`] has them.
-const ENGINES: [&str; 5] = ["lsm", "raft", "postgres", "etcd", "memory"];
+const ENGINES: [&str; 6] = ["lsm", "raft", "postgres", "etcd", "memory", "mongodb"];
 
 /// What is asked.
 #[derive(Clone, Debug, PartialEq, Eq)]

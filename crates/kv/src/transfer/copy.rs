@@ -119,6 +119,19 @@ impl Copy {
         remember: impl Future<Output = Result<(), TransferError>> + Send,
         on_progress: &mut (dyn FnMut(CopyProgress) + Send),
     ) -> Result<Copied, TransferError> {
+        self.run_with_others(async { Ok(()) }, remember, on_progress).await
+    }
+
+    /// As [`Self::run`], for a source that other processes write too. `fence_others` stops their changes.
+    ///
+    /// # Errors
+    /// As [`Self::run`].
+    pub async fn run_with_others(
+        &self,
+        fence_others: impl Future<Output = Result<(), TransferError>> + Send,
+        remember: impl Future<Output = Result<(), TransferError>> + Send,
+        on_progress: &mut (dyn FnMut(CopyProgress) + Send),
+    ) -> Result<Copied, TransferError> {
         let source = self.from.store().clone();
         let import = self.to.import().await?;
         let begin = source.revision().await?;
@@ -135,7 +148,7 @@ impl Copy {
         let fence = self.from.fence().await?;
         let began = self.runtime.clock.monotonic();
         let (digest, revision) = tokio::select! {
-            done = self.complete(filling) => done?,
+            done = async { fence_others.await?; self.complete(filling).await } => done?,
             () = self.runtime.clock.sleep(self.fence_at_most) => {
                 return Err(TransferError::TooSlow("taking over the last changes and comparing"));
             }

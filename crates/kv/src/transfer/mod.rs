@@ -21,7 +21,7 @@ pub use copy::{Copied, Copy, CopyProgress, Phase, is_mark};
 pub use digest::{Difference, Digest, compare, digest};
 pub use format::{Header, Summary};
 pub use restore::{read_header, read_record, restore, verify_bytes, verify_file};
-pub use switch::{Claim, Switch};
+pub use switch::{Claim, Fence, Switch};
 
 use std::path::PathBuf;
 

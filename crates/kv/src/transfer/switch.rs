@@ -11,7 +11,7 @@ use types::{BatchId, Revision, SessionId, UnixMillis};
 
 use crate::{
     Batch, Direction, Import, Key, KeyRange, Kv, KvError, KvStatus, Outcome, Page, Reader,
-    SessionInfo, Versioned, Watcher,
+    SessionInfo, ShardStatus, Slices, Versioned, Watcher,
 };
 
 /// Where calls go.
@@ -132,7 +132,7 @@ impl Claim {
     /// # Errors
     /// [`KvError::Unavailable`] when it is fenced already, the store is another one than was claimed, or changes under
     /// way take longer than the switch's patience.
-    pub(super) async fn fence(&self) -> Result<Fence, KvError> {
+    pub async fn fence(&self) -> Result<Fence, KvError> {
         let switch = &self.switch;
         let epoch = {
             let mut inner = switch.inner.write();
@@ -164,18 +164,18 @@ impl Drop for Claim {
 }
 
 /// While it stands, no change is made through the switch.
-pub(super) struct Fence {
+pub struct Fence {
     switch: Arc<Switch>,
 }
 
 impl Fence {
     /// No change is made any more until the process ends.
-    pub(super) fn for_ever(self) {
+    pub fn for_ever(self) {
         std::mem::forget(self);
     }
 
     /// Exchanges the store, and gives the old one. Changes go on, in the new store.
-    pub(super) fn exchange(self, store: Arc<dyn Kv>) -> Arc<dyn Kv> {
+    pub fn exchange(self, store: Arc<dyn Kv>) -> Arc<dyn Kv> {
         let mut inner = self.switch.inner.write();
         inner.epoch += 1;
         // The drop of `self` ends the fence, behind this.
@@ -296,6 +296,18 @@ impl Kv for Switch {
 
     async fn revision(&self) -> Result<Revision, KvError> {
         self.store().revision().await
+    }
+
+    async fn settled(&self, of: Slices) -> Result<Revision, KvError> {
+        self.store().settled(of).await
+    }
+
+    fn is_sliced(&self) -> bool {
+        self.store().is_sliced()
+    }
+
+    fn shards(&self) -> Vec<ShardStatus> {
+        self.store().shards()
     }
 
     async fn status(&self) -> Result<KvStatus, KvError> {

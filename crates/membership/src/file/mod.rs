@@ -43,7 +43,7 @@ pub struct ClusterFile {
     pub rs: Option<ReedSolomon>,
     /// At least one; ids are unique.
     pub nodes: Vec<FileNode>,
-    /// URL of PostgreSQL or etcd, perhaps with a password; `None` for replicas on the nodes.
+    /// URL of an outside store, perhaps with a password; `None` for replicas on the nodes.
     pub metadata: Option<Secret>,
     /// The region that clients sign for.
     pub region: Option<String>,
@@ -177,7 +177,7 @@ fn cluster(source: &str, dir: &Path) -> Result<ClusterFile, Wrong> {
     let file = Section::new(At { value: tables.get_ref(), offset: 0 }, &FILE)?;
     let rs = file.find("rs", "a section, which begins with [rs]", table)?;
     let rs = rs.map(reed_solomon).transpose()?;
-    let url = "a URL that begins with postgres://, postgresql:// or etcd://";
+    let url = "a URL that begins with postgres://, postgresql://, mongodb:// or etcd://";
     let metadata = file.find("metadata", url, metadata_url)?;
     let region = file.find("region", LABEL, label)?;
     let sections = "sections, each of which begins with [[nodes]]";
@@ -282,6 +282,7 @@ fn host(value: &DeValue<'_>) -> Option<String> {
 
 fn metadata_url(value: &DeValue<'_>) -> Option<Secret> {
     let (scheme, rest) = value.as_str()?.split_once("://")?;
-    let is_known = ["postgres", "postgresql", "etcd"].contains(&scheme) && !rest.is_empty();
+    let is_known =
+        ["postgres", "postgresql", "mongodb", "etcd"].contains(&scheme) && !rest.is_empty();
     is_known.then(|| value.as_str().map(Secret::new))?
 }

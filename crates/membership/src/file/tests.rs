@@ -70,7 +70,7 @@ fn each_mistake_has_one_clear_line() {
         (
             "postgres://",
             "mysql://",
-            "line 2: `metadata` must be a URL that begins with postgres://, postgresql:// or etcd://",
+            "line 2: `metadata` must be a URL that begins with postgres://, postgresql://, mongodb:// or etcd://",
         ),
         (
             "data = 2",

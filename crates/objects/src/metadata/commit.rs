@@ -249,7 +249,10 @@ impl Engine {
             let commit = self.inner.kv.commit(id, batch.clone());
             match commit.instrument(spans::metadata_commit()).await {
                 Ok(Outcome::Committed(revision)) => {
-                    self.inner.reads.saw(revision);
+                    // In a sliced store, other slices may still commit below this revision.
+                    if !self.inner.kv.is_sliced() {
+                        self.inner.reads.saw(revision);
+                    }
                     self.note_shards(&batch, revision);
                     note();
                     filed.into_iter().for_each(|filed| self.note_filed(filed));

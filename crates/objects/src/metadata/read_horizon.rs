@@ -1,7 +1,7 @@
 //! Reads of bodies that are open, and the oldest revision that any of them may look at: garbage filed later than
 //! that is not collected.
 //!
-//! A read begins by noting the newest revision that this process knows to have committed; what it then finds is
+//! A read begins by noting the newest revision that this process knows to be settled; what it then finds is
 //! at least as new. Small bodies come with the look-up and need no more. A read that goes on registers itself
 //! under the noted revision, unless a newer one has been reported meanwhile: then it looks again.
 //!
@@ -19,7 +19,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use kv::SessionInfo;
+use kv::{SessionInfo, Slices};
 use parking_lot::Mutex;
 use runtime::{Progress, Worker};
 use types::Revision;
@@ -58,7 +58,7 @@ impl OpenReads {
         Self { newest: AtomicU64::new(newest.0), told: AtomicU64::new(0), state: Mutex::default() }
     }
 
-    /// Notes that `revision` has committed.
+    /// Notes that no later commit is at or below `revision`.
     pub(crate) fn saw(&self, revision: Revision) {
         self.newest.fetch_max(revision.0, Ordering::AcqRel);
     }
@@ -122,7 +122,7 @@ impl Engine {
     /// # Errors
     /// [`Failure::Kv`].
     pub(crate) async fn report_oldest_read(&self) -> Result<(), Failure> {
-        self.report_oldest_read_at(self.inner.kv.revision().await?).await
+        self.report_oldest_read_at(self.inner.kv.settled(Slices::ALL).await?).await
     }
 
     async fn report_oldest_read_at(&self, newest: Revision) -> Result<(), Failure> {
@@ -151,7 +151,7 @@ impl Reporter {
     }
 
     async fn look(&mut self) -> Result<(), Failure> {
-        let newest = self.engine.inner.kv.revision().await?;
+        let newest = self.engine.inner.kv.settled(Slices::ALL).await?;
         if self.checked != Some(newest) {
             self.engine.check_session().await?;
             self.checked = Some(newest);

@@ -267,6 +267,29 @@ async fn readers_of_what_is_gone_finish() {
     assert_eq!(shards(&world).await, 0);
 }
 
+/// A commit in a busy slice says nothing about an idle one, where garbage is then filed at a lower revision.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_reader_in_an_idle_slice_finishes() {
+    let world = World::over(|_| kv::memory::Memory::sliced()).await;
+    let content = bytes(6 << 20, 1);
+    world.put("a", &content).await;
+    // Holds are control records, so these commits raise that head alone.
+    for _ in 0..10 {
+        world.engine.remove_hold(1).await.expect("a commit");
+    }
+    let body = open(&world, "a").await;
+    assert!(world.delete("a").await);
+    for _ in 0..8 {
+        collect(&world.engine).await;
+    }
+    assert_eq!(shards(&world).await, 5);
+    assert!(read(body).await.expect("the body") == content);
+    for _ in 0..8 {
+        collect(&world.engine).await;
+    }
+    assert_eq!(shards(&world).await, 0);
+}
+
 /// The first reference goes before a read begins, the last one while it is open: that nothing is left does not say
 /// that the read has ended.
 #[tokio::test(flavor = "multi_thread")]

@@ -21,8 +21,13 @@ impl Checker<'_> {
         let (numbers, short) = numbers(self.reader, known, Kind::Change, behind).await?;
         self.short_keys(known, short);
         for number in numbers {
-            if number != crate::schema::place::LOG
-                && !known.table.settings.streams.iter().any(|stream| stream.number == number)
+            if number < crate::schema::place::FIRST_LOG
+                && !known
+                    .table
+                    .settings
+                    .streams
+                    .iter()
+                    .any(|stream| stream.shards().contains(&number))
             {
                 let message =
                     format!("There are changes of stream {number}, which it does not have.");

@@ -23,7 +23,7 @@ pub use problem::{Problem, ProblemKind};
 
 use crate::engine::cached_table::CachedTable;
 use crate::schema::Kind;
-use crate::schema::place::{Counter, all_of, counter};
+use crate::schema::place::{all_of, counters, counts};
 use crate::schema::table::{self, Table};
 
 /// Records that are looked up at once: items are large, and all of these are in memory.
@@ -171,11 +171,11 @@ impl Checker<'_> {
         table: TableId,
         counted: [Option<i64>; 2],
     ) -> Result<(), KvError> {
-        let keys = [Counter::Items, Counter::Bytes].map(|which| counter(table, which));
-        let stored = self.reader.multi_get(&keys).await?;
-        for ((stored, counted), what) in stored.iter().zip(counted).zip(["items", "bytes"]) {
-            let stored = stored.as_ref().map(|stored| &*stored.value);
-            self.compare(place, what, stored, counted);
+        let stored = counts(&self.reader.multi_get(&counters(table, true)).await?);
+        for ((stored, counted), what) in stored.into_iter().zip(counted).zip(["items", "bytes"]) {
+            // A damaged part makes the sum undecodable.
+            let stored = stored.map_or(Vec::new(), |sum| kv::encode_counter(sum).to_vec());
+            self.compare(place, what, Some(&stored), counted);
         }
         Ok(())
     }

@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use keys::TenantKeys;
-use kv::{Batch, Entry, Guard, Key, NewKeyRun, Write};
+use kv::{Batch, Entry, Guard, Key, NewKeyRun, Slices, Write};
 use parking_lot::Mutex;
 use runtime::Runtime;
 use tenancy::TableRef;
@@ -17,7 +17,7 @@ use super::quota::counted_bytes;
 use crate::codec;
 use crate::definition::{Definition, Index};
 use crate::error::Failure;
-use crate::schema::place::{Counter, Places, collection, counter, expiry};
+use crate::schema::place::{Counter, Places, collection, counter, counter_in, expiry, time_in};
 use crate::schema::table::Table;
 use crate::settings::Expiry;
 use crate::throughput::Buckets;
@@ -75,7 +75,9 @@ impl CachedTable {
 
     /// The entries of one of its indexes.
     pub(super) fn entries<'a>(&'a self, index: &'a Index) -> Places<'a> {
+        let is_local = self.table.definition.local.iter().any(|local| local.number == index.number);
         Places::of_index(self.table.id, index, &self.tenant)
+            .with_items(is_local && self.table.settings.is_spread)
     }
 
     pub(super) fn seal(&self, at: &Key, plain: &[u8]) -> Result<Vec<u8>, Failure> {
@@ -113,7 +115,13 @@ impl CachedTable {
         };
         let Some(Value::Number(time)) = item.get(attribute) else { return None };
         let shadow = self.tenant.partition(self.table.id.get(), at.as_bytes());
-        let key = expiry(self.table.id, time.whole()?, shadow);
+        let seconds = time.whole()?;
+        let time = if self.table.settings.is_spread {
+            time_in(Slices::slice_of(at), seconds)
+        } else {
+            seconds
+        };
+        let key = expiry(self.table.id, time, shadow);
         Some((key, codec::encode_keys(&self.table.definition.keys.of(item))))
     }
 
@@ -142,7 +150,7 @@ impl CachedTable {
         new: Option<&Item>,
     ) -> Result<Growth, Failure> {
         batch.unchanged(at.clone(), revision);
-        self.log(batch, old, new)?;
+        self.log(batch, at, old, new)?;
         match new {
             Some(item) => batch.put(at.clone(), self.seal(at, &codec::encode(item))?),
             None => batch.write(Write::Delete(at.clone())),
@@ -174,7 +182,11 @@ impl CachedTable {
             }
         }
         let items = i64::from(new.is_some()) - i64::from(old.is_some());
-        Ok(Growth { items, bytes: counted_bytes(new) - counted_bytes(old) })
+        Ok(Growth {
+            items,
+            bytes: counted_bytes(new) - counted_bytes(old),
+            slice: Slices::slice_of(at),
+        })
     }
 
     /// What an item counts together with its entries in local indexes, in bytes.
@@ -189,7 +201,11 @@ impl CachedTable {
     pub(super) fn grow(&self, batch: &mut Batch, growth: Growth) {
         let counts = [(Counter::Items, growth.items), (Counter::Bytes, growth.bytes)];
         for (which, change) in counts.into_iter().filter(|(_, change)| *change != 0) {
-            batch.write(Write::Add(counter(self.table.id, which), change));
+            let (id, by_slice) = (self.table.id, self.table.settings.counts_by_slice);
+            batch.write(Write::Add(
+                if by_slice { counter_in(id, which, growth.slice) } else { counter(id, which) },
+                change,
+            ));
         }
     }
 }
@@ -199,4 +215,12 @@ impl CachedTable {
 pub(super) struct Growth {
     pub(super) items: i64,
     pub(super) bytes: i64,
+    /// A slice that the batch writes anyway. Only the sum over all slices has a meaning.
+    slice: usize,
+}
+
+impl std::ops::AddAssign for Growth {
+    fn add_assign(&mut self, more: Self) {
+        *self = Self { items: self.items + more.items, bytes: self.bytes + more.bytes, ..more };
+    }
 }

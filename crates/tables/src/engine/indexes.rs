@@ -7,7 +7,7 @@
 use std::sync::Arc;
 
 use futures::future::join_all;
-use kv::{Batch, Cursor, Direction, Entry, Guard, Key, KeyRange, Write};
+use kv::{Batch, Cursor, Direction, Entry, Guard, Key, KeyRange, Slices, Write};
 use types::{Revision, TableId, limits};
 
 use super::cached_table::{CachedTable, ENTRY_MAX_BYTES};
@@ -15,7 +15,7 @@ use super::{Engine, Inner};
 use crate::definition::Definition;
 use crate::error::{Failure, UpdateTableError};
 use crate::schema::job::{self, Job, Work};
-use crate::schema::place::{EXPIRY, all_entries, expiring};
+use crate::schema::place::{EXPIRY, all_entries, expiring, time_in};
 use crate::schema::table::Table;
 use crate::settings::{Changes, Expiry, IndexChange};
 
@@ -58,6 +58,14 @@ impl Engine {
         }
         // Nor are the others to wait for it.
         failed.filter(|_| done == 0).map_or(Ok(done), Err)
+    }
+}
+
+/// The work that several slices have done. A failure counts only if none has got on.
+pub(super) fn sum_of(done: Vec<Result<usize, Failure>>) -> Result<usize, Failure> {
+    match done.iter().flatten().sum() {
+        0 => done.into_iter().sum(),
+        sum => Ok(sum),
     }
 }
 
@@ -123,15 +131,24 @@ impl Inner {
             return self.finish(found, Batch::default()).await;
         };
         let now = self.config.runtime.clock.certain().seconds();
-        let Some(due) = expiring(found.table, now.saturating_sub(EXPIRED_MAX_SECONDS), now) else {
-            return Ok(0);
+        let slices = 0..if known.table.settings.is_spread { Slices::DATA } else { 1 };
+        let due = |slice| {
+            expiring(
+                found.table,
+                time_in(slice, now.saturating_sub(EXPIRED_MAX_SECONDS)),
+                time_in(slice, now),
+            )
         };
+        sum_of(join_all(slices.filter_map(due).map(|due| self.expire_in(&known, due))).await)
+    }
+
+    async fn expire_in(&self, known: &CachedTable, due: KeyRange) -> Result<usize, Failure> {
         let mut due = Cursor::live(&*self.config.kv, due).page_entries(EXPIRED_AT_ONCE);
         let mut failed = None;
         // A page of which no item can be removed must not block later pages.
         while due.peek().await?.is_some() {
             let page = due.next_some(EXPIRED_AT_ONCE).await?;
-            let done = join_all(page.iter().map(|entry| self.expire_one(&known, entry))).await;
+            let done = join_all(page.iter().map(|entry| self.expire_one(known, entry))).await;
             match done.iter().flatten().sum() {
                 0 => failed = failed.or(done.into_iter().find_map(Result::err)),
                 removed => return Ok(removed),
@@ -154,7 +171,7 @@ impl Inner {
             let revision = stored.map(|stored| stored.revision);
             let growth = known.change(&mut batch, &at, revision, item.as_ref(), None)?;
             known.grow(&mut batch, growth);
-            known.tell(&mut batch, item.as_ref(), None, true)?;
+            known.tell(&mut batch, &at, item.as_ref(), None, true)?;
         } else {
             batch.guard(Guard::Revision(entry.key.clone(), entry.revision));
             batch.write(Write::Delete(entry.key.clone()));

@@ -97,7 +97,7 @@ impl Engine {
                 old.as_ref(),
                 Some(item),
             )?;
-            total = Growth { items: total.items + growth.items, bytes: total.bytes + growth.bytes };
+            total += growth;
         }
         known.grow(&mut batch, total);
         known.guard(&mut batch);

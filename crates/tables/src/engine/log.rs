@@ -1,9 +1,11 @@
 //! Turns a table's log for recovery on and off, reads it and trims it. [`crate::recovery`] explains it; a service moves it
 //! to the drives.
 
+use std::ops::RangeInclusive;
 use std::sync::Arc;
 
-use kv::{Batch, Cursor, KeyRange, Step, Write};
+use futures::future::try_join_all;
+use kv::{Batch, Cursor, Key, KeyRange, Slices, Step, Write};
 use serde::{Deserialize, Serialize};
 use tenancy::action::{
     Action, CreateBackup, DeleteTable, ExportTableToPointInTime, RestoreTableToPointInTime,
@@ -18,7 +20,7 @@ use crate::codec;
 use crate::error::Failure;
 use crate::recovery::{RecoveryWindow, TableLog, TablePhase};
 use crate::schema::change::{self, Change, ChangeKind, Position};
-use crate::schema::place::{LOG, changes, changes_from, place_of_change};
+use crate::schema::place::{FIRST_LOG, LOG, changes, changes_from, number_of, place_of_change};
 use crate::schema::table::Table;
 use crate::settings::Settings;
 use crate::value::Item;
@@ -75,6 +77,7 @@ impl CachedTable {
     pub(super) fn log(
         &self,
         batch: &mut Batch,
+        place: &Key,
         old: Option<&Item>,
         new: Option<&Item>,
     ) -> Result<(), Failure> {
@@ -89,7 +92,11 @@ impl CachedTable {
         let at = self.runtime.clock.now();
         self.append(
             batch,
-            LOG,
+            if self.table.settings.is_spread {
+                FIRST_LOG + Slices::slice_of(place) as u16
+            } else {
+                LOG
+            },
             &Change { kind, by_service: false, at, keys, new: None, old: old.cloned() },
         )
     }
@@ -121,8 +128,13 @@ impl CachedTable {
         Ok(batch)
     }
 
-    fn log_from(&self, from: Revision) -> Option<KeyRange> {
-        changes_from(self.table.id, LOG, Position { revision: from, number: 0 })
+    /// The log of each slice, from this revision on.
+    fn logs_from(&self, from: Revision) -> Vec<KeyRange> {
+        let logs = if self.table.settings.is_spread { FIRST_LOG } else { LOG }..=LOG;
+        logs.filter_map(|log| {
+            changes_from(self.table.id, log, Position { revision: from, number: 0 })
+        })
+        .collect()
     }
 }
 
@@ -217,25 +229,30 @@ impl Engine {
             .map(|known| (known.table.clone(), known.revision))
     }
 
-    /// The entries of whole commits from `from` on, until they have about `max_bytes`; and whether more follow.
+    /// The entries of whole commits with these revisions, until they have about `max_bytes`; and whether more follow. The
+    /// last revision must be settled, or a slice could still add an earlier entry.
     ///
     /// # Errors
     /// [`Failure`].
     pub async fn read_log(
         &self,
         table: &TableHandle,
-        from: Revision,
+        revisions: RangeInclusive<Revision>,
         max_bytes: usize,
     ) -> Result<(Vec<LogEntry>, bool), Failure> {
         let known = &self.inner.read_any_table(&table.place()).await?;
-        let Some(range) = &known.log_from(from) else { return Ok((Vec::new(), false)) };
+        let (logs, last) = (&known.logs_from(*revisions.start()), *revisions.end());
         // In one snapshot, so that a trim takes no entries from the middle.
         kv::read_snapshot(&*self.inner.config.kv, |reader| async move {
-            let (mut records, mut entries, mut bytes) =
-                (Cursor::new(&*reader, range.clone()), Vec::<LogEntry>::new(), 0);
-            while let Some(record) = records.next().await? {
+            let mut logs =
+                Vec::from_iter(logs.iter().map(|log| Cursor::new(&*reader, log.clone())));
+            let (mut entries, mut bytes) = (Vec::<LogEntry>::new(), 0);
+            while let Some(record) = earliest(&mut logs).await? {
                 let (Position { revision, .. }, part) =
                     place_of_change(&record.key).ok_or(Failure::Damaged)?;
+                if revision > last {
+                    break;
+                }
                 if bytes >= max_bytes
                     && entries.last().is_some_and(|last| last.revision != revision)
                 {
@@ -262,8 +279,26 @@ impl Engine {
     /// # Errors
     /// [`Failure`].
     pub async fn trim_log(&self, table: &TableHandle, before: Revision) -> Result<bool, Failure> {
-        let (all, kv) = (KeyRange::prefix(&changes(table.id, LOG)), &self.inner.config.kv);
-        let end = changes_from(table.id, LOG, Position { revision: before, number: 0 })
+        // The table may be gone, so its records tell which logs it has.
+        let all = KeyRange::new(changes(table.id, FIRST_LOG), changes(table.id, LOG).prefix_end())
+            .ok_or(Failure::Damaged)?;
+        let first = self.inner.config.kv.scan(&all, 1, kv::Direction::Forward).await?.entries.pop();
+        let Some(first) = first.and_then(|entry| number_of(entry.key.as_bytes())) else {
+            return Ok(false);
+        };
+        let trimmed =
+            try_join_all((first..=LOG).map(|log| self.trim_one_log(table, log, before))).await?;
+        Ok(trimmed.contains(&true))
+    }
+
+    async fn trim_one_log(
+        &self,
+        table: &TableHandle,
+        log: u16,
+        before: Revision,
+    ) -> Result<bool, Failure> {
+        let (all, kv) = (KeyRange::prefix(&changes(table.id, log)), &self.inner.config.kv);
+        let end = changes_from(table.id, log, Position { revision: before, number: 0 })
             .map(|rest| rest.start().clone());
         let Some(old) = end.and_then(|end| all.ending_before(end)) else { return Ok(false) };
         let page =
@@ -295,23 +330,22 @@ impl Engine {
         max_bytes: usize,
     ) -> Result<bool, Failure> {
         let known = self.inner.read_any_table(&table.place()).await?;
-        let Some(range) =
-            known.table.settings.log.as_ref().and_then(|log| known.log_from(log.from))
-        else {
-            return Ok(false);
-        };
+        let Some(log) = &known.table.settings.log else { return Ok(false) };
         let (reader, mut bytes) = (self.inner.config.kv.snapshot().await?, 0);
         let mut count = |key: &[u8], value: &[u8], _| {
             bytes += key.len() + value.len();
             if bytes > max_bytes { Step::Stop } else { Step::Next }
         };
-        reader.visit(&range, &mut count).await?;
+        for range in known.logs_from(log.from) {
+            reader.visit(&range, &mut count).await?;
+        }
         if bytes <= max_bytes {
             return Ok(false);
         }
+        let newest = self.inner.config.kv.revision().await?;
         let now = self.inner.config.runtime.clock.now();
         let batch = known.rewrite(Batch::default(), |log, _| {
-            (log.from, log.cuts) = (Revision(reader.revision().0 + 1), Vec::new());
+            (log.from, log.cuts) = (Revision(newest.0 + 1), Vec::new());
             log.window = log.window.map(|window| RecoveryWindow {
                 since_ms: now,
                 gap_at_ms: Some(now),
@@ -320,6 +354,17 @@ impl Engine {
         })?;
         self.inner.commit(batch).await
     }
+}
+
+/// Takes the earliest record of several logs.
+async fn earliest(logs: &mut [Cursor<'_>]) -> Result<Option<kv::Entry>, Failure> {
+    let mut first = None;
+    for (at, log) in logs.iter_mut().enumerate() {
+        let next = log.peek().await?.map(|record| (place_of_change(&record.key), at));
+        first = first.into_iter().chain(next).min();
+    }
+    let Some((_, at)) = first else { return Ok(None) };
+    Ok(logs[at].next().await?)
 }
 
 impl Inner {

@@ -15,6 +15,7 @@ mod quota;
 mod read;
 mod sealing;
 mod sizes;
+mod spreading;
 mod statements;
 mod streams;
 mod throttled;
@@ -42,7 +43,7 @@ use crate::definition::Definition;
 use crate::error::{CreateError, DeleteError, Failure, UpdateTableError};
 use crate::schema::Kind;
 use crate::schema::job::{self, Job, Work};
-use crate::schema::place::{Counter, all_of, collection, counter};
+use crate::schema::place::{all_of, collection, counters, counts};
 use crate::schema::table::{self, Table};
 use crate::schema::transaction::Quarter;
 use crate::settings::{
@@ -177,6 +178,8 @@ impl Engine {
         begin: &(dyn Fn(TableId) -> Result<Batch, kv::KvError> + Sync),
     ) -> Result<Description, CreateError> {
         settings.counts_collections = !definition.local.is_empty();
+        settings.is_spread = self.inner.may_spread().await?;
+        settings.counts_by_slice = settings.is_spread;
         let config = &self.inner.config;
         let id = TableId::new(config.runtime.entropy.nonzero_u64());
         let (now, mut wanted) = (config.runtime.clock.now(), begin(id).map_err(Failure::from)?);
@@ -514,13 +517,10 @@ impl Inner {
     }
 
     async fn describe(&self, known: &CachedTable) -> Result<Description, Failure> {
-        let keys = [Counter::Items, Counter::Bytes].map(|which| counter(known.table.id, which));
+        let keys = counters(known.table.id, known.table.settings.counts_by_slice);
         let found = self.config.kv.multi_get(&keys).await?;
-        let mut counts = found.iter().map(|found| {
-            let count = found.as_ref().and_then(|found| decode_counter(&found.value));
-            u64::try_from(count.unwrap_or_default()).unwrap_or_default()
-        });
-        let (items, bytes) = (counts.next().unwrap_or_default(), counts.next().unwrap_or_default());
+        let [items, bytes] =
+            counts(&found).map(|count| u64::try_from(count.unwrap_or(0)).unwrap_or(0));
         let indexes = self.index_sizes(known, items, bytes).await?;
         let (name, table) = (known.place.name.clone(), known.table.clone());
         let (owner, version) = (known.place.owner, known.revision);

@@ -5,13 +5,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use kv::{Batch, Cursor, Direction, Entry, Guard, Key, KeyRange, Write};
+use futures::future::join_all;
+use kv::{Batch, Cursor, Direction, Entry, Guard, Key, KeyRange, Slices, Write};
 use tenancy::action::{DescribeStream, GetRecords, GetShardIterator, ListStreams};
 use tenancy::{Authorized, TableRef};
 use types::{Revision, TableId, TableName, UnixMillis, limits};
 
 use super::cached_table::CachedTable;
-use super::indexes::Found;
+use super::indexes::{Found, sum_of};
 use super::{Engine, Inner};
 use crate::codec;
 use crate::error::{Failure, StreamError};
@@ -49,6 +50,7 @@ impl CachedTable {
     pub(super) fn tell(
         &self,
         batch: &mut Batch,
+        at: &Key,
         old: Option<&Item>,
         new: Option<&Item>,
         by_service: bool,
@@ -74,7 +76,7 @@ impl CachedTable {
             new: new.filter(|_| tells_new).cloned(),
             old: old.filter(|_| tells_old).cloned(),
         };
-        self.append(batch, stream.number, &change)
+        self.append(batch, stream.shard_of(Slices::slice_of(at)), &change)
     }
 
     /// Adds a change to the stream of this number.
@@ -168,8 +170,14 @@ impl Engine {
     pub async fn end_of_stream(
         &self,
         _proof: Authorized<GetShardIterator>,
+        (table, stream): (TableId, u16),
     ) -> Result<Position, Failure> {
-        let newest = self.inner.config.kv.revision().await?;
+        let newest = self
+            .inner
+            .config
+            .kv
+            .settled(Slices::one(Slices::slice_of(&changes(table, stream))))
+            .await?;
         Ok(Position { revision: Revision(newest.0 + 1), number: 0 })
     }
 
@@ -251,7 +259,7 @@ impl Engine {
 }
 
 impl Inner {
-    /// The current table and settings of a stream.
+    /// The current table, and the settings of a stream with the number of one of its shards.
     async fn stream(
         &self,
         place: &TableRef,
@@ -261,7 +269,8 @@ impl Inner {
         // Another table may have the name of a deleted one.
         let is_same = known.table.id == table;
         let mut streams = known.table.settings.streams.iter().filter(|_| is_same);
-        let of = streams.find(|known| known.number == stream).cloned();
+        let of = streams.find(|known| known.shards().contains(&stream));
+        let of = of.map(|of| Stream { number: stream, ..of.clone() });
         Ok((known.clone(), of.ok_or(StreamError::NoStream)?))
     }
 
@@ -394,15 +403,31 @@ impl Inner {
         };
         let now = self.config.runtime.clock.certain();
         let horizon = now.0.saturating_sub(KEPT.as_millis() as u64);
-        let all = KeyRange::prefix(&changes(found.table, stream.number));
-        if stream.ended_at_ms.is_some_and(|ended| ended.0 < horizon) {
-            return match self.remove_some(&all, None).await? {
-                0 => self.forget(found, &known, stream.number).await,
-                removed => Ok(removed),
-            };
+        if stream.ended_at_ms.is_none_or(|ended| ended.0 >= horizon) {
+            return sum_of(
+                join_all(stream.shards().map(|shard| self.trim_shard(&known, shard, horizon)))
+                    .await,
+            );
         }
-        let Some(old) = self.old_changes(&known, &all, horizon).await? else { return Ok(0) };
-        let marker = change_part(found.table, stream.number, old.newest.0, TRIMMED);
+        for shard in stream.shards() {
+            let removed =
+                self.remove_some(&KeyRange::prefix(&changes(found.table, shard)), None).await?;
+            if removed > 0 {
+                return Ok(removed);
+            }
+        }
+        self.forget(found, &known, stream.number).await
+    }
+
+    async fn trim_shard(
+        &self,
+        known: &CachedTable,
+        shard: u16,
+        horizon: u64,
+    ) -> Result<usize, Failure> {
+        let all = KeyRange::prefix(&changes(known.table.id, shard));
+        let Some(old) = self.old_changes(known, &all, horizon).await? else { return Ok(0) };
+        let marker = change_part(known.table.id, shard, old.newest.0, TRIMMED);
         let Some(range) = all.ending_before(marker.clone()) else { return Ok(0) };
         if old.entries + 2 > limits::KV_DELETE_RANGE_MAX_KEYS {
             // Too many for one batch, since most of them are damaged.

@@ -447,10 +447,8 @@ fn carry_out(
         }
         let (old, new) = (written.old.as_deref(), written.new.as_deref());
         let grown = known(tables, table)?.change(batch, at, revision, old, new)?;
-        known(tables, table)?.tell(batch, old, new, false)?;
-        let sum = growth.entry(table).or_default();
-        sum.items += grown.items;
-        sum.bytes += grown.bytes;
+        known(tables, table)?.tell(batch, at, old, new, false)?;
+        *growth.entry(table).or_default() += grown;
     }
     for (table, growth) in growth {
         known(tables, table)?.grow(batch, growth);

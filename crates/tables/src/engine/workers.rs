@@ -10,6 +10,8 @@ use super::Engine;
 
 /// How often it is looked for indexes to be filled and for items whose time has come.
 const LOOK: Duration = Duration::from_millis(500);
+/// The same where each look reads every slice.
+const LOOK_IN_SLICES: Duration = Duration::from_secs(3);
 /// How often it is looked for tables that are gone.
 const SWEEP: Duration = Duration::from_secs(5);
 /// How often it is looked for tenants whose keys were replaced.
@@ -21,7 +23,7 @@ impl Engine {
         let (indexes, gone) = (self.clone(), self.clone());
         vec![
             Box::new(Indexer { engine: indexes, done: 0 }),
-            Box::new(Sweeper { engine: gone, done: 0 }),
+            Box::new(Sweeper { engine: gone, done: 0, has_spread: false }),
             self.sealer(throttle),
         ]
     }
@@ -50,7 +52,8 @@ impl Worker for Indexer {
     async fn step(&mut self) -> Result<Progress, String> {
         let done = self.engine.tend_indexes().await.map_err(|error| error.to_string())?;
         self.done += done as u64;
-        Ok(if done > 0 { Progress::More } else { Progress::Idle(LOOK) })
+        let pause = if self.engine.inner.config.kv.is_sliced() { LOOK_IN_SLICES } else { LOOK };
+        Ok(if done > 0 { Progress::More } else { Progress::Idle(pause) })
     }
 
     fn gauge(&self) -> Gauge {
@@ -61,6 +64,7 @@ impl Worker for Indexer {
 struct Sweeper {
     engine: Engine,
     done: u64,
+    has_spread: bool,
 }
 
 #[async_trait::async_trait]
@@ -74,6 +78,8 @@ impl Worker for Sweeper {
     }
 
     async fn step(&mut self) -> Result<Progress, String> {
+        self.has_spread = self.has_spread
+            || self.engine.spread_counters().await.map_err(|error| error.to_string())?;
         let done = self.engine.sweep().await.map_err(|error| error.to_string())?;
         self.done += done as u64;
         Ok(if done > 0 { Progress::More } else { Progress::Idle(SWEEP) })

@@ -365,7 +365,7 @@ impl Inner {
         let growth = known.change(&mut batch, at, stored.map(|item| item.revision), old, new)?;
         known.grow(&mut batch, growth);
         for Written { old, new, .. } in done.iter().flatten() {
-            known.tell(&mut batch, old.as_deref(), new.as_deref(), false)?;
+            known.tell(&mut batch, at, old.as_deref(), new.as_deref(), false)?;
         }
         let is_committed = self.commit(batch).await?;
         known.count_write(is_committed && old.is_none());

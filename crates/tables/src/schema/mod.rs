@@ -13,8 +13,11 @@
 //! keys of records, but what stands for them (HMAC); **sort keys are there to be read**, for the order is theirs.
 //!
 //! All records of a table share its token, so a scan reads one contiguous range. Within the table, items are ordered by 128
-//! bits of HMAC of their partition key. That spreads them evenly: the segments of a parallel scan have equal sizes, and a
-//! store may split a table anywhere.
+//! bits of HMAC of their partition key. That spreads them evenly: the segments of a parallel scan have equal sizes.
+//!
+//! The first four of these bits are the item's slice ([`kv::Slices`]). A table that is made in a sliced store is *spread*: its
+//! counters, local indexes, times of expiry, log and streams have a part in each slice, so a write without a global index
+//! locks one slice. Any table works in any store, and moves unchanged.
 
 pub(crate) mod change;
 pub(crate) mod job;
@@ -31,7 +34,7 @@ pub(crate) enum Kind {
     /// What an index has of an item: `index (2), partition (16), sort keys, item (16)`; and under the index `ffff`, when an item goes:
     /// `seconds (8), item (16)`.
     Entry = 0x61,
-    /// A counter: `which (1)`; of what shares a partition key in a table with local indexes: `02 partition (16)`.
+    /// A counter: `which (1) [, slice << 4 (1)]`; of what shares a partition key in a table with local indexes: `02 partition (16)`.
     Counter = 0x62,
     /// A change of an item, for a stream: `stream (2), revision (8), number (4), part (1)`. 0x63 is of transactions.
     Change = 0x64,

@@ -1,7 +1,7 @@
 //! Where things are among the records of a table.
 
 use keys::TenantKeys;
-use kv::{Key, KeyRange};
+use kv::{Key, KeyRange, Slices};
 use types::{Revision, TableId, Token, limits};
 
 use super::Kind;
@@ -41,6 +41,8 @@ pub(crate) struct Places<'a> {
     table: TableId,
     /// `None` for the table itself.
     index: Option<u16>,
+    /// Whether the entries of this local index lie in the slices of their items.
+    is_with_items: bool,
     keys: &'a Keys,
     tenant: &'a TenantKeys,
 }
@@ -48,12 +50,17 @@ pub(crate) struct Places<'a> {
 impl<'a> Places<'a> {
     /// The items of a table with these keys.
     pub(crate) fn of_table(table: TableId, keys: &'a Keys, tenant: &'a TenantKeys) -> Self {
-        Self { table, index: None, keys, tenant }
+        Self { table, index: None, is_with_items: false, keys, tenant }
     }
 
     /// The entries of an index.
     pub(crate) fn of_index(table: TableId, index: &'a Index, tenant: &'a TenantKeys) -> Self {
-        Self { table, index: Some(index.number), keys: &index.keys, tenant }
+        Self { table, index: Some(index.number), is_with_items: false, keys: &index.keys, tenant }
+    }
+
+    /// The same for a local index of a spread table.
+    pub(crate) fn with_items(self, is_with_items: bool) -> Self {
+        Self { is_with_items, ..self }
     }
 
     /// Where the item is that has these attributes, or the entry of the item at `item`. `None` when it lacks a key, and so is
@@ -142,7 +149,12 @@ impl<'a> Places<'a> {
         for value in values {
             encode_value(value?, &mut bytes);
         }
-        parts.extend(self.tenant.partition(self.table.get(), &bytes));
+        let mut shadow = self.tenant.partition(self.table.get(), &bytes);
+        if self.is_with_items {
+            let of_item = self.tenant.partition(self.table.get(), &bytes[parts.len()..]);
+            shadow[0] = of_item[0] & 0xf0 | shadow[0] & 0x0f;
+        }
+        parts.extend(shadow);
         Some(parts)
     }
 
@@ -155,6 +167,30 @@ impl<'a> Places<'a> {
 /// The key of a counter.
 pub(crate) fn counter(table: TableId, which: Counter) -> Key {
     build(table, Kind::Counter, &[which as u8])
+}
+
+/// The key of the part of a counter that the writes of one slice change.
+pub(crate) fn counter_in(table: TableId, which: Counter, slice: usize) -> Key {
+    build(table, Kind::Counter, &[which as u8, (slice << 4) as u8])
+}
+
+/// The keys whose sums are a table's items and its bytes: first all of the one, then as many of the other.
+pub(crate) fn counters(table: TableId, counts_by_slice: bool) -> Vec<Key> {
+    let slices = if counts_by_slice { Slices::DATA } else { 0 };
+    let parts = |which| {
+        (0..slices).map(move |slice| counter_in(table, which, slice)).chain([counter(table, which)])
+    };
+    [Counter::Items, Counter::Bytes].into_iter().flat_map(parts).collect()
+}
+
+/// The items and the bytes in the records of [`counters`]; `None` where one is damaged.
+pub(crate) fn counts(found: &[Option<kv::Versioned>]) -> [Option<i64>; 2] {
+    let part = |found: &Option<kv::Versioned>| {
+        found.as_ref().map_or(Some(0), |it| kv::decode_counter(&it.value))
+    };
+    let (items, bytes) = found.split_at(found.len() / 2);
+    [items, bytes]
+        .map(|parts| parts.iter().try_fold(0_i64, |sum, found| sum.checked_add(part(found)?)))
 }
 
 /// The key of the counter of what shares the partition of the item at `item`, in bytes.
@@ -176,6 +212,11 @@ pub(crate) fn number_of(key: &[u8]) -> Option<u16> {
 /// All keys of a kind in a table.
 pub(crate) fn all_of(table: TableId, kind: Kind) -> KeyRange {
     KeyRange::prefix(&build(table, kind, &[]))
+}
+
+/// A time of expiry as a spread table stores it: behind the item's slice. Times beyond two billion years are cut.
+pub(crate) fn time_in(slice: usize, seconds: u64) -> u64 {
+    (slice as u64) << 60 | seconds.min((1 << 56) - 1)
 }
 
 /// Where it stands that an item goes at this time, in seconds since 1970.
@@ -222,6 +263,8 @@ pub(crate) fn place_of_change(key: &Key) -> Option<(Position, u8)> {
 
 /// The number that stands, among those of streams, for the log for recovery.
 pub(crate) const LOG: u16 = u16::MAX;
+/// A spread table has a log in each slice, with the numbers from this one on. No stream or index has them.
+pub(crate) const FIRST_LOG: u16 = LOG - (Slices::DATA as u16 - 1);
 
 /// The part of an item's key behind the table: its position in a scan.
 pub(crate) fn position_of(item: &Key) -> &[u8] {

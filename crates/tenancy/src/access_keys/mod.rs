@@ -472,7 +472,7 @@ impl AccessKeys {
 
     /// The same; gives a revision behind which all changes have to be looked at.
     async fn load_with(&self, keyring: &Keyring) -> Result<Revision, KvError> {
-        let before = self.kv.revision().await?;
+        let before = self.kv.settled(kv::Slices::CONTROL).await?;
         let mut all = HashMap::new();
         self.visit(|id, entry| {
             all.insert(id.clone(), (entry.revision, open(&id, &entry.value, keyring)));

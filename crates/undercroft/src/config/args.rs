@@ -216,9 +216,9 @@ pub(crate) struct ServerArgs {
     /// Number of metadata replicas, each on its own drive: 1, 3 or 5. [default: the most that the drives allow]
     #[arg(long, value_name = "N", env = "UNDERCROFT_METADATA_REPLICAS")]
     pub(crate) metadata_replicas: Option<usize>,
-    /// Keep metadata in PostgreSQL or etcd.
+    /// Keep metadata in PostgreSQL, MongoDB or etcd.
     ///
-    /// Use postgres://USER:PASSWORD@HOST/DATABASE or etcd://HOST:PORT,HOST:PORT/PREFIX.
+    /// Use postgres://USER:PASSWORD@HOST/DATABASE, mongodb://USER:PASSWORD@HOST:PORT,HOST:PORT/DATABASE or etcd://HOST:PORT,HOST:PORT/PREFIX.
     #[arg(
         long,
         value_name = "URL",

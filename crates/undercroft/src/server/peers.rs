@@ -89,8 +89,10 @@ pub(super) async fn take_part(
     let keyring =
         KeyringRotation::new(offers.secrets, records.clone(), kv.clone(), runtime.clone(), others);
     let (keyring, known) = (Arc::new(keyring), records.clone());
-    let workers = offers.workers;
-    let teller = StatusServer::new(workers.clone(), duty.clone(), engine.clone(), files, known);
+    let (workers, store) = (offers.workers, metadata_store(config, start, offers.whereabouts));
+    let mover = store.follower(runtime);
+    let teller =
+        StatusServer::new(workers.clone(), duty.clone(), engine.clone(), files, known, mover);
     let machine = ServerProbe::new(followed.as_ref().map(|own| own.id), &offers.source);
     let usage = usage_handle(config, start, engine, writer.clone(), machine);
     let mut control = Control {
@@ -116,7 +118,7 @@ pub(super) async fn take_part(
         keyring: keyring.clone(),
         clock: clock_check(start),
         outbound: start.auditing.outbound.clone(),
-        store: metadata_store(config, start, offers.whereabouts),
+        store,
         membership: None,
         workers,
         backups: config.backups.clone().map(|it| ScheduleState::new(it, runtime.clock.monotonic())),

@@ -15,7 +15,7 @@ const JANITOR: &str = r#"read -r _; for _ in $(seq 50); do
 for pid in $(cat "$1/cgroup.procs"); do echo "$pid" > "$1/../cgroup.procs"; done
 rmdir -- "$1" && break; sleep 0.1; done"#;
 
-/// A cap on one process; dropping it lifts the cap.
+/// A cap on one process and its children; dropping it lifts the cap.
 pub(super) struct CpuCap {
     janitor: Child,
 }
@@ -32,7 +32,13 @@ impl CpuCap {
         janitor.stdin(Stdio::piped()).stdout(Stdio::null()).stderr(Stdio::null());
         let janitor = janitor.spawn().inspect_err(|_| drop(std::fs::remove_dir(&group)))?;
         let cap = Self { janitor };
-        for (file, value) in limits.into_iter().chain([("cgroup.procs", pid.to_string())]) {
+        let children =
+            std::fs::read_to_string(format!("/proc/{pid}/task/{pid}/children")).unwrap_or_default();
+        let members = format!("{pid} {children}");
+        for (file, value) in limits
+            .into_iter()
+            .chain(members.split_whitespace().map(|pid| ("cgroup.procs", pid.to_owned())))
+        {
             let written = std::fs::write(group.join(file), value);
             written.with_context(|| format!("{}: {file} needs the controller cpu", cannot()))?;
         }

@@ -34,6 +34,7 @@ const CRATES: &[(&str, u32, &str)] = &[
     ("kv-fjall", 2, "types runtime kv"),
     ("kv-postgres", 2, "types runtime outbound kv"),
     ("kv-etcd", 2, "types runtime kv"),
+    ("kv-mongodb", 2, "types runtime kv"),
     ("mirror", 3, "types runtime outbound s3-client md5-lanes minio-forms minio-drives"),
     ("init-client", 3, "types runtime outbound s3-client md5-lanes minio-forms"),
     ("logging", 3, "runtime otlp"),
@@ -81,7 +82,7 @@ const CRATES: &[(&str, u32, &str)] = &[
         "host",
         9,
         "types runtime keys erasure placement shards net kv kv-local kv-raft kv-postgres \
-         kv-etcd tenancy bucket-keys objects membership settings object-records",
+         kv-etcd kv-mongodb tenancy bucket-keys objects membership settings object-records",
     ),
     ("usage", 9, "types runtime placement kv tenancy jobs objects tables"),
     ("costs", 10, "types runtime placement kv tenancy usage"),

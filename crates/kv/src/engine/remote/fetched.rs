@@ -8,7 +8,7 @@ use types::{BatchId, Revision, SessionId, limits};
 
 use crate::engine::sessions::seen_in_slot;
 use crate::engine::{Base, Decided, Demand, Done, Group, Memo, Seen, SessionRecord, Sessions};
-use crate::{Batch, Guard, Key, KeyRange, KvError, Write};
+use crate::{Batch, Guard, Key, KeyRange, KvError, Slices, Write};
 
 /// Keys that are fetched at first of a range that must be empty: those that the group itself deletes do not count.
 const EMPTY_RANGE_KEYS: usize = 8;
@@ -26,6 +26,10 @@ pub struct Needs {
     pub sessions: BTreeSet<SessionId>,
     /// Outcomes: what lies in the slots of these batches.
     pub batches: BTreeSet<BatchId>,
+    /// For a sliced store: the heads to lock.
+    pub slices: Slices,
+    /// For a sliced store: the slice that keeps the outcome of each batch.
+    pub homes: BTreeMap<BatchId, usize>,
 }
 
 impl Needs {
@@ -47,6 +51,15 @@ impl Needs {
             }
         }
         needs
+    }
+
+    /// Adds what a sliced store must know of the same demands.
+    pub(super) fn add_slices<'a>(&mut self, demands: impl IntoIterator<Item = &'a Demand>) {
+        for demand in demands {
+            let slices = Slices::of_demand(demand);
+            self.slices = self.slices.and(slices);
+            self.homes.extend(demand.batch_id().map(|id| (id, slices.lowest())));
+        }
     }
 
     fn add_batch(&mut self, batch: &Batch) {
@@ -103,6 +116,8 @@ pub struct FetchedRange {
 pub struct Fetched {
     /// The newest revision.
     pub revision: Revision,
+    /// The heads that the turn holds, in a sliced store.
+    pub locked: Option<Slices>,
     /// Records that were asked for; `None` when there is none.
     pub records: HashMap<Key, Option<(Revision, Option<Bytes>)>>,
     /// Ranges that were asked for.
@@ -140,6 +155,10 @@ fn not_fetched() -> KvError {
 impl Base for Fetched {
     fn revision(&self) -> Revision {
         self.revision
+    }
+
+    fn revision_after(&self, revision: Revision) -> Revision {
+        self.locked.map_or(Revision(revision.0 + 1), |slices| slices.revision_after(revision))
     }
 
     fn peek(&self, key: &Key, limit: usize) -> Result<Option<(Revision, Option<Bytes>)>, KvError> {
@@ -187,6 +206,9 @@ impl Sessions for Fetched {
     }
 }
 
+/// One for each demand.
+type Answers = Vec<Result<Done, KvError>>;
+
 /// Carries out demands in order over what was fetched. With each goes whether it may have been written before by a
 /// turn whose reply was lost.
 ///
@@ -195,7 +217,7 @@ impl Sessions for Fetched {
 pub fn evaluate<'a>(
     fetched: &Fetched,
     demands: impl IntoIterator<Item = (&'a Demand, bool)>,
-) -> Result<(Vec<Result<Done, KvError>>, Decided), Needs> {
+) -> Result<(Answers, Decided), Box<Needs>> {
     let mut group = Group::new(fetched, fetched);
     let mut done = Vec::new();
     for (demand, in_doubt) in demands {
@@ -208,7 +230,7 @@ pub fn evaluate<'a>(
     let mut decided = group.decide();
     let missing = std::mem::take(&mut *fetched.missing.lock());
     if !missing.is_empty() {
-        return Err(missing);
+        return Err(Box::new(missing));
     }
     keep_last_sequences(fetched, &mut decided);
     Ok((done, decided))

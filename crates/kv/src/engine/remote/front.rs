@@ -324,9 +324,16 @@ impl<S: RemoteStore> Front<S> {
         &self,
         group: &[Pending],
     ) -> Result<(S::Turn, Vec<Result<Done, KvError>>, Decided), Trouble> {
-        let needs = Needs::of(group.iter().map(|pending| &pending.request.demand));
+        let demands = || group.iter().map(|pending| &pending.request.demand);
+        let mut needs = Needs::of(demands());
+        if S::IS_SLICED {
+            needs.add_slices(demands());
+        }
         let (mut turn, mut fetched) = self.store.begin(&needs).await?;
-        self.check_kept(&fetched)?;
+        // The heads of one turn know only some of a session's batches.
+        if !S::IS_SLICED {
+            self.check_kept(&fetched)?;
+        }
         loop {
             let demands = group.iter().map(|pending| (&pending.request.demand, pending.in_doubt));
             match evaluate(&fetched, demands) {

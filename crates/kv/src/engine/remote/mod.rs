@@ -1,7 +1,7 @@
-//! What the engines over somebody else's server have in common: PostgreSQL's and etcd's.
+//! What the engines over somebody else's server have in common: PostgreSQL's, etcd's and MongoDB's.
 //!
 //! Such an engine keeps nothing in memory that another process could change. A group of demands is carried out in
-//! turns at being the only writer (a row lock there, a compare on one key here):
+//! turns at being the only writer (a row lock, a compare on one key, or the heads of some slices):
 //!
 //! 1. [`Needs::of`] says what the group will read; the store [begins](RemoteStore::begin) its turn and fetches it.
 //! 2. [`evaluate`] runs the same [`Group`](crate::engine::Group) over it as every other engine. When it needs more
@@ -68,6 +68,9 @@ pub enum Trouble {
 pub trait RemoteStore: Send + Sync + 'static {
     /// A turn at being the only writer. When it is dropped, nothing of it was or will be written.
     type Turn: Send;
+
+    /// Whether a turn holds only some slices.
+    const IS_SLICED: bool = false;
 
     /// Most that one turn takes.
     fn bounds(&self) -> Bounds;

@@ -10,6 +10,7 @@ use super::*;
 use crate::check::{Counts, Problem};
 use crate::engine::cached_table::CachedTable;
 use crate::schema::change::TRIMMED;
+use crate::schema::place::{Counter, counter};
 use crate::schema::place::{EXPIRY, all_entries, changes, place_of_change};
 use crate::settings::{Changes, View};
 

@@ -29,6 +29,7 @@ mod model;
 mod new_items;
 mod recovery;
 mod sealing;
+mod spreading;
 mod streams;
 mod throughput;
 mod transactions;

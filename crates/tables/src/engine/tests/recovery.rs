@@ -21,7 +21,8 @@ async fn a_gap_in_the_log_ends_the_restorable_window() {
     let log = async || {
         let log =
             engine.table_of(table).await.expect("a table").0.settings.log.clone().expect("a log");
-        let entries = engine.read_log(table, log.from, 1 << 20).await.expect("read").0;
+        let entries =
+            engine.read_log(table, log.from..=Revision(u64::MAX), 1 << 20).await.expect("read").0;
         (log.window.expect("a window").earliest(clock.now()), entries.len())
     };
     let began = clock.now();

@@ -18,7 +18,7 @@ async fn with_stream(bench: &Bench, view: View) {
 }
 
 /// All that a stream tells from there on, by pages of `max`, and where it ends.
-async fn told(
+pub(super) async fn told(
     bench: &Bench,
     stream: u16,
     from: Position,
@@ -70,7 +70,8 @@ async fn a_stream_tells_every_change_once_and_in_order() {
         assert!(changes.iter().all(|change| change.keys == key() && !change.by_service));
         assert!(next.is_some(), "more may come");
     }
-    let end = bench.engine.end_of_stream(bench.may::<GetShardIterator>("music")).await;
+    let table = bench.engine.table_of_stream(bench.may("music")).await.expect("it is there").id;
+    let end = bench.engine.end_of_stream(bench.may::<GetShardIterator>("music"), (table, 0)).await;
     let end = end.expect("answers");
     assert_eq!(told(&bench, 0, end, 9).await.0, []);
     bench.put(key()).await;
