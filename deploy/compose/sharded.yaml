@@ -95,7 +95,7 @@ services:
   router2: { <<: *mongo, deploy: *machine2, command: [mongos, "--configdb=config/config1:27017,config2:27017,config3:27017"] }
   router3: { <<: *mongo, deploy: *machine3, command: [mongos, "--configdb=config/config1:27017,config2:27017,config3:27017"] }
 
-  # Forms the replica sets, adds the shards and makes the user. It repeats until all of that is done, and then ends.
+  # Forms the replica sets, adds the shards and makes the users. It repeats until all of that is done, and then ends.
   setup:
     image: mongo:7.0
     user: mongodb
@@ -110,12 +110,14 @@ services:
       - |
         const shards = ["a", "b"];
         const members = (set) => [1, 2, 3].map((number) => set + number + ":27017");
-        const open = (host) => connect("mongodb://__system:" + process.env.MONGO_KEY + "@" + host + "/admin?authSource=local&directConnection=true");
+        const open = (user, hosts, options) => connect("mongodb://" + user + ":" + process.env.MONGO_KEY + "@" + hosts + "/admin?" + options);
         for (const set of ["config", ...shards]) {
-          const first = open(members(set)[0]);
+          const first = open("__system", members(set)[0], "authSource=local&directConnection=true");
           if (!first.hello().setName) first.runCommand({ replSetInitiate: { _id: set, members: members(set).map((host, _id) => ({ _id, host })) } });
         }
-        const router = open("router1:27017");
+        const config = open("__system", members("config").join(","), "authSource=local&replicaSet=config");
+        if (!config.getUser("root")) config.createUser({ user: "root", pwd: process.env.MONGO_KEY, roles: ["root"] });
+        const router = open("root", "router1:27017", "authSource=admin");
         for (const set of shards) router.runCommand({ addShard: set + "/" + members(set).join(",") });
         const own = router.getSiblingDB("undercroft");
         if (!own.getUser("undercroft")) {

@@ -99,7 +99,8 @@ pub enum Unclear {
     Moved { store: String, moved: String, to: String },
     /// A store of somebody else's whose records were moved away.
     #[error(
-        "the metadata in {url} was moved to {to}, and is old. Nothing was changed. Start with what is in use now"
+        "the metadata in {url} was moved to {to}, and is old. Nothing was changed. Start with what is in use now. \
+         A machine of a cluster follows by the same `undercroft meta copy`, with --meta if it has no drives"
     )]
     Left { url: String, to: String },
     /// Two stores, and nothing that tells which one counts.
@@ -111,9 +112,9 @@ pub enum Unclear {
     Both { single: String, replica: String },
     /// Another engine than the last time.
     #[error(
-        "the metadata of this cluster is {there}, and this start asks for {asked}. Nothing was changed. After a `meta \
-         restore` on another machine, start that machine first, and repeat this start. Otherwise start it as \
-         before{how}, or move the metadata first: undercroft meta copy --from {from} --to {to}"
+        "the metadata of this cluster is {there}, and this start asks for {asked}. Nothing was changed. Start it with \
+         that store{how}, or move the metadata first: undercroft meta copy --from {from} --to {to}. After a `meta \
+         restore` on another machine, start that machine first, and repeat this start"
     )]
     OtherEngine { there: String, asked: String, how: String, from: String, to: String },
     /// `--metadata-replicas` cannot be met.
