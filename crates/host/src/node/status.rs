@@ -169,7 +169,7 @@ impl StatusServer {
         }
     }
 
-    /// A certificate is not enough: whoever had the authority's key could make one for a node that there is not.
+    /// A certificate is not enough: a holder of the authority's key can issue one for a node that does not exist.
     async fn trusts(&self, peer: NodeId) -> bool {
         nodes::get(&self.records, peer).await.is_ok_and(|node| node.state.is_trusted())
     }

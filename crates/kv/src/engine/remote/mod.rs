@@ -1,4 +1,4 @@
-//! What the engines over somebody else's server have in common: PostgreSQL's, etcd's and MongoDB's.
+//! The PostgreSQL, etcd and MongoDB engines share this code.
 //!
 //! Such an engine keeps nothing in memory that another process could change. A group of demands is carried out in
 //! turns at being the only writer (a row lock, a compare on one key, or the heads of some slices):
