@@ -1,0 +1,42 @@
+//! The compose files, the chart, the alerts and the dashboard in `deploy/`: see `clients/deploy.py`.
+
+use std::path::Path;
+use std::process::Command;
+
+use conformance::{Scratch, server_binary};
+
+/// Runs one class of the script, which starts its own servers.
+fn run(class: &str) {
+    let (here, scratch) = (Path::new(env!("CARGO_MANIFEST_DIR")), Scratch::new());
+    let mut python = Command::new(here.join("../../../.venv/bin/python"));
+    python.arg("-B").arg(here.join("clients/deploy.py")).arg(class).env_clear();
+    python.env("PATH", std::env::var_os("PATH").unwrap_or_default());
+    python.env("HOME", scratch.folder("home")).env("TMPDIR", scratch.folder("tmp"));
+    python.env("AWS_EC2_METADATA_DISABLED", "true").env("UC_BINARY", server_binary());
+    python.env("PYTHONPATH", here.join("clients/startup"));
+    let ended = python.output().expect("Python starts: run `cargo xtask setup`");
+    assert!(ended.status.success(), "{}", String::from_utf8_lossy(&ended.stderr));
+}
+
+#[test]
+fn the_chart_and_the_manifests_validate() {
+    soak::needs!(Python, Program("helm"));
+    run("Chart");
+}
+
+#[test]
+fn alerts_fire_and_queries_parse() {
+    soak::needs!(Python, Program("promtool"));
+    run("Monitoring");
+}
+
+#[test]
+fn containers_form_clusters_from_a_shared_secret() {
+    soak::needs!(
+        Python,
+        Program("helm"),
+        Program("openssl"),
+        Namespaces("--map-root-user --pid --fork")
+    );
+    run("Clusters");
+}
