@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use control::health::{self, Health, HealthSource, Status};
-use control::{Executor, workers};
+use control::{Executor, process::workers};
 use front::{Api, BodyError, Budget, Exchange, Face, IncomingBody, receive};
 use futures::future::BoxFuture;
 use http::request::Parts;
@@ -35,7 +35,7 @@ pub struct AdminFace {
     /// The recorded metrics.
     pub metrics: MetricsHandle,
     /// The source of metrics by bucket.
-    pub usage: Option<control::usage::Usage>,
+    pub usage: Option<control::accounting::usage::Usage>,
     /// Runs the operations under `/v1`.
     pub executor: Arc<dyn Executor>,
     /// The token that these operations need.

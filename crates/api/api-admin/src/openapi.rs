@@ -1,7 +1,7 @@
 //! The OpenAPI 3.1 document (<https://spec.openapis.org/oas/v3.1.0>), generated from the routes and their types.
 
 use control::health::Health;
-use control::workers::{WorkerList, WorkerStatus};
+use control::process::workers::{WorkerList, WorkerStatus};
 use schemars::generate::SchemaSettings;
 use schemars::{Schema, SchemaGenerator, json_schema};
 use serde_json::{Value, json};

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use control::workers::Order;
+use control::process::workers::Order;
 use control::{Entry, OPERATIONS};
 use http::Method;
 

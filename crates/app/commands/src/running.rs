@@ -6,8 +6,8 @@ use std::sync::mpsc;
 use std::time::Duration;
 
 use anyhow::bail;
-use control::client::is_listening;
-use control::registry::{RunningServer, ServerRegistry};
+use control::transport::client::is_listening;
+use control::transport::registry::{RunningServer, ServerRegistry};
 use host::cluster::on_thread;
 use host::places::META_INSIDE;
 use rustix::process::geteuid;

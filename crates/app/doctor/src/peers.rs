@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::net::ToSocketAddrs as _;
 use std::sync::Arc;
 
-use control::nodes::ListedNode;
+use control::topology::nodes::ListedNode;
 use futures::future::join_all;
 use host::home::{HomePaths, MachineFiles};
 use host::node::{NodeFiles, Reach};

@@ -2,10 +2,10 @@
 
 use std::path::Path;
 
-use control::client;
 use control::health::{HealthSummary, Status};
-use control::nodes::ListedNode;
 use control::status::GetStatus;
+use control::topology::nodes::ListedNode;
+use control::transport::client;
 
 use crate::probe::TimeLimit;
 use crate::report::DoctorFinding;

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use anyhow::{Context as _, bail};
 use bucket_keys::KeyName;
 use clap::{Args, ValueEnum};
-use control::kms::{self, KmsError};
+use control::encryption::kms::{self, KmsError};
 use objects::{Engine, Failure};
 use outbound::ProxyRules;
 use runtime::Runtime;

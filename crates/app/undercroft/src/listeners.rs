@@ -92,7 +92,9 @@ impl EarlyListeners {
         ] {
             if let Some(address) = address
                 && let Err(error) = try_bind(address)
-                && !runtime::off_the_runtime(|| control::client::is_listening(&config.meta))
+                && !runtime::off_the_runtime(|| {
+                    control::transport::client::is_listening(&config.meta)
+                })
             {
                 return Err(error).with_context(|| cannot_listen(purpose, flag, address));
             }

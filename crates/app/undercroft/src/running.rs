@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use commands::places::absolute;
 use commands::running::{admin_variable, registry};
-use control::registry::{RegistryEntry, RunningServer};
+use control::transport::registry::{RegistryEntry, RunningServer};
 use host::home::HomePaths;
 
 use crate::listeners::Listeners;

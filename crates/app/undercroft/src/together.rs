@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use api_admin::MetricsHandle;
-use control::client;
-use control::tokens::CreateToken;
+use control::topology::tokens::CreateToken;
+use control::transport::client;
 use host::node::{FACTS, become_node};
 use membership::nodes::Role;
 use otlp::Exporter;

@@ -1,21 +1,24 @@
 //! The list of all operations.
 
-use crate::access::{GetTierAdvice, ListIdlePrefixes, ListTopObjects};
+use crate::accounting::access::{GetTierAdvice, ListIdlePrefixes, ListTopObjects};
+use crate::accounting::costs::{ExportCosts, GetCosts, ListPrices, RemovePrices, SetPrices};
+use crate::accounting::reports::{AddReport, ListReports, RemoveReport, ShowReport};
+use crate::accounting::{quotas, usage};
 use crate::backups::{GetBackups, StartBackup};
-use crate::costs::{ExportCosts, GetCosts, ListPrices, RemovePrices, SetPrices};
-use crate::encryption::{DisableEncryption, EnableEncryption, GetEncryption};
+use crate::buckets::{event_targets, functions, links, snapshots};
+use crate::encryption::switch::{DisableEncryption, EnableEncryption, GetEncryption};
+use crate::encryption::{kms, rotations, sealing};
 use crate::health::traffic::GetTraffic;
+use crate::identities::keys;
+use crate::identities::operators::{AddOperator, ListOperators, RemoveOperator};
 use crate::identities::{attachments, explain, groups, policies, providers, roles, users};
 use crate::jobs::{CancelJob, ListJobs, ShowJob, StartJob};
 use crate::keyring_copy::{ConfirmKeyringCopy, ExportKeyring};
 use crate::operation::Entry;
 use crate::operation::Method::{Delete, Get, Post};
-use crate::operators::{AddOperator, ListOperators, RemoveOperator};
-use crate::reports::{AddReport, ListReports, RemoveReport, ShowReport};
-use crate::{
-    classes, clock, drives, event_targets, functions, keys, kms, links, logs, losses, metadata,
-    nodes, quotas, rotations, sealing, snapshots, status, tenants, tokens, upgrade, usage,
-};
+use crate::process::{clock, logs};
+use crate::topology::{classes, drives, losses, nodes, tokens, upgrade};
+use crate::{metadata, status, tenants};
 
 /// Every operation. A line here gives it a message on the control socket and, with a route, a path in the admin API and in the OpenAPI document.
 pub static OPERATIONS: &[Entry] = &[
@@ -171,7 +174,7 @@ mod tests {
 
     use super::*;
     use crate::operation::Operation;
-    use crate::protocol::{decode, encode};
+    use crate::transport::protocol::{decode, encode};
 
     /// Holds requests against the messages that older releases send and expect.
     #[derive(Default)]

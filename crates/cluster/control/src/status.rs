@@ -10,14 +10,14 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use types::{DriveId, NodeId};
 
-use crate::drives::{self, DriveInfo};
 use crate::handles::{Control, Membership};
 use crate::health::{HealthSummary, PATIENCE, Report};
 use crate::jobs::JobInfo;
-use crate::nodes::{self, ListedNode};
 use crate::operation::{Operation, Progress};
 use crate::space::RawSpace;
-use crate::upgrade;
+use crate::topology::drives::{self, DriveInfo};
+use crate::topology::nodes::{self, ListedNode};
+use crate::topology::upgrade;
 
 /// The worker that empties draining drives.
 const REBALANCE: &str = "rebalance";

@@ -4,10 +4,10 @@ mod catalog;
 
 use std::time::Duration;
 
+use control::accounting::usage::BucketMetrics;
 use control::health::traffic::TrafficHistory;
 use control::health::{self, DriveCondition, Report};
-use control::usage::BucketMetrics;
-use control::workers::WorkerActivity;
+use control::process::workers::WorkerActivity;
 use metrics_exporter_prometheus::{BuildError, Matcher, PrometheusBuilder, PrometheusHandle};
 use runtime::{Progress, Worker, WorkerState};
 

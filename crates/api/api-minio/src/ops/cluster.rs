@@ -1,7 +1,7 @@
 //! `mc admin info`, `mc admin service restart` and `mc quota`.
 
+use control::accounting::quotas::{LimitValue, ListQuotas, SetBucketQuota};
 use control::health::DriveCondition;
-use control::quotas::{LimitValue, ListQuotas, SetBucketQuota};
 use control::status::{ClusterStatus, GetStatus};
 use serde::Deserialize;
 use serde_json::{Value, json};

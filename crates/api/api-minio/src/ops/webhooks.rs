@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use control::event_targets::{AddEventTarget, ListEventTargets, RemoveEventTarget};
+use control::buckets::event_targets::{AddEventTarget, ListEventTargets, RemoveEventTarget};
 use control::metadata::SecretUrl;
 
 use crate::call::{AdminCall, AdminReply};

@@ -9,8 +9,8 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use clap::{Args, Subcommand};
-use control::client;
 use control::metadata::{self, Backup, ForcePlan, KeepOrphans, RemoveHold, RestorePlan, Verify};
+use control::transport::client;
 use tenancy::Secret;
 use types::NodeId;
 

@@ -3,7 +3,7 @@
 use std::fmt::{self, Write as _};
 
 use clap::{Args, Subcommand};
-use control::access::{
+use control::accounting::access::{
     AccessFilter, AdviceReport, GetTierAdvice, IdlePrefix, IdleReport, ListIdlePrefixes,
     ListTopObjects, PrefixMove, ReadObject, TopReport,
 };

@@ -6,9 +6,12 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
-use control::drives::DriveTier;
 use control::health::Status;
-use control::{classes, clock, drives, losses, nodes, sealing, status, tokens, upgrade};
+use control::topology::drives::DriveTier;
+use control::{
+    encryption::sealing, process::clock, status, topology::classes, topology::drives,
+    topology::losses, topology::nodes, topology::tokens, topology::upgrade,
+};
 use types::{DriveId, JoinTokenId, NodeId};
 
 use super::CallArgs;

@@ -3,7 +3,7 @@
 use std::fmt::{self, Write as _};
 
 use clap::{Args, Subcommand, ValueEnum};
-use control::costs::{
+use control::accounting::costs::{
     ExportCosts, GetCosts, ListPrices, PriceList, PricePeriod, RemovePrices, SetPrices,
 };
 use costs::{CostLine, CostStatement, Currency, Day, Grouping, Money, PriceChange, Prices};

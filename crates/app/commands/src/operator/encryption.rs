@@ -3,7 +3,9 @@
 use std::fmt::{self, Write as _};
 
 use clap::Subcommand;
-use control::encryption::{DisableEncryption, EnableEncryption, EncryptionStatus, GetEncryption};
+use control::encryption::switch::{
+    DisableEncryption, EnableEncryption, EncryptionStatus, GetEncryption,
+};
 
 use super::CallArgs;
 use crate::output::Render;

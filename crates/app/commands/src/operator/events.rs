@@ -4,7 +4,7 @@ use std::fmt::{self, Write as _};
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use control::event_targets::{
+use control::buckets::event_targets::{
     AddEventTarget, AddedEventTarget, EventTargetInfo, ListEventTargets, RemoveEventTarget,
     ReplayEvents, ReplayedBucket,
 };

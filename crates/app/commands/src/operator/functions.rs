@@ -4,7 +4,7 @@ use std::fmt::{self, Write as _};
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
-use control::functions::{AddFunction, FunctionInfo, ListFunctions, RemoveFunction};
+use control::buckets::functions::{AddFunction, FunctionInfo, ListFunctions, RemoveFunction};
 use control::metadata::SecretUrl;
 
 use super::CallArgs;

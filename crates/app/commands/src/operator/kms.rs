@@ -1,7 +1,7 @@
 //! `undercroft kms`.
 
 use clap::{Args, Subcommand};
-use control::kms;
+use control::encryption::kms;
 
 use super::CallArgs;
 

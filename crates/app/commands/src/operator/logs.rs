@@ -3,7 +3,7 @@
 use std::fmt::{self, Write as _};
 
 use clap::Subcommand;
-use control::logs::{GetLogLevel, LogLevel, SetLogLevel};
+use control::process::logs::{GetLogLevel, LogLevel, SetLogLevel};
 use logging::LogFilter;
 
 use super::CallArgs;

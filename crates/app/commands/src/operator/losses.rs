@@ -5,8 +5,8 @@ use std::io::IsTerminal as _;
 
 use anyhow::ensure;
 use control::Operation;
-use control::client::ClientError;
-use control::losses::{DataLoss, OkToStop, StopVerdict};
+use control::topology::losses::{DataLoss, OkToStop, StopVerdict};
+use control::transport::client::ClientError;
 use types::NodeId;
 
 use super::CallArgs;

@@ -28,7 +28,7 @@ pub use join::{JoinArgs, join};
 
 use anyhow::Context as _;
 use clap::{Args, Subcommand};
-use control::{Operation, client};
+use control::{Operation, transport::client};
 
 use self::cluster::{
     ClassCommand, ClockCommand, DriveCommand, NodeCommand, TokenCommand, UpgradeCommand,

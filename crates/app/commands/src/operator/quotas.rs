@@ -3,7 +3,7 @@
 use std::fmt::{self, Write as _};
 
 use clap::{ArgGroup, Args, Subcommand};
-use control::quotas::{
+use control::accounting::quotas::{
     LimitValue, ListQuotas, QuotaInfo, QuotaUse, RemoveBucketQuota, RemoveTenantQuota,
     SetBucketQuota, SetTenantQuota,
 };

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context as _, ensure};
 use clap::{Args, Subcommand};
-use control::links::{
+use control::buckets::links::{
     AddLink, LinkComparison, LinkDifference, LinkInfo, ListLinks, RemoveLink, ResyncLink,
     VerifyLink,
 };

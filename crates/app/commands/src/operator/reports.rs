@@ -4,8 +4,8 @@ use std::fmt::{self, Write as _};
 use std::path::PathBuf;
 
 use clap::{Args, Subcommand};
+use control::accounting::reports::{AddReport, ListReports, RemoveReport, ReportInfo, ShowReport};
 use control::metadata::SecretUrl;
-use control::reports::{AddReport, ListReports, RemoveReport, ReportInfo, ShowReport};
 
 use super::CallArgs;
 use super::document::read_as;

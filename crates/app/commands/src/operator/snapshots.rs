@@ -3,7 +3,7 @@
 use std::fmt::{self, Write as _};
 
 use clap::{Args, Subcommand};
-use control::snapshots::{
+use control::buckets::snapshots::{
     BucketSnapshots, CreateSnapshot, ForkBucket, ForkedBucket, ListSnapshots, RemoveSnapshot,
     RemovedSnapshot, SnapshotInfo,
 };

@@ -3,9 +3,9 @@
 use std::fmt::{self, Write as _};
 
 use control::health::{BackupHealth, DriveCondition, MetadataHealth, ReplicaState};
+use control::process::workers::{WorkerActivity, WorkerProgress, WorkerStatus};
 use control::space::RawSpace;
 use control::status::{ClusterStatus, DrainProgress, UpkeepShare};
-use control::workers::{WorkerActivity, WorkerProgress, WorkerStatus};
 use types::units::{ByteSize, TimeSpan};
 
 use super::jobs::progress;

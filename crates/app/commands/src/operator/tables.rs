@@ -2,17 +2,17 @@
 
 use std::fmt::{self, Write as _};
 
-use control::classes::{BucketClass, ClassInfo};
-use control::clock::ClockStatus;
-use control::drives::{ChangedDrive, DriveInfo, NewDrive, TieredDrive};
-use control::keys::{KeyInfo, NewKey};
-use control::kms::{KmsKeyInfo, RewrappedKeys};
-use control::nodes::{ChangedNode, ListedNode, NodeInfo, NodeWithDrives};
-use control::rotations::RotationInfo;
-use control::sealing::SealingStatus;
+use control::encryption::kms::{KmsKeyInfo, RewrappedKeys};
+use control::encryption::rotations::RotationInfo;
+use control::encryption::sealing::SealingStatus;
+use control::identities::keys::{KeyInfo, NewKey};
+use control::process::clock::ClockStatus;
 use control::tenants::TenantInfo;
-use control::tokens::{NewToken, RevokedToken, TokenInfo};
-use control::upgrade::{NodeVersion, UpgradeStatus};
+use control::topology::classes::{BucketClass, ClassInfo};
+use control::topology::drives::{ChangedDrive, DriveInfo, NewDrive, TieredDrive};
+use control::topology::nodes::{ChangedNode, ListedNode, NodeInfo, NodeWithDrives};
+use control::topology::tokens::{NewToken, RevokedToken, TokenInfo};
+use control::topology::upgrade::{NodeVersion, UpgradeStatus};
 use serde::Serialize;
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;

@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use clap::builder::BoolishValueParser;
 use clap::{Args, Subcommand};
-use control::{keys, rotations, tenants};
+use control::{encryption::rotations, identities::keys, tenants};
 
 use super::keyring::SaveArgs;
 use super::{CallArgs, document};

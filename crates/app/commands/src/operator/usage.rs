@@ -3,7 +3,7 @@
 use std::fmt::{self, Write as _};
 
 use clap::{Args, ValueEnum};
-use control::usage::GetUsage;
+use control::accounting::usage::GetUsage;
 use costs::csv::CsvWriter;
 use types::units::ByteSize;
 use usage::{GroupBy, Step, Traffic, UsageFigures, UsageGroup, UsageQuery, UsageReport};

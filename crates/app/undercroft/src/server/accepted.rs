@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use control::{Control, losses};
+use control::{Control, topology::losses};
 use host::cluster::Cluster;
 use host::places::Mode;
 use tokio::task::JoinSet;

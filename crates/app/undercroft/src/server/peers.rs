@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use access_patterns::AccessPatterns;
 use anyhow::{Context, bail};
+use control::accounting::usage::ServerProbe;
 use control::backups::ScheduleState;
 use control::health::HealthSource;
 use control::health::traffic::TrafficHistory;
-use control::usage::ServerProbe;
 use control::{Control, Membership, MetadataStore};
 use host::clock::ClockCheck;
 use host::cluster::Cluster;

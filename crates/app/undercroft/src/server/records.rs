@@ -41,7 +41,7 @@ pub(super) async fn prepare_records(
     buckets::make(&config.buckets, &keys.first, (gate, engine), config.minio.as_ref(), now).await?;
     config.kms.create_keys(engine, keys.first.account).await?;
     if let Some(is_on) = config.kms.encrypts_by_default() {
-        control::encryption::apply_setting(engine, &identities.gate, is_on, now).await?;
+        control::encryption::switch::apply_setting(engine, &identities.gate, is_on, now).await?;
     }
     Ok((secrets, identities))
 }

@@ -348,7 +348,7 @@ impl ServerHealth {
         let engine = self.engine.clone();
         let read = async move { engine.is_encryption_off().await.ok() };
         let is_off = self.is_encryption_off.try_ask(PATIENCE, read).await.value()?;
-        is_off.then(|| crate::encryption::OFF_NOTE.to_owned())
+        is_off.then(|| crate::encryption::switch::OFF_NOTE.to_owned())
     }
 
     async fn space_record(&self) -> SpaceRecord {

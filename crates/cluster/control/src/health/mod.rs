@@ -10,6 +10,7 @@ mod keyring;
 mod lifecycle;
 mod machine_files;
 mod redundancy;
+pub mod repair_waits;
 mod reply;
 mod report;
 mod scrub;

@@ -36,6 +36,8 @@ mod actions;
 pub mod attachments;
 pub mod explain;
 pub mod groups;
+pub mod keys;
+pub mod operators;
 pub mod policies;
 pub mod providers;
 pub mod roles;

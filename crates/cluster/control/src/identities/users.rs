@@ -1,4 +1,4 @@
-//! Operations on users. Their access keys are in [`crate::keys`].
+//! Operations on users. Their access keys are in [`crate::identities::keys`].
 
 use std::collections::BTreeMap;
 
@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use tenancy::identity::{self, Group, User};
 
 use super::{IdentityInfo, IdentityResult, RemovedIdentity, TenantScope};
-use crate::keys::{self, KeyInfo};
+use crate::identities::keys::{self, KeyInfo};
 
 tenant_operations! {
     /// Lists a tenant's users.

@@ -12,10 +12,10 @@ use types::{Revision, UnixMillis};
 use super::error::{MetadataError, Outcome as _};
 use super::{holds, record_progress, with_stopped};
 use crate::backups::last;
-use crate::client;
 use crate::handles::Control;
 use crate::operation::{Operation, Progress};
 use crate::place::StorePlace;
+use crate::transport::client;
 
 /// The longest time that writing a backup may take. The hold of an interrupted backup expires this much later than requested.
 const WRITING_MAX_S: u64 = 24 * 3600;

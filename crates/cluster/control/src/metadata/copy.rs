@@ -11,9 +11,9 @@ use serde::Serialize;
 use super::error::{MetadataError, Outcome as _};
 use super::live_move::{MoveMetadata, MovedLive, SecretUrl, check_target, copy_progress};
 use super::{displayed, require_stopped};
-use crate::client;
 use crate::operation::Progress;
 use crate::place::StorePlace;
+use crate::transport::client;
 
 /// The name of the store's own directories as a location.
 const LOCAL: &str = "local";

@@ -5,8 +5,8 @@ use kv::transfer::TransferError;
 use objects::Failure;
 use types::ErrorKind;
 
-use crate::client::ClientError;
 use crate::operation::OperationError;
+use crate::transport::client::ClientError;
 
 /// An operation on the metadata store failed.
 #[derive(Debug, thiserror::Error)]

@@ -13,10 +13,10 @@ use types::{Revision, UnixMillis};
 
 use super::error::{MetadataError, Outcome as _};
 use super::with_stopped;
-use crate::client;
 use crate::handles::Control;
 use crate::operation::{Operation, Progress};
 use crate::place::StorePlace;
+use crate::transport::client;
 
 /// Lists the holds.
 #[derive(Debug, Serialize, Deserialize)]

@@ -39,9 +39,9 @@ use std::time::Duration;
 use host::cluster::AtRest;
 use runtime::Runtime;
 
-use crate::client;
 use crate::operation::Progress;
 use crate::place::StorePlace;
+use crate::transport::client;
 
 /// The shortest time between two lines of progress.
 const PROGRESS_INTERVAL: Duration = Duration::from_secs(1);

@@ -19,10 +19,10 @@ use types::{DriveId, Revision, SessionId};
 
 use super::error::{MetadataError, Outcome as _};
 use super::{ShardSearch, with_stopped};
-use crate::client;
 use crate::handles::Control;
 use crate::operation::{Operation, Progress};
 use crate::place::StorePlace;
+use crate::transport::client;
 
 /// Stops the collection of orphans until they are released.
 #[derive(Debug, Serialize, Deserialize)]

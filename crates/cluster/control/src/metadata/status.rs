@@ -7,11 +7,11 @@ use types::{Revision, UnixMillis};
 
 use super::error::MetadataError;
 use super::orphans::{self, OrphanCollection};
-use crate::client;
 use crate::handles::Control;
 use crate::health::{MemberReport, MetadataShard, Replica};
 use crate::operation::{Operation, Progress};
 use crate::place::StorePlace;
+use crate::transport::client;
 
 /// Shows where the metadata is and the state of each replica.
 #[derive(Debug, Serialize, Deserialize)]

@@ -2,7 +2,7 @@
 
 use std::ops::RangeInclusive;
 
-use control::quotas::{LimitValue, SetBucketQuota};
+use control::accounting::quotas::{LimitValue, SetBucketQuota};
 use http::Method;
 use serde_json::{Value, json};
 

@@ -2,10 +2,10 @@
 
 use std::path::PathBuf;
 
-use control::drives::{
+use control::topology::drives::{
     AddDrive, DisableDrive, DrainDrive, EnableDrive, RemoveDrive, ReplaceDrive, SetDriveTier,
 };
-use control::losses::CountDriveLoss;
+use control::topology::losses::CountDriveLoss;
 use serde_json::json;
 use types::DriveId;
 

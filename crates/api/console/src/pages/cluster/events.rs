@@ -1,6 +1,8 @@
 //! The queues, webhooks and NATS targets of all tenants, and their backlog.
 
-use control::event_targets::{AddEventTarget, ListEventTargets, RemoveEventTarget, ReplayEvents};
+use control::buckets::event_targets::{
+    AddEventTarget, ListEventTargets, RemoveEventTarget, ReplayEvents,
+};
 use control::metadata::SecretUrl;
 use serde_json::json;
 

@@ -1,9 +1,9 @@
 //! The status, arranged by zone, machine and drive.
 
-use control::drives::DriveInfo;
 use control::health::Replica;
-use control::nodes::ListedNode;
 use control::status::{ClusterStatus, DrainProgress, GetStatus};
+use control::topology::drives::DriveInfo;
+use control::topology::nodes::ListedNode;
 use http::uri::{Authority, Uri};
 use serde::Serialize;
 use types::NodeId;

@@ -1,6 +1,6 @@
 //! The steps that add a machine, and the tokens for them.
 
-use control::tokens::{CreateToken, ListTokens, RevokeToken};
+use control::topology::tokens::{CreateToken, ListTokens, RevokeToken};
 use serde_json::json;
 
 use super::paging::ListPage;

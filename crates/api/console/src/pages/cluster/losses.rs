@@ -1,7 +1,7 @@
 //! The count of objects that precedes every form that gives up data.
 
 use control::Operation;
-use control::losses::DataLoss;
+use control::topology::losses::DataLoss;
 use serde::Serialize;
 
 use crate::fields::Fields;

@@ -1,7 +1,7 @@
 //! The machines with their drives, and the forms that change a machine.
 
-use control::losses::{CountNodeLoss, OkToStop};
-use control::nodes::{BanNode, DisableNode, DrainNode, EnableNode, RemoveNode};
+use control::topology::losses::{CountNodeLoss, OkToStop};
+use control::topology::nodes::{BanNode, DisableNode, DrainNode, EnableNode, RemoveNode};
 use serde_json::json;
 use types::NodeId;
 

@@ -1,6 +1,6 @@
 //! The identities that may operate the cluster.
 
-use control::operators::{AddOperator, ListOperators, RemoveOperator};
+use control::identities::operators::{AddOperator, ListOperators, RemoveOperator};
 use serde_json::json;
 
 use super::paging::ListPage;

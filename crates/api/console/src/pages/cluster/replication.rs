@@ -1,6 +1,6 @@
 //! The replication targets of all buckets, and their backlog.
 
-use control::links::{AddLink, ListLinks, RemoveLink, ResyncLink};
+use control::buckets::links::{AddLink, ListLinks, RemoveLink, ResyncLink};
 use control::metadata::SecretUrl;
 use serde_json::json;
 use types::units::ByteSize;

@@ -1,11 +1,11 @@
 //! Tenants with their usage, limits and keys.
 
-use control::keys::{CreateKey, ListKeys, RemoveKey};
-use control::quotas::{LimitValue, ListQuotas, SetTenantQuota};
+use control::accounting::quotas::{LimitValue, ListQuotas, SetTenantQuota};
+use control::accounting::usage::GetUsage;
+use control::identities::keys::{CreateKey, ListKeys, RemoveKey};
 use control::tenants::{
     CreateTenant, ListTenants, RemoveTenant, SetTenant, ShowTenant, TenantInfo,
 };
-use control::usage::GetUsage;
 use serde_json::{Value, json};
 use usage::{GroupBy, UsageQuery, UsageReport};
 

@@ -1,9 +1,9 @@
 //! Puts the status into one sentence, and picks the operator's next step. The judgement itself is that of `control`.
 
-use control::drives::{DriveInfo, DriveRole};
 use control::health::{DriveCondition, HealthSummary, Status};
-use control::nodes::NodeState;
 use control::status::ClusterStatus;
+use control::topology::drives::{DriveInfo, DriveRole};
+use control::topology::nodes::NodeState;
 use serde::Serialize;
 
 use crate::reply::Link;

@@ -1,6 +1,6 @@
 //! Idle prefixes, and the lifecycle rules that would move them to a cheaper tier.
 
-use control::access::PrefixMove;
+use control::accounting::access::PrefixMove;
 use costs::Money;
 use serde_json::json;
 

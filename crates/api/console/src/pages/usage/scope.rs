@@ -1,10 +1,12 @@
 //! The source of the figures: the usage face for the visitor's own tenant, and operators' operations for any other scope.
 
 use bytes::Bytes;
-use control::access::{AccessFilter, AdviceReport, GetTierAdvice, IdleReport, ListIdlePrefixes};
-use control::costs::{ExportCosts, GetCosts};
+use control::accounting::access::{
+    AccessFilter, AdviceReport, GetTierAdvice, IdleReport, ListIdlePrefixes,
+};
+use control::accounting::costs::{ExportCosts, GetCosts};
+use control::accounting::usage::GetUsage;
 use control::tenants::ListTenants;
-use control::usage::GetUsage;
 use costs::{CostStatement, Grouping};
 use serde::Serialize;
 use serde_json::{Value, json};

@@ -3,7 +3,9 @@
 use std::fmt::{self, Write as _};
 
 use clap::{Args, Subcommand};
-use control::operators::{AddOperator, ListOperators, OperatorInfo, OperatorList, RemoveOperator};
+use control::identities::operators::{
+    AddOperator, ListOperators, OperatorInfo, OperatorList, RemoveOperator,
+};
 
 use super::TenantArgs;
 use crate::operator::CallArgs;

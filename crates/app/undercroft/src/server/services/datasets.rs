@@ -1,8 +1,8 @@
 //! The work on data where it lies: snapshots and forks, inventories, functions, and the backups of tables.
 
-use control::functions::FunctionCheck;
+use control::buckets::functions::FunctionCheck;
+use control::buckets::snapshots::SnapshotJob;
 use control::health::tenant_work::{InventoryCheck, TableBackupCheck};
-use control::snapshots::SnapshotJob;
 use table_backups::LogArchiver;
 
 use super::Services;

@@ -1,7 +1,7 @@
 //! The readers of buckets' feeds: events and replication.
 
-use control::event_targets::EventCheck;
-use control::links::LinkCheck;
+use control::buckets::event_targets::EventCheck;
+use control::buckets::links::LinkCheck;
 use events::QueueSweeper;
 use feed::{FeedKeeper, FeedWorker};
 use replication::TargetSweeper;

@@ -1,6 +1,6 @@
 //! The quotas and rate limits of tenants. `serving` loads them before it answers clients.
 
-use control::quotas::QuotaCheck;
+use control::accounting::quotas::QuotaCheck;
 
 use super::Services;
 

@@ -1,6 +1,6 @@
 //! The delivery of reports.
 
-use control::reports::ReportCheck;
+use control::accounting::reports::ReportCheck;
 use reports::ReportWorker;
 
 use super::Services;

@@ -1,7 +1,7 @@
 //! Repair, scrub, collection and lifecycle of objects.
 
+use control::health::repair_waits::RepairCheck;
 use control::health::{LifecycleCheck, ScrubCheck};
-use control::repair_waits::RepairCheck;
 
 use super::Services;
 

@@ -8,7 +8,7 @@ use tokio::net::UnixStream;
 use tokio::net::unix::UCred;
 
 use crate::operation::{Operation, Progress};
-use crate::protocol::{Line, SOCKET, encode, short_path};
+use crate::transport::protocol::{Line, SOCKET, encode, short_path};
 
 /// A request through the control socket failed.
 #[derive(Debug, thiserror::Error)]

@@ -14,8 +14,8 @@ use types::{DriveId, ErrorKind, NodeId};
 
 use crate::handles::Control;
 use crate::health::{DriveCondition, DriveReport, Report};
-use crate::layout::{self, LayoutChangeError};
 use crate::operation::{Operation, OperationError, Progress};
+use crate::topology::layout::{self, LayoutChangeError};
 
 const BEFORE_FINALIZE: &str = "The upgrade is not finalized. After a rollback, the older release adds this drive \
     again if --data still names it. If the drive has the metadata directory, it keeps the machine's secrets until \

@@ -12,10 +12,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use types::{DriveId, ErrorKind, NodeId, UnixMillis};
 
-use crate::drives::{self, DriveInfo};
 use crate::handles::{Control, NoCluster};
-use crate::layout::{self, LayoutChangeError};
 use crate::operation::{Operation, OperationError, Progress};
+use crate::topology::drives::{self, DriveInfo};
+use crate::topology::layout::{self, LayoutChangeError};
 
 /// Lists the machines of the cluster.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]

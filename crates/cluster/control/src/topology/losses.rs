@@ -10,12 +10,12 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use types::{DriveId, NodeId};
 
-use crate::drives::{self, DrivesError};
 use crate::handles::Control;
 use crate::health::Report;
-use crate::layout::LayoutChangeError;
-use crate::nodes::{NodesError, drives_of};
 use crate::operation::{Operation, Progress};
+use crate::topology::drives::{self, DrivesError};
+use crate::topology::layout::LayoutChangeError;
+use crate::topology::nodes::{NodesError, drives_of};
 
 /// How long an answer waits for a running census.
 const CENSUS_WAIT: Duration = Duration::from_secs(5);

@@ -5,7 +5,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use types::ErrorKind;
 
-use crate::event_targets::shorten;
+use crate::buckets::event_targets::shorten;
 use crate::handles::Control;
 use crate::health::{Findings, HealthCheck};
 use crate::metadata::SecretUrl;

@@ -17,7 +17,7 @@ use tokio::sync::{Semaphore, mpsc, watch};
 use crate::catalog::OPERATIONS;
 use crate::handles::Control;
 use crate::operation::{Progress, Request};
-use crate::protocol::{Line, SOCKET, decode, short_path};
+use crate::transport::protocol::{Line, SOCKET, decode, short_path};
 
 const REQUEST_MAX_BYTES: u64 = 16 << 20;
 /// Connections at once; the server closes further ones. A command makes two: it probes the socket first.
@@ -186,7 +186,7 @@ mod tests {
     use runtime::disk::RealDisk;
 
     use super::*;
-    use crate::client::connect;
+    use crate::transport::client::connect;
 
     #[tokio::test]
     async fn the_socket_works_however_long_its_path_is() {

@@ -10,8 +10,8 @@ use placement::{DriveRole, Layout, LayoutError};
 use types::{DriveId, ErrorKind};
 
 use crate::handles::Control;
-use crate::losses;
 use crate::operation::OperationError;
+use crate::topology::losses;
 
 /// The layout was not changed.
 #[derive(Debug, thiserror::Error)]

@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 use types::ErrorKind;
 use types::units::TimeSpan;
 
-use crate::event_targets::{FeedBacklog, shorten};
+use crate::buckets::event_targets::{FeedBacklog, shorten};
 use crate::handles::Control;
 use crate::health::{Findings, HealthCheck};
 use crate::metadata::SecretUrl;

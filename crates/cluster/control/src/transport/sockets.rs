@@ -9,7 +9,7 @@ use host::cluster::on_thread;
 use tokio::sync::{mpsc, watch};
 
 use crate::handles::Control;
-use crate::socket::{ControlSocket, SocketServer};
+use crate::transport::socket::{ControlSocket, SocketServer};
 
 /// How often a socket is checked, and new directories are looked for.
 const LOOK: Duration = Duration::from_secs(1);
@@ -40,7 +40,7 @@ impl ControlSockets {
     }
 
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
-        crate::socket::spawn_until(self.stopped.clone(), task);
+        crate::transport::socket::spawn_until(self.stopped.clone(), task);
     }
 
     /// The last clone of `starting` is dropped when each of the first directories was tried.

@@ -1,0 +1,6 @@
+//! Operations on the services of buckets: events, functions, replication and snapshots.
+
+pub mod event_targets;
+pub mod functions;
+pub mod links;
+pub mod snapshots;

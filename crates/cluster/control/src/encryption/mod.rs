@@ -1,0 +1,6 @@
+//! Operations on encryption at rest, and on its keys.
+
+pub mod kms;
+pub mod rotations;
+pub mod sealing;
+pub mod switch;

@@ -1,0 +1,9 @@
+//! Operations on the machines and drives of a cluster, and on the version that they run.
+
+pub mod classes;
+pub mod drives;
+pub(crate) mod layout;
+pub mod losses;
+pub mod nodes;
+pub mod tokens;
+pub mod upgrade;

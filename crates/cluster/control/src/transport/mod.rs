@@ -1,0 +1,7 @@
+//! The control socket, through which commands reach a running server.
+
+pub mod client;
+pub(crate) mod protocol;
+pub mod registry;
+mod socket;
+pub mod sockets;
