@@ -4,13 +4,13 @@
 //! `runtime` touches files and the environment does not bind it.
 #![allow(clippy::disallowed_methods, reason = "a development tool, not part of the product")]
 
-mod measure;
 mod package;
 mod screenshots;
 mod setup;
 mod test;
 mod tidy;
 
+use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
 use std::process::{Command, ExitCode};
 use std::time::Instant;
@@ -37,8 +37,12 @@ enum Task {
     Setup,
     /// Runs `setup`, builds every test program and runs some of them side by side.
     Test(test::TestArgs),
-    /// Measures the release binary, alone or against peers, and prints the table of docs/reference/performance.md.
-    Measure(Box<measure::MeasureArgs>),
+    /// Runs `cargo measure`, the entry point of all benchmarks.
+    #[command(disable_help_flag = true)]
+    Measure {
+        #[arg(trailing_var_arg = true, allow_hyphen_values = true)]
+        arguments: Vec<String>,
+    },
     /// Photographs the console with sample data, into docs/images. Install the font Inter first.
     Screenshots(screenshots::ScreenshotArgs),
     /// Builds the tarball, the .deb, the .rpm, the image and the chart into target/package.
@@ -74,7 +78,11 @@ fn run(task: Task) -> anyhow::Result<()> {
         Task::Tidy => run_tidy(&root),
         Task::Setup => setup::run(&root),
         Task::Test(args) => test::run(&root, &args),
-        Task::Measure(args) => measure::run(&root, &args),
+        Task::Measure { arguments } => {
+            // The arguments may name files relative to the current directory, so it stays.
+            let program = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
+            Err(Command::new(program).arg("measure").args(arguments).exec().into())
+        }
         Task::Screenshots(args) => screenshots::run(&root, &args),
         Task::Package(args) => package::run(&root, &args),
     }
