@@ -3,6 +3,7 @@
 //! Every other crate takes what it needs of these as handles, so that a simulator can stand in for all of
 //! them. Not here: the network (crate `net`) and the libraries that are exempt by name (`ARCHITECTURE.md`).
 
+mod backoff;
 mod blocking;
 mod clock;
 pub mod disk;
@@ -17,6 +18,7 @@ mod workers;
 
 use std::sync::Arc;
 
+pub use backoff::Backoff;
 pub use blocking::{BlockingPool, PoolFull, off_the_runtime};
 pub use clock::{Clock, RealClock, SimClock, timeout};
 pub use entropy::{Entropy, RealEntropy, SimEntropy};

@@ -202,20 +202,6 @@ impl fmt::Display for Revision {
     }
 }
 
-/// Wall-clock time in milliseconds since 1970-01-01 UTC. For people and protocols; never for order.
-#[derive(
-    Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize,
-)]
-#[serde(transparent)]
-pub struct UnixMillis(pub u64);
-
-impl UnixMillis {
-    /// Whole seconds since 1970-01-01 UTC.
-    pub const fn seconds(self) -> u64 {
-        self.0 / 1000
-    }
-}
-
 /// An account (a tenant): twelve decimal digits, as in an ARN.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct AccountId(u64);

@@ -9,8 +9,9 @@ use std::collections::VecDeque;
 use std::ops::ControlFlow;
 use std::sync::Arc;
 
-use kv::engine::remote::Backoff;
+use kv::engine::remote::AWAY_BACKOFF;
 use kv::{Event, Key, KvError, Versioned, Watcher};
+use runtime::Backoff;
 use tonic::Streaming;
 use types::Revision;
 
@@ -129,7 +130,7 @@ struct Breaks {
 
 impl Default for Breaks {
     fn default() -> Self {
-        Self { count: 0, backoff: Backoff::new() }
+        Self { count: 0, backoff: AWAY_BACKOFF }
     }
 }
 

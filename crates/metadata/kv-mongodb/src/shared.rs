@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use kv::engine::remote::{Backoff, GoneBack};
+use kv::engine::remote::{AWAY_BACKOFF, GoneBack};
 use kv::{KvError, Slices};
 use parking_lot::Mutex;
 use runtime::Runtime;
@@ -164,7 +164,8 @@ impl Shared {
     where
         F: Future<Output = Result<Result<T, Fault>, KvError>>,
     {
-        let (clock, mut backoff) = (&*self.runtime.clock, Backoff::new());
+        let clock = &*self.runtime.clock;
+        let mut backoff = AWAY_BACKOFF;
         let end = clock.monotonic() + self.options.deadline;
         loop {
             match attempt().await? {

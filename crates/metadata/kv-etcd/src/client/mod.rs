@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use kv::KvError;
-use kv::engine::remote::Backoff;
+use kv::engine::remote::AWAY_BACKOFF;
 use parking_lot::Mutex;
 use prost::Message;
 use runtime::Clock;
@@ -296,7 +296,7 @@ impl Client {
         A: Message + Default + Send + Sync + 'static,
     {
         let end = self.clock.monotonic() + self.deadline;
-        let mut backoff = Backoff::new();
+        let mut backoff = AWAY_BACKOFF;
         loop {
             let mut last = None;
             for _ in 0..self.members.len() {

@@ -6,14 +6,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use runtime::Runtime;
+use runtime::{Backoff, Runtime};
 use tokio::sync::watch;
 use types::{BatchId, NodeId};
 
 use super::exchange;
 use super::message::{Answer, Question};
 use crate::engine::closed;
-use crate::engine::remote::{Backoff, Recent};
+use crate::engine::remote::{AWAY_BACKOFF, Recent};
 use crate::line::{Line, Peers};
 use crate::{KvError, Outcome};
 
@@ -130,7 +130,7 @@ impl Shared {
             },
             deadline,
             asked: 0,
-            pause: Backoff::new(),
+            pause: AWAY_BACKOFF,
             is_doubtful: false,
             why: "no node that has its records is known".to_owned(),
         }

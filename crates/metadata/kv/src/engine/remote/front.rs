@@ -15,7 +15,7 @@ use tokio::sync::{oneshot, watch};
 use types::{BatchId, Revision, SessionId, UnixMillis};
 
 use super::recent::Recent;
-use super::{Backoff, Fetched, Needs, RemoteStore, Trouble, evaluate};
+use super::{AWAY_BACKOFF, Fetched, Needs, RACE_BACKOFF, RemoteStore, Trouble, evaluate};
 use crate::engine::queue::{Bounds, Queue, Request, Shut};
 use crate::engine::{Decided, Demand, Done, closed};
 use crate::{Batch, KvError, Outcome};
@@ -185,7 +185,8 @@ impl<S: RemoteStore> Front<S> {
 
     /// Carries out a group, in as many attempts as it takes, until each of it is answered.
     async fn serve(&self, mut group: Vec<Pending>) {
-        let (mut away, mut races) = (Backoff::new(), Backoff::of_races());
+        let mut away = AWAY_BACKOFF;
+        let mut races = RACE_BACKOFF;
         let mut most = group.len();
         let mut error = not_in_time();
         loop {

@@ -27,7 +27,7 @@ mod tests;
 
 use std::time::Duration;
 
-use runtime::Entropy;
+use runtime::Backoff;
 use types::{BatchId, SessionId};
 
 use super::queue::Bounds;
@@ -114,46 +114,8 @@ pub fn forgettable(mut ended: Vec<(types::Revision, SessionId)>) -> Vec<SessionI
     ended.into_iter().skip(ENDED_WINDOWS_KEPT).map(|(_, id)| id).collect()
 }
 
-/// Longest pause before a server that is away is asked again.
-const AWAY_PAUSE_MAX: Duration = Duration::from_millis(250);
-/// Longest pause of one who was not the first: about what a turn takes, for the others pause too.
-const RACE_PAUSE_MAX: Duration = Duration::from_millis(16);
-
-/// Pauses between attempts: short at first, then longer, up to a bound.
-pub struct Backoff {
-    next: Duration,
-    most: Duration,
-}
-
-impl Default for Backoff {
-    fn default() -> Self {
-        Self::new()
-    }
-}
-
-impl Backoff {
-    /// For a server that is away. The first pause is a millisecond.
-    pub fn new() -> Self {
-        Self { next: Duration::from_millis(1), most: AWAY_PAUSE_MAX }
-    }
-
-    /// For several who want to be first.
-    pub(crate) fn of_races() -> Self {
-        Self { most: RACE_PAUSE_MAX, ..Self::new() }
-    }
-
-    /// The next pause.
-    pub fn next_pause(&mut self) -> Duration {
-        let pause = self.next;
-        self.next = (pause * 2).min(self.most);
-        pause
-    }
-
-    /// The next pause or less, so that several who began at the same time do not meet again.
-    pub(crate) fn next_jittered(&mut self, entropy: &dyn Entropy) -> Duration {
-        let pause = self.next_pause();
-        let mut byte = [0];
-        entropy.fill(&mut byte);
-        pause.mul_f64(f64::from(byte[0]) / 255.0)
-    }
-}
+/// Pauses between calls to an unreachable server.
+pub const AWAY_BACKOFF: Backoff =
+    Backoff::new(Duration::from_millis(1), Duration::from_millis(250));
+/// Pauses after a lost race. The longest is about one turn, because the rivals pause too.
+const RACE_BACKOFF: Backoff = Backoff::new(Duration::from_millis(1), Duration::from_millis(16));

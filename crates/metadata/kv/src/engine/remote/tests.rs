@@ -306,7 +306,7 @@ async fn a_server_that_lacks_what_it_kept_is_noticed_by_the_own_session() {
 #[test]
 fn who_is_not_first_comes_back_soon_and_at_different_times() {
     let entropy = SimEntropy::new(1);
-    let mut races = Backoff::of_races();
+    let mut races = RACE_BACKOFF;
     let pauses: Vec<Duration> = (0..50).map(|_| races.next_jittered(&entropy)).collect();
     assert!(pauses.iter().all(|pause| *pause <= Duration::from_millis(16)), "{pauses:?}");
     let late: std::collections::BTreeSet<&Duration> = pauses.iter().skip(10).collect();
