@@ -1,4 +1,4 @@
-//! Clients that write and read while something happens to the cluster, and forgive nothing: `clients/churn.py`.
+//! Clients that write and read while something happens to the cluster, and forgive nothing: `clients/suites/faults/churn.py`.
 
 use std::path::PathBuf;
 
@@ -25,7 +25,7 @@ impl Churn {
     pub fn start(name: &str, server: &Server, scratch: &Scratch) -> Self {
         let path = |suffix: &str| scratch.path().join(format!("{name}.{suffix}"));
         let (said, stop) = (path("said"), path("stop"));
-        let script = Client::script("churn.py", server, scratch).arg("run").arg(name);
+        let script = Client::script("faults/churn.py", server, scratch).arg("run").arg(name);
         let script = script.arg(journal(name, scratch).display()).arg(stop.display());
         Self { name: name.to_owned(), child: script.spawn_to(&said), said, stop }
     }
@@ -62,7 +62,7 @@ impl Churn {
 /// When it has not.
 pub fn check_churn(name: &str, server: &Server, scratch: &Scratch) {
     let journal = journal(name, scratch).display().to_string();
-    Client::script("churn.py", server, scratch).args(&["check", &journal]).succeed();
+    Client::script("faults/churn.py", server, scratch).args(&["check", &journal]).succeed();
 }
 
 fn journal(name: &str, scratch: &Scratch) -> PathBuf {

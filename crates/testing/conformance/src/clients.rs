@@ -62,9 +62,9 @@ impl Drop for Running {
 }
 
 impl Client {
-    /// `clients/SCRIPT` under Python, against `server`.
+    /// `clients/suites/SCRIPT` under Python, against `server`.
     pub fn script(script: &str, server: &Server, scratch: &Scratch) -> Self {
-        let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients").join(script);
+        let file = Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/suites").join(script);
         Self::new(script, installed("python"), server, scratch).arg("-B").arg(file.display())
     }
 
@@ -100,7 +100,7 @@ impl Client {
         command.env("UC_ENDPOINT", server.s3()).env("UC_ADMIN", server.admin());
         command.env("UC_CONSOLE", server.console());
         command.env("AWS_ENDPOINT_URL_DYNAMODB", server.tables()).env("UC_TABLES", server.tables());
-        command.env("PYTHONPATH", Path::new(env!("CARGO_MANIFEST_DIR")).join("clients/startup"));
+        command.env("PYTHONPATH", Path::new(env!("CARGO_MANIFEST_DIR")).join("clients"));
         command.envs(soak::is_on().then_some(("UC_SOAK", "1")));
         command.env("UC_SERVER_PID", server.pid().to_string());
         command

@@ -127,7 +127,7 @@ impl Server {
     }
 
     fn disks(&self, scratch: &Scratch, what: &str, drives: &[&str]) {
-        let script = Client::script("disk.py", self, scratch).arg(what);
+        let script = Client::script("faults/disk.py", self, scratch).arg(what);
         let path = |drive: &&str| self.sees(&scratch.path().join(drive));
         let script =
             drives.iter().map(path).fold(script, |script, path| script.arg(path.display()));

@@ -1,5 +1,5 @@
 //! Clients that write while something happens to the server, and the comparison afterwards of what is there with what
-//! was acknowledged: `clients/load.py`.
+//! was acknowledged: `clients/suites/faults/load.py`.
 
 use std::collections::HashMap;
 use std::path::PathBuf;
@@ -35,7 +35,8 @@ impl Load {
         let path = |suffix: &str| scratch.path().join(format!("load-{name}.{suffix}"));
         let (journal, said) = (path("journal"), path("said"));
         let state = scratch.path().join("load-state.json");
-        let script = Client::script("load.py", server, scratch).arg("run").arg(journal.display());
+        let script =
+            Client::script("faults/load.py", server, scratch).arg("run").arg(journal.display());
         // The pause leaves processor time to the servers while a test waits for their timeouts.
         let child = script.env("UC_SAY_503", "1").env("UC_PAUSE_S", "0.05").spawn_to(&said);
         Self { child, journal, said, state, scratch: scratch.path().to_owned() }
@@ -122,7 +123,7 @@ impl Load {
     /// # Panics
     /// When something acknowledged is lost, something half is there, or nothing was acknowledged.
     pub fn check(&self, server: &Server, scratch: &Scratch) -> Value {
-        let script = Client::script("load.py", server, scratch).arg("check");
+        let script = Client::script("faults/load.py", server, scratch).arg("check");
         let found = script.arg(self.journal.display()).arg(self.state.display()).succeed().report();
         assert!(found["acknowledged"].as_u64() > Some(0), "{found}");
         found

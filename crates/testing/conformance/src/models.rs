@@ -13,6 +13,7 @@ pub fn run_model(module: &str, args: &[&str]) {
     let (here, scratch) = (Path::new(env!("CARGO_MANIFEST_DIR")), Scratch::new());
     let mut python = Command::new(here.join("../../../.venv/bin/python"));
     python.args(["-B", "-m", module]).args(args).current_dir(here.join("clients")).env_clear();
+    python.env("PYTHONPATH", here.join("clients"));
     python.env("TMPDIR", scratch.path()).env("UC_BINARY", server_binary());
     python.envs(std::env::var_os("UC_FORMER_BINARY").map(|path| ("UC_FORMER_BINARY", path)));
     let ended = python.output().expect("Python starts: run `cargo xtask setup`");

@@ -1,5 +1,5 @@
 //! Hosts with addresses of their own on this machine: network namespaces, between which every packet passes a switch of ours
-//! (`clients/switch.py`) that can lose it, hold it up, and cut a host off. A second network, which nothing disturbs, leads from
+//! (`clients/suites/faults/switch.py`) that can lose it, hold it up, and cut a host off. A second network, which nothing disturbs, leads from
 //! the test to each host.
 
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -32,7 +32,7 @@ impl Network {
     pub fn new(hosts: usize) -> Option<Self> {
         let number = std::process::id().wrapping_add(MADE.fetch_add(1, Ordering::Relaxed) * 7919);
         let (name, octet) = (format!("u{:x}", number % 0xfffff), 64 + number % 128);
-        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/clients/switch.py");
+        let script = concat!(env!("CARGO_MANIFEST_DIR"), "/clients/suites/faults/switch.py");
         let mut switch = Command::new(crate::clients::installed("python"));
         switch.args(["-B", script, &format!("{name}s"), &hosts.to_string()]);
         switch.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::null());

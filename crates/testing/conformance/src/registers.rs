@@ -1,5 +1,5 @@
 //! Clients of several gateways at once, and whether one order of their requests explains all that they were told:
-//! `clients/registers.py`.
+//! `clients/suites/faults/registers.py`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
@@ -54,7 +54,7 @@ impl Registers {
         let path = |suffix: &str| scratch.path().join(format!("{name}.{suffix}"));
         let (journal, stop, said) = (path("journal"), path("stop"), path("said"));
         let first = servers.first().expect("there is a server");
-        let mut script = Client::script("registers.py", first, scratch);
+        let mut script = Client::script("faults/registers.py", first, scratch);
         script = script.arg(journal.display()).arg(stop.display());
         let script = servers.iter().fold(script, |script, server| script.arg(endpoint(server)));
         let script = env.iter().fold(script, |script, (name, value)| script.env(name, value));

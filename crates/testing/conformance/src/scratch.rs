@@ -57,7 +57,7 @@ impl Scratch {
         path
     }
 
-    /// Gives the background clients of this folder their full pace for `time` from now. Otherwise they are slow: see `clients/pace.py`.
+    /// Gives the background clients of this folder their full pace for `time` from now. Otherwise they are slow: see `clients/harness/pace.py`.
     ///
     /// # Panics
     /// When its file cannot be written.

@@ -6,7 +6,7 @@ const TOKEN: &str = "the-token-of-this-test";
 
 /// `identity_commands.py`, with its commands to `machine` and its clients at `server`.
 pub(crate) fn identity_commands(machine: &Machine, server: &Server, scratch: &Scratch) -> Client {
-    Client::script("identity_commands.py", server, scratch)
+    Client::script("access/identity_commands.py", server, scratch)
         .env("UC_PROGRAM", &server_binary().display().to_string())
         .env("UC_META", &machine.home.path().join("meta").display().to_string())
 }
@@ -27,6 +27,7 @@ fn every_operation_answers_as_the_published_schema_says() {
     first.launch = first.launch.arg("--allow-outbound=127.0.0.1");
     let server = first.start();
     let _not_running = first.invite(Place::Here);
-    let client = Client::script("admin_api.py", &server, &scratch).env("UC_ADMIN_TOKEN", TOKEN);
+    let client =
+        Client::script("operate/admin_api.py", &server, &scratch).env("UC_ADMIN_TOKEN", TOKEN);
     client.arg(scratch.folder("new-drive").display()).succeed();
 }

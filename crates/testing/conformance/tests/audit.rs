@@ -48,7 +48,8 @@ fn a_rotating_file_has_every_kind_of_event_and_no_secret() {
     let launch = Launch::light(&scratch).arg(format!("--audit-log={}/log", folder.display()));
     let launch = launch.arg("--audit-file-size=4KiB").arg("--audit-files-kept=1000");
     let server = started(&launch.arg("--bucket-log-interval=100ms"));
-    let script = Client::script("audit.py", &server, &scratch).args(&["Audit", "AccessLogs"]);
+    let script =
+        Client::script("access/audit.py", &server, &scratch).args(&["Audit", "AccessLogs"]);
     let finished = script.env("UC_AUDIT", &folder.display().to_string()).succeed();
     assert!(finished.stdout.contains("ran 8 failed 0"), "{finished}");
     server.await_log("allow s3:PutObject for the service logging.s3.amazonaws.com");
@@ -93,10 +94,10 @@ fn a_listed_webhook_gets_the_narrow_scope_and_a_shutdown_delivers_both_logs() {
     let launch = launch.arg(format!("--allow-outbound={address}"));
     let launch = launch.arg("--audit-events=denials-and-changes");
     let server = started(&launch);
-    Client::script("audit.py", &server, &scratch).arg("Shutdown.test_before").succeed();
+    Client::script("access/audit.py", &server, &scratch).arg("Shutdown.test_before").succeed();
     server.stop();
     let server = started(&launch);
-    Client::script("audit.py", &server, &scratch).arg("Shutdown.test_after").succeed();
+    Client::script("access/audit.py", &server, &scratch).arg("Shutdown.test_after").succeed();
     assert_eq!(get(server.s3(), "/itself/last").expect("an answer").status, 403);
     server.stop();
 

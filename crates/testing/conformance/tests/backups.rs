@@ -13,7 +13,7 @@ use crate::lifecycle::{await_health, await_status};
 const MIB: u64 = 1 << 20;
 
 fn client(server: &Server, scratch: &Scratch, args: &[&str]) {
-    Client::script("held.py", server, scratch).args(args).succeed();
+    Client::script("metadata/held.py", server, scratch).args(args).succeed();
 }
 
 /// Returns the backup's hold.

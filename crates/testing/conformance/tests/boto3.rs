@@ -40,120 +40,122 @@ fn script_on(name: &str, at_least: u32, domain: Option<&str>, launch: fn(&Scratc
 #[test]
 fn permissions_in_all_services() {
     soak::needs!(Python);
-    script("permissions.py", 11);
+    script("access/permissions.py", 11);
 }
 
 #[test]
 fn dialects_of_clients() {
     soak::needs!(Python);
-    script("dialects.py", 8);
+    script("requests/dialects.py", 8);
 }
 
 #[test]
 fn no_tenant_stalls_another() {
     soak::needs!(Python);
-    script_on("neighbours.py", 3, None, |scratch| Launch::light(scratch).arg("--memory=512MiB"));
+    script_on("requests/neighbours.py", 3, None, |scratch| {
+        Launch::light(scratch).arg("--memory=512MiB")
+    });
 }
 
 #[test]
 fn buckets() {
     soak::needs!(Python);
-    script("s3_buckets.py", 15);
+    script("s3/s3_buckets.py", 15);
 }
 
 #[test]
 fn objects() {
     soak::needs!(Python);
-    script_on_replicas("s3_objects.py", 35);
+    script_on_replicas("s3/s3_objects.py", 35);
 }
 
 #[test]
 fn archives() {
     soak::needs!(Python);
-    script("s3_tiers.py", 3);
+    script("s3/s3_tiers.py", 3);
 }
 
 #[test]
 fn lifecycle_rules() {
     soak::needs!(Python);
-    script("s3_lifecycle.py", 4);
+    script("s3/s3_lifecycle.py", 4);
 }
 
 #[test]
 fn listings() {
     soak::needs!(Python);
-    script("s3_list.py", 18);
+    script("s3/s3_list.py", 18);
 }
 
 #[test]
 fn locks_and_tags() {
     soak::needs!(Python);
-    script("s3_lock.py", 12);
+    script("s3/s3_lock.py", 12);
 }
 
 #[test]
 fn object_acls_and_forms() {
     soak::needs!(Python);
     let launch = |scratch: &Scratch| Launch::light(scratch).arg("--signature-v2-headers");
-    script_on("s3_object_access.py", 9, None, launch);
+    script_on("s3/s3_object_access.py", 9, None, launch);
 }
 
 #[test]
 fn identities() {
     soak::needs!(Python);
-    script("iam_api.py", 8);
+    script("access/iam_api.py", 8);
 }
 
 #[test]
 fn multipart() {
     soak::needs!(Python);
-    script("s3_multipart.py", 25);
+    script("s3/s3_multipart.py", 25);
 }
 
 #[test]
 fn checksums() {
     soak::needs!(Python);
-    script("s3_checksums.py", 25);
+    script("s3/s3_checksums.py", 25);
 }
 
 #[test]
 fn authentication() {
     soak::needs!(Python);
-    script("s3_auth.py", 30);
+    script("s3/s3_auth.py", 30);
 }
 
 #[test]
 fn encryption() {
     soak::needs!(Python);
-    script("s3_encryption.py", 6);
+    script("s3/s3_encryption.py", 6);
 }
 
 #[test]
 fn versions() {
     soak::needs!(Python);
-    script_on_replicas("s3_versions.py", 11);
+    script_on_replicas("s3/s3_versions.py", 11);
 }
 
 #[test]
 fn errors() {
     soak::needs!(Python);
-    script("s3_errors.py", 12);
+    script("s3/s3_errors.py", 12);
 }
 
 #[test]
 fn model_with_domain() {
     soak::needs!(Python);
-    script_with_domain("s3_model.py", 4, Some("store.example"));
+    script_with_domain("s3/s3_model.py", 4, Some("store.example"));
 }
 
 #[test]
 fn model_without_domain() {
     soak::needs!(Python);
-    script_with_domain("s3_model.py", 4, None);
+    script_with_domain("s3/s3_model.py", 4, None);
 }
 
 #[test]
 fn settings() {
     soak::needs!(Python);
-    script("s3_settings.py", 12);
+    script("s3/s3_settings.py", 12);
 }

@@ -82,7 +82,7 @@ fn a_file_is_enough_to_start_a_cluster() {
         nodes.as_array().into_iter().flatten().filter_map(|n| n["id"].as_str()).collect();
     assert_eq!(ids, ["0000000000000001", "0000000000000002"]);
     assert_eq!(ask(&["node", "show", "2"])["zone"], "b");
-    Client::script("dataset.py", &first, &scratch)
+    Client::script("faults/dataset.py", &first, &scratch)
         .env("AWS_DEFAULT_REGION", "eu-central-1")
         .args(&["fill", "one"])
         .succeed();
@@ -98,7 +98,7 @@ fn a_file_is_enough_to_start_a_cluster() {
     while !is_whole(&ask(&["node", "list"])) {
         std::thread::sleep(std::time::Duration::from_millis(200));
     }
-    Client::script("dataset.py", &all, &scratch)
+    Client::script("faults/dataset.py", &all, &scratch)
         .env("AWS_DEFAULT_REGION", "eu-central-1")
         .args(&["check", "one"])
         .succeed();

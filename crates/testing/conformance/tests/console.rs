@@ -1,4 +1,4 @@
-//! The console as its users meet it. Each script `clients/console/test_*.py` has a server of its own.
+//! The console as its users meet it. Each script `clients/suites/console/test_*.py` has a server of its own.
 #![allow(clippy::disallowed_methods, reason = "a test has files of its own")]
 
 use conformance::{Client, Launch, Machine, Place, Scratch, Server};
@@ -7,7 +7,7 @@ use crate::keyring::ask;
 use crate::keys::started;
 
 const TOKEN: &str = "the-token-of-this-test";
-const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/clients/console");
+const SCRIPTS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/clients/suites/console");
 const AXE: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../../node_modules/axe-core/axe.min.js");
 const FAST_DAYS: &str = "--nodes=1 --usage-hour=1s --lifecycle-day=1s";
 

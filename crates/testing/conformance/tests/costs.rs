@@ -11,7 +11,7 @@ fn tenants_see_only_their_own_costs_and_the_export_is_valid_focus() {
     let scratch = Scratch::new();
     let launch = Launch::serve(&scratch, &["a"]).arg("--usage-hour=1s");
     let server = launch.start().unwrap_or_else(|refused| panic!("{}", refused.said));
-    let script = Client::script("costs.py", &server, &scratch);
+    let script = Client::script("usage/costs.py", &server, &scratch);
     script.arg(server_binary().display()).arg(FOCUS_VALIDATOR).succeed();
     server.stop();
 }

@@ -15,25 +15,25 @@ fn suite(name: &str) {
 #[test]
 fn bundles_snapshots_inventories_and_functions_work_with_their_clients() {
     soak::needs!(Python);
-    suite("datasets_suite.py");
+    suite("datasets/datasets_suite.py");
 }
 
 #[test]
 fn select_agrees_with_duckdb() {
     soak::needs!(Python);
-    suite("select_suite.py");
+    suite("datasets/select_suite.py");
 }
 
 #[test]
 fn tables_are_backed_up_restored_exported_and_imported() {
     soak::needs!(Python);
-    suite("table_backups.py");
+    suite("tables/table_backups.py");
 }
 
 #[test]
 fn snapshots_and_restores_are_exact_while_machines_are_killed() {
     soak::needs!(Python);
-    let writers = |server: &_, scratch: &_| script("datasets_kill.py", server, scratch);
+    let writers = |server: &_, scratch: &_| script("datasets/datasets_kill.py", server, scratch);
     let (report, servers, _machines) = under_kills(writers, &[]);
     drop(servers);
     assert!(report["snapshots"].as_u64() >= Some(5), "{report}");
@@ -46,7 +46,7 @@ fn snapshots_and_backups_begin_with_the_upgrade_and_survive_a_restore() {
     let scratch = Scratch::new();
     let launch = Launch::serve(&scratch, &["a"]).arg(LOOPBACK);
     let step = |server: &Server, name: &str| {
-        let script = script("datasets_restore.py", server, &scratch).arg(name);
+        let script = script("datasets/datasets_restore.py", server, &scratch).arg(name);
         pass(script.env("UC_META", &meta_in(scratch.path())));
     };
     started(&launch.clone().arg("--speaks=2")).stop();

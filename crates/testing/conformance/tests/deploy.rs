@@ -1,4 +1,4 @@
-//! The compose files, the chart, the alerts and the dashboard in `deploy/`: see `clients/deploy.py`.
+//! The compose files, the chart, the alerts and the dashboard in `deploy/`: see `clients/suites/deploy/deploy.py`.
 
 use std::path::Path;
 use std::process::Command;
@@ -9,11 +9,11 @@ use conformance::{Scratch, server_binary};
 fn run(class: &str) {
     let (here, scratch) = (Path::new(env!("CARGO_MANIFEST_DIR")), Scratch::new());
     let mut python = Command::new(here.join("../../../.venv/bin/python"));
-    python.arg("-B").arg(here.join("clients/deploy.py")).arg(class).env_clear();
+    python.arg("-B").arg(here.join("clients/suites/deploy/deploy.py")).arg(class).env_clear();
     python.env("PATH", std::env::var_os("PATH").unwrap_or_default());
     python.env("HOME", scratch.folder("home")).env("TMPDIR", scratch.folder("tmp"));
     python.env("AWS_EC2_METADATA_DISABLED", "true").env("UC_BINARY", server_binary());
-    python.env("PYTHONPATH", here.join("clients/startup"));
+    python.env("PYTHONPATH", here.join("clients"));
     let ended = python.output().expect("Python starts: run `cargo xtask setup`");
     assert!(ended.status.success(), "{}", String::from_utf8_lossy(&ended.stderr));
 }

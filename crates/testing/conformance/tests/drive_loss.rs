@@ -16,7 +16,7 @@ const REFILL_LIMIT: Duration = Duration::from_secs(120);
 const NODES: u64 = 5;
 
 fn dataset(server: &Server, scratch: &Scratch, step: &str, name: &str) {
-    Client::script("dataset.py", server, scratch).args(&[step, name]).succeed();
+    Client::script("faults/dataset.py", server, scratch).args(&[step, name]).succeed();
 }
 
 /// How many more drives `/health` lets go now.

@@ -31,7 +31,8 @@ fn kills_lose_nothing_and_leave_nothing_behind() {
     for round in 0..kills {
         let journal = scratch.path().join(format!("journal-{round}"));
         let journal_text = journal.display().to_string();
-        let load = Client::script("load.py", &server, &scratch).args(&["run", &journal_text]);
+        let load =
+            Client::script("faults/load.py", &server, &scratch).args(&["run", &journal_text]);
         let mut load = load.spawn();
         wait_for_size(&journal, 4000);
         let after_ms = luck.below(700);
@@ -44,8 +45,11 @@ fn kills_lose_nothing_and_leave_nothing_behind() {
             Launch::dev(&scratch).start_and_kill(Duration::from_millis(luck.below(400)));
         }
         server = server.restart();
-        let check =
-            Client::script("load.py", &server, &scratch).args(&["check", &journal_text, &state]);
+        let check = Client::script("faults/load.py", &server, &scratch).args(&[
+            "check",
+            &journal_text,
+            &state,
+        ]);
         let checked = check.run();
         assert!(checked.success(), "round {round}, killed after {after_ms} ms: {checked}");
         let found = checked.report();
@@ -55,7 +59,7 @@ fn kills_lose_nothing_and_leave_nothing_behind() {
     let killed = begin.elapsed();
     assert!(acknowledged > 20 * kills, "only {acknowledged} operations: no load");
     let check_all = || {
-        let script = Client::script("load.py", &server, &scratch);
+        let script = Client::script("faults/load.py", &server, &scratch);
         script.args(&["check-all", &state]).succeed()
     };
     check_all();
@@ -79,24 +83,25 @@ fn the_check_after_a_kill_notices_a_lost_and_a_false_value() {
         let journal = scratch.path().join("journal");
         let (journal_text, state) = (journal.display().to_string(), scratch.path().join("state"));
         let mut server = Server::start(&scratch);
-        let load = Client::script("load.py", &server, &scratch).args(&["run", &journal_text]);
+        let load =
+            Client::script("faults/load.py", &server, &scratch).args(&["run", &journal_text]);
         let mut load = load.spawn();
         wait_for_size(&journal, 8000);
         server.kill9();
         load.wait().expect("the load is our child");
         let server = server.restart();
         let check = || {
-            let script = Client::script("load.py", &server, &scratch);
+            let script = Client::script("faults/load.py", &server, &scratch);
             script.args(&["check", &journal_text]).arg(state.display()).run()
         };
         let untouched = check();
         assert!(untouched.success(), "{untouched}");
         let check_all = || {
-            let script = Client::script("load.py", &server, &scratch);
+            let script = Client::script("faults/load.py", &server, &scratch);
             script.arg("check-all").arg(state.display()).run()
         };
         assert!(check_all().success());
-        Client::script("load.py", &server, &scratch)
+        Client::script("faults/load.py", &server, &scratch)
             .args(&["tamper", how, &journal_text])
             .succeed();
         let later = check_all();

@@ -86,7 +86,7 @@ fn one_fails(state: &str) {
     let scratch = Scratch::new();
     let Some(launch) = launch(&scratch) else { return };
     let mut server = started(&launch);
-    script("dataset.py", &server, &scratch, &["fill", "kept"]);
+    script("faults/dataset.py", &server, &scratch, &["fill", "kept"]);
     await_three(&server);
     let mut load = Load::start("fails", &server, &scratch);
     load.await_more(SOME);
@@ -95,7 +95,7 @@ fn one_fails(state: &str) {
     server.fail_disks(&scratch, &[&drive]);
     await_health(&server, |health| replicas(health, "down") == [drive.as_str()]);
     load.await_more(SOME);
-    script("dataset.py", &server, &scratch, &["check", "kept"]);
+    script("faults/dataset.py", &server, &scratch, &["check", "kept"]);
     load.assert_unharmed();
     await_status(&server, "degraded");
     assert!(!server.log().contains("panicked at"), "{}", server.log());
@@ -105,7 +105,7 @@ fn one_fails(state: &str) {
     // The disk is well again, and lacks what was not synced.
     let server = server.restart();
     println!("{}", load.check(&server, &scratch));
-    script("dataset.py", &server, &scratch, &["check", "kept"]);
+    script("faults/dataset.py", &server, &scratch, &["check", "kept"]);
     await_three(&server);
     server.quiesce(LIMIT);
     verify(&scratch);
@@ -130,7 +130,7 @@ fn a_full_disk_with_the_leading_replica_stops_nobody() {
     let scratch = Scratch::new();
     let Some(launch) = launch(&scratch) else { return };
     let mut server = started(&launch);
-    script("dataset.py", &server, &scratch, &["fill", "kept"]);
+    script("faults/dataset.py", &server, &scratch, &["fill", "kept"]);
     await_three(&server);
     let mut load = Load::start("full", &server, &scratch);
     load.await_more(SOME);
@@ -140,7 +140,7 @@ fn a_full_disk_with_the_leading_replica_stops_nobody() {
     // Its replica stops, or goes on for a while in files that were made long enough before.
     await_unwell(&server, &drive);
     load.await_more(2 * SOME);
-    script("dataset.py", &server, &scratch, &["check", "kept"]);
+    script("faults/dataset.py", &server, &scratch, &["check", "kept"]);
     load.assert_unharmed();
     await_status(&server, "degraded");
 
@@ -154,7 +154,7 @@ fn a_full_disk_with_the_leading_replica_stops_nobody() {
     load.end();
     let server = server.restart();
     println!("{}", load.check(&server, &scratch));
-    script("dataset.py", &server, &scratch, &["check", "kept"]);
+    script("faults/dataset.py", &server, &scratch, &["check", "kept"]);
     await_three(&server);
     server.quiesce(LIMIT);
     verify(&scratch);
@@ -167,17 +167,17 @@ fn with_two_of_three_disks_failing_nothing_is_answered() {
     let scratch = Scratch::new();
     let Some(launch) = launch(&scratch) else { return };
     let mut server = started(&launch);
-    script("outage.py", &server, &scratch, &["fill"]);
+    script("faults/outage.py", &server, &scratch, &["fill"]);
     await_three(&server);
     let voters = await_voters(&server);
     let (leaders, followers) = (replicas(&voters, "leader"), replicas(&voters, "follower"));
     server.fail_disks(&scratch, &[&leaders[0], &followers[0]]);
     // A replica notices its disk's failure when it writes.
-    let write = Client::script("value.py", &server, &scratch).args(&["put", "unsure"]);
+    let write = Client::script("faults/value.py", &server, &scratch).args(&["put", "unsure"]);
     let write = write.spawn_to(&scratch.path().join("write.said"));
     await_health(&server, |health| replicas(health, "down").len() == 2);
     drop(write);
-    script("outage.py", &server, &scratch, &["gone", "5"]);
+    script("faults/outage.py", &server, &scratch, &["gone", "5"]);
     let health = server.health();
     assert_eq!(
         (&health["status"], &health["metadata"]["available"]),
@@ -186,7 +186,7 @@ fn with_two_of_three_disks_failing_nothing_is_answered() {
     assert!(!server.log().contains("panicked at"), "{}", server.log());
     server.kill9();
     let server = server.restart();
-    script("outage.py", &server, &scratch, &["back"]);
+    script("faults/outage.py", &server, &scratch, &["back"]);
     await_three(&server);
     server.quiesce(LIMIT);
     verify(&scratch);

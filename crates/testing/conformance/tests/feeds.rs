@@ -62,7 +62,7 @@ fn replicate(classes: &[&str]) {
     let (here, there) = (Site::start(), Site::start());
     pass(
         there
-            .as_second_of(script("replication_suite.py", &here.server, &here.scratch))
+            .as_second_of(script("feeds/replication_suite.py", &here.server, &here.scratch))
             .args(classes),
     );
     here.finish();
@@ -73,7 +73,7 @@ fn replicate(classes: &[&str]) {
 fn events_reach_queues_webhooks_nats_and_mc() {
     soak::needs!(Python, Program("nats-server"), Program("mc"));
     let site = Site::start();
-    pass(script("events_suite.py", &site.server, &site.scratch));
+    pass(script("feeds/events_suite.py", &site.server, &site.scratch));
     site.finish();
 }
 
@@ -101,7 +101,7 @@ fn feeds_begin_with_the_upgrade_and_survive_a_restore() {
     let (scratch, there) = (Scratch::new(), Site::start());
     let launch = Launch::serve(&scratch, &["a"]).arg(LOOPBACK);
     let step = |server: &Server, name: &str| {
-        let script = script("feeds_restore.py", server, &scratch).arg(name);
+        let script = script("feeds/feeds_restore.py", server, &scratch).arg(name);
         pass(there.as_second_of(script).env("UC_META", &meta_in(scratch.path())));
     };
     started(&launch.clone().arg("--speaks=2")).stop();
@@ -172,7 +172,7 @@ fn each_acknowledged_write_has_its_event_and_its_replica_while_machines_are_kill
     soak::needs!(Python);
     let there = Site::start();
     let writers = |server: &Server, scratch: &Scratch| {
-        there.as_second_of(script("events_kill.py", server, scratch))
+        there.as_second_of(script("feeds/events_kill.py", server, scratch))
     };
     let (report, servers, _machines) = under_kills(writers, &[LOOPBACK]);
     drop(servers);

@@ -18,7 +18,7 @@ fn ask(scratch: &Scratch, args: &[&str]) -> MetaOutput {
 }
 
 fn step(server: &Server, scratch: &Scratch, name: &str) -> Client {
-    Client::script("formats.py", server, scratch).arg(name)
+    Client::script("formats/formats.py", server, scratch).arg(name)
 }
 
 /// Polls `status` until it is healthy and has, or lacks, the note. A busy server may be late with either.
@@ -62,7 +62,7 @@ fn a_store_of_format_1_is_finalized_versioned_and_sealed() {
     let server = started(&scratch);
     server.await_healthy(LIMIT);
     step(&server, &scratch, "refused").succeed();
-    Client::script("golden.py", &server, &scratch).arg("check").succeed();
+    Client::script("formats/golden.py", &server, &scratch).arg("check").succeed();
     ask(&scratch, &["upgrade", "seal"]).refused("upgrade finalize");
     let versions = ask(&scratch, &["upgrade", "status"]).json();
     assert_eq!((&versions["cluster"], &versions["possible"]), (&1.into(), &3.into()));
@@ -71,7 +71,7 @@ fn a_store_of_format_1_is_finalized_versioned_and_sealed() {
     assert_eq!(ask(&scratch, &["upgrade", "finalize"]).json()["cluster"], 3);
     await_finalize_note(&scratch, false);
     // The upload began in format 1, so its object is not sealed.
-    Client::script("golden.py", &server, &scratch).arg("finish").succeed();
+    Client::script("formats/golden.py", &server, &scratch).arg("finish").succeed();
     let before = step(&server, &scratch, "version").succeed().report();
     assert_eq!(before["unsealed"], 54);
 
@@ -134,6 +134,6 @@ fn kept_identities_policies_and_acls_decide_as_they_did() {
     let scratch = Scratch::new();
     unpack_golden("format-2-identities.tar.xz", &scratch);
     let server = started(&scratch);
-    Client::script("kept_identities.py", &server, &scratch).arg("check").succeed();
+    Client::script("formats/kept_identities.py", &server, &scratch).arg("check").succeed();
     stop_and_check(server, &scratch);
 }

@@ -24,17 +24,17 @@ fn pass(script: &str, classes: &[&str]) {
 #[test]
 fn minio_moves_in_under_kills_and_from_its_drives() {
     soak::needs!(Python, Program("minio"), Program("mc"));
-    pass("mirror_suite.py", &["Move"]);
+    pass("minio/mirror_suite.py", &["Move"]);
 }
 
 #[test]
 fn a_mirror_names_what_it_cannot_carry() {
     soak::needs!(Python, Program("minio"), Program("mc"));
-    pass("mirror_suite.py", &["Unreadable", "Directories", "Failures"]);
+    pass("minio/mirror_suite.py", &["Unreadable", "Directories", "Failures"]);
 }
 
 #[test]
 fn mc_and_the_dialect_work_as_with_minio() {
     soak::needs!(Python, Program("mc"));
-    pass("dialect_suite.py", &[]);
+    pass("minio/dialect_suite.py", &[]);
 }

@@ -23,7 +23,7 @@ fn states(health: &Value) -> Vec<String> {
 }
 
 fn step(server: &Server, scratch: &Scratch, name: &str) -> Value {
-    step_of("full.py", server, scratch, name)
+    step_of("faults/full.py", server, scratch, name)
 }
 
 fn step_of(script: &str, server: &Server, scratch: &Scratch, name: &str) -> Value {
@@ -89,11 +89,11 @@ fn full_metadata_refuses_writes_takes_deletes_and_goes_on() {
         return;
     };
     let server = launch.start().unwrap_or_else(|refused| panic!("{}", refused.said));
-    let step = |name| step_of("full_meta.py", &server, &scratch, name);
+    let step = |name| step_of("faults/full_meta.py", &server, &scratch, name);
     await_status(&server, "healthy");
     if !soak::is_on() {
         // Large items bring the store part of the way in few requests.
-        Client::script("cold_table.py", &server, &scratch).arg("fill").succeed();
+        Client::script("tables/cold_table.py", &server, &scratch).arg("fill").succeed();
     }
     let filled = step("fill");
     assert!(filled["bytes"].as_u64() > Some(50 << 20), "{filled}");

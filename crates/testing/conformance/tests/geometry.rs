@@ -17,7 +17,7 @@ fn start(launch: &Launch) -> Server {
 }
 
 fn objects(server: &Server, home: &Scratch, step: &str, count: &str) {
-    Client::script("dataset.py", server, home).args(&[step, count]).succeed();
+    Client::script("faults/dataset.py", server, home).args(&[step, count]).succeed();
 }
 
 fn until(server: &Server, is_reached: impl Fn(&Value) -> bool) {

@@ -1,8 +1,8 @@
-//! The commands of the manual's guides work as they are printed: see `clients/guides`.
+//! The commands of the manual's guides work as they are printed: see `clients/suites/operate/guides`.
 
 fn follow(page: &str) {
     conformance::run_model(
-        "guides",
+        "suites.operate.guides",
         &[&format!("{}/../../../docs/{page}", env!("CARGO_MANIFEST_DIR"))],
     );
 }

@@ -79,8 +79,8 @@ fn clients_go_on_while_the_disk_of_a_leader_a_follower_or_shards_hangs() {
     let scratch = Scratch::new();
     let launch = Launch::serve(&scratch, &DRIVES).arg("--metadata-replicas=3");
     let (mut server, disk) = start(launch, &scratch);
-    Client::script("dataset.py", &server, &scratch).args(&["fill", "base"]).succeed();
-    let table = || Client::script("cold_table.py", &server, &scratch);
+    Client::script("faults/dataset.py", &server, &scratch).args(&["fill", "base"]).succeed();
+    let table = || Client::script("tables/cold_table.py", &server, &scratch);
     table().arg("fill").succeed();
     let (stop, said) = (scratch.path().join("cold.stop"), scratch.path().join("cold.said"));
     let mut items = table().arg("read").arg(stop.display()).spawn_to(&said);
@@ -127,7 +127,7 @@ fn a_machine_whose_own_replica_hangs_uses_those_of_others() {
     }
     machines.iter().for_each(|machine| machine.await_settled(3, 3));
     let dataset = |server: &Server, step: &str, name: &str| {
-        Client::script("dataset.py", server, &clients).args(&[step, name]).succeed();
+        Client::script("faults/dataset.py", server, &clients).args(&[step, name]).succeed();
     };
     dataset(&running[0].0, "fill", "base");
     for state in ["follower", "leader"] {

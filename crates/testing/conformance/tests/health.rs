@@ -25,7 +25,7 @@ fn ask(home: &Scratch, line: &str) -> MetaOutput {
 
 /// Writes or overwrites seven objects of 100 KiB.
 fn put_seven(server: &Server, home: &Scratch) {
-    Client::script("dataset.py", server, home).args(&["many", "7"]).succeed();
+    Client::script("faults/dataset.py", server, home).args(&["many", "7"]).succeed();
 }
 
 #[track_caller]

@@ -3,11 +3,11 @@
 
 use conformance::{Client, Scratch, Server};
 
-/// Runs one class of `clients/hostile.py`.
+/// Runs one class of `clients/suites/requests/hostile.py`.
 fn group(name: &str, start: fn(&Scratch) -> Server) {
     let scratch = Scratch::with_other_account();
     let mut server = start(&scratch);
-    Client::script("hostile.py", &server, &scratch).arg(name).succeed();
+    Client::script("requests/hostile.py", &server, &scratch).arg(name).succeed();
     assert!(server.is_up(), "the server is gone: {}", server.log());
     let peak = server.peak_memory_mib();
     assert!(peak < 512, "{peak} MiB");

@@ -80,7 +80,7 @@ fn a_rotation_voids_the_saved_keyring_and_every_tool_says_so() {
     let problems = await_status(&server, "unhealthy")["problems"].to_string();
     assert!(problems.contains("it is stale") && !problems.contains("missing"), "{problems}");
     let field = |name: &str| key[name].as_str().expect("a text");
-    let client = Client::script("outage.py", &server, &scratch)
+    let client = Client::script("faults/outage.py", &server, &scratch)
         .env("AWS_ACCESS_KEY_ID", field("access_key_id"));
     client.env("AWS_SECRET_ACCESS_KEY", field("secret_access_key")).arg("unverified").succeed();
     fs::write(path("own.json"), &text[..40]).expect("written");

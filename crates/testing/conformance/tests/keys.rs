@@ -19,7 +19,7 @@ pub(crate) fn started(launch: &Launch) -> Server {
 }
 
 pub(crate) fn outage(server: &Server, scratch: &Scratch, args: &[&str]) {
-    Client::script("outage.py", server, scratch).args(args).succeed();
+    Client::script("faults/outage.py", server, scratch).args(args).succeed();
 }
 
 #[test]

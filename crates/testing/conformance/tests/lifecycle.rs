@@ -58,12 +58,12 @@ fn a_restart_finds_everything() {
     soak::needs!(Python);
     let scratch = Scratch::new();
     let server = Server::start(&scratch);
-    script("dataset.py", &server, &scratch, &["fill", "kept"]);
+    script("faults/dataset.py", &server, &scratch, &["fill", "kept"]);
     let server = server.restart();
-    script("dataset.py", &server, &scratch, &["check", "kept"]);
+    script("faults/dataset.py", &server, &scratch, &["check", "kept"]);
     server.stop();
     let server = Server::start(&scratch);
-    script("dataset.py", &server, &scratch, &["check", "kept"]);
+    script("faults/dataset.py", &server, &scratch, &["check", "kept"]);
     await_status(&server, "healthy");
     server.stop();
 }
@@ -84,15 +84,15 @@ fn serve_on_one_drive_and_on_three() {
             server.await_log("are on one file system: if its disk is lost, they are lost together");
             assert!(!server.log().contains("no redundancy"), "{}", server.log());
         }
-        script("dataset.py", &server, &scratch, &["fill", "kept"]);
+        script("faults/dataset.py", &server, &scratch, &["fill", "kept"]);
         server.stop();
         let server = started(&launch);
-        script("dataset.py", &server, &scratch, &["check", "kept"]);
+        script("faults/dataset.py", &server, &scratch, &["check", "kept"]);
         server.stop();
         if drives.len() == 3 {
             std::fs::remove_dir_all(scratch.path().join("b")).expect("a drive can be removed");
             let server = started(&launch);
-            script("dataset.py", &server, &scratch, &["check", "kept"]);
+            script("faults/dataset.py", &server, &scratch, &["check", "kept"]);
             await_status(&server, "degraded");
             server.stop();
         }
@@ -121,14 +121,14 @@ fn a_second_process_is_refused_and_does_no_harm() {
     soak::needs!(Python);
     let scratch = Scratch::new();
     let mut server = Server::start(&scratch);
-    script("dataset.py", &server, &scratch, &["fill", "kept"]);
+    script("faults/dataset.py", &server, &scratch, &["fill", "kept"]);
     let Err(refused) = Launch::dev(&scratch).start() else { panic!("two servers on one folder") };
     assert!(!refused.status.success());
     let said = refused.said.to_lowercase();
     assert!(said.contains("use") || said.contains("running") || said.contains("lock"), "{said}");
     assert!(!said.contains("panicked"), "{said}");
     assert!(server.is_up());
-    script("dataset.py", &server, &scratch, &["check", "kept"]);
+    script("faults/dataset.py", &server, &scratch, &["check", "kept"]);
     server.stop();
 }
 
@@ -137,11 +137,11 @@ fn sigterm_finishes_what_is_under_way() {
     soak::needs!(Python);
     let scratch = Scratch::new();
     let mut server = Server::start(&scratch);
-    script("inflight.py", &server, &scratch, &["finish"]);
+    script("faults/inflight.py", &server, &scratch, &["finish"]);
     let status = server.wait(Duration::from_secs(30));
     assert!(status.is_some_and(|s| s.success()), "{status:?}\n{}", server.log());
     let server = server.restart();
-    script("inflight.py", &server, &scratch, &["check"]);
+    script("faults/inflight.py", &server, &scratch, &["check"]);
     server.stop();
 }
 
@@ -150,7 +150,7 @@ fn sigterm_does_not_wait_for_ever() {
     soak::needs!(Python);
     let scratch = Scratch::new();
     let mut server = Server::start_light(&scratch);
-    let stalled = Client::script("inflight.py", &server, &scratch).arg("stall");
+    let stalled = Client::script("faults/inflight.py", &server, &scratch).arg("stall");
     let mut stalled = stalled.spawn();
     let status = server.wait(Duration::from_secs(90));
     assert!(status.is_some(), "stalled clients keep it alive:\n{}", server.log());
@@ -175,7 +175,7 @@ fn credentials_are_made_once_private_and_random() {
         let (id, secret) = (field("access_key_id"), field("secret_access_key"));
         assert!(id.len() >= 16 && secret.len() >= 32, "{text}");
         let status = |server: &Server, secret: &str| {
-            let client = Client::script("value.py", server, &scratch).args(&["put", "text"]);
+            let client = Client::script("faults/value.py", server, &scratch).args(&["put", "text"]);
             let client = client.env("AWS_ACCESS_KEY_ID", &id).env("AWS_SECRET_ACCESS_KEY", secret);
             client.succeed().report()["status"].clone()
         };
@@ -222,7 +222,7 @@ fn drives_without_their_metadata_are_not_a_new_cluster() {
         let scratch = Scratch::new();
         let launch = Launch::dev(&scratch).arg("--metadata-replicas").arg(replicas);
         let server = started(&launch);
-        script("dataset.py", &server, &scratch, &["fill", "kept"]);
+        script("faults/dataset.py", &server, &scratch, &["fill", "kept"]);
         server.stop();
         let nodes = (1..=5).map(|n| scratch.data().join(format!("node-{n}/meta")));
         let places: Vec<_> = std::iter::once(scratch.data().join("meta")).chain(nodes).collect();
@@ -237,7 +237,7 @@ fn drives_without_their_metadata_are_not_a_new_cluster() {
             std::fs::rename(away(at), meta).expect("metadata can be moved back");
         }
         let server = started(&launch);
-        script("dataset.py", &server, &scratch, &["check", "kept"]);
+        script("faults/dataset.py", &server, &scratch, &["check", "kept"]);
         server.stop();
     }
 }
@@ -247,7 +247,7 @@ fn the_admin_face_tells_figures_and_nothing_else() {
     soak::needs!(Python);
     let scratch = Scratch::new();
     let server = Server::start(&scratch);
-    script("dataset.py", &server, &scratch, &["fill", "some"]);
+    script("faults/dataset.py", &server, &scratch, &["fill", "some"]);
     let health = await_status(&server, "healthy");
     assert_eq!(health["nodes"].as_array().map(Vec::len), Some(5));
     assert_eq!(

@@ -103,7 +103,7 @@ fn two_of_five_lost_or_damaged_again_and_again() {
     let (scratch, begin) = (Scratch::new(), Instant::now());
     let mut luck = Noise::of_this_run();
     let server = Server::start(&scratch);
-    Client::script("dataset.py", &server, &scratch).args(&["fill", "base"]).succeed();
+    Client::script("faults/dataset.py", &server, &scratch).args(&["fill", "base"]).succeed();
     let mut churn = Churn::start(CHURN, &server, &scratch);
     work_for(&scratch, Duration::from_secs(3));
 
@@ -146,7 +146,7 @@ fn two_of_five_lost_or_damaged_again_and_again() {
 }
 
 fn assert_all_there(scratch: &Scratch, server: &Server) {
-    Client::script("dataset.py", server, scratch).args(&["check", "base"]).succeed();
+    Client::script("faults/dataset.py", server, scratch).args(&["check", "base"]).succeed();
     check_churn(CHURN, server, scratch);
     assert!(!server.log().contains("panicked at"), "{}", server.log());
 }

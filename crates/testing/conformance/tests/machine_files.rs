@@ -73,7 +73,7 @@ impl Host {
     }
 
     fn objects(&self, server: &Server, step: &str) {
-        Client::script("outage.py", server, &self.0).args(&[step]).succeed();
+        Client::script("faults/outage.py", server, &self.0).args(&[step]).succeed();
     }
 
     fn await_voters(&self, count: usize) {

@@ -11,7 +11,7 @@ use crate::lifecycle::await_health;
 const LIMIT: Duration = Duration::from_secs(120);
 
 fn dataset(server: &Server, scratch: &Scratch, args: &[&str]) {
-    Client::script("dataset.py", server, scratch).args(args).succeed();
+    Client::script("faults/dataset.py", server, scratch).args(args).succeed();
 }
 
 #[test]

@@ -49,7 +49,7 @@ impl Fleet {
 }
 
 fn dataset(server: &Server, scratch: &Scratch, args: &[&str]) {
-    Client::script("dataset.py", server, scratch).args(args).succeed();
+    Client::script("faults/dataset.py", server, scratch).args(args).succeed();
 }
 
 /// Every machine with drives holds ranges, most have repaired, and no gateway has.
@@ -264,7 +264,7 @@ fn a_gateway_that_never_comes_back_leaves_nothing_behind() {
     let before = total();
     let gateway = fleet.machines[0].invite_gateway(Place::Here);
     let mut front = gateway.start();
-    let putting = Client::script("inflight.py", &front, &clients).arg("left");
+    let putting = Client::script("faults/inflight.py", &front, &clients).arg("left");
     let mut putting = putting.spawn_to(&clients.path().join("left"));
     let begin = Instant::now();
     while total() < before + (20 << 20) {
@@ -274,7 +274,8 @@ fn a_gateway_that_never_comes_back_leaves_nothing_behind() {
     front.kill9();
     assert!(putting.wait().success());
     // What was answered or had taken place all the same is whole. With it removed, nothing may be left.
-    let ended = Client::script("inflight.py", &fleet.servers[1], &clients).arg("gone").succeed();
+    let ended =
+        Client::script("faults/inflight.py", &fleet.servers[1], &clients).arg("gone").succeed();
     while total() > before {
         assert!(begin.elapsed() < LIMIT, "{} bytes stay: {:?}", total() - before, fleet.used());
         // Whichever machine does it.

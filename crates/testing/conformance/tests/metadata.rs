@@ -62,7 +62,7 @@ fn any_two_folders_may_go_while_stopped_and_then_another_two() {
     soak::needs!(Python);
     let (scratch, mut luck) = (Scratch::new(), Noise::of_this_run());
     let server = Server::start(&scratch);
-    script("dataset.py", &server, &scratch, &["fill", "kept"]);
+    script("faults/dataset.py", &server, &scratch, &["fill", "kept"]);
     await_five(&server);
     server.stop();
     let first = luck.pick(2, 5);
@@ -73,7 +73,7 @@ fn any_two_folders_may_go_while_stopped_and_then_another_two() {
             std::fs::remove_dir_all(node(&scratch, number)).expect("a folder can be removed");
         }
         let server = Server::start(&scratch);
-        script("dataset.py", &server, &scratch, &["check", "kept"]);
+        script("faults/dataset.py", &server, &scratch, &["check", "kept"]);
         await_five(&server);
         server.quiesce(LIMIT);
         verify(&scratch);
@@ -88,7 +88,7 @@ fn any_two_folders_may_go_while_running_and_then_another_two() {
     soak::needs!(Python);
     let (scratch, mut luck) = (Scratch::new(), Noise::of_this_run());
     let server = Server::start(&scratch);
-    script("dataset.py", &server, &scratch, &["fill", "kept"]);
+    script("faults/dataset.py", &server, &scratch, &["fill", "kept"]);
     await_five(&server);
     let first = luck.pick(2, 5);
     let second: Vec<u64> = (0..5).filter(|n| !first.contains(n)).take(2).collect();
@@ -110,13 +110,13 @@ fn any_two_folders_may_go_while_running_and_then_another_two() {
             assert!(begin.elapsed() < LIMIT, "no new replicas: {}", health());
             back_off(begin);
         }
-        script("dataset.py", &server, &scratch, &["check", "kept"]);
+        script("faults/dataset.py", &server, &scratch, &["check", "kept"]);
         server.quiesce(LIMIT);
         await_five(&server);
     }
     verify(&scratch);
     let server = server.restart();
-    script("dataset.py", &server, &scratch, &["check", "kept"]);
+    script("faults/dataset.py", &server, &scratch, &["check", "kept"]);
     await_five(&server);
     server.stop();
 }
@@ -127,7 +127,7 @@ fn without_a_majority_it_does_not_start_and_changes_nothing() {
     let scratch = Scratch::new();
     let launch = Launch::serve(&scratch, &DRIVES);
     let server = started(&launch);
-    script("outage.py", &server, &scratch, &["fill"]);
+    script("faults/outage.py", &server, &scratch, &["fill"]);
     await_five(&server);
     server.stop();
     let step = |from: &str, to: &str| {
@@ -149,7 +149,7 @@ fn without_a_majority_it_does_not_start_and_changes_nothing() {
         step(&format!("away-{name}"), name);
     }
     let server = started(&launch);
-    script("outage.py", &server, &scratch, &["back"]);
+    script("faults/outage.py", &server, &scratch, &["back"]);
     await_five(&server);
     server.stop();
 }
@@ -159,7 +159,7 @@ fn without_a_majority_a_running_server_answers_nothing_until_it_is_back() {
     soak::needs!(Python);
     let scratch = Scratch::new();
     let server = started(&Launch::serve(&scratch, &DRIVES[..3]));
-    script("outage.py", &server, &scratch, &["fill"]);
+    script("faults/outage.py", &server, &scratch, &["fill"]);
     let await_three = || {
         await_members(&server, &[("leader", 1), ("follower", 2)]);
         server.await_healthy(LIMIT);
@@ -172,7 +172,7 @@ fn without_a_majority_a_running_server_answers_nothing_until_it_is_back() {
         std::fs::rename(replica(name), away(name)).expect("moved");
     }
     await_members(&server, &[("down", 2)]);
-    script("outage.py", &server, &scratch, &["gone", "5"]);
+    script("faults/outage.py", &server, &scratch, &["gone", "5"]);
     let health = server.health();
     assert_eq!(health["status"], "unhealthy", "{health:#}");
     assert_eq!(health["metadata"]["available"], false, "{health:#}");
@@ -185,11 +185,11 @@ fn without_a_majority_a_running_server_answers_nothing_until_it_is_back() {
         std::fs::rename(away(name), replica(name)).expect("moved");
     }
     await_three();
-    script("outage.py", &server, &scratch, &["back"]);
+    script("faults/outage.py", &server, &scratch, &["back"]);
     let verified = meta(&scratch, &[&["verify", "--json"], &dirs[..]].concat()).json();
     assert_eq!(verified["status"], "clean", "{verified:#}");
     let server = server.restart();
-    script("outage.py", &server, &scratch, &["back"]);
+    script("faults/outage.py", &server, &scratch, &["back"]);
     server.stop();
 }
 
@@ -198,7 +198,7 @@ fn drives_that_are_away_for_a_while_come_back_with_their_replicas() {
     soak::needs!(Python);
     let scratch = Scratch::new();
     let server = started(&Launch::serve(&scratch, &DRIVES));
-    script("outage.py", &server, &scratch, &["fill"]);
+    script("faults/outage.py", &server, &scratch, &["fill"]);
     await_five(&server);
     let step = |from: &str, to: &str| {
         std::fs::rename(scratch.path().join(from), scratch.path().join(to)).expect("moved");
@@ -211,15 +211,15 @@ fn drives_that_are_away_for_a_while_come_back_with_their_replicas() {
         assert!(begin.elapsed() < LIMIT, "{:#}", server.health());
         back_off(begin);
     }
-    script("outage.py", &server, &scratch, &["back"]);
+    script("faults/outage.py", &server, &scratch, &["back"]);
     for name in ["a", "b"] {
         step(&format!("away-{name}"), name);
     }
     await_five(&server);
-    script("outage.py", &server, &scratch, &["back"]);
+    script("faults/outage.py", &server, &scratch, &["back"]);
     let server = server.restart();
     await_five(&server);
-    script("outage.py", &server, &scratch, &["back"]);
+    script("faults/outage.py", &server, &scratch, &["back"]);
     server.stop();
 }
 
@@ -228,7 +228,7 @@ fn a_new_beginning_from_one_replica() {
     soak::needs!(Python);
     let scratch = Scratch::new();
     let server = Server::start(&scratch);
-    script("outage.py", &server, &scratch, &["fill"]);
+    script("faults/outage.py", &server, &scratch, &["fill"]);
     await_five(&server);
     server.stop();
     for number in 0..3 {
@@ -244,7 +244,7 @@ fn a_new_beginning_from_one_replica() {
     assert!(asked.stderr.contains("may be missing"), "{asked:?}");
     meta(&scratch, &["restore", "--force-from", &from, "--yes", "--dir", &dir]).succeeded();
     let server = Server::start(&scratch);
-    script("outage.py", &server, &scratch, &["back"]);
+    script("faults/outage.py", &server, &scratch, &["back"]);
     await_five(&server);
     verify(&scratch);
     // What only the others knew is kept until somebody has agreed.
@@ -264,7 +264,7 @@ fn backup_wipe_restore() {
     soak::needs!(Python);
     let scratch = Scratch::new();
     let server = Server::start(&scratch);
-    script("dataset.py", &server, &scratch, &["fill", "kept"]);
+    script("faults/dataset.py", &server, &scratch, &["fill", "kept"]);
     let dir = scratch.data().display().to_string();
     let file = scratch.path().join("backup").display().to_string();
     let made = meta(&scratch, &["backup", &file, "--json", "--dir", &dir]).json();
@@ -274,7 +274,7 @@ fn backup_wipe_restore() {
     assert_eq!(holds["holds"][0]["id"], hold.as_str(), "{holds:#}");
     // What is deleted later is kept for the backup, and what is written later, by another process, is not known to it.
     let server = server.restart();
-    script("dataset.py", &server, &scratch, &["fill", "later"]);
+    script("faults/dataset.py", &server, &scratch, &["fill", "later"]);
     Client::python_program("aws", &server, &scratch)
         .args(&["s3", "rm", "--recursive", "s3://dataset/kept"])
         .succeed();
@@ -291,7 +291,7 @@ fn backup_wipe_restore() {
     let restored = meta(&scratch, &["restore", &file, "--dir", &dir]).succeeded();
     assert!(restored.stderr.contains("revoke them again"), "{restored:?}");
     let server = Server::start(&scratch);
-    script("dataset.py", &server, &scratch, &["check", "kept"]);
+    script("faults/dataset.py", &server, &scratch, &["check", "kept"]);
     verify(&scratch);
 
     // What was written after the backup has no record; it is kept until somebody has agreed.
@@ -301,7 +301,7 @@ fn backup_wipe_restore() {
     assert!(found["unknown"]["shards"].as_u64() > Some(0), "{found:#}");
     meta(&scratch, &["reconcile", "--yes", "--dir", &dir]).succeeded();
     server.quiesce(LIMIT);
-    script("dataset.py", &server, &scratch, &["check", "kept"]);
+    script("faults/dataset.py", &server, &scratch, &["check", "kept"]);
     verify(&scratch);
     meta(&scratch, &["holds", "--remove", &hold, "--dir", &dir]).succeeded();
     server.quiesce(LIMIT);
@@ -344,7 +344,7 @@ fn a_restore_with_missing_drives_is_asked_for_and_replicas_of_before_are_refused
     let scratch = Scratch::new();
     let launch = Launch::serve(&scratch, &DRIVES);
     let server = started(&launch);
-    script("outage.py", &server, &scratch, &["fill"]);
+    script("faults/outage.py", &server, &scratch, &["fill"]);
     await_five(&server);
     let all = ["--meta", "meta", "--data", "a", "--data", "b", "--data", "c", "--data", "d"];
     let all = [&all[..], &["--data", "e"]].concat();
@@ -363,7 +363,7 @@ fn a_restore_with_missing_drives_is_asked_for_and_replicas_of_before_are_refused
         std::fs::rename(&replica, replica.with_file_name("old")).expect("moved out of the way");
     }
     let server = started(&launch);
-    script("outage.py", &server, &scratch, &["back"]);
+    script("faults/outage.py", &server, &scratch, &["back"]);
     await_five(&server);
     server.stop();
 }
@@ -373,7 +373,7 @@ fn a_damaged_backup_changes_nothing() {
     soak::needs!(Python);
     let scratch = Scratch::new();
     let server = Server::start(&scratch);
-    script("outage.py", &server, &scratch, &["fill"]);
+    script("faults/outage.py", &server, &scratch, &["fill"]);
     let dir = scratch.data().display().to_string();
     let file = scratch.path().join("backup");
     let name = file.display().to_string();
@@ -402,7 +402,7 @@ fn a_damaged_backup_changes_nothing() {
         refused.refused("cannot be used");
     }
     let server = Server::start(&scratch);
-    script("outage.py", &server, &scratch, &["back"]);
+    script("faults/outage.py", &server, &scratch, &["back"]);
     server.stop();
 }
 
@@ -412,7 +412,7 @@ fn a_folder_of_another_cluster_is_refused() {
     let (ours, theirs) = (Scratch::new(), Scratch::new());
     for scratch in [&ours, &theirs] {
         let server = Server::start(scratch);
-        script("outage.py", &server, scratch, &["fill"]);
+        script("faults/outage.py", &server, scratch, &["fill"]);
         server.stop();
     }
     let away = ours.path().join("away");
@@ -431,7 +431,7 @@ fn a_folder_of_another_cluster_is_refused() {
     std::fs::remove_dir_all(node(&ours, 1).join("meta")).expect("removed");
     std::fs::rename(&away, node(&ours, 1).join("meta")).expect("moved back");
     let server = Server::start(&ours);
-    script("outage.py", &server, &ours, &["back"]);
+    script("faults/outage.py", &server, &ours, &["back"]);
     await_five(&server);
     server.stop();
 }
@@ -479,9 +479,9 @@ fn more_drives_bring_more_replicas() {
         };
         // Files that are made longer than what is in them do not count as such.
         assert!(bytes.iter().all(|bytes| (1..32 << 20).contains(bytes)), "{health:#}");
-        script("dataset.py", &server, &scratch, &["fill", &format!("of-{drives}")]);
+        script("faults/dataset.py", &server, &scratch, &["fill", &format!("of-{drives}")]);
         for earlier in [2, 3, 5].into_iter().filter(|earlier| *earlier <= drives) {
-            script("dataset.py", &server, &scratch, &["check", &format!("of-{earlier}")]);
+            script("faults/dataset.py", &server, &scratch, &["check", &format!("of-{earlier}")]);
         }
         server.stop();
     }

@@ -14,7 +14,7 @@ const GOLDEN: &str = "s3-core.tar.xz";
 const LIMIT: Duration = Duration::from_secs(60);
 
 fn golden(server: &Server, scratch: &Scratch, step: &str) {
-    Client::script("golden.py", server, scratch).arg(step).succeed();
+    Client::script("formats/golden.py", server, scratch).arg(step).succeed();
 }
 
 fn started(launch: &Launch) -> Server {

@@ -24,7 +24,7 @@ fn leader(machines: &[Machine], asked: usize) -> usize {
 }
 
 fn value(server: &Server, scratch: &Scratch, args: &[&str]) -> Value {
-    Client::script("value.py", server, scratch).args(args).succeed().report()
+    Client::script("faults/value.py", server, scratch).args(args).succeed().report()
 }
 
 #[test]

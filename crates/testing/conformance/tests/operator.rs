@@ -1,8 +1,8 @@
-//! A model of an operator drives real `serve` processes: see `clients/operator_model`.
+//! A model of an operator drives real `serve` processes: see `clients/suites/operate/operator_model`.
 
 fn play(args: &[&str]) {
     let seed = soak::seed().to_string();
-    conformance::run_model("operator_model", &[&["--seed", &seed], args].concat());
+    conformance::run_model("suites.operate.operator_model", &[&["--seed", &seed], args].concat());
 }
 
 fn play_steps(shape: &str, steps: &str) {

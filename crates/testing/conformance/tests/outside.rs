@@ -129,7 +129,7 @@ fn assert_clean(server: Server, scratch: &Scratch, outside: &Outside) {
 type Listing = BTreeMap<String, Value>;
 
 fn listed(server: &Server, scratch: &Scratch) -> Listing {
-    let report = Client::script("listing.py", server, scratch).succeed().report();
+    let report = Client::script("metadata/listing.py", server, scratch).succeed().report();
     report.as_object().expect("an object").clone().into_iter().collect()
 }
 
@@ -200,9 +200,9 @@ fn bears(outside: &mut Outside) {
     }
     let mut server = started(&outside.launch(&scratch));
     assert_is_there(&server, &scratch, outside);
-    script("dataset.py", &server, &scratch, &["fill", "kept"]);
-    script("dataset.py", &server, &scratch, &["check", "kept"]);
-    script("outage.py", &server, &scratch, &["fill"]);
+    script("faults/dataset.py", &server, &scratch, &["fill", "kept"]);
+    script("faults/dataset.py", &server, &scratch, &["check", "kept"]);
+    script("faults/outage.py", &server, &scratch, &["fill"]);
     for round in 0..soak::size(1, 3) {
         let mut load = Load::start(&format!("killed-{round}"), &server, &scratch);
         load.await_more(SOME);
@@ -229,7 +229,7 @@ fn bears(outside: &mut Outside) {
 
     // It stays away: everything waits for it, and then says so.
     outside.crash();
-    script("outage.py", &server, &scratch, &["gone", "5"]);
+    script("faults/outage.py", &server, &scratch, &["gone", "5"]);
     // Health checks do not wait with the clients.
     let asked = Instant::now();
     let code = |path: &str| get(server.admin(), path).map(|answer| answer.status).ok();
@@ -237,8 +237,8 @@ fn bears(outside: &mut Outside) {
     assert_eq!(server.health()["metadata"]["available"], false);
     assert!(asked.elapsed() < Duration::from_secs(8), "answered after {:?}", asked.elapsed());
     outside.resume();
-    script("outage.py", &server, &scratch, &["back"]);
-    script("dataset.py", &server, &scratch, &["check", "kept"]);
+    script("faults/outage.py", &server, &scratch, &["back"]);
+    script("faults/dataset.py", &server, &scratch, &["check", "kept"]);
     if let Outside::Postgres(postgres) = &*outside {
         await_tables(postgres, &server, &scratch);
     }
@@ -263,8 +263,8 @@ fn tables_for_people_follow_what_s3_lists() {
     let (scratch, outside) = (Scratch::new(), Outside::postgres());
     let Outside::Postgres(postgres) = &outside else { unreachable!("it was just made") };
     let server = started(&outside.launch(&scratch));
-    script("dataset.py", &server, &scratch, &["fill", "kept"]);
-    script("outage.py", &server, &scratch, &["fill"]);
+    script("faults/dataset.py", &server, &scratch, &["fill", "kept"]);
+    script("faults/outage.py", &server, &scratch, &["fill"]);
     await_tables(postgres, &server, &scratch);
     assert_eq!(tombstones(postgres), "");
     let aws = |args: &[&str]| {
@@ -281,7 +281,7 @@ fn tables_for_people_follow_what_s3_lists() {
     server.kill9();
     let before = sql(postgres, "SELECT revision FROM mirror_state");
     let server = server.restart();
-    script("dataset.py", &server, &scratch, &["fill", "later"]);
+    script("faults/dataset.py", &server, &scratch, &["fill", "later"]);
     await_tables(postgres, &server, &scratch);
     let after = sql(postgres, "SELECT revision FROM mirror_state");
     let number = |text: &str| text.parse::<u64>().expect("a revision");
@@ -295,7 +295,7 @@ fn a_store_of_another_cluster_is_refused_and_nothing_is_made() {
     for outside in [Outside::postgres(), Outside::etcd()] {
         let (ours, theirs) = (Scratch::new(), Scratch::new());
         let server = started(&outside.launch(&theirs));
-        script("outage.py", &server, &theirs, &["fill"]);
+        script("faults/outage.py", &server, &theirs, &["fill"]);
         let Err(refused) = outside.launch(&ours).start() else {
             panic!("two clusters in one store")
         };
@@ -307,7 +307,7 @@ fn a_store_of_another_cluster_is_refused_and_nothing_is_made() {
         local.stop();
         let Err(refused) = outside.launch(&ours).start() else { panic!("it left its own records") };
         assert!(refused.said.contains("meta copy"), "{}", refused.said);
-        script("outage.py", &server, &theirs, &["back"]);
+        script("faults/outage.py", &server, &theirs, &["back"]);
         server.stop();
     }
 }
@@ -317,7 +317,7 @@ fn moves(outside: &Outside) {
     let scratch = Scratch::new();
     let (dir, url) = (scratch.data().display().to_string(), outside.url());
     let mut server = Server::start(&scratch);
-    script("dataset.py", &server, &scratch, &["fill", "kept"]);
+    script("faults/dataset.py", &server, &scratch, &["fill", "kept"]);
     let mut load = Load::start("moved", &server, &scratch);
     load.await_more(SOME);
     let copy = ["copy", "--json", "--from", "local", "--to", &url, "--dir", &dir];
@@ -339,7 +339,7 @@ fn moves(outside: &Outside) {
     assert!(last.contains(&outside.shown()) && last.contains("--metadata"), "{}", refused.said);
     let server = started(&outside.launch(&scratch));
     println!("moved: {}", load.check(&server, &scratch));
-    script("dataset.py", &server, &scratch, &["check", "kept"]);
+    script("faults/dataset.py", &server, &scratch, &["check", "kept"]);
     assert_is_there(&server, &scratch, outside);
     assert_clean(server, &scratch, outside);
 }
@@ -362,11 +362,11 @@ fn tables_for_people_begin_at_the_move() {
     let (scratch, outside) = (Scratch::new(), Outside::postgres());
     let Outside::Postgres(postgres) = &outside else { unreachable!("it was just made") };
     let server = Server::start(&scratch);
-    script("dataset.py", &server, &scratch, &["fill", "kept"]);
+    script("faults/dataset.py", &server, &scratch, &["fill", "kept"]);
     let (dir, url) = (scratch.data().display().to_string(), outside.url());
     meta(&scratch, &["copy", "--from", "local", "--to", &url, "--dir", &dir]).succeeded();
     await_tables(postgres, &server, &scratch);
-    script("dataset.py", &server, &scratch, &["fill", "later"]);
+    script("faults/dataset.py", &server, &scratch, &["fill", "later"]);
     await_tables(postgres, &server, &scratch);
     server.stop();
 }
@@ -411,7 +411,7 @@ fn three_machines_share_one_schema_over_tls_and_outlive_each_other() {
             await_status(server, "healthy");
         }
         let step = |server: &Server, name: &str| {
-            script("shared_schema.py", server, &scratch, &[name, &at.to_string()])
+            script("metadata/shared_schema.py", server, &scratch, &[name, &at.to_string()])
         };
         step(&servers[at], "write");
         servers[at].kill9();

@@ -16,7 +16,8 @@ fn quotas_hold_under_racing_writers_and_after_a_kill() {
     let tenant = Tenant::of(&ask("key create --root --tenant acme"));
     let step = |name: &str, gateway: &Server| {
         let scratch = Scratch::new();
-        let client = Client::script("quotas.py", gateway, &scratch).args(&[name, server.s3()]);
+        let client =
+            Client::script("usage/quotas.py", gateway, &scratch).args(&[name, server.s3()]);
         let with_key = |client: Client, (name, value): (&str, &str)| client.env(name, value);
         tenant.environment().into_iter().fold(client, with_key).succeed();
     };

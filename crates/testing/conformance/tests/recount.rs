@@ -10,7 +10,7 @@ use crate::lifecycle::await_health;
 const MIB: u64 = 1 << 20;
 
 fn client(server: &Server, scratch: &Scratch, step: &str) {
-    Client::script("recount.py", server, scratch)
+    Client::script("usage/recount.py", server, scratch)
         .env("UC_PROGRAM", &server_binary().display().to_string())
         .env("UC_META", &scratch.path().join("meta").display().to_string())
         .arg(step)

@@ -11,7 +11,9 @@ use serde_json::{Value, json};
 const LIMIT: Duration = Duration::from_secs(180);
 
 fn objects(server: &Server, action: &str, bucket: &str) {
-    Client::script("recovery.py", server, &Scratch::new()).args(&[action, bucket]).succeed();
+    Client::script("metadata/recovery.py", server, &Scratch::new())
+        .args(&[action, bucket])
+        .succeed();
 }
 
 fn until(what: &str, holds: impl Fn() -> bool) {

@@ -11,7 +11,7 @@ const DRIVES: [&str; 5] = ["a", "b", "c", "d", "e"];
 const LIMIT: Duration = Duration::from_secs(120);
 
 fn dataset(server: &Server, scratch: &Scratch, args: &[&str]) {
-    Client::script("dataset.py", server, scratch).args(args).succeed();
+    Client::script("faults/dataset.py", server, scratch).args(args).succeed();
 }
 
 /// Waits until so many nodes' drives are in service.

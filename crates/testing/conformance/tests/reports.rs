@@ -22,7 +22,7 @@ fn every_sink_ends_with_each_row_once() {
         launch.arg("--outbound-ca-file").arg(file("ca.pem")).arg("--audit-log").arg(file("audit"));
     let server = launch.start().unwrap_or_else(|refused| panic!("{}", refused.said));
     let step = |server: &Server, name: &str| {
-        Client::script("reports.py", server, &scratch)
+        Client::script("usage/reports.py", server, &scratch)
             .args(&[name, &file(""), &port.to_string()])
             .env("UC_PROGRAM", &server_binary().display().to_string())
             .succeed();

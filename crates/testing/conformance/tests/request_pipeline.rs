@@ -29,7 +29,7 @@ fn all_faces_share_the_access_log_and_the_metrics() {
     let dir = scratch.data().display().to_string();
     let create = ["key", "create", "--tenant", "acme", "--json", "--dir", &dir];
     let tenant = Tenant::of(&undercroft(&scratch, &create).json());
-    let script = Client::script("request_pipeline.py", &server, &scratch);
+    let script = Client::script("requests/request_pipeline.py", &server, &scratch);
     tenant.environment().iter().fold(script, |s, (name, value)| s.env(name, value)).succeed();
 
     std::fs::rename(&file, rotated).expect("the log is rotated");

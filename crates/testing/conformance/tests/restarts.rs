@@ -31,7 +31,7 @@ fn a_start_sweeps_unless_the_drives_are_as_an_orderly_stop_left_them() {
         server.stop();
     };
     let server = start(DOUBTED);
-    Client::script("dataset.py", &server, &scratch).args(&["fill", "kept"]).succeed();
+    Client::script("faults/dataset.py", &server, &scratch).args(&["fill", "kept"]).succeed();
     sweep_and_stop(server);
     let mark = find(&scratch.data(), "stopped.json").expect("the mark of the stop");
     let older = std::fs::read(&mark).expect("readable");

@@ -32,7 +32,7 @@ fn copy(machine: &Machine, from: &str, to: &str) -> conformance::MetaOutput {
 
 /// Returns the number of shards of each table's stream.
 fn consumers(server: &Server, scratch: &Scratch, args: &[&str]) -> Value {
-    Client::script("sharded.py", server, scratch).args(args).succeed().report()
+    Client::script("metadata/sharded.py", server, scratch).args(args).succeed().report()
 }
 
 fn assert_verifies(machine: &Machine) {
@@ -47,7 +47,7 @@ fn a_cluster_moves_to_mongodb_under_load_outlives_a_shard_and_moves_back() {
     let (url, (machines, mut servers)) = (mongo.url("moved"), three_machines());
     consumers(&servers[0], &scratch, &["begin", "old"]);
     let journal = scratch.path().join("journal");
-    let mut load = Client::script("table_load.py", &servers[1], &scratch)
+    let mut load = Client::script("tables/table_load.py", &servers[1], &scratch)
         .arg("run")
         .arg(journal.display())
         .spawn();
@@ -56,7 +56,7 @@ fn a_cluster_moves_to_mongodb_under_load_outlives_a_shard_and_moves_back() {
     await_size(&journal, std::fs::metadata(&journal).expect("a journal").len() + 10_000);
     std::fs::write(scratch.path().join("journal.stop"), "").expect("written");
     assert!(load.wait().expect("it is our child").success());
-    Client::script("table_load.py", &servers[2], &scratch)
+    Client::script("tables/table_load.py", &servers[2], &scratch)
         .arg("check")
         .arg(journal.display())
         .succeed();
@@ -160,5 +160,5 @@ fn spread_tables_are_backed_up_and_restored_to_a_point_in_time() {
         .arg(format!("--metadata={}", mongo.url("backups")))
         .start()
         .expect("it starts");
-    pass(script("table_backups.py", &server, &scratch));
+    pass(script("tables/table_backups.py", &server, &scratch));
 }

@@ -11,7 +11,7 @@ fn buckets_are_shared_as_their_owners_say() {
     let dir = scratch.data().display().to_string();
     undercroft(&scratch, &["tenant", "set", OTHER.account, "--acls", "on", "--dir", &dir])
         .succeeded();
-    Client::script("s3_sharing.py", &server, &scratch).succeed();
+    Client::script("s3/s3_sharing.py", &server, &scratch).succeed();
     server.stop();
     let checked = check(&scratch, &["--dir".to_owned(), dir]);
     assert!(checked.status.success(), "{:#}\n{}", checked.report, checked.said);

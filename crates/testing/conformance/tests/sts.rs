@@ -49,7 +49,8 @@ fn script(slapd: &Slapd, url: &str, cases: &[&str], tests: u32) {
     let (scratch, certificate) =
         (Scratch::with_other_account(), slapd.certificate().display().to_string());
     let server = start(launch(&scratch, url).arg(format!("--outbound-ca-file={certificate}")));
-    let client = Client::script("sts.py", &server, &scratch).env("UC_CERTIFICATE", &certificate);
+    let client =
+        Client::script("access/sts.py", &server, &scratch).env("UC_CERTIFICATE", &certificate);
     let finished = client.args(cases).succeed();
     assert!(finished.stdout.contains(&format!("ran {tests} failed 0")), "{finished}");
     let log = server.log();

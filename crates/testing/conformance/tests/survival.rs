@@ -42,7 +42,7 @@ fn two_of_five_drives_lost_and_then_a_third() {
     soak::needs!(Python);
     let scratch = Scratch::new();
     let server = served_with_metadata_apart(&scratch);
-    script("dataset.py", &server, &scratch, &["fill", "whole"]);
+    script("faults/dataset.py", &server, &scratch, &["fill", "whole"]);
     await_status(&server, "healthy");
     server.stop();
 
@@ -54,10 +54,10 @@ fn two_of_five_drives_lost_and_then_a_third() {
     let server = served_with_metadata_apart(&scratch);
     await_health(&server, |health| health["status"] == "degraded" && drives(health, "away") == 2);
     server.await_log("DEGRADED");
-    script("dataset.py", &server, &scratch, &["check", "whole"]);
+    script("faults/dataset.py", &server, &scratch, &["check", "whole"]);
     // Three drives are left: writes use a smaller geometry that still has parity.
-    script("dataset.py", &server, &scratch, &["fill", "three"]);
-    script("dataset.py", &server, &scratch, &["check", "three"]);
+    script("faults/dataset.py", &server, &scratch, &["fill", "three"]);
+    script("faults/dataset.py", &server, &scratch, &["check", "three"]);
     let metrics = conformance::get(server.admin(), "/metrics").expect("metrics").text();
     assert!(
         metric(&metrics, "undercroft_degraded_reads_total", &[]).is_some_and(|n| n > 0.0),
@@ -72,14 +72,14 @@ fn two_of_five_drives_lost_and_then_a_third() {
     assert_eq!(health["status"], "unhealthy", "{health:#}");
     assert_eq!(conformance::get(server.admin(), "/health").expect("an answer").status, 503);
     // What was cut 3+2 is beyond reach, and says so; what is inline is not touched by drives at all.
-    let found = script("dataset.py", &server, &scratch, &["survey", "whole"]);
+    let found = script("faults/dataset.py", &server, &scratch, &["survey", "whole"]);
     let failed = found["failed_keys"].as_array().cloned().unwrap_or_default();
     assert!(failed.iter().any(|key| key == "size-3145729"), "{found}");
     for inline in ["size-0", "size-1", "size-1024"] {
         assert!(failed.iter().all(|key| key != inline), "{inline} failed: {found}");
     }
     // What was written onto three drives as 2+1 bears the loss of one.
-    script("dataset.py", &server, &scratch, &["check", "three"]);
+    script("faults/dataset.py", &server, &scratch, &["check", "three"]);
     assert!(server.is_up());
     server.stop();
 }
@@ -89,14 +89,14 @@ fn drives_that_come_back_are_whole_again() {
     soak::needs!(Python);
     let scratch = Scratch::new();
     let server = served(&scratch);
-    script("dataset.py", &server, &scratch, &["fill", "before"]);
+    script("faults/dataset.py", &server, &scratch, &["fill", "before"]);
     server.stop();
     let (there, away) = (scratch.path().join("c"), scratch.path().join("away"));
     std::fs::rename(&there, &away).expect("a drive can be moved away");
     std::fs::create_dir(&there).expect("a mount point");
     let server = served(&scratch);
     await_status(&server, "degraded");
-    script("dataset.py", &server, &scratch, &["fill", "meanwhile"]);
+    script("faults/dataset.py", &server, &scratch, &["fill", "meanwhile"]);
     server.stop();
     // An empty folder where a drive was is a drive that is not mounted, never a new drive.
     assert_eq!(std::fs::read_dir(&there).expect("a folder").count(), 0, "something was made in it");
@@ -104,8 +104,8 @@ fn drives_that_come_back_are_whole_again() {
     std::fs::rename(&away, &there).expect("a drive can be moved back");
     let server = served(&scratch);
     await_health(&server, |health| drives(health, "up") == 5);
-    script("dataset.py", &server, &scratch, &["check", "before"]);
-    script("dataset.py", &server, &scratch, &["check", "meanwhile"]);
+    script("faults/dataset.py", &server, &scratch, &["check", "before"]);
+    script("faults/dataset.py", &server, &scratch, &["check", "meanwhile"]);
     server.stop();
 }
 
@@ -114,7 +114,7 @@ fn damaged_shards_give_no_wrong_byte() {
     soak::needs!(Python);
     let scratch = Scratch::new();
     let server = Server::start(&scratch);
-    script("dataset.py", &server, &scratch, &["fill", "whole"]);
+    script("faults/dataset.py", &server, &scratch, &["fill", "whole"]);
     await_status(&server, "healthy");
     server.stop();
     for node in ["node-1", "node-5"] {
@@ -122,7 +122,7 @@ fn damaged_shards_give_no_wrong_byte() {
     }
     let server = Server::start(&scratch);
     // Two drives with damage everywhere: everything still reads back.
-    script("dataset.py", &server, &scratch, &["check", "whole"]);
+    script("faults/dataset.py", &server, &scratch, &["check", "whole"]);
     // Their replicas are damaged too. While those have a vote, a third loss leaves no majority.
     await_health(&server, |health| {
         let members = health["metadata"]["members"].as_array();
@@ -132,7 +132,7 @@ fn damaged_shards_give_no_wrong_byte() {
     assert!(flip_bits(&scratch.data().join("node-3"), 2000) > 0, "nothing to damage");
     let mut server = Server::start(&scratch);
     // A third: whatever cannot be read must say so.
-    script("dataset.py", &server, &scratch, &["survey", "whole"]);
+    script("faults/dataset.py", &server, &scratch, &["survey", "whole"]);
     assert!(server.is_up());
     let said = server.log();
     assert!(!said.contains("panicked at"), "a worker panicked:\n{said}");
@@ -144,8 +144,12 @@ fn a_large_object_streams_through_little_memory() {
     soak::needs!(Python);
     let scratch = Scratch::new();
     let server = Server::start(&scratch);
-    let found =
-        script("stream.py", &server, &scratch, &soak::size(["320", "320"], ["1024", "512"]));
+    let found = script(
+        "requests/stream.py",
+        &server,
+        &scratch,
+        &soak::size(["320", "320"], ["1024", "512"]),
+    );
     println!("{found}");
     server.stop();
 }

@@ -30,7 +30,7 @@ fn boto3_and_the_plain_api() {
     let scratch = Scratch::new();
     let server = Server::start(&scratch);
     let tenant = tenant(&scratch);
-    let script = Client::script("tables.py", &server, &scratch);
+    let script = Client::script("tables/tables.py", &server, &scratch);
     let script = tenant.environment().iter().fold(script, |s, (name, value)| s.env(name, value));
     let finished = script.succeed();
     let last = finished.stdout.lines().last().unwrap_or_default();
@@ -138,7 +138,7 @@ fn kills_lose_no_count_and_no_money() {
     for round in 0..soak::rounds(3, 8) {
         let journal = scratch.path().join(format!("journal-{round}"));
         journals.push(journal.display().to_string());
-        let load = Client::script("table_load.py", &server, &scratch);
+        let load = Client::script("tables/table_load.py", &server, &scratch);
         let mut load = load.args(&["run", &journals[round as usize]]).spawn();
         await_size(&journal, 10_000);
         std::thread::sleep(Duration::from_millis(luck.below(700)));
@@ -149,7 +149,7 @@ fn kills_lose_no_count_and_no_money() {
         server.kill9();
         assert!(load.wait().expect("it is our child").success(), "round {round}");
         server = server.restart();
-        let check = Client::script("table_load.py", &server, &scratch).arg("check");
+        let check = Client::script("tables/table_load.py", &server, &scratch).arg("check");
         let checked = journals.iter().fold(check, |check, journal| check.arg(journal)).succeed();
         println!("round {round}: {}", checked.report());
     }

@@ -67,7 +67,7 @@ fn clients_trust_the_self_signed_certificate() {
     let scratch = Scratch::new();
     let server = start(&scratch, "--tls-self-signed --domain s3.test --bucket-log-interval 100ms");
     server.await_log(&format!("export AWS_CA_BUNDLE={}", scratch.path().join(OWN_CA).display()));
-    let script = Client::script("tls_clients.py", &server, &scratch);
+    let script = Client::script("requests/tls_clients.py", &server, &scratch);
     script.arg("strict").env("AWS_CA_BUNDLE", OWN_CA).succeed();
 
     let aws = |line: &str| {
@@ -192,8 +192,8 @@ fn a_certificate_is_exchanged_under_load() {
         symlink(target, path(link)).expect("linked");
     }
     let server = start(&scratch, "--tls-cert tls.crt --tls-key tls.key");
-    let script =
-        Client::script("tls_clients.py", &server, &scratch).env("AWS_CA_BUNDLE", "both.pem");
+    let script = Client::script("requests/tls_clients.py", &server, &scratch)
+        .env("AWS_CA_BUNDLE", "both.pem");
     let report = script.args(&["exchange", "..data", "new"]).succeed().report();
     assert!(report["rounds"].as_u64() >= Some(2), "{report}");
 

@@ -1,5 +1,5 @@
 //! Concurrent puts, deletes and reads of versions, and changes of the bucket's versioning, under kill -9: the history is
-//! linearizable (`clients/version_history.py`), and `undercroft check` finds nothing afterwards.
+//! linearizable (`clients/suites/s3/version_history.py`), and `undercroft check` finds nothing afterwards.
 #![allow(clippy::disallowed_methods)] // A test has a clock and files of its own.
 
 use std::path::Path;
@@ -22,7 +22,9 @@ fn versions_are_linearizable_under_kills() {
     let scratch = Scratch::new();
     let (journal, output) = (scratch.path().join("journal"), scratch.path().join("output"));
     let script = |server: &Server, command: &str| {
-        Client::script("version_history.py", server, &scratch).arg(command).arg(journal.display())
+        Client::script("s3/version_history.py", server, &scratch)
+            .arg(command)
+            .arg(journal.display())
     };
     let read_output = || std::fs::read_to_string(&output).unwrap_or_default();
     let mut noise = Noise::of_this_run();

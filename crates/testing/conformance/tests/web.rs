@@ -23,14 +23,14 @@ fn script(name: &str, tests: u32) -> String {
 #[test]
 fn cors_and_websites() {
     soak::needs!(Python);
-    let metrics = script("s3_web.py", 8);
+    let metrics = script("s3/s3_web.py", 8);
     assert!(metrics.contains(r#"face="website",operation="GetPage",status="200""#), "{metrics}");
 }
 
 #[test]
 fn a_browser_uploads_from_another_origin() {
     soak::needs!(Python, Program("chromium"));
-    let metrics = script("browser.py", 1);
+    let metrics = script("s3/browser.py", 1);
     assert!(metrics.contains(r#"face="s3",operation="Preflight",status="403""#), "{metrics}");
 }
 

@@ -6,7 +6,8 @@ use clap::Args;
 
 use crate::setup;
 
-const SCRIPT: &str = "crates/testing/conformance/clients/console/screenshots.py";
+const CLIENTS: &str = "crates/testing/conformance/clients";
+const SCRIPT: &str = "crates/testing/conformance/clients/suites/console/screenshots.py";
 const PICTURES: &str = "docs/images";
 
 /// Options of `cargo xtask screenshots`.
@@ -33,5 +34,7 @@ pub(crate) fn run(root: &Path, args: &ScreenshotArgs) -> anyhow::Result<()> {
     let [python, script, binary, pictures] =
         [root.join(".venv/bin/python"), root.join(SCRIPT), binary, root.join(PICTURES)]
             .map(|path| path.display().to_string());
-    setup::execute(&python, &["-B", &script, &binary, &pictures, &args.seconds.to_string()])
+    let import_path = format!("PYTHONPATH={}", root.join(CLIENTS).display());
+    let seconds = args.seconds.to_string();
+    setup::execute("env", &[&import_path, &python, "-B", &script, &binary, &pictures, &seconds])
 }

@@ -61,6 +61,7 @@ impl ScratchShell {
         shell.env("PATH", format!("{}/mocks:{path}:/usr/sbin:/sbin", self.0.display()));
         shell.env("HOME", &self.0).env("OUT", &*ARTEFACTS).env("SERVER", server());
         shell.env("REPOSITORY", crate::workspace_root());
+        shell.env("PYTHONPATH", crate::workspace_root().join("crates/testing/conformance/clients"));
         tools::output(&mut shell).unwrap_or_else(|error| panic!("{error:#}"))
     }
 
@@ -250,7 +251,7 @@ fn the_image_serves_by_itself_and_in_compose_files_written_for_minio() {
     needs_packaging!(Python, Program("ip"), Program("skopeo"), Program("umoci"), Namespaces(flags));
     ScratchShell::new("image").run(&format!(
         "unshare {flags} \"$REPOSITORY/.venv/bin/python\" -B \
-         \"$REPOSITORY/crates/testing/conformance/clients/containers.py\" \
+         \"$REPOSITORY/crates/testing/conformance/clients/suites/deploy/containers.py\" \
          \"$OUT\"/*64.oci.tar \"$REPOSITORY\"/crates/testing/xtask/tests/compose/*.yaml"
     ));
 }
@@ -261,7 +262,7 @@ fn the_second_image_runs_shell_scripts_and_stands_in_for_mc() {
     needs_packaging!(Python, Program("ip"), Program("skopeo"), Program("umoci"), Namespaces(flags));
     ScratchShell::new("compat").run(&format!(
         "unshare {flags} \"$REPOSITORY/.venv/bin/python\" -B \
-         \"$REPOSITORY/crates/testing/conformance/clients/compat_image.py\" \
+         \"$REPOSITORY/crates/testing/conformance/clients/suites/deploy/compat_image.py\" \
          \"$OUT\"/*.compat.oci.tar \"$REPOSITORY\"/crates/testing/xtask/tests/with-shell.yaml"
     ));
 }

@@ -1,0 +1,1 @@
+"""Benchmarks that compare Undercroft with other programs."""

@@ -1,0 +1,1 @@
+"""Modules that the suites and benchmarks share."""

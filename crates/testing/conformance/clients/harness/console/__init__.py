@@ -1,0 +1,1 @@
+"""Clients of the console, with and without a browser."""

@@ -1,0 +1,1 @@
+"""The scripts that the Rust tests run, by subject."""

@@ -1,0 +1,1 @@
+"""Identities, policies and the audit log."""

@@ -1,0 +1,1 @@
+"""Batches, snapshots, inventories, functions and Select."""

@@ -1,0 +1,1 @@
+"""Container images, compose files and the chart."""

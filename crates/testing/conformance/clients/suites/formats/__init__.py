@@ -1,0 +1,1 @@
+"""Writers and verifiers of the data directories in `tests/golden`."""

@@ -1,0 +1,1 @@
+"""Metadata backups, restores and external stores."""

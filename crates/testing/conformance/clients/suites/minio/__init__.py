@@ -1,0 +1,1 @@
+"""Migration from MinIO, and its dialect."""

@@ -1,0 +1,1 @@
+"""Request handling that all APIs share: TLS, dialects, limits and malformed input."""

@@ -1,0 +1,1 @@
+"""Usage, quotas, costs and reports."""
