@@ -54,8 +54,7 @@ pub(crate) fn parse_json<T: DeserializeOwned>(bytes: &[u8]) -> AdminResult<T> {
 }
 
 pub(crate) fn time_text(at: UnixMillis) -> String {
-    let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(at.0) * 1_000_000).ok();
-    time.and_then(|time| time.format(&Rfc3339).ok()).unwrap_or_default()
+    at.to_rfc3339().unwrap_or_default()
 }
 
 /// MinIO writes a date up to 1970 for a key that never expires.

@@ -6,13 +6,10 @@ use std::time::{Duration, UNIX_EPOCH};
 use time::format_description::BorrowedFormatItem;
 use time::macros::format_description;
 use time::parsing::Parsed;
-use time::{PrimitiveDateTime, UtcDateTime, UtcOffset};
+use time::{PrimitiveDateTime, UtcOffset};
 use types::UnixMillis;
 
 type DateForm = &'static [BorrowedFormatItem<'static>];
-
-/// The end of the year 9999. A later time is written as this one, because the libraries would panic.
-const LAST_MS: u64 = 253_402_300_799_999;
 
 const TIME: DateForm =
     format_description!("[hour padding:none]:[minute padding:none]:[second padding:none]");
@@ -33,25 +30,22 @@ const ASCTIME: [DateForm; 3] = [
 
 /// `Sun, 06 Nov 1994 08:49:37 GMT`; whole seconds.
 pub(crate) fn http_date(at: UnixMillis) -> String {
-    httpdate::fmt_http_date(UNIX_EPOCH + since_1970(at))
+    httpdate::fmt_http_date(UNIX_EPOCH + Duration::from_millis(writable(at).0))
 }
 
 /// `1994-11-06T08:49:37.000Z`; whole seconds, so that a listing and a `Last-Modified` header agree.
 pub(crate) fn iso8601(at: UnixMillis) -> String {
-    write(at, format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].000Z"))
+    iso8601_millis(at.floor_to_second())
 }
 
 /// `1994-11-06T08:49:37.123Z`.
 pub(crate) fn iso8601_millis(at: UnixMillis) -> String {
-    write(
-        at,
-        format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:3]Z"),
-    )
+    writable(at).to_rfc3339_millis().unwrap_or_default()
 }
 
 /// `19941106T084937Z`.
 pub(crate) fn amz_date(at: UnixMillis) -> String {
-    write(at, format_description!("[year][month][day]T[hour][minute][second]Z"))
+    writable(at).to_iso8601_basic().unwrap_or_default()
 }
 
 /// A date and time of RFC 3339, to the millisecond. Without a zone it is UTC.
@@ -86,12 +80,9 @@ pub(crate) fn parse_http_date(text: &str) -> Option<UnixMillis> {
     moment(fields, UtcOffset::UTC)
 }
 
-fn since_1970(at: UnixMillis) -> Duration {
-    Duration::from_millis(at.0.min(LAST_MS))
-}
-
-fn write(at: UnixMillis, form: DateForm) -> String {
-    (UtcDateTime::UNIX_EPOCH + since_1970(at)).format(form).unwrap_or_default()
+/// A time after the year 9999 has no date, and `httpdate` would panic on it.
+fn writable(at: UnixMillis) -> UnixMillis {
+    at.min(UnixMillis::LAST_DATE)
 }
 
 /// The fields at the start of `text`, and the rest of it.
@@ -109,9 +100,7 @@ fn moment(fields: Parsed, offset: UtcOffset) -> Option<UnixMillis> {
     // A leap second is read as the second before it.
     let fields = if fields.second() == Some(60) { fields.with_second(59)? } else { fields };
     let local = PrimitiveDateTime::try_from(fields).ok().filter(|local| local.year() >= 1970)?;
-    let seconds = u64::try_from(local.assume_offset(offset).unix_timestamp()).ok()?;
-    let millis = seconds * 1000 + u64::from(local.millisecond());
-    (millis <= LAST_MS).then_some(UnixMillis(millis))
+    UnixMillis::from_date_time(local.assume_offset(offset))
 }
 
 #[cfg(test)]

@@ -4,10 +4,8 @@ use std::time::Duration;
 
 use minijinja::value::{Kwargs, Rest, Value, ValueOrKwargs, from_args};
 use minijinja::{Environment, Error, State};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
-use types::percent;
 use types::units::{ByteSize, TimeSpan};
+use types::{UnixMillis, percent};
 
 use crate::reply::Link;
 
@@ -60,9 +58,7 @@ fn rounded(seconds: u64) -> Duration {
 
 /// Takes Unix milliseconds, or a text that has this form already.
 fn rfc3339(moment: &Value) -> String {
-    let from_millis = |millis: i64| {
-        OffsetDateTime::from_unix_timestamp(millis / 1000).ok()?.format(&Rfc3339).ok()
-    };
+    let from_millis = |millis: i64| UnixMillis(millis.try_into().ok()?).to_rfc3339_seconds();
     moment.as_i64().and_then(from_millis).unwrap_or_else(|| moment.to_string())
 }
 

@@ -3,14 +3,14 @@
 use std::fmt::Display;
 use std::time::Duration;
 
-use runtime::Clock;
+use runtime::{Backoff, Clock};
 use s3_client::S3Error;
 
 use crate::report::Severity;
 
 /// With the pauses, a call is given up after about 25 s.
 const ATTEMPTS: u32 = 8;
-const FIRST_PAUSE: Duration = Duration::from_millis(200);
+const BACKOFF: Backoff = Backoff::new(Duration::from_millis(200), Duration::MAX);
 
 pub(crate) type MirrorResult<T> = Result<T, MirrorFault>;
 
@@ -98,7 +98,7 @@ pub(crate) async fn retry<T, F: Future<Output = MirrorResult<T>>>(
             Err(fault) if fault.kind == FaultKind::Passing && attempts < ATTEMPTS => {}
             result => return result,
         }
-        clock.sleep(FIRST_PAUSE * (1 << (attempts - 1))).await;
+        clock.sleep(BACKOFF.nth_pause(attempts - 1)).await;
         attempts += 1;
     }
 }

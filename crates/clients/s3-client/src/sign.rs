@@ -6,8 +6,6 @@
 use std::fmt::{self, Write as _};
 
 use aws_lc_rs::{digest, hmac};
-use time::UtcDateTime;
-use time::macros::format_description;
 use types::{UnixMillis, percent};
 
 /// Stands for a body that the signature does not cover.
@@ -136,9 +134,7 @@ pub fn encode(text: &str, keep_slash: bool) -> String {
 
 /// The time as `x-amz-date` has it, such as `20130524T000000Z`.
 pub fn stamp(now: UnixMillis) -> String {
-    let form = format_description!("[year][month][day]T[hour][minute][second]Z");
-    let time = UtcDateTime::from_unix_timestamp(now.seconds().cast_signed()).ok();
-    time.and_then(|time| time.format(form).ok()).unwrap_or_default()
+    now.to_iso8601_basic().unwrap_or_default()
 }
 
 #[cfg(test)]

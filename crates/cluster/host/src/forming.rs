@@ -13,8 +13,8 @@ use futures::future::join_all;
 use membership::secret::{JoinSecret, PeerStanding, SecretReply, SecretRequest};
 use membership::tokens::Token;
 use net::{Call, Fingerprint, Join, Link, Listener, NodeAddress};
-use runtime::Runtime;
 use runtime::disk::Disk;
+use runtime::{Backoff, Runtime};
 
 use crate::cluster::{Found, look_at};
 use crate::metadata::{replica_dir, single_dir, write_file};
@@ -127,7 +127,9 @@ impl ClusterForming<'_> {
 
     async fn wait(&self, secret: &JoinSecret, founder: &NodeAddress) -> anyhow::Result<()> {
         let clock = &self.runtime.clock;
-        let (mut pause, mut attempts, mut logged) = (PAUSE_MIN, 0, (String::new(), Duration::ZERO));
+        let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
+        let mut attempts = 0;
+        let mut logged = (String::new(), Duration::ZERO);
         loop {
             let greetings = join_all(self.peers().map(|url| self.greet(secret, url)));
             let standings = greetings.await;
@@ -157,8 +159,7 @@ impl ClusterForming<'_> {
                 tracing::warn!("waiting for the cluster: {why}");
                 logged = (why, clock.monotonic());
             }
-            clock.sleep(pause).await;
-            pause = PAUSE_MAX.min(2 * pause);
+            clock.sleep(backoff.next_pause()).await;
         }
     }
 

@@ -6,6 +6,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use kv::{Batch, KvError, control};
+use runtime::Backoff;
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
@@ -24,8 +25,7 @@ const SAVE_INTERVAL: Duration = Duration::from_millis(400);
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 /// A lane without work ends after this time, and closes its connections.
 const LINGER: Duration = Duration::from_secs(10);
-const RETRY_MIN: Duration = Duration::from_millis(50);
-const RETRY_MAX: Duration = Duration::from_secs(10);
+const RETRY_BACKOFF: Backoff = Backoff::new(Duration::from_millis(50), Duration::from_secs(10));
 /// A delivery counts as failing from this attempt on.
 const ATTEMPTS_UNREPORTED: u32 = 3;
 const CAUSE_MAX_CHARS: usize = 500;
@@ -220,11 +220,7 @@ impl RunningLane {
         let failed = self.attempts.get(&position).copied();
         self.tasks.spawn(async move {
             if let Some(failed) = failed {
-                clock
-                    .sleep(
-                        RETRY_MIN.saturating_mul(2_u32.saturating_pow(failed - 1)).min(RETRY_MAX),
-                    )
-                    .await;
+                clock.sleep(RETRY_BACKOFF.nth_pause(failed - 1)).await;
             }
             work.await
         });

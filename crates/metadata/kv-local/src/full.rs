@@ -6,6 +6,7 @@ use std::time::Duration;
 use kv::KvError;
 use kv::engine::queue::Shut;
 use kv_fjall::reader::Shown as _;
+use runtime::Backoff;
 use runtime::disk::Space;
 
 use super::committer::Committer;
@@ -13,18 +14,18 @@ use super::store::Store;
 use super::{LsmOptions, Shared};
 
 /// How long the engine waits before it opens the library again, at first and at most.
-const OPEN_PAUSE: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(60));
+const OPEN_BACKOFF: Backoff = Backoff::new(Duration::from_millis(500), Duration::from_secs(60));
 
 /// When the library is opened again.
 pub(super) struct Reopening {
     pub(super) options: LsmOptions,
     at: Duration,
-    wait: Duration,
+    backoff: Backoff,
 }
 
 impl Reopening {
     pub(super) fn new(options: LsmOptions) -> Self {
-        Self { options, at: Duration::ZERO, wait: OPEN_PAUSE.0 }
+        Self { options, at: Duration::ZERO, backoff: OPEN_BACKOFF }
     }
 }
 
@@ -69,8 +70,7 @@ impl Committer {
         if !is_full || shared.phase.check().is_err() || now < self.reopening.at {
             return;
         }
-        self.reopening.at = now + self.reopening.wait;
-        self.reopening.wait = (self.reopening.wait * 2).min(OPEN_PAUSE.1);
+        self.reopening.at = now + self.reopening.backoff.next_pause();
         // It uses the library, too.
         drop(self.reclaiming.take());
         let _writing = shared.writing.lock();
@@ -104,6 +104,6 @@ impl Committer {
 
     /// Notes that there is room again: the next time the library is opened again without delay.
     pub(super) fn note_room(&mut self) {
-        self.reopening.wait = OPEN_PAUSE.0;
+        self.reopening.backoff.reset();
     }
 }

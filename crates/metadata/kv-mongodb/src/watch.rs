@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use kv::{Event, Key, KeyRange, KvError, Slices, Watcher};
 use mongodb::bson::Timestamp;
+use runtime::Backoff;
 use types::Revision;
 
 use crate::rows::log_ids;
@@ -70,7 +71,7 @@ impl LogWatcher {
 #[async_trait::async_trait]
 impl Watcher for LogWatcher {
     async fn next(&mut self) -> Result<ControlFlow<(), Vec<Event>>, KvError> {
-        let mut pause = PAUSE_MIN;
+        let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
         loop {
             let events = self.read().await;
             if *self.shared.closed.borrow() {
@@ -79,8 +80,7 @@ impl Watcher for LogWatcher {
             if !events.as_ref().is_ok_and(Vec::is_empty) {
                 return events.map(ControlFlow::Continue);
             }
-            self.shared.runtime.clock.sleep(pause).await;
-            pause = PAUSE_MAX.min(2 * pause);
+            self.shared.runtime.clock.sleep(backoff.next_pause()).await;
         }
     }
 }

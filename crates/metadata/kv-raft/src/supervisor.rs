@@ -17,6 +17,7 @@ use std::time::Duration;
 use ::types::{DriveId, NodeId};
 use openraft::async_runtime::watch::WatchReceiver as _;
 use openraft::{ChangeMembers, Instant as _};
+use runtime::Backoff;
 use tokio::task::JoinSet;
 
 use super::aside;
@@ -38,7 +39,7 @@ const TICK: Duration = Duration::from_secs(1);
 /// How often what is known of the others is stored, and what replicas take up is measured.
 const SAVE_EVERY: Duration = Duration::from_secs(10);
 /// How long it waits before it tries a place again, at first and at most: when a majority waits, so do all who write.
-const RETRY: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(10));
+const RETRY: Backoff = Backoff::new(Duration::from_secs(2), Duration::from_secs(10));
 /// How long a change may take before it is looked at anew.
 const PATIENCE: Duration = Duration::from_secs(30);
 /// How long a replica that stops is waited for. One whose disk hangs goes on stopping by itself.
@@ -294,7 +295,8 @@ impl Supervisor {
 
     fn trouble(&mut self, drive: DriveId, why: String) {
         let now = self.shared.setup.runtime.clock.monotonic();
-        let wait = self.retries.get(&drive).map_or(RETRY.0, |retry| (retry.wait * 2).min(RETRY.1));
+        let last_wait = self.retries.get(&drive).map_or(Duration::ZERO, |retry| retry.wait);
+        let wait = RETRY.pause_after(last_wait);
         let stop = self.retries.remove(&drive).and_then(|retry| retry.stop);
         self.retries.insert(drive, Retry { at: now + wait, wait, stop });
         self.shared.troubles.lock().insert(drive, why);

@@ -19,7 +19,7 @@
 
 use std::time::Duration;
 
-use runtime::Runtime;
+use runtime::{Backoff, Runtime};
 
 use crate::KvError;
 
@@ -101,7 +101,7 @@ async fn back_off(runtime: &Runtime, conflicts: u32) -> Result<(), Contended> {
         return Err(Contended);
     }
     if let Some(doublings) = conflicts.checked_sub(PROMPT_ATTEMPTS) {
-        let bound = PAUSE_MIN.saturating_mul(2u32.saturating_pow(doublings)).min(PAUSE_MAX);
+        let bound = Backoff::new(PAUSE_MIN, PAUSE_MAX).nth_pause(doublings);
         let micros = runtime.entropy.nonzero_u64() % bound.as_micros() as u64;
         runtime.clock.sleep(Duration::from_micros(micros)).await;
     }

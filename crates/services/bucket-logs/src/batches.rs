@@ -4,6 +4,7 @@ use std::collections::HashMap;
 use std::collections::hash_map::Entry;
 use std::time::Duration;
 
+use runtime::Backoff;
 use types::{AccountId, BucketId, UnixMillis};
 
 use crate::LogSource;
@@ -111,7 +112,7 @@ impl LogBatches {
 
     /// Takes back a batch whose delivery has failed.
     pub(crate) fn retry(&mut self, batch: LogBatch, now: Duration) {
-        let due = now + RETRY_PAUSE * (1 << batch.retries);
+        let due = now + Backoff::new(RETRY_PAUSE, Duration::MAX).nth_pause(batch.retries);
         self.closed.push(LogBatch { due, retries: batch.retries + 1, ..batch });
     }
 

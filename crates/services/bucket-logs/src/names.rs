@@ -15,8 +15,7 @@ pub(crate) fn log_key(
 ) -> String {
     let (bucket, logging) = (&source.bucket, &source.logging);
     let at = if logging.key_format == Some(LogKeyFormat::ByEventTime) { day } else { now };
-    let at = OffsetDateTime::from_unix_timestamp((at.0 / 1000) as i64)
-        .unwrap_or(OffsetDateTime::UNIX_EPOCH);
+    let at = at.to_date_time().unwrap_or(OffsetDateTime::UNIX_EPOCH);
     let (date, (hour, minute, second)) = (at.date().to_string(), at.to_hms());
     let folders = match logging.key_format {
         None | Some(LogKeyFormat::Simple) => String::new(),

@@ -10,8 +10,6 @@ use parquet::errors::ParquetError;
 use parquet::file::properties::WriterProperties;
 use parquet::file::writer::SerializedFileWriter;
 use parquet::schema::parser::parse_message_type;
-use time::OffsetDateTime;
-use time::macros::format_description;
 use types::{UnixMillis, percent};
 
 use crate::config::InventoryFormat;
@@ -75,10 +73,7 @@ pub(crate) fn schema(record: &InventoryRecord) -> String {
 
 /// The time as `2026-03-15T08:00:00.000Z`.
 pub(crate) fn iso(at: UnixMillis) -> String {
-    let form =
-        format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:3]Z");
-    let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(at.0) * 1_000_000);
-    time.ok().and_then(|time| time.format(form).ok()).unwrap_or_default()
+    at.to_rfc3339_millis().unwrap_or_default()
 }
 
 fn number_of(name: &str, version: &InventoryVersion) -> Option<u64> {

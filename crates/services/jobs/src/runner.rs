@@ -4,7 +4,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use runtime::{Progress, Throttle, Worker, timeout};
+use runtime::{Backoff, Progress, Throttle, Worker, timeout};
 use serde_json::Value;
 use tenancy::formats::is_format_3;
 use tokio::task::{self, JoinSet};
@@ -122,5 +122,7 @@ impl Worker for JobRunner {
 
 /// 0, 1, 3, 7, … seconds.
 fn backoff(failures: u32) -> Duration {
-    Duration::from_secs(2_u64.saturating_pow(failures) - 1).min(BACKOFF_MAX)
+    // Each pause is a second short, so that a job without failures does not wait.
+    let second = Duration::from_secs(1);
+    Backoff::new(second, BACKOFF_MAX + second).nth_pause(failures) - second
 }

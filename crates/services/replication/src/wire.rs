@@ -49,8 +49,7 @@ pub(crate) fn time_text(nanos: u64) -> String {
 
 /// A retention may end after the nanoseconds of 64 bits.
 pub(crate) fn date_text(at: UnixMillis) -> String {
-    let time = UtcDateTime::from_unix_timestamp_nanos(i128::from(at.0) * 1_000_000).ok();
-    time.and_then(|time| time.format(&Rfc3339).ok()).unwrap_or_default()
+    at.to_rfc3339().unwrap_or_default()
 }
 
 /// Marks a request as replication's.

@@ -10,8 +10,6 @@ use tables::Item;
 use tenancy::Refusal;
 use tenancy::action::PutObject;
 use tenancy::policy::KeyValues;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 use types::{UnixMillis, hex};
 
 use crate::TableBackups;
@@ -36,13 +34,6 @@ impl BucketFolder {
 
 fn md5(bytes: &[u8]) -> Vec<u8> {
     ChecksumValue::of(ChecksumAlgorithm::Md5, bytes).as_bytes().to_vec()
-}
-
-fn iso(at: UnixMillis) -> Option<String> {
-    OffsetDateTime::from_unix_timestamp_nanos(i128::from(at.0) * 1_000_000)
-        .ok()?
-        .format(&Rfc3339)
-        .ok()
 }
 
 /// The line of `manifest-files.json` waits among the transfer's own files.
@@ -99,10 +90,10 @@ impl TableBackups {
         let summary = json!({
             "version": "2020-06-30",
             "exportArn": format!("{arn}/export/{id}"),
-            "startTime": iso(transfer.began_at_ms),
-            "endTime": iso(self.runtime.clock.now()),
+            "startTime": transfer.began_at_ms.to_rfc3339(),
+            "endTime": self.runtime.clock.now().to_rfc3339(),
             "tableArn": arn,
-            "exportTime": iso(at),
+            "exportTime": at.to_rfc3339(),
             "s3Bucket": to.bucket,
             "s3Prefix": Some(&to.prefix).filter(|prefix| !prefix.is_empty()),
             "s3SseAlgorithm": "AES256",

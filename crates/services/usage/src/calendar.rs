@@ -3,7 +3,7 @@
 use std::fmt;
 use std::ops::Range;
 
-use time::{Date, Month, UtcDateTime};
+use time::{Date, Month, OffsetDateTime};
 use types::units::TimeSpan;
 
 use crate::model::Hour;
@@ -64,8 +64,7 @@ impl Hour {
     }
 
     fn date(self) -> Date {
-        let seconds = i64::try_from(self.start().seconds()).unwrap_or(i64::MAX);
-        UtcDateTime::from_unix_timestamp(seconds).map_or(Date::MAX, UtcDateTime::date)
+        self.start().to_date_time().map_or(Date::MAX, OffsetDateTime::date)
     }
 }
 

@@ -2,8 +2,7 @@
 
 use std::borrow::Cow;
 
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
+use types::UnixMillis;
 
 use super::effort::Effort;
 use super::{AccessRequest, ConditionKey, ObjectState, SubjectKind, supplied};
@@ -175,6 +174,5 @@ fn boolean(value: bool) -> Cow<'static, str> {
 }
 
 fn date(unix_millis: u64) -> Option<Cow<'static, str>> {
-    let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(unix_millis) * 1_000_000);
-    time.ok()?.format(&Rfc3339).ok().map(Cow::Owned)
+    UnixMillis(unix_millis).to_rfc3339().map(Cow::Owned)
 }

@@ -9,8 +9,6 @@ use tables::schema::table::Table;
 use tables::settings::{Stream, View};
 use tenancy::action::Action;
 use tenancy::{Authorized, TableRef};
-use time::OffsetDateTime;
-use time::macros::format_description;
 use types::{Revision, TableId, TableName, UnixMillis};
 
 use crate::call::Call;
@@ -46,11 +44,9 @@ pub(crate) fn specification(stream: &Stream) -> Json {
 
 /// `StreamLabel`: when it began, in ISO 8601.
 pub(crate) fn label(stream: &Stream) -> String {
-    let format =
-        format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:3]");
-    let nanos = i128::from(stream.begun_at_ms.0) * 1_000_000;
-    let begun = OffsetDateTime::from_unix_timestamp_nanos(nanos).ok();
-    begun.and_then(|begun| begun.format(format).ok()).unwrap_or_default()
+    let begun = stream.begun_at_ms.to_rfc3339_millis().unwrap_or_default();
+    // DynamoDB's labels name no zone.
+    begun.trim_end_matches('Z').to_owned()
 }
 
 /// `ShardId` of one of [`Stream::shards`].

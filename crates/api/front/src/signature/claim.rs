@@ -72,7 +72,7 @@ impl Claim {
             // botocore dates a request by `Date` if its caller has set that. The signature covers the same time in the basic form.
             None if service == Service::S3 => only_header(headers, "date")?
                 .and_then(timestamp::parse_rfc_2822)
-                .and_then(|seconds| timestamp::format(UnixMillis(seconds * 1000)))
+                .and_then(|seconds| UnixMillis(seconds * 1000).to_iso8601_basic())
                 .map(Cow::Owned),
             date => date.map(Cow::Borrowed),
         };

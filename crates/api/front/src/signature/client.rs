@@ -8,7 +8,7 @@ use types::{UnixMillis, percent};
 
 use super::canonical::{CanonicalRequest, Variant};
 use super::signing_keys::SigningKey;
-use super::{ALGORITHM, Query, Service, TERMINATOR, hex, timestamp};
+use super::{ALGORITHM, Query, Service, TERMINATOR, hex};
 
 /// What a client signs for.
 #[derive(Clone, Copy, Debug)]
@@ -46,7 +46,7 @@ pub fn sign_payload(
     scope: Scope<'_>,
     now: UnixMillis,
 ) -> Option<()> {
-    let date = timestamp::format(now)?;
+    let date = now.to_iso8601_basic()?;
     head.headers.remove(header::AUTHORIZATION);
     head.headers.insert("x-amz-date", date.parse().ok()?);
     let mut names: Vec<&str> = head.headers.keys().map(HeaderName::as_str).collect();
@@ -79,7 +79,7 @@ pub fn presign(
     now: UnixMillis,
     seconds: u32,
 ) -> Option<String> {
-    let date = timestamp::format(now)?;
+    let date = now.to_iso8601_basic()?;
     let (service, scope) = (Service(scope.service), scope.on(&date)?);
     let parameter = |name: &str, value: &str| {
         format!("X-Amz-{name}={}", percent::encode(value, percent::COMPONENT))

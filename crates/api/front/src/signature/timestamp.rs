@@ -1,30 +1,15 @@
 //! The timestamps of Version 4, `20150830T123600Z`, and the dates of Version 2.
 
-use time::format_description::BorrowedFormatItem;
-use time::format_description::well_known::Rfc2822;
-use time::macros::format_description;
-use time::{OffsetDateTime, PrimitiveDateTime};
 use types::UnixMillis;
-
-const FORMAT: &[BorrowedFormatItem<'_>] =
-    format_description!("[year][month][day]T[hour][minute][second]Z");
 
 /// Seconds since 1970, for the years 1970 to 9999.
 pub(super) fn parse(text: &str) -> Option<u64> {
-    // The library also accepts a sign before the year.
-    let moment = PrimitiveDateTime::parse(text, FORMAT).ok().filter(|_| text.len() == 16)?;
-    moment.assume_utc().unix_timestamp().try_into().ok()
+    UnixMillis::parse_iso8601_basic(text).map(UnixMillis::seconds)
 }
 
 /// Seconds since 1970 of a date such as `Tue, 27 Mar 2007 19:36:42 +0000`. Some clients write the zone as `UTC`.
 pub(super) fn parse_rfc_2822(text: &str) -> Option<u64> {
-    let moment = OffsetDateTime::parse(&text.replace(" UTC", " GMT"), &Rfc2822).ok()?;
-    moment.unix_timestamp().try_into().ok()
-}
-
-/// The inverse of [`parse`].
-pub(super) fn format(at: UnixMillis) -> Option<String> {
-    OffsetDateTime::from_unix_timestamp(at.seconds().try_into().ok()?).ok()?.format(FORMAT).ok()
+    UnixMillis::parse_rfc2822(&text.replace(" UTC", " GMT")).map(UnixMillis::seconds)
 }
 
 #[cfg(test)]
@@ -50,7 +35,7 @@ mod tests {
     proptest::proptest! {
         #[test]
         fn timestamps_round_trip(seconds in 0u64..253_402_300_800) {
-            let text = format(UnixMillis(seconds * 1000)).expect("a timestamp");
+            let text = UnixMillis(seconds * 1000).to_iso8601_basic().expect("a timestamp");
             proptest::prop_assert_eq!(parse(&text), Some(seconds));
         }
 

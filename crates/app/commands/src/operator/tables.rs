@@ -14,8 +14,7 @@ use control::topology::nodes::{ChangedNode, ListedNode, NodeInfo, NodeWithDrives
 use control::topology::tokens::{NewToken, RevokedToken, TokenInfo};
 use control::topology::upgrade::{NodeVersion, UpgradeStatus};
 use serde::Serialize;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
+use types::UnixMillis;
 use types::units::ByteSize;
 
 use crate::output::{Render, cell, printable};
@@ -49,12 +48,7 @@ pub(super) use columns;
 /// Shows a field in bytes as a size, and one in Unix milliseconds as a date. The heading loses the unit.
 pub(super) fn readable(field: &'static str, cell: String) -> (&'static str, String) {
     let number = cell.parse::<u64>().ok();
-    let date = |ms: u64| {
-        OffsetDateTime::from_unix_timestamp((ms / 1000).try_into().ok()?)
-            .ok()?
-            .format(&Rfc3339)
-            .ok()
-    };
+    let date = |ms: u64| UnixMillis(ms).to_rfc3339_seconds();
     match (field.strip_suffix("_bytes"), field.strip_suffix("_ms")) {
         (Some(heading), _) => (heading, number.map_or(cell, |bytes| ByteSize(bytes).to_string())),
         (_, Some(heading)) => (heading, number.and_then(date).unwrap_or(cell)),

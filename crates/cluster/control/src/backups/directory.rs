@@ -15,8 +15,6 @@ use host::cluster::on_thread;
 use kv::transfer::{BackupFile, PART_SUFFIX, Sink, Summary, read_header};
 use runtime::Clock;
 use runtime::disk::{Disk, Lock};
-use time::OffsetDateTime;
-use time::macros::format_description;
 use types::UnixMillis;
 
 /// A write that takes longer ends the backup, whose snapshot keeps the metadata store from freeing space.
@@ -94,9 +92,7 @@ impl BackupDirectory {
         now: UnixMillis,
         hold: u64,
     ) -> anyhow::Result<ScheduledFile> {
-        let date = OffsetDateTime::from_unix_timestamp((now.0 / 1000).try_into()?)?;
-        let date =
-            date.format(format_description!("[year][month][day]T[hour][minute][second]Z"))?;
+        let date = now.to_iso8601_basic().context("the clock is past the year 9999")?;
         let name = format!("{}{number:06}-{date}-{hold:016x}{SUFFIX}", self.prefix);
         Ok(ScheduledFile { number, hold, path: self.path.join(name) })
     }

@@ -7,8 +7,6 @@ use events::{EventError, EventRoute, Events, NewTarget, PushTarget};
 use feed::ConsumerStatus;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 use types::units::TimeSpan;
 use types::{AccountId, ErrorKind, UnixMillis};
 
@@ -252,11 +250,9 @@ impl Operation for ReplayEvents {
 }
 
 fn parse_since(text: &str, now: UnixMillis) -> Option<UnixMillis> {
-    let millis = match OffsetDateTime::parse(text.trim(), &Rfc3339) {
-        Ok(time) => (time.unix_timestamp_nanos() / 1_000_000).try_into().ok()?,
-        Err(_) => {
-            now.0.saturating_sub(text.parse::<TimeSpan>().ok()?.0.as_millis().try_into().ok()?)
-        }
+    let millis = match UnixMillis::parse_rfc3339(text.trim()) {
+        Some(at) => at.0,
+        None => now.0.saturating_sub(text.parse::<TimeSpan>().ok()?.0.as_millis().try_into().ok()?),
     };
     (millis <= now.0).then_some(UnixMillis(millis))
 }

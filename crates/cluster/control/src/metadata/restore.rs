@@ -15,7 +15,6 @@ use object_records::Record as _;
 use object_records::hold::{self, Orphans, Switch};
 use placement::Layout;
 use serde::Serialize;
-use time::OffsetDateTime;
 use time::macros::format_description;
 use types::units::TimeSpan;
 use types::{NodeId, Revision, UnixMillis};
@@ -309,8 +308,7 @@ async fn find_origin(
 
 fn notice(made_at: UnixMillis, now: UnixMillis) -> String {
     let format = format_description!("[year]-[month]-[day] [hour]:[minute]:[second] UTC");
-    let date = OffsetDateTime::from_unix_timestamp((made_at.0 / 1000) as i64).ok();
-    let date = date.and_then(|date| date.format(format).ok());
+    let date = made_at.to_date_time().and_then(|date| date.format(format).ok());
     let age =
         now.0.checked_sub(made_at.0).map(|ms| format!("{} ago", TimeSpan::from_secs(ms / 1000)));
     format!(

@@ -13,6 +13,7 @@ use std::time::Duration;
 use kv::{Batch, Guard, Key, Outcome, Write};
 use object_records::usage::UsageCounter;
 use object_records::{Kind, repair};
+use runtime::Backoff;
 use tenancy::metering::{Growth, QuotaExceeded, QuotaLimit};
 use tokio::sync::{Mutex, OwnedMutexGuard};
 use tracing::Instrument as _;
@@ -27,6 +28,7 @@ use crate::metadata::spans;
 
 /// How often a batch of unknown outcome is repeated under its id.
 const REPEATS_MAX: u32 = 4;
+const REPEAT_BACKOFF: Backoff = Backoff::new(Duration::from_millis(4), Duration::MAX);
 
 /// Locks that operations on one key queue at once they have met a conflict: without them, the slowest of many
 /// writers could lose every time. They are about fairness only; guards are what makes commits exact.
@@ -268,7 +270,7 @@ impl Engine {
                 tracing::warn!(?id, "the outcome of a commit is not known");
                 return Err(Failure::Unknown);
             }
-            self.pause(Duration::from_millis(2) * (1 << repeats)).await;
+            self.pause(REPEAT_BACKOFF.nth_pause(repeats - 1)).await;
         }
     }
 }

@@ -7,6 +7,7 @@ use std::time::Duration;
 use kv::{Key, KeyRange, Kv, KvError, Step};
 use object_records::repair::{self, Repair};
 use object_records::{Home, Kind, Record as _};
+use runtime::Backoff;
 use types::{BlobId, Revision, Token};
 
 use crate::metadata::scan::{self, Scope};
@@ -78,7 +79,7 @@ impl Queue {
         }
         let times = self.resting.get(&blob).map_or(0, |rest| rest.times);
         if self.resting.len() < RESTING_MAX || times > 0 {
-            let pause = REST_MIN.saturating_mul(1 << times.min(10)).min(REST_MAX);
+            let pause = Backoff::new(REST_MIN, REST_MAX).nth_pause(times);
             self.resting.insert(blob, Rest { times: times + 1, until: now + pause });
         }
     }

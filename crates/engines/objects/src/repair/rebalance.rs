@@ -27,7 +27,7 @@ use net::{DriveState, DriveStatus};
 use object_records::reference::Target;
 use object_records::{BlobLocation, Record as _, blob, kind_of, rebalance as schema};
 use placement::DriveRole;
-use runtime::{Gauge, Progress, Urgency, Worker};
+use runtime::{Backoff, Gauge, Progress, Urgency, Worker};
 use types::{BlobId, DriveId, NodeId, Token};
 
 use super::movers::{MoveOrder, MoveOutcome};
@@ -506,8 +506,8 @@ impl Rebalancer {
             );
         }
         let now = self.now();
-        self.pause =
-            if left == 0 { Duration::ZERO } else { (self.pause * 2).clamp(AGAIN_MIN, AGAIN) };
+        let backoff = Backoff::new(AGAIN_MIN, AGAIN);
+        self.pause = if left == 0 { Duration::ZERO } else { backoff.pause_after(self.pause) };
         let rest = if left == 0 { AGAIN } else { self.pause }.max(pass.reading * REST);
         let mut waits = self.engine.inner.upkeep.waits.lock();
         (waits.moves, waits.exposed) = (pass.blocked, 0);

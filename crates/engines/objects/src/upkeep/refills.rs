@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use net::{DriveState, DriveStatus};
 use parking_lot::Mutex;
+use runtime::Backoff;
 use types::{DriveId, RefillId};
 
 /// A write that takes longer checks its own copies after its commit (`Engine::recheck_slow_write`).
@@ -107,7 +108,7 @@ impl Refills {
         let settled = state.waiting.values().map(|waiting| waiting.settled_at).min();
         let again = now + state.pause.clamp(AGAIN_MIN, AGAIN_MAX).max(took);
         state.next = again.max(settled.unwrap_or_default());
-        state.pause = (state.pause * 2).clamp(AGAIN_MIN, AGAIN_MAX);
+        state.pause = Backoff::new(AGAIN_MIN, AGAIN_MAX).pause_after(state.pause);
     }
 }
 

@@ -45,9 +45,7 @@ fn seconds(at: UnixMillis) -> f64 {
 
 /// The first whole second that is not before `at`.
 fn date(at: UnixMillis) -> String {
-    let time = time::OffsetDateTime::from_unix_timestamp(at.0.div_ceil(1000) as i64).ok();
-    time.and_then(|time| time.format(&time::format_description::well_known::Rfc3339).ok())
-        .unwrap_or_default()
+    UnixMillis(at.0.saturating_add(999)).to_rfc3339_seconds().unwrap_or_default()
 }
 
 fn millis(seconds: f64) -> UnixMillis {

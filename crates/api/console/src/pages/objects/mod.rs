@@ -12,8 +12,7 @@ mod upload;
 
 use http::header::AsHeaderName;
 use http::{HeaderMap, Method};
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc2822;
+use types::UnixMillis;
 
 use super::buckets::actions;
 use crate::faces::{FaceCall, FaceClient};
@@ -119,6 +118,6 @@ fn header_text(headers: &HeaderMap, name: impl AsHeaderName) -> Option<&str> {
 }
 
 fn modified_ms(reply: &HeaderMap) -> Option<i64> {
-    let time = OffsetDateTime::parse(header_text(reply, "last-modified")?, &Rfc2822).ok()?;
-    Some(time.unix_timestamp() * 1000)
+    let at = UnixMillis::parse_rfc2822(header_text(reply, "last-modified")?)?;
+    at.0.try_into().ok()
 }

@@ -65,8 +65,7 @@ impl TimeRange {
 
     /// The full name of a step, and its name on the axis.
     fn names(&self, start: Hour) -> (String, String) {
-        let time = OffsetDateTime::from_unix_timestamp((start.start().0 / 1000).cast_signed());
-        let time = time.unwrap_or(OffsetDateTime::UNIX_EPOCH);
+        let time = start.start().to_date_time().unwrap_or(OffsetDateTime::UNIX_EPOCH);
         let month = format!("{:.3}", time.month().to_string());
         let (day, clock) = (format!("{} {month}", time.day()), format!("{:02}:00", time.hour()));
         match self.step {

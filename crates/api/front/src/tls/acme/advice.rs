@@ -3,8 +3,6 @@
 use std::time::Duration;
 
 use instant_acme::CertificateIdentifier;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 use types::UnixMillis;
 use x509_parser::extensions::ParsedExtension;
 
@@ -48,9 +46,8 @@ async fn ask(acme: &Acme, certificate: &Certificate) -> Option<(UnixMillis, Dura
     let url = format!("{}/{id}", directory["renewalInfo"].as_str()?.trim_end_matches('/'));
     let advice = client.get_json(&url).await?;
     let millis = |name: &str| {
-        let time =
-            OffsetDateTime::parse(advice["suggestedWindow"][name].as_str()?, &Rfc3339).ok()?;
-        u64::try_from(time.unix_timestamp() * 1000).ok()
+        let at = UnixMillis::parse_rfc3339(advice["suggestedWindow"][name].as_str()?)?;
+        Some(at.floor_to_second().0)
     };
     let (start, end) = (millis("start")?, millis("end")?);
     // Clients must spread over the window. The signature's last byte is random, and the same after a restart.

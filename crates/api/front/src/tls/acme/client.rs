@@ -14,8 +14,6 @@ use outbound::{CallLimits, OutboundClient, RequestBody, TrustedRoots};
 use parking_lot::Mutex;
 use runtime::Clock;
 use serde_json::Value;
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc2822;
 use types::UnixMillis;
 
 use super::Acme;
@@ -89,10 +87,7 @@ impl HttpClient for CaClient {
 /// The header has a number of seconds or a date.
 fn retry_after(headers: &HeaderMap, now: UnixMillis) -> Option<Duration> {
     let text = headers.get(RETRY_AFTER)?.to_str().ok()?.trim();
-    let until_date = || {
-        let date = OffsetDateTime::parse(text, &Rfc2822).ok()?;
-        u64::try_from(date.unix_timestamp()).ok()?.checked_sub(now.seconds())
-    };
+    let until_date = || UnixMillis::parse_rfc2822(text)?.seconds().checked_sub(now.seconds());
     text.parse().ok().or_else(until_date).map(Duration::from_secs)
 }
 

@@ -2,6 +2,8 @@
 
 use std::time::Duration;
 
+use runtime::Backoff;
+
 /// The first pause when the CA cannot be reached.
 const FIRST_PAUSE: Duration = Duration::from_secs(5);
 /// The shortest pause after the CA refused: Let's Encrypt allows five failed validations an hour.
@@ -34,10 +36,11 @@ impl OrderSchedule {
 
     /// Doubles the pause, and waits at least as long as the CA has `asked`.
     pub(super) fn failed(&mut self, now: Duration, is_refusal: bool, asked: Duration) {
-        self.back_off = match is_refusal {
-            true => (self.back_off * 2).clamp(PAUSE_AFTER_REFUSAL, MAX_PAUSE_AFTER_REFUSAL),
-            false => (self.back_off * 2).clamp(FIRST_PAUSE, MAX_PAUSE),
+        let backoff = match is_refusal {
+            true => Backoff::new(PAUSE_AFTER_REFUSAL, MAX_PAUSE_AFTER_REFUSAL),
+            false => Backoff::new(FIRST_PAUSE, MAX_PAUSE),
         };
+        self.back_off = backoff.pause_after(self.back_off);
         self.earliest_order = now + self.back_off.max(asked.min(MAX_ASKED_PAUSE));
         self.earliest_advised_order = self.earliest_order;
     }
