@@ -16,12 +16,13 @@ for pid in $(cat "$1/cgroup.procs"); do echo "$pid" > "$1/../cgroup.procs"; done
 rmdir -- "$1" && break; sleep 0.1; done"#;
 
 /// A cap on one process and its children; dropping it lifts the cap.
-pub(super) struct CpuCap {
+pub struct CpuCap {
     janitor: Child,
 }
 
 impl CpuCap {
-    pub(super) fn apply(pid: u32, cores: f64) -> anyhow::Result<Self> {
+    /// Limits the process `pid` to `cores` processor cores. Needs root.
+    pub fn apply(pid: u32, cores: f64) -> anyhow::Result<Self> {
         let mounts = std::fs::read_to_string("/proc/self/mounts")?;
         let (top, limits) = hierarchy(&mounts, cores).context("no cgroup hierarchy is mounted")?;
         let group = top.join(format!("undercroft-measure-{pid}"));

@@ -94,7 +94,7 @@ mod tests {
         let sources = Path::new(env!("CARGO_MANIFEST_DIR"));
         let mut found = false;
         let mut visit = |path: &Path, _: &Metadata| {
-            found |= path.ends_with("src/measure/disk.rs");
+            found |= path.ends_with("src/disk.rs");
             Ok(())
         };
         walk(sources, &mut visit).expect("a walk");

@@ -1,7 +1,9 @@
-//! `cargo xtask measure`: the tables of `docs/reference/performance.md`, measured on this machine.
+//! `cargo measure`: the benchmarks behind `docs/reference/performance.md`.
 //!
 //! Starts Undercroft, its former builds and its peers on directories of their own, and loads them
 //! with `undercroft bench`. It is not a test: a figure proves nothing about correctness.
+//! The module `programs` lists the benchmarks that run as separate programs.
+#![allow(clippy::disallowed_methods, reason = "a development tool, not part of the product")]
 
 mod admin;
 mod background;
@@ -15,6 +17,7 @@ mod network;
 mod peers;
 mod plan;
 mod process;
+mod programs;
 mod repair;
 mod rows;
 mod s5cmd;
@@ -23,22 +26,46 @@ mod servers;
 mod sustained;
 mod table;
 mod tenants;
+mod tools;
 mod turns;
 
 use std::path::{Path, PathBuf};
 use std::sync::atomic::AtomicUsize;
 
 use anyhow::{Context as _, bail};
-use clap::Args;
+use clap::{Args, Parser};
 
+pub use cpu_cap::CpuCap;
 use peers::PeerKind;
 use plan::MeasurePlan;
+use programs::BenchmarkProgram;
 use repair::RepairArgs;
 use rows::{DatasetSizes, ServerSetup};
 use servers::ServerProgram;
 use sustained::{SustainedArgs, SustainedLoad};
 
-/// Options of `cargo xtask measure`.
+/// Runs Undercroft's benchmarks. Without a command, it loads whole servers and prints a table of requests.
+#[derive(Parser)]
+#[command(bin_name = "cargo measure", args_conflicts_with_subcommands = true)]
+pub struct MeasureCommand {
+    #[command(subcommand)]
+    program: Option<BenchmarkProgram>,
+    #[command(flatten)]
+    tables: MeasureArgs,
+}
+
+impl MeasureCommand {
+    /// Runs the chosen benchmark, which prints its figures.
+    pub fn run(&self) -> anyhow::Result<()> {
+        let root = tools::workspace_root();
+        match &self.program {
+            Some(program) => program.run(&root),
+            None => measure_servers(&root, &self.tables),
+        }
+    }
+}
+
+/// Options of `cargo measure` without a command.
 #[derive(Args, Clone)]
 pub(crate) struct MeasureArgs {
     /// The binary to measure. [default: built in the release profile]
@@ -129,7 +156,7 @@ impl MeasureArgs {
 }
 
 /// Builds, installs, measures and prints.
-pub(crate) fn run(root: &Path, args: &MeasureArgs) -> anyhow::Result<()> {
+fn measure_servers(root: &Path, args: &MeasureArgs) -> anyhow::Result<()> {
     let dir = root.join(&args.dir);
     if dir.exists() {
         bail!("{} exists: remove it or name another --dir", dir.display());
@@ -175,10 +202,7 @@ fn prepare<'a>(
     args: &'a MeasureArgs,
     dir: PathBuf,
 ) -> anyhow::Result<MeasurePlan<'a>> {
-    if args.binary.is_none() && !network::is_isolated() {
-        super::cargo(root, &["build", "--release", "-p", "undercroft"])?;
-    }
-    let binary = existing(args.binary.as_ref().unwrap_or(&root.join("target/release/undercroft")))?;
+    let binary = server_binary(root, args.binary.as_deref())?;
     let generator = existing(args.generator.as_ref().unwrap_or(&binary))?;
     let mut programs = vec![ServerProgram::Undercroft(binary)];
     for former in &args.former {
@@ -203,6 +227,18 @@ fn measure_alone(plan: &MeasurePlan<'_>, program: &ServerProgram) -> anyhow::Res
         None if args.neighbour => tenants::neighbour(binary, &server, args),
         None => background::measure(&plan.generator, &server, &server.data_dir(), &args.duration),
     }
+}
+
+/// Finds the named server, or builds it in the release profile.
+fn server_binary(root: &Path, named: Option<&Path>) -> anyhow::Result<PathBuf> {
+    if let Some(binary) = named {
+        return existing(binary);
+    }
+    if !network::is_isolated() {
+        let mut build = tools::cargo_release(root, "build");
+        tools::execute(build.args(["--package", "undercroft"]).current_dir(root))?;
+    }
+    existing(&root.join("target/release/undercroft"))
 }
 
 /// The absolute path of a binary, because each server runs in its own directory.

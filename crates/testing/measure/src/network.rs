@@ -15,7 +15,7 @@ use anyhow::{Context as _, ensure};
 use super::process::output;
 
 /// Holds the namespace in which the measurement began, once it has left that.
-const OUTER_NAMESPACE: &str = "XTASK_MEASURE_OUTER_NAMESPACE";
+const OUTER_NAMESPACE: &str = "MEASURE_OUTER_NAMESPACE";
 const OWN_NAMESPACE: &str = "/proc/self/ns/net";
 
 /// Whether [`isolate`] has started this process.

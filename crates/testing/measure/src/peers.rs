@@ -62,7 +62,7 @@ impl PeerKind {
         let prefix = peers_dir.join(self.title().to_lowercase());
         let program = prefix.join("bin").join(program);
         if !program.exists() {
-            crate::setup::conda_install(&prefix, &format!("{package}=={pinned}"))?;
+            super::tools::conda_install(&prefix, &format!("{package}=={pinned}"))?;
         }
         // Conda names its record of a package NAME-VERSION-BUILD.json.
         let records = std::fs::read_dir(prefix.join("conda-meta")).into_iter().flatten().flatten();

@@ -28,7 +28,7 @@ pub(super) struct FileTransfer {
 pub(super) fn install(peers_dir: &Path) -> anyhow::Result<PathBuf> {
     let program = peers_dir.join("s5cmd/bin/s5cmd");
     if !program.exists() {
-        crate::setup::conda_install(&peers_dir.join("s5cmd"), PACKAGE)?;
+        super::tools::conda_install(&peers_dir.join("s5cmd"), PACKAGE)?;
     }
     Ok(program)
 }

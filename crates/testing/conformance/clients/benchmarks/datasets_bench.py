@@ -1,4 +1,4 @@
-"""Measures bundles, snapshots and Select, beside MinIO. Run it in an empty directory: `datasets_bench.py BINARY`."""
+"""Measures bundles, snapshots and Select, beside MinIO. Run it with `cargo measure datasets`."""
 
 import os
 import statistics

@@ -1,4 +1,4 @@
-"""Measures events and replication, beside MinIO. Run it in an empty directory: `feeds_bench.py BINARY`."""
+"""Measures events and replication, beside MinIO. Run it with `cargo measure feeds`."""
 
 import contextlib
 import itertools

@@ -1,4 +1,4 @@
-"""Measures `undercroft mirror` beside mc and rclone. Run it in an empty directory: `mirror_bench.py BINARY`."""
+"""Measures `undercroft mirror` beside mc and rclone. Run it with `cargo measure mirror`."""
 
 import contextlib
 import os

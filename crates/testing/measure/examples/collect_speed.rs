@@ -1,6 +1,6 @@
 //! How fast collection is: objects a second, small ones (in segments) and large ones (files of their own).
 //!
-//! `cargo run --release -p objects --example collect_speed -- [DIR] [SMALL] [LARGE]`; the drives and the metadata are
+//! `cargo measure collect-speed [DIR] [SMALL] [LARGE]`; the drives and the metadata are
 //! directories in DIR (default: a temporary one). SMALL objects are of 64 KiB, LARGE ones of 64 MiB.
 #![allow(clippy::disallowed_methods, reason = "a measurement is not part of the product")]
 

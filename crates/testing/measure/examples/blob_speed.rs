@@ -1,6 +1,6 @@
 //! What the blob store costs: CPU-seconds per GiB and MB/s of writing and reading large blobs on local drives.
 //!
-//! `cargo run --release -p blobs --example blob_speed -- [DIR] [GEOMETRY] [STREAMS] [MIB] [BLOBS]`; the drives are
+//! `cargo measure blob-speed [DIR] [GEOMETRY] [STREAMS] [MIB] [BLOBS]`; the drives are
 //! directories in DIR (default: a temporary one), which should be on the disk to be measured.
 #![allow(clippy::disallowed_methods, reason = "a measurement is not part of the product")]
 

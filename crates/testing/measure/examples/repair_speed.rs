@@ -1,6 +1,6 @@
 //! How fast a drive is filled again, and what that costs clients meanwhile.
 //!
-//! `cargo run --release -p objects --example repair_speed -- [DIR] [SMALL] [LARGE] [LARGE_MIB]`: five drives in
+//! `cargo measure repair-speed [DIR] [SMALL] [LARGE] [LARGE_MIB]`: five drives in
 //! directories in DIR (default: a temporary one, which should be on the disk to be measured) at 3+2; SMALL objects of
 //! 64 KiB and LARGE ones. A drive is replaced by an empty one and filled again: alone, and beside clients that write
 //! and read.

@@ -1,6 +1,6 @@
 //! What it costs to carry shards: processor time and speed of each transport, over loopback, without a disk.
 //!
-//! `cargo run --release -p net --example carrier_cost -- [GiB] [shards at once]`
+//! `cargo measure carrier-cost [GiB] [shards at once]`
 
 use std::collections::HashMap;
 use std::net::{Ipv4Addr, SocketAddr};

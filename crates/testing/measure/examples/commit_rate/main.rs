@@ -2,7 +2,7 @@
 //! Markdown. Beside every engine, in the same run, stands a plain loop over the library without guards, sessions
 //! or watchers: how much of it an engine reaches is what can be compared between machines.
 //!
-//! `cargo run --release -p kv-testing --example commit_rate -- [--dir DIR] [--seconds N] [--clients 1,8,32,128]
+//! `cargo measure commit-rate [--dir DIR] [--seconds N] [--clients 1,8,32,128]
 //! [--values 250,4096] [--object] ENGINE...`
 //!
 //! An engine is `loop`, `lsm`, `raft:1`, `raft:3`, `raft:5` (replicas in this process, all on the disk of DIR),

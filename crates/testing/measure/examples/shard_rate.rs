@@ -1,18 +1,15 @@
 //! Measures whether the work of one table divides among shards. Needs root, for the caps.
 //!
-//! `shard_rate STORE... [--rows put,get,index,bucket,cold] [--cap CORES] [--seconds N] [--rounds N]`, where a store is a number of
+//! `cargo measure shard-rate STORE... [--rows put,get,index,bucket,cold] [--cap CORES] [--seconds N] [--rounds N]`, where a store is a number of
 //! shards of MongoDB, `postgres` or `embedded`. Two gateways take the load. Only the processes of the store are capped.
 //! `index` puts into a table with a global index, `bucket` into one slice, and `cold` gets from a table that no shard can cache.
 #![allow(clippy::disallowed_methods, clippy::print_stdout, clippy::expect_used)] // A benchmark has a clock, files and output.
-
-#[path = "../../xtask/src/measure/cpu_cap.rs"]
-mod cpu_cap;
 
 use std::time::Instant;
 
 use clap::Parser;
 use conformance::{Machine, Place, ROOT, Scratch, Server, undercroft};
-use cpu_cap::CpuCap;
+use measure::CpuCap;
 use servers::{MongoCluster, Postgres};
 
 #[derive(Parser)]

@@ -1,4 +1,4 @@
-//! How fast a drive is scrubbed and compacted: `cargo run --release -p shards --example scrub_speed -- DIR [MIB]`.
+//! How fast a drive is scrubbed and compacted: `cargo measure scrub-speed DIR [MIB]`.
 //! DIR is made, and removed again.
 
 use std::path::PathBuf;

@@ -1,0 +1,172 @@
+//! Lists and starts the benchmarks that are programs of their own.
+//!
+//! Those in Rust link the engines. They are cargo examples, so that neither `make test` nor
+//! `cargo measure --help` compiles them. Those in Python share the harness of the client tests.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context as _, ensure};
+use clap::{Args, Subcommand};
+
+use super::server_binary;
+use super::tools::{cargo_release, execute};
+
+const CLIENTS_DIR: &str = "crates/testing/conformance/clients";
+
+#[derive(Subcommand)]
+pub(super) enum BenchmarkProgram {
+    /// Writes and reads of large blobs on local drives.
+    #[command(override_usage = "cargo measure blob-speed [DIR] [GEOMETRY] [STREAMS] [MIB] [BLOBS]")]
+    BlobSpeed(ExampleArgs),
+    /// The speed and processor time of each transport of shards, over loopback.
+    #[command(override_usage = "cargo measure carrier-cost [GIB] [SHARDS_AT_ONCE]")]
+    CarrierCost(ExampleArgs),
+    /// Garbage collection of small and large objects.
+    #[command(override_usage = "cargo measure collect-speed [DIR] [SMALL] [LARGE]")]
+    CollectSpeed(ExampleArgs),
+    /// Durable commits and point reads of the metadata engines.
+    #[command(
+        override_usage = "cargo measure commit-rate [--dir DIR] [--seconds N] \
+                          [--clients 1,8,32,128] [--values 250,4096] [--object] ENGINE...",
+        after_help = "An engine is loop, lsm, raft:1, raft:3, raft:5, postgres://... or etcd://..."
+    )]
+    CommitRate(ExampleArgs),
+    /// The repair of one drive in the object engine, with and without clients.
+    #[command(override_usage = "cargo measure repair-speed [DIR] [SMALL] [LARGE] [LARGE_MIB]")]
+    RepairSpeed(ExampleArgs),
+    /// Scrub and compaction of one drive.
+    #[command(override_usage = "cargo measure scrub-speed DIR [MIB]")]
+    ScrubSpeed(ExampleArgs),
+    /// How the load of one table divides among MongoDB shards. Needs root.
+    #[command(
+        override_usage = "cargo measure shard-rate [--binary BINARY] STORE... \
+                          [--rows put,get,index,bucket,cold] [--cap CORES] [--seconds N] \
+                          [--rounds N] [--connections N]",
+        after_help = "A store is a number of MongoDB shards, postgres or embedded."
+    )]
+    ShardRate {
+        /// The binary to measure; give it before the stores. [default: built in the release profile]
+        #[arg(long, env = "UNDERCROFT_BINARY")]
+        binary: Option<PathBuf>,
+        #[command(flatten)]
+        example: ExampleArgs,
+    },
+    /// Bundles, snapshots and Select, against MinIO.
+    Datasets(ScriptArgs),
+    /// Events and replication, against MinIO.
+    Feeds(ScriptArgs),
+    /// `undercroft mirror`, against mc and rclone.
+    Mirror(ScriptArgs),
+}
+
+impl BenchmarkProgram {
+    pub(super) fn run(&self, root: &Path) -> anyhow::Result<()> {
+        match self {
+            Self::BlobSpeed(example) => execute(&mut example.command(root, "blob_speed")),
+            Self::CarrierCost(example) => execute(&mut example.command(root, "carrier_cost")),
+            Self::CollectSpeed(example) => execute(&mut example.command(root, "collect_speed")),
+            Self::CommitRate(example) => execute(&mut example.command(root, "commit_rate")),
+            Self::RepairSpeed(example) => execute(&mut example.command(root, "repair_speed")),
+            Self::ScrubSpeed(example) => execute(&mut example.command(root, "scrub_speed")),
+            Self::ShardRate { binary, example } => {
+                let binary = server_binary(root, binary.as_deref())?;
+                execute(example.command(root, "shard_rate").env("UNDERCROFT_BINARY", binary))
+            }
+            Self::Datasets(script) => script.run(root, "datasets_bench.py"),
+            Self::Feeds(script) => script.run(root, "feeds_bench.py"),
+            Self::Mirror(script) => script.run(root, "mirror_bench.py"),
+        }
+    }
+}
+
+#[derive(Args)]
+pub(super) struct ExampleArgs {
+    #[arg(trailing_var_arg = true, allow_hyphen_values = true, hide = true)]
+    arguments: Vec<String>,
+}
+
+impl ExampleArgs {
+    fn command(&self, root: &Path, name: &str) -> Command {
+        let mut command = cargo_release(root, "run");
+        command.args(["--package", "measure", "--example", name, "--"]).args(&self.arguments);
+        command
+    }
+}
+
+#[derive(Args)]
+pub(super) struct ScriptArgs {
+    /// The binary to measure. [default: built in the release profile]
+    #[arg(long)]
+    binary: Option<PathBuf>,
+    /// The directory for the servers' data; made, and removed after a successful run.
+    #[arg(long, default_value = "target/measure")]
+    dir: PathBuf,
+}
+
+impl ScriptArgs {
+    fn run(&self, root: &Path, name: &str) -> anyhow::Result<()> {
+        let dir = root.join(&self.dir);
+        ensure!(!dir.exists(), "{} exists: remove it or name another --dir", dir.display());
+        let python = root.join(".venv/bin/python");
+        ensure!(python.exists(), "{} is missing: run `cargo xtask setup`", python.display());
+        let binary = server_binary(root, self.binary.as_deref())?;
+        std::fs::create_dir_all(&dir).with_context(|| format!("cannot make {}", dir.display()))?;
+
+        let clients = root.join(CLIENTS_DIR);
+        let mut command = Command::new(python);
+        command.arg(clients.join("benchmarks").join(name)).arg(binary).current_dir(&dir);
+        command.env("PYTHONPATH", clients).env("AWS_EC2_METADATA_DISABLED", "true");
+        execute(&mut command)
+            .with_context(|| format!("{name} left its files in {}", dir.display()))?;
+        std::fs::remove_dir_all(&dir).with_context(|| format!("cannot remove {}", dir.display()))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeSet;
+
+    use clap::{CommandFactory as _, Parser as _};
+
+    use super::*;
+    use crate::MeasureCommand;
+    use crate::tools::workspace_root;
+
+    fn file_names(dir: &Path) -> Vec<String> {
+        let entries = std::fs::read_dir(dir).unwrap();
+        entries.map(|entry| entry.unwrap().file_name().into_string().unwrap()).collect()
+    }
+
+    #[test]
+    fn the_help_lists_every_example_and_script() {
+        MeasureCommand::command().debug_assert();
+        let root = workspace_root();
+        let mut found = BTreeSet::new();
+        for name in file_names(&root.join("crates/testing/measure/examples")) {
+            found.insert(name.trim_end_matches(".rs").replace('_', "-"));
+        }
+        for name in file_names(&root.join(CLIENTS_DIR).join("benchmarks")) {
+            found.extend(name.strip_suffix("_bench.py").map(str::to_owned));
+        }
+        let command = MeasureCommand::command();
+        let listed = command.get_subcommands().map(|program| program.get_name().to_owned());
+        assert_eq!(listed.collect::<BTreeSet<_>>(), found);
+    }
+
+    #[test]
+    fn an_example_receives_its_flags() {
+        let words = ["measure", "commit-rate", "--dir", "here", "lsm"];
+        let parsed = MeasureCommand::try_parse_from(words).unwrap();
+        let Some(BenchmarkProgram::CommitRate(example)) = parsed.program else {
+            panic!("another benchmark");
+        };
+        assert_eq!(example.arguments, ["--dir", "here", "lsm"]);
+    }
+
+    #[test]
+    fn the_options_of_the_tables_exclude_a_program() {
+        assert!(MeasureCommand::try_parse_from(["measure", "--rounds=1"]).is_ok());
+        assert!(MeasureCommand::try_parse_from(["measure", "--rounds=1", "feeds"]).is_err());
+    }
+}
