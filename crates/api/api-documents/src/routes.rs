@@ -166,8 +166,7 @@ fn operation(endpoint: &Endpoint) -> Value {
 
 /// A page for people, without scripts.
 pub(super) fn page(version: &str) -> String {
-    let escape =
-        |text: &str| text.replace('&', "&amp;").replace('<', "&lt;").replace('"', "&quot;");
+    let escape = |text: &str| xml::EscapeStyle::Quoted.escape(text);
     let row = |endpoint: &Endpoint| {
         let query = endpoint
             .query

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 
 use front::signature::Service;
-use quick_xml::escape::escape;
 use serde_json::{Map, Value, json};
+use xml::EscapeStyle;
 
 use crate::error::ApiResult;
 
@@ -88,7 +88,7 @@ impl XmlForm<'_> {
             Value::Object(fields) => {
                 fields.iter().map(|(name, value)| self.field(name, value)).collect()
             }
-            Value::String(text) => escape(text).into_owned(),
+            Value::String(text) => EscapeStyle::Entities.escape(text),
             other => other.to_string(),
         }
     }

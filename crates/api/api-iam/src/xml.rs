@@ -2,9 +2,8 @@
 
 use std::fmt::Display;
 
-use time::OffsetDateTime;
-use time::format_description::well_known::Rfc3339;
 use types::{UnixMillis, percent};
+use xml::EscapeStyle;
 
 /// A sequence of elements.
 #[derive(Debug, Default)]
@@ -26,9 +25,7 @@ impl Xml {
 
     /// In whole seconds, as AWS writes it.
     pub(crate) fn time(self, name: &str, at: UnixMillis) -> Self {
-        let seconds = i64::try_from(at.seconds()).unwrap_or(i64::MAX);
-        let time = OffsetDateTime::from_unix_timestamp(seconds).ok();
-        self.optional(name, time.and_then(|time| time.format(&Rfc3339).ok()).as_deref())
+        self.optional(name, at.to_rfc3339_seconds().as_deref())
     }
 
     /// A policy, which IAM percent-encodes.
@@ -73,18 +70,7 @@ impl Xml {
 
     fn escaped(self, name: &str, value: &dyn Display) -> Self {
         let mut xml = self.tag("<", name);
-        for c in value.to_string().chars() {
-            match c {
-                '<' => xml.0.push_str("&lt;"),
-                '>' => xml.0.push_str("&gt;"),
-                '&' => xml.0.push_str("&amp;"),
-                '\r' => xml.0.push_str("&#13;"),
-                '\t' | '\n' => xml.0.push(c),
-                // XML cannot hold these, not even as references.
-                '\0'..='\u{1f}' | '\u{fffe}' | '\u{ffff}' => xml.0.push('\u{fffd}'),
-                _ => xml.0.push(c),
-            }
-        }
+        EscapeStyle::Iam.append(&mut xml.0, &value.to_string());
         xml.tag("</", name)
     }
 }

@@ -12,6 +12,7 @@ use runtime::Claimant;
 use tenancy::policy::KeyValues;
 use tenancy::{AclUse, Principal, RequestContext};
 use types::{BucketName, ObjectKey, PartNumber, UploadId};
+use xml::Element;
 
 use crate::address::{Target, clip};
 use crate::body::{RequestBody, Wire};
@@ -25,7 +26,6 @@ use crate::ops::Operation;
 use crate::pages::Place;
 use crate::query::Query;
 use crate::request_checks::{Admitted, Payload};
-use crate::xml::Element;
 
 /// What all requests share.
 pub(crate) struct Shared {

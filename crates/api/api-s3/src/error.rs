@@ -5,8 +5,7 @@ use std::borrow::Cow;
 
 use http::StatusCode;
 use http::header::HeaderName;
-
-use crate::xml::Writer;
+use xml::Writer;
 
 macro_rules! codes {
     ($($name:ident = $status:literal $text:literal $message:literal;)*) => {

@@ -51,7 +51,6 @@ mod service;
 mod telemetry;
 mod veeam;
 mod website;
-mod xml;
 mod xml_shape;
 
 pub use config::{FeedServices, S3Config, S3Limits, WebsiteConfig};

@@ -4,6 +4,7 @@
 use http::{StatusCode, header};
 use objects::{BucketCapacity, ChecksumAlgorithm, ChecksumValue, GetError, GetRequest};
 use tenancy::action::GetObject;
+use xml::Writer;
 
 use crate::call::Call;
 use crate::dates::http_date;
@@ -12,7 +13,6 @@ use crate::features::permission;
 use crate::mapping;
 use crate::ops::Operation;
 use crate::reply::{Reply, ReplyBody};
-use crate::xml::Writer;
 
 const FOLDER: &str = ".system-d26a9498-cb7c-4a87-a44a-8ae204f5ba6c/";
 

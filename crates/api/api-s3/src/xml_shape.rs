@@ -1,6 +1,6 @@
 //! Validates an XML document against a table of its elements, and copies it without the white space between them.
 
-use crate::xml::{Element, Malformed, Writer};
+use xml::{Element, Malformed, Writer};
 
 /// An element of a document.
 pub(crate) struct ElementShape {

@@ -11,7 +11,7 @@ use runtime::Clock;
 
 use crate::discard::DiscardSwitch;
 use crate::payload::Payload;
-use crate::{Credentials, Endpoint, Failure, xml};
+use crate::{Credentials, Endpoint, Failure};
 use s3_client::sign::{EMPTY_SHA256, Signer, UNSIGNED_PAYLOAD, Unsigned, stamp};
 
 /// Most bytes kept of a reply that is read into memory; a page of a listing is well below.
@@ -132,7 +132,8 @@ impl Connection {
             return Ok(reply);
         }
         let text = String::from_utf8_lossy(&reply.bytes);
-        let code = xml::text_of(&text, "Code").or_else(|| json_code(&text)).unwrap_or_default();
+        let code =
+            xml::scan::text_of(&text, "Code").or_else(|| json_code(&text)).unwrap_or_default();
         // What a stranger sends goes into a report only if it looks like a code.
         let plain = code.len() <= 64 && code.bytes().all(|b| b.is_ascii_alphanumeric());
         let code = if plain { code } else { String::new() };

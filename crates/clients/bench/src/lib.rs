@@ -19,7 +19,6 @@ mod report;
 mod run;
 mod store;
 mod tables;
-mod xml;
 
 pub use config::{InvalidText, Operation, S3BenchConfig};
 pub use endpoint::{Endpoint, InvalidEndpoint};

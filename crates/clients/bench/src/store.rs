@@ -4,9 +4,9 @@ use std::ops::Range;
 
 use http::Method;
 
+use crate::Failure;
 use crate::connection::{Call, Connection, Take};
 use crate::payload::Payload;
-use crate::{Failure, xml};
 use s3_client::sign::encode;
 
 /// Keys asked for in one page of a listing.
@@ -95,7 +95,7 @@ impl Store {
     pub(crate) async fn create_upload(&mut self, key: String) -> Result<UploadName, Failure> {
         let call = Call { query: "uploads=".to_owned(), ..self.object_call(Method::POST, &key) };
         let reply = self.connection.call(&call, Take::Bytes).await?;
-        let id = xml::text_of(&String::from_utf8_lossy(&reply.bytes), "UploadId");
+        let id = xml::scan::text_of(&String::from_utf8_lossy(&reply.bytes), "UploadId");
         let id = id.ok_or(Failure::WrongUploadReply)?;
         Ok(UploadName { key, query: format!("uploadId={}", encode(&id, false)) })
     }
@@ -154,15 +154,15 @@ impl Store {
         let call = Call { method: Method::GET, path, query, ..Call::default() };
         let reply = self.connection.call(&call, Take::Bytes).await?;
         let text = str::from_utf8(&reply.bytes).map_err(|_| Failure::WrongListing)?;
-        let next = match xml::text_of(text, "IsTruncated").as_deref() {
+        let next = match xml::scan::text_of(text, "IsTruncated").as_deref() {
             Some("false") => None,
             Some("true") => {
-                let token = xml::text_of(text, "NextContinuationToken");
+                let token = xml::scan::text_of(text, "NextContinuationToken");
                 Some(token.ok_or(Failure::WrongListing)?)
             }
             _ => return Err(Failure::WrongListing),
         };
-        Ok(Page { keys: xml::count(text, "Key"), next, len: reply.len })
+        Ok(Page { keys: xml::scan::count(text, "Key"), next, len: reply.len })
     }
 
     async fn on_bucket(&mut self, method: Method, body: Payload) -> Result<(), Failure> {

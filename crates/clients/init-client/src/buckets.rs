@@ -138,7 +138,7 @@ async fn set_anonymous(place: &RemotePlace<'_>, access: AnonymousAccess) -> anyh
 /// A rule that the bucket has already is not added again.
 async fn add_event(line: &CommandLine, place: &RemotePlace<'_>, arn: &str) -> anyhow::Result<()> {
     line.allow(&["event", "prefix", "suffix", "p", "ignore-existing"])?;
-    let escape = |text: &str| text.replace('&', "&amp;").replace('<', "&lt;");
+    let escape = |text: &str| xml::EscapeStyle::Minimal.escape(text);
     let mut rule = format!("<Queue>{}</Queue>", escape(arn));
     for word in line.value(&["event"]).unwrap_or("put,delete,get").split(',') {
         let (_, event) = EVENTS

@@ -7,6 +7,7 @@ use tenancy::EmailAddress;
 use tenancy::policy::acl::{Acl, GRANTS_MAX, Grant, Grantee, ObjectOwnership, Permission};
 use tenancy::sharing::BucketSharing;
 use types::AccountId;
+use xml::{Element, Writer};
 
 use crate::address::clip;
 use crate::call::{Call, check_checksum};
@@ -14,7 +15,6 @@ use crate::error::{ApiError, ApiResult, Code};
 use crate::headers::{checksum_value, only_header};
 use crate::mapping;
 use crate::reply::Reply;
-use crate::xml::{Element, Writer};
 
 const HEADER: &str = "x-amz-acl";
 /// Room for [`GRANTS_MAX`] grants with display names and indentation.

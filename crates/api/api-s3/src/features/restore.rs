@@ -2,11 +2,11 @@
 
 use http::HeaderMap;
 use objects::{ArchiveError, Restore};
+use xml::Writer;
 
 use crate::dates::{http_date, iso8601};
 use crate::error::{ApiError, Code};
 use crate::reply::Reply;
-use crate::xml::Writer;
 
 pub(crate) fn describe(reply: &mut Reply, restore: Option<&Restore>) {
     let value = match restore {

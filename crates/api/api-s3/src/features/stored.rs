@@ -3,11 +3,11 @@
 use objects::{StoredSetting, StoredSettingError};
 use tenancy::action;
 use types::limits::OBJECT_KEY_MAX_BYTES;
+use xml::Element;
 
 use crate::address::clip;
 use crate::error::{ApiError, ApiResult, Code};
 use crate::mapping;
-use crate::xml::Element;
 use crate::xml_shape::ElementContent::{Either, Fields, Several, Text, Word};
 use crate::xml_shape::ElementShape;
 

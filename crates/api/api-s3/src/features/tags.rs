@@ -2,6 +2,7 @@
 
 use objects::Tags;
 use tenancy::action::PutObjectTagging;
+use xml::{Element, Malformed, Writer};
 
 use super::permission;
 use crate::address::clip;
@@ -10,7 +11,6 @@ use crate::error::{ApiError, ApiResult, Code};
 use crate::headers::only_header;
 use crate::query::{Query, encode_url};
 use crate::reply::Reply;
-use crate::xml::{Element, Malformed, Writer};
 
 /// The most tags of an object.
 pub(crate) const OBJECT_TAGS_MAX: usize = 10;

@@ -12,6 +12,7 @@ use std::pin::pin;
 use futures::future::{Either, select};
 use http::{HeaderMap, HeaderName, HeaderValue, header};
 use tenancy::Principal;
+use xml::Element;
 
 use self::policy::{ANY_LENGTH, FormPolicy};
 use crate::address::{Target, clip, parse_key};
@@ -21,7 +22,6 @@ use crate::error::{ApiError, ApiResult, Code};
 use crate::features::tags;
 use crate::headers::only_header;
 use crate::query::encode_url;
-use crate::xml::Element;
 use crate::{mapping, not_implemented};
 
 pub(crate) use reader::{FormFields, FormReader, read_whole};

@@ -3,6 +3,7 @@
 use http::StatusCode;
 use tenancy::action;
 use tenancy::policy::acl::{Acl, Grantee, ObjectOwnership};
+use xml::Writer;
 
 use super::strict_document::{self, fields, text};
 use crate::call::Call;
@@ -10,7 +11,6 @@ use crate::error::{ApiError, ApiResult, Code};
 use crate::features::acl::{self, RequestedAcl};
 use crate::mapping;
 use crate::reply::Reply;
-use crate::xml::Writer;
 
 const ROOT: &str = "OwnershipControls";
 const DOCUMENT_MAX_BYTES: usize = 4096;

@@ -7,6 +7,7 @@ use tenancy::action::{self, Action};
 use tenancy::policy::{Policy, PolicyKind};
 use tenancy::{Authorized, BucketRef};
 use types::BucketName;
+use xml::Writer;
 
 use super::strict_document::verify;
 use crate::call::Call;
@@ -14,7 +15,6 @@ use crate::error::{ApiError, ApiResult, Code};
 use crate::features::dialect;
 use crate::mapping;
 use crate::reply::Reply;
-use crate::xml::Writer;
 
 /// AWS's limit. It does not count the white space between the elements.
 const POLICY_MAX_BYTES: usize = 20 * 1024;

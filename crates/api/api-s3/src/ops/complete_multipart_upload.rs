@@ -3,6 +3,7 @@
 use http::{HeaderMap, header};
 use objects::{ChecksumAlgorithm, ChecksumValue, CompleteRequest, CompletedPart};
 use types::{PartNumber, limits};
+use xml::{Element, Malformed, Writer};
 
 use super::object_reply::{checksum_elements, checksum_text};
 use crate::address::{Domains, Target};
@@ -13,7 +14,6 @@ use crate::headers::{
 };
 use crate::query::encode_url;
 use crate::reply::Reply;
-use crate::xml::{Element, Malformed, Writer};
 use crate::{features, mapping};
 
 /// Room for 10,000 parts, each with an ETag and a SHA-512.

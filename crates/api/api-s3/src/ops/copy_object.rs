@@ -5,6 +5,7 @@ use tenancy::action::{
     GetObject, GetObjectTagging, GetObjectVersionTagging, PutObject, PutObjectTagging,
 };
 use types::AccountId;
+use xml::Writer;
 
 use super::object_reply::checksum_text;
 use crate::address::clip;
@@ -19,7 +20,6 @@ use crate::headers::{
     read_conditions, storage_class, website_redirect, write_conditions,
 };
 use crate::reply::Reply;
-use crate::xml::Writer;
 use crate::{copy_source, features, mapping};
 
 pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {

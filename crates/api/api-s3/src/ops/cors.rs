@@ -3,13 +3,13 @@
 use bucket_web::{CorsRule, CorsRules};
 use http::StatusCode;
 use tenancy::action::{GetBucketCors, PutBucketCors};
+use xml::{Element, Writer};
 
 use super::strict_document;
 use crate::call::Call;
 use crate::error::{ApiError, ApiResult, Code};
 use crate::mapping;
 use crate::reply::Reply;
-use crate::xml::{Element, Writer};
 use crate::xml_shape::ElementContent::{Fields, Text};
 use crate::xml_shape::ElementShape;
 

@@ -9,6 +9,7 @@ use tenancy::action::{self, Action, CreateBucket, Unconditional};
 use tenancy::policy::KeyValues;
 use tenancy::policy::acl::{Acl, ObjectOwnership};
 use tenancy::sharing::BucketAccess;
+use xml::{Element, Malformed};
 
 use super::bucket_acl::parse_ownership;
 use super::strict_document::fields;
@@ -19,7 +20,6 @@ use crate::features::tags::{self, DOCUMENT_MAX_BYTES};
 use crate::features::{dialect, snapshot};
 use crate::headers::only_header;
 use crate::reply::Reply;
-use crate::xml::{Element, Malformed};
 use crate::{address, condition_keys, mapping};
 
 const LOCK_HEADER: &str = "x-amz-bucket-object-lock-enabled";

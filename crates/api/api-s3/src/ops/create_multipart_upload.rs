@@ -2,6 +2,7 @@
 
 use http::HeaderMap;
 use objects::{ChecksumAlgorithm, ChecksumKind, NewUpload};
+use xml::Writer;
 
 use crate::call::Call;
 use crate::condition_keys::KeyScope;
@@ -11,7 +12,6 @@ use crate::headers::{
     storage_class,
 };
 use crate::reply::Reply;
-use crate::xml::Writer;
 use crate::{features, mapping};
 
 pub(super) async fn run(call: Call) -> ApiResult<Reply> {

@@ -4,6 +4,7 @@ use http::HeaderMap;
 use objects::{DeleteConditions, EtagCondition, VersionName};
 use tenancy::action::{DeleteObject, DeleteObjectVersion};
 use types::limits;
+use xml::{Element, Malformed, Writer};
 
 use super::delete_object::{DeleteTarget, authorize};
 use crate::address::parse_key;
@@ -13,7 +14,6 @@ use crate::error::{ApiError, ApiResult, Code};
 use crate::features::version;
 use crate::headers::checksum_value;
 use crate::reply::{BatchDelete, Reply};
-use crate::xml::{Element, Malformed, Writer};
 
 /// Room for 1000 keys of 1024 bytes, each character escaped.
 const DOCUMENT_MAX_BYTES: usize = 8 << 20;

@@ -3,6 +3,7 @@
 use http::StatusCode;
 use objects::BucketEncryption;
 use tenancy::action;
+use xml::{Element, Writer};
 
 use super::strict_document::{self, fields};
 use crate::call::Call;
@@ -10,7 +11,6 @@ use crate::error::{ApiError, ApiResult, Code};
 use crate::features::encryption::{AES256, AWS_KMS, AWS_KMS_DSSE, no_dual_layer};
 use crate::mapping;
 use crate::reply::Reply;
-use crate::xml::{Element, Writer};
 
 const ROOT: &str = "ServerSideEncryptionConfiguration";
 const DEFAULT: &str = "ApplyServerSideEncryptionByDefault";

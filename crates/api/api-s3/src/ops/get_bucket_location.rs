@@ -1,11 +1,11 @@
 //! GetBucketLocation: the region, or nothing for `us-east-1`, as ever.
 
 use tenancy::action::GetBucketLocation;
+use xml::Writer;
 
 use crate::call::Call;
 use crate::error::ApiResult;
 use crate::reply::Reply;
-use crate::xml::Writer;
 
 pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     call.may_bucket::<GetBucketLocation>().await?;

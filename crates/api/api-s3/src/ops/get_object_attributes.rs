@@ -4,6 +4,7 @@ use http::{HeaderMap, header};
 use objects::{ObjectAttributes, PartsAfter};
 use tenancy::action;
 use types::limits;
+use xml::Writer;
 
 use super::object_reply::checksum_elements;
 use crate::address::clip;
@@ -14,7 +15,6 @@ use crate::features::{encryption, version};
 use crate::headers::{checksum_element, only_header, read_conditions};
 use crate::mapping;
 use crate::reply::Reply;
-use crate::xml::Writer;
 
 const ATTRIBUTES: &str = "x-amz-object-attributes";
 

@@ -3,6 +3,7 @@
 use http::StatusCode;
 use inventory::{INVENTORY_FIELDS, Inventories, InventoryConfig, InventoryError, InventoryFormat};
 use tenancy::action::{GetInventoryConfiguration, PutInventoryConfiguration};
+use xml::{Element, Writer};
 
 use super::strict_document::{self, fields, text};
 use crate::address::{clip, parse_bucket};
@@ -11,7 +12,6 @@ use crate::error::{ApiError, ApiResult, Code};
 use crate::features::stored;
 use crate::mapping;
 use crate::reply::Reply;
-use crate::xml::{Element, Writer};
 
 const ROOT: &str = "InventoryConfiguration";
 const BUCKET_ARN: &str = "arn:aws:s3:::";

@@ -6,6 +6,7 @@ use http::{HeaderMap, StatusCode};
 use lifecycle::{InvalidRules, LifecycleRules, RuleFault, TransitionMinimum};
 use objects::PutLifecycleError;
 use tenancy::action::{GetLifecycleConfiguration, PutLifecycleConfiguration};
+use xml::Element;
 
 use crate::call::Call;
 use crate::error::{ApiError, ApiResult, Code};
@@ -13,7 +14,6 @@ use crate::features::dialect;
 use crate::headers::only_header;
 use crate::mapping;
 use crate::reply::Reply;
-use crate::xml::Element;
 
 /// Room for the largest valid configuration, indented.
 const DOCUMENT_MAX_BYTES: usize = 2 << 20;

@@ -2,6 +2,7 @@
 
 use tenancy::action::{GetBucketLocation, ListAllMyBuckets, ListBucket};
 use types::BucketName;
+use xml::Writer;
 
 use super::listing::{Token, owner, parse_limit};
 use crate::call::Call;
@@ -11,7 +12,6 @@ use crate::error::ApiResult;
 use crate::features::dialect;
 use crate::mapping;
 use crate::reply::Reply;
-use crate::xml::Writer;
 
 /// Most buckets in a page; also the page when the caller does not say.
 const PAGE_MAX: usize = 10_000;

@@ -3,6 +3,7 @@
 use objects::UploadsRequest;
 use tenancy::action::ListBucketMultipartUploads;
 use types::UploadId;
+use xml::Writer;
 
 use super::listing::{Listing, checksum, owner, parse_position};
 use crate::address::clip;
@@ -11,7 +12,6 @@ use crate::dates::iso8601;
 use crate::error::{ApiError, ApiResult};
 use crate::features::acl;
 use crate::reply::Reply;
-use crate::xml::Writer;
 
 pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     let listing = Listing::read(&call, "max-uploads")?;

@@ -3,6 +3,7 @@
 use objects::{ListedVersion, VersionEntry, VersionName, VersionsRequest};
 use tenancy::BucketRef;
 use tenancy::action::ListBucketVersions;
+use xml::Writer;
 
 use super::listed_metadata::hide_forbidden;
 use super::listing::{Listing, owner, parse_position};
@@ -12,7 +13,6 @@ use crate::error::{ApiError, ApiResult};
 use crate::features::version;
 use crate::query::Query;
 use crate::reply::Reply;
-use crate::xml::Writer;
 
 pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     let listing = Listing::read(&call, "max-keys")?.with_metadata(&call.query);

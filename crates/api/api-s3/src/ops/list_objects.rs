@@ -1,11 +1,12 @@
 //! ListObjects, the first version: `marker` and `NextMarker`.
 
+use xml::Writer;
+
 use super::listing::{Listing, parse_position};
 use crate::call::Call;
 use crate::error::ApiResult;
 use crate::features::snapshot;
 use crate::reply::Reply;
-use crate::xml::Writer;
 
 pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     let listing = Listing::read(&call, "max-keys")?;

@@ -1,12 +1,13 @@
 //! ListObjectsV2: opaque continuation tokens.
 
+use xml::Writer;
+
 use super::listed_metadata::hide_forbidden;
 use super::listing::{Listing, Token, parse_position};
 use crate::call::Call;
 use crate::error::ApiResult;
 use crate::features::snapshot;
 use crate::reply::Reply;
-use crate::xml::Writer;
 
 pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     let listing = Listing::read(&call, "max-keys")?.with_metadata(&call.query);

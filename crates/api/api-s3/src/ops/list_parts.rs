@@ -2,6 +2,7 @@
 
 use tenancy::action::ListMultipartUploadParts;
 use types::limits;
+use xml::Writer;
 
 use super::listing::{Encoding, checksum, parse_limit};
 use crate::call::Call;
@@ -11,7 +12,6 @@ use crate::features::{acl, expiration};
 use crate::headers::checksum_element;
 use crate::mapping;
 use crate::reply::Reply;
-use crate::xml::Writer;
 
 pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     let encoding = Encoding::read(&call.query)?;

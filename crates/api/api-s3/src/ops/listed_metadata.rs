@@ -7,6 +7,7 @@ use tenancy::action::{
 };
 use tenancy::{ObjectRef, Requester};
 use types::{StorageClass, percent};
+use xml::Writer;
 
 use crate::call::Call;
 use crate::condition_keys::KeyScope;
@@ -14,7 +15,6 @@ use crate::dates::iso8601_millis;
 use crate::error::ApiResult;
 use crate::features::lock;
 use crate::mapping;
-use crate::xml::Writer;
 
 /// With the largest metadata, a page of this many objects fits its place in memory.
 pub(super) const PAGE_MAX: usize = 250;

@@ -7,6 +7,7 @@ use objects::{
 };
 use tenancy::BucketRef;
 use types::{AccountId, BucketName, UnixMillis, limits};
+use xml::Writer;
 
 use super::listed_metadata;
 use crate::address::clip;
@@ -18,7 +19,6 @@ use crate::headers::{checksum_kind_name, checksum_name};
 use crate::mapping;
 use crate::query::{Query, encode_url};
 use crate::reply::Reply;
-use crate::xml::Writer;
 
 /// The parameters that the listings of objects, versions and uploads share.
 pub(super) struct Listing {

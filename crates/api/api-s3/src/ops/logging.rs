@@ -6,6 +6,7 @@ use tenancy::Refusal;
 use tenancy::action::{GetBucketLogging, PutBucketLogging};
 use tenancy::policy::acl::{GRANTS_MAX, ObjectOwnership, Permission};
 use types::{AccountId, BucketName};
+use xml::{Element, Writer};
 
 use super::strict_document::{self, fields, text};
 use crate::address::clip;
@@ -14,7 +15,6 @@ use crate::error::{ApiError, ApiResult, Code};
 use crate::features::acl::{self, RequestedAcl};
 use crate::mapping;
 use crate::reply::Reply;
-use crate::xml::{Element, Writer};
 
 const ROOT: &str = "BucketLoggingStatus";
 const DOCUMENT_MAX_BYTES: usize = 64 << 10;

@@ -5,13 +5,13 @@ use events::EventError;
 use http::StatusCode;
 use tenancy::action::{GetBucketNotification, PutBucketNotification};
 use types::ErrorKind;
+use xml::{Element, Writer};
 
 use super::strict_document;
 use crate::call::Call;
 use crate::error::{ApiError, ApiResult, Code};
 use crate::mapping;
 use crate::reply::Reply;
-use crate::xml::{Element, Writer};
 use crate::xml_shape::ElementContent::{self, Fields, Text};
 use crate::xml_shape::ElementShape;
 

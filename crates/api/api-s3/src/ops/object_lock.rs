@@ -4,6 +4,7 @@ use http::StatusCode;
 use objects::{DefaultRetention, Failure, LockError, Retention, RetentionPeriod};
 use tenancy::action;
 use types::UnixMillis;
+use xml::{Element, Writer};
 
 use super::strict_document::{self, fields, text};
 use crate::call::Call;
@@ -15,7 +16,6 @@ use crate::features::permission;
 use crate::headers::only_header;
 use crate::mapping;
 use crate::reply::Reply;
-use crate::xml::{Element, Writer};
 
 const DOCUMENT_MAX_BYTES: usize = 16 * 1024;
 const DAYS_MAX: u32 = 36_500;

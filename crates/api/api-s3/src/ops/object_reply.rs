@@ -4,6 +4,7 @@ use http::StatusCode;
 use http::header::{self, HeaderName, HeaderValue};
 use objects::{ObjectHeaders, ObjectInfo, StoredChecksum, WriteResult};
 use types::{AccountId, StorageClass};
+use xml::Writer;
 
 use crate::address::clip;
 use crate::call::Call;
@@ -15,7 +16,6 @@ use crate::headers::{
 };
 use crate::query::Query;
 use crate::reply::Reply;
-use crate::xml::Writer;
 
 /// 200 for what a write made.
 pub(super) fn written(call: &Call, owner: AccountId, result: &WriteResult) -> Reply {

@@ -11,6 +11,7 @@ use objects::{
 };
 use tenancy::action::PutObject;
 use types::AccountId;
+use xml::Writer;
 
 use super::object_reply::{quoted, written};
 use crate::call::Call;
@@ -19,7 +20,6 @@ use crate::form::{FormFields, FormUpload};
 use crate::headers::{checksum_value, content_md5, named_algorithm, object_headers, storage_class};
 use crate::query::encode_url;
 use crate::reply::Reply;
-use crate::xml::Writer;
 use crate::{features, mapping};
 
 pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {

@@ -5,6 +5,7 @@ use tenancy::Authorized;
 use tenancy::action::{self, Action};
 use tenancy::policy::acl::PublicAccessBlock;
 use types::AccountId;
+use xml::{Element, Writer};
 
 use super::strict_document::{self, fields, text};
 use crate::call::Call;
@@ -13,7 +14,6 @@ use crate::headers::expected_owner;
 use crate::mapping;
 use crate::reply::Reply;
 use crate::s3_control::ACCOUNT_HEADER;
-use crate::xml::{Element, Writer};
 
 const ROOT: &str = "PublicAccessBlockConfiguration";
 const DOCUMENT_MAX_BYTES: usize = 4096;

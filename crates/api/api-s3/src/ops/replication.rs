@@ -6,6 +6,7 @@ use http::StatusCode;
 use objects::Failure;
 use tenancy::Authorized;
 use tenancy::action::{GetReplicationConfiguration, PutReplicationConfiguration};
+use xml::{Element, Writer};
 
 use super::strict_document;
 use crate::address::clip;
@@ -13,7 +14,6 @@ use crate::call::Call;
 use crate::error::{ApiError, ApiResult, Code};
 use crate::mapping;
 use crate::reply::Reply;
-use crate::xml::{Element, Writer};
 use crate::xml_shape::ElementContent::{self, Either, Fields, Text, Word};
 use crate::xml_shape::ElementShape;
 

@@ -5,6 +5,7 @@ use objects::{BUCKET_TAGS_MAX, TagBucketError};
 use tenancy::action::{Action, S3ListTagsForResource, S3TagResource, S3UntagResource};
 use tenancy::policy::KeyValues;
 use tenancy::{Authorized, BucketRef};
+use xml::Writer;
 
 use super::strict_document::{self, fields};
 use crate::call::Call;
@@ -15,7 +16,6 @@ use crate::headers::expected_owner;
 use crate::mapping;
 use crate::reply::Reply;
 use crate::s3_control::ACCOUNT_HEADER;
-use crate::xml::Writer;
 
 pub(super) async fn list_tags_for_resource(call: Call) -> ApiResult<Reply> {
     let proof = may_resource::<S3ListTagsForResource>(&call).await?;

@@ -5,6 +5,7 @@ use std::num::NonZeroU32;
 use http::StatusCode;
 use objects::Restore;
 use tenancy::action;
+use xml::Element;
 
 use super::strict_document::{self, fields};
 use crate::address::clip;
@@ -14,7 +15,6 @@ use crate::features::permission;
 use crate::features::version;
 use crate::mapping;
 use crate::reply::Reply;
-use crate::xml::Element;
 
 const DOCUMENT_MAX_BYTES: usize = 16 << 10;
 const DAYS_MAX: u32 = 36_500;

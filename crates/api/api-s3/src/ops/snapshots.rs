@@ -9,6 +9,7 @@ use tenancy::action::{
     CreateBucket, CreateBucketSnapshot, DeleteBucketSnapshot, ListBucketSnapshots,
 };
 use types::BucketId;
+use xml::Writer;
 
 use super::listing::owner;
 use crate::address::{clip, parse_bucket};
@@ -20,7 +21,6 @@ use crate::features::snapshot::{self, FORK_SNAPSHOT, SNAPSHOT, VERSION, WORK_IN_
 use crate::headers::only_header;
 use crate::mapping;
 use crate::reply::Reply;
-use crate::xml::Writer;
 
 pub(super) async fn create(call: Call) -> ApiResult<Reply> {
     let text = only_header(&call.headers, SNAPSHOT)?.unwrap_or_default();

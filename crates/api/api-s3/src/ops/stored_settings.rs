@@ -8,6 +8,7 @@ use tenancy::action::{
     PutAccelerateConfiguration, PutAnalyticsConfiguration, PutBucketRequestPayment,
     PutIntelligentTieringConfiguration, PutMetricsConfiguration,
 };
+use xml::{Element, Writer};
 
 use super::strict_document;
 use crate::call::Call;
@@ -15,7 +16,6 @@ use crate::error::{ApiError, ApiResult, Code};
 use crate::features::stored::{self, SettingForm};
 use crate::mapping;
 use crate::reply::Reply;
-use crate::xml::{Element, Writer};
 use crate::xml_shape::copy_children;
 
 const DOCUMENT_MAX_BYTES: usize = 32 << 10;

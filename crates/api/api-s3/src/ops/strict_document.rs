@@ -1,11 +1,11 @@
 //! Reads the documents of tags, locks and encryption. An element that is not expected is an error, so that no request is half understood.
 
 use http::HeaderMap;
+use xml::Element;
 
 use crate::call::{Call, Document, check_checksum};
 use crate::error::{ApiResult, Code};
 use crate::headers::checksum_value;
-use crate::xml::Element;
 
 /// The request's document with this root, verified against any digest that the request declares.
 pub(super) async fn read(call: &mut Call, root: &str, max_bytes: usize) -> ApiResult<Document> {

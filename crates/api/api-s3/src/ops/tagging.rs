@@ -3,6 +3,7 @@
 use http::StatusCode;
 use objects::{BUCKET_TAGS_MAX, Tags, VersionName};
 use tenancy::action;
+use xml::Writer;
 
 use super::strict_document::{self, fields};
 use crate::call::Call;
@@ -13,7 +14,6 @@ use crate::features::tags::{self, DOCUMENT_MAX_BYTES, OBJECT_TAGS_MAX};
 use crate::features::version;
 use crate::mapping;
 use crate::reply::Reply;
-use crate::xml::Writer;
 
 pub(super) async fn get_bucket_tagging(call: Call) -> ApiResult<Reply> {
     let proof = call.may_bucket::<action::GetBucketTagging>().await?;

@@ -2,11 +2,11 @@
 //! instead of a 501.
 
 use tenancy::action::GetBucketAbac;
+use xml::Writer;
 
 use crate::call::Call;
 use crate::error::ApiResult;
 use crate::reply::Reply;
-use crate::xml::Writer;
 
 pub(super) async fn get_bucket_abac(call: Call) -> ApiResult<Reply> {
     call.may_bucket::<GetBucketAbac>().await?;

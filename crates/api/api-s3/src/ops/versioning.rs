@@ -2,13 +2,13 @@
 
 use objects::{Versioning, VersioningError};
 use tenancy::action::{GetBucketVersioning, PutBucketVersioning};
+use xml::{Element, Writer};
 
 use super::strict_document::{self, fields, text};
 use crate::call::Call;
 use crate::error::{ApiError, ApiResult, Code};
 use crate::mapping;
 use crate::reply::Reply;
-use crate::xml::{Element, Writer};
 
 const ROOT: &str = "VersioningConfiguration";
 const DOCUMENT_MAX_BYTES: usize = 4 << 10;

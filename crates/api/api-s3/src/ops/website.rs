@@ -4,13 +4,13 @@ use bucket_web::{InvalidWebsite, RedirectTarget, RoutingRule, WebsiteRules};
 use http::StatusCode;
 use tenancy::action::{DeleteBucketWebsite, GetBucketWebsite, PutBucketWebsite};
 use types::limits::OBJECT_KEY_MAX_BYTES;
+use xml::{Element, Writer};
 
 use super::strict_document;
 use crate::call::Call;
 use crate::error::{ApiError, ApiResult, Code};
 use crate::mapping;
 use crate::reply::Reply;
-use crate::xml::{Element, Writer};
 use crate::xml_shape::ElementContent::{self, Fields};
 use crate::xml_shape::ElementShape;
 

@@ -2,10 +2,10 @@
 
 use http::StatusCode;
 use http::header::{self, HeaderValue};
+use xml::EscapeStyle;
 
 use crate::error::{ApiError, Code};
 use crate::reply::{Reply, ReplyBody};
-use crate::xml::escape;
 
 /// The server's own page for `error`. `of_document` is the error that kept the website's error document from being served.
 pub(super) fn render(error: &ApiError, of_document: Option<&ApiError>, request_id: &str) -> Reply {
@@ -52,7 +52,7 @@ fn write_list(html: &mut String, error: &ApiError, request_id: Option<&str>) {
         first.into_iter().chain(details).chain(request_id.map(|id| ("RequestId", id)))
     {
         html.push_str(&format!("<li>{name}: "));
-        escape(html, value);
+        EscapeStyle::S3.append(html, value);
         html.push_str("</li>\n");
     }
     html.push_str("</ul>\n");

@@ -8,7 +8,6 @@ mod sign_in;
 mod tables;
 mod tags;
 mod usage;
-mod xml;
 
 use crate::routes::MenuSection;
 

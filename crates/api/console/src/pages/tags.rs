@@ -2,14 +2,15 @@
 
 use std::collections::BTreeMap;
 
-use super::xml::XmlNode;
+use xml::Element;
+
 use crate::fields::Fields;
 use crate::problem::Problem;
 
 /// A key with its new value, or with none to remove it.
 pub(super) type TagChange<'a> = (&'a str, Option<&'a str>);
 
-pub(super) fn of(tagging: &XmlNode) -> BTreeMap<&str, &str> {
+pub(super) fn of(tagging: &Element) -> BTreeMap<&str, &str> {
     let tags = tagging.all("TagSet").flat_map(|set| &set.children);
     tags.map(|tag| (tag.at("Key"), tag.at("Value"))).collect()
 }
@@ -19,12 +20,12 @@ pub(super) fn typed(form: &Fields) -> Result<TagChange<'_>, Problem> {
 }
 
 /// The element `TagSet` after a change.
-pub(super) fn changed(tagging: &XmlNode, (key, value): TagChange<'_>) -> XmlNode {
+pub(super) fn changed(tagging: &Element, (key, value): TagChange<'_>) -> Element {
     let others = of(tagging).into_iter().filter(|(own, _)| *own != key);
     let tags = others.chain(value.map(|value| (key, value))).map(|(key, value)| {
-        XmlNode::branch("Tag", [XmlNode::leaf("Key", key), XmlNode::leaf("Value", value)])
+        Element::branch("Tag", [Element::leaf("Key", key), Element::leaf("Value", value)])
     });
-    XmlNode::branch("TagSet", tags)
+    Element::branch("TagSet", tags)
 }
 
 /// Names the field that S3's refusal speaks of.

@@ -8,11 +8,11 @@ use lifecycle::{
     NoncurrentTransition, RuleFilter, RuleTiming,
 };
 use types::StorageClass;
+use xml::{Element, Writer};
 
 use crate::address::clip;
 use crate::dates;
 use crate::error::{ApiError, ApiResult, Code};
-use crate::xml::{Element, Writer};
 
 pub(super) const ROOT: &str = "LifecycleConfiguration";
 

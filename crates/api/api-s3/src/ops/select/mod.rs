@@ -15,6 +15,7 @@ use http::{StatusCode, header};
 use runtime::Clock;
 use select::{SelectSink, SelectSource};
 use tokio::sync::mpsc;
+use xml::Element;
 
 use super::strict_document::verify;
 use crate::blocking::{self, BlockingBody};
@@ -23,7 +24,6 @@ use crate::error::{ApiError, ApiResult, Code};
 use crate::features::{encryption, snapshot};
 use crate::mapping;
 use crate::reply::{Reply, ReplyBody};
-use crate::xml::Element;
 
 /// The longest query, with each character escaped.
 const DOCUMENT_MAX_BYTES: usize = 2 << 20;

@@ -1,10 +1,10 @@
 //! The document of SelectObjectContent.
 
 use select::{CsvDialect, CsvHeader, InputFormat, OutputFormat, SelectRequest};
+use xml::Element;
 
 use crate::error::{ApiError, ApiResult, Code};
 use crate::ops::strict_document::{fields, text};
-use crate::xml::Element;
 
 fn invalid(message: impl Into<String>) -> ApiError {
     ApiError::with(Code::InvalidRequestParameter, message.into())

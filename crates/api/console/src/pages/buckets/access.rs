@@ -3,10 +3,10 @@
 use http::{Method, StatusCode};
 use serde_json::{Value, json};
 use types::percent;
+use xml::Element;
 
 use super::policy::PolicyDraft;
 use super::stored::{BucketStore, SettingKind, fingerprint, parse, unless_unset};
-use crate::pages::xml::XmlNode;
 use crate::problem::{Problem, UnlessDenied as _};
 use crate::reply::{Outcome, Reply};
 use crate::visit::Visit;
@@ -26,7 +26,7 @@ pub(super) async fn view(visit: &Visit, store: &BucketStore<'_>) -> Result<Value
     let [block, of_tenant] = [block, of_tenant].map(|root| root.as_ref().map(switches_of));
     let is_on = |switch| block.iter().chain(&of_tenant).any(|on| on.contains(&switch));
     let ownership = store.read(OWNERSHIP).await.unless_denied()?;
-    let is_enforced = |root: &XmlNode| root.at("Rule/ObjectOwnership") == "BucketOwnerEnforced";
+    let is_enforced = |root: &Element| root.at("Rule/ObjectOwnership") == "BucketOwnerEnforced";
     let acls_count = !is_on("IgnorePublicAcls") && !ownership.as_ref().is_some_and(is_enforced);
     let acl = if acls_count { store.read(ACL).await.unless_denied()? } else { None };
     let (prefixes, grants_more) = (policy.public_prefixes(), policy.grants_more());
@@ -55,21 +55,21 @@ pub(super) async fn view(visit: &Visit, store: &BucketStore<'_>) -> Result<Value
     }))
 }
 
-fn has_public_grant(acl: &XmlNode) -> bool {
+fn has_public_grant(acl: &Element) -> bool {
     let mut grants = acl.all("AccessControlList").flat_map(|list| &list.children);
     grants.any(|grant| grant.at("Grantee/URI").contains("/groups/global/"))
 }
 
-fn switches_of(block: &XmlNode) -> Vec<&'static str> {
+fn switches_of(block: &Element) -> Vec<&'static str> {
     SWITCHES.into_iter().filter(|switch| block.at(switch) == "true").collect()
 }
 
-fn block_with(is_on: impl Fn(&str) -> bool) -> XmlNode {
-    XmlNode::branch(BLOCK.1, SWITCHES.map(|name| XmlNode::leaf(name, &is_on(name).to_string())))
+fn block_with(is_on: impl Fn(&str) -> bool) -> Element {
+    Element::branch(BLOCK.1, SWITCHES.map(|name| Element::leaf(name, &is_on(name).to_string())))
 }
 
 /// `None` if it is unset or cannot be read: the page then rather calls a private bucket public than the reverse.
-async fn tenant_block(visit: &Visit, store: &BucketStore<'_>) -> Option<XmlNode> {
+async fn tenant_block(visit: &Visit, store: &BucketStore<'_>) -> Option<Element> {
     let call = store.client.object(Method::GET, "v20180820", "configuration/publicAccessBlock");
     let call = call.ok()?.header("x-amz-account-id", &visit.login().ok()?.who.account);
     parse(&Box::pin(call.bytes()).await.ok()?).ok()

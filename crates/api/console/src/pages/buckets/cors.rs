@@ -1,10 +1,10 @@
 //! The CORS rules of a bucket.
 
 use serde_json::{Value, json};
+use xml::Element;
 
 use super::general::{NUMBER_MAX, whole_number};
 use super::stored::{BucketStore, SettingKind, fingerprint, rule_position};
-use crate::pages::xml::XmlNode;
 use crate::problem::Problem;
 use crate::reply::{Outcome, Reply};
 use crate::visit::Visit;
@@ -19,7 +19,7 @@ const LISTS: [(&str, &str); 4] = [
     ("exposed", "ExposeHeader"),
 ];
 
-pub(super) fn view(rule: &XmlNode) -> Value {
+pub(super) fn view(rule: &Element) -> Value {
     let mut view = json!({ "seen": fingerprint(rule), "max_age": rule.at("MaxAgeSeconds") });
     for (field, element) in LISTS {
         view[field] = rule.all(element).map(|node| node.text.as_str()).collect();
@@ -33,7 +33,7 @@ pub(super) async fn save(visit: &Visit) -> Outcome {
     let position = match form.optional("seen") {
         Some(seen) => rule_position(&root, seen)?,
         None => {
-            root.children.push(XmlNode::leaf("CORSRule", ""));
+            root.children.push(Element::leaf("CORSRule", ""));
             root.children.len() - 1
         }
     };
@@ -42,7 +42,7 @@ pub(super) async fn save(visit: &Visit) -> Outcome {
         let words = form.all(field).flat_map(|text| text.split([',', ' ', '\t', '\r', '\n']));
         // A browser's origin has no final slash, but an address that was copied from it has.
         let words = words.map(|word| word.trim_end_matches('/')).filter(|word| !word.is_empty());
-        rule.set(element, words.map(|word| XmlNode::leaf(element, word)));
+        rule.set(element, words.map(|word| Element::leaf(element, word)));
     }
     for (field, element) in &LISTS[..2] {
         rule.find(element).ok_or_else(|| Problem::invalid("Name at least one.").at(field))?;
@@ -50,7 +50,7 @@ pub(super) async fn save(visit: &Visit) -> Outcome {
     let max_age = whole_number(form, "max_age", 0..=NUMBER_MAX)?;
     rule.set(
         "MaxAgeSeconds",
-        (!max_age.is_empty()).then(|| XmlNode::leaf("MaxAgeSeconds", &max_age)),
+        (!max_age.is_empty()).then(|| Element::leaf("MaxAgeSeconds", &max_age)),
     );
     store.write(CORS, &root).await.map_err(|problem| {
         match LISTS.iter().find(|(_, element)| problem.message.starts_with(element)) {

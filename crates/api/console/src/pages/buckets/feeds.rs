@@ -2,9 +2,9 @@
 
 use http::Method;
 use serde_json::{Value, json};
+use xml::Element;
 
 use super::stored::{BucketStore, SettingKind, fingerprint, rule_position};
-use crate::pages::xml::XmlNode;
 use crate::problem::{Problem, UnlessDenied as _};
 use crate::reply::{Outcome, Reply};
 use crate::visit::Visit;
@@ -21,7 +21,7 @@ pub(super) async fn view(store: &BucketStore<'_>) -> Result<Value, Problem> {
     }))
 }
 
-fn event_rule(rule: &XmlNode) -> Value {
+fn event_rule(rule: &Element) -> Value {
     let filter = |name: &str| {
         let mut filters = rule.find("Filter/S3Key")?.children.iter();
         Some(filters.find(|it| it.at("Name").eq_ignore_ascii_case(name))?.at("Value"))
@@ -35,7 +35,7 @@ fn event_rule(rule: &XmlNode) -> Value {
     })
 }
 
-fn replication_rule(rule: &XmlNode) -> Value {
+fn replication_rule(rule: &Element) -> Value {
     let is_on = |path: &str| rule.at(path) == "Enabled";
     let prefix = ["Prefix", "Filter/Prefix", "Filter/And/Prefix"].map(|path| rule.at(path));
     json!({
@@ -51,7 +51,7 @@ fn replication_rule(rule: &XmlNode) -> Value {
 pub(super) async fn add_event_rule(visit: &Visit) -> Outcome {
     let (store, form) = (BucketStore::of(visit)?, &visit.form);
     let (name, is_queue) = (form.required("name")?, form.text("kind") == "queue");
-    let events = Vec::from_iter(form.all("events").map(|event| XmlNode::leaf("Event", event)));
+    let events = Vec::from_iter(form.all("events").map(|event| Element::leaf("Event", event)));
     if events.is_empty() {
         return Err(Problem::invalid("Choose at least one.").at("events"));
     }
@@ -62,14 +62,14 @@ pub(super) async fn add_event_rule(visit: &Visit) -> Outcome {
     }
     let (element, service) = if is_queue { ("Queue", "sqs") } else { ("Topic", "sns") };
     let (region, account) = (visit.config.control.gate.region(), &visit.login()?.who.account);
-    let arn = XmlNode::leaf(element, &format!("arn:aws:{service}:{region}:{account}:{name}"));
+    let arn = Element::leaf(element, &format!("arn:aws:{service}:{region}:{account}:{name}"));
     let given = ["prefix", "suffix"].into_iter().filter(|field| !form.text(field).is_empty());
     let filters = given.filter_map(|field| {
-        XmlNode::filled("FilterRule", [("Name", field), ("Value", form.text(field))])
+        Element::filled("FilterRule", [("Name", field), ("Value", form.text(field))])
     });
-    let filter = XmlNode::branch("Filter", [XmlNode::branch("S3Key", filters)]);
+    let filter = Element::branch("Filter", [Element::branch("S3Key", filters)]);
     let children = [arn, filter].into_iter().chain(events);
-    root.children.push(XmlNode::branch(&format!("{element}Configuration"), children));
+    root.children.push(Element::branch(&format!("{element}Configuration"), children));
     save(&store, &root).await
 }
 
@@ -81,7 +81,7 @@ pub(super) async fn delete_event_rule(visit: &Visit) -> Outcome {
 }
 
 /// This setting has no DELETE: an empty document removes it.
-async fn save(store: &BucketStore<'_>, root: &XmlNode) -> Outcome {
+async fn save(store: &BucketStore<'_>, root: &Element) -> Outcome {
     let call = store.call(Method::PUT, NOTIFICATION.0).body(root.to_string()).checksummed();
     Box::pin(call.send()).await?;
     Ok(Reply::Back)

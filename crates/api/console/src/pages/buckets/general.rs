@@ -5,11 +5,11 @@ use std::ops::RangeInclusive;
 use control::accounting::quotas::{LimitValue, SetBucketQuota};
 use http::Method;
 use serde_json::{Value, json};
+use xml::Element;
 
 use super::stored::{BucketStore, SettingKind};
 use crate::fields::Fields;
 use crate::pages::tags::{self, TagChange};
-use crate::pages::xml::XmlNode;
 use crate::problem::Problem;
 use crate::reply::{Link, Outcome, Reply};
 use crate::visit::Visit;
@@ -38,8 +38,8 @@ pub(super) fn whole_number(
     })
 }
 
-pub(super) fn versioning(status: &str) -> XmlNode {
-    XmlNode::branch(VERSIONING.1, [XmlNode::leaf("Status", status)])
+pub(super) fn versioning(status: &str) -> Element {
+    Element::branch(VERSIONING.1, [Element::leaf("Status", status)])
 }
 
 pub(super) async fn enable_versioning(visit: &Visit) -> Outcome {
@@ -52,7 +52,7 @@ pub(super) async fn suspend_versioning(visit: &Visit) -> Outcome {
     Ok(Reply::Back)
 }
 
-pub(super) fn lock_view(root: &XmlNode) -> Value {
+pub(super) fn lock_view(root: &Element) -> Value {
     let default = |name: &str| root.at(&format!("Rule/DefaultRetention/{name}"));
     let unit = if default("Years").is_empty() { "Days" } else { "Years" };
     json!({
@@ -64,14 +64,14 @@ pub(super) fn lock_view(root: &XmlNode) -> Value {
 }
 
 pub(super) async fn set_lock(visit: &Visit) -> Outcome {
-    let mut root = XmlNode::branch(OBJECT_LOCK.1, [XmlNode::leaf("ObjectLockEnabled", "Enabled")]);
+    let mut root = Element::branch(OBJECT_LOCK.1, [Element::leaf("ObjectLockEnabled", "Enabled")]);
     if let Some(mode) = visit.form.optional("mode").filter(|mode| *mode != "none") {
         let is_years = visit.form.text("unit") == "Years";
         let (unit, most) = if is_years { ("Years", 100) } else { ("Days", 36_500) };
         visit.form.required("period")?;
         let period = whole_number(&visit.form, "period", 1..=most)?;
-        let default = XmlNode::filled("DefaultRetention", [("Mode", mode), (unit, &period)]);
-        root.children.push(XmlNode::branch("Rule", default));
+        let default = Element::filled("DefaultRetention", [("Mode", mode), (unit, &period)]);
+        root.children.push(Element::branch("Rule", default));
     }
     BucketStore::of(visit)?.write(OBJECT_LOCK, &root).await?;
     Ok(Reply::Back)
@@ -89,7 +89,7 @@ async fn change_tag(visit: &Visit, change: TagChange<'_>) -> Outcome {
     let store = BucketStore::of(visit)?;
     let set = tags::changed(&store.read(TAGGING).await?, change);
     let set = Some(set).filter(|set| !set.children.is_empty());
-    store.write(TAGGING, &XmlNode::branch(TAGGING.1, set)).await?;
+    store.write(TAGGING, &Element::branch(TAGGING.1, set)).await?;
     Ok(Reply::Back)
 }
 

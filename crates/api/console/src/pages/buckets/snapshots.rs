@@ -2,10 +2,10 @@
 
 use http::Method;
 use serde_json::{Value, json};
+use xml::Element;
 
 use super::listing::ListPage;
 use super::stored::{BucketStore, SettingKind, parse};
-use crate::pages::xml::XmlNode;
 use crate::problem::{Problem, UnlessDenied as _};
 use crate::reply::{Link, Outcome, Reply};
 use crate::visit::Visit;
@@ -29,13 +29,13 @@ pub(super) async fn view(visit: &Visit, store: &BucketStore<'_>) -> Result<Value
     Ok(json!({ "snapshots": snapshots, "inventories": inventories }))
 }
 
-fn snapshot(listed: &XmlNode) -> Value {
+fn snapshot(listed: &Element) -> Value {
     let text = listed.at("Name");
     let (id, name) = text.split_once("; name=").unwrap_or((text, ""));
     json!({ "id": id, "name": name, "created": listed.at("CreationDate") })
 }
 
-fn inventory(config: &XmlNode) -> Value {
+fn inventory(config: &Element) -> Value {
     json!({
         "id": config.at("Id"),
         "is_enabled": config.at("IsEnabled") == "true",

@@ -5,9 +5,9 @@ use std::fmt::Display;
 use aws_lc_rs::digest::{SHA256, digest};
 use http::{Method, StatusCode};
 use types::{ErrorKind, hex};
+use xml::Element;
 
 use crate::faces::{FaceCall, FaceClient};
-use crate::pages::xml::XmlNode;
 use crate::problem::Problem;
 use crate::visit::Visit;
 
@@ -30,19 +30,19 @@ impl<'a> BucketStore<'a> {
     }
 
     /// A setting that the bucket lacks reads as an empty document.
-    pub(super) async fn read(&self, kind: SettingKind) -> Result<XmlNode, Problem> {
+    pub(super) async fn read(&self, kind: SettingKind) -> Result<Element, Problem> {
         match unless_unset(Box::pin(self.call(Method::GET, kind.0).bytes()).await)? {
             Some(document) => parse(&document),
-            None => Ok(XmlNode::leaf(kind.1, "")),
+            None => Ok(Element::leaf(kind.1, "")),
         }
     }
 
     /// An empty document deletes the setting.
-    pub(super) async fn write(&self, kind: SettingKind, root: &XmlNode) -> Result<(), Problem> {
+    pub(super) async fn write(&self, kind: SettingKind, root: &Element) -> Result<(), Problem> {
         Box::pin(self.writing(kind, root).send()).await.map(drop)
     }
 
-    pub(super) fn writing(&self, kind: SettingKind, root: &XmlNode) -> FaceCall<'_> {
+    pub(super) fn writing(&self, kind: SettingKind, root: &Element) -> FaceCall<'_> {
         if root.children.is_empty() {
             return self.call(Method::DELETE, kind.0);
         }
@@ -50,8 +50,9 @@ impl<'a> BucketStore<'a> {
     }
 }
 
-pub(in crate::pages) fn parse(document: &[u8]) -> Result<XmlNode, Problem> {
-    XmlNode::parse(document).ok_or_else(|| Problem::internal("S3 answered with malformed XML"))
+pub(in crate::pages) fn parse(document: &[u8]) -> Result<Element, Problem> {
+    Element::parse_trusted(document)
+        .map_err(|_| Problem::internal("S3 answered with malformed XML"))
 }
 
 /// Tells a missing setting from a missing bucket. S3 answers 405 if another tenant asks for the policy.
@@ -72,7 +73,7 @@ pub(in crate::pages) fn fingerprint(state: &impl Display) -> String {
 }
 
 /// The position of the rule that has this fingerprint.
-pub(super) fn rule_position(root: &XmlNode, seen: &str) -> Result<usize, Problem> {
+pub(super) fn rule_position(root: &Element, seen: &str) -> Result<usize, Problem> {
     root.children.iter().position(|rule| fingerprint(rule) == seen).ok_or_else(|| {
         let message = "Nothing was changed: another request has changed or deleted this rule. The page now shows the current rules.";
         Problem::of_kind(ErrorKind::Conflict, message)

@@ -9,6 +9,7 @@ use http::Method;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 use types::limits::LIST_PAGE_MAX_KEYS;
+use xml::EscapeStyle;
 
 use super::listing::{FolderWalk, KeyRange, ListPosition, ListedEntry};
 use super::names;
@@ -196,12 +197,7 @@ fn delete_document(targets: &[ListedEntry]) -> String {
     let mut xml = "<Delete><Quiet>true</Quiet>".to_owned();
     for ListedEntry { key, version_id, .. } in targets {
         xml += "<Object><Key>";
-        for character in key.chars() {
-            match character {
-                '\u{1}'..' ' | '<' | '>' | '&' => _ = write!(xml, "&#{};", u32::from(character)),
-                _ => xml.push(character),
-            }
-        }
+        EscapeStyle::Decimal.append(&mut xml, key);
         xml += "</Key>";
         if !version_id.is_empty() {
             _ = write!(xml, "<VersionId>{version_id}</VersionId>");

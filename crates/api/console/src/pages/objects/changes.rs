@@ -4,13 +4,13 @@ use http::Method;
 use time::Date;
 use time::macros::format_description;
 use types::percent;
+use xml::Element;
 
 use super::{NamedObject, details};
 use crate::faces::{FaceCall, s3_path};
 use crate::fields::Fields;
 use crate::pages::buckets::stored::parse;
 use crate::pages::tags::{self, TagChange};
-use crate::pages::xml::XmlNode;
 use crate::problem::Problem;
 use crate::reply::{Outcome, Reply};
 use crate::visit::Visit;
@@ -49,27 +49,27 @@ pub(super) async fn delete_tag(visit: &Visit) -> Outcome {
 async fn change_tag(visit: &Visit, change: TagChange<'_>) -> Outcome {
     let object = NamedObject::of(visit)?;
     let stored = parse(&Box::pin(object.call(Method::GET)?.flag("tagging").bytes()).await?)?;
-    let tagging = XmlNode::branch("Tagging", [tags::changed(&stored, change)]);
+    let tagging = Element::branch("Tagging", [tags::changed(&stored, change)]);
     save(object.call(Method::PUT)?.flag("tagging"), &tagging).await
 }
 
 pub(super) async fn set_retention(visit: &Visit) -> Outcome {
     let (object, form) = (seen_version(visit)?, &visit.form);
-    let mut retention = XmlNode::leaf("Retention", "");
+    let mut retention = Element::leaf("Retention", "");
     if let Some(mode) = Some(form.required("mode")?).filter(|mode| *mode != "none") {
         let day = Date::parse(form.required("until")?, format_description!("[year]-[month]-[day]"))
             .map_err(|_| Problem::invalid("Write a date such as 2031-12-31.").at("until"))?;
-        let until = XmlNode::leaf("RetainUntilDate", &format!("{day}T23:59:59Z"));
-        retention.children = vec![XmlNode::leaf("Mode", mode), until];
+        let until = Element::leaf("RetainUntilDate", &format!("{day}T23:59:59Z"));
+        retention.children = vec![Element::leaf("Mode", mode), until];
     }
     let call = bypassing(object.call(Method::PUT)?.flag("retention"), form);
     save(call, &retention).await.map_err(|problem| problem.at("until"))
 }
 
 pub(super) async fn set_legal_hold(visit: &Visit) -> Outcome {
-    let status = XmlNode::leaf("Status", visit.form.required("status")?);
+    let status = Element::leaf("Status", visit.form.required("status")?);
     let object = seen_version(visit)?;
-    save(object.call(Method::PUT)?.flag("legal-hold"), &XmlNode::branch("LegalHold", [status]))
+    save(object.call(Method::PUT)?.flag("legal-hold"), &Element::branch("LegalHold", [status]))
         .await
 }
 
@@ -79,7 +79,7 @@ fn seen_version(visit: &Visit) -> Result<NamedObject<'_>, Problem> {
     Ok(NamedObject { version: visit.form.optional("version").unwrap_or(object.version), ..object })
 }
 
-async fn save(call: FaceCall<'_>, document: &XmlNode) -> Outcome {
+async fn save(call: FaceCall<'_>, document: &Element) -> Outcome {
     Box::pin(call.body(document.to_string()).checksummed().send()).await?;
     Ok(Reply::Back)
 }

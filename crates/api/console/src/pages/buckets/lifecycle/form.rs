@@ -1,10 +1,10 @@
 //! The form of one rule. It rewrites only the elements whose fields have changed, so tags, sizes, dates and further moves stay.
 
 use serde::Serialize;
+use xml::Element;
 
 use crate::fields::Fields;
 use crate::pages::buckets::general::{NUMBER_MAX, whole_number};
-use crate::pages::xml::XmlNode;
 use crate::problem::Problem;
 
 const MARKERS: &str = "ExpiredObjectDeleteMarker";
@@ -27,7 +27,7 @@ pub(super) struct RuleForm {
 }
 
 impl RuleForm {
-    pub(super) fn of(rule: &XmlNode) -> Self {
+    pub(super) fn of(rule: &Element) -> Self {
         // A browser drops line breaks from a field, which must not count as a change.
         let line = |text: &str| text.replace(['\r', '\n'], "");
         let at = |path: &str| rule.at(path).to_owned();
@@ -73,7 +73,7 @@ impl RuleForm {
     }
 
     /// S3 accepts such a prefix, but it matches hardly any key. A rule that has one already may keep it.
-    pub(super) fn check_prefix(&self, stored: &XmlNode) -> Result<(), Problem> {
+    pub(super) fn check_prefix(&self, stored: &Element) -> Result<(), Problem> {
         let is_odd = self.prefix.starts_with('/') || self.prefix.ends_with('*');
         if is_odd && self.prefix != Self::of(stored).prefix {
             let message =
@@ -83,55 +83,55 @@ impl RuleForm {
         Ok(())
     }
 
-    pub(super) fn apply(&self, rule: &mut XmlNode) {
+    pub(super) fn apply(&self, rule: &mut Element) {
         let old = Self::of(rule);
         if self.name != old.name {
-            rule.set("ID", [XmlNode::leaf("ID", &self.name)]);
+            rule.set("ID", [Element::leaf("ID", &self.name)]);
         }
         let status = if self.enabled { "Enabled" } else { "Disabled" };
-        rule.set("Status", [XmlNode::leaf("Status", status)]);
+        rule.set("Status", [Element::leaf("Status", status)]);
         if self.prefix != old.prefix || rule.find("Filter").is_none() {
-            let prefix = (!self.prefix.is_empty()).then(|| XmlNode::leaf("Prefix", &self.prefix));
+            let prefix = (!self.prefix.is_empty()).then(|| Element::leaf("Prefix", &self.prefix));
             let others = conditions(rule).filter(|condition| condition.name != "Prefix").cloned();
             let mut all: Vec<_> = prefix.into_iter().chain(others).collect();
             if all.len() > 1 {
-                all = vec![XmlNode::branch("And", all)];
+                all = vec![Element::branch("And", all)];
             }
-            rule.set("Filter", [XmlNode::branch("Filter", all)]);
+            rule.set("Filter", [Element::branch("Filter", all)]);
         }
         if (&self.expire_days, self.markers) != (&old.expire_days, old.markers) {
             let markers = if self.markers { "true" } else { "" };
             let texts = [("Days", &*self.expire_days), (MARKERS, markers)];
-            rule.set("Expiration", XmlNode::filled("Expiration", texts));
+            rule.set("Expiration", Element::filled("Expiration", texts));
         }
         if (&self.move_days, &self.class) != (&old.move_days, &old.class) {
             let texts = [("Days", &*self.move_days), ("StorageClass", &self.class)];
             let end = rule.children.len();
             let place = rule.children.iter().position(is_move_by_days);
             let replaced = place.map_or(end..end, |place| place..place + 1);
-            rule.children.splice(replaced, XmlNode::filled("Transition", texts));
+            rule.children.splice(replaced, Element::filled("Transition", texts));
         }
         let texts =
             [("NoncurrentDays", &*self.old_days), ("NewerNoncurrentVersions", &self.old_kept)];
-        rule.set(OLD_VERSIONS, XmlNode::filled(OLD_VERSIONS, texts));
-        rule.set(UPLOADS, XmlNode::filled(UPLOADS, [("DaysAfterInitiation", &self.abort_days)]));
+        rule.set(OLD_VERSIONS, Element::filled(OLD_VERSIONS, texts));
+        rule.set(UPLOADS, Element::filled(UPLOADS, [("DaysAfterInitiation", &self.abort_days)]));
     }
 }
 
-fn is_move_by_days(node: &XmlNode) -> bool {
+fn is_move_by_days(node: &Element) -> bool {
     node.name == "Transition" && node.find("Days").is_some()
 }
 
 /// The conditions of a rule, in each of the three places that S3 has for them.
-pub(super) fn conditions(rule: &XmlNode) -> impl Iterator<Item = &XmlNode> {
+pub(super) fn conditions(rule: &Element) -> impl Iterator<Item = &Element> {
     let filter = rule.find("Filter/And").or_else(|| rule.find("Filter"));
     rule.all("Prefix").chain(filter.into_iter().flat_map(|filter| &filter.children))
 }
 
 /// Moves a prefix of the old form into a filter, because S3 refuses a configuration that has both forms.
-pub(super) fn use_filter(rule: &mut XmlNode) {
+pub(super) fn use_filter(rule: &mut Element) {
     if let Some(prefix) = rule.find("Prefix").cloned() {
-        rule.set("Prefix", [XmlNode::branch("Filter", [prefix])]);
+        rule.set("Prefix", [Element::branch("Filter", [prefix])]);
     }
 }
 
@@ -161,8 +161,8 @@ mod tests {
     use super::super::sentences::{actions, scope};
     use super::*;
 
-    fn rule(inner: &str) -> XmlNode {
-        XmlNode::parse(format!("<Rule>{inner}</Rule>").as_bytes()).expect("XML")
+    fn rule(inner: &str) -> Element {
+        Element::parse_trusted(format!("<Rule>{inner}</Rule>").as_bytes()).expect("XML")
     }
 
     #[test]

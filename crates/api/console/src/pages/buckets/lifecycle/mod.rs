@@ -6,10 +6,10 @@ mod sentences;
 use http::Method;
 use http_body_util::BodyExt as _;
 use serde_json::{Value, json};
+use xml::Element;
 
 use self::form::RuleForm;
 use super::stored::{BucketStore, SettingKind, fingerprint, parse, rule_position, unless_unset};
-use crate::pages::xml::XmlNode;
 use crate::problem::Problem;
 use crate::reply::{Outcome, Reply};
 use crate::visit::Visit;
@@ -18,9 +18,9 @@ pub(super) const LIFECYCLE: SettingKind = SettingKind("lifecycle", "LifecycleCon
 /// A part of the configuration that travels outside its document.
 const MINIMUM_HEADER: &str = "x-amz-transition-default-minimum-object-size";
 
-pub(super) fn view(rule: &XmlNode) -> Value {
+pub(super) fn view(rule: &Element) -> Value {
     let fields = RuleForm::of(rule);
-    let mut known = XmlNode::leaf("Rule", "");
+    let mut known = Element::leaf("Rule", "");
     fields.apply(&mut known);
     let (scope, actions) = (sentences::scope(rule), sentences::actions(rule));
     let has_more = scope != sentences::scope(&known) || actions != sentences::actions(&known);
@@ -35,11 +35,11 @@ pub(super) fn view(rule: &XmlNode) -> Value {
 
 pub(super) async fn save(visit: &Visit) -> Outcome {
     let typed = RuleForm::read(&visit.form)?;
-    let edit = |root: &mut XmlNode| {
+    let edit = |root: &mut Element| {
         let position = match visit.form.optional("seen") {
             Some(seen) => rule_position(root, seen)?,
             None => {
-                root.children.push(XmlNode::leaf("Rule", ""));
+                root.children.push(Element::leaf("Rule", ""));
                 root.children.len() - 1
             }
         };
@@ -56,16 +56,16 @@ pub(super) async fn save(visit: &Visit) -> Outcome {
 }
 
 pub(super) async fn delete(visit: &Visit) -> Outcome {
-    let edit = |root: &mut XmlNode| {
+    let edit = |root: &mut Element| {
         root.children.remove(rule_position(root, visit.form.text("seen"))?);
         Ok(())
     };
     change(visit, edit).await
 }
 
-async fn change(visit: &Visit, edit: impl FnOnce(&mut XmlNode) -> Result<(), Problem>) -> Outcome {
+async fn change(visit: &Visit, edit: impl FnOnce(&mut Element) -> Result<(), Problem>) -> Outcome {
     let store = BucketStore::of(visit)?;
-    let (mut root, mut minimum) = (XmlNode::leaf(LIFECYCLE.1, ""), None);
+    let (mut root, mut minimum) = (Element::leaf(LIFECYCLE.1, ""), None);
     if let Some(reply) = unless_unset(Box::pin(store.call(Method::GET, LIFECYCLE.0).send()).await)?
     {
         let (mut head, body) = reply.into_parts();

@@ -1,12 +1,12 @@
 //! Says in words which objects a rule selects, and what it does to them.
 
 use types::units::ByteSize;
+use xml::Element;
 
 use super::form::conditions;
-use crate::pages::xml::XmlNode;
 
-pub(super) fn scope(rule: &XmlNode) -> String {
-    let phrase = |condition: &XmlNode| {
+pub(super) fn scope(rule: &Element) -> String {
+    let phrase = |condition: &Element| {
         let size = ByteSize(condition.text.parse().unwrap_or_default());
         match condition.name.as_str() {
             "Prefix" if condition.text.is_empty() => None,
@@ -24,7 +24,7 @@ pub(super) fn scope(rule: &XmlNode) -> String {
 }
 
 /// In the order of an object's life.
-pub(super) fn actions(rule: &XmlNode) -> Vec<String> {
+pub(super) fn actions(rule: &Element) -> Vec<String> {
     let moves = rule.all("Transition");
     let moves = moves.map(|step| format!("Move to {}{}.", step.at("StorageClass"), when(step)));
     let expiry = rule.all("Expiration").map(|step| match step.at("ExpiredObjectDeleteMarker") {
@@ -48,14 +48,14 @@ fn days(count: &str) -> String {
     if count == "1" { "1 day".to_owned() } else { format!("{count} days") }
 }
 
-fn when(step: &XmlNode) -> String {
+fn when(step: &Element) -> String {
     match step.at("Date").get(..10) {
         Some(date) => format!(" from {date}"),
         None => format!(" {} after the upload", days(step.at("Days"))),
     }
 }
 
-fn when_old(step: &XmlNode, spare: &str) -> String {
+fn when_old(step: &Element, spare: &str) -> String {
     let age = step.find("NoncurrentDays");
     let age =
         age.map(|count| format!(" {} after they were replaced or deleted", days(&count.text)));
