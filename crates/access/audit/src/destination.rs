@@ -1,16 +1,12 @@
 //! The receivers of lines: a file, a standard stream, or a webhook.
 
-use std::io;
-use std::path::PathBuf;
 use std::str::FromStr;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{Buf as _, Bytes};
-use http::header::{AUTHORIZATION, CONTENT_TYPE};
-use http::{HeaderMap, HeaderValue};
 use logging::{BatchWriter, LogDestination};
-use outbound::wire::read_token;
+use outbound::webhook::{BearerToken, ReplyWait, WebhookError, WebhookMessage, WebhookSender};
 use outbound::{CallLimits, OutboundClient, TargetUrl};
 use parking_lot::Mutex;
 use runtime::disk::Disk;
@@ -64,7 +60,7 @@ fn passing(error: impl ToString) -> WriteFailure {
 pub(crate) enum OpenDestination {
     /// A write that hangs holds only the pool's thread, which a shutdown abandons.
     Local(Arc<Mutex<BatchWriter>>, BlockingPool),
-    Webhook(Box<AuditWebhook>),
+    Webhook(Box<WebhookSender>),
 }
 
 impl OpenDestination {
@@ -83,9 +79,10 @@ impl OpenDestination {
             }
             (AuditDestination::Webhook(url), token_file) => {
                 client.guard().check(url.endpoint()).map_err(OpenError::Webhook)?;
+                let token = token_file.map(|path| BearerToken::in_file(disk, path));
+                let token = token.transpose().map_err(OpenError::TokenFile)?;
                 let webhook =
-                    AuditWebhook { url: url.clone(), client: client.clone(), token_file, disk };
-                webhook.headers().map_err(OpenError::TokenFile)?;
+                    WebhookSender::new(client.clone(), url.clone(), "application/x-ndjson", token);
                 Ok(Self::Webhook(Box::new(webhook)))
             }
         }
@@ -94,7 +91,7 @@ impl OpenDestination {
     /// Writes whole `lines`. After a failure, `lines` begins with the first line that was not written in full.
     pub(crate) async fn write(&self, lines: &mut Bytes) -> Result<(), WriteFailure> {
         let (out, pool) = match self {
-            Self::Webhook(webhook) => return webhook.post(lines.clone()).await,
+            Self::Webhook(webhook) => return post(webhook, lines.clone()).await,
             Self::Local(out, pool) => (out.clone(), pool),
         };
         let all = lines.clone();
@@ -110,30 +107,14 @@ impl OpenDestination {
     }
 }
 
-pub(crate) struct AuditWebhook {
-    url: TargetUrl,
-    client: OutboundClient,
-    token_file: Option<PathBuf>,
-    disk: Arc<dyn Disk>,
-}
-
-impl AuditWebhook {
-    fn headers(&self) -> io::Result<HeaderMap> {
-        let mut headers = HeaderMap::new();
-        headers.insert(CONTENT_TYPE, HeaderValue::from_static("application/x-ndjson"));
-        if let Some(path) = &self.token_file {
-            headers.insert(AUTHORIZATION, read_token(&*self.disk, path, "Bearer ")?);
-        }
-        Ok(headers)
-    }
-
-    async fn post(&self, lines: Bytes) -> Result<(), WriteFailure> {
-        let headers = self.headers().map_err(|error| passing(OpenError::TokenFile(error)))?;
-        let reply = self.client.post(&self.url, headers, lines, WEBHOOK_LIMITS).await;
-        match reply.map_err(passing)?.status.as_u16() {
-            200..=299 => Ok(()),
-            status if REJECTIONS.contains(&status) => Err(WriteFailure::Rejected(status)),
-            status => Err(passing(format_args!("the webhook answers with status {status}"))),
-        }
-    }
+async fn post(webhook: &WebhookSender, lines: Bytes) -> Result<(), WriteFailure> {
+    let sent = webhook.deliver(WebhookMessage::new(lines), ReplyWait::Whole(WEBHOOK_LIMITS)).await;
+    sent.map_err(|error| match error {
+        WebhookError::TokenFile(error) => passing(OpenError::TokenFile(error)),
+        WebhookError::Outbound(error) => passing(error),
+        WebhookError::Status(_, status) => match status.as_u16() {
+            status if REJECTIONS.contains(&status) => WriteFailure::Rejected(status),
+            status => passing(format_args!("the webhook answers with status {status}")),
+        },
+    })
 }

@@ -7,7 +7,6 @@ use serde::{Serialize, Serializer};
 use tenancy::RequestContext;
 use tenancy::audit::{AuditEvent, AuthenticationFailure, ChangeEvent};
 use tenancy::policy::Reason;
-use time::OffsetDateTime;
 use types::{AccessKeyId, UnixMillis};
 
 /// A line has only the fields that apply to its event.
@@ -45,7 +44,7 @@ pub(crate) struct AuditLine<'a> {
 
 impl<'a> AuditLine<'a> {
     fn of_request(event: &'static str, context: &RequestContext) -> Self {
-        let (time, request_id) = (LineTime(context.time.0), context.request_id.map(HexId));
+        let (time, request_id) = (LineTime(context.time), context.request_id.map(HexId));
         Self { time, event, request_id, source: context.source, ..Self::default() }
     }
 
@@ -117,14 +116,11 @@ impl Serialize for HexId {
 
 /// Milliseconds since 1970, written as RFC 3339.
 #[derive(Default)]
-struct LineTime(u64);
+struct LineTime(UnixMillis);
 
 impl Serialize for LineTime {
     fn serialize<S: Serializer>(&self, out: S) -> Result<S::Ok, S::Error> {
-        let at = OffsetDateTime::from_unix_timestamp((self.0 / 1000) as i64);
-        let at = at.unwrap_or(OffsetDateTime::UNIX_EPOCH);
-        let (date, (hour, minute, second), milli) = (at.date(), at.to_hms(), self.0 % 1000);
-        out.collect_str(&format_args!("{date}T{hour:02}:{minute:02}:{second:02}.{milli:03}Z"))
+        out.serialize_str(&self.0.to_rfc3339_millis().unwrap_or_default())
     }
 }
 

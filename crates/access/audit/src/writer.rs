@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use runtime::{Clock, timeout};
+use runtime::{Backoff, Clock, timeout};
 
 use crate::destination::{OpenDestination, WriteFailure};
 use crate::line::AuditLine;
@@ -72,7 +72,7 @@ struct QueueWriter {
 impl QueueWriter {
     /// Retries until the destination takes the lines. Returns `false` if it rejects them.
     async fn write(&mut self, mut lines: Bytes) -> bool {
-        let mut pause = PAUSE_MIN;
+        let mut backoff = Backoff::new(PAUSE_MIN, PAUSE_MAX);
         loop {
             let Err(failure) = self.destination.write(&mut lines).await else {
                 if std::mem::take(&mut self.is_failing) {
@@ -91,9 +91,8 @@ impl QueueWriter {
                 self.clock.sleep(PAUSE_MIN).await;
             } else {
                 // A shutdown ends the pause.
-                timeout(&*self.clock, pause, self.queue.wait_for(usize::MAX)).await;
+                timeout(&*self.clock, backoff.next_pause(), self.queue.wait_for(usize::MAX)).await;
             }
-            pause = (pause * 2).min(PAUSE_MAX);
         }
     }
 }

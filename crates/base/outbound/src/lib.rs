@@ -1,6 +1,7 @@
 //! The HTTP client of the whole program, and connections to other outside servers.
 //!
-//! The [`OutboundClient`] has a pool, TLS, proxies, streamed bodies and deadlines. It follows no redirect.
+//! The [`OutboundClient`] has a pool, TLS, proxies, streamed bodies and deadlines. It follows no redirect. The
+//! [`webhook`] sender builds on it.
 //!
 //! A name that a tenant chooses must not reach this machine or the cloud's metadata service. The [`OutboundGuard`]
 //! resolves it once, checks every address, and connects to a checked one, also through a proxy. So a name that changes
@@ -24,6 +25,7 @@ mod target;
 #[cfg(test)]
 mod tests;
 mod trust;
+pub mod webhook;
 pub mod wire;
 
 pub use body::{ReplyBody, RequestBody};

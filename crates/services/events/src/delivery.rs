@@ -16,7 +16,7 @@ use crate::message::{EventSource, MessageForm};
 use crate::nats::NatsPublisher;
 use crate::queues::EventQueue;
 use crate::targets::PushKind;
-use crate::webhook::WebhookSender;
+use crate::webhook::SignedWebhook;
 
 struct EventSink {
     events: Events,
@@ -30,7 +30,7 @@ struct EventSink {
 
 enum EventReceiver {
     Queue(EventQueue),
-    Webhook(Box<WebhookSender>),
+    Webhook(Box<SignedWebhook>),
     Nats(NatsPublisher),
 }
 
@@ -67,7 +67,7 @@ impl Events {
                     (self.client_for(target.is_operators), self.secrets_of(&target)?);
                 let receiver = match target.kind {
                     PushKind::Webhook => {
-                        EventReceiver::Webhook(Box::new(WebhookSender::new(client, &secrets)?))
+                        EventReceiver::Webhook(Box::new(SignedWebhook::new(client, &secrets)?))
                     }
                     PushKind::Nats => EventReceiver::Nats(NatsPublisher::new(
                         client,

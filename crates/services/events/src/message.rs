@@ -8,8 +8,6 @@ use object_records::change::ObjectChange;
 use object_records::replica::ChangeCause;
 use object_records::version::VersionName;
 use serde_json::{Value, json};
-use time::UtcDateTime;
-use time::macros::format_description;
 use types::{AccountId, UnixMillis, VersionId, percent};
 
 /// The facts that all events of one bucket share.
@@ -129,8 +127,5 @@ pub(crate) fn uuid(number: u128) -> String {
 }
 
 fn iso_time(at: UnixMillis) -> String {
-    let form =
-        format_description!("[year]-[month]-[day]T[hour]:[minute]:[second].[subsecond digits:3]Z");
-    let time = UtcDateTime::from_unix_timestamp_nanos(i128::from(at.0) * 1_000_000).ok();
-    time.and_then(|time| time.format(form).ok()).unwrap_or_default()
+    at.to_rfc3339_millis().unwrap_or_default()
 }

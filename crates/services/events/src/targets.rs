@@ -9,7 +9,7 @@ use types::{AccountId, Revision};
 use crate::error::EventError;
 use crate::handle::{Events, record_key};
 use crate::nats::NatsPublisher;
-use crate::webhook::{self, WebhookSender};
+use crate::webhook::{self, SignedWebhook};
 
 const TARGETS_MAX: usize = 100;
 const SECRETS_MAX_BYTES: usize = 8 * 1024;
@@ -150,7 +150,7 @@ impl Events {
                 let secret = secrets.signing_secret.take().or_else(kept);
                 let random = || webhook::new_secret(&*self.feeds.runtime.entropy);
                 secrets.signing_secret = Some(secret.unwrap_or_else(random));
-                WebhookSender::new(client, secrets)?;
+                SignedWebhook::new(client, secrets)?;
                 Ok((PushKind::Webhook, url.endpoint().origin()))
             }
             "nats" | "tls" if new.is_operators => {

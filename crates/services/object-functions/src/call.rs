@@ -3,9 +3,10 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use http::header::{AUTHORIZATION, CONTENT_TYPE};
-use http::{HeaderMap, HeaderName, HeaderValue, Method, StatusCode};
-use outbound::{ReplyBody, RequestBody, TargetUrl};
+use http::header::CONTENT_TYPE;
+use http::{HeaderMap, HeaderName, StatusCode};
+use outbound::webhook::{BearerToken, WebhookMessage, WebhookSender};
+use outbound::{ReplyBody, TargetUrl};
 use serde_json::json;
 use types::percent;
 
@@ -78,20 +79,11 @@ impl ObjectFunctions {
         echo: &[String; 2],
     ) -> Result<FunctionReply, String> {
         let url = secrets.url.parse::<TargetUrl>().map_err(|error| error.to_string())?;
-        let mut request = url.request(Method::POST, RequestBody::Repeatable(event.into()));
-        request.headers_mut().insert(CONTENT_TYPE, HeaderValue::from_static("application/json"));
-        if let Some(Ok(mut token)) =
-            secrets.token.as_ref().map(|it| HeaderValue::from_str(&format!("Bearer {it}")))
-        {
-            token.set_sensitive(true);
-            request.headers_mut().insert(AUTHORIZATION, token);
-        }
-        let (head, body) = self
-            .client
-            .send(request, SILENCE_MAX)
-            .await
-            .map_err(|error| error.to_string())?
-            .into_parts();
+        // The registry validated the token when it stored the function.
+        let token = secrets.token.as_deref().and_then(BearerToken::fixed);
+        let sender = WebhookSender::new(self.client.clone(), url, "application/json", token);
+        let reply = sender.exchange(WebhookMessage::new(event), SILENCE_MAX).await;
+        let (head, body) = reply.map_err(|error| error.to_string())?.into_parts();
         let text = |name| head.headers.get(name).and_then(|value| value.to_str().ok());
         if [text("x-amz-request-route"), text("x-amz-request-token")]
             != echo.each_ref().map(|it| Some(it.as_str()))

@@ -2,7 +2,8 @@
 
 use kv::{Contended, KvError};
 use objects::PutError;
-use outbound::{Endpoint, MalformedTarget, OutboundError};
+use outbound::webhook::WebhookError;
+use outbound::{MalformedTarget, OutboundError};
 use tenancy::Refusal;
 use types::{AccountId, BucketName, ErrorKind};
 use usage::UsageError;
@@ -97,9 +98,9 @@ pub enum SinkError {
     /// The guard refused the server, or the connection failed.
     #[error(transparent)]
     Outbound(#[from] OutboundError),
-    /// The webhook's status was not 2xx.
-    #[error("the webhook at {0} answered {1}, and must answer 2xx")]
-    Status(Endpoint, http::StatusCode),
+    /// The webhook did not take a page.
+    #[error(transparent)]
+    Webhook(WebhookError),
     /// The database's own message.
     #[error("PostgreSQL: {0}")]
     Postgres(String),

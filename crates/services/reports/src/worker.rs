@@ -3,13 +3,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use runtime::{Progress, Worker};
+use runtime::{Backoff, Progress, Worker};
 use tokio::task::JoinSet;
 
 use crate::handle::Reports;
 
 const POLL_INTERVAL: Duration = Duration::from_secs(2);
-const BACK_OFF_MAX: Duration = Duration::from_secs(300);
+const BACKOFF: Backoff = Backoff::new(Duration::from_secs(1), Duration::from_secs(300));
 
 /// Delivers all reports.
 pub struct ReportWorker {
@@ -40,17 +40,13 @@ impl ReportLane {
         match self.turn.try_join_next() {
             Some(Ok(true)) => self.failures = 0,
             Some(_) => {
-                self.retry_at = now + back_off(self.failures);
+                self.retry_at = now + BACKOFF.nth_pause(self.failures);
                 self.failures = self.failures.saturating_add(1);
             }
             None => {}
         }
         self.turn.is_empty() && now >= self.retry_at
     }
-}
-
-fn back_off(failures: u32) -> Duration {
-    Duration::from_secs(2_u64.saturating_pow(failures)).min(BACK_OFF_MAX)
 }
 
 #[async_trait::async_trait]
@@ -89,7 +85,8 @@ impl Worker for ReportWorker {
 mod tests {
     #[test]
     fn the_pause_doubles_up_to_five_minutes() {
-        let pauses = [0, 1, 8, 9, u32::MAX].map(|failures| super::back_off(failures).as_secs());
+        let pauses =
+            [0, 1, 8, 9, u32::MAX].map(|failures| super::BACKOFF.nth_pause(failures).as_secs());
         assert_eq!(pauses, [1, 2, 256, 300, 300]);
     }
 }

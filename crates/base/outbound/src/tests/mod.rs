@@ -3,6 +3,7 @@
 
 mod pool;
 mod proxies;
+mod webhooks;
 
 use std::sync::Arc;
 use std::time::Duration;
