@@ -13,12 +13,12 @@ use deadpool_postgres::{
 use futures::future::BoxFuture;
 use kv::KvError;
 use kv::engine::closed;
-use kv::engine::remote::Backoff;
+use kv::engine::remote::AWAY_BACKOFF;
+use postgres_url::MakeRustlsConnect;
 use runtime::Clock;
 use tokio::task::JoinHandle;
 use tokio_postgres::tls::MakeTlsConnect;
 use tokio_postgres::{Client, Config, Connection, Error, Socket};
-use tokio_postgres_rustls::MakeRustlsConnect;
 
 use super::errors::{self, Remedy};
 use super::schema;
@@ -98,7 +98,7 @@ impl Dialer {
         }
         Ok(Arc::new(Self {
             hosts,
-            tls: place.tls.connector()?,
+            tls: place.tls.connector().map_err(|error| KvError::Unavailable(error.to_string()))?,
             first: AtomicUsize::new(0),
             each,
             clock,
@@ -302,7 +302,7 @@ where
     Fut: Future<Output = Result<T, tokio_postgres::Error>>,
 {
     let end = clock.monotonic() + limits.all;
-    let mut backoff = Backoff::new();
+    let mut backoff = AWAY_BACKOFF;
     loop {
         let left = end.saturating_sub(clock.monotonic());
         let limit = left.min(limits.attempt);

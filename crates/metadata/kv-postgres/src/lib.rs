@@ -32,7 +32,6 @@ mod snapshot;
 #[cfg(test)]
 mod tests;
 mod tidy;
-mod tls;
 mod turn;
 mod url;
 mod watch;
@@ -204,6 +203,13 @@ impl Postgres {
             };
             let reads = pool(options.connections)?;
             gate::pass(&reads, &place, &options).await?;
+            // After the gate, so that a start that waits for the server does not repeat the warning.
+            if place.is_exposed_by_default {
+                tracing::warn!(
+                    "metadata travels to PostgreSQL without TLS: add sslmode=verify-full to the URL, or \
+                     sslmode=disable to accept that"
+                );
+            }
             let client = connect::get(&reads, deadline).await.map_err(|no| no.error())?;
             let revision = reads::revision(&client).await.map_err(|error| errors::error(&error))?;
             drop(client);

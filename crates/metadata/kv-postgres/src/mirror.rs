@@ -339,9 +339,9 @@ impl Pauses {
         if !is_behind {
             return PAUSE;
         }
-        let pause = PAUSE * 2_u32.saturating_pow(self.behind.min(16));
+        let pause = runtime::Backoff::new(PAUSE, PAUSE_MAX).nth_pause(self.behind);
         self.behind += 1;
-        pause.min(PAUSE_MAX)
+        pause
     }
 }
 

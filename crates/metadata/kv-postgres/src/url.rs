@@ -1,10 +1,9 @@
 //! The URL of a database. What is wrong with one is said without showing any of it: it holds a password.
 
 use kv::KvError;
+use postgres_url::{PostgresUrl, TlsChoice, TlsDefault, UrlScope};
 use tokio_postgres::Config;
-use tokio_postgres::config::{Host, SslMode, TargetSessionAttrs};
-
-use super::tls::TlsChoice;
+use tokio_postgres::config::{Host, TargetSessionAttrs};
 
 /// The schema of a URL that names none.
 const DEFAULT_SCHEMA: &str = "undercroft";
@@ -19,6 +18,7 @@ pub(super) struct Place {
     /// The schema that holds the tables.
     pub(super) schema: String,
     pub(super) tls: TlsChoice,
+    pub(super) is_exposed_by_default: bool,
 }
 
 impl Place {
@@ -92,43 +92,11 @@ fn one_host(all: &Config, index: usize) -> Config {
 /// Reads `postgres://user:password@host:port/database?schema=NAME&…`.
 pub(super) fn parse(url: &str) -> Result<Place, KvError> {
     let refused = |what: &str| KvError::Unavailable(format!("the PostgreSQL URL {what}"));
-    let (base, query) = url.rsplit_once('?').unwrap_or((url, ""));
-    if !base.starts_with("postgres://") && !base.starts_with("postgresql://") {
-        return Err(refused("must begin with postgres:// or postgresql://"));
-    }
-    let mut schema = DEFAULT_SCHEMA.to_owned();
-    let (mut kept, mut is_tls, mut authority) = (Vec::new(), false, None);
-    for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
-        match parameter.split_once('=') {
-            Some(("schema", name)) => schema = name.to_owned(),
-            Some(("sslmode", "disable" | "allow" | "prefer")) => is_tls = false,
-            Some(("sslmode", "require" | "verify-ca" | "verify-full")) => is_tls = true,
-            Some(("sslmode", _)) => {
-                return Err(refused("has an unknown sslmode: use verify-full for TLS, or disable"));
-            }
-            Some(("sslrootcert", file)) => {
-                authority = Some(
-                    types::percent::decode(file)
-                        .ok_or_else(|| refused("has an sslrootcert that is no path"))?,
-                );
-            }
-            Some(("sslcert" | "sslkey", _)) => {
-                return Err(refused(
-                    "names a client certificate, which is not supported: use a password",
-                ));
-            }
-            _ => kept.push(parameter),
-        }
-    }
-    let tls = match (is_tls, authority) {
-        (true, file) => TlsChoice::Verified(
-            file.filter(|file| file != "system").map(|file| file.to_string().into()),
-        ),
-        (false, None) => TlsChoice::Off,
-        (false, Some(_)) => {
-            return Err(refused("has sslrootcert, but would not use TLS: add sslmode=verify-full"));
-        }
-    };
+    // Released stores connect without `sslmode` to servers that have no TLS.
+    let url = PostgresUrl::parse(url, TlsDefault::Plain, UrlScope::Full)
+        .map_err(|error| refused(&error.to_string()))?;
+    let is_exposed_by_default = url.is_exposed_by_default();
+    let schema = url.schema.unwrap_or_else(|| DEFAULT_SCHEMA.to_owned());
     let letters = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
     let is_name = schema.starts_with(|c: char| c.is_ascii_lowercase() || c == '_')
         && schema.chars().all(letters)
@@ -139,22 +107,15 @@ pub(super) fn parse(url: &str) -> Result<Place, KvError> {
             "names a schema that is not one: up to 48 lower-case letters, digits and _, beginning with a letter",
         ));
     }
-    let mut config: Config = format!("{base}?{}", kept.join("&")).parse().map_err(|_| {
-        refused(
-            "does not parse: it must be postgres://USER:PASSWORD@HOST:PORT/DATABASE?schema=NAME, with %XX for \
-             letters like / ? # @ % in the password, and only parameters of libpq behind the ?",
-        )
-    })?;
-    let mode = if is_tls { SslMode::Require } else { SslMode::Disable };
-    config.ssl_mode(mode).target_session_attrs(TargetSessionAttrs::ReadWrite);
-    if config.get_application_name().is_none() {
-        config.application_name("undercroft");
-    }
-    Ok(Place { config, schema, tls })
+    let mut config = url.config;
+    config.target_session_attrs(TargetSessionAttrs::ReadWrite);
+    Ok(Place { config, schema, tls: url.tls, is_exposed_by_default })
 }
 
 #[cfg(test)]
 mod tests {
+    use tokio_postgres::config::SslMode;
+
     use super::*;
 
     fn refused(url: &str) -> String {

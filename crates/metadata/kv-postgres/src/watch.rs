@@ -12,7 +12,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::StreamExt;
 use kv::engine::PAGE_BYTES;
-use kv::engine::remote::Backoff;
+use kv::engine::remote::AWAY_BACKOFF;
 use kv::{Event, Key, KeyRange, KvError, Watcher};
 use runtime::Clock;
 use tokio::sync::watch;
@@ -59,7 +59,7 @@ pub(super) fn channel(schema: &str) -> String {
 /// Listens for other processes' commits until the engine is closed.
 pub(super) async fn listen(shared: Arc<Shared>, place: Place) {
     let mut closed = shared.closed.subscribe();
-    let mut backoff = Backoff::new();
+    let mut backoff = AWAY_BACKOFF;
     loop {
         let heard = tokio::select! {
             heard = hear(&shared, &place) => heard,
@@ -67,7 +67,7 @@ pub(super) async fn listen(shared: Arc<Shared>, place: Place) {
         };
         match heard {
             // It heard something before the connection broke.
-            Ok(()) => backoff = Backoff::new(),
+            Ok(()) => backoff.reset(),
             Err(no) => {
                 tracing::debug!(error = %no.error(), "not listening to PostgreSQL; trying again");
             }
@@ -291,7 +291,7 @@ impl LogWatcher {
 #[async_trait::async_trait]
 impl Watcher for LogWatcher {
     async fn next(&mut self) -> Result<ControlFlow<(), Vec<Event>>, KvError> {
-        let mut backoff = Backoff::new();
+        let mut backoff = AWAY_BACKOFF;
         loop {
             if *self.closed.borrow() {
                 return Ok(ControlFlow::Break(()));

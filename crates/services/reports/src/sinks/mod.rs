@@ -1,8 +1,8 @@
 //! The three kinds of sinks behind one door, which gives each call a deadline.
 
 mod bucket;
+mod database_url;
 mod postgres;
-mod postgres_url;
 mod webhook;
 
 use std::time::Duration;
@@ -14,8 +14,8 @@ use types::AccountId;
 use usage::model::Hour;
 
 use self::bucket::BucketSink;
+use self::database_url::DatabaseUrl;
 use self::postgres::PostgresSink;
-use self::postgres_url::PostgresUrl;
 use self::webhook::WebhookSink;
 use crate::dataset::{Dataset, Row};
 use crate::encode::json_page;
@@ -63,7 +63,7 @@ pub(crate) async fn identify(
         }
         _ if format.is_some() => refused("--format is only for a bucket: s3://BUCKET/PREFIX"),
         ("postgres" | "postgresql", _) => {
-            Ok((SinkKind::Postgres, PostgresUrl::parse(secret)?.address()))
+            Ok((SinkKind::Postgres, DatabaseUrl::parse(secret)?.address()))
         }
         ("https" | "http", _) => {
             Ok((SinkKind::Webhook, secret.url.parse::<outbound::TargetUrl>()?.endpoint().origin()))

@@ -11,7 +11,7 @@ use tokio::task::JoinSet;
 use tokio_postgres::{Client, NoTls};
 
 use super::PageSink;
-use super::postgres_url::PostgresUrl;
+use super::database_url::DatabaseUrl;
 use crate::dataset::Dataset;
 use crate::error::SinkError;
 use crate::record::SinkSecret;
@@ -35,7 +35,7 @@ impl PostgresSink {
         secret: &SinkSecret,
         clock: &dyn runtime::Clock,
     ) -> Result<Self, SinkError> {
-        let url = PostgresUrl::parse(secret)?;
+        let url = DatabaseUrl::parse(secret)?;
         let stream = connect(outbound, &url.endpoint, clock).await?;
         let (client, connection) = url.login.connect_raw(stream, NoTls).await?;
         // Otherwise one tenant's tag could stop the report.

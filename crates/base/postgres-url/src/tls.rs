@@ -1,9 +1,9 @@
 //! TLS to PostgreSQL. Every mode that asks for it verifies the certificate and the host's name.
 
+use std::io;
 use std::path::PathBuf;
 use std::sync::Arc;
 
-use kv::KvError;
 use outbound::TrustedRoots;
 use runtime::disk::RealDisk;
 use rustls::ClientConfig;
@@ -12,29 +12,42 @@ use tokio_postgres_rustls::MakeRustlsConnect;
 
 /// The URL's choice of TLS.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum TlsChoice {
+pub enum TlsChoice {
+    /// Plain text.
     Off,
     /// With the authorities in this file, or else the system's.
     Verified(Option<PathBuf>),
 }
 
+/// No connector could be built.
+#[derive(Debug, thiserror::Error)]
+pub enum TlsError {
+    /// The named file, or the system, has no usable authorities.
+    #[error("PostgreSQL's sslrootcert={0} cannot be used: {1}")]
+    Authorities(String, io::Error),
+    /// The TLS library refused its settings.
+    #[error("TLS cannot be set up: {0}")]
+    Setup(rustls::Error),
+}
+
 impl TlsChoice {
     /// Reads the authorities.
-    pub(super) fn connector(&self) -> Result<MakeRustlsConnect, KvError> {
+    ///
+    /// # Errors
+    /// [`TlsError`].
+    pub fn connector(&self) -> Result<MakeRustlsConnect, TlsError> {
         let roots = match self {
             Self::Off => TrustedRoots::empty(),
             Self::Verified(file) => TrustedRoots::file_or_system(&RealDisk, file.as_deref())
                 .map_err(|error| {
                     let source =
                         file.as_ref().map_or("system".into(), |file| file.to_string_lossy());
-                    KvError::Unavailable(format!(
-                        "PostgreSQL's sslrootcert={source} cannot be used: {error}"
-                    ))
+                    TlsError::Authorities(source.into_owned(), error)
                 })?,
         };
         let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()))
             .with_safe_default_protocol_versions()
-            .map_err(|error| KvError::Unavailable(format!("TLS cannot be set up: {error}")))?;
+            .map_err(TlsError::Setup)?;
         let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(roots));
         Ok(MakeRustlsConnect::new(builder.with_no_client_auth()))
     }

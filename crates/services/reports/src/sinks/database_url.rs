@@ -1,6 +1,7 @@
 //! The URL of a report's database. An error quotes none of it, because it may hold a password.
 
 use outbound::Endpoint;
+use postgres_url::{PostgresUrl, TlsChoice, TlsDefault, UrlError, UrlScope};
 use tokio_postgres::Config;
 use tokio_postgres::config::{Host, SslMode};
 
@@ -15,32 +16,23 @@ const WEAK_MODE: &str = "this sslmode is not supported, because a report never f
 const OTHER_PARAMETER: &str = "the URL may have only the parameters sslmode, options and application_name; the \
      server takes a private CA from --outbound-ca-file";
 
-pub(super) struct PostgresUrl {
+pub(super) struct DatabaseUrl {
     pub(super) endpoint: Endpoint,
     /// For a connection that is already open, and has TLS if the endpoint asks for it.
     pub(super) login: Config,
 }
 
-impl PostgresUrl {
+impl DatabaseUrl {
     pub(super) fn parse(secret: &SinkSecret) -> Result<Self, SinkError> {
         let malformed = || SinkError::Unusable(MALFORMED);
-        let (base, query) = secret.url.split_once('?').unwrap_or((&secret.url, ""));
-        // Otherwise a piece of the password could pass for the host, and be shown.
-        if base.matches('@').count() != 1 || query.contains('@') {
-            return Err(malformed());
-        }
-        let (mut is_tls, mut kept) = (true, vec!["application_name=undercroft"]);
-        for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
-            match parameter.split_once('=').unwrap_or_default() {
-                ("sslmode", "disable") => is_tls = false,
-                ("sslmode", "require" | "verify-ca" | "verify-full") => is_tls = true,
-                ("sslmode", _) => return Err(SinkError::Unusable(WEAK_MODE)),
-                ("options" | "application_name", _) => kept.push(parameter),
-                _ => return Err(SinkError::Unusable(OTHER_PARAMETER)),
-            }
-        }
-        let mut login: Config =
-            format!("{base}?{}", kept.join("&")).parse().map_err(|_| malformed())?;
+        let parsed = PostgresUrl::parse(&secret.url, TlsDefault::Verified, UrlScope::LoginOnly);
+        let url = parsed.map_err(|error| match error {
+            UrlError::Mode => SinkError::Unusable(WEAK_MODE),
+            UrlError::OutOfScope => SinkError::Unusable(OTHER_PARAMETER),
+            _ => malformed(),
+        })?;
+        let is_tls = url.tls != TlsChoice::Off;
+        let mut login = url.config;
         let host = match login.get_hosts() {
             [Host::Tcp(host)] if host.contains(':') => format!("[{host}]"),
             [Host::Tcp(host)] => host.clone(),
@@ -67,7 +59,7 @@ mod tests {
 
     fn parse(rest: &str) -> Result<(String, bool), String> {
         let secret = SinkSecret { url: format!("postgres://{rest}"), credential: None };
-        let url = PostgresUrl::parse(&secret).map_err(|error| error.to_string())?;
+        let url = DatabaseUrl::parse(&secret).map_err(|error| error.to_string())?;
         Ok((url.address(), url.endpoint.is_tls))
     }
 

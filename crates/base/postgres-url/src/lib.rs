@@ -1,0 +1,174 @@
+//! Parses the URL of a PostgreSQL database, with its choice of TLS.
+//!
+//! Each caller names its [`TlsDefault`] and its [`UrlScope`]. No [`UrlError`] quotes the URL, which may hold a password.
+
+#[cfg(test)]
+mod tests;
+mod tls;
+
+use std::net::IpAddr;
+use std::path::PathBuf;
+
+use tokio_postgres::Config;
+use tokio_postgres::config::{Host, SslMode};
+pub use tokio_postgres_rustls::MakeRustlsConnect;
+
+pub use crate::tls::{TlsChoice, TlsError};
+
+/// A parsed URL. Its `Debug` form hides the password.
+#[derive(Clone, Debug)]
+pub struct PostgresUrl {
+    /// The driver's settings. They require TLS or disable it, and never fall back.
+    pub config: Config,
+    /// Whether to use TLS, and with which authorities.
+    pub tls: TlsChoice,
+    /// The value of our own parameter `schema`. The caller validates it.
+    pub schema: Option<String>,
+    wish: TlsWish,
+}
+
+/// The meaning of a URL that neither requires nor disables TLS.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum TlsDefault {
+    /// A missing `sslmode`, `prefer` and `allow` all mean plain text.
+    Plain,
+    /// A missing `sslmode` means verified TLS. The parser refuses `prefer` and `allow`.
+    Verified,
+}
+
+/// The parameters that a URL may have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum UrlScope {
+    /// All of the driver's, `sslrootcert` and `schema`.
+    Full,
+    /// Only `sslmode`, `options` and `application_name`, for a caller that opens the socket itself. The URL must name a
+    /// user and escape the password, so that the caller can show the host.
+    LoginOnly,
+}
+
+/// The fault of a URL. Each message continues "the PostgreSQL URL".
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum UrlError {
+    /// The scheme is not PostgreSQL's.
+    #[error("must begin with postgres:// or postgresql://")]
+    Scheme,
+    /// The `sslmode` is unknown, or the [`TlsDefault`] refuses it.
+    #[error("has an unknown sslmode: use verify-full for TLS, or disable")]
+    Mode,
+    /// A parameter is outside [`UrlScope::LoginOnly`].
+    #[error("may have only the parameters sslmode, options and application_name")]
+    OutOfScope,
+    /// The escapes of `sslrootcert` are malformed.
+    #[error("has an sslrootcert that is no path")]
+    AuthorityPath,
+    /// A plain connection names authorities.
+    #[error("has sslrootcert, but would not use TLS: add sslmode=verify-full")]
+    AuthorityUnused,
+    /// The URL has `sslcert` or `sslkey`.
+    #[error("names a client certificate, which is not supported: use a password")]
+    ClientCertificate,
+    /// The syntax is wrong, or the driver refuses a parameter.
+    #[error(
+        "does not parse: it must be postgres://USER:PASSWORD@HOST:PORT/DATABASE?schema=NAME, with %XX for \
+         letters like / ? # @ % in the password, and only parameters of libpq behind the ?"
+    )]
+    Malformed,
+}
+
+/// The demand of the URL's `sslmode`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum TlsWish {
+    Undecided,
+    Disabled,
+    Required,
+}
+
+impl PostgresUrl {
+    /// Reads `postgres://USER:PASSWORD@HOST:PORT/DATABASE?NAME=VALUE&…`.
+    ///
+    /// # Errors
+    /// [`UrlError`].
+    pub fn parse(url: &str, default: TlsDefault, scope: UrlScope) -> Result<Self, UrlError> {
+        let halves = match scope {
+            // The password may hold a bare `?`.
+            UrlScope::Full => url.rsplit_once('?'),
+            UrlScope::LoginOnly => url.split_once('?'),
+        };
+        let (base, query) = halves.unwrap_or((url, ""));
+        if !base.starts_with("postgres://") && !base.starts_with("postgresql://") {
+            return Err(UrlError::Scheme);
+        }
+        // Otherwise a piece of the password could pass for the host, and be shown.
+        if scope == UrlScope::LoginOnly && (base.matches('@').count() != 1 || query.contains('@')) {
+            return Err(UrlError::Malformed);
+        }
+
+        let mut wish = TlsWish::Undecided;
+        let mut authority = None;
+        let mut schema = None;
+        let mut kept = Vec::new();
+        for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
+            match parameter.split_once('=') {
+                Some(("sslmode", mode)) => wish = TlsWish::parse(mode, default)?,
+                Some(("options" | "application_name", _)) => kept.push(parameter),
+                _ if scope == UrlScope::LoginOnly => return Err(UrlError::OutOfScope),
+                Some(("schema", name)) => schema = Some(name.to_owned()),
+                Some(("sslrootcert", file)) => {
+                    authority = Some(types::percent::decode(file).ok_or(UrlError::AuthorityPath)?);
+                }
+                Some(("sslcert" | "sslkey", _)) => return Err(UrlError::ClientCertificate),
+                _ => kept.push(parameter),
+            }
+        }
+        let tls = match (wish, default) {
+            (TlsWish::Required, _) | (TlsWish::Undecided, TlsDefault::Verified) => {
+                TlsChoice::Verified(authority.filter(|file| file != "system").map(PathBuf::from))
+            }
+            _ if authority.is_some() => return Err(UrlError::AuthorityUnused),
+            _ => TlsChoice::Off,
+        };
+
+        let for_driver = format!("{base}?{}", kept.join("&"));
+        let mut config: Config = for_driver.parse().map_err(|_| UrlError::Malformed)?;
+        config.ssl_mode(if tls == TlsChoice::Off { SslMode::Disable } else { SslMode::Require });
+        if config.get_application_name().is_none() {
+            config.application_name("undercroft");
+        }
+        Ok(Self { config, tls, schema, wish })
+    }
+
+    /// Whether plain text may leave this machine although the URL has no `sslmode=disable`. Resolves no name.
+    pub fn is_exposed_by_default(&self) -> bool {
+        let is_local = match self.config.get_hostaddrs() {
+            [] => self.config.get_hosts().iter().all(is_local_host),
+            // The driver dials these in place of the hosts.
+            addresses => addresses.iter().copied().all(is_loopback),
+        };
+        self.tls == TlsChoice::Off && self.wish == TlsWish::Undecided && !is_local
+    }
+}
+
+impl TlsWish {
+    fn parse(mode: &str, default: TlsDefault) -> Result<Self, UrlError> {
+        match mode {
+            "disable" => Ok(Self::Disabled),
+            "allow" | "prefer" if default == TlsDefault::Plain => Ok(Self::Undecided),
+            "require" | "verify-ca" | "verify-full" => Ok(Self::Required),
+            _ => Err(UrlError::Mode),
+        }
+    }
+}
+
+fn is_local_host(host: &Host) -> bool {
+    match host {
+        Host::Tcp(name) => {
+            name.eq_ignore_ascii_case("localhost") || name.parse().is_ok_and(is_loopback)
+        }
+        #[cfg(unix)]
+        Host::Unix(_) => true,
+    }
+}
+
+fn is_loopback(address: IpAddr) -> bool {
+    address.to_canonical().is_loopback()
+}
