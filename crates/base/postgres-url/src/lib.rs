@@ -130,6 +130,10 @@ impl PostgresUrl {
 
         let for_driver = format!("{base}?{}", kept.join("&"));
         let mut config: Config = for_driver.parse().map_err(|_| UrlError::Malformed)?;
+        // A bare `?` in a later value hides `sslmode` from the loop above, but not from the driver.
+        if tls == TlsChoice::Off && config.get_ssl_mode() == SslMode::Require {
+            return Err(UrlError::Malformed);
+        }
         config.ssl_mode(if tls == TlsChoice::Off { SslMode::Disable } else { SslMode::Require });
         if config.get_application_name().is_none() {
             config.application_name("undercroft");

@@ -40,6 +40,7 @@ fn the_scope_limits_the_parameters() {
         ("u@db/d?sslkey=own.pem", Some(ClientCertificate), Some(OutOfScope)),
         ("u@db/d?other=1", Some(Malformed), Some(OutOfScope)),
         ("u:open?sesame@db/d?sslmode=disable", None, Some(Malformed)),
+        ("u@db/d?sslmode=require&options=a?b", Some(Malformed), None),
         ("db/d", None, Some(Malformed)),
     ] {
         let url = format!("postgres://{rest}");
