@@ -4,14 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use access_patterns::AccessPatterns;
-use costs::{Bill, PriceBook};
+use costs::CostReader;
 use front::signature::{Service, Verifier};
 use front::{Api, Budget, Busy, Exchange, Face, IncomingBody, ReplyBody};
 use futures::future::BoxFuture;
 use http::header::{self, HeaderValue};
 use http::request::Parts;
 use http::{Request, Response, StatusCode};
-use kv::Kv;
 use runtime::{Claimant, Clock};
 use tenancy::action::ce::GetCostAndUsage;
 use tenancy::{Authorized, Credentials, Gate, Requester, TenantQueues};
@@ -35,7 +34,7 @@ const CSV: &str = "text/csv; charset=utf-8";
 /// The handles of a [`UsageFace`].
 pub struct UsageFaceConfig {
     /// Has the price book.
-    pub kv: Arc<dyn Kv>,
+    pub costs: CostReader,
     /// Has the figures.
     pub usage: Usage,
     /// Has the idle prefixes.
@@ -133,7 +132,7 @@ impl UsageFace {
         requester: Requester<'_>,
         question: Question,
     ) -> Result<(&'static str, String), ApiError> {
-        let UsageFaceConfig { kv, usage, patterns, gate, .. } = &self.config;
+        let UsageFaceConfig { costs, usage, patterns, gate, .. } = &self.config;
         let visible = VisiblePatterns { patterns, gate, requester, tenant: *proof.resource() };
         let tenant = Some(*proof.resource());
         let json = match question {
@@ -144,7 +143,7 @@ impl UsageFace {
                 )
             }
             Question::Prices => {
-                let book = PriceBook::load(&**kv).await.map_err(costs::BillError::from)?;
+                let book = costs.prices().await?;
                 let prices = book.at(usage.now());
                 serde_json::to_string(
                     &serde_json::json!({ "currency": book.currency, "prices": prices }),
@@ -155,7 +154,7 @@ impl UsageFace {
                 serde_json::to_string(&Box::pin(visible.advice(days)).await?)
             }
             Question::Costs { month, form } => {
-                let bill = Bill::read(&**kv, usage, month.as_deref(), tenant).await?;
+                let bill = costs.bill(month.as_deref(), tenant).await?;
                 match form {
                     CostsForm::Json(by) => serde_json::to_string(&bill.statement(by)),
                     CostsForm::Csv(by) => return Ok((CSV, bill.statement(by).to_csv())),

@@ -7,6 +7,7 @@ mod charge;
 pub mod csv;
 mod focus;
 mod money;
+mod reader;
 mod statement;
 #[cfg(test)]
 mod tests;
@@ -17,4 +18,5 @@ pub use book::{PriceBook, PriceChange, PriceError, Prices};
 pub use calendar::{Day, InvalidDate, Month};
 pub use charge::{Charge, Item, Quantity, charges};
 pub use money::{Currency, InvalidCurrency, InvalidMoney, Money};
+pub use reader::CostReader;
 pub use statement::{CostAmounts, CostLine, CostStatement, Grouping, InvalidGrouping};

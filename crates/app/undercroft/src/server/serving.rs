@@ -240,7 +240,7 @@ fn s3_config(
         interval: config.audit.bucket_log_interval,
     });
     let usage_face = api_usage::UsageFace::new(api_usage::UsageFaceConfig {
-        kv: control.kv.clone(),
+        costs: costs::CostReader::new(control.kv.clone(), control.usage.clone()),
         patterns: control.patterns.clone(),
         usage: control.usage.clone(),
         gate: identities.gate.clone(),
