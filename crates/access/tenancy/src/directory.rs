@@ -4,7 +4,7 @@
 //! * `/tenants/{account}/buckets/{name}`: the same value, so that an account's buckets can be listed.
 //!
 //! They are written in one batch with the bucket's definition, which `objects` owns. That batch crosses token
-//! ranges; it is one of the few that may (see `ARCHITECTURE.md`).
+//! ranges; it is one of the few that may (see `docs/internals/rules.md`).
 //!
 //! Nothing caches the directory. Every request looks its bucket up, which is one read of a record that the store has in
 //! memory. A cache would let a bucket that was deleted, or whose name has a new owner, answer for a while.
