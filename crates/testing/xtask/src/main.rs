@@ -4,6 +4,8 @@
 //! `runtime` touches files and the environment does not bind it.
 #![allow(clippy::disallowed_methods, reason = "a development tool, not part of the product")]
 
+#[cfg(test)]
+mod build_tests;
 mod package;
 mod screenshots;
 mod setup;
@@ -31,7 +33,7 @@ enum Task {
     Verify,
     /// Mutating: formats everything, applies clippy's fixes and lowers the ratchet.
     Fix,
-    /// Crate edges, library fences, sizes, import circles, language, module docs, banned text, links and widths of the manual.
+    /// Layers, library fences, sizes, import circles, language, module docs, banned text, links and widths of the manual.
     Tidy,
     /// Lists the tools that the tests lack, asks on a terminal, and installs them.
     Setup,
@@ -89,7 +91,10 @@ fn run(task: Task) -> anyhow::Result<()> {
 }
 
 fn run_tidy(root: &Path) -> anyhow::Result<()> {
-    let violations = tidy::check(root)?;
+    let tidy::TidyReport { violations, notes } = tidy::check(root)?;
+    for note in &notes {
+        eprintln!("note: {note}");
+    }
     for violation in &violations {
         eprintln!("{violation}");
     }

@@ -101,6 +101,19 @@ impl InstallStep {
         }
     }
 
+    /// The packages of this step that only root can install.
+    fn system_packages(&self) -> &[&'static str] {
+        match self {
+            Self::Debian(packages) => packages,
+            Self::Postgres => &[POSTGRESQL],
+            _ => &[],
+        }
+    }
+
+    fn uses_micromamba(&self) -> bool {
+        matches!(self, Self::Focus | Self::Conda { .. })
+    }
+
     fn install(&self, root: &Path) -> anyhow::Result<()> {
         match self {
             Self::Debian(packages) => apt_install(packages),
@@ -139,6 +152,31 @@ pub(crate) fn run(root: &Path) -> anyhow::Result<()> {
         bail!("tools are missing:\n  {}", errors.join("\n  "));
     }
     Ok(())
+}
+
+/// Says how to get what the skipped tests lack.
+pub(crate) fn advice(root: &Path) -> String {
+    let steps = missing(root);
+    let mut text = String::new();
+    if !steps.is_empty() {
+        text += "`cargo xtask setup` installs the missing tools:\n";
+    }
+    for step in &steps {
+        text += &format!("  {}\n", step.describe());
+    }
+    let packages: Vec<_> = steps.iter().flat_map(InstallStep::system_packages).copied().collect();
+    if !packages.is_empty() && !is_root() {
+        text +=
+            "Without sudo, ask an administrator to run this, or its equivalent outside Debian:\n";
+        text += &format!("  apt-get update && apt-get install {}\n", packages.join(" "));
+    }
+    if steps.iter().any(InstallStep::uses_micromamba) && !runs("micromamba", &["--version"]) {
+        text += "Put micromamba on the search path first. It needs no root: https://mamba.readthedocs.io\n";
+    }
+    if !is_root() {
+        text += "Tests that mount file systems or create networks run only as root.\n";
+    }
+    text
 }
 
 fn is_attended() -> bool {

@@ -28,13 +28,14 @@ const BANNED: &[(Scope, &str, &str)] = &[
     (Scope::Everywhere, concat!("/ho", "me/"), "a path of one machine"),
 ];
 
-const TALKERS: [&str; 8] = [
+const TALKERS: [&str; 9] = [
     "crates/app/undercroft/",
     "crates/app/commands/",
     "crates/clients/mirror/",
     "crates/clients/init-client/",
     "crates/clients/bench/",
     "crates/testing/xtask/",
+    "crates/testing/measure/",
     "crates/testing/conformance/",
     "crates/testing/sim/",
 ];

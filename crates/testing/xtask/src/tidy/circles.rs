@@ -24,7 +24,7 @@ pub(super) fn measure(files: &[ProductionFile<'_>]) -> Vec<Figure> {
             name: format!("circles:{package}"),
             value: circular.len(),
             limit: 0,
-            violation: Violation::new(format!("crates/{package}"), 0, message),
+            violation: Violation::new(format!("crates/*/{package}"), 0, message),
         }
     };
     crates.into_iter().map(figure).collect()
@@ -95,12 +95,12 @@ mod tests {
 
     fn circles(last: &str) -> usize {
         let files = [
-            ("crates/x/src/lib.rs", "pub use a::{Exported, Other};"),
-            ("crates/x/src/a/mod.rs", "use crate::{b::{One, Two}, d::Leaf};"),
-            ("crates/x/src/b.rs", "fn f() { crate::c::g() }"),
-            ("crates/x/src/b/part.rs", "use crate::b::f;"),
-            ("crates/x/src/d/mod.rs", ""),
-            ("crates/x/src/c/mod.rs", last),
+            ("crates/base/x/src/lib.rs", "pub use a::{Exported, Other};"),
+            ("crates/base/x/src/a/mod.rs", "use crate::{b::{One, Two}, d::Leaf};"),
+            ("crates/base/x/src/b.rs", "fn f() { crate::c::g() }"),
+            ("crates/base/x/src/b/part.rs", "use crate::b::f;"),
+            ("crates/base/x/src/d/mod.rs", ""),
+            ("crates/base/x/src/c/mod.rs", last),
         ];
         measure(&files.map(|(path, text)| ProductionFile::new(path, text)))[0].value
     }

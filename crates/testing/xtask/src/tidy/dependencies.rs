@@ -30,7 +30,7 @@ pub(super) fn check(workspace: &Workspace) -> Vec<Violation> {
     let mut violations = Vec::new();
     let mut used = BTreeSet::new();
     for package in &workspace.packages {
-        let manifest = format!("crates/{}/Cargo.toml", package.name);
+        let manifest = package.manifest();
         for dependency in package.dependencies.iter().filter(|d| !d.is_ours()) {
             used.insert(dependency.name.clone());
             let name = &dependency.name;

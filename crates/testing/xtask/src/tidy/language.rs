@@ -94,7 +94,7 @@ mod tests {
         let text = "/// What somebody is told.\n/// What follows is no opening.\nstruct Desk;\n\n\
             /// A lease; besides, it expires.\nenum UpkeepLease {}\nconst A: &str = \"struct Nobody\";\n\
             #[cfg(test)]\nmod tests {\n    /// Who hears.\n    struct Bed;\n}\n";
-        let figures = measure(&[ProductionFile::new("crates/a/src/lib.rs", text)]);
+        let figures = measure(&[ProductionFile::new("crates/base/a/src/lib.rs", text)]);
         assert_eq!(figures.iter().map(|figure| figure.value).collect::<Vec<_>>(), [50, 50, 2]);
     }
 }

@@ -7,11 +7,8 @@ use super::workspace::Workspace;
 pub(super) fn check(workspace: &Workspace) -> Vec<Violation> {
     let mut violations = Vec::new();
     for package in &workspace.packages {
-        let path = format!("crates/{}/Cargo.toml", package.name);
-        let Some(file) = workspace.file(&path) else {
-            violations.push(Violation::new(path, 0, "a crate's folder must be named as the crate"));
-            continue;
-        };
+        let path = package.manifest();
+        let Some(file) = workspace.file(&path) else { continue };
         let mut section = "";
         let mut lints = false;
         for (index, line) in file.text.lines().map(str::trim).enumerate() {

@@ -5,8 +5,8 @@ mod banned;
 mod circles;
 mod dependencies;
 mod doc_paths;
-mod edges;
 mod language;
+mod layers;
 mod lexer;
 mod links;
 mod manifests;
@@ -14,6 +14,7 @@ mod markdown;
 mod module_docs;
 mod ratchet;
 mod sizes;
+mod test_programs;
 mod widths;
 mod workspace;
 
@@ -22,7 +23,7 @@ use std::path::Path;
 
 use anyhow::Context as _;
 
-use workspace::Workspace;
+use workspace::{ProductionFile, Workspace};
 
 /// One broken rule at one place.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -50,14 +51,23 @@ impl fmt::Display for Violation {
     }
 }
 
-/// All violations in the workspace at `root`, in order of path and line.
+/// The result of all rules.
+pub(crate) struct TidyReport {
+    /// In order of path and line.
+    pub(crate) violations: Vec<Violation>,
+    /// Findings that deserve a look, and fail nothing.
+    pub(crate) notes: Vec<String>,
+}
+
+/// Checks the workspace at `root`.
 ///
 /// # Errors
 /// When the workspace cannot be read.
-pub(crate) fn check(root: &Path) -> anyhow::Result<Vec<Violation>> {
+pub(crate) fn check(root: &Path) -> anyhow::Result<TidyReport> {
     let workspace = Workspace::load(root)?;
-    let rules: [fn(&Workspace) -> Vec<Violation>; 8] = [
-        edges::check,
+    let rules: [fn(&Workspace) -> Vec<Violation>; 9] = [
+        layers::check,
+        test_programs::check,
         doc_paths::check,
         dependencies::check,
         manifests::check,
@@ -67,9 +77,10 @@ pub(crate) fn check(root: &Path) -> anyhow::Result<Vec<Violation>> {
         widths::check,
     ];
     let mut violations: Vec<_> = rules.iter().flat_map(|rule| rule(&workspace)).collect();
-    violations.extend(ratchet::check(ratchet_text(&workspace), &figures(&workspace)));
+    let files = workspace.production_files();
+    violations.extend(ratchet::check(ratchet_text(&workspace), &figures(&files)));
     violations.sort();
-    Ok(violations)
+    Ok(TidyReport { violations, notes: sizes::notes(&files) })
 }
 
 /// Lowers the lines of the ratchet file to today's figures.
@@ -78,7 +89,7 @@ pub(crate) fn check(root: &Path) -> anyhow::Result<Vec<Violation>> {
 /// When the workspace cannot be read or the file cannot be written.
 pub(crate) fn lower_ratchet(root: &Path) -> anyhow::Result<()> {
     let workspace = Workspace::load(root)?;
-    let text = ratchet::lowered(ratchet_text(&workspace), &figures(&workspace));
+    let text = ratchet::lowered(ratchet_text(&workspace), &figures(&workspace.production_files()));
     std::fs::write(root.join(ratchet::FILE), text).context(ratchet::FILE)
 }
 
@@ -86,11 +97,10 @@ fn ratchet_text(workspace: &Workspace) -> &str {
     workspace.file(ratchet::FILE).map_or("", |file| &file.text)
 }
 
-fn figures(workspace: &Workspace) -> Vec<ratchet::Figure> {
-    let files = workspace.production_files();
+fn figures(files: &[ProductionFile<'_>]) -> Vec<ratchet::Figure> {
     [sizes::measure, circles::measure, language::measure]
         .iter()
-        .flat_map(|rule| rule(&files))
+        .flat_map(|rule| rule(files))
         .collect()
 }
 
@@ -98,8 +108,8 @@ fn figures(workspace: &Workspace) -> Vec<ratchet::Figure> {
 mod tests {
     #[test]
     fn the_workspace_is_tidy() {
-        let violations = super::check(&crate::workspace_root()).expect("the workspace can be read");
-        let lines: Vec<_> = violations.iter().map(ToString::to_string).collect();
+        let report = super::check(&crate::workspace_root()).expect("the workspace can be read");
+        let lines: Vec<_> = report.violations.iter().map(ToString::to_string).collect();
         assert!(lines.is_empty(), "{}", lines.join("\n"));
     }
 }

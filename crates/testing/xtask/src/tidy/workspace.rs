@@ -29,6 +29,49 @@ pub(super) struct Package {
     pub(super) description: Option<String>,
     /// What it depends on.
     pub(super) dependencies: Vec<Dependency>,
+    pub(super) targets: Vec<BuildTarget>,
+    manifest_path: String,
+}
+
+impl Package {
+    pub(super) fn place(&self) -> CratePlace<'_> {
+        CratePlace::of(self.manifest_path.trim_end_matches("/Cargo.toml"))
+    }
+
+    /// Its folder, from the workspace's root.
+    pub(super) fn folder(&self) -> String {
+        let CratePlace { layer, name } = self.place();
+        format!("crates/{layer}/{name}")
+    }
+
+    /// Its manifest, from the workspace's root.
+    pub(super) fn manifest(&self) -> String {
+        format!("{}/Cargo.toml", self.folder())
+    }
+}
+
+/// A library, program, test or example of a crate.
+#[derive(Deserialize)]
+pub(super) struct BuildTarget {
+    pub(super) kind: Vec<String>,
+    /// Whether cargo builds a test program from it.
+    pub(super) test: bool,
+}
+
+/// The last two parts of a crate's folder.
+#[derive(Clone, Copy)]
+pub(super) struct CratePlace<'a> {
+    pub(super) layer: &'a str,
+    pub(super) name: &'a str,
+}
+
+impl<'a> CratePlace<'a> {
+    pub(super) fn of(folder: &'a str) -> Self {
+        let mut parts = folder.rsplit('/');
+        let name = parts.next().unwrap_or_default();
+        let layer = parts.next().unwrap_or_default();
+        Self { layer, name }
+    }
 }
 
 /// An entry of a manifest's dependency tables.
@@ -46,6 +89,11 @@ impl Dependency {
     /// Whether it is of this workspace.
     pub(super) fn is_ours(&self) -> bool {
         self.path.is_some()
+    }
+
+    /// `None` for an outside library.
+    pub(super) fn place(&self) -> Option<CratePlace<'_>> {
+        self.path.as_deref().map(CratePlace::of)
     }
 
     /// Whether only tests use it.
@@ -98,7 +146,7 @@ pub(super) struct ProductionFile<'a> {
 impl<'a> ProductionFile<'a> {
     /// Scans the `text` of the file at `path`.
     pub(super) fn new(path: &'a str, text: &str) -> Self {
-        Self { path, package: path.split('/').nth(1).unwrap_or(path), source: lexer::scan(text) }
+        Self { path, package: path.split('/').nth(2).unwrap_or(path), source: lexer::scan(text) }
     }
 }
 

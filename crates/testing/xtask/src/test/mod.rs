@@ -5,6 +5,8 @@
 //!
 //! `--soak` makes every long search in full, with a random seed (crate `soak`).
 
+mod summary;
+
 use std::collections::VecDeque;
 use std::fs::File;
 use std::path::{Path, PathBuf};
@@ -15,6 +17,8 @@ use std::time::{Duration, Instant, SystemTime};
 use anyhow::{Context as _, bail};
 use clap::Args;
 use serde::Deserialize;
+
+use summary::ProgramOutcome;
 
 /// Programs that run at a time.
 const LANES: usize = 3;
@@ -43,9 +47,6 @@ const LONGEST: [&str; 10] = [
     "kv-local",
 ];
 
-/// Begins the line that `soak::skip` prints.
-const SKIP_MARK: &str = "skipped test ";
-
 /// What is tested.
 #[derive(Args, Clone)]
 pub(crate) struct TestArgs {
@@ -57,9 +58,6 @@ pub(crate) struct TestArgs {
     /// Seed of a soak, to repeat what one has found. [default: random]
     #[arg(long, requires = "soak")]
     seed: Option<u64>,
-    /// Compile all targets with clippy, and deny its warnings.
-    #[arg(long)]
-    clippy: bool,
     /// Install nothing; tests that lack a tool are skipped.
     #[arg(long)]
     no_setup: bool,
@@ -125,7 +123,7 @@ pub(crate) fn run(root: &Path, args: &TestArgs) -> anyhow::Result<()> {
         }
         eprintln!("warning: {error:#}\nTests that need a missing tool will be skipped.");
     }
-    let mut programs = build(root, args.clippy)?;
+    let mut programs = build(root)?;
     programs.sort_by(|a, b| a.rank().cmp(&b.rank()).then_with(|| a.name.cmp(&b.name)));
     let seed = args.soak.then(|| args.seed.unwrap_or_else(random_seed));
     if let Some(seed) = seed {
@@ -146,55 +144,13 @@ pub(crate) fn run(root: &Path, args: &TestArgs) -> anyhow::Result<()> {
         }
     });
     eprintln!("{count} test programs took {} s", started.elapsed().as_secs());
-    conclude(&lock(&outcomes), args.no_skips, seed)
-}
-
-/// Prints the skipped tests and the panics, and gives the verdict.
-fn conclude(outcomes: &[ProgramOutcome], no_skips: bool, seed: Option<u64>) -> anyhow::Result<()> {
-    let mut skipped = 0;
-    for outcome in outcomes {
-        for skip in skips(&outcome.output) {
-            eprintln!("skipped: {} {skip}", outcome.name);
-            skipped += 1;
-        }
+    let outcomes = lock(&outcomes);
+    eprint!("{}", summary::slowest(&outcomes));
+    eprint!("{}", summary::skipped(&outcomes));
+    if summary::count_skips(&outcomes) > 0 {
+        eprint!("{}", crate::setup::advice(root));
     }
-    eprintln!("{skipped} test(s) skipped");
-    let failed: Vec<_> = outcomes.iter().filter(|outcome| !outcome.passed).collect();
-    if failed.is_empty() {
-        if no_skips && skipped > 0 {
-            bail!("{skipped} test(s) cannot run on this machine, and --no-skips forbids that");
-        }
-        return Ok(());
-    }
-    // The servers' logs bury the panics, so the summary repeats them.
-    failed.iter().for_each(|failure| eprint!("{}", panics(&failure.output)));
-    if let Some(seed) = seed {
-        eprintln!("repeat it with: cargo xtask test --soak --seed {seed}");
-    }
-    let names: Vec<_> = failed.into_iter().map(|failure| failure.name.as_str()).collect();
-    bail!("tests failed in {}", names.join(", "))
-}
-
-struct ProgramOutcome {
-    name: String,
-    passed: bool,
-    output: String,
-}
-
-/// Name and reason of each skipped test. The harness may have begun the line.
-fn skips(output: &str) -> impl Iterator<Item = &str> {
-    output.lines().filter_map(|line| Some(line.split_once(SKIP_MARK)?.1))
-}
-
-/// The first lines of each panic in the output of a test program.
-fn panics(output: &str) -> String {
-    const LINES: usize = 4;
-    const CHARACTERS: usize = 400;
-    let lines: Vec<_> = output.lines().collect();
-    let starts = (0..lines.len()).filter(|at| lines[*at].contains(" panicked at "));
-    let panic = |at: usize| lines[at..].iter().take(LINES).take_while(|line| !line.is_empty());
-    let cut = |line: &&str| line.chars().take(CHARACTERS).chain(['\n']).collect::<String>();
-    starts.flat_map(panic).map(cut).collect()
+    summary::conclude(&outcomes, args.no_skips, seed)
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> std::sync::MutexGuard<'_, T> {
@@ -211,14 +167,12 @@ fn random_seed() -> u64 {
 }
 
 /// Compiles all test programs; compiler messages go to the terminal.
-fn build(root: &Path, with_clippy: bool) -> anyhow::Result<Vec<Program>> {
+fn build(root: &Path) -> anyhow::Result<Vec<Program>> {
     let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
     let mut command = Command::new(cargo);
     command.args(["build", "--workspace", "--profile=quick", "--lib", "--bins", "--tests"]);
-    // Cargo keeps the output of each wrapper apart, so no crate passes as checked because plain rustc has built it.
-    let wrapper = if with_clippy { ".cargo/clippy.sh" } else { ".cargo/rustc.sh" };
-    command.env("RUSTC_WORKSPACE_WRAPPER", root.join(wrapper));
-    command.args(with_clippy.then_some("--all-targets"));
+    // Cargo keeps the output of each wrapper apart, so the Makefile gives `make run` the same one.
+    command.env("RUSTC_WORKSPACE_WRAPPER", root.join(".cargo/rustc.sh"));
     command.args(["--message-format", "json-render-diagnostics"]).current_dir(root);
     let output = command.stderr(Stdio::inherit()).output().context("cargo does not run")?;
     if !output.status.success() {
@@ -234,6 +188,8 @@ fn execute(program: Program, filter: Option<&str>, seed: Option<u64>) -> Program
     let started = Instant::now();
     let mut command = Command::new(&program.executable);
     command.args(filter).current_dir(&program.dir).env("CARGO_MANIFEST_DIR", &program.dir);
+    // The harness of stable Rust reports the time of each test only with this variable.
+    command.env("RUSTC_BOOTSTRAP", "1").args(["-Zunstable-options", "--report-time"]);
     // The clients that conformance starts keep their defaults.
     if program.package() != "conformance" {
         command.env("GLIBC_TUNABLES", MALLOC_TUNING);
@@ -271,29 +227,4 @@ fn output_of(program: &Program, mut command: Command) -> std::io::Result<(bool, 
     let output = String::from_utf8_lossy(&std::fs::read(&path)?).into_owned();
     std::fs::remove_file(&path)?;
     Ok((status.success(), output))
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_skip_fails_the_run_only_with_no_skips() {
-        let output = format!("test a ... {SKIP_MARK}a: no root\nok\nran 3 failed 0 skipped 0\n");
-        assert_eq!(skips(&output).collect::<Vec<_>>(), ["a: no root"]);
-        let passes = |passed, output: &str, no_skips| {
-            let outcome =
-                ProgramOutcome { name: "a".to_owned(), passed, output: output.to_owned() };
-            conclude(&[outcome], no_skips, None).is_ok()
-        };
-        assert!(passes(true, &output, false) && passes(true, "", true));
-        assert!(!passes(true, &output, true) && !passes(false, "", false));
-    }
-
-    #[test]
-    fn the_summary_has_each_panic_and_no_log() {
-        let panic = "thread 'a::b' panicked at a.rs:1:1:\nleft != right\n";
-        assert_eq!(panics(&format!("a log line\n{panic}\nanother\n{panic}")), panic.repeat(2));
-        assert_eq!(panics("test a::b ... ok\n"), "");
-    }
 }
