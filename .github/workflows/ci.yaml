@@ -22,11 +22,23 @@ jobs:
       # The tests mount loop devices and create network namespaces.
       options: --privileged --init --volume /dev:/dev
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
-      - uses: mamba-org/setup-micromamba@v2
+      - uses: mamba-org/setup-micromamba@v3
         with:
           init-shell: none
       - run: rustup component add clippy rustfmt
+      # Keeps the compiled libraries, by compiler and lock file. It drops our own crates.
+      - uses: Swatinem/rust-cache@v2
+        with:
+          cache-on-failure: true
+          save-if: ${{ github.ref == 'refs/heads/main' }}
+      - uses: actions/cache@v6
+        with:
+          path: |
+            .servers
+            .venv
+            node_modules
+          key: tools-bookworm-${{ hashFiles('crates/testing/xtask/src/setup.rs', 'crates/testing/conformance/requirements.txt', 'package-lock.json') }}
       - run: .ci/run

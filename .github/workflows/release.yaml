@@ -17,7 +17,7 @@ jobs:
     timeout-minutes: 90
     container: rust:1.95-bookworm
     steps:
-      - uses: actions/checkout@v5
+      - uses: actions/checkout@v7
         with:
           persist-credentials: false
       - name: Check that the tag names the version
@@ -26,7 +26,7 @@ jobs:
       # The runner's user owns the checkout, and packaging asks git for the time of the commit.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: cargo xtask package
-      - uses: actions/upload-artifact@v4
+      - uses: actions/upload-artifact@v7
         with:
           name: undercroft-${{ github.ref_name }}-${{ runner.arch }}
           path: target/package
