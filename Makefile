@@ -15,6 +15,9 @@ FOR_BASH = $(DESTDIR)$(PREFIX)/share/bash-completion/completions/undercroft
 FOR_ZSH = $(DESTDIR)$(PREFIX)/share/zsh/site-functions/_undercroft
 FOR_FISH = $(DESTDIR)$(PREFIX)/share/fish/vendor_completions.d/undercroft.fish
 
+# Cargo keeps the output of each wrapper apart. With the wrapper of the tests, these targets share one build.
+run check test soak: export RUSTC_WORKSPACE_WRAPPER := $(CURDIR)/.cargo/rustc.sh
+
 # Builds and starts a whole cluster in one process: data under ./undercroft-data, S3 on 127.0.0.1:9000.
 run:
 	cargo run --profile quick -p undercroft -- dev
@@ -33,8 +36,11 @@ soak:
 
 build: $(BUILT)
 
+# The program embeds templates and scripts too. A folder's time shows that a file was removed.
+SOURCES := $(shell find crates \( -path crates/testing -o -name tests \) -prune -o -print)
+
 # Make compares the times itself, so `make build && sudo make install` never runs cargo as root.
-$(BUILT): Cargo.toml Cargo.lock $(wildcard crates/*/Cargo.toml) $(shell find crates/*/src -type f)
+$(BUILT): Cargo.toml Cargo.lock .cargo/config.toml $(SOURCES)
 	cargo build --profile dist --locked -p undercroft --target-dir "$(CARGO_TARGET_DIR)"
 	touch "$@"
 

@@ -1,7 +1,7 @@
 //! Our one door to nondeterminism: clock, entropy, disk, threads and background workers.
 //!
 //! Every other crate takes what it needs of these as handles, so that a simulator can stand in for all of
-//! them. Not here: the network (crate `net`) and the libraries that are exempt by name (`ARCHITECTURE.md`).
+//! them. Not here: the network (crate `net`) and the libraries that are exempt by name (`docs/internals/dependencies.md`).
 
 mod backoff;
 mod blocking;
@@ -18,6 +18,10 @@ mod workers;
 
 use std::sync::Arc;
 
+/// Makes an `async fn` return a boxed future, so that its own crate compiles it once, and the crates that await it do not.
+///
+/// The body becomes an `async move` block: an argument that it never names is dropped before the first poll.
+pub use async_recursion::async_recursion as boxed;
 pub use backoff::Backoff;
 pub use blocking::{BlockingPool, PoolFull, off_the_runtime};
 pub use clock::{Clock, RealClock, SimClock, timeout};

@@ -42,20 +42,16 @@ pub fn server_binary() -> &'static Path {
     })
 }
 
-/// Crates that are no part of the server.
-const TOOLS: [&str; 6] = ["conformance", "kv-testing", "servers", "sim", "soak", "xtask"];
-
-/// Whether the binary is newer than every source of ours that it can be made of. Cargo could say it, but only after it has built all dependencies a
-/// second time: a package alone, or one without its tests, wants other features of them than the workspace.
+/// Whether the binary is newer than every file of ours that it can be made of, templates and scripts included.
 fn is_current(binary: &Path) -> bool {
     let Some(built) = modified(binary) else { return false };
     let is_older = |path: &Path| modified(path).is_some_and(|at| at <= built);
     let root = repository();
     let manifests = ["Cargo.lock", "Cargo.toml"].map(|name| root.join(name));
-    let crates = files_in(&root.join("crates")).into_iter();
-    let mut parts = crates.filter(|dir| !TOOLS.iter().any(|tool| dir.ends_with(tool)));
-    manifests.iter().all(|path| is_older(path))
-        && parts.all(|dir| is_older(&dir.join("Cargo.toml")) && all(&dir.join("src"), &is_older))
+    let layers = files_in(&root.join("crates")).into_iter().filter(|dir| !dir.ends_with("testing"));
+    let crates = layers.flat_map(|layer| files_in(&layer));
+    let mut parts = crates.flat_map(|dir| files_in(&dir)).filter(|part| !part.ends_with("tests"));
+    manifests.iter().all(|path| is_older(path)) && parts.all(|part| all(&part, &is_older))
 }
 
 fn modified(path: &Path) -> Option<SystemTime> {
@@ -72,14 +68,12 @@ fn all(path: &Path, is_so: &dyn Fn(&Path) -> bool) -> bool {
     if path.is_dir() { files_in(path).iter().all(|path| all(path, is_so)) } else { is_so(path) }
 }
 
-/// As tests of the workspace build it, so that nothing else is built for it.
 fn build(profile_dir: &Path) {
     let profile = profile_dir.file_name().and_then(|name| name.to_str());
     let profile = profile.filter(|name| *name != "debug").unwrap_or("dev");
     let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
     let mut command = Command::new(cargo);
-    // Tests of a package come with its programs.
-    let wanted = ["test", "--workspace", "--no-run", "--test", "program", "--profile", profile];
+    let wanted = ["build", "--package", "undercroft", "--profile", profile];
     command.current_dir(repository()).args(wanted);
     if let Some(target) = profile_dir.parent() {
         command.arg("--target-dir").arg(target);

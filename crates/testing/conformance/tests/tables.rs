@@ -79,6 +79,7 @@ async fn aws_sdk_for_rust() {
         .region(Region::new("us-east-1"))
         .credentials_provider(credentials)
         .endpoint_url(server.tables())
+        .http_client(aws_smithy_http_client::Builder::new().build_http())
         .build();
     let client = aws_sdk_dynamodb::Client::from_conf(config);
     let attribute = AttributeDefinition::builder()
