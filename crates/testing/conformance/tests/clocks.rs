@@ -11,6 +11,19 @@ use crate::lifecycle::await_health;
 
 const DAY_S: u64 = 24 * 3600;
 
+/// Builds the library that shifts a clock by `UC_CLOCK_AHEAD_S`, and returns its path for `LD_PRELOAD`.
+pub(crate) fn build_wrong_clock(scratch: &Scratch) -> String {
+    let library = scratch.path().join("wrong_clock.so");
+    let source = scratch.path().join("wrong_clock.c");
+    std::fs::write(&source, include_str!("clocks/wrong_clock.c")).expect("written");
+    let built = Command::new("cc")
+        .args(["-std=gnu11", "-O1", "-Wall", "-Werror", "-shared", "-fPIC", "-o"])
+        .args([&library, &source])
+        .status();
+    assert!(built.expect("a C compiler is there").success(), "the clock does not build");
+    library.display().to_string()
+}
+
 /// Starts a server whose clock is so many days ahead, on a machine without a time server.
 fn start(scratch: &Scratch, days_ahead: u64) -> Server {
     let launch = Launch::serve(scratch, &["drive"])
@@ -38,14 +51,7 @@ fn clock_worker(server: &Server) -> Value {
 #[test]
 fn a_clock_that_starts_days_ahead_ends_no_hold_of_a_backup() {
     let scratch = Scratch::new();
-    let library = scratch.path().join("wrong_clock.so");
-    let source = scratch.path().join("wrong_clock.c");
-    std::fs::write(&source, include_str!("clocks/wrong_clock.c")).expect("written");
-    let built = Command::new("cc")
-        .args(["-std=gnu11", "-O1", "-Wall", "-Werror", "-shared", "-fPIC", "-o"])
-        .args([&library, &source])
-        .status();
-    assert!(built.expect("a C compiler is there").success(), "the clock does not build");
+    build_wrong_clock(&scratch);
 
     let dir = scratch.path().join("meta").display().to_string();
     let holds = || {

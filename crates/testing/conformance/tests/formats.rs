@@ -1,7 +1,7 @@
 //! Kept data directories of all formats open whole. That of format 1 is upgraded, versioned and sealed.
 #![allow(clippy::disallowed_methods)] // A test has a clock of its own.
 
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use conformance::{Client, Launch, MetaOutput, Scratch, Server, undercroft, unpack_golden};
 use serde_json::Value;
@@ -126,6 +126,47 @@ fn a_store_of_format_3_opens_with_its_sealed_secrets() {
     server.stop();
     assert_eq!(run(&["secret", "admin-token"]), token);
     run(&["check"]);
+}
+
+/// Seconds from now to a minute after the unpacked store was stopped; negative for a time in the past.
+fn clock_offset_s(scratch: &Scratch) -> i64 {
+    let manifest = std::fs::read(scratch.path().join("manifest.json")).expect("a manifest");
+    let manifest: Value = serde_json::from_slice(&manifest).expect("JSON");
+    let stopped_at_s = manifest["stopped_at_s"].as_i64().expect("a time");
+    let now_s = UNIX_EPOCH.elapsed().expect("it is after 1970").as_secs();
+    stopped_at_s + 60 - i64::try_from(now_s).expect("the time fits")
+}
+
+#[test]
+fn snapshots_queues_replication_and_table_backups_of_release_0_3_open_whole() {
+    soak::needs!(Python);
+    let scratch = Scratch::new();
+    unpack_golden("format-3-services.tar.xz", &scratch);
+    // Messages and recovery logs expire, so the servers run at the date of the archive.
+    let clock = crate::clocks::build_wrong_clock(&scratch);
+    let offset_s = clock_offset_s(&scratch).to_string();
+    let start = |dir: &str| {
+        // The stored replication target is on 127.0.0.2, which this flag does not allow.
+        let launch = Launch::subcommand(&scratch, "dev")
+            .arg(crate::feeds::LOOPBACK)
+            .arg(format!("--dir={dir}"))
+            .env("LD_PRELOAD", &clock)
+            .env("UC_CLOCK_AHEAD_S", &offset_s);
+        crate::keys::started(&launch)
+    };
+    let source = start("data");
+    let target = start("second");
+    // The client needs the same date for its signatures.
+    let script = crate::feeds::script("formats/kept_services.py", &source, &scratch)
+        .env("UC_SECOND", target.s3())
+        .env("LD_PRELOAD", &clock)
+        .env("UC_CLOCK_AHEAD_S", &offset_s);
+    crate::feeds::pass(script);
+    source.stop();
+    target.stop();
+    for dir in ["data", "second"] {
+        conformance::check(&scratch, &[format!("--dir={dir}")]).assert_spotless();
+    }
 }
 
 #[test]
