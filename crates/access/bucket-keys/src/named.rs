@@ -31,6 +31,7 @@ impl BucketKeys {
     ///
     /// # Errors
     /// [`KeyError`].
+    #[runtime::boxed]
     pub async fn check_named(&self, tenant: AccountId, key_id: &str) -> Result<(), KeyError> {
         self.require_enabled(tenant, &KeyName::resolve(tenant, key_id)?).await
     }
@@ -39,6 +40,7 @@ impl BucketKeys {
     ///
     /// # Errors
     /// When the store fails.
+    #[runtime::boxed]
     pub async fn create_named(
         &self,
         tenant: AccountId,
@@ -59,6 +61,7 @@ impl BucketKeys {
     ///
     /// # Errors
     /// When the key does not exist, or the store fails.
+    #[runtime::boxed]
     pub async fn set_enabled(
         &self,
         tenant: AccountId,
@@ -79,6 +82,7 @@ impl BucketKeys {
     ///
     /// # Errors
     /// When the store fails.
+    #[runtime::boxed]
     pub async fn list_named(&self, tenant: AccountId) -> Result<Vec<NamedKey>, KeyError> {
         let range = KeyRange::prefix(&NAMED_KEY.prefix(&[&tenant])?);
         let (mut cursor, mut keys) = (Cursor::live(&*self.inner.kv, range), Vec::new());

@@ -63,6 +63,7 @@ pub fn release(batch: &mut Batch, bucket: BucketId) -> Result<(), KvError> {
 ///
 /// # Errors
 /// When the store fails.
+#[runtime::boxed]
 pub async fn verify(
     reader: &dyn Reader,
     keyrings: &[Keyring],

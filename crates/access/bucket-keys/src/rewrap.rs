@@ -16,6 +16,7 @@ impl BucketKeys {
     ///
     /// # Errors
     /// When the store fails, or a key does not open. The former keys must then stay.
+    #[runtime::boxed]
     pub async fn rewrap_former(&self, sealer: &Sealer) -> Result<usize, KeyError> {
         let kv = &*self.inner.kv;
         let (mut cursor, mut found) = (Cursor::live(kv, record::all_records()?), 0);
@@ -50,6 +51,7 @@ impl BucketKeys {
     ///
     /// # Errors
     /// [`KeyError`]. Every key still opens afterwards, and the call can be repeated.
+    #[runtime::boxed]
     pub async fn rewrap_all(&self) -> Result<usize, KeyError> {
         let (mut cursor, mut count) = (Cursor::live(&*self.inner.kv, record::all_records()?), 0);
         while let Some(stored) = cursor.next().await? {

@@ -82,6 +82,7 @@ impl BucketKeys {
     ///
     /// # Errors
     /// When `sources` has a keyring and the store fails.
+    #[runtime::boxed]
     pub async fn open(
         kv: Arc<dyn Kv>,
         runtime: Runtime,
@@ -119,6 +120,7 @@ impl BucketKeys {
     ///
     /// # Errors
     /// When the store fails.
+    #[runtime::boxed]
     pub async fn has_keys(&self) -> Result<bool, KvError> {
         let mut cursor = Cursor::live(&*self.inner.kv, record::all_records()?).page_entries(1);
         Ok(cursor.next().await?.is_some())
@@ -128,10 +130,11 @@ impl BucketKeys {
     ///
     /// # Errors
     /// [`KeyError`].
-    pub async fn wrap(
-        &self,
+    #[runtime::boxed]
+    pub async fn wrap<'a>(
+        &'a self,
         bucket: &BucketRef,
-        choice: KeyChoice<'_>,
+        choice: KeyChoice<'a>,
         data_key: &[u8; 32],
     ) -> Result<Vec<u8>, KeyError> {
         let name = match choice {
@@ -152,6 +155,7 @@ impl BucketKeys {
     ///
     /// # Errors
     /// [`KeyError`].
+    #[runtime::boxed]
     pub async fn unwrap(&self, bucket: BucketId, wrapped: &[u8]) -> Result<DataKey, KeyError> {
         let id = sealing_key(wrapped).map_err(|_| KeyError::Damaged)?;
         let key = self.bucket_key(bucket, id).await?;

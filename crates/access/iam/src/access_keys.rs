@@ -59,6 +59,7 @@ pub(crate) fn parse_id(id: &str) -> IamResult<AccessKeyId> {
 
 impl Iam {
     /// Reads a user, or the caller itself, for an `action` that shows a part of it.
+    #[runtime::boxed]
     pub async fn read_holder(
         &self,
         actor: &Actor,
@@ -69,6 +70,7 @@ impl Iam {
     }
 
     /// Creates a key. The quota binds all callers but an operator who creates a key of root.
+    #[runtime::boxed]
     pub async fn create_key(
         &self,
         actor: &Actor,
@@ -93,6 +95,7 @@ impl Iam {
     }
 
     /// Lists keys by their id. The keys of the configuration are not among them.
+    #[runtime::boxed]
     pub async fn list_keys(&self, actor: &Actor, user: Option<&str>) -> IamResult<Vec<KeyInfo>> {
         let tx = self.begin(actor).await?;
         let holder = tx.key_holder(IamAction::ListAccessKeys, user).await?;
@@ -101,6 +104,7 @@ impl Iam {
     }
 
     /// Disables a key, or enables it.
+    #[runtime::boxed]
     pub async fn set_key_disabled(
         &self,
         actor: &Actor,
@@ -112,6 +116,7 @@ impl Iam {
     }
 
     /// Deletes a key.
+    #[runtime::boxed]
     pub async fn delete_key(&self, actor: &Actor, user: Option<&str>, id: &str) -> IamResult<()> {
         self.change_key(actor, user, id, KeyChange::Delete).await
     }
@@ -144,6 +149,7 @@ impl Iam {
     }
 
     /// A key of the account, and its last use.
+    #[runtime::boxed]
     pub async fn key_last_use(
         &self,
         actor: &Actor,

@@ -22,6 +22,7 @@ pub enum KeyWrite {
 
 impl Iam {
     /// Brings the key `id` of a user, or of the caller, into a state. Returns whether that is a change.
+    #[runtime::boxed]
     pub async fn put_key(
         &self,
         actor: &Actor,

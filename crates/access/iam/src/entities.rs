@@ -136,6 +136,7 @@ impl NewEntity {
 
 impl Iam {
     /// Creates an entity. Tags also need the permission to tag it.
+    #[runtime::boxed]
     pub async fn create(&self, actor: &Actor, new: &NewEntity) -> IamResult<Identity> {
         let (kind, (path, name)) = (new.kind(), new.validate()?);
         let mut keys = request_tags(&new.tags);
@@ -173,7 +174,8 @@ impl Iam {
     }
 
     /// Reads an entity.
-    pub async fn get(&self, actor: &Actor, target: EntityRef<'_>) -> IamResult<Identity> {
+    #[runtime::boxed]
+    pub async fn get<'a>(&'a self, actor: &Actor, target: EntityRef<'a>) -> IamResult<Identity> {
         self.read(actor, target.kind.action("Get", "")?, target).await
     }
 
@@ -191,6 +193,7 @@ impl Iam {
     }
 
     /// Lists the tenant's own entities of a kind whose path begins with `path_prefix`, by name.
+    #[runtime::boxed]
     pub async fn list(
         &self,
         actor: &Actor,
@@ -204,10 +207,11 @@ impl Iam {
     }
 
     /// Gives a user or group another name or path. The caller needs the permission for the old and for the new ARN.
-    pub async fn rename(
-        &self,
+    #[runtime::boxed]
+    pub async fn rename<'a>(
+        &'a self,
         actor: &Actor,
-        target: EntityRef<'_>,
+        target: EntityRef<'a>,
         new_name: Option<&str>,
         new_path: Option<&str>,
     ) -> IamResult<()> {
@@ -243,7 +247,8 @@ impl Iam {
     }
 
     /// Deletes an entity that has no dependents.
-    pub async fn delete(&self, actor: &Actor, target: EntityRef<'_>) -> IamResult<()> {
+    #[runtime::boxed]
+    pub async fn delete<'a>(&'a self, actor: &Actor, target: EntityRef<'a>) -> IamResult<()> {
         let action = target.kind.action("Delete", "")?;
         self.retry(actor, &|| {
             Box::pin(async move {
@@ -261,10 +266,11 @@ impl Iam {
     }
 
     /// Adds tags, and replaces those with the same key in any case.
-    pub async fn tag(
-        &self,
+    #[runtime::boxed]
+    pub async fn tag<'a>(
+        &'a self,
         actor: &Actor,
-        target: EntityRef<'_>,
+        target: EntityRef<'a>,
         tags: &[(String, String)],
     ) -> IamResult<()> {
         validation::tags(tags)?;
@@ -279,10 +285,11 @@ impl Iam {
     }
 
     /// Removes the tags that have these keys in any case.
-    pub async fn untag(
-        &self,
+    #[runtime::boxed]
+    pub async fn untag<'a>(
+        &'a self,
         actor: &Actor,
-        target: EntityRef<'_>,
+        target: EntityRef<'a>,
         tag_keys: &[String],
     ) -> IamResult<()> {
         quotas::TAGS.check(tag_keys.len())?;

@@ -22,10 +22,11 @@ impl Iam {
     ///
     /// Returns `None` for a resource that is missing or belongs to another tenant. The explanation may name a policy that the actor
     /// cannot read: check that before showing the name.
-    pub async fn explain(
-        &self,
+    #[runtime::boxed]
+    pub async fn explain<'a>(
+        &'a self,
         actor: &Actor,
-        sender: ExplainedSender<'_>,
+        sender: ExplainedSender<'a>,
         request: (&str, &str),
         keys: &KeyValues,
     ) -> IamResult<Option<Explanation>> {

@@ -9,11 +9,13 @@ use crate::{Actor, EntityKind, Iam, IamResult, Identity, IdentityRecord, quotas}
 
 impl Iam {
     /// Adds a user to a group, unless it is a member.
+    #[runtime::boxed]
     pub async fn add_member(&self, actor: &Actor, group: &str, user: &str) -> IamResult<()> {
         self.set_member(actor, IamAction::AddUserToGroup, group, user).await
     }
 
     /// Removes a user from a group, if it is a member.
+    #[runtime::boxed]
     pub async fn remove_member(&self, actor: &Actor, group: &str, user: &str) -> IamResult<()> {
         self.set_member(actor, IamAction::RemoveUserFromGroup, group, user).await
     }
@@ -46,6 +48,7 @@ impl Iam {
     }
 
     /// A group, and its members without their tags.
+    #[runtime::boxed]
     pub async fn members(
         &self,
         actor: &Actor,
@@ -58,6 +61,7 @@ impl Iam {
     }
 
     /// The groups that a user is in.
+    #[runtime::boxed]
     pub async fn groups_of(&self, actor: &Actor, user: &str) -> IamResult<Vec<Identity>> {
         let (tx, target) = (self.begin(actor).await?, EntityKind::User.named(user));
         let user = tx.load(IamAction::ListGroupsForUser, target, KeyValues::new()).await?;

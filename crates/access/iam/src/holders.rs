@@ -38,10 +38,11 @@ type LinkEdit<'a> = dyn Fn(&mut IdentityRecord, &Identity) -> IamResult<()> + Sy
 
 impl Iam {
     /// Adds or replaces an inline policy.
-    pub async fn put_inline(
-        &self,
+    #[runtime::boxed]
+    pub async fn put_inline<'a>(
+        &'a self,
         actor: &Actor,
-        holder: EntityRef<'_>,
+        holder: EntityRef<'a>,
         name: &str,
         text: &str,
     ) -> IamResult<()> {
@@ -59,10 +60,11 @@ impl Iam {
     }
 
     /// The text of an inline policy.
-    pub async fn get_inline(
-        &self,
+    #[runtime::boxed]
+    pub async fn get_inline<'a>(
+        &'a self,
         actor: &Actor,
-        holder: EntityRef<'_>,
+        holder: EntityRef<'a>,
         name: &str,
     ) -> IamResult<String> {
         EntityKind::Policy.validate_name(name)?;
@@ -71,20 +73,22 @@ impl Iam {
     }
 
     /// The names of the inline policies, in order.
-    pub async fn list_inline(
-        &self,
+    #[runtime::boxed]
+    pub async fn list_inline<'a>(
+        &'a self,
         actor: &Actor,
-        holder: EntityRef<'_>,
+        holder: EntityRef<'a>,
     ) -> IamResult<Vec<String>> {
         let mut found = self.read(actor, holder.kind.action("List", "Policies")?, holder).await?;
         Ok(found.record.policies_mut()?.inline.keys().cloned().collect())
     }
 
     /// Deletes an inline policy.
-    pub async fn delete_inline(
-        &self,
+    #[runtime::boxed]
+    pub async fn delete_inline<'a>(
+        &'a self,
         actor: &Actor,
-        holder: EntityRef<'_>,
+        holder: EntityRef<'a>,
         name: &str,
     ) -> IamResult<()> {
         EntityKind::Policy.validate_name(name)?;
@@ -97,10 +101,11 @@ impl Iam {
     }
 
     /// Attaches a managed policy, unless it is attached.
-    pub async fn attach(
-        &self,
+    #[runtime::boxed]
+    pub async fn attach<'a>(
+        &'a self,
         actor: &Actor,
-        holder: EntityRef<'_>,
+        holder: EntityRef<'a>,
         policy: &str,
     ) -> IamResult<()> {
         let edit = |record: &mut IdentityRecord, policy: &Identity| {
@@ -115,10 +120,11 @@ impl Iam {
     }
 
     /// Detaches a managed policy.
-    pub async fn detach(
-        &self,
+    #[runtime::boxed]
+    pub async fn detach<'a>(
+        &'a self,
         actor: &Actor,
-        holder: EntityRef<'_>,
+        holder: EntityRef<'a>,
         policy: &str,
     ) -> IamResult<()> {
         let edit = |record: &mut IdentityRecord, policy: &Identity| {
@@ -135,10 +141,11 @@ impl Iam {
     }
 
     /// The attached policies whose path begins with `path_prefix`.
-    pub async fn list_attached(
-        &self,
+    #[runtime::boxed]
+    pub async fn list_attached<'a>(
+        &'a self,
         actor: &Actor,
-        holder: EntityRef<'_>,
+        holder: EntityRef<'a>,
         path_prefix: &str,
     ) -> IamResult<Vec<AttachedPolicy>> {
         let (tx, mut all) = (self.begin(actor).await?, Vec::new());
@@ -153,10 +160,11 @@ impl Iam {
     }
 
     /// Sets or removes the permissions boundary of a user or role.
-    pub async fn set_boundary(
-        &self,
+    #[runtime::boxed]
+    pub async fn set_boundary<'a>(
+        &'a self,
         actor: &Actor,
-        holder: EntityRef<'_>,
+        holder: EntityRef<'a>,
         policy: Option<&str>,
     ) -> IamResult<()> {
         let Some(policy) = policy else {
@@ -197,6 +205,7 @@ impl Iam {
     }
 
     /// Replaces the trust policy of a role.
+    #[runtime::boxed]
     pub async fn set_trust(&self, actor: &Actor, role: &str, text: &str) -> IamResult<()> {
         let (action, target) = (IamAction::UpdateAssumeRolePolicy, EntityKind::Role.named(role));
         self.retry(actor, &|| {
@@ -214,6 +223,7 @@ impl Iam {
     }
 
     /// Changes the given settings of a role. An empty description removes it.
+    #[runtime::boxed]
     pub async fn update_role(
         &self,
         actor: &Actor,
@@ -226,6 +236,7 @@ impl Iam {
     }
 
     /// Changes the description of a role, under an action of its own.
+    #[runtime::boxed]
     pub async fn set_role_description(
         &self,
         actor: &Actor,

@@ -30,6 +30,7 @@ impl Iam {
     }
 
     /// The later of the stored use and the one that this process has noted since. It authorises nothing.
+    #[runtime::boxed]
     pub async fn last_use(&self, id: &AccessKeyId) -> Result<Option<KeyUse>, KvError> {
         // A use leaves the gate after its commit, so this order of reads misses none.
         let noted = self.gate.pending_key_use(id);

@@ -71,6 +71,7 @@ fn position(policy: &ManagedPolicy, number: u32) -> IamResult<usize> {
 
 impl Iam {
     /// A policy and the count of its uses.
+    #[runtime::boxed]
     pub async fn get_policy(
         &self,
         actor: &Actor,
@@ -83,6 +84,7 @@ impl Iam {
     }
 
     /// Lists the tenant's own policies, then the canned ones.
+    #[runtime::boxed]
     pub async fn list_policies(
         &self,
         actor: &Actor,
@@ -119,6 +121,7 @@ impl Iam {
     }
 
     /// The entities that use a policy in one way, or in any.
+    #[runtime::boxed]
     pub async fn policy_holders(
         &self,
         actor: &Actor,
@@ -143,6 +146,7 @@ impl Iam {
     }
 
     /// Adds a version, and returns it.
+    #[runtime::boxed]
     pub async fn create_version(
         &self,
         actor: &Actor,
@@ -168,6 +172,7 @@ impl Iam {
     }
 
     /// A version, and whether it is the default.
+    #[runtime::boxed]
     pub async fn get_version(
         &self,
         actor: &Actor,
@@ -182,6 +187,7 @@ impl Iam {
     }
 
     /// Puts a version in force.
+    #[runtime::boxed]
     pub async fn set_default_version(
         &self,
         actor: &Actor,
@@ -198,6 +204,7 @@ impl Iam {
     }
 
     /// Deletes a version that is not in force.
+    #[runtime::boxed]
     pub async fn delete_version(&self, actor: &Actor, policy: &str, number: u32) -> IamResult<()> {
         let edit = |record: &mut IdentityRecord| {
             let policy = managed(record)?;

@@ -43,10 +43,11 @@ pub struct NamedOperator {
 
 impl Iam {
     /// Makes a user, group or role an operator, or ends that. No `target` means the tenant's root.
-    pub async fn set_operator(
-        &self,
+    #[runtime::boxed]
+    pub async fn set_operator<'a>(
+        &'a self,
         account: AccountId,
-        target: Option<EntityRef<'_>>,
+        target: Option<EntityRef<'a>>,
         is_operator: bool,
     ) -> IamResult<()> {
         if let Some(target) = target.filter(|it| !EntityKind::HOLDERS.contains(&it.kind)) {
@@ -84,6 +85,7 @@ impl Iam {
     }
 
     /// All operators, by tenant.
+    #[runtime::boxed]
     pub async fn operators(&self) -> IamResult<Vec<NamedOperator>> {
         let all = KeyRange::prefix(&control::OPERATOR.prefix(&[]).map_err(KvError::from)?);
         let (mut cursor, mut found) =

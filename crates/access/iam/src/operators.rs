@@ -11,7 +11,8 @@ use crate::{
 
 impl Iam {
     /// Deletes an entity with its policies or versions in one commit, after a user's keys or a group's members. A policy must be unused.
-    pub async fn purge(&self, account: AccountId, target: EntityRef<'_>) -> IamResult<()> {
+    #[runtime::boxed]
+    pub async fn purge<'a>(&'a self, account: AccountId, target: EntityRef<'a>) -> IamResult<()> {
         let (actor, kind) = (&Actor::Operator(account), target.kind);
         let action = kind.action("Delete", "")?;
         // It takes no turn, because its steps do.
@@ -48,6 +49,7 @@ impl Iam {
     }
 
     /// Puts a new version of a policy in force, and deletes the oldest if there are too many.
+    #[runtime::boxed]
     pub async fn replace_document(
         &self,
         account: AccountId,

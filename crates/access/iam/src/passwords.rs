@@ -118,6 +118,7 @@ fn describe(user: &User) -> IamResult<PasswordInfo> {
 
 impl Iam {
     /// GetLoginProfile. Here and below, no `user` means the caller.
+    #[runtime::boxed]
     pub async fn login_profile(
         &self,
         actor: &Actor,
@@ -127,6 +128,7 @@ impl Iam {
     }
 
     /// CreateLoginProfile.
+    #[runtime::boxed]
     pub async fn create_login_profile(
         &self,
         actor: &Actor,
@@ -154,11 +156,12 @@ impl Iam {
     }
 
     /// UpdateLoginProfile. A new password ends the logins of the old one.
-    pub async fn update_login_profile(
-        &self,
+    #[runtime::boxed]
+    pub async fn update_login_profile<'a>(
+        &'a self,
         actor: &Actor,
         user: Option<&str>,
-        change: PasswordChange<'_>,
+        change: PasswordChange<'a>,
     ) -> IamResult<()> {
         self.retry(actor, &|| {
             Box::pin(async move {
@@ -171,6 +174,7 @@ impl Iam {
     }
 
     /// DeleteLoginProfile. It ends the logins of the password.
+    #[runtime::boxed]
     pub async fn delete_login_profile(&self, actor: &Actor, user: Option<&str>) -> IamResult<()> {
         self.retry(actor, &|| {
             Box::pin(async move {
@@ -184,6 +188,7 @@ impl Iam {
     }
 
     /// ChangePassword, which a user may call unless a policy denies it. The caller paces the attempts.
+    #[runtime::boxed]
     pub async fn change_password(&self, actor: &Actor, old: &str, new: &str) -> IamResult<()> {
         let user = self.begin(actor).await?.user(IamAction::ChangePassword, None).await?;
         let profile = user.password.as_ref().ok_or_else(|| missing(&user))?;
@@ -220,12 +225,14 @@ impl Iam {
     }
 
     /// Whether a user has a password.
+    #[runtime::boxed]
     pub async fn has_password(&self, actor: &Actor, user: &str) -> IamResult<bool> {
         let user = self.begin(actor).await?.user(IamAction::GetLoginProfile, Some(user)).await?;
         Ok(user.password.is_some())
     }
 
     /// Creates or replaces a user's password, with the permission of the operation that fits.
+    #[runtime::boxed]
     pub async fn set_password(&self, actor: &Actor, user: &str, password: &str) -> IamResult<()> {
         let found = tenancy::identity::find_named::<User>(&*self.kv, actor.account(), user).await?;
         if found.is_none_or(|found| found.password.is_none()) {
@@ -236,6 +243,7 @@ impl Iam {
     }
 
     /// Removes a user's password.
+    #[runtime::boxed]
     pub async fn remove_password(&self, actor: &Actor, user: &str) -> IamResult<()> {
         self.delete_login_profile(actor, Some(user)).await
     }

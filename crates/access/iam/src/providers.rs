@@ -42,11 +42,12 @@ pub(crate) fn validate_lists(client_ids: &[String], thumbprints: &[String]) -> I
 
 impl Iam {
     /// Changes the audiences or thumbprints of a provider.
-    pub async fn change_provider(
-        &self,
+    #[runtime::boxed]
+    pub async fn change_provider<'a>(
+        &'a self,
         actor: &Actor,
         provider: &str,
-        change: ProviderChange<'_>,
+        change: ProviderChange<'a>,
     ) -> IamResult<()> {
         let action = match change {
             ProviderChange::AddClientId(_) => IamAction::AddClientIDToOpenIDConnectProvider,

@@ -66,6 +66,7 @@ impl SimulationRequest {
 
 impl Iam {
     /// Decides one page of the requests. It changes nothing.
+    #[runtime::boxed]
     pub async fn simulate(
         &self,
         actor: &Actor,

@@ -155,12 +155,14 @@ impl fmt::Display for Tenant {
 ///
 /// # Errors
 /// Those of the store.
+#[runtime::boxed]
 pub async fn any(kv: &dyn Kv) -> Result<bool, KvError> {
     let page = kv.scan(&KeyRange::prefix(&control(ALL)?), 1, Direction::Forward).await?;
     Ok(!page.entries.is_empty())
 }
 
 /// Makes the account's record if there is none; whether it was made now.
+#[runtime::boxed]
 pub async fn ensure(
     kv: &dyn Kv,
     batch_id: BatchId,
@@ -194,6 +196,7 @@ pub async fn ensure(
 ///
 /// # Errors
 /// Those of the store.
+#[runtime::boxed]
 pub async fn find(kv: &dyn Kv, id: AccountId) -> Result<Option<(Account, Revision)>, KvError> {
     control::read(kv, &record_key(id)?).await
 }
@@ -202,6 +205,7 @@ pub async fn find(kv: &dyn Kv, id: AccountId) -> Result<Option<(Account, Revisio
 ///
 /// # Errors
 /// Those of the store.
+#[runtime::boxed]
 pub async fn named(kv: &dyn Kv, name: &TenantName) -> Result<Option<AccountId>, KvError> {
     let found = kv.get(&name_key(name)?).await?;
     Ok(found.and_then(|found| owner_of_name(&found.value)))
@@ -211,6 +215,7 @@ pub async fn named(kv: &dyn Kv, name: &TenantName) -> Result<Option<AccountId>, 
 ///
 /// # Errors
 /// Those of the store.
+#[runtime::boxed]
 pub async fn with_email(kv: &dyn Kv, email: &EmailAddress) -> Result<Option<AccountId>, KvError> {
     Ok(email_entry(kv, email).await?.0)
 }
@@ -267,6 +272,7 @@ pub fn owner_of_name(stored: &[u8]) -> Option<AccountId> {
 ///
 /// # Errors
 /// [`TenantError::Unknown`], and those of the store.
+#[runtime::boxed]
 pub async fn called(kv: &dyn Kv, tenant: &Tenant) -> Result<Account, TenantError> {
     let id = match tenant {
         Tenant::Number(number) => Some(*number),
@@ -283,6 +289,7 @@ pub async fn called(kv: &dyn Kv, tenant: &Tenant) -> Result<Account, TenantError
 ///
 /// # Errors
 /// [`TenantError`].
+#[runtime::boxed]
 pub async fn create(
     kv: &dyn Kv,
     runtime: &Runtime,
@@ -296,6 +303,7 @@ pub async fn create(
 ///
 /// # Errors
 /// [`TenantError`].
+#[runtime::boxed]
 pub async fn create_with(
     kv: &dyn Kv,
     runtime: &Runtime,
@@ -344,6 +352,7 @@ pub async fn create_with(
 ///
 /// # Errors
 /// [`TenantError`].
+#[runtime::boxed]
 pub async fn change_settings(
     kv: &dyn Kv,
     runtime: &Runtime,
@@ -379,6 +388,7 @@ fn validate_limit(text: &str) -> Result<(), PolicyError> {
 ///
 /// # Errors
 /// Those of the store.
+#[runtime::boxed]
 pub async fn list(kv: &dyn Kv) -> Result<Vec<Account>, KvError> {
     let mut accounts = Vec::new();
     let mut rest = Some(KeyRange::prefix(&control(ALL)?));

@@ -75,6 +75,7 @@ pub fn release(
 }
 
 /// The bucket of that name, with the revision of its record.
+#[runtime::boxed]
 pub async fn find(
     kv: &dyn Kv,
     name: &BucketName,
@@ -84,6 +85,7 @@ pub async fn find(
 
 /// The buckets of `owner` that begin with `prefix` and lie behind `after`, in order of name, at most `limit`, and
 /// whether there are more. Both texts may be anything that a client sends.
+#[runtime::boxed]
 pub async fn list(
     kv: &dyn Kv,
     owner: AccountId,
@@ -98,6 +100,7 @@ pub async fn list(
 }
 
 /// All buckets of all accounts behind `after`, as [`list`].
+#[runtime::boxed]
 pub async fn list_all(
     kv: &dyn Kv,
     after: Option<&BucketName>,

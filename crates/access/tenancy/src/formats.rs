@@ -13,6 +13,7 @@ struct ClusterVersion {
 ///
 /// # Errors
 /// Those of the store.
+#[runtime::boxed]
 pub async fn is_format_2(kv: &dyn Kv) -> Result<bool, KvError> {
     uses_at_least(kv, 2).await
 }
@@ -21,6 +22,7 @@ pub async fn is_format_2(kv: &dyn Kv) -> Result<bool, KvError> {
 ///
 /// # Errors
 /// Those of the store.
+#[runtime::boxed]
 pub async fn is_format_3(kv: &dyn Kv) -> Result<bool, KvError> {
     uses_at_least(kv, 3).await
 }

@@ -14,6 +14,7 @@ type Queue = Arc<Mutex<()>>;
 
 impl TenantQueues {
     /// Waits for the tenant's turn, which ends when the guard is dropped.
+    #[runtime::boxed]
     pub async fn turn(&self, tenant: AccountId) -> OwnedMutexGuard<()> {
         let queue = {
             let mut queues = self.0.lock();

@@ -84,6 +84,7 @@ impl StoredAccess {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn read(kv: &dyn Kv, bucket: &BucketRef) -> Result<Option<Self>, KvError> {
         let keys = [directory::name_key(&bucket.name)?, bucket_key(bucket.id)?];
         let mut found = kv.multi_get(&keys).await?.into_iter();

@@ -56,6 +56,7 @@ impl ReplyBody {
     ///
     /// # Errors
     /// As [`Self::next_chunk`], and when it exceeds `max_bytes`.
+    #[runtime::boxed]
     pub async fn read_all(mut self, max_bytes: usize) -> Result<Bytes, OutboundError> {
         let mut all = BytesMut::new();
         while let Some(chunk) = self.next_chunk().await? {

@@ -100,6 +100,7 @@ impl OutboundClient {
     ///
     /// # Errors
     /// [`OutboundError::Failed`].
+    #[runtime::boxed]
     pub async fn start_tls(
         &self,
         endpoint: &Endpoint,
@@ -113,6 +114,7 @@ impl OutboundClient {
     ///
     /// # Errors
     /// [`OutboundError`].
+    #[runtime::boxed]
     pub async fn get(
         &self,
         url: &TargetUrl,
@@ -125,6 +127,7 @@ impl OutboundClient {
     ///
     /// # Errors
     /// [`OutboundError`].
+    #[runtime::boxed]
     pub async fn post(
         &self,
         url: &TargetUrl,

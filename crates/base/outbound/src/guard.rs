@@ -103,6 +103,7 @@ impl OutboundGuard {
     ///
     /// # Errors
     /// A refusal, or [`OutboundError::Unreachable`].
+    #[runtime::boxed]
     pub async fn connect(
         &self,
         endpoint: &Endpoint,

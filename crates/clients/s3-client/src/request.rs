@@ -94,6 +94,7 @@ impl S3Request {
     ///
     /// # Errors
     /// [`S3Error`], also for an error document in a reply of status 200.
+    #[runtime::boxed]
     pub async fn send(self) -> Result<HttpReply, S3Error> {
         let (head, body) = self.open().await?.into_parts();
         let body = body.read_all(REPLY_MAX_BYTES).await?;
@@ -107,6 +108,7 @@ impl S3Request {
     ///
     /// # Errors
     /// [`S3Error`].
+    #[runtime::boxed]
     pub async fn open(self) -> Result<Response<ReplyBody>, S3Error> {
         let client = self.client.clone();
         let request = self.build().ok_or(S3Error::Unsendable)?;

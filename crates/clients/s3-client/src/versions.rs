@@ -66,6 +66,7 @@ impl BucketClient {
     ///
     /// # Errors
     /// [`S3Error`].
+    #[runtime::boxed]
     pub async fn list_versions(&self, query: &VersionQuery) -> Result<RemotePage, S3Error> {
         let (key, version) = query.after.clone().unwrap_or_default();
         let request = self.bucket(Method::GET).query("encoding-type", "url");

@@ -96,6 +96,7 @@ impl ClockCheck {
     }
 
     /// Takes the known time from the other machines, if this one remembers none and has no time server.
+    #[runtime::boxed]
     pub async fn compare_at_first_start(&self) {
         let Some(node) = &self.node else { return };
         let has_history = matches!(parse(self.files.get(FILE).as_deref()), Ok(Some(_)));
@@ -113,6 +114,7 @@ impl ClockCheck {
     ///
     /// # Errors
     /// When the confirmation cannot be stored; it still holds until the process ends.
+    #[runtime::boxed]
     pub async fn confirm(&self) -> anyhow::Result<()> {
         self.clock.confirm();
         self.store().await

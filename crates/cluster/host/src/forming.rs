@@ -67,6 +67,7 @@ impl ClusterForming<'_> {
     ///
     /// # Errors
     /// When this machine has data of its own, lacks the secret, cannot listen or write, or the cluster keeps refusing its tokens.
+    #[runtime::boxed]
     pub async fn run(&self) -> anyhow::Result<()> {
         let Some(founder) = self.urls.first() else { return Ok(()) };
         if Facts::at_rest(&**self.disk, self.meta, self.data)?.is_some() {

@@ -291,6 +291,7 @@ impl Control {
 ///
 /// # Errors
 /// When it did not commit, or nobody can say.
+#[runtime::boxed]
 pub async fn commit_alone(
     kv: Arc<dyn Kv>,
     runtime: Runtime,
@@ -327,6 +328,7 @@ pub async fn change_layout(
 ///
 /// # Errors
 /// When it cannot be read or understood.
+#[runtime::boxed]
 pub async fn read_layout(kv: &dyn Kv) -> Result<Option<(Layout, Revision)>, RecordError> {
     let found =
         kv.get(&key(control::LAYOUT)?).await.map_err(RecordError::during("reading the layout"))?;
@@ -339,6 +341,7 @@ pub async fn read_layout(kv: &dyn Kv) -> Result<Option<(Layout, Revision)>, Reco
 ///
 /// # Errors
 /// When the cluster's record cannot be read or understood.
+#[runtime::boxed]
 pub async fn lock_out_format_1(kv: &dyn Kv) -> Result<Batch, RecordError> {
     let (record, revision) = read_record(kv).await?.ok_or(RecordError::Missing)?;
     let (mut batch, record) = (Batch::default(), ClusterRecord { v: CLUSTER_V2, ..record });
@@ -382,6 +385,7 @@ async fn read<T: DeserializeOwned>(
 ///
 /// # Errors
 /// When that cannot be written.
+#[runtime::boxed]
 pub async fn tell_moved(kv: Arc<dyn Kv>, runtime: Runtime, to: &str) -> Result<(), RecordError> {
     let mut batch = Batch::default();
     mark_moved(&mut batch, to).map_err(RecordError::Codec)?;

@@ -85,6 +85,7 @@ impl AuthorityError {
 ///
 /// # Errors
 /// When it cannot be read, opened or understood.
+#[runtime::boxed]
 pub async fn load(
     records: &Records,
     keychain: &Keychain,
@@ -101,6 +102,7 @@ pub async fn load(
 ///
 /// # Errors
 /// When it cannot be made, written or read.
+#[runtime::boxed]
 pub async fn ensure(
     records: &Records,
     keychain: &Keychain,
@@ -125,6 +127,7 @@ pub async fn ensure(
 ///
 /// # Errors
 /// When it cannot be read, opened or written.
+#[runtime::boxed]
 pub async fn seal_anew(
     records: &Records,
     keychain: &Keychain,

@@ -20,6 +20,7 @@ struct Stored {
 ///
 /// # Errors
 /// Those of the store.
+#[runtime::boxed]
 pub async fn ask(records: &Records) -> Result<(), KvError> {
     let stored = Stored { v: control::FORMAT_VERSION, asked_at_ms: records.now() };
     let mut batch = Batch::default();
@@ -31,6 +32,7 @@ pub async fn ask(records: &Records) -> Result<(), KvError> {
 ///
 /// # Errors
 /// Those of the store.
+#[runtime::boxed]
 pub async fn last(records: &Records) -> Result<Option<Revision>, KvError> {
     Ok(records.find::<Stored>(&records::key(KIND)?).await?.map(|(_, revision)| revision))
 }

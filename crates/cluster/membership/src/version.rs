@@ -86,6 +86,7 @@ async fn recorded(kv: &dyn Kv) -> Result<(u32, Option<Revision>), KvError> {
 ///
 /// # Errors
 /// Those of the store.
+#[runtime::boxed]
 pub async fn used(kv: &dyn Kv) -> Result<u32, KvError> {
     Ok(recorded(kv).await?.0)
 }
@@ -94,6 +95,7 @@ pub async fn used(kv: &dyn Kv) -> Result<u32, KvError> {
 ///
 /// # Errors
 /// Those of the store.
+#[runtime::boxed]
 pub async fn began_with(kv: &dyn Kv) -> Result<Option<u32>, KvError> {
     let found = control::read::<Stored>(kv, &records::key(KIND)?).await?;
     Ok(found.and_then(|(stored, _)| stored.began_with))
@@ -120,6 +122,7 @@ pub fn create(batch: &mut Batch, uses: u32, now: UnixMillis) -> Result<(), KvErr
 ///
 /// # Errors
 /// [`UpgradeError::Behind`] while a node speaks an older one, and those of the store.
+#[runtime::boxed]
 pub async fn finalize(records: &Records, speaks: u32, along: &Batch) -> Result<u32, UpgradeError> {
     kv::transact(records.runtime(), || async {
         let (used, revision) = recorded(records.kv()).await?;

@@ -184,6 +184,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure::Kv`] when the session cannot be opened.
+    #[runtime::boxed]
     pub async fn start(config: EngineConfig) -> Result<Self, Failure> {
         let EngineConfig { kv, carrier, layout, geometry, runtime, region, label, .. } = config;
         let session = SessionId::new(runtime.entropy.nonzero_u64());
@@ -260,6 +261,7 @@ impl Engine {
 
     /// Ends the writer session: nothing commits afterwards. When that fails, the session stays open, which
     /// holds collection back and harms nothing else; it is logged.
+    #[runtime::boxed]
     pub async fn stop(&self) {
         if let Err(error) = self.inner.kv.end_session(self.inner.session).await {
             tracing::warn!(session = %self.inner.session, %error, "the writer session could not be ended");
@@ -268,6 +270,7 @@ impl Engine {
 
     /// Resolves once it was noticed that somebody else has ended the writer session, as is done with those of a process that
     /// seems to be gone. This one can write nothing any more, and what it reads may be collected: it has to start again.
+    #[runtime::boxed]
     pub async fn fenced(&self) {
         // The sender lives as long as this engine.
         let _ = runtime::until(&mut self.inner.is_fenced.subscribe(), |is_fenced| *is_fenced).await;
@@ -357,6 +360,7 @@ impl Engine {
     }
 
     /// Every drive of the layout and how it is, in the order of the layout.
+    #[runtime::boxed]
     pub async fn drive_statuses(&self) -> Vec<(placement::Drive, DriveStatus)> {
         const AT_ONCE: usize = 32;
         let ask = |drive: placement::Drive| {
@@ -372,6 +376,7 @@ impl Engine {
 
     /// What is missing on the drives for a body of `len` bytes that asks for no storage class; `None` when it fits, or too
     /// few drives are there whatever their room.
+    #[runtime::boxed]
     pub async fn shortage(&self, len: u64) -> Option<Shortage> {
         let shape = BlobShape { geometry: self.standard_geometry(), len };
         let (wanted, bytes) = (shape.geometry.total(), shape.shard_len());
@@ -389,6 +394,7 @@ impl Engine {
     }
 
     /// How this drive is after a look at its file system that begins now. Takes as long as its disk does.
+    #[runtime::boxed]
     pub async fn look_at_drive(&self, drive: DriveId) -> DriveStatus {
         self.inner.carrier.look_now(drive).await
     }

@@ -22,6 +22,7 @@ pub struct TableHolding {
 ///
 /// # Errors
 /// Those of the store.
+#[runtime::boxed]
 pub async fn of_tenant(kv: &dyn Kv, owner: AccountId) -> Result<Vec<TableHolding>, KvError> {
     let range = KeyRange::prefix(&control::TABLE.prefix(&[&owner])?);
     let (mut cursor, mut holdings) = (Cursor::live(kv, range), Vec::new());

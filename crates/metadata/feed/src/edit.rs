@@ -28,6 +28,7 @@ impl<'a> FeedEdit<'a> {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn open(
         kv: &'a dyn Kv,
         feed: Feed,
@@ -51,6 +52,7 @@ impl<'a> FeedEdit<'a> {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn find(kv: &'a dyn Kv, feed: Feed) -> Result<Option<Self>, KvError> {
         match control::read(kv, &FeedRecord::key(feed)?).await? {
             Some((record, read)) => Self::of(kv, record, Some(read)).await.map(Some),
@@ -75,6 +77,7 @@ impl<'a> FeedEdit<'a> {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn subscribe(
         &mut self,
         group: &str,
@@ -118,6 +121,7 @@ impl<'a> FeedEdit<'a> {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn rescan(
         &mut self,
         group: &str,

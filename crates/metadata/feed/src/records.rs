@@ -209,6 +209,7 @@ struct FeedEpoch {
 ///
 /// # Errors
 /// Those of the store.
+#[runtime::boxed]
 pub async fn read_epoch(kv: &dyn Kv) -> Result<u64, KvError> {
     let found = control::read::<FeedEpoch>(kv, &control::FEED_EPOCH.key(&[])?).await?;
     Ok(found.map_or(0, |(record, _)| record.epoch))
@@ -219,6 +220,7 @@ pub async fn read_epoch(kv: &dyn Kv) -> Result<u64, KvError> {
 ///
 /// # Errors
 /// Those of the store.
+#[runtime::boxed]
 pub async fn mark_restore(kv: &dyn Kv, batch: &mut Batch, now: UnixMillis) -> Result<(), KvError> {
     let epoch = now.seconds().max(read_epoch(kv).await? + 1);
     let record = control::encode(&FeedEpoch { v: FORMAT_VERSION, epoch })?;

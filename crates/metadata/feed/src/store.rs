@@ -56,6 +56,7 @@ impl FeedStore {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn commit(&self, batch: Batch) -> Result<bool, KvError> {
         Ok(commit_known(&*self.kv, (self.writer)(), batch).await?.is_some())
     }
@@ -132,6 +133,7 @@ impl FeedStore {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn replay(
         &self,
         feed: Feed,

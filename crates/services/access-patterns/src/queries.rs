@@ -102,6 +102,7 @@ impl AccessPatterns {
     }
 
     /// Stores this machine's latest reads, before a clean stop.
+    #[runtime::boxed]
     pub async fn finish(&self) {
         let (clock, store) = (&*self.recorder.runtime.clock, Box::pin(self.recorder.store()));
         if !matches!(runtime::timeout(clock, LAST_WRITE_WAIT, store).await, Some(Ok(_))) {
@@ -115,6 +116,7 @@ impl AccessPatterns {
     ///
     /// # Errors
     /// [`AccessError`].
+    #[runtime::boxed]
     pub async fn top(&self, scope: &AccessScope) -> Result<TopReport, AccessError> {
         let OpenQuery { history, limit, notes, .. } = self.open(scope, None).await?;
         let (mut counts, mut objects) = (history.top.objects, Vec::new());
@@ -134,6 +136,7 @@ impl AccessPatterns {
     ///
     /// # Errors
     /// [`AccessError`].
+    #[runtime::boxed]
     pub async fn idle(
         &self,
         scope: &AccessScope,
@@ -165,6 +168,7 @@ impl AccessPatterns {
     ///
     /// # Errors
     /// [`AccessError`].
+    #[runtime::boxed]
     pub async fn advice(
         &self,
         scope: &AccessScope,

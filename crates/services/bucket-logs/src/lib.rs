@@ -64,6 +64,7 @@ impl BucketLogs {
     }
 
     /// The bucket of this name, if it logs. A bucket without logging costs one read of the store in ten seconds.
+    #[runtime::boxed]
     pub async fn source(&self, bucket: &BucketName) -> Option<LogSource> {
         self.0.sources.find(&self.0.config, bucket).await
     }
@@ -82,6 +83,7 @@ impl BucketLogs {
     }
 
     /// Delivers all records, and gives up after five seconds.
+    #[runtime::boxed]
     pub async fn flush(&self) {
         timeout(&*self.0.config.runtime.clock, FLUSH_LIMIT, self.deliver_due(Duration::MAX)).await;
         let lost = self.0.batches.lock().held_records();

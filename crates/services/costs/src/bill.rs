@@ -68,6 +68,7 @@ impl Bill {
     ///
     /// # Errors
     /// [`BillError`].
+    #[runtime::boxed]
     pub async fn read(
         kv: &dyn Kv,
         usage: &Usage,

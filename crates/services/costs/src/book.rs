@@ -154,6 +154,7 @@ impl PriceBook {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn load(kv: &dyn Kv) -> Result<Self, KvError> {
         Ok(Self::read(kv).await?.0)
     }
@@ -162,6 +163,7 @@ impl PriceBook {
     ///
     /// # Errors
     /// [`PriceError`].
+    #[runtime::boxed]
     pub async fn update(
         kv: &dyn Kv,
         runtime: &Runtime,

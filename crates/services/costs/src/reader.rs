@@ -24,6 +24,7 @@ impl CostReader {
     ///
     /// # Errors
     /// [`BillError`].
+    #[runtime::boxed]
     pub async fn prices(&self) -> Result<PriceBook, BillError> {
         Ok(PriceBook::load(&*self.kv).await?)
     }
@@ -32,6 +33,7 @@ impl CostReader {
     ///
     /// # Errors
     /// [`BillError`].
+    #[runtime::boxed]
     pub async fn bill(
         &self,
         month: Option<&str>,

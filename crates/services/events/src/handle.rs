@@ -77,6 +77,7 @@ impl Events {
     ///
     /// # Errors
     /// [`EventError`].
+    #[runtime::boxed]
     pub async fn check_targets(
         &self,
         tenant: AccountId,
@@ -100,6 +101,7 @@ impl Events {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn routes(&self, tenant: Option<AccountId>) -> Result<Vec<EventRoute>, KvError> {
         let all =
             self.feeds.consumers(EVENT_CONSUMERS, |feed| tenant.is_none_or(|it| it == feed.tenant));
@@ -112,6 +114,7 @@ impl Events {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn replay(
         &self,
         route: &EventRoute,

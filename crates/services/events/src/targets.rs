@@ -83,6 +83,7 @@ impl Events {
     ///
     /// # Errors
     /// [`EventError`].
+    #[runtime::boxed]
     pub async fn add_target(&self, new: NewTarget) -> Result<PushTarget, EventError> {
         let key = record_key(EVENT_TARGET, new.tenant, &new.name)?;
         let trimmed = |text: &Option<String>| text.as_ref().map(|it| it.trim().to_owned());
@@ -174,6 +175,7 @@ impl Events {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn targets(&self, tenant: Option<AccountId>) -> Result<Vec<PushTarget>, kv::KvError> {
         self.read_all(EVENT_TARGET, tenant).await
     }
@@ -182,6 +184,7 @@ impl Events {
     ///
     /// # Errors
     /// [`EventError`].
+    #[runtime::boxed]
     pub async fn target(&self, tenant: AccountId, name: &str) -> Result<PushTarget, EventError> {
         let found = self.find_target(tenant, name).await?;
         found.map(|(target, _)| target).ok_or_else(|| EventError::NoTarget(name.to_owned()))
@@ -191,6 +194,7 @@ impl Events {
     ///
     /// # Errors
     /// [`EventError`].
+    #[runtime::boxed]
     pub async fn remove_target(
         &self,
         tenant: AccountId,

@@ -26,6 +26,7 @@ impl Events {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn watch(
         &self,
         bucket: &BucketRef,
@@ -42,6 +43,7 @@ impl BucketWatch {
     ///
     /// # Errors
     /// When the client has read too slowly, and those of the store.
+    #[runtime::boxed]
     pub async fn next_lines(&mut self) -> Result<Option<String>, EventError> {
         let kv = &*self.events.feeds.kv;
         if self.feed.head(kv).await?.entries_since(self.cursor) == 0 {

@@ -90,6 +90,7 @@ impl Inventories {
     ///
     /// # Errors
     /// [`InventoryError`].
+    #[runtime::boxed]
     pub async fn put(
         &self,
         proof: Authorized<PutInventoryConfiguration>,
@@ -130,6 +131,7 @@ impl Inventories {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn list(
         &self,
         proof: Authorized<GetInventoryConfiguration>,
@@ -146,6 +148,7 @@ impl Inventories {
     ///
     /// # Errors
     /// [`InventoryError`].
+    #[runtime::boxed]
     pub async fn delete(
         &self,
         proof: Authorized<PutInventoryConfiguration>,
@@ -163,6 +166,7 @@ impl Inventories {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn all(&self) -> Result<Vec<InventoryRecord>, KvError> {
         Ok(self.read_of(None).await?.into_iter().map(|(record, _)| record).collect())
     }

@@ -78,6 +78,7 @@ impl Jobs {
     ///
     /// # Errors
     /// [`JobError::NotFinalized`], [`JobError::InvalidId`], [`JobError::TooMany`], and those of the store.
+    #[runtime::boxed]
     pub async fn submit(&self, kind: &str, subject: &str, cursor: Value) -> Result<Job, JobError> {
         if !is_format_3(&*self.kv).await? {
             return Err(JobError::NotFinalized);
@@ -93,6 +94,7 @@ impl Jobs {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn list(&self) -> Result<Vec<Job>, JobError> {
         let mut jobs: Vec<Job> = self.read_all().await?.into_iter().map(|(job, _)| job).collect();
         jobs.sort_by_key(|job| std::cmp::Reverse(job.began_at_ms));
@@ -103,6 +105,7 @@ impl Jobs {
     ///
     /// # Errors
     /// [`JobError::NotFound`], [`JobError::InvalidId`], and those of the store.
+    #[runtime::boxed]
     pub async fn get(&self, id: &str) -> Result<Job, JobError> {
         let found = control::read(&*self.kv, &key(id)?).await?;
         found.map(|(job, _)| job).ok_or_else(|| JobError::NotFound(id.to_owned()))
@@ -112,6 +115,7 @@ impl Jobs {
     ///
     /// # Errors
     /// As [`Self::get`], and [`JobError::AlreadyDone`].
+    #[runtime::boxed]
     pub async fn cancel(&self, id: &str) -> Result<Job, JobError> {
         self.change(id, &|found| {
             let mut job = unfinished(id, found)?;
@@ -127,6 +131,7 @@ impl Jobs {
     ///
     /// # Errors
     /// As [`Self::cancel`], and [`JobError::TooMany`].
+    #[runtime::boxed]
     pub async fn resume(&self, id: &str) -> Result<Job, JobError> {
         self.change(id, &|found| {
             let mut job = unfinished(id, found)?;

@@ -44,7 +44,11 @@ impl ObjectFunctions {
     ///
     /// # Errors
     /// [`FunctionError`].
-    pub async fn call(&self, call: FunctionCall<'_>) -> Result<FunctionReply, FunctionError> {
+    #[runtime::boxed]
+    pub async fn call<'a>(
+        &'a self,
+        call: FunctionCall<'a>,
+    ) -> Result<FunctionReply, FunctionError> {
         let (function, secrets) = self.open(call.object.tenant, call.name).await?;
         let (now, (bucket, key)) = (self.runtime.clock.now(), call.path);
         // A key with a part `..` must reach the server as it is.

@@ -80,6 +80,7 @@ impl ObjectFunctions {
     ///
     /// # Errors
     /// [`FunctionError`].
+    #[runtime::boxed]
     pub async fn add(&self, new: NewFunction) -> Result<ObjectFunction, FunctionError> {
         let (key, mut ticket_key) = (key(new.tenant, &new.name)?, [0; 32]);
         self.runtime.entropy.fill(&mut ticket_key);
@@ -136,6 +137,7 @@ impl ObjectFunctions {
     ///
     /// # Errors
     /// [`FunctionError`].
+    #[runtime::boxed]
     pub async fn remove(
         &self,
         tenant: AccountId,
@@ -154,6 +156,7 @@ impl ObjectFunctions {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn list(&self) -> Result<Vec<ObjectFunction>, FunctionError> {
         Ok(control::read_all(&*self.kv, FUNCTION)
             .await?

@@ -65,6 +65,7 @@ impl ObjectFunctions {
     ///
     /// # Errors
     /// Those of the store and of the keyring.
+    #[runtime::boxed]
     pub async fn verify(
         &self,
         ticket: &str,

@@ -110,6 +110,7 @@ impl TenantQuotas {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn list(&self) -> Result<BTreeMap<AccountId, TenantLimits>, KvError> {
         record::read_all(&*self.kv).await
     }
@@ -118,6 +119,7 @@ impl TenantQuotas {
     ///
     /// # Errors
     /// [`LimitsError`].
+    #[runtime::boxed]
     pub async fn change(
         &self,
         tenant: AccountId,
@@ -144,6 +146,7 @@ impl TenantQuotas {
     ///
     /// # Errors
     /// When the store fails in a way that a retry cannot help.
+    #[runtime::boxed]
     pub async fn load(&self) -> Result<(), KvError> {
         loop {
             match self.refresh().await {

@@ -125,6 +125,7 @@ impl Replication {
     ///
     /// # Errors
     /// [`ReplicationError`]. A repetition completes what is left.
+    #[runtime::boxed]
     pub async fn add(&self, new: NewLink) -> Result<ReplicationTarget, ReplicationError> {
         let (source, (endpoint, remote)) = (self.source(&new.bucket).await?, split_url(&new.url)?);
         let (bucket_id, name) =
@@ -201,6 +202,7 @@ impl Replication {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn links(&self) -> Result<Vec<LinkStatus>, ReplicationError> {
         let targets =
             control::read_all::<ReplicationTarget>(&*self.feeds.kv, REPLICATION_TARGET).await?;
@@ -230,6 +232,7 @@ impl Replication {
     ///
     /// # Errors
     /// [`ReplicationError`].
+    #[runtime::boxed]
     pub async fn link(
         &self,
         bucket: &str,
@@ -258,6 +261,7 @@ impl Replication {
     ///
     /// # Errors
     /// [`ReplicationError`].
+    #[runtime::boxed]
     pub async fn remove(&self, target: &ReplicationTarget) -> Result<(), ReplicationError> {
         if let Some(source) = self.source_by_id(&target.bucket, target.bucket_id).await? {
             let edit = |all: &mut ReplicationRules| {
@@ -276,6 +280,7 @@ impl Replication {
     ///
     /// # Errors
     /// [`ReplicationError`].
+    #[runtime::boxed]
     pub async fn resync(
         &self,
         target: &ReplicationTarget,

@@ -97,6 +97,7 @@ impl Replication {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn has_target(&self, bucket: BucketId, name: &str) -> Result<bool, KvError> {
         let Ok(key) = ReplicationTarget::key(bucket, name) else { return Ok(false) };
         Ok(self.feeds.kv.get(&key).await?.is_some())

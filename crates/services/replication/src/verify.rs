@@ -81,6 +81,7 @@ impl Replication {
     ///
     /// # Errors
     /// [`ReplicationError`].
+    #[runtime::boxed]
     pub async fn verify(
         &self,
         status: &LinkStatus,

@@ -69,6 +69,7 @@ impl Reports {
     ///
     /// # Errors
     /// [`ReportError`].
+    #[runtime::boxed]
     pub async fn add(&self, new: NewReport) -> Result<Report, ReportError> {
         let now = self.usage.now();
         let period = new.since.as_deref().map(|text| parse_period(text, now)).transpose();
@@ -106,6 +107,7 @@ impl Reports {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn list(&self) -> Result<Vec<Report>, KvError> {
         let found = control::read_all(&*self.kv, control::REPORT).await?;
         Ok(found.into_iter().map(|(report, _)| report).collect())
@@ -115,6 +117,7 @@ impl Reports {
     ///
     /// # Errors
     /// [`ReportError`].
+    #[runtime::boxed]
     pub async fn get(&self, name: &str) -> Result<Report, ReportError> {
         let found = self.find(name).await?;
         found.map(|(report, _)| report).ok_or_else(|| ReportError::Unknown(name.to_owned()))
@@ -124,6 +127,7 @@ impl Reports {
     ///
     /// # Errors
     /// [`ReportError`].
+    #[runtime::boxed]
     pub async fn remove(&self, name: &str) -> Result<Report, ReportError> {
         let (report, mut batch) = (self.get(name).await?, Batch::default());
         batch.write(Write::Delete(Report::key(name)?));

@@ -60,6 +60,7 @@ impl TableBackups {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn logged_tables(&self) -> Result<Vec<LoggedTable>, KvError> {
         Ok(control::read_all(&*self.kv, TABLE_LOG)
             .await?

@@ -95,6 +95,7 @@ impl TableBackups {
     ///
     /// # Errors
     /// [`BackupError`].
+    #[runtime::boxed]
     pub async fn set_recovery(
         &self,
         proof: Authorized<UpdateContinuousBackups>,
@@ -114,6 +115,7 @@ impl TableBackups {
     ///
     /// # Errors
     /// [`BackupError`].
+    #[runtime::boxed]
     pub async fn create_backup(
         &self,
         proof: Authorized<CreateBackup>,
@@ -126,6 +128,7 @@ impl TableBackups {
     ///
     /// # Errors
     /// [`BackupError`].
+    #[runtime::boxed]
     pub async fn delete_table(
         &self,
         proof: Authorized<DeleteTable>,
@@ -171,6 +174,7 @@ impl TableBackups {
     ///
     /// # Errors
     /// [`BackupError`].
+    #[runtime::boxed]
     pub async fn delete_backup(
         &self,
         proof: Authorized<DeleteBackup>,
@@ -196,6 +200,7 @@ impl TableBackups {
     ///
     /// # Errors
     /// [`BackupError`].
+    #[runtime::boxed]
     pub async fn restore(
         &self,
         source: RestoreSource,
@@ -278,6 +283,7 @@ impl TableBackups {
     ///
     /// # Errors
     /// [`BackupError`].
+    #[runtime::boxed]
     pub async fn export(
         &self,
         proof: Authorized<ExportTableToPointInTime>,
@@ -308,6 +314,7 @@ impl TableBackups {
     ///
     /// # Errors
     /// [`BackupError`].
+    #[runtime::boxed]
     pub async fn import(
         &self,
         target: RestoreTarget<ImportTable>,
@@ -358,6 +365,7 @@ impl TableBackups {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn list(&self, owner: Option<AccountId>) -> Result<Vec<Transfer>, BackupError> {
         Ok(self
             .read_all(owner)

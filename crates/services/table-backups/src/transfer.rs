@@ -240,6 +240,7 @@ impl TableBackups {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn running(&self) -> Result<Vec<Transfer>, KvError> {
         let all = self.read_unfinished(None).await?.into_iter().map(|(transfer, _)| transfer);
         Ok(all.filter(|transfer| transfer.ended_at_ms.is_none()).collect())

@@ -57,6 +57,7 @@ impl Outbox {
 
 impl Usage {
     /// Stores the last counts of a server that stops, unless the metadata does not answer in time.
+    #[runtime::boxed]
     pub async fn finish(&self) {
         let flushed = runtime::timeout(self.clock(), LAST_FLUSH_WAIT, Box::pin(self.flush())).await;
         if !matches!(flushed, Some(Ok(()))) {

@@ -23,6 +23,7 @@ impl Usage {
     ///
     /// # Errors
     /// When the query is malformed or its filter matches nothing, and those of the store.
+    #[runtime::boxed]
     pub async fn report(
         &self,
         query: &UsageQuery,

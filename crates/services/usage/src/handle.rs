@@ -149,6 +149,7 @@ impl Usage {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn holdings(&self, tenant: Option<AccountId>) -> Result<Vec<Holding>, UsageError> {
         self.0.config.inventory.holdings(tenant).await
     }
@@ -157,6 +158,7 @@ impl Usage {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn tagged_holdings(
         &self,
         tenant: Option<AccountId>,
@@ -168,6 +170,7 @@ impl Usage {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn closed(&self) -> Result<Range<Hour>, UsageError> {
         let mark = self.mark_or_empty().await?;
         Ok(mark.first..mark.closed)
@@ -177,6 +180,7 @@ impl Usage {
     ///
     /// # Errors
     /// Those of the store, and [`UsageError::TooManyRows`] if `range` has several hours.
+    #[runtime::boxed]
     pub async fn hours(
         &self,
         range: Range<Hour>,
@@ -200,6 +204,7 @@ impl Usage {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn totals(
         &self,
         range: Range<Hour>,
@@ -212,6 +217,7 @@ impl Usage {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn machines(&self, range: Range<Hour>) -> Result<Vec<MachineLoad>, UsageError> {
         let (range, mut loads) = (self.mark_or_empty().await?.closed_of(&range), Vec::new());
         Part::Load.read(self.kv(), range, &mut |_, page| loads.extend(page.loads)).await?;
@@ -222,6 +228,7 @@ impl Usage {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn tenant_names(&self) -> Result<BTreeMap<AccountId, String>, UsageError> {
         let accounts = tenancy::account::list(self.kv()).await?.into_iter();
         Ok(accounts.filter_map(|account| Some((account.id, account.name?.to_string()))).collect())

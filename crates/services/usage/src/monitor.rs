@@ -81,6 +81,7 @@ impl Usage {
     }
 
     /// The largest and the busiest buckets, at most 15 s old. If the metadata is unavailable, the last known ones.
+    #[runtime::boxed]
     pub async fn bucket_metrics(&self) -> Vec<BucketMetrics> {
         let mut cache = self.0.buckets.lock().await;
         if self.clock().monotonic() >= cache.stale_at {

@@ -150,6 +150,7 @@ impl LdapDirectory {
     ///
     /// # Errors
     /// [`LdapError::Rejected`] or [`LdapError::Unavailable`].
+    #[runtime::boxed]
     pub async fn log_in(&self, name: &str, password: &str) -> Result<DirectoryUser, LdapError> {
         // A bind without a password is anonymous and succeeds (RFC 4513, section 5.1.2); some servers end a password at NUL.
         let fits = |text: &str, max| (1..=max).contains(&text.len()) && !text.contains('\0');

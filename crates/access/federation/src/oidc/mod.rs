@@ -54,6 +54,7 @@ impl OidcVerifier {
     ///
     /// # Errors
     /// [`OidcError`].
+    #[runtime::boxed]
     pub async fn verify(
         &self,
         token: &WebToken<'_>,

@@ -154,9 +154,10 @@ impl SignOnProvider {
     ///
     /// # Errors
     /// The provider does not answer.
-    pub async fn authorization_url(
-        &self,
-        secret: SignOnSecret<'_>,
+    #[runtime::boxed]
+    pub async fn authorization_url<'a>(
+        &'a self,
+        secret: SignOnSecret<'a>,
         return_url: &str,
     ) -> Result<String, OidcError> {
         let page = self.endpoints().await?.authorization_endpoint;
@@ -177,9 +178,10 @@ impl SignOnProvider {
     ///
     /// # Errors
     /// The provider refuses the code, or its token belongs to another issuer, client or sign-on.
-    pub async fn redeem(
-        &self,
-        secret: SignOnSecret<'_>,
+    #[runtime::boxed]
+    pub async fn redeem<'a>(
+        &'a self,
+        secret: SignOnSecret<'a>,
         return_url: &str,
         code: &str,
     ) -> Result<String, OidcError> {

@@ -15,6 +15,7 @@ impl Iam {
     ///
     /// # Errors
     /// [`StsError`].
+    #[runtime::boxed]
     pub async fn assume_role_with_ldap_identity(
         &self,
         name: &str,

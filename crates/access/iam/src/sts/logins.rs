@@ -100,6 +100,7 @@ impl Iam {
     }
 
     /// A login for a long-term key whose secret the caller has verified.
+    #[runtime::boxed]
     pub async fn login_with_key(&self, key: &Principal) -> Result<IssuedSession, StsError> {
         let origin = SessionOrigin::Key(source_key(key, "the console")?);
         if self.is_limited(key).await? {
@@ -110,6 +111,7 @@ impl Iam {
     }
 
     /// A login for a user's password. `replacement` counts only if the password needs a reset. The caller paces the attempts.
+    #[runtime::boxed]
     pub async fn login_with_password(
         &self,
         (tenant, name): (&Tenant, &str),
@@ -141,6 +143,7 @@ impl Iam {
     }
 
     /// A login for a user of the directory. The caller paces the attempts.
+    #[runtime::boxed]
     pub async fn login_with_directory(
         &self,
         name: &str,
@@ -150,6 +153,7 @@ impl Iam {
     }
 
     /// A login as the first of `roles` that trusts an ID token.
+    #[runtime::boxed]
     pub async fn login_with_token(
         &self,
         circumstances: (&RequestContext, &KeyValues),
@@ -176,6 +180,7 @@ impl Iam {
     }
 
     /// `None` for a key that is no login, and for a login that has ended.
+    #[runtime::boxed]
     pub async fn login_state(&self, principal: &Principal) -> Result<Option<LoginState>, IamError> {
         let Some(login) = login_of(principal) else { return Ok(None) };
         let subject = match self.caller_identity(principal).await {
@@ -197,6 +202,7 @@ impl Iam {
     }
 
     /// Whether a long-term key without limits belongs to an operator. The root of `trusted` counts as one.
+    #[runtime::boxed]
     pub async fn is_operator(
         &self,
         key: &Principal,
@@ -240,6 +246,7 @@ impl Iam {
     }
 
     /// Ends a login on all machines. Before format 3 it does nothing.
+    #[runtime::boxed]
     pub async fn end_login(&self, principal: &Principal) -> Result<(), IamError> {
         let Some(login) = login_of(principal) else { return Ok(()) };
         if !formats::is_format_3(&*self.kv).await? {

@@ -64,6 +64,7 @@ impl Iam {
     ///
     /// # Errors
     /// The caller's key, user or role was revoked.
+    #[runtime::boxed]
     pub async fn caller_identity(&self, caller: &Principal) -> Result<Subject, StsError> {
         self.gate.subject(caller).await.map_err(|refusal| StsError::of(refusal, StsError::Revoked))
     }

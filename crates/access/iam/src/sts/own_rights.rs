@@ -16,6 +16,7 @@ impl Iam {
     ///
     /// # Errors
     /// [`StsError`].
+    #[runtime::boxed]
     pub async fn session_token(
         &self,
         caller: &Principal,
@@ -31,6 +32,7 @@ impl Iam {
     ///
     /// # Errors
     /// [`StsError`].
+    #[runtime::boxed]
     pub async fn federation_token(
         &self,
         (caller, context, client): (&Principal, &RequestContext, &KeyValues),

@@ -40,6 +40,7 @@ impl Iam {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn is_arn_of_tenant(&self, arn: &str) -> Result<bool, StsError> {
         let Some(account) = arn.split(':').nth(4).and_then(|it| it.parse().ok()) else {
             return Ok(false);
@@ -51,6 +52,7 @@ impl Iam {
     ///
     /// # Errors
     /// [`StsError`].
+    #[runtime::boxed]
     pub async fn assume_role(
         &self,
         (caller, context, client): (&Principal, &RequestContext, &KeyValues),
@@ -85,6 +87,7 @@ impl Iam {
     ///
     /// # Errors
     /// [`StsError`].
+    #[runtime::boxed]
     pub async fn assume_role_with_web_identity(
         &self,
         (context, client): (&RequestContext, &KeyValues),

@@ -78,6 +78,7 @@ impl AccessKeys {
     ///
     /// # Errors
     /// [`AccessKeyError`].
+    #[runtime::boxed]
     pub async fn stage_chosen(
         &self,
         batch: &mut Batch,

@@ -199,6 +199,7 @@ impl AccessKeys {
     ///
     /// # Errors
     /// [`AccessKeyError`].
+    #[runtime::boxed]
     pub async fn create(&self, account: AccountId, label: &str) -> Result<NewKey, AccessKeyError> {
         kv::transact(&self.runtime, || async {
             let revision = IdentityRevision::read(&*self.kv, account).await?;
@@ -216,6 +217,7 @@ impl AccessKeys {
     ///
     /// # Errors
     /// Those of the store, around those of sealing.
+    #[runtime::boxed]
     pub async fn issue_session(
         &self,
         account: AccountId,
@@ -237,6 +239,7 @@ impl AccessKeys {
     ///
     /// # Errors
     /// [`AccessKeyError`].
+    #[runtime::boxed]
     pub async fn stage_new(
         &self,
         batch: &mut Batch,
@@ -275,6 +278,7 @@ impl AccessKeys {
     ///
     /// # Errors
     /// [`AccessKeyError`].
+    #[runtime::boxed]
     pub async fn stage_change(
         &self,
         batch: &mut Batch,
@@ -332,6 +336,7 @@ impl AccessKeys {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[runtime::boxed]
     pub async fn find(&self, id: &AccessKeyId) -> Result<Option<Listed>, KvError> {
         let found = control::read(&*self.kv, &record_key(id)?).await?;
         Ok(found.map(|(record, _)| Listed::new(id.clone(), record)))
@@ -341,6 +346,7 @@ impl AccessKeys {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[runtime::boxed]
     pub async fn seal_anew(&self, sealer: &Sealer) -> Result<usize, KvError> {
         let (mut count, mut former) = (0, Vec::new());
         self.visit(|_, entry| {
@@ -369,6 +375,7 @@ impl AccessKeys {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[runtime::boxed]
     pub async fn list_of_user(&self, user: &User) -> Result<Vec<Listed>, KvError> {
         let mut keys = Vec::new();
         for id in &user.keys {
@@ -381,6 +388,7 @@ impl AccessKeys {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[runtime::boxed]
     pub async fn list(&self, account: Option<AccountId>) -> Result<Vec<Listed>, KvError> {
         let mut keys = Vec::new();
         self.visit(|id, entry| {
@@ -398,6 +406,7 @@ impl AccessKeys {
     ///
     /// # Errors
     /// [`AccessKeyError`].
+    #[runtime::boxed]
     pub async fn set_disabled(
         &self,
         id: &AccessKeyId,
@@ -410,6 +419,7 @@ impl AccessKeys {
     ///
     /// # Errors
     /// [`AccessKeyError`].
+    #[runtime::boxed]
     pub async fn delete(&self, id: &AccessKeyId) -> Result<(), AccessKeyError> {
         self.change(id, KeyChange::Delete).await
     }
@@ -435,12 +445,14 @@ impl AccessKeys {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[runtime::boxed]
     pub async fn has_any(&self, account: AccountId) -> Result<bool, KvError> {
         let is_given = self.credentials.accounts().any(|given| given == account);
         Ok(is_given || !self.list(Some(account)).await?.is_empty())
     }
 
     /// Keeps the credentials up to date for as long as this runs.
+    #[runtime::boxed]
     pub async fn follow(&self) -> Infallible {
         loop {
             let followed = match self.keychain.keyring() {
@@ -460,6 +472,7 @@ impl AccessKeys {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[runtime::boxed]
     pub async fn load(&self) -> Result<(), KvError> {
         match self.keychain.keyring() {
             Some(keyring) => self.load_with(&keyring).await.map(drop),

@@ -77,6 +77,7 @@ impl Gate {
     ///
     /// # Errors
     /// [`Refusal::NoSuchBucket`] when the ARN names a missing bucket for another action than its creation; those of the store.
+    #[runtime::boxed]
     pub async fn explain(
         &self,
         caller: &ExplainedCaller,

@@ -85,6 +85,7 @@ impl Gate {
         }
     }
 
+    #[runtime::boxed]
     async fn load_grants(
         &self,
         snapshot: Arc<dyn Reader>,

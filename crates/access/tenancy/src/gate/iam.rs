@@ -11,9 +11,10 @@ impl Gate {
     ///
     /// # Errors
     /// [`Refusal`].
-    pub async fn authorize_iam(
-        &self,
-        requester: Requester<'_>,
+    #[runtime::boxed]
+    pub async fn authorize_iam<'a>(
+        &'a self,
+        requester: Requester<'a>,
         action: IamAction,
         resource: IamResource,
     ) -> Result<(), Refusal> {

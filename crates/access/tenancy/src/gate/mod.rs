@@ -301,6 +301,7 @@ impl Gate {
     ///
     /// # Errors
     /// The bucket is missing or cannot be looked up.
+    #[runtime::boxed]
     pub async fn own_settings(
         &self,
         bucket: BucketName,
@@ -313,6 +314,7 @@ impl Gate {
     ///
     /// # Errors
     /// The bucket is missing or cannot be looked up.
+    #[runtime::boxed]
     pub async fn own_replication(
         &self,
         bucket: BucketName,
@@ -324,6 +326,7 @@ impl Gate {
     ///
     /// # Errors
     /// [`Refusal::AccessDenied`] when its key, user or role was revoked.
+    #[runtime::boxed]
     pub async fn subject(&self, principal: &Principal) -> Result<Subject, Refusal> {
         let (_, case) =
             types::AccountId::resolve(self, principal.into(), principal.account).await?;
@@ -335,6 +338,7 @@ impl Gate {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn named_resources(
         &self,
         principal: &Principal,
@@ -349,6 +353,7 @@ impl Gate {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn has_tenant(&self, account: types::AccountId) -> Result<bool, Refusal> {
         Ok(account::find(self.kv.as_ref(), account).await?.is_some())
     }
@@ -357,6 +362,7 @@ impl Gate {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn tenant_with_email(
         &self,
         email: &crate::EmailAddress,
@@ -368,6 +374,7 @@ impl Gate {
     ///
     /// # Errors
     /// [`Refusal::AccessDenied`] when it does not, or there is none.
+    #[runtime::boxed]
     pub async fn is_tenant(&self, principal: &Principal, tenant: &Tenant) -> Result<(), Refusal> {
         let account = match tenant {
             Tenant::Number(number) => Some(*number),

@@ -216,15 +216,17 @@ impl Gate {
         }
     }
 
+    #[runtime::boxed]
     async fn read_tenant(&self, id: AccountId) -> Result<Arc<TenantState>, KvError> {
         let key = account::record_key(id)?;
         self.cache.tenant(id, &key, self.kv.get(&key).await?)
     }
 
     /// The case of a resource of `owner` that has no policy.
-    async fn case(
-        &self,
-        caller: Caller<'_>,
+    #[runtime::boxed]
+    async fn case<'a>(
+        &'a self,
+        caller: Caller<'a>,
         caller_tenant: Option<Arc<TenantState>>,
         owner: AccountId,
     ) -> Result<Case, KvError> {

@@ -48,9 +48,10 @@ impl Gate {
     ///
     /// # Errors
     /// [`Refusal`].
-    pub async fn authorize_all_versions(
-        &self,
-        requester: Requester<'_>,
+    #[runtime::boxed]
+    pub async fn authorize_all_versions<'a>(
+        &'a self,
+        requester: Requester<'a>,
         name: BucketName,
     ) -> Result<Authorized<ReadAllVersions>, Refusal> {
         let bucket = self
@@ -70,9 +71,10 @@ impl Gate {
     ///
     /// # Errors
     /// [`Refusal`].
-    pub async fn authorize_function(
-        &self,
-        requester: Requester<'_>,
+    #[runtime::boxed]
+    pub async fn authorize_function<'a>(
+        &'a self,
+        requester: Requester<'a>,
         object: (BucketName, ObjectKey),
     ) -> Result<Authorized<GetObjectThroughFunction>, Refusal> {
         let (object, case) = ObjectRef::resolve(self, requester.caller, object).await?;
@@ -98,6 +100,7 @@ impl Gate {
     ///
     /// # Errors
     /// The tenant cannot be looked up.
+    #[runtime::boxed]
     pub async fn own_new_bucket(
         &self,
         name: BucketName,
@@ -114,6 +117,7 @@ impl Gate {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn internal_bucket(
         &self,
         name: BucketName,

@@ -46,12 +46,13 @@ impl Gate {
     ///
     /// # Errors
     /// [`Refusal::AccessDenied`] when the identity is gone; those of the store.
-    pub async fn simulation(
-        &self,
+    #[runtime::boxed]
+    pub async fn simulation<'a>(
+        &'a self,
         (account, identity): (AccountId, SimulatedIdentity),
         further: Vec<NamedPolicy>,
         boundary: Option<NamedPolicy>,
-    ) -> Result<Simulation<'_>, Refusal> {
+    ) -> Result<Simulation<'a>, Refusal> {
         let root = stand_in(account)?;
         let (_, mut case) = AccountId::resolve(self, Caller::Signed(&root), account).await?;
         let (snapshot, name) = (self.kv.snapshot().await?, "simulation".to_owned());
@@ -73,6 +74,7 @@ impl Gate {
 
 impl Simulation<'_> {
     /// Decides `action` on `arn`. `keys` override even the global condition keys.
+    #[runtime::boxed]
     pub async fn decide(
         &mut self,
         (action, arn): (&str, &str),

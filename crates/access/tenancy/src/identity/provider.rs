@@ -44,6 +44,7 @@ impl OidcProvider {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn find(
         kv: &dyn Kv,
         account: AccountId,

@@ -19,6 +19,7 @@ impl IdentityRevision {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn read(kv: &dyn Kv, account: AccountId) -> Result<Option<Self>, KvError> {
         let found = account::find(kv, account).await?;
         Ok(found.map(|(account, revision)| Self { account, revision }))

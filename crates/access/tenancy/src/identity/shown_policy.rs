@@ -15,6 +15,7 @@ impl StoredPolicy {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn shown(&self, kv: &dyn Kv) -> Result<String, KvError> {
         let (mut shown, mut copied) = (String::new(), 0);
         for (literal, is_denied) in principals(&self.text) {

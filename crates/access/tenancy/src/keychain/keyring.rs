@@ -205,6 +205,7 @@ impl Keychain {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[runtime::boxed]
     pub async fn has_keyring(&self) -> Result<bool, KvError> {
         Ok(self.known().await?.is_some())
     }
@@ -213,6 +214,7 @@ impl Keychain {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[runtime::boxed]
     pub async fn is_current(&self) -> Result<bool, KvError> {
         let known = self.known().await?;
         Ok(known.zip(self.keyring()).is_some_and(|((known, _), ours)| known.is_whole_in(&ours)))
@@ -222,6 +224,7 @@ impl Keychain {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[runtime::boxed]
     pub async fn needed_keys(&self) -> Result<Vec<KeyId>, KvError> {
         let Some((known, _)) = self.known().await? else { return Ok(Vec::new()) };
         let pairs = [known.in_use].into_iter().chain(known.next);
@@ -232,6 +235,7 @@ impl Keychain {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[runtime::boxed]
     pub async fn wants(&self, keyring: &Keyring) -> Result<bool, KvError> {
         let Some((known, _)) = self.known().await? else { return Ok(false) };
         let is_served = self.keyring().is_some_and(|ours| known.is_in(&ours));
@@ -242,6 +246,7 @@ impl Keychain {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[runtime::boxed]
     pub async fn adopt(&self, keyring: Keyring) -> Result<bool, KvError> {
         let known = match self.known().await? {
             Some((known, _)) => known,
@@ -271,6 +276,7 @@ impl Keychain {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[runtime::boxed]
     pub async fn sealer(&self) -> Result<Option<Sealer>, KvError> {
         let Some(((known, revision), keyring)) = self.known().await?.zip(self.keyring()) else {
             return Ok(None);
@@ -292,6 +298,7 @@ impl Keychain {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[runtime::boxed]
     pub async fn stage(&self) -> Result<Stage, KvError> {
         Ok(match self.known().await? {
             Some((Known { next: Some(next), .. }, _)) => {
@@ -307,6 +314,7 @@ impl Keychain {
     ///
     /// # Errors
     /// [`RotationError`].
+    #[runtime::boxed]
     pub async fn announce(&self, keyring: Keyring) -> Result<(), RotationError> {
         kv::transact(&self.inner.runtime, || async {
             let (known, revision) = self.known().await?.ok_or(RotationError::NoKeyring)?;
@@ -328,6 +336,7 @@ impl Keychain {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[runtime::boxed]
     pub async fn use_next(&self, keys: &[KeyId]) -> Result<(), KvError> {
         let Some((known, revision)) = self.known().await? else { return Ok(()) };
         let next = known.next.filter(|next| [next.cluster, next.control] == *keys);
@@ -341,6 +350,7 @@ impl Keychain {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[runtime::boxed]
     pub async fn release_former(&self, sealer: &Sealer) -> Result<(), KvError> {
         let known = sealer.known.clone();
         let spare = [known.spare, known.former].concat();
@@ -353,6 +363,7 @@ impl Keychain {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[runtime::boxed]
     pub async fn spare(&self) -> Result<(Vec<KeyId>, Revision, UnixMillis), KvError> {
         let Some(((known, revision), keyring)) = self.known().await?.zip(self.keyring()) else {
             return Ok((vec![], Revision(0), UnixMillis(0)));

@@ -96,6 +96,7 @@ impl Keychain {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[runtime::boxed]
     pub async fn of(
         &self,
         tenant: AccountId,
@@ -114,6 +115,7 @@ impl Keychain {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[runtime::boxed]
     pub async fn recorded(&self, tenant: AccountId) -> Result<Option<Recorded>, KvError> {
         let key = record_key(tenant)?;
         let Some(found) = self.find_or_make(&key).await? else { return Ok(None) };

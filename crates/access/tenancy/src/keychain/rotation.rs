@@ -102,6 +102,7 @@ impl Keychain {
     ///
     /// # Errors
     /// [`RotationError`].
+    #[runtime::boxed]
     pub async fn rotate(&self, tenant: AccountId) -> Result<(), RotationError> {
         let (key, progress) = (record_key(tenant)?, rotation_key(tenant)?);
         let inner = &self.inner;
@@ -136,6 +137,7 @@ impl Keychain {
     ///
     /// # Errors
     /// [`RotationError`].
+    #[runtime::boxed]
     pub async fn rotate_all(&self) -> Result<(), RotationError> {
         let mut tenants = Vec::new();
         self.visit(&mut |tenant, _| tenants.push(tenant)).await?;
@@ -150,6 +152,7 @@ impl Keychain {
     ///
     /// # Errors
     /// [`RotationError`].
+    #[runtime::boxed]
     pub async fn rotate_former(&self, sealer: &Sealer) -> Result<usize, RotationError> {
         let (mut needing, mut to_rotate) = (0, Vec::new());
         self.visit(&mut |tenant, record| {
@@ -171,6 +174,7 @@ impl Keychain {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[runtime::boxed]
     pub async fn rotations(
         &self,
         after: Option<AccountId>,
@@ -192,6 +196,7 @@ impl Keychain {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[runtime::boxed]
     pub async fn end_rotation(&self, rotation: &Rotation) -> Result<(), KvError> {
         let inner = &self.inner;
         let (key, progress) = (record_key(rotation.tenant)?, rotation_key(rotation.tenant)?);

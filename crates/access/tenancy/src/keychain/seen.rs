@@ -23,6 +23,7 @@ impl SeenKeys {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[runtime::boxed]
     pub async fn read(
         reader: &dyn Reader,
         tenant: AccountId,

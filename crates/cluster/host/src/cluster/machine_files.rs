@@ -62,6 +62,7 @@ impl Cluster {
     ///
     /// # Errors
     /// When the metadata does not answer, or no place takes a new secret.
+    #[runtime::boxed]
     pub async fn keep_copies(
         &self,
         engine: Engine,

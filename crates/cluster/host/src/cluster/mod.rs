@@ -508,6 +508,7 @@ impl Cluster {
     }
 
     /// Lets another machine lead the metadata, if this one does and there is another; it serves on meanwhile.
+    #[runtime::boxed]
     pub async fn hand_over(&self) {
         if let metadata::Store::Replicas(replicas) = &self.store {
             replicas.hand_over(HAND_OVER).await;

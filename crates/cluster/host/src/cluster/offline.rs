@@ -54,6 +54,7 @@ pub const SNAPSHOT_LIFE: Duration = Duration::from_secs(30 * 24 * 3600);
 ///
 /// # Errors
 /// When there is none, it cannot be opened, or the control records cannot be read.
+#[runtime::boxed]
 pub async fn metadata_at_rest(
     disk: &Arc<dyn Disk>,
     mode: &Mode,

@@ -130,6 +130,7 @@ impl<'a> Remake<'a> {
     ///
     /// # Errors
     /// When that store cannot be read, or the disk fails.
+    #[runtime::boxed]
     pub async fn follow_move(
         &self,
         url: &MetadataUrl,
@@ -266,6 +267,7 @@ impl<'a> Remake<'a> {
     ///
     /// # Errors
     /// When that is not possible. No file was changed.
+    #[runtime::boxed]
     pub async fn prepare(
         &self,
         cluster: &str,
@@ -302,6 +304,7 @@ impl<'a> Remake<'a> {
     ///
     /// # Errors
     /// When that is not possible.
+    #[runtime::boxed]
     pub async fn make(
         &self,
         cluster: &str,
@@ -383,6 +386,7 @@ impl<'a> Remake<'a> {
     ///
     /// # Errors
     /// When it cannot be opened; it is as it was then.
+    #[runtime::boxed]
     pub async fn force_from(
         &self,
         dir: &Path,
@@ -397,6 +401,7 @@ impl<'a> Remake<'a> {
     ///
     /// # Errors
     /// When it cannot be opened.
+    #[runtime::boxed]
     pub async fn open_alone(
         &self,
         dir: &Path,

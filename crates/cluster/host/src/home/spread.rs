@@ -151,6 +151,7 @@ impl MachineFiles {
     ///
     /// # Errors
     /// When no place has the current files.
+    #[runtime::boxed]
     pub async fn refresh(&self) -> anyhow::Result<()> {
         let files = self.clone();
         on_thread("machine-files", move || files.spread()).await?

@@ -45,6 +45,7 @@ impl Secrets {
     ///
     /// # Errors
     /// When the keyring cannot be used or written, or the metadata store does not answer.
+    #[runtime::boxed]
     pub async fn open(
         kv: Arc<dyn Kv>,
         runtime: &Runtime,

@@ -116,6 +116,7 @@ impl KeyringRotation {
     ///
     /// # Errors
     /// [`RenewError`].
+    #[runtime::boxed]
     pub async fn renew(&self) -> Result<(), RenewError> {
         let _turn = self.turn.lock().await;
         self.files.renew().await
@@ -125,6 +126,7 @@ impl KeyringRotation {
     ///
     /// # Errors
     /// When the store does not answer.
+    #[runtime::boxed]
     pub async fn progress(&self) -> Result<Option<KeyringProgress>, KvError> {
         Ok(match self.keychain.stage().await? {
             Stage::Settled => None,
@@ -148,6 +150,7 @@ impl KeyringRotation {
     }
 
     /// Asks the other machines for a missing keyring at once, so that a new machine has it before it serves.
+    #[runtime::boxed]
     pub async fn fetch_if_missing(&self) {
         if self.keychain.keyring().is_none()
             && let Err(error) = self.look().await

@@ -69,6 +69,7 @@ impl ClusterMove {
     ///
     /// # Errors
     /// Those of the stores.
+    #[runtime::boxed]
     pub async fn commit_at_rest(
         &self,
         source: Arc<dyn Kv>,
@@ -167,6 +168,7 @@ impl MoveFollower {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn begin(&self, source: &dyn Kv, owner: SessionOwner) -> Result<SessionId, KvError> {
         let session = SessionId::new(self.runtime.entropy.nonzero_u64());
         source.open_session(session, &owner.label(PURPOSE), self.runtime.clock.now()).await?;
@@ -177,6 +179,7 @@ impl MoveFollower {
     ///
     /// # Errors
     /// When the store does not answer: the outcome is unknown then.
+    #[runtime::boxed]
     pub async fn commit(
         &self,
         source: &dyn Kv,
@@ -192,6 +195,7 @@ impl MoveFollower {
     }
 
     /// Notes that `target` counts from now on. What fails here leaves a machine whose next start says what to do.
+    #[runtime::boxed]
     pub async fn arrive(
         &self,
         target: &Outside,

@@ -145,6 +145,7 @@ impl Conversion<'_> {
 ///
 /// # Errors
 /// When a store fails, or the copy is not the same.
+#[runtime::boxed]
 pub async fn copy_at_rest(
     from: Arc<dyn Kv>,
     to: Arc<dyn Kv>,

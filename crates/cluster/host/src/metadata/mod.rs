@@ -120,6 +120,7 @@ impl Store {
     ///
     /// # Errors
     /// When it still has work at the end of `deadline`.
+    #[runtime::boxed]
     pub async fn close(&self, deadline: Duration) -> anyhow::Result<()> {
         self.kv().close(deadline).await.context("closing the metadata store")
     }
@@ -131,6 +132,7 @@ impl Store {
 ///
 /// # Errors
 /// When the store does not answer.
+#[runtime::boxed]
 pub async fn end_sessions_of(
     store: &dyn Kv,
     owner: SessionOwner,

@@ -26,6 +26,7 @@ pub enum Outside {
 ///
 /// # Errors
 /// When it cannot be reached, or is not as it must be; the message has no password in it.
+#[runtime::boxed]
 pub async fn open(
     url: &MetadataUrl,
     cluster: Option<&str>,
@@ -62,6 +63,7 @@ impl Outside {
     ///
     /// # Errors
     /// When it belongs to another one, or does not answer.
+    #[runtime::boxed]
     pub async fn belong(&self, cluster: &str) -> Result<(), KvError> {
         match self {
             Self::Postgres(store) => store.belong(cluster).await,

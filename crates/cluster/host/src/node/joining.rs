@@ -125,7 +125,8 @@ impl Invitations {
     ///
     /// # Errors
     /// [`AuthorityError`].
-    pub async fn tokens(&self) -> Result<&Tokens<Signing>, AuthorityError> {
+    #[runtime::boxed]
+    pub async fn tokens<'a>(&'a self) -> Result<&'a Tokens<Signing>, AuthorityError> {
         let make = async || {
             let authority = authority::ensure(&self.records, &self.keychain, self.cluster).await?;
             Ok(Tokens::new(self.records.clone(), self.cluster, Signing::new(authority)?))
@@ -251,6 +252,7 @@ pub(crate) async fn exchange(link: &dyn Link, request: Vec<u8>) -> Result<Bytes,
 ///
 /// # Errors
 /// When the cluster refuses or does not answer, or the disk fails.
+#[runtime::boxed]
 pub async fn become_node(
     disk: &Arc<dyn Disk>,
     meta: &Path,

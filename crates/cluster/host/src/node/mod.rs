@@ -116,6 +116,7 @@ impl Node {
     ///
     /// # Errors
     /// When what it keeps of that is not usable, or it cannot listen.
+    #[runtime::boxed]
     pub async fn open(
         home: NodeFiles,
         reach: Option<Reach>,
@@ -221,7 +222,8 @@ impl Node {
     ///
     /// # Errors
     /// When that cannot be recorded, or it cannot listen.
-    pub async fn begin(&self, part: Part<'_>) -> anyhow::Result<Arc<Invitations>> {
+    #[runtime::boxed]
+    pub async fn begin<'a>(&'a self, part: Part<'a>) -> anyhow::Result<Arc<Invitations>> {
         let Part {
             id,
             cluster,
@@ -330,6 +332,7 @@ impl Node {
     }
 
     /// Answers nobody any more.
+    #[runtime::boxed]
     pub async fn end(&self) {
         if let Some(hearing) = self.hearing.lock().unwrap_or_else(PoisonError::into_inner).take() {
             hearing.abort();

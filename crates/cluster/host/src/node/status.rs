@@ -112,6 +112,7 @@ pub struct PeerDamage {
 }
 
 /// Collects the damage from the nodes that answer within `patience`.
+#[runtime::boxed]
 pub async fn damage_of_others(node: &Node, patience: Duration) -> PeerDamage {
     let answers = node.peer_statuses(patience).await;
     let on_duty = answers.values().filter(|status| status.does_upkeep());
@@ -227,6 +228,7 @@ impl Node {
     }
 
     /// Asks each of `nodes` for a step in a move of the metadata. Returns what went wrong, for each that did not do it.
+    #[runtime::boxed]
     pub async fn order_step(
         &self,
         nodes: &[NodeId],
@@ -245,6 +247,7 @@ impl Node {
     }
 
     /// Asks all other nodes for their status at once; leaves out those that do not answer within `patience`.
+    #[runtime::boxed]
     pub async fn peer_statuses(&self, patience: Duration) -> BTreeMap<NodeId, NodeStatus> {
         ask_each(&self.directory, &*self.runtime.clock, &Question::default(), patience).await
     }

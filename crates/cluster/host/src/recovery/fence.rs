@@ -49,6 +49,7 @@ impl RestoreFence {
     ///
     /// # Errors
     /// When a disk fails, or the start names the database of before a restore.
+    #[runtime::boxed]
     pub async fn pass(opener: &Opener<'_>) -> anyhow::Result<Option<Self>> {
         let Some(node) = opener.node.clone() else { return Ok(None) };
         let mut fence = off_the_runtime(|| Self::open(opener, node))?;

@@ -96,6 +96,7 @@ impl RestoreOrigin {
     ///
     /// # Errors
     /// Names the machines that answered.
+    #[runtime::boxed]
     pub async fn require_stopped_peers(&self, runtime: &Runtime) -> anyhow::Result<()> {
         // Every release answers an empty request to join, and that needs no certificate, which may be sealed.
         let probe = |(id, url): (NodeId, String)| async move {

@@ -101,6 +101,7 @@ impl DriveOrders {
     ///
     /// # Errors
     /// When there is something in it, or the disk fails.
+    #[runtime::boxed]
     pub async fn make(
         &self,
         path: &Path,
@@ -143,6 +144,7 @@ impl DriveOrders {
 
     /// Waits until the drive is recreated, because a restart forgets the order. Returns `false` if its directory is not
     /// empty, or if the disk is slow.
+    #[runtime::boxed]
     pub async fn await_refill(&self, drive: DriveId) -> bool {
         let Some(path) = self.places.get(drive).path else { return false };
         let (maker, clock) = (self.maker.clone(), &*self.maker.runtime().clock);

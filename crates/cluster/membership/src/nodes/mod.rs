@@ -176,6 +176,7 @@ impl NodeError {
 ///
 /// # Errors
 /// Those of the store.
+#[runtime::boxed]
 pub async fn list(records: &Records) -> Result<Vec<Node>, KvError> {
     let nodes = records.all(control::NODE).await?;
     Ok(nodes.into_iter().map(|(node, _)| node).collect())
@@ -185,6 +186,7 @@ pub async fn list(records: &Records) -> Result<Vec<Node>, KvError> {
 ///
 /// # Errors
 /// [`NodeError::Unknown`], and those of the store.
+#[runtime::boxed]
 pub async fn get(records: &Records, id: NodeId) -> Result<Node, NodeError> {
     let found = records.find(&key(id)?).await?;
     found.map(|(node, _)| node).ok_or(NodeError::Unknown(id))
@@ -195,6 +197,7 @@ pub async fn get(records: &Records, id: NodeId) -> Result<Node, NodeError> {
 ///
 /// # Errors
 /// [`NodeError::Taken`], [`NodeError::Invalid`], [`NodeError::TooOld`], and those of the store.
+#[runtime::boxed]
 pub async fn register(records: &Records, id: NodeId, facts: NodeFacts) -> Result<Node, NodeError> {
     kv::transact(records.runtime(), || async {
         let mut batch = Batch::default();
@@ -227,6 +230,7 @@ pub(crate) async fn admit(
 ///
 /// # Errors
 /// [`NodeError::Unknown`], [`NodeError::Invalid`], [`NodeError::TooOld`], and those of the store.
+#[runtime::boxed]
 pub async fn describe(records: &Records, id: NodeId, facts: NodeFacts) -> Result<Node, NodeError> {
     facts.check()?;
     change(records, id, Change::Facts(facts)).await
@@ -236,6 +240,7 @@ pub async fn describe(records: &Records, id: NodeId, facts: NodeFacts) -> Result
 ///
 /// # Errors
 /// [`NodeError::Unknown`], [`NodeError::NotFrom`], and those of the store.
+#[runtime::boxed]
 pub async fn enable(records: &Records, id: NodeId) -> Result<Node, NodeError> {
     take_to(records, id, NodeState::Active).await
 }
@@ -244,6 +249,7 @@ pub async fn enable(records: &Records, id: NodeId) -> Result<Node, NodeError> {
 ///
 /// # Errors
 /// As [`enable`], and [`NodeError::LastActive`].
+#[runtime::boxed]
 pub async fn disable(records: &Records, id: NodeId) -> Result<Node, NodeError> {
     take_to(records, id, NodeState::Disabled).await
 }
@@ -252,6 +258,7 @@ pub async fn disable(records: &Records, id: NodeId) -> Result<Node, NodeError> {
 ///
 /// # Errors
 /// As [`disable`].
+#[runtime::boxed]
 pub async fn drain(records: &Records, id: NodeId) -> Result<Node, NodeError> {
     take_to(records, id, NodeState::Draining).await
 }
@@ -260,6 +267,7 @@ pub async fn drain(records: &Records, id: NodeId) -> Result<Node, NodeError> {
 ///
 /// # Errors
 /// As [`disable`].
+#[runtime::boxed]
 pub async fn ban(records: &Records, id: NodeId) -> Result<Node, NodeError> {
     take_to(records, id, NodeState::Banned).await
 }
@@ -269,6 +277,7 @@ pub async fn ban(records: &Records, id: NodeId) -> Result<Node, NodeError> {
 ///
 /// # Errors
 /// As [`disable`], and [`NodeError::HasDrives`].
+#[runtime::boxed]
 pub async fn remove(records: &Records, id: NodeId, forced: bool) -> Result<Node, NodeError> {
     change(records, id, Change::State { to: NodeState::Removed, forced }).await
 }

@@ -207,6 +207,7 @@ impl<S: Signer> Tokens<S> {
     ///
     /// # Errors
     /// [`TokenError::Validity`], [`TokenError::Label`], [`TokenError::NoAddress`], and those of the store.
+    #[runtime::boxed]
     pub async fn create(
         &self,
         validity: Duration,
@@ -252,6 +253,7 @@ impl<S: Signer> Tokens<S> {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn list(&self) -> Result<Vec<TokenInfo>, KvError> {
         let tokens = self.records.all::<Stored>(control::JOIN_TOKEN).await?;
         let info = |(token, _): (Stored, Revision)| TokenInfo {
@@ -268,6 +270,7 @@ impl<S: Signer> Tokens<S> {
     ///
     /// # Errors
     /// [`TokenError::Unknown`], and those of the store.
+    #[runtime::boxed]
     pub async fn revoke(&self, id: JoinTokenId) -> Result<(), TokenError> {
         let mut batch = Batch::default();
         batch.guard(Guard::Exists(key(id)?)).write(Write::Delete(key(id)?));
@@ -279,6 +282,7 @@ impl<S: Signer> Tokens<S> {
     ///
     /// # Errors
     /// See [`TokenError`].
+    #[runtime::boxed]
     pub async fn redeem(&self, token: &Token, request: &JoinRequest) -> Result<Joined, TokenError> {
         if (token.cluster, token.fingerprint) != (self.cluster, self.authority.fingerprint()) {
             return Err(TokenError::OtherCluster);

@@ -71,9 +71,10 @@ impl From<TakeError> for UploadError {
 impl Engine {
     /// Reads exactly `len` bytes of `body` to its end, stores them durably at `target` unless they are
     /// few, and verifies what was declared. `algorithm` is the checksum to compute when none was declared.
-    pub(crate) async fn take_body(
-        &self,
-        target: BodyTarget<'_>,
+    #[runtime::boxed]
+    pub(crate) async fn take_body<'a>(
+        &'a self,
+        target: BodyTarget<'a>,
         len: u64,
         body: BodyStream,
         declared: DeclaredDigests,

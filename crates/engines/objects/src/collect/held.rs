@@ -44,6 +44,7 @@ impl HeldCount {
     ///
     /// # Errors
     /// [`Failure`]; begin another count then.
+    #[runtime::boxed]
     pub async fn step(&mut self, engine: &Engine) -> Result<bool, Failure> {
         let _turn = engine.inner.throttle.turn(Urgency::Upkeep).await;
         let (kv, last) = (&*engine.inner.kv, *self.filed.end());

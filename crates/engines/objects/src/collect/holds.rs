@@ -18,6 +18,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`]; after [`Failure::Unknown`] it may stand.
+    #[runtime::boxed]
     pub async fn put_hold(&self, reason: &str, until: UnixMillis) -> Result<u64, Failure> {
         self.hold_for(reason, until, None).await
     }
@@ -56,6 +57,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure::Damaged`] when one cannot be read.
+    #[runtime::boxed]
     pub async fn holds(&self) -> Result<Vec<(u64, Hold)>, Failure> {
         let mut holds = Vec::new();
         let mut all = Cursor::live(&*self.inner.kv, hold::range());
@@ -70,6 +72,7 @@ impl Engine {
     ///
     /// # Errors
     /// As [`Self::holds`].
+    #[runtime::boxed]
     pub async fn backup_holds(&self) -> Result<Vec<(u64, Hold)>, Failure> {
         let (mut holds, now) = (self.holds().await?, self.inner.runtime.clock.certain());
         holds.retain(|(_, hold)| hold.until_ms > now && hold.session.is_none());
@@ -81,6 +84,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`]; after [`Failure::Unknown`] it ends at the one time or the other.
+    #[runtime::boxed]
     pub async fn end_hold_at(&self, id: u64, until: UnixMillis) -> Result<bool, Failure> {
         let Some(found) = self.inner.kv.get(&hold::key(id)).await? else { return Ok(false) };
         let hold = Hold { until_ms: until, ..Hold::decode(&found.value)? };
@@ -95,6 +99,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`]; some may have been removed.
+    #[runtime::boxed]
     pub async fn drop_ended_holds(&self) -> Result<usize, Failure> {
         let sessions = self.inner.kv.sessions().await?;
         let lives = |id: SessionId| sessions.iter().any(|s| s.id == id && s.ended.is_none());
@@ -117,6 +122,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`]; after [`Failure::Unknown`] it may still stand.
+    #[runtime::boxed]
     pub async fn remove_hold(&self, id: u64) -> Result<(), Failure> {
         let mut batch = Batch::default();
         batch.write(Write::Delete(hold::key(id)));

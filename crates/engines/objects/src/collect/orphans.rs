@@ -51,6 +51,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn orphan_judge(&self) -> Result<OrphanJudge, Failure> {
         let on = self.may_collect_orphans().await?;
         let sessions = self.inner.kv.sessions().await?;
@@ -64,6 +65,7 @@ impl OrphanJudge {
     ///
     /// # Errors
     /// [`Failure`]; the shard is as it was, or gone if it was garbage.
+    #[runtime::boxed]
     pub async fn judge(&self, drive: DriveId, header: &ShardHeader) -> Result<Orphan, Failure> {
         let (engine, blob) = (&self.engine, header.id.blob);
         let home = Home::of(BucketId::new(header.home));

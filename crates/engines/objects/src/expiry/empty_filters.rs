@@ -15,6 +15,7 @@ impl Engine {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn buckets_with_rules(&self) -> Result<Vec<BucketId>, KvError> {
         let all = KeyRange::prefix(&control::LIFECYCLE_SCAN.prefix(&[])?);
         let (mut cursor, mut buckets) = (Cursor::live(&*self.inner.kv, all), Vec::new());
@@ -28,6 +29,7 @@ impl Engine {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn rules_with_empty_and(
         &self,
         id: BucketId,

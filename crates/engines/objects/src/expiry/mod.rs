@@ -60,6 +60,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`PutLifecycleError`].
+    #[runtime::boxed]
     pub async fn put_lifecycle(
         &self,
         proof: Authorized<PutLifecycleConfiguration>,
@@ -82,6 +83,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn delete_lifecycle(
         &self,
         proof: Authorized<PutLifecycleConfiguration>,
@@ -94,6 +96,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn get_lifecycle(
         &self,
         proof: Authorized<GetLifecycleConfiguration>,

@@ -26,6 +26,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn lifecycle_rules(&self, bucket: BucketId) -> Result<LifecycleRules, Failure> {
         Ok(self.read_setting::<LifecycleRules>(Home::of(bucket)).await?.1.unwrap_or_default())
     }
@@ -34,6 +35,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure::NoSuchClass`], and those of the metadata.
+    #[runtime::boxed]
     pub async fn transition_target(
         &self,
         class: &StorageClass,
@@ -48,6 +50,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn visit_current(
         &self,
         bucket: BucketId,

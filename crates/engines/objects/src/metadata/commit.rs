@@ -237,6 +237,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure::Unknown`] when nobody can say; otherwise nothing was written.
+    #[runtime::boxed]
     pub(crate) async fn commit_once(&self, batch: Batch) -> Result<Verdict, Failure> {
         let id = self.next_batch_id();
         let margin = smallest_margin(&batch);

@@ -32,6 +32,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure::NotFinalized`], or the store's error.
+    #[runtime::boxed]
     pub async fn require_format_2(&self, feature: &'static str) -> Result<(), Failure> {
         let is_2 = self.inner.format.is_2() || self.read_format().await?;
         if is_2 { Ok(()) } else { Err(Failure::NotFinalized(feature)) }
@@ -41,6 +42,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure::NeedsFormat3`], or the store's error.
+    #[runtime::boxed]
     pub async fn require_format_3(&self, feature: &'static str) -> Result<(), Failure> {
         let seen = &self.inner.format.is_3;
         let is_3 =

@@ -196,6 +196,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`LockError::NotVersioned`], [`Failure::NotFinalized`], or the store's error.
+    #[runtime::boxed]
     pub async fn put_lock_configuration(
         &self,
         proof: Authorized<PutBucketObjectLockConfiguration>,
@@ -217,6 +218,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`LockError::NotEnabled`], or the store's error.
+    #[runtime::boxed]
     pub async fn lock_configuration(
         &self,
         proof: Authorized<GetBucketObjectLockConfiguration>,

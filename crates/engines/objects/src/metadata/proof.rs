@@ -226,6 +226,7 @@ pub(crate) fn apply_to_current(check: &ObjectCheck, key: &KeyState) -> Result<()
 
 impl Engine {
     /// The target's object without its inline body, if the caller may use this revision.
+    #[runtime::boxed]
     pub(crate) async fn find_permitted(
         &self,
         target: &VersionTarget,
@@ -237,6 +238,7 @@ impl Engine {
     }
 
     /// As [`Self::find_permitted`], with the inline body.
+    #[runtime::boxed]
     pub(crate) async fn find_permitted_with_body(
         &self,
         target: &VersionTarget,

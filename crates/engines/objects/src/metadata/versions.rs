@@ -226,9 +226,10 @@ impl Engine {
     }
 
     /// A key's state and its version of this name (`None`: the head), at one revision. One read, or two for a UUID and for a noncurrent null version.
-    pub(crate) async fn find_version(
-        &self,
-        place: Place<'_>,
+    #[runtime::boxed]
+    pub(crate) async fn find_version<'a>(
+        &'a self,
+        place: Place<'a>,
         name: Option<VersionName>,
     ) -> Result<(KeyState, Option<StoredVersion>), Failure> {
         let mut wanted = match name {

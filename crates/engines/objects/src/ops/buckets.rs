@@ -66,6 +66,7 @@ impl Engine {
     /// # Errors
     /// [`DeleteBucketError::NotEmpty`] when it holds an object, or got one meanwhile: then no upload has been touched since
     /// there was one.
+    #[runtime::boxed]
     pub async fn delete_bucket(
         &self,
         proof: Authorized<DeleteBucket>,
@@ -182,6 +183,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure::Kv`].
+    #[runtime::boxed]
     pub async fn list_buckets(
         &self,
         proof: Authorized<ListAllMyBuckets>,

@@ -27,6 +27,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure::AccessDenied`] or [`Failure::Kv`].
+    #[runtime::boxed]
     pub async fn bucket_capacity(
         &self,
         proof: Authorized<GetObject>,

@@ -38,6 +38,7 @@ impl Engine {
     ///
     /// # Errors
     /// As [`Self::create_bucket_with`].
+    #[runtime::boxed]
     pub async fn create_bucket(
         &self,
         proof: Authorized<CreateBucket>,
@@ -49,6 +50,7 @@ impl Engine {
     ///
     /// # Errors
     /// When the name is taken, by the caller or by another account; [`Failure::NotFinalized`].
+    #[runtime::boxed]
     pub async fn create_bucket_with(
         &self,
         proof: Authorized<CreateBucket>,

@@ -209,9 +209,10 @@ impl Engine {
         (0..orders.len()).map(|at| results.remove(&at).unwrap_or(Err(Failure::Contended))).collect()
     }
 
-    async fn delete_in_order(
-        &self,
-        orders: Vec<NumberedOrder<'_>>,
+    #[runtime::boxed]
+    async fn delete_in_order<'a>(
+        &'a self,
+        orders: Vec<NumberedOrder<'a>>,
     ) -> Vec<(usize, Result<DeleteOutcome, Failure>)> {
         let mut results = Vec::with_capacity(orders.len());
         for (at, order) in orders {
@@ -220,6 +221,7 @@ impl Engine {
         results
     }
 
+    #[runtime::boxed]
     async fn delete_one(&self, order: &DeleteOrder) -> Result<DeleteOutcome, Failure> {
         let place = Place::of(&order.target);
         let committer = &Committer::new(self, place.current_key());
@@ -327,6 +329,7 @@ impl Engine {
     }
 
     /// Removes distinct keys of an unversioned bucket in one batch. A key without a result must go its own way.
+    #[runtime::boxed]
     async fn delete_batch(
         &self,
         home: Home,

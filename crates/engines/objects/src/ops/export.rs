@@ -87,6 +87,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn export_version(
         &self,
         proof: &Authorized<ReplicateOwnBucket>,
@@ -107,6 +108,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`], also for a version under a client's key.
+    #[runtime::boxed]
     pub async fn export_bytes(
         &self,
         proof: &Authorized<ReplicateOwnBucket>,
@@ -137,6 +139,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn export_parts(
         &self,
         proof: &Authorized<ReplicateOwnBucket>,
@@ -161,6 +164,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn export_listing(
         &self,
         proof: &Authorized<ReplicateOwnBucket>,
@@ -177,6 +181,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn export_removals(
         &self,
         proof: &Authorized<ReplicateOwnBucket>,
@@ -205,6 +210,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn note_export(
         &self,
         proof: &Authorized<ReplicateOwnBucket>,

@@ -191,6 +191,7 @@ impl Engine {
 
     /// The plaintext of `range`; `key` is the object's key and `beside` its inline body. `None` when the read must look again: it
     /// began before `began` was too old to be registered.
+    #[runtime::boxed]
     pub(crate) async fn open_body(
         &self,
         object: &Object,

@@ -42,6 +42,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn inventory_page(
         &self,
         proof: &Authorized<ReadAllVersions>,

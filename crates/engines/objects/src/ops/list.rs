@@ -22,6 +22,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn list_objects(
         &self,
         proof: Authorized<ListBucket>,

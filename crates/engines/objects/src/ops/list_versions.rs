@@ -87,6 +87,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn list_versions(
         &self,
         proof: Authorized<ListBucketVersions>,

@@ -75,6 +75,7 @@ impl Engine {
         self.put(proof.into(), request, false).await
     }
 
+    #[runtime::boxed]
     async fn put(
         &self,
         proof: WriteProof,

@@ -47,6 +47,7 @@ impl BodyReader {
     ///
     /// # Errors
     /// Those of a read of the first bytes.
+    #[runtime::boxed]
     pub async fn read(&self, range: Range<u64>) -> Result<OutputStream, Failure> {
         let range = range.start.min(self.size())..range.end.min(self.size());
         match self.object.body {
@@ -108,6 +109,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`PutError`].
+    #[runtime::boxed]
     pub async fn stage_body(
         &self,
         proof: Authorized<PutObject>,

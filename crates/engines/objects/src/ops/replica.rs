@@ -167,6 +167,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`GetError::NoSuchVersion`], or a [`Failure`].
+    #[runtime::boxed]
     pub async fn update_replica(
         &self,
         proof: Authorized<ReplicateObject>,
@@ -196,6 +197,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn mark_replica(
         &self,
         proof: Authorized<ReplicateDelete>,
@@ -246,6 +248,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn remove_replica(
         &self,
         proof: Authorized<ReplicateDelete>,

@@ -106,6 +106,7 @@ impl Engine {
     ///
     /// # Errors
     /// The store's error.
+    #[runtime::boxed]
     pub async fn tags_of_buckets(&self, buckets: &[BucketId]) -> Result<Vec<Tags>, Failure> {
         let mut all = Vec::with_capacity(buckets.len());
         for some in buckets.chunks(SMALL_BATCH_MAX_OPS) {
@@ -135,6 +136,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure::NotFinalized`], or the store's error.
+    #[runtime::boxed]
     pub async fn put_bucket_tags(
         &self,
         proof: Authorized<PutBucketTagging>,
@@ -148,6 +150,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`TagBucketError`].
+    #[runtime::boxed]
     pub async fn tag_bucket(
         &self,
         proof: Authorized<S3TagResource>,
@@ -167,6 +170,7 @@ impl Engine {
     ///
     /// # Errors
     /// The store's error.
+    #[runtime::boxed]
     pub async fn untag_bucket(
         &self,
         proof: Authorized<S3UntagResource>,

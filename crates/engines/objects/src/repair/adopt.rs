@@ -68,6 +68,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`AdoptError`].
+    #[runtime::boxed]
     pub async fn adopt_page(
         &self,
         drive: DriveId,

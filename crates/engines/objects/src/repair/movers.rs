@@ -70,6 +70,7 @@ impl Engine {
     ///
     /// # Errors
     /// Those of the metadata store; some shards may have moved.
+    #[runtime::boxed]
     pub async fn move_shards(&self, orders: &[MoveOrder]) -> Result<MoveReport, Failure> {
         let upkeep = &self.inner.upkeep;
         let check = async |order: &MoveOrder| {

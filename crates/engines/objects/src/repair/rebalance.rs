@@ -131,6 +131,7 @@ impl Engine {
     ///
     /// # Errors
     /// As the metadata store has them.
+    #[runtime::boxed]
     pub async fn is_needed(&self, drive: DriveId) -> Result<bool, Failure> {
         let (mut homes, mut from) = (Homes::default(), None);
         let keeps_retired = self.keeps_retired().await?;
@@ -159,6 +160,7 @@ impl Engine {
     ///
     /// # Errors
     /// As the metadata store has them.
+    #[runtime::boxed]
     pub async fn remaining(&self, drive: DriveId) -> Result<Remaining, Failure> {
         let (mut remaining, mut from) = (Remaining::default(), None);
         loop {

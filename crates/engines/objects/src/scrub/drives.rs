@@ -42,6 +42,7 @@ impl Engine {
     ///
     /// # Errors
     /// As the metadata store has them.
+    #[runtime::boxed]
     pub async fn drive_scrubs(&self) -> Result<Vec<DriveScrub>, Failure> {
         let drives: Vec<_> = self.topology().layout.drives.iter().map(|drive| drive.id).collect();
         let (now, pass) = (self.now(), self.inner.options.scrub_pass);

@@ -49,6 +49,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn bucket_encryption(
         &self,
         proof: Authorized<GetEncryptionConfiguration>,
@@ -63,6 +64,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure::Seal`] when the named key does not exist or is disabled.
+    #[runtime::boxed]
     pub async fn set_bucket_encryption(
         &self,
         proof: Authorized<PutEncryptionConfiguration>,

@@ -29,6 +29,7 @@ impl Engine {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn is_encryption_off(&self) -> Result<bool, Failure> {
         let began = self.inner.runtime.clock.monotonic();
         let [found] = self.look([key()?]).await?;
@@ -45,6 +46,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure::NeedsFormat3`], and those of the store.
+    #[runtime::boxed]
     pub async fn set_default_encryption(&self, is_on: bool) -> Result<(), Failure> {
         self.write_switch(is_on, true).await?;
         self.inner.runtime.clock.sleep(FRESH).await;
@@ -55,6 +57,7 @@ impl Engine {
     ///
     /// # Errors
     /// As [`Self::set_default_encryption`].
+    #[runtime::boxed]
     pub async fn init_default_encryption(&self, is_on: bool) -> Result<bool, Failure> {
         let is_written = self.write_switch(is_on, false).await?;
         *self.inner.switch.0.lock() = None;

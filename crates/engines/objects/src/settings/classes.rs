@@ -74,6 +74,7 @@ impl Engine {
     ///
     /// # Errors
     /// As the metadata store has them.
+    #[runtime::boxed]
     pub async fn storage_classes(&self) -> Result<Vec<ClassInfo>, Failure> {
         let usual = self.topology().geometry;
         let table = self.class_table(Duration::ZERO).await?;
@@ -100,6 +101,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`ClassError::TooFewDrives`] when there are fewer drives than shards; [`Failure::NotFinalized`] for a tier before format 2.
+    #[runtime::boxed]
     pub async fn set_storage_class(
         &self,
         name: &StorageClass,
@@ -134,6 +136,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`ClassError::InUse`] while it is the class of a bucket; [`Failure::NoSuchClass`].
+    #[runtime::boxed]
     pub async fn remove_storage_class(&self, name: &StorageClass) -> Result<(), ClassError> {
         let key = class::key(name);
         let committer = Committer::new(self, key.clone());
@@ -161,6 +164,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure::NoSuchClass`], [`Failure::NoSuchBucket`].
+    #[runtime::boxed]
     pub async fn set_bucket_class(
         &self,
         bucket: &BucketName,

@@ -126,6 +126,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn notification_rules(
         &self,
         proof: Authorized<GetBucketNotification>,
@@ -137,6 +138,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn set_notification_rules(
         &self,
         proof: &Authorized<PutBucketNotification>,
@@ -166,6 +168,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn replication_rules(
         &self,
         proof: Authorized<GetReplicationConfiguration>,
@@ -230,6 +233,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn prepare_replication(
         &self,
         proof: &Authorized<ReplicateOwnBucket>,
@@ -251,6 +255,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn watch_bucket(
         &self,
         proof: &Authorized<ListenBucketNotification>,

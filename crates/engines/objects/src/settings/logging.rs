@@ -25,6 +25,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn set_logging(
         &self,
         proof: Authorized<PutBucketLogging>,
@@ -37,6 +38,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn get_logging(
         &self,
         proof: Authorized<GetBucketLogging>,
@@ -48,6 +50,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn applied_logging(
         &self,
         proof: &Authorized<ReadOwnSettings>,

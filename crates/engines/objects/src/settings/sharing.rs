@@ -88,6 +88,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn bucket_policy(
         &self,
         proof: Authorized<GetBucketPolicy>,
@@ -100,6 +101,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`SharingError`].
+    #[runtime::boxed]
     pub async fn put_bucket_policy(
         &self,
         proof: Authorized<PutBucketPolicy>,
@@ -126,6 +128,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`SharingError::Failure`].
+    #[runtime::boxed]
     pub async fn delete_bucket_policy(
         &self,
         proof: Authorized<DeleteBucketPolicy>,
@@ -141,6 +144,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`SharingError`].
+    #[runtime::boxed]
     pub async fn put_bucket_acl(
         &self,
         proof: Authorized<PutBucketAcl>,
@@ -164,6 +168,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`SharingError`].
+    #[runtime::boxed]
     pub async fn put_bucket_ownership(
         &self,
         proof: Authorized<PutBucketOwnershipControls>,
@@ -180,6 +185,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`SharingError::Failure`].
+    #[runtime::boxed]
     pub async fn put_bucket_block(
         &self,
         proof: Authorized<PutBucketPublicAccessBlock>,
@@ -196,6 +202,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure::Kv`].
+    #[runtime::boxed]
     pub async fn tenant_block(
         &self,
         proof: Authorized<GetAccountPublicAccessBlock>,
@@ -208,6 +215,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn put_tenant_block(
         &self,
         proof: Authorized<PutAccountPublicAccessBlock>,

@@ -34,6 +34,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn get_versioning(
         &self,
         proof: Authorized<GetBucketVersioning>,
@@ -45,6 +46,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`VersioningError`].
+    #[runtime::boxed]
     pub async fn put_versioning(
         &self,
         proof: Authorized<PutBucketVersioning>,

@@ -48,6 +48,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn set_cors(
         &self,
         proof: Authorized<PutBucketCors>,
@@ -60,6 +61,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn get_cors(
         &self,
         proof: Authorized<GetBucketCors>,
@@ -71,6 +73,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn applied_cors(
         &self,
         proof: &Authorized<ReadOwnSettings>,
@@ -82,6 +85,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn put_website(
         &self,
         proof: Authorized<PutBucketWebsite>,
@@ -94,6 +98,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn delete_website(
         &self,
         proof: Authorized<DeleteBucketWebsite>,
@@ -105,6 +110,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn get_website(
         &self,
         proof: Authorized<GetBucketWebsite>,
@@ -116,6 +122,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn applied_website(
         &self,
         proof: &Authorized<ReadOwnSettings>,

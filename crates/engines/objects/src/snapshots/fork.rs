@@ -45,6 +45,7 @@ impl Engine {
     ///
     /// # Errors
     /// As [`Self::create_bucket_with`]; [`Failure::Snapshot`], [`Failure::NeedsFormat3`], [`Failure::Quota`].
+    #[runtime::boxed]
     pub async fn fork_bucket(
         &self,
         proof: Authorized<CreateBucket>,

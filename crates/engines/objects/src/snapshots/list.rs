@@ -30,6 +30,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`SnapshotError::NoSuchSnapshot`], or those of the store.
+    #[runtime::boxed]
     pub async fn list_snapshot_objects(
         &self,
         proof: Authorized<ListBucketVersions>,

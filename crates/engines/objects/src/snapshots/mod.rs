@@ -96,6 +96,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure::Snapshot`], [`Failure::NeedsFormat3`], or those of the store.
+    #[runtime::boxed]
     pub async fn create_snapshot(
         &self,
         proof: Authorized<CreateBucketSnapshot>,
@@ -117,6 +118,7 @@ impl Engine {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn list_snapshots(
         &self,
         proof: Authorized<ListBucketSnapshots>,
@@ -129,6 +131,7 @@ impl Engine {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn bucket_lineage(
         &self,
         proof: Authorized<ListBucket>,
@@ -147,6 +150,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure::Snapshot`], or those of the store.
+    #[runtime::boxed]
     pub async fn delete_snapshot(
         &self,
         proof: Authorized<DeleteBucketSnapshot>,

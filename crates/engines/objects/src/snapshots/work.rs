@@ -32,6 +32,7 @@ impl Engine {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn snapshot_work(&self) -> Result<Vec<BucketId>, Failure> {
         let all =
             control::read_all::<SnapshotWork>(&*self.inner.kv, control::SNAPSHOT_WORK).await?;
@@ -42,6 +43,7 @@ impl Engine {
     ///
     /// # Errors
     /// As [`Self::advance_snapshot_work`].
+    #[runtime::boxed]
     pub async fn finish_snapshot_work(
         &self,
         bucket: BucketId,
@@ -61,6 +63,7 @@ impl Engine {
     ///
     /// # Errors
     /// Those of the store and of keys. The step can be repeated.
+    #[runtime::boxed]
     pub async fn advance_snapshot_work(&self, bucket: BucketId) -> Result<WorkStep, Failure> {
         let Some((work, revision)) = self.read_work(bucket).await? else {
             return Ok(WorkStep::Done);

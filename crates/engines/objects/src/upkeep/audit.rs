@@ -199,6 +199,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`]; some sessions may have been ended, the rest is as it was.
+    #[runtime::boxed]
     pub async fn settle_strays_of(&self, sessions: &BTreeSet<SessionId>) -> Result<(), Failure> {
         for session in sessions {
             let known = self.inner.kv.sessions().await?;

@@ -29,6 +29,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure::NotFinalized`] in format 1, and those of the store.
+    #[runtime::boxed]
     pub async fn start_sealing(&self) -> Result<SealingScan, Failure> {
         self.require_format_2("encryption").await?;
         kv::transact(&self.inner.runtime, || async {
@@ -49,6 +50,7 @@ impl Engine {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn sealing_progress(&self) -> Result<Option<SealingScan>, Failure> {
         Ok(self.read_sealing().await?.map(|(scan, _)| scan))
     }

@@ -102,6 +102,7 @@ impl Engine {
     ///
     /// # Errors
     /// Those of the metadata store.
+    #[runtime::boxed]
     pub async fn follow_shares(&self) -> Result<(), Failure> {
         let keys = [key(control::SHARES)?, key(control::REPAIR_NEWS)?];
         let [assignment, news] = self.look(keys).await?;
@@ -118,6 +119,7 @@ impl Engine {
     ///
     /// # Errors
     /// Those of the metadata store.
+    #[runtime::boxed]
     pub async fn assign_ranges(&self, nodes: Vec<NodeId>) -> Result<(), Failure> {
         let upkeep = &self.inner.upkeep;
         if self.is_upkeep_shared() {

@@ -92,6 +92,7 @@ impl Engine {
     ///
     /// # Errors
     /// Those of the metadata store.
+    #[runtime::boxed]
     pub async fn weigh_blobs(
         &self,
         from: Option<&Key>,
@@ -131,6 +132,7 @@ impl Engine {
     ///
     /// # Errors
     /// Those of the metadata store.
+    #[runtime::boxed]
     pub async fn live_blobs(
         &self,
         from: Option<&Key>,
@@ -159,6 +161,7 @@ impl Engine {
 
     /// Whether enough shards of `blob` exist during `outage`. It asks a drive only when a doubtful shard decides.
     /// A corrupt shard counts, because only repair can tell whether its intact frames suffice.
+    #[runtime::boxed]
     pub async fn is_readable(
         &self,
         blob: &LiveBlob,

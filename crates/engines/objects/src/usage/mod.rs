@@ -89,6 +89,7 @@ impl Engine {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn bucket_usages(
         &self,
         owner: Option<AccountId>,
@@ -118,6 +119,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure::NoSuchBucket`], or those of the store.
+    #[runtime::boxed]
     pub async fn bucket_usage_of(&self, name: &BucketName) -> Result<BucketUsage, Failure> {
         let listed = [self.listed_bucket(name).await?];
         self.usages_of(&listed).await?.pop().ok_or(Failure::NoSuchBucket)

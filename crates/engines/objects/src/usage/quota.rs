@@ -30,6 +30,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure::NoSuchBucket`], [`Failure::NeedsFormat3`], or those of the store.
+    #[runtime::boxed]
     pub async fn set_bucket_quota(&self, name: &BucketName, quota: Quota) -> Result<(), Failure> {
         self.change_bucket_quota(name, &|_| quota).await
     }
@@ -38,6 +39,7 @@ impl Engine {
     ///
     /// # Errors
     /// As [`Self::set_bucket_quota`].
+    #[runtime::boxed]
     pub async fn change_bucket_quota(
         &self,
         name: &BucketName,

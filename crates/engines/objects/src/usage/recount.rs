@@ -39,6 +39,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure::NoSuchBucket`], [`Failure::NeedsFormat3`], or those of the store. The step can be repeated.
+    #[runtime::boxed]
     pub async fn recount_step(
         &self,
         bucket: BucketId,

@@ -27,6 +27,7 @@ pub struct TableFacts(Option<Result<Arc<Table>, Failure>>);
 
 impl Engine {
     /// Reads the table's current record if a policy of `case` needs it for `access`.
+    #[runtime::boxed]
     pub async fn facts_for(&self, case: &TableCase<'_>, access: &TableAccess<'_>) -> TableFacts {
         if !case.reads_key(|key| access.needs_table(key)) {
             return TableFacts(None);
@@ -38,6 +39,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn current_table(
         &self,
         proof: Authorized<ReadTableSchema>,

@@ -57,6 +57,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure::NoTable`] once the cut has ended, or another [`Failure`].
+    #[runtime::boxed]
     pub async fn note_formers(
         &self,
         table: &TableHandle,
@@ -121,6 +122,7 @@ impl Engine {
     ///
     /// # Errors
     /// As [`Self::note_formers`].
+    #[runtime::boxed]
     pub async fn begin_cut_page(
         &self,
         table: &TableHandle,
@@ -142,6 +144,7 @@ impl Engine {
     ///
     /// # Errors
     /// As [`Self::note_formers`].
+    #[runtime::boxed]
     pub async fn end_cut_page(
         &self,
         table: &TableHandle,
@@ -183,6 +186,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn sweep_cuts(&self, table: &TableHandle) -> Result<bool, Failure> {
         let Some(known) = self.inner.find(table).await? else { return Ok(false) };
         let mut rest = Some(all_of(table.id, Kind::Former));

@@ -46,6 +46,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn tend_indexes(&self) -> Result<usize, Failure> {
         let mut jobs = Cursor::live(&*self.inner.config.kv, KeyRange::prefix(&job::all()?));
         let (mut done, mut failed) = (0, None);

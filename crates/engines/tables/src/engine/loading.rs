@@ -65,6 +65,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure::NoTable`] once the table is deleted or complete, or another [`Failure`].
+    #[runtime::boxed]
     pub async fn load_items(&self, table: &TableHandle, mut items: &[Item]) -> Result<(), Failure> {
         while !items.is_empty() {
             let mut bytes = 0;
@@ -114,6 +115,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn end_loading(
         &self,
         table: &TableHandle,

@@ -196,6 +196,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn end_cut(
         &self,
         table: &TableHandle,
@@ -222,6 +223,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn table_of(&self, table: &TableHandle) -> Result<(Arc<Table>, Revision), Failure> {
         self.inner
             .read_any_table(&table.place())
@@ -234,6 +236,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn read_log(
         &self,
         table: &TableHandle,
@@ -278,6 +281,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn trim_log(&self, table: &TableHandle, before: Revision) -> Result<bool, Failure> {
         // The table may be gone, so its records tell which logs it has.
         let all = KeyRange::new(changes(table.id, FIRST_LOG), changes(table.id, LOG).prefix_end())
@@ -324,6 +328,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn break_long_log(
         &self,
         table: &TableHandle,

@@ -135,6 +135,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`CreateError`].
+    #[runtime::boxed]
     pub async fn create_table(
         &self,
         proof: Authorized<CreateTable>,
@@ -149,6 +150,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`CreateError`].
+    #[runtime::boxed]
     pub async fn create_table_with_policy(
         &self,
         proof: Authorized<CreateTable>,
@@ -232,6 +234,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn describe_table(
         &self,
         proof: Authorized<DescribeTable>,
@@ -244,6 +247,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn known_table(
         &self,
         proof: Authorized<ReadTableSchema>,
@@ -256,6 +260,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn collection_bytes(
         &self,
         proof: Authorized<ReadTableSchema>,
@@ -275,6 +280,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn delete_table(
         &self,
         proof: Authorized<DeleteTable>,
@@ -301,6 +307,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`UpdateTableError`].
+    #[runtime::boxed]
     pub async fn update_table(
         &self,
         proof: Authorized<UpdateTable>,
@@ -313,6 +320,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`UpdateTableError`].
+    #[runtime::boxed]
     pub async fn set_expiry(
         &self,
         proof: Authorized<UpdateTimeToLive>,
@@ -326,6 +334,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn expiry(&self, proof: Authorized<DescribeTimeToLive>) -> Result<Expiry, Failure> {
         let known = self.inner.read_table(&proof.into_resource()).await?;
         Ok(known.table.settings.expiry.clone())
@@ -361,6 +370,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn table_tags(
         &self,
         proof: Authorized<ListTagsOfResource>,
@@ -373,6 +383,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn list_tables(
         &self,
         proof: Authorized<ListTables>,
@@ -393,6 +404,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn sweep(&self) -> Result<usize, Failure> {
         let kv = &self.inner.config.kv;
         let dropped = KeyRange::prefix(&table::all_dropped()?);
@@ -435,6 +447,7 @@ impl Inner {
     }
 
     /// Reads a table's record. A later table of the same name is not the one that a proof with an id covers.
+    #[runtime::boxed]
     async fn read_any_table(&self, place: &TableRef) -> Result<Arc<CachedTable>, Failure> {
         let (wanted, place) = (place.id, &any_table(place));
         let key = table::key(place)?;

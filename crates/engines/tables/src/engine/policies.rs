@@ -81,6 +81,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`TablePolicyError`].
+    #[runtime::boxed]
     pub async fn validate_policy(
         &self,
         proof: Authorized<PutResourcePolicy>,
@@ -102,6 +103,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`TablePolicyError`].
+    #[runtime::boxed]
     pub async fn put_policy(
         &self,
         valid: &ValidPolicy,
@@ -127,6 +129,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`TablePolicyError`].
+    #[runtime::boxed]
     pub async fn policy(
         &self,
         proof: Authorized<GetResourcePolicy>,
@@ -142,6 +145,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`TablePolicyError`].
+    #[runtime::boxed]
     pub async fn delete_policy(
         &self,
         proof: Authorized<DeleteResourcePolicy>,

@@ -100,6 +100,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`ReadError`].
+    #[runtime::boxed]
     pub async fn get_item(
         &self,
         proof: Authorized<GetItem>,
@@ -116,6 +117,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`ReadError`].
+    #[runtime::boxed]
     pub async fn get_items(
         &self,
         proof: Authorized<BatchGetItem>,

@@ -54,6 +54,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn seal_anew(&self, rotation: &Rotation) -> Result<usize, Failure> {
         let inner = &self.inner;
         let Some(name) = rotation.table.clone() else { return inner.next_table(rotation).await };

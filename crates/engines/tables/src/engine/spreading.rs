@@ -32,6 +32,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn spread_counters(&self) -> Result<bool, Failure> {
         if !self.inner.may_spread().await? {
             return Ok(false);

@@ -52,6 +52,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`ReadError`].
+    #[runtime::boxed]
     pub async fn select_one(
         &self,
         proof: Authorized<PartiQLSelect>,
@@ -76,6 +77,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`WriteError`].
+    #[runtime::boxed]
     pub async fn insert(
         &self,
         proof: Authorized<PartiQLInsert>,
@@ -89,6 +91,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`WriteError`].
+    #[runtime::boxed]
     pub async fn update_where(
         &self,
         proof: Authorized<PartiQLUpdate>,
@@ -106,6 +109,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`WriteError`].
+    #[runtime::boxed]
     pub async fn delete_where(
         &self,
         proof: Authorized<PartiQLDelete>,

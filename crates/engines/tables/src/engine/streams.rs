@@ -116,6 +116,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn list_streams(
         &self,
         proof: Authorized<ListStreams>,
@@ -144,6 +145,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn table_of_stream(
         &self,
         proof: Authorized<DescribeStream>,
@@ -185,6 +187,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`StreamError`].
+    #[runtime::boxed]
     pub async fn can_resume_stream(
         &self,
         proof: Authorized<GetShardIterator>,
@@ -211,6 +214,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`StreamError`].
+    #[runtime::boxed]
     pub async fn stream_position_at(
         &self,
         proof: Authorized<GetShardIterator>,
@@ -232,6 +236,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`StreamError`].
+    #[runtime::boxed]
     pub async fn read_stream(
         &self,
         proof: Authorized<GetRecords>,

@@ -90,10 +90,11 @@ impl Engine {
     ///
     /// # Errors
     /// [`TransactError`].
-    pub async fn transact_write(
-        &self,
+    #[runtime::boxed]
+    pub async fn transact_write<'a>(
+        &'a self,
         writes: Vec<(TransactWrite, Option<Condition>)>,
-        repeatable: Option<Repeatable<'_>>,
+        repeatable: Option<Repeatable<'a>>,
     ) -> Result<TransactionResult, TransactError> {
         let mut changes = Vec::with_capacity(writes.len());
         for (number, (write, condition)) in writes.into_iter().enumerate() {
@@ -146,6 +147,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`TransactError`].
+    #[runtime::boxed]
     pub async fn transact_get(
         &self,
         gets: Vec<(Authorized<GetItem>, Item)>,
@@ -160,6 +162,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`TransactError`].
+    #[runtime::boxed]
     pub async fn transact_select(
         &self,
         selects: Vec<(Authorized<PartiQLSelect>, Option<Condition>)>,

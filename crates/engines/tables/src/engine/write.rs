@@ -142,6 +142,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`WriteError`].
+    #[runtime::boxed]
     pub async fn put_item(
         &self,
         proof: Authorized<PutItem>,
@@ -156,6 +157,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`WriteError`].
+    #[runtime::boxed]
     pub async fn update_item(
         &self,
         proof: Authorized<UpdateItem>,
@@ -175,6 +177,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`WriteError`].
+    #[runtime::boxed]
     pub async fn delete_item(
         &self,
         proof: Authorized<DeleteItem>,
@@ -189,6 +192,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`WriteError`], when nothing was written.
+    #[runtime::boxed]
     pub async fn write_items(
         &self,
         writes: Vec<(Authorized<BatchWriteItem>, BatchWrite)>,

@@ -120,6 +120,7 @@ pub(crate) fn behind(
 ///
 /// # Errors
 /// Those of the store.
+#[runtime::boxed]
 pub async fn are_any(records: &dyn Kv) -> Result<bool, KvError> {
     for account in tenancy::account::list(records).await? {
         let all = Key::control(&all_of(account.id)).map(|all| KeyRange::prefix(&all));

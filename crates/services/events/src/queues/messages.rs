@@ -121,6 +121,7 @@ impl Events {
     ///
     /// # Errors
     /// [`EventError`].
+    #[runtime::boxed]
     pub async fn send_test(
         &self,
         queue: &EventQueue,
@@ -136,6 +137,7 @@ impl Events {
     ///
     /// # Errors
     /// [`EventError`].
+    #[runtime::boxed]
     pub async fn queue_length(&self, queue: &EventQueue) -> Result<(u64, u64), EventError> {
         let (now, mut hidden) = (self.feeds.runtime.clock.now().0, 0);
         if let Some(range) = queue.all_records().starting_at(queue.due_key(now + 1, 0)) {
@@ -270,6 +272,7 @@ impl Events {
     ///
     /// # Errors
     /// [`EventError`].
+    #[runtime::boxed]
     pub async fn delete_message(
         &self,
         queue: &EventQueue,
@@ -291,6 +294,7 @@ impl Events {
     ///
     /// # Errors
     /// [`EventError::StaleReceipt`], or another [`EventError`].
+    #[runtime::boxed]
     pub async fn change_visibility(
         &self,
         queue: &EventQueue,

@@ -95,6 +95,7 @@ impl Events {
     ///
     /// # Errors
     /// Those of the store.
+    #[runtime::boxed]
     pub async fn queues(&self, tenant: Option<AccountId>) -> Result<Vec<EventQueue>, KvError> {
         self.read_all(QUEUE, tenant).await
     }
@@ -103,6 +104,7 @@ impl Events {
     ///
     /// # Errors
     /// [`EventError`].
+    #[runtime::boxed]
     pub async fn queue(&self, tenant: AccountId, name: &str) -> Result<EventQueue, EventError> {
         Ok(self.read_queue(tenant, name).await?.0)
     }
@@ -132,6 +134,7 @@ impl Events {
     ///
     /// # Errors
     /// [`EventError`].
+    #[runtime::boxed]
     pub async fn delete_queue(&self, tenant: AccountId, name: &str) -> Result<(), EventError> {
         transact(&self.feeds.runtime, || async {
             let ((queue, read), mut batch) =

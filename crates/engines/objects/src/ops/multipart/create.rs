@@ -23,6 +23,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`UploadError::Failure`] only.
+    #[runtime::boxed]
     pub async fn create_upload(
         &self,
         proof: Authorized<PutObject>,

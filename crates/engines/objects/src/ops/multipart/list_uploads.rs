@@ -19,6 +19,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`Failure`].
+    #[runtime::boxed]
     pub async fn list_uploads(
         &self,
         proof: Authorized<ListBucketMultipartUploads>,

@@ -81,6 +81,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`UploadError`].
+    #[runtime::boxed]
     pub async fn upload_condition_keys(
         &self,
         proof: Authorized<ReadOwnSettings>,

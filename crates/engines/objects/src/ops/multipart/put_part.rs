@@ -36,6 +36,7 @@ impl Engine {
     ///
     /// # Errors
     /// [`UploadError`]; nothing changes unless [`Failure::Unknown`].
+    #[runtime::boxed]
     pub async fn put_part(
         &self,
         proof: Authorized<PutObject>,
