@@ -58,6 +58,9 @@ pub(crate) struct TestArgs {
     /// Seed of a soak, to repeat what one has found. [default: random]
     #[arg(long, requires = "soak")]
     seed: Option<u64>,
+    /// Compile all targets with clippy, and deny its warnings.
+    #[arg(long)]
+    clippy: bool,
     /// Install nothing; tests that lack a tool are skipped.
     #[arg(long)]
     no_setup: bool,
@@ -123,7 +126,7 @@ pub(crate) fn run(root: &Path, args: &TestArgs) -> anyhow::Result<()> {
         }
         eprintln!("warning: {error:#}\nTests that need a missing tool will be skipped.");
     }
-    let mut programs = build(root)?;
+    let mut programs = build(root, args)?;
     programs.sort_by(|a, b| a.rank().cmp(&b.rank()).then_with(|| a.name.cmp(&b.name)));
     let seed = args.soak.then(|| args.seed.unwrap_or_else(random_seed));
     if let Some(seed) = seed {
@@ -167,12 +170,14 @@ fn random_seed() -> u64 {
 }
 
 /// Compiles all test programs; compiler messages go to the terminal.
-fn build(root: &Path) -> anyhow::Result<Vec<Program>> {
-    let cargo = std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into());
-    let mut command = Command::new(cargo);
+fn build(root: &Path, args: &TestArgs) -> anyhow::Result<Vec<Program>> {
+    let mut command = crate::cargo_command();
     command.args(["build", "--workspace", "--profile=quick", "--lib", "--bins", "--tests"]);
-    // Cargo keeps the output of each wrapper apart, so the Makefile gives `make run` the same one.
-    command.env("RUSTC_WORKSPACE_WRAPPER", root.join(".cargo/rustc.sh"));
+    // Cargo keeps the output of each wrapper apart. So no crate passes as checked because plain rustc has built it, and the
+    // Makefile must give `make run` the same wrapper.
+    let wrapper = if args.clippy { ".cargo/clippy.sh" } else { ".cargo/rustc.sh" };
+    command.env("RUSTC_WORKSPACE_WRAPPER", root.join(wrapper));
+    command.args(args.clippy.then_some("--all-targets"));
     command.args(["--message-format", "json-render-diagnostics"]).current_dir(root);
     let output = command.stderr(Stdio::inherit()).output().context("cargo does not run")?;
     if !output.status.success() {
