@@ -17,6 +17,8 @@ FOR_FISH = $(DESTDIR)$(PREFIX)/share/fish/vendor_completions.d/undercroft.fish
 
 # Cargo keeps the output of each wrapper apart. With the wrapper of the tests, these targets share one build.
 run check test soak: export RUSTC_WORKSPACE_WRAPPER := $(CURDIR)/.cargo/rustc.sh
+# As `cargo xtask`. Without --package, cargo gives its libraries the features of the whole workspace, and shares them too.
+XTASK = cargo run --quiet --profile quick --bin xtask --
 
 # Builds and starts a whole cluster in one process: data under ./undercroft-data, S3 on 127.0.0.1:9000.
 run:
@@ -24,15 +26,15 @@ run:
 
 # Needs only Rust and a C compiler, and installs nothing. Lists the tests that it skips for a missing tool.
 check:
-	cargo xtask test --no-setup $(TEST_FLAGS)
+	$(XTASK) test --no-setup $(TEST_FLAGS)
 
 # Lists the missing tools, asks on a terminal, installs them, and runs all tests.
 test:
-	cargo xtask test $(TEST_FLAGS)
+	$(XTASK) test $(TEST_FLAGS)
 
 # The same with every long search in full, from random seeds; prints the seed of what it finds.
 soak:
-	cargo xtask test --soak
+	$(XTASK) test --soak
 
 build: $(BUILT)
 

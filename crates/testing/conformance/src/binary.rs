@@ -1,7 +1,6 @@
 //! Finds the server's binary: built once for each test process, in the profile that the tests are built in.
 
 use std::path::{Path, PathBuf};
-use std::process::Command;
 use std::sync::OnceLock;
 use std::time::SystemTime;
 
@@ -71,8 +70,7 @@ fn all(path: &Path, is_so: &dyn Fn(&Path) -> bool) -> bool {
 fn build(profile_dir: &Path) {
     let profile = profile_dir.file_name().and_then(|name| name.to_str());
     let profile = profile.filter(|name| *name != "debug").unwrap_or("dev");
-    let cargo = std::env::var("CARGO").unwrap_or_else(|_| "cargo".to_owned());
-    let mut command = Command::new(cargo);
+    let mut command = soak::cargo_command();
     let wanted = ["build", "--package", "undercroft", "--profile", profile];
     command.current_dir(repository()).args(wanted);
     if let Some(target) = profile_dir.parent() {

@@ -14,7 +14,7 @@ pub(super) fn workspace_root() -> PathBuf {
 
 /// A cargo command in the release profile. It keeps the current directory, for relative paths.
 pub(super) fn cargo_release(root: &Path, verb: &str) -> Command {
-    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    let mut command = soak::cargo_command();
     command.args([verb, "--release", "--manifest-path"]).arg(root.join("Cargo.toml"));
     command
 }

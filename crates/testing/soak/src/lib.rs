@@ -1,7 +1,7 @@
 //! How much of a long search a run of the tests makes, where it keeps its files, and what it needs of the machine.
 //!
 //! `make test` makes a share of each search, with a fixed seed. `make soak` makes all of it, with a random seed that it prints.
-//! Only tests use this crate.
+//! Only tests and development tools use this crate.
 //!
 //! | variable | meaning |
 //! |---|---|
@@ -12,6 +12,7 @@
 
 mod needs;
 
+use std::process::Command;
 use std::str::FromStr;
 
 pub use needs::{Need, skip};
@@ -76,6 +77,19 @@ pub fn scratch() -> tempfile::TempDir {
     builder.prefix("uc-");
     let in_memory = (!is_on() && free >= MEMORY_MIN_BYTES).then(|| builder.tempdir_in(MEMORY));
     in_memory.and_then(Result::ok).unwrap_or_else(|| builder.tempdir().expect("a directory"))
+}
+
+/// Cargo, without the variables in which it describes the running crate. The build script of `ring` watches them, so it
+/// and all its users would compile again after each direct call of cargo.
+pub fn cargo_command() -> Command {
+    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    for (name, _) in std::env::vars_os() {
+        let text = name.to_string_lossy();
+        if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
+            command.env_remove(&name);
+        }
+    }
+    command
 }
 
 #[cfg(test)]

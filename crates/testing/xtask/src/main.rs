@@ -14,7 +14,7 @@ mod tidy;
 
 use std::os::unix::process::CommandExt as _;
 use std::path::{Path, PathBuf};
-use std::process::{Command, ExitCode};
+use std::process::ExitCode;
 use std::time::Instant;
 
 use anyhow::bail;
@@ -82,7 +82,7 @@ fn run(task: Task) -> anyhow::Result<()> {
         Task::Test(args) => test::run(&root, &args),
         Task::Measure { arguments } => {
             // The arguments may name files relative to the current directory, so it stays.
-            Err(cargo_command().arg("measure").args(arguments).exec().into())
+            Err(soak::cargo_command().arg("measure").args(arguments).exec().into())
         }
         Task::Screenshots(args) => screenshots::run(&root, &args),
         Task::Package(args) => package::run(&root, &args),
@@ -107,25 +107,12 @@ fn run_tidy(root: &Path) -> anyhow::Result<()> {
 
 fn cargo(root: &Path, arguments: &[&str]) -> anyhow::Result<()> {
     let started = Instant::now();
-    let status = cargo_command().args(arguments).current_dir(root).status()?;
+    let status = soak::cargo_command().args(arguments).current_dir(root).status()?;
     eprintln!("cargo {}: {:.1} s", arguments.join(" "), started.elapsed().as_secs_f64());
     if !status.success() {
         bail!("cargo {} failed", arguments.join(" "));
     }
     Ok(())
-}
-
-/// Cargo, without the variables in which `cargo run` describes this crate. The build script of `ring` watches them, so it
-/// and all its users would compile again after each direct call of cargo.
-fn cargo_command() -> Command {
-    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
-    for (name, _) in std::env::vars_os() {
-        let text = name.to_string_lossy();
-        if text.starts_with("CARGO_PKG_") || text.starts_with("CARGO_MANIFEST_") {
-            command.env_remove(&name);
-        }
-    }
-    command
 }
 
 /// The directory of the workspace's manifest: three above this crate's, which cargo names when it runs us.

@@ -15,7 +15,7 @@ pub(super) fn command(program: impl AsRef<std::ffi::OsStr>) -> Command {
 
 /// The cargo that started this program, in the folder `root`.
 pub(super) fn cargo(root: &Path) -> Command {
-    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    let mut command = soak::cargo_command();
     command.current_dir(root);
     command
 }

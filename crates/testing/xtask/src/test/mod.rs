@@ -171,7 +171,7 @@ fn random_seed() -> u64 {
 
 /// Compiles all test programs; compiler messages go to the terminal.
 fn build(root: &Path, args: &TestArgs) -> anyhow::Result<Vec<Program>> {
-    let mut command = crate::cargo_command();
+    let mut command = soak::cargo_command();
     command.args(["build", "--workspace", "--profile=quick", "--lib", "--bins", "--tests"]);
     // Cargo keeps the output of each wrapper apart. So no crate passes as checked because plain rustc has built it, and the
     // Makefile must give `make run` the same wrapper.
