@@ -88,7 +88,7 @@ mod tests {
         let expand = |text: &str| text.replace('@', MANUAL_FOLDER);
         let files = [
             (INDEX, "[a](x/a.md) [licence](../LICENSE) [web](https://example.com/@z.md)"),
-            ("@x/a.md", "# One\n[](#one) [](../b.md#two) [](c.md) [](../../../..)"),
+            ("@x/a.md", "# One\n[](#one) [](../b.md#two) [](c.md) [](../../..)"),
             ("@b.md", "[](./x/a.md#one)"),
             ("deploy/a.yaml", "See @x/a.md#one.\nSee @gone.md."),
         ];
