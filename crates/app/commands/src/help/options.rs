@@ -51,7 +51,9 @@ impl GroupedSetting {
 
 /// The short help is the summary. The long help is the whole text on one line, then the notes.
 fn with_texts(arg: Arg) -> Arg {
-    let whole = arg.get_long_help().or(arg.get_help()).map(ToString::to_string).unwrap_or_default();
+    let help = arg.get_long_help().or(arg.get_help());
+    // The texts have no styles. Plain `to_string` would search them for some, which takes two fifths of a command's start.
+    let whole = help.map(|help| help.ansi().to_string()).unwrap_or_default();
     let fixed: Vec<_> =
         arg.get_default_values().iter().map(|value| value.to_string_lossy()).collect();
     let (text, default) = match whole.split_once(" [default: ") {

@@ -14,27 +14,35 @@ from pathlib import Path
 from typing import Any, TypeVar
 
 import boto3
+import botocore.loaders
+import botocore.session
 from botocore.config import Config
 from harness.common import REGION, ROOT
 from harness.sigv4 import Identity
 
 SERVERS = Path(__file__).resolve().parents[5] / ".servers"
 LIMIT_S = 150
+# Sessions are not thread-safe, so each client has its own. They share the models, which are slow to parse.
+MODELS = botocore.loaders.create_loader()
 T = TypeVar("T")
 
 
 def wait_for(probe: Callable[[], T], what: Callable[[], object] | str) -> T:
-    deadline = time.monotonic() + LIMIT_S
+    began = time.monotonic()
     while not (found := probe()):
-        assert time.monotonic() < deadline, f"still waiting for {what if isinstance(what, str) else what()}"
-        time.sleep(0.1)
+        waited_s = time.monotonic() - began
+        assert waited_s < LIMIT_S, f"still waiting for {what if isinstance(what, str) else what()}"
+        # Many probes start a process, which competes with the work that they wait for.
+        time.sleep(min(0.1 + waited_s / 5, 0.5))
     return found
 
 
 def client(service: str, endpoint: str, key: Identity = ROOT) -> Any:
     config = Config(s3={"addressing_style": "path"}, retries={"total_max_attempts": 1}, read_timeout=120)
     secrets = {"aws_access_key_id": key.key_id, "aws_secret_access_key": key.secret}
-    return boto3.session.Session().client(service, REGION, endpoint_url=endpoint, config=config, **secrets)
+    session = botocore.session.get_session()
+    session.register_component("data_loader", MODELS)
+    return boto3.Session(botocore_session=session).client(service, REGION, endpoint_url=endpoint, config=config, **secrets)
 
 
 class Site:
