@@ -44,7 +44,8 @@ pub(crate) struct AuditLine<'a> {
 
 impl<'a> AuditLine<'a> {
     fn of_request(event: &'static str, context: &RequestContext) -> Self {
-        let (time, request_id) = (LineTime(context.time), context.request_id.map(HexId));
+        let time = LineTime(context.time);
+        let request_id = context.request_id.map(HexId);
         Self { time, event, request_id, source: context.source, ..Self::default() }
     }
 

@@ -65,7 +65,8 @@ pub(super) async fn delete(visit: &Visit) -> Outcome {
 
 async fn change(visit: &Visit, edit: impl FnOnce(&mut Element) -> Result<(), Problem>) -> Outcome {
     let store = BucketStore::of(visit)?;
-    let (mut root, mut minimum) = (Element::leaf(LIFECYCLE.1, ""), None);
+    let mut root = Element::leaf(LIFECYCLE.1, "");
+    let mut minimum = None;
     if let Some(reply) = unless_unset(Box::pin(store.call(Method::GET, LIFECYCLE.0).send()).await)?
     {
         let (mut head, body) = reply.into_parts();
