@@ -65,6 +65,7 @@ impl Iam {
     pub(crate) async fn is_limited(&self, principal: &Principal) -> Result<bool, KvError> {
         let id = match &principal.credential {
             CredentialKind::Configured => return Ok(false),
+            CredentialKind::Author(_) => return Ok(true),
             CredentialKind::Recorded | CredentialKind::Chosen => &principal.access_key,
             CredentialKind::Temporary(session) => match session.origin.source_key() {
                 Some(SourceKey::Recorded(id)) => id,

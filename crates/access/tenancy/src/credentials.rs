@@ -11,7 +11,7 @@ use runtime::Entropy;
 use types::{AccessKeyId, AccountId, Revision, UnixMillis};
 use zeroize::Zeroizing;
 
-use crate::identity::{Session, SourceKey};
+use crate::identity::{AuthorIdentity, Session, SourceKey};
 use crate::session_tokens::{KeyringSource, SessionTokens};
 use crate::{IssueError, Keychain, Sealer, SessionKey, TokenError, random};
 
@@ -44,6 +44,8 @@ pub enum CredentialKind {
     Chosen,
     /// A session token with this content.
     Temporary(Arc<Session>),
+    /// The stored caller of accepted work; see [`crate::Author`]. No request has this kind.
+    Author(Arc<AuthorIdentity>),
 }
 
 /// A secret access key. Wiped from memory when dropped; never printed.

@@ -7,6 +7,7 @@ pub mod access_keys;
 pub mod account;
 pub mod action;
 pub mod audit;
+mod author;
 mod credentials;
 pub mod directory;
 mod email;
@@ -25,6 +26,7 @@ pub mod sharing;
 
 use kv::{InvalidKey, Key, KvError};
 
+pub use author::{ActingAuthor, Author};
 pub use credentials::{AccessKey, CredentialKind, Credentials, MadeKey, Principal, Secret};
 pub use email::{EmailAddress, InvalidEmail};
 pub use gate::{

@@ -235,6 +235,7 @@ mod tests {
         Session {
             origin: SessionOrigin::Key(SourceKey::Configured(of.id.clone())),
             key_generation: None,
+            assumed_by: None,
             is_login: false,
             issued_at: NOW,
             expires_at: END,

@@ -234,6 +234,7 @@ mod tests {
         let session = Session {
             origin: SessionOrigin::Key(SourceKey::Configured(root.id.clone())),
             key_generation: None,
+            assumed_by: None,
             is_login: true,
             issued_at: UnixMillis(0),
             expires_at: UnixMillis(10),

@@ -97,6 +97,7 @@ impl Iam {
         let expires_at = UnixMillis((issued_at.seconds() + u64::from(seconds)) * 1000);
         let session = Session {
             key_generation: None,
+            assumed_by: None,
             is_login: request.is_login,
             origin,
             issued_at,

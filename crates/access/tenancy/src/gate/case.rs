@@ -79,6 +79,15 @@ impl Case {
         }
     }
 
+    /// The caller's grants, or the reason why it may do nothing, not even what needs no permission.
+    pub(super) fn standing(&self) -> Result<&Grants, &'static str> {
+        match self.grants.as_deref() {
+            None => Err("the key, user or role was revoked"),
+            Some(grants) if grants.is_disabled => Err("the user or one of its groups is disabled"),
+            Some(grants) => Ok(grants),
+        }
+    }
+
     /// The caller's grants, or the denial that precedes all policies.
     fn admit(&self, context: &RequestContext) -> Result<&Grants, Verdict<'static>> {
         let denial =
@@ -86,8 +95,7 @@ impl Case {
         if context.expected_owner.is_some_and(|owner| owner != self.owner) {
             return Err(denial("the request expects another owner"));
         }
-        let grants = self.grants.as_deref();
-        let grants = grants.ok_or_else(|| denial("the key, user or role was revoked"))?;
+        let grants = self.standing().map_err(denial)?;
         match grants.expires_at {
             Some(end) if end <= context.time => Err(denial("the session has expired")),
             _ => Ok(grants),

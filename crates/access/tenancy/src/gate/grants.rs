@@ -8,9 +8,10 @@ use types::{AccessKeyId, AccountId, Revision, UnixMillis};
 
 use super::cache::GateCache;
 use super::{Caller, Gate};
+use crate::access_keys::Listed;
 use crate::identity::{
-    Entity, Group, ManagedPolicy, PolicyRef, PolicySet, Role, Session, SessionOrigin, SourceKey,
-    User, canned, record_key,
+    AuthorIdentity, Entity, Group, ManagedPolicy, PolicyRef, PolicySet, RightsHolder, Role,
+    Session, SessionOrigin, SessionTerms, SourceKey, User, UserRef, canned, record_key,
 };
 use crate::policy::{EntityId, NamedPolicy, Policy, PolicyKind, Subject, SubjectKind};
 use crate::{CredentialKind, Principal, access_keys, account};
@@ -22,8 +23,18 @@ pub(super) struct Grants {
     pub(super) boundary: Option<NamedPolicy>,
     pub(super) session: Option<Vec<NamedPolicy>>,
     pub(super) expires_at: Option<UnixMillis>,
+    /// Set when the user behind the caller, or one of its groups, is disabled.
+    pub(super) is_disabled: bool,
+    /// The tenant of the user that assumed the caller's role, if that is not the role's tenant.
+    other_tenant: Option<TenantRevision>,
     /// The time, in Unix milliseconds, at which the use of the key was last noted.
     pub(super) use_noted_at: AtomicU64,
+}
+
+#[derive(Clone, Copy)]
+struct TenantRevision {
+    account: AccountId,
+    revision: Revision,
 }
 
 impl Grants {
@@ -34,6 +45,8 @@ impl Grants {
             boundary: None,
             session: None,
             expires_at: None,
+            is_disabled: false,
+            other_tenant: None,
             use_noted_at: AtomicU64::new(0),
         }
     }
@@ -42,6 +55,17 @@ impl Grants {
     fn narrow(&mut self, policies: Vec<NamedPolicy>) -> bool {
         let of_key = self.session.replace(policies).and_then(|mut all| all.pop());
         of_key.is_none_or(|policy| self.boundary.replace(policy).is_none())
+    }
+
+    /// The grants of this caller's guest, who has no rights but those of its session policies.
+    fn into_guest(mut self, name: &str) -> Option<Self> {
+        let issuer = match self.subject.kind {
+            SubjectKind::User(user) => Some(user),
+            _ => None,
+        };
+        let is_of_root = issuer.is_none();
+        self.subject.kind = SubjectKind::Federated { name: name.to_owned(), issuer, is_of_root };
+        self.narrow(Vec::new()).then_some(self)
     }
 
     pub(super) fn root(account: AccountId) -> Self {
@@ -76,13 +100,22 @@ impl Gate {
         if principal.credential == CredentialKind::Configured {
             return Ok(Some(Arc::new(Grants::root(principal.account))));
         }
-        match self.cache.grants.get(&principal.access_key) {
-            Some((read_at, grants)) if Some(read_at) == revision => Ok(Some(grants)),
-            _ => {
-                let load = |snapshot| self.load_grants(snapshot, principal);
-                Box::pin(kv::read_snapshot(&*self.kv, load)).await
-            }
+        // The cache goes by the key's id, and an author's grants are not those of its key.
+        if !matches!(principal.credential, CredentialKind::Author(_))
+            && let Some((read_at, grants)) = self.cache.grants.get(&principal.access_key)
+            && Some(read_at) == revision
+            && self.is_unchanged(grants.other_tenant).await?
+        {
+            return Ok(Some(grants));
         }
+        let load = |snapshot| self.load_grants(snapshot, principal);
+        Box::pin(kv::read_snapshot(&*self.kv, load)).await
+    }
+
+    async fn is_unchanged(&self, tenant: Option<TenantRevision>) -> Result<bool, KvError> {
+        let Some(tenant) = tenant else { return Ok(true) };
+        let found = self.kv.get(&account::record_key(tenant.account)?).await?;
+        Ok(found.is_some_and(|found| found.revision == tenant.revision))
     }
 
     #[runtime::boxed]
@@ -97,6 +130,9 @@ impl Gate {
         };
         let grants = match &principal.credential {
             CredentialKind::Temporary(session) => reader.session(session).await?,
+            CredentialKind::Author(author) => {
+                return Ok(reader.author(author).await?.map(Arc::new));
+            }
             _ => reader.key(&principal.access_key).await?,
         };
         // A revocation is not cached: a program of format 1 enables a key without raising the revision.
@@ -128,10 +164,44 @@ impl<'a> GrantsReader<'a> {
             Some(user) => self.user(user).await?,
             None => Some(Grants::root(key.account)),
         };
-        let policy =
-            key.limits.policy.map(|text| self.inline(format!("the policy of key {id}"), &text));
-        let (session, expires_at) = (policy.map(|it| vec![it]), key.limits.expires_at_ms);
+        let session = self.key_policy(&key);
+        let expires_at = key.limits.expires_at_ms;
         Ok(grants.map(|grants| Grants { session, expires_at, ..grants }))
+    }
+
+    fn key_policy(&mut self, key: &Listed) -> Option<Vec<NamedPolicy>> {
+        let text = key.limits.policy.as_deref()?;
+        Some(vec![self.inline(format!("the policy of key {}", key.id), text)])
+    }
+
+    async fn author(&mut self, author: &AuthorIdentity) -> Result<Option<Grants>, KvError> {
+        let grants = match &author.holder {
+            RightsHolder::Root => Some(Grants::root(self.account)),
+            RightsHolder::User(id) => self.user(id).await?,
+            RightsHolder::Role { role, name } => self.role(role, name).await?,
+            RightsHolder::Directory { name, groups } => {
+                Some(self.directory_user(name, groups).await?)
+            }
+        };
+        let Some(mut grants) = grants else { return Ok(None) };
+        if let Some(key) = &author.key {
+            let found = access_keys::holder(self.snapshot, &key.id).await?;
+            match found
+                .filter(|it| it.account == self.account && it.created_at == key.created_at_ms)
+            {
+                Some(found) => grants.session = self.key_policy(&found),
+                None if key.has_policy => return Ok(None),
+                None => {}
+            }
+        }
+        let grants = match &author.guest {
+            Some(name) => grants.into_guest(name),
+            None => Some(grants),
+        };
+        match (grants, &author.session) {
+            (Some(grants), Some(terms)) => self.apply_terms(grants, terms).await,
+            (grants, _) => Ok(grants),
+        }
     }
 
     async fn source_key(&mut self, key: &SourceKey) -> Result<Option<Grants>, KvError> {
@@ -145,7 +215,8 @@ impl<'a> GrantsReader<'a> {
         let Some(user) = self.entity::<User>(id).await? else { return Ok(None) };
         let kind = SubjectKind::User(user.entity_name(self.account));
         let mut grants = self.holder(kind, &user, &user.policies, user.boundary.as_ref()).await?;
-        self.add_groups(&user.groups, &mut grants.identity).await?;
+        grants.is_disabled = user.policies.is_disabling();
+        self.add_groups(&user.groups, &mut grants).await?;
         Ok(Some(grants))
     }
 
@@ -183,6 +254,16 @@ impl<'a> GrantsReader<'a> {
             return Ok(None);
         }
         let Some(mut grants) = self.origin(&session.origin).await? else { return Ok(None) };
+        grants.expires_at =
+            Some(grants.expires_at.map_or(session.expires_at, |end| end.min(session.expires_at)));
+        self.apply_terms(grants, &session.terms()).await
+    }
+
+    async fn apply_terms(
+        &mut self,
+        mut grants: Grants,
+        session: &SessionTerms,
+    ) -> Result<Option<Grants>, KvError> {
         if let Some(policies) = &session.policies {
             let inline = policies.inline.as_deref();
             let inline = inline.map(|text| self.inline("the session policy".to_owned(), text));
@@ -200,12 +281,29 @@ impl<'a> GrantsReader<'a> {
         subject.tags.retain(|(key, _)| !is_replaced(key));
         subject.tags.extend_from_slice(&session.tags);
         subject.claims.clone_from(&session.claims);
-        // A condition on temporary keys must treat a login like the key or user that it stands for.
-        let is_stand_in = session.is_login
-            && matches!(session.origin, SessionOrigin::Key(_) | SessionOrigin::Password { .. });
-        subject.token_issued_at = (!is_stand_in).then_some(session.issued_at);
-        grants.expires_at =
-            Some(grants.expires_at.map_or(session.expires_at, |end| end.min(session.expires_at)));
+        subject.token_issued_at = session.token_issued_at_ms;
+        match &session.assumed_by {
+            Some(user) => self.tie_to_user(grants, user).await,
+            None => Ok(Some(grants)),
+        }
+    }
+
+    /// Makes a role's session depend on the user that assumed it. It ends with that user, because deleting a disabled user
+    /// would otherwise revive it.
+    async fn tie_to_user(
+        &self,
+        mut grants: Grants,
+        user: &UserRef,
+    ) -> Result<Option<Grants>, KvError> {
+        let mut reader = Self::new(self.snapshot, self.cache, user.account);
+        let Some(of_user) = reader.user(&user.id).await? else { return Ok(None) };
+        grants.is_disabled |= of_user.is_disabled;
+        if user.account != self.account {
+            let tenant = self.snapshot.get(&account::record_key(user.account)?).await?;
+            let Some(tenant) = tenant else { return Ok(None) };
+            grants.other_tenant =
+                Some(TenantRevision { account: user.account, revision: tenant.revision });
+        }
         Ok(Some(grants))
     }
 
@@ -222,35 +320,31 @@ impl<'a> GrantsReader<'a> {
                 if is_current { self.user(user).await } else { Ok(None) }
             }
             SessionOrigin::Federated { key, name } => {
-                let Some(mut grants) = self.source_key(key).await? else { return Ok(None) };
-                let issuer = match grants.subject.kind {
-                    SubjectKind::User(user) => Some(user),
-                    _ => None,
-                };
-                let is_of_root = issuer.is_none();
-                grants.subject.kind =
-                    SubjectKind::Federated { name: name.clone(), issuer, is_of_root };
-                // A guest has no rights but those of its session policies.
-                Ok(grants.narrow(Vec::new()).then_some(grants))
+                Ok(self.source_key(key).await?.and_then(|grants| grants.into_guest(name)))
             }
             SessionOrigin::Directory { name, groups } => {
-                let kind =
-                    SubjectKind::Federated { name: name.clone(), issuer: None, is_of_root: false };
-                let mut grants = Grants::new(Subject::new(Some(self.account), kind));
-                self.add_groups(groups, &mut grants.identity).await?;
-                Ok(Some(grants))
+                self.directory_user(name, groups).await.map(Some)
             }
         }
+    }
+
+    async fn directory_user(&mut self, name: &str, groups: &[EntityId]) -> Result<Grants, KvError> {
+        let kind =
+            SubjectKind::Federated { name: name.to_owned(), issuer: None, is_of_root: false };
+        let mut grants = Grants::new(Subject::new(Some(self.account), kind));
+        self.add_groups(groups, &mut grants).await?;
+        Ok(grants)
     }
 
     async fn add_groups(
         &mut self,
         groups: &[EntityId],
-        into: &mut Vec<NamedPolicy>,
+        grants: &mut Grants,
     ) -> Result<(), KvError> {
         for id in groups {
             if let Some(group) = self.entity::<Group>(id).await? {
-                self.add_policies(&group, &group.policies, into).await?;
+                grants.is_disabled |= group.policies.is_disabling();
+                self.add_policies(&group, &group.policies, &mut grants.identity).await?;
             }
         }
         Ok(())

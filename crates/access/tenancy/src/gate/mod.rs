@@ -3,6 +3,7 @@
 //! A request costs one look-up: of the resource's record and the caller's tenant together. Their revisions validate the caches.
 
 mod acl_use;
+mod authors;
 mod cache;
 mod case;
 mod explain;
@@ -325,12 +326,13 @@ impl Gate {
     /// The user, role or root behind a principal, as of now.
     ///
     /// # Errors
-    /// [`Refusal::AccessDenied`] when its key, user or role was revoked.
+    /// [`Refusal::AccessDenied`] when its key, user or role was revoked, or its user is disabled.
     #[runtime::boxed]
     pub async fn subject(&self, principal: &Principal) -> Result<Subject, Refusal> {
         let (_, case) =
             types::AccountId::resolve(self, principal.into(), principal.account).await?;
-        case.subject().cloned().ok_or(Refusal::AccessDenied)
+        let grants = case.standing().map_err(|_| Refusal::AccessDenied)?;
+        Ok(grants.subject.clone())
     }
 
     /// The ARNs for which the principal's own policies allow something, with `*` for each wildcard. They tell a caller who may

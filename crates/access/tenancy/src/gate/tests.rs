@@ -71,6 +71,7 @@ fn inline(text: String) -> PolicySet {
 fn session(key: &str, origin: SessionOrigin, policy: Option<String>) -> Principal {
     let session = Session {
         key_generation: None,
+        assumed_by: None,
         is_login: false,
         origin,
         issued_at: UnixMillis(0),

@@ -13,6 +13,9 @@ use types::{AccessKeyId, AccountId, UnixMillis};
 use super::StoredPolicy;
 use crate::policy::{EntityId, EntityName};
 
+/// The name of the inline policy that marks a user or a group as disabled. Its text denies everything.
+pub const DISABLING_POLICY: &str = "minio-disabled";
+
 /// A kind of identity record.
 pub trait Entity: Clone + Serialize + DeserializeOwned + Send + Sync + 'static {
     /// Its name in keys and ARNs.
@@ -95,6 +98,13 @@ pub struct PolicySet {
     pub inline: BTreeMap<String, String>,
     /// The attached policies.
     pub attached: Vec<PolicyRef>,
+}
+
+impl PolicySet {
+    /// Whether the set marks its holder as disabled.
+    pub fn is_disabling(&self) -> bool {
+        self.inline.contains_key(DISABLING_POLICY)
+    }
 }
 
 /// A user. The records of its access keys name it by id.

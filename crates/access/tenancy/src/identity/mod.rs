@@ -5,6 +5,7 @@
 //!
 //! Not here: the rules of IAM's operations, which the crate `iam` has.
 
+mod author;
 pub mod canned;
 mod entities;
 mod operator;
@@ -14,12 +15,16 @@ mod session;
 mod shown_policy;
 mod stored_policy;
 
+pub use author::AuthorIdentity;
+pub(crate) use author::{AuthorKey, RightsHolder, SessionTerms};
 pub use entities::{
-    Entity, EntityHead, Group, LoginProfile, ManagedPolicy, NameEntry, PolicyRef, PolicySet,
-    PolicyVersion, Role, User, find, find_named, name_in_key, name_key, record_key,
+    DISABLING_POLICY, Entity, EntityHead, Group, LoginProfile, ManagedPolicy, NameEntry, PolicyRef,
+    PolicySet, PolicyVersion, Role, User, find, find_named, name_in_key, name_key, record_key,
 };
 pub use operator::operator_key;
 pub use provider::OidcProvider;
 pub use revision::IdentityRevision;
-pub use session::{SESSION_MAX_SECONDS, Session, SessionOrigin, SessionPolicies, SourceKey};
+pub use session::{
+    SESSION_MAX_SECONDS, Session, SessionOrigin, SessionPolicies, SourceKey, UserRef,
+};
 pub use stored_policy::{StorePolicyError, StoredPolicy};

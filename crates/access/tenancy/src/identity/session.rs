@@ -1,9 +1,9 @@
 //! The content of a session token. No record exists for a session: the gate derives its rights from this and from the current identities.
 
 use serde::{Deserialize, Serialize};
-use types::{AccessKeyId, UnixMillis};
+use types::{AccessKeyId, AccountId, UnixMillis};
 
-use super::PolicyRef;
+use super::{PolicyRef, SessionTerms};
 use crate::policy::EntityId;
 
 /// The longest life of any session: 36 hours.
@@ -17,6 +17,9 @@ pub struct Session {
     /// The generation of the origin's key, which [`crate::access_keys::AccessKeys::issue_session`] sets.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_generation: Option<u64>,
+    /// The user that assumed the role, or the first role of the chain. Disabling or deleting that user stops the session.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub assumed_by: Option<UserRef>,
     /// Whether it is a login of the console, which stands for its origin in IAM too. STS never issues one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_login: bool,
@@ -30,6 +33,30 @@ pub struct Session {
     pub tags: Vec<(String, String)>,
     /// Further condition keys; see [`crate::policy::Subject::claims`].
     pub claims: Vec<(String, String)>,
+}
+
+impl Session {
+    pub(crate) fn terms(&self) -> SessionTerms {
+        // A condition on temporary keys must treat a login like the key or user that it stands for.
+        let is_stand_in = self.is_login
+            && matches!(self.origin, SessionOrigin::Key(_) | SessionOrigin::Password { .. });
+        SessionTerms {
+            policies: self.policies.clone(),
+            tags: self.tags.clone(),
+            claims: self.claims.clone(),
+            token_issued_at_ms: (!is_stand_in).then_some(self.issued_at),
+            assumed_by: self.assumed_by.clone(),
+        }
+    }
+}
+
+/// A user of any tenant.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct UserRef {
+    /// Its tenant.
+    pub account: AccountId,
+    /// Its id.
+    pub id: EntityId,
 }
 
 /// The source of a session's rights. The session ends when its source is deleted or disabled.

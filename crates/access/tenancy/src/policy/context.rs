@@ -4,6 +4,7 @@ use std::borrow::Cow;
 use std::collections::HashSet;
 use std::net::IpAddr;
 
+use serde::{Deserialize, Serialize};
 use types::{AccountId, UnixMillis};
 
 const REQUEST_OBJECT_TAG: &str = "s3:requestobjecttag/";
@@ -26,7 +27,8 @@ pub struct RequestContext {
 }
 
 /// A version of TLS that the server accepts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
 pub enum TlsVersion {
     /// TLS 1.2.
     Tls12,

@@ -133,6 +133,7 @@ impl Bench {
         let now = self.runtime.clock.now().0;
         let session = Session {
             key_generation: None,
+            assumed_by: None,
             is_login: false,
             origin,
             issued_at: UnixMillis(now - 3_600_000),

@@ -52,6 +52,7 @@ impl<'a> TenantIdentities<'a> {
     pub(super) fn session(&self, expires_at: UnixMillis) -> Signer {
         let session = Session {
             key_generation: None,
+            assumed_by: None,
             is_login: false,
             origin: SessionOrigin::Role { role: self.ids[3].clone(), name: "matrix".to_owned() },
             issued_at: UnixMillis(0),

@@ -200,6 +200,7 @@ impl TablesWorld {
         let issue = async |end: u64| {
             let session = Session {
                 key_generation: None,
+                assumed_by: None,
                 is_login: false,
                 origin: SessionOrigin::Role { role: id.clone(), name: "matrix".to_owned() },
                 issued_at: UnixMillis(end - 3_600_000),
