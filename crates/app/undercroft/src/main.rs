@@ -141,13 +141,14 @@ where
     let cores = std::thread::available_parallelism().map_or(1, usize::from);
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(cores.max(4))
-        .thread_name(logging::WORKER_THREAD)
+        .thread_name("undercroft-worker")
         .enable_all()
         .build()
         .context("the system gives no threads")?;
     let service = ServiceNotifier::new(|name| std::env::var_os(name));
     runtime.spawn(service.clone().keep_alive(runtime::Runtime::real().clock));
-    let served = runtime.block_on(server(service));
+    // Unwinding would drop the runtime, which waits without a limit for calls that hang on a disk.
+    let served = runtime::run_essential(|| runtime.block_on(server(service)));
     runtime.shutdown_timeout(END_PATIENCE);
     served
 }

@@ -27,7 +27,6 @@ pub use file::FileRotation;
 pub use filter::{InvalidFilter, LogFilter};
 pub use level::LevelControl;
 use level::{AccessLevel, CallsiteFilter};
-pub use panics::WORKER_THREAD;
 pub use queue::BatchWriter;
 use routes::LogRoutes;
 

@@ -63,7 +63,7 @@ impl LineQueue {
     ) -> io::Result<Self> {
         let queue = Self(Arc::default());
         let (writer, out) = (queue.clone(), BatchWriter { out, is_mid_line: false });
-        runtime::spawn_thread("log", move || writer.write_batches(out, on_failure))?.detach();
+        runtime::spawn_essential("log", move || writer.write_batches(out, on_failure))?.detach();
         Ok(queue)
     }
 

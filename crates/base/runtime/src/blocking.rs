@@ -158,7 +158,8 @@ impl BlockingPool {
     fn drain(&self, slot: usize) {
         let mut began = self.0.clock.monotonic();
         while let Some(job) = self.next_job(slot, began) {
-            job();
+            // A destructor may panic too, and a lost slot would strand the queue.
+            let _ = crate::catch_panic(job);
             let ended = self.0.clock.monotonic();
             if ended - began >= SLOW_CALL {
                 self.add_thread();

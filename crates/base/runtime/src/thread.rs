@@ -34,6 +34,8 @@ impl Drop for Thread {
 
 /// Starts a thread that ends by itself, with a stack of `stack_bytes` for deep recursion. Only the used part takes memory.
 ///
+/// A panic ends only this thread, so the receiver of its results must not take a closed channel for success.
+///
 /// # Errors
 /// When the operating system has no more threads.
 pub fn spawn_detached(
@@ -46,10 +48,23 @@ pub fn spawn_detached(
 
 /// Starts a named thread. Its owner must make it end (close its channel) before dropping the handle.
 ///
+/// A panic ends only this thread. If others would then wait without end, use [`spawn_essential`].
+///
 /// # Errors
 /// When the operating system has no more threads.
 #[allow(clippy::disallowed_methods, reason = "this is the door")]
 pub fn spawn_thread(name: &str, body: impl FnOnce() + Send + 'static) -> std::io::Result<Thread> {
     let handle = std::thread::Builder::new().name(name.to_owned()).spawn(body)?;
     Ok(Thread { handle: Some(handle) })
+}
+
+/// As [`spawn_thread`], for a thread that the process cannot do without: its panic ends a server.
+///
+/// # Errors
+/// When the operating system has no more threads.
+pub fn spawn_essential(
+    name: &str,
+    body: impl FnOnce() + Send + 'static,
+) -> std::io::Result<Thread> {
+    spawn_thread(name, move || crate::run_essential(body))
 }

@@ -4,12 +4,8 @@
 //! between two steps. What was asked is not kept anywhere else: a restarted process runs all its workers. Not
 //! here: how often they may work (`throttle`).
 
-use std::any::Any;
 use std::collections::{BTreeMap, VecDeque};
-use std::future::poll_fn;
-use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -326,24 +322,16 @@ async fn guarded_step(
     worker: &mut dyn Worker,
     is_asked: bool,
 ) -> (Result<Progress, String>, Option<Gauge>) {
-    let mut step = std::pin::pin!(async {
+    let step = async {
         if is_asked {
             worker.round_asked();
         }
         let outcome = worker.step().await;
         (outcome, Some(worker.gauge()))
-    });
-    poll_fn(|cx| {
-        let polled = catch_unwind(AssertUnwindSafe(|| step.as_mut().poll(cx)));
-        polled.unwrap_or_else(|panic| Poll::Ready((Err(panic_text(&*panic)), None)))
-    })
-    .await
-}
-
-fn panic_text(panic: &(dyn Any + Send)) -> String {
-    let text = panic.downcast_ref::<&str>().copied();
-    let text = text.or_else(|| panic.downcast_ref::<String>().map(String::as_str));
-    format!("a fault of this program: {}", text.unwrap_or("it panicked"))
+    };
+    crate::catch_async_panic(step)
+        .await
+        .unwrap_or_else(|panicked| (Err(panicked.to_string()), None))
 }
 
 /// What a gauge showed, at most every [`Samples::SPACING`], over the last [`Samples::WINDOW`] and once before that.

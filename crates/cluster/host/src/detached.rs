@@ -4,7 +4,7 @@ use runtime::spawn_thread;
 use tokio::sync::oneshot;
 
 /// Runs `job`, which may hang in a call of the operating system, on a detached thread. An
-/// error means that there are no threads left.
+/// error means that `job` panicked, or that there are no threads left.
 pub fn on_thread<T: Send + 'static>(
     name: &str,
     job: impl FnOnce() -> T + Send + 'static,

@@ -5,7 +5,7 @@ use std::io;
 use std::sync::Arc;
 
 use parking_lot::{Condvar, Mutex};
-use runtime::{Thread, spawn_thread};
+use runtime::{Thread, spawn_essential};
 
 type Job = Box<dyn FnOnce() + Send>;
 
@@ -37,7 +37,7 @@ impl Pool {
         let pool = Self { queue, threads: Mutex::default(), has_threads };
         for _ in 0..threads {
             let queue = pool.queue.clone();
-            pool.threads.lock().push(spawn_thread(name, move || queue.work())?);
+            pool.threads.lock().push(spawn_essential(name, move || queue.work())?);
         }
         Ok(pool)
     }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 use runtime::disk::Disk;
-use runtime::{Runtime, Thread, spawn_thread};
+use runtime::{Runtime, Thread, spawn_essential};
 use tokio::sync::{Semaphore, oneshot, watch};
 use types::{NodeId, RefillId, limits};
 
@@ -208,7 +208,7 @@ impl Store {
         let has_threads = drive.options.has_threads();
         let (queue, thread) = if has_threads {
             let (queue, requests) = Queue::to_thread();
-            let thread = spawn_thread("shard-append", move || appender.run(&requests));
+            let thread = spawn_essential("shard-append", move || appender.run(&requests));
             (queue, Some(thread.map_err(failed("start threads for"))?))
         } else {
             (Queue::to_caller(appender), None)
@@ -479,7 +479,7 @@ impl Store {
         }
         // A thread of its own: behind the reads of a busy drive it would wait long for an answer that needs no disk.
         let (reply, answer) = oneshot::channel();
-        let looking = spawn_thread("shard-look", move || {
+        let looking = spawn_essential("shard-look", move || {
             drive.look();
             let _ = reply.send(());
         });
@@ -576,7 +576,7 @@ impl Store {
         if !has_threads {
             return end();
         }
-        match spawn_thread("shard-end", end) {
+        match spawn_essential("shard-end", end) {
             Ok(thread) => thread.detach(),
             Err(error) => {
                 tracing::error!(%error, "no thread to close a drive with; it stays locked")

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use runtime::{Clock, Thread, spawn_thread};
+use runtime::{Clock, Thread, spawn_essential};
 
 /// Least time between two reclaims.
 const PAUSE: Duration = Duration::from_secs(5);
@@ -35,7 +35,7 @@ impl Reclaimer {
         }
         let (clock, next, is_running) =
             (self.clock.clone(), self.next.clone(), self.is_running.clone());
-        let started = spawn_thread("kv-reclaim", move || {
+        let started = spawn_essential("kv-reclaim", move || {
             let begun = clock.monotonic();
             reclaim();
             let now = clock.monotonic();

@@ -52,7 +52,7 @@ use kv_fjall::reads::{Extent, ReadPool, disk_hangs};
 use kv_fjall::{Reclaimer, View};
 use parking_lot::{Mutex, RwLock};
 use runtime::disk::{Disk, RealDisk};
-use runtime::{BlockingPool, Clock, Runtime, Thread, spawn_thread, timeout};
+use runtime::{BlockingPool, Clock, Runtime, Thread, spawn_essential, timeout};
 use tokio::sync::watch;
 use types::{BatchId, Revision, SessionId, UnixMillis};
 
@@ -253,7 +253,7 @@ impl Lsm {
             _lock: lock,
         };
         let (stopping, stopped) = watch::channel(false);
-        let thread = spawn_thread("kv-commit", move || {
+        let thread = spawn_essential("kv-commit", move || {
             committer.run();
             stopping.send_replace(true);
         })

@@ -226,7 +226,7 @@ impl MachineFiles {
             }
             let (files, job, sender, own) =
                 (self.clone(), job.clone(), sender.clone(), target.clone());
-            let started = runtime::spawn_thread("machine-copy", move || {
+            let started = runtime::spawn_essential("machine-copy", move || {
                 let outcome = job(&files, &own);
                 files.0.spreader.get().inspect(|spreader| spreader.finish(&own, &outcome));
                 // The pass may have stopped waiting.

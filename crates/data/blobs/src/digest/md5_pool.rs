@@ -102,9 +102,7 @@ impl Md5Pool {
 
 /// Other requests wait for the round, so a panic ends the process instead of leaving them to hang.
 fn run_or_abort(round: &mut Md5Round) {
-    if std::panic::catch_unwind(std::panic::AssertUnwindSafe(|| round.run())).is_err() {
-        std::process::abort();
-    }
+    runtime::run_essential(|| round.run());
 }
 
 /// The MD5 of one body. Dropping it releases its backlog, but for the bytes in a running round.

@@ -32,7 +32,7 @@ use std::sync::Arc;
 
 use parking_lot::{Condvar, Mutex};
 use runtime::disk::Disk;
-use runtime::{Runtime, Thread, spawn_thread};
+use runtime::{Runtime, Thread, spawn_essential};
 use tokio::sync::watch;
 
 pub use error::{LogError, OpenError};
@@ -218,7 +218,7 @@ impl Log {
             _lock: lock,
             _end: end,
         };
-        let thread = spawn_thread("raft-log", move || writer.run())
+        let thread = spawn_essential("raft-log", move || writer.run())
             .map_err(|e| OpenError::io("start a thread for", dir, &e))?;
         Ok(Self { shared, ended, thread: Some(thread) })
     }
