@@ -18,7 +18,7 @@ pub trait JobKind: Send + Sync + 'static {
     /// may overlap with the runner of another machine.
     ///
     /// # Errors
-    /// The job keeps its cursor.
+    /// The job keeps its cursor. A panic counts as [`StepError::permanent`].
     async fn step(&self, job: &Job) -> Result<StepOutcome, StepError>;
 
     /// Whether the runner should submit this kind's job without a subject. The runner calls this every few seconds while
@@ -28,6 +28,32 @@ pub trait JobKind: Send + Sync + 'static {
     /// The runner reports the error and calls again.
     async fn is_due(&self) -> Result<bool, StepError> {
         Ok(false)
+    }
+
+    /// Whether the kind keeps its own records of accepted work, and names them in [`Self::due_subjects`]. Each then gets
+    /// a job of its own, so that its failure or cancellation stops no other. Such a kind has no job without a subject.
+    fn has_subjects(&self) -> bool {
+        false
+    }
+
+    /// The pieces of work that need steps. The runner submits a job for each, unless that job runs, was cancelled, or has
+    /// failed permanently. Later work must therefore have another subject.
+    ///
+    /// # Errors
+    /// The runner reports the error and calls again.
+    async fn due_subjects(&self) -> Result<Vec<String>, StepError> {
+        Ok(Vec::new())
+    }
+
+    /// Records `cause` for the client whose work is still due, although its job was cancelled or has failed permanently.
+    /// It must be short and repeatable: a long clean-up becomes due under another subject.
+    ///
+    /// By default the work waits until an operator starts the job again.
+    ///
+    /// # Errors
+    /// The runner reports the error, and calls again if it is transient.
+    async fn abandon(&self, _subject: &str, _cause: &str) -> Result<(), StepError> {
+        Ok(())
     }
 }
 
@@ -45,15 +71,40 @@ pub struct StepOutcome {
 pub struct StepError {
     /// The cause, for operators.
     pub message: String,
-    /// Set when a retry cannot help; the job ends as failed.
-    pub is_permanent: bool,
+    pub(crate) kind: StepErrorKind,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum StepErrorKind {
+    Transient,
+    Permanent,
+    Refused,
 }
 
 impl StepError {
     /// An error that the runner retries with back-off.
     pub fn transient(message: impl Into<String>) -> Self {
-        Self { message: message.into(), is_permanent: false }
+        Self { message: message.into(), kind: StepErrorKind::Transient }
     }
+
+    /// A fault of the cluster that no retry mends. The job fails, and health is degraded until an operator acts.
+    pub fn permanent(message: impl Into<String>) -> Self {
+        Self { message: message.into(), kind: StepErrorKind::Permanent }
+    }
+
+    /// A failure that the tenant must mend, such as a denial or a malformed file. The job fails, and health only notes it.
+    /// The kind records the failure first, because a subject that is still due starts again.
+    pub fn refused(message: impl Into<String>) -> Self {
+        Self { message: message.into(), kind: StepErrorKind::Refused }
+    }
+}
+
+/// Awaits a method of a kind. A panic is permanent, because the same input would cause it again.
+pub(crate) async fn guarded<T>(
+    call: impl Future<Output = Result<T, StepError>>,
+) -> Result<T, StepError> {
+    let caught = runtime::catch_async_panic(call).await;
+    caught.unwrap_or_else(|panicked| Err(StepError::permanent(panicked.to_string())))
 }
 
 impl<E: Error> From<E> for StepError {

@@ -6,6 +6,7 @@
 //!
 //! Not here: endless loops (`runtime::Worker`), and the scans that the engines resume from records of their own.
 
+mod intake;
 mod kind;
 mod record;
 mod runner;

@@ -31,6 +31,9 @@ pub struct Job {
     pub failures: u32,
     /// The error of the last step.
     pub error: Option<String>,
+    /// Set when it failed for a cause that the tenant must mend; see [`crate::StepError::refused`].
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_refused: bool,
     /// Fields of a newer release survive a rewrite.
     #[serde(flatten)]
     unknown: Map<String, Value>,
@@ -75,6 +78,7 @@ impl Job {
             ended_at_ms: None,
             failures: 0,
             error: None,
+            is_refused: false,
             unknown: Map::new(),
         }
     }
@@ -96,6 +100,17 @@ impl Job {
         let left = total?.checked_sub(done).filter(|left| *left > 0)?;
         let left_ms = (u128::from(self.worked_ms) * u128::from(left)).checked_div(done.into())?;
         u64::try_from(left_ms).ok().map(Duration::from_millis)
+    }
+
+    /// Why the job waits for an operator; `None` if it runs or may start again by itself.
+    pub(crate) fn stop_cause(&self) -> Option<&str> {
+        match self.state {
+            JobState::Cancelled => Some("an operator cancelled the job"),
+            JobState::Failed if !self.is_refused => {
+                Some(self.error.as_deref().unwrap_or("the job failed"))
+            }
+            JobState::Running | JobState::Done | JobState::Failed => None,
+        }
     }
 
     pub(crate) fn end(&mut self, state: JobState, now: UnixMillis) {

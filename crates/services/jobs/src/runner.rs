@@ -1,20 +1,19 @@
-//! The worker that decides which jobs run, and bounds their history.
+//! The worker that decides which jobs run.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use runtime::{Backoff, Progress, Throttle, Worker, timeout};
-use serde_json::Value;
 use tenancy::formats::is_format_3;
 use tokio::task::{self, JoinSet};
 use types::Revision;
 
+use crate::intake::JobIntake;
+use crate::kind::guarded;
 use crate::slice::{JobSlice, SLICE};
 use crate::{Job, JobError, JobKind, JobState, Jobs, StepError};
 
-/// Most jobs that are kept after their end.
-pub(crate) const HISTORY_MAX: usize = 100;
 /// Most slices of one kind at a time. Each kind has its own places, so a hanging target stops no other kind.
 const SLICES_PER_KIND: usize = 4;
 const POLL: Duration = Duration::from_secs(3);
@@ -24,7 +23,7 @@ const BACKOFF_MAX: Duration = Duration::from_secs(300);
 pub struct JobRunner {
     jobs: Jobs,
     throttle: Arc<Throttle>,
-    kinds: Vec<Arc<dyn JobKind>>,
+    intakes: Vec<JobIntake>,
     slices: JoinSet<Result<(), JobError>>,
     /// The kind and id of each slice's job.
     active: HashMap<task::Id, (&'static str, String)>,
@@ -35,8 +34,15 @@ pub struct JobRunner {
 impl JobRunner {
     /// A runner whose steps take turns of `throttle`.
     pub fn new(jobs: Jobs, throttle: Arc<Throttle>, kinds: Vec<Arc<dyn JobKind>>) -> Self {
-        let (active, last_slices) = (HashMap::new(), HashMap::new());
-        Self { jobs, throttle, kinds, slices: JoinSet::new(), active, last_slices }
+        let intakes = kinds.into_iter().map(|kind| JobIntake::new(jobs.clone(), kind)).collect();
+        Self {
+            jobs,
+            throttle,
+            intakes,
+            slices: JoinSet::new(),
+            active: HashMap::new(),
+            last_slices: HashMap::new(),
+        }
     }
 
     async fn round(&mut self) -> Result<Progress, StepError> {
@@ -54,28 +60,37 @@ impl JobRunner {
             return Ok(Progress::Idle(POLL));
         }
         let mut all = self.jobs.read_all().await?;
-        all.retain(|(job, _)| self.kinds.iter().any(|kind| kind.name() == job.kind));
         // Each slice rewrites its record, so the job that has waited longest comes first.
         all.sort_by_key(|(_, revision)| *revision);
-        let (running, history): (Vec<_>, Vec<_>) =
-            all.iter().partition(|(job, _)| job.state == JobState::Running);
+        let running: Vec<_> =
+            all.iter().filter(|(job, _)| job.state == JobState::Running).collect();
         self.last_slices.retain(|id, _| running.iter().any(|(job, _)| job.id() == *id));
         for (job, revision) in running {
             self.start_slice(job, *revision);
         }
-        for (job, revision) in history.into_iter().rev().skip(HISTORY_MAX) {
-            // The record of a job without a subject keeps a cancelled job from starting by itself.
-            if !job.subject.is_empty() {
-                self.jobs.delete(job, *revision).await?;
+        let mut is_busy = !self.slices.is_empty();
+        let mut failure = None;
+        for intake in &mut self.intakes {
+            match guarded(Box::pin(intake.round(&all))).await {
+                Ok(has_submitted) => is_busy |= has_submitted,
+                Err(error) => failure = Some(error),
             }
         }
-        let is_busy = self.submit_due(&all).await? || !self.slices.is_empty();
-        Ok(if is_busy { Progress::More } else { Progress::Idle(POLL) })
+        // A worker pauses after an error, so one kind's error counts only when no job would wait for that.
+        if is_busy {
+            return Ok(Progress::More);
+        }
+        failure.map_or(Ok(Progress::Idle(POLL)), Err)
     }
 
     /// Does nothing while the job has a slice or backs off, or its kind has no free place.
     fn start_slice(&mut self, job: &Job, revision: Revision) {
-        let Some(kind) = self.kinds.iter().find(|kind| kind.name() == job.kind) else { return };
+        let mut kinds = self.intakes.iter().map(|intake| &intake.kind);
+        let Some(kind) = kinds.find(|kind| kind.name() == job.kind) else { return };
+        if kind.has_subjects() && job.subject.is_empty() {
+            // The intake deletes this record of release 0.3.
+            return;
+        }
         let (id, now) = (job.id(), self.jobs.runtime.clock.monotonic());
         let of_kind = || self.active.values().filter(|(kind, _)| *kind == job.kind);
         if of_kind().count() >= SLICES_PER_KIND
@@ -88,20 +103,6 @@ impl JobRunner {
         let slice = JobSlice { jobs, throttle, kind: kind.clone() };
         let task = self.slices.spawn(slice.run(job.clone(), revision));
         self.active.insert(task.id(), (kind.name(), id));
-    }
-
-    /// Returns whether it submitted a job.
-    async fn submit_due(&self, all: &[(Job, Revision)]) -> Result<bool, StepError> {
-        let mut has_submitted = false;
-        for kind in &self.kinds {
-            let found = all.iter().find(|(job, _)| job.id() == kind.name());
-            if found.is_none_or(|(job, _)| job.state == JobState::Done) && kind.is_due().await? {
-                let job = Job::new(kind.name(), "", Value::Null, self.jobs.runtime.clock.now());
-                let read = found.map(|(_, revision)| *revision);
-                has_submitted |= self.jobs.write(&job, read).await?.is_some();
-            }
-        }
-        Ok(has_submitted)
     }
 }
 

@@ -1,6 +1,5 @@
 //! A slice: about a second of one job's steps, and the commit of their cursor.
 
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,6 +7,7 @@ use futures::FutureExt;
 use runtime::{Throttle, Urgency, timeout};
 use types::Revision;
 
+use crate::kind::{StepErrorKind, guarded};
 use crate::{Job, JobError, JobKind, JobState, Jobs, StepError, StepOutcome};
 
 /// A slice starts no step after this time, and a slower step gives its turn back.
@@ -38,13 +38,14 @@ impl JobSlice {
                         None => job.end(JobState::Done, clock.now()),
                     }
                 }
-                Err(StepError { message, is_permanent }) => {
+                Err(StepError { message, kind }) => {
                     let error: String = message.chars().take(ERROR_MAX_CHARS).collect();
                     if job.error.as_ref() != Some(&error) {
                         tracing::warn!(job = job.id(), error, "a step of a job failed");
                     }
                     (job.failures, job.error) = (job.failures.saturating_add(1), Some(error));
-                    if is_permanent {
+                    if kind != StepErrorKind::Transient {
+                        job.is_refused = kind == StepErrorKind::Refused;
                         job.end(JobState::Failed, clock.now());
                     }
                     break;
@@ -61,15 +62,14 @@ impl JobSlice {
     async fn step(&self, job: &Job) -> Result<StepOutcome, StepError> {
         let clock = &*self.jobs.runtime.clock;
         let turn = self.throttle.turn(Urgency::Upkeep).await;
-        let mut step = AssertUnwindSafe(self.kind.step(job)).catch_unwind();
+        let mut step = guarded(self.kind.step(job)).boxed();
         let mut ended = timeout(clock, SLICE, &mut step).await;
         drop(turn);
         if ended.is_none() {
             ended = timeout(clock, STEP_MAX, step).await;
         }
         match ended {
-            Some(Ok(outcome)) => outcome,
-            Some(Err(_)) => Err(StepError::transient("a step panicked; the log has the cause")),
+            Some(outcome) => outcome,
             None => Err(StepError::transient(format!("a step took over {} s", STEP_MAX.as_secs()))),
         }
     }

@@ -12,7 +12,7 @@ use types::{ErrorKind, Revision};
 
 use crate::{Job, JobState};
 
-/// Most running jobs. Concurrent submissions may exceed it by one each.
+/// Most running jobs of one kind. Concurrent submissions may exceed it by one each.
 pub(crate) const RUNNING_MAX: usize = 256;
 const ID_MAX_BYTES: usize = 320;
 
@@ -39,7 +39,7 @@ pub enum JobError {
     #[error("job {0} is already done; nothing was changed")]
     AlreadyDone(String),
     /// The limit of running jobs is reached.
-    #[error("{RUNNING_MAX} jobs are running; wait for one to end, or cancel one")]
+    #[error("{RUNNING_MAX} jobs of this kind are running; wait for one to end, or cancel one")]
     TooMany,
     /// The cluster does not use format 3.
     #[error("jobs need a finalized upgrade: run `undercroft upgrade finalize`")]
@@ -101,28 +101,29 @@ impl Jobs {
         Ok(jobs)
     }
 
-    /// One job.
+    /// One job. The name of a kind with subjects gives its newest running job, or else the one that ended last.
     ///
     /// # Errors
     /// [`JobError::NotFound`], [`JobError::InvalidId`], and those of the store.
     #[runtime::boxed]
     pub async fn get(&self, id: &str) -> Result<Job, JobError> {
-        let found = control::read(&*self.kv, &key(id)?).await?;
-        found.map(|(job, _)| job).ok_or_else(|| JobError::NotFound(id.to_owned()))
+        let named = self.named(id).await?.into_iter();
+        let latest = named
+            .max_by_key(|job| (job.state == JobState::Running, job.ended_at_ms, job.began_at_ms));
+        latest.ok_or_else(|| JobError::NotFound(id.to_owned()))
     }
 
-    /// Stops a job and keeps its cursor. Steps under way still finish.
+    /// Stops a job and keeps its cursor, or dismisses a failed one. Steps under way still finish. The name of a kind with
+    /// subjects stands for its present jobs, and for no later one.
     ///
     /// # Errors
     /// As [`Self::get`], and [`JobError::AlreadyDone`].
     #[runtime::boxed]
     pub async fn cancel(&self, id: &str) -> Result<Job, JobError> {
-        self.change(id, &|found| {
-            let mut job = unfinished(id, found)?;
+        self.change_unfinished(id, &|job| {
             if job.state != JobState::Cancelled {
                 job.end(JobState::Cancelled, self.runtime.clock.now());
             }
-            Ok(job)
         })
         .await
     }
@@ -133,13 +134,50 @@ impl Jobs {
     /// As [`Self::cancel`], and [`JobError::TooMany`].
     #[runtime::boxed]
     pub async fn resume(&self, id: &str) -> Result<Job, JobError> {
-        self.change(id, &|found| {
-            let mut job = unfinished(id, found)?;
-            (job.state, job.ended_at_ms) = (JobState::Running, None);
-            (job.failures, job.error) = (0, None);
-            Ok(job)
+        self.change_unfinished(id, &|job| {
+            job.state = JobState::Running;
+            job.ended_at_ms = None;
+            job.failures = 0;
+            job.error = None;
+            job.is_refused = false;
         })
         .await
+    }
+
+    /// The job with this id, or else all jobs of the kind with this name.
+    async fn named(&self, name: &str) -> Result<Vec<Job>, JobError> {
+        if let Some((job, _)) = control::read::<Job>(&*self.kv, &key(name)?).await? {
+            return Ok(vec![job]);
+        }
+        let mut jobs = self.list().await?;
+        jobs.retain(|job| job.kind == name);
+        if jobs.is_empty() {
+            return Err(JobError::NotFound(name.to_owned()));
+        }
+        Ok(jobs)
+    }
+
+    /// Edits each job of this name that is not done, and returns the newest.
+    async fn change_unfinished(
+        &self,
+        name: &str,
+        edit: &(dyn Fn(&mut Job) + Sync),
+    ) -> Result<Job, JobError> {
+        let mut newest = None;
+        for job in self.named(name).await? {
+            let id = job.id();
+            let decide = |found: Option<Job>| -> Result<Job, JobError> {
+                let mut job = unfinished(&id, found)?;
+                edit(&mut job);
+                Ok(job)
+            };
+            match self.change(&id, &decide).await {
+                Ok(job) => newest = newest.or(Some(job)),
+                Err(JobError::AlreadyDone(_) | JobError::NotFound(_)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        newest.ok_or_else(|| JobError::AlreadyDone(name.to_owned()))
     }
 
     async fn change(
@@ -155,7 +193,8 @@ impl Jobs {
                 return Ok(Some(after));
             }
             let starts = is_running(&after) && !before.as_ref().is_some_and(is_running);
-            if starts && self.list().await?.into_iter().filter(is_running).count() >= RUNNING_MAX {
+            let competes = |job: &Job| is_running(job) && job.kind == after.kind;
+            if starts && self.list().await?.into_iter().filter(competes).count() >= RUNNING_MAX {
                 return Err(JobError::TooMany);
             }
             Ok(self.write(&after, read).await?.map(|_| after))

@@ -1,7 +1,8 @@
 //! Runners on one store in memory, with a clock that the test moves.
 
-use std::sync::Arc;
+use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
+use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use kv::lease::BatchIds;
@@ -11,7 +12,7 @@ use runtime::{Clock, Runtime, SimClock, Throttle, Workers};
 use serde_json::{Value, json};
 use types::{BatchId, SessionId, UnixMillis};
 
-use crate::runner::HISTORY_MAX;
+use crate::intake::HISTORY_MAX;
 use crate::slice::JobSlice;
 use crate::store::RUNNING_MAX;
 use crate::*;
@@ -37,7 +38,7 @@ impl JobKind for CountingKind {
             "hangs" => std::future::pending().await,
             "panics" => panic!("on purpose"),
             "fails" => return Err(StepError::transient("offline")),
-            "ends" => return Err(StepError { message: "gone".to_owned(), is_permanent: true }),
+            "ends" => return Err(StepError::permanent("gone")),
             "quick" => {}
             _ => self.clock.sleep(TICK).await,
         }
@@ -93,9 +94,12 @@ impl TestBed {
 
     /// Starts a fresh runner, and kills it after `seconds`.
     async fn run_for(&self, seconds: u64) {
+        self.run_kinds(vec![self.kind.clone()], seconds).await;
+    }
+
+    async fn run_kinds(&self, kinds: Vec<Arc<dyn JobKind>>, seconds: u64) {
         let workers = Workers::new(self.kind.clock.clone());
-        let kind: Arc<dyn JobKind> = self.kind.clone();
-        workers.start(JobRunner::new(self.jobs.clone(), self.throttle.clone(), vec![kind]));
+        workers.start(JobRunner::new(self.jobs.clone(), self.throttle.clone(), kinds));
         for _ in 0..seconds * 10 {
             for _ in 0..20 {
                 tokio::task::yield_now().await;
@@ -146,9 +150,14 @@ async fn faulty_jobs_back_off_and_starve_no_other() {
     bed.run_for(20).await;
     assert_eq!(bed.job("count.a").await.state, JobState::Done);
     assert_eq!(bed.job("count.ends").await.state, JobState::Failed);
-    for job in [bed.job("count.fails").await, bed.job("count.panics").await] {
-        assert!(job.state == JobState::Running && (3..=5).contains(&job.failures), "{job:?}");
-    }
+    let failing = bed.job("count.fails").await;
+    assert!(
+        failing.state == JobState::Running && (3..=5).contains(&failing.failures),
+        "{failing:?}"
+    );
+    let panicked = bed.job("count.panics").await;
+    assert_eq!((panicked.state, panicked.failures), (JobState::Failed, 1));
+    assert_eq!(panicked.error.as_deref(), Some("a fault of this program: on purpose"));
     bed.run_for(310).await;
     assert_eq!(bed.job("count.hangs").await.error.as_deref(), Some("a step took over 300 s"));
 }
@@ -212,4 +221,119 @@ async fn ids_running_jobs_and_history_are_bounded() {
     bed.run_for(9).await;
     assert_eq!(bed.jobs.list().await.unwrap().len(), HISTORY_MAX);
     assert!(matches!(bed.jobs.get("count.0").await, Err(JobError::NotFound(_))));
+}
+
+/// Keeps the outcome of each accepted order, as a service does for its clients. The subject chooses a fault.
+#[derive(Default)]
+struct OrderKind(Mutex<BTreeMap<String, Option<String>>>);
+
+impl OrderKind {
+    fn set(&self, subject: &str, outcome: Option<&str>) {
+        self.0.lock().unwrap().insert(subject.to_owned(), outcome.map(str::to_owned));
+    }
+
+    fn outcome(&self, subject: &str) -> String {
+        self.0.lock().unwrap()[subject].clone().unwrap_or_default()
+    }
+}
+
+#[async_trait::async_trait]
+impl JobKind for OrderKind {
+    fn name(&self) -> &'static str {
+        "order"
+    }
+
+    async fn step(&self, job: &Job) -> Result<StepOutcome, StepError> {
+        match job.subject.as_str() {
+            "panics" => panic!("on purpose"),
+            "stuck" | "slow" => Err(StepError::transient("offline")),
+            "denied" => {
+                self.set("denied", Some("no right"));
+                Err(StepError::refused("no right"))
+            }
+            subject => {
+                self.set(subject, Some("done"));
+                Ok(StepOutcome { cursor: None, progress: JobProgress::default() })
+            }
+        }
+    }
+
+    fn has_subjects(&self) -> bool {
+        true
+    }
+
+    async fn due_subjects(&self) -> Result<Vec<String>, StepError> {
+        let mut orders = self.0.lock().unwrap().clone();
+        assert!(!orders.contains_key("unreadable"), "on purpose");
+        orders.retain(|_, outcome| outcome.is_none());
+        Ok(orders.into_keys().collect())
+    }
+
+    async fn abandon(&self, subject: &str, cause: &str) -> Result<(), StepError> {
+        self.set(subject, Some(cause));
+        Ok(())
+    }
+}
+
+#[tokio::test]
+async fn each_subject_ends_with_its_own_outcome() {
+    let bed = TestBed::new(false).await;
+    let orders = Arc::new(OrderKind::default());
+    for subject in ["panics", "stuck", "slow", "denied", "good"] {
+        orders.set(subject, None);
+    }
+    bed.run_kinds(vec![orders.clone()], 5).await;
+    bed.jobs.cancel("order.stuck").await.unwrap();
+    bed.run_kinds(vec![orders.clone()], 5).await;
+    for (subject, state, outcome) in [
+        ("panics", JobState::Failed, "a fault of this program: on purpose"),
+        ("stuck", JobState::Cancelled, "an operator cancelled the job"),
+        ("slow", JobState::Running, ""),
+        ("denied", JobState::Failed, "no right"),
+        ("good", JobState::Done, "done"),
+    ] {
+        let job = bed.job(&format!("order.{subject}")).await;
+        assert_eq!(job.state, state, "{subject}");
+        assert_eq!(job.is_refused, subject == "denied");
+        assert_eq!(orders.outcome(subject), outcome);
+    }
+}
+
+#[tokio::test]
+async fn cancelling_by_the_name_of_a_kind_stops_no_later_work() {
+    let bed = TestBed::new(false).await;
+    // The record that a cancellation under 0.3 leaves.
+    bed.jobs.submit("order", "", Value::Null).await.unwrap();
+    bed.jobs.cancel("order").await.unwrap();
+    let orders = Arc::new(OrderKind::default());
+    orders.set("stuck", None);
+    bed.run_kinds(vec![orders.clone()], 5).await;
+    assert_eq!(bed.job("order").await.state, JobState::Running);
+    assert_eq!(bed.jobs.cancel("order").await.unwrap().id(), "order.stuck");
+    orders.set("later", None);
+    bed.run_kinds(vec![orders.clone()], 5).await;
+    assert_eq!(orders.outcome("later"), "done");
+}
+
+#[tokio::test]
+async fn successes_do_not_push_a_failure_out_of_the_history() {
+    let bed = TestBed::new(false).await;
+    let orders = Arc::new(OrderKind::default());
+    orders.set("denied", None);
+    bed.run_kinds(vec![orders.clone()], 5).await;
+    for number in 0..HISTORY_MAX + 5 {
+        orders.set(&number.to_string(), None);
+    }
+    bed.run_kinds(vec![orders], 20).await;
+    assert_eq!(bed.jobs.list().await.unwrap().len(), HISTORY_MAX + 1);
+    assert_eq!(bed.job("order.denied").await.state, JobState::Failed);
+}
+
+#[tokio::test]
+async fn a_kind_that_cannot_list_its_work_stops_no_other() {
+    let bed = TestBed::new(true).await;
+    let orders = Arc::new(OrderKind::default());
+    orders.set("unreadable", None);
+    bed.run_kinds(vec![orders, bed.kind.clone()], 5).await;
+    assert!(bed.job("count").await.progress.done >= 30);
 }
