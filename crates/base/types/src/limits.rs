@@ -46,8 +46,8 @@ pub const KV_KEY_MAX_BYTES: usize = 4096;
 pub const KV_VALUE_MAX_BYTES: usize = 512 * 1024;
 /// Most guards and writes together in one batch: a transaction of 100 items that are in 25 indexes each has 5,200.
 pub const KV_BATCH_MAX_OPS: usize = 8192;
-/// Most bytes of keys and values in one batch.
-pub const KV_BATCH_MAX_BYTES: usize = 10 << 20;
+/// Most bytes of keys and values in one batch: the largest transaction of tables, with its recovery log.
+pub const KV_BATCH_MAX_BYTES: usize = 19 << 20;
 /// Most guards and writes of a batch that every engine takes (etcd's default is 128). Those of objects are no larger.
 pub const SMALL_BATCH_MAX_OPS: usize = 96;
 /// Most bytes of a batch that every engine takes (etcd's default is 1.5 MiB).

@@ -33,6 +33,8 @@ pub struct WriteOptions {
     pub replica: Option<Box<ReplicaSource>>,
     /// Lets a body without a declared digest get a lock.
     pub waives_digest: bool,
+    /// Lets a put exceed the quotas. It is for the server's own files, which still count as usage.
+    pub waives_quota: bool,
 }
 
 /// `If-Match` and `If-None-Match` of a write, against the current object.

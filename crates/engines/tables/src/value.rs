@@ -113,6 +113,9 @@ pub enum ValueError {
         "One or more parameter values were invalid: Attribute name is too large, must be less than 65536 bytes"
     )]
     LongName,
+    /// An attribute has no name.
+    #[error("Empty attribute name")]
+    EmptyName,
 }
 
 impl Kind {

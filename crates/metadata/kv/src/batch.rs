@@ -130,7 +130,7 @@ impl Batch {
     }
 
     /// Bytes of its keys and values, those of guards among them.
-    pub(crate) fn bytes(&self) -> usize {
+    pub fn bytes(&self) -> usize {
         let range =
             |range: &KeyRange| range.start().as_bytes().len() + range.end().as_bytes().len();
         let guards = self.guards.iter().map(|guard| match guard {

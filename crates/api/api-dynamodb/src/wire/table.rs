@@ -416,7 +416,7 @@ pub(crate) fn describe(call: &Call, table: &Description, status: &'static str) -
         latest_stream_arn: latest.as_ref().map(|label| format!("{arn}/stream/{label}")),
         latest_stream_label: latest,
         table_name: table.name.to_string(),
-        table_id: table_id(&table.table),
+        table_id: table.table.uuid(),
         table_status: settings.phase.map_or(status, phase_name),
         restore_summary: restore_summary(call, table),
         creation_date_time: table.table.created_at_ms.0 as f64 / 1000.0,
@@ -435,16 +435,6 @@ pub(crate) fn describe(call: &Call, table: &Description, status: &'static str) -
         global_secondary_indexes: definition.global.iter().map(global).collect(),
         table_arn: arn.clone(),
     }
-}
-
-/// `TableId`: a UUID (version 8) made of the table's id and creation time.
-fn table_id(table: &Table) -> String {
-    let (id, made) = (table.id.get(), table.created_at_ms.0);
-    // A UUID has fixed bits for its version and variant.
-    let (low, made) = ((id & 0x0fff) | 0x8000, (made & (u64::MAX >> 2)) | (1 << 63));
-    let (high, middle) = (id >> 32, (id >> 16) & 0xffff);
-    let (variant, rest) = (made >> 48, made & 0xffff_ffff_ffff);
-    format!("{high:08x}-{middle:04x}-{low:04x}-{variant:04x}-{rest:012x}")
 }
 
 /// `BillingModeSummary`; `None` for a table that was never billed on demand.

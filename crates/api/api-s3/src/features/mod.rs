@@ -41,6 +41,7 @@ pub(crate) async fn write_options(
         encryption,
         replica,
         waives_digest: dialect::is_on(call),
+        waives_quota: false,
         acl: ownership::of_write(call, proof).await?,
     })
 }
@@ -57,6 +58,7 @@ pub(crate) async fn copy_options(
         encryption,
         replica: None,
         waives_digest: false,
+        waives_quota: false,
         acl: ownership::of_write(call, proof).await?,
     })
 }

@@ -37,6 +37,7 @@ struct PutTerms<'a> {
     read_check: ObjectCheck,
     lock: ObjectLock,
     has_digest: bool,
+    waives_quota: bool,
     bucket: &'a BucketRef,
     encryption: EncryptionRequest,
     key: Option<BodyKey>,
@@ -91,15 +92,25 @@ impl Engine {
         let PutRequest { len, headers, class, digests, conditions, body, mut options } = request;
         self.check_options(&mut options, &target.bucket).await?;
         let Chosen { class, asked } = self.choose_class(place.home, class).await?;
-        let WriteOptions { tags, lock, encryption, acl, replica, waives_digest } = options;
+        let WriteOptions { tags, lock, encryption, acl, replica, waives_digest, waives_quota } =
+            options;
         // MinIO sends no digest with a replica.
         let has_digest = digests.md5.is_some()
             || digests.checksum.is_some()
             || replica.is_some()
             || waives_digest;
         let (bucket, key) = (&target.bucket, self.new_body_key(&target.bucket, &encryption).await?);
-        let mut terms =
-            PutTerms { conditions, read_check, lock, has_digest, bucket, encryption, key, floor };
+        let mut terms = PutTerms {
+            conditions,
+            read_check,
+            lock,
+            has_digest,
+            waives_quota,
+            bucket,
+            encryption,
+            key,
+            floor,
+        };
         let key = terms.key.as_ref();
         if len > limits::WHOLE_COPY_MAX_BYTES as u64 {
             // The commit decides; this spares the client from sending what cannot be stored.
@@ -109,7 +120,9 @@ impl Engine {
             self.probe_seal(bucket, &terms.encryption, key).await?;
         }
         let error = if is_len_exact { 0 } else { ESTIMATE_ERROR_MAX_BYTES };
-        self.admit_object(&target, len.saturating_sub(error)).await?;
+        if !waives_quota {
+            self.admit_object(&target, len.saturating_sub(error)).await?;
+        }
         let to = BodyTarget { home: place.home, asked, key };
         let taken = if is_len_exact {
             self.take_body(to, len, body, digests, None).await?
@@ -203,7 +216,12 @@ impl Engine {
             object.last_modified = self.now();
             let mut ledger = Ledger::new(object.last_modified);
             ledger.push(place, &displaced, &mut object, body.inline(), ChangeKind::Put)?;
-            let is_committed = match committer.commit_growth(ledger, Some(&mut *body)).await {
+            let verdict = if terms.waives_quota {
+                committer.commit_body(ledger, &mut *body).await
+            } else {
+                committer.commit_growth(ledger, Some(&mut *body)).await
+            };
+            let is_committed = match verdict {
                 Err(Failure::Quota(_)) if predicted.is_some() => false,
                 verdict => verdict?.is_committed(),
             };

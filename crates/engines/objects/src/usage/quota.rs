@@ -108,6 +108,15 @@ impl Engine {
         Ok((self.commit_once(batch).await?.is_committed() && is_last).then_some(()))
     }
 
+    /// Checks that the quotas of a bucket and its tenant have room for later writes. This reserves nothing.
+    ///
+    /// # Errors
+    /// [`Failure::Quota`], or those of the store.
+    #[runtime::boxed]
+    pub async fn check_room(&self, bucket: &BucketRef, growth: Growth) -> Result<(), Failure> {
+        self.admit(bucket, growth).await
+    }
+
     /// Refuses an object of `len` bytes for which the quotas have no room, even without the version that it replaces.
     pub(crate) async fn admit_object(&self, target: &ObjectRef, len: u64) -> Result<(), Failure> {
         match self.admit(&target.bucket, Growth { bytes: len, objects: 1 }).await {

@@ -15,7 +15,7 @@ use crate::definition::Definition;
 use crate::error::{CreateError, Failure, WriteError};
 use crate::recovery::TablePhase;
 use crate::settings::Settings;
-use crate::value::{Item, check_shape, item_size};
+use crate::value::{Item, ValueError, check_shape, item_size};
 
 /// With their entries in 25 indexes, these still fit into one batch.
 const ITEMS_PER_BATCH: usize = 128;
@@ -31,13 +31,16 @@ impl FillsTable for BatchWriteItem {}
 impl FillsTable for ImportTable {}
 
 impl Definition {
-    /// Refuses an item that such a table cannot store.
+    /// Refuses an item that such a table cannot store. Puts and imports share this check.
     ///
     /// # Errors
     /// As a put of the item.
     pub fn admit(&self, item: &Item) -> Result<(), WriteError> {
         self.check_item(item)?;
         check_shape(item)?;
+        if item.iter().any(|(name, _)| name.is_empty()) {
+            return Err(ValueError::EmptyName.into());
+        }
         if fits(item) { Ok(()) } else { Err(WriteError::TooLarge) }
     }
 }

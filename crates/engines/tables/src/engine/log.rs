@@ -204,17 +204,21 @@ impl Engine {
         is_complete: bool,
         batch: Batch,
     ) -> Result<bool, Failure> {
-        let batch = match self.inner.find(table).await? {
-            None => batch,
-            Some(known)
-                if is_complete && known.table.settings.phase == Some(TablePhase::Deleting) =>
-            {
-                known.removal(batch)?
-            }
-            Some(known) => known.rewrite(batch, |log, settings| {
+        let Some(known) = self.inner.find(table).await? else {
+            return self.inner.commit(batch).await;
+        };
+        // A cut that a gap has ended may report late. It must not decide a deletion that began meanwhile.
+        let settings = &known.table.settings;
+        let is_last = settings.log.iter().flat_map(|log| &log.cuts).all(|cut| *cut == id);
+        let batch = if is_last && is_complete && settings.phase == Some(TablePhase::Deleting) {
+            known.removal(batch)?
+        } else {
+            known.rewrite(batch, |log, settings| {
                 log.cuts.retain(|cut| *cut != id);
-                settings.phase = None;
-            })?,
+                if is_last {
+                    settings.phase = None;
+                }
+            })?
         };
         self.inner.commit(batch).await
     }

@@ -17,6 +17,15 @@ impl Engine {
     pub fn set_growth_limit(&self, limit: Arc<dyn GrowthLimit>) {
         self.inner.growth_limit.get_or_init(|| limit);
     }
+
+    /// Checks that a tenant's quota has room for work that it orders. This reserves nothing.
+    ///
+    /// # Errors
+    /// [`Failure::Quota`].
+    pub fn check_room(&self, tenant: AccountId, growth: Growth) -> Result<(), Failure> {
+        let Some(limit) = self.inner.growth_limit.get() else { return Ok(()) };
+        Ok(limit.check(tenant, growth)?)
+    }
 }
 
 /// The part of a tenant's quota that one commit has taken. It stays taken if the outcome of the commit is unknown.

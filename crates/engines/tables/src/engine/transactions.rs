@@ -7,13 +7,13 @@
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 
-use kv::{Attempt, Batch, Guard, Key, KvError, Reader, Versioned};
+use kv::{Attempt, Batch, Guard, Key, KvError, Reader, Versioned, Write};
 use tenancy::action::{
     ConditionCheckItem, DeleteItem, GetItem, PartiQLDelete, PartiQLInsert, PartiQLSelect,
     PartiQLUpdate, PutItem, UpdateItem,
 };
 use tenancy::{Authorized, TableRef};
-use types::AccountId;
+use types::{AccountId, limits};
 
 use super::cached_table::{CachedTable, Growth};
 use super::quota::Reservation;
@@ -25,6 +25,7 @@ use crate::definition::KeyError;
 use crate::error::{Failure, TransactError, WriteError};
 use crate::expression::{Condition, Update};
 use crate::partiql::plan::whole_key;
+use crate::schema::place::{FIRST_LOG, number_of};
 use crate::schema::transaction::{self, Quarter, Shadow};
 use crate::throughput::Access;
 use crate::value::{Item, item_size};
@@ -33,6 +34,12 @@ use crate::value::{Item, item_size};
 const TRANSACTION_MAX_BYTES: usize = 4 << 20;
 /// What is stored of them is at most twice as long, and a little.
 const STORED_MAX_BYTES: usize = 2 * TRANSACTION_MAX_BYTES + (64 << 10);
+/// Most bytes of a transaction's items, index entries and stream images. The rest of a batch is reserved for the
+/// recovery log, so that neither recovery nor a running backup decides whether a transaction fits.
+const UNLOGGED_MAX_BYTES: usize = 10 << 20;
+/// The log has the items that were read, and a key and a header for each of up to 100 writes.
+const LOGGED_MAX_BYTES: usize = STORED_MAX_BYTES + 100 * 2 * limits::KV_KEY_MAX_BYTES;
+const _: () = assert!(UNLOGGED_MAX_BYTES + LOGGED_MAX_BYTES <= limits::KV_BATCH_MAX_BYTES);
 /// Records that are read at once: of the largest, a few megabytes.
 const READS_MAX: usize = 16;
 
@@ -456,7 +463,20 @@ fn carry_out(
     for (table, growth) in growth {
         known(tables, table)?.grow(batch, growth);
     }
+    if unlogged_bytes(batch) > UNLOGGED_MAX_BYTES {
+        return Err(TransactError::TooMuch);
+    }
     Ok(done)
+}
+
+/// The size of `batch` without its entries for recovery logs.
+fn unlogged_bytes(batch: &Batch) -> usize {
+    let is_logged = |write: &&Write| match write {
+        Write::PutStamped(stream, ..) => number_of(stream.as_bytes()) >= Some(FIRST_LOG),
+        _ => false,
+    };
+    let writes = batch.writes.iter().filter(is_logged).cloned().collect();
+    batch.bytes() - Batch { writes, ..Batch::default() }.bytes()
 }
 
 /// What is wrong whatever the table has is not a reason to cancel, but to refuse.

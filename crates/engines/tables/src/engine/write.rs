@@ -18,7 +18,7 @@ use crate::error::{Failure, WriteError};
 use crate::expression::{Condition, Update, UpdateError};
 use crate::schema::place::collection;
 use crate::schema::table::Table;
-use crate::value::{ITEM_MAX_BYTES, Item, check_shape, item_size};
+use crate::value::{ITEM_MAX_BYTES, Item, item_size};
 
 /// Changes of one item that go into one commit when a stream tells each of them: of the largest items, with both images, 7 MB.
 const TOLD_AT_ONCE: usize = 8;
@@ -78,11 +78,7 @@ impl Change {
         let definition = &known.table.definition;
         let attributes = match &self.mutation {
             Mutation::Put(item) | Mutation::Insert(item) => {
-                definition.check_item(item)?;
-                check_shape(item)?;
-                if !fits(item) {
-                    return Err(WriteError::TooLarge);
-                }
+                definition.admit(item)?;
                 item
             }
             Mutation::Update(update, key) => {

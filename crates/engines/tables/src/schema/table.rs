@@ -61,6 +61,19 @@ impl Table {
         Self { definition, settings, ..self.clone() }
     }
 
+    /// The id that clients see: a UUID (version 8) made of the table's id and creation time.
+    pub fn uuid(&self) -> String {
+        let id = self.id.get();
+        let high = id >> 32;
+        let middle = (id >> 16) & 0xffff;
+        // A UUID has fixed bits for its version and variant.
+        let low = (id & 0x0fff) | 0x8000;
+        let made = (self.created_at_ms.0 & (u64::MAX >> 2)) | (1 << 63);
+        let variant = made >> 48;
+        let rest = made & 0xffff_ffff_ffff;
+        format!("{high:08x}-{middle:04x}-{low:04x}-{variant:04x}-{rest:012x}")
+    }
+
     /// The settings after `changes` that are made at `now`.
     pub(crate) fn changed(&self, changes: &Changes, now: UnixMillis) -> Settings {
         let mut settings = self.settings.with(changes);

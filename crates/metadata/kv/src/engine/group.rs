@@ -66,10 +66,13 @@ impl From<BatchTooLarge> for Refused {
 pub(crate) const CHANGES_MAX_BYTES: usize = 32 << 20;
 /// What a changed key costs beside its bytes and its value's.
 const CHANGE_BYTES: usize = 32;
-// The largest range delete fits beside what else is asked for at once.
+// The largest batch fits, and so does a small one with the largest range delete.
+const _: () = assert!(
+    limits::KV_BATCH_MAX_BYTES + limits::KV_BATCH_MAX_OPS * CHANGE_BYTES <= CHANGES_MAX_BYTES
+);
 const _: () = assert!(
     limits::KV_DELETE_RANGE_MAX_KEYS * (limits::KV_KEY_MAX_BYTES + CHANGE_BYTES)
-        + limits::KV_BATCH_MAX_BYTES
+        + limits::SMALL_BATCH_MAX_BYTES
         + limits::KV_BATCH_MAX_OPS * CHANGE_BYTES
         <= CHANGES_MAX_BYTES
 );

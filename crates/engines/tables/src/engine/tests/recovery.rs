@@ -35,3 +35,29 @@ async fn a_gap_in_the_log_ends_the_restorable_window() {
     bench.put(item([("pk", text("b"))])).await;
     assert_eq!(log().await, (clock.now(), 1));
 }
+
+#[tokio::test]
+async fn recovery_does_not_decide_whether_a_transaction_fits() {
+    for days in [None, Some(35)] {
+        let bench = Bench::new().await;
+        let engine = &bench.engine;
+        let stream = Some(View::NewAndOldImages);
+        engine
+            .create_table(bench.may("music"), &plain(), Settings::default(), stream)
+            .await
+            .expect("created");
+        let user = |_: &TableHandle, _: &Description| Ok::<_, Failure>(kv::Batch::default());
+        engine.set_recovery(bench.may("music"), days, &user).await.expect("set");
+        let put_all = async |keys: std::ops::Range<u32>, load: String| {
+            let items = keys.map(|key| item([("pk", text(key)), ("load", text(&load))]));
+            let puts = items.map(|item| (TransactWrite::Put(bench.may("music"), item), None));
+            engine.transact_write(puts.collect(), None).await.map(drop)
+        };
+        put_all(0..10, "a".repeat(400_000)).await.expect("4 MB of new items");
+        put_all(10..20, "a".repeat(400_000)).await.expect("4 MB of new items");
+        put_all(0..8, "b".repeat(400_000)).await.expect("9.6 MB with both images");
+        let refused = put_all(0..10, "c".repeat(400_000)).await;
+        assert!(matches!(refused, Err(TransactError::TooMuch)), "{refused:?}");
+        put_all(0..20, "d".repeat(60_000)).await.expect("10.4 MB, and 8 MB in the log");
+    }
+}
