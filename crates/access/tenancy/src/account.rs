@@ -14,7 +14,7 @@ use types::{AccountId, BatchId, ErrorKind, Revision, TenantName, UnixMillis};
 
 use crate::policy::acl::PublicAccessBlock;
 use crate::policy::{Policy, PolicyError, PolicyKind};
-use crate::{EmailAddress, control, damaged, formats};
+use crate::{EmailAddress, control, damaged, formats, holdings};
 
 const ALL: &str = "/tenants/";
 /// The gate reads a tenant's record with every request, so its limit stays short.
@@ -92,6 +92,9 @@ pub enum TenantError {
     /// It has something.
     #[error("tenant {0} still has {1}: nothing was removed")]
     NotEmpty(Tenant, &'static str),
+    /// A deleted tenant has left data under this number.
+    #[error("a deleted tenant with the number {0} has left {1}: choose another number, or a name")]
+    NumberInUse(AccountId, &'static str),
     /// The limit is not a valid identity policy.
     #[error("the limit is not a valid policy: {0}")]
     InvalidLimit(PolicyError),
@@ -117,9 +120,11 @@ impl TenantError {
     pub fn kind(&self) -> ErrorKind {
         match self {
             Self::Unknown(_) => ErrorKind::NotFound,
-            Self::Exists(_) | Self::EmailTaken(..) | Self::NotEmpty(..) | Self::NeedsFormat2 => {
-                ErrorKind::Conflict
-            }
+            Self::Exists(_)
+            | Self::EmailTaken(..)
+            | Self::NotEmpty(..)
+            | Self::NumberInUse(..)
+            | Self::NeedsFormat2 => ErrorKind::Conflict,
             Self::InvalidLimit(_) => ErrorKind::Invalid,
             Self::Contended => ErrorKind::Unavailable,
             Self::Kv(error) => error.kind(),
@@ -320,6 +325,11 @@ pub async fn create_with(
             }
         };
         let Some(id) = number else { return Ok(None) };
+        if let Some(blocker) = holdings::blocker(kv, id).await?
+            && find(kv, id).await?.is_none()
+        {
+            return Err(TenantError::NumberInUse(id, blocker));
+        }
         let account = Account {
             identity_counts: BTreeMap::new(),
             v: FORMAT_VERSION,
@@ -403,7 +413,8 @@ pub async fn list(kv: &dyn Kv) -> Result<Vec<Account>, KvError> {
     Ok(accounts)
 }
 
-/// Removes a tenant that has nothing: no buckets, no tables, no identities and no access keys, of which `has_keys` knows.
+/// Removes the record of a tenant without a [`holdings::blocker`] and without access keys, of which `has_keys` knows. The
+/// caller then removes the leftovers.
 ///
 /// # Errors
 /// [`TenantError`].
@@ -430,17 +441,10 @@ where
         batch.write(Write::Delete(record_key(id)?));
         batch.write(Write::Delete(control::QUOTA.key(&[&id]).map_err(KvError::from)?));
         batch.write(Write::Delete(crate::identity::operator_key(id, None)?));
-        for (what, kind) in [
-            ("buckets", control::TENANT_BUCKET),
-            ("tables", control::TABLE),
-            ("users, groups, roles, policies or OIDC providers", control::IDENTITY),
-        ] {
-            let all = KeyRange::prefix(&kind.prefix(&[&id]).map_err(KvError::from)?);
-            if !kv.scan(&all, 1, Direction::Forward).await?.entries.is_empty() {
-                return Err(TenantError::NotEmpty(tenant.clone(), what));
-            }
-            batch.guard(Guard::EmptyRange(all));
+        if let Some(blocker) = holdings::blocker(kv, id).await? {
+            return Err(TenantError::NotEmpty(tenant.clone(), blocker));
         }
+        holdings::guard_no_blocker(&mut batch, id)?;
         if let Some(name) = &account.name {
             batch.write(Write::Delete(name_key(name)?));
         }

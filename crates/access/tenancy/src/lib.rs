@@ -13,6 +13,7 @@ pub mod directory;
 mod email;
 pub mod formats;
 mod gate;
+pub mod holdings;
 pub mod identity;
 mod keychain;
 pub mod metering;

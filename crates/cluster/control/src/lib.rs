@@ -11,6 +11,7 @@ pub mod backups;
 pub mod buckets;
 mod catalog;
 pub mod check;
+pub mod deleted_tenants;
 pub mod encryption;
 mod handles;
 pub mod health;

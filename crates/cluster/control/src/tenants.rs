@@ -12,6 +12,7 @@ use tenancy::account::{self, Account, NoTenant, Tenant, TenantError, TenantSetti
 use tenancy::{EmailAddress, InvalidEmail};
 use types::{AccountId, ErrorKind, UnixMillis};
 
+use crate::deleted_tenants::TenantSweeper;
 use crate::handles::Control;
 use crate::operation::{Operation, OperationError, Progress};
 
@@ -56,7 +57,8 @@ pub struct SetTenant {
     pub no_email: bool,
 }
 
-/// Removes a tenant. Refused while it has buckets, tables, identities or access keys.
+/// Removes a tenant with its queues, event targets, functions and named keys. Refused while it has buckets, tables,
+/// backups of tables, identities or access keys.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct RemoveTenant {
     /// The tenant's name or account number.
@@ -100,6 +102,11 @@ pub enum TenantsError {
     /// The tenant is unknown, exists already, or is not empty.
     #[error(transparent)]
     Tenant(#[from] TenantError),
+    /// The tenant is gone, and the metadata store failed afterwards.
+    #[error(
+        "the tenant is deleted, but some of its records remain; the worker `deleted-tenants` removes them within an hour: {0}"
+    )]
+    Leftovers(KvError),
     /// The metadata store failed.
     #[error(transparent)]
     Store(#[from] KvError),
@@ -110,7 +117,7 @@ impl OperationError for TenantsError {
         match self {
             Self::Malformed(_) | Self::Email(_) | Self::NoChange => ErrorKind::Invalid,
             Self::Tenant(error) => error.kind(),
-            Self::Store(error) => error.kind(),
+            Self::Leftovers(error) | Self::Store(error) => error.kind(),
         }
     }
 }
@@ -150,7 +157,21 @@ impl Tenants {
     /// # Errors
     /// When the tenant exists.
     pub async fn create(&self, tenant: &str) -> Result<TenantInfo, TenantsError> {
-        Ok(account::create(&*self.kv, &self.runtime, &self.writer, &tenant.parse()?).await?.into())
+        self.create_with(&tenant.parse()?, &TenantSettings::default()).await
+    }
+
+    async fn create_with(
+        &self,
+        tenant: &Tenant,
+        settings: &TenantSettings,
+    ) -> Result<TenantInfo, TenantsError> {
+        // A tenant with a name gets a random number.
+        if let Tenant::Number(number) = tenant {
+            self.sweeper().clear(*number).await?;
+        }
+        Ok(account::create_with(&*self.kv, &self.runtime, &self.writer, tenant, settings)
+            .await?
+            .into())
     }
 
     /// See [`RemoveTenant`].
@@ -164,7 +185,17 @@ impl Tenants {
             self.access_keys.has_any(id)
         })
         .await?;
+        self.sweeper().clear(removed.id).await.map_err(TenantsError::Leftovers)?;
         Ok(removed.into())
+    }
+
+    /// Removes the leftovers of deleted tenants.
+    pub fn sweeper(&self) -> TenantSweeper {
+        TenantSweeper {
+            kv: self.kv.clone(),
+            runtime: self.runtime.clone(),
+            writer: self.writer.clone(),
+        }
     }
 }
 
@@ -216,10 +247,10 @@ impl Operation for CreateTenant {
     type Error = TenantsError;
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
-        let (tenant, Control { kv, runtime, writer, .. }) = (self.tenant.parse()?, control);
+        let tenant: Tenant = self.tenant.parse()?;
         let settings =
             TenantSettings { email: parse_email(self.email.as_deref())?, ..Default::default() };
-        Ok(account::create_with(&**kv, runtime, writer, &tenant, &settings).await?.into())
+        control.tenants().create_with(&tenant, &settings).await
     }
 }
 

@@ -149,6 +149,14 @@ impl<'a> FeedEdit<'a> {
         Ok(true)
     }
 
+    /// Removes the consumers of `group` at once. They never get the entries that they have not read.
+    pub fn remove_group(&mut self, group: &str) {
+        let consumers = self.record.group(group).map(|(name, _)| format!("{group}.{name}"));
+        for consumer in Vec::from_iter(consumers) {
+            self.remove(&consumer);
+        }
+    }
+
     pub(crate) fn remove(&mut self, consumer: &str) {
         self.record.consumers.remove(consumer);
         self.set_state(consumer, None, None);

@@ -9,6 +9,7 @@
 mod advice;
 mod history;
 mod last_read;
+mod leftovers;
 mod queries;
 mod recorder;
 mod replies;
@@ -20,6 +21,7 @@ mod top;
 #[cfg(test)]
 mod tests;
 
+pub use leftovers::leftovers;
 pub use queries::{AccessError, AccessPatterns, AccessScope};
 pub use replies::{
     AdviceReport, BucketAdvice, IdlePrefix, IdleReport, PrefixMove, ReadObject, TopReport,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bucket_rules::{EventTarget, NotificationRule};
 use feed::{ConsumerKind, DeliveryOutcome, FeedEntry, FeedRecord, FeedSink, FeedSubscription};
 use kv::Key;
-use kv::control::{EVENT_TARGET, QUEUE};
+use kv::control::{self, EVENT_TARGET, FEED, QUEUE};
 use object_records::Record as _;
 use object_records::change::{EVENT_CONSUMERS, ObjectChange};
 use types::Revision;
@@ -44,6 +44,13 @@ impl Events {
         Ok(EventSource { region: self.region.clone(), bucket: bucket.to_owned(), tenant, epoch })
     }
 
+    async fn is_subscribed(&self, feed: &FeedRecord, consumer: &str) -> Result<bool, kv::KvError> {
+        let key = FEED.key(&[&feed.feed])?;
+        let current = control::read::<FeedRecord>(&*self.feeds.kv, &key).await?;
+        let Some((record, _)) = current else { return Ok(false) };
+        Ok(record.group(EVENT_CONSUMERS).any(|(name, _)| name == consumer))
+    }
+
     async fn open_sink(
         &self,
         feed: &FeedRecord,
@@ -78,6 +85,10 @@ impl Events {
                 (receiver, (key, read))
             }
         };
+        // `feed` may be stale, and the target that was just read may belong to a later tenant with the same number.
+        if !self.is_subscribed(feed, consumer).await? {
+            return Err(EventError::invalid("the bucket no longer sends to this target"));
+        }
         let source = self.source(&feed.name, feed.tenant).await?;
         Ok(EventSink {
             events: self.clone(),

@@ -8,6 +8,7 @@
 mod delivery;
 mod error;
 mod handle;
+mod leftovers;
 mod message;
 mod nats;
 mod queues;
@@ -17,6 +18,7 @@ mod webhook;
 
 pub use error::EventError;
 pub use handle::{EventRoute, Events, ReplayOutcome};
+pub use leftovers::{leftover_events, leftover_queues};
 pub use queues::{EventQueue, MessageReceipt, QueueSettings, QueueSweeper, QueuedMessage};
 pub use targets::{NewTarget, PushKind, PushTarget};
 pub use watch::BucketWatch;

@@ -6,8 +6,10 @@
 mod config;
 mod delivery;
 mod files;
+mod leftovers;
 mod run;
 mod store;
 
 pub use config::{INVENTORY_FIELDS, InventoryConfig, InventoryFormat};
+pub use leftovers::leftovers;
 pub use store::{Inventories, InventoryError, InventoryRecord};

@@ -197,6 +197,29 @@ impl TestTenant {
 }
 
 #[tokio::test]
+async fn a_creation_that_was_allowed_before_its_tenants_deletion_does_not_commit() {
+    let tenant = TestTenant::new().await;
+    let inline = [("own".to_owned(), document("Allow", "s3:CreateBucket"))].into();
+    let (user, ann) = tenant.user(PolicySet { inline, ..PolicySet::default() }).await;
+    let context = RequestContext::at(NOW);
+    let proof =
+        tenant.gate.authorize::<crate::action::CreateBucket>(&ann, bucket(), &context).await;
+    let mut creation = Batch::default();
+    creation
+        .guards
+        .extend(crate::holdings::creator_guard(&proof.expect("allowed")).expect("a guard"));
+    creation.put(control::SWEEP.key(&[]).expect("a key"), "{}");
+    tenant.commit(creation.clone()).await;
+
+    tenant.remove(&user).await;
+    let mut deletion = Batch::default();
+    deletion.write(Write::Delete(account::record_key(account()).expect("a key")));
+    tenant.commit(deletion).await;
+    let outcome = tenant.kv.commit(tenant.batch_id(), creation).await;
+    assert!(matches!(outcome, Ok(Outcome::Conflict(_))), "{outcome:?}");
+}
+
+#[tokio::test]
 async fn each_revocation_holds_on_the_next_request() {
     let tenant = TestTenant::new().await;
     let version = |text| PolicyVersion { number: 1, text, created_at_ms: NOW };

@@ -51,7 +51,8 @@ pub enum TenantCommand {
     },
     /// Delete a tenant.
     ///
-    /// Fails while it has buckets, tables, identities or access keys. First remove its account id from other tenants'
+    /// Fails while it has buckets, tables, backups of tables, identities or access keys. Its queues, event targets,
+    /// functions and named keys go with it. First remove its account id from other tenants'
     /// policies and ACLs: a new tenant with that id would inherit their grants.
     Delete {
         /// Tenant name or account id.

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use anyhow::Context;
+use control::deleted_tenants::TenantSweeper;
 use host::keyring::Secrets;
 use host::secrets::Keys;
 use kv::lease::BatchIds;
@@ -27,7 +28,16 @@ pub(super) async fn prepare_records(
     let Start { cluster, runtime, .. } = *start;
     // New access keys must be durable before their account is: a cluster with accounts never makes keys.
     workers.start(cluster.keep_copies(engine.clone(), secrets.files.clone()).await?);
+    let sweeper = TenantSweeper {
+        kv: cluster.kv.clone(),
+        runtime: runtime.clone(),
+        writer: secrets.writer.clone(),
+    };
     for account in keys.credentials.accounts() {
+        sweeper
+            .clear(account)
+            .await
+            .context("the records of a deleted tenant cannot be removed")?;
         let (id, now) = (engine.next_batch_id(), runtime.clock.now());
         let made = tenancy::account::ensure(&*cluster.kv, id, account, now).await;
         made.context("the accounts cannot be recorded")?;

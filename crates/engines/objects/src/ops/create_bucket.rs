@@ -85,6 +85,7 @@ impl Engine {
         if tenancy::formats::is_format_3(&*self.inner.kv).await.map_err(Failure::from)? {
             flags.counting = Counting::Complete;
         }
+        let creator = tenancy::holdings::creator_guard(&proof).map_err(Failure::from)?;
         let wanted = proof.into_resource();
         let access = setup.access.unwrap_or_else(|| BucketAccess::of_new_bucket(&wanted.tenant));
         let has_access = access != BucketAccess::default();
@@ -117,6 +118,7 @@ impl Engine {
             let (record, mut batch) = begin(id, record.clone()).await?;
             directory::claim(&mut batch, name, &entry).map_err(Failure::from)?;
             batch.guard(Guard::Absent(bucket::key(home)));
+            batch.guards.extend(creator.clone());
             batch.put(bucket::key(home), record.encode());
             if has_access {
                 sharing::put(&mut batch, id, &access).map_err(Failure::from)?;

@@ -57,9 +57,15 @@ impl Engine {
         settings: Settings,
         begin: &(dyn Fn(&TableHandle) -> Result<Batch, KvError> + Sync),
     ) -> Result<Description, CreateError> {
+        let creator = tenancy::holdings::creator_guard(&proof).map_err(Failure::from)?;
         let place = proof.into_resource();
         definition.global.iter_mut().for_each(|index| index.is_filling = false);
-        let begin = |id| begin(&TableHandle { owner: place.owner, name: place.name.clone(), id });
+        let begin = |id| -> Result<Batch, KvError> {
+            let mut batch =
+                begin(&TableHandle { owner: place.owner, name: place.name.clone(), id })?;
+            batch.guards.extend(creator.clone());
+            Ok(batch)
+        };
         let settings = Settings { phase: Some(TablePhase::Creating), ..settings };
         self.create(place.clone(), definition, settings, (None, None), &begin).await
     }

@@ -159,13 +159,14 @@ impl Engine {
         stream: Option<View>,
         policy: Option<ValidPolicy>,
     ) -> Result<Description, CreateError> {
-        let nothing = |_| Ok(Batch::default());
+        let creator = tenancy::holdings::creator_guard(&proof).map_err(Failure::from)?;
+        let begin = |_| Ok(Batch { guards: Vec::from_iter(creator.clone()), ..Batch::default() });
         self.create(
             proof.into_resource(),
             Definition::new(spec)?,
             settings,
             (stream, policy),
-            &nothing,
+            &begin,
         )
         .await
     }

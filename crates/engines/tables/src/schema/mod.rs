@@ -25,6 +25,8 @@ pub(crate) mod place;
 pub mod table;
 pub(crate) mod transaction;
 
+pub use transaction::transactions_of;
+
 /// What a data key is of: the byte behind the token. Objects have those below 0x60.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(u8)]

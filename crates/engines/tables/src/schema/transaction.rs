@@ -48,6 +48,11 @@ pub(crate) fn old(account: AccountId, now: Quarter) -> Option<KeyRange> {
     KeyRange::new(build(account, &[]), build(account, &end))
 }
 
+/// All of an account. Only its next transaction removes old ones, so the deletion of a tenant must remove them.
+pub fn transactions_of(account: AccountId) -> KeyRange {
+    KeyRange::prefix(&build(account, &[]))
+}
+
 /// Whether this is the key of a transaction.
 pub(crate) fn is_key(key: &[u8]) -> bool {
     let parts = key.get(1 + Token::LEN + 1..).and_then(<[u8]>::split_first_chunk);

@@ -35,7 +35,7 @@ pub struct EventQueue {
     pub settings: QueueSettings,
 }
 
-/// The settings of a queue, in seconds. The defaults are AWS's.
+/// The settings of a queue. The defaults are AWS's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct QueueSettings {
     /// A received message returns after this time.
@@ -44,11 +44,14 @@ pub struct QueueSettings {
     pub retention_s: u64,
     /// A receive waits this long for a message.
     pub wait_s: u64,
+    /// The size limit of a message, if a client has set one.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub message_max_bytes: Option<u64>,
 }
 
 impl Default for QueueSettings {
     fn default() -> Self {
-        Self { visibility_s: 30, retention_s: 4 * 24 * 3600, wait_s: 0 }
+        Self { visibility_s: 30, retention_s: 4 * 24 * 3600, wait_s: 0, message_max_bytes: None }
     }
 }
 
@@ -68,7 +71,18 @@ impl Events {
         transact(runtime, || async {
             match self.queue(tenant, name).await {
                 Ok(queue) if adjust(queue.settings) == queue.settings => return Ok(Some(queue)),
-                Ok(queue) => return Err(EventError::Exists(queue.name)),
+                Ok(queue) => {
+                    let settings = adjust(queue.settings);
+                    let without_limit = QueueSettings { message_max_bytes: None, ..settings };
+                    if without_limit != queue.settings {
+                        return Err(EventError::Exists(queue.name));
+                    }
+                    // Version 0.3 did not store the limit, and the request that made its queue must still succeed.
+                    let message_max_bytes = settings.message_max_bytes;
+                    let add_limit = move |old: QueueSettings| QueueSettings { message_max_bytes, ..old };
+                    self.change_queue(tenant, name, add_limit).await?;
+                    return Ok(Some(EventQueue { settings, ..queue }));
+                }
                 Err(EventError::NoQueue(_)) => {}
                 Err(error) => return Err(error),
             }
@@ -137,12 +151,8 @@ impl Events {
     #[runtime::boxed]
     pub async fn delete_queue(&self, tenant: AccountId, name: &str) -> Result<(), EventError> {
         transact(&self.feeds.runtime, || async {
-            let ((queue, read), mut batch) =
-                (self.read_queue(tenant, name).await?, Batch::default());
-            let key = record_key(QUEUE, tenant, name)?;
-            batch.unchanged(key.clone(), Some(read));
-            batch.writes.extend([key, queue.count_key()].map(Write::Delete));
-            batch.put(queue.dropped_key()?, control::encode(&queue)?);
+            let (queue, read) = self.read_queue(tenant, name).await?;
+            let batch = queue.deletion(record_key(QUEUE, tenant, name)?, read)?;
             Ok(self.feeds.commit(batch).await?.then_some(()))
         })
         .await
@@ -160,6 +170,15 @@ impl Events {
 }
 
 impl EventQueue {
+    /// The batch that deletes the queue, if its record at `key` is still as it was `read`.
+    pub(crate) fn deletion(&self, key: kv::Key, read: Revision) -> Result<Batch, KvError> {
+        let mut batch = Batch::default();
+        batch.unchanged(key.clone(), Some(read));
+        batch.writes.extend([key, self.count_key()].map(Write::Delete));
+        batch.put(self.dropped_key()?, control::encode(self)?);
+        Ok(batch)
+    }
+
     fn dropped_key(&self) -> Result<kv::Key, KvError> {
         Ok(DROPPED_QUEUE.key(&[&format!("{:016x}", self.id)])?)
     }

@@ -12,6 +12,7 @@ mod quotas;
 mod recount;
 mod reports;
 mod space;
+mod tenants;
 mod upkeep;
 mod usage;
 
@@ -42,6 +43,7 @@ const SERVICES: &[fn(&mut Services<'_>)] = &[
     reports::register,
     feeds::register,
     datasets::register,
+    tenants::register,
 ];
 
 /// The handles that a service may use, and the place where it adds its workers and health checks.
