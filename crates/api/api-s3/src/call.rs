@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use front::signature::Verified;
+use front::signature::{VendorHeader, Verified};
 use front::{Budget, Idle, Share};
 use futures::StreamExt;
 use http::{HeaderMap, header};
@@ -167,8 +167,17 @@ impl Call {
         acl_uses: Option<AclUses>,
     ) -> Self {
         let Admitted {
-            operation, target, query, headers, claim, context, payload, body_len, ..
+            operation,
+            target,
+            query,
+            mut headers,
+            claim,
+            context,
+            payload,
+            body_len,
+            ..
         } = request;
+        VendorHeader::remove_unlisted(&mut headers);
         let config = &shared.config;
         let idle = Idle::new(config.runtime.clock.clone(), config.limits.body_idle);
         let payload = if body_len.is_some() { payload } else { Payload::Unsigned };

@@ -1,6 +1,7 @@
 //! The one table of what S3 or another store has and this server has not built: sub-resources, and headers that ask for a
 //! feature. Everything in it answers 501 (or the refusal named), never a success that did something else.
 
+use front::signature::VendorHeader;
 use http::{HeaderMap, Method};
 
 use crate::address::Target;
@@ -86,7 +87,7 @@ const HEADERS: &[(&str, Allowed)] = &[
     ("x-amz-write-offset-bytes", Allowed::Never),
     ("x-cos-forbid-overwrite", Allowed::Values(&["false"])),
     ("x-minio-extract", Allowed::Values(&["", "false"])),
-    ("x-minio-force-delete", Allowed::Values(&["", "false"])),
+    (VendorHeader::ForceDelete.name(), Allowed::Values(&["", "false"])),
     ("x-oss-forbid-overwrite", Allowed::Values(&["false"])),
 ];
 
@@ -141,6 +142,10 @@ pub(crate) fn check_query(method: &Method, target: &Target, query: &Query) -> Ap
     {
         return Err(ApiError::unbuilt(&format!("?{name}; write ?lambdaArn")));
     }
+    // Without an upload, `part` may be a reader's own parameter.
+    if query.has("part") && query.has("uploadId") {
+        return Err(ApiError::unbuilt("GetPart"));
+    }
     let built = |name| selected_by(method, target, name, query).is_some();
     match query.iter().find(|(name, _)| SUBRESOURCES.contains(name) && !built(name)) {
         Some((name, _)) => Err(ApiError::unbuilt(&format!("?{name}"))),
@@ -153,7 +158,7 @@ pub(crate) fn check_headers(operation: Operation, headers: &HeaderMap) -> ApiRes
     for (name, value) in headers {
         let name = name.as_str();
         let is_delete = matches!(operation, Operation::DeleteBucket | Operation::DeleteObject);
-        let is_force = is_delete && name == "x-minio-force-delete";
+        let is_force = is_delete && name == VendorHeader::ForceDelete.name();
         let is_condition = operation == Operation::DeleteObject
             && [IF_SIZE_HEADER, IF_TIME_HEADER].contains(&name);
         if replica::reads_header(crate::route::is_replica(operation, headers), name) {

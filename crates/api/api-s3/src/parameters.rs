@@ -4,6 +4,7 @@
 //! A read may carry others that have a value (`?v=3`): they are ignored, as on AWS. So are, everywhere, those that
 //! begin with `x-`, which S3 leaves to its users.
 
+use front::signature::VendorHeader;
 use http::Method;
 
 use crate::changes;
@@ -155,6 +156,16 @@ pub(crate) fn check_headers_in(query: &Query, method: &Method) -> ApiResult<()> 
         .detail("ArgumentName", crate::address::clip(name))),
         None => Ok(()),
     }
+}
+
+/// Refuses a vendor's header in a query that cannot stand for headers. To ignore it would serve the present in place
+/// of a snapshot.
+pub(crate) fn refuse_vendor_headers(query: &Query) -> ApiResult<()> {
+    let Some(header) = query.iter().find_map(|(name, _)| VendorHeader::find(name)) else {
+        return Ok(());
+    };
+    let message = "Only a presigned URL of Signature Version 4 has this parameter: send it as a signed header.";
+    Err(ApiError::with(Code::InvalidArgument, message).detail("ArgumentName", header.name()))
 }
 
 /// Headers that a presigned URL may carry as parameters. AWS's SDK 2 for JavaScript puts them there.

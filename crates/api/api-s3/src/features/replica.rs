@@ -1,6 +1,7 @@
 //! Writes that keep a version's id, date and ETag, in MinIO's headers. They need the `s3:Replicate*` permissions in place
 //! of those of an ordinary write.
 
+use front::signature::VendorHeader;
 use http::{HeaderMap, header};
 use objects::{
     Etag, ObjectLock, ReplicaError, ReplicaSource, ReplicationStatus, Tags, VersionName,
@@ -19,20 +20,20 @@ use crate::headers::{only_header, write_conditions};
 use crate::reply::Reply;
 
 const STATUS: &str = "x-amz-replication-status";
-const REQUEST: &str = "x-minio-source-replication-request";
-const CHECK: &str = "x-minio-source-replication-check";
-const DATE: &str = "x-minio-source-mtime";
-const ETAG: &str = "x-minio-source-etag";
-const MARKER: &str = "x-minio-source-deletemarker";
-const TAGS_AT: &str = "x-minio-source-replication-tagging-timestamp";
-const HOLD_AT: &str = "x-minio-source-replication-legalhold-timestamp";
+const REQUEST: &str = VendorHeader::ReplicaRequest.name();
+const CHECK: &str = VendorHeader::ReplicaCheck.name();
+const DATE: &str = VendorHeader::ReplicaDate.name();
+const ETAG: &str = VendorHeader::ReplicaEtag.name();
+const MARKER: &str = VendorHeader::ReplicaMarker.name();
+const TAGS_AT: &str = VendorHeader::ReplicaTagsAt.name();
+const HOLD_AT: &str = VendorHeader::ReplicaHoldAt.name();
 /// A retention only grows, so the time of its change does not matter.
 const RETENTION_AT: &str = "x-minio-source-replication-retention-timestamp";
 /// Asks MinIO not to consult its own targets. This server never does.
 const PROXY: &str = "x-minio-source-proxy-request";
-const REVIVE: &str = "x-undercroft-revive";
+const REVIVE: &str = VendorHeader::ReplicaRevive.name();
 /// See [`ReplicaSource::is_import`].
-const IMPORT: &str = "x-undercroft-import";
+const IMPORT: &str = VendorHeader::ReplicaImport.name();
 
 fn is_set(headers: &HeaderMap, name: &str) -> bool {
     headers.get(name).is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"true"))

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use front::signature::VendorHeader;
 use objects::{ListPage, ListRequest, ReadProof, SnapshotError};
 use tenancy::BucketRef;
 use tenancy::action::{GetObject, GetObjectVersion, ListBucket, ListBucketVersions};
@@ -12,12 +13,12 @@ use crate::headers::only_header;
 use crate::mapping;
 
 /// `true; name=NAME` takes a snapshot, and a bucket's name lists them.
-pub(crate) const SNAPSHOT: &str = "x-tigris-snapshot";
+pub(crate) const SNAPSHOT: &str = VendorHeader::Snapshot.name();
 /// The id or the name of a snapshot.
-pub(crate) const VERSION: &str = "x-tigris-snapshot-version";
-pub(crate) const ENABLE: &str = "x-tigris-enable-snapshot";
-pub(crate) const FORK_SOURCE: &str = "x-tigris-fork-source-bucket";
-pub(crate) const FORK_SNAPSHOT: &str = "x-tigris-fork-source-bucket-snapshot";
+pub(crate) const VERSION: &str = VendorHeader::SnapshotVersion.name();
+pub(crate) const ENABLE: &str = VendorHeader::EnableSnapshot.name();
+pub(crate) const FORK_SOURCE: &str = VendorHeader::ForkSource.name();
+pub(crate) const FORK_SNAPSHOT: &str = VendorHeader::ForkSnapshot.name();
 
 /// For so long a request does the work that follows its commit. A job does the rest.
 pub(crate) const WORK_IN_REQUEST: Duration = Duration::from_secs(20);

@@ -1,5 +1,6 @@
 //! MinIO's `x-minio-force-delete`: removes every version in a bucket, or under a path. Each needs its own permission.
 
+use front::signature::VendorHeader;
 use objects::{DeleteConditions, Failure, ListRequest, LockError, VersionsRequest};
 use tenancy::action::{GetBucketObjectLockConfiguration, ListBucketVersions};
 use types::limits;
@@ -11,7 +12,7 @@ use crate::error::{ApiError, ApiResult, Code};
 use crate::headers::only_header;
 use crate::mapping;
 
-const HEADER: &str = "x-minio-force-delete";
+const HEADER: &str = VendorHeader::ForceDelete.name();
 
 pub(super) fn is_asked(call: &Call) -> ApiResult<bool> {
     let text =

@@ -106,8 +106,12 @@ pub(super) fn refusal(error: SignatureError, means: Means, now: UnixMillis) -> A
         SignatureError::Throttled => ApiError::with(Code::SlowDown, error.to_string()),
         SignatureError::UnsignedHeaders(mut names) => {
             names.sort_unstable();
-            denied("There were headers present in the request which were not signed")
-                .detail("HeadersNotSigned", names.join(", "))
+            let message = if means.is_version_2() {
+                "Signature Version 2 cannot sign some headers of this request. Please use AWS4-HMAC-SHA256."
+            } else {
+                "There were headers present in the request which were not signed"
+            };
+            denied(message).detail("HeadersNotSigned", names.join(", "))
         }
         SignatureError::Premature(date) if means == Means::Query => {
             denied("Request is not valid yet")

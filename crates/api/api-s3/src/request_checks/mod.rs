@@ -1,7 +1,7 @@
 //! The checks that every request passes before its operation runs.
 //!
 //! [`check`] reads who claims to have signed, routes the request, and refuses Signature Version 2 where it is off, two kinds
-//! of authentication at once, `x-amz-*` headers that the signature does not cover, stale or foreign credential scopes, and bodies
+//! of authentication at once, `x-amz-*` and vendors' headers that the signature does not cover, stale or foreign credential scopes, and bodies
 //! without a declared hash. [`verify`] then verifies the signature.
 //!
 //! Not here: permissions, which `tenancy` decides.
@@ -12,7 +12,7 @@ mod form_signature;
 mod payload;
 mod version_2;
 
-use front::signature::{Claim, Means};
+use front::signature::{Claim, Means, Service};
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, header};
 use tenancy::RequestContext;
@@ -92,6 +92,9 @@ pub(crate) fn check(
     let mut version_2_texts = Vec::new();
     let mut headers = parts.headers.clone();
     let means = claim.as_ref().map(Claim::means);
+    if means != Some(Means::Query) {
+        parameters::refuse_vendor_headers(&query)?;
+    }
     match claim.as_ref().zip(means) {
         None | Some((_, Means::Header)) => parameters::check_headers_in(&query, &parts.method)?,
         Some((_, Means::Query)) => adopt_parameters(&mut headers, &query, is_ignored)?,
@@ -154,11 +157,11 @@ fn check_region(claim: &Claim, region: &str, operation: Operation) -> ApiResult<
     }
 }
 
-/// Each `x-amz-*` header is UTF-8 and stands once, unless it is a list: a second or an unreadable value would not be in what the
+/// Each header that must be signed is UTF-8 and stands once, unless it is a list: a second or an unreadable value would not be in what the
 /// signature covers, or would be joined there to something that no handler sees.
 fn check_values(headers: &HeaderMap) -> ApiResult<()> {
     for name in headers.keys() {
-        if !name.as_str().starts_with("x-amz-") {
+        if !Service::S3.requires_signed(name.as_str()) {
             continue;
         }
         let values = headers.get_all(name);
@@ -206,7 +209,7 @@ fn adopt_parameters(
     for (name, value) in query.iter() {
         let lower = name.to_ascii_lowercase();
         let is_content_header = covered.contains(&lower.as_str());
-        if !(lower.starts_with("x-amz-") || is_content_header) || is_left_out(&lower) {
+        if !(Service::S3.requires_signed(&lower) || is_content_header) || is_left_out(&lower) {
             continue;
         }
         if SIGNING_PARAMETERS.contains(&lower.as_str()) {

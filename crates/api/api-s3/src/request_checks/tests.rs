@@ -1,5 +1,6 @@
 //! Tests of the request checks: every check, for both ways of signing, and for every operation.
 
+use front::signature::VendorHeader;
 use http::Request;
 use types::UnixMillis;
 
@@ -635,4 +636,43 @@ fn repeated_and_unreadable_headers_are_refused() {
         let hosts = Sketch::new(means, "PUT", "/abc/k").unsigned("host", "elsewhere");
         assert_eq!(hosts.refused().code(), Code::InvalidRequest);
     }
+}
+
+const VERSION_2_QUERY: &str = "AWSAccessKeyId=KEY&Signature=AAAA&Expires=1369353660";
+
+#[test]
+fn every_listed_header_of_a_vendor_must_be_signed() {
+    for header in VendorHeader::ALL {
+        let name = header.name();
+        for means in [Means::Header, Means::Query] {
+            for (method, path) in ROUTES {
+                let error = Sketch::new(means, method, path).unsigned(name, "true").refused();
+                assert_eq!(error.code(), Code::AccessDenied, "{method} {path} {name}");
+            }
+        }
+        let link = Sketch::new(Means::Query, "DELETE", &format!("/abc/k?{VERSION_2_QUERY}"));
+        assert!(check_at(&link.clone().bare_parts(), NOW).is_ok());
+        let answer = check_at(&link.unsigned(name, "true").bare_parts(), NOW);
+        assert_eq!(answer.err().map(|it| it.code()), Some(Code::AccessDenied), "{name}");
+    }
+}
+
+#[test]
+fn standard_headers_and_ignored_ones_of_vendors_need_no_signature() {
+    let names = ["range", "if-match", "x-tigris-consistent", "x-minio-source-proxy-request"];
+    for name in names {
+        let request = Sketch::new(Means::Query, "GET", "/abc/k").unsigned(name, "true");
+        assert!(request.ask().is_ok(), "{name}");
+    }
+}
+
+#[test]
+fn only_a_link_of_version_4_carries_a_vendors_header_in_its_query() {
+    let path = "/abc/k?X-Tigris-Snapshot-Version=nightly";
+    let admitted = Sketch::new(Means::Query, "GET", path).ask().expect("admitted");
+    assert_eq!(admitted.headers["x-tigris-snapshot-version"], "nightly");
+    assert_eq!(Sketch::new(Means::Header, "GET", path).refused().code(), Code::InvalidArgument);
+    let link = Sketch::new(Means::Query, "GET", &format!("{path}&{VERSION_2_QUERY}"));
+    let answer = check_at(&link.bare_parts(), NOW);
+    assert_eq!(answer.err().map(|it| it.code()), Some(Code::InvalidArgument));
 }

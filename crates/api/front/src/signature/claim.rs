@@ -7,7 +7,9 @@ use std::collections::HashSet;
 use http::{HeaderMap, HeaderName, header};
 use types::UnixMillis;
 
-use super::{ALGORITHM, Malformed, Query, Service, SignatureError, TERMINATOR, timestamp};
+use super::{
+    ALGORITHM, Malformed, Query, Service, SignatureError, TERMINATOR, VendorHeader, timestamp,
+};
 
 /// How far the client's clock may differ from the server's.
 pub const SKEW_MAX_SECONDS: u64 = 15 * 60;
@@ -149,21 +151,27 @@ impl Claim {
         }
     }
 
-    /// Checks that the signature covers `host` and every `x-amz-*` header. Otherwise the holder of a presigned PUT could turn it into a
-    /// copy of any object that its signer can read.
+    /// Checks that the signature covers `host`, every `x-amz-*` header and every [`VendorHeader`]. Otherwise the holder
+    /// of a presigned PUT could turn it into a copy of any object that its signer can read.
     ///
     /// # Errors
     /// [`SignatureError::UnsignedHeaders`].
     pub fn check_coverage(&self, headers: &HeaderMap) -> Result<(), SignatureError> {
         if self.means.is_version_2() {
-            // Version 2 covers the bucket and all these headers; it has no list that could omit one.
-            return Ok(());
+            // Version 2 always covers the bucket and `x-amz-*`, and cannot cover a vendor's header.
+            let of_vendors = headers.keys().filter_map(|name| VendorHeader::find(name.as_str()));
+            let unsigned = Vec::from_iter(of_vendors.map(|header| header.name().to_owned()));
+            if unsigned.is_empty() {
+                return Ok(());
+            }
+            return Err(SignatureError::UnsignedHeaders(unsigned));
         }
-        let is_amz = |name: &&str| name.starts_with("x-amz-");
-        let sent = || headers.keys().map(HeaderName::as_str).filter(is_amz);
+        let is_required = |name: &&str| self.service.requires_signed(name);
+        let sent = || headers.keys().map(HeaderName::as_str).filter(is_required);
         let signed = || self.signed_headers().split(';');
         // The signed names are unique, so equal counts prove that none is missing.
-        let covered = signed().filter(is_amz).filter(|name| headers.contains_key(*name)).count();
+        let covered =
+            signed().filter(is_required).filter(|name| headers.contains_key(*name)).count();
         let covers_host = signed().any(|name| name == "host");
         if covers_host && covered == sent().count() {
             return Ok(());

@@ -18,6 +18,7 @@ mod hex;
 mod query;
 mod signing_keys;
 mod timestamp;
+mod vendor_headers;
 mod verifier;
 pub mod version_2;
 
@@ -27,6 +28,7 @@ pub use client::{Scope, presign, sign_payload, sign_request};
 pub use error::{Malformed, SignatureError, SignatureErrorClass};
 pub use form::{FormCredential, SignedForm};
 pub use query::{InvalidQuery, Query};
+pub use vendor_headers::VendorHeader;
 pub use verifier::{Verified, Verifier, expected_s3_request, paced};
 
 /// The only algorithm of Version 4 that the server verifies.
@@ -61,6 +63,11 @@ impl Service {
             let mut parts = value.as_bytes().split(|byte| *byte == b'/');
             value.as_bytes().starts_with(b"AWS4-") && parts.nth(3) == Some(self.0.as_bytes())
         })
+    }
+
+    /// Whether a signature must cover the header of this lower-case name, if a request has it.
+    pub fn requires_signed(self, name: &str) -> bool {
+        name.starts_with("x-amz-") || (self == Self::S3 && VendorHeader::find(name).is_some())
     }
 
     /// The name in a credential scope.

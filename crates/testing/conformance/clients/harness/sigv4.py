@@ -13,6 +13,7 @@ import socket
 import urllib.parse
 from collections.abc import Container, Iterable, Mapping
 
+SIGNED_PREFIXES = ("x-amz-", "x-minio-", "x-tigris-", "x-undercroft-")
 UNSIGNED = "UNSIGNED-PAYLOAD"
 STREAMING = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD"
 STREAMING_TRAILER = "STREAMING-AWS4-HMAC-SHA256-PAYLOAD-TRAILER"
@@ -104,7 +105,7 @@ class Request:
         self.headers["x-amz-date"] = f"{self.now:%Y%m%dT%H%M%SZ}"
         self.headers["x-amz-content-sha256"] = payload
         signed = sorted(
-            n for n in self.headers if (n in ("host", "content-md5") or n.startswith("x-amz-")) and n not in unsigned
+            n for n in self.headers if (n in ("host", "content-md5") or n.startswith(SIGNED_PREFIXES)) and n not in unsigned
         )
         self.seed = identity.signature(self.now, self._string_to_sign(identity, signed, payload))
         self.headers["authorization"] = (

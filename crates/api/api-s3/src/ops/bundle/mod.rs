@@ -2,6 +2,7 @@
 
 mod stream;
 
+use front::signature::VendorHeader;
 use futures::{StreamExt as _, TryStreamExt as _};
 use http::{StatusCode, header};
 use objects::{GetRequest, ReadProof};
@@ -35,9 +36,9 @@ struct BundleRequest {
 type BundleEntry = (ObjectKey, ApiResult<ReadProof>);
 
 pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
-    option(&call, "x-tigris-bundle-format", &["tar"])?;
-    let compression = option(&call, "x-tigris-bundle-compression", &["none", "gzip", "zstd"])?;
-    let is_strict = option(&call, "x-tigris-bundle-on-error", &["skip", "fail"])? == "fail";
+    option(&call, VendorHeader::BundleFormat, &["tar"])?;
+    let compression = option(&call, VendorHeader::BundleCompression, &["none", "gzip", "zstd"])?;
+    let is_strict = option(&call, VendorHeader::BundleOnError, &["skip", "fail"])? == "fail";
     match snapshot::named(&call)? {
         None => call.may_any_object::<GetObject>().await?,
         Some(_) => call.may_any_object::<GetObjectVersion>().await?,
@@ -76,7 +77,8 @@ pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
 }
 
 /// The value of a header, of which the first of `values` is the default.
-fn option(call: &Call, name: &'static str, values: &[&'static str]) -> ApiResult<&'static str> {
+fn option(call: &Call, header: VendorHeader, values: &[&'static str]) -> ApiResult<&'static str> {
+    let name = header.name();
     let text = only_header(&call.headers, name)?.unwrap_or(values[0]);
     let known = values.iter().find(|value| value.eq_ignore_ascii_case(text));
     known.copied().ok_or_else(|| {
