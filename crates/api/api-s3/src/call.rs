@@ -33,6 +33,8 @@ pub(crate) struct Shared {
     pub(crate) config: S3Config,
     /// Memory for XML documents as text.
     pub(crate) xml_memory: Budget,
+    /// The same for CompleteMultipartUpload alone, so that stalled documents of other operations hold up no upload.
+    pub(crate) completion_memory: Budget,
     /// Memory for their trees. Apart from the text's, which slow clients may hold for long.
     pub(crate) tree_memory: Budget,
     /// Memory for long replies.
@@ -41,6 +43,9 @@ pub(crate) struct Shared {
     pub(crate) scan_memory: Budget,
 }
 
+/// A document of up to this length takes no share of a budget, and so never waits behind long ones. It is smaller than
+/// a request's head may be, and admission bounds the number of both.
+const SHORT_DOCUMENT_BYTES: usize = 16 << 10;
 /// Most elements of a document: more than 10,000 parts with a checksum each have.
 const ELEMENTS_MAX: usize = 50_000;
 /// What an element takes in memory, its text aside, is at most this for each of its tags.
@@ -81,6 +86,18 @@ impl Call {
 
     async fn reserve(&self, memory: &Budget, bytes: usize) -> ApiResult<Share> {
         memory.of(self.claimant()).reserve(bytes).await.map_err(|_| Code::SlowDown.into())
+    }
+
+    /// Memory for a body of `len` bytes. It is taken whole, because bodies that each held a part could block each other.
+    async fn reserve_text(&self, len: usize) -> ApiResult<Share> {
+        if len <= SHORT_DOCUMENT_BYTES {
+            return Ok(Share::default());
+        }
+        let memory = match self.operation {
+            Operation::CompleteMultipartUpload => &self.shared.completion_memory,
+            _ => &self.shared.xml_memory,
+        };
+        self.reserve(memory, len).await
     }
 
     /// The tree of a document with that root. Its size is known before it is built: small elements take far more
@@ -318,7 +335,7 @@ impl Call {
             return Err(Code::MaxMessageLengthExceeded.into());
         }
         let len = usize::try_from(body.len()).unwrap_or(max_bytes);
-        let _memory = self.reserve(&self.shared.xml_memory, len).await?;
+        let _memory = self.reserve_text(len).await?;
         let mut bytes = Vec::with_capacity(len);
         while let Some(piece) = body.next().await {
             bytes.extend_from_slice(&piece.map_err(mapping::body)?);

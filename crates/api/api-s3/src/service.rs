@@ -35,8 +35,8 @@ use crate::telemetry::describe;
 
 const HOST_ID: HeaderName = HeaderName::from_static("x-amz-id-2");
 
-/// One tenant's share of this holds the longest document that an operation takes.
-const XML_MEMORY_MIN_BYTES: usize = 16 << 20;
+/// In each part of this, one tenant's share holds the longest document that an operation takes.
+const XML_MEMORY_MIN_BYTES: usize = 18 << 20;
 
 /// Answers requests.
 pub(crate) struct Service {
@@ -109,13 +109,23 @@ impl Service {
         let health =
             Health::new([reads, config.health.clone(), config.may_stop.clone()], clock.clone());
         let budget = |bytes| Budget::new(bytes, clock.clone(), limits.admission_wait);
-        let xml_memory = budget(limits.xml_memory_bytes.max(XML_MEMORY_MIN_BYTES));
+        let text_bytes = limits.xml_memory_bytes.max(XML_MEMORY_MIN_BYTES);
+        let completion_bytes = text_bytes / 3;
+        let completion_memory = budget(completion_bytes);
+        let xml_memory = budget(text_bytes - completion_bytes);
         let tree_memory = budget(limits.xml_memory_bytes.max(TREE_MAX_BYTES));
         let page_memory = budget(limits.page_memory_bytes.max(PAGE_BYTES));
         let scan_memory = budget(limits.page_memory_bytes.max(4 * SCAN_BYTES));
         Self {
             cors: BucketCors::new(&config),
-            shared: Arc::new(Shared { config, xml_memory, tree_memory, page_memory, scan_memory }),
+            shared: Arc::new(Shared {
+                config,
+                xml_memory,
+                completion_memory,
+                tree_memory,
+                page_memory,
+                scan_memory,
+            }),
             policy,
             verifier,
             host_id: base64::engine::general_purpose::STANDARD.encode(host_id),

@@ -10,7 +10,6 @@ use super::authentication::{refusal, version_2_refused};
 use crate::address::clip;
 use crate::call::CallHead;
 use crate::condition_keys::SignatureFacts;
-use crate::dates::parse_iso8601;
 use crate::error::{ApiError, ApiResult, Code};
 use crate::form::{FormFields, required};
 use crate::headers::BUCKET_REGION;
@@ -93,13 +92,13 @@ fn scope<'f>(fields: &'f FormFields, settings: &Policy) -> ApiResult<(&'f str, U
     Ok((credential, signed_at))
 }
 
+/// `20300131T120000Z`, or `20300131T120000345Z` with the milliseconds that react-aws-s3 leaves in.
 fn parse_basic(text: &str) -> Option<UnixMillis> {
-    let cuts = [0..4, 4..6, 6..11, 11..13, 13..16].map(|range| text.get(range));
-    let [Some(year), Some(month), Some(day_and_hour), Some(minute), Some(rest)] = cuts else {
+    let (seconds, millis) = text.strip_suffix('Z')?.split_at_checked(15)?;
+    if !matches!(millis.len(), 0 | 3) || !millis.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
-    };
-    parse_iso8601(&format!("{year}-{month}-{day_and_hour}:{minute}:{rest}"))
-        .filter(|_| text.len() == 16)
+    }
+    UnixMillis::parse_iso8601_basic(&format!("{seconds}Z"))
 }
 
 fn ambiguous() -> ApiError {
@@ -107,4 +106,19 @@ fn ambiguous() -> ApiError {
         Code::InvalidArgument,
         "Only one auth mechanism allowed; sign the form's policy once, and not the request.",
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_date_of_a_form_may_have_milliseconds() {
+        for text in ["20130524T000001Z", "20130524T000001345Z"] {
+            assert_eq!(parse_basic(text), Some(UnixMillis(1_369_353_601_000)), "{text}");
+        }
+        for text in ["", "20130524T000001", "20130524T00000134Z", "20130524T000001abcZ"] {
+            assert_eq!(parse_basic(text), None, "{text}");
+        }
+    }
 }

@@ -40,6 +40,16 @@ class Neighbours(Case):
         self.other.put_object(Bucket=self.theirs, Key="k", Body=data(2 * MIB))
         self.same(self.other.get_object(Bucket=self.theirs, Key="k")["Body"].read(), data(2 * MIB))
 
+    def assert_own_uploads_complete(self) -> None:
+        """A short document and a long one, while other documents of the same tenant are stalled."""
+        for length in (0, 4 * MIB):
+            upload = self.s3.create_multipart_upload(Bucket=self.bucket, Key="parts")["UploadId"]
+            part = self.s3.upload_part(Bucket=self.bucket, Key="parts", UploadId=upload, PartNumber=1, Body=b"x")
+            listed = f"<Part><PartNumber>1</PartNumber><ETag>{part['ETag']}</ETag></Part>"
+            document = f"<CompleteMultipartUpload>{listed}</CompleteMultipartUpload>".encode().ljust(length)
+            complete = request("POST", f"/{self.bucket}/parts", [("uploadId", upload)], body=document).sign(ROOT)
+            self.assertEqual(ask(complete.host, complete).status, 200)
+
     def test_stalled_documents(self) -> None:
         deletes = request("POST", f"/{self.bucket}", [("delete", "")], {"content-md5": "A" * 22 + "=="}).sign(ROOT, "UNSIGNED-PAYLOAD")
         items = Request("POST", "/", headers={"x-amz-target": "DynamoDB_20120810.PutItem"}, host=TABLES_HOST).sign(signer(ROOT, "dynamodb"))
@@ -48,6 +58,7 @@ class Neighbours(Case):
         refusals = [self.stall(deletes, 8, 8 * MIB), self.stall(forms, 70, 256 * KIB), self.stall(items, 3, 16 * MIB), self.stall(entries, 20, MIB)]
         for await_refusal in refusals:
             await_refusal()
+        self.assert_own_uploads_complete()
         keys = [{"Key": f"{number:01000}"} for number in range(1000)]
         self.assertEqual(len(self.other.delete_objects(Bucket=self.theirs, Delete={"Objects": keys})["Deleted"]), 1000)
         self.assertEqual(client("iam", OTHER).list_users()["Users"], [])
