@@ -31,7 +31,8 @@ pub use author::{ActingAuthor, Author};
 pub use credentials::{AccessKey, CredentialKind, Credentials, MadeKey, Principal, Secret};
 pub use email::{EmailAddress, InvalidEmail};
 pub use gate::{
-    AclUse, DecisionCause, SimulatedDecision, SimulatedIdentity, Simulation, TableCase,
+    AclUse, BlockedReplica, DecisionCause, SimulatedDecision, SimulatedIdentity, Simulation,
+    TableCase,
 };
 pub use gate::{
     Caller, ExplainedCaller, Explanation, Gate, InternalBucket, KeyUse, Refusal, Requester,

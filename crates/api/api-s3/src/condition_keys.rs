@@ -22,6 +22,7 @@ const DAY_MS: u64 = 24 * 3600 * 1000;
 const OBJECT_TAG: &str = "s3:requestobjecttag/";
 const OBJECT_TAG_KEYS: &str = "s3:requestobjecttagkeys";
 const KEY_ID: &str = "s3:x-amz-server-side-encryption-aws-kms-key-id";
+const INVENTORY_FIELDS: &str = "s3:inventoryaccessibleoptionalfields";
 const LOCK_PREFIX: &str = "s3:object-lock-";
 const LOCK_MODE: &str = "s3:object-lock-mode";
 const LOCK_UNTIL: &str = "s3:object-lock-retain-until-date";
@@ -79,6 +80,8 @@ pub(crate) enum KeyScope<'a> {
     Deletion(Option<VersionName>, Option<&'a EtagCondition>),
     /// A listing of this prefix, which the request does not make.
     Listing(&'a str),
+    /// The operation on its target, as if it set this retention.
+    Retaining(Retention),
 }
 
 /// The condition keys of one decision.
@@ -184,7 +187,9 @@ impl<'a> RequestKeys<'a> {
             Op::ListObjects | Op::ListObjectsV2 | Op::ListObjectVersions
         );
         match key {
-            "s3:prefix" if is_listing => Some(query.get("prefix").unwrap_or_default().into()),
+            "s3:prefix" if is_listing || self.head.operation == Op::ListenBucketNotification => {
+                Some(query.get("prefix").unwrap_or_default().into())
+            }
             "s3:delimiter" if is_listing => query.nonempty("delimiter").map(Cow::Borrowed),
             "s3:max-keys" if is_listing => {
                 let most = limits::LIST_PAGE_MAX_KEYS;
@@ -222,8 +227,10 @@ impl<'a> RequestKeys<'a> {
             "s3:if-none-match" if creates => {
                 (conditions()?.if_none_match? == EtagCondition::Any).then(|| "*".into())
             }
-            // A form applies no condition, so it has neither of the keys above.
-            "s3:objectcreationoperation" if creates || operation == Op::PostObject => {
+            // Forms and archives apply no condition, so they have neither of the keys above.
+            "s3:objectcreationoperation"
+                if creates || matches!(operation, Op::PostObject | Op::PutArchive) =>
+            {
                 Some("true".into())
             }
             "s3:objectcreationoperation"
@@ -256,7 +263,10 @@ impl ConditionKeys for RequestKeys<'_> {
             return vec![value];
         }
         match (self.scope, key.lower()) {
-            (KeyScope::Operation, _) => self.of_operation(key),
+            (KeyScope::Retaining(retention), LOCK_MODE | LOCK_UNTIL | LOCK_DAYS) => {
+                owned(of_lock(Some(retention), None, self.head.context.time).values(key))
+            }
+            (KeyScope::Operation | KeyScope::Retaining(_), _) => self.of_operation(key),
             (KeyScope::Source(Some(name)) | KeyScope::Deletion(Some(name), _), "s3:versionid") => {
                 vec![version::text(name).into()]
             }
@@ -284,6 +294,7 @@ fn describes_object(operation: Operation) -> bool {
         operation,
         Operation::PutObject
             | Operation::PostObject
+            | Operation::PutArchive
             | Operation::CopyObject
             | Operation::CreateMultipartUpload
     )
@@ -298,7 +309,9 @@ fn is_late(head: &CallHead, key: &str) -> bool {
     use Operation as Op;
     let is_of_resource_tags = key.starts_with("aws:requesttag/") || key == "aws:tagkeys";
     match head.operation {
-        Op::CopyObject => is_of_tags(key) && !tags::is_replaced(head),
+        // The copy of a replica takes its tags from the header, whatever the directive says.
+        Op::CopyObject => is_of_tags(key) && !tags::is_replaced(head) && !head.is_replica(),
+        Op::PutBucketInventoryConfiguration => key == INVENTORY_FIELDS,
         Op::PutObjectTagging => is_of_tags(key),
         Op::PutObjectRetention | Op::PutObjectLegalHold => key.starts_with(LOCK_PREFIX),
         Op::CreateBucket => is_of_resource_tags || key == "s3:locationconstraint",
@@ -321,6 +334,15 @@ pub(crate) fn of_object_tags(tags: &Tags) -> KeyValues {
 /// The keys of a bucket's new tags.
 pub(crate) fn of_bucket_tags(tags: &Tags) -> KeyValues {
     of_tags(tags, "aws:requesttag/", "aws:tagkeys")
+}
+
+/// The key of an inventory's optional fields.
+pub(crate) fn of_inventory(fields: &[String]) -> KeyValues {
+    let mut keys = KeyValues::new();
+    for field in fields {
+        keys.push(INVENTORY_FIELDS, field);
+    }
+    keys
 }
 
 fn of_tags(tags: &Tags, prefix: &str, list: &str) -> KeyValues {

@@ -2,7 +2,7 @@
 
 use futures::future::BoxFuture;
 use objects::{VersionName, VersionProof};
-use tenancy::action::{Action, PutObject, VersionedAction};
+use tenancy::action::{Action, PutObject, ReplicateObject, VersionedAction};
 use tenancy::policy::KeyValues;
 use tenancy::{Authorized, BucketRef, ObjectRef, RequestContext, Requester, Resource};
 use tracing::Instrument as _;
@@ -44,6 +44,15 @@ impl Call {
     {
         let context = self.expecting(EXPECTED_OWNER)?;
         self.authorize::<A>(self.bucket()?.clone(), context, KeyScope::Operation).await
+    }
+
+    /// That the caller may do `A` to `resource` in the request's bucket, with the condition keys of `scope`.
+    pub(crate) async fn may_within<A: Action<Resource: BilledResource>>(
+        &self,
+        resource: NameOf<A>,
+        scope: KeyScope<'_>,
+    ) -> ApiResult<Authorized<A>> {
+        self.authorize::<A>(resource, self.expecting(EXPECTED_OWNER)?, scope).await
     }
 
     /// That the caller may do `A` to the object.
@@ -156,18 +165,28 @@ impl Call {
     /// That the caller may continue an upload. The condition keys that describe the object are those of the request that began it.
     pub(crate) async fn may_continue(&mut self, id: UploadId) -> ApiResult<Authorized<PutObject>> {
         if self.is_replica() {
-            return Box::pin(replica::may_write(self)).await;
+            return Box::pin(self.may_continue_replica(id)).await;
         }
         let (object, context) = (self.object()?, self.expecting(EXPECTED_OWNER)?);
         if let Some(proof) = self.may_early::<PutObject>(object, context).await? {
             return Ok(proof);
         }
-        self.late_keys = Some(Box::pin(self.keys_of_upload(id)).await?);
+        self.late_keys = Some(Box::pin(self.keys_of_upload::<PutObject>(id)).await?);
         Box::pin(self.may_object()).await
     }
 
-    async fn keys_of_upload(&self, id: UploadId) -> ApiResult<KeyValues> {
-        self.may_any_object::<PutObject>().await?;
+    async fn may_continue_replica(&mut self, id: UploadId) -> ApiResult<Authorized<PutObject>> {
+        if !self.is_permitted::<ReplicateObject>(self.object()?, KeyScope::Operation).await? {
+            self.late_keys = Some(Box::pin(self.keys_of_upload::<ReplicateObject>(id)).await?);
+        }
+        replica::may_write(self).await
+    }
+
+    async fn keys_of_upload<A: Action<Resource = ObjectRef>>(
+        &self,
+        id: UploadId,
+    ) -> ApiResult<KeyValues> {
+        self.may_any_object::<A>().await?;
         let (bucket, key) = self.object()?;
         let bucket =
             self.shared.config.gate.own_settings(bucket).await.map_err(mapping::refusal)?;

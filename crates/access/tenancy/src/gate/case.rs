@@ -131,7 +131,8 @@ impl Case {
     }
 
     pub(super) fn decide(&self, requester: Requester<'_>, question: Question<'_>) -> Verdict<'_> {
-        self.decide_by(requester, question, decide)
+        let verdict = self.decide_by(requester, question, decide);
+        self.with_ordinary_denies(requester, question, verdict)
     }
 
     pub(super) fn decide_by(
@@ -230,23 +231,24 @@ impl Case {
         let verdict = match self.admit(requester.context) {
             Ok(grants) => {
                 let request = self.request(grants, (requester.context, requester.keys), question);
-                let reason = match (needs_all, &self.policies(grants)) {
-                    (false, policies) if !may_allow(&request, policies) => {
-                        "no policy allows it for any key"
+                let policies = self.policies(grants);
+                let by_rule =
+                    |decision, rule| Verdict { decision, reason: Reason::Rule(rule), steps: 0 };
+                match needs_all {
+                    // This grants nothing, so the log gets only the decisions on single keys that follow.
+                    false if may_allow(&request, &policies) => return Ok(()),
+                    false => by_rule(Decision::Deny, "no policy allows it for any key"),
+                    true if must_allow(&request, &policies) => {
+                        by_rule(Decision::Allow, "the policies allow it for every key")
                     }
-                    (true, policies) if !must_allow(&request, policies) => {
-                        "the policies do not allow it for every key"
-                    }
-                    _ => return Ok(()),
-                };
-                let reason = Reason::Rule(reason);
-                Verdict { decision: Decision::Deny, reason, steps: 0 }
+                    true => by_rule(Decision::Deny, "the policies do not allow it for every key"),
+                }
             }
             Err(denial) => denial,
         };
         let access_key = requester.caller.principal().map(|principal| &principal.access_key);
         self.report(gate.audit.as_deref(), access_key, requester.context, question, verdict);
-        Err(Refusal::AccessDenied)
+        if verdict.decision == Decision::Allow { Ok(()) } else { Err(Refusal::AccessDenied) }
     }
 
     /// The values of all keys that the policies read, for a decision that outlives the request's head.

@@ -4,12 +4,15 @@
 
 mod acl_use;
 mod authors;
+mod blocked_replicas;
 mod cache;
 mod case;
 mod explain;
+mod functions;
 mod grants;
 mod iam;
 mod key_uses;
+mod ordinary;
 mod pace;
 mod resolve;
 mod services;
@@ -25,6 +28,7 @@ use std::sync::Arc;
 use kv::{Kv, KvError};
 use types::{BucketName, ErrorKind, ObjectKey};
 
+use self::blocked_replicas::RefusedReplicas;
 use self::cache::GateCache;
 use self::case::Case;
 use self::key_uses::KeyUses;
@@ -36,6 +40,7 @@ use crate::policy::{ConditionKeys, Decision, KeyValues, RequestContext, Subject}
 use crate::{Authorized, BucketRef, ObjectRef, Principal, TenantQueues};
 
 pub use acl_use::AclUse;
+pub use blocked_replicas::BlockedReplica;
 pub(crate) use case::PendingDecision;
 pub use explain::{DecisionCause, ExplainedCaller, Explanation};
 pub use key_uses::KeyUse;
@@ -128,6 +133,7 @@ pub struct Gate {
     kv: Arc<dyn Kv>,
     cache: Arc<GateCache>,
     key_uses: Arc<KeyUses>,
+    refused_replicas: Arc<RefusedReplicas>,
     costly_decisions: TenantQueues,
     /// The region in the ARNs of tables.
     region: Arc<str>,
@@ -138,7 +144,15 @@ impl Gate {
     /// Over the records of `kv`, in the region `us-east-1`, without an audit log.
     pub fn new(kv: Arc<dyn Kv>) -> Self {
         let (cache, key_uses, costly_decisions) = Default::default();
-        Self { kv, cache, key_uses, costly_decisions, region: "us-east-1".into(), audit: None }
+        Self {
+            kv,
+            cache,
+            key_uses,
+            refused_replicas: Arc::default(),
+            costly_decisions,
+            region: "us-east-1".into(),
+            audit: None,
+        }
     }
 
     /// The same gate for another region.
@@ -335,6 +349,14 @@ impl Gate {
         Ok(grants.subject.clone())
     }
 
+    /// [`Self::subject`] for logs and messages, which also name a disabled user. `None` when it is revoked or cannot be read.
+    #[runtime::boxed]
+    pub async fn subject_to_show(&self, principal: &Principal) -> Option<Subject> {
+        let found = types::AccountId::resolve(self, principal.into(), principal.account).await;
+        let (_, case) = found.ok()?;
+        case.subject().cloned()
+    }
+
     /// The ARNs for which the principal's own policies allow something, with `*` for each wildcard. They tell a caller who may
     /// not list buckets or tables what to try. They grant nothing, and the resources may not exist.
     ///
@@ -393,7 +415,9 @@ impl Gate {
     ) -> Result<Authorized<A>, Refusal> {
         let arn = case.arn_for(A::NAME, resource.arn(case));
         let question = case::Question::of::<A>(&arn);
-        let pending = case.require(self, requester, question)?;
+        let pending = case
+            .require(self, requester, question)
+            .inspect_err(|_| self.refused_replicas.note(case, requester, question))?;
         let proof = Authorized::new(requester.caller.principal().cloned(), resource, pending);
         Ok(proof.with_floor(case.floor).with_twin(case.pending_twin(self, requester, question)))
     }

@@ -86,6 +86,7 @@ impl Simulation<'_> {
         let arn = &self.case.arn_for(action, arn.to_owned());
         let question = Question { action, arn, object: ObjectState::Irrelevant };
         let verdict = self.case.decide_by(requester, question, crate::policy::decide_identity);
+        let verdict = self.case.with_ordinary_denies(requester, question, verdict);
         self.pacer.spend(self.case.steps.take()).await;
         let policy = match verdict.reason {
             Reason::Statement { policy, .. } => Some(policy.to_owned()),

@@ -15,7 +15,8 @@ const KEYS: [(&str, &str); 6] = [
     ("ldap", "user username"),
     (
         "s3",
-        "authtype delimiter functionname if-match if-none-match locationconstraint max-keys object-lock-legal-hold \
+        "authtype delimiter functionname if-match if-none-match inventoryaccessibleoptionalfields \
+         locationconstraint max-keys object-lock-legal-hold \
          object-lock-mode object-lock-remaining-retention-days object-lock-retain-until-date \
          objectcreationoperation prefix requestobjecttag/ requestobjecttagkeys signatureage signatureversion \
          tlsversion versionid x-amz-acl x-amz-content-sha256 x-amz-copy-source x-amz-grant-full-control \

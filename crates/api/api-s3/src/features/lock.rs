@@ -1,6 +1,6 @@
 //! Object lock in headers, and its words and errors on the wire.
 
-use objects::{LockError, ObjectLock, Retention, RetentionMode};
+use objects::{Failure, LockError, ObjectLock, Retention, RetentionMode};
 use tenancy::action::{PutObjectLegalHold, PutObjectRetention};
 use types::UnixMillis;
 
@@ -10,6 +10,7 @@ use crate::call::{Call, CallHead};
 use crate::dates::{iso8601_millis, parse_iso8601};
 use crate::error::{ApiError, ApiResult, Code};
 use crate::headers::only_header;
+use crate::mapping;
 use crate::reply::Reply;
 
 const PREFIX: &str = "x-amz-object-lock-";
@@ -33,6 +34,23 @@ pub(crate) async fn requested(call: &Call) -> ApiResult<ObjectLock> {
         permission::on_new_object::<PutObjectLegalHold>(call, None).await?;
     }
     Ok(lock)
+}
+
+/// The object lock of a bucket.
+pub(crate) enum BucketLock {
+    Off,
+    /// With the mode of the default retention, if there is one.
+    On(Option<RetentionMode>),
+}
+
+/// The object lock of the request's bucket. It binds every caller, so the caller needs no right to read it.
+pub(crate) async fn of_bucket(call: &Call) -> ApiResult<BucketLock> {
+    let proof = call.shared.config.gate.own_settings(call.bucket()?.clone()).await;
+    match call.engine().own_lock_configuration(proof.map_err(mapping::refusal)?).await {
+        Ok(default) => Ok(BucketLock::On(default.map(|retention| retention.mode))),
+        Err(Failure::Lock(LockError::NotEnabled)) => Ok(BucketLock::Off),
+        Err(failure) => Err(mapping::failure(failure)),
+    }
 }
 
 /// The lock that the headers of a write name.

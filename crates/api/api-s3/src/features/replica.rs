@@ -1,10 +1,10 @@
 //! Writes that keep a version's id, date and ETag, in MinIO's headers. They need the `s3:Replicate*` permissions in place
-//! of those of an ordinary write.
+//! of those of an ordinary write, and the gate also applies the denies of the ordinary actions.
 
 use front::signature::VendorHeader;
 use http::{HeaderMap, header};
 use objects::{
-    Etag, ObjectLock, ReplicaError, ReplicaSource, ReplicationStatus, Tags, VersionName,
+    Etag, ObjectLock, ReplicaError, ReplicaSource, ReplicationStatus, Retention, Tags, VersionName,
 };
 use tenancy::Authorized;
 use tenancy::action::{Action, PutObject, ReplicateObject, ReplicateTags};
@@ -12,9 +12,11 @@ use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use types::UnixMillis;
 
+use super::lock::BucketLock;
 use super::{lock, tags, version};
 use crate::address::clip;
 use crate::call::Call;
+use crate::condition_keys::KeyScope;
 use crate::error::{ApiError, ApiResult, Code};
 use crate::headers::{only_header, write_conditions};
 use crate::reply::Reply;
@@ -54,8 +56,9 @@ pub(crate) fn reads_header(is_replica: bool, name: &str) -> bool {
 /// The proof for a replica's request. MinIO's check of a key ends here.
 pub(crate) async fn may<A: Action<Resource = tenancy::ObjectRef>>(
     call: &Call,
+    scope: KeyScope<'_>,
 ) -> ApiResult<Authorized<A>> {
-    let proof = call.may_object::<A>().await?;
+    let proof = call.may_within::<A>(call.object()?, scope).await.map_err(with_remedy::<A>)?;
     if call.headers.contains_key(CHECK) {
         call.engine().require_format_3("a replica").await.map_err(crate::mapping::failure)?;
         return Err(Code::ReplicationPermissionCheck.into());
@@ -69,10 +72,21 @@ pub(crate) async fn may<A: Action<Resource = tenancy::ObjectRef>>(
     Ok(proof)
 }
 
+/// The sender shows this message in its health.
+fn with_remedy<A: Action>(error: ApiError) -> ApiError {
+    if error.code() != Code::AccessDenied {
+        return error;
+    }
+    error.saying(format!(
+        "Access Denied. The sender needs {}, and each Deny of the ordinary write, delete, tagging or retention must exempt it.",
+        A::NAME
+    ))
+}
+
 /// The proof for a write of bytes, whether of a replica or not.
 pub(crate) async fn may_write(call: &Call) -> ApiResult<Authorized<PutObject>> {
     if call.is_replica() {
-        return Ok(Box::pin(may::<ReplicateObject>(call)).await?.into_write());
+        return Ok(Box::pin(may::<ReplicateObject>(call, KeyScope::Operation)).await?.into_write());
     }
     call.may_object::<PutObject>().await
 }
@@ -81,9 +95,22 @@ pub(crate) async fn may_write(call: &Call) -> ApiResult<Authorized<PutObject>> {
 pub(crate) async fn requested(call: &Call) -> ApiResult<(ReplicaSource, Tags, ObjectLock)> {
     let (source, tags) = (source(call)?, tags::requested(call)?);
     if !tags.is_empty() || source.tags_at.0 > 0 {
-        call.may_object::<ReplicateTags>().await?;
+        call.may_object::<ReplicateTags>().await.map_err(with_remedy::<ReplicateTags>)?;
     }
-    Ok((source, tags, lock::of_headers(call)?))
+    let lock = lock::of_headers(call)?;
+    if source.is_import && lock.retention.is_none() {
+        Box::pin(may_skip_default_retention(call)).await?;
+    }
+    Ok((source, tags, lock))
+}
+
+/// An import gets no default retention. An ordinary write achieves that only by setting one that ends at once.
+async fn may_skip_default_retention(call: &Call) -> ApiResult<()> {
+    if let BucketLock::On(Some(mode)) = lock::of_bucket(call).await? {
+        let retention = Retention::new(mode, call.context.time);
+        may::<ReplicateObject>(call, KeyScope::Retaining(retention)).await?;
+    }
+    Ok(())
 }
 
 /// MinIO names no version for an object that was written without versioning.

@@ -75,7 +75,7 @@ async fn kept_tags(call: &mut Call, request: &CopyRequest) -> ApiResult<Option<T
 
 /// Another site sends the tags and the lock of a version as a copy onto itself.
 async fn update_replica(call: &Call) -> ApiResult<Reply> {
-    let proof = replica::may::<tenancy::action::ReplicateObject>(call).await?;
+    let proof = replica::may::<tenancy::action::ReplicateObject>(call, KeyScope::Operation).await?;
     let (owner, (source, tags, lock)) =
         (proof.resource().bucket.owner, replica::requested(call).await?);
     let (from, name) = copy_source::read(&call.headers)?;

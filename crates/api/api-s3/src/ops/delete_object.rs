@@ -2,8 +2,8 @@
 
 use http::{HeaderMap, StatusCode};
 use objects::{
-    DeleteConditions, DeleteOutcome, DeleteRequest, EtagCondition, Failure, VersionName,
-    VersionProof,
+    DeleteConditions, DeleteOutcome, DeleteRequest, EtagCondition, Failure, ReplicaError,
+    ReplicaSource, VersionName, VersionProof,
 };
 use tenancy::action::{
     Action, BypassGovernanceRetention, DeleteObject, DeleteObjectVersion, GetObject,
@@ -56,7 +56,10 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
 
 /// Stores another site's delete marker, or removes a version that it has removed.
 async fn delete_replica(call: &Call) -> ApiResult<Reply> {
-    let (proof, source) = (replica::may::<ReplicateDelete>(call).await?, replica::source(call)?);
+    let source = replica::source(call)?;
+    // As in an ordinary delete, only a removal has the condition key of its version.
+    let removed = (!replica::names_marker(&call.headers)).then_some(source.name);
+    let proof = replica::may::<ReplicateDelete>(call, KeyScope::Deletion(removed, None)).await?;
     if call.query.nonempty("versionId").is_none() {
         return Err(ApiError::argument(
             "versionId",
@@ -64,22 +67,34 @@ async fn delete_replica(call: &Call) -> ApiResult<Reply> {
             "The delete of a replica must name a version.",
         ));
     }
-    let outcome = match replica::names_marker(&call.headers) {
-        true => {
-            call.engine()
-                .mark_replica(proof, &source, replica::toggles_markers(&call.headers))
-                .await
-        }
-        false => call.engine().remove_replica(proof, &source).await,
+    let outcome = match removed {
+        None => Box::pin(mark_replica(call, proof, &source)).await?,
+        Some(_) => call.engine().remove_replica(proof, &source).await.map_err(mapping::failure)?,
     };
     let mut reply = Reply::empty(StatusCode::NO_CONTENT);
-    if let DeleteOutcome::Marked(_) | DeleteOutcome::MarkerRemoved =
-        outcome.map_err(mapping::failure)?
-    {
+    if let DeleteOutcome::Marked(_) | DeleteOutcome::MarkerRemoved = outcome {
         reply.set_amz(version::MARKER_HEADER, "true");
     }
     version::describe(&mut reply, version::HEADER, Some(source.name));
     Ok(reply)
+}
+
+/// Stores a delete marker. MinIO repeats the request to remove the marker, which takes a decision of its own.
+async fn mark_replica(
+    call: &Call,
+    proof: Authorized<ReplicateDelete>,
+    source: &ReplicaSource,
+) -> ApiResult<DeleteOutcome> {
+    match call.engine().mark_replica(proof, source).await {
+        Err(Failure::Replica(ReplicaError::Stored)) => {}
+        outcome => return outcome.map_err(mapping::failure),
+    }
+    if !replica::toggles_markers(&call.headers) {
+        return Ok(DeleteOutcome::Marked(source.name));
+    }
+    let removal = KeyScope::Deletion(Some(source.name), None);
+    let proof = replica::may::<ReplicateDelete>(call, removal).await?;
+    call.engine().remove_replica(proof, source).await.map_err(mapping::failure)
 }
 
 /// One delete, as the client asked for it.

@@ -1,14 +1,16 @@
 //! MinIO's `x-minio-force-delete`: removes every version in a bucket, or under a path. Each needs its own permission.
 
 use front::signature::VendorHeader;
-use objects::{DeleteConditions, Failure, ListRequest, LockError, VersionsRequest};
-use tenancy::action::{GetBucketObjectLockConfiguration, ListBucketVersions};
+use objects::{DeleteConditions, ListRequest, VersionsRequest};
+use tenancy::action::ListBucketVersions;
 use types::limits;
 
 use super::delete_object::{DeleteTarget, authorize};
 use crate::address::{clip, parse_key};
 use crate::call::Call;
+use crate::condition_keys::KeyScope;
 use crate::error::{ApiError, ApiResult, Code};
+use crate::features::lock::{self, BucketLock};
 use crate::headers::only_header;
 use crate::mapping;
 
@@ -23,6 +25,12 @@ pub(super) fn is_asked(call: &Call) -> ApiResult<bool> {
 
 /// Removes the key `path` and all keys below it; without a path, all keys. It stops at the first refusal.
 pub(super) async fn purge(call: &Call, path: Option<&str>) -> ApiResult<()> {
+    // The request itself names the key `path`, so the caller must only be allowed to list what lies below it.
+    let folder = path.map(|path| format!("{path}/")).unwrap_or_default();
+    let bucket = call.bucket()?;
+    let may_list =
+        || call.may_within::<ListBucketVersions>(bucket.clone(), KeyScope::Listing(&folder));
+    may_list().await?;
     refuse_lock(call).await?;
     let prefix = path.unwrap_or_default();
     let is_meant = |key: &str| {
@@ -38,7 +46,7 @@ pub(super) async fn purge(call: &Call, path: Option<&str>) -> ApiResult<()> {
             ..ListRequest::default()
         };
         let request = VersionsRequest { list, after_version: after_version.flatten() };
-        let proof = call.may_bucket::<ListBucketVersions>().await?;
+        let proof = may_list().await?;
         let page = call.engine().list_versions(proof, request).await.map_err(mapping::failure)?;
         let mut targets = Vec::new();
         for version in page.versions.iter().filter(|version| is_meant(version.key())) {
@@ -62,11 +70,9 @@ pub(super) async fn purge(call: &Call, path: Option<&str>) -> ApiResult<()> {
 
 /// A lock would stop the removal halfway.
 async fn refuse_lock(call: &Call) -> ApiResult<()> {
-    let proof = call.may_bucket::<GetBucketObjectLockConfiguration>().await?;
-    match call.engine().lock_configuration(proof).await {
-        Err(Failure::Lock(LockError::NotEnabled)) => Ok(()),
-        Err(failure) => Err(mapping::failure(failure)),
-        Ok(_) => Err(ApiError::with(
+    match lock::of_bucket(call).await? {
+        BucketLock::Off => Ok(()),
+        BucketLock::On(_) => Err(ApiError::with(
             Code::InvalidBucketState,
             "A bucket with object lock allows no forced deletion, so nothing was deleted. Delete its versions one by one.",
         )),

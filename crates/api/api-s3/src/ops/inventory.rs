@@ -10,8 +10,8 @@ use crate::address::{clip, parse_bucket};
 use crate::call::Call;
 use crate::error::{ApiError, ApiResult, Code};
 use crate::features::stored;
-use crate::mapping;
 use crate::reply::Reply;
+use crate::{condition_keys, mapping};
 
 const ROOT: &str = "InventoryConfiguration";
 const BUCKET_ARN: &str = "arn:aws:s3:::";
@@ -19,8 +19,13 @@ const DOCUMENT_MAX_BYTES: usize = 16 << 10;
 const TARGET_PREFIX_MAX_BYTES: usize = 768;
 
 pub(super) async fn put(mut call: Call) -> ApiResult<Reply> {
-    let proof = call.may_bucket::<PutInventoryConfiguration>().await?;
+    let early = call.may_bucket_early::<PutInventoryConfiguration>().await?;
     let config = read(&*strict_document::read(&mut call, ROOT, DOCUMENT_MAX_BYTES).await?)?;
+    call.late_keys = Some(condition_keys::of_inventory(&config.fields));
+    let proof = match early {
+        Some(proof) => proof,
+        None => call.may_bucket::<PutInventoryConfiguration>().await?,
+    };
     stored::check_id(id(&call))?;
     if config.id != id(&call) {
         return Err(ApiError::argument(

@@ -5,6 +5,7 @@ use replication::{
 };
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use tenancy::BlockedReplica;
 use types::ErrorKind;
 use types::units::TimeSpan;
 
@@ -319,6 +320,13 @@ impl HealthCheck for LinkCheck {
         }
         shorten(&mut found.problems, "replicate");
         shorten(&mut found.notes, "replicate");
+        // Any tenant can cause these, so they leave the status alone. The sending site is degraded.
+        let blocked = self.0.gate.blocked_replicas(now).await.ok()?;
+        for BlockedReplica { bucket, sender, action, statement } in blocked {
+            found.notes.push(format!(
+                "the bucket {bucket} refuses replicas from {sender}, because {statement} denies {action}: exempt the sender inside that Deny"
+            ));
+        }
         let count = |is_so: &dyn Fn(&LinkInfo) -> bool| {
             all.iter().filter(|link| is_so(link)).count() as u64
         };

@@ -11,6 +11,7 @@ use tenancy::Authorized;
 use tenancy::action::{
     BypassGovernanceRetention, GetBucketObjectLockConfiguration, GetObjectLegalHold,
     GetObjectRetention, PutBucketObjectLockConfiguration, PutObjectLegalHold, PutObjectRetention,
+    ReadOwnSettings,
 };
 use types::{ErrorKind, UnixMillis};
 
@@ -222,6 +223,19 @@ impl Engine {
     pub async fn lock_configuration(
         &self,
         proof: Authorized<GetBucketObjectLockConfiguration>,
+    ) -> Result<Option<DefaultRetention>, Failure> {
+        let bucket = self.read_bucket(Home::of(proof.into_resource().id)).await?;
+        bucket.require_lock().map(|()| bucket.flags.default_retention)
+    }
+
+    /// [`Self::lock_configuration`] for the server, which applies it to every caller.
+    ///
+    /// # Errors
+    /// [`LockError::NotEnabled`], or the store's error.
+    #[runtime::boxed]
+    pub async fn own_lock_configuration(
+        &self,
+        proof: Authorized<ReadOwnSettings>,
     ) -> Result<Option<DefaultRetention>, Failure> {
         let bucket = self.read_bucket(Home::of(proof.into_resource().id)).await?;
         bucket.require_lock().map(|()| bucket.flags.default_retention)

@@ -192,17 +192,15 @@ impl Engine {
         .await
     }
 
-    /// Stores another site's delete marker. If the key has it already, `toggles` removes it: MinIO sends the same
-    /// request for both.
+    /// Stores another site's delete marker.
     ///
     /// # Errors
-    /// [`Failure`].
+    /// [`ReplicaError::Stored`] if the key has it already, or another [`Failure`].
     #[runtime::boxed]
     pub async fn mark_replica(
         &self,
         proof: Authorized<ReplicateDelete>,
         source: &ReplicaSource,
-        toggles: bool,
     ) -> Result<DeleteOutcome, Failure> {
         self.require_format_3(FEATURE).await?;
         let (target, (last_modified, version, lineage)) =
@@ -223,15 +221,9 @@ impl Engine {
                     )?;
                     (*ledger, DeleteOutcome::Marked(source.name))
                 }
-                Ok(Some(ReplicaPlace::Taken(bucket, stored))) => match stored.version {
+                Ok(Some(ReplicaPlace::Taken(_, stored))) => match stored.version {
                     Version::Object(_) => return Err(ReplicaError::Differs.into()),
-                    Version::Marker(_) if !toggles => {
-                        return Ok(Some(DeleteOutcome::Marked(source.name)));
-                    }
-                    Version::Marker(_) => {
-                        self.plan_removal(place, &bucket, &stored, false, ChangeCause::Replica)
-                            .await?
-                    }
+                    Version::Marker(_) => return Err(ReplicaError::Stored.into()),
                 },
                 Ok(None) => return Ok(None),
                 Err(Failure::Replica(ReplicaError::Removed)) => {
