@@ -21,6 +21,14 @@ pub enum ReplicationError {
     /// The bucket has a target of this name.
     #[error("the bucket has a target {0}: choose another --name, or change it with --replace")]
     Exists(String),
+    /// A tenant's rule asks for more than the operator allows.
+    #[error("a rule exceeds the option `{option}` of the target {target}")]
+    OverLimit {
+        /// The target's name.
+        target: String,
+        /// The option of `replicate add`.
+        option: String,
+    },
     /// The key can be neither sealed nor opened.
     #[error(
         "this machine lacks the keyring, which encrypts the target's key: see `undercroft status`"
@@ -44,6 +52,7 @@ impl ReplicationError {
             Self::Invalid(_) | Self::Target(..) | Self::Rules(_) => ErrorKind::Invalid,
             Self::NoBucket(_) | Self::NoTarget(..) => ErrorKind::NotFound,
             Self::Exists(_) => ErrorKind::Conflict,
+            Self::OverLimit { .. } => ErrorKind::Denied,
             Self::NoKeyring => ErrorKind::Unavailable,
             Self::Engine(failure) => failure.kind(),
         }

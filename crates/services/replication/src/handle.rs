@@ -13,6 +13,7 @@ use tenancy::{Authorized, Gate, Keychain, Refusal};
 use types::{BucketId, BucketName};
 
 use crate::error::ReplicationError;
+use crate::limits::TargetLimits;
 use crate::setup::TargetSetup;
 use crate::target::{ReplicationTarget, TargetKind, split_url};
 use s3_client::pace::BANDWIDTH_MIN;
@@ -72,7 +73,7 @@ pub struct RuleOptions {
 }
 
 impl RuleOptions {
-    fn apply(&self, all: &mut ReplicationRules, name: &str) {
+    fn apply(&self, all: &mut ReplicationRules, name: &str, limits: &TargetLimits) {
         if !all.rules.iter().any(|rule| rule.destination == name) {
             let highest = all.rules.iter().filter_map(|old| old.priority).max().unwrap_or_default();
             all.rules.push(ReplicationRule {
@@ -81,8 +82,9 @@ impl RuleOptions {
                 priority: Some(highest.saturating_add(1)),
                 destination: name.to_owned(),
                 markers: Some(true),
-                deletes: Some(true),
-                existing: Some(true),
+                prefix: limits.prefix.clone(),
+                deletes: Some(limits.keeps_deleted != Some(true)),
+                existing: Some(!limits.only_new),
                 replica_changes: Some(true),
                 ..ReplicationRule::default()
             });
@@ -105,7 +107,7 @@ impl LinkStatus {
     pub fn rules(&self) -> Vec<ReplicationRule> {
         let spec = self.progress.as_ref().map(|it| it.subscription.spec.clone());
         let rules = spec.and_then(|spec| serde_json::from_value::<ReplicationRules>(spec).ok());
-        rules.unwrap_or_default().rules
+        self.target.limits.enforce(rules.unwrap_or_default()).rules
     }
 }
 
@@ -144,10 +146,13 @@ impl Replication {
         let same = former.as_ref().map(|it| &it.target).filter(|it| it.url == url);
         let region = new.region.as_deref().or(same.map(|it| &*it.region));
         let region = region.unwrap_or(self.engine.region()).to_owned();
+        let limits = TargetLimits::new(&new.options, former.as_ref().map(|it| &it.target.limits));
         let prefix =
             new.options.prefix.clone().or_else(|| Some(former.as_ref()?.rules().pop()?.prefix));
-        let (client, prefix) =
-            (&self.client(&url, &region, new.key.clone())?, &prefix.unwrap_or_default());
+        let (client, prefix) = (
+            &self.client(&url, &region, new.key.clone())?,
+            &prefix.unwrap_or_else(|| limits.prefix.clone()),
+        );
         let setup = TargetSetup { client, source: bucket_id, has_lock, region: &region, prefix };
         let (kind, is_created) = Box::pin(setup.run(new.kind.or(same.map(|it| it.kind)))).await?;
         let bandwidth = new.bandwidth.or(former.as_ref().and_then(|it| it.target.bandwidth));
@@ -163,12 +168,13 @@ impl Replication {
             region,
             kind,
             bandwidth: bandwidth.filter(|limit| *limit > 0),
+            limits,
             sealed_secret: String::new(),
         };
         self.engine.prepare_replication(&source, true).await?;
         self.store_target(&target, &new.key).await?;
         let edit = |all: &mut ReplicationRules| {
-            new.options.apply(all, &target.name);
+            new.options.apply(all, &target.name, &target.limits);
             all.validate().map_err(ReplicationError::from)
         };
         Box::pin(self.engine.change_replication_rules(&source, edit)).await?;

@@ -8,6 +8,7 @@
 
 mod error;
 mod handle;
+mod limits;
 mod link;
 
 mod rescan;

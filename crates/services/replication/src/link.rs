@@ -73,7 +73,7 @@ impl Replication {
     ) -> Result<OpenLink, ReplicationError> {
         let missing = || ReplicationError::NoTarget(bucket.to_owned(), name.to_owned());
         let (target, target_read) = self.find_target(id, name).await?.ok_or_else(missing)?;
-        let rules = serde_json::from_value(rules.clone());
+        let rules = serde_json::from_value(rules.clone()).map(|it| target.limits.enforce(it));
         let clock = self.feeds.runtime.clock.clone();
         Ok(OpenLink {
             engine: self.engine.clone(),

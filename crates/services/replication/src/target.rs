@@ -14,6 +14,7 @@ use types::{BucketId, BucketName, Revision};
 
 use crate::error::ReplicationError;
 use crate::handle::Replication;
+use crate::limits::TargetLimits;
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(60);
 
@@ -34,6 +35,8 @@ pub struct ReplicationTarget {
     pub kind: TargetKind,
     /// The most bytes a second.
     pub bandwidth: Option<u64>,
+    #[serde(default)]
+    pub(crate) limits: TargetLimits,
     /// The key's id, a colon and its secret. `host` reseals the field of this name in a rotation of the keyring.
     pub(crate) sealed_secret: String,
 }
@@ -91,16 +94,6 @@ impl Replication {
         name: &str,
     ) -> Result<Option<(ReplicationTarget, Revision)>, ReplicationError> {
         Ok(control::read(&*self.feeds.kv, &ReplicationTarget::key(bucket, name)?).await?)
-    }
-
-    /// Whether the operator has given a bucket a target of this name.
-    ///
-    /// # Errors
-    /// Those of the store.
-    #[runtime::boxed]
-    pub async fn has_target(&self, bucket: BucketId, name: &str) -> Result<bool, KvError> {
-        let Ok(key) = ReplicationTarget::key(bucket, name) else { return Ok(false) };
-        Ok(self.feeds.kv.get(&key).await?.is_some())
     }
 
     pub(crate) fn client(

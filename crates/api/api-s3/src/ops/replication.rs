@@ -4,7 +4,7 @@
 use bucket_rules::{ReplicationRule, ReplicationRules};
 use http::StatusCode;
 use objects::Failure;
-use tenancy::Authorized;
+use replication::ReplicationError;
 use tenancy::action::{GetReplicationConfiguration, PutReplicationConfiguration};
 use xml::{Element, Writer};
 
@@ -19,8 +19,14 @@ use crate::xml_shape::ElementShape;
 
 const DOCUMENT_MAX_BYTES: usize = 64 << 10;
 const ARN: &str = "arn:aws:s3:::";
-const UNBUILT: [&str; 4] =
-    ["Account", "AccessControlTranslation", "EncryptionConfiguration", "ReplicationTime"];
+const UNBUILT: [&str; 6] = [
+    "Account",
+    "AccessControlTranslation",
+    "EncryptionConfiguration",
+    "ReplicationTime",
+    "EventThreshold",
+    "Not",
+];
 
 const STATUS: ElementShape = ElementShape::required("Status", Word(&["Enabled", "Disabled"]));
 const SWITCH: ElementContent = Fields(&[STATUS]);
@@ -91,38 +97,40 @@ pub(super) async fn put_rules(mut call: Call) -> ApiResult<Reply> {
         rules: rules.collect::<ApiResult<_>>()?,
     };
     rules.validate().map_err(mapping::rule_fault)?;
-    for name in
-        std::collections::BTreeSet::from_iter(rules.rules.iter().map(|rule| &rule.destination))
-    {
-        let exists = call.feeds()?.replication.has_target(proof.resource().id, name).await;
-        if !exists.map_err(|error| mapping::failure(error.into()))? {
-            let message = format!(
-                "The bucket has no target {}. An operator adds one, with its address and key: `undercroft replicate add`.",
-                clip(name)
-            );
-            return Err(ApiError::with(Code::InvalidRequest, message));
-        }
-    }
-    store(&call, &proof, rules).await.map(|()| Reply::empty(StatusCode::OK))
+    call.feeds()?.replication.set_rules(&proof, &rules).await.map_err(refusal)?;
+    Ok(Reply::empty(StatusCode::OK))
 }
 
 pub(super) async fn delete_rules(call: Call) -> ApiResult<Reply> {
     let proof = call.may_bucket::<PutReplicationConfiguration>().await?;
-    store(&call, &proof, ReplicationRules::default())
-        .await
-        .map(|()| Reply::empty(StatusCode::NO_CONTENT))
-}
-
-async fn store(
-    call: &Call,
-    proof: &Authorized<PutReplicationConfiguration>,
-    new: ReplicationRules,
-) -> ApiResult<()> {
-    let replace = |rules: &mut ReplicationRules| {
-        rules.clone_from(&new);
+    let clear = |rules: &mut ReplicationRules| {
+        *rules = ReplicationRules::default();
         Ok::<_, Failure>(())
     };
-    Box::pin(call.engine().change_replication_rules(proof, replace)).await.map_err(mapping::failure)
+    Box::pin(call.engine().change_replication_rules(&proof, clear))
+        .await
+        .map_err(mapping::failure)?;
+    Ok(Reply::empty(StatusCode::NO_CONTENT))
+}
+
+fn refusal(error: ReplicationError) -> ApiError {
+    match error {
+        ReplicationError::NoTarget(_, name) => {
+            let message = format!(
+                "The bucket has no target {}. An operator adds one, with its address and key: `undercroft replicate add`.",
+                clip(&name)
+            );
+            ApiError::with(Code::InvalidRequest, message)
+        }
+        ReplicationError::OverLimit { .. } => {
+            let message = format!(
+                "The rules are unchanged: {error}. Only an operator can lift it, with `undercroft replicate add --replace`."
+            );
+            ApiError::with(Code::AccessDenied, message)
+        }
+        ReplicationError::Engine(failure) => mapping::failure(failure),
+        other => mapping::of_kind(other.kind()),
+    }
 }
 
 /// The first element of this name, at any depth.

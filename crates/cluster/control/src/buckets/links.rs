@@ -298,7 +298,7 @@ impl HealthCheck for LinkCheck {
     async fn findings(&self) -> Option<Findings> {
         let (all, now) = (list(&self.0).await.ok()?, self.0.feeds.runtime.clock.now());
         let mut found = Findings::default();
-        for LinkInfo { bucket, url, backlog, scanned, failed, last_failure, .. } in &all {
+        for LinkInfo { bucket, url, state, backlog, scanned, failed, last_failure, .. } in &all {
             let (link, pending) =
                 (format!("the replication of {bucket} to {url}"), backlog.pending);
             if let Some(cause) = backlog.lasting_error(now) {
@@ -310,6 +310,10 @@ impl HealthCheck for LinkCheck {
                 ));
             } else if let Some(scanned) = scanned {
                 found.notes.push(format!("{link} resyncs, and has passed {scanned} versions"));
+            } else if state == "unused" {
+                found.notes.push(format!(
+"{link} sends nothing, because the tenant has removed or disabled its rules: restore them, or run `undercroft replicate remove {bucket}`"
+));
             }
             // Any tenant can write a version that cannot be sent, so this leaves the status alone.
             if let Some(last) = last_failure {
