@@ -92,6 +92,7 @@ impl VersionDetails {
             checksum: CHECKSUMS.into_iter().find_map(checksum),
         };
         all.retain(|name, _| HEADERS.contains(&name.as_str()) || name.starts_with(USER_PREFIX));
+        all.retain(|name, value| !s3_client::is_unpack_order(name, value));
         details.headers = all;
         details
     }
@@ -167,6 +168,14 @@ fn decoded(value: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_order_to_unpack_is_not_copied() {
+        for (value, copied) in [("true", 0), ("untrue", 0), ("false", 1)] {
+            let pairs = [("X-Amz-Meta-Snowball-Auto-Extract", value.as_bytes())];
+            assert_eq!(VersionDetails::of(pairs.into_iter()).headers.len(), copied, "{value}");
+        }
+    }
 
     #[test]
     fn metadata_is_compared_without_its_encoding() {

@@ -56,6 +56,14 @@ pub enum S3Error {
     Malformed,
 }
 
+/// Whether MinIO takes this header of user metadata as an order to unpack the body. A copy must leave it out, or the
+/// writer of one object could write any key of the target with the copier's rights.
+pub fn is_unpack_order(name: &str, value: &[u8]) -> bool {
+    name.eq_ignore_ascii_case("x-amz-meta-snowball-auto-extract")
+        && !value.is_empty()
+        && !value.eq_ignore_ascii_case(b"false")
+}
+
 impl S3Error {
     /// The status of a refusal.
     pub fn status(&self) -> Option<u16> {

@@ -93,6 +93,7 @@ pub(crate) fn with_metadata(
     }
     let user =
         headers.user.iter().map(|(name, value)| (format!("x-amz-meta-{name}"), value.clone()));
+    let user = user.filter(|(name, value)| !s3_client::is_unpack_order(name, value.as_bytes()));
     let (retention, facts) = (object.lock.retention, object.replication);
     let changed_at = |at: UnixMillis| (kind != TargetKind::S3 && at.0 > 0).then(|| date_text(at));
     let others = [

@@ -178,6 +178,8 @@ fn headers_of(call: &Call, key: &ObjectKey, entry: &ArchiveEntry) -> HeaderMap {
             headers.insert(name, metadata_value(value));
         }
     }
+    // A client that copies the object with its metadata would make the next server unpack it.
+    headers.remove(EXTRACT);
     headers
 }
 
