@@ -88,12 +88,17 @@ pub(crate) fn not_found() -> ApiError {
 /// Objects and lists in each other that are read of a body. Each of the 32 levels that a value may have takes two, and some lie around it.
 const LEVELS_MAX: usize = 100;
 
-/// What a body asks for.
-pub(crate) fn read<T: DeserializeOwned>(body: &[u8]) -> ApiResult<T> {
-    // A list could be taken for the members of a request, in their order.
+/// Refuses a list, which the parser would take for the members of a request in their order.
+pub(crate) fn require_object(body: &[u8]) -> ApiResult<()> {
     if body.trim_ascii_start().first() != Some(&b'{') {
         return Err(ApiError::new(Code::Serialization, "The body is no JSON object"));
     }
+    Ok(())
+}
+
+/// What a body asks for.
+pub(crate) fn read<T: DeserializeOwned>(body: &[u8]) -> ApiResult<T> {
+    require_object(body)?;
     let asked = serde_json::from_slice(body).or_else(|error| match shallow(body) {
         Some(shallow) => serde_json::from_slice(&shallow),
         None => Err(error),

@@ -15,6 +15,7 @@ pub mod fuzzing;
 mod identity;
 mod item_lines;
 mod mapping;
+mod members;
 mod names;
 mod ops;
 mod parameters;

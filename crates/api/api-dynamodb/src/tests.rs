@@ -23,6 +23,7 @@ use types::{AccessKeyId, AccountId, BatchId, SessionId, UnixMillis};
 use crate::{Config, Limits, Service};
 
 mod denied;
+mod members;
 mod programs;
 
 const REGION: &str = "eu-west-1";

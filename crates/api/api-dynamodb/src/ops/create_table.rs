@@ -21,7 +21,8 @@ use crate::names::NamedTable;
 use crate::validation::Breaches;
 use crate::wire::stream;
 use crate::wire::{
-    MANAGED_KEY, RawOnDemand, RawTable, RawThroughput, billing, billing_mode, describe, table_class,
+    MANAGED_KEY, RawAttribute, RawIndex, RawKey, RawOnDemand, RawTable, RawThroughput, billing,
+    billing_mode, describe, table_class,
 };
 use crate::{mapping, names};
 
@@ -29,8 +30,10 @@ use crate::{mapping, names};
 #[serde(rename_all = "PascalCase", default)]
 pub(super) struct Request {
     table_name: Option<String>,
-    #[serde(flatten)]
-    table: RawTable,
+    attribute_definitions: Vec<RawAttribute>,
+    key_schema: Vec<RawKey>,
+    local_secondary_indexes: Option<Vec<RawIndex>>,
+    global_secondary_indexes: Option<Vec<RawIndex>>,
     billing_mode: Option<String>,
     table_class: Option<String>,
     provisioned_throughput: Option<RawThroughput>,
@@ -79,9 +82,9 @@ pub(super) struct Encryption {
 impl Encryption {
     /// Whether it is to be told that items are sealed. They are in any case, under keys of the cluster's own and no others.
     pub(super) fn read(&self) -> ApiResult<bool> {
-        match self.key.as_deref().map(|id| id.split_once('/')) {
+        match self.key.as_deref().filter(|id| !id.is_empty()).map(|id| id.split_once('/')) {
             None | Some(Some((_, MANAGED_KEY))) => Ok(self.enabled),
-            Some(_) => Err(unbuilt("Encryption under a key of the KMS")),
+            Some(_) => Err(unbuilt("Encryption under a key of the KMS (KMSMasterKeyId)")),
         }
     }
 }
@@ -108,7 +111,13 @@ pub(super) fn read(
     let name = TableName::new(given).map_err(|_| names::refused(given))?;
     let mut breaches = Breaches::default();
     let is_provisioned = billing_mode(&mut breaches, request.billing_mode.as_deref());
-    let asked = request.table.asked(&mut breaches);
+    let table = RawTable {
+        attribute_definitions: &request.attribute_definitions,
+        key_schema: &request.key_schema,
+        local_secondary_indexes: request.local_secondary_indexes.as_deref(),
+        global_secondary_indexes: request.global_secondary_indexes.as_deref(),
+    };
+    let asked = table.asked(&mut breaches);
     let is_infrequent = table_class(&mut breaches, request.table_class.as_deref());
     if let Some(throughput) = request.provisioned_throughput {
         throughput.check(&mut breaches);
@@ -119,7 +128,7 @@ pub(super) fn read(
     let tells_sealing = request.encryption.as_ref().map(Encryption::read).transpose()?;
     let billing = billing(is_provisioned.unwrap_or(true), request.provisioned_throughput)?;
     let on_demand = request.on_demand_throughput.map(RawOnDemand::read).transpose()?;
-    let index_on_demand_limits = request.table.index_on_demand_limits()?;
+    let index_on_demand_limits = table.index_on_demand_limits()?;
     let is_limited = on_demand.is_some() || !index_on_demand_limits.is_empty();
     if is_limited && billing != Billing::OnDemand {
         return Err(ApiError::invalid(UpdateTableError::NotOnDemand));
@@ -130,7 +139,7 @@ pub(super) fn read(
         index_on_demand_limits,
         index_throughput: match billing {
             Billing::OnDemand => BTreeMap::new(),
-            Billing::Provisioned(_) => request.table.index_throughput()?,
+            Billing::Provisioned(_) => table.index_throughput()?,
         },
         is_infrequent: is_infrequent.unwrap_or_default(),
         tells_sealing: tells_sealing.unwrap_or_default(),

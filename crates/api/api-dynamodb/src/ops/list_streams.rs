@@ -37,7 +37,13 @@ pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
         Some(given) => {
             let named = call.table(Some(given))?;
             let table = call.own_table(&named).await?;
-            (vec![(named.name, table.settings.streams.clone())], false)
+            let mut streams = table.settings.streams.clone();
+            // A label is a date, so labels sort as the streams do.
+            let last_label = start.and_then(|arn| arn.rsplit('/').next());
+            streams.retain(|stream| Some(label(stream).as_str()) > last_label);
+            let has_more = streams.len() > max;
+            streams.truncate(max);
+            (vec![(named.name, streams)], has_more)
         }
         None => {
             // A table has few streams, and they are told together: so a page ends with one of its tables.

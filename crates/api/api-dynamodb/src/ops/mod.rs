@@ -35,10 +35,12 @@ mod writing;
 use std::future::ready;
 
 use futures::future::BoxFuture;
+use serde::de::DeserializeOwned;
 
 use self::recovery::{backups, files, restores};
 use crate::call::{Call, read};
 use crate::error::{ApiError, ApiResult, Code};
+use crate::members::read_all;
 use crate::validation::{Breaches, quoted};
 
 /// What DynamoDB has and this server has not.
@@ -75,15 +77,20 @@ pub(crate) fn reply_bytes(operation: &str) -> usize {
     }
 }
 
+/// Parses a body, and drops the members that `T` does not have.
+fn read_known<T: DeserializeOwned>(_operation: &str, body: &[u8]) -> ApiResult<T> {
+    read(body)
+}
+
 macro_rules! operations {
-    ($($name:ident: $module:ident::$run:ident;)*) => {
+    ($($read:ident { $($name:ident: $module:ident::$run:ident;)* })*) => {
         /// Every operation that is built.
-        pub const OPERATIONS: &[&str] = &[$(stringify!($name)),*];
+        pub const OPERATIONS: &[&str] = &[$($(stringify!($name),)*)*];
 
         /// The name of an operation that is built, for metrics: it lives as long as the program.
         pub(crate) fn name(operation: &str) -> Option<&'static str> {
             match operation {
-                $(stringify!($name) => Some(stringify!($name)),)*
+                $($(stringify!($name) => Some(stringify!($name)),)*)*
                 _ => None,
             }
         }
@@ -91,9 +98,11 @@ macro_rules! operations {
         /// Does what is asked for, and gives the body of the reply.
         pub(crate) fn run<'a>(call: &'a Call, operation: &str) -> BoxFuture<'a, ApiResult<Vec<u8>>> {
             let refused = match operation {
-                $(stringify!($name) => {
-                    return Box::pin(async { $module::$run(call, read(&call.body)?).await });
-                })*
+                $($(stringify!($name) => {
+                    return Box::pin(async {
+                        $module::$run(call, $read(stringify!($name), &call.body)?).await
+                    });
+                })*)*
                 _ if UNBUILT.contains(&operation) => unbuilt(operation),
                 _ => ApiError::new(Code::UnknownOperation, ""),
             };
@@ -103,59 +112,65 @@ macro_rules! operations {
 }
 
 operations! {
-    BatchExecuteStatement: batch_execute_statement::run;
-    BatchGetItem: batch_get_item::run;
-    BatchWriteItem: batch_write_item::run;
-    CreateBackup: backups::create;
-    CreateTable: create_table::run;
-    DeleteBackup: backups::delete;
-    DeleteItem: delete_item::run;
-    DeleteResourcePolicy: resource_policy::delete;
-    DeleteTable: delete_table::run;
-    DescribeBackup: backups::describe_backup;
-    DescribeContinuousBackups: backups::describe_recovery;
-    DescribeContributorInsights: absent::insights_of;
-    DescribeEndpoints: account::endpoints;
-    DescribeExport: files::describe_export;
-    DescribeGlobalTable: absent::global_table;
-    DescribeGlobalTableSettings: absent::global_table_settings;
-    DescribeImport: files::describe_import;
-    DescribeKinesisStreamingDestination: absent::destinations;
-    DescribeLimits: account::limits;
-    DescribeStream: describe_stream::run;
-    DescribeTable: describe_table::run;
-    DescribeTimeToLive: time_to_live::describe;
-    ExecuteStatement: execute_statement::run;
-    ExecuteTransaction: execute_transaction::run;
-    ExportTableToPointInTime: files::export;
-    GetItem: get_item::run;
-    GetRecords: get_records::run;
-    GetResourcePolicy: resource_policy::get;
-    GetShardIterator: get_shard_iterator::run;
-    ImportTable: files::import;
-    ListBackups: backups::list;
-    ListBulkOperations: absent::bulk_operations;
-    ListContributorInsights: absent::insights;
-    ListExports: files::list_exports;
-    ListGlobalTables: absent::global_tables;
-    ListImports: files::list_imports;
-    ListStreams: list_streams::run;
-    ListTables: list_tables::run;
-    ListTagsOfResource: tags::list;
-    PutItem: put_item::run;
-    PutResourcePolicy: resource_policy::put;
-    Query: query::run;
-    RestoreTableFromBackup: restores::from_backup;
-    RestoreTableToPointInTime: restores::to_time;
-    Scan: scan::run;
-    TagResource: tags::tag;
-    TransactGetItems: transact_get_items::run;
-    TransactWriteItems: transact_write_items::run;
-    UntagResource: tags::untag;
-    UpdateContinuousBackups: backups::update_recovery;
-    UpdateItem: update_item::run;
-    UpdateTable: update_table::run;
-    UpdateTimeToLive: time_to_live::update;
+    // These are the frequent requests, and a search for unread members would copy the name of each attribute. The
+    // test that walks AWS's models shows that they read every member.
+    read_known {
+        BatchExecuteStatement: batch_execute_statement::run;
+        BatchGetItem: batch_get_item::run;
+        BatchWriteItem: batch_write_item::run;
+        DeleteItem: delete_item::run;
+        ExecuteStatement: execute_statement::run;
+        ExecuteTransaction: execute_transaction::run;
+        GetItem: get_item::run;
+        GetRecords: get_records::run;
+        PutItem: put_item::run;
+        Query: query::run;
+        Scan: scan::run;
+        TransactGetItems: transact_get_items::run;
+        TransactWriteItems: transact_write_items::run;
+        UpdateItem: update_item::run;
+    }
+    read_all {
+        CreateBackup: backups::create;
+        CreateTable: create_table::run;
+        DeleteBackup: backups::delete;
+        DeleteResourcePolicy: resource_policy::delete;
+        DeleteTable: delete_table::run;
+        DescribeBackup: backups::describe_backup;
+        DescribeContinuousBackups: backups::describe_recovery;
+        DescribeContributorInsights: absent::insights_of;
+        DescribeEndpoints: account::endpoints;
+        DescribeExport: files::describe_export;
+        DescribeGlobalTable: absent::global_table;
+        DescribeGlobalTableSettings: absent::global_table_settings;
+        DescribeImport: files::describe_import;
+        DescribeKinesisStreamingDestination: absent::destinations;
+        DescribeLimits: account::limits;
+        DescribeStream: describe_stream::run;
+        DescribeTable: describe_table::run;
+        DescribeTimeToLive: time_to_live::describe;
+        ExportTableToPointInTime: files::export;
+        GetResourcePolicy: resource_policy::get;
+        GetShardIterator: get_shard_iterator::run;
+        ImportTable: files::import;
+        ListBackups: backups::list;
+        ListBulkOperations: absent::bulk_operations;
+        ListContributorInsights: absent::insights;
+        ListExports: files::list_exports;
+        ListGlobalTables: absent::global_tables;
+        ListImports: files::list_imports;
+        ListStreams: list_streams::run;
+        ListTables: list_tables::run;
+        ListTagsOfResource: tags::list;
+        PutResourcePolicy: resource_policy::put;
+        RestoreTableFromBackup: restores::from_backup;
+        RestoreTableToPointInTime: restores::to_time;
+        TagResource: tags::tag;
+        UntagResource: tags::untag;
+        UpdateContinuousBackups: backups::update_recovery;
+        UpdateTable: update_table::run;
+        UpdateTimeToLive: time_to_live::update;
+    }
 }
 
 /// Most parts of a transaction.

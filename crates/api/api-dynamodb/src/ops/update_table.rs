@@ -4,13 +4,11 @@
 use std::collections::BTreeMap;
 
 use serde::Deserialize;
-use serde::de::IgnoredAny;
 use serde_json::json;
 use tables::UpdateTableError;
 use tables::settings::{Changes, IndexChange, OnDemandChange};
 
 use super::create_table::{Encryption, StreamSpecification};
-use super::unbuilt;
 use crate::call::{Call, write};
 use crate::error::{ApiError, ApiResult, Code};
 use crate::mapping;
@@ -34,7 +32,6 @@ pub(super) struct Request {
     stream_specification: Option<StreamSpecification>,
     #[serde(rename = "SSESpecification")]
     encryption: Option<Encryption>,
-    replica_updates: Option<IgnoredAny>,
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -71,9 +68,6 @@ pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
     let index = index_change(&mut breaches, &updates, &request.attribute_definitions);
     let stream = request.stream_specification.map(|stream| stream.read(&mut breaches));
     breaches.finish()?;
-    if request.replica_updates.is_some() {
-        return Err(unbuilt("Changing how a table is replicated"));
-    }
     let on_demand = request.on_demand_throughput.map(RawOnDemand::read).transpose()?;
     let changes = Changes {
         on_demand_limit: on_demand.unwrap_or_default(),
@@ -107,6 +101,11 @@ fn index_change(
     updates: &[IndexUpdate],
     attributes: &[RawAttribute],
 ) -> ApiResult<Option<IndexChange>> {
+    if updates.iter().any(|update| update.create.is_some() && update.delete.is_some()) {
+        return Err(ApiError::invalid(
+            "One or more parameter values were invalid: An entry of GlobalSecondaryIndexUpdates cannot have both Create and Delete",
+        ));
+    }
     let change = |update: &IndexUpdate| match (&update.create, &update.delete) {
         (Some(index), _) => Some(index.added(breaches, attributes)),
         (None, Some(index)) => Some(IndexChange::Remove(index.index_name.clone())),

@@ -9,7 +9,7 @@ use serde::{Deserialize, Deserializer};
 
 pub(crate) use capacity::{Consumed, Detail};
 pub(crate) use table::{
-    MANAGED_KEY, RawAttribute, RawIndex, RawOnDemand, RawTable, RawThroughput, billing,
+    MANAGED_KEY, RawAttribute, RawIndex, RawKey, RawOnDemand, RawTable, RawThroughput, billing,
     billing_mode, describe, key_schema, table_class,
 };
 pub(crate) use value::{Raw, RawError, RawItem, Shown, Text, text, to_batch_item, to_item};

@@ -1,7 +1,7 @@
 //! What tables are, as they are asked for and described.
 //! <https://docs.aws.amazon.com/amazondynamodb/latest/APIReference/API_TableDescription.html>
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -118,14 +118,12 @@ pub(crate) struct RawIndex {
     on_demand_throughput: Option<RawOnDemand>,
 }
 
-/// What is asked for, as far as its parts are known.
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-pub(crate) struct RawTable {
-    attribute_definitions: Vec<RawAttribute>,
-    key_schema: Vec<RawKey>,
-    local_secondary_indexes: Option<Vec<RawIndex>>,
-    global_secondary_indexes: Option<Vec<RawIndex>>,
+/// The keys and indexes in a request for a table.
+pub(crate) struct RawTable<'a> {
+    pub(crate) attribute_definitions: &'a [RawAttribute],
+    pub(crate) key_schema: &'a [RawKey],
+    pub(crate) local_secondary_indexes: Option<&'a [RawIndex]>,
+    pub(crate) global_secondary_indexes: Option<&'a [RawIndex]>,
 }
 
 fn keys(breaches: &mut Breaches, at: &str, raw: &[RawKey], most: usize) -> KeySchema {
@@ -149,10 +147,10 @@ fn keys(breaches: &mut Breaches, at: &str, raw: &[RawKey], most: usize) -> KeySc
 fn indexes(
     breaches: &mut Breaches,
     at: &str,
-    raw: Option<&Vec<RawIndex>>,
+    raw: Option<&[RawIndex]>,
     most_keys: usize,
 ) -> Option<Vec<IndexSpec>> {
-    breaches.at_most(at, raw.map_or(0, Vec::len), LIST_MAX);
+    breaches.at_most(at, raw.unwrap_or_default().len(), LIST_MAX);
     let index = |(number, raw): (usize, &RawIndex)| {
         raw.asked(breaches, &format!("{at}.{}.member", number + 1), most_keys)
     };
@@ -194,6 +192,31 @@ impl RawIndex {
         IndexChange::Add { index, attributes: attributes(breaches, raw) }
     }
 
+    /// Whether it has the name of `index`.
+    pub(crate) fn names(&self, index: &Index) -> bool {
+        self.index_name.as_ref() == Some(&index.name)
+    }
+
+    /// The member that asks for other keys or attributes than `index` has. An absent member asks for no change.
+    pub(crate) fn differing_member(&self, index: &Index) -> Option<&'static str> {
+        let keys = self.key_schema.iter();
+        let keys =
+            keys.map(|key| json!({ "AttributeName": key.attribute_name, "KeyType": key.key_type }));
+        if !self.key_schema.is_empty() && keys.ne(key_schema(&index.keys)) {
+            return Some("KeySchema");
+        }
+        let names: BTreeSet<&String> =
+            self.projection.non_key_attributes.iter().flatten().collect();
+        let is_same = match (self.projection.projection_type.as_deref(), &index.projected) {
+            (Some("INCLUDE"), Projected::Include(own)) => own.iter().eq(names),
+            (None, _)
+            | (Some("ALL"), Projected::All)
+            | (Some("KEYS_ONLY"), Projected::KeysOnly) => names.is_empty(),
+            _ => false,
+        };
+        (!is_same).then_some("Projection")
+    }
+
     /// How much it may be used, if that is said.
     pub(crate) fn throughput(&self) -> Option<(String, Throughput)> {
         Some((self.index_name.clone()?, self.provisioned_throughput?.read()?))
@@ -206,23 +229,23 @@ impl RawIndex {
     }
 }
 
-impl RawTable {
+impl RawTable<'_> {
     /// What the engine is asked for, when nothing breaches the model.
     pub(crate) fn asked(&self, breaches: &mut Breaches) -> TableSpec {
         // AWS tells what is wrong with global indexes before what is wrong with local ones.
         TableSpec {
-            attributes: attributes(breaches, &self.attribute_definitions),
-            keys: keys(breaches, "keySchema", &self.key_schema, KEY_ATTRIBUTES_MAX),
+            attributes: attributes(breaches, self.attribute_definitions),
+            keys: keys(breaches, "keySchema", self.key_schema, KEY_ATTRIBUTES_MAX),
             global: indexes(
                 breaches,
                 "globalSecondaryIndexes",
-                self.global_secondary_indexes.as_ref(),
+                self.global_secondary_indexes,
                 GLOBAL_KEY_ATTRIBUTES_MAX,
             ),
             local: indexes(
                 breaches,
                 "localSecondaryIndexes",
-                self.local_secondary_indexes.as_ref(),
+                self.local_secondary_indexes,
                 KEY_ATTRIBUTES_MAX,
             ),
         }
@@ -231,7 +254,7 @@ impl RawTable {
     /// How much its global indexes may be used at most where they are billed on demand.
     pub(crate) fn index_on_demand_limits(&self) -> ApiResult<BTreeMap<String, OnDemandLimit>> {
         let mut found = BTreeMap::new();
-        for index in self.global_secondary_indexes.iter().flatten() {
+        for index in self.global_secondary_indexes.unwrap_or_default() {
             found.extend(
                 index
                     .on_demand_limit()?
@@ -244,7 +267,7 @@ impl RawTable {
     /// How much its global indexes may be used.
     pub(crate) fn index_throughput(&self) -> ApiResult<BTreeMap<String, Throughput>> {
         let mut found = BTreeMap::new();
-        for index in self.global_secondary_indexes.iter().flatten() {
+        for index in self.global_secondary_indexes.unwrap_or_default() {
             let throughput = index.provisioned_throughput.and_then(RawThroughput::read);
             let name = index.index_name.clone().unwrap_or_default();
             let throughput = throughput.ok_or_else(|| {

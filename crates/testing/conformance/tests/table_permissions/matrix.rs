@@ -16,15 +16,29 @@ const RECOVERY: [&str; 10] = [
     "UpdateContinuousBackups",
 ];
 
-fn recovery_request(arn: &str, table: &str) -> Json {
+fn recovery_request(operation: &str, arn: &str, table: &str) -> Json {
     let new = format!("{table}-new");
-    json!({
-        "TableName": arn, "TableArn": arn, "SourceTableArn": arn, "TargetTableName": new, "BackupName": "name",
-        "BackupArn": format!("{arn}/backup/1"), "ExportArn": format!("{arn}/export/1"), "ImportArn": format!("{arn}/import/1"),
-        "UseLatestRestorableTime": true, "PointInTimeRecoverySpecification": { "PointInTimeRecoveryEnabled": true },
-        "S3Bucket": "absent", "S3BucketSource": { "S3Bucket": "absent" }, "InputFormat": "CSV",
-        "TableCreationParameters": table_spec(&new, ["p", "s"]),
-    })
+    let backup = format!("{arn}/backup/1");
+    match operation {
+        "CreateBackup" => json!({ "TableName": arn, "BackupName": "name" }),
+        "DeleteBackup" | "DescribeBackup" => json!({ "BackupArn": backup }),
+        "DescribeExport" => json!({ "ExportArn": format!("{arn}/export/1") }),
+        "DescribeImport" => json!({ "ImportArn": format!("{arn}/import/1") }),
+        "ExportTableToPointInTime" => json!({ "TableArn": arn, "S3Bucket": "absent" }),
+        "ImportTable" => json!({
+            "S3BucketSource": { "S3Bucket": "absent" },
+            "InputFormat": "CSV",
+            "TableCreationParameters": table_spec(&new, ["p", "s"]),
+        }),
+        "RestoreTableFromBackup" => json!({ "BackupArn": backup, "TargetTableName": new }),
+        "RestoreTableToPointInTime" => {
+            json!({ "SourceTableArn": arn, "TargetTableName": new, "UseLatestRestorableTime": true })
+        }
+        _ => {
+            let recovery = json!({ "PointInTimeRecoveryEnabled": true });
+            json!({ "TableName": arn, "PointInTimeRecoverySpecification": recovery })
+        }
+    }
 }
 
 impl TablesWorld {
@@ -66,15 +80,14 @@ impl TablesWorld {
             | "ListGlobalTables"
             | "ListContributorInsights"
             | "DescribeLimits"
-            | "DescribeEndpoints"
-            | "DescribeGlobalTable"
-            | "DescribeGlobalTableSettings" => {
+            | "DescribeEndpoints" => return (operation, json!({}), false),
+            "DescribeGlobalTable" | "DescribeGlobalTableSettings" => {
                 return (operation, json!({ "GlobalTableName": "a" }), false);
             }
             _ if RECOVERY.contains(&operation) => {
                 let names_table =
                     operation.ends_with("PointInTime") || !operation.starts_with(['D', 'R', 'I']);
-                return (operation, recovery_request(&arn, table), names_table);
+                return (operation, recovery_request(operation, &arn, table), names_table);
             }
             "TransactGetItems" => ("GetItem", json!({ "TransactItems": [{ "Get": keyed }] })),
             "TransactWriteItems" => ("PutItem", json!({ "TransactItems": [{ "Put": keyed }] })),
@@ -102,14 +115,16 @@ impl TablesWorld {
             "GetShardIterator" => (operation, for_iterator),
             // An iterator names its table as its holder sees it.
             "GetRecords" => return (operation, iterator, false),
-            _ if operation.contains("Resource") => {
-                let tags = [json!({ "Key": "a", "Value": "b" })];
-                (
-                    operation,
-                    json!({ "ResourceArn": arn, "Tags": tags, "TagKeys": ["a"], "Policy": document(policy) }),
-                )
+            "TagResource" => {
+                (operation, json!({ "ResourceArn": arn, "Tags": [{ "Key": "a", "Value": "b" }] }))
             }
-            _ => (operation, keyed),
+            "UntagResource" => (operation, json!({ "ResourceArn": arn, "TagKeys": ["a"] })),
+            "PutResourcePolicy" => {
+                (operation, json!({ "ResourceArn": arn, "Policy": document(policy) }))
+            }
+            _ if operation.contains("Resource") => (operation, json!({ "ResourceArn": arn })),
+            _ if operation.ends_with("Item") => (operation, keyed),
+            _ => (operation, json!({ "TableName": arn })),
         };
         (action, body, true)
     }

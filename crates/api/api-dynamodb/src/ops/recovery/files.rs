@@ -1,9 +1,11 @@
-//! Exports to and imports from the buckets of this cluster. The caller's permissions on the bucket are checked at once.
+//! Exports to and imports from the buckets of this cluster. The caller's permissions are checked at once, and again by
+//! each step.
 
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 use table_backups::{
-    BackupError, BucketFolder, ImportFormat, RestoreTarget, Transfer, TransferKind, TransferStatus,
+    BackupError, BucketFolder, ExportOrder, ImportFormat, ImportOrder, RestoreTarget, Transfer,
+    TransferKind, TransferStatus,
 };
 use tables::CreateError;
 use tables::access::TableAccess;
@@ -12,7 +14,7 @@ use tenancy::action::{
     Action, DescribeExport, DescribeImport, GetObject, ListBucket, ListExports, ListImports,
     PutObject,
 };
-use tenancy::{ObjectRef, Refusal, Requester};
+use tenancy::{Author, BucketRef, ObjectRef, Refusal, Requester};
 use types::BucketName;
 
 use super::{
@@ -43,11 +45,23 @@ pub(in crate::ops) struct Request {
     input_format_options: Option<FormatOptions>,
     s3_bucket_source: Option<BucketSource>,
     table_creation_parameters: Option<create_table::Request>,
-    #[serde(flatten)]
-    target: BucketSource,
+    s3_bucket: Option<String>,
+    s3_bucket_owner: Option<String>,
+    s3_prefix: String,
     #[serde(alias = "PageSize")]
     max_results: Option<i64>,
     next_token: Option<String>,
+}
+
+impl Request {
+    /// The place that an export writes to.
+    fn target(&self) -> BucketSource {
+        BucketSource {
+            s3_bucket: self.s3_bucket.clone(),
+            s3_bucket_owner: self.s3_bucket_owner.clone(),
+            s3_prefix: self.s3_prefix.clone(),
+        }
+    }
 }
 
 #[derive(Debug, Default, Deserialize)]
@@ -86,12 +100,12 @@ fn denied(refusal: Refusal, action: &str, given: &BucketSource) -> ApiError {
     }
 }
 
-/// The folder, if the caller may do `A` to every key that begins with `prefix`.
-async fn folder<A: Action<Resource = ObjectRef>>(
+/// The bucket, if the caller may do `A` to every key that begins with `prefix`.
+async fn allowed_bucket<A: Action<Resource = ObjectRef>>(
     call: &Call,
     given: &BucketSource,
     prefix: &str,
-) -> ApiResult<BucketFolder> {
+) -> ApiResult<BucketRef> {
     let name = BucketName::new(required("s3Bucket", given.s3_bucket.as_deref())?)
         .ok()
         .filter(|_| prefix.len() <= PREFIX_MAX_BYTES);
@@ -106,8 +120,16 @@ async fn folder<A: Action<Resource = ObjectRef>>(
     let found = found.and_then(|it| {
         if it.owner.to_string() == owner { Ok(it) } else { Err(Refusal::NoSuchBucket) }
     });
-    let bucket = found.map_err(|refusal| denied(refusal, A::NAME, given))?;
-    Ok(BucketFolder { bucket: bucket.name, bucket_id: bucket.id, prefix: given.s3_prefix.clone() })
+    found.map_err(|refusal| denied(refusal, A::NAME, given))
+}
+
+async fn author(call: &Call) -> ApiResult<Author> {
+    let requester =
+        Requester { keys: &call.client, ..Requester::new(&call.principal, &call.context) };
+    call.config.gate.author(requester).await.map_err(|refusal| match refusal {
+        Refusal::Kv(error) => mapping::failure(error.into()),
+        _ => ApiError::new(Code::AccessDenied, "The caller's key, user or role was revoked."),
+    })
 }
 
 fn token(request: &Request) -> ApiResult<Option<String>> {
@@ -132,15 +154,13 @@ pub(in crate::ops) async fn export(call: &Call, request: Request) -> ApiResult<V
         return Err(unbuilt(&format!("An export with {other:.32}")));
     }
     let proof = call.may(&table).await?;
-    let to = folder::<PutObject>(
-        call,
-        &request.target,
-        &BucketFolder::exports(&request.target.s3_prefix),
-    )
-    .await?;
+    let to =
+        folder::<PutObject>(call, &request.target(), &BucketFolder::exports(&request.s3_prefix))
+            .await?;
     let begun =
         service(call)?.export(proof, request.export_time.map(millis), to, token(&request)?).await;
     let export = begun.map_err(|error| match error {
+        BackupError::TokenReused => ApiError::new(Code::ExportConflict, error),
         BackupError::OutsideWindow(_) => ApiError::new(Code::ExportTime, error),
         other => refusal(other, &table),
     })?;
@@ -173,15 +193,19 @@ pub(in crate::ops) async fn import(call: &Call, mut request: Request) -> ApiResu
         settings,
     };
     let source = request.s3_bucket_source.take().unwrap_or_default();
-    let (from, mut keys) =
-        (folder::<GetObject>(call, &source, &source.s3_prefix).await?, call.client.clone());
+    let bucket = allowed_bucket::<GetObject>(call, &source, &source.s3_prefix).await?;
+    let from = BucketFolder::new(&bucket, source.s3_prefix.clone());
+    let mut keys = call.client.clone();
     keys.push("s3:prefix", from.prefix.clone());
     let requester = Requester { keys: &keys, ..Requester::new(&call.principal, &call.context) };
     let listing = call.config.gate.authorize_request::<ListBucket>(requester, from.bucket.clone());
     drop(listing.await.map_err(|refusal| denied(refusal, ListBucket::NAME, &source))?);
-    let begun =
-        service(call)?.import(target, (from, format), read(&call.body)?, token(&request)?).await;
+    let author = author(call).await?;
+    let order =
+        ImportOrder { from, format, request: read(&call.body)?, token: token(&request)?, author };
+    let begun = service(call)?.import(target, order).await;
     let import = begun.map_err(|error| match error {
+        BackupError::TokenReused => ApiError::new(Code::ImportConflict, error),
         BackupError::Create(error @ CreateError::Exists(_)) => mapping::create(error),
         other => refusal(other, &table),
     })?;
@@ -230,7 +254,7 @@ async fn summaries(
     members: &[&str],
 ) -> ApiResult<Vec<u8>> {
     let all = list(call, noun, request.table_arn.as_deref()).await?;
-    page(
+    let reply = page(
         call,
         &all,
         (request.next_token.as_deref(), request.max_results),
@@ -239,7 +263,8 @@ async fn summaries(
             let mut whole = describe(call, transfer);
             members.iter().map(|member| (*member, whole[member].take())).collect()
         },
-    )
+    )?;
+    write(&reply)
 }
 
 fn describe(call: &Call, transfer: &Transfer) -> Json {
@@ -285,6 +310,7 @@ fn describe(call: &Call, transfer: &Transfer) -> Json {
         TransferKind::Backup { .. } | TransferKind::Restore { .. } => json!({}),
     };
     json["TableArn"] = table_arn(call, transfer).into();
+    json["TableId"] = transfer.table_uuid.clone().into();
     json["ClientToken"] = transfer.token.clone().into();
     json["StartTime"] = seconds(transfer.began_at_ms).into();
     json["EndTime"] = transfer.ended_at_ms.map(seconds).into();

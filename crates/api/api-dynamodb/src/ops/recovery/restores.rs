@@ -4,17 +4,19 @@
 use serde::Deserialize;
 use serde_json::json;
 use table_backups::{RestoreSource, RestoreTarget, TransferKind};
+use tables::UpdateTableError;
 use tables::access::TableAccess;
 use tables::definition::Index;
 use tables::schema::table::Table;
-use tables::settings::{Billing, Settings};
+use tables::settings::{Billing, OnDemandChange, OnDemandLimit, Settings};
 
-use super::{find, millis, own_table, refusal, required, service};
+use super::{find, millis, own_table, refusal, refuse_failed, required, service};
 use crate::call::{Call, write};
 use crate::error::{ApiError, ApiResult};
 use crate::ops::create_table::Encryption;
+use crate::ops::unbuilt;
 use crate::validation::Breaches;
-use crate::wire::{RawOnDemand, RawThroughput, billing, billing_mode, describe};
+use crate::wire::{RawIndex, RawOnDemand, RawThroughput, billing, billing_mode, describe};
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -28,23 +30,16 @@ pub(in crate::ops) struct Request {
     billing_mode_override: Option<String>,
     provisioned_throughput_override: Option<RawThroughput>,
     on_demand_throughput_override: Option<RawOnDemand>,
-    global_secondary_index_override: Option<Vec<KeptIndex>>,
-    local_secondary_index_override: Option<Vec<KeptIndex>>,
+    global_secondary_index_override: Option<Vec<RawIndex>>,
+    local_secondary_index_override: Option<Vec<RawIndex>>,
     #[serde(rename = "SSESpecificationOverride")]
     encryption: Option<Encryption>,
-}
-
-/// A restore can leave indexes out, and change none but in its throughput.
-#[derive(Debug, Default, Deserialize)]
-#[serde(rename_all = "PascalCase", default)]
-struct KeptIndex {
-    index_name: String,
-    provisioned_throughput: Option<RawThroughput>,
 }
 
 pub(in crate::ops) async fn from_backup(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
     required("targetTableName", request.target_table_name.as_deref())?;
     let (proof, backup) = find(call, "backup", request.backup_arn.as_deref()).await?;
+    refuse_failed(call, &backup)?;
     let TransferKind::Backup { source, .. } = backup.kind else {
         unreachable!("a backup was asked for")
     };
@@ -57,6 +52,11 @@ pub(in crate::ops) async fn to_time(call: &Call, request: Request) -> ApiResult<
         call,
         request.source_table_arn.as_deref().or(request.source_table_name.as_deref()),
     )?;
+    if let Some(other) = request.source_table_name.as_deref().filter(|it| !it.is_empty())
+        && own_table(call, Some(other))?.name != name.name
+    {
+        return Err(ApiError::invalid("SourceTableArn and SourceTableName name different tables."));
+    }
     if request.use_latest_restorable_time == request.restore_date_time.is_some() {
         return Err(ApiError::invalid("Give either RestoreDateTime or UseLatestRestorableTime."));
     }
@@ -94,9 +94,19 @@ async fn restore(
     write(&json!({ "TableDescription": describe(call, &made, "CREATING") }))
 }
 
-fn keep(indexes: &mut Vec<Index>, kept: Option<&[KeptIndex]>) -> ApiResult<()> {
+/// A restore can leave indexes out, and change none but in its throughput.
+fn keep(indexes: &mut Vec<Index>, kept: Option<&[RawIndex]>) -> ApiResult<()> {
     let Some(kept) = kept else { return Ok(()) };
-    indexes.retain(|index| kept.iter().any(|it| it.index_name == index.name));
+    indexes.retain(|index| kept.iter().any(|it| it.names(index)));
+    for index in indexes.iter() {
+        let asked = kept.iter().find(|it| it.names(index));
+        if let Some(member) = asked.and_then(|it| it.differing_member(index)) {
+            return Err(unbuilt(&format!(
+                "A restore with another {member} for the index {}",
+                index.name
+            )));
+        }
+    }
     match indexes.len() == kept.len() {
         true => Ok(()),
         false => Err(ApiError::invalid(
@@ -117,23 +127,40 @@ fn settings(request: &Request, old: &Settings, global: &[Index]) -> ApiResult<Se
         (true, None) if !old.is_on_demand() => old.billing,
         (is_provisioned, throughput) => billing(is_provisioned, throughput)?,
     };
-    let Billing::Provisioned(of_table) = new.billing else {
-        let change = request.on_demand_throughput_override.map(RawOnDemand::read).transpose()?;
-        return Ok(Settings {
-            on_demand_limit: old.on_demand_limit.with(change.unwrap_or_default()),
-            ..new
-        });
-    };
-    for Index { name, .. } in global {
-        let asked = request
-            .global_secondary_index_override
-            .iter()
-            .flatten()
-            .find(|it| it.index_name == *name);
-        let given = asked
-            .and_then(|it| it.provisioned_throughput?.read())
-            .or(old.index_throughput.get(name).copied());
-        new.index_throughput.insert(name.clone(), given.unwrap_or(of_table));
+    let change = request.on_demand_throughput_override.map(RawOnDemand::read).transpose()?;
+    new.on_demand_limit = on_demand_limit(&new, old.on_demand_limit, change)?;
+    for index in global {
+        let name = &index.name;
+        let asked =
+            request.global_secondary_index_override.iter().flatten().find(|it| it.names(index));
+        let change = asked.map_or(Ok(None), RawIndex::on_demand_limit)?.map(|(_, change)| change);
+        let former = old.index_on_demand_limits.get(name).copied().unwrap_or_default();
+        let limit = on_demand_limit(&new, former, change)?;
+        if limit != OnDemandLimit::default() {
+            new.index_on_demand_limits.insert(name.clone(), limit);
+        }
+        if let Billing::Provisioned(of_table) = new.billing {
+            let given = asked.and_then(RawIndex::throughput).map(|(_, given)| given);
+            let given = given.or(old.index_throughput.get(name).copied());
+            new.index_throughput.insert(name.clone(), given.unwrap_or(of_table));
+        }
     }
     Ok(new)
+}
+
+/// The limit of the new table or of one of its indexes. A provisioned table has none, and refuses one.
+fn on_demand_limit(
+    new: &Settings,
+    former: OnDemandLimit,
+    change: Option<OnDemandChange>,
+) -> ApiResult<OnDemandLimit> {
+    let change = change.unwrap_or_default();
+    if new.is_on_demand() {
+        return Ok(former.with(change));
+    }
+    let unlimited = OnDemandLimit::default();
+    if unlimited.with(change) != unlimited {
+        return Err(ApiError::invalid(UpdateTableError::NotOnDemand));
+    }
+    Ok(unlimited)
 }
