@@ -78,6 +78,23 @@ pub(crate) fn number(
     }
 }
 
+/// Refuses a member that asks for a feature that is not built. An empty one asks for nothing.
+pub(crate) fn refuse_unbuilt(name: &str, value: &Value) -> ApiResult<()> {
+    let is_empty = match value {
+        Value::Null => true,
+        Value::String(text) => text.is_empty(),
+        Value::Array(items) => items.is_empty(),
+        Value::Object(members) => members.is_empty(),
+        Value::Bool(_) | Value::Number(_) => false,
+    };
+    if is_empty {
+        return Ok(());
+    }
+    Err(ApiError::not_implemented(format!(
+        "The member {name} is not implemented. Nothing was changed."
+    )))
+}
+
 /// The client's own text, short enough for a message.
 pub(crate) fn clip(text: &str) -> String {
     text.chars().filter(|it| !it.is_control()).take(80).collect()

@@ -5,7 +5,7 @@ use events::{EventError, NewTarget};
 use serde_json::{Value, json};
 use tenancy::action::events as action;
 
-use crate::call::{EventCall, clip, text};
+use crate::call::{EventCall, clip, refuse_unbuilt, text};
 use crate::error::{ApiError, ApiResult};
 
 pub(crate) const OPERATIONS: &[&str] =
@@ -44,6 +44,9 @@ fn topic(call: &EventCall<'_>) -> ApiResult<EventTarget> {
 async fn create(call: &EventCall<'_>) -> ApiResult<Value> {
     let (name, attributes) = (text(&call.input, "Name")?, &call.input["Attributes"]);
     let tenant = call.may::<action::CreateTopic>(EventTarget::Push(clip(name))).await?;
+    // The reader of forms gives the tags of both services the name that SQS has for them.
+    refuse_unbuilt("Tags", &call.input["tags"])?;
+    refuse_unbuilt("DataProtectionPolicy", &call.input["DataProtectionPolicy"])?;
     for (name, value) in attributes.as_object().into_iter().flatten() {
         let is_known = ["push-endpoint", "signing-secret", "bearer-token", "persistent"]
             .contains(&name.as_str());
@@ -67,9 +70,21 @@ async fn create(call: &EventCall<'_>) -> ApiResult<Value> {
         signing_secret: attribute("signing-secret"),
         token: attribute("bearer-token"),
         is_operators: false,
-        replaces: true,
+        replaces: false,
     };
-    Ok(json!({ "TopicArn": call.arn(&EventTarget::Push(call.events.add_target(new).await?.name)) }))
+    let topic = EventTarget::Push(name.to_owned());
+    match call.events.add_target(new.clone()).await {
+        Ok(_) => {}
+        Err(EventError::Exists(_)) => {
+            // As on AWS, a repetition needs no further right. Other attributes would redirect the events of others.
+            if !call.events.is_stored_as(&new).await? {
+                call.may::<action::SetTopicAttributes>(topic.clone()).await?;
+                call.events.add_target(NewTarget { replaces: true, ..new }).await?;
+            }
+        }
+        Err(error) => return Err(error.into()),
+    }
+    Ok(json!({ "TopicArn": call.arn(&topic) }))
 }
 
 async fn attributes(call: &EventCall<'_>) -> ApiResult<Value> {

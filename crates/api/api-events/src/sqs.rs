@@ -13,7 +13,7 @@ use tenancy::IamResource;
 use tenancy::action::Action;
 use tenancy::action::events as action;
 
-use crate::call::{EventCall, clip, number, text};
+use crate::call::{EventCall, clip, number, refuse_unbuilt, text};
 use crate::error::{ApiError, ApiResult};
 
 pub(crate) const OPERATIONS: &[&str] = &[
@@ -32,6 +32,10 @@ pub(crate) const OPERATIONS: &[&str] = &[
 const VISIBILITY_MAX_S: u64 = 12 * 3600;
 const WAIT_MAX_S: u64 = 20;
 const BATCH_MAX: usize = 10;
+const MESSAGE_MAX_BYTES: u64 = 1 << 20;
+const MESSAGE_DEFAULT_BYTES: u64 = 256 << 10;
+/// Only events enter a queue, and none is this long, so each `MaximumMessageSize` from here on holds.
+const EVENT_MAX_BYTES: u64 = 16 << 10;
 
 pub(crate) async fn run(
     call: &EventCall<'_>,
@@ -43,8 +47,9 @@ pub(crate) async fn run(
         "CreateQueue" => {
             let (name, adjust) = (text(input, "QueueName")?, settings(input)?);
             let tenant = call.may::<action::CreateQueue>(EventTarget::Queue(clip(name))).await?;
-            if name.ends_with(".fifo") || !input["tags"].is_null() {
-                return Err(ApiError::not_implemented("FIFO queues and tags are not implemented."));
+            refuse_unbuilt("tags", &input["tags"])?;
+            if name.ends_with(".fifo") {
+                return Err(ApiError::not_implemented("FIFO queues are not implemented."));
             }
             Ok(json!({ "QueueUrl": url(call, &events.create_queue(tenant, name, adjust).await?) }))
         }
@@ -113,10 +118,12 @@ fn settings(input: &Value) -> ApiResult<impl Fn(QueueSettings) -> QueueSettings 
                 _,
             )
             | ("DelaySeconds", Some("0"))
-            | ("FifoQueue", Some("false")) => {}
+            | ("KmsDataKeyReusePeriodSeconds", Some("300"))
+            | ("ContentBasedDeduplication" | "FifoQueue" | "SqsManagedSseEnabled", Some("false"))
+            | (_, Some("")) => {}
             ("Policy", _) => {
                 let message =
-                    "Queues have no policy: your own buckets may send to them without one.";
+                    "Queues have no Policy: your own buckets may send to them without one.";
                 return Err(ApiError::not_implemented(message));
             }
             _ => {
@@ -134,10 +141,17 @@ fn settings(input: &Value) -> ApiResult<impl Fn(QueueSettings) -> QueueSettings 
     let visibility_s = read("VisibilityTimeout", 0..=VISIBILITY_MAX_S)?;
     let retention_s = read("MessageRetentionPeriod", 60..=14 * 24 * 3600)?;
     let wait_s = read("ReceiveMessageWaitTimeSeconds", 0..=WAIT_MAX_S)?;
+    let message_max_bytes = read("MaximumMessageSize", 1024..=MESSAGE_MAX_BYTES)?;
+    if message_max_bytes.is_some_and(|bytes| bytes < EVENT_MAX_BYTES) {
+        return Err(ApiError::not_implemented(format!(
+            "A MaximumMessageSize below {EVENT_MAX_BYTES} is not implemented: a queue never drops the event of a bucket."
+        )));
+    }
     Ok(move |old: QueueSettings| QueueSettings {
         visibility_s: visibility_s.unwrap_or(old.visibility_s),
         retention_s: retention_s.unwrap_or(old.retention_s),
         wait_s: wait_s.unwrap_or(old.wait_s),
+        message_max_bytes: message_max_bytes.or(old.message_max_bytes),
     })
 }
 
@@ -181,7 +195,7 @@ async fn attributes(call: &EventCall<'_>) -> ApiResult<Value> {
         ("VisibilityTimeout", settings.visibility_s),
         ("MessageRetentionPeriod", settings.retention_s),
         ("ReceiveMessageWaitTimeSeconds", settings.wait_s),
-        ("MaximumMessageSize", 256 << 10),
+        ("MaximumMessageSize", settings.message_max_bytes.unwrap_or(MESSAGE_DEFAULT_BYTES)),
         ("DelaySeconds", 0),
     ];
     let mut all = Vec::from(numbers.map(|(name, number)| (name, number.to_string())));

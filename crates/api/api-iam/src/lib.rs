@@ -13,6 +13,7 @@ mod params;
 mod routing;
 mod service;
 mod sts;
+mod unbuilt;
 mod xml;
 
 pub use call::IamConfig;

@@ -48,6 +48,10 @@ impl Params {
         self.0.get(name).map(String::as_str)
     }
 
+    pub(crate) fn iter(&self) -> impl Iterator<Item = (&str, &str)> {
+        self.0.iter().map(|(name, value)| (name.as_str(), value.as_str()))
+    }
+
     pub(crate) fn required(&self, name: &str) -> ApiResult<&str> {
         self.get(name).ok_or_else(|| invalid(name, "not be null"))
     }

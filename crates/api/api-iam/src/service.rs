@@ -119,6 +119,7 @@ impl IamFace {
             None if operation.needs_signature => return Err(ApiError::unsigned()),
             None => exchange.admit_anonymous().await?,
         }
+        crate::unbuilt::check(operation.name, &params)?;
         let config = self.config.clone();
         let call = Call {
             config,

@@ -423,6 +423,7 @@ mod tests {
             ("GET", "/abc/k?tagging&partNumber=1", &[], "MethodNotAllowed"),
             ("GET", "/abc?tagging&versionId=null", &[], "InvalidArgument"),
             ("PUT", "/abc/k?acl", &[], "PutObjectAcl"),
+            ("GET", "/abc/k?part&uploadId=u&partNumber=1", &[], "NotImplemented"),
             ("GET", "/abc/k?torrent", &[], "NotImplemented"),
             ("GET", "/abc/k?acl&torrent", &[], "NotImplemented"),
             ("HEAD", "/abc/k?attributes", &[], "NotImplemented"),

@@ -8,14 +8,12 @@ use crate::params::invalid;
 use crate::xml::Xml;
 
 const BOUNDARIES: &str = "PermissionsBoundaryPolicyInputList";
-const UNBUILT: [&str; 3] = ["ResourceHandlingOption", "ResourceOwner", "ResourcePolicy"];
 
 pub(super) async fn of_principal(call: &Call) -> ApiResult<Xml> {
     let params = &call.params;
     let source = params.required("PolicySourceArn")?;
-    let other_caller = params.get("CallerArn").filter(|it| *it != source).map(|_| "CallerArn");
-    if let Some(name) = UNBUILT.into_iter().find(|it| params.get(it).is_some()).or(other_caller) {
-        let message = format!("A simulation with {name} is not implemented.");
+    if params.get("CallerArn").is_some_and(|caller| !caller.is_empty() && caller != source) {
+        let message = "A simulation with another CallerArn is not implemented.";
         return Err(ApiError::new(Code::NotImplemented, message));
     }
     let (resources, mut boundaries) = (params.list("ResourceArns"), params.list(BOUNDARIES));

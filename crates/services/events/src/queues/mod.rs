@@ -79,7 +79,8 @@ impl Events {
                     }
                     // Version 0.3 did not store the limit, and the request that made its queue must still succeed.
                     let message_max_bytes = settings.message_max_bytes;
-                    let add_limit = move |old: QueueSettings| QueueSettings { message_max_bytes, ..old };
+                    let add_limit =
+                        move |old: QueueSettings| QueueSettings { message_max_bytes, ..old };
                     self.change_queue(tenant, name, add_limit).await?;
                     return Ok(Some(EventQueue { settings, ..queue }));
                 }
