@@ -16,8 +16,14 @@ use crate::policy::{ConditionKey, KeyValues, RequestContext, TlsVersion};
 use crate::{CredentialKind, Principal, Requester};
 
 /// The condition keys that describe the client, and so hold for each step of its work.
-const CLIENT_KEYS: [&str; 5] =
-    ["aws:Referer", "aws:UserAgent", "s3:authType", "s3:signatureAge", "s3:signatureversion"];
+const CLIENT_KEYS: [&str; 6] = [
+    "aws:Referer",
+    "aws:UserAgent",
+    "s3:authType",
+    "s3:signatureAge",
+    "s3:signatureversion",
+    "s3:x-amz-content-sha256",
+];
 
 /// The stored caller of a request. [`crate::Gate::author`] makes it. It displays as the caller's ARN at that time.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -114,6 +120,16 @@ impl ActingAuthor {
     /// The requester for any method of the gate, which refuses it once its identity is deleted or disabled.
     pub fn requester(&self) -> Requester<'_> {
         Requester { keys: &self.keys, ..Requester::new(self.principal.as_ref(), &self.context) }
+    }
+
+    /// The signer; `None` for an anonymous author.
+    pub fn principal(&self) -> Option<&Principal> {
+        self.principal.as_ref()
+    }
+
+    /// The context of the requester.
+    pub fn context(&self) -> &RequestContext {
+        &self.context
     }
 
     /// The condition keys of the requester.

@@ -21,7 +21,7 @@ impl<A: Action> Authorized<A> {
         resource: A::Resource,
         pending: Option<Box<PendingDecision>>,
     ) -> Self {
-        let check = ObjectCheck { pending, twin: None };
+        let check = ObjectCheck { pending, twin: None, veto: None };
         Self { principal, resource, check, floor: kv::ReadFloor::default() }
     }
 
@@ -36,6 +36,11 @@ impl<A: Action> Authorized<A> {
 
     pub(crate) fn with_twin(mut self, twin: Option<Box<PendingDecision>>) -> Self {
         self.check.twin = twin;
+        self
+    }
+
+    pub(crate) fn with_veto(mut self, veto: Option<Box<PendingDecision>>) -> Self {
+        self.check.veto = veto;
         self
     }
 
@@ -89,18 +94,25 @@ pub struct ObjectCheck {
     pending: Option<Box<PendingDecision>>,
     /// A deny of the action that has the same effect on an unversioned object.
     twin: Option<Box<PendingDecision>>,
+    /// A deny of another action that also stops this one, on any object.
+    veto: Option<Box<PendingDecision>>,
 }
 
 impl ObjectCheck {
     /// Whether the caller may proceed with this revision. `facts` runs only if the decision needs it.
     #[must_use]
     pub fn allows<'a>(&self, facts: impl FnOnce() -> ObjectFacts<'a>) -> bool {
-        self.pending.as_ref().is_none_or(|pending| pending.finish(facts()))
+        if self.pending.is_none() && self.veto.is_none() {
+            return true;
+        }
+        let facts = facts();
+        self.veto.as_ref().is_none_or(|veto| veto.conclude(facts, false))
+            && self.pending.as_ref().is_none_or(|pending| pending.finish(facts))
     }
 
     /// Whether the gate left the decision to the stored object.
     pub fn is_pending(&self) -> bool {
-        self.pending.is_some() || self.twin.is_some()
+        self.pending.is_some() || self.twin.is_some() || self.veto.is_some()
     }
 
     /// Whether a policy protects this revision, given that it is unversioned. The audit log gets a refusal.
@@ -112,6 +124,6 @@ impl ObjectCheck {
     /// Whether this revision refuses the caller. The audit log gets only a refusal, because [`Self::allows`] must still follow.
     #[must_use]
     pub fn refuses(&self, facts: ObjectFacts<'_>) -> bool {
-        self.pending.as_ref().is_some_and(|pending| !pending.conclude(facts, false))
+        self.veto.iter().chain(&self.pending).any(|pending| !pending.conclude(facts, false))
     }
 }

@@ -21,7 +21,7 @@ use types::{AccountId, ErrorKind, UnixMillis};
 
 pub use call::{FunctionCall, FunctionReply};
 pub use registry::{NewFunction, ObjectFunction};
-pub use ticket::{InputObject, TICKET_PARAMETER};
+pub use ticket::{InputObject, InputReader, TICKET_PARAMETER};
 
 /// The functions of a cluster.
 #[derive(Clone)]

@@ -2,6 +2,7 @@
 
 use aws_lc_rs::hmac;
 use serde::{Deserialize, Serialize};
+use tenancy::Author;
 use types::{AccountId, BucketId, UnixMillis, hex};
 
 use crate::registry::FunctionSecrets;
@@ -24,6 +25,19 @@ pub struct InputObject {
     pub version: Option<String>,
     /// The snapshot through which the client has named it.
     pub snapshot: Option<String>,
+    /// The client, as whom the function reads. A ticket from a machine of version 0.3 has none.
+    pub reader: Option<InputReader>,
+}
+
+/// The client's request, as far as policies need it to decide the function's read.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct InputReader {
+    /// The client.
+    pub author: Author,
+    /// The function that it has called.
+    pub function: String,
+    /// Whether it has named the version. Otherwise it has asked for the current object.
+    pub names_version: bool,
 }
 
 #[derive(Serialize, Deserialize)]

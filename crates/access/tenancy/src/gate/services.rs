@@ -5,10 +5,10 @@ use types::{AccountId, BucketName, ObjectKey};
 use super::case::Question;
 use super::{Gate, Refusal, Requester, Resource as _};
 use crate::action::{
-    Action, CreateBucket, GetObject, GetObjectThroughFunction, GetObjectVersion,
-    ListBucketVersions, OperatorAction, ReadAllVersions,
+    Action, CreateBucket, GetObject, GetObjectVersion, ListBucketVersions, OperatorAction,
+    ReadAllVersions,
 };
-use crate::policy::{Decision, ObjectState, decide_denies};
+use crate::policy::ObjectState;
 use crate::{Authorized, BucketRef, NewBucket, ObjectRef, account, directory};
 
 /// A bucket in which a service keeps its files. The service may do anything in it.
@@ -63,25 +63,6 @@ impl Gate {
         match [current.id, older.id] == [bucket.id; 2] {
             true => Ok(Authorized::new(requester.caller.principal().cloned(), bucket, None)),
             false => Err(Refusal::NoSuchBucket),
-        }
-    }
-
-    /// Proves that the requester may read a function's result for an object. An explicit deny of `s3:GetObject` also
-    /// denies this: a policy that protects an object must hold, whatever the function lets through.
-    ///
-    /// # Errors
-    /// [`Refusal`].
-    #[runtime::boxed]
-    pub async fn authorize_function<'a>(
-        &'a self,
-        requester: Requester<'a>,
-        object: (BucketName, ObjectKey),
-    ) -> Result<Authorized<GetObjectThroughFunction>, Refusal> {
-        let (object, case) = ObjectRef::resolve(self, requester.caller, object).await?;
-        let arn = object.arn(&case);
-        match case.decide_by(requester, Question::of::<GetObject>(&arn), decide_denies).decision {
-            Decision::Allow => self.prove(&case, requester, object),
-            Decision::Deny | Decision::NeedsObject => Err(Refusal::AccessDenied),
         }
     }
 

@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 
 use http::{HeaderValue, header};
 use object_functions::{
-    FunctionCall, FunctionError, FunctionReply, InputObject, ObjectFunction, ObjectFunctions,
+    FunctionCall, FunctionError, FunctionReply, InputObject, InputReader, ObjectFunction,
+    ObjectFunctions,
 };
-use objects::{GetRequest, ReadProof};
-use tenancy::Principal;
-use tenancy::action::GetObject;
+use objects::{GetRequest, ReadProof, VersionName, VersionProof};
+use tenancy::action::{Action, GetObject};
+use tenancy::{Authorized, ObjectRef, Principal, Refusal, RequestContext, Requester};
 use types::{AccessKeyId, percent};
 
 use crate::address::clip;
@@ -16,12 +17,12 @@ use crate::billing::BilledResource as _;
 use crate::call::{Call, CallHead};
 use crate::condition_keys::KeyScope;
 use crate::error::{ApiError, ApiResult, Code};
-use crate::features::snapshot;
+use crate::features::{snapshot, version};
 use crate::mapping;
 use crate::query::Query;
 use crate::reply::{Reply, ReplyBody};
 
-/// Stands in the audit log in place of an access key.
+/// Stands in the audit log in place of an access key, for a ticket without a reader.
 const READER: &str = "undercroft-function";
 /// The headers of a function's reply that reach the client, with those of metadata.
 const FORWARDED: [&str; 10] = [
@@ -42,7 +43,14 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     let form = "The ARN of a function is arn:minio:s3-object-lambda::NAME:webhook.";
     let name = ObjectFunction::name_in(arn)
         .ok_or_else(|| ApiError::argument("lambdaArn", clip(arn), form))?;
-    let proof = Box::pin(authorize(&call)).await?;
+    let keys = call.keys(KeyScope::Operation);
+    let context = call.expecting_owner()?;
+    let requester = call.requester(&context, &keys);
+    let names_version = call.query.has("versionId");
+    let proof =
+        Box::pin(authorize(&call, requester, WantedObject::read(&call, names_version)?)).await?;
+    let author = call.shared.config.gate.author(requester).await.map_err(mapping::refusal)?;
+    let reader = Some(InputReader { author, function: name.to_owned(), names_version });
     let (tenant, bucket) = (proof.bucket().owner, proof.bucket().id);
     // Completes the decision on the object's tags. The ticket opens only this revision.
     let info = call
@@ -55,7 +63,7 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     let called = functions(&call)?.call(FunctionCall {
         name,
         path: (call.bucket()?.as_str(), call.key()?.as_str()),
-        object: InputObject { tenant, bucket, etag: info.etag, version, snapshot },
+        object: InputObject { tenant, bucket, etag: info.etag, version, snapshot, reader },
         request: without_credentials(&call),
         access_key: call.principal.as_ref().map_or("", |it| it.access_key.as_str()),
     });
@@ -85,25 +93,58 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     Ok(reply)
 }
 
-/// A caller who may read the original needs no further permission.
-async fn authorize(call: &Call) -> ApiResult<ReadProof> {
-    let is_current = !call.query.has("versionId") && snapshot::named(call)?.is_none();
-    if is_current && !call.is_permitted::<GetObject>(call.object()?, KeyScope::Operation).await? {
-        let (keys, context) = (call.keys(KeyScope::Operation), call.expecting_owner()?);
-        match call
-            .shared
-            .config
-            .gate
-            .authorize_function(call.requester(&context, &keys), call.object()?)
-            .await
-        {
-            Ok(proof) => return proof.resource().charge().map(|()| ReadProof::for_function(proof)),
-            // The object's tags may still allow the original.
-            Err(tenancy::Refusal::AccessDenied) => {}
-            Err(refusal) => return Err(mapping::refusal(refusal)),
+/// The object that the client has asked for.
+#[derive(Clone, Copy)]
+enum WantedObject<'a> {
+    /// The current one. A function's read names the version that was current at the call.
+    Current(Option<VersionName>),
+    Version(VersionName),
+    InSnapshot(&'a str),
+}
+
+impl<'a> WantedObject<'a> {
+    fn read(call: &'a Call, client_names_version: bool) -> ApiResult<Self> {
+        if let Some(snapshot) = snapshot::named(call)? {
+            return Ok(Self::InSnapshot(snapshot));
+        }
+        let name = call.query.get("versionId").map(|text| version::parse("versionId", text));
+        Ok(match name.transpose()? {
+            Some(name) if client_names_version => Self::Version(name),
+            name => Self::Current(name),
+        })
+    }
+}
+
+/// Decides the client's request, and again each read of the function.
+async fn authorize(
+    call: &Call,
+    requester: Requester<'_>,
+    wanted: WantedObject<'_>,
+) -> ApiResult<ReadProof> {
+    let gate = &call.shared.config.gate;
+    let object = call.object()?;
+    match wanted {
+        WantedObject::Current(name) => {
+            let proof = gate.authorize_function(requester, object).await;
+            Ok(ReadProof::for_function(charged(proof)?, name))
+        }
+        WantedObject::Version(name) => {
+            let proof = gate.authorize_function_on_version(requester, object).await;
+            Ok(VersionProof::<GetObject>::Named(charged(proof)?, name).into())
+        }
+        WantedObject::InSnapshot(snapshot) => {
+            let proof = gate.authorize_function_on_version(requester, object).await;
+            Ok(ReadProof::in_snapshot(charged(proof)?, snapshot))
         }
     }
-    snapshot::may_read(call).await
+}
+
+fn charged<A: Action<Resource = ObjectRef>>(
+    answer: Result<Authorized<A>, Refusal>,
+) -> ApiResult<Authorized<A>> {
+    let proof = answer.map_err(mapping::refusal)?;
+    proof.resource().charge()?;
+    Ok(proof)
 }
 
 /// A signature would let the function repeat the client's request.
@@ -130,8 +171,8 @@ fn without_credentials(call: &Call) -> (String, BTreeMap<String, Vec<String>>) {
     (query.join("&"), headers)
 }
 
-/// The GetObject that a function's ticket stands for: by the bucket's owner, of one revision.
-pub(super) async fn as_input(call: &Call, ticket: &str) -> ApiResult<Call> {
+/// The GetObject that a function's ticket stands for, of one revision and by the function's client, with its proof.
+pub(super) async fn as_input(call: &Call, ticket: &str) -> ApiResult<(Call, ReadProof)> {
     let denied = || {
         ApiError::with(
             Code::AccessDenied,
@@ -164,9 +205,35 @@ pub(super) async fn as_input(call: &Call, ticket: &str) -> ApiResult<Call> {
     }
     let query =
         Query::parse(input.version.map(|version| format!("versionId={version}")).as_deref())?;
-    let principal =
-        Some(Principal::root(input.tenant, AccessKeyId::new(READER).map_err(|_| denied())?));
-    Ok(call.derive(CallHead { principal, query, headers, ..call.head().clone() }))
+    let head = CallHead { query, headers, ..call.head().clone() };
+    if let Some(reader) = &input.reader {
+        return as_reader(call, head, reader).await;
+    }
+    let owner = Principal::root(input.tenant, AccessKeyId::new(READER).map_err(|_| denied())?);
+    let call = call.derive(CallHead { principal: Some(owner), ..head });
+    let proof = snapshot::may_read(&call).await?;
+    Ok((call, proof))
+}
+
+async fn as_reader(
+    call: &Call,
+    head: CallHead,
+    reader: &InputReader,
+) -> ApiResult<(Call, ReadProof)> {
+    let acting = reader.author.acting_at(head.context.time);
+    // The original travels over the function's connection, so a policy that demands TLS holds for both.
+    let is_secure = acting.context().is_secure && head.context.is_secure;
+    let context = RequestContext { is_secure, ..*acting.context() };
+    let call = call.derive(CallHead { principal: acting.principal().cloned(), context, ..head });
+    let wanted = WantedObject::read(&call, reader.names_version)?;
+    let mut keys = acting.keys().clone();
+    keys.push("s3:FunctionName", &reader.function);
+    if let WantedObject::Version(name) = wanted {
+        keys.push("s3:VersionId", version::text(name));
+    }
+    let requester = Requester { context: &context, keys: &keys, ..acting.requester() };
+    let proof = authorize(&call, requester, wanted).await?;
+    Ok((call, proof))
 }
 
 fn functions(call: &Call) -> ApiResult<&ObjectFunctions> {

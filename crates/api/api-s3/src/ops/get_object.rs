@@ -13,12 +13,20 @@ use crate::mapping;
 use crate::reply::{Reply, ReplyBody};
 
 pub(super) async fn run(call: Call) -> ApiResult<Reply> {
+    let mut of_ticket = None;
     let call = match call.query.get(object_functions::TICKET_PARAMETER) {
-        Some(ticket) => Box::pin(super::function::as_input(&call, ticket)).await?,
+        Some(ticket) => {
+            let (input, proof) = Box::pin(super::function::as_input(&call, ticket)).await?;
+            of_ticket = Some(proof);
+            input
+        }
         None => call,
     };
     let (wanted, overrides) = (Wanted::read(&call)?, Overrides::read(&call.query)?);
-    let proof = snapshot::may_read(&call).await?;
+    let proof = match of_ticket {
+        Some(proof) => proof,
+        None => snapshot::may_read(&call).await?,
+    };
     let owner = proof.bucket().owner;
     let mut result = call.engine().get_object(proof, wanted.request.clone()).await;
     if let (Err(GetError::PreconditionFailed), Some(whole)) = (&result, &wanted.otherwise) {

@@ -93,11 +93,15 @@ impl ReadProof {
         Self(VersionTarget { name: None, snapshot: Some(snapshot.into()), ..target })
     }
 
-    /// For the input of a function. The face must give the caller neither these bytes nor these facts.
-    pub fn for_function(proof: Authorized<GetObjectThroughFunction>) -> Self {
+    /// For the input of a function. The face must give the caller neither these bytes nor these facts. `name` is the version
+    /// that was current when the function was called.
+    pub fn for_function(
+        proof: Authorized<GetObjectThroughFunction>,
+        name: Option<VersionName>,
+    ) -> Self {
         let (floor, is_signed) = (FirstRead::new(proof.read_floor()), proof.principal().is_some());
         let (object, check) = proof.into_object();
-        Self(VersionTarget { object, name: None, snapshot: None, check, is_signed, floor })
+        Self(VersionTarget { object, name, snapshot: None, check, is_signed, floor })
     }
 
     /// The object's bucket.

@@ -297,6 +297,27 @@ class Functions(Case):
         with self.assertRaises(urllib.error.HTTPError):
             urllib.request.urlopen(Upper.url)
 
+    def test_a_function_reads_as_its_caller(self) -> None:
+        bucket = unique("function")
+        self.s3.create_bucket(Bucket=bucket)
+        self.s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
+        version = self.s3.put_object(Bucket=bucket, Key="text", Body=b"abc")["VersionId"]
+        path = f"/{bucket}/text"
+        allow(self.s3, bucket, "s3:GetObjectThroughFunction", "*")
+        with self.function("caller") as query:
+            named = [*query, ("versionId", version)]
+            self.assertEqual(signed("GET", path, named).body, b"ABC")
+            self.assertEqual(signed("GET", path, query, identity=OTHER).body, b"ABC")
+            self.s3.put_object(Bucket=bucket, Key="text", Body=b"newer")
+            with urllib.request.urlopen(Upper.url) as source:
+                self.assertEqual(source.read(), b"abc")
+            self.s3.delete_bucket_policy(Bucket=bucket)
+            with self.assertRaisesRegex(urllib.error.HTTPError, "403"):
+                urllib.request.urlopen(Upper.url)
+            allow(self.s3, bucket, "s3:GetObjectThroughFunction", "*", "*", Effect="Deny")
+            for denied in (query, named):
+                self.assert_refused_raw(signed("GET", path, denied), 403, "AccessDenied")
+
     def test_a_function_that_fails_never_yields_the_original(self) -> None:
         with self.function("faulty") as query:
             for fault in (b"fail", b"forget", b"hang up"):
