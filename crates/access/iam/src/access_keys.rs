@@ -237,7 +237,9 @@ impl Transaction<'_> {
                 "Must specify userName when calling with non-User credentials".into(),
             )),
             Err(Refusal::Kv(error)) => Err(error.into()),
-            Err(_) => Err(IamError::Denied("The caller's key, user or role was revoked.".into())),
+            Err(_) => Err(IamError::Denied(
+                "The caller's key, user or role was revoked or disabled.".into(),
+            )),
         }
     }
 

@@ -1,10 +1,7 @@
 //! Access keys with a chosen id and secret, and with a policy or an expiry of their own.
 
-use kv::KvError;
 use tenancy::access_keys::KeySettings;
 use tenancy::action::iam::IamAction;
-use tenancy::identity::SourceKey;
-use tenancy::{CredentialKind, Principal};
 
 use crate::access_keys::parse_id;
 use crate::{Actor, Iam, IamError, IamResult, managed, quotas};
@@ -59,19 +56,5 @@ impl Iam {
             })
         })
         .await
-    }
-
-    /// Whether the principal's key, or the key behind its session, has a policy or an expiry of its own.
-    pub(crate) async fn is_limited(&self, principal: &Principal) -> Result<bool, KvError> {
-        let id = match &principal.credential {
-            CredentialKind::Configured => return Ok(false),
-            CredentialKind::Author(_) => return Ok(true),
-            CredentialKind::Recorded | CredentialKind::Chosen => &principal.access_key,
-            CredentialKind::Temporary(session) => match session.origin.source_key() {
-                Some(SourceKey::Recorded(id)) => id,
-                _ => return Ok(false),
-            },
-        };
-        Ok(self.access_keys.find(id).await?.is_some_and(|key| key.limits.exist()))
     }
 }

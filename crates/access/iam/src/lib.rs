@@ -10,6 +10,7 @@ mod access_keys;
 mod account;
 pub mod check;
 mod chosen_keys;
+mod confinement;
 mod entities;
 mod error;
 mod explanation;

@@ -145,10 +145,10 @@ impl<'t> Transaction<'t> {
             let requester = Requester { caller: principal.into(), context, keys, acl_use: None };
             let resource = IamResource { owner: self.account, arn: arn.to_owned(), trust: None };
             match self.iam.gate.authorize_iam(requester, action, resource).await {
-                Ok(()) => Ok(()),
+                Ok(()) => self.iam.confine(principal, action).await,
                 Err(Refusal::Kv(error)) => Err(error.into()),
                 Err(_) => {
-                    let subject = self.iam.gate.subject(principal).await;
+                    let subject = self.iam.gate.subject_to_show(principal).await;
                     let caller =
                         subject.map_or(principal.access_key.to_string(), |s| s.to_string());
                     Err(IamError::Denied(format!(

@@ -117,7 +117,7 @@ impl Call {
     }
 
     async fn refused_for_account(&self, refusal: Refusal, action: &str) -> ApiError {
-        let subject = self.config.gate.subject(&self.principal).await.ok();
+        let subject = self.config.gate.subject_to_show(&self.principal).await;
         refused(refusal, subject.as_ref(), action, &self.arn(self.principal.account, "*"))
     }
 }

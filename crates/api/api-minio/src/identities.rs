@@ -1,7 +1,7 @@
 //! MinIO's users, groups and policies, as entities of IAM.
 //!
 //! * A user has a key whose id is its name. Its other keys are its service accounts.
-//! * A disabled user or group has an inline policy that denies everything.
+//! * A disabled user or group has an inline policy that denies everything, and whose name the gate knows.
 //! * Policies are stored in translation. MinIO's own ones are stored on first use as `minio-NAME`, because ours of the
 //!   same names allow more.
 //! * MinIO's names differ by case and IAM's do not, so a name must match exactly.
@@ -12,12 +12,12 @@ use iam::{
 };
 use minio_forms::policy::{self, BUILT_IN, PolicyPlace, TranslatedPolicy};
 use serde_json::Value;
+use tenancy::identity::DISABLING_POLICY;
 
 use crate::call::AdminCall;
 use crate::error::{AdminError, AdminResult};
 
 const BUILT_IN_PREFIX: &str = "minio-";
-const DISABLED: &str = "minio-disabled";
 const DENY_ALL: &str =
     r#"{"Version":"2012-10-17","Statement":[{"Effect":"Deny","Action":"*","Resource":"*"}]}"#;
 
@@ -26,7 +26,7 @@ pub(crate) fn status_word(is_enabled: bool) -> &'static str {
 }
 
 pub(crate) fn is_enabled(holder: &Identity) -> bool {
-    holder.record.policies().is_none_or(|policies| !policies.inline.contains_key(DISABLED))
+    holder.record.policies().is_none_or(|policies| !policies.is_disabling())
 }
 
 /// The name of a stored policy as MinIO's clients know it.
@@ -191,8 +191,12 @@ impl AdminCall<'_> {
     pub(crate) async fn set_enabled(&self, holder: &Identity, wanted: bool) -> AdminResult<()> {
         let target = holder.record.kind().named(&holder.head().name);
         match (is_enabled(holder), wanted) {
-            (true, false) => self.iam().put_inline(&self.actor, target, DISABLED, DENY_ALL).await?,
-            (false, true) => self.iam().delete_inline(&self.actor, target, DISABLED).await?,
+            (true, false) => {
+                self.iam().put_inline(&self.actor, target, DISABLING_POLICY, DENY_ALL).await?
+            }
+            (false, true) => {
+                self.iam().delete_inline(&self.actor, target, DISABLING_POLICY).await?
+            }
             _ => {}
         }
         Ok(())

@@ -17,7 +17,7 @@ pub enum StsError {
     /// The caller may not have this session.
     #[error("{0}")]
     AccessDenied(String),
-    /// The caller's key, user or role was revoked.
+    /// The caller's key, user or role was revoked, or its user is disabled.
     #[error("The security token included in the request is invalid.")]
     Revoked,
     /// The tenant has no provider with this URL.

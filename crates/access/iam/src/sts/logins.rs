@@ -132,14 +132,17 @@ impl Iam {
         else {
             return Err(LoginError::Rejected);
         };
+        let origin =
+            SessionOrigin::Password { user: user.head.id.clone(), salt: profile.salt.clone() };
+        // This refuses a disabled user, before it can replace its password.
+        let issued =
+            self.issue(SessionDraft::new(account, origin, LOGIN_SECONDS), &request()).await?;
         if profile.needs_reset {
             let new = replacement.ok_or(LoginError::NeedsReset)?;
             self.replace_password(&Actor::Operator(account), user, password, new).await?;
             return Box::pin(self.login_with_password((tenant, name), new, None)).await;
         }
-        let origin =
-            SessionOrigin::Password { user: user.head.id.clone(), salt: profile.salt.clone() };
-        Ok(self.issue(SessionDraft::new(account, origin, LOGIN_SECONDS), &request()).await?)
+        Ok(issued)
     }
 
     /// A login for a user of the directory. The caller paces the attempts.

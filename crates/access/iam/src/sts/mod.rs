@@ -13,8 +13,8 @@ mod roles;
 use federation::Federation;
 pub use federation::{LdapError, OidcError};
 use tenancy::identity::{
-    Entity as _, ManagedPolicy, PolicyRef, Session, SessionOrigin, SessionPolicies, canned,
-    find_named,
+    Entity as _, ManagedPolicy, PolicyRef, Session, SessionOrigin, SessionPolicies, UserRef,
+    canned, find_named,
 };
 use tenancy::policy::Subject;
 use tenancy::{Principal, RequestContext, SessionKey, formats};
@@ -24,7 +24,7 @@ pub use self::error::StsError;
 pub use self::logins::{LoginError, LoginState};
 pub use self::request::{RoleRequest, SessionRequest, SessionTags};
 pub use self::roles::WebSession;
-use crate::Iam;
+use crate::{Iam, confinement};
 
 /// A new session.
 #[derive(Debug)]
@@ -51,11 +51,12 @@ struct SessionDraft {
     seconds: u32,
     tags: Vec<(String, String)>,
     claims: Vec<(String, String)>,
+    assumed_by: Option<UserRef>,
 }
 
 impl SessionDraft {
     fn new(account: AccountId, origin: SessionOrigin, seconds: u32) -> Self {
-        Self { account, origin, seconds, tags: Vec::new(), claims: Vec::new() }
+        Self { account, origin, seconds, tags: Vec::new(), claims: Vec::new(), assumed_by: None }
     }
 }
 
@@ -63,7 +64,7 @@ impl Iam {
     /// GetCallerIdentity, which needs no permission.
     ///
     /// # Errors
-    /// The caller's key, user or role was revoked.
+    /// The caller's key, user or role was revoked, or its user is disabled.
     #[runtime::boxed]
     pub async fn caller_identity(&self, caller: &Principal) -> Result<Subject, StsError> {
         self.gate.subject(caller).await.map_err(|refusal| StsError::of(refusal, StsError::Revoked))
@@ -82,7 +83,7 @@ impl Iam {
     /// Issues a session that the caller has been authorised for.
     async fn issue(
         &self,
-        SessionDraft { account, origin, seconds, tags, claims }: SessionDraft,
+        SessionDraft { account, origin, seconds, tags, claims, assumed_by }: SessionDraft,
         request: &SessionRequest,
     ) -> Result<IssuedSession, StsError> {
         if !formats::is_format_2(&*self.kv).await? {
@@ -95,9 +96,11 @@ impl Iam {
         let policies = request.is_narrowed().then_some(policies);
         let issued_at = self.runtime.clock.now();
         let expires_at = UnixMillis((issued_at.seconds() + u64::from(seconds)) * 1000);
+        let expires_at =
+            confinement::claimed_expiry(&claims).map_or(expires_at, |end| end.min(expires_at));
         let session = Session {
             key_generation: None,
-            assumed_by: None,
+            assumed_by,
             is_login: request.is_login,
             origin,
             issued_at,

@@ -3,7 +3,9 @@
 use federation::WebToken;
 use tenancy::action::Action;
 use tenancy::action::sts::{AssumeRole, AssumeRoleWithWebIdentity, SetSourceIdentity, TagSession};
-use tenancy::identity::{Entity as _, OidcProvider, Role, Session, SessionOrigin, find_named};
+use tenancy::identity::{
+    Entity as _, OidcProvider, Role, Session, SessionOrigin, UserRef, find_named,
+};
 use tenancy::policy::{KeyValues, Subject, SubjectKind};
 use tenancy::{Caller, CredentialKind, IamResource, Principal, RequestContext, Requester};
 use types::AccountId;
@@ -11,6 +13,7 @@ use types::AccountId;
 use super::request::{HOUR_SECONDS, check_name, require};
 use super::{IssuedSession, RoleRequest, SessionDraft, StsError};
 use crate::Iam;
+use crate::confinement::KEY_EXPIRY;
 
 /// The claim with a session's source identity.
 pub(super) const SOURCE_IDENTITY: &str = "aws:SourceIdentity";
@@ -74,13 +77,27 @@ impl Iam {
             };
             inherit(session, &mut request)?;
         }
-        let draft = self
+        let mut draft = self
             .draft_role_session::<AssumeRole>(caller.into(), (context, client), &request)
             .await?;
         require(!is_chained || draft.seconds <= HOUR_SECONDS, || {
             "The requested DurationSeconds exceeds the 1 hour session limit for roles assumed by role chaining.".to_owned()
         })?;
+        draft.assumed_by = self.user_behind(caller).await?;
+        if let Some(end) = self.key_limits(caller).await?.expires_at_ms {
+            draft.claims.push((KEY_EXPIRY.to_owned(), end.0.to_string()));
+        }
         self.issue(draft, &request.session).await
+    }
+
+    /// The user that the caller is, or that began its chain of roles.
+    async fn user_behind(&self, caller: &Principal) -> Result<Option<UserRef>, StsError> {
+        let subject = self.caller_identity(caller).await?;
+        Ok(match (subject.kind, &caller.credential) {
+            (SubjectKind::User(user), _) => Some(UserRef { account: caller.account, id: user.id }),
+            (_, CredentialKind::Temporary(session)) => session.assumed_by.clone(),
+            _ => None,
+        })
     }
 
     /// AssumeRoleWithWebIdentity. The provider must be one of the role's tenant. Tags and source identity come from the token alone.
@@ -183,6 +200,7 @@ impl Iam {
             seconds,
             tags: request.tags.pairs.clone(),
             claims,
+            assumed_by: None,
         })
     }
 

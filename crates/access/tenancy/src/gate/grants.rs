@@ -282,29 +282,22 @@ impl<'a> GrantsReader<'a> {
         subject.tags.extend_from_slice(&session.tags);
         subject.claims.clone_from(&session.claims);
         subject.token_issued_at = session.token_issued_at_ms;
-        match &session.assumed_by {
-            Some(user) => self.tie_to_user(grants, user).await,
-            None => Ok(Some(grants)),
-        }
-    }
-
-    /// Makes a role's session depend on the user that assumed it. It ends with that user, because deleting a disabled user
-    /// would otherwise revive it.
-    async fn tie_to_user(
-        &self,
-        mut grants: Grants,
-        user: &UserRef,
-    ) -> Result<Option<Grants>, KvError> {
-        let mut reader = Self::new(self.snapshot, self.cache, user.account);
-        let Some(of_user) = reader.user(&user.id).await? else { return Ok(None) };
-        grants.is_disabled |= of_user.is_disabled;
-        if user.account != self.account {
-            let tenant = self.snapshot.get(&account::record_key(user.account)?).await?;
-            let Some(tenant) = tenant else { return Ok(None) };
-            grants.other_tenant =
-                Some(TenantRevision { account: user.account, revision: tenant.revision });
+        if let Some(user) = &session.assumed_by {
+            self.tie_to_user(&mut grants, user).await?;
         }
         Ok(Some(grants))
+    }
+
+    /// Stops a role's session while the user that assumed it is disabled. As on AWS, the session outlives a deleted user.
+    async fn tie_to_user(&self, grants: &mut Grants, user: &UserRef) -> Result<(), KvError> {
+        let mut reader = Self::new(self.snapshot, self.cache, user.account);
+        grants.is_disabled |= reader.user(&user.id).await?.is_some_and(|user| user.is_disabled);
+        if user.account != self.account {
+            let tenant = self.snapshot.get(&account::record_key(user.account)?).await?;
+            grants.other_tenant =
+                tenant.map(|it| TenantRevision { account: user.account, revision: it.revision });
+        }
+        Ok(())
     }
 
     pub(super) async fn origin(

@@ -1,5 +1,7 @@
 //! The gate over records that change between two requests. No watch runs, so only the revisions can invalidate its caches.
 
+mod callers;
+
 use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

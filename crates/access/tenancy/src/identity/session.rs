@@ -17,7 +17,7 @@ pub struct Session {
     /// The generation of the origin's key, which [`crate::access_keys::AccessKeys::issue_session`] sets.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_generation: Option<u64>,
-    /// The user that assumed the role, or the first role of the chain. Disabling or deleting that user stops the session.
+    /// The user that assumed the role, or the first role of the chain. Disabling that user stops the session.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub assumed_by: Option<UserRef>,
     /// Whether it is a login of the console, which stands for its origin in IAM too. STS never issues one.

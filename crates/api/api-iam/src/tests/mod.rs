@@ -1,5 +1,6 @@
 //! The face over an engine in memory.
 
+mod callers;
 mod logins;
 mod matrix;
 mod records;

@@ -81,7 +81,7 @@ impl LoggedRequest {
     /// Adds the requester's name and the facts of `reply`.
     pub(crate) async fn complete(self, config: &S3Config, exchange: &Exchange, reply: &mut Reply) {
         let subject = match exchange.signer() {
-            Some(signer) => Box::pin(config.gate.subject(signer)).await.ok(),
+            Some(signer) => config.gate.subject_to_show(signer).await,
             None => None,
         };
         // The record names a root by its account, as it does when the key was revoked meanwhile.

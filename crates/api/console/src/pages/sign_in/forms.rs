@@ -55,7 +55,8 @@ pub(super) async fn with_key(visit: &Visit) -> Outcome {
     match key {
         Some(key) if is_right => {
             attempt.refund();
-            let issued = visit.config.control.iam.login_with_key(&key.principal()).await?;
+            let issued = visit.config.control.iam.login_with_key(&key.principal()).await;
+            let issued = issued.map_err(|error| refusal(visit, Some(key.id.as_str()), error))?;
             enter(visit, &issued, "console:SignInWithKey")
         }
         None if credentials.lacks_keyring() => Err(StsError::Issue(IssueError::NoKeyring).into()),
@@ -84,7 +85,7 @@ pub(super) async fn with_password(visit: &Visit) -> Outcome {
             Err(Problem::new(StatusCode::FORBIDDEN, "PasswordResetRequired", message))
         }
         Err(LoginError::Iam(error)) => Err(Problem::from(error).at("new_password")),
-        Err(LoginError::Sts(error)) => Err(error.into()),
+        Err(LoginError::Sts(error)) => Err(refusal(visit, None, error)),
         Ok(issued) => Ok(issued),
     };
     attempt.refund();
@@ -98,7 +99,7 @@ pub(super) async fn with_ldap(visit: &Visit) -> Outcome {
         Err(StsError::Ldap(LdapError::Rejected)) => {
             return Err(rejection(visit, None, "The user name or password is wrong."));
         }
-        other => other?,
+        other => other.map_err(|error| refusal(visit, None, error))?,
     };
     attempt.refund();
     enter(visit, &issued, "console:SignInWithLdap")
@@ -126,6 +127,16 @@ pub(super) async fn begin_attempt<'a>(
         let message = "There were too many wrong attempts. Wait half a minute, and try again.";
         Problem::new(StatusCode::TOO_MANY_REQUESTS, "Throttling", message)
     })
+}
+
+/// Right credentials that gave no login. The audit log gets the attempt of a disabled user.
+fn refusal(visit: &Visit, known_key: Option<&str>, error: StsError) -> Problem {
+    if !matches!(error, StsError::Revoked) {
+        return error.into();
+    }
+    visit.pacer.note_failure(known_key);
+    let message = "Your user or one of its groups is disabled. Ask an administrator to enable it.";
+    Problem::new(StatusCode::FORBIDDEN, "UserDisabled", message)
 }
 
 /// Wrong credentials, which the audit log gets.

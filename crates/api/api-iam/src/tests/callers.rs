@@ -1,0 +1,137 @@
+//! Disabled users, and credentials that expire or are narrowed.
+
+use iam::EntityKind::{Role, User};
+use iam::sts::{IssuedSession, LoginError, RoleRequest, StsError};
+use iam::{Actor, EntitySpec, IamError, KeyWrite, NewEntity};
+use tenancy::access_keys::KeySettings;
+use tenancy::account::Tenant;
+use tenancy::identity::{DISABLING_POLICY, SessionOrigin, SourceKey};
+use tenancy::policy::KeyValues;
+use tenancy::{CredentialKind, Principal, RequestContext, Secret};
+use types::{AccessKeyId, AccountId, UnixMillis};
+
+use super::support::{ACCOUNT, Bench, OPERATOR, allowing, trusting_the_account};
+
+fn new_role(name: &str) -> NewEntity {
+    NewEntity::new(
+        name,
+        EntitySpec::Role { trust: trusting_the_account(), max_session_seconds: 3600 },
+    )
+}
+
+/// The ARN of a new role in `account` that may do everything.
+async fn admin_role(bench: &Bench, account: AccountId) -> String {
+    bench.root(account).await;
+    let operator = Actor::Operator(account);
+    let role = bench.iam.create(&operator, &new_role("admin")).await.unwrap();
+    bench
+        .iam
+        .put_inline(&operator, Role.named("admin"), "own", &allowing("Action", "*"))
+        .await
+        .unwrap();
+    role.arn
+}
+
+async fn assume(bench: &Bench, caller: &Principal, arn: &str) -> IssuedSession {
+    let request = RoleRequest {
+        role_arn: Some(arn.to_owned()),
+        session_name: Some("test".to_owned()),
+        ..RoleRequest::default()
+    };
+    let context = RequestContext::at(bench.runtime.clock.now());
+    bench.iam.assume_role((caller, &context, &KeyValues::new()), request).await.unwrap()
+}
+
+async fn key_of_root(bench: &Bench, id: &str, settings: KeySettings) -> Principal {
+    let settings = KeySettings { secret: Some(Secret::new("long enough")), ..settings };
+    bench.iam.put_key(&OPERATOR, (None, id), &settings, KeyWrite::Create).await.unwrap();
+    Principal {
+        account: ACCOUNT,
+        access_key: AccessKeyId::new(id).unwrap(),
+        credential: CredentialKind::Chosen,
+    }
+}
+
+#[tokio::test]
+async fn a_disabled_user_has_no_login_no_session_and_no_rights_of_an_operator() {
+    let bench = Bench::of_format(3).await;
+    let iam = &bench.iam;
+    let ann = bench.user("ann", &allowing("Action", "*")).await;
+    let key = ann.0.principal();
+    iam.set_operator(ACCOUNT, Some(User.named("ann")), true).await.unwrap();
+    iam.create_login_profile(&OPERATOR, Some("ann"), "first password", true).await.unwrap();
+    let login = iam.login_with_key(&key).await.unwrap().credentials.key.principal();
+    let own_role = admin_role(&bench, ACCOUNT).await;
+    let foreign_role = admin_role(&bench, AccountId::new(2).unwrap()).await;
+    let assumed = assume(&bench, &key, &own_role).await.credentials.key.principal();
+    let chained = assume(&bench, &assumed, &foreign_role).await.credentials.key.principal();
+    let expect = async |is_enabled: bool| {
+        let answers = [
+            iam.is_operator(&key, None).await.unwrap(),
+            iam.login_state(&login).await.unwrap().is_some(),
+            iam.login_with_key(&key).await.is_ok(),
+            iam.caller_identity(&assumed).await.is_ok(),
+            iam.caller_identity(&chained).await.is_ok(),
+        ];
+        assert_eq!(answers, [is_enabled; 5]);
+        for operation in ["GetCallerIdentity", "GetSessionToken", "AssumeRole", "GetUser"] {
+            let answer = bench.ask(Some(&ann), operation, &[]).await;
+            assert_eq!(
+                answer.status,
+                if is_enabled { 200 } else { 403 },
+                "{operation}: {answer:?}"
+            );
+        }
+    };
+    expect(true).await;
+    let deny_all = allowing("Action", "*").replace("Allow", "Deny");
+    iam.put_inline(&OPERATOR, User.named("ann"), DISABLING_POLICY, &deny_all).await.unwrap();
+    expect(false).await;
+    let tenant = Tenant::Number(ACCOUNT);
+    let refused =
+        iam.login_with_password((&tenant, "ann"), "first password", Some("second password")).await;
+    assert!(matches!(refused, Err(LoginError::Sts(StsError::Revoked))), "{refused:?}");
+    assert!(iam.login_profile(&OPERATOR, Some("ann")).await.unwrap().needs_reset);
+    iam.delete_inline(&OPERATOR, User.named("ann"), DISABLING_POLICY).await.unwrap();
+    expect(true).await;
+}
+
+#[tokio::test]
+async fn a_limited_credential_obtains_no_lasting_one() {
+    let bench = Bench::of_format(3).await;
+    let iam = &bench.iam;
+    let now = bench.runtime.clock.now();
+    let end = UnixMillis(now.0 + 1_000_000);
+    let everything = allowing("Action", "*");
+    let expiring = KeySettings { expires_at: Some(Some(end)), ..KeySettings::default() };
+    let expiring = key_of_root(&bench, "expiring", expiring).await;
+    let narrow = KeySettings { policy: Some(Some(everything.clone())), ..KeySettings::default() };
+    let narrow = key_of_root(&bench, "narrow", narrow).await;
+    let origin = SessionOrigin::Key(SourceKey::Recorded(bench.root(ACCOUNT).await.0.id));
+    let temporary = bench.session(origin, Some(everything), 3600).await.0.principal();
+    let role = admin_role(&bench, ACCOUNT).await;
+    let assumed = assume(&bench, &expiring, &role).await.credentials.key.principal();
+    let chained = assume(&bench, &assumed, &role).await;
+    assert_eq!(chained.expires_at, end);
+    bench.create("ann", EntitySpec::User).await;
+    let provider = EntitySpec::Provider { client_ids: Vec::new(), thumbprints: Vec::new() };
+    let provider = NewEntity::new("https://idp.example.com", provider);
+    for principal in [expiring, narrow, temporary, assumed, chained.credentials.key.principal()] {
+        let id = principal.access_key.clone();
+        let actor =
+            Actor::Signed { principal, context: RequestContext::at(now), client: KeyValues::new() };
+        iam.put_inline(&actor, User.named("ann"), "own", &allowing("Action", "s3:*"))
+            .await
+            .unwrap();
+        let answers = [
+            iam.create_key(&actor, Some("ann"), "test").await.map(drop),
+            iam.set_password(&actor, "ann", "first password").await,
+            iam.create(&actor, &new_role("other")).await.map(drop),
+            iam.create(&actor, &provider).await.map(drop),
+        ];
+        assert!(
+            answers.iter().all(|it| matches!(it, Err(IamError::Denied(_)))),
+            "{id}: {answers:?}"
+        );
+    }
+}
