@@ -2,10 +2,10 @@
 
 use std::str::FromStr;
 
-/// The verbs of the actions that change something or issue credentials.
-const CHANGING_VERBS: &str = "Add Assume Attach Bypass Change Create Delete Detach GetFederationToken GetSessionToken Put Remove Set Tag Untag Update";
-/// The actions with such a verb that write only data.
-const DATA_WRITES: [&str; 13] = [
+/// The verbs of the actions that only read.
+const READING_VERBS: [&str; 4] = ["Describe", "Get", "List", "Simulate"];
+/// The other actions that read or write only objects, items or messages.
+const DATA_ACTIONS: &[&str] = &[
     "s3:PutObject",
     "s3:DeleteObject",
     "s3:DeleteObjectVersion",
@@ -13,12 +13,26 @@ const DATA_WRITES: [&str; 13] = [
     "s3:PutObjectVersionTagging",
     "s3:DeleteObjectTagging",
     "s3:DeleteObjectVersionTagging",
+    "s3:AbortMultipartUpload",
+    "s3:RestoreObject",
+    "s3:ReplicateObject",
+    "s3:ReplicateTags",
+    "s3:ReplicateDelete",
+    "sqs:ReceiveMessage",
     "sqs:DeleteMessage",
     "sqs:ChangeMessageVisibility",
     "dynamodb:PutItem",
     "dynamodb:UpdateItem",
     "dynamodb:DeleteItem",
     "dynamodb:BatchWriteItem",
+    "dynamodb:BatchGetItem",
+    "dynamodb:ConditionCheckItem",
+    "dynamodb:Query",
+    "dynamodb:Scan",
+    "dynamodb:PartiQLSelect",
+    "dynamodb:PartiQLInsert",
+    "dynamodb:PartiQLUpdate",
+    "dynamodb:PartiQLDelete",
 ];
 
 /// The decisions that get a line. Failed authentications and operators' changes always get one.
@@ -26,7 +40,7 @@ const DATA_WRITES: [&str; 13] = [
 pub enum AuditScope {
     /// Every decision.
     All,
-    /// Denials, and allowed changes of identities, permissions and settings.
+    /// Denials, and all allowed actions but reads and the traffic of objects, items and messages.
     DenialsAndChanges,
 }
 
@@ -48,10 +62,12 @@ impl FromStr for AuditScope {
     }
 }
 
-/// Whether `action` changes an identity, a permission or a setting, or issues credentials.
+/// Whether `action` changes more than data, or issues credentials. The lists name the exceptions, so a new action gets a line.
 pub(crate) fn is_change(action: &str) -> bool {
-    let name = action.split_once(':').map_or(action, |(_, name)| name);
-    !DATA_WRITES.contains(&action) && CHANGING_VERBS.split(' ').any(|verb| name.starts_with(verb))
+    let Some((service, name)) = action.split_once(':') else { return true };
+    // The `Get` actions of STS issue credentials.
+    let reads = service != "sts" && READING_VERBS.iter().any(|verb| name.starts_with(verb));
+    !reads && !DATA_ACTIONS.contains(&action)
 }
 
 #[cfg(test)]
@@ -69,6 +85,24 @@ mod tests {
             ["s3:PutBucketPolicy", "s3:PutObjectAcl", "iam:AttachUserPolicy", "sts:AssumeRole"]
         {
             assert!(narrow.includes(action, true), "{action}");
+        }
+    }
+
+    #[test]
+    fn an_action_is_a_change_unless_it_is_excepted() {
+        for action in [
+            "dynamodb:RestoreTableFromBackup",
+            "dynamodb:RestoreTableToPointInTime",
+            "dynamodb:ImportTable",
+            "dynamodb:ExportTableToPointInTime",
+            "sts:GetSessionToken",
+            "console:SignInWithKey",
+            "s3:InventedTomorrow",
+        ] {
+            assert!(is_change(action), "{action}");
+        }
+        for action in DATA_ACTIONS {
+            assert!(tenancy::action::find(action).is_some(), "{action} does not exist");
         }
     }
 
