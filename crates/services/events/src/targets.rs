@@ -43,6 +43,7 @@ pub enum PushKind {
 }
 
 /// A request for a target. It has secrets, and so no `Debug` form.
+#[derive(Clone)]
 pub struct NewTarget {
     /// See [`PushTarget::tenant`].
     pub tenant: AccountId,
@@ -116,6 +117,19 @@ impl Events {
             Ok(self.feeds.commit(batch).await?.then_some(target))
         })
         .await
+    }
+
+    /// Whether storing `new` would leave the target of its name as it is.
+    ///
+    /// # Errors
+    /// [`EventError`].
+    #[runtime::boxed]
+    pub async fn is_stored_as(&self, new: &NewTarget) -> Result<bool, EventError> {
+        let stored = self.secrets_of(&self.target(new.tenant, &new.name).await?)?;
+        let signing_secret = new.signing_secret.as_deref().map(str::trim);
+        Ok(stored.url == new.url.trim()
+            && stored.token.as_deref() == new.token.as_deref().map(str::trim)
+            && (signing_secret.is_none() || stored.signing_secret.as_deref() == signing_secret))
     }
 
     /// Checks that `new` has a place, and returns the target that it replaces.

@@ -23,8 +23,10 @@ actions! {
     DeleteMessage: IamResource = "sqs:DeleteMessage";
     /// Change the time at which received messages return.
     ChangeMessageVisibility: IamResource = "sqs:ChangeMessageVisibility";
-    /// Create or change a webhook.
+    /// Create a webhook.
     CreateTopic: IamResource = "sns:CreateTopic";
+    /// Change a webhook, by a CreateTopic with its name.
+    SetTopicAttributes: IamResource = "sns:SetTopicAttributes";
     /// Delete a webhook.
     DeleteTopic: IamResource = "sns:DeleteTopic";
     /// List the tenant's webhooks and NATS targets.

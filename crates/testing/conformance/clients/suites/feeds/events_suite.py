@@ -10,6 +10,7 @@ from typing import Any
 from harness.cases import Case, main
 from harness.common import ENDPOINT, OTHER, PART_MIN, data, unique
 from harness.feeds import Site, Webhook, alias, client, installed, listens, put_in_parts, running, wait_for
+from harness.sigv4 import Identity
 from standardwebhooks import Webhook as Verifier
 from standardwebhooks.webhooks import WebhookVerificationError
 
@@ -175,6 +176,29 @@ class Webhooks(EventCase):
         self.drain()
         arrived = {record["s3"]["object"]["key"] for record in hook.records()}
         self.assertLessEqual({f"{number:03}" for number in range(self.backlog()["dropped"], 260)}, arrived)
+
+    def test_the_right_to_create_changes_no_topic_or_queue(self) -> None:
+        iam = client("iam", ENDPOINT)
+        name = self.bucket
+        rule = {"Effect": "Allow", "Action": ["sns:CreateTopic", "sqs:CreateQueue"], "Resource": "*"}
+        iam.create_user(UserName=name)
+        iam.put_user_policy(UserName=name, PolicyName="own", PolicyDocument=json.dumps({"Version": "2012-10-17", "Statement": [rule]}))
+        made = iam.create_access_key(UserName=name)["AccessKey"]
+        key = Identity(made["AccessKeyId"], made["SecretAccessKey"])
+        creator = client("sns", ENDPOINT, key)
+        first = {"push-endpoint": Webhook().url}
+        moved = {"push-endpoint": first["push-endpoint"] + "/moved"}
+        self.assertEqual(*(creator.create_topic(Name=name, Attributes=first)["TopicArn"] for _ in range(2)))
+        for other in (moved, first | {"bearer-token": "t"}):
+            with self.assertRaisesRegex(Exception, "AccessDenied|AuthorizationError"):
+                creator.create_topic(Name=name, Attributes=other)
+        root = client("sns", ENDPOINT)
+        root.create_topic(Name=name, Attributes=moved)
+        root.delete_topic(TopicArn=creator.create_topic(Name=name, Attributes=moved)["TopicArn"])
+        url = self.sqs.create_queue(QueueName=name)["QueueUrl"]
+        with self.assertRaisesRegex(Exception, "exists with other settings"):
+            client("sqs", ENDPOINT, key).create_queue(QueueName=name, Attributes={"VisibilityTimeout": "1"})
+        self.sqs.delete_queue(QueueUrl=url)
 
     def test_a_tenants_webhook_needs_a_public_or_a_listed_address(self) -> None:
         sns, hook = client("sns", ENDPOINT), Webhook()
