@@ -54,6 +54,8 @@ pub struct BucketFlags {
     pub newest_snapshot: u64,
     /// Set while the bucket is a fork that lacks some of its objects.
     pub is_filling: bool,
+    /// Set, together with `is_filling`, in a fork that will never be complete. It only chooses the error that clients get.
+    pub is_failed_fork: bool,
 }
 
 /// How much of a bucket the counters of [`crate::usage`] cover. It only rises.
@@ -124,6 +126,8 @@ struct Wire {
     newest_snapshot: u64,
     #[prost(bool, tag = "16")]
     is_filling: bool,
+    #[prost(bool, tag = "17")]
+    is_failed_fork: bool,
 }
 
 impl Record for Bucket {
@@ -147,6 +151,7 @@ impl Record for Bucket {
             epoch: self.flags.epoch,
             newest_snapshot: self.flags.newest_snapshot,
             is_filling: self.flags.is_filling,
+            is_failed_fork: self.flags.is_failed_fork,
         };
         codec::seal(if self.flags == BucketFlags::default() { 1 } else { 2 }, &wire)
     }
@@ -171,6 +176,7 @@ impl Record for Bucket {
             epoch: wire.epoch,
             newest_snapshot: wire.newest_snapshot,
             is_filling: wire.is_filling,
+            is_failed_fork: wire.is_failed_fork,
         };
         Ok(Self {
             flags,

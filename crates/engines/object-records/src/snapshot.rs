@@ -12,6 +12,7 @@
 use bytes::Bytes;
 use kv::{Key, KeyRange, control};
 use serde::{Deserialize, Serialize};
+use tenancy::Author;
 use types::{BucketId, UnixMillis, VersionId};
 
 use super::codec::{self, Record, Undecodable, json_record};
@@ -174,7 +175,7 @@ impl Record for SnapshotList {
     }
 }
 
-/// Unfinished work on a bucket: it fills a fork, or else frees what deleted snapshots kept.
+/// Unfinished work on a bucket: it fills a fork, empties a failed one, or else frees what deleted snapshots kept.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct SnapshotWork {
     /// The format version.
@@ -185,6 +186,21 @@ pub struct SnapshotWork {
     pub source: Option<(BucketId, u64)>,
     /// The last key that the work has finished.
     pub after: Option<String>,
+    /// The caller of a fork; `None` for an operator, and in a record of release 0.3.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub author: Option<Author>,
+    /// Whether quotas and unusable keys fail the fork. A fork of release 0.3 ignores quotas, and waits for its keys.
+    #[serde(default)]
+    pub may_fail: bool,
+    /// Why the fork has failed. The record then stays until the bucket is deleted.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub failure: Option<String>,
+    /// Set when a failed fork has no objects left.
+    #[serde(default)]
+    pub is_emptied: bool,
+    /// The id of the snapshot whose deletion began the work, or 0.
+    #[serde(default)]
+    pub deleted_snapshot: u64,
 }
 
 json_record!(SnapshotWork, "work on snapshots");
@@ -192,7 +208,23 @@ json_record!(SnapshotWork, "work on snapshots");
 impl SnapshotWork {
     /// Work that has not begun.
     pub fn new(bucket: BucketId, source: Option<(BucketId, u64)>) -> Self {
-        Self { v: control::FORMAT_VERSION, bucket, source, after: None }
+        Self {
+            v: control::FORMAT_VERSION,
+            bucket,
+            source,
+            after: None,
+            author: None,
+            may_fail: false,
+            failure: None,
+            is_emptied: false,
+            deleted_snapshot: 0,
+        }
+    }
+
+    /// The work of a fork that has failed. It names the snapshot 0, which never exists, so that release 0.3 can neither
+    /// fill nor open the fork.
+    pub fn failed_fork(bucket: BucketId, source: BucketId, cause: &str) -> Self {
+        Self { failure: Some(cause.to_owned()), ..Self::new(bucket, Some((source, 0))) }
     }
 }
 

@@ -449,6 +449,9 @@ pub enum SnapshotError {
     /// The bucket is a fork that lacks some of its objects.
     #[error("This fork is still being filled from its snapshot. Try again later.")]
     Filling,
+    /// The bucket is a fork that will never be complete.
+    #[error("This fork has failed, and serves no objects. Delete the bucket, and fork again.")]
+    ForkFailed,
     /// The fork and its source would have different owners.
     #[error("A fork must belong to the tenant that owns its source.")]
     OtherTenant,
@@ -459,9 +462,11 @@ impl SnapshotError {
         match self {
             Self::NoSuchSnapshot => ErrorKind::NotFound,
             Self::InvalidName | Self::TooMany => ErrorKind::Invalid,
-            Self::NotVersioned | Self::NameTaken | Self::HasSnapshots | Self::InUse => {
-                ErrorKind::Conflict
-            }
+            Self::NotVersioned
+            | Self::NameTaken
+            | Self::HasSnapshots
+            | Self::InUse
+            | Self::ForkFailed => ErrorKind::Conflict,
             Self::NotCounted | Self::Filling => ErrorKind::Unavailable,
             Self::OtherTenant => ErrorKind::Denied,
         }

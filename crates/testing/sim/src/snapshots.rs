@@ -91,10 +91,10 @@ impl SnapshotClient {
         let source = way.gate.for_operator(bucket(BUCKET)).await.map_err(denied)?;
         let fork = way
             .engine
-            .fork_bucket(new, BucketSetup::default(), source, Some(&taken.id.to_string()))
+            .fork_bucket(new, BucketSetup::default(), source, Some(&taken.id.to_string()), None)
             .await;
         let fork = fork.map_err(|error| No::Refused(error.to_string()))?;
-        way.engine.finish_snapshot_work(fork.id, WORK_MAX).await.map_err(no)?;
+        way.engine.finish_snapshot_work(fork.id, &way.gate, WORK_MAX).await.map_err(no)?;
         let request = ListRequest { max: 1000, ..ListRequest::default() };
         let page = way.engine.list_objects(way.bucket(&name).await?, request).await.map_err(no)?;
         for key in PUT.into_iter().chain(COPIED) {
@@ -137,8 +137,8 @@ impl SnapshotClient {
 }
 
 async fn finish_work(way: &Way) -> Result<(), No> {
-    for bucket in way.engine.snapshot_work().await.map_err(no)? {
-        way.engine.finish_snapshot_work(bucket, WORK_MAX).await.map_err(no)?;
+    for work in way.engine.snapshot_work().await.map_err(no)? {
+        way.engine.finish_snapshot_work(work.bucket, &way.gate, WORK_MAX).await.map_err(no)?;
     }
     Ok(())
 }

@@ -8,6 +8,7 @@ mod blocked_replicas;
 mod cache;
 mod case;
 mod explain;
+mod forks;
 mod functions;
 mod grants;
 mod iam;

@@ -108,6 +108,20 @@ pub(crate) fn must_allow(request: &AccessRequest<'_>, policies: &Policies<'_>) -
     evaluate(&worst, policies).is_ok() && !effort.is_exhausted()
 }
 
+/// Denies if an explicit deny may hold for any resource that begins with `request.resource`. It needs no allow.
+pub(crate) fn decide_denies_under<'a>(
+    request: &AccessRequest<'_>,
+    policies: &Policies<'a>,
+) -> Verdict<'a> {
+    let effort = Effort::default();
+    let pass = favourable_pass(request, policies, KnowledgeLevel::Request, &effort);
+    let worst = EvaluationPass { is_prefix: true, favours_caller: false, ..pass };
+    match scan(&worst, policies.all()) {
+        Ok(_) => verdict(Decision::Allow, Reason::Rule("no statement denies it"), &effort),
+        Err(reason) => verdict(Decision::Deny, reason, &effort),
+    }
+}
+
 fn favourable_pass<'a>(
     request: &'a AccessRequest<'a>,
     policies: &Policies<'_>,

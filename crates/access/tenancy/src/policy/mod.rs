@@ -30,7 +30,7 @@ pub(crate) use context::AssumedKeys;
 pub use context::{ConditionKey, ConditionKeys, KeyValues, RequestContext, TlsVersion};
 pub(crate) use decide::must_allow;
 pub use decide::{decide, may_allow};
-pub(crate) use decide::{decide_denies, decide_identity};
+pub(crate) use decide::{decide_denies, decide_denies_under, decide_identity};
 pub use document::Policy;
 pub use json::PolicyError;
 pub use parse::PolicyKind;

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use front::signature::VendorHeader;
-use objects::{ListPage, ListRequest, ReadProof, SnapshotError};
+use objects::{Failure, ListPage, ListRequest, ReadProof, SnapshotError};
 use tenancy::BucketRef;
 use tenancy::action::{GetObject, GetObjectVersion, ListBucket, ListBucketVersions};
 
@@ -65,7 +65,21 @@ pub(crate) async fn list(
             (bucket, Box::pin(page).await)
         }
     };
+    if matches!(page, Err(Failure::Snapshot(SnapshotError::ForkFailed)))
+        && let Ok(Some(cause)) = call.engine().fork_failure(bucket.id).await
+    {
+        return Err(failed_fork(&cause));
+    }
     Ok((bucket, page.map_err(mapping::failure)?))
+}
+
+/// The error of a failed fork, for a caller who may list it.
+pub(crate) fn failed_fork(cause: &str) -> ApiError {
+    let cause = cause.trim_end_matches('.');
+    ApiError::with(
+        Code::InvalidBucketState,
+        format!("{} The cause: {cause}.", SnapshotError::ForkFailed),
+    )
 }
 
 pub(crate) fn error(error: SnapshotError) -> ApiError {
@@ -74,9 +88,10 @@ pub(crate) fn error(error: SnapshotError) -> ApiError {
         SnapshotError::InvalidName => Code::InvalidArgument,
         SnapshotError::TooMany => Code::TooManyConfigurations,
         SnapshotError::NameTaken => Code::SnapshotAlreadyExists,
-        SnapshotError::NotVersioned | SnapshotError::HasSnapshots | SnapshotError::InUse => {
-            Code::InvalidBucketState
-        }
+        SnapshotError::NotVersioned
+        | SnapshotError::HasSnapshots
+        | SnapshotError::InUse
+        | SnapshotError::ForkFailed => Code::InvalidBucketState,
         SnapshotError::NotCounted | SnapshotError::Filling => Code::ServiceUnavailable,
         SnapshotError::OtherTenant => Code::AccessDenied,
     };

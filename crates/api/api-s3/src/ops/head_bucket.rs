@@ -15,6 +15,9 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     let region = &call.shared.config.region;
     let proof = call.may_bucket::<ListBucket>().await?;
     let lineage = call.engine().bucket_lineage(proof).await.map_err(mapping::failure)?;
+    if let Some(cause) = &lineage.failure {
+        return Err(snapshot::failed_fork(cause));
+    }
     if lineage.is_filling {
         // So a client can wait for a fork as for any bucket.
         return Err(snapshot::error(SnapshotError::Filling));

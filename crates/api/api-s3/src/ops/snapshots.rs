@@ -78,26 +78,32 @@ pub(super) async fn fork(
     source: &str,
 ) -> ApiResult<()> {
     let keys = call.keys(KeyScope::Listing(""));
-    let source = call
-        .shared
-        .config
-        .gate
-        .authorize_all_versions(call.requester(&call.context, &keys), parse_bucket(source)?);
-    let source = source.await.map_err(mapping::refusal)?;
-    let (source_id, snapshot) = (source.resource().id, only_header(&call.headers, FORK_SNAPSHOT)?);
-    let fork = call
-        .engine()
-        .fork_bucket(proof, setup, source, snapshot)
+    let engine = call.engine();
+    let gate = &call.shared.config.gate;
+    let snapshot = only_header(&call.headers, FORK_SNAPSHOT)?;
+    let author =
+        gate.author(call.requester(&call.context, &keys)).await.map_err(mapping::refusal)?;
+    let name = proof.resource().name.clone();
+    let source = gate
+        .authorize_fork(&author, parse_bucket(source)?, name, call.context.time)
+        .await
+        .map_err(mapping::refusal)?;
+    let source_id = source.resource().id;
+    let fork = engine
+        .fork_bucket(proof, setup, source, snapshot, Some(&author))
         .await
         .map_err(mapping::create_bucket)?;
-    begin_work(call, fork.id, WORK_IN_REQUEST).await;
+    let last_error = engine.finish_snapshot_work(fork.id, gate, WORK_IN_REQUEST).await.err();
+    engine.conclude_fork(fork.id, last_error.as_ref()).await.map_err(mapping::failure)?;
     begin_work(call, source_id, Duration::from_secs(1)).await;
     Ok(())
 }
 
 /// The request has succeeded, and the job `snapshots` continues the work and reports its errors.
 async fn begin_work(call: &Call, bucket: BucketId, time: Duration) {
-    if let Err(error) = Box::pin(call.engine().finish_snapshot_work(bucket, time)).await {
+    if let Err(error) =
+        call.engine().finish_snapshot_work(bucket, &call.shared.config.gate, time).await
+    {
         tracing::debug!(%bucket, %error, "the work on snapshots is left to its job");
     }
 }

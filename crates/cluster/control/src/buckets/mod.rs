@@ -3,4 +3,5 @@
 pub mod event_targets;
 pub mod functions;
 pub mod links;
+pub mod snapshot_jobs;
 pub mod snapshots;

@@ -1,8 +1,7 @@
-//! Operations on the snapshots and forks of buckets, and the job that finishes their work.
+//! Operations on the snapshots and forks of buckets.
 
-use jobs::{Job, JobKind, JobProgress, StepError, StepOutcome};
 use object_records::snapshot::Snapshot;
-use objects::{BucketSetup, CreateBucketError, Engine, Failure, WorkStep};
+use objects::{BucketSetup, CreateBucketError, Failure, WorkStep};
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use tenancy::action::{OperatorAction, ReadAllVersions};
@@ -108,9 +107,6 @@ pub enum SnapshotsError {
     Engine(#[from] Failure),
 }
 
-/// Fills forks, and frees what deleted snapshots have kept.
-pub struct SnapshotJob(pub Engine);
-
 impl OperationError for SnapshotsError {
     fn kind(&self) -> ErrorKind {
         match self {
@@ -194,7 +190,7 @@ impl Operation for ForkBucket {
         let new =
             control.gate.own_new_bucket(bucket_name(&self.fork)?, source.resource().owner).await?;
         let made =
-            engine.fork_bucket(new, BucketSetup::default(), source, self.snapshot.as_deref());
+            engine.fork_bucket(new, BucketSetup::default(), source, self.snapshot.as_deref(), None);
         let fork = Box::pin(made).await.map_err(|error| match error {
             CreateBucketError::OwnedByYou | CreateBucketError::Taken => {
                 SnapshotsError::Taken(self.fork.clone())
@@ -202,45 +198,18 @@ impl Operation for ForkBucket {
             CreateBucketError::Failure(failure) => failure.into(),
         })?;
         let mut done = 0;
-        while let WorkStep::Advanced(count) =
-            engine.advance_snapshot_work(fork.id).await.map_err(SnapshotsError::Unfinished)?
-        {
-            done += count;
+        let last_error = loop {
+            match engine.advance_snapshot_work(fork.id, &control.gate).await {
+                Ok(WorkStep::Advanced(count)) => done += count,
+                Ok(WorkStep::Done) => break None,
+                Err(error) => break Some(error),
+            }
             progress(&format!("filling {}: {done} objects", self.fork));
+        };
+        engine.conclude_fork(fork.id, last_error.as_ref()).await?;
+        if let Some(error) = last_error {
+            return Err(SnapshotsError::Unfinished(error));
         }
         Ok(ForkedBucket { fork: self.fork, source: self.bucket })
-    }
-}
-
-#[async_trait::async_trait]
-impl JobKind for SnapshotJob {
-    fn name(&self) -> &'static str {
-        "snapshots"
-    }
-
-    async fn step(&self, job: &Job) -> Result<StepOutcome, StepError> {
-        let mut progress = JobProgress { unit: "objects".to_owned(), ..job.progress.clone() };
-        let (mut has_advanced, mut failure) = (false, None);
-        // One bucket's fault must not stop the others, so it counts only when nothing else is left.
-        for bucket in self.0.snapshot_work().await? {
-            match self.0.advance_snapshot_work(bucket).await {
-                Ok(WorkStep::Done) => {}
-                Ok(WorkStep::Advanced(count)) => {
-                    (progress.done, has_advanced) = (progress.done + count, true)
-                }
-                Err(error) => failure = Some(error),
-            }
-        }
-        match failure.filter(|_| !has_advanced) {
-            Some(failure) => Err(failure.into()),
-            None => Ok(StepOutcome {
-                cursor: has_advanced.then_some(serde_json::Value::Null),
-                progress,
-            }),
-        }
-    }
-
-    async fn is_due(&self) -> Result<bool, StepError> {
-        Ok(!self.0.snapshot_work().await?.is_empty())
     }
 }

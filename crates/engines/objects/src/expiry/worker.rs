@@ -95,7 +95,12 @@ impl LifecycleWorker {
         let (engine, home) = (&self.engine, slice.bucket.home);
         let clock = &engine.inner.runtime.clock;
         // A slice ends with any change of the bucket: the next one reads the rules again.
-        let is_current = engine.read_bucket(home).await?.revision == slice.bucket.revision;
+        let current = engine.read_bucket_even_if_filling(home).await?;
+        if current.flags.is_filling {
+            // The scan stays due until the fork is complete.
+            return Ok(false);
+        }
+        let is_current = current.revision == slice.bucket.revision;
         if let Some(position) = slice.scan.next.as_ref().filter(|_| is_current) {
             let (bucket, calendar) = (slice.bucket, engine.rule_calendar());
             let judge =

@@ -32,6 +32,9 @@ impl BucketState {
     /// From a look-up of the bucket's record. A fork serves nothing before it has all its objects.
     pub(crate) fn from_look_up(home: Home, found: Option<Versioned>) -> Result<Self, Failure> {
         let bucket = Self::even_if_filling(home, found)?;
+        if bucket.flags.is_failed_fork {
+            return Err(SnapshotError::ForkFailed.into());
+        }
         if bucket.flags.is_filling { Err(SnapshotError::Filling.into()) } else { Ok(bucket) }
     }
 
@@ -108,6 +111,15 @@ impl Engine {
     pub(crate) async fn read_bucket(&self, home: Home) -> Result<BucketState, Failure> {
         let [found] = self.look([bucket::key(home)]).await?;
         BucketState::from_look_up(home, found)
+    }
+
+    /// For callers that serve no objects, and so need not wait for a fork.
+    pub(crate) async fn read_bucket_even_if_filling(
+        &self,
+        home: Home,
+    ) -> Result<BucketState, Failure> {
+        let [found] = self.look([bucket::key(home)]).await?;
+        BucketState::even_if_filling(home, found)
     }
 
     /// Changes a bucket's flags. The caller has passed [`Self::require_format_2`].

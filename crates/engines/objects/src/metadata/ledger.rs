@@ -419,7 +419,7 @@ impl Ledger {
         self.enter(place, kept, false);
     }
 
-    /// Ends a kept version that no snapshot sees. The caller guards the bucket.
+    /// Ends a kept version that no snapshot sees, or an object of a failed fork. The caller guards the bucket.
     pub(crate) fn free(&mut self, place: Place<'_>, kept: &StoredVersion) -> Result<(), Failure> {
         self.destroy(place, kept, LockWaiver::default())
     }

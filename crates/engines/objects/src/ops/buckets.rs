@@ -23,9 +23,9 @@ use object_records::bucket::{self, Bucket, Counting};
 use object_records::counter::{self, Counter};
 use object_records::setting::{self, BucketSetting};
 use object_records::{Home, Record as _, object, snapshot, usage, version};
-use tenancy::Authorized;
 use tenancy::action::{DeleteBucket, ListAllMyBuckets};
 use tenancy::directory::{self, BucketEntry};
+use tenancy::{Authorized, BucketRef};
 use types::{BucketId, BucketName, Revision, limits};
 
 use crate::engine::Engine;
@@ -49,6 +49,7 @@ pub(crate) struct SeenBucket {
     has_usage: bool,
     has_feed: bool,
     has_snapshot_work: bool,
+    is_unfinished_fork: bool,
 }
 
 impl SeenBucket {
@@ -62,6 +63,7 @@ impl SeenBucket {
 
 impl Engine {
     /// Removes a bucket without versions and delete markers; its settings and uploads in progress end with it, as on AWS.
+    /// An unfinished fork goes with the objects that it has so far, which no client has seen.
     ///
     /// # Errors
     /// [`DeleteBucketError::NotEmpty`] when it holds an object, or got one meanwhile: then no upload has been touched since
@@ -71,7 +73,10 @@ impl Engine {
         &self,
         proof: Authorized<DeleteBucket>,
     ) -> Result<(), DeleteBucketError> {
-        let place = &proof.into_resource();
+        self.remove_bucket(&proof.into_resource()).await
+    }
+
+    pub(crate) async fn remove_bucket(&self, place: &BucketRef) -> Result<(), DeleteBucketError> {
         let home = Home::of(place.id);
         let committer = &Committer::new(self, bucket::key(home));
         kv::transact_with(&self.inner.runtime, None, |searched_at| async move {
@@ -89,6 +94,9 @@ impl Engine {
             seen.guard_objects(&mut ledger, home);
             ledger.guard_unchanged(counter::key(home, Counter::Bytes), seen.bytes);
             ledger.delete(bucket::key(home));
+            if seen.is_unfinished_fork {
+                ledger.delete(snapshot::work_key(place.id));
+            }
             Counter::ALL.iter().for_each(|&which| ledger.delete(counter::key(home, which)));
             BucketSetting::ALL.iter().for_each(|&which| ledger.delete(setting::key(home, which)));
             let mut batch = ledger.finish();
@@ -154,6 +162,7 @@ impl Engine {
             has_usage: flags.is_none_or(|flags| flags.counting != Counting::Off),
             has_feed: flags.is_none_or(|flags| flags.has_feed),
             has_snapshot_work: flags.is_some_and(|flags| flags.epoch > 0 || flags.is_filling),
+            is_unfinished_fork: flags.is_some_and(|flags| flags.is_filling),
         })
     }
 

@@ -55,7 +55,7 @@ impl Engine {
         &self,
         proof: &Authorized<ReadOwnSettings>,
     ) -> Result<Option<Arc<BucketLogging>>, Failure> {
-        let bucket = self.read_bucket(Home::of(proof.resource().id)).await?;
+        let bucket = self.read_bucket_even_if_filling(Home::of(proof.resource().id)).await?;
         self.inner.logging.get(self, &bucket).await
     }
 }

@@ -39,7 +39,11 @@ impl Engine {
         &self,
         proof: Authorized<GetBucketVersioning>,
     ) -> Result<Versioning, Failure> {
-        Ok(self.read_bucket(Home::of(proof.into_resource().id)).await?.flags.versioning)
+        Ok(self
+            .read_bucket_even_if_filling(Home::of(proof.into_resource().id))
+            .await?
+            .flags
+            .versioning)
     }
 
     /// Enables or suspends versioning.

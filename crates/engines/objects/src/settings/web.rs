@@ -135,6 +135,6 @@ impl Engine {
         cache: &SettingCache<T>,
         bucket: &BucketRef,
     ) -> Result<Option<Arc<T>>, Failure> {
-        cache.get(self, &self.read_bucket(Home::of(bucket.id)).await?).await
+        cache.get(self, &self.read_bucket_even_if_filling(Home::of(bucket.id)).await?).await
     }
 }

@@ -3,8 +3,10 @@
 //! The fork serves nothing until it is filled, and its snapshot cannot be deleted meanwhile. Afterwards it depends on
 //! neither the snapshot nor the source.
 
+use std::time::Duration;
+
 use bucket_rules::ChangeKind;
-use futures::{StreamExt as _, TryStreamExt as _, future, stream};
+use futures::{StreamExt as _, future, stream};
 use kv::{Batch, Guard};
 use object_records::bucket::{self, Bucket};
 use object_records::object::{Body, Object};
@@ -14,12 +16,13 @@ use object_records::snapshot::{self, SnapshotList, SnapshotWork};
 use object_records::{Home, Place, Record as _};
 use tenancy::action::{CreateBucket, ReadAllVersions};
 use tenancy::metering::Growth;
-use tenancy::{Authorized, BucketRef};
+use tenancy::{Author, Authorized, BucketRef, Gate, Refusal};
 use types::{BucketId, Revision, limits};
 
 use crate::engine::Engine;
 use crate::error::{CreateBucketError, Failure, GetError, SNAPSHOTS_MAX, SnapshotError};
 use crate::metadata::bucket_settings::BucketState;
+use crate::metadata::commit::Committer;
 use crate::metadata::ledger::Ledger;
 use crate::metadata::versions::{Displaced, StoredObject};
 use crate::model::{BucketInfo, ListRequest, ListedObject};
@@ -27,8 +30,11 @@ use crate::ops::create_bucket::BucketSetup;
 use crate::ops::get::inline_bytes;
 
 /// Each object takes four guards and two writes, and may have two counters of its class.
-const OBJECTS_PER_BATCH: usize = (limits::SMALL_BATCH_MAX_OPS - 8) / 8;
-const BATCHES_PER_STEP: usize = 32;
+pub(super) const OBJECTS_PER_BATCH: usize = (limits::SMALL_BATCH_MAX_OPS - 8) / 8;
+pub(super) const BATCHES_PER_STEP: usize = 32;
+/// A request measures this many pages of a snapshot. The quota stops a larger fork while it is filled.
+const MEASURED_PAGES_MAX: usize = 100;
+const QUOTA_RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// The two ends of a fork that is being filled.
 struct ForkFill<'a> {
@@ -37,11 +43,13 @@ struct ForkFill<'a> {
     snapshot: String,
     fork: BucketRef,
     state: BucketState,
+    obeys_quotas: bool,
 }
 
 impl Engine {
     /// Makes a versioned bucket from the snapshot with this id or name, or else from the source as it is now. The bucket
-    /// serves requests once [`Self::advance_snapshot_work`] has filled it.
+    /// serves requests once [`Self::advance_snapshot_work`] has filled it, with the rights of `author`. An operator's fork
+    /// has no author.
     ///
     /// # Errors
     /// As [`Self::create_bucket_with`]; [`Failure::Snapshot`], [`Failure::NeedsFormat3`], [`Failure::Quota`].
@@ -52,26 +60,52 @@ impl Engine {
         setup: BucketSetup,
         source: Authorized<ReadAllVersions>,
         snapshot: Option<&str>,
+        author: Option<&Author>,
     ) -> Result<BucketInfo, CreateBucketError> {
         let source = &source.into_resource();
         if source.owner != proof.resource().owner {
             return Err(Failure::from(SnapshotError::OtherTenant).into());
         }
         self.require_format_3("a fork").await?;
-        if let Some(limit) = self.inner.growth_limit.get() {
-            // A fork must end complete, so the quota decides now, by the source's present size.
-            let mut growth = Growth { bytes: 1, objects: 1 };
-            for class in self.bucket_usage_of(&source.name).await?.classes.values() {
+        Box::pin(self.admit_fork(source, snapshot)).await?;
+        let setup = BucketSetup { is_versioned: true, ..setup };
+        self.create_bucket_after(proof, setup, &|id, record| {
+            Box::pin(self.begin_fork(Home::of(id), record, source, snapshot, author))
+        })
+        .await
+    }
+
+    /// Refuses a fork for which the tenant's quota has no room.
+    async fn admit_fork(&self, source: &BucketRef, snapshot: Option<&str>) -> Result<(), Failure> {
+        let Some(limit) = self.inner.growth_limit.get() else { return Ok(()) };
+        let usage = self.bucket_usage_of(&source.name).await?;
+        let mut growth = Growth::default();
+        let Some(snapshot) = snapshot else {
+            for class in usage.classes.values() {
                 growth.bytes += class.current.bytes;
                 growth.objects += class.current.count;
             }
-            limit.check(source.owner, growth).map_err(Failure::from)?;
+            return Ok(limit.check(source.owner, growth)?);
+        };
+        // No counter has the size of a snapshot, but it cannot exceed that of all versions.
+        if limit
+            .check(source.owner, Growth { bytes: usage.bytes(), objects: usage.objects() })
+            .is_ok()
+        {
+            return Ok(());
         }
-        let setup = BucketSetup { is_versioned: true, ..setup };
-        self.create_bucket_after(proof, setup, &|id, record| {
-            Box::pin(self.begin_fork(Home::of(id), record, source, snapshot))
-        })
-        .await
+        let mut request = ListRequest { max: limits::LIST_PAGE_MAX_KEYS, ..ListRequest::default() };
+        for _ in 0..MEASURED_PAGES_MAX {
+            let page = self.snapshot_page(Home::of(source.id), snapshot, &request).await?;
+            growth.bytes += page.objects.iter().map(|object| object.len).sum::<u64>();
+            growth.objects += page.objects.len() as u64;
+            limit.check(source.owner, growth)?;
+            request.after = page.next;
+            if request.after.is_none() {
+                break;
+            }
+        }
+        Ok(())
     }
 
     /// The part of a fork's first batch that ties it to its snapshot.
@@ -81,6 +115,7 @@ impl Engine {
         mut record: Bucket,
         source: &BucketRef,
         snapshot: Option<&str>,
+        author: Option<&Author>,
     ) -> Result<(Bucket, Batch), Failure> {
         let mut change = self.begin_list_change(Home::of(source.id)).await?;
         let at = match snapshot {
@@ -99,7 +134,11 @@ impl Engine {
         let mut ledger = change.finish();
         let list = SnapshotList { snapshots: Vec::new(), source_bucket, source_snapshot };
         ledger.put(setting::key(home, BucketSetting::Snapshots), list.encode());
-        let work = SnapshotWork::new(home.bucket(), Some((source.id, source_snapshot)));
+        let work = SnapshotWork {
+            author: author.cloned(),
+            may_fail: true,
+            ..SnapshotWork::new(home.bucket(), Some((source.id, source_snapshot)))
+        };
         ledger.put(snapshot::work_key(home.bucket()), work.encode());
         Ok((record, ledger.finish()))
     }
@@ -109,32 +148,53 @@ impl Engine {
         &self,
         work: &SnapshotWork,
         (source, snapshot): (BucketId, u64),
+        gate: &Gate,
     ) -> Result<Option<(usize, Option<String>)>, Failure> {
         let (home, source, snapshot) =
             (Home::of(work.bucket), Home::of(source), snapshot.to_string());
-        let [found] = self.look([bucket::key(home)]).await?;
-        let state = BucketState::even_if_filling(home, found)?;
-        if !state.flags.is_filling {
+        let state = self.read_bucket_even_if_filling(home).await?;
+        // A later failure rewrites the bucket's record, which each copy guards.
+        if !state.flags.is_filling || self.fork_failure(work.bucket).await?.is_some() {
             return Ok(None);
         }
         let (after, max) = (work.after.clone(), OBJECTS_PER_BATCH * BATCHES_PER_STEP);
         let request = ListRequest { after, max, ..ListRequest::default() };
         let page = self.snapshot_page(source, &snapshot, &request).await?;
         let fork = self.read_bucket_ref(Place { home, key: "" }).await?;
-        let fill = ForkFill { engine: self, source, snapshot, fork, state };
-        let batches: Vec<_> =
-            page.objects.chunks(OBJECTS_PER_BATCH).map(|some| fill.copy(some)).collect();
-        let done: Vec<bool> = stream::iter(batches).buffer_unordered(8).try_collect().await?;
-        Ok((!done.contains(&false)).then_some((page.objects.len(), page.next)))
+        if let Some(author) = &work.author {
+            let name = self.read_bucket_ref(Place { home: source, key: "" }).await?.name;
+            match gate.authorize_fork(author, name, fork.name.clone(), self.now()).await {
+                // The source has a snapshot, so its name cannot have passed to another bucket.
+                Ok(_) => {}
+                Err(Refusal::AccessDenied) => return Err(Failure::AccessDenied),
+                Err(Refusal::NoSuchBucket) => return Err(Failure::NoSuchBucket),
+                Err(Refusal::Kv(error)) => return Err(error.into()),
+            }
+        }
+        let fill =
+            ForkFill { engine: self, source, snapshot, fork, state, obeys_quotas: work.may_fail };
+        let mut copied = fill.copy_page(&page.objects).await;
+        if matches!(copied, Err(Failure::Quota(_))) {
+            // A request and the job may copy the same page, which then counts twice until one of them has lost.
+            self.inner.runtime.clock.sleep(QUOTA_RETRY_PAUSE).await;
+            copied = fill.copy_page(&page.objects).await;
+        }
+        Ok(copied?.then_some((page.objects.len(), page.next)))
     }
 
-    /// Opens a fork for requests, and lets go of its snapshot. `false` after a conflict.
+    /// Lets go of a fork's snapshot. Opens the fork for requests, or with a `failure` closes it for good. `false` after a
+    /// conflict.
     pub(super) async fn end_fill(
         &self,
         (work, revision): (&SnapshotWork, Revision),
         (source, snapshot): (BucketId, u64),
+        failure: Option<&str>,
     ) -> Result<bool, Failure> {
         let mut change = self.begin_list_change(Home::of(source)).await?;
+        // Another process may have ended the fork, and its snapshot with it.
+        if self.read_work(work.bucket).await?.is_none_or(|(_, now)| now != revision) {
+            return Ok(false);
+        }
         let at = change.position(&snapshot.to_string())?;
         let taken = &mut change.list.snapshots[at];
         taken.forks.retain(|fork| *fork != work.bucket.get());
@@ -144,16 +204,33 @@ impl Engine {
         let (mut ledger, key) = (change.finish(), bucket::key(Home::of(work.bucket)));
         let found = self.inner.kv.get(&key).await?.ok_or(Failure::NoSuchBucket)?;
         let mut record = Bucket::decode(&found.value)?;
-        record.flags.is_filling = false;
+        record.flags.is_filling = failure.is_some();
+        record.flags.is_failed_fork = failure.is_some();
         ledger.guard_unchanged(key.clone(), Some(found.revision));
         ledger.put(key, record.encode());
         ledger.guard_unchanged(snapshot::work_key(work.bucket), Some(revision));
-        ledger.delete(snapshot::work_key(work.bucket));
+        match failure {
+            Some(cause) => {
+                let failed = SnapshotWork::failed_fork(work.bucket, source, cause);
+                ledger.put(snapshot::work_key(work.bucket), failed.encode());
+            }
+            None => ledger.delete(snapshot::work_key(work.bucket)),
+        }
         Ok(self.commit_once(ledger.finish()).await?.is_committed())
     }
 }
 
 impl ForkFill<'_> {
+    /// `false` after a conflict.
+    async fn copy_page(&self, objects: &[ListedObject]) -> Result<bool, Failure> {
+        let batches: Vec<_> =
+            objects.chunks(OBJECTS_PER_BATCH).map(|some| self.copy(some)).collect();
+        // An error drops no other batch, which would keep its part of the quota.
+        let outcomes: Vec<_> = stream::iter(batches).buffer_unordered(8).collect().await;
+        let done = outcomes.into_iter().collect::<Result<Vec<bool>, Failure>>()?;
+        Ok(!done.contains(&false))
+    }
+
     /// Copies those of `objects` that the fork lacks, in one batch. `false` after a conflict.
     async fn copy(&self, objects: &[ListedObject]) -> Result<bool, Failure> {
         let (engine, home) = (self.engine, self.state.home);
@@ -180,7 +257,11 @@ impl ForkFill<'_> {
                 Object { version, lock, seal, restore: None, acl: None, ..stored.object };
             ledger.push(Place { home, key }, &displaced, &mut object, &bytes, ChangeKind::Copy)?;
         }
-        Ok(engine.commit_once(ledger.finish()).await?.is_committed())
+        let verdict = match self.obeys_quotas {
+            true => Committer::new(engine, bucket::key(home)).commit_growth(ledger, None).await?,
+            false => engine.commit_once(ledger.finish()).await?,
+        };
+        Ok(verdict.is_committed())
     }
 
     /// An object of the snapshot, and its seal under the fork's keys.

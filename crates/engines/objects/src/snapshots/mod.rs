@@ -1,8 +1,10 @@
 //! Takes, lists and deletes snapshots. Each is one commit, whatever the size of the bucket: every write guards the bucket's
 //! record, so it lies wholly before or after a snapshot.
 //!
-//! `list.rs` lists a snapshot's objects, `fork.rs` makes a bucket from one, and `work.rs` does what follows in steps.
+//! `list.rs` lists a snapshot's objects, `fork.rs` makes a bucket from one, `failed_fork.rs` ends a fork that cannot be
+//! completed, and `work.rs` does what follows in steps.
 
+mod failed_fork;
 mod fork;
 mod list;
 mod work;
@@ -35,6 +37,8 @@ pub struct BucketLineage {
     pub source: Option<(String, u64)>,
     /// Set while a fork lacks some of its objects.
     pub is_filling: bool,
+    /// Why a fork will never be complete.
+    pub failure: Option<String>,
 }
 
 /// A bucket and its snapshots, read for a change.
@@ -54,6 +58,7 @@ impl ListChange {
     fn take(&mut self, name: &str, engine: &Engine) -> Result<usize, SnapshotError> {
         let flags = &mut self.bucket.flags;
         let refusals = [
+            (flags.is_failed_fork, SnapshotError::ForkFailed),
             (flags.is_filling, SnapshotError::Filling),
             (flags.versioning != Versioning::Enabled, SnapshotError::NotVersioned),
             (flags.counting != Counting::Complete, SnapshotError::NotCounted),
@@ -71,9 +76,10 @@ impl ListChange {
 
     /// Removes a snapshot, and starts the search for what it kept from the first key.
     fn remove(&mut self, at: usize) {
-        self.list.snapshots.remove(at);
+        let deleted_snapshot = self.list.snapshots.remove(at).id;
         let id = self.home.bucket();
-        self.ledger.put(snapshot::work_key(id), SnapshotWork::new(id, None).encode());
+        let work = SnapshotWork { deleted_snapshot, ..SnapshotWork::new(id, None) };
+        self.ledger.put(snapshot::work_key(id), work.encode());
     }
 
     fn finish(mut self) -> Ledger {
@@ -139,7 +145,12 @@ impl Engine {
         let (bucket, list) =
             self.read_setting::<SnapshotList>(Home::of(proof.resource().id)).await?;
         let list = list.filter(|list| !list.source_bucket.is_empty());
+        let failure = match bucket.flags.is_filling {
+            true => self.fork_failure(bucket.home.bucket()).await?,
+            false => None,
+        };
         Ok(BucketLineage {
+            failure,
             is_versioned: bucket.flags.versioning == Versioning::Enabled,
             source: list.map(|list| (list.source_bucket, list.source_snapshot)),
             is_filling: bucket.flags.is_filling,

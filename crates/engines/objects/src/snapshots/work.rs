@@ -7,10 +7,11 @@ use futures::{StreamExt as _, TryStreamExt as _, stream};
 use kv::{Batch, Direction, Entry, Guard, Write, control};
 use object_records::snapshot::{self, FormerHead, SnapshotList, SnapshotWork};
 use object_records::{Home, Place, Record as _};
+use tenancy::Gate;
 use types::{BucketId, Revision};
 
 use crate::engine::Engine;
-use crate::error::{Failure, SnapshotError};
+use crate::error::Failure;
 use crate::metadata::bucket_settings::BucketState;
 use crate::metadata::ledger::Ledger;
 use crate::metadata::versions::StoredVersion;
@@ -28,15 +29,15 @@ pub enum WorkStep {
 }
 
 impl Engine {
-    /// The buckets that have unfinished work.
+    /// The unfinished work of all buckets.
     ///
     /// # Errors
     /// Those of the store.
     #[runtime::boxed]
-    pub async fn snapshot_work(&self) -> Result<Vec<BucketId>, Failure> {
+    pub async fn snapshot_work(&self) -> Result<Vec<SnapshotWork>, Failure> {
         let all =
             control::read_all::<SnapshotWork>(&*self.inner.kv, control::SNAPSHOT_WORK).await?;
-        Ok(all.into_iter().map(|(work, _)| work.bucket).collect())
+        Ok(all.into_iter().map(|(work, _)| work).filter(|work| !work.is_emptied).collect())
     }
 
     /// Advances a bucket's work until it is done, or for about `time`. Gives whether it is done.
@@ -47,11 +48,12 @@ impl Engine {
     pub async fn finish_snapshot_work(
         &self,
         bucket: BucketId,
+        gate: &Gate,
         time: Duration,
     ) -> Result<bool, Failure> {
         let clock = &self.inner.runtime.clock;
         let end = clock.monotonic().saturating_add(time);
-        while self.advance_snapshot_work(bucket).await? != WorkStep::Done {
+        while self.advance_snapshot_work(bucket, gate).await? != WorkStep::Done {
             if clock.monotonic() >= end {
                 return Ok(false);
             }
@@ -59,58 +61,79 @@ impl Engine {
         Ok(true)
     }
 
-    /// Does one step of a bucket's work.
+    /// Does one step of a bucket's work. `gate` decides whether the author of a fork may still fill it.
     ///
     /// # Errors
-    /// Those of the store and of keys. The step can be repeated.
+    /// Those of the store, after which the step can be repeated. A denial, a quota, an unusable key or a damaged record
+    /// also fails the fork; see [`Self::fork_failure`].
     #[runtime::boxed]
-    pub async fn advance_snapshot_work(&self, bucket: BucketId) -> Result<WorkStep, Failure> {
-        let Some((work, revision)) = self.read_work(bucket).await? else {
+    pub async fn advance_snapshot_work(
+        &self,
+        bucket: BucketId,
+        gate: &Gate,
+    ) -> Result<WorkStep, Failure> {
+        let found = self.read_work(bucket).await?;
+        let Some((work, revision)) = found.filter(|(work, _)| !work.is_emptied) else {
             return Ok(WorkStep::Done);
         };
         let passed = match work.source {
-            Some(source) => Box::pin(self.fill_page(&work, source)).await,
+            Some(_) if work.failure.is_some() => Box::pin(self.empty_page(&work)).await,
+            Some(source) => Box::pin(self.fill_page(&work, source, gate)).await,
             None => Box::pin(self.free_page(&work)).await,
         };
         let passed = match passed {
+            Ok(passed) => passed,
             // Another process has ended the fork, and its snapshot with it.
             Err(_) if self.read_work(bucket).await?.is_none_or(|(_, now)| now != revision) => None,
-            passed => passed?,
+            Err(error) => {
+                self.fail_fork_if_final(&work, &error).await?;
+                return Err(error);
+            }
         };
         let Some((count, after)) = passed else { return Ok(WorkStep::Advanced(0)) };
-        let (mut batch, key) = (Batch::default(), snapshot::work_key(bucket));
-        batch.unchanged(key.clone(), Some(revision));
-        match (after, work.source) {
-            (Some(after), _) => {
-                batch.put(key, SnapshotWork { after: Some(after), ..work }.encode());
-                self.commit_once(batch).await?;
-            }
-            (None, None) => {
-                batch.write(Write::Delete(key));
-                self.commit_once(batch).await?;
-            }
-            (None, Some(source)) => {
-                match Box::pin(self.end_fill((&work, revision), source)).await {
-                    Ok(_) | Err(Failure::Snapshot(SnapshotError::NoSuchSnapshot)) => {}
-                    Err(failure) => return Err(failure),
-                }
-            }
-        }
+        self.store_position(SnapshotWork { after, ..work }, revision).await?;
         Ok(WorkStep::Advanced(count as u64))
     }
 
-    /// Prepares the deletion of a bucket without snapshots: stops the filling of a fork, and frees what snapshots kept.
+    /// Stores the position behind a page, or without one ends the work. After a conflict the next step reads the record again.
+    async fn store_position(&self, work: SnapshotWork, read: Revision) -> Result<(), Failure> {
+        let key = snapshot::work_key(work.bucket);
+        let mut batch = Batch::default();
+        batch.unchanged(key.clone(), Some(read));
+        if work.after.is_some() {
+            batch.put(key, work.encode());
+        } else if work.failure.is_some() {
+            batch.put(key, SnapshotWork { is_emptied: true, ..work }.encode());
+        } else if let Some(source) = work.source {
+            return Box::pin(self.end_fill((&work, read), source, None)).await.map(drop);
+        } else {
+            batch.write(Write::Delete(key));
+        }
+        self.commit_once(batch).await.map(drop)
+    }
+
+    /// Prepares the deletion of a bucket without snapshots: fails and empties an unfinished fork, and frees what snapshots
+    /// kept. If the caller stops waiting, the job continues.
     pub(crate) async fn end_snapshot_work(&self, bucket: BucketId) -> Result<(), Failure> {
+        self.fail_fork(bucket, "a DeleteBucket request stopped it").await?;
+        // An emptied fork is searched again, because a machine of release 0.3 may have finished a step after the failure.
         while let Some((work, revision)) = self.read_work(bucket).await? {
-            match work.source {
-                Some(source) => drop(self.end_fill((&work, revision), source).await?),
-                None => drop(self.advance_snapshot_work(bucket).await?),
+            let is_fork = work.source.is_some();
+            let passed = match is_fork {
+                true => Box::pin(self.empty_page(&work)).await?,
+                false => Box::pin(self.free_page(&work)).await?,
+            };
+            let Some((_, after)) = passed else { continue };
+            let is_emptied = is_fork && after.is_none();
+            self.store_position(SnapshotWork { after, ..work }, revision).await?;
+            if is_emptied {
+                break;
             }
         }
         Ok(())
     }
 
-    async fn read_work(
+    pub(super) async fn read_work(
         &self,
         bucket: BucketId,
     ) -> Result<Option<(SnapshotWork, Revision)>, Failure> {

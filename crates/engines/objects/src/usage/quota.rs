@@ -48,7 +48,7 @@ impl Engine {
         let listed = &self.listed_bucket(name).await?;
         let home = Home::of(listed.1.id);
         self.require_format_3("a quota").await?;
-        let flags = self.read_bucket(home).await?.flags;
+        let flags = self.read_bucket_even_if_filling(home).await?.flags;
         if change(flags.quota) != Quota::default() && flags.counting != Counting::Complete {
             // The totals need all uploads, but not the classes of objects.
             self.raise_counting(home, Counting::Begun).await?;

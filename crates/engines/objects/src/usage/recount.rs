@@ -46,7 +46,7 @@ impl Engine {
         cursor: &[u8],
     ) -> Result<RecountStep, Failure> {
         let (home, mut step) = (Home::of(bucket), RecountStep { next: None, examined: 0 });
-        let from = match self.read_bucket(home).await?.flags.counting {
+        let from = match self.read_bucket_even_if_filling(home).await?.flags.counting {
             Counting::Complete => return Ok(step),
             Counting::Begun => Key::new(cursor.to_vec()).ok(),
             Counting::Off => {

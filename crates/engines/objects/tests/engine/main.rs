@@ -17,6 +17,7 @@ mod emptied;
 mod encryption_switch;
 mod expiry;
 mod faults;
+mod forks;
 mod fsck;
 mod hooked;
 mod listing;

@@ -1,7 +1,7 @@
 //! The work on data where it lies: snapshots and forks, inventories, functions, and the backups of tables.
 
 use control::buckets::functions::FunctionCheck;
-use control::buckets::snapshots::SnapshotJob;
+use control::buckets::snapshot_jobs::SnapshotJobs;
 use control::health::tenant_work::{InventoryCheck, TableBackupCheck};
 use table_backups::LogArchiver;
 
@@ -12,7 +12,8 @@ const LOG_BACKLOG_MAX_BYTES: usize = 256 << 20;
 
 pub(super) fn register(services: &mut Services<'_>) {
     let control = services.control;
-    services.add_job_kind(SnapshotJob(control.engine.clone()));
+    services
+        .add_job_kind(SnapshotJobs { engine: control.engine.clone(), gate: control.gate.clone() });
     services.add_job_kind(control.inventories());
     services.add_check(InventoryCheck(control.inventories()));
     services.add_check(FunctionCheck(control.functions.clone()));
