@@ -210,6 +210,7 @@ fn reads_tigris_header(operation: Operation, name: &str) -> bool {
         Op::GetObject
         | Op::HeadObject
         | Op::GetBundle
+        | Op::RestoreObject
         | Op::SelectObjectContent
         | Op::GetObjectThroughFunction => name == VERSION,
         _ => false,

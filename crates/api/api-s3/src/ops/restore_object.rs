@@ -12,7 +12,7 @@ use crate::address::clip;
 use crate::call::Call;
 use crate::error::{ApiError, ApiResult, Code};
 use crate::features::permission;
-use crate::features::version;
+use crate::features::{snapshot, version};
 use crate::mapping;
 use crate::reply::Reply;
 
@@ -22,11 +22,18 @@ const DAYS_MAX: u32 = 36_500;
 const SPEEDS: [&str; 3] = ["Expedited", "Standard", "Bulk"];
 
 pub(super) async fn restore_object(mut call: Call) -> ApiResult<Reply> {
-    let proof = permission::to_change::<action::RestoreObject>(&call).await?;
-    let document = strict_document::read(&mut call, "RestoreRequest", DOCUMENT_MAX_BYTES).await?;
-    let days = read_days(&document)?;
-    drop(document);
-    let result = call.engine().restore_object(proof, days).await;
+    let result = match snapshot::named(&call)?.map(str::to_owned) {
+        Some(snapshot) => {
+            let proof = Box::pin(call.may_object::<action::RestoreObject>()).await?;
+            let days = requested_days(&mut call).await?;
+            call.engine().restore_in_snapshot(proof, &snapshot, days).await
+        }
+        None => {
+            let proof = permission::to_change::<action::RestoreObject>(&call).await?;
+            let days = requested_days(&mut call).await?;
+            call.engine().restore_object(proof, days).await
+        }
+    };
     let result = result.map_err(|error| mapping::get(error, None))?;
     let mut reply = Reply::empty(match result.state {
         Restore::Running { .. } => StatusCode::ACCEPTED,
@@ -34,6 +41,11 @@ pub(super) async fn restore_object(mut call: Call) -> ApiResult<Reply> {
     });
     version::describe(&mut reply, version::HEADER, result.version);
     Ok(reply)
+}
+
+async fn requested_days(call: &mut Call) -> ApiResult<NonZeroU32> {
+    let document = strict_document::read(call, "RestoreRequest", DOCUMENT_MAX_BYTES).await?;
+    read_days(&document)
 }
 
 /// Validates the whole request, of which only the days have an effect.

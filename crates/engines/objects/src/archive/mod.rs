@@ -15,6 +15,7 @@ use object_records::replica::ChangeCause;
 use object_records::restore::{self, Restore, RestoreTask};
 use object_records::version::VersionName;
 use object_records::{Place, Record as _};
+use tenancy::Authorized;
 use tenancy::action::RestoreObject;
 use types::{ErrorKind, StorageClass, UnixMillis, VersionId};
 
@@ -24,7 +25,7 @@ use crate::engine::Engine;
 use crate::error::{Failure, GetError};
 use crate::metadata::commit::Committer;
 use crate::metadata::ledger::Ledger;
-use crate::metadata::proof::VersionProof;
+use crate::metadata::proof::{VersionProof, VersionTarget};
 
 /// The state of a version refuses an operation.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -72,7 +73,30 @@ impl Engine {
         proof: impl Into<VersionProof<RestoreObject>>,
         days: NonZeroU32,
     ) -> Result<RestoreResult, GetError> {
-        let target = proof.into().into_target();
+        self.restore_target(proof.into().into_target(), days).await
+    }
+
+    /// As [`Self::restore_object`], for the version that a snapshot sees. A deleted version has no other name.
+    ///
+    /// # Errors
+    /// As [`Self::restore_object`].
+    #[runtime::boxed]
+    pub async fn restore_in_snapshot(
+        &self,
+        proof: Authorized<RestoreObject>,
+        snapshot: &str,
+        days: NonZeroU32,
+    ) -> Result<RestoreResult, GetError> {
+        let target = VersionProof::<RestoreObject>::target_in_snapshot(proof, snapshot);
+        self.restore_target(target, days).await
+    }
+
+    #[runtime::boxed]
+    async fn restore_target(
+        &self,
+        target: VersionTarget,
+        days: NonZeroU32,
+    ) -> Result<RestoreResult, GetError> {
         self.require_format_2("a restore").await?;
         let (place, days) = (target.place(), days.get());
         let committer = Committer::new(self, place.current_key());
@@ -83,7 +107,10 @@ impl Engine {
                 _ if !self.is_archive(&object.class) => {
                     Err(ArchiveError::NotArchived(object.class.clone()))
                 }
-                Some(Restore::Running { .. }) => Err(ArchiveError::RestoreRunning),
+                // A version that was deleted during its restore may have lost its task, so a request files it again.
+                Some(Restore::Running { .. }) if !object.snapshot.is_kept => {
+                    Err(ArchiveError::RestoreRunning)
+                }
                 _ if self.is_restored(object) => Ok(self.ready_for(days)),
                 _ => Ok(Restore::Running { days }),
             };
@@ -128,7 +155,8 @@ fn set_restore(ledger: &mut Ledger, place: Place<'_>, object: &mut Object, state
     object.restore = Some(state);
     let version = match object.lineage.name(object.version) {
         VersionName::Id(_) | VersionName::Uuid(_) => Some(object.version),
-        VersionName::Null => None,
+        // The name `null` of a deleted version may have passed to another.
+        VersionName::Null => object.snapshot.is_kept.then_some(object.version),
     };
     let (bucket, key) = (place.home.bucket(), place.key.to_owned());
     let task = RestoreTask { v: 1, due_ms: state.due(), bucket, key, version };

@@ -17,6 +17,7 @@ use super::set_restore;
 use crate::engine::Engine;
 use crate::error::{Failure, GetError};
 use crate::metadata::ledger::Ledger;
+use crate::metadata::versions::StoredObject;
 use crate::transition::{BodyDestination, BodyMove};
 
 /// The pause between two rounds over the tasks.
@@ -52,8 +53,7 @@ impl RestoreWorker {
     async fn follow(&self, entry: &Entry) -> Result<bool, Failure> {
         let (engine, task) = (&self.engine, RestoreTask::decode(&entry.value)?);
         let place = Place { home: Home::of(task.bucket), key: &task.key };
-        let name = task.version.map_or(VersionName::Null, VersionName::Id);
-        let stored = match engine.find_object(place, Some(name), Default::default()).await {
+        let stored = match self.find(place, &task).await {
             Ok(stored) if engine.is_archive(&stored.object.class) => stored,
             Err(GetError::Failure(failure)) if !matches!(failure, Failure::NoSuchBucket) => {
                 return Err(failure);
@@ -92,6 +92,17 @@ impl RestoreWorker {
                 BodyMove { engine, place, stored: &stored, to }.run(finish).await.map(|_| false)
             }
         }
+    }
+
+    /// The task's version, also if only snapshots keep it.
+    async fn find(&self, place: Place<'_>, task: &RestoreTask) -> Result<StoredObject, GetError> {
+        let engine = &self.engine;
+        let name = task.version.map_or(VersionName::Null, VersionName::Id);
+        let found = engine.find_object(place, Some(name), Default::default()).await;
+        let is_deleted = matches!(found, Err(GetError::NoSuchVersion(_)));
+        let Some(id) = task.version.filter(|_| is_deleted) else { return found };
+        let bucket = engine.read_bucket(place.home).await?;
+        engine.read_with_body(place, bucket, id).await?.ok_or(GetError::NoSuchVersion(name))
     }
 
     async fn discard(&self, entry: &Entry) -> Result<(), Failure> {

@@ -67,6 +67,15 @@ impl<A: VersionedAction<Depends = OnRevision>> VersionProof<A> {
         }
     }
 
+    /// The version that the snapshot with this id or name sees.
+    pub(crate) fn target_in_snapshot(
+        proof: Authorized<A::OnVersion>,
+        snapshot: &str,
+    ) -> VersionTarget {
+        let target = Self::Named(proof, VersionName::Null).into_target();
+        VersionTarget { name: None, snapshot: Some(snapshot.into()), ..target }
+    }
+
     pub(crate) fn into_target(self) -> VersionTarget {
         let floor = FirstRead::new(match &self {
             Self::Current(proof) => proof.read_floor(),
@@ -89,8 +98,7 @@ pub struct ReadProof(pub(crate) VersionTarget);
 impl ReadProof {
     /// For the snapshot with this id or name. It may see deleted objects, so it needs the permission to read versions.
     pub fn in_snapshot(proof: Authorized<GetObjectVersion>, snapshot: &str) -> Self {
-        let target = VersionProof::<GetObject>::Named(proof, VersionName::Null).into_target();
-        Self(VersionTarget { name: None, snapshot: Some(snapshot.into()), ..target })
+        Self(VersionProof::<GetObject>::target_in_snapshot(proof, snapshot))
     }
 
     /// For the input of a function. The face must give the caller neither these bytes nor these facts. `name` is the version
