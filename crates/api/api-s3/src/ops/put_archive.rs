@@ -198,7 +198,12 @@ impl From<io::Error> for UnpackStop {
 
 impl Unpacker {
     fn run(self) {
-        let cause = match self.unpack() {
+        let Ok(outcome) = runtime::catch_panic(|| self.unpack()) else {
+            // The request would take the closed channel for the end of the archive.
+            drop(self.files.blocking_send(Err(Code::InternalError.into())));
+            return;
+        };
+        let cause = match outcome {
             Ok(()) | Err(UnpackStop::Abandoned) => return,
             Err(UnpackStop::Damaged(error)) => {
                 format!("The body is no whole tar: {}.", clip(&error.to_string()))
