@@ -1,6 +1,9 @@
 //! Operations on jobs, and their part in health.
 
+use std::sync::Arc;
+
 use jobs::{Job, JobError, Jobs};
+use runtime::Clock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -17,6 +20,8 @@ use crate::operation::{Operation, OperationError, Progress};
 const FAILURES_MIN: u32 = 3;
 /// Most failing jobs that health names.
 const NAMED_MAX: usize = 10;
+/// Health notes a refused job for a day.
+const NOTED_MS: u64 = 86_400_000;
 
 /// Lists the running and the recently ended jobs, the newest first.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
@@ -29,7 +34,7 @@ pub struct ShowJob {
     pub id: String,
 }
 
-/// Stops a job. The work that it has done remains.
+/// Stops a job, or dismisses a failed one. A fork or a table's transfer then fails; other work keeps its progress.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct CancelJob {
     /// The job's id.
@@ -71,6 +76,9 @@ pub struct JobInfo {
     pub failures: u32,
     /// The error of the last step.
     pub error: Option<String>,
+    /// Whether it failed for a cause that its tenant must mend, such as a denial. That does not degrade health.
+    #[serde(default)]
+    pub is_refused: bool,
 }
 
 impl From<Job> for JobInfo {
@@ -87,20 +95,30 @@ impl From<Job> for JobInfo {
             ended_at_ms: job.ended_at_ms,
             failures: job.failures,
             error: job.error,
+            is_refused: job.is_refused,
         }
     }
 }
 
 impl JobInfo {
+    fn note(&self, now: UnixMillis) -> Option<String> {
+        let is_recent = self.ended_at_ms?.0.abs_diff(now.0) < NOTED_MS;
+        let error = self.error.as_ref()?;
+        let id = &self.id;
+        (self.state == JobState::Failed && self.is_refused && is_recent).then(|| {
+            format!("job {id} has failed with {error:?}; `undercroft job cancel {id}` dismisses this note")
+        })
+    }
+
     fn problem(&self) -> Option<String> {
         let verb = match self.state {
-            JobState::Failed => "has failed",
+            JobState::Failed if !self.is_refused => "has failed",
             JobState::Running if self.failures >= FAILURES_MIN => "keeps failing",
             _ => return None,
         };
         let (id, error) = (&self.id, self.error.as_ref()?);
         Some(format!(
-            "job {id} {verb} with {error:?}, and keeps its progress: remove the cause and run \
+            "job {id} {verb} with {error:?}: remove the cause and run \
              `undercroft job start {id}`, or give up with `undercroft job cancel {id}`"
         ))
     }
@@ -158,28 +176,37 @@ impl Operation for StartJob {
     }
 }
 
-/// Gives health the running jobs, and a problem for each failing one.
-pub struct JobCheck(pub Jobs);
+/// Gives health the running jobs, a problem for each failing one, and a note for each refused one.
+pub struct JobCheck {
+    /// The cluster's jobs.
+    pub jobs: Jobs,
+    /// Gives the age of a note.
+    pub clock: Arc<dyn Clock>,
+}
 
 #[async_trait::async_trait]
 impl HealthCheck for JobCheck {
     async fn findings(&self) -> Option<Findings> {
-        Some(judge(self.0.list().await.ok()?.into_iter().map(JobInfo::from).collect()))
+        let jobs = self.jobs.list().await.ok()?;
+        Some(judge(jobs.into_iter().map(JobInfo::from).collect(), self.clock.now()))
     }
 }
 
-fn judge(mut jobs: Vec<JobInfo>) -> Findings {
+fn judge(mut jobs: Vec<JobInfo>, now: UnixMillis) -> Findings {
+    let mut notes: Vec<String> = jobs.iter().filter_map(|job| job.note(now)).collect();
     let mut problems: Vec<String> = jobs.iter().filter_map(JobInfo::problem).collect();
     jobs.retain(|job| job.state == JobState::Running);
     let gauges = vec![
         ("undercroft_jobs_running", jobs.len() as u64),
         ("undercroft_jobs_failing", problems.len() as u64),
     ];
-    if problems.len() > NAMED_MAX {
-        problems.truncate(NAMED_MAX);
-        problems.push("further jobs fail: see `undercroft job list`".to_owned());
+    for sentences in [&mut problems, &mut notes] {
+        if sentences.len() > NAMED_MAX {
+            sentences.truncate(NAMED_MAX);
+            sentences.push("further jobs fail: see `undercroft job list`".to_owned());
+        }
     }
-    Findings { problems, gauges, jobs, ..Findings::default() }
+    Findings { problems, notes, gauges, jobs, ..Findings::default() }
 }
 
 #[cfg(test)]
@@ -187,6 +214,22 @@ mod tests {
     use serde_json::json;
 
     use super::*;
+
+    #[test]
+    fn a_refused_job_is_a_note_for_a_day_or_until_it_is_dismissed() {
+        for (state, hours, notes) in [("failed", 23, 1), ("failed", 25, 0), ("cancelled", 1, 0)] {
+            let job = json!({
+                "id": "x", "kind": "x", "state": state, "done": 0, "unit": "", "began_at_ms": 0,
+                "ended_at_ms": 0, "failures": 1, "error": "denied", "is_refused": true,
+            });
+            let found = judge(
+                vec![serde_json::from_value(job).expect("a job")],
+                UnixMillis(hours * 3_600_000),
+            );
+            assert_eq!(found.notes.len(), notes, "{state} after {hours} hours");
+            assert!(found.problems.is_empty());
+        }
+    }
 
     #[test]
     fn health_names_failed_and_failing_jobs_only() {
@@ -200,7 +243,7 @@ mod tests {
                 "id": "x", "kind": "x", "state": state, "done": 0, "unit": "", "began_at_ms": 0,
                 "failures": failures, "error": "no\nroute",
             });
-            let found = judge(vec![serde_json::from_value(job).expect("a job")]);
+            let found = judge(vec![serde_json::from_value(job).expect("a job")], UnixMillis(0));
             assert_eq!((found.jobs.len(), found.problems.len()), running_and_problems, "{state}");
             assert!(found.problems.iter().all(|problem| problem.contains(r"no\nroute")));
         }

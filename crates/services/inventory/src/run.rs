@@ -1,4 +1,4 @@
-//! The job `inventory`: each step writes one file of the inventory that has waited longest. The manifest comes last.
+//! The jobs of the kind `inventory`, one for each run. Each step writes one file. The manifest comes last.
 //!
 //! A listing in pages survives a restart, which a snapshot of the store would not. As on AWS, it may miss the changes that
 //! happen while it runs.
@@ -31,15 +31,22 @@ pub(crate) struct InventoryRun {
 }
 
 impl InventoryRecord {
-    fn is_due(&self, now: UnixMillis) -> bool {
+    /// The number of the day or the week.
+    fn period(&self, at: UnixMillis) -> u64 {
         // 1970 began on a Thursday, and AWS's week on Sunday.
-        let period = |at: UnixMillis| {
-            if self.config.is_weekly { (at.0 / DAY_MS + 4) / 7 } else { at.0 / DAY_MS }
-        };
+        if self.config.is_weekly { (at.0 / DAY_MS + 4) / 7 } else { at.0 / DAY_MS }
+    }
+
+    /// It changes with the period, so a cancelled job stops no later run. The next job continues an unfinished run.
+    fn subject(&self, now: UnixMillis) -> String {
+        format!("{}-{}-{}", self.bucket_id, self.config.id, self.period(now))
+    }
+
+    fn is_due(&self, now: UnixMillis) -> bool {
         let rests = self.failure.as_ref().is_some_and(|(at, _)| at.0.abs_diff(now.0) < RETRY_MS);
         self.config.is_enabled
             && !rests
-            && self.completed_at_ms.is_none_or(|last| period(last) != period(now))
+            && self.completed_at_ms.is_none_or(|last| self.period(last) != self.period(now))
     }
 }
 
@@ -111,15 +118,25 @@ impl JobKind for Inventories {
     async fn step(&self, job: &Job) -> Result<StepOutcome, StepError> {
         let mut progress = JobProgress { unit: "objects".to_owned(), ..job.progress.clone() };
         let now = self.runtime.clock.now();
-        let due = self.read_of(None).await?.into_iter().filter(|(record, _)| record.is_due(now));
-        let Some((mut record, read)) = due.min_by_key(|(_, revision)| *revision) else {
+        let mut all = self.read_of(None).await?.into_iter();
+        let Some((mut record, read)) = all.find(|(record, _)| record.subject(now) == job.subject)
+        else {
             return Ok(StepOutcome { cursor: None, progress });
         };
+        if !record.is_due(now) {
+            return match record.failure {
+                Some((_, cause)) => Err(StepError::refused(format!(
+                    "the inventory of {} is not delivered: {cause}",
+                    record.bucket
+                ))),
+                None => Ok(StepOutcome { cursor: None, progress }),
+            };
+        }
         let Some(source) = self.source(&record).await? else {
             self.remove(&record).await?;
             return Ok(StepOutcome { cursor: Some(Value::Null), progress });
         };
-        // One tenant's fault must not stop the inventories of others, so its record takes the error.
+        // The record takes the error: the next step fails the job, and another job begins after a rest.
         record.failure = match Box::pin(self.advance(&mut record, &source)).await {
             Ok(rows) => {
                 progress.done += rows;
@@ -134,8 +151,17 @@ impl JobKind for Inventories {
         Ok(StepOutcome { cursor: Some(Value::Null), progress })
     }
 
-    async fn is_due(&self) -> Result<bool, StepError> {
+    fn has_subjects(&self) -> bool {
+        true
+    }
+
+    async fn due_subjects(&self) -> Result<Vec<String>, StepError> {
         let now = self.runtime.clock.now();
-        Ok(self.all().await?.iter().any(|record| record.is_due(now)))
+        let all = self.all().await?;
+        Ok(all
+            .iter()
+            .filter(|record| record.is_due(now))
+            .map(|record| record.subject(now))
+            .collect())
     }
 }

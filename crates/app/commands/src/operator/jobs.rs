@@ -17,7 +17,7 @@ pub enum JobCommand {
     List(CallArgs),
     /// Show a job's progress and its last error.
     Show(JobArgs),
-    /// Stop a job; the work that it has done remains.
+    /// Stop a job, or dismiss a failed one.
     Cancel(JobArgs),
     /// Continue a cancelled or failed job.
     Start(JobArgs),
@@ -38,7 +38,11 @@ impl JobCommand {
         match self {
             Self::List(call) => match call.ask(&ListJobs)? {
                 jobs if jobs.is_empty() && !call.json => output::write(b"There are no jobs.\n"),
-                jobs => output::print(&jobs, call.json),
+                jobs if call.json => output::print(&jobs, true),
+                jobs => {
+                    output::print(&jobs, false)?;
+                    output::write(causes(&jobs).as_bytes())
+                }
             },
             Self::Show(JobArgs { id, call }) => call.run(ShowJob { id }),
             Self::Cancel(JobArgs { id, call }) => call.run(CancelJob { id }),
@@ -64,6 +68,12 @@ impl Render for JobInfo {
         vec![self.clone()].render(out)?;
         self.error.iter().try_for_each(|error| writeln!(out, "\nLast error: {}", printable(error)))
     }
+}
+
+/// The last error of each job that has one. They are too long for a column.
+fn causes(jobs: &[JobInfo]) -> String {
+    let cause = |job: &JobInfo| Some(format!("\n{}: {}\n", job.id, printable(job.error.as_ref()?)));
+    jobs.iter().filter_map(cause).collect()
 }
 
 /// Such as `25 % of 4.0 GiB, 2 minutes left`.

@@ -76,7 +76,7 @@ pub(super) static SECTION: MenuSection = MenuSection {
                 "The drive was removed, and repair rebuilds its data. Take it out of its machine's --data.";
         ),
         page!("/cluster/jobs", "Jobs", jobs::list,
-            "CancelJob" => jobs::cancel, "The job was cancelled. The work that it has done remains.";
+            "CancelJob" => jobs::cancel, "The job was cancelled. Other jobs continue.";
             "StartJob" => jobs::start, "The job runs.";
         ),
         page!("/cluster/tenants", "Tenants", tenants::list,

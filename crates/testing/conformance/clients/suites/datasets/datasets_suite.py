@@ -18,7 +18,8 @@ import duckdb
 import tigris_boto3_ext as tigris
 from harness.cases import Case, main
 from harness.common import ENDPOINT, MIB, OTHER, OTHER_ACCOUNT, PART_MIN, boto, data, md5, signed, unique
-from harness.feeds import Site, put_in_parts, wait_for
+from harness.feeds import Site, client, put_in_parts, wait_for
+from harness.sigv4 import Identity
 
 SITE = Site(ENDPOINT, os.environ["UC_META"])
 MANUAL = Path(__file__).resolve().parents[6] / "docs/s3/datasets.md"
@@ -169,6 +170,62 @@ class Snapshots(Case):
         self.assertEqual(SITE.ask("snapshot", "list", self.bucket)["kept_bytes"], 100_000)
         SITE.ask("snapshot", "remove", self.bucket, "kept")
         wait_for(lambda: self.stored_bytes() == 0, self.stored_bytes)
+
+    def test_an_archived_and_deleted_version_is_restored_through_its_snapshot(self) -> None:
+        self.bucket = unique("archived")
+        self.s3.create_bucket(Bucket=self.bucket)
+        self.put("null", data(50_000), StorageClass="GLACIER")
+        self.s3.put_bucket_versioning(Bucket=self.bucket, VersioningConfiguration={"Status": "Enabled"})
+        self.put("named", data(50_000), StorageClass="GLACIER")
+        self.take("cold")
+        self.empty()
+        through = boto()
+        through.meta.events.register(
+            "before-sign.s3", lambda request, **_: request.headers.add_header("X-Tigris-Snapshot-Version", "cold")
+        )
+        for key in ("null", "named"):
+            with self.refused(403, "InvalidObjectState"):
+                through.get_object(Bucket=self.bucket, Key=key)
+            through.restore_object(Bucket=self.bucket, Key=key, RestoreRequest={"Days": 1000})
+        wait_for(
+            lambda: all("false" in through.head_object(Bucket=self.bucket, Key=key)["Restore"] for key in ("null", "named")),
+            "the restores",
+        )
+        self.assertTrue(self.seen("cold") == {"null": data(50_000), "named": data(50_000)})
+        self.assertNotIn("Versions", self.s3.list_object_versions(Bucket=self.bucket))
+
+    def test_a_deny_of_put_object_refuses_a_fork(self) -> None:
+        self.put("a", b"1")
+        iam = client("iam", ENDPOINT)
+        user = unique("forker")
+        iam.create_user(UserName=user)
+        rules = [
+            {"Effect": "Allow", "Action": ["s3:CreateBucket", "s3:Get*", "s3:List*"], "Resource": "*"},
+            {"Effect": "Deny", "Action": "s3:PutObject", "Resource": "arn:aws:s3:::closed*/a"},
+        ]
+        iam.put_user_policy(UserName=user, PolicyName="p", PolicyDocument=json.dumps({"Version": "2012-10-17", "Statement": rules}))
+        key = iam.create_access_key(UserName=user)["AccessKey"]
+        s3 = boto(Identity(key["AccessKeyId"], key["SecretAccessKey"]))
+        tigris.create_fork(s3, unique("open"), self.bucket)
+        closed = unique("closed")
+        with self.refused(403, "AccessDenied"):
+            tigris.create_fork(s3, closed, self.bucket)
+        with self.refused(404, "NoSuchBucket"):
+            self.s3.list_objects_v2(Bucket=closed)
+
+    def test_a_disabled_key_refuses_a_fork_and_leaves_nothing(self) -> None:
+        key = unique("retired")
+        SITE.ask("kms", "create", key)
+        self.put("a", b"1", ServerSideEncryption="aws:kms", SSEKMSKeyId=key)
+        SITE.ask("kms", "disable", key)
+        self.addCleanup(SITE.ask, "kms", "enable", key)
+        wait_for(lambda: signed("GET", f"/{self.bucket}/a").status != 200, "the disabled key")
+        fork = unique("fork")
+        with self.refused(400, "KMS.DisabledException"):
+            tigris.create_fork(self.s3, fork, self.bucket)
+        with self.refused(404, "NoSuchBucket"):
+            self.s3.list_objects_v2(Bucket=fork)
+        self.assertEqual(SITE.ask("snapshot", "list", self.bucket)["snapshots"], [])
 
     def test_the_commands(self) -> None:
         self.put("a", b"1")
