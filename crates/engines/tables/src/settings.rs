@@ -286,10 +286,12 @@ impl Settings {
             return None;
         }
         let number = definition.take_number()?;
+        // The time names the stream and orders the pages of a list, so it must grow even if the clock does not.
+        let earliest_ms = self.streams.last().map_or(0, |last| last.begun_at_ms.0 + 1);
         let stream = Stream {
             number,
             view,
-            begun_at_ms: now,
+            begun_at_ms: UnixMillis(now.0.max(earliest_ms)),
             ended_at_ms: None,
             is_spread: self.counts_by_slice,
         };
