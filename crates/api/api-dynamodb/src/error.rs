@@ -71,6 +71,10 @@ codes! {
     UnknownOperation = BAD_REQUEST "com.amazon.coral.service#UnknownOperationException";
     /// There is one, and it is not built.
     NotImplemented = NOT_IMPLEMENTED "com.amazonaws.dynamodb.v20120810#NotImplementedException";
+    /// The client's token belongs to another export.
+    ExportConflict = BAD_REQUEST "com.amazonaws.dynamodb.v20120810#ExportConflictException";
+    /// The client's token belongs to another import.
+    ImportConflict = BAD_REQUEST "com.amazonaws.dynamodb.v20120810#ImportConflictException";
     /// It is too long.
     TooLarge = PAYLOAD_TOO_LARGE "com.amazon.coral.service#RequestEntityTooLargeException";
     /// It is not signed.

@@ -15,6 +15,7 @@ use tables::recovery::TableLog;
 use types::{Revision, TableId, UnixMillis};
 
 use crate::error::BackupError;
+use crate::store::QuotaRule;
 use crate::{TableBackups, segment};
 
 const SEGMENT_BYTES: usize = 1 << 20;
@@ -160,7 +161,7 @@ impl LogArchiver {
             Some((end, _)) => end,
             None => {
                 let (name, file) = segment::encode_log(table, &entries).expect("there are entries");
-                store.create(&name, file).await?;
+                store.create(&name, file, QuotaRule::Waived).await?;
                 last.revision
             }
         };

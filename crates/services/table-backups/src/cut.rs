@@ -49,7 +49,7 @@ impl TableBackups {
         let mut file = bytes::Bytes::from(segment::encode(
             [next.unwrap_or_default()].into_iter().chain(items),
         ));
-        if !store.create(&name, file.to_vec()).await? {
+        if !store.create(&name, file.to_vec(), transfer.quota_rule()).await? {
             // An earlier attempt wrote this page, which may end elsewhere.
             file = store.read(&name).await?;
         }

@@ -5,6 +5,13 @@ use objects::{GetError, PutError};
 use tenancy::Refusal;
 use types::{ErrorKind, UnixMillis};
 
+/// The code of a transfer that met damaged data.
+pub(crate) const DATA_CORRUPTED: &str = "DataCorrupted";
+/// The code of a transfer that failed by another fault of the cluster.
+pub(crate) const INTERNAL_ERROR: &str = "InternalServerError";
+/// The code of an import that met a row that is no item.
+pub(crate) const INVALID_ITEM: &str = "ItemValidationError";
+
 /// A request was refused, or a step has failed.
 #[derive(Debug, thiserror::Error)]
 pub enum BackupError {
@@ -25,6 +32,9 @@ pub enum BackupError {
         "A tenant runs up to 50 backups, restores, exports and imports at once. Try again later."
     )]
     TooMany,
+    /// The client's token belongs to another export or import.
+    #[error("The ClientToken was used within the last eight hours, with other parameters.")]
+    TokenReused,
     /// The cluster does not use format 3.
     #[error(
         "Backups of tables need a finalized upgrade: the operator runs `undercroft upgrade finalize`."
@@ -44,12 +54,12 @@ pub enum BackupError {
     Tables(#[from] tables::Failure),
     /// The engine of objects has failed.
     #[error(transparent)]
-    Objects(#[from] objects::Failure),
+    Objects(objects::Failure),
 }
 
 impl BackupError {
     pub(crate) fn damaged(what: &str) -> Self {
-        Self::Failed("DataCorrupted", format!("{what} is missing or damaged"))
+        Self::Failed(DATA_CORRUPTED, format!("{what} is missing or damaged"))
     }
 
     /// The code and the cause, unless a later attempt may succeed.
@@ -62,10 +72,9 @@ impl BackupError {
                     "the table was deleted, or its log has got a gap".to_owned(),
                 ));
             }
-            Self::Tables(tables::Failure::Quota(_)) | Self::Objects(objects::Failure::Quota(_)) => {
-                "QuotaExceeded"
-            }
-            Self::Objects(failure) if failure.kind() == ErrorKind::Corrupt => "DataCorrupted",
+            Self::Tables(tables::Failure::Quota(_)) => "QuotaExceeded",
+            Self::Objects(failure) if failure.kind() == ErrorKind::Corrupt => DATA_CORRUPTED,
+            Self::Tables(failure) if failure.kind() == ErrorKind::Corrupt => DATA_CORRUPTED,
             Self::Objects(failure)
                 if [ErrorKind::Denied, ErrorKind::Invalid].contains(&failure.kind()) =>
             {
@@ -74,6 +83,16 @@ impl BackupError {
             _ => return None,
         };
         Some((code, self.to_string()))
+    }
+}
+
+impl From<objects::Failure> for BackupError {
+    fn from(failure: objects::Failure) -> Self {
+        match failure {
+            // Clients get one refusal for a quota, whichever engine has met it.
+            objects::Failure::Quota(exceeded) => Self::Tables(exceeded.into()),
+            other => Self::Objects(other),
+        }
     }
 }
 

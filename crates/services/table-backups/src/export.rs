@@ -10,12 +10,12 @@ use tables::Item;
 use tenancy::Refusal;
 use tenancy::action::PutObject;
 use tenancy::policy::KeyValues;
-use types::{UnixMillis, hex};
+use types::{AccountId, UnixMillis, hex};
 
 use crate::TableBackups;
 use crate::error::BackupError;
-use crate::store::object_key;
-use crate::transfer::{BucketFolder, Transfer};
+use crate::store::{QuotaRule, object_key};
+use crate::transfer::{BucketFolder, Transfer, TransferKind, TransferStatus};
 
 impl BucketFolder {
     /// The start of the keys of all exports to this folder.
@@ -42,6 +42,25 @@ fn line_name(transfer: &Transfer, number: u64) -> String {
 }
 
 impl TableBackups {
+    /// Refuses to import a file of the tenant's running or failed export, which has only a part of its table.
+    pub(crate) async fn refuse_partial_export(
+        &self,
+        owner: AccountId,
+        from: &BucketFolder,
+        key: &str,
+    ) -> Result<(), BackupError> {
+        let within = key.rsplit_once("AWSDynamoDB/").and_then(|(_, rest)| rest.split_once('/'));
+        let Some((id, name)) = within else { return Ok(()) };
+        let Some((export, _)) = self.read(owner, id).await? else { return Ok(()) };
+        let TransferKind::Export { to, .. } = &export.kind else { return Ok(()) };
+        let is_its_file = to.bucket_id == from.bucket_id && to.export_key(id, name) == key;
+        if is_its_file && export.status() != TransferStatus::Complete {
+            let cause = format!("the prefix has files of the export {id}, which is not complete");
+            return Err(BackupError::Failed("IncompleteExport", cause));
+        }
+        Ok(())
+    }
+
     /// A repetition writes the same bytes.
     pub(crate) async fn export_file(
         &self,
@@ -69,7 +88,7 @@ impl TableBackups {
         self.put_exported(transfer, to, &name, file).await?;
         self.store(transfer.table.owner)
             .await?
-            .create(&line_name(transfer, number), format!("{line}\n").into())
+            .create(&line_name(transfer, number), format!("{line}\n").into(), QuotaRule::Enforced)
             .await
             .map(drop)
     }
@@ -93,6 +112,7 @@ impl TableBackups {
             "startTime": transfer.began_at_ms.to_rfc3339(),
             "endTime": self.runtime.clock.now().to_rfc3339(),
             "tableArn": arn,
+            "tableId": transfer.table_uuid,
             "exportTime": at.to_rfc3339(),
             "s3Bucket": to.bucket,
             "s3Prefix": Some(&to.prefix).filter(|prefix| !prefix.is_empty()),
@@ -126,8 +146,7 @@ impl TableBackups {
         bytes: Vec<u8>,
     ) -> Result<(), BackupError> {
         let place = (to.bucket.clone(), object_key(&to.export_key(&transfer.id, name))?);
-        let proof =
-            self.as_owner::<PutObject>(transfer.table.owner, place, &KeyValues::new()).await?;
+        let proof = self.authorize_s3::<PutObject>(transfer, place, &KeyValues::new()).await?;
         if proof.resource().bucket.id != to.bucket_id {
             return Err(Refusal::NoSuchBucket.into());
         }

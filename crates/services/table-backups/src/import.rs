@@ -14,21 +14,20 @@ use saved_files::{CsvDialect, CsvReader, FileError, Input, decompressed};
 use tables::definition::{Definition, KeyKind};
 use tables::value::item_size;
 use tables::{Item, Value};
-use tenancy::Refusal;
 use tenancy::action::{GetObject, ListBucket};
 use tenancy::policy::KeyValues;
+use tenancy::{Authorized, Refusal};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 use crate::TableBackups;
-use crate::error::BackupError;
+use crate::error::{BackupError, INTERNAL_ERROR, INVALID_ITEM};
+use crate::json_rows::{JsonRow, JsonRows};
 use crate::store::object_key;
 use crate::transfer::{BucketFolder, ImportFormat, Transfer, TransferKind, TransferStage};
 
 const STEP_ROWS: usize = 2048;
 const STEP_BYTES: usize = 1 << 20;
-/// An item of 400 KB may take several times that as JSON.
-const LINE_MAX_BYTES: usize = 4 << 20;
 const STACK_BYTES: usize = 8 << 20;
 /// The files of an export that have no items.
 const MANIFESTS: [&str; 5] = [
@@ -63,19 +62,23 @@ impl TableBackups {
         else {
             return Ok(true);
         };
+        // This also fails the import of a table that was deleted meanwhile.
+        transfer.table_uuid = Some(self.tables.table_of(&transfer.table).await?.0.uuid());
         let (Some(key), Some(etag)) = (key.clone(), etag) else {
-            return match (self.next_file(transfer, from, key.clone()).await?, key) {
-                (None, None) => {
-                    Err(BackupError::Failed("S3NoSuchKey", "no file has this prefix".to_owned()))
-                }
-                (None, Some(_)) => Ok(true),
-                (Some((key, etag)), _) => {
-                    transfer.stage =
-                        TransferStage::Import { key: Some(key), etag: Some(etag), rows: 0 };
-                    Ok(false)
-                }
+            // As on AWS, a prefix without files gives an empty table.
+            let Some((key, etag)) = self.next_file(transfer, from, key).await? else {
+                return Ok(true);
             };
+            self.refuse_partial_export(transfer.table.owner, from, &key).await?;
+            transfer.stage = TransferStage::Import { key: Some(key), etag: Some(etag), rows: 0 };
+            return Ok(false);
         };
+        // An open file is authorised again, because reading it may take hours.
+        let place = (from.bucket.clone(), object_key(&key)?);
+        let proof = self.authorize_s3::<GetObject>(transfer, place, &KeyValues::new()).await?;
+        if proof.resource().bucket.id != from.bucket_id {
+            return Err(Refusal::NoSuchBucket.into());
+        }
         let open = self
             .open_files
             .lock()
@@ -83,7 +86,7 @@ impl TableBackups {
             .filter(|open| open.key == key && open.rows == rows);
         let mut open = match open {
             Some(open) => open,
-            None => self.open_file(transfer, (from, format), (&key, &etag), rows).await?,
+            None => self.open_file(transfer, proof, format, (&key, &etag), rows).await?,
         };
         let piece = open.pieces.recv().await.unwrap_or_else(|| Err(BackupError::damaged(&key)))?;
         self.tables.load_items(&transfer.table, &piece.items).await?;
@@ -112,9 +115,8 @@ impl TableBackups {
         let mut keys = KeyValues::new();
         keys.push("s3:prefix", from.prefix.clone());
         loop {
-            let proof = self
-                .as_owner::<ListBucket>(transfer.table.owner, from.bucket.clone(), &keys)
-                .await?;
+            let proof =
+                self.authorize_s3::<ListBucket>(transfer, from.bucket.clone(), &keys).await?;
             if proof.resource().id != from.bucket_id {
                 return Err(Refusal::NoSuchBucket.into());
             }
@@ -141,20 +143,11 @@ impl TableBackups {
     async fn open_file(
         &self,
         transfer: &Transfer,
-        (from, format): (&BucketFolder, &ImportFormat),
+        proof: Authorized<GetObject>,
+        format: &ImportFormat,
         (key, etag): (&str, &str),
         rows: u64,
     ) -> Result<OpenFile, BackupError> {
-        let proof = self
-            .as_owner::<GetObject>(
-                transfer.table.owner,
-                (from.bucket.clone(), object_key(key)?),
-                &KeyValues::new(),
-            )
-            .await?;
-        if proof.resource().bucket.id != from.bucket_id {
-            return Err(Refusal::NoSuchBucket.into());
-        }
         let mut request = GetRequest::default();
         request.conditions.if_match = Some(EtagCondition::OneOf(vec![etag.to_owned()]));
         let stream = Box::pin(self.objects.get_object(proof, request)).await?.body;
@@ -222,38 +215,37 @@ struct FileReader {
 
 impl FileReader {
     fn run(mut self, name: &str, format: &ImportFormat, mut file: BlockingFile) {
-        let input = decompressed(&mut file)
+        let read = runtime::catch_panic(|| self.read_file(format, &mut file));
+        drop(self.sender.blocking_send(match (file.failure.take(), read) {
+            (Some(failure), _) => Err(failure.into()),
+            (None, Err(panicked)) => Err(BackupError::Failed(INTERNAL_ERROR, panicked.to_string())),
+            (None, Ok(Err(cause))) => {
+                let cause = &cause[..cause.floor_char_boundary(500)];
+                Err(BackupError::Failed(INVALID_ITEM, format!("{name}: {cause}")))
+            }
+            (None, Ok(Ok(()))) => Ok(FilePiece { is_last: true, ..self.piece }),
+        }));
+    }
+
+    fn read_file(&mut self, format: &ImportFormat, file: &mut BlockingFile) -> Result<(), String> {
+        let input = decompressed(file)
             .map_err(FileError::from)
             .and_then(Input::new)
-            .map_err(|error| error.to_string());
-        let read = input.and_then(|input| match format {
+            .map_err(|error| error.to_string())?;
+        match format {
             ImportFormat::Json => self.read_json(input),
             ImportFormat::Csv(field, names) => self.read_csv(
                 CsvReader::new(input, CsvDialect { field: *field, ..CsvDialect::default() }),
                 names.clone(),
             ),
-        });
-        drop(self.sender.blocking_send(match (file.failure.take(), read) {
-            (Some(failure), _) => Err(failure.into()),
-            (None, Err(cause)) => {
-                let cause = &cause[..cause.floor_char_boundary(500)];
-                Err(BackupError::Failed(
-                    "ItemValidationError",
-                    format!("{name}: {cause}. No table was made."),
-                ))
-            }
-            (None, Ok(())) => Ok(FilePiece { is_last: true, ..self.piece }),
-        }));
+        }
     }
 
-    fn read_json(&mut self, mut input: Input<impl Read>) -> Result<(), String> {
-        for row in 1.. {
-            let Some(line) = input.line(row, LINE_MAX_BYTES).map_err(|error| error.to_string())?
-            else {
-                break;
-            };
-            if row > self.stored_rows && !line.trim_ascii().is_empty() {
-                self.take(row, (self.read_item)(line))?;
+    fn read_json(&mut self, input: Input<impl Read>) -> Result<(), String> {
+        let mut rows = JsonRows::new(io::BufReader::new(input));
+        while let Some(JsonRow { number, value }) = rows.next_row()? {
+            if number > self.stored_rows {
+                self.take(number, (self.read_item)(value.get().as_bytes()))?;
             }
         }
         Ok(())

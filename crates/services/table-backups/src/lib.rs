@@ -1,17 +1,21 @@
 //! Backups, point-in-time recovery, exports and imports of tables. It needs format 3.
 //!
-//! Each is a [`Transfer`] that the job in `steps.rs` advances. Most begin by copying a *cut* of a table (`cut.rs`; see
-//! `tables::recovery`) into files. A backup keeps these files; a restore and an export deliver them, and remove them. The
-//! files lie in a bucket that only this service reaches (`store.rs`), where `archiver.rs` also moves the tables' logs. So
-//! they have the drives' redundancy and a bucket's keys, outlive the table and its keys, and count as the tenant's usage.
+//! Each is a [`Transfer`] with a job of its own (`job.rs`), which runs its steps (`steps.rs`). Most begin by copying a *cut*
+//! of a table (`cut.rs`; see `tables::recovery`) into files. A backup keeps these files; a restore and an export deliver
+//! them, and remove them. The files lie in a bucket that only this service reaches (`store.rs`), where `archiver.rs` also
+//! moves the tables' logs. So they have the drives' redundancy and a bucket's keys, outlive the table and its keys, and
+//! count as the tenant's usage.
 //!
 //! Not here: DynamoDB's wire forms (`api-dynamodb`).
 
 mod archiver;
+mod authority;
 mod cut;
 mod error;
 mod export;
 mod import;
+mod job;
+mod json_rows;
 mod requests;
 mod segment;
 mod steps;
@@ -30,7 +34,7 @@ use tenancy::Gate;
 
 pub use archiver::{LogArchiver, LoggedTable};
 pub use error::BackupError;
-pub use requests::{RestoreSource, RestoreTarget};
+pub use requests::{ExportOrder, ImportOrder, RestoreSource, RestoreTarget};
 pub use transfer::{
     BucketFolder, ImportFormat, Transfer, TransferFailure, TransferKind, TransferStatus,
 };
@@ -48,7 +52,7 @@ pub struct BackupConfig {
     pub tables: tables::engine::Engine,
     /// Stores the files.
     pub objects: objects::Engine,
-    /// Decides on the buckets of exports and imports.
+    /// Decides on each step of an export or an import.
     pub gate: Gate,
     /// The region in manifests.
     pub region: String,
@@ -58,7 +62,7 @@ pub struct BackupConfig {
     pub read_item: fn(&[u8]) -> Result<Item, String>,
 }
 
-/// The backups of a cluster's tables. It is also the kind of the job that makes them.
+/// The backups of a cluster's tables. It is also the kind of the jobs that make them.
 #[derive(Clone)]
 pub struct TableBackups {
     config: Arc<BackupConfig>,

@@ -11,18 +11,23 @@ use tenancy::action::{
     Action, BatchWriteItem, CreateBackup, DeleteBackup, DeleteTable, ExportTableToPointInTime,
     ImportTable, RestoreTableFromBackup, RestoreTableToPointInTime, UpdateContinuousBackups,
 };
-use tenancy::{Authorized, TableRef};
+use tenancy::metering::Growth;
+use tenancy::{Author, Authorized, BucketRef, TableRef};
 use types::{AccountId, Revision, UnixMillis};
 
 use crate::TableBackups;
 use crate::archiver::LoggedTable;
 use crate::cut::CutReader;
-use crate::error::BackupError;
+use crate::error::{BackupError, INVALID_ITEM};
 use crate::transfer::{
     BucketFolder, ImportFormat, Transfer, TransferKind, TransferStage, TransferStatus,
 };
 
 const RUNNING_MAX: usize = 50;
+/// Stands for a size that is not known yet, so that only a full quota refuses the request.
+const UNKNOWN_BYTES: u64 = 1;
+/// An export has at least a data file, two manifests and their digests.
+const EXPORT_MIN_OBJECTS: u64 = 5;
 
 /// What a restore reads.
 pub enum RestoreSource {
@@ -40,6 +45,40 @@ pub struct RestoreTarget<A: Action> {
     pub definition: Definition,
     /// Its settings.
     pub settings: Settings,
+}
+
+/// The parameters of an export.
+pub struct ExportOrder {
+    /// The time whose items it writes; `None` is now.
+    pub time: Option<UnixMillis>,
+    /// The bucket that it writes to.
+    pub bucket: BucketRef,
+    /// The start of its keys.
+    pub prefix: String,
+    /// See [`Transfer::token`].
+    pub token: Option<String>,
+    /// The caller, whose rights each step needs.
+    pub author: Author,
+}
+
+/// The parameters of an import.
+pub struct ImportOrder {
+    /// Its files.
+    pub from: BucketFolder,
+    /// Their form.
+    pub format: ImportFormat,
+    /// The request, which the face shows again.
+    pub request: serde_json::Value,
+    /// See [`Transfer::token`].
+    pub token: Option<String>,
+    /// The caller, whose rights each step needs.
+    pub author: Author,
+}
+
+/// The least that the files of a cut at `time` take. The size of a table in the past is not known.
+fn copy_growth(source: &Description, time: Option<UnixMillis>) -> Growth {
+    let known_bytes = if time.is_some() { 0 } else { source.bytes };
+    Growth { bytes: known_bytes.max(UNKNOWN_BYTES), objects: 1 }
 }
 
 /// The reader of the cut `id` of `table`, at `time` or else at the commit that begins it.
@@ -60,16 +99,22 @@ fn cut_at(
 }
 
 impl TableBackups {
-    /// The id of a new transfer of `owner`, that of its cut, and the time.
-    async fn admit(&self, owner: AccountId) -> Result<(String, u64, UnixMillis), BackupError> {
+    /// Refuses a further transfer of `owner` that the cluster cannot take.
+    async fn admit(&self, owner: AccountId) -> Result<(), BackupError> {
         if !tenancy::formats::is_format_3(&*self.kv).await? {
             return Err(BackupError::NotFinalized);
         }
-        if self.read_unfinished(Some(owner)).await?.len() >= RUNNING_MAX {
+        if self.count_running(owner).await? >= RUNNING_MAX {
             return Err(BackupError::TooMany);
         }
-        let (now, random) = (self.runtime.clock.now(), self.runtime.entropy.nonzero_u64());
-        Ok((format!("{:014}-{:08x}", now.0, random as u32), random, now))
+        Ok(())
+    }
+
+    /// The id of a new transfer, that of its cut, and the time.
+    fn new_ids(&self) -> (String, u64, UnixMillis) {
+        let now = self.runtime.clock.now();
+        let random = self.runtime.entropy.nonzero_u64();
+        (format!("{:014}-{:08x}", now.0, random as u32), random, now)
     }
 
     /// Stores the transfer that `make` gives for a table, in the commit that begins its cut.
@@ -121,10 +166,12 @@ impl TableBackups {
         proof: Authorized<CreateBackup>,
         name: &str,
     ) -> Result<Transfer, BackupError> {
+        self.admit(proof.resource().owner).await?;
         Ok(self.back_up(proof, name, None).await?.0)
     }
 
-    /// Closes a table that has point-in-time recovery. It is deleted once a backup of it is complete.
+    /// Closes a table that has point-in-time recovery. It is deleted once a backup of it is complete. No quota and no
+    /// limit of transfers refuses that.
     ///
     /// # Errors
     /// [`BackupError`].
@@ -143,7 +190,7 @@ impl TableBackups {
         name: &str,
         term_ms: Option<u64>,
     ) -> Result<(Transfer, Description), BackupError> {
-        let (id, cut, now) = self.admit(proof.resource().owner).await?;
+        let (id, cut, now) = self.new_ids();
         self.begin_copy(proof, cut, &|table, described| {
             let settings = &described.table.settings;
             match A::PHASE {
@@ -151,7 +198,8 @@ impl TableBackups {
                 Some(_) if settings.log.as_ref().is_some_and(|log| !log.cuts.is_empty()) => {
                     return Err(DeleteError::InUse.into());
                 }
-                _ => {}
+                Some(_) => {}
+                None => self.tables.check_room(table.owner, copy_growth(described, None))?,
             }
             let (source, expires_at_ms) = (
                 Box::new((*described.table).clone()),
@@ -165,7 +213,8 @@ impl TableBackups {
             };
             let stage =
                 TransferStage::Copy(CutReader { id: cut, next: None, time: None, after: None });
-            Ok(Transfer::new(&id, table, kind, stage, now))
+            let begun = Transfer::new(&id, table, kind, stage, now);
+            Ok(Transfer { table_bytes: Some(described.bytes), ..begun })
         })
         .await
     }
@@ -206,7 +255,8 @@ impl TableBackups {
         source: RestoreSource,
         mut target: RestoreTarget<BatchWriteItem>,
     ) -> Result<Description, BackupError> {
-        let (id, cut, now) = self.admit(target.proof.resource().owner).await?;
+        self.admit(target.proof.resource().owner).await?;
+        let (id, cut, now) = self.new_ids();
         let (proof, time) = match source {
             RestoreSource::Time(proof, time) => (proof, time),
             RestoreSource::Backup(proof, backup) => {
@@ -216,6 +266,8 @@ impl TableBackups {
                         .ended_at_ms
                         .map_or(BackupError::InUse, |_| BackupError::NotFound));
                 }
+                let bytes = found.table_bytes.unwrap_or(UNKNOWN_BYTES);
+                self.tables.check_room(found.table.owner, Growth { bytes, objects: 0 })?;
                 let (table, backup) = (found.table.name.to_string(), Some(backup));
                 target.settings.origin =
                     Some(TableOrigin { table, backup: backup.clone(), at_ms: found.began_at_ms });
@@ -263,6 +315,9 @@ impl TableBackups {
             if source.table.definition.keys != keys {
                 return Err(tables::Failure::NoTable.into());
             }
+            // The copy stays until the new table is complete.
+            let copy = copy_growth(source, time);
+            self.tables.check_room(table.owner, Growth { bytes: 2 * copy.bytes, ..copy })?;
             let kind = TransferKind::Restore { target: target.clone(), backup: None };
             Ok(Transfer::new(
                 id,
@@ -279,7 +334,7 @@ impl TableBackups {
         Ok(described)
     }
 
-    /// Begins an export of the table at `time`, or else as it is now.
+    /// Begins an export of the table.
     ///
     /// # Errors
     /// [`BackupError`].
@@ -287,16 +342,22 @@ impl TableBackups {
     pub async fn export(
         &self,
         proof: Authorized<ExportTableToPointInTime>,
-        time: Option<UnixMillis>,
-        to: BucketFolder,
-        token: Option<String>,
+        order: ExportOrder,
     ) -> Result<Transfer, BackupError> {
-        if let Some(same) = self.find_repeated(proof.resource(), "export", token.as_deref()).await?
+        let ExportOrder { time, bucket, prefix, token, author } = order;
+        let to = BucketFolder::new(&bucket, prefix);
+        if let Some(earlier) =
+            self.find_repeated(proof.resource(), "export", token.as_deref()).await?
         {
-            return Ok(same);
+            let kind = TransferKind::Export { at_ms: time.unwrap_or(earlier.began_at_ms), to };
+            return if earlier.kind == kind { Ok(earlier) } else { Err(BackupError::TokenReused) };
         }
-        let (id, cut, now) = self.admit(proof.resource().owner).await?;
+        self.admit(proof.resource().owner).await?;
+        let files = Growth { bytes: UNKNOWN_BYTES, objects: EXPORT_MIN_OBJECTS };
+        self.objects.check_room(&bucket, files).await?;
+        let (id, cut, now) = self.new_ids();
         let make = |table: &TableHandle, source: &Description| {
+            self.tables.check_room(table.owner, copy_growth(source, time))?;
             let kind = TransferKind::Export { at_ms: time.unwrap_or(now), to: to.clone() };
             let begun = Transfer::new(
                 &id,
@@ -305,12 +366,17 @@ impl TableBackups {
                 TransferStage::Copy(cut_at(cut, &source.table, time, now)?),
                 now,
             );
-            Ok(Transfer { token: token.clone(), ..begun })
+            Ok(Transfer {
+                token: token.clone(),
+                table_uuid: Some(source.table.uuid()),
+                author: Some(author.clone()),
+                ..begun
+            })
         };
         Ok(self.begin_copy(proof, cut, &make).await?.0)
     }
 
-    /// Makes a table, which serves once it has the items of the files in `from`.
+    /// Makes a table, which serves once it has the items of the order's files.
     ///
     /// # Errors
     /// [`BackupError`].
@@ -318,16 +384,23 @@ impl TableBackups {
     pub async fn import(
         &self,
         target: RestoreTarget<ImportTable>,
-        (from, format): (BucketFolder, ImportFormat),
-        request: serde_json::Value,
-        token: Option<String>,
+        order: ImportOrder,
     ) -> Result<Transfer, BackupError> {
-        let place = target.proof.resource().clone();
-        if let Some(same) = self.find_repeated(&place, "import", token.as_deref()).await? {
-            return Ok(same);
+        let ImportOrder { from, format, request, token, author } = order;
+        if let ImportFormat::Csv(_, Some(names)) = &format
+            && let Some(key) = target.definition.keys.all().find(|key| !names.contains(&key.name))
+        {
+            let cause = format!("HeaderList lacks the key attribute {:?}.", key.name);
+            return Err(BackupError::Failed(INVALID_ITEM, cause));
         }
-        let ((id, _, now), kind) =
-            (self.admit(place.owner).await?, TransferKind::Import { from, format, request });
+        let place = target.proof.resource().clone();
+        let kind = TransferKind::Import { from, format, request };
+        if let Some(earlier) = self.find_repeated(&place, "import", token.as_deref()).await? {
+            return if earlier.kind == kind { Ok(earlier) } else { Err(BackupError::TokenReused) };
+        }
+        self.admit(place.owner).await?;
+        self.tables.check_room(place.owner, Growth { bytes: UNKNOWN_BYTES, objects: 0 })?;
+        let (id, _, now) = self.new_ids();
         let begin = |table: &TableHandle| {
             let begun = Transfer::new(
                 &id,
@@ -336,7 +409,7 @@ impl TableBackups {
                 TransferStage::Import { key: None, etag: None, rows: 0 },
                 now,
             );
-            Transfer { token: token.clone(), ..begun }.batch(None)
+            Transfer { token: token.clone(), author: Some(author.clone()), ..begun }.batch(None)
         };
         Box::pin(self.tables.begin_loading(
             target.proof,

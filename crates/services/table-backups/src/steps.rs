@@ -1,24 +1,32 @@
-//! The job `table-backups`: each step advances the transfer that has waited longest.
+//! The steps of a transfer, its end as complete or failed, and its expiry.
 
-use jobs::{Job, JobKind, JobProgress, StepError, StepOutcome};
 use kv::control::TABLE_TRANSFER;
 use kv::{Batch, Write};
-use serde_json::Value;
 use tables::{Item, codec};
-use types::{Revision, UnixMillis};
+use types::{AccountId, Revision, UnixMillis};
 
 use crate::error::BackupError;
 use crate::transfer::{Transfer, TransferFailure, TransferKind, TransferStage, TransferStatus};
 use crate::{TableBackups, segment};
 
-const RETRY_MS: u64 = 5000;
 const DAY_MS: u64 = 86_400_000;
 /// AWS shows exports and imports for so long.
 const HISTORY_MS: u64 = 90 * DAY_MS;
 
 impl Transfer {
-    fn is_due(&self, now: UnixMillis) -> bool {
-        self.failure.as_ref().is_none_or(|failure| failure.at_ms.0.abs_diff(now.0) >= RETRY_MS)
+    /// Ends it as failed. The message adds what remains of it.
+    fn fail(&mut self, code: &str, cause: &str, now: UnixMillis) {
+        let remains = match self.kind {
+            TransferKind::Backup { expires_at_ms: Some(_), .. } => {
+                "The table was kept: delete it again"
+            }
+            TransferKind::Backup { .. } => "No backup was made",
+            TransferKind::Restore { .. } | TransferKind::Import { .. } => "No table was made",
+            TransferKind::Export { .. } => "Delete any files that the export has left",
+        };
+        let message = format!("{}. {remains}.", cause.trim_end_matches('.'));
+        self.failure = Some(TransferFailure { code: code.to_owned(), message, at_ms: now });
+        self.end(now);
     }
 
     /// Ends it for its user. Only a complete backup keeps its files.
@@ -31,8 +39,94 @@ impl Transfer {
 }
 
 impl TableBackups {
+    /// Does one step of a running transfer, and stores its result or its error. Gives the stored transfer, or `None` after
+    /// a conflict.
+    #[runtime::boxed]
+    pub(crate) async fn take_step(
+        &self,
+        mut old: Transfer,
+        read: Revision,
+    ) -> Result<Option<Transfer>, BackupError> {
+        if let TransferStage::Copy(cut) = &mut old.stage {
+            cut.next.get_or_insert(read);
+        }
+        let mut new = Transfer { failure: None, ..old.clone() };
+        if let Err(error) = Box::pin(self.advance(&mut new)).await {
+            let at_ms = self.runtime.clock.now();
+            new = old.clone();
+            match error.permanent() {
+                Some((code, cause)) => new.fail(code, &cause, at_ms),
+                None => {
+                    let code = "Retrying".to_owned();
+                    new.failure = Some(TransferFailure { code, message: error.to_string(), at_ms });
+                }
+            }
+        }
+        if self.save(&old, &new, read).await? {
+            return Ok(Some(new));
+        }
+        // A cancellation and its clean-up may have overtaken the file that this step wrote.
+        let current = self.read(old.table.owner, &old.id).await?;
+        if current.is_some_and(|(current, _)| current.status() == TransferStatus::Failed) {
+            self.remove_files(&old).await?;
+        }
+        Ok(None)
+    }
+
+    /// Fails a transfer, unless it has ended.
+    #[runtime::boxed]
+    pub(crate) async fn abort(
+        &self,
+        owner: AccountId,
+        id: &str,
+        code: &str,
+        cause: &str,
+    ) -> Result<(), BackupError> {
+        kv::transact(&self.runtime, || async {
+            let found = self.read(owner, id).await?;
+            let Some((old, read)) = found.filter(|(old, _)| old.ended_at_ms.is_none()) else {
+                return Ok(Some(()));
+            };
+            let mut new = old.clone();
+            new.fail(code, cause, self.runtime.clock.now());
+            Ok(self.save(&old, &new, read).await?.then_some(()))
+        })
+        .await
+    }
+
+    /// Removes some files of a transfer that has ended, and gives their number. After the last it has no steps left.
+    #[runtime::boxed]
+    pub(crate) async fn clean(
+        &self,
+        mut transfer: Transfer,
+        read: Revision,
+    ) -> Result<usize, BackupError> {
+        let removed = self.remove_files(&transfer).await?;
+        if removed > 0 {
+            return Ok(removed);
+        }
+        // A running transfer may be about to store its first file. Its own clean-up releases the bucket.
+        let owner = transfer.table.owner;
+        if self.count_running(owner).await? == 0
+            && let Some(store) = self.find_store(owner).await?
+        {
+            store.release().await?;
+        }
+        transfer.stage = TransferStage::Done;
+        self.commit(transfer.batch(Some(read))?).await?;
+        Ok(0)
+    }
+
+    async fn remove_files(&self, transfer: &Transfer) -> Result<usize, BackupError> {
+        let Some(store) = self.find_store(transfer.table.owner).await? else { return Ok(0) };
+        let names = store.list(&format!("{}/", transfer.id), None, 1000).await?;
+        store.delete(&names).await?;
+        Ok(names.len())
+    }
+
     /// Does the work of one step, and changes `transfer` for the next.
     async fn advance(&self, transfer: &mut Transfer) -> Result<(), BackupError> {
+        Box::pin(self.authorize_table(transfer)).await?;
         let now = self.runtime.clock.now();
         match transfer.stage.clone() {
             TransferStage::Copy(mut cut) => match self.copy_step(transfer, &mut cut).await? {
@@ -51,17 +145,7 @@ impl TableBackups {
                 transfer.end(now);
             }
             TransferStage::Import { .. } if self.import_step(transfer).await? => transfer.end(now),
-            TransferStage::Import { .. } | TransferStage::Done => {}
-            TransferStage::Clean => {
-                if let Some(store) = self.find_store(transfer.table.owner).await? {
-                    let names = store.list(&format!("{}/", transfer.id), None, 1000).await?;
-                    if !names.is_empty() {
-                        return store.delete(&names).await;
-                    }
-                    store.release().await?;
-                }
-                transfer.stage = TransferStage::Done;
-            }
+            TransferStage::Import { .. } | TransferStage::Clean | TransferStage::Done => {}
         }
         Ok(())
     }
@@ -98,31 +182,38 @@ impl TableBackups {
         new: &Transfer,
         read: Revision,
     ) -> Result<bool, BackupError> {
-        let (batch, is_good) = (new.batch(Some(read))?, new.failure.is_none());
-        let has_ended = old.ended_at_ms.is_none() && new.ended_at_ms.is_some();
-        let filled = match &new.kind {
-            TransferKind::Restore { target, .. } => Some(target),
-            TransferKind::Import { .. } => Some(&new.table),
-            TransferKind::Backup { .. } | TransferKind::Export { .. } => None,
-        };
-        Ok(match (&old.stage, &new.stage, filled.filter(|_| has_ended)) {
-            (TransferStage::Copy(_), TransferStage::Copy(_), _) => self.commit(batch).await?,
-            (TransferStage::Copy(cut), _, failed) => {
-                if let Some(target) = failed {
-                    // The next attempt fails too, if this process ends here.
-                    self.tables.end_loading(target, false, guard_of(&batch)).await?;
-                }
-                self.tables.end_cut(&new.table, cut.id, is_good, batch).await?
+        let batch = new.batch(Some(read))?;
+        let has_succeeded = new.failure.is_none();
+        let ended_table = new.filled_table().filter(|_| new.ended_at_ms.is_some());
+        if let TransferStage::Copy(cut) = &old.stage
+            && !matches!(new.stage, TransferStage::Copy(_))
+        {
+            // Only a failure ends a restore during its copy. The table goes first: after a crash between the two
+            // commits, the restore fails for lack of it.
+            if let Some(table) = ended_table
+                && !self.tables.end_loading(table, false, guard_of(&batch)).await?
+            {
+                return Ok(false);
             }
-            (.., Some(target)) => self.tables.end_loading(target, is_good, batch).await?,
-            _ => self.commit(batch).await?,
-        })
+            return Ok(self.tables.end_cut(&new.table, cut.id, has_succeeded, batch).await?);
+        }
+        match ended_table {
+            Some(table) => Ok(self.tables.end_loading(table, has_succeeded, batch).await?),
+            None => Ok(self.commit(batch).await?),
+        }
     }
 
     /// Deletes the backups that have expired, and forgets old transfers of other kinds.
     pub(crate) async fn expire(&self) -> Result<(), BackupError> {
         let now = self.runtime.clock.now();
         for (mut transfer, read) in self.read_all(None).await? {
+            if transfer.stage == TransferStage::Clean {
+                // The job that cleans up may have been cancelled. An error must not hold up the recovery logs.
+                if let Err(error) = self.clean(transfer, read).await {
+                    tracing::warn!(%error, "the files of a table's transfer were not removed");
+                }
+                continue;
+            }
             let age = transfer.ended_at_ms.map_or(0, |ended| now.0.saturating_sub(ended.0));
             let is_complete = transfer.status() == TransferStatus::Complete;
             let is_old = match &mut transfer.kind {
@@ -146,58 +237,8 @@ impl TableBackups {
         }
         Ok(())
     }
-
-    async fn next_due(&self) -> Result<Option<(Transfer, Revision)>, kv::KvError> {
-        let now = self.runtime.clock.now();
-        Ok(self.read_unfinished(None).await?.into_iter().find(|(transfer, _)| transfer.is_due(now)))
-    }
 }
 
 fn guard_of(batch: &Batch) -> Batch {
     Batch { guards: batch.guards.clone(), ..Batch::default() }
-}
-
-#[async_trait::async_trait]
-impl JobKind for TableBackups {
-    fn name(&self) -> &'static str {
-        "table-backups"
-    }
-
-    async fn step(&self, job: &Job) -> Result<StepOutcome, StepError> {
-        let mut progress = JobProgress { unit: "items".to_owned(), ..job.progress.clone() };
-        let Some((mut old, read)) = self.next_due().await? else {
-            self.open_files.lock().clear();
-            return Ok(StepOutcome { cursor: None, progress });
-        };
-        if let TransferStage::Copy(cut) = &mut old.stage {
-            cut.next.get_or_insert(read);
-        }
-        let mut new = old.clone();
-        new.failure.take_if(|_| old.ended_at_ms.is_none());
-        // One tenant's fault must not stop the transfers of others, so its record takes the error.
-        if let Err(error) = Box::pin(self.advance(&mut new)).await {
-            if old.ended_at_ms.is_some() {
-                self.commit(old.batch(Some(read))?).await?;
-                return Err(error.into());
-            }
-            let (permanent, at_ms) = (error.permanent(), self.runtime.clock.now());
-            let (code, message) =
-                permanent.clone().unwrap_or_else(|| ("Retrying", error.to_string()));
-            new = Transfer {
-                failure: Some(TransferFailure { code: code.to_owned(), message, at_ms }),
-                ..old.clone()
-            };
-            if permanent.is_some() {
-                new.end(at_ms);
-            }
-        }
-        if self.save(&old, &new, read).await? {
-            progress.done += new.items - old.items;
-        }
-        Ok(StepOutcome { cursor: Some(Value::Null), progress })
-    }
-
-    async fn is_due(&self) -> Result<bool, StepError> {
-        Ok(self.next_due().await?.is_some())
-    }
 }

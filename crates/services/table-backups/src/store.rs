@@ -1,5 +1,4 @@
-//! The files of this service: in one internal bucket for each tenant, which `/table-stores/ACCOUNT` names; and in the
-//! buckets of exports and imports.
+//! The files of this service, in one internal bucket for each tenant, which `/table-stores/ACCOUNT` names.
 
 use bytes::{Bytes, BytesMut};
 use futures::TryStreamExt as _;
@@ -10,18 +9,20 @@ use objects::{
     GetError, GetRequest, ListRequest, PutError, PutRequest,
 };
 use serde::{Deserialize, Serialize};
-use tenancy::action::{Action, DeleteObject, GetObject, PutObject};
-use tenancy::policy::KeyValues;
-use tenancy::{
-    Authorized, InternalBucket, Principal, Refusal, RequestContext, Requester, Resource,
-};
-use types::{AccessKeyId, AccountId, BucketName, ObjectKey};
+use tenancy::InternalBucket;
+use tenancy::action::{DeleteObject, GetObject, PutObject};
+use types::{AccountId, BucketName, ObjectKey};
 
 use crate::TableBackups;
 use crate::error::BackupError;
 
-/// Stands in the audit log in place of an access key.
-const ACTOR: &str = "undercroft-table-backups";
+/// Whether a quota may refuse a file. The file counts as usage either way.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum QuotaRule {
+    Enforced,
+    /// For a recovery log, whose writes are already acknowledged, and for the backup that a deletion awaits.
+    Waived,
+}
 
 #[derive(Serialize, Deserialize)]
 struct StoreRecord {
@@ -90,30 +91,20 @@ impl TableBackups {
         })
         .await
     }
-
-    /// A proof for the tenant's root. The requester's own permissions were checked when the transfer began.
-    pub(crate) async fn as_owner<A: Action<Resource: Resource>>(
-        &self,
-        owner: AccountId,
-        name: <A::Resource as Resource>::Name,
-        keys: &KeyValues,
-    ) -> Result<Authorized<A>, Refusal> {
-        let root = Principal::root(owner, AccessKeyId::new(ACTOR).expect("a valid id"));
-        // The bytes cross no client's connection, so a policy that requires TLS admits them.
-        let context =
-            RequestContext { is_secure: true, ..RequestContext::at(self.runtime.clock.now()) };
-        self.gate
-            .authorize_request(Requester { keys, ..Requester::new(&root, &context) }, name)
-            .await
-    }
 }
 
 impl FileStore<'_> {
     /// Stores a file, encrypted whatever the cluster's default is. Gives `false` if the name has one already, which stays.
-    pub(crate) async fn create(&self, name: &str, bytes: Vec<u8>) -> Result<bool, BackupError> {
+    pub(crate) async fn create(
+        &self,
+        name: &str,
+        bytes: Vec<u8>,
+        quota: QuotaRule,
+    ) -> Result<bool, BackupError> {
         let mut request = PutRequest::of_bytes(bytes.into(), "application/octet-stream");
         (request.options.encryption, request.conditions.if_none_match) =
             (EncryptionRequest::Managed, Some(EtagCondition::Any));
+        request.options.waives_quota = quota == QuotaRule::Waived;
         match Box::pin(
             self.objects.put_object(self.bucket.object::<PutObject>(object_key(name)?), request),
         )

@@ -1,14 +1,19 @@
 //! `/table-transfers/ACCOUNT/ID`: a backup, restore, export or import. `/table-work/ACCOUNT/ID` marks it while it has steps left.
 
 use kv::control::{self, FORMAT_VERSION, TABLE_TRANSFER, TABLE_WORK};
-use kv::{Batch, Cursor, Key, KeyRange, KvError, Write, commit_known};
+use kv::{Batch, Cursor, Direction, Key, KeyRange, KvError, Write, commit_known};
 use serde::{Deserialize, Serialize};
 use tables::engine::TableHandle;
 use tables::schema::table::Table;
-use types::{AccountId, BucketId, BucketName, Revision, UnixMillis};
+use tenancy::{Author, BucketRef};
+use types::{AccountId, BucketId, BucketName, Revision, TableName, UnixMillis};
 
 use crate::TableBackups;
 use crate::cut::CutReader;
+use crate::store::QuotaRule;
+
+/// Bounds the search for a failed restore, which each DescribeTable of a missing table makes.
+const RECENT_TRANSFERS: usize = 100;
 
 /// A backup, restore, export or import.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -32,6 +37,12 @@ pub struct Transfer {
     pub failure: Option<TransferFailure>,
     /// The client's token, which makes a repeated request harmless.
     pub token: Option<String>,
+    /// The `TableId` of an export's or an import's table. Release 0.3 stored none.
+    pub table_uuid: Option<String>,
+    /// The caller of an export or an import. Release 0.3 stored none.
+    pub(crate) author: Option<Author>,
+    /// The bytes that a backup's table counted against the quota. Release 0.3 stored none.
+    pub(crate) table_bytes: Option<u64>,
     pub(crate) stage: TransferStage,
     /// The number of its files.
     pub(crate) files: u64,
@@ -88,11 +99,18 @@ pub struct BucketFolder {
     pub prefix: String,
 }
 
+impl BucketFolder {
+    /// The keys of `bucket` that begin with `prefix`.
+    pub fn new(bucket: &BucketRef, prefix: String) -> Self {
+        Self { bucket: bucket.name.clone(), bucket_id: bucket.id, prefix }
+    }
+}
+
 /// The form of an import's files. They may be compressed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
 pub enum ImportFormat {
-    /// `{"Item": …}` in each line.
+    /// A sequence of `{"Item": …}`.
     Json,
     /// CSV with this separator, and with these names in place of a first row.
     Csv(char, Option<Vec<String>>),
@@ -158,6 +176,9 @@ impl Transfer {
             bytes: 0,
             failure: None,
             token: None,
+            table_uuid: None,
+            author: None,
+            table_bytes: None,
             stage,
             files: 0,
         }
@@ -179,6 +200,27 @@ impl Transfer {
             TransferKind::Restore { .. } => "restore",
             TransferKind::Export { .. } => "export",
             TransferKind::Import { .. } => "import",
+        }
+    }
+
+    /// The cause, once it has ended as failed.
+    pub fn final_failure(&self) -> Option<&TransferFailure> {
+        self.failure.as_ref().filter(|_| self.ended_at_ms.is_some())
+    }
+
+    /// The new table of a restore or an import.
+    pub fn filled_table(&self) -> Option<&TableHandle> {
+        match &self.kind {
+            TransferKind::Restore { target, .. } => Some(target),
+            TransferKind::Import { .. } => Some(&self.table),
+            TransferKind::Backup { .. } | TransferKind::Export { .. } => None,
+        }
+    }
+
+    pub(crate) fn quota_rule(&self) -> QuotaRule {
+        match self.kind {
+            TransferKind::Backup { expires_at_ms: Some(_), .. } => QuotaRule::Waived,
+            _ => QuotaRule::Enforced,
         }
     }
 
@@ -234,6 +276,34 @@ impl TableBackups {
             all.push((control::decode(&entry.key, &entry.value)?, entry.revision));
         }
         Ok(all)
+    }
+
+    /// The latest restore into a table of this name, if it is among the tenant's recent transfers.
+    ///
+    /// # Errors
+    /// Those of the store.
+    #[runtime::boxed]
+    pub async fn last_restore_into(
+        &self,
+        owner: AccountId,
+        name: &TableName,
+    ) -> Result<Option<Transfer>, KvError> {
+        let all = KeyRange::prefix(&TABLE_TRANSFER.prefix(&[&owner])?);
+        let recent = self.kv.scan(&all, RECENT_TRANSFERS, Direction::Backward).await?;
+        for entry in recent.entries {
+            let transfer: Transfer = control::decode(&entry.key, &entry.value)?;
+            if matches!(&transfer.kind, TransferKind::Restore { target, .. } if target.name == *name)
+            {
+                return Ok(Some(transfer));
+            }
+        }
+        Ok(None)
+    }
+
+    /// The number of a tenant's transfers that have not ended.
+    pub(crate) async fn count_running(&self, owner: AccountId) -> Result<usize, KvError> {
+        let unfinished = self.read_unfinished(Some(owner)).await?;
+        Ok(unfinished.iter().filter(|(transfer, _)| transfer.ended_at_ms.is_none()).count())
     }
 
     /// The transfers of all tenants that have not ended.

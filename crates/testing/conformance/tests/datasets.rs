@@ -31,6 +31,18 @@ fn tables_are_backed_up_restored_exported_and_imported() {
 }
 
 #[test]
+fn transfers_of_tables_act_as_their_caller_and_end_with_a_result_or_a_cause() {
+    soak::needs!(Python);
+    let scratch = Scratch::with_other_account();
+    let audit = scratch.data().with_extension("audit").display().to_string();
+    let launch = Launch::light(&scratch).arg("--nodes=1").arg(format!("--audit-log={audit}"));
+    let server = started(&launch);
+    let suite = script("tables/table_transfers.py", &server, &scratch);
+    pass(suite.env("UC_AUDIT_LOG", &audit).env("UC_ADMIN", server.admin()));
+    Site { server, scratch }.finish();
+}
+
+#[test]
 fn snapshots_and_restores_are_exact_while_machines_are_killed() {
     soak::needs!(Python);
     let writers = |server: &_, scratch: &_| script("datasets/datasets_kill.py", server, scratch);

@@ -3,7 +3,9 @@
 
 use serde::Deserialize;
 use serde_json::json;
+use tables::Failure;
 
+use super::recovery;
 use crate::call::{Call, write};
 use crate::error::ApiResult;
 use crate::mapping;
@@ -19,6 +21,11 @@ pub(super) struct Request {
 pub(super) async fn run(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
     let name = call.table_itself(request.table_name.as_deref())?;
     let table = call.engine().describe_table(call.may(&name).await?).await;
+    if matches!(table, Err(Failure::NoTable))
+        && let Some(error) = recovery::failed_restore(call, &name).await
+    {
+        return Err(error);
+    }
     let table = table.map_err(mapping::of_table(&name))?;
     write(&json!({ "Table": describe(call, &table, "ACTIVE") }))
 }

@@ -11,13 +11,16 @@ use tables::recovery::{RECOVERY_MAX_DAYS, RecoveryWindow};
 use tenancy::action::{DeleteBackup, DescribeBackup, DescribeContinuousBackups, ListBackups};
 
 use super::{
-    arn, find, millis, own_table, page, refusal, seconds, service, table_arn, without_nulls,
+    arn, find, millis, own_table, page, refusal, refuse_failed, seconds, service, table_arn,
+    without_nulls,
 };
 use crate::call::{Call, write};
 use crate::error::{ApiError, ApiResult};
 use crate::names;
 use crate::validation::Breaches;
 use crate::wire::describe;
+
+const FAILED_RESTORES_MAX: usize = 10;
 
 #[derive(Debug, Default, Deserialize)]
 #[serde(rename_all = "PascalCase", default)]
@@ -52,10 +55,9 @@ pub(in crate::ops) async fn create(call: &Call, request: Request) -> ApiResult<V
 }
 
 pub(in crate::ops) async fn describe_backup(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
-    description(
-        call,
-        &find::<DescribeBackup>(call, "backup", request.backup_arn.as_deref()).await?.1,
-    )
+    let (_, backup) = find::<DescribeBackup>(call, "backup", request.backup_arn.as_deref()).await?;
+    refuse_failed(call, &backup)?;
+    description(call, &backup)
 }
 
 pub(in crate::ops) async fn delete(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
@@ -80,18 +82,39 @@ pub(in crate::ops) async fn list(call: &Call, request: Request) -> ApiResult<Vec
     all.retain(|it| {
         let is_within =
             Some(it.began_at_ms) >= from && until.is_none_or(|until| it.began_at_ms < until);
-        is_within
-            && it.status() != TransferStatus::Failed
-            && (wanted == "ALL" || details(call, it)["BackupType"] == wanted)
+        // A script that keeps its newest backups must not count a failed one, so only `ALL` lists those.
+        let is_of_type =
+            it.status() != TransferStatus::Failed && details(call, it)["BackupType"] == wanted;
+        is_within && (wanted == "ALL" || is_of_type)
     });
     let position = (request.exclusive_start_backup_arn.as_deref(), request.limit);
-    page(call, &all, position, ["BackupSummaries", "LastEvaluatedBackupArn"], |backup| {
-        let mut summary = details(call, backup);
-        summary["TableName"] = backup.table.name.as_str().into();
-        summary["TableArn"] = table_arn(call, backup).into();
-        summary["TableId"] = source(call, backup)["TableId"].take();
-        summary
-    })
+    let mut reply =
+        page(call, &all, position, ["BackupSummaries", "LastEvaluatedBackupArn"], |backup| {
+            let mut summary = details(call, backup);
+            summary["TableName"] = backup.table.name.as_str().into();
+            summary["TableArn"] = table_arn(call, backup).into();
+            summary["TableId"] = source(call, backup)["TableId"].take();
+            summary
+        })?;
+    if wanted == "ALL"
+        && let Some(table) = &request.table_name
+    {
+        let restores = super::list(call, "restore", Some(table.as_str())).await?;
+        let failed = restores.iter().rev().filter_map(restore_failure);
+        reply["FailedRestores"] = failed.take(FAILED_RESTORES_MAX).collect();
+    }
+    write(&reply)
+}
+
+/// An entry of `FailedRestores`, our addition for the console: DynamoDB has no operation that lists restores.
+fn restore_failure(restore: &Transfer) -> Option<Json> {
+    let failure = restore.final_failure()?;
+    let target = restore.filled_table()?;
+    Some(json!({
+        "TargetTableName": target.name.as_str(),
+        "FailureDateTime": seconds(failure.at_ms),
+        "FailureMessage": failure.message,
+    }))
 }
 
 fn details(call: &Call, backup: &Transfer) -> Json {
@@ -111,6 +134,7 @@ fn details(call: &Call, backup: &Transfer) -> Json {
         "BackupType": if expires_at_ms.is_some() { "SYSTEM" } else { "USER" },
         "BackupCreationDateTime": seconds(backup.began_at_ms),
         "BackupExpiryDateTime": expires_at_ms.map(seconds),
+        "FailureMessage": backup.final_failure().map(|failure| &failure.message),
     })
 }
 

@@ -154,11 +154,16 @@ pub(in crate::ops) async fn export(call: &Call, request: Request) -> ApiResult<V
         return Err(unbuilt(&format!("An export with {other:.32}")));
     }
     let proof = call.may(&table).await?;
-    let to =
-        folder::<PutObject>(call, &request.target(), &BucketFolder::exports(&request.s3_prefix))
-            .await?;
-    let begun =
-        service(call)?.export(proof, request.export_time.map(millis), to, token(&request)?).await;
+    let exports = BucketFolder::exports(&request.s3_prefix);
+    let bucket = allowed_bucket::<PutObject>(call, &request.target(), &exports).await?;
+    let order = ExportOrder {
+        time: request.export_time.map(millis),
+        bucket,
+        prefix: request.s3_prefix.clone(),
+        token: token(&request)?,
+        author: author(call).await?,
+    };
+    let begun = service(call)?.export(proof, order).await;
     let export = begun.map_err(|error| match error {
         BackupError::TokenReused => ApiError::new(Code::ExportConflict, error),
         BackupError::OutsideWindow(_) => ApiError::new(Code::ExportTime, error),

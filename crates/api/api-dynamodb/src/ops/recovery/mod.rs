@@ -6,14 +6,14 @@ pub(super) mod files;
 pub(super) mod restores;
 
 use serde_json::{Value as Json, json};
-use table_backups::{BackupError, TableBackups, Transfer};
+use table_backups::{BackupError, TableBackups, Transfer, TransferFailure};
 use tables::{CreateError, Failure};
 use tenancy::action::Action;
 use tenancy::{Authorized, TableRef};
 use types::{TableName, UnixMillis};
 
 use super::unbuilt;
-use crate::call::{Call, write};
+use crate::call::Call;
 use crate::error::{ApiError, ApiResult, Code};
 use crate::mapping;
 use crate::names::NamedTable;
@@ -88,6 +88,27 @@ async fn find<A: Action<Resource = TableRef>>(
     }
 }
 
+/// DynamoDB has no status or member for a failed backup, so only an error brings the cause through an SDK.
+fn refuse_failed(call: &Call, backup: &Transfer) -> ApiResult<()> {
+    let Some(failure) = backup.final_failure() else { return Ok(()) };
+    let message = format!("Backup not found: {}. It {}", arn(call, backup), failure_text(failure));
+    Err(ApiError::new(Code::NoBackup, message))
+}
+
+/// The error for a missing table of the caller, if a failed restore explains it.
+pub(super) async fn failed_restore(call: &Call, table: &NamedTable) -> Option<ApiError> {
+    let backups = call.config.backups.as_ref().filter(|_| !table.is_foreign())?;
+    // The table is missing whether or not this look-up succeeds.
+    let restore = backups.last_restore_into(table.owner, &table.name).await.ok()??;
+    let cause = failure_text(restore.final_failure()?);
+    let missing = mapping::of_table(table)(Failure::NoTable).into_message();
+    Some(ApiError::new(Code::NotFound, format!("{missing}. Its restore {cause}")))
+}
+
+fn failure_text(failure: &TransferFailure) -> String {
+    format!("failed at {} with {}: {}", date(failure.at_ms), failure.code, failure.message)
+}
+
 /// The caller's transfers of one kind, of one table or of all, the oldest first.
 async fn list(call: &Call, noun: &str, table: Option<&str>) -> ApiResult<Vec<Transfer>> {
     let (table, own) =
@@ -109,7 +130,7 @@ fn page(
     (after, limit): (Option<&str>, Option<i64>),
     names: [&str; 2],
     summary: impl Fn(&Transfer) -> Json,
-) -> ApiResult<Vec<u8>> {
+) -> ApiResult<Json> {
     let mut breaches = Breaches::default();
     let limit = breaches.limit(limit, 100);
     breaches.finish()?;
@@ -119,7 +140,7 @@ fn page(
     if let Some(last) = rest.get(limit.saturating_sub(1)).filter(|_| rest.len() > limit) {
         reply[names[1]] = arn(call, last).into();
     }
-    write(&without_nulls(reply))
+    Ok(without_nulls(reply))
 }
 
 /// AWS omits what it does not have.
@@ -148,7 +169,9 @@ pub(super) fn refusal(error: BackupError, table: &NamedTable) -> ApiError {
             format!("{error} That reaches from {} until now.", date(earliest)),
         ),
         BackupError::TooMany => ApiError::new(Code::LimitExceeded, error),
-        BackupError::NotFinalized | BackupError::Failed(..) => ApiError::invalid(error),
+        BackupError::NotFinalized | BackupError::TokenReused | BackupError::Failed(..) => {
+            ApiError::invalid(error)
+        }
         BackupError::Delete(error) => mapping::delete(table)(error),
         BackupError::Create(error @ CreateError::Exists(_)) => {
             ApiError::new(Code::TableExists, error)

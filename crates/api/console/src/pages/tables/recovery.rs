@@ -22,7 +22,12 @@ pub(super) async fn view(table: &TableClient<'_>) -> Result<Value, Problem> {
         .unless_denied()?;
     let backup =
         |it: &Value| json!({ "facts": it, "created": millis(&it["BackupCreationDateTime"]) });
+    let restore = |it: &Value| json!({ "facts": it, "failed": millis(&it["FailureDateTime"]) });
+    let failed_restores = Vec::from_iter(
+        listed.iter().flat_map(|reply| list_of(&reply["FailedRestores"])).map(restore),
+    );
     Ok(json!({
+        "failed_restores": failed_restores,
         "window": window,
         "backups": listed.as_ref().map(|reply| Vec::from_iter(list_of(&reply["BackupSummaries"]).iter().map(backup))),
         "has_more": listed.is_some_and(|reply| reply["LastEvaluatedBackupArn"].is_string()),
