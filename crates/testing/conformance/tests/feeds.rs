@@ -84,6 +84,14 @@ fn a_second_site_gets_each_version() {
 }
 
 #[test]
+fn denies_and_limits_hold_for_replicas_and_other_extensions() {
+    soak::needs!(Python);
+    let site = Site::start();
+    pass(script("feeds/guards_suite.py", &site.server, &site.scratch));
+    site.finish();
+}
+
+#[test]
 fn two_sites_that_both_write_end_equal() {
     soak::needs!(Python);
     replicate(&["BothWays"]);

@@ -96,7 +96,11 @@ impl KeyCondition {
             !effort.is_exhausted()
                 && self.operands.iter().any(|it| it.matches(value, request, effort))
         };
-        let passes = |value: &Cow<'_, str>| matches(value) != self.is_negated;
+        let passes = |value: &Cow<'_, str>| {
+            let is_match =
+                matches(value) || self.key.other_spelling(value).is_some_and(|it| matches(&it));
+            is_match != self.is_negated
+        };
         match self.set {
             SetOperator::Absence => matches(if values.is_empty() { "true" } else { "false" }),
             // AWS's rules for `ForAnyValue` and for `IfExists` disagree here, so the case counts against the caller.

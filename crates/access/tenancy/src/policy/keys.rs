@@ -81,6 +81,19 @@ impl PolicyKey {
         values
     }
 
+    /// A value with the same meaning. A request may spell a version's id as 32 digits or as a UUID, and must not escape
+    /// a Deny by that choice.
+    pub(super) fn other_spelling(&self, value: &str) -> Option<String> {
+        if self.name.lower() != "s3:versionid" || !value.is_ascii() {
+            return None;
+        }
+        match value.len() {
+            32 => Some([0..8, 8..12, 12..16, 16..20, 20..32].map(|group| &value[group]).join("-")),
+            36 => Some(value.replace('-', "")),
+            _ => None,
+        }
+    }
+
     /// Whether any request to this server can have the key.
     pub(super) fn is_supplied(&self) -> bool {
         !matches!(self.source, KeySource::Claim | KeySource::Face)

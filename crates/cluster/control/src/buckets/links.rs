@@ -327,8 +327,10 @@ impl HealthCheck for LinkCheck {
         // Any tenant can cause these, so they leave the status alone. The sending site is degraded.
         let blocked = self.0.gate.blocked_replicas(now).await.ok()?;
         for BlockedReplica { bucket, sender, action, statement } in blocked {
+            // A tenant chooses the statement's id.
+            let statement = statement.replace(char::is_control, " ");
             found.notes.push(format!(
-                "the bucket {bucket} refuses replicas from {sender}, because {statement} denies {action}: exempt the sender inside that Deny"
+                "the bucket {bucket} refuses replicas from {sender}, because {statement:.200} denies {action}: exempt the sender inside that Deny"
             ));
         }
         let count = |is_so: &dyn Fn(&LinkInfo) -> bool| {
