@@ -83,7 +83,7 @@ impl RuleOptions {
                 destination: name.to_owned(),
                 markers: Some(true),
                 prefix: limits.prefix.clone(),
-                deletes: Some(limits.keeps_deleted != Some(true)),
+                deletes: Some(limits.keeps_deleted == Some(false)),
                 existing: Some(!limits.only_new),
                 replica_changes: Some(true),
                 ..ReplicationRule::default()
@@ -149,10 +149,8 @@ impl Replication {
         let limits = TargetLimits::new(&new.options, former.as_ref().map(|it| &it.target.limits));
         let prefix =
             new.options.prefix.clone().or_else(|| Some(former.as_ref()?.rules().pop()?.prefix));
-        let (client, prefix) = (
-            &self.client(&url, &region, new.key.clone())?,
-            &prefix.unwrap_or_else(|| limits.prefix.clone()),
-        );
+        let prefix = &prefix.unwrap_or_else(|| limits.prefix.clone());
+        let client = &self.client(&url, &region, new.key.clone())?;
         let setup = TargetSetup { client, source: bucket_id, has_lock, region: &region, prefix };
         let (kind, is_created) = Box::pin(setup.run(new.kind.or(same.map(|it| it.kind)))).await?;
         let bandwidth = new.bandwidth.or(former.as_ref().and_then(|it| it.target.bandwidth));
