@@ -26,6 +26,8 @@ x-mongo: &mongo
   image: mongo:7.0
   user: mongodb
   cap_drop: [ALL]
+  # MongoDB serves for 15 s after the signal, and then writes a checkpoint.
+  stop_grace_period: 60s
   environment:
     MONGO_KEY: ${MONGO_KEY:?make one with openssl rand -hex 32}
   entrypoint: [sh, -c, 'umask 077 && echo "$$MONGO_KEY" > /tmp/key && exec "$$@" --keyFile /tmp/key --bind_ip_all --port 27017', sh]
@@ -121,8 +123,9 @@ services:
         for (const set of shards) router.runCommand({ addShard: set + "/" + members(set).join(",") });
         const own = router.getSiblingDB("undercroft");
         if (!own.getUser("undercroft")) {
-          own.createUser({ user: "undercroft", pwd: process.env.MONGO_PASSWORD, roles: ["readWrite", { role: "clusterManager", db: "admin" }] });
+          own.createUser({ user: "undercroft", pwd: process.env.MONGO_PASSWORD, roles: [] });
         }
+        own.grantRolesToUser("undercroft", ["readWrite", { role: "clusterManager", db: "admin" }, { role: "clusterMonitor", db: "admin" }]);
 
 volumes:
   node1:

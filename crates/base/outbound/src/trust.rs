@@ -4,7 +4,7 @@
 //! The rules of the web refuse it. Like curl, this module accepts it when the operator has listed that very certificate.
 
 use std::io;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use runtime::disk::Disk;
@@ -57,6 +57,14 @@ impl TrustedRoots {
         roots.authorities.add_parsable_certificates(found.clone());
         roots.listed.extend(found);
         roots
+    }
+
+    /// The file with the system's authorities, for a library that takes only a path.
+    pub fn system_bundle(disk: &dyn Disk) -> Option<PathBuf> {
+        SYSTEM_BUNDLES
+            .iter()
+            .map(PathBuf::from)
+            .find(|path| Self::empty().add_file(disk, path).is_ok())
     }
 
     /// Only the certificates in `file`, or the system's without one.

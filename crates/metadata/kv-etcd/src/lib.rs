@@ -319,11 +319,13 @@ impl Kv for Etcd {
     }
 
     async fn status(&self) -> Result<KvStatus, KvError> {
-        self.shared.check_open()?;
+        // A member answers the calls below without a quorum, and to a user without rights.
+        self.revision().await?;
         let client = &self.shared.store.client;
         let status = client.read(&STATUS, &Empty {}).await.map_err(CallError::of_read)?;
         let members = client.read(&MEMBER_LIST, &Empty {}).await.map_err(CallError::of_read)?;
         let (commits, syncs) = self.shared.front.figures();
+        let is_full = status.errors.iter().any(|error| error.contains("NOSPACE"));
         Ok(KvStatus {
             engine: "etcd",
             replicas: u32::try_from(members.members.len()).unwrap_or(u32::MAX),
@@ -331,7 +333,9 @@ impl Kv for Etcd {
             commits,
             syncs,
             members: Vec::new(),
-            trouble: None,
+            trouble: is_full.then(|| client::full("alarm NOSPACE").to_string()),
+            refuses_writes: is_full,
+            warnings: Vec::new(),
         })
     }
 

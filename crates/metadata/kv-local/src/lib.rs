@@ -404,8 +404,8 @@ impl Kv for Lsm {
             disk_bytes,
             commits: self.shared.commits.load(Ordering::Relaxed),
             syncs: self.shared.syncs.load(Ordering::Relaxed),
-            members: Vec::new(),
             trouble,
+            ..KvStatus::default()
         })
     }
 

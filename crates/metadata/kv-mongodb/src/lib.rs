@@ -4,7 +4,8 @@
 //!
 //! **Writing.** A turn is one transaction that first writes the heads of its slices ([`lock`]), and then evaluates a group
 //! of batches as every engine does ([`turn`]). MongoDB notices only conflicts of writes, so this first write is what makes
-//! guards hold. Each shard has its own *lane* of turns, so groups stay large and shards work side by side.
+//! guards hold. Each shard has its own *lane* of turns, so groups stay large and shards work side by side. Revisions of two
+//! slices have an order only on request ([`order`]).
 //!
 //! **Reading.** A router's snapshots may lack acknowledged writes. So each read first asks the shards concerned for their
 //! time, and then reads at it ([`rounds`]). Watchers read the engine's own log ([`watch`]), because change streams wait for
@@ -14,9 +15,11 @@
 
 mod import;
 mod lock;
+mod order;
 mod rounds;
 mod rows;
 mod scan;
+mod setup;
 mod shards;
 mod shared;
 #[cfg(test)]
@@ -41,6 +44,7 @@ use runtime::Runtime;
 use types::{BatchId, Revision, SessionId, UnixMillis};
 
 use scan::Snapshot;
+use shards::Places;
 use shared::{LANES, Shared};
 use wire::View;
 
@@ -143,7 +147,11 @@ impl Kv for Mongo {
     }
 
     async fn commit(&self, id: BatchId, batch: Batch) -> Result<Outcome, KvError> {
-        self.lane(Slices::of_batch(&batch)).await?.commit(id, batch).await
+        let lane = self.lane(Slices::of_batch(&batch)).await?;
+        if batch.is_ordered {
+            self.shared.catch_up().await?;
+        }
+        lane.commit(id, batch).await
     }
 
     async fn watch(&self, prefix: &Key, after: Revision) -> Result<Box<dyn Watcher>, KvError> {
@@ -195,15 +203,19 @@ impl Kv for Mongo {
 
     async fn status(&self) -> Result<KvStatus, KvError> {
         self.shared.check()?;
-        let shards = self.shards();
-        let troubles: Vec<String> = shards.iter().filter_map(shards::complaint).collect();
+        let Places { shards, damage, not_spread, .. } = self.shared.places.borrow().clone();
+        if let Some(why) = damage {
+            return Err(KvError::Corrupt(why));
+        }
+        let mut troubles: Vec<String> = shards.iter().filter_map(shards::complaint).collect();
         if self.shared.present() == Slices::default() {
             return Err(KvError::Unavailable(troubles.join("; ")));
         }
         let figures = self.lanes.iter().map(|lane| lane.figures());
         let (commits, syncs) = figures.fold((0, 0), |sum, lane| (sum.0 + lane.0, sum.1 + lane.1));
-        let troubles =
-            [troubles, Vec::from_iter(self.shared.places.borrow().not_spread.clone())].concat();
+        let findings = self.shared.findings.lock().clone();
+        troubles.extend(not_spread);
+        troubles.extend(findings.write_refusal.clone());
         Ok(KvStatus {
             engine: "mongodb",
             replicas: 1,
@@ -212,6 +224,8 @@ impl Kv for Mongo {
             syncs,
             members: Vec::new(),
             trouble: Some(troubles.join("; ")).filter(|all| !all.is_empty()),
+            refuses_writes: findings.write_refusal.is_some(),
+            warnings: findings.warnings,
         })
     }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use kv::Slices;
 use mongodb::ClientSession;
-use mongodb::bson::doc;
+use mongodb::bson::{Document, doc};
 use mongodb::options::{Acknowledgment, ReadConcern, WriteConcern};
 
 use crate::rows::{claim_id, head_id};
@@ -23,6 +23,15 @@ const CLAIM_LIFE: Duration = Duration::from_secs(1);
 const IDLE_MAX: Duration = Duration::from_secs(2);
 const PAUSE_MIN: Duration = Duration::from_millis(3);
 const PAUSE_MAX: Duration = Duration::from_millis(100);
+
+/// Where to search for idle transactions.
+#[derive(Clone, Copy)]
+pub(crate) enum IdleScope {
+    /// Finds those of dead routers too. It needs the role `clusterMonitor`.
+    AllShards,
+    /// The primary of a replica set, or the router that the driver picks. It needs no role.
+    OneServer,
+}
 
 fn oldest_claim(found: &Found, slices: Slices) -> Option<u64> {
     slices.iter().filter_map(|slice| Some(found.get(&claim_id(slice))?.as_ref()?.number)).min()
@@ -132,14 +141,30 @@ impl Shared {
         self.runtime.clock.sleep((waited / 2).clamp(PAUSE_MIN, PAUSE_MAX).mul_f64(share)).await;
     }
 
+    /// The transactions of this store that wait for their processes.
+    pub(crate) async fn idle_turns(&self, scope: IdleScope) -> Result<Vec<Document>, Fault> {
+        let source = match scope {
+            // A shard counts a router's transactions as those of another user.
+            IdleScope::AllShards => doc! { "idleSessions": true, "allUsers": true },
+            IdleScope::OneServer => doc! { "idleSessions": true, "localOps": true },
+        };
+        let idle = doc! {
+            "appName": &self.wire.name,
+            "transaction.timeInactiveMicros": { "$gt": IDLE_MAX.as_micros() as i64 },
+        };
+        let stages = vec![doc! { "$currentOp": source }, doc! { "$match": idle }];
+        self.wire.list("admin", doc! { "aggregate": 1, "pipeline": stages, "cursor": {} }).await
+    }
+
     /// Aborts the transactions that dead processes or routers of this store have left. MongoDB would keep them for a minute.
     pub(crate) async fn end_idle_turns(&self) -> Result<(), Fault> {
-        let idle = doc! { "appName": &self.wire.name, "transaction.timeInactiveMicros": { "$gt": IDLE_MAX.as_micros() as i64 } };
-        let stages = [doc! { "$currentOp": { "idleSessions": true } }, doc! { "$match": idle }];
-        let found = self
-            .wire
-            .list("admin", doc! { "aggregate": 1, "pipeline": stages.to_vec(), "cursor": {} })
-            .await?;
+        // A search of all shards would wait for one that is away.
+        let is_whole = self.wire.is_sharded && self.present() == Slices::ALL;
+        let scope = if is_whole { IdleScope::AllShards } else { IdleScope::OneServer };
+        let found = match self.idle_turns(scope).await {
+            Err(Fault::Denied(_)) if is_whole => self.idle_turns(IdleScope::OneServer).await?,
+            found => found?,
+        };
         let ids = found
             .iter()
             .filter_map(|it| Some(doc! { "id": it.get_document("lsid").ok()?.get("id")? }));

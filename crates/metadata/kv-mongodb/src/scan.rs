@@ -142,6 +142,8 @@ pub(crate) struct Snapshot {
     slices: Slices,
     revision: Revision,
     end: Duration,
+    /// Set for work that may outlast MongoDB's history, such as a backup.
+    is_long: bool,
 }
 
 impl Snapshot {
@@ -160,7 +162,20 @@ impl Snapshot {
             .max()
             .unwrap_or_default();
         let end = shared.runtime.clock.monotonic().saturating_add(life);
-        Ok(Box::new(Self { shared: shared.clone(), time, slices, revision, end }))
+        let is_long = life > crate::SNAPSHOT_LIFE;
+        Ok(Box::new(Self { shared: shared.clone(), time, slices, revision, end, is_long }))
+    }
+
+    /// Long work that has lost its history would lose it again, so its error names the setting.
+    fn explain(&self, error: KvError) -> KvError {
+        match error {
+            KvError::SnapshotExpired if self.is_long => KvError::Unavailable(
+                "this work outlasted MongoDB's history: raise minSnapshotHistoryWindowInSeconds (300 by default) \
+                 above its duration on all shards and config servers, and run it again"
+                    .to_owned(),
+            ),
+            other => other,
+        }
     }
 
     fn check(&self, wanted: Slices) -> Result<(), KvError> {
@@ -190,13 +205,17 @@ impl Reader for Snapshot {
         let slices = keys.iter().map(Slices::slice_of).collect();
         self.check(slices)?;
         let ids: Vec<String> = keys.iter().map(record_id).collect();
-        let found = self.shared.fetch_at(slices, ids.clone(), self.time).await?;
+        let found = self
+            .shared
+            .fetch_at(slices, ids.clone(), self.time)
+            .await
+            .map_err(|error| self.explain(error))?;
         Ok(ids.iter().map(|id| found.get(id)?.as_ref().map(Row::versioned)).collect())
     }
 
     async fn scan(&self, range: &KeyRange, limit: usize, way: Direction) -> Result<Page, KvError> {
         self.check(Slices::of_range(range))?;
-        self.shared.scan(range, limit, way, self.time).await
+        self.shared.scan(range, limit, way, self.time).await.map_err(|error| self.explain(error))
     }
 
     /// A leap reads only the slices that it concerns.
@@ -207,8 +226,11 @@ impl Reader for Snapshot {
     ) -> Result<(), KvError> {
         self.check(Slices::of_range(range))?;
         let (mut runs, most) = (Run::all_of(range), limits::KV_SCAN_MAX_ENTRIES);
-        while let Some(entry) =
-            self.shared.merge(&mut runs, most, Direction::Forward, self.time).await?
+        while let Some(entry) = self
+            .shared
+            .merge(&mut runs, most, Direction::Forward, self.time)
+            .await
+            .map_err(|error| self.explain(error))?
         {
             match visit(entry.key.as_bytes(), &entry.value, entry.revision) {
                 Step::Next => {}

@@ -1,4 +1,4 @@
-//! Follows which shard has which slice, and which shards answer. All of it is a hint for lanes and a report for people.
+//! Follows which shard has which slice, and which shards answer.
 
 use std::convert::identity;
 use std::sync::Arc;
@@ -9,12 +9,17 @@ use futures::future::join_all;
 use kv::{KvError, ShardStatus, Slices};
 use mongodb::bson::{Document, doc};
 
+use crate::order::LEAP;
 use crate::rows::{head_id, letter};
 use crate::shared::Shared;
 use crate::wire::{COLLECTION, Fault, View, integer};
 
 const PROBE_INTERVAL: Duration = Duration::from_secs(1);
-const PROBE_PATIENCE: Duration = Duration::from_secs(3);
+/// As long as one attempt of a request.
+const PROBE_PATIENCE: Duration = Duration::from_secs(5);
+const INSPECTION_INTERVAL: Duration = Duration::from_secs(15);
+const NO_MAJORITY: &str =
+    "no majority of its members confirmed a read in time; an arbiter does not count";
 const SURVEY_INTERVAL: Duration = Duration::from_secs(5);
 /// The name of the only shard of a replica set.
 const UNSHARDED: &str = "replica-set";
@@ -30,6 +35,10 @@ pub(crate) struct Places {
     pub(crate) away: Slices,
     /// When the last of them went away, on the monotonic clock.
     pub(crate) away_since: Duration,
+    /// A revision above the heads of the slices that are away.
+    pub(crate) away_ceiling: u64,
+    /// The damage that the last probe found in the heads.
+    pub(crate) damage: Option<String>,
     /// Why the slices cannot be given to shards.
     pub(crate) not_spread: Option<String>,
 }
@@ -135,36 +144,46 @@ impl Shared {
         self.measure().await
     }
 
-    /// Reads one head of each shard.
+    /// Reads heads as every request does first. A plain read would succeed on a primary that has no majority.
+    async fn probe_heads(&self, slices: Slices) -> Result<(), Fault> {
+        let seen = self.seen();
+        let ids = slices.iter().map(head_id).collect();
+        let mut session = self.wire.session().await?;
+        let found = self.wire.fetch(&mut session, ids, View::Linearizable, identity).await?;
+        self.see(&self.heads_in(&found, slices, &seen)?);
+        Ok(())
+    }
+
+    /// Notes which shards serve requests.
     async fn probe(&self) {
         let Places { lanes, holders, .. } = self.places.borrow().clone();
-        let ask = async |slice: usize| {
-            let read = async {
-                self.wire
-                    .fetch(
-                        &mut self.wire.session().await?,
-                        vec![head_id(slice)],
-                        View::Plain,
-                        identity,
-                    )
-                    .await
-            };
-            match runtime::timeout(&*self.runtime.clock, PROBE_PATIENCE, read).await {
-                Some(Err(Fault::Away(why))) => Some((slice, why)),
-                Some(_) => None,
-                None => Some((slice, "no answer in time".to_owned())),
-            }
+        let ask = async |lane: usize| {
+            let slices = Slices::ALL.iter().filter(|slice| lanes[*slice] == lane).collect();
+            let read = self.probe_heads(slices);
+            (lane, runtime::timeout(&*self.runtime.clock, PROBE_PATIENCE, read).await)
         };
         let firsts = Slices::ALL.iter().filter(|slice| lanes[*slice] == *slice);
-        let silent: Vec<(usize, String)> =
-            join_all(firsts.map(ask)).await.into_iter().flatten().collect();
+        let answers = join_all(firsts.map(ask)).await;
+        let mut silent: Vec<(usize, String)> = Vec::new();
+        let mut damage = None;
+        for (lane, answer) in answers {
+            match answer {
+                Some(Err(Fault::Away(why) | Fault::Denied(why))) => silent.push((lane, why)),
+                Some(Err(Fault::Damaged(why))) => damage = Some(why),
+                Some(_) => {}
+                None => silent.push((lane, NO_MAJORITY.to_owned())),
+            }
+        }
         let away: Slices = Slices::ALL
             .iter()
             .filter(|slice| silent.iter().any(|(lane, _)| *lane == lanes[*slice]))
             .collect();
+        let newest = self.seen().into_iter().max().unwrap_or_default();
         self.places.send_modify(|places| {
+            places.damage = damage;
             if away.without(places.away) != Slices::default() {
                 places.away_since = self.runtime.clock.monotonic();
+                places.away_ceiling = newest.0 + LEAP;
             }
             places.away = away;
             for shard in &mut places.shards {
@@ -191,9 +210,25 @@ impl Shared {
             loop {
                 clock.sleep(PROBE_INTERVAL).await;
                 self.probe().await;
+            }
+        };
+        let unblocking = async {
+            loop {
+                clock.sleep(PROBE_INTERVAL).await;
                 if self.is_blocked.swap(false, Ordering::Relaxed) {
-                    report(runtime::timeout(clock, PROBE_PATIENCE, self.end_idle_turns()).await);
+                    match runtime::timeout(clock, PROBE_PATIENCE, self.end_idle_turns()).await {
+                        Some(Err(Fault::Denied(why))) => {
+                            tracing::warn!(why, "cannot end abandoned transactions in MongoDB");
+                        }
+                        done => report(done),
+                    }
                 }
+            }
+        };
+        let inspecting = async {
+            loop {
+                report(runtime::timeout(clock, PROBE_PATIENCE, self.inspect_setup()).await);
+                clock.sleep(INSPECTION_INTERVAL).await;
             }
         };
         let surveying = async {
@@ -204,6 +239,8 @@ impl Shared {
         };
         tokio::select! {
             () = probing => {}
+            () = Box::pin(unblocking) => {}
+            () = Box::pin(inspecting) => {}
             () = surveying => {}
             _ = runtime::until(&mut closed, |closed| *closed) => {}
         }

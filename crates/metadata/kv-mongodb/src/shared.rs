@@ -14,6 +14,7 @@ use types::Revision;
 use crate::MongoOptions;
 use crate::rounds::Rounds;
 use crate::rows::{Head, head_id};
+use crate::setup::SetupFindings;
 use crate::shards::{Places, complaint};
 use crate::wire::{Fault, Found, Wire};
 
@@ -69,6 +70,9 @@ pub(crate) struct Shared {
     seen: Mutex<[Revision; Slices::COUNT]>,
     /// The highest of them at the last call of [`kv::Kv::settled`].
     pub(crate) lagged: AtomicU64,
+    /// Each turn begins above this revision: see [`crate::order`].
+    pub(crate) floor: AtomicU64,
+    pub(crate) findings: Mutex<SetupFindings>,
     /// Set by who has waited long for a head.
     pub(crate) is_blocked: AtomicBool,
     pub(crate) is_filling: AtomicBool,
@@ -88,6 +92,8 @@ impl Shared {
             locks: Default::default(),
             seen: Mutex::default(),
             lagged: AtomicU64::new(0),
+            floor: AtomicU64::new(0),
+            findings: Mutex::default(),
             is_blocked: AtomicBool::new(false),
             is_filling: AtomicBool::new(false),
             gone_back: GoneBack::default(),
@@ -178,6 +184,11 @@ impl Shared {
     }
 
     /// One attempt leaves time for another.
+    ///
+    /// This drops the driver's future, against the driver's general advice. In tasks of their own, the calls to one lost
+    /// shard would hold all connections to a router, and stop the other slices. The drop is safe here: the driver closes
+    /// a connection that awaits a reply, each attempt has its own session, and only a commit, which is never dropped,
+    /// gives a transaction any effect.
     pub(crate) async fn in_time<T>(
         &self,
         work: impl Future<Output = Result<T, Fault>>,

@@ -1,6 +1,7 @@
 //! The engine on real servers.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, AtomicUsize, Ordering};
+use std::task::Poll;
 
 use kv::Write;
 use kv_testing::{conformance, linear};
@@ -54,8 +55,17 @@ fn item(slice: usize, number: u64) -> Key {
 }
 
 async fn put(store: &Mongo, sequence: u64, key: Key) -> Result<Outcome, KvError> {
-    let batch = Batch { guards: Vec::new(), writes: vec![Write::Put(key, vec![1; 100].into())] };
+    let batch = Batch { writes: vec![Write::Put(key, vec![1; 100].into())], ..Batch::default() };
     store.commit(BatchId { session: SESSION, sequence }, batch).await
+}
+
+async fn put_in_order(store: &Mongo, sequence: u64, slice: usize) -> Revision {
+    let mut batch = Batch { is_ordered: true, ..Batch::default() };
+    batch.put(item(slice, 0), "x");
+    match store.commit(BatchId { session: SESSION, sequence }, batch).await {
+        Ok(Outcome::Committed(revision)) => revision,
+        other => panic!("{other:?}"),
+    }
 }
 
 async fn eventually(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
@@ -140,6 +150,15 @@ async fn a_new_shard_takes_its_share_under_load_and_a_lost_one_only_its_slices()
 
     let store = open(&cluster.url("grows"), MongoOptions::default()).await;
     let [kept, lost] = [0, 1].map(|shard| store.shards()[shard].slices[0]);
+    // Two processes that share no shard still commit in order.
+    let other = open(&cluster.url("grows"), PATIENT).await;
+    let mut revisions = Vec::new();
+    for sequence in ((1 << 39)..).step_by(3).take(4) {
+        revisions.push(put_in_order(&store, sequence, kept).await);
+        revisions.push(put_in_order(&other, sequence + 1, lost).await);
+        revisions.push(put_in_order(&other, sequence + 2, lost).await);
+    }
+    drop(other);
     cluster.kill_shard(1);
     let trouble =
         async || store.status().await.ok().and_then(|status| status.trouble).unwrap_or_default();
@@ -154,6 +173,8 @@ async fn a_new_shard_takes_its_share_under_load_and_a_lost_one_only_its_slices()
         matches!(put(&store, 1 << 41, item(kept, 0)).await, Ok(Outcome::Committed(_)))
     })
     .await;
+    revisions.push(put_in_order(&store, (1 << 41) + 1, kept).await);
+    assert!(revisions.is_sorted(), "{revisions:?}");
     cluster.restart_shard(1);
     eventually("it is back", async || {
         store.multi_get(&written).await.is_ok_and(|all| all.iter().all(Option::is_some))
@@ -210,4 +231,79 @@ async fn a_replica_set_with_tls_and_a_password_serves_and_unfit_servers_are_refu
     assert!(
         matches!(store.get(&item(0, 1)).await, Err(KvError::Corrupt(why)) if why.contains("slice 0"))
     );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn with_a_password_abandoned_turns_end_and_health_names_missing_roles() {
+    soak::needs!(Program("mongos"));
+    let cluster = MongoCluster::sharded_with_roles(&["readWriteAnyDatabase", "clusterManager"]);
+    // Below the minute after which MongoDB ends a transaction itself.
+    let options = MongoOptions { deadline: Duration::from_secs(40), ..PATIENT };
+    let store = open(&cluster.url("a"), options).await;
+    store.open_session(SESSION, "test", UnixMillis(1)).await.expect("opens");
+    let outlive_a_turn = async |sequence: u64| {
+        let _abandoned = store.shared.lock(Slices::one(0), Vec::new()).await.expect("locks");
+        assert!(matches!(put(&store, sequence, item(0, 1)).await, Ok(Outcome::Committed(_))));
+    };
+    let status = async || {
+        store.shared.inspect_setup().await.expect("inspects");
+        store.status().await.expect("answers")
+    };
+    outlive_a_turn(1).await;
+    assert!(status().await.warnings.concat().contains("clusterMonitor"));
+
+    let wire = &store.shared.wire;
+    let roles = vec!["clusterMonitor", "readAnyDatabase"];
+    wire.admin(doc! { "grantRolesToUser": "uc", "roles": roles }).await.expect("granted");
+    outlive_a_turn(2).await;
+    let fine = status().await;
+    assert!(fine.warnings.is_empty() && !fine.refuses_writes, "{fine:?}");
+
+    let revocation = doc! { "revokeRolesFromUser": "uc", "roles": ["readWriteAnyDatabase"] };
+    wire.admin(revocation).await.expect("revoked");
+    let refused = status().await;
+    assert!(refused.refuses_writes && refused.trouble.is_some_and(|why| why.contains("readWrite")));
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn dropped_calls_do_no_harm_and_a_lost_history_or_majority_is_named() {
+    soak::needs!(Program("mongod"));
+    let mut cluster = MongoCluster::with_arbiter();
+    let store = open(&format!("{}?compressors=zstd,snappy", cluster.url("a")), PATIENT).await;
+    store.open_session(SESSION, "test", UnixMillis(1)).await.expect("opens");
+    eventually("health warns of the arbiter", async || {
+        store.status().await.is_ok_and(|status| status.warnings.concat().contains("arbiter"))
+    })
+    .await;
+
+    // Drops a transaction at each of its first waits. No later call may get its reply.
+    for sequence in 1..10 {
+        let mut turn = Box::pin(store.shared.lock(Slices::one(0), Vec::new()));
+        let mut polls = 0;
+        std::future::poll_fn(|context| {
+            polls += 1;
+            let is_over = turn.as_mut().poll(context).is_ready() || polls == sequence;
+            if is_over { Poll::Ready(()) } else { Poll::Pending }
+        })
+        .await;
+        drop(turn);
+        let revision = put_in_order(&store, sequence, 0).await;
+        let found = store.get(&item(0, 0)).await.expect("reads");
+        assert_eq!(found.map(|found| found.revision), Some(revision));
+    }
+
+    let backup = store.snapshot_for(Duration::from_secs(3600)).await.expect("a snapshot");
+    let window = doc! { "setParameter": 1, "minSnapshotHistoryWindowInSeconds": 1 };
+    cluster.admin(window).expect("is set");
+    eventually("the error names the setting", async || {
+        let read = backup.get(&item(0, 0)).await;
+        read.is_err_and(|error| error.to_string().contains("minSnapshotHistoryWindowInSeconds"))
+    })
+    .await;
+
+    cluster.kill_shard(0);
+    eventually("health fails as requests do", async || {
+        store.status().await.is_err_and(|error| error.to_string().contains("no majority"))
+    })
+    .await;
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::convert::identity;
+use std::sync::atomic::Ordering;
 
 use kv::engine::queue::Bounds;
 use kv::engine::remote::{
@@ -261,9 +262,11 @@ impl RemoteStore for Shared {
         let seen = self.seen();
         let (session, rows) = self.lock(slices, ids_of(needs, slices).0).await?;
         let heads = self.heads_in(&rows, slices, &seen)?;
-        // Beginning above all that this process has seen keeps busy heads close, so they are rarely raised.
-        let newest = heads.values().map(|head| head.revision).chain(seen).max();
-        let mut fetched = Fetched::at(newest.unwrap_or_default());
+        // Beginning above all that this process has seen orders the batches that ask for it, and keeps busy heads close.
+        let floor = Revision(self.floor.load(Ordering::Relaxed));
+        let newest =
+            heads.values().map(|head| head.revision).chain(seen).fold(floor, Revision::max);
+        let mut fetched = Fetched::at(newest);
         fetched.locked = Some(slices);
         let mut turn =
             Turn { session, slices, heads, homes: needs.homes.clone(), rows, _locks: locks };
@@ -313,7 +316,10 @@ impl RemoteStore for Shared {
         )
         .await?;
         wire.write(session, "delete", deletes, Until::Commit).await?;
-        if let Err(error) = session.commit_transaction().await {
+        // In a task, because the driver neither commits nor aborts a transaction whose commit is dropped early.
+        let mut session = turn.session;
+        let commit = tokio::spawn(async move { session.commit_transaction().await });
+        if let Err(error) = commit.await.map_err(|error| Trouble::Lost(error.to_string()))? {
             return Err(match error.contains_label(TRANSIENT_TRANSACTION_ERROR) {
                 true => Fault::from(error).into(),
                 false => Trouble::Lost(format!(

@@ -27,6 +27,8 @@ pub(crate) enum Fault {
     /// The transaction does not fit into the server's cache.
     TooBig,
     Damaged(String),
+    /// The user lacks a right, or an operator has blocked writes.
+    Denied(String),
     /// A repetition may succeed.
     Away(String),
 }
@@ -36,6 +38,12 @@ impl Fault {
         match code {
             112 => Self::Conflict,
             239 | 250 => Self::Expired,
+            // Unauthorized, UserWritesBlocked, and the code of Atlas's own refusals.
+            13 | 371 | 8000 => {
+                // The rest quotes the command, with its records.
+                let cause = message.split(" to execute command").next().unwrap_or_default();
+                Self::Denied(format!("MongoDB refuses: {cause:.300}"))
+            }
             388 => Self::TooBig,
             _ => Self::Away(format!("MongoDB answers: {message:.300}")),
         }
@@ -67,7 +75,7 @@ impl From<Fault> for KvError {
             Fault::Expired => Self::SnapshotExpired,
             Fault::TooBig => BatchTooLarge::Bytes(types::limits::KV_BATCH_MAX_BYTES).into(),
             Fault::Damaged(why) => Self::Corrupt(why),
-            Fault::Away(why) => Self::Unavailable(why),
+            Fault::Away(why) | Fault::Denied(why) => Self::Unavailable(why),
         }
     }
 }
@@ -77,7 +85,7 @@ impl From<Fault> for Trouble {
         match fault {
             Fault::Conflict | Fault::Expired => Self::Raced,
             Fault::TooBig => Self::TooBig(fault.into()),
-            Fault::Damaged(_) => Self::Refused(fault.into()),
+            Fault::Damaged(_) | Fault::Denied(_) => Self::Refused(fault.into()),
             Fault::Away(why) => Self::Retry(why),
         }
     }

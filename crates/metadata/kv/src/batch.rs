@@ -89,6 +89,10 @@ pub struct Batch {
     pub guards: Vec<Guard>,
     /// All are done, in order.
     pub writes: Vec<Write>,
+    /// Asks for a revision above that of every commit that was acknowledged before this one began, in any slice. That
+    /// costs a [sliced](crate::Kv::is_sliced) store a read of all heads. Other stores order all commits anyway, so the
+    /// logs and messages of replicas omit this flag.
+    pub is_ordered: bool,
 }
 
 impl Batch {

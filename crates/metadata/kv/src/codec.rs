@@ -308,7 +308,8 @@ impl In {
             1 => {
                 let id = BatchId { session: self.session_id()?, sequence: self.u64()? };
                 let guards = self.all(Self::guard)?;
-                Demand::Commit { id, batch: Batch { guards, writes: self.all(Self::write)? } }
+                let writes = self.all(Self::write)?;
+                Demand::Commit { id, batch: Batch { guards, writes, is_ordered: false } }
             }
             2 => Demand::OpenSession {
                 id: self.session_id()?,

@@ -18,7 +18,8 @@
 //! The promises, in short (each is a test of the suite):
 //! * Batches are serializable and all or nothing. Guards see every batch that committed before.
 //! * Revisions are never reused, and rise strictly within each of the [`Slices`]. Only a store that is not
-//!   [sliced](Kv::is_sliced) orders all commits; elsewhere a commit's revision says nothing about other slices.
+//!   [sliced](Kv::is_sliced) orders all commits; elsewhere a commit's revision says nothing about other slices,
+//!   unless its batch [asks for order](Batch::is_ordered).
 //! * A batch repeated under its [`BatchId`] answers with its first outcome and has no second effect.
 //! * A batch of an ended session is [`Outcome::Fenced`]; that fence is what collection rests on.
 //! * [`Outcome::Committed`] means durable (but for `memory`, where nothing is).
@@ -397,6 +398,10 @@ pub struct KvStatus {
     /// Why the only copy is not as it should be, for people; `None` when all is well, and where there are members. It is
     /// not told to other processes.
     pub trouble: Option<String>,
+    /// Set while an outside database serves reads but commits nothing. [`Self::trouble`] has the cause.
+    pub refuses_writes: bool,
+    /// Risks in the set-up of an outside database, each with its remedy.
+    pub warnings: Vec<String>,
 }
 
 /// One replica of a replicated engine.

@@ -1,7 +1,23 @@
 //! Copies a cut of a table into files, one page a step.
 //!
-//! A time becomes a revision: that of the first commit whose writer's clock was later. Everything from that commit on is
-//! undone. So a cut is a state that the table has had, and splits no transaction, whatever the clocks said.
+//! A cut is one revision: the copy keeps the commits below it, and undoes the others. It is a prefix of the table's
+//! acknowledged history on every engine, for these reasons:
+//!
+//! 1. **Transactions are whole.** All entries of a commit have its revision, and no other commit has that one.
+//! 2. **Revisions follow acknowledgements.** A write that begins after the acknowledgement of another has a higher
+//!    revision, through any machine. Most stores order all commits. In a sliced one, the writes of a table with
+//!    point-in-time recovery [ask for that](kv::Batch::is_ordered). A reader could not supply this order: two slices
+//!    share nothing but their writers' clocks.
+//! 3. **Clocks only choose the prefix.** A time becomes the revision of the first commit with a later stamp. Its writer
+//!    stamped it before it committed, so by 2 the cut keeps all that was acknowledged at the time, and it keeps nothing
+//!    that began later. A wrong clock moves the cut by at most its error.
+//! 4. **The choice is made once.** A second search could end elsewhere, because a slow commit adds an old stamp and the
+//!    archiver lowers future ones. So the transfer stores the revision before any note or page depends on it.
+//! 5. **A cut without a time**, such as a backup, is the commit that began it. That commit changes the table's record,
+//!    which locks all slices, so each write lies wholly before or after it.
+//!
+//! Version 0.3 did not ask for order. A cut in what it logged in a sliced store has whole transactions and all that they
+//! read, but it may lack the last writes of some slices.
 
 use serde::{Deserialize, Serialize};
 use tables::engine::{LogEntry, TableHandle};
@@ -27,6 +43,30 @@ pub(crate) struct CutReader {
     pub(crate) after: Option<String>,
 }
 
+/// Whole commits of a log, in the order of their revisions.
+struct LogPart {
+    entries: Vec<LogEntry>,
+    has_more: bool,
+}
+
+impl CutReader {
+    fn advance_past(&mut self, part: &LogPart) {
+        self.next = part.entries.last().map(|last| Revision(last.revision.0 + 1)).or(self.next);
+    }
+
+    /// Advances to the first commit that is later than `time`. That commit, or the end of the log, fixes the cut.
+    fn search(&mut self, part: &LogPart, time: UnixMillis) {
+        let first_late = part.entries.iter().find(|entry| entry.at > time);
+        match first_late {
+            Some(entry) => self.next = Some(entry.revision),
+            None => self.advance_past(part),
+        }
+        if first_late.is_some() || !part.has_more {
+            self.time = None;
+        }
+    }
+}
+
 impl TableBackups {
     /// Reads some of the log, or copies a page. Gives whether the copy is complete.
     pub(crate) async fn copy_step(
@@ -35,6 +75,10 @@ impl TableBackups {
         cut: &mut CutReader,
     ) -> Result<bool, BackupError> {
         let table = &transfer.table;
+        if let Some(time) = cut.time {
+            self.search_log(table, cut, time).await?;
+            return Ok(false);
+        }
         if self.follow_log(table, cut).await? {
             return Ok(false);
         }
@@ -61,55 +105,60 @@ impl TableBackups {
         Ok(pieces[0].is_empty())
     }
 
+    /// Searches the next part of the log for `time`. Writes nothing.
+    async fn search_log(
+        &self,
+        table: &TableHandle,
+        cut: &mut CutReader,
+        time: UnixMillis,
+    ) -> Result<(), BackupError> {
+        let from = cut.next.unwrap_or_default();
+        if let Some(store) = self.find_store(table.owner).await? {
+            let position = segment::log_position(table, from);
+            let names =
+                store.list(&segment::log_folder(table), Some(position), NAMES_PER_SEARCH).await?;
+            let ends = names.iter().filter_map(|name| segment::log_end(name));
+            if let Some((last, _)) = ends.take_while(|(_, latest)| *latest <= time).last() {
+                cut.next = Some(Revision(last.0 + 1));
+                return Ok(());
+            }
+        }
+        cut.search(&self.read_log_part(table, from).await?, time);
+        Ok(())
+    }
+
     /// Notes the next part of the log. Gives whether more follows.
     async fn follow_log(
         &self,
         table: &TableHandle,
         cut: &mut CutReader,
     ) -> Result<bool, BackupError> {
-        let from = cut.next.unwrap_or_default();
+        let part = self.read_log_part(table, cut.next.unwrap_or_default()).await?;
+        let after = cut.after.as_deref().and_then(hex::decode);
+        self.tables.note_formers(table, cut.id, after.as_deref(), &part.entries).await?;
+        cut.advance_past(&part);
+        Ok(part.has_more)
+    }
+
+    async fn read_log_part(
+        &self,
+        table: &TableHandle,
+        from: Revision,
+    ) -> Result<LogPart, BackupError> {
         // A segment is stored before its entries are trimmed. So if the live log lacks some, the next read finds them.
-        let (mut entries, mut has_more) =
-            self.tables.read_log(table, from..=self.kv.revision().await?, LOG_PAGE_BYTES).await?;
+        let newest = self.kv.revision().await?;
+        let (entries, has_more) =
+            self.tables.read_log(table, from..=newest, LOG_PAGE_BYTES).await?;
         if let Some(store) = self.find_store(table.owner).await? {
-            let most = if cut.time.is_some() { NAMES_PER_SEARCH } else { 1 };
-            let names = store
-                .list(&segment::log_folder(table), Some(segment::log_position(table, from)), most)
-                .await?;
-            let ends = names.iter().filter_map(|name| segment::log_end(name));
-            if let Some((last, _)) = ends.take_while(|(_, latest)| Some(*latest) <= cut.time).last()
-            {
-                cut.next = Some(Revision(last.0 + 1));
-                return Ok(true);
-            }
+            let position = segment::log_position(table, from);
+            let names = store.list(&segment::log_folder(table), Some(position), 1).await?;
             if let Some(name) = names.first() {
-                (entries, has_more) = (segment::decode_log(&store.read(name).await?)?, true);
+                let mut entries = segment::decode_log(&store.read(name).await?)?;
                 entries.retain(|entry| entry.revision >= from);
+                return Ok(LogPart { entries, has_more: true });
             }
         }
-        let later = match cut.time {
-            Some(time) => after_time(&entries, time),
-            None => &entries,
-        };
-        self.tables
-            .note_formers(
-                table,
-                cut.id,
-                cut.after.as_deref().and_then(hex::decode).as_deref(),
-                later,
-            )
-            .await?;
-        cut.time.take_if(|_| !later.is_empty() || !has_more);
-        cut.next = entries.last().map(|last| Revision(last.revision.0 + 1)).or(cut.next);
-        Ok(has_more)
-    }
-}
-
-/// The entries from the first commit on that has one later than `time`.
-fn after_time(entries: &[LogEntry], time: UnixMillis) -> &[LogEntry] {
-    match entries.iter().find(|entry| entry.at > time) {
-        Some(late) => &entries[entries.partition_point(|entry| entry.revision < late.revision)..],
-        None => &[],
+        Ok(LogPart { entries, has_more })
     }
 }
 
@@ -126,7 +175,26 @@ mod tests {
             item: Vec::new(),
         };
         let log = [(1, 10), (2, 20), (2, 21), (3, 5), (4, 30)].map(entry);
-        let undone = |time| after_time(&log, UnixMillis(time)).len();
-        assert_eq!([9, 10, 20, 21, 30].map(undone), [5, 4, 4, 1, 0]);
+        for split in [0, 1, 3, 4, 5] {
+            let parts = [
+                LogPart { entries: log[..split].to_vec(), has_more: true },
+                LogPart { entries: log[split..].to_vec(), has_more: false },
+            ];
+            for (time_ms, first_undone) in [(9, 1), (10, 2), (20, 2), (21, 4), (30, 5)] {
+                let mut cut =
+                    CutReader { id: 1, next: None, time: Some(UnixMillis(time_ms)), after: None };
+                for part in &parts {
+                    if let Some(time) = cut.time {
+                        cut.search(part, time);
+                    }
+                }
+                assert_eq!(cut.time, None);
+                assert_eq!(
+                    cut.next,
+                    Some(Revision(first_undone)),
+                    "at {time_ms}, split at {split}"
+                );
+            }
+        }
     }
 }

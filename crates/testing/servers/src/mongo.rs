@@ -153,6 +153,59 @@ impl MongoCluster {
         cluster
     }
 
+    /// One shard and one router that want a password. The user `uc` has these roles, and may grant itself more.
+    ///
+    /// # Panics
+    /// When they do not come up.
+    pub fn sharded_with_roles(roles: &[&str]) -> Self {
+        let mut cluster = Self::empty();
+        let key = cluster.dir.path().join("members");
+        std::fs::write(&key, "OpenSesame").expect("written");
+        std::fs::set_permissions(&key, std::os::unix::fs::PermissionsExt::from_mode(0o600))
+            .expect("ours");
+        let key = format!("--keyFile {}", key.display());
+        let (config, config_name) = cluster.replica_set("config", &format!("--configsvr {key}"), 1);
+        cluster.config = config;
+        cluster.routers =
+            vec![cluster.process("mongos", &format!("--configdb {config_name} {key}"))];
+        let (members, shard_name) = cluster.replica_set("shard0", &format!("--shardsvr {key}"), 1);
+        cluster.shards.push(members);
+        // Until the first user exists, a client on the loopback may do both.
+        insist(|| cluster.admin(doc! { "addShard": &shard_name }));
+        let roles = [roles, &["userAdminAnyDatabase"]].concat();
+        insist(|| {
+            cluster.admin(doc! { "createUser": "uc", "pwd": "sesame", "roles": roles.clone() })
+        });
+        cluster.login = ("uc:sesame@".to_owned(), "?authSource=admin".to_owned());
+        cluster
+    }
+
+    /// A replica set of one member.
+    pub fn single() -> Self {
+        let mut cluster = Self::empty();
+        cluster.routers = cluster.replica_set("one", "", 1).0;
+        primary_of(&cluster.routers);
+        cluster
+    }
+
+    /// A primary, a secondary and an arbiter. The secondary counts as shard 0, so [`Self::kill_shard`] ends it.
+    pub fn with_arbiter() -> Self {
+        let mut cluster = Self::empty();
+        let [primary, secondary, arbiter] =
+            [(); 3].map(|()| cluster.process("mongod", "--replSet one --oplogSize 200"));
+        let members = vec![
+            doc! { "_id": 0, "host": &primary.address },
+            doc! { "_id": 1, "host": &secondary.address, "priority": 0 },
+            doc! { "_id": 2, "host": &arbiter.address, "arbiterOnly": true },
+        ];
+        let config = doc! { "_id": "one", "members": members };
+        insist(|| run(&primary.url(), doc! { "replSetInitiate": &config }));
+        cluster.routers = vec![primary];
+        cluster.shards = vec![vec![secondary], vec![arbiter]];
+        primary_of(&cluster.routers);
+        cluster
+    }
+
     /// A server without replication, and so without transactions.
     pub fn standalone() -> Self {
         let mut cluster = Self::empty();

@@ -65,14 +65,16 @@ pub fn assess(report: &Report) -> Assessment {
     let of_keyring = report.keyring.drives_may_be_lost(&report.nodes).unwrap_or(u32::MAX);
     problems.extend(report.keyring.problem(of_keyring < of_records));
     let unreadable = report.redundancy.unreadable_objects > 0 || report.keyring.blocks_objects;
-    let broken = unreadable || up == 0 || !report.metadata.available;
+    let broken =
+        unreadable || up == 0 || !report.metadata.available || report.metadata.refuses_writes;
     let status = match (broken, problems.is_empty()) {
         (true, _) => Status::Unhealthy,
         (false, false) => Status::Degraded,
         (false, true) => Status::Healthy,
     };
     let metadata_warning = metadata_warning(report);
-    let warnings = metadata_warning.iter().cloned().chain(report.redundancy.warnings()).collect();
+    let of_metadata = metadata_warning.iter().chain(&report.metadata.warnings);
+    let warnings = of_metadata.cloned().chain(report.redundancy.warnings()).collect();
     Assessment {
         status,
         may_be_lost: report.tolerance(),
@@ -118,7 +120,9 @@ pub struct Readiness {
 pub fn readiness(report: &Report) -> Readiness {
     let mut drives = report.nodes.iter().flat_map(|node| &node.drives);
     let serves = report.metadata.available && !report.keyring.blocks_objects;
-    let takes_writes = serves && drives.any(|drive| drive.state == DriveState::Up);
+    let takes_writes = serves
+        && !report.metadata.refuses_writes
+        && drives.any(|drive| drive.state == DriveState::Up);
     Readiness { serves, takes_writes }
 }
 
@@ -418,6 +422,17 @@ mod tests {
         let assessment = assess(&report);
         assert_eq!(assessment.status, Status::Degraded);
         assert!(assessment.problems[0].ends_with("its file system is nearly full"));
+    }
+
+    #[test]
+    fn a_risky_database_is_a_warning_and_one_that_commits_nothing_is_unhealthy() {
+        let mut report = report(&[DriveState::Up; 5], 2);
+        report.metadata.warnings = vec!["an arbiter".to_owned()];
+        assert_eq!(assess(&report).status, Status::Healthy);
+        assert!(assess(&report).warnings.contains(&"an arbiter".to_owned()));
+        report.metadata.refuses_writes = true;
+        assert_eq!(assess(&report).status, Status::Unhealthy);
+        assert_eq!(readiness(&report), Readiness { serves: true, takes_writes: false });
     }
 
     #[test]

@@ -53,7 +53,7 @@ pub struct ServerHealth {
     /// How each drive was.
     drives: Mutex<HashMap<DriveId, Latest<DriveStatus>>>,
     /// How the metadata store was; `None` when it said that it cannot answer.
-    store: Latest<Option<KvStatus>>,
+    store: Latest<Result<KvStatus, String>>,
     census: Mutex<CensusState>,
     /// Signals the end of a pass of the census.
     pub(super) counted: Notify,
@@ -294,25 +294,30 @@ impl ServerHealth {
                 .inspect_err(
                     |error| tracing::warn!(%error, "the metadata store does not tell its figures"),
                 )
-                .ok()
+                .map_err(|error| error.to_string())
         });
         let asked = asked.await;
         let is_now = asked.is_now();
-        match asked.value().flatten() {
-            Some(status) => {
+        match asked.value() {
+            Some(Ok(status)) => {
                 let mut report = MetadataReport {
                     engine: status.engine.to_owned(),
                     replicas: status.replicas,
                     members: status.members.iter().map(MemberReport::from).collect(),
                     disk_bytes: status.disk_bytes,
                     trouble: status.trouble,
+                    refuses_writes: status.refuses_writes,
+                    warnings: status.warnings,
                     shards: self.kv.shards(),
                     ..known
                 };
                 report.available = is_now && report.has_majority();
                 (report, status.commits, status.syncs)
             }
-            None => (known, 0, 0),
+            Some(Err(why)) if known.is_outside => {
+                (MetadataReport { trouble: Some(why), ..known }, 0, 0)
+            }
+            Some(Err(_)) | None => (known, 0, 0),
         }
     }
 }

@@ -218,6 +218,10 @@ pub struct MetadataReport {
     pub shards: Vec<kv::ShardStatus>,
     /// Why a single store is not as it should be, without a full stop; `None` when all is well.
     pub trouble: Option<String>,
+    /// Set while an outside store serves reads but commits nothing.
+    pub refuses_writes: bool,
+    /// Risks in the set-up of an outside store.
+    pub warnings: Vec<String>,
 }
 
 impl MetadataReport {

@@ -100,7 +100,7 @@ impl TestMachine {
     }
 
     async fn commit(&self, write: Write) {
-        let batch = Batch { guards: Vec::new(), writes: vec![write] };
+        let batch = Batch { writes: vec![write], ..Batch::default() };
         commit_known(&*self.kv, (self.writer)(), batch).await.expect("it answers");
     }
 }

@@ -14,7 +14,7 @@ pub enum Foreign {
     Postgres,
     /// `etcd://`.
     Etcd,
-    /// `mongodb://`.
+    /// `mongodb://` or `mongodb+srv://`.
     Mongo,
 }
 
@@ -46,10 +46,7 @@ impl MetadataUrl {
         let engine = match scheme {
             "postgres" | "postgresql" => Foreign::Postgres,
             "etcd" => Foreign::Etcd,
-            "mongodb" => Foreign::Mongo,
-            "mongodb+srv" => {
-                bail!("mongodb+srv:// is not implemented: list the hosts behind mongodb://")
-            }
+            "mongodb" | "mongodb+srv" => Foreign::Mongo,
             _ => bail!("--metadata begins with none of postgres://, mongodb:// and etcd://"),
         };
         if rest.is_empty() || rest.contains(|c: char| c.is_whitespace() || c.is_control()) {
@@ -118,6 +115,7 @@ mod tests {
                 "mongodb://uc:hun?ter2@a:1,b:1/db?tls=true&tlsCertificateKeyFilePassword=hunter2",
                 "mongodb://uc@a:1,b:1/db",
             ),
+            ("mongodb+srv://uc:hunter2@a.b.test/db", "mongodb+srv://uc@a.b.test/db"),
             ("etcd://a:2379", "etcd://a:2379"),
         ] {
             let url = MetadataUrl::parse(text).expect("parses");

@@ -282,7 +282,7 @@ fn host(value: &DeValue<'_>) -> Option<String> {
 
 fn metadata_url(value: &DeValue<'_>) -> Option<Secret> {
     let (scheme, rest) = value.as_str()?.split_once("://")?;
-    let is_known =
-        ["postgres", "postgresql", "mongodb", "etcd"].contains(&scheme) && !rest.is_empty();
+    let is_known = ["postgres", "postgresql", "mongodb", "mongodb+srv", "etcd"].contains(&scheme)
+        && !rest.is_empty();
     is_known.then(|| value.as_str().map(Secret::new))?
 }

@@ -187,6 +187,9 @@ pub(crate) struct StatusResponse {
     pub(crate) version: String,
     #[prost(int64, tag = "3")]
     pub(crate) db_bytes: i64,
+    /// The alarms of all members, among other faults.
+    #[prost(string, repeated, tag = "8")]
+    pub(crate) errors: Vec<String>,
 }
 
 /// The members of the cluster.

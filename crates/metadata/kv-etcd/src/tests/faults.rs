@@ -360,6 +360,12 @@ async fn a_full_quota_says_what_to_do_and_reads_go_on() {
     assert!(why.contains("alarm disarm"), "{why}");
     let found = bench.store.multi_get(&written).await.expect("reads go on");
     assert!(!written.is_empty() && found.iter().all(Option::is_some));
+    // etcd may raise its alarm just after the refusal.
+    let clock = runtime::Runtime::real().clock;
+    while !bench.store.status().await.expect("answers").refuses_writes {
+        assert!(clock.monotonic().as_secs() < 60, "health misses the alarm");
+        clock.sleep(std::time::Duration::from_millis(50)).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]

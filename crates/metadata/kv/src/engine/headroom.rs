@@ -184,7 +184,8 @@ mod tests {
         let stamped = || Write::PutStamped(key("/garbage"), "x".into(), vec![0; 400_000].into());
         let put = |name: &str, bytes: usize| Write::Put(key(name), vec![0; bytes].into());
         let delete = |name: &str| Write::Delete(key(name));
-        let of = |guards: Vec<Guard>, writes: Vec<Write>| Batch { guards, writes };
+        let of =
+            |guards: Vec<Guard>, writes: Vec<Write>| Batch { guards, writes, is_ordered: false };
         let taken = [
             ("an object goes", of(vec![], vec![delete("/o"), delete("/r"), stamped()])),
             ("an item goes, a stream tells", of(vec![], vec![delete("/i"), stamped()])),

@@ -226,7 +226,13 @@ impl Kv for Memory {
         batch.check_limits()?;
         // A task that only commits must not keep its thread for ever.
         tokio::task::yield_now().await;
-        let answer = self.decide(Slices::of_batch(&batch), |group| match group.decided(id) {
+        let slices = Slices::of_batch(&batch);
+        if batch.is_ordered {
+            let mut state = self.state.lock();
+            let newest = state.newest(Slices::ALL);
+            state.raise(slices, newest);
+        }
+        let answer = self.decide(slices, |group| match group.decided(id) {
             Some(outcome) => Ok(outcome),
             None => Ok(group.commit(id, batch)?),
         });
@@ -298,8 +304,7 @@ impl Kv for Memory {
             disk_bytes: 0,
             commits: state.commits,
             syncs: 0,
-            members: Vec::new(),
-            trouble: None,
+            ..KvStatus::default()
         })
     }
 

@@ -306,7 +306,7 @@ impl In {
             commits: self.u64()?,
             syncs: self.u64()?,
             members: self.all(Self::member)?,
-            trouble: None,
+            ..KvStatus::default()
         })
     }
 

@@ -139,6 +139,7 @@ const CHECKS: &[(&str, Check)] = checks![
     watches::watchers_begin_while_writers_race,
     watches::a_snapshot_and_a_watch_join,
     slices::no_later_commit_is_at_or_below_the_settled_revision,
+    slices::an_ordered_commit_is_above_the_earlier_ones_of_all_slices,
     slices::pages_cross_slices_in_order,
     slices::guards_on_what_is_only_read_exclude_each_other,
     model::random_batches_agree_with_a_map,

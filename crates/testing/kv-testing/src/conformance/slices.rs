@@ -30,6 +30,14 @@ pub(super) async fn no_later_commit_is_at_or_below_the_settled_revision(client: 
     assert!(client.put(&item(12, 0), "x").await > newest);
 }
 
+pub(super) async fn an_ordered_commit_is_above_the_earlier_ones_of_all_slices(client: &Client) {
+    client.put(&item(9, 0), "x").await;
+    let earlier = client.put(&item(9, 0), "x").await;
+    let mut batch = Batch { is_ordered: true, ..Batch::default() };
+    batch.put(item(2, 0), "x");
+    assert!(client.must(batch).await > earlier);
+}
+
 pub(super) async fn pages_cross_slices_in_order(client: &Client) {
     let (mut batch, mut keys) = (Batch::default(), Vec::new());
     for slice in [0, 1, 7, 15] {

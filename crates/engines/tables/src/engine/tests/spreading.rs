@@ -103,3 +103,26 @@ async fn a_table_from_before_format_3_gets_its_counters_by_slice() {
     assert_eq!(crate::holdings::of_tenant(&*bench.kv, account()).await.expect("read")[0].items, 40);
     bench.assert_clean().await;
 }
+
+/// The clock stands still, so only revisions can give the order.
+#[tokio::test]
+async fn the_logs_of_all_slices_merge_in_the_order_of_the_acknowledgements() {
+    let bench = sliced(Arc::default()).await;
+    finalize(&bench).await;
+    bench.create("music", &plain()).await;
+    let handle = std::sync::OnceLock::new();
+    let user = |table: &TableHandle, _: &Description| {
+        handle.get_or_init(|| table.clone());
+        Ok::<_, Failure>(Batch::default())
+    };
+    bench.engine.set_recovery(bench.may("music"), Some(1), &user).await.expect("turned on");
+    let written = Vec::from_iter((0..60).map(|at| item([("pk", text(at))])));
+    for one in &written {
+        bench.put(one.clone()).await;
+    }
+    let table = handle.get().expect("a table");
+    let newest = bench.kv.revision().await.expect("answers");
+    let (log, _) = bench.engine.read_log(table, Revision(0)..=newest, 1 << 20).await.expect("read");
+    let logged = log.iter().map(|entry| crate::codec::decode(&entry.item).expect("a key"));
+    assert_eq!(Vec::from_iter(logged), written);
+}

@@ -77,7 +77,7 @@ fn writes() -> impl Strategy<Value = Write> {
 fn demands() -> impl Strategy<Value = Demand> {
     let batch =
         (proptest::collection::vec(guards(), 0..2), proptest::collection::vec(writes(), 0..3))
-            .prop_map(|(guards, writes)| Batch { guards, writes });
+            .prop_map(|(guards, writes)| Batch { guards, writes, is_ordered: false });
     prop_oneof![
         8 => (1..6u64, 0..4u64, 0..3u64, batch)
             .prop_map(|(session, low, laps, batch)| commit(session, low + laps * WINDOW_SLOTS, batch)),

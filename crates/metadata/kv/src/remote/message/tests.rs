@@ -75,7 +75,7 @@ fn status() -> KvStatus {
         commits: 5,
         syncs: 6,
         members: (0..).zip(state).map(member).collect(),
-        trouble: None,
+        ..KvStatus::default()
     }
 }
 
