@@ -36,8 +36,8 @@ const CA_FILE_MAX_BYTES: u64 = 16 << 20;
 #[derive(Debug)]
 pub struct TrustedRoots {
     authorities: RootCertStore,
-    listed: Vec<CertificateDer<'static>>,
-    algorithms: WebPkiSupportedAlgorithms,
+    pub(crate) listed: Vec<CertificateDer<'static>>,
+    pub(crate) algorithms: WebPkiSupportedAlgorithms,
 }
 
 impl TrustedRoots {

@@ -2,6 +2,7 @@
 //!
 //! Each caller names its [`TlsDefault`] and its [`UrlScope`]. No [`UrlError`] quotes the URL, which may hold a password.
 
+mod libpq;
 #[cfg(test)]
 mod tests;
 mod tls;
@@ -10,9 +11,10 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 
 use tokio_postgres::Config;
-use tokio_postgres::config::{Host, SslMode};
+use tokio_postgres::config::{ChannelBinding, Host, SslMode};
 pub use tokio_postgres_rustls::MakeRustlsConnect;
 
+pub use crate::libpq::IGNORED_VARIABLES;
 pub use crate::tls::{TlsChoice, TlsError};
 
 /// A parsed URL. Its `Debug` form hides the password.
@@ -39,7 +41,7 @@ pub enum TlsDefault {
 /// The parameters that a URL may have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum UrlScope {
-    /// All of the driver's, `sslrootcert` and `schema`.
+    /// Those of libpq, and our own `schema` and `check_hostname`.
     Full,
     /// Only `sslmode`, `options` and `application_name`, for a caller that opens the socket itself. The URL must name a
     /// user and escape the password, so that the caller can show the host.
@@ -67,6 +69,15 @@ pub enum UrlError {
     /// The URL has `sslcert` or `sslkey`.
     #[error("names a client certificate, which is not supported: use a password")]
     ClientCertificate,
+    /// This parameter of libpq asks for something that is not implemented.
+    #[error("has a value of {0} that is not supported: remove that parameter")]
+    Unsupported(&'static str),
+    /// This variable of the environment has an unknown value.
+    #[error("takes a default from the variable {0}, whose value is unknown: correct or unset it")]
+    Variable(&'static str),
+    /// `check_hostname=off` would accept any certificate of a public authority, or contradicts the mode.
+    #[error("may have check_hostname=off only with sslmode=verify-ca and sslrootcert=FILE")]
+    HostCheck,
     /// The syntax is wrong, or the driver refuses a parameter.
     #[error(
         "does not parse: it must be postgres://USER:PASSWORD@HOST:PORT/DATABASE?schema=NAME, with %XX for \
@@ -81,6 +92,8 @@ enum TlsWish {
     Undecided,
     Disabled,
     Required,
+    /// As `Required`, but the URL may waive the check of the host's name.
+    VerifyCa,
 }
 
 impl PostgresUrl {
@@ -89,6 +102,20 @@ impl PostgresUrl {
     /// # Errors
     /// [`UrlError`].
     pub fn parse(url: &str, default: TlsDefault, scope: UrlScope) -> Result<Self, UrlError> {
+        Self::parse_with_environment(url, default, scope, &|_| None)
+    }
+
+    /// As [`Self::parse`], with libpq's variables for the TLS and the password that the URL leaves open. No variable
+    /// chooses the server, the user or the database.
+    ///
+    /// # Errors
+    /// [`UrlError`].
+    pub fn parse_with_environment(
+        url: &str,
+        default: TlsDefault,
+        scope: UrlScope,
+        variable: &dyn Fn(&str) -> Option<String>,
+    ) -> Result<Self, UrlError> {
         let halves = match scope {
             // The password may hold a bare `?`.
             UrlScope::Full => url.rsplit_once('?'),
@@ -103,41 +130,38 @@ impl PostgresUrl {
             return Err(UrlError::Malformed);
         }
 
-        let mut wish = TlsWish::Undecided;
-        let mut authority = None;
-        let mut schema = None;
-        let mut kept = Vec::new();
-        for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
-            match parameter.split_once('=') {
-                Some(("sslmode", mode)) => wish = TlsWish::parse(mode, default)?,
-                Some(("options" | "application_name", _)) => kept.push(parameter),
-                _ if scope == UrlScope::LoginOnly => return Err(UrlError::OutOfScope),
-                Some(("schema", name)) => schema = Some(name.to_owned()),
-                Some(("sslrootcert", file)) => {
-                    authority = Some(types::percent::decode(file).ok_or(UrlError::AuthorityPath)?);
-                }
-                Some(("sslcert" | "sslkey", _)) => return Err(UrlError::ClientCertificate),
-                _ => kept.push(parameter),
-            }
-        }
+        let Parameters { wish, authority, schema, skips_host, for_driver } =
+            Parameters::parse(query, default, scope)?;
+        let for_driver = format!("{base}?{}", for_driver.join("&"));
+        let mut config: Config = for_driver.parse().map_err(|_| UrlError::Malformed)?;
+        let wish = match wish {
+            Some(wish) => wish,
+            None if uses_network(&config) => TlsWish::of_environment(variable, default)?,
+            None => TlsWish::Undecided,
+        };
         let tls = match (wish, default) {
-            (TlsWish::Required, _) | (TlsWish::Undecided, TlsDefault::Verified) => {
+            (TlsWish::Required | TlsWish::VerifyCa, _)
+            | (TlsWish::Undecided, TlsDefault::Verified) => {
+                let authority = authority.or_else(|| variable("PGSSLROOTCERT"));
                 TlsChoice::Verified(authority.filter(|file| file != "system").map(PathBuf::from))
             }
             _ if authority.is_some() => return Err(UrlError::AuthorityUnused),
             _ => TlsChoice::Off,
         };
+        let tls = match tls {
+            tls if !skips_host => tls,
+            TlsChoice::Verified(Some(file)) if wish == TlsWish::VerifyCa => {
+                TlsChoice::AnyHost(file)
+            }
+            _ => return Err(UrlError::HostCheck),
+        };
 
-        let for_driver = format!("{base}?{}", kept.join("&"));
-        let mut config: Config = for_driver.parse().map_err(|_| UrlError::Malformed)?;
-        // A bare `?` in a later value hides `sslmode` from the loop above, but not from the driver.
+        // A bare `?` in a later value hides `sslmode` from us, but not from the driver.
         if tls == TlsChoice::Off && config.get_ssl_mode() == SslMode::Require {
             return Err(UrlError::Malformed);
         }
         config.ssl_mode(if tls == TlsChoice::Off { SslMode::Disable } else { SslMode::Require });
-        if config.get_application_name().is_none() {
-            config.application_name("undercroft");
-        }
+        complete_login(&mut config, query, variable)?;
         Ok(Self { config, tls, schema, wish })
     }
 
@@ -152,15 +176,95 @@ impl PostgresUrl {
     }
 }
 
+/// The query of a URL.
+#[derive(Default)]
+struct Parameters {
+    wish: Option<TlsWish>,
+    authority: Option<String>,
+    schema: Option<String>,
+    skips_host: bool,
+    for_driver: Vec<String>,
+}
+
+impl Parameters {
+    fn parse(query: &str, default: TlsDefault, scope: UrlScope) -> Result<Self, UrlError> {
+        let mut found = Self::default();
+        for parameter in query.split('&').filter(|parameter| !parameter.is_empty()) {
+            match parameter.split_once('=') {
+                Some(("sslmode", mode)) => found.wish = Some(TlsWish::parse(mode, default)?),
+                Some(("options" | "application_name", _)) => {
+                    found.for_driver.push(parameter.to_owned())
+                }
+                _ if scope == UrlScope::LoginOnly => return Err(UrlError::OutOfScope),
+                Some(("schema", name)) => found.schema = Some(name.to_owned()),
+                Some(("check_hostname", value @ ("on" | "off"))) => {
+                    found.skips_host = value == "off"
+                }
+                Some(("sslrootcert", file)) => {
+                    found.authority =
+                        Some(types::percent::decode(file).ok_or(UrlError::AuthorityPath)?);
+                }
+                Some(("sslcert" | "sslkey", _)) => return Err(UrlError::ClientCertificate),
+                Some((name, value)) => found.for_driver.extend(libpq::for_driver(name, value)?),
+                None => found.for_driver.push(parameter.to_owned()),
+            }
+        }
+        Ok(found)
+    }
+}
+
 impl TlsWish {
+    fn of_environment(
+        variable: &dyn Fn(&str) -> Option<String>,
+        default: TlsDefault,
+    ) -> Result<Self, UrlError> {
+        match variable("PGSSLMODE") {
+            Some(mode) => Self::parse(&mode, default).or(Err(UrlError::Variable("PGSSLMODE"))),
+            None if variable("PGREQUIRESSL").is_some_and(|it| it == "1") => Ok(Self::Required),
+            None => Ok(Self::Undecided),
+        }
+    }
+
     fn parse(mode: &str, default: TlsDefault) -> Result<Self, UrlError> {
         match mode {
             "disable" => Ok(Self::Disabled),
             "allow" | "prefer" if default == TlsDefault::Plain => Ok(Self::Undecided),
-            "require" | "verify-ca" | "verify-full" => Ok(Self::Required),
+            "require" | "verify-full" => Ok(Self::Required),
+            "verify-ca" => Ok(Self::VerifyCa),
             _ => Err(UrlError::Mode),
         }
     }
+}
+
+fn uses_network(config: &Config) -> bool {
+    !config.get_hostaddrs().is_empty()
+        || config.get_hosts().iter().any(|host| matches!(host, Host::Tcp(_)))
+}
+
+fn complete_login(
+    config: &mut Config,
+    query: &str,
+    variable: &dyn Fn(&str) -> Option<String>,
+) -> Result<(), UrlError> {
+    if config.get_application_name().is_none() {
+        config.application_name("undercroft");
+    }
+    if config.get_password().is_none()
+        && let Some(password) = variable("PGPASSWORD")
+    {
+        config.password(password);
+    }
+    if !query.split('&').any(|parameter| parameter.starts_with("channel_binding=")) {
+        match variable("PGCHANNELBINDING").as_deref() {
+            Some("require") => {
+                config.channel_binding(ChannelBinding::Require);
+            }
+            // A variable never weakens a login.
+            None | Some("disable" | "prefer") => {}
+            Some(_) => return Err(UrlError::Variable("PGCHANNELBINDING")),
+        }
+    }
+    Ok(())
 }
 
 fn is_local_host(host: &Host) -> bool {

@@ -67,3 +67,65 @@ fn only_unchosen_plain_text_to_another_machine_is_exposed() {
         assert_eq!(url.is_exposed_by_default(), is_exposed, "{text}");
     }
 }
+
+/// `environment` has the form `NAME=VALUE NAME=VALUE`.
+fn parse_in(environment: &str, rest: &str) -> Result<PostgresUrl, UrlError> {
+    let variable = |name: &str| {
+        let mut pairs = environment.split(' ').filter_map(|pair| pair.split_once('='));
+        pairs.find(|(known, _)| *known == name).map(|(_, value)| value.to_owned())
+    };
+    let url = format!("postgres://{rest}");
+    PostgresUrl::parse_with_environment(&url, TlsDefault::Plain, UrlScope::Full, &variable)
+}
+
+#[test]
+fn variables_fill_only_what_the_url_leaves_open() {
+    use TlsChoice::{Off, Verified};
+    for (environment, rest, tls) in [
+        ("PGSSLMODE=require", "db/d", Ok(Verified(None))),
+        ("PGREQUIRESSL=1", "db/d", Ok(Verified(None))),
+        ("PGSSLMODE=require PGSSLROOTCERT=a", "db/d", Ok(Verified(Some("a".into())))),
+        ("PGSSLMODE=require PGSSLROOTCERT=a", "db/d?sslrootcert=b", Ok(Verified(Some("b".into())))),
+        ("PGSSLMODE=disable", "db/d?sslmode=require", Ok(Verified(None))),
+        ("PGSSLMODE=require", "db/d?sslmode=disable", Ok(Off)),
+        ("PGSSLMODE=require", "%2Frun/d", Ok(Off)),
+        ("PGSSLROOTCERT=a", "db/d", Ok(Off)),
+        ("PGSSLMODE=yes", "db/d", Err(UrlError::Variable("PGSSLMODE"))),
+    ] {
+        assert_eq!(parse_in(environment, rest).map(|url| url.tls), tls, "{environment} {rest}");
+    }
+    for (rest, password, binding) in [
+        ("u@db/d", "a", ChannelBinding::Require),
+        ("u:b@db/d?channel_binding=prefer", "b", ChannelBinding::Prefer),
+    ] {
+        let url = parse_in("PGPASSWORD=a PGCHANNELBINDING=require", rest).expect("parses");
+        assert_eq!(url.config.get_password(), Some(password.as_bytes()));
+        assert_eq!(url.config.get_channel_binding(), binding);
+    }
+}
+
+#[test]
+fn only_verify_ca_under_a_named_authority_may_skip_the_host() {
+    for (query, tls) in [
+        ("sslmode=verify-ca&sslrootcert=a", Ok(TlsChoice::AnyHost("a".into()))),
+        ("sslmode=verify-full&sslrootcert=a", Err(UrlError::HostCheck)),
+        ("sslmode=verify-ca&sslrootcert=system", Err(UrlError::HostCheck)),
+        ("sslmode=verify-ca", Err(UrlError::HostCheck)),
+    ] {
+        let url = parse_in("", &format!("db/d?check_hostname=off&{query}"));
+        assert_eq!(url.map(|url| url.tls), tls, "{query}");
+    }
+}
+
+#[test]
+fn a_parameter_of_libpq_acts_or_is_refused_by_name() {
+    let config = |query: &str| parse_in("", &format!("db/d?{query}")).map(|url| url.config);
+    assert_eq!(config("gssencmode=disable&sslcompression=0&client_encoding=UTF8"), config(""));
+    assert_eq!(config("gssencmode=require"), Err(UrlError::Unsupported("gssencmode")));
+    assert_eq!(config("sslcrl=a"), Err(UrlError::Unsupported("sslcrl")));
+    assert_eq!(config("keepalives_count=4").expect("parses").get_keepalives_retries(), Some(4));
+    for query in ["tcp_user_timeout=30000", "tcp_user_timeout=30"] {
+        let limit = config(query).expect("parses").get_tcp_user_timeout().copied();
+        assert_eq!(limit, Some(std::time::Duration::from_secs(30)), "{query}");
+    }
+}

@@ -1,12 +1,13 @@
-//! TLS to PostgreSQL. Every mode that asks for it verifies the certificate and the host's name.
+//! TLS to PostgreSQL. Every mode that asks for it verifies the certificate and, unless the URL waives that, the host's name.
 
 use std::io;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use outbound::TrustedRoots;
+use outbound::{HostCheck, PrivateRoots, TrustedRoots};
 use runtime::disk::RealDisk;
 use rustls::ClientConfig;
+use rustls::client::danger::ServerCertVerifier;
 use rustls::crypto::aws_lc_rs::default_provider;
 use tokio_postgres_rustls::MakeRustlsConnect;
 
@@ -17,6 +18,8 @@ pub enum TlsChoice {
     Off,
     /// With the authorities in this file, or else the system's.
     Verified(Option<PathBuf>),
+    /// With the authorities in this file, whatever host the certificate names.
+    AnyHost(PathBuf),
 }
 
 /// No connector could be built.
@@ -36,19 +39,29 @@ impl TlsChoice {
     /// # Errors
     /// [`TlsError`].
     pub fn connector(&self) -> Result<MakeRustlsConnect, TlsError> {
-        let roots = match self {
-            Self::Off => TrustedRoots::empty(),
-            Self::Verified(file) => TrustedRoots::file_or_system(&RealDisk, file.as_deref())
-                .map_err(|error| {
-                    let source =
-                        file.as_ref().map_or("system".into(), |file| file.to_string_lossy());
-                    TlsError::Authorities(source.into_owned(), error)
-                })?,
+        let verifier: Arc<dyn ServerCertVerifier> = match self {
+            Self::Off => Arc::new(TrustedRoots::empty()),
+            Self::Verified(None) => Arc::new(read_roots(None)?),
+            Self::Verified(Some(file)) => Arc::new(PrivateRoots {
+                roots: read_roots(Some(file))?,
+                host_check: HostCheck::Required,
+            }),
+            Self::AnyHost(file) => Arc::new(PrivateRoots {
+                roots: read_roots(Some(file))?,
+                host_check: HostCheck::Skipped,
+            }),
         };
         let builder = ClientConfig::builder_with_provider(Arc::new(default_provider()))
             .with_safe_default_protocol_versions()
             .map_err(TlsError::Setup)?;
-        let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(roots));
+        let builder = builder.dangerous().with_custom_certificate_verifier(verifier);
         Ok(MakeRustlsConnect::new(builder.with_no_client_auth()))
     }
+}
+
+fn read_roots(file: Option<&Path>) -> Result<TrustedRoots, TlsError> {
+    TrustedRoots::file_or_system(&RealDisk, file).map_err(|error| {
+        let source = file.map_or("system".into(), Path::to_string_lossy);
+        TlsError::Authorities(source.into_owned(), error)
+    })
 }

@@ -94,7 +94,9 @@ impl Dialer {
             if host.get_tcp_user_timeout().is_none() {
                 host.tcp_user_timeout(attempt * 2);
             }
-            host.keepalives_idle(KEEPALIVES_IDLE);
+            if host.get_keepalives_idle() == Config::new().get_keepalives_idle() {
+                host.keepalives_idle(KEEPALIVES_IDLE);
+            }
         }
         Ok(Arc::new(Self {
             hosts,

@@ -37,6 +37,9 @@ pub(super) fn remedy(error: &tokio_postgres::Error) -> Remedy {
     if matches!(code.code(), "25P02" | "25P03" | "25P04") {
         return Remedy::Repeat;
     }
+    if is_of_pooler(code) {
+        return Remedy::Refuse;
+    }
     match code.code().get(..2) {
         // Connection, transaction rolled back, resources, operator intervention, system error.
         Some("08" | "40" | "53" | "57" | "58") => Remedy::Repeat,
@@ -45,6 +48,11 @@ pub(super) fn remedy(error: &tokio_postgres::Error) -> Remedy {
         Some("42") if *code != SqlState::INSUFFICIENT_PRIVILEGE => Remedy::Corrupt,
         _ => Remedy::Refuse,
     }
+}
+
+/// A prepared statement is missing, or is another client's.
+fn is_of_pooler(code: &SqlState) -> bool {
+    [SqlState::DUPLICATE_PSTATEMENT, SqlState::UNDEFINED_PSTATEMENT].contains(code)
 }
 
 /// Whether the server ended a statement that ran, or waited for a lock, too long.
@@ -62,6 +70,10 @@ pub(super) fn describe(error: &tokio_postgres::Error) -> String {
             text.push_str("; ");
             text.push_str(hint);
         }
+        if is_of_pooler(db.code()) {
+            text.push_str("; ");
+            text.push_str(crate::pooler::REFUSAL);
+        }
         if db.message().ends_with("no encryption") {
             text.push_str("; if it wants TLS, add sslmode=verify-full");
         }
@@ -76,6 +88,9 @@ pub(super) fn describe(error: &tokio_postgres::Error) -> String {
     }
     if text.contains("UnknownIssuer") {
         text.push_str("; name its authority with sslrootcert=FILE");
+    }
+    if text.contains("NotValidForName") || text.contains("not valid for name") {
+        text.push_str("; use the host that it names, or sslmode=verify-ca&sslrootcert=FILE&check_hostname=off");
     }
     text.replace('\n', " ")
 }

@@ -48,7 +48,7 @@ pub(super) async fn pass(
 }
 
 /// A standby is told from a server that is away.
-fn explain(error: KvError) -> KvError {
+pub(super) fn explain(error: KvError) -> KvError {
     match error {
         KvError::Unavailable(why) if why.contains("does not allow writes") => refused(
             "the PostgreSQL server is a standby or read-only: name the primary in the URL, or all hosts of the \

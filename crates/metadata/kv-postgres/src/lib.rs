@@ -26,6 +26,8 @@ mod errors;
 mod gate;
 mod import;
 mod mirror;
+mod pooler;
+mod probe;
 mod reads;
 mod schema;
 mod snapshot;
@@ -53,15 +55,12 @@ use runtime::{Clock, Runtime};
 use tokio_postgres::Error;
 use types::{BatchId, Revision, SessionId, UnixMillis};
 
-use connect::{Dialer, Lease, Limits, Purpose};
+use connect::{Dialer, Lease, Limits, NoConnection, Purpose};
 use snapshot::Snapshots;
 use turn::Writer;
 
 const SESSIONS: &str = "SELECT id, label, opened_at, oldest_read, ended, last_sequence, floor \
     FROM sessions ORDER BY id";
-
-const SIZE: &str = "SELECT coalesce(sum(pg_total_relation_size(oid)), 0)::bigint FROM pg_class \
-    WHERE relnamespace = current_schema()::regnamespace AND relkind = 'r'";
 
 /// How long the server lets one statement of a snapshot run.
 const SNAPSHOT_STATEMENT: Duration = Duration::from_secs(60);
@@ -191,7 +190,7 @@ impl Postgres {
         options: PostgresOptions,
     ) -> BoxFuture<'_, Result<Arc<Self>, KvError>> {
         Box::pin(async move {
-            let place = url::parse(url)?;
+            let place = url::parse(url, url::variable)?;
             let deadline = options.deadline;
             let dialer = Dialer::new(&place, deadline / 2, runtime.clock.clone())?;
             let pool =
@@ -201,6 +200,9 @@ impl Postgres {
                 statement: SNAPSHOT_STATEMENT,
                 idle: options.snapshot_life,
             };
+            let check = Box::pin(pooler::refuse_shared_sessions(&dialer));
+            let checked = runtime::timeout(&*runtime.clock, deadline, check).await;
+            checked.ok_or_else(|| NoConnection::Late.error())??;
             let reads = pool(options.connections)?;
             gate::pass(&reads, &place, &options).await?;
             // After the gate, so that a start that waits for the server does not repeat the warning.
@@ -209,6 +211,13 @@ impl Postgres {
                     "metadata travels to PostgreSQL without TLS: add sslmode=verify-full to the URL, or \
                      sslmode=disable to accept that"
                 );
+            }
+            for name in postgres_url::IGNORED_VARIABLES {
+                if url::variable(name).is_some() {
+                    tracing::warn!(
+                        "the variable {name} has no effect on the connection to PostgreSQL"
+                    );
+                }
             }
             let client = connect::get(&reads, deadline).await.map_err(|no| no.error())?;
             let revision = reads::revision(&client).await.map_err(|error| errors::error(&error))?;
@@ -387,19 +396,18 @@ impl Kv for Postgres {
 
     async fn status(&self) -> Result<KvStatus, KvError> {
         self.check()?;
-        let bytes: i64 = self
-            .shared
-            .read(|client| async move { client.query_one(SIZE, &[]).await?.try_get(0) })
-            .await?;
+        let state = self.shared.read(|client| async move { probe::run(&client).await }).await?;
         let (commits, syncs) = self.front.figures();
         Ok(KvStatus {
             engine: "postgres",
             replicas: 1,
-            disk_bytes: bytes.max(0) as u64,
+            disk_bytes: state.disk_bytes,
             commits,
             syncs,
             members: Vec::new(),
-            trouble: None,
+            trouble: state.obstacle.map(str::to_owned),
+            refuses_writes: state.obstacle.is_some(),
+            warnings: Vec::new(),
         })
     }
 

@@ -89,12 +89,19 @@ fn one_host(all: &Config, index: usize) -> Config {
     one
 }
 
+/// A variable of the environment. An empty one counts as unset.
+pub(super) fn variable(name: &str) -> Option<String> {
+    let value = std::env::var_os(name).filter(|value| !value.is_empty())?;
+    Some(value.to_string_lossy().into_owned())
+}
+
 /// Reads `postgres://user:password@host:port/database?schema=NAME&…`.
-pub(super) fn parse(url: &str) -> Result<Place, KvError> {
+pub(super) fn parse(url: &str, variable: fn(&str) -> Option<String>) -> Result<Place, KvError> {
     let refused = |what: &str| KvError::Unavailable(format!("the PostgreSQL URL {what}"));
     // Released stores connect without `sslmode` to servers that have no TLS.
-    let url = PostgresUrl::parse(url, TlsDefault::Plain, UrlScope::Full)
-        .map_err(|error| refused(&error.to_string()))?;
+    let url =
+        PostgresUrl::parse_with_environment(url, TlsDefault::Plain, UrlScope::Full, &variable)
+            .map_err(|error| refused(&error.to_string()))?;
     let is_exposed_by_default = url.is_exposed_by_default();
     let schema = url.schema.unwrap_or_else(|| DEFAULT_SCHEMA.to_owned());
     let letters = |c: char| c.is_ascii_lowercase() || c.is_ascii_digit() || c == '_';
@@ -117,6 +124,10 @@ mod tests {
     use tokio_postgres::config::SslMode;
 
     use super::*;
+
+    fn parse(url: &str) -> Result<Place, KvError> {
+        super::parse(url, |_| None)
+    }
 
     fn refused(url: &str) -> String {
         match parse(url) {

@@ -5,6 +5,7 @@
 mod away;
 mod faults;
 mod mirroring;
+mod probes;
 mod proxy;
 mod refusals;
 

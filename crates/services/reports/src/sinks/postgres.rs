@@ -2,13 +2,16 @@
 //!
 //! The first row with a key stays. A restore of the metadata closes some hours again without their requests, and must
 //! not replace their true figures.
+//!
+//! No setting or prepared statement outlives its transaction, because a pooler may pass the session to another program.
 
 use std::error::Error as _;
 
 use outbound::{Endpoint, OutboundClient, OutboundError, OutboundStream};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::task::JoinSet;
-use tokio_postgres::{Client, NoTls};
+use tokio_postgres::types::Type;
+use tokio_postgres::{Client, NoTls, Row};
 
 use super::PageSink;
 use super::database_url::DatabaseUrl;
@@ -20,7 +23,7 @@ use crate::rows::DATASETS;
 /// The protocol's SSLRequest: its length, and the code 80877103.
 const TLS_REQUEST: [u8; 8] = [0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f];
 /// A statement that waits for a lock ends before our deadline, and a commit is durable before the cursor passes it.
-const SESSION: &str = "SET statement_timeout = '20s'; SET synchronous_commit = on";
+const BEGIN: &str = "BEGIN; SET LOCAL statement_timeout = '20s'; SET LOCAL synchronous_commit = on";
 
 pub(super) struct PostgresSink {
     client: Client,
@@ -44,17 +47,30 @@ impl PostgresSink {
         }
         let mut task = JoinSet::new();
         task.spawn(connection);
-        client.batch_execute(SESSION).await?;
         for dataset in DATASETS {
             // Even IF NOT EXISTS needs the right to create, which the user of existing tables may lack.
-            let (query, table) = ("SELECT to_regclass($1::text) IS NULL", dataset.table());
-            let is_missing: bool = client.query_one(query, &[&table]).await?.try_get(0)?;
-            if is_missing {
-                client.batch_execute(&dataset.create_table()).await?;
+            let query = "SELECT 1 WHERE to_regclass($1) IS NOT NULL";
+            if transact(&client, query, &dataset.table()).await?.is_empty() {
+                let create = dataset.create_table();
+                client.batch_execute(&format!("{BEGIN}; {create}; COMMIT")).await?;
             }
         }
         Ok(Self { client, _connection: task })
     }
+}
+
+/// Runs a statement in a transaction of its own.
+async fn transact(
+    client: &Client,
+    statement: &str,
+    parameter: &str,
+) -> Result<Vec<Row>, SinkError> {
+    client.batch_execute(BEGIN).await?;
+    let result = client.query_typed(statement, &[(&parameter, Type::TEXT)]).await;
+    let ended = client.batch_execute(if result.is_ok() { "COMMIT" } else { "ROLLBACK" }).await;
+    let rows = result?;
+    ended?;
+    Ok(rows)
 }
 
 async fn connect(
@@ -84,7 +100,7 @@ impl PageSink for PostgresSink {
             "INSERT INTO {table} ({columns}) SELECT {columns} \
              FROM json_populate_recordset(NULL::{table}, $1::text::json) ON CONFLICT (key) DO NOTHING"
         );
-        self.client.execute(insert.as_str(), &[&rows]).await?;
+        transact(&self.client, &insert, rows).await?;
         Ok(())
     }
 }
