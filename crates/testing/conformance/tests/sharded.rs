@@ -5,6 +5,7 @@ use conformance::{Client, Launch, Machine, Place, Scratch, Server, meta};
 use serde_json::{Value, json};
 use servers::{MongoCluster, Postgres};
 
+use crate::clocks::build_wrong_clock;
 use crate::feeds::{pass, script};
 use crate::lifecycle::{await_health, await_status};
 use crate::tables::await_size;
@@ -161,4 +162,27 @@ fn spread_tables_are_backed_up_and_restored_to_a_point_in_time() {
         .start()
         .expect("it starts");
     pass(script("tables/table_backups.py", &server, &scratch));
+}
+
+#[test]
+fn each_restore_through_two_machines_with_skewed_clocks_is_a_prefix_of_the_history() {
+    const AHEAD_S: &str = "1";
+    soak::needs!(Python, Program("mongod"));
+    let mongo = MongoCluster::single();
+    let scratch = Scratch::new();
+    let url = mongo.url("restores");
+    let first = Machine::first(Place::Here);
+    let punctual = on(&first, &url);
+    let mut second = first.invite_gateway(Place::Here);
+    second.launch = second
+        .launch
+        .clone()
+        .env("LD_PRELOAD", &build_wrong_clock(&scratch))
+        .env("UC_CLOCK_AHEAD_S", AHEAD_S);
+    let ahead = on(&second, &url);
+    Client::script("tables/restore_prefixes.py", &punctual, &scratch)
+        .arg(soak::size(6, 200))
+        .arg(soak::size(1, soak::seed()))
+        .args(&[ahead.tables(), AHEAD_S])
+        .succeed();
 }
