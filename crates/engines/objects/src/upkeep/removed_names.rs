@@ -1,13 +1,14 @@
-//! The worker `removed-names`: deletes the records of versions that were removed long ago.
+//! The worker `removed-names`: deletes the records of versions that were removed long ago, or whose bucket is deleted.
 
+use std::collections::BTreeSet;
 use std::ops::ControlFlow;
 use std::time::Duration;
 
 use kv::{Batch, Key, Write};
-use object_records::name::{NameRecord, REMOVED_KEPT_DAYS};
-use object_records::{Kind, Record as _};
+use object_records::name::{self, NameRecord, REMOVED_KEPT_DAYS};
+use object_records::{Home, Kind, Record as _, bucket};
 use runtime::{Gauge, Progress, Urgency, Worker};
-use types::limits;
+use types::{BucketId, limits};
 
 use crate::engine::Engine;
 use crate::error::Failure;
@@ -24,12 +25,14 @@ pub(crate) struct NameSweeper {
     /// On the monotonic clock.
     due_at: Duration,
     deleted: u64,
+    /// The buckets that this round has found deleted. An id never returns.
+    deleted_buckets: BTreeSet<BucketId>,
 }
 
 impl NameSweeper {
     pub(crate) fn new(engine: Engine) -> Self {
         let due_at = engine.inner.runtime.clock.monotonic() + FIRST_PAUSE;
-        Self { engine, from: None, due_at, deleted: 0 }
+        Self { engine, from: None, due_at, deleted: 0, deleted_buckets: BTreeSet::new() }
     }
 
     async fn sweep(&mut self) -> Result<Progress, Failure> {
@@ -41,6 +44,7 @@ impl NameSweeper {
         let kept_ms = REMOVED_KEPT_DAYS * INTERVAL.as_millis() as u64;
         let limit = self.engine.now().0.saturating_sub(kept_ms);
         let (mut batch, mut seen, mut stopped_at) = (Batch::default(), 0, None);
+        let mut other_buckets = BTreeSet::new();
         let mut visit = |_, key: &[u8], value: &[u8], revision| {
             let Ok(key) = Key::new(key.to_vec()) else { return ControlFlow::Continue(()) };
             seen += 1;
@@ -48,15 +52,29 @@ impl NameSweeper {
                 stopped_at = Some(key);
                 return ControlFlow::Break(());
             }
-            if NameRecord::decode(value)
-                .is_ok_and(|it| it.removed.is_some_and(|(at, _)| at.0 < limit))
+            let owner = name::parse_key(key.as_bytes()).map(|(bucket, _)| bucket);
+            if owner.is_some_and(|id| self.deleted_buckets.contains(&id))
+                || NameRecord::decode(value)
+                    .is_ok_and(|it| it.removed.is_some_and(|(at, _)| at.0 < limit))
             {
                 batch.unchanged(key.clone(), Some(revision)).write(Write::Delete(key));
+            } else {
+                other_buckets.extend(owner);
             }
             ControlFlow::Continue(())
         };
         let next =
             scan::visit_piece(&*inner.kv, &[Kind::Name], self.from.as_ref(), &mut visit).await?;
+        let known = self.deleted_buckets.len();
+        for id in other_buckets {
+            if inner.kv.get(&bucket::key(Home::of(id))).await?.is_none() {
+                self.deleted_buckets.insert(id);
+            }
+        }
+        if self.deleted_buckets.len() > known {
+            // The next step reads this piece again, and takes their names too.
+            return Ok(Progress::More);
+        }
         let count = batch.writes.len() as u64;
         if count > 0 && self.engine.commit_once(batch).await?.is_committed() {
             self.deleted += count;
@@ -64,6 +82,7 @@ impl NameSweeper {
         self.from = stopped_at.or(next);
         if self.from.is_none() {
             self.due_at = now + INTERVAL;
+            self.deleted_buckets.clear();
         }
         Ok(Progress::More)
     }
