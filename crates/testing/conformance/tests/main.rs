@@ -50,6 +50,7 @@ mod reencode;
 mod reports;
 mod request_pipeline;
 mod restarts;
+mod routes;
 mod settings;
 mod sharded;
 mod sharing;

@@ -1,0 +1,1 @@
+"""Every route to data, crossed with every guard."""
