@@ -56,17 +56,17 @@ class Row:
             except Exception as error:
                 self.fail(name, str(error) if isinstance(error, AssertionError) else traceback.format_exc())
                 scene = None
-            # A refusal has proved that it left the scene as it was, so the next cell uses it again.
-            if name == "link" or (name == "quota" and self.route.effect is not GROWS):
+            if scene and scene.is_spent:
                 scene = None
 
     def fail(self, cell: str, why: str) -> None:
         self.failures.append(f"{self.route.way.face} {self.route.name}, {cell}: {why}")
 
     def expect_refusal(self, scene: Scene, *attempts: Attempt, says: str | None = None) -> None:
-        before = scene.state()
+        before = scene.known_state or scene.state()
         replies = [attempt() for attempt in attempts]
         assert scene.state() == before, f"the state has changed: {replies[0]}"
+        scene.known_state = before
         for reply in replies:
             text = text_of(reply)
             assert self.route.effect is not READS or scene.fill(self.route.shows) not in text, f"the reply has the data: {reply}"
@@ -75,7 +75,9 @@ class Row:
             assert is_refusal and reply.status < 500, f"the reply is not the refusal: {reply}"
 
     def expect_success(self, scene: Scene, attempt: Attempt) -> None:
-        before = None if self.route.effect is READS else scene.state()
+        before = None if self.route.effect is READS else scene.known_state or scene.state()
+        scene.known_state = None
+        scene.is_spent = self.route.effect is not READS
         reply = attempt()
         assert reply.status < 400, f"refused: {reply}"
         if self.route.effect is READS:
@@ -136,7 +138,7 @@ class Row:
 
 
 def denied_name(action: str) -> str:
-    return "denied-" + action.replace(":", "-")
+    return "denied-" + re.sub("[:+]", "-", action)
 
 
 def decisions_by_owner() -> dict[str, list[AuditLine]]:

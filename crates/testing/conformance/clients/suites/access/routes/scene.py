@@ -1,4 +1,4 @@
-"""A tenant of its own for one attempt at a route, and its state as its root sees it.
+"""A tenant of its own for a route, and its state as its root sees it.
 
 A route names what it needs as `$bucket`, `$backup` and so on, and the first use creates it. Every stored value that no
 request needs to spell begins with `canary`. Requests go over bare connections, because boto3 would cost ten times as much.
@@ -105,11 +105,15 @@ class Scene:
         self.account: str = admin("POST", f"/v1/tenants/{tenant or self.name}", {})["tenant"]
         self.root = self.new_root_key()
         self.made = {"account": self.account, "new": f"{self.name}-new"}
+        # Cells share a scene until one has made its change. A refusal leaves the state that it has verified for the next.
+        self.is_spent = False
+        self.known_state: dict[str, Any] | None = None
 
     def __getitem__(self, name: str) -> str:
         if name not in self.made:
             make: Callable[[], str] = getattr(self, f"make_{name}")
             self.made[name] = make()
+            self.known_state = None
         return self.made[name]
 
     def fill(self, text: str) -> str:

@@ -26,7 +26,7 @@ class Route:
     # The operation as the server lists it, and after a space what sets this row apart.
     name: str
     effect: Effect
-    # The ordinary actions. A Deny of any one of them must stop the route.
+    # The ordinary actions. A Deny of any one of them must stop the route. `A+B` denies two of which either suffices.
     actions: str
     way: Way
     # The actions that the audit log must show as allowed, if they are others.
@@ -213,7 +213,7 @@ RECEIPT = {"ReceiptHandle": "$receipt"}
 RETURNED = RECEIPT | {"VisibilityTimeout": 0}
 
 QUEUES = [
-    Route("ReceiveMessage", READS, "sqs:ReceiveMessage", Sqs(QueueUrl="$queue", MaxNumberOfMessages=10)),
+    Route("ReceiveMessage", READS, "sqs:ReceiveMessage", Sqs(QueueUrl="$queue", MaxNumberOfMessages=10, VisibilityTimeout=0)),
     Route("DeleteMessage", ALTERS, "sqs:DeleteMessage", Sqs(QueueUrl="$queue", **RECEIPT)),
     Route("DeleteMessageBatch", ALTERS, "sqs:DeleteMessage", Sqs(QueueUrl="$queue", Entries=[RECEIPT | {"Id": "a"}])),
     Route("ChangeMessageVisibility", ALTERS, "sqs:ChangeMessageVisibility", Sqs(QueueUrl="$queue", **RETURNED)),
@@ -262,7 +262,7 @@ CONSOLE = [
     Route("TableItems", READS, "dynamodb:Scan", Console("GET /tables/$table")),
     Route("TableItem", READS, "dynamodb:GetItem", Console(f"GET {ITEM}")),
     Route("CreateItem", GROWS, "dynamodb:PutItem", Console("POST /tables/$table/new", item='{"id": "two"}')),
-    Route("SaveItem", GROWS, "dynamodb:UpdateItem", ItemEditor(f"POST {ITEM}", item='{"id": "one", "note": "longer than it was before"}')),
+    Route("SaveItem", GROWS, "dynamodb:UpdateItem+dynamodb:PutItem", ItemEditor(f"POST {ITEM}", item='{"id": "one", "note": "longer than it was before"}'), "dynamodb:UpdateItem"),
     Route("DeleteItem", ALTERS, "dynamodb:DeleteItem", ItemEditor(f"POST {ITEM}")),
     Route("CreateTableBackup", GROWS, "dynamodb:CreateBackup", Console(ON_TABLE, name="second")),
     Route("DeleteTableBackup", ALTERS, "dynamodb:DeleteBackup", Console(ON_TABLE, arn="$backup")),

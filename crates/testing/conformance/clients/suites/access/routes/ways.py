@@ -40,7 +40,7 @@ class Way(abc.ABC):
         raise AssertionError(self.no_link)
 
     def deny(self, scene: Scene, user: User, action: str) -> None:
-        scene.operate("POST", "/v1/inline-policies/deny", user=user.name, document=policy(allow(action) | {"Effect": "Deny"}))
+        scene.operate("POST", "/v1/inline-policies/deny", user=user.name, document=policy(allow(action.split("+")) | {"Effect": "Deny"}))
 
 
 class S3(Way):
