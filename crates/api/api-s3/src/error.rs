@@ -137,6 +137,7 @@ codes! {
     SnapshotAlreadyExists = 409 "SnapshotAlreadyExists" "The bucket has a snapshot of this name.";
     UnsafeBundleKey = 400 "UnsafeBundleKey" "A tar with this key as a name could write outside its folder. Read it with GetObject.";
     // Select.
+    AmbiguousFieldName = 400 "AmbiguousFieldName" "A name in the query matches several fields.";
     CastFailed = 400 "CastFailed" "A value does not have the type that the query needs.";
     CsvParsingError = 400 "CSVParsingError" "The file is not valid CSV.";
     EvaluatorBindingDoesNotExist = 400 "EvaluatorBindingDoesNotExist" "The query names a column that does not exist.";
@@ -156,6 +157,7 @@ codes! {
     ParseUnexpectedToken = 400 "ParseUnexpectedToken" "The query is not valid SQL.";
     TruncatedInput = 400 "TruncatedInput" "The file is cut off or damaged.";
     UnsupportedFunction = 400 "UnsupportedFunction" "The query has an unknown function.";
+    UnsupportedParquetType = 400 "UnsupportedParquetType" "A column has a type that S3 Select lacks.";
     UnsupportedSyntax = 400 "UnsupportedSyntax" "The query has syntax that S3 Select lacks.";
     // 507 is in no SDK's list of statuses to retry, and MinIO's clients know this code.
     StorageFull = 507 "XMinioStorageFull" "Storage backend has reached its minimum free drive threshold. Please delete a few objects to proceed.";

@@ -1,6 +1,6 @@
 //! CSV. The crate `csv` accepts every input, so a quote that is never closed would swallow the following rows in silence.
 //!
-//! A row ends with LF, CRLF or CR. Rows without content are skipped, also `,,,`. Quoted fields may hold line breaks.
+//! By default, a row ends with LF, CRLF or CR. Blank lines are skipped. Quoted fields may hold line breaks.
 
 use std::io::Read;
 
@@ -13,14 +13,16 @@ use crate::{FileError, Input};
 pub struct CsvDialect {
     /// Between fields.
     pub field: char,
-    /// Between rows; `None` for line breaks of any system.
+    /// Between rows; `None` for line breaks of any system. LF includes a CR before it.
     pub row: Option<String>,
-    /// Around fields.
-    pub quote: u8,
+    /// Around fields; `None` turns quoting off.
+    pub quote: Option<u8>,
     /// Before a quote within a quoted field.
     pub escape: u8,
     /// At the start of a row that is skipped.
     pub comment: Option<u8>,
+    /// Whether `,,,` is a row. Spreadsheets save their unused rows that way.
+    pub keeps_empty_rows: bool,
     /// The longest row.
     pub row_max_bytes: usize,
 }
@@ -30,12 +32,22 @@ impl Default for CsvDialect {
         Self {
             field: ',',
             row: None,
-            quote: b'"',
+            quote: Some(b'"'),
             escape: b'"',
             comment: None,
+            keeps_empty_rows: false,
             row_max_bytes: 1 << 20,
         }
     }
+}
+
+/// The two places at which a line can begin.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LineStart {
+    /// At the start of a row.
+    Row,
+    /// Within a quoted field.
+    InQuotes,
 }
 
 /// Reads one row at a time.
@@ -75,12 +87,33 @@ impl<R: Read> CsvReader<R> {
         Self { input, parser, text: String::new(), number: 0, began_at: 0 }
     }
 
-    /// Skips the rest of a row whose start is unknown.
+    /// A reader for a later part of the same file. It keeps a separator that the first row has named.
+    pub fn for_part(&self, input: Input<R>) -> Self {
+        let mut reader = Self::new(input, self.parser.dialect.clone());
+        reader.parser.separator.clone_from(&self.parser.separator);
+        reader.number = self.number;
+        reader
+    }
+
+    /// Goes from any byte to the start of a row, assuming that the next line begins at `next_line`.
+    ///
+    /// # Errors
+    /// [`FileError`], also when the text contradicts the assumption.
+    pub fn skip_to_next_row(&mut self, next_line: LineStart) -> Result<(), FileError> {
+        self.take(|parser, data, is_last| Ok(parser.line_end(data, is_last)?.1))?;
+        if next_line == LineStart::InQuotes {
+            self.take(|parser, data, is_last| parser.parse(data, is_last, next_line))?;
+        }
+        Ok(())
+    }
+
+    /// Skips the rows that begin before this offset in the input.
     ///
     /// # Errors
     /// [`FileError`].
-    pub fn skip_to_next_row(&mut self) -> Result<(), FileError> {
-        self.take(|parser, data, is_last| Ok(parser.line_end(data, is_last)?.1))
+    pub fn skip_rows_before(&mut self, offset: u64) -> Result<(), FileError> {
+        while self.consumed() < offset && self.parse_row()? {}
+        Ok(())
     }
 
     /// Goes to the next row that has content; `false` at the end.
@@ -89,18 +122,11 @@ impl<R: Read> CsvReader<R> {
     /// [`FileError`].
     pub fn advance(&mut self) -> Result<bool, FileError> {
         loop {
-            if self.input.unread().is_empty() && !self.input.is_at_end() {
-                self.input.fill()?;
-            }
-            if self.input.unread().is_empty() {
+            if !self.parse_row()? {
                 return Ok(false);
             }
-            (self.number, self.began_at) = (self.number + 1, self.input.consumed());
-            self.take(RowParser::parse)?;
-            let RowParser { bytes, fields, has_quotes, .. } = &self.parser;
-            if !has_quotes
-                && fields.iter().all(|&(start, end)| bytes[start..end].trim_ascii().is_empty())
-            {
+            let RowParser { bytes, fields, dialect, .. } = &self.parser;
+            if (fields.len() < 2 || !dialect.keeps_empty_rows) && self.is_blank() {
                 continue;
             }
             let text = std::str::from_utf8(bytes).map_err(|_| {
@@ -111,11 +137,18 @@ impl<R: Read> CsvReader<R> {
             })?;
             text.clone_into(&mut self.text);
             // Excel's hint at the separator.
-            match text.strip_prefix("sep=").filter(|rest| self.number == 1 && rest.len() == 1) {
+            let may_be_hint = self.number == 1 && !self.parser.has_quotes;
+            match text.strip_prefix("sep=").filter(|rest| may_be_hint && rest.len() == 1) {
                 Some(separator) => self.parser.separator = separator.into(),
                 None => return Ok(true),
             }
         }
+    }
+
+    /// Whether the row has only separators and white space.
+    pub fn is_blank(&self) -> bool {
+        let RowParser { bytes, fields, has_quotes, .. } = &self.parser;
+        !has_quotes && fields.iter().all(|&(start, end)| bytes[start..end].trim_ascii().is_empty())
     }
 
     /// The number of the row, from 1. Skipped rows count.
@@ -149,6 +182,20 @@ impl<R: Read> CsvReader<R> {
         [';', '\t', '|', ','].into_iter().find(|separator| only.contains(*separator))
     }
 
+    /// Parses the next row, even a blank one or a comment; `false` at the end.
+    fn parse_row(&mut self) -> Result<bool, FileError> {
+        if self.input.unread().is_empty() && !self.input.is_at_end() {
+            self.input.fill()?;
+        }
+        if self.input.unread().is_empty() {
+            return Ok(false);
+        }
+        self.number += 1;
+        self.began_at = self.input.consumed();
+        self.take(|parser, data, is_last| parser.parse(data, is_last, LineStart::Row))?;
+        Ok(true)
+    }
+
     /// Consumes what `parse` has used, and gives it more input while it needs that.
     fn take(
         &mut self,
@@ -176,7 +223,9 @@ impl<R: Read> CsvReader<R> {
 impl RowParser {
     /// The end of the first line of `data`, and the start of the next.
     fn line_end(&self, data: &[u8], is_last: bool) -> Result<(usize, usize), ParseStop> {
-        let found = match &self.dialect.row {
+        let found = match self.dialect.row.as_deref() {
+            Some("\n") => memchr(b'\n', data)
+                .map(|at| (at - usize::from(data[..at].ends_with(b"\r")), at + 1)),
             Some(mark) => memmem::find(data, mark.as_bytes()).map(|at| (at, at + mark.len())),
             None => memchr2(b'\n', b'\r', data).and_then(|at| match (data[at], data.get(at + 1)) {
                 (b'\r', None) if !is_last => None,
@@ -196,23 +245,29 @@ impl RowParser {
     }
 
     /// Parses the first row of `data`, and gives its length.
-    fn parse(&mut self, data: &[u8], is_last: bool) -> Result<usize, ParseStop> {
+    fn parse(&mut self, data: &[u8], is_last: bool, line: LineStart) -> Result<usize, ParseStop> {
         let (mut end, mut next) = self.line_end(data, is_last)?;
         self.bytes.clear();
         self.fields.clear();
         self.has_quotes = false;
-        if data.first().copied() == self.dialect.comment {
+        let is_continued = line == LineStart::InQuotes;
+        if !is_continued && data.first().copied() == self.dialect.comment {
             return Ok(next);
         }
-        self.has_quotes = memchr(self.dialect.quote, &data[..end]).is_some();
+        let quote = self.dialect.quote;
+        self.has_quotes =
+            is_continued || quote.is_some_and(|quote| memchr(quote, &data[..end]).is_some());
         if !self.has_quotes {
             self.bytes.extend_from_slice(&data[..end]);
         }
         let mut at = 0;
         loop {
-            let (start, is_quoted) = (self.bytes.len(), at < end && data[at] == self.dialect.quote);
-            if is_quoted {
-                at += self.unquote(&data[at..], is_last)?;
+            let start = self.bytes.len();
+            let is_open = is_continued && at == 0;
+            let is_quoted = is_open || (at < end && Some(data[at]) == quote);
+            if is_quoted && let Some(quote) = quote {
+                at += usize::from(!is_open);
+                at += self.unquote(&data[at..], quote, is_last)?;
                 if at > end {
                     let (line, after) = self.line_end(&data[at..], is_last)?;
                     (end, next) = (at + line, at + after);
@@ -241,11 +296,12 @@ impl RowParser {
         }
     }
 
-    /// Copies the content of the quoted field at the start of `data`, and gives the field's length.
-    fn unquote(&mut self, data: &[u8], is_last: bool) -> Result<usize, ParseStop> {
-        let (CsvDialect { quote, escape, .. }, mut at) = (&self.dialect, 1);
+    /// Copies the content of a field from behind its opening quote, and gives its length with the closing one.
+    fn unquote(&mut self, data: &[u8], quote: u8, is_last: bool) -> Result<usize, ParseStop> {
+        let escape = self.dialect.escape;
+        let mut at = 0;
         loop {
-            let Some(len) = memchr2(*quote, *escape, &data[at..]) else {
+            let Some(len) = memchr2(quote, escape, &data[at..]) else {
                 return Err(match is_last {
                     true => ParseStop::Fault("has a quote that is never closed"),
                     false => ParseStop::NeedsMore,
@@ -256,11 +312,11 @@ impl RowParser {
             at += len + 1;
             match data.get(at) {
                 None if !is_last => return Err(ParseStop::NeedsMore),
-                Some(next) if next == quote || (mark == *escape && next == escape) => {
-                    self.bytes.push(*next);
+                Some(&next) if next == quote || (mark == escape && next == escape) => {
+                    self.bytes.push(next);
                     at += 1;
                 }
-                _ if mark == *quote => return Ok(at),
+                _ if mark == quote => return Ok(at),
                 _ => self.bytes.push(mark),
             }
         }
@@ -317,12 +373,22 @@ mod tests {
         let dialect = CsvDialect {
             field: '§',
             row,
-            quote: b'\'',
+            quote: Some(b'\''),
             escape: b'\\',
             comment,
             ..Default::default()
         };
         assert_eq!(read(r"#it's^^a§'b\'^^\\\x'^^c§".as_bytes(), &dialect), r"a|b'^^\\x/c|");
+    }
+
+    #[test]
+    fn options_turn_marks_into_content() {
+        let only_lf = CsvDialect { row: Some("\n".to_owned()), ..CsvDialect::default() };
+        assert_eq!(read(b"a\rb,c\r\n\"d\r\"\r\n", &only_lf), "a\rb|c/d\r");
+        let unquoted = CsvDialect { quote: None, ..CsvDialect::default() };
+        assert_eq!(read(b"\"a,b\"\n\"c", &unquoted), "\"a|b\"/\"c");
+        let with_empty = CsvDialect { keeps_empty_rows: true, ..CsvDialect::default() };
+        assert_eq!(read(b"a,b\n\n,\n", &with_empty), "a|b/|");
     }
 
     #[test]

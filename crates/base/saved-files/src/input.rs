@@ -5,12 +5,12 @@ use std::io::{self, Read};
 use std::rc::Rc;
 
 use crate::FileError;
+use crate::compression::{Compression, MAGIC_BYTES, Members};
 
 /// A compressed file may yield this many times its size, and [`GROWTH_FREE_BYTES`] more.
 const GROWTH_MAX: u64 = 256;
 const GROWTH_FREE_BYTES: u64 = 64 << 20;
-/// 8 MiB is the window of zstd's level 19; only `--ultra` and `--long` exceed it.
-const ZSTD_WINDOW_LOG_MAX: u32 = 23;
+const COMPRESSED_READ_BYTES: usize = 32 << 10;
 const READ_BYTES: usize = 256 << 10;
 
 /// The bytes that a reader may still give. Clones share the count, so its owner can renew it while a library reads.
@@ -62,32 +62,15 @@ impl<R: Read> Read for Earning<R> {
 /// When the source fails, or the file has another known compression.
 pub fn decompressed<'a>(mut file: impl Read + 'a) -> io::Result<Box<dyn Read + 'a>> {
     let mut head = Vec::new();
-    file.by_ref().take(10).read_to_end(&mut head)?;
-    let (whole, left) = (io::Cursor::new(head.clone()).chain(file), Allowance::default());
-    let unknown = |name| {
-        let message = format!("the file is compressed with {name}; use gzip, bzip2 or zstd");
-        Err(io::Error::new(io::ErrorKind::Unsupported, message))
-    };
+    file.by_ref().take(MAGIC_BYTES).read_to_end(&mut head)?;
+    let compression = Compression::detect(&head)?;
+    let whole = io::Cursor::new(head).chain(file);
+    let Some(compression) = compression else { return Ok(Box::new(whole)) };
+    let left = Allowance::default();
     left.renew(GROWTH_FREE_BYTES);
-    let decoder: Box<dyn Read + 'a> = match head[..] {
-        [0x1f, 0x8b, ..] => {
-            Box::new(flate2::read::MultiGzDecoder::new(Earning(whole, left.clone())))
-        }
-        [b'B', b'Z', b'h', b'1'..=b'9', 0x31, 0x41, 0x59, 0x26, 0x53, 0x59]
-        | [b'B', b'Z', b'h', b'1'..=b'9', 0x17, 0x72, 0x45, 0x38, 0x50, 0x90] => {
-            Box::new(bzip2::read::MultiBzDecoder::new(Earning(whole, left.clone())))
-        }
-        [0x28, 0xb5, 0x2f, 0xfd, ..] => {
-            let mut decoder = zstd::Decoder::new(Earning(whole, left.clone()))?;
-            decoder.window_log_max(ZSTD_WINDOW_LOG_MAX)?;
-            Box::new(decoder)
-        }
-        [b'P', b'K', 3, 4, ..] => return unknown("ZIP (if it is a workbook, save it as CSV)"),
-        [0xfd, b'7', b'z', b'X', b'Z', ..] => return unknown("xz"),
-        [0x04, 0x22, 0x4d, 0x18, ..] => return unknown("LZ4"),
-        [0xff, 6, 0, 0, ..] => return unknown("S2 or Snappy"),
-        _ => return Ok(Box::new(whole)),
-    };
+    let buffered =
+        io::BufReader::with_capacity(COMPRESSED_READ_BYTES, Earning(whole, left.clone()));
+    let decoder = Members::new(compression, buffered)?;
     Ok(Box::new(left.bound(decoder, "the file grows more than 256-fold when it is decompressed")))
 }
 
@@ -203,12 +186,22 @@ mod tests {
     }
 
     #[test]
-    fn joined_members_are_read_and_a_cut_one_is_an_error() {
-        let mut encoder = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
-        encoder.write_all(b"hello").unwrap();
-        let member = encoder.finish().unwrap();
-        assert_eq!(read(&member.repeat(2)).unwrap(), 10);
-        assert!(read(&member[..member.len() - 3]).is_err());
+    fn joined_and_padded_members_are_read_and_a_cut_one_is_an_error() {
+        let mut gzip = flate2::write::GzEncoder::new(Vec::new(), flate2::Compression::fast());
+        gzip.write_all(b"hello").unwrap();
+        let mut bzip = bzip2::write::BzEncoder::new(Vec::new(), bzip2::Compression::fast());
+        bzip.write_all(b"hello").unwrap();
+        let frame = zstd::encode_all(&b"hello"[..], 1).unwrap();
+        let after_skippable = [vec![0x5e, 0x2a, 0x4d, 0x18, 1, 0, 0, 0, 7], frame.clone()].concat();
+        for member in [gzip.finish().unwrap(), bzip.finish().unwrap(), frame, after_skippable] {
+            let joined = member.repeat(2);
+            assert_eq!(read(&joined).unwrap(), 10);
+            assert!(read(&member[..member.len() - 3]).is_err());
+            assert!(read(&joined[..member.len() + 1]).is_err());
+            let padded = [joined, vec![0; 40_000]].concat();
+            assert_eq!(read(&padded).unwrap(), 10);
+            assert!(read(&[padded, member].concat()).is_err());
+        }
         assert_eq!(read(b"BZh9 is text").unwrap(), 12);
     }
 

@@ -4,13 +4,15 @@
 //! All calls block. Not here: the meaning of the content (`select`, `table-backups`, `api-s3`).
 
 mod archive;
+mod compression;
 mod csv;
 mod input;
 
 use std::io;
 
 pub use archive::{ArchiveEntry, EntryKind, leaves_its_folder, read_archive};
-pub use csv::{CsvDialect, CsvReader};
+pub use compression::{Compression, MAGIC_BYTES};
+pub use csv::{CsvDialect, CsvReader, LineStart};
 pub use input::{Allowance, Input, decompressed};
 
 /// A file cannot be read to its end.

@@ -37,6 +37,10 @@ impl SelectError {
         Self::new("IntegerOverflow", "a number or a date is out of range")
     }
 
+    pub(crate) fn in_column(self, name: &str) -> Self {
+        Self { message: format!("column {:?}: {}", clip(name), self.message), ..self }
+    }
+
     pub(crate) fn in_row(self, row: u64) -> Self {
         Self { message: format!("row {row}: {}", self.message), ..self }
     }

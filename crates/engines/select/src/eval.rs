@@ -7,7 +7,7 @@ use crate::value::{Node, Value};
 /// A record of any format.
 pub(crate) trait Record {
     /// The value at the query's path of this index.
-    fn get(&self, path: usize) -> Value<'_>;
+    fn get(&self, path: usize) -> SelectResult<Value<'_>>;
 
     /// Calls `visit` with the name and the value of each column, for `SELECT *`.
     fn each(&self, visit: &mut dyn FnMut(&str, &Value<'_>));
@@ -20,13 +20,21 @@ pub(crate) struct TreeRecord<'a> {
 }
 
 impl Record for TreeRecord<'_> {
-    fn get(&self, path: usize) -> Value<'_> {
+    fn get(&self, path: usize) -> SelectResult<Value<'_>> {
         let steps = &self.paths[path][..];
         // A record that is no object is its own first column.
         let is_own_column = !matches!(self.root, Node::Object(_))
             && steps.first().and_then(PathStep::column_index) == Some(0);
-        let found = steps[usize::from(is_own_column)..].iter().try_fold(self.root, child);
-        found.map_or(Value::Missing, Node::value)
+        let steps = &steps[usize::from(is_own_column)..];
+        let mut node = self.root;
+        for (index, step) in steps.iter().enumerate() {
+            if *step == PathStep::Each {
+                return all_matches(node, &steps[index..]).map(Value::Matches);
+            }
+            let Some(next) = child(node, step)? else { return Ok(Value::Missing) };
+            node = next;
+        }
+        Ok(node.value())
     }
 
     fn each(&self, visit: &mut dyn FnMut(&str, &Value<'_>)) {
@@ -39,14 +47,41 @@ impl Record for TreeRecord<'_> {
     }
 }
 
-pub(crate) fn child<'a>(node: &'a Node, step: &PathStep) -> Option<&'a Node> {
-    match (node, step) {
+/// The record of a path after `FROM` that finds nothing.
+pub(crate) struct MissingRecord;
+
+impl Record for MissingRecord {
+    fn get(&self, _: usize) -> SelectResult<Value<'_>> {
+        Ok(Value::Missing)
+    }
+
+    fn each(&self, _: &mut dyn FnMut(&str, &Value<'_>)) {}
+}
+
+fn child<'a>(node: &'a Node, step: &PathStep) -> SelectResult<Option<&'a Node>> {
+    Ok(match (node, step) {
         (Node::List(items), PathStep::Index(index)) => items.get(*index),
         (Node::Object(members), _) => {
-            Some(&members[step.position(members.iter().map(|it| it.0.as_str()))?].1)
+            step.position(members.iter().map(|it| it.0.as_str()))?.map(|at| &members[at].1)
         }
         _ => None,
+    })
+}
+
+fn all_matches<'a>(start: &'a Node, steps: &[PathStep]) -> SelectResult<Vec<&'a Node>> {
+    let mut found = vec![start];
+    for step in steps {
+        for node in std::mem::take(&mut found) {
+            match (node, step) {
+                (Node::List(items), PathStep::Each) => found.extend(items),
+                (Node::Object(members), PathStep::Each) => {
+                    found.extend(members.iter().map(|it| &it.1))
+                }
+                _ => found.extend(child(node, step)?),
+            }
+        }
     }
+    Ok(found)
 }
 
 /// What an expression may read.
@@ -75,7 +110,7 @@ impl<'a> Scope<'a> {
         Ok(match expr {
             Expr::Literal(node) => node.value(),
             Expr::Missing => Value::Missing,
-            Expr::Path(index) => self.record.get(*index),
+            Expr::Path(index) => self.record.get(*index)?,
             Expr::Total(index) => self.totals[*index].value(),
             Expr::Call(function, arguments) => {
                 let argument = |at: usize| arguments.get(at).map(|it| self.value(it)).transpose();
@@ -84,7 +119,7 @@ impl<'a> Scope<'a> {
             Expr::Coalesce(items) => {
                 let mut values = items.iter().map(|item| self.value(item));
                 values
-                    .find(|value| !value.as_ref().is_ok_and(Value::is_absent))
+                    .find(|value| !value.as_ref().is_ok_and(Value::is_null))
                     .unwrap_or(Ok(Value::Null))?
             }
             Expr::Case(operand, branches, other) => {
@@ -145,6 +180,10 @@ impl<'a> Scope<'a> {
         for candidate in candidates {
             let is_found = match self.value(candidate)? {
                 Value::Nested(Node::List(items)) => {
+                    let mut answers = items.iter().map(|item| equals(&item.value()));
+                    answers.find(|answer| *answer != Ok(false)).unwrap_or(Ok(false))?
+                }
+                Value::Matches(items) => {
                     let mut answers = items.iter().map(|item| equals(&item.value()));
                     answers.find(|answer| *answer != Ok(false)).unwrap_or(Ok(false))?
                 }

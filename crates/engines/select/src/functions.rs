@@ -3,6 +3,7 @@
 use std::borrow::Cow;
 
 use crate::RECORD_MAX_BYTES;
+use crate::decimal::{DIGITS_MAX, Decimal, DecimalSize};
 use crate::error::{SelectError, SelectResult, clip};
 use crate::query::Expr;
 use crate::timestamps::{self, DatePart};
@@ -49,7 +50,11 @@ impl Function {
             _ => String::new(),
         };
         let (function, counts) = match name {
-            "cast" => (Self::Cast(type_named(&keyword())?), 1..=1),
+            "cast" => {
+                let named = type_named(&keyword())?;
+                let size = arguments.split_off(arguments.len().min(1));
+                (Self::Cast(with_size(named, &size)?), 1..=1)
+            }
             // Ceph's spelling.
             "int" | "float" => (Self::Cast(type_named(name)?), 1..=1),
             "char_length" | "character_length" => (Self::CharLength, 1..=1),
@@ -92,7 +97,7 @@ impl Function {
         let text = |text: String| Some(Value::Text(text.into()));
         let result = match self {
             Self::IsMissing => Some(Value::Bool(first == Value::Missing)),
-            Self::IsNull => Some(Value::Bool(first.is_absent() || first == Value::Field(""))),
+            Self::IsNull => Some(Value::Bool(first.is_null())),
             Self::Is(wanted) => Some(Value::Bool(first.to_bool()? == Some(wanted))),
             Self::NullIf => {
                 first.compare(&second)?.is_none_or(|order| order.is_ne()).then_some(first)
@@ -149,33 +154,85 @@ fn type_named(name: &str) -> SelectResult<ValueType> {
     Ok(match name {
         "bool" | "boolean" => ValueType::Bool,
         "int" | "integer" | "bigint" | "smallint" => ValueType::Int,
-        "float" | "real" | "double" | "decimal" | "numeric" => ValueType::Float,
+        "float" | "real" | "double" => ValueType::Float,
+        "decimal" | "numeric" => ValueType::Decimal(None),
         "string" | "varchar" | "char" | "text" => ValueType::Text,
         "timestamp" => ValueType::Time,
         _ => return Err(SelectError::unsupported(format!("S3 Select has no type {}", clip(name)))),
     })
 }
 
+/// Applies the numbers in `DECIMAL(10, 2)`. Those of other types only describe storage.
+fn with_size(named: ValueType, size: &[Expr]) -> SelectResult<ValueType> {
+    if named != ValueType::Decimal(None) || size.is_empty() {
+        return Ok(named);
+    }
+    let invalid =
+        || SelectError::arguments("DECIMAL takes a precision of 1 to 1,000, and a scale up to it");
+    let size = match size {
+        [Expr::Literal(Node::Int(precision))] => DecimalSize { precision: *precision, scale: 0 },
+        [Expr::Literal(Node::Int(precision)), Expr::Literal(Node::Int(scale))] => {
+            DecimalSize { precision: *precision, scale: *scale }
+        }
+        _ => return Err(invalid()),
+    };
+    let is_valid = (1..=DIGITS_MAX as i64).contains(&size.precision)
+        && (0..=size.precision).contains(&size.scale);
+    is_valid.then_some(ValueType::Decimal(Some(size))).ok_or_else(invalid)
+}
+
 impl Arithmetic {
-    /// Two integers give an integer.
+    /// Two integers give an integer, any float gives a float, and the rest gives a decimal.
     pub(crate) fn apply(self, a: &Value<'_>, b: &Value<'_>) -> SelectResult<Value<'static>> {
-        let (a, b) = (a.to_number()?, b.to_number()?);
-        let Some((x, y)) = a.to_float()?.zip(b.to_float()?) else { return Ok(Value::Null) };
-        if y == 0.0 && matches!(self, Self::Divide | Self::Remainder) {
+        let a = a.to_number()?;
+        let b = b.to_number()?;
+        let divides = matches!(self, Self::Divide | Self::Remainder);
+        if divides && !a.is_absent() && b.to_bool()? == Some(false) {
             return Err(SelectError::arguments("a division by zero"));
         }
-        let (exact, float): (fn(i64, i64) -> Option<i64>, _) = match self {
-            Self::Add => (i64::checked_add, x + y),
-            Self::Subtract => (i64::checked_sub, x - y),
-            Self::Multiply => (i64::checked_mul, x * y),
-            Self::Divide => (i64::checked_div, x / y),
-            Self::Remainder => (i64::checked_rem, x % y),
-        };
-        match (a, b) {
-            (Value::Int(a), Value::Int(b)) => {
-                exact(a, b).map(Value::Int).ok_or_else(SelectError::overflow)
+        let result = match (&a, &b) {
+            (Value::Int(a), Value::Int(b)) => Some(self.on_integers(*a, *b)),
+            (Value::Float(_), _) | (_, Value::Float(_)) => {
+                a.to_float()?.zip(b.to_float()?).map(|(a, b)| self.on_floats(a, b))
             }
-            _ => Ok(Value::Float(float)),
+            _ => a.to_decimal()?.zip(b.to_decimal()?).map(|(a, b)| self.on_decimals(&a, &b)),
+        };
+        result.unwrap_or(Ok(Value::Null))
+    }
+
+    fn on_integers(self, a: i64, b: i64) -> SelectResult<Value<'static>> {
+        let result = match self {
+            Self::Add => a.checked_add(b),
+            Self::Subtract => a.checked_sub(b),
+            Self::Multiply => a.checked_mul(b),
+            Self::Divide => a.checked_div(b),
+            Self::Remainder => a.checked_rem(b),
+        };
+        result.map(Value::Int).ok_or_else(SelectError::overflow)
+    }
+
+    fn on_decimals(self, a: &Decimal, b: &Decimal) -> SelectResult<Value<'static>> {
+        let result = match self {
+            Self::Add => a.plus(b),
+            Self::Subtract => a.minus(b),
+            Self::Multiply => a.times(b),
+            Self::Divide => a.quotient(b),
+            Self::Remainder => a.remainder(b),
+        };
+        result.map(Value::from)
+    }
+
+    fn on_floats(self, a: f64, b: f64) -> SelectResult<Value<'static>> {
+        let result = match self {
+            Self::Add => a + b,
+            Self::Subtract => a - b,
+            Self::Multiply => a * b,
+            Self::Divide => a / b,
+            Self::Remainder => a % b,
+        };
+        match a.is_finite() && b.is_finite() && !result.is_finite() {
+            true => Err(SelectError::overflow()),
+            false => Ok(Value::Float(result)),
         }
     }
 }

@@ -5,6 +5,8 @@
 //!
 //! Not here: the request's XML, the event stream and the object's bytes (`api-s3`).
 
+mod aggregate;
+mod decimal;
 mod error;
 mod eval;
 mod formats;
@@ -102,7 +104,7 @@ pub trait SelectSink {
 /// Runs a query, and gives the bytes that it has processed after decompression.
 ///
 /// # Errors
-/// [`SelectError`]. The sink has got the records before the fault.
+/// [`SelectError`]. The sink may have got some of the records before the fault.
 pub fn run(
     request: &SelectRequest,
     source: Arc<dyn SelectSource>,
@@ -110,10 +112,10 @@ pub fn run(
 ) -> Result<u64, SelectError> {
     let query = sql::parse(&request.expression, request.now_ms)?;
     let mut scan = scan::Scan::new(&query, &request.output, sink);
-    let read = formats::read(request, source, &mut scan);
-    let ended = read.and_then(|processed| scan.finish().map(|()| processed));
+    let processed = formats::read(request, source, &mut scan)?;
+    scan.finish()?;
     scan.flush();
-    ended
+    Ok(processed)
 }
 
 impl SelectSource for Vec<u8> {

@@ -54,14 +54,11 @@ impl<'a> RecordWriter<'a> {
         }
         Ok(())
     }
-
-    pub(crate) fn drop_open_record(&mut self) {
-        self.bytes.truncate(self.start);
-    }
 }
 
 fn write_field(out: &mut Vec<u8>, text: &str, dialect: &CsvDialect, always_quotes: bool) {
     let CsvDialect { field, row, quote, escape, .. } = dialect;
+    let Some(quote) = quote else { return out.extend_from_slice(text.as_bytes()) };
     let is_special = |c: char| c == *field || c == char::from(*quote) || c == '\n' || c == '\r';
     if !always_quotes
         && !text.contains(is_special)
@@ -91,14 +88,8 @@ pub(crate) fn write_json(out: &mut Vec<u8>, value: &Value<'_>) {
         Value::Field(_) | Value::Text(_) | Value::Time(_) => {
             serde_json::to_writer(out, &*value.to_text()).expect("a vector takes any text");
         }
-        Value::Nested(Node::List(items)) => {
-            out.push(b'[');
-            for (index, item) in items.iter().enumerate() {
-                out.extend((index > 0).then_some(b','));
-                write_json(out, &item.value());
-            }
-            out.push(b']');
-        }
+        Value::Nested(Node::List(items)) => write_list(out, items.iter()),
+        Value::Matches(items) => write_list(out, items.iter().copied()),
         Value::Nested(Node::Object(members)) => {
             out.push(b'{');
             for (index, (name, node)) in members.iter().enumerate() {
@@ -107,7 +98,20 @@ pub(crate) fn write_json(out: &mut Vec<u8>, value: &Value<'_>) {
             out.push(b'}');
         }
         Value::Float(number) if number.is_finite() => out.extend(value.to_text().as_bytes()),
-        Value::Bool(_) | Value::Int(_) => out.extend(value.to_text().as_bytes()),
-        Value::Missing | Value::Null | Value::Float(_) | Value::Nested(_) => out.extend(b"null"),
+        // JSON has no number for NaN and the infinities.
+        Value::Float(_) => write_json(out, &Value::Text(value.to_text())),
+        Value::Bool(_) | Value::Int(_) | Value::Decimal(_) => {
+            out.extend(value.to_text().as_bytes())
+        }
+        Value::Missing | Value::Null | Value::Nested(_) => out.extend(b"null"),
     }
+}
+
+fn write_list<'a>(out: &mut Vec<u8>, items: impl Iterator<Item = &'a Node>) {
+    out.push(b'[');
+    for (index, item) in items.enumerate() {
+        out.extend((index > 0).then_some(b','));
+        write_json(out, &item.value());
+    }
+    out.push(b']');
 }

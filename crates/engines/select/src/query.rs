@@ -2,6 +2,7 @@
 
 use std::cmp::Ordering;
 
+use crate::error::{SelectError, SelectResult, clip};
 use crate::functions::Function;
 use crate::value::Node;
 
@@ -80,14 +81,24 @@ impl Comparison {
 }
 
 impl PathStep {
-    /// The position among `names` that this step names. An exact match comes first.
+    /// The position among `names` that this step names. An exact match comes first; a tie is an error.
     pub(crate) fn position<'n>(
         &self,
-        mut names: impl Iterator<Item = &'n str> + Clone,
-    ) -> Option<usize> {
-        let exact = |text: &String| names.clone().position(|name| name == text);
-        let Self::Name { text, .. } = self else { return None };
-        exact(text).or_else(|| names.position(|name| self.names(name)))
+        names: impl Iterator<Item = &'n str> + Clone,
+    ) -> SelectResult<Option<usize>> {
+        let Self::Name { text, .. } = self else { return Ok(None) };
+        let has_exact = names.clone().any(|name| name == text);
+        let is_match = |name: &str| if has_exact { name == text } else { self.names(name) };
+        let mut found = names.enumerate().filter(|(_, name)| is_match(name));
+        let first = found.next();
+        if found.next().is_some() {
+            let message = format!(
+                "{:?} names several fields; write its exact case, or in CSV its position, such as _2",
+                clip(text)
+            );
+            return Err(SelectError::new("AmbiguousFieldName", message));
+        }
+        Ok(first.map(|(index, _)| index))
     }
 
     pub(crate) fn names(&self, name: &str) -> bool {

@@ -1,24 +1,23 @@
 //! Takes the records of a file: filters them, and writes or aggregates them.
 
-use std::cmp::Ordering;
-
-use crate::error::SelectResult;
-use crate::eval::{Record, Scope, TreeRecord};
-use crate::functions::Arithmetic;
+use crate::aggregate::Total;
+use crate::error::{SelectError, SelectResult};
+use crate::eval::{MissingRecord, Record, Scope, TreeRecord};
 use crate::output::RecordWriter;
-use crate::query::{Aggregate, Query};
-use crate::value::{Node, Value};
+use crate::query::Query;
+use crate::value::Node;
 use crate::{OutputFormat, SelectSink};
 
 /// The result goes to the sink in pieces of about this size.
 const PIECE_BYTES: usize = 128 << 10;
+/// Of the texts that all `MIN` and `MAX` of a query hold.
+const TOTALS_MAX_BYTES: usize = 32 << 20;
 
 pub(crate) struct Scan<'a> {
     pub(crate) query: &'a Query,
     writer: RecordWriter<'a>,
     sink: &'a mut dyn SelectSink,
-    /// For each aggregate, the number of its values and their sum or extreme.
-    totals: Vec<(i64, Node)>,
+    totals: Vec<Total>,
     matched: u64,
 }
 
@@ -28,7 +27,7 @@ impl<'a> Scan<'a> {
         format: &'a OutputFormat,
         sink: &'a mut dyn SelectSink,
     ) -> Self {
-        let totals = vec![(0, Node::Null); query.aggregates.len()];
+        let totals = query.aggregates.iter().map(|(aggregate, _)| Total::new(*aggregate)).collect();
         Self { query, writer: RecordWriter::new(format), sink, totals, matched: 0 }
     }
 
@@ -46,20 +45,18 @@ impl<'a> Scan<'a> {
         self.take(&TreeRecord { root, paths: &self.query.paths }, row)
     }
 
+    /// As on AWS, a path after `FROM` that finds nothing gives an empty record, which aggregates skip.
+    pub(crate) fn take_missing(&mut self, row: u64) -> SelectResult<()> {
+        if self.totals.is_empty() { self.take(&MissingRecord, row) } else { Ok(()) }
+    }
+
     /// Writes the record of the aggregates.
     pub(crate) fn finish(&mut self) -> SelectResult<()> {
         if self.totals.is_empty() {
             return Ok(());
         }
-        let mut totals = Vec::new();
-        for ((aggregate, _), (count, total)) in self.query.aggregates.iter().zip(&self.totals) {
-            totals.push(match (aggregate, total.value().to_float()) {
-                (Aggregate::Count, _) => Node::Int(*count),
-                (Aggregate::Avg, Ok(Some(sum))) => Node::Float(sum / *count as f64),
-                _ => total.clone(),
-            });
-        }
-        self.write(Scope { record: &TreeRecord { root: &Node::Null, paths: &[] }, totals: &totals })
+        let totals = self.totals.iter().map(Total::result).collect::<SelectResult<Vec<_>>>()?;
+        self.write(Scope { record: &MissingRecord, totals: &totals })
     }
 
     pub(crate) fn flush(&mut self) {
@@ -79,8 +76,13 @@ impl<'a> Scan<'a> {
         if self.totals.is_empty() {
             return self.write(scope);
         }
-        for ((aggregate, argument), total) in query.aggregates.iter().zip(&mut self.totals) {
-            accumulate(*aggregate, scope.value(argument)?, total)?;
+        let mut held_bytes = 0;
+        for ((_, argument), total) in query.aggregates.iter().zip(&mut self.totals) {
+            total.take(scope.value(argument)?)?;
+            held_bytes += total.held_bytes();
+            if held_bytes > TOTALS_MAX_BYTES {
+                return Err(SelectError::too_long("the record of the aggregates"));
+            }
         }
         Ok(())
     }
@@ -91,47 +93,13 @@ impl<'a> Scan<'a> {
         if columns.is_empty() {
             scope.record.each(&mut |name, value| writer.column(name, value));
         }
-        let written = columns
-            .iter()
-            .try_for_each(|(name, expr)| scope.value(expr).map(|it| writer.column(name, &it)));
-        written.and_then(|()| writer.end()).inspect_err(|_| writer.drop_open_record())?;
+        for (name, expr) in columns {
+            writer.column(name, &scope.value(expr)?);
+        }
+        writer.end()?;
         if writer.bytes.len() >= PIECE_BYTES {
             self.flush();
         }
         Ok(())
     }
-}
-
-fn accumulate(
-    aggregate: Aggregate,
-    value: Value<'_>,
-    (count, total): &mut (i64, Node),
-) -> SelectResult<()> {
-    let value = match (aggregate, &value) {
-        (_, Value::Field("")) => Value::Null,
-        (Aggregate::Count, _) => value,
-        (Aggregate::Sum | Aggregate::Avg, _) | (_, Value::Field(_)) => value.to_number()?,
-        _ => value,
-    };
-    if value.is_absent() {
-        return Ok(());
-    }
-    *count += 1;
-    match aggregate {
-        Aggregate::Count => {}
-        _ if *count == 1 => *total = value.to_node(),
-        Aggregate::Sum => *total = Arithmetic::Add.apply(&total.value(), &value)?.to_node(),
-        Aggregate::Avg => {
-            let sum = total.value().to_float()?.zip(value.to_float()?);
-            *total = sum.map_or(Node::Null, |(sum, more)| Node::Float(sum + more));
-        }
-        Aggregate::Min | Aggregate::Max => {
-            let better =
-                if aggregate == Aggregate::Min { Ordering::Less } else { Ordering::Greater };
-            if value.compare(&total.value())? == Some(better) {
-                *total = value.to_node();
-            }
-        }
-    }
-    Ok(())
 }

@@ -116,8 +116,75 @@ fn numbers_keep_their_meaning() {
         "1000"
     );
     let long = |sql| select(InputFormat::JsonLines, r#"{"id": 12345678901234567890}"#, sql, None);
-    assert_eq!(long("select _1.id from S3Object"), r#"{"id":"12345678901234567890"}"#);
-    assert!(long("select * from S3Object where id = 12345678901234567891").contains("Overflow"));
+    assert_eq!(long("select _1.id from S3Object"), r#"{"id":12345678901234567890}"#);
+    assert_eq!(long("select * from S3Object where id = 12345678901234567891"), "");
+}
+
+#[test]
+fn json_numbers_keep_every_digit() {
+    let record = r#"{"1\"2":[-3,"4.5\\",94.95886283158103,7,{"n":-123456789012345678901234567890.12345678}],"z":-0.0,"e":[5e-324,1.5e300]}"#;
+    for input in [InputFormat::JsonLines, InputFormat::JsonDocument] {
+        assert_eq!(select(input.clone(), record, "select * from S3Object", None), record);
+        let wrapped = format!("[0.5, {record}]");
+        assert_eq!(select(input.clone(), &wrapped, "select * from S3Object[*][1]", None), record);
+        assert!(
+            select(input, "1e-999999999", "select * from S3Object", None).contains("1,000 digits")
+        );
+    }
+}
+
+#[test]
+fn decimals_are_exact_and_bounded() {
+    let file = "n,p\n9223372036854775807,0.1\n9223372036854775806,0.20\n";
+    let totals = csv(file, "select sum(n), avg(n), sum(p), max(p) from S3Object");
+    assert_eq!(totals, "18446744073709551613,9223372036854775806.5,0.3,0.2");
+    let first = |columns: &str| csv(file, &format!("select {columns} from S3Object limit 1"));
+    for (columns, expected) in [
+        ("p + 0.2, cast(p as float) + 0.2, cast(p as float) = 0.1", "0.3,0.30000000000000004,true"),
+        ("cast(n as decimal) * n", "85070591730234615847396907784232501249"),
+        ("2 / 3.0, -7.5 % 2", "0.66666666666666666666666666666666666667,-1.5"),
+        ("cast(-2.345 as decimal(3, 2)), cast(2.5 as numeric(1))", "-2.35,3"),
+        ("cast('9007199254740993.9' as int), cast(-0.9 as int)", "9007199254740993,0"),
+        ("n < cast(n as float), cast(n as float)", "true,9.223372036854776e18"),
+    ] {
+        assert_eq!(first(columns), expected, "{columns}");
+    }
+    for (columns, code) in [
+        ("1e999999999 + 1", "IntegerOverflow"),
+        ("'1e-999999999' + 1", "CastFailed"),
+        ("1e900 * 1e900", "IntegerOverflow"),
+        ("1e900 + 1e-900", "IntegerOverflow"),
+        ("cast(1e308 as float) * 10", "IntegerOverflow"),
+        ("cast(9.995 as decimal(3, 2))", "CastFailed"),
+        ("cast(1 as decimal(999999999, 999999999))", "EvaluatorInvalidArguments"),
+        ("1.5 % 0.0", "EvaluatorInvalidArguments"),
+    ] {
+        assert!(first(columns).starts_with(code), "{columns}: {}", first(columns));
+    }
+}
+
+#[test]
+fn paths_find_many_values_or_none() {
+    let file = "{\"e\":[{\"k\":\"a\"},{},{\"k\":2}]}\n{\"e\":[]}\n{}";
+    for (sql, expected) in [
+        ("select s.e[*].k from S3Object s where 'a' in s.e[*].k", r#"{"k":["a",2]}"#),
+        ("select k from S3Object[*].e[*].k", r#"{"k":"a"}/{}/{"k":2}/{}/{}"#),
+        ("select k from S3Object[*].e[*].k where k is not missing", r#"{"k":"a"}/{"k":2}"#),
+        ("select count(*) from S3Object[*].e[*].k", r#"{"_1":2}"#),
+    ] {
+        assert_eq!(select(InputFormat::JsonDocument, file, sql, None), expected, "{sql}");
+    }
+}
+
+#[test]
+fn names_and_literals_are_not_guessed() {
+    let first = |columns: &str| {
+        csv("a,a,Id,ID,2010\n1,2,3,4,\n", &format!("select {columns} from S3Object"))
+    };
+    assert!(first("a").starts_with("AmbiguousFieldName"));
+    assert!(first("id").starts_with("AmbiguousFieldName"));
+    assert!(first("`2010-13-01T`").starts_with("CastFailed"));
+    assert_eq!(first("_2, ID, coalesce(`2010`, 'x'), `2010T`"), "2,4,x,2010-01-01T00:00:00Z");
 }
 
 #[test]

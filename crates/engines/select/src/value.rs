@@ -2,11 +2,10 @@
 
 use std::borrow::Cow;
 use std::cmp::Ordering;
-use std::fmt;
 
-use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use time::OffsetDateTime;
 
+use crate::decimal::{Decimal, DecimalSize};
 use crate::error::{SelectError, SelectResult, clip};
 use crate::{output, timestamps};
 
@@ -16,6 +15,7 @@ pub(crate) enum Node {
     Null,
     Bool(bool),
     Int(i64),
+    Decimal(Decimal),
     Float(f64),
     Text(String),
     Time(OffsetDateTime),
@@ -30,12 +30,15 @@ pub(crate) enum Value<'a> {
     Null,
     Bool(bool),
     Int(i64),
+    Decimal(Cow<'a, Decimal>),
     Float(f64),
     /// A field of CSV. It has no type, and takes that of the other operand.
     Field(&'a str),
     Text(Cow<'a, str>),
     Time(OffsetDateTime),
     Nested(&'a Node),
+    /// The list of all that a path with a wildcard finds.
+    Matches(Vec<&'a Node>),
 }
 
 /// The types of `CAST`.
@@ -43,15 +46,25 @@ pub(crate) enum Value<'a> {
 pub(crate) enum ValueType {
     Bool,
     Int,
+    Decimal(Option<DecimalSize>),
     Float,
     Text,
     Time,
 }
 
 impl Node {
-    /// A number beyond the integers is text, because a float would change its digits.
-    pub(crate) fn unsigned(number: u64) -> Self {
-        number.try_into().map_or_else(|_| Self::Text(number.to_string()), Self::Int)
+    /// An integer, or a decimal beyond 64 bits.
+    pub(crate) fn whole(number: i128) -> Self {
+        number.try_into().map_or_else(|_| Self::Decimal(number.into()), Self::Int)
+    }
+
+    /// The memory of its text or digits, without that of any children.
+    pub(crate) fn heap_bytes(&self) -> usize {
+        match self {
+            Self::Text(text) => text.len(),
+            Self::Decimal(number) => number.heap_bytes(),
+            _ => 0,
+        }
     }
 
     pub(crate) fn value(&self) -> Value<'_> {
@@ -59,6 +72,7 @@ impl Node {
             Self::Null => Value::Null,
             Self::Bool(flag) => Value::Bool(*flag),
             Self::Int(number) => Value::Int(*number),
+            Self::Decimal(number) => Value::Decimal(Cow::Borrowed(number)),
             Self::Float(number) => Value::Float(*number),
             Self::Text(text) => Value::Text(text.into()),
             Self::Time(time) => Value::Time(*time),
@@ -67,11 +81,22 @@ impl Node {
     }
 }
 
-/// An integer if the text is one, else a finite float.
+/// An integer if the text is one, else a decimal.
 pub(crate) fn parse_number(text: &str) -> Option<Value<'static>> {
     let text = text.trim_ascii();
-    let float = || text.parse().ok().filter(|number: &f64| number.is_finite()).map(Value::Float);
-    text.parse().ok().map(Value::Int).or_else(float)
+    text.parse().ok().map(Value::Int).or_else(|| Decimal::parse(text).map(Value::from))
+}
+
+/// Exact, although a float has fewer digits than an integer.
+fn compare_with_float(int: i64, float: f64) -> Option<Ordering> {
+    let rounded = (int as f64).partial_cmp(&float)?;
+    Some(rounded.then_with(|| i128::from(int).cmp(&(float as i128))))
+}
+
+impl From<Decimal> for Value<'_> {
+    fn from(number: Decimal) -> Self {
+        Self::Decimal(Cow::Owned(number))
+    }
 }
 
 impl<'a> Value<'a> {
@@ -79,15 +104,23 @@ impl<'a> Value<'a> {
         matches!(self, Self::Missing | Self::Null)
     }
 
-    pub(crate) fn to_node(&self) -> Node {
+    /// SQL's `IS NULL`, which also holds for an empty field of CSV.
+    pub(crate) fn is_null(&self) -> bool {
+        matches!(self, Self::Missing | Self::Null | Self::Field(""))
+    }
+
+    pub(crate) fn into_node(self) -> Node {
         match self {
             Self::Missing | Self::Null => Node::Null,
-            Self::Bool(flag) => Node::Bool(*flag),
-            Self::Int(number) => Node::Int(*number),
-            Self::Float(number) => Node::Float(*number),
-            Self::Field(_) | Self::Text(_) => Node::Text(self.to_text().into_owned()),
-            Self::Time(time) => Node::Time(*time),
-            Self::Nested(node) => (*node).clone(),
+            Self::Bool(flag) => Node::Bool(flag),
+            Self::Int(number) => Node::Int(number),
+            Self::Decimal(number) => Node::Decimal(number.into_owned()),
+            Self::Float(number) => Node::Float(number),
+            Self::Field(text) => Node::Text(text.to_owned()),
+            Self::Text(text) => Node::Text(text.into_owned()),
+            Self::Time(time) => Node::Time(time),
+            Self::Nested(node) => node.clone(),
+            Self::Matches(nodes) => Node::List(nodes.into_iter().cloned().collect()),
         }
     }
 
@@ -107,12 +140,15 @@ impl<'a> Value<'a> {
             Self::Text(text) => text.as_ref().into(),
             Self::Bool(flag) => flag.to_string().into(),
             Self::Int(number) => number.to_string().into(),
-            Self::Float(number) if *number == 0.0 || (1e-7..1e21).contains(&number.abs()) => {
+            Self::Decimal(number) => number.to_text().into(),
+            Self::Float(number) if *number == 0.0 && number.is_sign_negative() => "-0.0".into(),
+            // A larger float without an exponent would be read as an integer of another value.
+            Self::Float(number) if *number == 0.0 || (1e-7..1e16).contains(&number.abs()) => {
                 number.to_string().into()
             }
             Self::Float(number) => format!("{number:e}").into(),
             Self::Time(time) => timestamps::to_iso(*time).into(),
-            Self::Nested(_) => {
+            Self::Nested(_) | Self::Matches(_) => {
                 let mut json = Vec::new();
                 output::write_json(&mut json, self);
                 String::from_utf8_lossy(&json).into_owned().into()
@@ -120,11 +156,10 @@ impl<'a> Value<'a> {
         }
     }
 
-    /// An integer, a float or null.
-    pub(crate) fn to_number(&self) -> SelectResult<Value<'static>> {
+    /// An integer, a decimal, a float or null.
+    pub(crate) fn to_number(&self) -> SelectResult<Self> {
         match self {
-            Self::Int(number) => Ok(Value::Int(*number)),
-            Self::Float(number) => Ok(Value::Float(*number)),
+            Self::Int(_) | Self::Decimal(_) | Self::Float(_) => Ok(self.clone()),
             Self::Missing | Self::Null => Ok(Value::Null),
             _ => match self.as_str().map(|text| (parse_number(text), text)) {
                 Some((Some(number), _)) => Ok(number),
@@ -137,15 +172,38 @@ impl<'a> Value<'a> {
     pub(crate) fn to_int(&self) -> SelectResult<Option<i64>> {
         match self.to_number()? {
             Value::Int(number) => Ok(Some(number)),
+            Value::Decimal(number) => number.to_int().map(Some).ok_or_else(SelectError::overflow),
             Value::Float(number) if number.abs() < i64::MAX as f64 => Ok(Some(number as i64)),
             Value::Float(_) => Err(SelectError::overflow()),
             _ => Ok(None),
         }
     }
 
+    /// A float becomes the shortest decimal that identifies it.
+    pub(crate) fn to_decimal(&self) -> SelectResult<Option<Cow<'a, Decimal>>> {
+        Ok(match self.to_number()? {
+            Value::Int(number) => Some(Cow::Owned(Decimal::from(i128::from(number)))),
+            Value::Decimal(number) => Some(number),
+            Value::Float(_) => {
+                let number = Decimal::parse(&self.to_text());
+                Some(Cow::Owned(number.ok_or_else(|| self.is_no("decimal"))?))
+            }
+            _ => None,
+        })
+    }
+
     pub(crate) fn to_float(&self) -> SelectResult<Option<f64>> {
+        // Text need not take the slower way through a decimal.
+        let direct = self.as_str().and_then(|text| text.parse::<f64>().ok());
+        if direct.is_some_and(f64::is_finite) {
+            return Ok(direct);
+        }
         Ok(match self.to_number()? {
             Value::Int(number) => Some(number as f64),
+            Value::Decimal(number) => match number.to_float() {
+                float if float.is_finite() => Some(float),
+                _ => return Err(SelectError::overflow()),
+            },
             Value::Float(number) => Some(number),
             _ => None,
         })
@@ -156,6 +214,7 @@ impl<'a> Value<'a> {
             (Self::Bool(flag), _) => Ok(Some(*flag)),
             (Self::Missing | Self::Null, _) | (_, Some("")) => Ok(None),
             (Self::Int(_) | Self::Float(_), _) => Ok(self.to_float()?.map(|number| number != 0.0)),
+            (Self::Decimal(number), _) => Ok(Some(!number.is_zero())),
             (_, Some("true" | "1")) => Ok(Some(true)),
             (_, Some("false" | "0")) => Ok(Some(false)),
             _ => Err(self.is_no("boolean")),
@@ -177,10 +236,14 @@ impl<'a> Value<'a> {
             (_, Self::Missing | Self::Null) | (ValueType::Text, Self::Text(_)) => Some(self),
             (ValueType::Text, Self::Field(text)) => Some(Self::Text((*text).into())),
             (ValueType::Text, _) => Some(Self::Text(self.to_text().into_owned().into())),
-            (ValueType::Int | ValueType::Float, Self::Bool(flag)) => {
+            (ValueType::Int | ValueType::Decimal(_) | ValueType::Float, Self::Bool(flag)) => {
                 return Self::Int((*flag).into()).cast(to);
             }
             (ValueType::Int, _) => self.to_int()?.map(Self::Int),
+            (ValueType::Decimal(None), _) => self.to_decimal()?.map(Self::Decimal),
+            (ValueType::Decimal(Some(size)), _) => {
+                self.to_decimal()?.map(|it| it.fit(size)).transpose()?.map(Self::from)
+            }
             (ValueType::Float, _) => self.to_float()?.map(Self::Float),
             (ValueType::Bool, _) => self.to_bool()?.map(Self::Bool),
             (ValueType::Time, _) => self.to_time()?.map(Self::Time),
@@ -192,8 +255,15 @@ impl<'a> Value<'a> {
     pub(crate) fn compare(&self, other: &Value<'_>) -> SelectResult<Option<Ordering>> {
         Ok(match (self, other) {
             (Self::Int(a), Value::Int(b)) => Some(a.cmp(b)),
-            (Self::Int(_) | Self::Float(_), Value::Int(_) | Value::Float(_)) => {
-                self.to_float()?.partial_cmp(&other.to_float()?)
+            (Self::Int(_) | Self::Decimal(_), Value::Int(_) | Value::Decimal(_)) => {
+                self.to_decimal()?.zip(other.to_decimal()?).map(|(a, b)| a.compare(&b))
+            }
+            (Self::Float(a), Value::Float(b)) => a.partial_cmp(b),
+            (Self::Int(a), Value::Float(b)) => compare_with_float(*a, *b),
+            // The literal 0.1 must find the float 0.1, which is not exactly a tenth.
+            (Self::Decimal(a), Value::Float(b)) => a.to_float().partial_cmp(b),
+            (Self::Float(_), Value::Int(_) | Value::Decimal(_)) => {
+                other.compare(self)?.map(Ordering::reverse)
             }
             (Self::Field(a), Value::Field(b)) => match parse_number(a).zip(parse_number(b)) {
                 Some((a, b)) => a.compare(&b)?,
@@ -204,10 +274,19 @@ impl<'a> Value<'a> {
             }
             (Self::Bool(a), Value::Bool(b)) => Some(a.cmp(b)),
             (Self::Time(a), Value::Time(b)) => Some(a.cmp(b)),
+            (Self::Matches(a), Value::Matches(b)) => (a == b).then_some(Ordering::Equal),
+            (Self::Matches(a), Value::Nested(Node::List(b))) => {
+                a.iter().copied().eq(b).then_some(Ordering::Equal)
+            }
+            (Self::Nested(_), Value::Matches(_)) => other.compare(self)?,
             (Self::Nested(a), Value::Nested(b)) => (a == b).then_some(Ordering::Equal),
             (
                 Self::Field(_) | Self::Text(_),
-                Value::Int(_) | Value::Float(_) | Value::Bool(_) | Value::Time(_),
+                Value::Int(_)
+                | Value::Decimal(_)
+                | Value::Float(_)
+                | Value::Bool(_)
+                | Value::Time(_),
             ) => {
                 let typed = match other {
                     Value::Bool(_) => self.clone().cast(ValueType::Bool),
@@ -220,7 +299,7 @@ impl<'a> Value<'a> {
                 }
             }
             (
-                Self::Int(_) | Self::Float(_) | Self::Bool(_) | Self::Time(_),
+                Self::Int(_) | Self::Decimal(_) | Self::Float(_) | Self::Bool(_) | Self::Time(_),
                 Value::Field(_) | Value::Text(_),
             ) => other.compare(self)?.map(Ordering::reverse),
             _ => None,
@@ -229,57 +308,5 @@ impl<'a> Value<'a> {
 
     fn is_no(&self, what: &str) -> SelectError {
         SelectError::new("CastFailed", format!("{:?} is no {what}", clip(&self.to_text())))
-    }
-}
-
-impl<'de> Deserialize<'de> for Node {
-    fn deserialize<D: Deserializer<'de>>(json: D) -> Result<Self, D::Error> {
-        json.deserialize_any(NodeVisitor)
-    }
-}
-
-struct NodeVisitor;
-
-impl<'de> Visitor<'de> for NodeVisitor {
-    type Value = Node;
-
-    fn expecting(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
-        out.write_str("JSON")
-    }
-
-    fn visit_unit<E>(self) -> Result<Node, E> {
-        Ok(Node::Null)
-    }
-
-    fn visit_bool<E>(self, flag: bool) -> Result<Node, E> {
-        Ok(Node::Bool(flag))
-    }
-
-    fn visit_i64<E>(self, number: i64) -> Result<Node, E> {
-        Ok(Node::Int(number))
-    }
-
-    fn visit_u64<E>(self, number: u64) -> Result<Node, E> {
-        Ok(Node::unsigned(number))
-    }
-
-    fn visit_f64<E>(self, number: f64) -> Result<Node, E> {
-        Ok(Node::Float(number))
-    }
-
-    fn visit_str<E>(self, text: &str) -> Result<Node, E> {
-        Ok(Node::Text(text.to_owned()))
-    }
-
-    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Node, A::Error> {
-        std::iter::from_fn(|| items.next_element().transpose())
-            .collect::<Result<_, _>>()
-            .map(Node::List)
-    }
-
-    fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<Node, A::Error> {
-        std::iter::from_fn(|| members.next_entry().transpose())
-            .collect::<Result<_, _>>()
-            .map(Node::Object)
     }
 }

@@ -5,7 +5,7 @@ use std::ops::Range;
 
 use saved_files::{CsvDialect, CsvReader};
 
-use super::{from_start, from_within};
+use super::{csv_range, from_start};
 use crate::error::{SelectError, SelectResult, clip};
 use crate::eval::Record;
 use crate::query::PathStep;
@@ -21,8 +21,8 @@ struct CsvRecord {
 }
 
 impl Record for CsvRecord {
-    fn get(&self, path: usize) -> Value<'_> {
-        self.reader.field(self.columns[path]).map_or(Value::Missing, Value::Field)
+    fn get(&self, path: usize) -> SelectResult<Value<'_>> {
+        Ok(self.reader.field(self.columns[path]).map_or(Value::Missing, Value::Field))
     }
 
     fn each(&self, visit: &mut dyn FnMut(&str, &Value<'_>)) {
@@ -42,8 +42,14 @@ pub(super) fn read(
     scan: &mut Scan<'_>,
 ) -> SelectResult<u64> {
     let mut reader = CsvReader::new(from_start(source)?, dialect.clone());
-    if !reader.advance()? {
-        return Ok(reader.consumed());
+    loop {
+        if !reader.advance()? {
+            return Ok(reader.consumed());
+        }
+        // A spreadsheet may have unused rows above its header.
+        if header == CsvHeader::None || !reader.is_blank() {
+            break;
+        }
     }
     let name = |(index, field): (usize, &str)| match field.trim() {
         name if header == CsvHeader::Use && !name.is_empty() => name.to_owned(),
@@ -55,15 +61,9 @@ pub(super) fn read(
     if header == CsvHeader::None && range.contains(&record.reader.began_at()) && scan.wants_more() {
         scan.take(&record, record.reader.number())?;
     }
-    let mut offset = 0;
-    if range.start > record.reader.consumed() {
-        let input;
-        (input, offset) =
-            from_within(source, &range, dialect.row.as_ref().map_or(1, |row| row.len() as u64))?;
-        record.reader = CsvReader::new(input, dialect.clone());
-        record.reader.skip_to_next_row()?;
-    }
+    let offset = csv_range::seek(&mut record.reader, source, dialect, range.start)?;
     while scan.wants_more()
+        && offset + record.reader.consumed() < range.end
         && record.reader.advance()?
         && offset + record.reader.began_at() < range.end
     {
@@ -82,7 +82,7 @@ fn bind(
             "a column of CSV has a plain name, which differs from the alias of S3Object",
         ));
     };
-    let position = step.position(names.iter().map(String::as_str));
+    let position = step.position(names.iter().map(String::as_str))?;
     let hint = match (position.or(step.column_index()), likely_separator) {
         (Some(0), _) => return Ok(0),
         (Some(index), None) => return Ok(index),

@@ -6,8 +6,9 @@ use std::ops::Range;
 use saved_files::Allowance;
 use serde::Deserialize as _;
 use serde::de::{self, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqAccess, Visitor};
+use serde_json::value::RawValue;
 
-use super::{TextInput, from_start, from_within};
+use super::{TextInput, from_start, from_within, json_record};
 use crate::error::{SelectError, SelectResult};
 use crate::query::PathStep;
 use crate::scan::Scan;
@@ -23,9 +24,11 @@ pub(super) fn read_lines(
     range: Range<u64>,
     scan: &mut Scan<'_>,
 ) -> SelectResult<u64> {
-    let (mut input, offset) = match range.start {
-        0 => (from_start(source)?, 0),
-        _ => from_within(source, &range, 1)?,
+    // The byte before the range shows whether a line begins at its start.
+    let offset = range.start.saturating_sub(1);
+    let mut input = match range.start {
+        0 => from_start(source)?,
+        _ => from_within(source, offset)?,
     };
     if range.start > 0 {
         input.line(0, RECORD_MAX_BYTES)?;
@@ -35,8 +38,7 @@ pub(super) fn read_lines(
         walk.row += 1;
         let Some(line) = input.line(walk.row, RECORD_MAX_BYTES)? else { break };
         if !line.trim_ascii().is_empty() {
-            let mut json = serde_json::Deserializer::from_slice(line);
-            let read = walk.root().deserialize(&mut json).and_then(|()| json.end());
+            let read = walk.read_line(line);
             walk.conclude(read, |walk, error| {
                 format!("row {} is no JSON value of its own ({error}); other layouts need the type DOCUMENT", walk.row)
             })?;
@@ -85,6 +87,29 @@ impl<'s, 'a> PathWalk<'s, 'a> {
         OnPath(self, &query.from)
     }
 
+    fn read_line(&mut self, line: &[u8]) -> serde_json::Result<()> {
+        if self.scan.query.from.is_empty() {
+            return self.take(Some(&json_record::parse(line)?));
+        }
+        let mut json = serde_json::Deserializer::from_slice(line);
+        self.root().deserialize(&mut json)?;
+        json.end()
+    }
+
+    /// Takes a record, or `None` where the path finds nothing. An error stops the parser.
+    fn take<E: de::Error>(&mut self, record: Option<&Node>) -> Result<(), E> {
+        self.row += u64::from(self.counts_records);
+        let taken = match record {
+            Some(record) => self.scan.take_tree(record, self.row),
+            None => self.scan.take_missing(self.row),
+        };
+        if taken.is_err() || !self.scan.wants_more() {
+            self.outcome = Some(taken);
+            return Err(E::custom("stopped"));
+        }
+        Ok(())
+    }
+
     fn conclude(
         &mut self,
         read: serde_json::Result<()>,
@@ -105,22 +130,19 @@ impl<'de> DeserializeSeed<'de> for OnPath<'_, '_, '_> {
     fn deserialize<D: Deserializer<'de>>(self, json: D) -> Result<(), D::Error> {
         let Self(walk, []) = self else { return json.deserialize_any(self) };
         walk.left.renew(RECORD_MAX_BYTES as u64);
-        let record = Node::deserialize(json)?;
-        walk.row += u64::from(walk.counts_records);
-        let taken = walk.scan.take_tree(&record, walk.row);
-        if taken.is_err() || !walk.scan.wants_more() {
-            walk.outcome = Some(taken);
-            return Err(de::Error::custom("stopped"));
+        let text = Box::<RawValue>::deserialize(json)?;
+        match json_record::parse(text.get().as_bytes()) {
+            Ok(record) => walk.take(Some(&record)),
+            Err(error) => Err(de::Error::custom(format!("{error} of the record that ends"))),
         }
-        Ok(())
     }
 }
 
 /// A path finds no records in a scalar.
 macro_rules! skip_scalars {
     ($($method:ident($($kind:ty)?);)*) => {$(
-        fn $method<E>(self $(, _: $kind)?) -> Result<(), E> {
-            Ok(())
+        fn $method<E: de::Error>(self $(, _: $kind)?) -> Result<(), E> {
+            self.0.take(None)
         }
     )*};
 }
@@ -136,26 +158,32 @@ impl<'de> Visitor<'de> for OnPath<'_, '_, '_> {
 
     fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<(), A::Error> {
         let Self(walk, steps) = self;
+        let mut has_match = false;
         for index in 0.. {
             walk.left.renew(SKIPPED_MAX_BYTES);
-            let has_item = match [PathStep::Each, PathStep::Index(index)].contains(&steps[0]) {
+            let is_on_path = [PathStep::Each, PathStep::Index(index)].contains(&steps[0]);
+            let has_item = match is_on_path {
                 true => items.next_element_seed(OnPath(walk, &steps[1..]))?.is_some(),
                 false => items.next_element::<IgnoredAny>()?.is_some(),
             };
             if !has_item {
                 break;
             }
+            has_match |= is_on_path;
         }
-        Ok(())
+        if has_match { Ok(()) } else { walk.take(None) }
     }
 
     fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<(), A::Error> {
         let Self(walk, steps) = self;
+        let mut has_match = false;
         loop {
             walk.left.renew(SKIPPED_MAX_BYTES);
             match members.next_key::<String>()? {
-                None => return Ok(()),
+                None if has_match => return Ok(()),
+                None => return walk.take(None),
                 Some(name) if steps[0] == PathStep::Each || steps[0].names(&name) => {
+                    has_match = true;
                     members.next_value_seed(OnPath(walk, &steps[1..]))?;
                 }
                 Some(_) => drop(members.next_value::<IgnoredAny>()?),

@@ -6,7 +6,7 @@ use time::OffsetDateTime;
 use crate::error::{SelectError, SelectResult, clip};
 use crate::functions::{Arithmetic, Function};
 use crate::query::{Aggregate, Comparison, Expr, PathStep, Query};
-use crate::value::{Node, Value, parse_number};
+use crate::value::{Node, parse_number};
 
 /// The place of an expression.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -42,9 +42,7 @@ fn negated(is_negated: bool, expr: Expr) -> Expr {
 }
 
 fn number(text: &str) -> SelectResult<Expr> {
-    let is_whole = !text.contains(['.', 'e', 'E']);
-    let number = parse_number(text).filter(|number| !is_whole || matches!(number, Value::Int(_)));
-    Ok(Expr::Literal(number.ok_or_else(SelectError::overflow)?.to_node()))
+    Ok(Expr::Literal(parse_number(text).ok_or_else(SelectError::overflow)?.into_node()))
 }
 
 impl Compiler {
@@ -165,9 +163,8 @@ impl Compiler {
         }
         let mut steps = self.steps(path)?;
         // `x IN s.tags[*]` is `x IN s.tags`.
-        steps.pop_if(|last| *last == PathStep::Each);
-        if steps.contains(&PathStep::Each) {
-            return Err(SelectError::unsupported("[*] within a path belongs after FROM"));
+        if steps.iter().filter(|step| **step == PathStep::Each).count() == 1 {
+            steps.pop_if(|last| *last == PathStep::Each);
         }
         self.reads_record |= clause == Clause::Column;
         self.query.paths.push(steps);

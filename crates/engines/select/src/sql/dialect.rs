@@ -8,7 +8,9 @@ use sqlparser::ast::{Expr, Ident, Value};
 use sqlparser::dialect::Dialect;
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
-use sqlparser::tokenizer::Token;
+use sqlparser::tokenizer::{Token, Word};
+
+use crate::timestamps;
 
 type Parsed<T = Expr> = Result<T, ParserError>;
 
@@ -30,6 +32,9 @@ impl Dialect for SelectDialect {
         Some(match &parser.peek_token_ref().token {
             Token::Word(word) if [CASE, FALSE, NOT, NULL, TRUE].contains(&word.keyword) => {
                 return None;
+            }
+            Token::Word(word) if is_timestamp(word) => {
+                parse_name(parser).map(|it| call("to_timestamp", vec![text(&it.value)]))
             }
             Token::Number(..) | Token::SingleQuotedString(_) | Token::Minus | Token::Plus => {
                 return None;
@@ -65,6 +70,15 @@ impl Dialect for SelectDialect {
 
 pub(super) fn is_word(token: &Token, text: &str) -> bool {
     matches!(token, Token::Word(word) if word.quote_style.is_none() && word.value.eq_ignore_ascii_case(text))
+}
+
+/// Backticks hold a timestamp such as `2010T` or `2010-01-31`, or else a name. A mistyped timestamp is an error.
+fn is_timestamp(word: &Word) -> bool {
+    let text = &word.value;
+    let has_year = text.get(..4).and_then(timestamps::parse).is_some();
+    let has_only_marks = text.chars().all(|c| c.is_ascii_digit() || "-+:.TZ ".contains(c));
+    let is_complete = text.contains('T') || text.matches('-').count() >= 2;
+    word.quote_style == Some('`') && has_year && has_only_marks && is_complete
 }
 
 /// Reads a word, or a text in quotes.
@@ -130,8 +144,11 @@ fn parse_call(parser: &mut Parser<'_>) -> Parsed {
             parser.expect_keyword_is(Keyword::AS)?;
             arguments = vec![parse_keyword(parser)?, value];
             if parser.peek_token_ref().token == Token::LParen {
-                // A precision changes nothing.
-                parse_list(parser, &Token::RParen)?;
+                let size = parse_list(parser, &Token::RParen)?;
+                // The word in `VARCHAR(MAX)` is no column.
+                arguments.extend(
+                    size.into_iter().filter(|it| !matches!(it, Expr::CompoundIdentifier(_))),
+                );
             }
         }
         "trim" => {

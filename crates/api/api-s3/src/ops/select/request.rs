@@ -47,14 +47,17 @@ pub(super) fn read(root: &Element, size: u64, now_ms: u64) -> ApiResult<(SelectR
             "DOCUMENT" | "" => InputFormat::JsonDocument,
             _ => return Err(invalid("The Type of JSON is LINES or DOCUMENT.")),
         },
-        [None, None, Some(_)] => InputFormat::Parquet,
+        [None, None, Some(parquet)] => fields(parquet, []).map(|_| InputFormat::Parquet)?,
         _ => return Err(invalid("InputSerialization has one of CSV, JSON and Parquet.")),
     };
     let range = range.map(|range| scan_range(range, size)).transpose()?.flatten();
     if range.is_some() && (is_compressed || matches!(input, InputFormat::JsonDocument)) {
         return Err(invalid("ScanRange needs Parquet, or CSV or JSON lines without compression."));
     }
-    let wants_progress = progress.is_some_and(|it| word(it.children.first()) == "TRUE");
+    let wants_progress = match progress {
+        Some(progress) => word(fields(progress, ["Enabled"])?[0]) == "TRUE",
+        None => false,
+    };
     Ok((
         SelectRequest {
             expression: expression.text.clone(),
@@ -94,16 +97,31 @@ fn csv_input(csv: &Element) -> ApiResult<InputFormat> {
         "QuoteCharacter",
         "QuoteEscapeCharacter",
     ];
-    let [header, comments, _, marks @ ..] = fields(csv, names)?;
+    // AllowQuotedRecordDelimiter is a hint at speed: the reader always takes quoted line breaks.
+    let [header, comments, _, field, row, quote, escape] = fields(csv, names)?;
     let header = match word(header).as_str() {
         "" | "NONE" => CsvHeader::None,
         "IGNORE" => CsvHeader::Ignore,
         "USE" => CsvHeader::Use,
         _ => return Err(invalid("FileHeaderInfo is NONE, IGNORE or USE.")),
     };
-    let mut dialect = dialect(marks)?;
-    dialect.row.take_if(|row| ["\n", "\r\n"].contains(&row.as_str()));
-    Ok(InputFormat::Csv(CsvDialect { comment: ascii(comments)?, ..dialect }, header))
+    let mut dialect = dialect([field, row, quote, escape])?;
+    // As on MinIO, LF and CRLF each accept the other.
+    if dialect.row.as_deref() == Some("\r\n") {
+        dialect.row = Some("\n".to_owned());
+    }
+    // An absent mark has its default, and an empty one is turned off.
+    if quote.is_some() {
+        dialect.quote = ascii(quote)?;
+    }
+    dialect.comment = match comments {
+        Some(_) => ascii(comments)?,
+        // A row may begin with its separator or its quote.
+        None if dialect.field == '#' || dialect.quote == Some(b'#') => None,
+        None => Some(b'#'),
+    };
+    dialect.keeps_empty_rows = true;
+    Ok(InputFormat::Csv(dialect, header))
 }
 
 fn output_format(output: &Element) -> ApiResult<OutputFormat> {
@@ -133,13 +151,13 @@ fn output_format(output: &Element) -> ApiResult<OutputFormat> {
 
 fn dialect([field, row, quote, escape]: [Option<&Element>; 4]) -> ApiResult<CsvDialect> {
     let usual = CsvDialect::default();
-    let quote = ascii(quote)?.unwrap_or(usual.quote);
+    let quote = ascii(quote)?.or(usual.quote);
     let field = mark(field, 1)?.and_then(|it| it.chars().next()).unwrap_or(usual.field);
     Ok(CsvDialect {
         field,
         row: mark(row, 2)?,
         quote,
-        escape: ascii(escape)?.unwrap_or(quote),
+        escape: ascii(escape)?.or(quote).unwrap_or(usual.escape),
         ..usual
     })
 }

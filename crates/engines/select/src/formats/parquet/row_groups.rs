@@ -5,9 +5,8 @@ use std::cmp::Ordering;
 use parquet::basic::{ConvertedType, SortOrder};
 use parquet::file::metadata::{ColumnChunkMetaData, RowGroupMetaData};
 use parquet::file::statistics::Statistics;
-use parquet::record::Field;
 
-use super::parquet::{TypeHint, node_of};
+use super::leaf::LeafType;
 use crate::query::{Comparison, Expr};
 use crate::value::{Node, Value};
 
@@ -52,9 +51,11 @@ impl GroupFilter<'_> {
             return true;
         };
         let orders = [Ordering::Less, Ordering::Equal, Ordering::Greater];
-        orders
-            .into_iter()
-            .any(|order| (lowest..=highest).contains(&order) && comparison.holds(order))
+        // Bounds in the wrong order prove nothing.
+        lowest > highest
+            || orders
+                .into_iter()
+                .any(|order| (lowest..=highest).contains(&order) && comparison.holds(order))
     }
 }
 
@@ -73,13 +74,13 @@ fn constant(expr: &Expr) -> Option<Value<'_>> {
 fn bounds(chunk: &ColumnChunkMetaData) -> Option<[Node; 2]> {
     let (column, statistics) = (chunk.column_descr_ptr(), chunk.statistics()?);
     let is_signed = column.sort_order() == SortOrder::SIGNED;
-    let as_node = |field| node_of(&field, TypeHint::of(&column));
+    let leaf = LeafType::of(&column).ok()?;
     Some(match statistics {
         Statistics::Int32(it) if is_signed => {
-            [it.min_opt()?, it.max_opt()?].map(|it| as_node(Field::convert_int32(&column, *it)))
+            [leaf.int32(*it.min_opt()?).ok()?, leaf.int32(*it.max_opt()?).ok()?]
         }
         Statistics::Int64(it) if is_signed => {
-            [it.min_opt()?, it.max_opt()?].map(|it| as_node(Field::convert_int64(&column, *it)))
+            [leaf.int64(*it.min_opt()?).ok()?, leaf.int64(*it.max_opt()?).ok()?]
         }
         Statistics::ByteArray(it)
             if column.converted_type() == ConvertedType::UTF8

@@ -1,4 +1,4 @@
-//! Gives the library the bytes of a Parquet file through a few windows, and refuses pages that would take too much memory.
+//! Gives the library the bytes of a Parquet file through a few windows.
 
 use std::collections::VecDeque;
 use std::io::{self, Read};
@@ -14,8 +14,7 @@ use crate::SelectSource;
 const WINDOW_BYTES: u64 = 64 << 10;
 const WINDOWS_MAX: usize = 64;
 /// Of the footer, and of a page before and after its decompression.
-const PIECE_MAX_BYTES: u64 = 32 << 20;
-const FOOTER_TAIL_BYTES: u64 = 8;
+pub(super) const PIECE_MAX_BYTES: u64 = 32 << 20;
 
 #[derive(Clone)]
 pub(super) struct ParquetBytes {
@@ -32,7 +31,7 @@ struct Windows {
 
 pub(super) struct ParquetCursor(ParquetBytes, u64);
 
-fn too_large() -> ParquetError {
+pub(super) fn too_large() -> ParquetError {
     ParquetError::General("a page or the footer has over 32 MiB".to_owned())
 }
 
@@ -46,7 +45,7 @@ impl ParquetBytes {
     }
 
     /// At least `len` bytes from `start` on, or all up to the end of the file.
-    fn window(&self, start: u64, len: u64) -> io::Result<Bytes> {
+    pub(super) fn window(&self, start: u64, len: u64) -> io::Result<Bytes> {
         let (size, mut state) =
             (self.source.size(), self.state.lock().unwrap_or_else(PoisonError::into_inner));
         let (start, end) = (start.min(size), start.saturating_add(len).min(size));
@@ -69,13 +68,6 @@ impl ParquetBytes {
     }
 }
 
-/// The size after decompression, from a page's header in Thrift's compact form: its second integer.
-fn page_size(header: &[u8]) -> Option<u64> {
-    let [0x15, _, 0x15, size @ ..] = header else { return None };
-    let len = size.iter().take(5).position(|byte| byte & 0x80 == 0)? + 1;
-    Some(size[..len].iter().rfold(0, |zigzag, byte| zigzag << 7 | u64::from(byte & 0x7f)) / 2)
-}
-
 impl Length for ParquetBytes {
     fn len(&self) -> u64 {
         self.source.size()
@@ -85,16 +77,7 @@ impl Length for ParquetBytes {
 impl ChunkReader for ParquetBytes {
     type T = ParquetCursor;
 
-    /// The library reads the end of the file and the headers of pages this way.
     fn get_read(&self, start: u64) -> Result<ParquetCursor> {
-        if start.saturating_add(FOOTER_TAIL_BYTES) != self.len() {
-            let size = page_size(&self.window(start, 8)?);
-            if size.ok_or_else(|| ParquetError::General("a page is damaged".to_owned()))?
-                > PIECE_MAX_BYTES
-            {
-                return Err(too_large());
-            }
-        }
         Ok(ParquetCursor(self.clone(), start))
     }
 
@@ -102,11 +85,16 @@ impl ChunkReader for ParquetBytes {
         if len as u64 > PIECE_MAX_BYTES {
             return Err(too_large());
         }
-        let mut bytes = self.window(start, len as u64)?;
+        let bytes = self.window(start, len as u64)?;
         if bytes.len() < len {
             return Err(ParquetError::EOF("the file is cut off".to_owned()));
         }
-        Ok(bytes.split_to(len))
+        // A small page must not keep its whole window in memory.
+        Ok(if (len as u64) < WINDOW_BYTES {
+            Bytes::copy_from_slice(&bytes[..len])
+        } else {
+            bytes.slice(..len)
+        })
     }
 }
 

@@ -1,0 +1,132 @@
+//! Assembles the records of a row group from the entries of its columns.
+
+use parquet::file::metadata::RowGroupMetaData;
+
+use super::column::{self, Column, rows_missing};
+use super::pages::{CheckedPages, GroupMemory};
+use super::shape::{Nesting, Projection, Shape};
+use super::windows::ParquetBytes;
+use super::{GROUP_MAX_BYTES, group_too_large, unreadable};
+use crate::error::{SelectError, SelectResult};
+use crate::value::Node;
+
+/// Of a record in memory. A few bytes of a file can repeat a long value millions of times.
+const ROW_MAX_BYTES: usize = 64 << 20;
+
+pub(super) struct RowReader {
+    columns: Vec<Box<dyn Column>>,
+    row_bytes: usize,
+}
+
+fn columns_disagree() -> SelectError {
+    unreadable("its columns disagree about the nesting of a row")
+}
+
+impl RowReader {
+    pub(super) fn open(
+        bytes: &ParquetBytes,
+        group: &RowGroupMetaData,
+        projection: &Projection,
+    ) -> SelectResult<Self> {
+        let memory = GroupMemory::default();
+        let mut declared_bytes = 0;
+        let mut columns = Vec::new();
+        for leaf in &projection.leaves {
+            let chunk = group.columns().get(*leaf).ok_or_else(rows_missing)?;
+            declared_bytes += chunk.uncompressed_size().max(0) as u64;
+            if declared_bytes > GROUP_MAX_BYTES {
+                return Err(group_too_large());
+            }
+            let pages = CheckedPages::open(bytes, chunk, &memory)?;
+            columns.push(column::open(chunk.column_descr_ptr(), pages)?);
+        }
+        Ok(Self { columns, row_bytes: 0 })
+    }
+
+    pub(super) fn read(&mut self, root: &Shape) -> SelectResult<Node> {
+        self.row_bytes = 0;
+        let record = self.node(root)?;
+        for column in &mut self.columns {
+            if column.peek()?.is_some_and(|next| next.repetition != 0) {
+                return Err(columns_disagree());
+            }
+        }
+        Ok(record)
+    }
+
+    fn node(&mut self, shape: &Shape) -> SelectResult<Node> {
+        let node = match shape {
+            Shape::Leaf(index) => self.columns[*index].pop()?.ok_or_else(columns_disagree)?,
+            Shape::Optional(field) => match self.enter(field)? {
+                true => return self.node(&field.content),
+                false => Node::Null,
+            },
+            Shape::Struct(fields) => {
+                let mut members = Vec::with_capacity(fields.len());
+                for (name, field) in fields {
+                    members.push(self.member(name.clone(), field)?);
+                }
+                Node::Object(members)
+            }
+            Shape::List(field) => {
+                Node::List(self.repeat(field, |reader| reader.node(&field.content))?)
+            }
+            Shape::Map(keys, value) => Node::Object(self.repeat(keys, |reader| {
+                let name = reader.node(&keys.content)?.value().to_text().into_owned();
+                reader.member(name, value)
+            })?),
+        };
+        self.charge(size_of::<Node>() + node.heap_bytes())?;
+        Ok(node)
+    }
+
+    fn member(&mut self, name: String, shape: &Shape) -> SelectResult<(String, Node)> {
+        self.charge(size_of::<String>() + name.len())?;
+        Ok((name, self.node(shape)?))
+    }
+
+    fn repeat<T>(
+        &mut self,
+        field: &Nesting,
+        read: impl Fn(&mut Self) -> SelectResult<T>,
+    ) -> SelectResult<Vec<T>> {
+        let mut items = Vec::new();
+        let mut has_more = self.enter(field)?;
+        while has_more {
+            items.push(read(self)?);
+            let next = self.columns[field.columns.start].peek()?;
+            has_more = next.is_some_and(|it| it.repetition == field.levels.repetition);
+        }
+        Ok(items)
+    }
+
+    /// Whether the field is present. An absent one has one entry in each of its columns, which this consumes.
+    fn enter(&mut self, field: &Nesting) -> SelectResult<bool> {
+        let next = self.columns[field.columns.start].peek()?.ok_or_else(rows_missing)?;
+        if next.definition >= field.levels.definition {
+            return Ok(true);
+        }
+        for column in &mut self.columns[field.columns.clone()] {
+            loop {
+                if column.pop()?.is_some() {
+                    return Err(columns_disagree());
+                }
+                // For a null array of fixed length, DuckDB writes an entry for each item.
+                if column.peek()?.is_none_or(|it| it.repetition <= field.levels.repetition) {
+                    break;
+                }
+            }
+        }
+        Ok(false)
+    }
+
+    fn charge(&mut self, bytes: usize) -> SelectResult<()> {
+        self.row_bytes += bytes;
+        match self.row_bytes > ROW_MAX_BYTES {
+            true => {
+                Err(SelectError::new("OverMaxRecordSize", "the record needs over 64 MiB of memory"))
+            }
+            false => Ok(()),
+        }
+    }
+}
