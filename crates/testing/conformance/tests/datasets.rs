@@ -25,6 +25,12 @@ fn select_agrees_with_duckdb() {
 }
 
 #[test]
+fn select_keeps_the_values_of_every_type() {
+    soak::needs!(Python);
+    suite("datasets/select_types.py");
+}
+
+#[test]
 fn tables_are_backed_up_restored_exported_and_imported() {
     soak::needs!(Python);
     suite("tables/table_backups.py");

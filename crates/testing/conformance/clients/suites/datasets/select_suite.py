@@ -132,6 +132,20 @@ class Select(Case):
         self.assertIn("row 3", self.fault(clean.encode("latin-1")))
         self.assertIn("row 2", self.fault(b'a,b\n1,"open\n2,3\n'))
 
+    def test_the_options_of_csv_act(self) -> None:
+        for content, options, expected in [
+            (b"#a\nb\n,\n", {}, [["b"], ["", ""]]),
+            (b"#a\n", {"Comments": ""}, [["#a"]]),
+            (b"#a\n;b\n", {"Comments": ";"}, [["#a"]]),
+            (b"#a\n", {"FieldDelimiter": "#"}, [["", "a"]]),
+            (b"a\rb\nc\r\n", {"RecordDelimiter": "\n"}, [["a\rb"], ["c"]]),
+            (b'"a,b"\n', {"QuoteCharacter": ""}, [['"a', 'b"']]),
+            (b",\na,b\n1,2\n", {"FileHeaderInfo": "USE"}, [["1", "2"]]),
+        ]:
+            self.put("options", content)
+            rows = self.rows("options", "SELECT * FROM S3Object", {"CSV": options})
+            self.assertEqual([list(row.values()) for row in rows], expected, options)
+
     def test_limits_refuse(self) -> None:
         for sql in (f"SELECT {'(' * 5000}1{')' * 5000} FROM S3Object", f"SELECT {'1+' * 50_000}1 FROM S3Object"):
             self.assertRegex(self.fault(b"a\n1\n", sql), "ExpressionTooLong|deep")
@@ -153,7 +167,7 @@ class Select(Case):
             self.assertLess(stats["BytesScanned"], len(content) / 2, sql)
 
     def test_the_types_of_parquet(self) -> None:
-        row = {"u": "550e8400-e29b-41d4-a716-446655440000", "b": "fffe", "t": "01:02:03.5", "n": str(2**64 - 1)}
+        row = {"u": "550e8400-e29b-41d4-a716-446655440000", "b": "fffe", "t": "01:02:03.5", "n": 2**64 - 1}
         columns = f"'{row['u']}'::UUID u, unhex('fffe') b, '{row['t']}'::TIME t, {row['n']}::UBIGINT n"
         duckdb.sql(f"COPY (SELECT {columns}) TO 'types.parquet'")
         self.put("types", Path("types.parquet").read_bytes())
@@ -166,6 +180,9 @@ class Select(Case):
         ranges = [{"Start": start, "End": start + 4098} for start in range(0, len(content), 4099)]
         got = [row["_1"] for it in ranges for row in self.rows("ranges", "SELECT _1 FROM S3Object", {"CSV": {}}, ScanRange=it)]
         self.assertEqual(got, [str(number) for number in range(1000)])
+        self.put("ranges", gzip.compress(content))
+        with self.refused(400, "InvalidRequestParameter"):
+            self.rows("ranges", "SELECT _1 FROM S3Object", {"CSV": {}}, ScanRange=ranges[0])
 
 
 if __name__ == "__main__":
