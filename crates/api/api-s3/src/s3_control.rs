@@ -17,7 +17,9 @@ const PATH_PREFIX: &str = "/v20180820/";
 
 /// Whether a request is for S3 Control.
 pub(crate) fn is_request(parts: &Parts) -> bool {
-    parts.uri.path().starts_with(PATH_PREFIX) && parts.headers.contains_key(ACCOUNT_HEADER)
+    // Its CreateBucket names an outpost instead of an account, and must not be taken for a PutObject.
+    parts.uri.path().starts_with(PATH_PREFIX)
+        && [ACCOUNT_HEADER, "x-amz-outpost-id"].iter().any(|name| parts.headers.contains_key(*name))
 }
 
 /// The target and the operation of a request for S3 Control; `None` for a request for S3.

@@ -51,8 +51,8 @@ async fn requested_days(call: &mut Call) -> ApiResult<NonZeroU32> {
 /// Validates the whole request, of which only the days have an effect.
 fn read_days(request: &Element) -> ApiResult<NonZeroU32> {
     let is_select = |name: &str| matches!(name, "Type" | "SelectParameters" | "OutputLocation");
-    if request.children.iter().any(|child| is_select(&child.name)) {
-        return Err(ApiError::unbuilt("a restore of type SELECT"));
+    if let Some(child) = request.children.iter().find(|child| is_select(&child.name)) {
+        return Err(ApiError::unbuilt(&format!("a restore of type SELECT ({})", child.name)));
     }
     let [days, speed, job, _] =
         fields(request, ["Days", "Tier", "GlacierJobParameters", "Description"])?;

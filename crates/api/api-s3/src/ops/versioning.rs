@@ -60,7 +60,7 @@ fn is_enabled(document: &Element) -> ApiResult<bool> {
     match (status.transpose()?, mfa_delete.transpose()?) {
         (_, Some("Enabled")) => Err(ApiError::with(
             Code::NotImplemented,
-            "This server has no MFA devices, so it cannot enable MFA delete. Object lock protects versions from deletion.",
+            "This server has no MFA devices, so it cannot enable MfaDelete. Object lock protects versions from deletion.",
         )),
         (Some("Enabled"), None | Some("Disabled")) => Ok(true),
         (Some("Suspended"), None | Some("Disabled")) => Ok(false),
