@@ -36,6 +36,7 @@ mod loss_and_rot;
 mod machine_files;
 mod machines;
 mod many_machines;
+mod members;
 mod memory;
 mod metadata;
 mod migration;

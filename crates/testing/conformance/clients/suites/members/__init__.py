@@ -1,0 +1,1 @@
+"""The verdict on each request member of the models of botocore."""
