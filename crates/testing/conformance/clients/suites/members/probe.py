@@ -17,7 +17,7 @@ READS = re.compile("Get|Head|List|Describe|Query|Scan|Select|Simulate")
 # A success of these uses up its resources.
 CONSUMES = re.compile(
     r"(Remove|Untag|Abort|Complete).*|Delete(Bucket|Objects?|Table|Backup|User|Group|Role|Policy|Open.*|AccessKey|Queue)"
-    "|RestoreObject|PutResourcePolicy|Update(Table|TimeToLive|User|Group)|Create(AccessKey|LoginProfile|PolicyVersion)"
+    "|RestoreObject|PutResourcePolicy|Update(Table|TimeToLive|User|Group)|Create(AccessKey|PolicyVersion)"
 )
 # The operation that shows an effect, where that is not the Get of the same name.
 READERS = {"CreateBucket": "GetObjectLockConfiguration", "CopyObject": "GetObject", "CreateMultipartUpload": "GetObject", "UntagResource": "ListTagsOfResource"}
@@ -52,7 +52,7 @@ class Probe:
 
     def ask(self, request: dict[str, Any], *, reads_back: bool = False) -> Answer:
         members = resolved(request, self.world)
-        is_for_users = self.operation.name in ("AssumeRole", "ChangePassword")
+        is_for_users = self.operation.name == "AssumeRole"
         reply = send(self.operation, members, self.world.user_key if is_for_users else ROOT_KEY)
         text = stable_text(reply)
         assert reply.status < 500 or reply.status == 501, (self.operation.name, members, reply.body)

@@ -5,7 +5,7 @@ import hashlib
 from typing import Any
 
 from harness.common import ENDPOINT, HOST, REGION, md5
-from suites.members.world import ACCOUNT, BODY, CUSTOMER_KEY, INDEX, ITEM, LOCAL_INDEX, ON_DEMAND, PASSWORD, POLICY, SCHEMA, STREAM, TAGS, TRUST, allow
+from suites.members.world import ACCOUNT, BODY, CUSTOMER_KEY, INDEX, ITEM, LOCAL_INDEX, ON_DEMAND, POLICY, SCHEMA, STREAM, TAGS, TRUST, allow
 
 PAST = "2001-01-01T00:00:00Z"
 FUTURE = "2090-01-01T00:00:00Z"
@@ -133,8 +133,6 @@ SAMPLES: dict[str, dict[str, Any]] = {
     "dynamodbstreams": {"TableName": "$table", "*StreamArn": "$stream", "*ShardId": "$shard", "ShardIterator": "$iterator"},
     "iam": {
         "{CreateUser.User,CreateGroup.Group,CreateRole.Role,CreatePolicy.Policy,NewUser,NewGroup}Name": "$new",
-        "UpdateLoginProfile.UserName": "$user_with_password",
-        "CreateLoginProfile": {"UserName": SAMPLE, "Password": SAMPLE},
         "*AccessKey": {"UserName": SAMPLE},
         "UserName": "$user",
         "GroupName": "$group",
@@ -149,10 +147,8 @@ SAMPLES: dict[str, dict[str, Any]] = {
         "*PolicyInputList": [POLICY],
         "PolicySourceArn": f"arn:aws:iam::{ACCOUNT}:user/$user",
         "ResourceArns": ["*"],
-        "OldPassword": "$password",
         "{ListAttached*,ListEntitiesForPolicy}.PathPrefix": "$attached_path",
         "ActionNames": ["s3:GetObject"],
-        "{,New}Password": PASSWORD,
         "{Path,NewPath,PathPrefix}": "/",
         "VersionId": "v1",
     },
@@ -188,7 +184,7 @@ SIBLINGS: dict[str, dict[str, dict[str, Any]]] = {
         "Grantee.{URI,EmailAddress}": {"ID": None},
         "{Date,Years,ExpiredObjectDeleteMarker}": {"Days": None},
         "PutObject.IfMatch": {"Key": "$key_with_checksum", "IfMatch": md5(b"")},
-        "GetObjectAttributes.*Part*": {"ObjectAttributes": ["ObjectParts"]},
+        "GetObjectAttributes.*Part*": {"Key": "$key_with_parts", "ObjectAttributes": ["ObjectParts"]},
         "UploadPart.Body": {"ContentMD5": base64.b64encode(hashlib.md5(BODY).digest()).decode()},
         "{Get,Head}Object.ChecksumMode": {"Key": "$key_with_checksum"},
         "HeadObject.SSECustomer*": {"Key": "$encrypted_key"},

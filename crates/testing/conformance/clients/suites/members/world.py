@@ -10,13 +10,12 @@ from functools import cached_property
 from typing import Any
 
 from botocore.credentials import Credentials
-from harness.common import ENDPOINT, HOST, REGION, unique
+from harness.common import ENDPOINT, HOST, REGION, md5, unique
 from harness.feeds import Site, wait_for
 from suites.access.sts import Provider
 from suites.members.wire import call
 
 ACCOUNT = call("sts", "GetCallerIdentity")["Account"]
-PASSWORD = "the password of a test"
 TAGS = [{"Key": "sample", "Value": "sample"}, {"Key": "second", "Value": "sample"}]
 KEYS = [{"AttributeName": "k", "KeyType": "HASH"}, {"AttributeName": "s", "KeyType": "RANGE"}]
 INDEX = {"IndexName": "global", "KeySchema": KEYS, "Projection": {"ProjectionType": "INCLUDE", "NonKeyAttributes": ["a"]}}
@@ -123,12 +122,21 @@ class World:
         target = {"S3BucketDestination": {"Bucket": self.inventory_target, "Format": "CSV"}}
         return self.configure("Inventory", Destination=target, IsEnabled=False, IncludedObjectVersions="All", Schedule={"Frequency": "Daily"})
 
-    @cached_property
-    def upload(self) -> str:
-        place = {"Bucket": self.bucket, "Key": "sample"}
+    def begin_upload(self, key: str) -> str:
+        place = {"Bucket": self.bucket, "Key": key}
         upload = call("s3", "CreateMultipartUpload", **place)["UploadId"]
         call("s3", "UploadPart", **place, UploadId=upload, PartNumber=1, Body=BODY)
         return upload
+
+    @cached_property
+    def upload(self) -> str:
+        return self.begin_upload("sample")
+
+    @cached_property
+    def key_with_parts(self) -> str:
+        parts = {"Parts": [{"PartNumber": 1, "ETag": md5(BODY)}]}
+        call("s3", "CompleteMultipartUpload", Bucket=self.bucket, Key="parts", UploadId=self.begin_upload("parts"), MultipartUpload=parts)
+        return "parts"
 
     @cached_property
     def inventory_target(self) -> str:
@@ -202,16 +210,6 @@ class World:
     @cached_property
     def user(self) -> str:
         return call("iam", "CreateUser", UserName=self.new, Tags=TAGS)["User"]["UserName"]
-
-    @cached_property
-    def user_with_password(self) -> str:
-        call("iam", "CreateLoginProfile", UserName=self.user, Password=PASSWORD)
-        return self.user
-
-    @property
-    def password(self) -> str:
-        assert self.user_with_password
-        return PASSWORD
 
     @cached_property
     def user_key(self) -> Credentials:
