@@ -1,6 +1,7 @@
 //! From method, target and query to an operation. Pure. A sub-resource in a place where S3 has none is
 //! refused: a request is never taken for another one because a part of it was not understood.
 
+use front::signature::VendorHeader;
 use http::{HeaderMap, Method};
 
 use crate::address::Target;
@@ -74,8 +75,20 @@ pub(crate) fn route(
         ));
     }
     parameters::check(method, operation, query, is_replica)?;
+    if operation == Operation::PostObject {
+        check_headers_of_form(headers)?;
+    }
     not_implemented::check_headers(operation, headers)?;
     Ok(operation)
+}
+
+/// The signature of a form covers no header, so a vendor's header gets the answer that it gets on a link.
+fn check_headers_of_form(headers: &HeaderMap) -> ApiResult<()> {
+    let Some(header) = headers.keys().find_map(|name| VendorHeader::find(name.as_str())) else {
+        return Ok(());
+    };
+    let message = "A form cannot sign this header. Send the form without it.";
+    Err(ApiError::with(Code::AccessDenied, message).detail("HeadersNotSigned", header.name()))
 }
 
 /// Other stores spell some operations as one of S3 with a header.
