@@ -32,7 +32,7 @@ pub(super) fn read(bytes: &ParquetBytes) -> SelectResult<ParquetMetaData> {
     let start = tail_at.checked_sub(len.into()).ok_or_else(damaged)?;
     let footer = bytes.get_bytes(start, len as usize)?;
     let mut check = SchemaCheck::default();
-    thrift::walk(&footer, &mut |path, value| match path {
+    thrift::walk(&footer, &mut |path, value, _| match path {
         [SCHEMA] if value != ThriftValue::List => Err(damaged()),
         [SCHEMA, ITEM, field @ ..] => check.visit(field, value),
         _ => Ok(()),
@@ -40,7 +40,36 @@ pub(super) fn read(bytes: &ParquetBytes) -> SelectResult<ParquetMetaData> {
     // This call finds the schema as the check did. The second then skips any other.
     let schema = ParquetMetaDataReader::decode_schema(&footer)?;
     let options = ParquetMetaDataOptions::new().with_schema(schema);
-    Ok(ParquetMetaDataReader::decode_metadata_with_options(&footer, Some(&options))?)
+    let needed = without_chunk_extras(&footer)?;
+    Ok(ParquetMetaDataReader::decode_metadata_with_options(&needed, Some(&options))?)
+}
+
+/// Drops the fields behind the statistics of each column chunk, which no query needs. Dremio has put its own there,
+/// under an id that the format later gave another type, and the library fails on them.
+fn without_chunk_extras(footer: &[u8]) -> SelectResult<Vec<u8>> {
+    const ROW_GROUPS: i16 = 4;
+    const CHUNKS: i16 = 1;
+    const METADATA: i16 = 3;
+    const STATISTICS: i16 = 12;
+    let mut kept = Vec::with_capacity(footer.len());
+    let mut start = 0;
+    let mut needed_end = None;
+    thrift::walk(footer, &mut |path, value, rest_len| {
+        let end = footer.len() - rest_len;
+        match path {
+            [ROW_GROUPS, ITEM, CHUNKS, ITEM, METADATA, 1..=STATISTICS] => needed_end = Some(end),
+            [ROW_GROUPS, ITEM, CHUNKS, ITEM, METADATA] if value == ThriftValue::Struct => {
+                let cut: usize = needed_end.take().ok_or_else(damaged)?;
+                kept.extend_from_slice(&footer[start..cut]);
+                // The byte that ends the structure stays.
+                start = end - 1;
+            }
+            _ => {}
+        }
+        Ok(())
+    })?;
+    kept.extend_from_slice(&footer[start..]);
+    Ok(kept)
 }
 
 /// Follows the elements of a schema, which come depth first.

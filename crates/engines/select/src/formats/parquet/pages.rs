@@ -197,7 +197,7 @@ impl PageHeader {
     fn read(bytes: &ParquetBytes, offset: u64) -> SelectResult<Self> {
         for len in HEADER_BYTES {
             let mut header = Self::default();
-            let walked = thrift::walk(&bytes.window(offset, len)?, &mut |path, value| {
+            let walked = thrift::walk(&bytes.window(offset, len)?, &mut |path, value, _| {
                 header.visit(path, value)
             });
             if let Ok(len) = walked {

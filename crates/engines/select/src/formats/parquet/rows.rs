@@ -40,18 +40,25 @@ impl RowReader {
             let pages = CheckedPages::open(bytes, chunk, &memory)?;
             columns.push(column::open(chunk.column_descr_ptr(), pages)?);
         }
-        Ok(Self { columns, row_bytes: 0 })
+        let mut reader = Self { columns, row_bytes: 0 };
+        reader.check_row_boundary()?;
+        Ok(reader)
     }
 
     pub(super) fn read(&mut self, root: &Shape) -> SelectResult<Node> {
         self.row_bytes = 0;
         let record = self.node(root)?;
+        self.check_row_boundary()?;
+        Ok(record)
+    }
+
+    fn check_row_boundary(&mut self) -> SelectResult<()> {
         for column in &mut self.columns {
             if column.peek()?.is_some_and(|next| next.repetition != 0) {
                 return Err(columns_disagree());
             }
         }
-        Ok(record)
+        Ok(())
     }
 
     fn node(&mut self, shape: &Shape) -> SelectResult<Node> {

@@ -90,6 +90,27 @@ fn a_dictionary_at_offset_zero_is_absent() {
 }
 
 #[test]
+fn a_foreign_field_of_a_chunk_is_skipped() {
+    let file = lists(&["x".to_owned()], 1, without_dictionary());
+    let mut file = with_chunk(file, |chunk| {
+        chunk.set_bloom_filter_offset(Some(1)).set_bloom_filter_length(Some(1 << 20))
+    });
+    // The length of the Bloom filter becomes a list of one structure.
+    let at = file.windows(5).rposition(|it| it == [0x15, 0x80, 0x80, 0x80, 1]).unwrap();
+    file[at..at + 5].copy_from_slice(&[0x19, 0x1c, 0x15, 0, 0]);
+    assert_eq!(all_of(&file), "{\"a\":[\"x\"]}\n");
+}
+
+#[test]
+fn a_column_cannot_begin_within_a_row() {
+    let header = [0x15, 0, 0x15, 34, 0x15, 34, 0x2c, 0x15, 2, 0x15, 0, 0x15, 6, 0x15, 6, 0, 0];
+    // One entry, whose two levels are 1.
+    let content = [2, 0, 0, 0, 2, 1, 2, 0, 0, 0, 2, 1, 1, 0, 0, 0, b'x'];
+    let error = all_of(&with_page(&header, &content));
+    assert!(error.contains("nesting of a row"), "{error}");
+}
+
+#[test]
 fn a_deep_schema_is_refused_before_the_library_recurses() {
     // A list of 2^19 required groups, each with one child.
     let mut file = vec![0x29, 0xfc, 0x80, 0x80, 0x20];

@@ -23,8 +23,9 @@ pub(super) enum ThriftValue {
     Struct,
 }
 
-/// Takes the field ids that lead to a value, and the value. A list or a structure comes after its parts.
-type Visit<'v> = dyn FnMut(&[i16], ThriftValue) -> SelectResult<()> + 'v;
+/// Takes the field ids that lead to a value, the value, and the number of bytes behind it. A list or a structure comes
+/// after its parts.
+type Visit<'v> = dyn FnMut(&[i16], ThriftValue, usize) -> SelectResult<()> + 'v;
 
 /// The unread bytes.
 pub(super) struct ByteCursor<'a>(pub(super) &'a [u8]);
@@ -136,7 +137,7 @@ impl<'a> ByteCursor<'a> {
             12 => self.fields(path, visit).map(|()| ThriftValue::Struct)?,
             _ => return Err(damaged()),
         };
-        visit(path, value)?;
+        visit(path, value, self.0.len())?;
         path.pop();
         Ok(())
     }
