@@ -224,7 +224,7 @@ impl Engine {
         &self,
         proof: Authorized<GetBucketObjectLockConfiguration>,
     ) -> Result<Option<DefaultRetention>, Failure> {
-        let bucket = self.read_bucket(Home::of(proof.into_resource().id)).await?;
+        let bucket = self.read_bucket_even_if_filling(Home::of(proof.into_resource().id)).await?;
         bucket.require_lock().map(|()| bucket.flags.default_retention)
     }
 

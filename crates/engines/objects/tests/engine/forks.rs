@@ -115,6 +115,10 @@ async fn half_a_fork_stays_closed_until_it_is_deleted() {
         assert!(finish(world, fork).await.expect("emptied"));
         assert_eq!(stored_objects(world, "fork").await, 0);
         assert!(list(world, "fork").await.is_err());
+        // The console reads the settings for the page that deletes a bucket.
+        engine.get_versioning(world.on_bucket("fork").await).await.expect("a setting");
+        let lock = engine.lock_configuration(world.on_bucket("fork").await).await;
+        assert!(matches!(lock, Err(Failure::Lock(LockError::NotEnabled))));
         let cause = engine.fork_failure(fork).await.expect("read").expect("a cause");
         assert!(cause.contains(":root may no longer"), "{cause}");
         engine.delete_bucket(world.on_bucket("fork").await).await.expect("deleted");
