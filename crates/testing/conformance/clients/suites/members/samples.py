@@ -103,6 +103,7 @@ SAMPLES: dict[str, dict[str, Any]] = {
         "S3Bucket": "$bucket",
         "S3BucketOwner": ACCOUNT,
         "InputFormat": "CSV",
+        "HeaderList": ["k", "s"],
         "{ClientToken,ClientRequestToken}": "$new",
         "{ExportTime,RestoreDateTime}": "$restorable_time",
         "ExpectedRevisionId": "NO_POLICY",
