@@ -180,7 +180,7 @@ def sign_in(user: User) -> dict[str, str]:
 
 
 def as_response(page: Page) -> Response:
-    if page.headers.get("location", "").startswith("/sign-in"):
+    if urllib.parse.urljoin(page.url, page.headers.get("location", "")).startswith(f"{CONSOLE}/sign-in"):
         return Response(401, {}, page.body)
     if page.body.startswith(b"PK"):
         archive = zipfile.ZipFile(io.BytesIO(page.body))
