@@ -10,8 +10,8 @@ from suites.members.build import resolved
 from suites.members.wire import ROOT_KEY, Reply, call, parse, send
 from suites.members.world import World
 
-# Ids, unique names, tokens and times.
-VOLATILE = re.compile(r"(?=[\w+/=-]{0,40}\d)[\w+/=-]{15,}|\d{4}-\d\d-\d\dT[\d:.]+|\d\d:\d\d:\d\d|\d{10}\.?\d*")
+# Sessions and their sizes, ids, unique names, tokens and times.
+VOLATILE = re.compile(r"<Credentials>.*</Credentials>|<PackedPolicySize>\d+|\b[A-Z]{16,}\b|(?=[\w+/=-]{0,40}\d)[\w+/=-]{15,}|\d{4}-\d\d-\d\dT[\d:.]+|\d\d:\d\d:\d\d|\d{10}\.?\d*")
 VOLATILE_HEADERS = re.compile("date|last-modified|content-length|connection|server-timing|x-amz-crc32|.*(-id|-id-2|requestid)")
 READS = re.compile("Get|Head|List|Describe|Query|Scan|Select|Simulate")
 # A success of these uses up its resources.
