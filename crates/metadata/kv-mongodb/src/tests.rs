@@ -13,6 +13,8 @@ use super::*;
 use crate::wire::{Statement, Until};
 
 const SESSION: SessionId = SessionId::new(7);
+/// The largest batch and its log must fit into the part of the cache that MongoDB gives a transaction.
+const CACHE_MEGABYTES: u32 = 1024;
 /// Outlasts an election on a busy machine.
 const PATIENT: MongoOptions =
     MongoOptions { deadline: Duration::from_secs(90), log_bytes: 4 << 20, spreads: false };
@@ -80,6 +82,7 @@ async fn eventually(what: &str, mut is_so: impl AsyncFnMut() -> bool) {
 async fn conforms_and_is_linearizable_through_two_routers_while_ranges_move_and_primaries_die() {
     soak::needs!(Program("mongos"));
     let mut cluster = MongoCluster::start(&[3, 1], 2);
+    cluster.set_cache(CACHE_MEGABYTES);
     let urls = [0, 1].map(|router| cluster.url_of(router, "suite"));
     open(&urls[0], PATIENT).await;
     cluster.admin(doc! { "balancerStop": 1 }).expect("the balancer stops");
@@ -87,6 +90,7 @@ async fn conforms_and_is_linearizable_through_two_routers_while_ranges_move_and_
     let harm = |cluster: &mut MongoCluster, round: usize| {
         cluster.move_range("suite.records", "q", round % 2);
         cluster.kill_primary(0);
+        cluster.set_cache(CACHE_MEGABYTES);
     };
     let (opened, is_done) = (AtomicUsize::new(0), AtomicBool::new(false));
     let runtime = tokio::runtime::Handle::current();

@@ -180,9 +180,13 @@ fn each_restore_through_two_machines_with_skewed_clocks_is_a_prefix_of_the_histo
         .env("LD_PRELOAD", &build_wrong_clock(&scratch))
         .env("UC_CLOCK_AHEAD_S", AHEAD_S);
     let ahead = on(&second, &url);
-    Client::script("tables/restore_prefixes.py", &punctual, &scratch)
-        .arg(soak::size(6, 200))
-        .arg(soak::size(1, soak::seed()))
-        .args(&[ahead.tables(), AHEAD_S])
-        .succeed();
+    // Several histories, so that each client ends within its time limit.
+    let seed: u64 = soak::size(1, soak::seed());
+    for history in 0..soak::size(1, 8) {
+        Client::script("tables/restore_prefixes.py", &punctual, &scratch)
+            .arg(soak::size(6, 25))
+            .arg(seed.wrapping_add(history))
+            .args(&[ahead.tables(), AHEAD_S])
+            .succeed();
+    }
 }

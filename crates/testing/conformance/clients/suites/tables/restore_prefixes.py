@@ -22,7 +22,8 @@ MACHINES = [
 ]
 AHEAD_MS = 1000 * int(sys.argv[4])
 DB = MACHINES[0]
-RESTORES_AT_ONCE = 20
+SOURCE = f"source{sys.argv[2]}"
+RESTORES_AT_ONCE = 3
 
 
 @dataclass
@@ -41,7 +42,7 @@ def now_ms() -> int:
 def write(history: list[Write], machine: int, keys: list[str]) -> None:
     number = len(history)
     puts = [
-        {"TableName": "source", "Item": {"id": {"S": key}, "n": {"N": str(number)}}}
+        {"TableName": SOURCE, "Item": {"id": {"S": key}, "n": {"N": str(number)}}}
         for key in keys
     ]
     began_ms = now_ms()
@@ -70,7 +71,7 @@ def restore(table: str, instant_ms: int) -> None:
     event = "before-call.dynamodb.RestoreTableToPointInTime"
     DB.meta.events.register(event, keep_milliseconds)
     DB.restore_table_to_point_in_time(
-        SourceTableName="source", TargetTableName=table, RestoreDateTime=1
+        SourceTableName=SOURCE, TargetTableName=table, RestoreDateTime=1
     )
     DB.meta.events.unregister(event, keep_milliseconds)
 
@@ -100,13 +101,13 @@ def check(table: str, instant_ms: int, history: list[Write]) -> None:
 
 def main() -> None:
     DB.create_table(
-        TableName="source",
+        TableName=SOURCE,
         KeySchema=[{"AttributeName": "id", "KeyType": "HASH"}],
         AttributeDefinitions=[{"AttributeName": "id", "AttributeType": "S"}],
         BillingMode="PAY_PER_REQUEST",
     )
     DB.update_continuous_backups(
-        TableName="source",
+        TableName=SOURCE,
         PointInTimeRecoverySpecification={"PointInTimeRecoveryEnabled": True},
     )
     history = [Write(0, 0, {})]
@@ -121,7 +122,9 @@ def main() -> None:
         instants.append(history[-1].ended_ms)
         write(history, other, [second, third])
     wait_for(lambda: now_ms() > max(instants), "the last instant")
-    targets = [(f"past{turn}", instant_ms) for turn, instant_ms in enumerate(instants)]
+    targets = [
+        (f"{SOURCE}-{turn}", instant_ms) for turn, instant_ms in enumerate(instants)
+    ]
     for start in range(0, RESTORES, RESTORES_AT_ONCE):
         group = targets[start : start + RESTORES_AT_ONCE]
         for table, instant_ms in group:
