@@ -10,7 +10,7 @@ use objects::*;
 use serde_json::json;
 use tenancy::metering::{Growth, GrowthLimit, QuotaExceeded, QuotaLimit};
 use tenancy::{RequestContext, Requester};
-use types::{AccountId, BucketId, BucketName};
+use types::{AccountId, BucketId, BucketName, UnixMillis};
 
 use crate::support::*;
 use crate::usage::first;
@@ -45,6 +45,11 @@ impl GrowthLimit for Room {
 async fn with_snapshot(small: usize) -> World {
     let world = World::new().await;
     world.use_format_3().await;
+    // The gate refuses an author whose tenant has no record.
+    let batch = world.engine.next_batch_id();
+    tenancy::account::ensure(&*world.kv, batch, world.principal.account, UnixMillis(0))
+        .await
+        .expect("a tenant");
     let id = world.on_bucket::<tenancy::action::ListBucket>("first").await.resource().id;
     let mut cursor = Some(Vec::new());
     while let Some(from) = cursor {
