@@ -48,8 +48,8 @@ use shards::Places;
 use shared::{LANES, Shared};
 use wire::View;
 
-/// What may wait in one lane.
-const QUEUE: Bounds = Bounds { requests: 4096, bytes: 32 << 20 };
+/// What may wait in one lane. The largest batch and its repetition must leave room for others.
+const QUEUE: Bounds = Bounds { requests: 4096, bytes: 3 * types::limits::KV_BATCH_MAX_BYTES };
 /// MongoDB keeps its history for this long by default.
 const SNAPSHOT_LIFE: Duration = Duration::from_secs(300);
 
