@@ -180,7 +180,8 @@ async fn a_drive_that_drains_is_emptied_and_can_be_taken_away() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn a_restart_goes_on_where_it_was() {
-    const COUNT: u64 = 300;
+    // About eight in nine blobs move, by their random ids. That must be well over the 256 of one step.
+    const COUNT: u64 = 450;
     let mut world = World::sized(8, |kv| kv).await;
     fill(&world, COUNT).await;
     let all: u64 = load(&world).await.values().sum();
