@@ -13,6 +13,7 @@ use x509_parser::certificate::X509Certificate;
 use x509_parser::x509::X509Version;
 
 use crate::TrustedRoots;
+use crate::trust::is_authority;
 
 /// Whether a certificate must name the host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -76,6 +77,7 @@ impl PrivateRoots {
         let content: &[u8] = own.tbs_certificate.as_ref();
         let is_issued = self.roots.listed.iter().filter_map(|der| parse(der)).any(|issuer| {
             issuer.subject().as_raw() == own.issuer().as_raw()
+                && is_authority(&issuer)
                 && has_signed(
                     &issuer,
                     content,
@@ -190,6 +192,26 @@ mod tests {
         let mut params = CertificateParams::new(names).unwrap();
         params.distinguished_name.push(DnType::CommonName, subject);
         params
+    }
+
+    #[test]
+    fn only_an_authority_issues_version_1() {
+        let der = CertificateDer::from_pem_slice(ITS_AUTHORITY.as_bytes()).unwrap();
+        let original = parse(&der).unwrap();
+        let its_key = rcgen::SubjectPublicKeyInfo::from_der(original.public_key().raw).unwrap();
+        let root = Issuer::new(params("root", vec![]), KeyPair::generate().unwrap());
+        let serves_as = |is_ca| {
+            let mut twin = params("authority", vec![]);
+            twin.is_ca = is_ca;
+            let listed = twin.signed_by(&its_key, &root).unwrap().pem();
+            accepts(&listed, VERSION_1, "localhost", Required, 2030)
+        };
+        assert!(serves_as(IsCa::Ca(BasicConstraints::Unconstrained)));
+        assert!(!serves_as(IsCa::ExplicitNoCa));
+        assert!(!serves_as(IsCa::NoCa));
+        assert!(!is_authority(
+            &parse(&CertificateDer::from_pem_slice(VERSION_1.as_bytes()).unwrap()).unwrap()
+        ));
     }
 
     #[test]

@@ -19,6 +19,8 @@ use rustls::server::ParsedCertificate;
 use rustls::{
     CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme,
 };
+use x509_parser::certificate::X509Certificate;
+use x509_parser::x509::X509Version;
 
 use crate::saved::strict_pem;
 use crate::wire::{TlsClient, read_file};
@@ -54,8 +56,7 @@ impl TrustedRoots {
         let _ = SYSTEM_BUNDLES.iter().any(|path| roots.add_file(disk, Path::new(path)).is_ok());
         let mut found = off_the_runtime(rustls_native_certs::load_native_certs).certs;
         found.retain(|certificate| !roots.listed.contains(certificate));
-        roots.authorities.add_parsable_certificates(found.clone());
-        roots.listed.extend(found);
+        roots.add(found);
         roots
     }
 
@@ -77,7 +78,7 @@ impl TrustedRoots {
             Some(path) => roots.add_file(disk, path)?,
             None => roots = Self::system(disk),
         }
-        if roots.authorities.is_empty() {
+        if roots.listed.is_empty() {
             return Err(io::Error::other(
                 "the system has no CA certificates; install ca-certificates",
             ));
@@ -100,13 +101,26 @@ impl TrustedRoots {
     pub fn add_pem(&mut self, pem: &[u8]) -> io::Result<()> {
         let pem = strict_pem(pem);
         let found: Vec<_> = CertificateDer::pem_slice_iter(&pem).map_while(Result::ok).collect();
-        if self.authorities.add_parsable_certificates(found.clone()).0 == 0 {
+        if self.add(found) == 0 {
             return Err(io::Error::other(
                 "it holds no PEM certificate; convert a binary one with `openssl x509 -inform der`",
             ));
         }
-        self.listed.extend(found);
         Ok(())
+    }
+
+    /// Returns the number of readable certificates.
+    fn add(&mut self, certificates: Vec<CertificateDer<'static>>) -> usize {
+        let before = self.listed.len();
+        for der in certificates {
+            let Ok((_, parsed)) = x509_parser::parse_x509_certificate(&der) else { continue };
+            // The library lets every root issue, so one server's key could vouch for any host.
+            if is_authority(&parsed) {
+                self.authorities.add_parsable_certificates([der.clone()]);
+            }
+            self.listed.push(der);
+        }
+        self.listed.len() - before
     }
 
     /// A client that verifies servers against these certificates.
@@ -118,6 +132,21 @@ impl TrustedRoots {
         let builder = builder.with_safe_default_protocol_versions().map_err(io::Error::other)?;
         let builder = builder.dangerous().with_custom_certificate_verifier(Arc::new(self));
         Ok(builder.with_no_client_auth().into())
+    }
+}
+
+/// Whether a listed certificate may issue others, by the rules of OpenSSL.
+pub(crate) fn is_authority(certificate: &X509Certificate<'_>) -> bool {
+    if certificate.version() == X509Version::V1 {
+        // It has no extensions that could say so.
+        return certificate.subject().as_raw() == certificate.issuer().as_raw();
+    }
+    let Ok(usage) = certificate.key_usage() else { return false };
+    let may_sign = usage.map(|it| it.value.key_cert_sign());
+    match certificate.basic_constraints() {
+        Ok(Some(constraints)) => constraints.value.ca && may_sign != Some(false),
+        Ok(None) => may_sign == Some(true),
+        Err(_) => false,
     }
 }
 
@@ -227,6 +256,26 @@ mod tests {
         assert!(!accepts(&bare, &named, "a.test", 2020));
         for (name, year) in [("subject.test", 2020), ("a.test", 1971), ("a.test", 2031)] {
             assert!(!accepts(&named, &named, name, year), "{name} in {year}");
+        }
+    }
+
+    #[test]
+    fn a_listed_certificate_of_a_server_vouches_only_for_itself() {
+        let key = KeyPair::generate().unwrap();
+        let only_handshakes = vec![rcgen::KeyUsagePurpose::DigitalSignature];
+        for (is_ca, key_usages) in [
+            (IsCa::NoCa, vec![]),
+            (IsCa::ExplicitNoCa, vec![]),
+            (IsCa::Ca(BasicConstraints::Unconstrained), only_handshakes),
+        ] {
+            let mut params = of_openssl(vec!["a.test".to_owned()]);
+            params.is_ca = is_ca;
+            params.key_usages = key_usages;
+            let listed = params.self_signed(&key).unwrap();
+            let issued = CertificateParams::new(["b.test".to_owned()]).unwrap();
+            let issued = issued.signed_by(&key, &Issuer::from_params(&params, &key)).unwrap();
+            assert!(accepts(&listed, &listed, "a.test", 2020));
+            assert!(!accepts(&listed, &issued, "b.test", 2020), "{:?}", params.is_ca);
         }
     }
 
