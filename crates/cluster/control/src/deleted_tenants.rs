@@ -85,6 +85,7 @@ impl TenantSweeper {
         let mut removals = events::leftover_events(&*self.kv, is_deleted).await?;
         removals.extend(inventory::leftovers(&*self.kv, is_deleted).await?);
         removals.extend(access_patterns::leftovers(&*self.kv, is_deleted).await?);
+        removals.extend(jobs::leftovers(&*self.kv, is_deleted).await?);
         self.commit(removals).await
     }
 

@@ -1,5 +1,6 @@
 //! Operations on jobs, and their part in health.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use jobs::{Job, JobError, Jobs};
@@ -34,7 +35,7 @@ pub struct ShowJob {
     pub id: String,
 }
 
-/// Stops a job, or dismisses a failed one. A fork or a table's transfer then fails; other work keeps its progress.
+/// Stops a job, or dismisses a failed one. A fork or a table's transfer then fails. A kind's name only pauses its jobs.
 #[derive(Debug, Serialize, Deserialize, JsonSchema)]
 pub struct CancelJob {
     /// The job's id.
@@ -79,6 +80,9 @@ pub struct JobInfo {
     /// Whether it failed for a cause that its tenant must mend, such as a denial. That does not degrade health.
     #[serde(default)]
     pub is_refused: bool,
+    /// Whether it was cancelled by the name of its kind. Its work waits until the job starts again.
+    #[serde(default)]
+    pub is_paused: bool,
 }
 
 impl From<Job> for JobInfo {
@@ -86,6 +90,7 @@ impl From<Job> for JobInfo {
         Self {
             id: job.id(),
             time_left_ms: job.time_left().map(|left| left.as_millis() as u64),
+            is_paused: job.is_paused(),
             kind: job.kind,
             state: job.state,
             done: job.progress.done,
@@ -101,6 +106,12 @@ impl From<Job> for JobInfo {
 }
 
 impl JobInfo {
+    /// Whether it only sums up running jobs of its kind.
+    fn is_summary_of(&self, all: &[Self]) -> bool {
+        let is_part = |job: &Self| job.kind == self.kind && job.id != self.id;
+        self.id == self.kind && all.iter().any(|job| is_part(job) && job.state == JobState::Running)
+    }
+
     fn note(&self, now: UnixMillis) -> Option<String> {
         let is_recent = self.ended_at_ms?.0.abs_diff(now.0) < NOTED_MS;
         let error = self.error.as_ref()?;
@@ -176,7 +187,7 @@ impl Operation for StartJob {
     }
 }
 
-/// Gives health the running jobs, a problem for each failing one, and a note for each refused one.
+/// Gives health the running jobs, a problem for each failing one, and notes on refused and paused ones.
 pub struct JobCheck {
     /// The cluster's jobs.
     pub jobs: Jobs,
@@ -194,10 +205,11 @@ impl HealthCheck for JobCheck {
 
 fn judge(mut jobs: Vec<JobInfo>, now: UnixMillis) -> Findings {
     let mut notes: Vec<String> = jobs.iter().filter_map(|job| job.note(now)).collect();
-    let mut problems: Vec<String> = jobs.iter().filter_map(JobInfo::problem).collect();
-    jobs.retain(|job| job.state == JobState::Running);
+    let distinct = || jobs.iter().filter(|job| !job.is_summary_of(&jobs));
+    let mut problems: Vec<String> = distinct().filter_map(JobInfo::problem).collect();
+    let running = distinct().filter(|job| job.state == JobState::Running).count();
     let gauges = vec![
-        ("undercroft_jobs_running", jobs.len() as u64),
+        ("undercroft_jobs_running", running as u64),
         ("undercroft_jobs_failing", problems.len() as u64),
     ];
     for sentences in [&mut problems, &mut notes] {
@@ -206,7 +218,18 @@ fn judge(mut jobs: Vec<JobInfo>, now: UnixMillis) -> Findings {
             sentences.push("further jobs fail: see `undercroft job list`".to_owned());
         }
     }
+    notes.extend(pause_notes(&jobs));
+    jobs.retain(|job| job.state == JobState::Running);
     Findings { problems, notes, gauges, jobs, ..Findings::default() }
+}
+
+fn pause_notes(jobs: &[JobInfo]) -> Vec<String> {
+    let paused = jobs.iter().filter(|job| job.is_paused);
+    let kinds: BTreeSet<&str> = paused.map(|job| job.kind.as_str()).collect();
+    let note = |kind: &str| {
+        format!("jobs of the kind {kind} are paused; `undercroft job start {kind}` continues them")
+    };
+    kinds.into_iter().map(note).collect()
 }
 
 #[cfg(test)]
@@ -229,6 +252,20 @@ mod tests {
             assert_eq!(found.notes.len(), notes, "{state} after {hours} hours");
             assert!(found.problems.is_empty());
         }
+    }
+
+    #[test]
+    fn health_notes_a_pause_and_counts_no_job_twice() {
+        let jobs =
+            [("x", "running"), ("x.a", "running"), ("x.b", "cancelled")].map(|(id, state)| {
+                json!({
+                    "id": id, "kind": "x", "state": state, "done": 0, "unit": "", "began_at_ms": 0,
+                    "failures": 3, "error": "offline", "is_paused": state == "cancelled",
+                })
+            });
+        let found = judge(serde_json::from_value(json!(jobs)).expect("jobs"), UnixMillis(0));
+        assert_eq!(found.gauges, [("undercroft_jobs_running", 1), ("undercroft_jobs_failing", 1)]);
+        assert!(matches!(found.notes.as_slice(), [note] if note.contains("job start x`")));
     }
 
     #[test]

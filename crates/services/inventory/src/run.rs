@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use tenancy::action::ReadAllVersions;
 use tenancy::{Authorized, Refusal};
-use types::{UnixMillis, limits};
+use types::{AccountId, UnixMillis, limits};
 
 use crate::delivery::{DeliveryError, ManifestFile};
 use crate::files::InventoryFile;
@@ -153,6 +153,12 @@ impl JobKind for Inventories {
 
     fn has_subjects(&self) -> bool {
         true
+    }
+
+    async fn owner(&self, subject: &str) -> Result<Option<AccountId>, StepError> {
+        let bucket = subject.split_once('-').and_then(|(id, _)| id.parse().ok());
+        let Some(bucket) = bucket else { return Ok(None) };
+        Ok(self.read_of(Some(bucket)).await?.first().map(|(record, _)| record.owner))
     }
 
     async fn due_subjects(&self) -> Result<Vec<String>, StepError> {

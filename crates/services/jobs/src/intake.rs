@@ -29,21 +29,58 @@ impl JobIntake {
 
     /// `all` has the oldest revision first. Returns whether it submitted a job.
     pub(crate) async fn round(&mut self, all: &[StoredJob]) -> Result<bool, StepError> {
-        let own: Vec<&StoredJob> =
-            all.iter().filter(|(job, _)| job.kind == self.kind.name()).collect();
-        let whole = own.iter().copied().find(|(job, _)| job.subject.is_empty());
+        let name = self.kind.name();
+        let of_kind = || all.iter().filter(|(job, _)| job.kind == name);
+        let whole = of_kind().find(|(job, _)| job.subject.is_empty());
+        let own: Vec<&StoredJob> = of_kind().filter(|(job, _)| !job.subject.is_empty()).collect();
         if !self.kind.has_subjects() {
             self.trim_history(&own, &[]).await?;
             let may_start = whole.is_none_or(|(job, _)| job.state == JobState::Done);
             return Ok(may_start && self.kind.is_due().await? && self.submit("", whole).await?);
         }
-        if let Some((job, revision)) = whole {
-            // Release 0.3 ran all subjects in this one job. It has no cursor, so nothing is lost.
-            self.jobs.delete(job, *revision).await?;
-        }
         let due = self.kind.due_subjects().await?;
         self.trim_history(&own, &due).await?;
+        self.update_summary(whole, &own, &due).await?;
+        self.resume_settled(&own, &due).await?;
         self.serve_subjects(&own, &due).await
+    }
+
+    /// Keeps the kind's summary running while it has work. A cancelled one waits for its operator, and stops no new job.
+    async fn update_summary(
+        &self,
+        summary: Option<&StoredJob>,
+        own: &[&StoredJob],
+        due: &[String],
+    ) -> Result<(), StepError> {
+        let is_stopped = |subject: &String| {
+            own.iter().any(|(job, _)| job.subject == *subject && job.stop_cause().is_some())
+        };
+        let has_work = own.iter().any(|(job, _)| job.is_open()) || !due.iter().all(is_stopped);
+        if has_work && summary.is_none_or(|(job, _)| job.state == JobState::Done) {
+            self.submit("", summary).await?;
+        } else if !has_work
+            && let Some((job, revision)) = summary
+            && job.state == JobState::Running
+        {
+            let mut done = job.clone();
+            // Release 0.3 may have left the error of a step.
+            done.resume();
+            done.end(JobState::Done, self.jobs.runtime.clock.now());
+            self.jobs.write(&done, Some(*revision)).await?;
+        }
+        Ok(())
+    }
+
+    /// The work of a paused job can end without it, as when a fork is deleted. One more step then finds the outcome.
+    async fn resume_settled(&self, own: &[&StoredJob], due: &[String]) -> Result<(), StepError> {
+        for (job, revision) in own.iter().copied() {
+            if job.is_paused() && !due.contains(&job.subject) {
+                let mut resumed = job.clone();
+                resumed.resume();
+                self.jobs.write(&resumed, Some(*revision)).await?;
+            }
+        }
+        Ok(())
     }
 
     async fn serve_subjects(
@@ -57,12 +94,14 @@ impl JobIntake {
         let mut failure = None;
         for subject in due {
             let found = own.iter().copied().find(|(job, _)| job.subject == *subject);
-            let is_running = found.is_some_and(|(job, _)| job.state == JobState::Running);
+            if found.is_some_and(|(job, _)| job.is_open()) {
+                continue;
+            }
             if let Some((job, revision)) = found
                 && let Some(cause) = job.stop_cause()
             {
                 failure = self.abandon(subject, cause, *revision).await.err().or(failure);
-            } else if !is_running && running + submitted < RUNNING_MAX {
+            } else if running + submitted < RUNNING_MAX {
                 match self.submit(subject, found).await {
                     Ok(is_new) => submitted += usize::from(is_new),
                     Err(error) => failure = Some(error),
@@ -74,7 +113,11 @@ impl JobIntake {
 
     /// Returns `false` when the record has changed since it was read.
     async fn submit(&self, subject: &str, ended: Option<&StoredJob>) -> Result<bool, StepError> {
-        let job = Job::new(self.kind.name(), subject, Value::Null, self.jobs.runtime.clock.now());
+        let mut job =
+            Job::new(self.kind.name(), subject, Value::Null, self.jobs.runtime.clock.now());
+        if !subject.is_empty() {
+            job.owner = self.kind.owner(subject).await?;
+        }
         let read = ended.map(|(_, revision)| *revision);
         Ok(self.jobs.write(&job, read).await?.is_some())
     }
@@ -108,10 +151,10 @@ impl JobIntake {
 /// The ended jobs that the history has no room for.
 fn surplus<'a>(own: &[&'a StoredJob], due: &[String]) -> Vec<&'a StoredJob> {
     // Only its record keeps a stopped job from starting by itself.
-    let kept: HashSet<&str> = due.iter().map(String::as_str).chain([""]).collect();
+    let kept: HashSet<&str> = due.iter().map(String::as_str).collect();
     let newest_first = own.iter().copied().rev();
-    let ended = newest_first
-        .filter(|(job, _)| job.state != JobState::Running && !kept.contains(job.subject.as_str()));
+    let ended =
+        newest_first.filter(|(job, _)| !job.is_open() && !kept.contains(job.subject.as_str()));
     // Successes must not push a failure out of sight.
     let (failed, others): (Vec<_>, Vec<_>) =
         ended.partition(|(job, _)| job.state == JobState::Failed);

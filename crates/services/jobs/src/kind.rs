@@ -3,6 +3,7 @@
 use std::error::Error;
 
 use serde_json::Value;
+use types::AccountId;
 
 use crate::{Job, JobProgress};
 
@@ -31,7 +32,7 @@ pub trait JobKind: Send + Sync + 'static {
     }
 
     /// Whether the kind keeps its own records of accepted work, and names them in [`Self::due_subjects`]. Each then gets
-    /// a job of its own, so that its failure or cancellation stops no other. Such a kind has no job without a subject.
+    /// a job of its own, so that its failure or cancellation stops no other. The job without a subject only sums them up.
     fn has_subjects(&self) -> bool {
         false
     }
@@ -43,6 +44,14 @@ pub trait JobKind: Send + Sync + 'static {
     /// The runner reports the error and calls again.
     async fn due_subjects(&self) -> Result<Vec<String>, StepError> {
         Ok(Vec::new())
+    }
+
+    /// The tenant whose work a due subject is. The job's record is removed with that tenant.
+    ///
+    /// # Errors
+    /// The runner reports the error, and submits the job later.
+    async fn owner(&self, _subject: &str) -> Result<Option<AccountId>, StepError> {
+        Ok(None)
     }
 
     /// Records `cause` for the client whose work is still due, although its job was cancelled or has failed permanently.

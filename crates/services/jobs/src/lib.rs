@@ -8,14 +8,17 @@
 
 mod intake;
 mod kind;
+mod leftovers;
 mod record;
 mod runner;
 mod slice;
 mod store;
+mod summary;
 #[cfg(test)]
 mod tests;
 
 pub use kind::{JobKind, StepError, StepOutcome};
+pub use leftovers::leftovers;
 pub use record::{Job, JobProgress, JobState};
 pub use runner::JobRunner;
 pub use store::{JobError, Jobs};

@@ -5,7 +5,7 @@ use std::time::Duration;
 use kv::control::FORMAT_VERSION;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
-use types::UnixMillis;
+use types::{AccountId, UnixMillis};
 
 /// The latest run of one kind of work on one subject.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -34,6 +34,12 @@ pub struct Job {
     /// Set when it failed for a cause that the tenant must mend; see [`crate::StepError::refused`].
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_refused: bool,
+    /// Counts only while the job is cancelled, because release 0.3 keeps the field when it resumes one.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub(crate) keeps_work: bool,
+    /// See [`crate::JobKind::owner`].
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) owner: Option<AccountId>,
     /// Fields of a newer release survive a rewrite.
     #[serde(flatten)]
     unknown: Map<String, Value>,
@@ -79,6 +85,8 @@ impl Job {
             failures: 0,
             error: None,
             is_refused: false,
+            keeps_work: false,
+            owner: None,
             unknown: Map::new(),
         }
     }
@@ -102,6 +110,16 @@ impl Job {
         u64::try_from(left_ms).ok().map(Duration::from_millis)
     }
 
+    /// Whether it was cancelled by the name of its kind. Its work then waits, and does not fail.
+    pub fn is_paused(&self) -> bool {
+        self.state == JobState::Cancelled && self.keeps_work
+    }
+
+    /// Whether it runs or is paused.
+    pub(crate) fn is_open(&self) -> bool {
+        self.state == JobState::Running || self.is_paused()
+    }
+
     /// Why the job waits for an operator; `None` if it runs or may start again by itself.
     pub(crate) fn stop_cause(&self) -> Option<&str> {
         match self.state {
@@ -111,6 +129,15 @@ impl Job {
             }
             JobState::Running | JobState::Done | JobState::Failed => None,
         }
+    }
+
+    pub(crate) fn resume(&mut self) {
+        self.state = JobState::Running;
+        self.ended_at_ms = None;
+        self.failures = 0;
+        self.error = None;
+        self.is_refused = false;
+        self.keeps_work = false;
     }
 
     pub(crate) fn end(&mut self, state: JobState, now: UnixMillis) {

@@ -88,7 +88,7 @@ impl JobRunner {
         let mut kinds = self.intakes.iter().map(|intake| &intake.kind);
         let Some(kind) = kinds.find(|kind| kind.name() == job.kind) else { return };
         if kind.has_subjects() && job.subject.is_empty() {
-            // The intake deletes this record of release 0.3.
+            // A summary has no steps.
             return;
         }
         let (id, now) = (job.id(), self.jobs.runtime.clock.monotonic());

@@ -10,6 +10,7 @@ use serde_json::Value;
 use tenancy::formats::is_format_3;
 use types::{ErrorKind, Revision};
 
+use crate::summary::summarize;
 use crate::{Job, JobState};
 
 /// Most running jobs of one kind. Concurrent submissions may exceed it by one each.
@@ -98,29 +99,30 @@ impl Jobs {
     pub async fn list(&self) -> Result<Vec<Job>, JobError> {
         let mut jobs: Vec<Job> = self.read_all().await?.into_iter().map(|(job, _)| job).collect();
         jobs.sort_by_key(|job| std::cmp::Reverse(job.began_at_ms));
-        Ok(jobs)
+        Ok(jobs.iter().map(|job| summarize(job.clone(), &jobs)).collect())
     }
 
-    /// One job. The name of a kind with subjects gives its newest running job, or else the one that ended last.
+    /// One job.
     ///
     /// # Errors
     /// [`JobError::NotFound`], [`JobError::InvalidId`], and those of the store.
     #[runtime::boxed]
     pub async fn get(&self, id: &str) -> Result<Job, JobError> {
-        let named = self.named(id).await?.into_iter();
-        let latest = named
-            .max_by_key(|job| (job.state == JobState::Running, job.ended_at_ms, job.began_at_ms));
-        latest.ok_or_else(|| JobError::NotFound(id.to_owned()))
+        let found = control::read::<Job>(&*self.kv, &key(id)?).await?;
+        let (job, _) = found.ok_or_else(|| JobError::NotFound(id.to_owned()))?;
+        Ok(summarize(job, &self.list().await?))
     }
 
     /// Stops a job and keeps its cursor, or dismisses a failed one. Steps under way still finish. The name of a kind with
-    /// subjects stands for its present jobs, and for no later one.
+    /// subjects pauses its running jobs, and no later one.
     ///
     /// # Errors
     /// As [`Self::get`], and [`JobError::AlreadyDone`].
     #[runtime::boxed]
     pub async fn cancel(&self, id: &str) -> Result<Job, JobError> {
-        self.change_unfinished(id, &|job| {
+        self.change_with_parts(id, &|job| {
+            // Work fails only when the operator names its own job.
+            job.keeps_work = job.id() != id;
             if job.state != JobState::Cancelled {
                 job.end(JobState::Cancelled, self.runtime.clock.now());
             }
@@ -128,56 +130,42 @@ impl Jobs {
         .await
     }
 
-    /// Continues a cancelled or failed job from its cursor, or ends the back-off of a failing one.
+    /// Continues a cancelled or failed job from its cursor, or ends the back-off of a failing one. The name of a kind with
+    /// subjects does so for its paused and running jobs.
     ///
     /// # Errors
     /// As [`Self::cancel`], and [`JobError::TooMany`].
     #[runtime::boxed]
     pub async fn resume(&self, id: &str) -> Result<Job, JobError> {
-        self.change_unfinished(id, &|job| {
-            job.state = JobState::Running;
-            job.ended_at_ms = None;
-            job.failures = 0;
-            job.error = None;
-            job.is_refused = false;
-        })
-        .await
+        self.change_with_parts(id, &Job::resume).await
     }
 
-    /// The job with this id, or else all jobs of the kind with this name.
-    async fn named(&self, name: &str) -> Result<Vec<Job>, JobError> {
-        if let Some((job, _)) = control::read::<Job>(&*self.kv, &key(name)?).await? {
-            return Ok(vec![job]);
-        }
-        let mut jobs = self.list().await?;
-        jobs.retain(|job| job.kind == name);
-        if jobs.is_empty() {
-            return Err(JobError::NotFound(name.to_owned()));
-        }
-        Ok(jobs)
-    }
-
-    /// Edits each job of this name that is not done, and returns the newest.
-    async fn change_unfinished(
+    /// Edits a job that is not done. If it is a summary, the open jobs of its kind follow; a repetition completes that.
+    async fn change_with_parts(
         &self,
-        name: &str,
+        id: &str,
         edit: &(dyn Fn(&mut Job) + Sync),
     ) -> Result<Job, JobError> {
-        let mut newest = None;
-        for job in self.named(name).await? {
-            let id = job.id();
-            let decide = |found: Option<Job>| -> Result<Job, JobError> {
-                let mut job = unfinished(&id, found)?;
-                edit(&mut job);
-                Ok(job)
-            };
-            match self.change(&id, &decide).await {
-                Ok(job) => newest = newest.or(Some(job)),
-                Err(JobError::AlreadyDone(_) | JobError::NotFound(_)) => {}
+        let edit_named = |found: Option<Job>| -> Result<Job, JobError> {
+            let mut job = unfinished(id, found)?;
+            edit(&mut job);
+            Ok(job)
+        };
+        let edit_part = |found: Option<Job>| -> Result<Job, JobError> {
+            edit_named(found.filter(Job::is_open))
+        };
+        let named = self.change(id, &edit_named).await?;
+        for part in self.list().await? {
+            if part.kind != id || part.subject.is_empty() || !part.is_open() {
+                continue;
+            }
+            match self.change(&part.id(), &edit_part).await {
+                // A job that has ended meanwhile keeps its outcome.
+                Ok(_) | Err(JobError::NotFound(_)) => {}
                 Err(error) => return Err(error),
             }
         }
-        newest.ok_or_else(|| JobError::AlreadyDone(name.to_owned()))
+        Ok(summarize(named, &self.list().await?))
     }
 
     async fn change(
@@ -185,15 +173,15 @@ impl Jobs {
         id: &str,
         decide: &(dyn Fn(Option<Job>) -> Result<Job, JobError> + Sync),
     ) -> Result<Job, JobError> {
-        let is_running = |job: &Job| job.state == JobState::Running;
+        let takes_place = |job: &Job| job.state == JobState::Running && !job.subject.is_empty();
         transact(&self.runtime, || async move {
             let (before, read) = control::read::<Job>(&*self.kv, &key(id)?).await?.unzip();
             let after = decide(before.clone())?;
             if before.as_ref() == Some(&after) {
                 return Ok(Some(after));
             }
-            let starts = is_running(&after) && !before.as_ref().is_some_and(is_running);
-            let competes = |job: &Job| is_running(job) && job.kind == after.kind;
+            let starts = takes_place(&after) && !before.as_ref().is_some_and(takes_place);
+            let competes = |job: &Job| takes_place(job) && job.kind == after.kind;
             if starts && self.list().await?.into_iter().filter(competes).count() >= RUNNING_MAX {
                 return Err(JobError::TooMany);
             }

@@ -10,7 +10,7 @@ use kv::memory::Memory;
 use kv::{Batch, Key, Kv};
 use runtime::{Clock, Runtime, SimClock, Throttle, Workers};
 use serde_json::{Value, json};
-use types::{BatchId, SessionId, UnixMillis};
+use types::{AccountId, BatchId, SessionId, UnixMillis};
 
 use crate::intake::HISTORY_MAX;
 use crate::slice::JobSlice;
@@ -246,14 +246,17 @@ impl JobKind for OrderKind {
     async fn step(&self, job: &Job) -> Result<StepOutcome, StepError> {
         match job.subject.as_str() {
             "panics" => panic!("on purpose"),
-            "stuck" | "slow" => Err(StepError::transient("offline")),
+            "stuck" | "slow" if self.outcome(&job.subject).is_empty() => {
+                Err(StepError::transient("offline"))
+            }
             "denied" => {
                 self.set("denied", Some("no right"));
                 Err(StepError::refused("no right"))
             }
             subject => {
                 self.set(subject, Some("done"));
-                Ok(StepOutcome { cursor: None, progress: JobProgress::default() })
+                let progress = JobProgress { done: 1, total: None, unit: "orders".to_owned() };
+                Ok(StepOutcome { cursor: None, progress })
             }
         }
     }
@@ -267,6 +270,10 @@ impl JobKind for OrderKind {
         assert!(!orders.contains_key("unreadable"), "on purpose");
         orders.retain(|_, outcome| outcome.is_none());
         Ok(orders.into_keys().collect())
+    }
+
+    async fn owner(&self, subject: &str) -> Result<Option<AccountId>, StepError> {
+        Ok(AccountId::new(if subject == "foreign" { 8 } else { 7 }))
     }
 
     async fn abandon(&self, subject: &str, cause: &str) -> Result<(), StepError> {
@@ -300,19 +307,82 @@ async fn each_subject_ends_with_its_own_outcome() {
 }
 
 #[tokio::test]
-async fn cancelling_by_the_name_of_a_kind_stops_no_later_work() {
+async fn the_name_of_a_kind_runs_until_all_its_work_has_ended() {
     let bed = TestBed::new(false).await;
-    // The record that a cancellation under 0.3 leaves.
-    bed.jobs.submit("order", "", Value::Null).await.unwrap();
-    bed.jobs.cancel("order").await.unwrap();
     let orders = Arc::new(OrderKind::default());
-    orders.set("stuck", None);
+    for subject in ["a", "b", "denied", "stuck"] {
+        orders.set(subject, None);
+    }
     bed.run_kinds(vec![orders.clone()], 5).await;
-    assert_eq!(bed.job("order").await.state, JobState::Running);
-    assert_eq!(bed.jobs.cancel("order").await.unwrap().id(), "order.stuck");
+    let summary = bed.job("order").await;
+    assert_eq!((summary.state, summary.progress.done), (JobState::Running, 2));
+    assert_eq!(summary.error.as_deref(), Some("offline"));
+    assert!(bed.jobs.list().await.unwrap().contains(&summary));
+    bed.jobs.cancel("order.stuck").await.unwrap();
+    bed.run_kinds(vec![orders.clone()], 5).await;
+    assert_eq!(bed.job("order").await.state, JobState::Done);
+    assert!(matches!(bed.jobs.cancel("order").await, Err(JobError::AlreadyDone(_))));
+    orders.set("later", None);
+    bed.run_kinds(vec![orders], 5).await;
+    let summary = bed.job("order").await;
+    assert_eq!((summary.state, summary.progress.done), (JobState::Done, 1));
+}
+
+#[tokio::test]
+async fn cancelling_by_the_name_of_a_kind_fails_no_work_and_stops_no_later_work() {
+    let bed = TestBed::new(false).await;
+    let orders = Arc::new(OrderKind::default());
+    for subject in ["stuck", "denied"] {
+        orders.set(subject, None);
+    }
+    bed.run_kinds(vec![orders.clone()], 5).await;
+    let cancelled = bed.jobs.cancel("order").await.unwrap();
+    assert_eq!((cancelled.id().as_str(), cancelled.state), ("order", JobState::Cancelled));
     orders.set("later", None);
     bed.run_kinds(vec![orders.clone()], 5).await;
     assert_eq!(orders.outcome("later"), "done");
+    assert_eq!(orders.outcome("stuck"), "");
+    assert!(bed.job("order.stuck").await.is_paused());
+    assert_eq!(bed.jobs.resume("order").await.unwrap().state, JobState::Running);
+    assert_eq!(bed.job("order.stuck").await.state, JobState::Running);
+    assert_eq!(bed.job("order.denied").await.state, JobState::Failed);
+}
+
+#[tokio::test]
+async fn a_paused_job_ends_by_its_own_cancellation_or_with_its_work() {
+    let bed = TestBed::new(false).await;
+    let orders = Arc::new(OrderKind::default());
+    for subject in ["stuck", "slow"] {
+        orders.set(subject, None);
+    }
+    bed.run_kinds(vec![orders.clone()], 5).await;
+    bed.jobs.cancel("order").await.unwrap();
+    bed.jobs.cancel("order.stuck").await.unwrap();
+    orders.set("slow", Some("done"));
+    bed.run_kinds(vec![orders.clone()], 5).await;
+    assert_eq!(orders.outcome("stuck"), "an operator cancelled the job");
+    assert_eq!(bed.job("order.slow").await.state, JobState::Done);
+    bed.jobs.resume("order").await.unwrap();
+    bed.run_kinds(vec![orders], 5).await;
+    assert_eq!(bed.job("order").await.state, JobState::Done);
+    assert_eq!(bed.job("order.stuck").await.state, JobState::Cancelled);
+}
+
+#[tokio::test]
+async fn a_deleted_tenant_leaves_no_job() {
+    let bed = TestBed::new(false).await;
+    let orders = Arc::new(OrderKind::default());
+    for subject in ["good", "denied", "stuck", "foreign"] {
+        orders.set(subject, None);
+    }
+    bed.run_kinds(vec![orders], 5).await;
+    let is_deleted = |owner: AccountId| owner.get() == 7;
+    for removal in leftovers(&*bed.jobs.kv, &is_deleted).await.unwrap() {
+        bed.jobs.kv.commit((bed.writer)(), removal.into_batch()).await.unwrap();
+    }
+    let mut ids: Vec<String> = bed.jobs.list().await.unwrap().iter().map(Job::id).collect();
+    ids.sort();
+    assert_eq!(ids, ["order", "order.foreign"]);
 }
 
 #[tokio::test]
@@ -325,7 +395,8 @@ async fn successes_do_not_push_a_failure_out_of_the_history() {
         orders.set(&number.to_string(), None);
     }
     bed.run_kinds(vec![orders], 20).await;
-    assert_eq!(bed.jobs.list().await.unwrap().len(), HISTORY_MAX + 1);
+    // The successes, the failure and the summary.
+    assert_eq!(bed.jobs.list().await.unwrap().len(), HISTORY_MAX + 2);
     assert_eq!(bed.job("order.denied").await.state, JobState::Failed);
 }
 

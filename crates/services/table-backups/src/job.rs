@@ -92,6 +92,10 @@ impl JobKind for TableBackups {
         }
     }
 
+    async fn owner(&self, subject: &str) -> Result<Option<AccountId>, StepError> {
+        Ok(Some(JobSubject::parse(subject)?.owner))
+    }
+
     async fn abandon(&self, subject: &str, cause: &str) -> Result<(), StepError> {
         let JobSubject { id, owner, .. } = JobSubject::parse(subject)?;
         Ok(self.abort(owner, id, "Aborted", cause).await?)

@@ -94,6 +94,7 @@ pub(super) fn progress(job: &JobInfo) -> String {
         None if job.state == JobState::Running && job.failures > 0 => {
             format!("{text}, retrying after an error")
         }
+        None if job.is_paused => format!("{text}, paused"),
         None => text,
     }
 }

@@ -6,7 +6,7 @@ use object_records::snapshot::SnapshotWork;
 use objects::{Engine, Failure, WorkStep};
 use serde_json::Value;
 use tenancy::Gate;
-use types::BucketId;
+use types::{AccountId, BucketId};
 
 const FORK_SUFFIX: &str = "-fork";
 
@@ -69,6 +69,14 @@ impl JobKind for SnapshotJobs {
 
     async fn due_subjects(&self) -> Result<Vec<String>, StepError> {
         Ok(self.engine.snapshot_work().await?.iter().map(subject_of).collect())
+    }
+
+    async fn owner(&self, subject: &str) -> Result<Option<AccountId>, StepError> {
+        match self.engine.snapshot_work_owner(bucket_of(subject)?).await {
+            Err(Failure::Kv(error)) => Err(error.into()),
+            // The job of a deleted or damaged bucket must still start, to end the work or to report the damage.
+            found => Ok(found.ok()),
+        }
     }
 
     async fn abandon(&self, subject: &str, cause: &str) -> Result<(), StepError> {

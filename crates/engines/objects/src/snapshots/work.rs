@@ -8,7 +8,7 @@ use kv::{Batch, Direction, Entry, Guard, Write, control};
 use object_records::snapshot::{self, FormerHead, SnapshotList, SnapshotWork};
 use object_records::{Home, Place, Record as _};
 use tenancy::Gate;
-use types::{BucketId, Revision};
+use types::{AccountId, BucketId, Revision};
 
 use crate::engine::Engine;
 use crate::error::Failure;
@@ -38,6 +38,15 @@ impl Engine {
         let all =
             control::read_all::<SnapshotWork>(&*self.inner.kv, control::SNAPSHOT_WORK).await?;
         Ok(all.into_iter().map(|(work, _)| work).filter(|work| !work.is_emptied).collect())
+    }
+
+    /// The tenant for which a bucket's work runs.
+    ///
+    /// # Errors
+    /// [`Failure::NoSuchBucket`], or those of the store.
+    #[runtime::boxed]
+    pub async fn snapshot_work_owner(&self, bucket: BucketId) -> Result<AccountId, Failure> {
+        Ok(self.read_bucket_ref(Place { home: Home::of(bucket), key: "" }).await?.owner)
     }
 
     /// Advances a bucket's work until it is done, or for about `time`. Gives whether it is done.

@@ -1,6 +1,5 @@
 """Gives a tenant one of everything, deletes it, and searches all records of the store for what is left."""
 
-import json
 import os
 import re
 import struct
@@ -144,9 +143,6 @@ class Deletion(unittest.TestCase):
         mention = re.compile(f"{NUMBER}|canary|{scene.name}".encode())
 
         def is_leftover(key: bytes, value: bytes) -> bool:
-            # Ended jobs are the operators' history, which the manual lists as kept.
-            if kind_of(key) == "JOB" and json.loads(value)["state"] == "done":
-                return False
             is_new = key not in before and kind_of(key) not in OF_THE_CLUSTER and ROOT.key_id.encode() not in key
             return kind_of(key) not in KEPT and (is_new or bool(mention.search(key + value)))
 

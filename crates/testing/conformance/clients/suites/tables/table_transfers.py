@@ -186,6 +186,28 @@ class Callers(Case):
         partial = begin_import(DB, self.bucket, "cut/", "DYNAMODB_JSON", InputCompressionType="GZIP")
         self.assertEqual(ended(DB.describe_import, "Import", partial).get("FailureCode"), "IncompleteExport")
 
+    def test_a_deny_of_any_action_that_aws_needs_on_the_target_stops_a_restore(self) -> None:
+        user = User()
+        narrow = ALLOW | {"Action": ["dynamodb:RestoreTable*", "dynamodb:BatchWriteItem"]}
+        IAM.put_user_policy(UserName=user.name, PolicyName="allow", PolicyDocument=policy(narrow))
+        source = recoverable_table(DB)
+        backup = back_up(DB, source["TableName"])
+
+        def refusals(suffix: str) -> list[str]:
+            latest = {"SourceTableName": source["TableName"], "UseLatestRestorableTime": True}
+            return [
+                refusal(user.db.restore_table_from_backup, BackupArn=backup, TargetTableName=f"backup-{suffix}"),
+                refusal(user.db.restore_table_to_point_in_time, **latest, TargetTableName=f"time-{suffix}"),
+            ]
+
+        for action in ("BatchWriteItem", "PutItem", "UpdateItem", "DeleteItem", "GetItem", "Query", "Scan"):
+            user.deny(f"dynamodb:{action}", f"arn:aws:dynamodb:*:*:table/*-{action}")
+            for said in refusals(action):
+                self.assertIn(f"not authorized to perform: dynamodb:{action} ", said)
+        user.deny("dynamodb:PutItem", source["TableArn"])
+        self.assertEqual(refusals("allowed"), ["", ""])
+        self.assertEqual([len(items(name)) for name in ("backup-allowed", "time-allowed")], [1, 1])
+
     def test_an_export_outlives_its_key_and_is_audited_as_its_caller(self) -> None:
         user = User()
         table = recoverable_table(DB)
@@ -210,7 +232,14 @@ class Requests(Case):
         # Reading these rows would take far longer than the cancellation.
         self.put("long/a", gzip.compress(b"id\n") + gzip.compress(b"1\n" * 100_000) * 300)
         arn = begin_import(DB, self.bucket, "long/", InputCompressionType="GZIP")
-        SITE.ask("job", "cancel", job_of(arn, "running")["id"])
+        job = job_of(arn, "running")["id"]
+        SITE.ask("job", "cancel", "table-backups")
+        # The runner has seen the pause when it has run later work.
+        back_up(DB, recoverable_table(DB)["TableName"])
+        self.assertEqual(DB.describe_import(ImportArn=arn)["ImportTableDescription"]["ImportStatus"], "IN_PROGRESS")
+        self.assertTrue(SITE.ask("job", "show", job)["is_paused"])
+        self.assertEqual(SITE.ask("job", "start", "table-backups")["state"], "running")
+        SITE.ask("job", "cancel", job)
         self.assertIn("cancelled", ended(DB.describe_import, "Import", arn)["FailureMessage"])
         self.assertIn("ResourceNotFound", refusal(DB.describe_table, TableName=table_of(arn)))
         back_up(DB, recoverable_table(DB)["TableName"])
