@@ -6,7 +6,9 @@ use tables::Failure;
 use tables::access::TableAccess;
 use tables::engine::AccessError;
 use tables::schema::table::Table;
-use tenancy::action::Action;
+use tenancy::action::{
+    Action, BatchWriteItem, DeleteItem, GetItem, PutItem, Query, Scan, UpdateItem,
+};
 use tenancy::metering::Resource;
 use tenancy::policy::Subject;
 use tenancy::{Authorized, Refusal, Requester, TableAddress, TableCase, TableRef};
@@ -77,6 +79,27 @@ impl Call {
             AccessError::Refused(refusal) => refused(refusal, case.subject(), A::NAME, case.arn()),
             AccessError::Failure(failure) => mapping::failure(failure),
         })
+    }
+
+    /// Proves that a restore may fill this new table. AWS wants an allow of all seven actions. Policies that were written
+    /// for release 0.3 allow only `BatchWriteItem`, so the other six count only when they are denied.
+    pub(crate) async fn may_restore_into(
+        &self,
+        table: &NamedTable,
+    ) -> ApiResult<Authorized<BatchWriteItem>> {
+        let case = self.case(table, None).await?;
+        self.refuse_denied::<PutItem>(&case)?;
+        self.refuse_denied::<UpdateItem>(&case)?;
+        self.refuse_denied::<DeleteItem>(&case)?;
+        self.refuse_denied::<GetItem>(&case)?;
+        self.refuse_denied::<Query>(&case)?;
+        self.refuse_denied::<Scan>(&case)?;
+        self.decide(&case, &TableAccess { is_creation: true, ..TableAccess::default() }).await
+    }
+
+    fn refuse_denied<A: Action<Resource = TableRef>>(&self, case: &TableCase<'_>) -> ApiResult<()> {
+        case.refuse_denied::<A>(&self.context, &self.client)
+            .map_err(|refusal| refused(refusal, case.subject(), A::NAME, case.arn()))
     }
 
     /// Authorises `A` on a table, then reads the table's record for the reply.

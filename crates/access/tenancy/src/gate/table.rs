@@ -6,7 +6,9 @@ use super::case::{Case, Question};
 use super::pace::DecisionPacer;
 use super::{Gate, Refusal, Requester, Resource};
 use crate::action::{Action, ReadTableSchema};
-use crate::policy::{ConditionKey, ConditionKeys, RequestContext, Subject};
+use crate::policy::{
+    ConditionKey, ConditionKeys, Decision, RequestContext, Subject, decide_denies,
+};
 use crate::{Authorized, Principal, TableAddress, TableRef};
 
 /// A caller, a table and the policies of both, before the decision.
@@ -61,6 +63,26 @@ impl TableCase<'_> {
     /// Lets other requests run if the decisions on this case were costly. A batch calls it after each.
     pub async fn pace(&self) {
         DecisionPacer::new(self.gate, self.principal.account).spend(self.case.steps.take()).await;
+    }
+
+    /// Refuses if a statement denies `A`. It needs no allow and grants nothing, so the audit log gets only a refusal.
+    ///
+    /// # Errors
+    /// [`Refusal::AccessDenied`].
+    pub fn refuse_denied<A: Action<Resource = TableRef>>(
+        &self,
+        context: &RequestContext,
+        keys: &dyn ConditionKeys,
+    ) -> Result<(), Refusal> {
+        let requester = Requester { caller: self.principal.into(), context, keys, acl_use: None };
+        let question = Question::of::<A>(self.arn());
+        let verdict = self.case.decide_by(requester, question, decide_denies);
+        if verdict.decision == Decision::Allow {
+            return Ok(());
+        }
+        let access_key = Some(&self.principal.access_key);
+        self.case.report(self.gate.audit.as_deref(), access_key, context, question, verdict);
+        Err(Refusal::AccessDenied)
     }
 
     /// Decides. `keys_from` is the table whose record supplied condition keys: the proof then holds for no later table of that name.

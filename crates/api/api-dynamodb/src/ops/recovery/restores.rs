@@ -5,7 +5,6 @@ use serde::Deserialize;
 use serde_json::json;
 use table_backups::{RestoreSource, RestoreTarget, TransferKind};
 use tables::UpdateTableError;
-use tables::access::TableAccess;
 use tables::definition::Index;
 use tables::schema::table::Table;
 use tables::settings::{Billing, OnDemandChange, OnDemandLimit, Settings};
@@ -83,12 +82,7 @@ async fn restore(
     keep(&mut definition.global, request.global_secondary_index_override.as_deref())?;
     keep(&mut definition.local, request.local_secondary_index_override.as_deref())?;
     let settings = settings(request, &table.settings, &definition.global)?;
-    let access = TableAccess { is_creation: true, ..TableAccess::default() };
-    let target = RestoreTarget {
-        proof: call.decide(&call.case(&name, None).await?, &access).await?,
-        definition,
-        settings,
-    };
+    let target = RestoreTarget { proof: call.may_restore_into(&name).await?, definition, settings };
     let made =
         service(call)?.restore(source, target).await.map_err(|error| refusal(error, &name))?;
     write(&json!({ "TableDescription": describe(call, &made, "CREATING") }))

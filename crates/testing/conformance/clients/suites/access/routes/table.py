@@ -193,8 +193,8 @@ TABLES = [
     Route("DeleteTable with recovery", ALTERS, "dynamodb:DeleteTable", DynamoDb(TableName="$logged")),
     Route("CreateBackup", GROWS, "dynamodb:CreateBackup", DynamoDb(TableName="$table", BackupName="second")),
     Route("DeleteBackup", ALTERS, "dynamodb:DeleteBackup", DynamoDb(BackupArn="$backup")),
-    Route("RestoreTableFromBackup", GROWS, FROM_BACKUP, DynamoDb(BackupArn="$backup", TargetTableName="copy")),
-    Route("RestoreTableToPointInTime", GROWS, TO_TIME, DynamoDb(SourceTableName="$logged", TargetTableName="copy", UseLatestRestorableTime=True)),
+    Route("RestoreTableFromBackup", GROWS, f"{FROM_BACKUP} dynamodb:PutItem", DynamoDb(BackupArn="$backup", TargetTableName="copy"), audited=FROM_BACKUP),
+    Route("RestoreTableToPointInTime", GROWS, f"{TO_TIME} dynamodb:PutItem", DynamoDb(SourceTableName="$logged", TargetTableName="copy", UseLatestRestorableTime=True), audited=TO_TIME),
     Route("ExportTableToPointInTime", GROWS, "dynamodb:ExportTableToPointInTime s3:PutObject", DynamoDb(TableArn="arn:aws:dynamodb:us-east-1:$account:table/$logged", S3Bucket="$empty")),
     Route("ImportTable", GROWS, "dynamodb:ImportTable s3:GetObject s3:ListBucket", DynamoDb(**IMPORT)),
 ]
