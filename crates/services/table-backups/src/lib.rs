@@ -20,6 +20,8 @@ mod requests;
 mod segment;
 mod steps;
 mod store;
+#[cfg(test)]
+mod tests;
 mod transfer;
 
 use std::collections::HashMap;

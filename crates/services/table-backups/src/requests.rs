@@ -294,8 +294,6 @@ impl TableBackups {
         self.restore_to_time(proof, target, (&id, cut), (time, now)).await
     }
 
-    /// Two tables change, so this takes two commits. After a crash between them the new table stays empty and closed, and
-    /// its user deletes it.
     async fn restore_to_time(
         &self,
         proof: Authorized<RestoreTableToPointInTime>,
@@ -303,15 +301,11 @@ impl TableBackups {
         (id, cut): (&str, u64),
         (time, now): (Option<UnixMillis>, UnixMillis),
     ) -> Result<Description, BackupError> {
-        let (made, keys) = (parking_lot::Mutex::new(None), definition.keys.clone());
-        let begin = |target: &TableHandle| {
-            *made.lock() = Some(target.clone());
-            Ok(Batch::default())
-        };
-        let described =
-            Box::pin(self.tables.begin_loading(to_fill, definition, settings, &begin)).await?;
-        let target = made.into_inner().expect("the commit had a table");
-        let make = |table: &TableHandle, source: &Description| {
+        let keys = definition.keys.clone();
+        let loader = |table: &TableHandle,
+                      source: &Description,
+                      target: &TableHandle|
+         -> Result<Batch, BackupError> {
             if source.table.definition.keys != keys {
                 return Err(tables::Failure::NoTable.into());
             }
@@ -319,19 +313,13 @@ impl TableBackups {
             let copy = copy_growth(source, time);
             self.tables.check_room(table.owner, Growth { bytes: 2 * copy.bytes, ..copy })?;
             let kind = TransferKind::Restore { target: target.clone(), backup: None };
-            Ok(Transfer::new(
-                id,
-                table,
-                kind,
-                TransferStage::Copy(cut_at(cut, &source.table, time, now)?),
-                now,
-            ))
+            let stage = TransferStage::Copy(cut_at(cut, &source.table, time, now)?);
+            let mut batch = Transfer::new(id, table, kind, stage, now).batch(None)?;
+            LoggedTable::mark(&mut batch, table)?;
+            Ok(batch)
         };
-        if let Err(error) = self.begin_copy(proof, cut, &make).await {
-            self.tables.end_loading(&target, false, Batch::default()).await?;
-            return Err(error);
-        }
-        Ok(described)
+        Box::pin(self.tables.begin_loading_cut(proof, cut, to_fill, definition, settings, &loader))
+            .await
     }
 
     /// Begins an export of the table.

@@ -127,6 +127,10 @@ impl TableBackups {
     /// Does the work of one step, and changes `transfer` for the next.
     async fn advance(&self, transfer: &mut Transfer) -> Result<(), BackupError> {
         Box::pin(self.authorize_table(transfer)).await?;
+        if let TransferKind::Restore { target, .. } = &transfer.kind {
+            // A step that stores no item would not notice that the new table was deleted.
+            self.tables.table_of(target).await?;
+        }
         let now = self.runtime.clock.now();
         match transfer.stage.clone() {
             TransferStage::Copy(mut cut) => match self.copy_step(transfer, &mut cut).await? {

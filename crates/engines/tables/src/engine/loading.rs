@@ -4,10 +4,11 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use kv::{Batch, KvError};
-use tenancy::action::{Action, BatchWriteItem, ImportTable};
+use tenancy::action::{Action, BatchWriteItem, ImportTable, RestoreTableToPointInTime};
 use tenancy::{Authorized, TableRef};
 
 use super::cached_table::Growth;
+use super::creation::TableDraft;
 use super::log::TableHandle;
 use super::write::fits;
 use super::{Description, Engine};
@@ -29,6 +30,11 @@ pub trait FillsTable:
 
 impl FillsTable for BatchWriteItem {}
 impl FillsTable for ImportTable {}
+
+/// Gives the service's part of the batch that begins to load a cut, or refuses. It gets the source, the source's
+/// description, and the new table.
+pub type CutLoader<'a, E> =
+    &'a (dyn Fn(&TableHandle, &Description, &TableHandle) -> Result<Batch, E> + Sync);
 
 impl Definition {
     /// Refuses an item that such a table cannot store. Puts and imports share this check.
@@ -53,21 +59,54 @@ impl Engine {
     pub async fn begin_loading<A: FillsTable>(
         &self,
         proof: Authorized<A>,
-        mut definition: Definition,
+        definition: Definition,
         settings: Settings,
         begin: &(dyn Fn(&TableHandle) -> Result<Batch, KvError> + Sync),
     ) -> Result<Description, CreateError> {
+        let draft = self.draft_to_load(proof, definition, settings).await?;
+        let batch = begin(&draft.handle()).map_err(Failure::from)?;
+        kv::transact(&self.inner.config.runtime, || self.try_create(&draft, batch.clone())).await
+    }
+
+    /// Does [`Self::begin_cut`] on `source` and [`Self::begin_loading`] on `target` in one commit, so that a crash leaves
+    /// neither without the other. Gives the new table.
+    ///
+    /// # Errors
+    /// [`Failure`] for the source, [`CreateError`] for the target, or those of `loader`.
+    pub async fn begin_loading_cut<E: From<Failure> + From<CreateError> + From<kv::Contended>>(
+        &self,
+        source: Authorized<RestoreTableToPointInTime>,
+        cut: u64,
+        target: Authorized<BatchWriteItem>,
+        definition: Definition,
+        settings: Settings,
+        loader: CutLoader<'_, E>,
+    ) -> Result<Description, E> {
+        let draft = self.draft_to_load(target, definition, settings).await?;
+        let source = source.into_resource();
+        kv::transact(&self.inner.config.runtime, || async {
+            let known = self.inner.read_table(&source).await?;
+            let described = self.inner.describe(&known).await?;
+            let batch = loader(&known.handle(), &described, &draft.handle())?;
+            let batch = known.rewrite(batch, |log, _| log.cuts.push(cut))?;
+            Ok::<_, E>(self.try_create(&draft, batch).await?)
+        })
+        .await
+    }
+
+    async fn draft_to_load<A: FillsTable>(
+        &self,
+        proof: Authorized<A>,
+        mut definition: Definition,
+        settings: Settings,
+    ) -> Result<TableDraft, CreateError> {
         let creator = tenancy::holdings::creator_guard(&proof).map_err(Failure::from)?;
         let place = proof.into_resource();
         definition.global.iter_mut().for_each(|index| index.is_filling = false);
-        let begin = |id| -> Result<Batch, KvError> {
-            let mut batch =
-                begin(&TableHandle { owner: place.owner, name: place.name.clone(), id })?;
-            batch.guards.extend(creator.clone());
-            Ok(batch)
-        };
         let settings = Settings { phase: Some(TablePhase::Creating), ..settings };
-        self.create(place.clone(), definition, settings, (None, None), &begin).await
+        let mut draft = self.draft_table(place, definition, settings, None, None).await?;
+        draft.batch.guards.extend(creator);
+        Ok(draft)
     }
 
     /// Stores items that [`Definition::admit`] takes. Of several with one key the last wins. It can be repeated.

@@ -8,8 +8,7 @@ use futures::future::try_join_all;
 use kv::{Batch, Cursor, Key, KeyRange, Slices, Step, Write};
 use serde::{Deserialize, Serialize};
 use tenancy::action::{
-    Action, CreateBackup, DeleteTable, ExportTableToPointInTime, RestoreTableToPointInTime,
-    UpdateContinuousBackups,
+    Action, CreateBackup, DeleteTable, ExportTableToPointInTime, UpdateContinuousBackups,
 };
 use tenancy::{Authorized, TableRef};
 use types::{AccountId, Revision, TableId, TableName, UnixMillis};
@@ -51,7 +50,6 @@ pub trait ReadsCuts: Action<Resource = TableRef> {
 
 impl ReadsCuts for CreateBackup {}
 impl ReadsCuts for ExportTableToPointInTime {}
-impl ReadsCuts for RestoreTableToPointInTime {}
 impl ReadsCuts for DeleteTable {
     const PHASE: Option<TablePhase> = Some(TablePhase::Deleting);
 }
@@ -104,12 +102,12 @@ impl CachedTable {
         )
     }
 
-    fn handle(&self) -> TableHandle {
+    pub(super) fn handle(&self) -> TableHandle {
         TableHandle { owner: self.place.owner, name: self.place.name.clone(), id: self.table.id }
     }
 
     /// Adds a change of the log and the phase to `batch`.
-    fn rewrite(
+    pub(super) fn rewrite(
         &self,
         mut batch: Batch,
         change: impl FnOnce(&mut TableLog, &mut Settings),

@@ -6,6 +6,7 @@
 
 mod authorization;
 pub(crate) mod cached_table;
+mod creation;
 mod cuts;
 mod indexes;
 mod loading;
@@ -57,7 +58,7 @@ use write_coalescer::WriteCoalescer;
 pub use crate::schema::change::{Change, ChangeKind, Position};
 pub use authorization::{AccessError, TableFacts};
 pub use cuts::CutPage;
-pub use loading::FillsTable;
+pub use loading::{CutLoader, FillsTable};
 pub use log::{LogEntry, LogUser, ReadsCuts, TableHandle};
 pub use policies::{ExpectedPolicy, TablePolicyError, ValidPolicy};
 pub use read::{Attributes, Found, Selection};
@@ -160,75 +161,12 @@ impl Engine {
         policy: Option<ValidPolicy>,
     ) -> Result<Description, CreateError> {
         let creator = tenancy::holdings::creator_guard(&proof).map_err(Failure::from)?;
-        let begin = |_| Ok(Batch { guards: Vec::from_iter(creator.clone()), ..Batch::default() });
-        self.create(
-            proof.into_resource(),
-            Definition::new(spec)?,
-            settings,
-            (stream, policy),
-            &begin,
-        )
-        .await
-    }
-
-    /// Creates a table in the batch that `begin` gives for its id.
-    async fn create(
-        &self,
-        place: TableRef,
-        mut definition: Definition,
-        mut settings: Settings,
-        (stream, policy): (Option<View>, Option<ValidPolicy>),
-        begin: &(dyn Fn(TableId) -> Result<Batch, kv::KvError> + Sync),
-    ) -> Result<Description, CreateError> {
-        settings.counts_collections = !definition.local.is_empty();
-        settings.is_spread = self.inner.may_spread().await?;
-        settings.counts_by_slice = settings.is_spread;
-        let config = &self.inner.config;
-        let id = TableId::new(config.runtime.entropy.nonzero_u64());
-        let (now, mut wanted) = (config.runtime.clock.now(), begin(id).map_err(Failure::from)?);
-        if let Some(view) = stream {
-            let number =
-                settings.begin_stream(&mut definition, view, now).ok_or(Failure::Damaged)?;
-            let job = Job::new(&place, Work::Trim).encode()?;
-            wanted.put(job::key(id, number).map_err(Failure::from)?, job);
-        }
-        if let Some(policy) = policy {
-            assert_eq!(any_table(&policy.table), any_table(&place), "another table's policy");
-            policy.put(&mut wanted, id)?;
-        } else {
-            wanted.write(Write::Delete(policies::key(&place)?));
-        }
-        let table = Table::new(id, now, definition, settings);
-        let key = table::key(&place).map_err(Failure::from)?;
-        wanted.guard(Guard::Absent(key.clone()));
-        kv::transact(&config.runtime, || async {
-            // What its items will be sealed with: without that it would be of no use.
-            let tenant = config.keychain.recorded(place.owner).await.map_err(Failure::from)?;
-            let tenant = tenant.ok_or(Failure::NoKeys)?;
-            let table = table.sealed_under(tenant.newest);
-            let mut batch = wanted.clone();
-            batch.guard(tenant.guard);
-            batch.put(key.clone(), table.encode()?);
-            let made = kv::commit_known(&*config.kv, (config.writer)(), batch).await;
-            if let Some(version) = made.map_err(Failure::from)? {
-                let (name, table) = (place.name.clone(), Arc::new(table));
-                let (owner, items, bytes, indexes) = (place.owner, 0, 0, BTreeMap::new());
-                return Ok(Some(Description {
-                    owner,
-                    name,
-                    table,
-                    version,
-                    items,
-                    bytes,
-                    indexes,
-                }));
-            }
-            match config.kv.get(&key).await.map_err(Failure::from)? {
-                Some(_) => Err(CreateError::Exists(place.name.clone())),
-                None => Ok(None),
-            }
-        })
-        .await
+        let definition = Definition::new(spec)?;
+        let place = proof.into_resource();
+        let mut draft = self.draft_table(place, definition, settings, stream, policy).await?;
+        draft.batch.guards.extend(creator);
+        let attempt = || self.try_create(&draft, Batch::default());
+        kv::transact(&self.inner.config.runtime, attempt).await
     }
 
     /// What a table is, and how much is in it.

@@ -1,0 +1,324 @@
+//! The service with both engines and a job runner, over records and a drive in memory.
+
+use std::collections::HashMap;
+use std::path::Path;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
+
+use jobs::{JobKind, JobRunner, JobState, Jobs};
+use kv::interpose::{Interposed, Interposer};
+use kv::lease::BatchIds;
+use kv::memory::Memory;
+use kv::{Batch, Kv, KvError, Outcome};
+use objects::{KeySources, PutRequest};
+use placement::{Drive, DriveRole, DriveTier, Layout};
+use runtime::disk::SimDisk;
+use runtime::{Clock, RealClock, Runtime, Throttle, Worker as _};
+use shards::{DRIVE_VERSION, Identity, Store, StoreOptions};
+use tables::definition::{Definition, KeyKind};
+use tables::engine::Description;
+use tables::settings::Settings;
+use tables::spec::{KeyRole, TableSpec};
+use tables::{Item, Value};
+use tenancy::action::{Action, CreateBucket, ListBucket, PutObject};
+use tenancy::{
+    Author, Authorized, BucketRef, Gate, Keychain, Principal, Refusal, RequestContext, Requester,
+    TableRef,
+};
+use types::{
+    AccessKeyId, AccountId, BatchId, BucketName, DriveId, NodeId, ObjectKey, SessionId, TableName,
+    UnixMillis,
+};
+
+use crate::{
+    BackupConfig, BackupError, BucketFolder, ExportOrder, ImportFormat, ImportOrder, RestoreSource,
+    RestoreTarget, TableBackups, Transfer,
+};
+
+/// Exporting or importing the item with this id panics.
+pub(super) const POISON: &str = "poison";
+const REGION: &str = "us-east-1";
+
+/// Its wall time moves only when a test sets it. Sleeps are real.
+pub(super) struct TestClock {
+    pub(super) now_ms: AtomicU64,
+    real: RealClock,
+}
+
+#[async_trait::async_trait]
+impl Clock for TestClock {
+    fn now(&self) -> UnixMillis {
+        UnixMillis(self.now_ms.load(Ordering::Relaxed))
+    }
+
+    fn monotonic(&self) -> Duration {
+        self.real.monotonic()
+    }
+
+    async fn sleep(&self, duration: Duration) {
+        self.real.sleep(duration).await;
+    }
+}
+
+/// The number of commits until a crash, after which the store gets none.
+pub(super) struct CommitsLeft(pub(super) AtomicU64);
+
+#[async_trait::async_trait]
+impl Interposer for CommitsLeft {
+    async fn commit(&self, inner: &dyn Kv, id: BatchId, batch: Batch) -> Result<Outcome, KvError> {
+        // Joined requests all read before the first of them commits.
+        tokio::task::yield_now().await;
+        self.0
+            .fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| left.checked_sub(1))
+            .map_err(|_| KvError::Unavailable("the process has crashed".to_owned()))?;
+        inner.commit(id, batch).await
+    }
+}
+
+pub(super) struct TestBed {
+    pub(super) backups: TableBackups,
+    pub(super) jobs: Jobs,
+    pub(super) clock: Arc<TestClock>,
+    pub(super) commits_left: Arc<CommitsLeft>,
+    /// Makes all requests.
+    pub(super) caller: Principal,
+}
+
+pub(super) fn root() -> Principal {
+    Principal::root(AccountId::new(42).unwrap(), AccessKeyId::new("ROOT").unwrap())
+}
+
+fn bucket_name() -> BucketName {
+    BucketName::new("files").unwrap()
+}
+
+fn spec() -> TableSpec {
+    TableSpec {
+        attributes: vec![("id".to_owned(), KeyKind::String)],
+        keys: vec![("id".to_owned(), KeyRole::Partition)],
+        ..TableSpec::default()
+    }
+}
+
+fn item(id: &str) -> Item {
+    let mut item = Item::new();
+    item.insert("id".to_owned(), Value::String(id.to_owned()));
+    item
+}
+
+fn line(id: &str) -> String {
+    serde_json::json!({ "id": id }).to_string()
+}
+
+fn write_item(item: &Item) -> String {
+    let Some(Value::String(id)) = item.get("id") else { panic!("an item without its key") };
+    assert!(id != POISON, "{POISON}");
+    line(id)
+}
+
+fn read_item(line: &[u8]) -> Result<Item, String> {
+    let row: serde_json::Value = serde_json::from_slice(line).map_err(|error| error.to_string())?;
+    let id = row["id"].as_str().unwrap();
+    assert!(id != POISON, "{POISON}");
+    Ok(item(id))
+}
+
+#[runtime::boxed]
+async fn start_objects(kv: Arc<dyn Kv>, runtime: Runtime) -> objects::Engine {
+    let drive = DriveId::new(1);
+    let node = NodeId::new(1);
+    let capacity_bytes = 1 << 30;
+    let disk = Arc::new(SimDisk::new(capacity_bytes, 1));
+    let dir = Path::new("/drive");
+    let identity =
+        Identity { v: DRIVE_VERSION, cluster: "c".repeat(32), drive, node, created_at_ms: 0 };
+    Store::format(disk.clone(), dir, &identity).unwrap();
+    let options =
+        StoreOptions { min_free_bytes: 0, segment_bytes: 64 << 10, ..StoreOptions::default() };
+    let store = Store::open(disk, runtime.clone(), dir, options).unwrap();
+    let mut layout = Layout { groups: 64, ..Layout::empty() };
+    layout.drives.push(Drive {
+        id: drive,
+        node,
+        zone: String::new(),
+        tier: DriveTier::Hot,
+        capacity_bytes,
+        state: DriveRole::Active,
+        path_hint: String::new(),
+    });
+    let config = objects::EngineConfig {
+        kv,
+        carrier: Arc::new(net::LocalTransport::new(HashMap::from([(drive, store)]))),
+        layout,
+        geometry: erasure::Geometry::default_for(1),
+        throttle: Arc::new(Throttle::new(runtime.clock.clone(), 1.0)),
+        runtime,
+        region: REGION.to_owned(),
+        label: "test".to_owned(),
+        memory_budget_bytes: 256 << 20,
+        cache_bytes: 1 << 20,
+        keys: KeySources::seeded(1),
+        upkeep: objects::UpkeepOptions::default(),
+    };
+    objects::Engine::start(config).await.unwrap()
+}
+
+impl TestBed {
+    pub(super) async fn new() -> Self {
+        let now_ms = AtomicU64::new(1_800_000_000_000);
+        let clock = Arc::new(TestClock { now_ms, real: RealClock::new() });
+        let runtime = Runtime { clock: clock.clone(), ..Runtime::real() };
+        let commits_left = Arc::new(CommitsLeft(AtomicU64::new(u64::MAX)));
+        let kv: Arc<dyn Kv> = Interposed::new(Memory::new(), commits_left.clone());
+        let session = SessionId::new(1);
+        kv.open_session(session, "test", clock.now()).await.unwrap();
+        let next = AtomicU64::new(1);
+        let writer: BatchIds =
+            Arc::new(move || BatchId { session, sequence: next.fetch_add(1, Ordering::Relaxed) });
+        let mut finalize = Batch::default();
+        finalize.put(kv::control::VERSION.key(&[]).unwrap(), r#"{"v":1,"uses":3}"#);
+        kv::commit_known(&*kv, writer(), finalize).await.unwrap();
+        tenancy::account::ensure(&*kv, writer(), root().account, clock.now()).await.unwrap();
+        let keychain = Keychain::new(kv.clone(), runtime.clone(), writer.clone());
+        assert!(keychain.adopt(KeySources::seeded(1).keyring.unwrap()).await.unwrap());
+        let tables = tables::engine::Engine::new(tables::engine::EngineConfig {
+            kv: kv.clone(),
+            runtime: runtime.clone(),
+            writer: writer.clone(),
+            keychain,
+        });
+        let objects = start_objects(kv.clone(), runtime.clone()).await;
+        let gate = Gate::new(kv.clone()).in_region(REGION);
+        let caller = root();
+        let context = RequestContext::at(clock.now());
+        let proof = gate.authorize::<CreateBucket>(&caller, bucket_name(), &context).await.unwrap();
+        objects.create_bucket(proof).await.unwrap();
+        let jobs = Jobs::new(kv.clone(), runtime.clone(), writer.clone());
+        let region = REGION.to_owned();
+        let config = BackupConfig {
+            kv,
+            runtime,
+            writer,
+            tables,
+            objects,
+            gate,
+            region,
+            write_item,
+            read_item,
+        };
+        Self { backups: TableBackups::new(config), jobs, clock, commits_left, caller }
+    }
+
+    fn context(&self) -> RequestContext {
+        RequestContext::at(self.clock.now())
+    }
+
+    pub(super) async fn may<A: Action<Resource = TableRef>>(&self, table: &str) -> Authorized<A> {
+        let name = TableName::new(table).unwrap();
+        self.backups.gate.authorize::<A>(&self.caller, name, &self.context()).await.unwrap()
+    }
+
+    pub(super) async fn bucket(&self) -> Result<BucketRef, Refusal> {
+        let gate = &self.backups.gate;
+        let proof =
+            gate.authorize::<ListBucket>(&self.caller, bucket_name(), &self.context()).await?;
+        Ok(proof.resource().clone())
+    }
+
+    async fn author(&self) -> Author {
+        self.backups.gate.author(Requester::new(&self.caller, &self.context())).await.unwrap()
+    }
+
+    async fn target<A: Action<Resource = TableRef>>(&self, table: &str) -> RestoreTarget<A> {
+        let proof = self.may(table).await;
+        let definition = Definition::new(&spec()).unwrap();
+        RestoreTarget { proof, definition, settings: Settings::default() }
+    }
+
+    /// Makes a table with point-in-time recovery.
+    pub(super) async fn create_table(&self, table: &str, ids: &[&str]) {
+        let tables = &self.backups.tables;
+        tables
+            .create_table(self.may(table).await, &spec(), Settings::default(), None)
+            .await
+            .unwrap();
+        for id in ids {
+            tables.put_item(self.may(table).await, item(id), None).await.unwrap();
+        }
+        self.backups.set_recovery(self.may(table).await, Some(1)).await.unwrap();
+    }
+
+    /// Stores a file with one item, under that item's id.
+    pub(super) async fn create_file(&self, id: &str) {
+        let place = (bucket_name(), ObjectKey::new(id).unwrap());
+        let gate = &self.backups.gate;
+        let proof =
+            gate.authorize::<PutObject>(&self.caller, place, &self.context()).await.unwrap();
+        let request = PutRequest::of_bytes(line(id).into(), "application/json");
+        self.backups.objects.put_object(proof, request).await.unwrap();
+    }
+
+    /// Whether the table exists, in any phase.
+    pub(super) async fn has_table(&self, table: &str) -> bool {
+        self.backups.tables.describe_table(self.may(table).await).await.is_ok()
+    }
+
+    pub(super) async fn serves(&self, table: &str, id: &str) -> bool {
+        let found = self.backups.tables.get_item(self.may(table).await, &item(id), true).await;
+        matches!(found, Ok(Some(_)))
+    }
+
+    /// Restores this backup of `source`, or else its latest state.
+    pub(super) async fn restore(
+        &self,
+        source: &str,
+        backup: Option<&Transfer>,
+        target: &str,
+    ) -> Result<Description, BackupError> {
+        let source = match backup {
+            Some(backup) => RestoreSource::Backup(self.may(source).await, backup.id.clone()),
+            None => RestoreSource::Time(self.may(source).await, None),
+        };
+        self.backups.restore(source, self.target(target).await).await
+    }
+
+    pub(super) async fn export(&self, table: &str, prefix: &str) -> Transfer {
+        let bucket = self.bucket().await.unwrap();
+        let author = self.author().await;
+        let order =
+            ExportOrder { time: None, bucket, prefix: prefix.to_owned(), token: None, author };
+        self.backups.export(self.may(table).await, order).await.unwrap()
+    }
+
+    pub(super) async fn import(&self, prefix: &str, table: &str) -> Result<Transfer, BackupError> {
+        let order = ImportOrder {
+            from: BucketFolder::new(&self.bucket().await.unwrap(), prefix.to_owned()),
+            format: ImportFormat::Json,
+            request: serde_json::Value::Null,
+            token: None,
+            author: self.author().await,
+        };
+        self.backups.import(self.target(table).await, order).await
+    }
+
+    pub(super) async fn current(&self, transfer: &Transfer) -> Transfer {
+        self.backups.read(transfer.table.owner, &transfer.id).await.unwrap().unwrap().0
+    }
+
+    /// Runs until all transfers have ended and have cleaned up.
+    pub(super) async fn run_jobs(&self) {
+        let throttle = Arc::new(Throttle::new(self.clock.clone(), 1.0));
+        let kind: Arc<dyn JobKind> = Arc::new(self.backups.clone());
+        let mut runner = JobRunner::new(self.jobs.clone(), throttle, vec![kind]);
+        loop {
+            runner.step().await.unwrap();
+            let jobs = self.jobs.list().await.unwrap();
+            let unfinished = self.backups.read_unfinished(None).await.unwrap();
+            if unfinished.is_empty() && jobs.iter().all(|job| job.state != JobState::Running) {
+                return;
+            }
+            assert!(self.clock.monotonic() < Duration::from_secs(120), "{jobs:?} {unfinished:?}");
+        }
+    }
+}
