@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
+use kv::engine::PAGE_BYTES;
 use kv::{Batch, Direction, Guard, Key, KeyRange, KvError, Outcome, Write};
 use types::{ErrorKind, limits};
 
@@ -124,7 +125,10 @@ fn puts_of(name: &str, bytes: usize, value_bytes: usize) -> Batch {
 pub(super) async fn a_batch_at_the_limits_commits(client: &Client) {
     let profile = client.profile;
     let written = async |name: &str| {
-        let entries = client.all(&KeyRange::prefix(&path(&format!("/heavy/{name}/")))).await;
+        let range = KeyRange::prefix(&path(&format!("/heavy/{name}/")));
+        // A page has room for no more. With a higher limit, an outside database may send all the rest for each page.
+        let limit = PAGE_BYTES / limits::KV_VALUE_MAX_BYTES;
+        let entries = pages(&*client.store, &range, limit, Direction::Forward).await;
         entries.iter().map(|entry| entry.key.as_bytes().len() + entry.value.len()).sum::<usize>()
     };
     let heavy = puts_of("own", profile.batch_bytes, profile.value_bytes);
@@ -133,14 +137,14 @@ pub(super) async fn a_batch_at_the_limits_commits(client: &Client) {
     client.must(heavy).await;
     assert_eq!(written("own").await, expected);
     // What is over the engine's own limits but within those of all: whole or not at all.
-    let heavy = puts_of("all", limits::KV_BATCH_MAX_BYTES, limits::KV_VALUE_MAX_BYTES);
-    let expected: usize = heavy.writes.iter().map(bytes).sum();
-    match client.try_commit(heavy).await {
-        Ok(Outcome::Committed(_)) => assert_eq!(written("all").await, expected),
-        Err(KvError::TooLarge(_)) if profile != Profile::default() => {
-            assert_eq!(written("all").await, 0);
+    if profile != Profile::default() {
+        let heavy = puts_of("all", limits::KV_BATCH_MAX_BYTES, limits::KV_VALUE_MAX_BYTES);
+        let expected: usize = heavy.writes.iter().map(bytes).sum();
+        match client.try_commit(heavy).await {
+            Ok(Outcome::Committed(_)) => assert_eq!(written("all").await, expected),
+            Err(KvError::TooLarge(_)) => assert_eq!(written("all").await, 0),
+            other => panic!("{other:?}"),
         }
-        other => panic!("{other:?}"),
     }
     // As many operations as there may be, half of them guards.
     let mut many = Batch::default();
