@@ -5,17 +5,18 @@
 //! **Writing.** A turn is one transaction that first writes the heads of its slices ([`lock`]), and then evaluates a group
 //! of batches as every engine does ([`turn`]). MongoDB notices only conflicts of writes, so this first write is what makes
 //! guards hold. Each shard has its own *lane* of turns, so groups stay large and shards work side by side. Revisions of two
-//! slices have an order only on request ([`order`]).
+//! slices have an order only [on request](Batch::is_ordered).
 //!
 //! **Reading.** A router's snapshots may lack acknowledged writes. So each read first asks the shards concerned for their
 //! time, and then reads at it ([`rounds`]). Watchers read the engine's own log ([`watch`]), because change streams wait for
 //! idle shards.
 //!
 //! **Failure.** Calls wait for a shard up to [`MongoOptions::deadline`], outside of the lanes, so other slices go on.
+//! Only their ordered batches fail too: a shard that this process cannot reach may still commit for others, so no revision
+//! is known to lie above its heads.
 
 mod import;
 mod lock;
-mod order;
 mod rounds;
 mod rows;
 mod scan;
@@ -149,7 +150,9 @@ impl Kv for Mongo {
     async fn commit(&self, id: BatchId, batch: Batch) -> Result<Outcome, KvError> {
         let lane = self.lane(Slices::of_batch(&batch)).await?;
         if batch.is_ordered {
-            self.shared.catch_up().await?;
+            // A turn begins above every head that its process has seen, so one round over all heads gives the order. The
+            // round locks nothing, and concurrent batches share it.
+            self.shared.fresh(Slices::ALL).await?;
         }
         lane.commit(id, batch).await
     }

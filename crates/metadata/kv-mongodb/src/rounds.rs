@@ -63,12 +63,7 @@ struct Ask {
 impl Shared {
     /// A time that covers all acknowledged commits of `slices`.
     pub(crate) async fn fresh(self: &Arc<Self>, slices: Slices) -> Result<Arc<Fresh>, KvError> {
-        self.repeatedly(slices, || self.read_heads(slices)).await
-    }
-
-    /// One attempt at [`Self::fresh`].
-    pub(crate) async fn read_heads(self: &Arc<Self>, slices: Slices) -> Result<Arc<Fresh>, Fault> {
-        self.join(Ask { slices, ..Ask::default() }).await
+        self.repeatedly(slices, || self.join(Ask { slices, ..Ask::default() })).await
     }
 
     pub(crate) async fn records(

@@ -9,7 +9,6 @@ use futures::future::join_all;
 use kv::{KvError, ShardStatus, Slices};
 use mongodb::bson::{Document, doc};
 
-use crate::order::LEAP;
 use crate::rows::{head_id, letter};
 use crate::shared::Shared;
 use crate::wire::{COLLECTION, Fault, View, integer};
@@ -35,8 +34,6 @@ pub(crate) struct Places {
     pub(crate) away: Slices,
     /// When the last of them went away, on the monotonic clock.
     pub(crate) away_since: Duration,
-    /// A revision above the heads of the slices that are away.
-    pub(crate) away_ceiling: u64,
     /// The damage that the last probe found in the heads.
     pub(crate) damage: Option<String>,
     /// Why the slices cannot be given to shards.
@@ -178,12 +175,10 @@ impl Shared {
             .iter()
             .filter(|slice| silent.iter().any(|(lane, _)| *lane == lanes[*slice]))
             .collect();
-        let newest = self.seen().into_iter().max().unwrap_or_default();
         self.places.send_modify(|places| {
             places.damage = damage;
             if away.without(places.away) != Slices::default() {
                 places.away_since = self.runtime.clock.monotonic();
-                places.away_ceiling = newest.0 + LEAP;
             }
             places.away = away;
             for shard in &mut places.shards {

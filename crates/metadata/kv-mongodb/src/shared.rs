@@ -70,8 +70,6 @@ pub(crate) struct Shared {
     seen: Mutex<[Revision; Slices::COUNT]>,
     /// The highest of them at the last call of [`kv::Kv::settled`].
     pub(crate) lagged: AtomicU64,
-    /// Each turn begins above this revision: see [`crate::order`].
-    pub(crate) floor: AtomicU64,
     pub(crate) findings: Mutex<SetupFindings>,
     /// Set by who has waited long for a head.
     pub(crate) is_blocked: AtomicBool,
@@ -92,7 +90,6 @@ impl Shared {
             locks: Default::default(),
             seen: Mutex::default(),
             lagged: AtomicU64::new(0),
-            floor: AtomicU64::new(0),
             findings: Mutex::default(),
             is_blocked: AtomicBool::new(false),
             is_filling: AtomicBool::new(false),

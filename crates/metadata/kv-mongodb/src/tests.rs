@@ -177,8 +177,12 @@ async fn a_new_shard_takes_its_share_under_load_and_a_lost_one_only_its_slices()
         matches!(put(&store, 1 << 41, item(kept, 0)).await, Ok(Outcome::Committed(_)))
     })
     .await;
-    revisions.push(put_in_order(&store, (1 << 41) + 1, kept).await);
-    assert!(revisions.is_sorted(), "{revisions:?}");
+    // This process cannot tell whether the shard still commits for others.
+    let mut ordered = Batch { is_ordered: true, ..Batch::default() };
+    ordered.put(item(kept, 0), "x");
+    let refused =
+        store.commit(BatchId { session: SESSION, sequence: (1 << 41) + 1 }, ordered).await;
+    assert!(matches!(refused, Err(KvError::Unavailable(_))), "{refused:?}");
     cluster.restart_shard(1);
     eventually("it is back", async || {
         store.multi_get(&written).await.is_ok_and(|all| all.iter().all(Option::is_some))
@@ -192,6 +196,8 @@ async fn a_new_shard_takes_its_share_under_load_and_a_lost_one_only_its_slices()
             .await;
     assert!(matches!(put(&brief, 1 << 42, item(kept, 1)).await, Ok(Outcome::Committed(_))));
     drop(dead);
+    revisions.push(put_in_order(&brief, (1 << 42) + 1, kept).await);
+    assert!(revisions.is_sorted(), "{revisions:?}");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -2,7 +2,6 @@
 
 use std::collections::BTreeMap;
 use std::convert::identity;
-use std::sync::atomic::Ordering;
 
 use kv::engine::queue::Bounds;
 use kv::engine::remote::{
@@ -263,9 +262,7 @@ impl RemoteStore for Shared {
         let (session, rows) = self.lock(slices, ids_of(needs, slices).0).await?;
         let heads = self.heads_in(&rows, slices, &seen)?;
         // Beginning above all that this process has seen orders the batches that ask for it, and keeps busy heads close.
-        let floor = Revision(self.floor.load(Ordering::Relaxed));
-        let newest =
-            heads.values().map(|head| head.revision).chain(seen).fold(floor, Revision::max);
+        let newest = heads.values().map(|head| head.revision).chain(seen).max().unwrap_or_default();
         let mut fetched = Fetched::at(newest);
         fetched.locked = Some(slices);
         let mut turn =
