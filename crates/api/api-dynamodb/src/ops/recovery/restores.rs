@@ -12,6 +12,7 @@ use tables::settings::{Billing, OnDemandChange, OnDemandLimit, Settings};
 use super::{find, millis, own_table, refusal, refuse_failed, required, service};
 use crate::call::{Call, write};
 use crate::error::{ApiError, ApiResult};
+use crate::names::NamedTable;
 use crate::ops::create_table::Encryption;
 use crate::ops::unbuilt;
 use crate::validation::Breaches;
@@ -42,7 +43,8 @@ pub(in crate::ops) async fn from_backup(call: &Call, request: Request) -> ApiRes
     let TransferKind::Backup { source, .. } = backup.kind else {
         unreachable!("a backup was asked for")
     };
-    restore(call, &request, &source, RestoreSource::Backup(proof, backup.id)).await
+    let name = own_table(call, Some(backup.table.name.as_str()))?;
+    restore(call, &request, &name, &source, RestoreSource::Backup(proof, backup.id)).await
 }
 
 pub(in crate::ops) async fn to_time(call: &Call, request: Request) -> ApiResult<Vec<u8>> {
@@ -62,18 +64,14 @@ pub(in crate::ops) async fn to_time(call: &Call, request: Request) -> ApiResult<
     let proof = call.may(&name).await?;
     let table = call.engine().current_table(call.case(&name, None).await?.own_schema()).await;
     let table = table.map_err(|failure| refusal(failure.into(), &name))?;
-    restore(
-        call,
-        &request,
-        &table,
-        RestoreSource::Time(proof, request.restore_date_time.map(millis)),
-    )
-    .await
+    let source = RestoreSource::Time(proof, request.restore_date_time.map(millis));
+    restore(call, &request, &name, &table, source).await
 }
 
 async fn restore(
     call: &Call,
     request: &Request,
+    source_name: &NamedTable,
     table: &Table,
     source: RestoreSource,
 ) -> ApiResult<Vec<u8>> {
@@ -83,8 +81,10 @@ async fn restore(
     keep(&mut definition.local, request.local_secondary_index_override.as_deref())?;
     let settings = settings(request, &table.settings, &definition.global)?;
     let target = RestoreTarget { proof: call.may_restore_into(&name).await?, definition, settings };
-    let made =
-        service(call)?.restore(source, target).await.map_err(|error| refusal(error, &name))?;
+    let made = service(call)?
+        .restore(source, target)
+        .await
+        .map_err(|error| refusal(error, source_name))?;
     write(&json!({ "TableDescription": describe(call, &made, "CREATING") }))
 }
 

@@ -256,6 +256,11 @@ class Requests(Case):
         options = {"Csv": {"HeaderList": ["colour"]}}
         self.assertIn("HeaderList", refusal(begin_import, db=DB, bucket=self.bucket, prefix="unnamed/", InputFormatOptions=options))
 
+    def test_a_restore_without_recovery_names_its_source(self) -> None:
+        source = DB.create_table(TableName=unique("plain"), **SHAPE)["TableDescription"]["TableName"]
+        said = refusal(DB.restore_table_to_point_in_time, SourceTableName=source, TargetTableName="refused", UseLatestRestorableTime=True)
+        self.assertIn(f"not enabled for table '{source}'", said)
+
     def test_a_token_repeats_only_the_same_export(self) -> None:
         request = {"db": DB, "table": recoverable_table(DB), "bucket": self.bucket, "ClientToken": "once"}
         self.assertEqual(begin_export(**request), begin_export(**request))
