@@ -179,11 +179,10 @@ impl Version {
         }
     }
 
-    /// Whether `name` is its name in any spelling, or the id of a foreign version.
+    /// Whether `name` is its name in any spelling. The id of a foreign version is no name: a policy that protects the
+    /// version knows only its UUID.
     pub fn has_name(&self, name: VersionName) -> bool {
-        let own = self.name();
-        own.as_uuid() == name.as_uuid()
-            || (own != VersionName::Null && name == VersionName::Id(self.id()))
+        self.name().as_uuid() == name.as_uuid()
     }
 
     /// Its id, or for an unversioned object the id that it gets among versions.
@@ -345,16 +344,17 @@ mod tests {
     }
 
     #[test]
-    fn a_foreign_version_has_two_spellings_and_its_id() {
+    fn a_foreign_version_has_two_spellings_and_its_id_is_no_name() {
         let text = "0123abcd-0000-4000-8000-00000000000f";
         let name = VersionName::parse(text).expect("a name");
         let naming = VersionNaming::Foreign(VersionId::new(name.number()));
         let version = marker(Lineage { naming, ..Lineage::default() });
         round_trips(&version);
         assert_eq!(version.name().to_string(), text);
-        for other in [text.replace('-', ""), version.id().to_string()] {
+        for other in [text.to_owned(), text.replace('-', "")] {
             assert!(version.has_name(VersionName::parse(&other).expect("a name")));
         }
+        assert!(!version.has_name(VersionName::Id(version.id())));
         assert!(!version.has_name(VersionName::Null));
         assert_eq!(
             [&text[1..], &text.replace('a', "g"), "none"].map(VersionName::parse),

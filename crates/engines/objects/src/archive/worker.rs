@@ -99,8 +99,9 @@ impl RestoreWorker {
         let engine = &self.engine;
         let name = task.version.map_or(VersionName::Null, VersionName::Id);
         let found = engine.find_object(place, Some(name), Default::default()).await;
-        let is_deleted = matches!(found, Err(GetError::NoSuchVersion(_)));
-        let Some(id) = task.version.filter(|_| is_deleted) else { return found };
+        // The id is not the name of a foreign version, and a deleted version has none.
+        let needs_id = matches!(found, Err(GetError::NoSuchVersion(_)));
+        let Some(id) = task.version.filter(|_| needs_id) else { return found };
         let bucket = engine.read_bucket(place.home).await?;
         engine.read_with_body(place, bucket, id).await?.ok_or(GetError::NoSuchVersion(name))
     }

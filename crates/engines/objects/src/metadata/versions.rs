@@ -226,8 +226,18 @@ impl Engine {
     }
 
     /// A key's state and its version of this name (`None`: the head), at one revision. One read, or two for a UUID and for a noncurrent null version.
+    pub(crate) async fn find_version(
+        &self,
+        place: Place<'_>,
+        name: Option<VersionName>,
+    ) -> Result<(KeyState, Option<StoredVersion>), Failure> {
+        let (key, found) = self.find_by_name_or_id(place, name).await?;
+        Ok((key, found.filter(|stored| name.is_none_or(|name| stored.version.has_name(name)))))
+    }
+
+    /// As [`Self::find_version`], but also finds a version by the id that orders it. No request may reach a version so.
     #[runtime::boxed]
-    pub(crate) async fn find_version<'a>(
+    pub(crate) async fn find_by_name_or_id<'a>(
         &'a self,
         place: Place<'a>,
         name: Option<VersionName>,
@@ -250,8 +260,10 @@ impl Engine {
                     (KeyState::from_look_up(place, [bucket, object, marker])?, noncurrent)
                 }
             };
-            let is_it =
-                |stored: &StoredVersion| name.is_none_or(|name| stored.version.has_name(name));
+            let is_it = |stored: &StoredVersion| {
+                let id = VersionName::Id(stored.version.id());
+                name.is_none_or(|name| name == id || stored.version.has_name(name))
+            };
             if let Some(head) = key.head.clone().filter(is_it) {
                 return Ok((key, Some(head)));
             }

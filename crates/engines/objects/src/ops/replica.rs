@@ -50,7 +50,7 @@ impl Engine {
             (VersionName::Null, _) => VersionName::Null,
             (name, id) => VersionName::Id(id.unwrap_or(VersionId::new(name.number()))),
         };
-        let (mut key, mut found) = self.find_version(place, Some(name)).await?;
+        let (mut key, mut found) = self.find_by_name_or_id(place, Some(name)).await?;
         match key.bucket.flags.versioning {
             Versioning::Enabled => {}
             // An import places its versions as if versioning were enabled.
@@ -62,6 +62,9 @@ impl Engine {
             _ => return Err(ReplicaError::NotVersioned.into()),
         }
         if let Some(found) = found {
+            if !found.version.has_name(source.name) {
+                return Err(ReplicaError::Differs.into());
+            }
             return Ok(Some(ReplicaPlace::Taken(key.bucket, Box::new(found))));
         }
         let mut ledger = Ledger::new(self.now()).caused_by(source.cause());

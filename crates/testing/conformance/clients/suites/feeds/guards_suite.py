@@ -4,6 +4,7 @@ import io
 import json
 import os
 import tarfile
+import uuid
 from collections.abc import Mapping
 from pathlib import Path
 from typing import Any
@@ -97,6 +98,31 @@ class Replicas(UserCase):
             self.deny("DeleteObjectVersion", Condition={"StringEquals": {"s3:VersionId": denied}})
             self.assertEqual([self.replica("DELETE", "a", {}, version) for version in spellings], [403, 403])
             self.assertEqual(self.replica("DELETE", "a", {}, UUID.replace("5", "6")), 204)
+
+    def test_the_id_that_orders_a_foreign_version_only_resumes_a_listing(self) -> None:
+        self.deny("*", Condition={"StringEquals": {"s3:VersionId": UUID}})
+        older = UUID.replace("5", "6")
+        path = f"/{self.bucket}/a"
+        for version, year in [(older, 2020), (UUID, 2021)]:
+            dated = REPLICA | {"x-minio-source-mtime": f"{year}-01-02T03:04:05Z"}
+            self.assertEqual(signed("PUT", path, [("versionId", version)], dated).status, 200)
+        marker = self.s3.list_object_versions(Bucket=self.bucket, MaxKeys=1)["NextVersionIdMarker"]
+        for state in ("current", "noncurrent"):
+            for spelling in (marker, str(uuid.UUID(marker))):
+                named = [("versionId", spelling)]
+                copy = {"x-amz-copy-source": f"{path}?versionId={spelling}"}
+                answers = [
+                    signed("GET", path, named, identity=self.key).status,
+                    signed("PUT", f"/{self.bucket}/b", headers=copy, identity=self.key).status,
+                    signed("DELETE", path, named, identity=self.key).status,
+                    self.replica("PUT", "a", TAGGED, spelling),
+                    self.replica("DELETE", "a", {}, spelling),
+                ]
+                self.assertEqual(answers, [404, 404, 204, 400, 400], (state, spelling))
+            self.assertEqual(self.s3.get_object_tagging(Bucket=self.bucket, Key="a", VersionId=UUID)["TagSet"], [])
+            self.s3.put_object(Bucket=self.bucket, Key="a")
+        rest = self.s3.list_object_versions(Bucket=self.bucket, KeyMarker="a", VersionIdMarker=marker)
+        self.assertEqual([version["VersionId"] for version in rest["Versions"]], [older])
 
     def test_an_import_skips_no_default_retention_that_a_policy_enforces(self) -> None:
         imported = {"x-undercroft-import": "true"}
