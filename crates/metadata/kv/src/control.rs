@@ -57,6 +57,8 @@ kinds! {
     ACCESS_PATTERN: "/access-patterns/*/*", Json;
     /// The key that signs the certificates of nodes.
     AUTHORITY: "/authority", Json;
+    /// A replica write that a Deny of an ordinary action has refused: by bucket name.
+    BLOCKED_REPLICA: "/blocked-replicas/*", Json;
     /// The directory of buckets, by name.
     BUCKET: "/buckets/*", Json;
     /// The policy, ACL, ownership and public access block of a bucket.
@@ -147,6 +149,8 @@ kinds! {
     RESTORE: "/restores/*", Json;
     /// The time against which retentions end.
     RETENTION_CLOCK: "/retention-clock", Json;
+    /// The end of the role sessions that a disabled user had opened: by its id.
+    REVOKED_SESSIONS: "/revoked-sessions/*", Json;
     /// How far the scrub of a drive is.
     SCRUB: "/scrub/*", Json;
     /// The progress of the sealing of old objects.

@@ -10,7 +10,7 @@ mod error;
 mod handle;
 mod limits;
 mod link;
-
+mod refusals;
 mod rescan;
 mod setup;
 mod sink;
@@ -22,6 +22,7 @@ mod wire;
 
 pub use error::ReplicationError;
 pub use handle::{LinkStatus, NewLink, Replication, RuleOptions};
+pub use refusals::RefusalRecorder;
 pub use s3_client::Credentials;
 pub use target::{ReplicationTarget, TargetKind, TargetSweeper};
 pub use verify::{VerifyPage, VersionDifference};

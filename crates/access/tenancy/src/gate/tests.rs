@@ -1,5 +1,6 @@
 //! The gate over records that change between two requests. No watch runs, so only the revisions can invalidate its caches.
 
+mod blocked_replicas;
 mod callers;
 
 use std::collections::BTreeMap;

@@ -134,6 +134,11 @@ impl KeyValues {
         self
     }
 
+    /// Each name, as it was spelled, with one of its values.
+    pub(crate) fn to_pairs(&self) -> Vec<(String, String)> {
+        self.0.iter().map(|(key, value)| (key.spelled.clone(), value.clone())).collect()
+    }
+
     /// Copies the values of the `wanted` keys from `source`.
     pub(crate) fn copy<'a>(
         source: &dyn ConditionKeys,
