@@ -34,6 +34,11 @@ impl Iam {
                 let group =
                     tx.load(action, EntityKind::Group.named(group), KeyValues::new()).await?;
                 let mut record = tx.require(EntityKind::User.named(user)).await?.record;
+                let is_leaving = action == IamAction::RemoveUserFromGroup
+                    && record.groups().contains(&group.head().id);
+                if is_leaving && group.record.is_disabling() {
+                    tx.revoke_role_sessions(&record.head().id).await?;
+                }
                 if let IdentityRecord::User(user) = &mut record {
                     user.groups.retain(|id| *id != group.head().id);
                     if action == IamAction::AddUserToGroup {

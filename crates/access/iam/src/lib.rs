@@ -11,6 +11,7 @@ mod account;
 pub mod check;
 mod chosen_keys;
 mod confinement;
+mod disabled_users;
 mod entities;
 mod error;
 mod explanation;

@@ -27,6 +27,9 @@ impl Iam {
                         for key in self.access_keys.list_of_user(user).await? {
                             self.access_keys.delete(&key.id).await?;
                         }
+                        if tx.is_disabled(&identity.record).await? {
+                            tx.revoke_role_sessions(&head.id).await?;
+                        }
                     }
                     IdentityRecord::Group(_) => {
                         for member in tx.members(&head.id).await? {

@@ -110,7 +110,11 @@ impl Iam {
         let attempt = move || async move {
             let mut tx = self.begin(actor).await?;
             let mut identity = tx.load_own(action, target, keys.clone()).await?;
+            let was_disabled = target.kind == EntityKind::User && identity.record.is_disabling();
             edit(&mut identity.record)?;
+            if was_disabled && !identity.record.is_disabling() {
+                tx.revoke_role_sessions(&identity.head().id).await?;
+            }
             tx.put(&identity.record)?;
             Ok(tx.commit().await?.map(|()| identity))
         };

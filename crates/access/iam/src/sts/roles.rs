@@ -94,7 +94,12 @@ impl Iam {
     async fn user_behind(&self, caller: &Principal) -> Result<Option<UserRef>, StsError> {
         let subject = self.caller_identity(caller).await?;
         Ok(match (subject.kind, &caller.credential) {
-            (SubjectKind::User(user), _) => Some(UserRef { account: caller.account, id: user.id }),
+            (SubjectKind::User(user), _) => {
+                let user = UserRef::read(&*self.kv, caller.account, user.id).await?;
+                // The read may have seen the revocation of a user that was deleted meanwhile.
+                self.caller_identity(caller).await?;
+                Some(user)
+            }
             (_, CredentialKind::Temporary(session)) => session.assumed_by.clone(),
             _ => None,
         })

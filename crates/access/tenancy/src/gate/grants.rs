@@ -283,6 +283,9 @@ impl<'a> GrantsReader<'a> {
         subject.claims.clone_from(&session.claims);
         subject.token_issued_at = session.token_issued_at_ms;
         if let Some(user) = &session.assumed_by {
+            if user.is_revoked(self.snapshot).await? {
+                return Ok(None);
+            }
             self.tie_to_user(&mut grants, user).await?;
         }
         Ok(Some(grants))

@@ -11,6 +11,7 @@ mod entities;
 mod operator;
 mod provider;
 mod revision;
+mod revocation;
 mod session;
 mod shown_policy;
 mod stored_policy;
@@ -24,6 +25,7 @@ pub use entities::{
 pub use operator::operator_key;
 pub use provider::OidcProvider;
 pub use revision::IdentityRevision;
+pub use revocation::revoke_role_sessions;
 pub use session::{
     SESSION_MAX_SECONDS, Session, SessionOrigin, SessionPolicies, SourceKey, UserRef,
 };

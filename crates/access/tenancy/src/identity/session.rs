@@ -50,13 +50,16 @@ impl Session {
     }
 }
 
-/// A user of any tenant.
+/// The user behind a role's session. It may belong to any tenant.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UserRef {
     /// Its tenant.
     pub account: AccountId,
     /// Its id.
     pub id: EntityId,
+    /// The last revocation of its role sessions before this one began.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) last_revocation: Option<UnixMillis>,
 }
 
 /// The source of a session's rights. The session ends when its source is deleted or disabled.

@@ -1,6 +1,6 @@
 //! Disabled users, and credentials that expire or are narrowed.
 
-use iam::EntityKind::{Role, User};
+use iam::EntityKind::{Group, Role, User};
 use iam::sts::{IssuedSession, LoginError, RoleRequest, StsError};
 use iam::{Actor, EntitySpec, IamError, KeyWrite, NewEntity};
 use tenancy::access_keys::KeySettings;
@@ -70,10 +70,8 @@ async fn a_disabled_user_has_no_login_no_session_and_no_rights_of_an_operator() 
             iam.is_operator(&key, None).await.unwrap(),
             iam.login_state(&login).await.unwrap().is_some(),
             iam.login_with_key(&key).await.is_ok(),
-            iam.caller_identity(&assumed).await.is_ok(),
-            iam.caller_identity(&chained).await.is_ok(),
         ];
-        assert_eq!(answers, [is_enabled; 5]);
+        assert_eq!(answers, [is_enabled; 3]);
         for operation in ["GetCallerIdentity", "GetSessionToken", "AssumeRole", "GetUser"] {
             let answer = bench.ask(Some(&ann), operation, &[]).await;
             assert_eq!(
@@ -83,10 +81,17 @@ async fn a_disabled_user_has_no_login_no_session_and_no_rights_of_an_operator() 
             );
         }
     };
+    let expect_sessions = async |are_valid: bool| {
+        for session in [&assumed, &chained] {
+            assert_eq!(iam.caller_identity(session).await.is_ok(), are_valid);
+        }
+    };
     expect(true).await;
+    expect_sessions(true).await;
     let deny_all = allowing("Action", "*").replace("Allow", "Deny");
     iam.put_inline(&OPERATOR, User.named("ann"), DISABLING_POLICY, &deny_all).await.unwrap();
     expect(false).await;
+    expect_sessions(false).await;
     let tenant = Tenant::Number(ACCOUNT);
     let refused =
         iam.login_with_password((&tenant, "ann"), "first password", Some("second password")).await;
@@ -94,6 +99,39 @@ async fn a_disabled_user_has_no_login_no_session_and_no_rights_of_an_operator() 
     assert!(iam.login_profile(&OPERATOR, Some("ann")).await.unwrap().needs_reset);
     iam.delete_inline(&OPERATOR, User.named("ann"), DISABLING_POLICY).await.unwrap();
     expect(true).await;
+    expect_sessions(false).await;
+    let later = assume(&bench, &key, &own_role).await.credentials.key.principal();
+    iam.caller_identity(&later).await.unwrap();
+}
+
+#[tokio::test]
+async fn a_role_session_outlives_its_user_unless_that_was_disabled() {
+    let ann = User.named("ann");
+    let deny_all = allowing("Action", "*").replace("Allow", "Deny");
+    for disabled in [None, Some(ann), Some(Group.named("staff"))] {
+        for is_stepwise in [false, true] {
+            let bench = Bench::of_format(3).await;
+            let iam = &bench.iam;
+            let key = bench.user("ann", &allowing("Action", "*")).await.0.principal();
+            bench.create("staff", EntitySpec::Group).await;
+            iam.add_member(&OPERATOR, "staff", "ann").await.unwrap();
+            let role = admin_role(&bench, AccountId::new(2).unwrap()).await;
+            let session = assume(&bench, &key, &role).await.credentials.key.principal();
+            if let Some(holder) = disabled {
+                iam.put_inline(&OPERATOR, holder, DISABLING_POLICY, &deny_all).await.unwrap();
+            }
+            let is_valid = async || iam.caller_identity(&session).await.is_ok();
+            if is_stepwise {
+                iam.remove_member(&OPERATOR, "staff", "ann").await.unwrap();
+                if disabled.is_some_and(|holder| holder.kind == User) {
+                    iam.delete_inline(&OPERATOR, ann, DISABLING_POLICY).await.unwrap();
+                }
+            }
+            assert_eq!(is_valid().await, disabled.is_none(), "{disabled:?} {is_stepwise}");
+            iam.purge(ACCOUNT, ann).await.unwrap();
+            assert_eq!(is_valid().await, disabled.is_none(), "{disabled:?} {is_stepwise}");
+        }
+    }
 }
 
 #[tokio::test]

@@ -95,7 +95,8 @@ async fn every_credential_and_author_of_a_user_stops_while_it_is_disabled() {
     let guest = SessionOrigin::Federated { key: key.clone(), name: "guest".to_owned() };
     let password =
         SessionOrigin::Password { user: user.head.id.clone(), salt: "pepper".to_owned() };
-    let assumed_by = Some(UserRef { account: account(), id: user.head.id.clone() });
+    let assumed_by =
+        Some(UserRef::read(&*tenant.kv, account(), user.head.id.clone()).await.unwrap());
     let mut callers = Vec::new();
     for (caller, may_read) in [
         (ann, true),
@@ -141,6 +142,43 @@ async fn every_credential_and_author_of_a_user_stops_while_it_is_disabled() {
     set_disabled(&mut disabled.policies);
     tenant.store(&disabled).await;
     expect(false).await;
+}
+
+#[tokio::test]
+async fn a_revocation_ends_earlier_role_sessions_and_their_work_whatever_the_clock_says() {
+    let tenant = TestTenant::new().await;
+    let (user, _) = tenant.user(PolicySet::default()).await;
+    let role = tenant.role_with(inline(document("Allow", "*"))).await;
+    for now in [NOW, NOW, UnixMillis(0)] {
+        let ann = UserRef::read(&*tenant.kv, account(), user.head.id.clone()).await.unwrap();
+        let caller = changed(session_of(&role), |it| it.assumed_by = Some(ann));
+        let author = tenant.author_of(&caller).await;
+        assert!(tenant.lets::<PutObject>(&author).await);
+        let mut batch = Batch::default();
+        revoke_role_sessions(&*tenant.kv, &mut batch, &user.head.id, now).await.unwrap();
+        tenant.commit(batch).await;
+        // This raises the identity revision.
+        tenant.store(&user).await;
+        assert!(!tenant.may_put(&caller).await);
+        assert!(!tenant.lets::<PutObject>(&author).await);
+    }
+}
+
+#[tokio::test]
+async fn a_revocation_removes_only_records_older_than_90_days() {
+    let tenant = TestTenant::new().await;
+    let mut users = [(); 3].map(|()| tenant.head("ann").id);
+    users.sort_by(|one, other| other.as_str().cmp(one.as_str()));
+    for (user, day) in users.iter().zip([0, 2, 91]) {
+        let mut batch = Batch::default();
+        let now = UnixMillis(day * 24 * 3600 * 1000);
+        revoke_role_sessions(&*tenant.kv, &mut batch, user, now).await.unwrap();
+        tenant.commit(batch).await;
+    }
+    for (user, is_kept) in users.iter().zip([false, true, true]) {
+        let key = control::REVOKED_SESSIONS.key(&[&user.as_str()]).unwrap();
+        assert_eq!(tenant.kv.get(&key).await.unwrap().is_some(), is_kept);
+    }
 }
 
 #[tokio::test]
