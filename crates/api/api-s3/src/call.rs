@@ -41,6 +41,8 @@ pub(crate) struct Shared {
     pub(crate) page_memory: Budget,
     /// Memory for queries and for the unpacking of archives, each of which has a thread.
     pub(crate) scan_memory: Budget,
+    /// Bytes that queries take beyond that, for pages of Parquet and for large records.
+    pub(crate) query_memory: runtime::FairSemaphore,
 }
 
 /// A document of up to this length takes no share of a budget, and so never waits behind long ones. It is smaller than

@@ -101,6 +101,8 @@ pub struct S3Limits {
     pub slow_request: Duration,
     /// Bytes of listings that may be held in memory at once, from before they are made until they are sent.
     pub page_memory_bytes: usize,
+    /// Bytes that all queries of S3 Select may hold at once.
+    pub query_memory_bytes: usize,
 }
 
 impl Default for S3Limits {
@@ -116,6 +118,7 @@ impl Default for S3Limits {
             max_head_bytes: 64 * 1024,
             xml_memory_bytes: 64 << 20,
             page_memory_bytes: 64 << 20,
+            query_memory_bytes: 256 << 20,
             slow_request: Duration::from_secs(1),
         }
     }

@@ -116,6 +116,7 @@ impl Service {
         let tree_memory = budget(limits.xml_memory_bytes.max(TREE_MAX_BYTES));
         let page_memory = budget(limits.page_memory_bytes.max(PAGE_BYTES));
         let scan_memory = budget(limits.page_memory_bytes.max(4 * SCAN_BYTES));
+        let query_memory = runtime::FairSemaphore::new(limits.query_memory_bytes);
         Self {
             cors: BucketCors::new(&config),
             shared: Arc::new(Shared {
@@ -125,6 +126,7 @@ impl Service {
                 tree_memory,
                 page_memory,
                 scan_memory,
+                query_memory,
             }),
             policy,
             verifier,

@@ -140,6 +140,11 @@ impl MemoryBudget {
         self.share(3, 64 * MIB)
     }
 
+    /// The limit of all S3 Select queries. Most servers run none, so the other shares do not shrink for it.
+    pub fn query_bytes(&self) -> usize {
+        self.share(15, 2048 * MIB)
+    }
+
     /// The share of DynamoDB requests and replies.
     pub fn dynamodb_bytes(&self) -> usize {
         self.share(12, 512 * MIB)

@@ -1,4 +1,4 @@
-//! S3 Select: runs one SQL query over the bytes of a CSV, JSON or Parquet file, in constant memory.
+//! S3 Select: runs one SQL query over the bytes of a CSV, JSON or Parquet file, in bounded memory.
 //!
 //! [`sql`] turns the text into a [`query::Query`]. A reader in [`formats`] hands each record to the [`scan::Scan`], which
 //! evaluates it ([`eval`], [`functions`]) and writes the result ([`output`]). All calls block.
@@ -11,6 +11,7 @@ mod error;
 mod eval;
 mod formats;
 mod functions;
+mod memory;
 mod output;
 mod query;
 mod scan;
@@ -25,6 +26,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 pub use error::SelectError;
+pub use memory::{FixedMemory, SelectMemory};
 pub use saved_files::CsvDialect;
 
 /// The stack that [`run`] may need for the deepest query that it accepts.
@@ -108,10 +110,13 @@ pub trait SelectSink {
 pub fn run(
     request: &SelectRequest,
     source: Arc<dyn SelectSource>,
+    memory: Arc<dyn SelectMemory>,
     sink: &mut dyn SelectSink,
 ) -> Result<u64, SelectError> {
-    let query = sql::parse(&request.expression, request.now_ms)?;
-    let mut scan = scan::Scan::new(&query, &request.output, sink);
+    let memory = memory::QueryMemory::new(memory);
+    let mut query_memory = memory.empty();
+    let query = sql::parse(&request.expression, request.now_ms, &mut query_memory)?;
+    let mut scan = scan::Scan::new(&query, &request.output, memory, sink);
     let processed = formats::read(request, source, &mut scan)?;
     scan.finish()?;
     scan.flush();

@@ -3,6 +3,7 @@
 use crate::aggregate::Total;
 use crate::error::{SelectError, SelectResult};
 use crate::eval::{MissingRecord, Record, Scope, TreeRecord};
+use crate::memory::{QueryMemory, Reservation};
 use crate::output::RecordWriter;
 use crate::query::Query;
 use crate::value::Node;
@@ -15,9 +16,11 @@ const TOTALS_MAX_BYTES: usize = 32 << 20;
 
 pub(crate) struct Scan<'a> {
     pub(crate) query: &'a Query,
+    pub(crate) memory: QueryMemory,
     writer: RecordWriter<'a>,
     sink: &'a mut dyn SelectSink,
     totals: Vec<Total>,
+    totals_memory: Reservation,
     matched: u64,
 }
 
@@ -25,10 +28,20 @@ impl<'a> Scan<'a> {
     pub(crate) fn new(
         query: &'a Query,
         format: &'a OutputFormat,
+        memory: QueryMemory,
         sink: &'a mut dyn SelectSink,
     ) -> Self {
         let totals = query.aggregates.iter().map(|(aggregate, _)| Total::new(*aggregate)).collect();
-        Self { query, writer: RecordWriter::new(format), sink, totals, matched: 0 }
+        let totals_memory = memory.empty();
+        Self {
+            query,
+            memory,
+            writer: RecordWriter::new(format),
+            sink,
+            totals,
+            totals_memory,
+            matched: 0,
+        }
     }
 
     /// Whether further records can change the result. As on AWS, `LIMIT` also bounds the records that aggregates see.
@@ -83,6 +96,7 @@ impl<'a> Scan<'a> {
             if held_bytes > TOTALS_MAX_BYTES {
                 return Err(SelectError::too_long("the record of the aggregates"));
             }
+            self.totals_memory.grow_to(held_bytes as u64)?;
         }
         Ok(())
     }

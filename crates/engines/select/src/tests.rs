@@ -15,7 +15,7 @@ fn select(input: InputFormat, file: &str, sql: &str, range: Option<Range<u64>>) 
     let source = Arc::new(file.as_bytes().to_vec());
     let work = move || {
         let mut result = Vec::new();
-        match run(&request, source, &mut result) {
+        match run(&request, source, Arc::new(FixedMemory(u64::MAX)), &mut result) {
             Ok(_) => String::from_utf8(result).unwrap().trim_end().replace('\n', "/"),
             Err(error) => error.to_string(),
         }

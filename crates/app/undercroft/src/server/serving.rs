@@ -284,6 +284,7 @@ fn s3_config(
             max_connections: process::connections_max(&config.memory),
             xml_memory_bytes: config.memory.listing_bytes(),
             page_memory_bytes: config.memory.listing_bytes(),
+            query_memory_bytes: config.memory.query_bytes(),
             header_timeout: config.idle_timeout,
             slow_request: config.slow_request,
             ..S3Limits::default()

@@ -13,6 +13,9 @@ use crate::scan::Scan;
 use crate::value::Value;
 use crate::{CsvHeader, SelectSource};
 
+/// A column's name, and the bounds of its field.
+const COLUMN_BYTES: u64 = 64;
+
 struct CsvRecord {
     reader: CsvReader<Box<dyn Read>>,
     names: Vec<String>,
@@ -55,6 +58,7 @@ pub(super) fn read(
         name if header == CsvHeader::Use && !name.is_empty() => name.to_owned(),
         _ => format!("_{}", index + 1),
     };
+    let _names_memory = scan.memory.reserve(reader.fields().len() as u64 * COLUMN_BYTES)?;
     let names: Vec<_> = reader.fields().enumerate().map(name).collect();
     let columns = scan.query.paths.iter().map(|path| bind(path, &names, reader.likely_separator()));
     let mut record = CsvRecord { columns: columns.collect::<SelectResult<_>>()?, names, reader };

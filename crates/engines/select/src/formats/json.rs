@@ -10,6 +10,7 @@ use serde_json::value::RawValue;
 
 use super::{TextInput, from_start, from_within, json_record};
 use crate::error::{SelectError, SelectResult};
+use crate::memory::Reservation;
 use crate::query::PathStep;
 use crate::scan::Scan;
 use crate::value::Node;
@@ -17,6 +18,8 @@ use crate::{RECORD_MAX_BYTES, SelectSource};
 
 /// The parser needs a byte for each level of a value that it skips.
 const SKIPPED_MAX_BYTES: u64 = 16 << 20;
+/// The tree of a shorter record fits into the memory that comes with the thread.
+const COUNTED_RECORD_BYTES: usize = 4 << 10;
 const TOO_LONG: &str = "a record is longer than 1 MiB, or a value beside the records than 16 MiB; name the records, as in FROM S3Object[*].items[*]";
 
 pub(super) fn read_lines(
@@ -67,6 +70,7 @@ pub(super) fn read_document(mut input: TextInput, scan: &mut Scan<'_>) -> Select
 struct PathWalk<'s, 'a> {
     scan: &'s mut Scan<'a>,
     left: Allowance,
+    record_memory: Reservation,
     /// The number of the line, or of the record if `counts_records`.
     row: u64,
     counts_records: bool,
@@ -79,7 +83,15 @@ struct OnPath<'w, 's, 'a>(&'w mut PathWalk<'s, 'a>, &'a [PathStep]);
 
 impl<'s, 'a> PathWalk<'s, 'a> {
     fn new(scan: &'s mut Scan<'a>) -> Self {
-        Self { scan, left: Allowance::default(), row: 0, counts_records: false, outcome: None }
+        let record_memory = scan.memory.empty();
+        Self {
+            scan,
+            left: Allowance::default(),
+            record_memory,
+            row: 0,
+            counts_records: false,
+            outcome: None,
+        }
     }
 
     fn root(&mut self) -> OnPath<'_, 's, 'a> {
@@ -89,11 +101,22 @@ impl<'s, 'a> PathWalk<'s, 'a> {
 
     fn read_line(&mut self, line: &[u8]) -> serde_json::Result<()> {
         if self.scan.query.from.is_empty() {
+            self.reserve_for::<serde_json::Error>(line)?;
             return self.take(Some(&json_record::parse(line)?));
         }
         let mut json = serde_json::Deserializer::from_slice(line);
         self.root().deserialize(&mut json)?;
         json.end()
+    }
+
+    fn reserve_for<E: de::Error>(&mut self, record: &[u8]) -> Result<(), E> {
+        if record.len() >= COUNTED_RECORD_BYTES
+            && let Err(error) = self.record_memory.grow_to(json_record::tree_bytes(record))
+        {
+            self.outcome = Some(Err(error));
+            return Err(E::custom("stopped"));
+        }
+        Ok(())
     }
 
     /// Takes a record, or `None` where the path finds nothing. An error stops the parser.
@@ -131,6 +154,7 @@ impl<'de> DeserializeSeed<'de> for OnPath<'_, '_, '_> {
         let Self(walk, []) = self else { return json.deserialize_any(self) };
         walk.left.renew(RECORD_MAX_BYTES as u64);
         let text = Box::<RawValue>::deserialize(json)?;
+        walk.reserve_for::<D::Error>(text.get().as_bytes())?;
         match json_record::parse(text.get().as_bytes()) {
             Ok(record) => walk.take(Some(&record)),
             Err(error) => Err(de::Error::custom(format!("{error} of the record that ends"))),

@@ -17,6 +17,18 @@ pub(super) fn parse(text: &[u8]) -> serde_json::Result<Node> {
     json.end().map(|()| node)
 }
 
+/// An upper bound of the memory that [`parse`] allocates. A vector begins with room for four items, and then doubles.
+pub(super) fn tree_bytes(text: &[u8]) -> u64 {
+    let cost = |byte: &u8| match byte {
+        b'[' => 4 * size_of::<Node>(),
+        b'{' => 4 * size_of::<(String, Node)>(),
+        b',' => 2 * size_of::<Node>(),
+        b':' => 2 * size_of::<String>(),
+        _ => 1,
+    };
+    text.iter().map(cost).sum::<usize>() as u64
+}
+
 /// Follows the parser, so it reads only text that is valid JSON.
 struct NumberTexts<'t> {
     rest: &'t [u8],

@@ -4,7 +4,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use crate::error::SelectResult;
-use crate::{CsvDialect, CsvHeader, InputFormat, OutputFormat, SelectRequest};
+use crate::{CsvDialect, CsvHeader, FixedMemory, InputFormat, OutputFormat, SelectRequest};
 
 struct Dice(u64);
 
@@ -41,7 +41,7 @@ pub(super) fn select(
         now_ms: 0,
     };
     let mut result = Vec::new();
-    crate::run(&request, Arc::new(file.to_vec()), &mut result)?;
+    crate::run(&request, Arc::new(file.to_vec()), Arc::new(FixedMemory(u64::MAX)), &mut result)?;
     Ok(String::from_utf8(result).unwrap())
 }
 

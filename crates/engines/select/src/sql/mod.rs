@@ -6,11 +6,12 @@ mod dialect;
 use sqlparser::ast;
 use sqlparser::keywords::Keyword;
 use sqlparser::parser::{Parser, ParserError};
-use sqlparser::tokenizer::{Token, Tokenizer};
+use sqlparser::tokenizer::{Token, TokenWithSpan, Tokenizer};
 
 use self::compile::{Clause, Compiler, steps_of};
 use self::dialect::{SelectDialect, is_word, parse_name, parse_path};
 use crate::error::{SelectError, SelectResult};
+use crate::memory::Reservation;
 use crate::query::{PathStep, Query};
 
 /// As on AWS.
@@ -29,12 +30,13 @@ struct Statement {
     limit: Option<u64>,
 }
 
-pub(crate) fn parse(text: &str, now_ms: u64) -> SelectResult<Query> {
+pub(crate) fn parse(text: &str, now_ms: u64, memory: &mut Reservation) -> SelectResult<Query> {
     let too_long =
         |what| Err(SelectError::new("ExpressionTooLong", format!("the query has over {what}")));
     if text.len() > TEXT_MAX_BYTES {
         return too_long("256 KiB");
     }
+    memory.add((text.len() * size_of::<TokenWithSpan>()) as u64)?;
     let tokens = Tokenizer::new(&SelectDialect, text.trim_start_matches('\u{feff}'))
         .tokenize_with_location();
     let tokens = tokens.map_err(|error| SelectError::new("LexerInvalidChar", error.to_string()))?;
@@ -51,6 +53,9 @@ pub(crate) fn parse(text: &str, now_ms: u64) -> SelectResult<Query> {
     if tokens.iter().filter(|it| !is_free(&it.token)).count() > OPERATORS_MAX {
         return too_long("2,048 names and operators");
     }
+    // Only lists can be long.
+    let items = tokens.iter().filter(|it| it.token == Token::Comma).count();
+    memory.add((items * size_of::<ast::Expr>()) as u64)?;
     let mut parser = Parser::new(&SelectDialect)
         .with_recursion_limit(DEPTH_MAX)
         .with_tokens_with_locations(tokens);

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use saved_files::{Compression, EntryKind, leaves_its_folder, read_archive};
-use select::{CsvDialect, CsvHeader, InputFormat, OutputFormat, SelectRequest};
+use select::{CsvDialect, CsvHeader, FixedMemory, InputFormat, OutputFormat, SelectRequest};
 
 const TABLE: &str = "a,b,t\r\n1,2.5,\"x,\"\"y\"\"\nz\"\n\n-3,,2020-02-29T10:00Z\n";
 const RECORD: &str =
@@ -25,7 +25,8 @@ fn run(sql: &str, input: InputFormat, file: &[u8], range: Option<Range<u64>>) ->
     };
     let request = SelectRequest { expression: sql.to_owned(), input, output, range, now_ms: 0 };
     let mut result = Vec::new();
-    select::run(&request, Arc::new(file.to_vec()), &mut result).ok().map(|_| result)
+    let memory = Arc::new(FixedMemory(64 << 20));
+    select::run(&request, Arc::new(file.to_vec()), memory, &mut result).ok().map(|_| result)
 }
 
 fn csv(header: CsvHeader) -> InputFormat {

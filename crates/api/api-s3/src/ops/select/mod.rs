@@ -1,6 +1,7 @@
 //! SelectObjectContent. A fault before the first record is the reply; a later one is the last message of the stream.
 
 mod frames;
+mod memory;
 mod request;
 
 use std::convert::Infallible;
@@ -17,6 +18,7 @@ use select::{SelectSink, SelectSource};
 use tokio::sync::mpsc;
 use xml::Element;
 
+use self::memory::QueryShare;
 use super::strict_document::verify;
 use crate::blocking::{self, BlockingBody};
 use crate::call::Call;
@@ -69,8 +71,14 @@ pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
     let (request, wants_progress) = request::read(&document, reader.size(), call.context.time.0)?;
     let (body, (sender, events)) = (BlockingBody::new(&call, reader), mpsc::channel(2));
     let (source, mut sink) = (body.clone(), ResultSender(sender));
+    let clock = call.shared.config.runtime.clock.clone();
+    let pool = call.shared.query_memory.clone();
+    let memory = Arc::new(QueryShare::new(pool, call.claimant(), clock.clone()));
+    // The memory returns when the query ends, before its client can send the next.
+    let running_memory = Arc::downgrade(&memory);
     blocking::spawn(&call, move || {
-        let outcome = select::run(&request, Arc::new(source.clone()), &mut sink).map_err(|error| {
+        let outcome = select::run(&request, Arc::new(source.clone()), memory, &mut sink);
+        let outcome = outcome.map_err(|error| {
             let own = || {
                 ApiError::with(
                     Code::find(error.code).unwrap_or(Code::InvalidRequest),
@@ -82,10 +90,12 @@ pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
         drop(sink.0.blocking_send(QueryEvent::Ended(outcome)));
     })
     .await?;
-    let clock = call.shared.config.runtime.clock.clone();
     let mut query =
         RunningQuery { events, body, clock, wants_progress, returned: 0, has_ended: false };
     let first = query.next_frames().await?;
+    if let Some(memory) = running_memory.upgrade() {
+        memory.allow_waiting(call.shared.config.limits.admission_wait);
+    }
     let rest = stream::unfold(query, |mut query| async move {
         if query.has_ended {
             return None;

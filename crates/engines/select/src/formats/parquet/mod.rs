@@ -84,7 +84,8 @@ pub(super) fn read(
 
 fn read_groups(bytes: &ParquetBytes, range: Range<u64>, scan: &mut Scan<'_>) -> SelectResult<()> {
     let query = scan.query;
-    let metadata = footer::read(bytes)?;
+    let mut file_memory = scan.memory.reserve(bytes.kept_max_bytes())?;
+    let metadata = footer::read(bytes, &mut file_memory)?;
     let schema = metadata.file_metadata().schema_descr();
     let binding = bind(query, schema)?;
     let projection = Projection::new(schema, &binding.is_read)?;
@@ -101,7 +102,7 @@ fn read_groups(bytes: &ParquetBytes, range: Range<u64>, scan: &mut Scan<'_>) -> 
         if !range.contains(&begins) || !may_match || !scan.wants_more() {
             continue;
         }
-        let mut reader = RowReader::open(bytes, group, &projection)?;
+        let mut reader = RowReader::open(bytes, group, &projection, &scan.memory)?;
         for row in rows {
             if !scan.wants_more() {
                 return Ok(());

@@ -1,15 +1,17 @@
 //! Hands the library the pages of a column, after reserving the memory that it will allocate for them.
 
+use std::collections::BTreeMap;
 use std::io::Read as _;
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use parquet::basic::{Compression, Type as PhysicalType};
+use parquet::basic::{Compression, Encoding, Type as PhysicalType};
 use parquet::column::page::{Page, PageMetadata, PageReader};
 use parquet::data_type::{ByteArray, Int96};
 use parquet::errors::{ParquetError, Result};
 use parquet::file::metadata::ColumnChunkMetaData;
+use parquet::file::reader::Length as _;
 use parquet::file::serialized_reader::SerializedPageReader;
 use parquet::schema::types::ColumnDescPtr;
 
@@ -17,18 +19,21 @@ use super::thrift::{self, ThriftValue, damaged};
 use super::windows::{PIECE_MAX_BYTES, ParquetBytes, too_large};
 use super::{GROUP_MAX_BYTES, delta, group_too_large, unreadable};
 use crate::error::SelectResult;
+use crate::memory::{QueryMemory, Reservation};
 
 /// The rows that a column decodes at once.
 pub(super) const BATCH_ROWS: usize = 128;
 /// The library's decoders and buffers for one column.
 const COLUMN_BYTES: u64 = 16 << 10;
+/// The library keeps a context of zstd for each column.
+const ZSTD_BYTES: u64 = 96 << 10;
 /// Only long statistics make a header exceed the first length.
-const HEADER_BYTES: [u64; 3] = [128, 32 << 10, PIECE_MAX_BYTES];
+const HEADER_BYTES: [u64; 4] = [128, 32 << 10, 1 << 20, PIECE_MAX_BYTES];
 const LZ4_FRAME_MAGICS: [[u8; 4]; 2] = [[0x04, 0x22, 0x4d, 0x18], [0x02, 0x21, 0x4c, 0x18]];
 
-/// The bytes that the columns of a row group have reserved together.
+/// Counts the pages of all columns of a row group against [`GROUP_MAX_BYTES`].
 #[derive(Clone, Default)]
-pub(super) struct GroupMemory(Arc<AtomicU64>);
+pub(super) struct GroupLimit(Arc<AtomicU64>);
 
 /// Reports an end once after each data page. The library reads whole rows, and one row may span any number of pages;
 /// the pause limits a batch to one page.
@@ -38,9 +43,11 @@ pub(super) struct CheckedPages {
     unread: Range<u64>,
     column: ColumnDescPtr,
     compression: Compression,
-    memory: GroupMemory,
-    /// The reservation for the largest data page so far.
-    page_bytes: u64,
+    limit: GroupLimit,
+    memory: QueryMemory,
+    held: Reservation,
+    /// The reservation for the largest data page so far. The decoder of each encoding keeps its last page.
+    page_bytes: BTreeMap<Encoding, u64>,
     must_pause: bool,
 }
 
@@ -62,8 +69,8 @@ pub(super) fn start_of(chunk: &ColumnChunkMetaData) -> u64 {
     dictionary.unwrap_or(chunk.data_page_offset()).max(0) as u64
 }
 
-impl GroupMemory {
-    fn reserve(&self, bytes: u64) -> SelectResult<()> {
+impl GroupLimit {
+    fn count(&self, bytes: u64) -> SelectResult<()> {
         let before = self.0.fetch_add(bytes, Ordering::Relaxed);
         if before.saturating_add(bytes) > GROUP_MAX_BYTES { Err(group_too_large()) } else { Ok(()) }
     }
@@ -73,10 +80,15 @@ impl CheckedPages {
     pub(super) fn open(
         bytes: &ParquetBytes,
         chunk: &ColumnChunkMetaData,
-        memory: &GroupMemory,
+        limit: &GroupLimit,
+        memory: &QueryMemory,
     ) -> SelectResult<Self> {
-        memory.reserve(COLUMN_BYTES)?;
+        limit.count(COLUMN_BYTES)?;
+        let mut held = memory.reserve(COLUMN_BYTES)?;
         let compression = chunk.compression();
+        if matches!(compression, Compression::ZSTD(_)) {
+            held.add(ZSTD_BYTES)?;
+        }
         let for_library = match compression {
             // The library would inflate without a bound.
             Compression::GZIP(_) => Compression::UNCOMPRESSED,
@@ -103,21 +115,24 @@ impl CheckedPages {
             unread: start..start + len,
             column: chunk.column_descr_ptr(),
             compression,
+            limit: limit.clone(),
             memory: memory.clone(),
-            page_bytes: 0,
+            held,
+            page_bytes: BTreeMap::new(),
             must_pause: false,
         })
     }
 
     fn read_page(&mut self) -> SelectResult<Option<Page>> {
         while !self.unread.is_empty() {
-            let header = PageHeader::read(&self.bytes, self.unread.start)?;
+            let header = PageHeader::read(&self.bytes, self.unread.start, &self.memory)?;
             self.check(&header)?;
             self.unread.start += header.len + header.stored_len;
             if header.is_index {
                 // The library skips it too.
                 continue;
             }
+            let decompression = self.memory.reserve(header.stored_len + header.plain_len)?;
             let mut page = self.inner.get_next_page()?.ok_or_else(damaged)?;
             if page.is_data_page() && page.num_values() == 0 {
                 continue;
@@ -125,6 +140,7 @@ impl CheckedPages {
             if matches!(self.compression, Compression::GZIP(_)) {
                 inflate(&mut page, &header)?;
             }
+            drop(decompression);
             self.reserve_for(&page)?;
             self.must_pause = page.is_data_page();
             return Ok(Some(page));
@@ -133,7 +149,7 @@ impl CheckedPages {
     }
 
     fn check(&self, header: &PageHeader) -> SelectResult<()> {
-        if header.plain_len > PIECE_MAX_BYTES {
+        if header.plain_len.max(header.stored_len) > PIECE_MAX_BYTES {
             return Err(too_large().into());
         }
         if self.compression == Compression::LZ4 {
@@ -161,16 +177,22 @@ impl CheckedPages {
         let buffer_bytes = page.buffer().len() as u64;
         let count = u64::from(page.num_values());
         if !page.is_data_page() {
-            return self.memory.reserve(buffer_bytes + count * value_bytes);
+            return self.reserve(buffer_bytes + count * value_bytes);
         }
         // In a list, all values of the page may belong to one row.
         let batch =
             if self.column.max_rep_level() > 0 { count } else { count.min(BATCH_ROWS as u64) };
         let batch_bytes = batch * (value_bytes + 2 * size_of::<i16>() as u64);
         let needed = buffer_bytes + batch_bytes + delta::decoded_bytes(page, &self.column)?;
-        self.memory.reserve(needed.saturating_sub(self.page_bytes))?;
-        self.page_bytes = self.page_bytes.max(needed);
-        Ok(())
+        let largest = self.page_bytes.entry(page.encoding()).or_default();
+        let more = needed.saturating_sub(*largest);
+        *largest += more;
+        self.reserve(more)
+    }
+
+    fn reserve(&mut self, bytes: u64) -> SelectResult<()> {
+        self.limit.count(bytes)?;
+        self.held.add(bytes)
     }
 }
 
@@ -194,8 +216,9 @@ fn inflate(page: &mut Page, header: &PageHeader) -> SelectResult<()> {
 }
 
 impl PageHeader {
-    fn read(bytes: &ParquetBytes, offset: u64) -> SelectResult<Self> {
+    fn read(bytes: &ParquetBytes, offset: u64, memory: &QueryMemory) -> SelectResult<Self> {
         for len in HEADER_BYTES {
+            let _window = memory.reserve(len.min(bytes.len().saturating_sub(offset)))?;
             let mut header = Self::default();
             let walked = thrift::walk(&bytes.window(offset, len)?, &mut |path, value, _| {
                 header.visit(path, value)

@@ -3,19 +3,23 @@
 use parquet::file::metadata::RowGroupMetaData;
 
 use super::column::{self, Column, rows_missing};
-use super::pages::{CheckedPages, GroupMemory};
+use super::pages::{CheckedPages, GroupLimit};
 use super::shape::{Nesting, Projection, Shape};
 use super::windows::ParquetBytes;
 use super::{GROUP_MAX_BYTES, group_too_large, unreadable};
 use crate::error::{SelectError, SelectResult};
+use crate::memory::{QueryMemory, Reservation};
 use crate::value::Node;
 
 /// Of a record in memory. A few bytes of a file can repeat a long value millions of times.
 const ROW_MAX_BYTES: usize = 64 << 20;
+/// The record, the spare room of its vectors, and its JSON, in which one byte may become six.
+const ROW_COPIES: u64 = 8;
 
 pub(super) struct RowReader {
     columns: Vec<Box<dyn Column>>,
     row_bytes: usize,
+    row_memory: Reservation,
 }
 
 fn columns_disagree() -> SelectError {
@@ -27,8 +31,9 @@ impl RowReader {
         bytes: &ParquetBytes,
         group: &RowGroupMetaData,
         projection: &Projection,
+        memory: &QueryMemory,
     ) -> SelectResult<Self> {
-        let memory = GroupMemory::default();
+        let limit = GroupLimit::default();
         let mut declared_bytes = 0;
         let mut columns = Vec::new();
         for leaf in &projection.leaves {
@@ -37,10 +42,10 @@ impl RowReader {
             if declared_bytes > GROUP_MAX_BYTES {
                 return Err(group_too_large());
             }
-            let pages = CheckedPages::open(bytes, chunk, &memory)?;
+            let pages = CheckedPages::open(bytes, chunk, &limit, memory)?;
             columns.push(column::open(chunk.column_descr_ptr(), pages)?);
         }
-        let mut reader = Self { columns, row_bytes: 0 };
+        let mut reader = Self { columns, row_bytes: 0, row_memory: memory.empty() };
         reader.check_row_boundary()?;
         Ok(reader)
     }
@@ -133,7 +138,7 @@ impl RowReader {
             true => {
                 Err(SelectError::new("OverMaxRecordSize", "the record needs over 64 MiB of memory"))
             }
-            false => Ok(()),
+            false => self.row_memory.grow_to(self.row_bytes as u64 * ROW_COPIES),
         }
     }
 }

@@ -11,8 +11,10 @@ use parquet::schema::parser::parse_message_type;
 
 use super::footer;
 use super::windows::ParquetBytes;
-use crate::InputFormat;
 use crate::formats::range_tests::{in_ranges, select};
+use crate::memory::QueryMemory;
+use crate::memory::tests::outcome;
+use crate::{FixedMemory, InputFormat};
 
 fn all_of(file: &[u8]) -> String {
     let rows = select(&InputFormat::Parquet, file, "select * from S3Object", None);
@@ -50,7 +52,8 @@ fn with_chunk(
     mut file: Vec<u8>,
     change: impl Fn(ColumnChunkMetaDataBuilder) -> ColumnChunkMetaDataBuilder,
 ) -> Vec<u8> {
-    let old = footer::read(&ParquetBytes::new(Arc::new(file.clone()))).unwrap();
+    let mut memory = QueryMemory::new(Arc::new(FixedMemory(u64::MAX))).empty();
+    let old = footer::read(&ParquetBytes::new(Arc::new(file.clone())), &mut memory).unwrap();
     let chunk = change(old.row_group(0).column(0).clone().into_builder()).build().unwrap();
     let group = old.row_group(0).clone().into_builder().set_column_metadata(vec![chunk]);
     let new = ParquetMetaData::new(old.file_metadata().clone(), vec![group.build().unwrap()]);
@@ -149,4 +152,47 @@ fn a_small_file_cannot_make_a_huge_row() {
     let shared = without_dictionary().set_encoding(Encoding::DELTA_BYTE_ARRAY);
     let by_prefixes = all_of(&lists(&text, 8300, shared));
     assert!(by_prefixes.contains("over 512 MiB"), "{by_prefixes}");
+}
+
+/// A file that is only a footer: a schema without columns, and then these fields.
+fn with_footer(children: u8, fields: &[u8]) -> Vec<u8> {
+    let mut file = vec![0x29, 0x1c, 0x48, 1, b'm', 0x15, 2 * children, 0];
+    file.extend(fields);
+    file.push(0);
+    file.extend((file.len() as u32).to_le_bytes());
+    file.extend(b"PAR1");
+    file
+}
+
+#[test]
+fn a_footer_cannot_hide_a_list_from_the_check() {
+    // As a double this is harmless. The library would read it as a list of 2^24 structures.
+    let list = [0xfc_u8, 0x80, 0x80, 0x80, 8, 0, 0, 0];
+    let hidden = |before: &[u8], after: &[u8]| with_footer(0, &[before, &list[..], after].concat());
+    let row_groups = hidden(&[0x27], &[]);
+    let key_values = hidden(&[0x37], &[]);
+    let sorting = hidden(&[0x29, 0x1c, 0x47], &[0]);
+    let early_extra = hidden(&[0x29, 0x1c, 0x19, 0x1c, 0x3c, 0xd7], &[0x05, 2, 0, 0, 0, 0]);
+    let missing_children = with_footer(9, &[]);
+    for file in [row_groups, key_values, sorting, early_extra, missing_children] {
+        assert!(all_of(&file).contains("a page or the footer is damaged"), "{}", all_of(&file));
+    }
+}
+
+#[test]
+fn footers_pages_and_rows_get_their_memory_first() {
+    let with_free = |file: &[u8], free_mib| {
+        outcome(&InputFormat::Parquet, file, "select count(a) from S3Object", free_mib)
+    };
+    // 2^18 row groups of one byte each.
+    let groups = [vec![0x29, 0xfc, 0x80, 0x80, 0x10], vec![0; 1 << 18]].concat();
+    assert_eq!(with_free(&with_footer(0, &groups), 8), "SlowDown");
+    let page_of_16_mib = [0x15, 0, 0x15, 0x80, 0x80, 0x80, 0x10, 0x15, 0, 0];
+    assert_eq!(with_free(&with_page(&page_of_16_mib, &[]), 8), "SlowDown");
+    let long_row = lists(&["x".repeat(64 << 10)], 160, WriterProperties::builder());
+    assert_eq!(with_free(&long_row, 8), "SlowDown");
+    assert_eq!(with_free(&long_row, 128), "done");
+    // Each row group reuses the memory of the one before.
+    let many_groups = lists(&vec!["x".repeat(64 << 10); 160], 1, without_dictionary());
+    assert_eq!(with_free(&many_groups, 8), "done");
 }

@@ -44,6 +44,11 @@ impl ParquetBytes {
         self.state.lock().unwrap_or_else(PoisonError::into_inner).read_bytes
     }
 
+    /// The most memory that the kept windows take.
+    pub(super) fn kept_max_bytes(&self) -> u64 {
+        self.source.size().min(WINDOW_BYTES) * WINDOWS_MAX as u64
+    }
+
     /// At least `len` bytes from `start` on, or all up to the end of the file.
     pub(super) fn window(&self, start: u64, len: u64) -> io::Result<Bytes> {
         let (size, mut state) =
