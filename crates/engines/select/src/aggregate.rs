@@ -2,7 +2,7 @@
 
 use std::cmp::Ordering;
 
-use crate::error::{SelectError, SelectResult};
+use crate::error::{SelectError, SelectResult, clip};
 use crate::functions::Arithmetic;
 use crate::query::Aggregate;
 use crate::value::{Node, Value};
@@ -61,8 +61,20 @@ impl Total {
     /// NaN counts as the greatest number, so that the order of the rows does not matter.
     fn keep_if(&mut self, wanted: Ordering, value: Value<'_>) -> SelectResult<()> {
         let is_nan = |it: &Value<'_>| matches!(it, Value::Float(number) if number.is_nan());
-        let by_nan = is_nan(&value).cmp(&is_nan(&self.value.value()));
-        if value.compare(&self.value.value())?.unwrap_or(by_nan) == wanted {
+        let extreme = self.value.value();
+        let order = match value.compare(&extreme)? {
+            Some(order) => order,
+            None if is_nan(&value) || is_nan(&extreme) => is_nan(&value).cmp(&is_nan(&extreme)),
+            None => {
+                return Err(SelectError::arguments(format!(
+                    "MIN and MAX cannot compare {:?} with {:?}; exclude one type with WHERE",
+                    clip(&value.to_text()),
+                    clip(&extreme.to_text())
+                )));
+            }
+        };
+        drop(extreme);
+        if order == wanted {
             self.value = value.into_node();
         }
         Ok(())

@@ -29,6 +29,10 @@ impl Record for TreeRecord<'_> {
         let mut node = self.root;
         for (index, step) in steps.iter().enumerate() {
             if *step == PathStep::Each {
+                if index + 1 == steps.len() && !matches!(node, Node::Object(_)) {
+                    // A list is its items already, and any other value stands for itself.
+                    break;
+                }
                 return all_matches(node, &steps[index..]).map(Value::Matches);
             }
             let Some(next) = child(node, step)? else { return Ok(Value::Missing) };

@@ -223,6 +223,7 @@ fn faults_name_their_place_and_cause() {
         (PEOPLE, "select name from S3Object order by 1", "no joins, GROUP BY or ORDER BY"),
         (PEOPLE, "select 1 / 0 from S3Object", "division by zero"),
         (PEOPLE, "select 9223372036854775807 + 1 from S3Object", "IntegerOverflow"),
+        (PEOPLE, "select date_add(year, -3000, `2010T`) from S3Object", "out of range"),
         (PEOPLE, &nested, "over 64 levels"),
         (PEOPLE, &negations, "ParseUnexpectedToken"),
         (
@@ -234,4 +235,41 @@ fn faults_name_their_place_and_cause() {
         assert!(csv(file, sql).contains(expected), "{}", csv(file, sql));
     }
     assert_eq!(csv("a\n1", &format!("select {}1 from S3Object", "1+".repeat(2000))), "2001");
+}
+
+#[test]
+fn an_empty_field_is_null_against_another_field() {
+    let rows =
+        |filter: &str| csv("a,b\n5,\n,\n5,7\n", &format!("select * from S3Object where {filter}"));
+    assert_eq!(["a > b", "a = b", "a <> b", "b = ''"].map(rows), ["", "", "5,7", "5,/,"]);
+}
+
+#[test]
+fn nested_values_compare_by_value() {
+    let file =
+        r#"{"a":{"x":1,"y":[2]},"b":{"y":[2.0],"x":1},"c":{"x":1,"z":[2]},"d":[2,2],"n":null}"#;
+    for (condition, expected) in [
+        ("a = b", "true"),
+        ("a = c", "false"),
+        ("a.y = d", "false"),
+        ("1 in s.a.*", "true"),
+        ("2 in s.d[*]", "true"),
+        ("2 in s.n[*]", "null"),
+    ] {
+        let sql = format!("select {condition} as v from S3Object s");
+        let result = select(InputFormat::JsonLines, file, &sql, None);
+        assert_eq!(result, format!("{{\"v\":{expected}}}"), "{condition}");
+    }
+}
+
+#[test]
+fn the_order_of_a_file_never_decides_between_two_results() {
+    let json = |file: &str, sql: &str| select(InputFormat::JsonDocument, file, sql, None);
+    for file in [r#"{"v":"n/a"} {"v":3}"#, r#"{"v":3} {"v":"n/a"}"#] {
+        assert!(json(file, "select max(v) from S3Object").contains("cannot compare"));
+    }
+    let twins = r#"{"a":[1],"A":[2]}"#;
+    assert_eq!(json(twins, "select * from S3Object[*].a[*]"), r#"{"_1":1}"#);
+    assert!(json(twins, "select * from S3Object[*].A[*]").starts_with("AmbiguousFieldName"));
+    assert_eq!(json(twins, r#"select * from S3Object[*]."A"[*]"#), r#"{"_1":2}"#);
 }

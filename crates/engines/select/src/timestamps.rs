@@ -86,10 +86,11 @@ impl DatePart {
     pub(crate) fn add(self, count: i64, time: OffsetDateTime) -> Option<OffsetDateTime> {
         let (is_calendar, unit) = self.unit();
         if !is_calendar {
-            return time.checked_add(Duration::seconds(count.checked_mul(unit)?));
+            let sum = time.checked_add(Duration::seconds(count.checked_mul(unit)?));
+            return sum.filter(|it| it.year() >= 0);
         }
         let months = months_of(time).checked_add(count.checked_mul(unit)?)?;
-        let year = i32::try_from(months.div_euclid(12)).ok()?;
+        let year = i32::try_from(months.div_euclid(12)).ok().filter(|year| *year >= 0)?;
         let month = Month::January.nth_next(months.rem_euclid(12) as u8);
         Some(time.replace_date(
             Date::from_calendar_date(year, month, time.day().min(month.length(year))).ok()?,

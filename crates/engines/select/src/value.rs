@@ -93,6 +93,35 @@ fn compare_with_float(int: i64, float: f64) -> Option<Ordering> {
     Some(rounded.then_with(|| i128::from(int).cmp(&(float as i128))))
 }
 
+/// Within a list or an object, numbers of all types compare by value, and members in any order.
+fn is_equal(a: &Node, b: &Node) -> bool {
+    let is_number = |it: &Node| matches!(it, Node::Int(_) | Node::Decimal(_) | Node::Float(_));
+    match (a, b) {
+        (Node::List(a), Node::List(b)) => are_equal(a.iter(), b.iter()),
+        (Node::Object(a), Node::Object(b)) if a.len() == b.len() => {
+            let mut pairs = by_name(a).into_iter().zip(by_name(b));
+            pairs.all(|(a, b)| a.0 == b.0 && is_equal(&a.1, &b.1))
+        }
+        _ if is_number(a) && is_number(b) => {
+            a.value().compare(&b.value()) == Ok(Some(Ordering::Equal))
+        }
+        _ => a == b,
+    }
+}
+
+fn are_equal<'a, 'b>(
+    a: impl ExactSizeIterator<Item = &'a Node>,
+    b: impl ExactSizeIterator<Item = &'b Node>,
+) -> bool {
+    a.len() == b.len() && a.zip(b).all(|(a, b)| is_equal(a, b))
+}
+
+fn by_name(members: &[(String, Node)]) -> Vec<&(String, Node)> {
+    let mut sorted: Vec<_> = members.iter().collect();
+    sorted.sort_by(|a, b| a.0.cmp(&b.0));
+    sorted
+}
+
 impl From<Decimal> for Value<'_> {
     fn from(number: Decimal) -> Self {
         Self::Decimal(Cow::Owned(number))
@@ -265,6 +294,7 @@ impl<'a> Value<'a> {
             (Self::Float(_), Value::Int(_) | Value::Decimal(_)) => {
                 other.compare(self)?.map(Ordering::reverse)
             }
+            (Self::Field(""), Value::Field(_)) | (Self::Field(_), Value::Field("")) => None,
             (Self::Field(a), Value::Field(b)) => match parse_number(a).zip(parse_number(b)) {
                 Some((a, b)) => a.compare(&b)?,
                 None => Some(a.cmp(b)),
@@ -274,12 +304,14 @@ impl<'a> Value<'a> {
             }
             (Self::Bool(a), Value::Bool(b)) => Some(a.cmp(b)),
             (Self::Time(a), Value::Time(b)) => Some(a.cmp(b)),
-            (Self::Matches(a), Value::Matches(b)) => (a == b).then_some(Ordering::Equal),
+            (Self::Matches(a), Value::Matches(b)) => {
+                are_equal(a.iter().copied(), b.iter().copied()).then_some(Ordering::Equal)
+            }
             (Self::Matches(a), Value::Nested(Node::List(b))) => {
-                a.iter().copied().eq(b).then_some(Ordering::Equal)
+                are_equal(a.iter().copied(), b.iter()).then_some(Ordering::Equal)
             }
             (Self::Nested(_), Value::Matches(_)) => other.compare(self)?,
-            (Self::Nested(a), Value::Nested(b)) => (a == b).then_some(Ordering::Equal),
+            (Self::Nested(a), Value::Nested(b)) => is_equal(a, b).then_some(Ordering::Equal),
             (
                 Self::Field(_) | Self::Text(_),
                 Value::Int(_)

@@ -9,7 +9,7 @@ use serde::de::{self, DeserializeSeed, Deserializer, IgnoredAny, MapAccess, SeqA
 use serde_json::value::RawValue;
 
 use super::{TextInput, from_start, from_within, json_record};
-use crate::error::{SelectError, SelectResult};
+use crate::error::{SelectError, SelectResult, clip};
 use crate::memory::Reservation;
 use crate::query::PathStep;
 use crate::scan::Scan;
@@ -67,6 +67,12 @@ pub(super) fn read_document(mut input: TextInput, scan: &mut Scan<'_>) -> Select
     Ok(input.consumed())
 }
 
+fn ambiguous(name: &str) -> SelectError {
+    let message =
+        format!("{:?} after FROM names several fields; write it in double quotes", clip(name));
+    SelectError::new("AmbiguousFieldName", message)
+}
+
 struct PathWalk<'s, 'a> {
     scan: &'s mut Scan<'a>,
     left: Allowance,
@@ -113,8 +119,7 @@ impl<'s, 'a> PathWalk<'s, 'a> {
         if record.len() >= COUNTED_RECORD_BYTES
             && let Err(error) = self.record_memory.grow_to(json_record::tree_bytes(record))
         {
-            self.outcome = Some(Err(error));
-            return Err(E::custom("stopped"));
+            return Err(self.stop(Err(error)));
         }
         Ok(())
     }
@@ -127,10 +132,14 @@ impl<'s, 'a> PathWalk<'s, 'a> {
             None => self.scan.take_missing(self.row),
         };
         if taken.is_err() || !self.scan.wants_more() {
-            self.outcome = Some(taken);
-            return Err(E::custom("stopped"));
+            return Err(self.stop(taken));
         }
         Ok(())
+    }
+
+    fn stop<E: de::Error>(&mut self, outcome: SelectResult<()>) -> E {
+        self.outcome = Some(outcome);
+        E::custom("stopped")
     }
 
     fn conclude(
@@ -201,12 +210,24 @@ impl<'de> Visitor<'de> for OnPath<'_, '_, '_> {
     fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<(), A::Error> {
         let Self(walk, steps) = self;
         let mut has_match = false;
+        let mut has_exact_match = false;
         loop {
             walk.left.renew(SKIPPED_MAX_BYTES);
             match members.next_key::<String>()? {
                 None if has_match => return Ok(()),
                 None => return walk.take(None),
                 Some(name) if steps[0] == PathStep::Each || steps[0].names(&name) => {
+                    if let PathStep::Name { text, .. } = &steps[0] {
+                        if has_exact_match && name != *text {
+                            members.next_value::<IgnoredAny>()?;
+                            continue;
+                        }
+                        // The records of the earlier match have already left.
+                        if has_match {
+                            return Err(walk.stop(Err(ambiguous(text))));
+                        }
+                        has_exact_match = name == *text;
+                    }
                     has_match = true;
                     members.next_value_seed(OnPath(walk, &steps[1..]))?;
                 }

@@ -162,7 +162,7 @@ impl Compiler {
             return Ok(Expr::Missing);
         }
         let mut steps = self.steps(path)?;
-        // `x IN s.tags[*]` is `x IN s.tags`.
+        // As a value, `s.tags[*]` is `s.tags`.
         if steps.iter().filter(|step| **step == PathStep::Each).count() == 1 {
             steps.pop_if(|last| *last == PathStep::Each);
         }
@@ -184,9 +184,16 @@ impl Compiler {
             self.query.aggregates.push((aggregate, argument));
             return Ok(Expr::Total(self.query.aggregates.len() - 1));
         }
-        let mut arguments = self.list(arguments, clause)?;
+        let written = arguments;
+        let mut arguments = self.list(written, clause)?;
         Ok(match (name, arguments.len()) {
             ("in" | "not in", 1..) => {
+                // A candidate keeps its last wildcard, which also finds the members of an object.
+                for candidate in written.iter().zip(&arguments).skip(1) {
+                    if let (ast::Expr::CompoundIdentifier(path), Expr::Path(index)) = candidate {
+                        self.query.paths[*index] = self.steps(path)?;
+                    }
+                }
                 negated(name != "in", Expr::In(Box::new(arguments.remove(0)), arguments))
             }
             ("is missing" | "is not missing", 1) => {

@@ -115,8 +115,11 @@ pub(super) fn int96(stored: &Int96) -> SelectResult<Node> {
     timestamp(days * DAY_NANOS + nanos, "INT96 TIMESTAMP")
 }
 
-/// Goes through the shortest text, so that 0.1 stays 0.1.
+/// Goes through the shortest text, so that 0.1 stays 0.1. That text would round the last digits of an integer.
 pub(super) fn float32(stored: f32) -> Node {
+    if stored.fract() == 0.0 && stored.abs() <= i64::MAX as f32 {
+        return Node::Float(stored.into());
+    }
     Node::Float(stored.to_string().parse().unwrap_or(f64::from(stored)))
 }
 

@@ -196,3 +196,24 @@ fn footers_pages_and_rows_get_their_memory_first() {
     let many_groups = lists(&vec!["x".repeat(64 << 10); 160], 1, without_dictionary());
     assert_eq!(with_free(&many_groups, 8), "done");
 }
+
+#[test]
+fn a_page_must_match_its_checksum() {
+    let header = [
+        0x15, 0, 0x15, 34, 0x15, 34, 0x15, 0x84, 0xff, 0xf3, 0xa9, 0x3, 0x1c, 0x15, 2, 0x15, 0,
+        0x15, 6, 0x15, 6, 0, 0,
+    ];
+    let with_text = |text| {
+        let content = [2, 0, 0, 0, 2, 0, 2, 0, 0, 0, 2, 1, 1, 0, 0, 0, text];
+        let len = (header.len() + content.len()) as i64;
+        all_of(&with_chunk(with_page(&header, &content), |it| it.set_total_compressed_size(len)))
+    };
+    assert_eq!(with_text(b'x'), "{\"a\":[\"x\"]}\n");
+    assert!(with_text(b'y').contains("checksum"), "{}", with_text(b'y'));
+}
+
+#[test]
+fn a_float_of_32_bits_keeps_its_integer_or_its_text() {
+    let text = |stored| super::leaf::float32(stored).value().to_text().into_owned();
+    assert_eq!([(1_u32 << 30) as f32, 0.1, 1e30].map(text), ["1073741824", "0.1", "1e30"]);
+}
