@@ -118,7 +118,7 @@ fn are_equal<'a, 'b>(
 
 fn by_name(members: &[(String, Node)]) -> Vec<&(String, Node)> {
     let mut sorted: Vec<_> = members.iter().collect();
-    sorted.sort_by(|a, b| a.0.cmp(&b.0));
+    sorted.sort_by_key(|member| member.0.as_str());
     sorted
 }
 
