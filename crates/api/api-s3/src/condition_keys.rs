@@ -6,7 +6,7 @@
 use std::borrow::Cow;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use front::signature::{Claim, Means};
+use front::signature::{Claim, Means, VendorHeader};
 use objects::{EtagCondition, Retention, Tags, VersionName};
 use tenancy::policy::{ConditionKey, ConditionKeys, KeyValues};
 use types::{UnixMillis, limits};
@@ -274,6 +274,11 @@ impl ConditionKeys for RequestKeys<'_> {
             (KeyScope::Listing(prefix), "s3:prefix") => vec![prefix.into()],
             _ => Vec::new(),
         }
+    }
+
+    fn is_open(&self, key: &ConditionKey) -> bool {
+        key.lower() == "s3:versionid"
+            && self.head.headers.contains_key(VendorHeader::SnapshotVersion.name())
     }
 }
 

@@ -70,7 +70,7 @@ impl Action for ReplicateOwnBucket {
     const NAME: &'static str = "undercroft:ReplicateOwnBucket";
 }
 
-/// A read of every version in a bucket. No policy names it; see [`crate::Gate::authorize_all_versions`].
+/// A read of every version in a bucket. No policy names it; see [`crate::Gate::authorize_fork`].
 #[derive(Debug)]
 pub enum ReadAllVersions {}
 

@@ -177,26 +177,40 @@ impl Case {
     ) -> Result<Option<Box<PendingDecision>>, Refusal> {
         let verdict = self.decide(requester, question);
         gate.key_uses.note(self, requester, question.action);
-        let access_key = requester.caller.principal().map(|principal| &principal.access_key);
-        match (verdict.decision, question.object) {
-            (Decision::NeedsObject, ObjectState::Unread) => {
-                Ok(Some(self.defer(gate, requester, question, decide)))
-            }
-            (decision, _) => {
-                self.report(
-                    gate.audit.as_deref(),
-                    access_key,
-                    requester.context,
-                    question,
-                    verdict,
-                );
-                if decision != Decision::Allow {
-                    return Err(Refusal::AccessDenied);
-                }
-                self.note_acl_use(requester.acl_use, (requester.context, requester.keys), question);
-                Ok(None)
-            }
+        if let (Decision::NeedsObject, ObjectState::Unread) = (verdict.decision, question.object) {
+            return Ok(Some(self.defer(gate, requester, question, decide)));
         }
+        self.enforce(gate, requester, question, verdict)?;
+        self.note_acl_use(requester.acl_use, (requester.context, requester.keys), question);
+        Ok(None)
+    }
+
+    /// Reports `verdict` to the audit log, and refuses unless it allows.
+    pub(super) fn enforce(
+        &self,
+        gate: &Gate,
+        requester: Requester<'_>,
+        question: Question<'_>,
+        verdict: Verdict<'_>,
+    ) -> Result<(), Refusal> {
+        let access_key = requester.caller.principal().map(|principal| &principal.access_key);
+        self.report(gate.audit.as_deref(), access_key, requester.context, question, verdict);
+        if verdict.decision == Decision::Allow { Ok(()) } else { Err(Refusal::AccessDenied) }
+    }
+
+    /// Refuses unless `rule`, which reads only denies, allows. That grants nothing, so the audit log gets only a refusal.
+    pub(super) fn refuse_denied(
+        &self,
+        gate: &Gate,
+        requester: Requester<'_>,
+        question: Question<'_>,
+        rule: DecisionRule,
+    ) -> Result<(), Refusal> {
+        let verdict = self.decide_by(requester, question, rule);
+        if verdict.decision == Decision::Allow {
+            return Ok(());
+        }
+        self.enforce(gate, requester, question, verdict)
     }
 
     /// Keeps a question until the engine has read the object.
@@ -246,9 +260,7 @@ impl Case {
             }
             Err(denial) => denial,
         };
-        let access_key = requester.caller.principal().map(|principal| &principal.access_key);
-        self.report(gate.audit.as_deref(), access_key, requester.context, question, verdict);
-        if verdict.decision == Decision::Allow { Ok(()) } else { Err(Refusal::AccessDenied) }
+        self.enforce(gate, requester, question, verdict)
     }
 
     /// The values of all keys that the policies read, for a decision that outlives the request's head.
@@ -263,7 +275,7 @@ impl Case {
         policies.all().flat_map(|named| named.policy.condition_keys())
     }
 
-    pub(super) fn report(
+    fn report(
         &self,
         audit: Option<&dyn AuditSink>,
         access_key: Option<&AccessKeyId>,

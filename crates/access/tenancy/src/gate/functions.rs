@@ -5,8 +5,8 @@ use types::{BucketName, ObjectKey};
 
 use super::case::{Case, PendingDecision, Question};
 use super::{Gate, Refusal, Requester, Resource as _};
-use crate::action::{GetObject, GetObjectThroughFunction, GetObjectVersion};
-use crate::policy::{Decision, decide_denies};
+use crate::action::{Action as _, GetObject, GetObjectThroughFunction, GetObjectVersion};
+use crate::policy::{AccessRequest, Decision, Policies, Verdict, decide, decide_denies};
 use crate::{Authorized, ObjectRef};
 
 impl Gate {
@@ -29,7 +29,10 @@ impl Gate {
         let granting = if relies_on_original { original } else { result };
         let other = if relies_on_original { result } else { original };
         let veto = case.function_veto(self, requester, other)?;
-        let pending = case.require(self, requester, granting)?;
+        let mut pending = case.require(self, requester, granting)?;
+        if pending.is_some() && !relies_on_original {
+            pending = Some(case.defer(self, requester, result, decide_result_or_original));
+        }
         let proof = Authorized::new(requester.caller.principal().cloned(), object, pending);
         Ok(proof.with_floor(case.floor).with_veto(veto))
     }
@@ -52,6 +55,20 @@ impl Gate {
     }
 }
 
+/// The object's tags may satisfy the allow of either action.
+fn decide_result_or_original<'a>(
+    request: &AccessRequest<'_>,
+    policies: &Policies<'a>,
+) -> Verdict<'a> {
+    let verdict = decide(request, policies);
+    let only_lacks_allow = verdict.decision == Decision::Deny
+        && decide_denies(request, policies).decision == Decision::Allow;
+    if !only_lacks_allow {
+        return verdict;
+    }
+    decide(&AccessRequest { action: GetObject::NAME, ..*request }, policies)
+}
+
 impl Case {
     /// Reports an explicit deny of `question`, and refuses. Returns the rest of the decision if the object's tags decide.
     fn function_veto(
@@ -64,17 +81,7 @@ impl Case {
         match verdict.decision {
             Decision::Allow => Ok(None),
             Decision::NeedsObject => Ok(Some(self.defer(gate, requester, question, decide_denies))),
-            Decision::Deny => {
-                let access_key = requester.caller.principal().map(|it| &it.access_key);
-                self.report(
-                    gate.audit.as_deref(),
-                    access_key,
-                    requester.context,
-                    question,
-                    verdict,
-                );
-                Err(Refusal::AccessDenied)
-            }
+            Decision::Deny => self.enforce(gate, requester, question, verdict).map(|()| None),
         }
     }
 }

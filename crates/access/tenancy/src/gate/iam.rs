@@ -28,9 +28,7 @@ impl Gate {
         {
             let reason = Reason::Rule("users may change their own password");
             let verdict = Verdict { decision: Decision::Allow, reason, steps: 0 };
-            let key = requester.caller.principal().map(|principal| &principal.access_key);
-            case.report(self.audit.as_deref(), key, requester.context, question, verdict);
-            return Ok(());
+            return case.enforce(self, requester, question, verdict);
         }
         case.require(self, requester, question).map(drop)
     }

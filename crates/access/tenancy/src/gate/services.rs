@@ -4,10 +4,7 @@ use types::{AccountId, BucketName, ObjectKey};
 
 use super::case::Question;
 use super::{Gate, Refusal, Requester, Resource as _};
-use crate::action::{
-    Action, CreateBucket, GetObject, GetObjectVersion, ListBucketVersions, OperatorAction,
-    ReadAllVersions,
-};
+use crate::action::{Action, CreateBucket, OperatorAction};
 use crate::policy::ObjectState;
 use crate::{Authorized, BucketRef, NewBucket, ObjectRef, account, directory};
 
@@ -42,28 +39,6 @@ impl Gate {
         let arn = &format!("{}/{prefix}", bucket.arn(&case));
         let question = Question { action: A::NAME, arn, object: ObjectState::Irrelevant };
         case.require_under(self, requester, question, true).map(|()| bucket)
-    }
-
-    /// Proves that the requester may list the bucket's versions, and read each of them.
-    ///
-    /// # Errors
-    /// [`Refusal`].
-    #[runtime::boxed]
-    pub async fn authorize_all_versions<'a>(
-        &'a self,
-        requester: Requester<'a>,
-        name: BucketName,
-    ) -> Result<Authorized<ReadAllVersions>, Refusal> {
-        let bucket = self
-            .authorize_request::<ListBucketVersions>(requester, name.clone())
-            .await?
-            .into_resource();
-        let current = self.require_all::<GetObject>(requester, name.clone(), "").await?;
-        let older = self.require_all::<GetObjectVersion>(requester, name, "").await?;
-        match [current.id, older.id] == [bucket.id; 2] {
-            true => Ok(Authorized::new(requester.caller.principal().cloned(), bucket, None)),
-            false => Err(Refusal::NoSuchBucket),
-        }
     }
 
     /// Lets the server do `A` to a bucket for its operator.

@@ -6,9 +6,7 @@ use super::case::{Case, Question};
 use super::pace::DecisionPacer;
 use super::{Gate, Refusal, Requester, Resource};
 use crate::action::{Action, ReadTableSchema};
-use crate::policy::{
-    ConditionKey, ConditionKeys, Decision, RequestContext, Subject, decide_denies,
-};
+use crate::policy::{ConditionKey, ConditionKeys, RequestContext, Subject, decide_denies};
 use crate::{Authorized, Principal, TableAddress, TableRef};
 
 /// A caller, a table and the policies of both, before the decision.
@@ -76,13 +74,7 @@ impl TableCase<'_> {
     ) -> Result<(), Refusal> {
         let requester = Requester { caller: self.principal.into(), context, keys, acl_use: None };
         let question = Question::of::<A>(self.arn());
-        let verdict = self.case.decide_by(requester, question, decide_denies);
-        if verdict.decision == Decision::Allow {
-            return Ok(());
-        }
-        let access_key = Some(&self.principal.access_key);
-        self.case.report(self.gate.audit.as_deref(), access_key, context, question, verdict);
-        Err(Refusal::AccessDenied)
+        self.case.refuse_denied(self.gate, requester, question, decide_denies)
     }
 
     /// Decides. `keys_from` is the table whose record supplied condition keys: the proof then holds for no later table of that name.

@@ -353,7 +353,7 @@ async fn a_decision_that_needs_the_object_keeps_the_requests_keys_and_is_audited
     drop(keys);
     assert!(tenant.audit.0.lock().is_empty());
     let tags = [("open".to_owned(), "yes".to_owned())];
-    assert!(check.allows(|| ObjectFacts { tags: &tags, acl: None }));
+    assert!(check.allows(|| ObjectFacts { tags: &tags, acl: None, version: None }));
     let allowed = "true s3:GetObject: Statement[0] (Open) of the bucket policy";
     assert_eq!(*tenant.audit.0.lock(), [allowed]);
     assert!(!check.allows(ObjectFacts::default));

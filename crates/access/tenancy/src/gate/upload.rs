@@ -65,13 +65,7 @@ impl Gate {
         };
         let reason = Reason::Rule("the caller's tenant may do it to its own uploads");
         let verdict = Verdict { decision: Decision::Allow, reason, steps: 0 };
-        case.report(
-            self.audit.as_deref(),
-            Some(&principal.access_key),
-            requester.context,
-            question,
-            verdict,
-        );
+        case.enforce(self, requester, question, verdict)?;
         let proof = Authorized::new(Some(principal.clone()), object, None);
         Ok(UploadProof { proof, initiator: Some(principal.account) })
     }

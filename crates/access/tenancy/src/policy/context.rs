@@ -8,6 +8,7 @@ use serde::{Deserialize, Serialize};
 use types::{AccountId, UnixMillis};
 
 const REQUEST_OBJECT_TAG: &str = "s3:requestobjecttag/";
+pub(super) const VERSION_ID: &str = "s3:versionid";
 
 /// What the gate knows about a request besides its caller, action and resource. The default is a call from within the process.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -96,6 +97,41 @@ pub trait ConditionKeys: Sync {
     /// Values that replace those of any key, even a global one. No real request has them.
     fn assumed(&self, _key: &ConditionKey) -> Option<Vec<Cow<'_, str>>> {
         None
+    }
+
+    /// Whether only the stored object gives `key` its value, like the version that a snapshot sees. A decision treats
+    /// such a key as it treats the object's tags.
+    fn is_open(&self, _key: &ConditionKey) -> bool {
+        false
+    }
+}
+
+/// Condition keys of which some are [open](ConditionKeys::is_open).
+pub struct OpenKeys<'a> {
+    known: &'a dyn ConditionKeys,
+    /// The start of the open keys' names, in lower case.
+    prefix: &'static str,
+}
+
+impl<'a> OpenKeys<'a> {
+    /// For a read of versions that the caller has not named.
+    pub fn version(known: &'a dyn ConditionKeys) -> Self {
+        Self { known, prefix: VERSION_ID }
+    }
+
+    /// For writes that take their tags from stored objects.
+    pub(crate) fn request_tags(known: &'a dyn ConditionKeys) -> Self {
+        Self { known, prefix: "s3:requestobjecttag" }
+    }
+}
+
+impl ConditionKeys for OpenKeys<'_> {
+    fn values(&self, key: &ConditionKey) -> Vec<Cow<'_, str>> {
+        self.known.values(key)
+    }
+
+    fn is_open(&self, key: &ConditionKey) -> bool {
+        key.lower.starts_with(self.prefix)
     }
 }
 

@@ -4,8 +4,9 @@ use std::borrow::Cow;
 
 use types::UnixMillis;
 
+use super::context::VERSION_ID;
 use super::effort::Effort;
-use super::{AccessRequest, ConditionKey, ObjectState, SubjectKind, supplied};
+use super::{AccessRequest, ConditionKey, ObjectFacts, ObjectState, SubjectKind, supplied};
 
 /// The [`Effort`] of finding one value.
 const VALUE_STEPS: usize = 128;
@@ -84,7 +85,7 @@ impl PolicyKey {
     /// A value with the same meaning. A request may spell a version's id as 32 digits or as a UUID, and must not escape
     /// a Deny by that choice.
     pub(super) fn other_spelling(&self, value: &str) -> Option<String> {
-        if self.name.lower() != "s3:versionid" || !value.is_ascii() {
+        if self.name.lower() != VERSION_ID || !value.is_ascii() {
             return None;
         }
         match value.len() {
@@ -114,6 +115,11 @@ impl PolicyKey {
                 named(object.tags, |key| Some(key) == self.name.after(EXISTING_OBJECT_TAG))
             }
             (KeySource::ObjectTag, _) => Vec::new(),
+            (KeySource::Face, ObjectState::Read(ObjectFacts { version: Some(version), .. }))
+                if self.name.lower() == VERSION_ID =>
+            {
+                vec![version.into()]
+            }
             (KeySource::Face, _) => {
                 let values = request.keys.values(&self.name);
                 if values.is_empty() { claims() } else { values }

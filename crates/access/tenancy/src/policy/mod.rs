@@ -27,7 +27,7 @@ mod tests;
 mod variable;
 
 pub(crate) use context::AssumedKeys;
-pub use context::{ConditionKey, ConditionKeys, KeyValues, RequestContext, TlsVersion};
+pub use context::{ConditionKey, ConditionKeys, KeyValues, OpenKeys, RequestContext, TlsVersion};
 pub(crate) use decide::must_allow;
 pub use decide::{decide, may_allow};
 pub(crate) use decide::{decide_denies, decide_denies_under, decide_identity};

@@ -47,6 +47,8 @@ pub struct ObjectFacts<'a> {
     pub tags: &'a [(String, String)],
     /// Its owner and grants; `None` when it is private to the bucket's owner.
     pub acl: Option<&'a Acl>,
+    /// Its version's name, if the request has left `s3:VersionId` [open](ConditionKeys::is_open).
+    pub version: Option<&'a str>,
 }
 
 /// A policy, and the name that explanations and the audit log give it.

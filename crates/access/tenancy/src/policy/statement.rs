@@ -52,10 +52,27 @@ pub(super) struct EvaluationPass<'a> {
     pub(super) effort: &'a Effort,
 }
 
+impl EvaluationPass<'_> {
+    /// Whether it knows the values of `keys`, which need this level.
+    fn can_test<'k>(
+        &self,
+        needs: KnowledgeLevel,
+        mut keys: impl Iterator<Item = &'k PolicyKey>,
+    ) -> bool {
+        if needs == KnowledgeLevel::Request && self.knows == KnowledgeLevel::Request {
+            return !keys.any(|key| self.request.keys.is_open(&key.name));
+        }
+        needs <= self.knows
+    }
+}
+
 impl PolicyStatement {
     pub(super) fn keys(&self) -> impl Iterator<Item = &PolicyKey> {
-        let of_resources = self.resources.items.iter().flat_map(ArnPattern::keys);
-        of_resources.chain(self.conditions.iter().flat_map(KeyCondition::keys))
+        self.resource_keys().chain(self.conditions.iter().flat_map(KeyCondition::keys))
+    }
+
+    fn resource_keys(&self) -> impl Iterator<Item = &PolicyKey> {
+        self.resources.items.iter().flat_map(ArnPattern::keys)
     }
 
     /// `None` when the statement does not apply.
@@ -65,13 +82,13 @@ impl PolicyStatement {
         }) {
             return None;
         }
-        let mut is_certain = self.resources_need <= pass.knows;
+        let mut is_certain = pass.can_test(self.resources_need, self.resource_keys());
         if is_certain && !self.includes_resource(pass) {
             return None;
         }
         let closeness = self.names_caller(pass)?;
         for condition in &self.conditions {
-            if condition.needs > pass.knows {
+            if !pass.can_test(condition.needs, condition.keys()) {
                 is_certain = false;
             } else if !condition.holds(pass.request, self.is_allow, pass.effort) {
                 return None;

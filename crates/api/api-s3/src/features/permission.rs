@@ -70,7 +70,7 @@ pub(crate) async fn on_new_object<A: ObjectAction>(
     acl: Option<&Acl>,
 ) -> ApiResult<()> {
     let (_, check) = call.may_object::<A>().boxed().await?.into_object();
-    if check.allows(|| ObjectFacts { tags: &[], acl }) {
+    if check.allows(|| ObjectFacts { tags: &[], acl, version: None }) {
         Ok(())
     } else {
         Err(Code::AccessDenied.into())

@@ -9,6 +9,7 @@ use object_functions::{
 };
 use objects::{GetRequest, ReadProof, VersionName, VersionProof};
 use tenancy::action::{Action, GetObject};
+use tenancy::policy::OpenKeys;
 use tenancy::{Authorized, ObjectRef, Principal, Refusal, RequestContext, Requester};
 use types::{AccessKeyId, percent};
 
@@ -133,6 +134,8 @@ async fn authorize(
             Ok(VersionProof::<GetObject>::Named(charged(proof)?, name).into())
         }
         WantedObject::InSnapshot(snapshot) => {
+            let keys = OpenKeys::version(requester.keys);
+            let requester = Requester { keys: &keys, ..requester };
             let proof = gate.authorize_function_on_version(requester, object).await;
             Ok(ReadProof::in_snapshot(charged(proof)?, snapshot))
         }

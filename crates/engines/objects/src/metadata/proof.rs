@@ -201,8 +201,14 @@ impl VersionTarget {
         if found.bucket.flags.versioning == Versioning::Off {
             apply_unversioned(&self.check, &found.object.tags, found.object.acl.as_ref())?;
         }
-        apply(&self.check, &found.object.tags, found.object.acl.as_ref())?;
-        Ok(found)
+        let object = &found.object;
+        // The gate could not know which version the snapshot sees.
+        let needs_version = self.snapshot.is_some() && self.check.is_pending();
+        let version = needs_version.then(|| object.lineage.name(object.version).to_string());
+        let tags = pairs(&self.check, &object.tags);
+        let facts =
+            ObjectFacts { tags: &tags, acl: object.acl.as_ref(), version: version.as_deref() };
+        if self.check.allows(|| facts) { Ok(found) } else { Err(Failure::AccessDenied.into()) }
     }
 }
 
@@ -214,7 +220,7 @@ fn pairs(check: &ObjectCheck, tags: &Tags) -> Vec<(String, String)> {
 /// Completes a decision on a revision with these tags and this ACL.
 pub(crate) fn apply(check: &ObjectCheck, tags: &Tags, acl: Option<&Acl>) -> Result<(), Failure> {
     let tags = pairs(check, tags);
-    if check.allows(|| ObjectFacts { tags: &tags, acl }) {
+    if check.allows(|| ObjectFacts { tags: &tags, acl, version: None }) {
         Ok(())
     } else {
         Err(Failure::AccessDenied)
@@ -227,7 +233,7 @@ pub(crate) fn apply_unversioned(
     tags: &Tags,
     acl: Option<&Acl>,
 ) -> Result<(), Failure> {
-    let facts = ObjectFacts { tags: &pairs(check, tags), acl };
+    let facts = ObjectFacts { tags: &pairs(check, tags), acl, version: None };
     if check.refuses_unversioned(facts) { Err(Failure::AccessDenied) } else { Ok(()) }
 }
 
@@ -275,7 +281,11 @@ impl Engine {
             return Ok(());
         }
         let found = self.find_object(Place::of(object), name, Default::default()).await?.object;
-        let facts = ObjectFacts { tags: &pairs(check, &found.tags), acl: found.acl.as_ref() };
+        let facts = ObjectFacts {
+            tags: &pairs(check, &found.tags),
+            acl: found.acl.as_ref(),
+            version: None,
+        };
         if check.refuses(facts) { Err(Failure::AccessDenied.into()) } else { Ok(()) }
     }
 }

@@ -287,13 +287,19 @@ async fn a_deny_of_the_read_or_of_the_function_stops_a_function() {
     let tenant = TestTenant::new().await;
     let context = RequestContext::at(NOW);
     let tags = [("kind".to_owned(), "secret".to_owned())];
-    let secret = ObjectFacts { tags: &tags, acl: None };
+    let secret = ObjectFacts { tags: &tags, acl: None, version: None };
     let always = json!({ "Bool": { "aws:SecureTransport": "false" } });
     let by_tag = json!({ "StringEquals": { "s3:ExistingObjectTag/kind": "secret" } });
+    let untagged = json!({ "Null": { "s3:ExistingObjectTag/kind": "true" } });
+    let one_each = json!({ "Version": "2012-10-17", "Statement": [
+        { "Effect": "Allow", "Action": "s3:GetObject", "Resource": "*", "Condition": untagged },
+        { "Effect": "Allow", "Action": "s3:GetObjectThroughFunction", "Resource": "*", "Condition": by_tag },
+    ] });
     // The answers for an untagged object, a tagged one, and a named version of each.
     for (policies, expected) in [
         (inline(document("Allow", "s3:GetObject")), [true, true, false, false]),
         (inline(document("Allow", "s3:GetObjectThroughFunction")), [true, true, false, false]),
+        (inline(one_each.to_string()), [true, true, false, false]),
         (allowing_all_but("s3:GetObjectThroughFunction", &always), [false; 4]),
         (allowing_all_but("s3:GetObjectThroughFunction", &by_tag), [true, false, true, false]),
         (allowing_all_but("s3:GetObject", &always), [false, false, true, true]),
@@ -310,5 +316,34 @@ async fn a_deny_of_the_read_or_of_the_function_stops_a_function() {
             }
         }
         assert_eq!(answers, expected, "{:?}", user.policies);
+    }
+}
+
+#[tokio::test]
+async fn a_deny_of_any_effect_stops_a_fork() {
+    let tenant = TestTenant::new().await;
+    let always = json!({ "Bool": { "aws:SecureTransport": "false" } });
+    let one_version = json!({ "StringEquals": { "s3:VersionId": "null" } });
+    let one_tag = json!({ "StringEquals": { "s3:RequestObjectTag/kind": "secret" } });
+    let other_prefix = json!({ "StringNotLike": { "s3:prefix": ["", "home/*"] } });
+    let creation = json!({ "Bool": { "s3:ObjectCreationOperation": "true" } });
+    for (action, condition, is_allowed) in [
+        ("s3:DeleteObject", &always, true),
+        ("s3:GetObjectTagging", &always, false),
+        ("s3:GetObjectVersionTagging", &one_version, false),
+        ("s3:GetObjectVersion", &one_version, false),
+        ("s3:GetObject", &one_version, true),
+        ("s3:ListBucketVersions", &other_prefix, true),
+        ("s3:GetObject", &other_prefix, false),
+        ("s3:PutBucketVersioning", &always, false),
+        ("s3:PutObjectTagging", &one_tag, false),
+        ("s3:PutObject", &one_tag, false),
+        ("s3:PutObject", &creation, false),
+    ] {
+        let (_, ann) = tenant.user(allowing_all_but(action, condition)).await;
+        let author = tenant.author_of(&ann).await;
+        let fork = BucketName::new("fork").unwrap();
+        let answer = tenant.gate.authorize_fork(&author, bucket(), fork, NOW).await;
+        assert_eq!(answer.is_ok(), is_allowed, "{action} {condition}");
     }
 }

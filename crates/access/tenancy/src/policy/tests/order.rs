@@ -196,7 +196,11 @@ fn an_objects_owner_controls_reading_and_the_buckets_owner_writing() {
         (under("Deny", root(OTHER)), &foreign, false),
     ];
     for (row, (case, acl, expected)) in rows.into_iter().enumerate() {
-        let decision = case.decide(ObjectState::Read(ObjectFacts { tags: &[], acl: Some(acl) }));
+        let decision = case.decide(ObjectState::Read(ObjectFacts {
+            tags: &[],
+            acl: Some(acl),
+            version: None,
+        }));
         assert_eq!(decision == Decision::Allow, expected, "row {row}");
     }
 }

@@ -104,7 +104,7 @@ fn answers(case: &TestCase) -> Vec<bool> {
         .cycle()
         .zip(acls().iter().chain(acls().iter().skip(1)))
     {
-        let object = ObjectState::Read(ObjectFacts { tags, acl: Some(acl) });
+        let object = ObjectState::Read(ObjectFacts { tags, acl: Some(acl), version: None });
         answers.push(case.decide(object) == Decision::Allow);
     }
     answers

@@ -54,6 +54,23 @@ class UserCase(Case):
         return signed(method, f"/{self.bucket}/{key}", [("versionId", version)], REPLICA | headers, identity=self.key).status
 
 
+class Snapshots(UserCase):
+    def test_a_deny_of_one_version_holds_for_the_snapshot_that_sees_it(self) -> None:
+        denied = self.s3.put_object(Bucket=self.bucket, Key="denied", Body=b"x")["VersionId"]
+        self.s3.put_object(Bucket=self.bucket, Key="other", Body=b"x")
+        self.assertEqual(signed("PUT", f"/{self.bucket}", headers={"x-tigris-snapshot": "true; name=old"}).status, 200)
+        self.deny("GetObjectVersion", Condition={"StringEquals": {"s3:VersionId": denied}})
+        old = {"x-tigris-snapshot-version": "old"}
+        for key, status in [("denied", 403), ("other", 200)]:
+            for method in ("GET", "HEAD"):
+                self.assertEqual(signed(method, f"/{self.bucket}/{key}", headers=old, identity=self.key).status, status)
+            wanted = json.dumps({"keys": [key]}).encode()
+            bundle = signed("POST", f"/{self.bucket}", [("bundle", "")], old, wanted, self.key)
+            self.assertEqual(bundle.status, 200)
+            with tarfile.open(fileobj=io.BytesIO(bundle.body)) as archive:
+                self.assertEqual(key in archive.getnames(), status == 200)
+
+
 class Replicas(UserCase):
     def test_each_deny_stops_exactly_the_writes_with_its_effect(self) -> None:
         writes = {
