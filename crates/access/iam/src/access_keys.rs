@@ -2,6 +2,7 @@
 
 use tenancy::access_keys::{KeyChange, Listed, NewKey};
 use tenancy::action::iam::IamAction;
+use tenancy::audit::RefusingRule;
 use tenancy::policy::{EntityId, KeyValues, SubjectKind};
 use tenancy::{CredentialKind, KeyUse, Refusal};
 use types::{AccessKeyId, AccountId, UnixMillis};
@@ -191,7 +192,7 @@ impl Transaction<'_> {
         Box::pin(async move {
             let name = match user {
                 Some(name) => Some(name.to_owned()),
-                None => self.own_name().await?,
+                None => self.own_name(action).await?,
             };
             let Some(name) = name else {
                 let (root, arn) = (self.root(), self.root().arn());
@@ -214,12 +215,14 @@ impl Transaction<'_> {
         if let (KeyHolder::Root { .. }, Actor::Signed { principal, .. }) = (&holder, self.actor)
             && matches!(&principal.credential, CredentialKind::Temporary(session) if !session.is_login)
         {
+            self.report_refusal(action, &holder.arn(), RefusingRule::LimitedKey).await;
             let message = "Temporary credentials cannot create or change the access keys of root.";
             return Err(IamError::Denied(message.into()));
         }
         if let Actor::Signed { principal, .. } = self.actor
             && self.iam.is_limited(principal).await?
         {
+            self.report_refusal(action, &holder.arn(), RefusingRule::LimitedKey).await;
             let message =
                 "A key with a policy or an expiry of its own cannot create or change access keys.";
             return Err(IamError::Denied(message.into()));
@@ -228,7 +231,7 @@ impl Transaction<'_> {
     }
 
     /// The name of the calling user; `None` for root and operators.
-    async fn own_name(&self) -> IamResult<Option<String>> {
+    async fn own_name(&self, action: IamAction) -> IamResult<Option<String>> {
         let Actor::Signed { principal, .. } = self.actor else { return Ok(None) };
         match self.iam.gate.subject(principal).await.map(|subject| subject.kind) {
             Ok(SubjectKind::Root) => Ok(None),
@@ -237,9 +240,11 @@ impl Transaction<'_> {
                 "Must specify userName when calling with non-User credentials".into(),
             )),
             Err(Refusal::Kv(error)) => Err(error.into()),
-            Err(_) => Err(IamError::Denied(
-                "The caller's key, user or role was revoked or disabled.".into(),
-            )),
+            Err(_) => {
+                self.report_refusal(action, "*", RefusingRule::Revoked).await;
+                let message = "The caller's key, user or role was revoked or disabled.";
+                Err(IamError::Denied(message.into()))
+            }
         }
     }
 

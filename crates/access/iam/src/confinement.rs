@@ -1,7 +1,7 @@
 //! Keeps an expiring or narrowed credential from obtaining one without its limits.
 //!
 //! Such a credential stands for a user or root and has a part of its rights. Sessions of roles have rights of their own, and
-//! administer identities as on AWS; they inherit only the expiry of the key that assumed the role.
+//! administer identities as on AWS, but one that such a credential has opened inherits its confinement.
 
 use kv::KvError;
 use tenancy::access_keys::KeyLimits;
@@ -13,7 +13,9 @@ use types::UnixMillis;
 use crate::{Iam, IamError, IamResult};
 
 /// The claim of a role's session with the expiry of the key behind it, in Unix milliseconds.
-pub(crate) const KEY_EXPIRY: &str = "undercroft:KeyExpiry";
+const KEY_EXPIRY: &str = "undercroft:KeyExpiry";
+/// The claim of a role's session that a key or session with a narrowing policy has opened.
+const NARROWED: &str = "undercroft:Narrowed";
 
 /// The actions that set or revive a secret, or choose who may open a session.
 const ISSUING_ACTIONS: [IamAction; 8] = [
@@ -37,9 +39,32 @@ fn is_temporary_form_of_key(session: &Session) -> bool {
     session.origin.source_key().is_some() && !session.is_login
 }
 
+/// Whether a policy narrows this temporary form of a key, or the credential behind this role's session.
+fn is_narrowed_session(principal: &Principal) -> bool {
+    let CredentialKind::Temporary(session) = &principal.credential else { return false };
+    (is_temporary_form_of_key(session) && session.policies.is_some())
+        || session.claims.iter().any(|(name, _)| name == NARROWED)
+}
+
 impl Iam {
+    /// The claims that carry the caller's confinement into the session of a role.
+    pub(crate) async fn confining_claims(
+        &self,
+        caller: &Principal,
+    ) -> Result<Vec<(String, String)>, KvError> {
+        let limits = self.key_limits(caller).await?;
+        let mut claims = Vec::new();
+        if let Some(end) = limits.expires_at_ms {
+            claims.push((KEY_EXPIRY.to_owned(), end.0.to_string()));
+        }
+        if limits.policy.is_some() || is_narrowed_session(caller) {
+            claims.push((NARROWED.to_owned(), "true".to_owned()));
+        }
+        Ok(claims)
+    }
+
     /// The limits of the principal's key, or those that its session has inherited from a key.
-    pub(crate) async fn key_limits(&self, principal: &Principal) -> Result<KeyLimits, KvError> {
+    async fn key_limits(&self, principal: &Principal) -> Result<KeyLimits, KvError> {
         let id = match &principal.credential {
             CredentialKind::Configured => return Ok(KeyLimits::default()),
             CredentialKind::Recorded | CredentialKind::Chosen | CredentialKind::Author(_) => {
@@ -69,7 +94,7 @@ impl Iam {
             return Ok(());
         }
         let is_temporary = matches!(&principal.credential, CredentialKind::Temporary(it) if is_temporary_form_of_key(it));
-        if is_temporary || self.is_limited(principal).await? {
+        if is_temporary || is_narrowed_session(principal) || self.is_limited(principal).await? {
             return Err(IamError::Denied(format!(
                 "A key with a policy or an expiry of its own cannot perform {}, because the result would outlast \
                  those limits. Use a long-term key without them.",

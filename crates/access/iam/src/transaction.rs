@@ -9,6 +9,7 @@ use futures::future::BoxFuture;
 use kv::{Batch, Cursor, KeyRange, KvError, Write, commit_known, control};
 use tenancy::access_keys::StagedKey;
 use tenancy::action::iam::IamAction;
+use tenancy::audit::RefusingRule;
 use tenancy::identity::{
     IdentityRevision, NameEntry, OidcProvider, PolicyRef, SessionOrigin, canned, operator_key,
 };
@@ -149,7 +150,13 @@ impl<'t> Transaction<'t> {
             let requester = Requester { caller: principal.into(), context, keys, acl_use: None };
             let resource = IamResource { owner: self.account, arn: arn.to_owned(), trust: None };
             match self.iam.gate.authorize_iam(requester, action, resource).await {
-                Ok(()) => self.iam.confine(principal, action).await,
+                Ok(()) => {
+                    let confined = self.iam.confine(principal, action).await;
+                    if matches!(confined, Err(IamError::Denied(_))) {
+                        self.report_refusal(action, arn, RefusingRule::LimitedKey).await;
+                    }
+                    confined
+                }
                 Err(Refusal::Kv(error)) => Err(error.into()),
                 Err(_) => {
                     let subject = self.iam.gate.subject_to_show(principal).await;
@@ -162,6 +169,12 @@ impl<'t> Transaction<'t> {
                 }
             }
         })
+    }
+
+    pub(crate) async fn report_refusal(&self, action: IamAction, arn: &str, rule: RefusingRule) {
+        if let Actor::Signed { principal, context, .. } = self.actor {
+            self.iam.gate.report_refusal(principal, context, action.name(), arn, rule).await;
+        }
     }
 
     /// Finds an entity and authorises `action` on it. Only an authorised caller learns that it is missing.

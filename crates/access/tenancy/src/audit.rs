@@ -25,6 +25,27 @@ pub struct AuditEvent<'a> {
     pub reason: Reason<'a>,
 }
 
+/// A rule that refuses a request without a decision of the gate, or after its allow.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum RefusingRule {
+    /// The caller is revoked or disabled, and the call needs no permission.
+    Revoked,
+    /// The action would let a credential escape its policy or its expiry.
+    LimitedKey,
+    /// The action is for operators.
+    NoOperator,
+}
+
+impl RefusingRule {
+    pub(crate) fn reason(self) -> Reason<'static> {
+        Reason::Rule(match self {
+            Self::Revoked => "the key, user or role was revoked or disabled",
+            Self::LimitedKey => "a key with limits cannot issue or change credentials",
+            Self::NoOperator => "the caller is no operator",
+        })
+    }
+}
+
 /// A request whose sender did not prove its identity.
 #[derive(Clone, Copy, Debug)]
 pub struct AuthenticationFailure<'a> {

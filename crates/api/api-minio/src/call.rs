@@ -10,6 +10,7 @@ use minio_forms::sealed::{self, BodyCipher, RANDOM_BYTES};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 use tenancy::action::iam::IamAction;
+use tenancy::audit::RefusingRule;
 use tenancy::{Principal, RequestContext, Secret};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
@@ -127,6 +128,11 @@ impl AdminCall<'_> {
         if self.control().iam.is_operator(&self.principal, trusted).await? {
             return Ok(());
         }
+        let operation = self.head.uri.path().rsplit('/').next().unwrap_or_default();
+        let action = format!("admin:{operation}");
+        let gate = &self.control().gate;
+        gate.report_refusal(&self.principal, &self.context, &action, "*", RefusingRule::NoOperator)
+            .await;
         let message = "Only an operator may do this: `undercroft operator add` names one. With `--dialect minio`, root is one";
         Err(AdminError::of_kind(ErrorKind::Denied, &message))
     }

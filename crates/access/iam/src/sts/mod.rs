@@ -12,6 +12,7 @@ mod roles;
 
 use federation::Federation;
 pub use federation::{LdapError, OidcError};
+use tenancy::audit::RefusingRule;
 use tenancy::identity::{
     Entity as _, ManagedPolicy, PolicyRef, Session, SessionOrigin, SessionPolicies, UserRef,
     canned, find_named,
@@ -73,6 +74,12 @@ impl Iam {
     /// Reports to the audit log that `action` has issued this session.
     pub fn report_session(&self, issued: &IssuedSession, action: &str, context: &RequestContext) {
         self.gate.report_session((&issued.credentials.key, &issued.subject), action, context);
+    }
+
+    /// Reports to the audit log that `action` has ended with [`StsError::Revoked`].
+    #[runtime::boxed]
+    pub async fn report_revoked(&self, caller: &Principal, action: &str, context: &RequestContext) {
+        self.gate.report_refusal(caller, context, action, "*", RefusingRule::Revoked).await;
     }
 
     fn federation(&self) -> Result<&Federation, StsError> {

@@ -13,7 +13,6 @@ use types::AccountId;
 use super::request::{HOUR_SECONDS, check_name, require};
 use super::{IssuedSession, RoleRequest, SessionDraft, StsError};
 use crate::Iam;
-use crate::confinement::KEY_EXPIRY;
 
 /// The claim with a session's source identity.
 pub(super) const SOURCE_IDENTITY: &str = "aws:SourceIdentity";
@@ -84,9 +83,7 @@ impl Iam {
             "The requested DurationSeconds exceeds the 1 hour session limit for roles assumed by role chaining.".to_owned()
         })?;
         draft.assumed_by = self.user_behind(caller).await?;
-        if let Some(end) = self.key_limits(caller).await?.expires_at_ms {
-            draft.claims.push((KEY_EXPIRY.to_owned(), end.0.to_string()));
-        }
+        draft.claims.extend(self.confining_claims(caller).await?);
         self.issue(draft, &request.session).await
     }
 

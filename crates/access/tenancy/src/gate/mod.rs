@@ -36,8 +36,8 @@ use self::key_uses::KeyUses;
 use self::pace::DecisionPacer;
 use crate::account::{self, Tenant};
 use crate::action::{Action, ListAllMyBuckets, ReadOwnSettings, ReplicateOwnBucket};
-use crate::audit::{AuditSink, ChangeEvent};
-use crate::policy::{ConditionKeys, Decision, KeyValues, RequestContext, Subject};
+use crate::audit::{AuditSink, ChangeEvent, RefusingRule};
+use crate::policy::{ConditionKeys, Decision, KeyValues, RequestContext, Subject, decide_denies};
 use crate::{Authorized, BucketRef, ObjectRef, Principal, TenantQueues};
 
 pub use acl_use::AclUse;
@@ -198,6 +198,30 @@ impl Gate {
         });
     }
 
+    /// Reports that `rule`, which is no policy, has refused the caller an action in its own account.
+    #[runtime::boxed]
+    pub async fn report_refusal(
+        &self,
+        caller: &Principal,
+        context: &RequestContext,
+        action: &str,
+        resource: &str,
+        rule: RefusingRule,
+    ) {
+        let Some(audit) = &self.audit else { return };
+        let subject = self.subject_to_show(caller).await;
+        audit.record(&crate::audit::AuditEvent {
+            subject: subject.as_ref(),
+            access_key: Some(&caller.access_key),
+            action,
+            resource,
+            owner: caller.account,
+            context,
+            is_allowed: false,
+            reason: rule.reason(),
+        });
+    }
+
     /// Reports an operator's change to the audit log.
     pub fn report_change(&self, change: &ChangeEvent<'_>) {
         if let Some(audit) = &self.audit {
@@ -245,6 +269,21 @@ impl Gate {
         let question = case::Question::of::<A>(&arn);
         Ok(case.decide(requester, question).decision == Decision::Allow
             && case.twin_denial(requester, question).is_none())
+    }
+
+    /// Whether a statement may deny `A`, as opposed to a missing allow. It makes no entry in the audit log.
+    ///
+    /// # Errors
+    /// The bucket is missing or cannot be looked up.
+    pub async fn denies<A: Action<Resource = ObjectRef>>(
+        &self,
+        requester: Requester<'_>,
+        object: (BucketName, ObjectKey),
+    ) -> Result<bool, Refusal> {
+        let (object, case) = ObjectRef::resolve(self, requester.caller, object).await?;
+        let arn = object.arn(&case);
+        let question = case::Question::of::<A>(&arn);
+        Ok(case.decide_by(requester, question, decide_denies).decision != Decision::Allow)
     }
 
     /// Refuses a requester who may perform `A` on no object of the bucket. It grants nothing.

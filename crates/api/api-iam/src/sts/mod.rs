@@ -20,9 +20,18 @@ pub(crate) const OPERATIONS: &[Operation] = &[
     Operation::signed("GetSessionToken", |call| Box::pin(get_session_token(call))),
 ];
 
+/// A call that needs no permission refuses a revoked or disabled caller without a decision, so this reports it.
+async fn audited<T>(call: &Call, answer: Result<T, StsError>) -> ApiResult<T> {
+    if matches!(answer, Err(StsError::Revoked)) {
+        let action = format!("sts:{}", call.operation);
+        call.iam().report_revoked(call.principal()?, &action, &call.context).await;
+    }
+    Ok(answer?)
+}
+
 async fn get_caller_identity(call: &Call) -> ApiResult<Xml> {
     let caller = call.principal()?;
-    let subject = call.iam().caller_identity(caller).await?;
+    let subject = audited(call, call.iam().caller_identity(caller).await).await?;
     let xml = Xml::default().text("Arn", &subject).text("UserId", subject.user_id());
     Ok(xml.text("Account", caller.account))
 }
@@ -34,7 +43,8 @@ async fn get_session_token(call: &Call) -> ApiResult<Xml> {
         return Err(ApiError::new(Code::ValidationError, message));
     }
     let seconds = call.params.number("DurationSeconds")?;
-    Ok(deliver(call, &call.iam().session_token(call.principal()?, seconds).await?))
+    let answer = call.iam().session_token(call.principal()?, seconds).await;
+    Ok(deliver(call, &audited(call, answer).await?))
 }
 
 async fn get_federation_token(call: &Call) -> ApiResult<Xml> {
@@ -42,7 +52,8 @@ async fn get_federation_token(call: &Call) -> ApiResult<Xml> {
         ((call.principal()?, &call.context, &call.client), call.params.required("Name")?);
     let tags = SessionTags { pairs: call.params.tags()?, transitive_keys: Vec::new() };
     let request = session_request(&call.params)?;
-    let issued = call.iam().federation_token(caller, name, tags, &request).await?;
+    let answer = call.iam().federation_token(caller, name, tags, &request).await;
+    let issued = audited(call, answer).await?;
     Ok(describe(deliver(call, &issued), &issued, ["FederatedUser", "FederatedUserId"]))
 }
 
@@ -64,8 +75,9 @@ async fn assume_role(call: &Call) -> ApiResult<Xml> {
     {
         request.role_arn = None;
     }
-    let issued =
-        call.iam().assume_role((call.principal()?, &call.context, &call.client), request).await?;
+    let answer =
+        call.iam().assume_role((call.principal()?, &call.context, &call.client), request).await;
+    let issued = audited(call, answer).await?;
     Ok(describe(deliver(call, &issued), &issued, ROLE_USER))
 }
 

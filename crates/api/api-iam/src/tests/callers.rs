@@ -92,6 +92,10 @@ async fn a_disabled_user_has_no_login_no_session_and_no_rights_of_an_operator() 
     iam.put_inline(&OPERATOR, User.named("ann"), DISABLING_POLICY, &deny_all).await.unwrap();
     expect(false).await;
     expect_sessions(false).await;
+    for action in ["sts:GetCallerIdentity", "sts:GetSessionToken", "sts:AssumeRole", "iam:GetUser"]
+    {
+        assert!(bench.denials.has(&key.access_key, action), "{action}");
+    }
     let tenant = Tenant::Number(ACCOUNT);
     let refused =
         iam.login_with_password((&tenant, "ann"), "first password", Some("second password")).await;
@@ -154,7 +158,13 @@ async fn a_limited_credential_obtains_no_lasting_one() {
     bench.create("ann", EntitySpec::User).await;
     let provider = EntitySpec::Provider { client_ids: Vec::new(), thumbprints: Vec::new() };
     let provider = NewEntity::new("https://idp.example.com", provider);
-    for principal in [expiring, narrow, temporary, assumed, chained.credentials.key.principal()] {
+    let mut limited = vec![expiring, assumed, chained.credentials.key.principal()];
+    for narrowed in [narrow, temporary] {
+        let first = assume(&bench, &narrowed, &role).await.credentials.key.principal();
+        let second = assume(&bench, &first, &role).await.credentials.key.principal();
+        limited.extend([narrowed, first, second]);
+    }
+    for principal in limited {
         let id = principal.access_key.clone();
         let actor =
             Actor::Signed { principal, context: RequestContext::at(now), client: KeyValues::new() };
@@ -171,5 +181,6 @@ async fn a_limited_credential_obtains_no_lasting_one() {
             answers.iter().all(|it| matches!(it, Err(IamError::Denied(_)))),
             "{id}: {answers:?}"
         );
+        assert!(bench.denials.has(&id, "iam:CreateAccessKey"), "{id}");
     }
 }

@@ -1,7 +1,7 @@
 //! A tenant in memory, and a client for the face.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, Mutex};
 
 use bytes::Bytes;
 use front::signature::{Scope, sign_request};
@@ -14,9 +14,10 @@ use kv::memory::Memory;
 use kv::{Batch, Key, Kv, Write};
 use runtime::Runtime;
 use tenancy::access_keys::AccessKeys;
+use tenancy::audit::{AuditEvent, AuditSink};
 use tenancy::identity::{Session, SessionOrigin, SessionPolicies};
 use tenancy::{AccessKey, Credentials, Gate, Keychain, Secret, account};
-use types::{AccountId, BatchId, SessionId, UnixMillis};
+use types::{AccessKeyId, AccountId, BatchId, SessionId, UnixMillis};
 
 use crate::routing::QueryApi;
 use crate::{IamConfig, IamFace};
@@ -53,12 +54,32 @@ impl Answer {
     }
 }
 
+/// The key and the action of each denial that the audit log got with a caller's name.
+#[derive(Default)]
+pub(super) struct AuditedDenials(Mutex<Vec<String>>);
+
+impl AuditedDenials {
+    pub(super) fn has(&self, key: &AccessKeyId, action: &str) -> bool {
+        self.0.lock().unwrap().contains(&format!("{key} {action}"))
+    }
+}
+
+impl AuditSink for AuditedDenials {
+    fn record(&self, event: &AuditEvent<'_>) {
+        if let Some(key) = event.access_key.filter(|_| !event.is_allowed && event.subject.is_some())
+        {
+            self.0.lock().unwrap().push(format!("{key} {}", event.action));
+        }
+    }
+}
+
 pub(super) struct Bench {
     pub(super) kv: Arc<dyn Kv>,
     pub(super) runtime: Runtime,
     pub(super) writer: BatchIds,
     pub(super) iam: Iam,
     pub(super) keys: AccessKeys,
+    pub(super) denials: Arc<AuditedDenials>,
     pipeline: Pipeline,
 }
 
@@ -80,7 +101,8 @@ impl Bench {
             keychain,
             credentials.clone(),
         );
-        let gate = Gate::new(kv.clone());
+        let denials = Arc::<AuditedDenials>::default();
+        let gate = Gate::new(kv.clone()).audited_by(Some(denials.clone()));
         let iam = Iam::new(kv.clone(), runtime.clone(), writer.clone(), gate, keys.clone());
         let face = IamFace::new(IamConfig {
             ignores_foreign_roles: false,
@@ -91,7 +113,7 @@ impl Bench {
             domains: Vec::new(),
         });
         let pipeline = Pipeline::new(face, PipelineConfig::new(runtime.clone()));
-        let bench = Self { kv, runtime, writer, iam, keys, pipeline };
+        let bench = Self { kv, runtime, writer, iam, keys, denials, pipeline };
         bench.overwrite("/version", Some(&format!(r#"{{"v":1,"uses":{format}}}"#))).await;
         account::ensure(&*bench.kv, (bench.writer)(), ACCOUNT, UnixMillis(0)).await.unwrap();
         bench
