@@ -210,6 +210,14 @@ impl Call {
         Ok(Box::pin(answer).await.map_err(mapping::refusal)? && !keys.needs_late_keys())
     }
 
+    /// Whether a statement denies the caller `A` on the object. It is no entry in the audit log.
+    pub(crate) async fn is_denied<A: Action<Resource = ObjectRef>>(&self) -> ApiResult<bool> {
+        let keys = self.keys(KeyScope::Operation);
+        let requester = self.requester(&self.context, &keys);
+        let answer = self.shared.config.gate.denies::<A>(requester, self.object()?);
+        Box::pin(answer).await.map_err(mapping::refusal)
+    }
+
     /// That the caller may do `A` to the version that `?versionId` names, or else to the current one.
     pub(crate) async fn may_version<A: VersionedAction>(&self) -> ApiResult<VersionProof<A>> {
         let (name, context) = (self.version()?, self.expecting(EXPECTED_OWNER)?);

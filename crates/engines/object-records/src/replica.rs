@@ -58,6 +58,9 @@ pub struct ReplicaSource {
     /// Set when the version moves here for good. It then counts as this site's own, needs no versioning, and gets no
     /// default retention.
     pub is_import: bool,
+    /// Set when a policy denies the sender the bypass that changes a stored governance retention to compliance. An
+    /// upload does not store it, because its completion changes no stored version.
+    pub is_bypass_denied: bool,
 }
 
 impl ChangeCause {
@@ -111,6 +114,7 @@ impl ReplicaSource {
             hold_at: UnixMillis(wire.hold_at_ms),
             revives: wire.revives,
             is_import: wire.is_import,
+            is_bypass_denied: false,
         })
     }
 }
@@ -196,7 +200,7 @@ mod tests {
             let [first, second] = [0, 1].map(|at| {
                 let (name, zero) = (VersionName::Uuid(VersionId::new(names[at])), UnixMillis(0));
                 let written_ns = Some(dates[at]);
-                let source = ReplicaSource { name, written_ns, etag: None, tags_at: zero, hold_at: zero, is_import: false, revives: false };
+                let source = ReplicaSource { name, written_ns, etag: None, tags_at: zero, hold_at: zero, is_import: false, revives: false, is_bypass_denied: false };
                 assert_eq!(ReplicaSource::from_wire(source.to_wire()), Some(source));
                 source.date_and_id(zero, VersionId::new(0)).1
             });

@@ -4,10 +4,13 @@
 use front::signature::VendorHeader;
 use http::{HeaderMap, header};
 use objects::{
-    Etag, ObjectLock, ReplicaError, ReplicaSource, ReplicationStatus, Retention, Tags, VersionName,
+    Etag, ObjectLock, ReplicaError, ReplicaSource, ReplicationStatus, Retention, RetentionMode,
+    Tags, VersionName,
 };
 use tenancy::Authorized;
-use tenancy::action::{Action, PutObject, ReplicateObject, ReplicateTags};
+use tenancy::action::{
+    Action, BypassGovernanceRetention, PutObject, ReplicateObject, ReplicateTags,
+};
 use time::OffsetDateTime;
 use time::format_description::well_known::Rfc3339;
 use types::UnixMillis;
@@ -93,13 +96,17 @@ pub(crate) async fn may_write(call: &Call) -> ApiResult<Authorized<PutObject>> {
 
 /// The identity, the tags and the lock of a replica.
 pub(crate) async fn requested(call: &Call) -> ApiResult<(ReplicaSource, Tags, ObjectLock)> {
-    let (source, tags) = (source(call)?, tags::requested(call)?);
+    let mut source = source(call)?;
+    let tags = tags::requested(call)?;
     if !tags.is_empty() || source.tags_at.0 > 0 {
         call.may_object::<ReplicateTags>().await.map_err(with_remedy::<ReplicateTags>)?;
     }
     let lock = lock::of_headers(call)?;
     if source.is_import && lock.retention.is_none() {
         Box::pin(may_skip_default_retention(call)).await?;
+    }
+    if lock.retention.is_some_and(|retention| retention.mode == RetentionMode::Compliance) {
+        source.is_bypass_denied = call.is_denied::<BypassGovernanceRetention>().await?;
     }
     Ok((source, tags, lock))
 }
@@ -132,6 +139,7 @@ pub(crate) fn source(call: &Call) -> ApiResult<ReplicaSource> {
         hold_at: millis(HOLD_AT)?,
         revives: is_set(&call.headers, REVIVE),
         is_import: is_set(&call.headers, IMPORT),
+        is_bypass_denied: false,
     })
 }
 

@@ -7,6 +7,7 @@ use bucket_rules::ChangeKind;
 use object_records::Home;
 use object_records::bucket::Versioning;
 use object_records::lock::{DefaultRetention, ObjectLock, Retention, RetentionMode};
+use object_records::replica::ReplicaSource;
 use tenancy::Authorized;
 use tenancy::action::{
     BypassGovernanceRetention, GetBucketObjectLockConfiguration, GetObjectLegalHold,
@@ -176,6 +177,7 @@ impl Engine {
         bucket: &BucketState,
         old: Option<Retention>,
         new: Option<Retention>,
+        source: &ReplicaSource,
     ) -> Result<Option<Retention>, Failure> {
         let differs =
             |new: &Retention| old.is_none_or(|old| (old.mode, old.until) != (new.mode, new.until));
@@ -189,6 +191,9 @@ impl Engine {
             || (new.mode == RetentionMode::Governance && new.mode != old.mode && !has_ended)
         {
             return Ok(Some(old));
+        }
+        if source.is_bypass_denied && new.mode != old.mode && !has_ended {
+            return Err(LockError::Protected.into());
         }
         Ok(Some(Retention { deadline_ms: new.deadline_ms.max(old.deadline_ms), ..new }))
     }

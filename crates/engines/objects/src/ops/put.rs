@@ -254,7 +254,8 @@ impl Engine {
             let (mut ledger, displaced) = match self.place_replica(place, source).await? {
                 Some(ReplicaPlace::Free(ledger, displaced)) => (ledger, displaced),
                 Some(ReplicaPlace::Taken(bucket, stored)) => {
-                    let merged = self.merge_replica(place, &bucket, *stored, sent, committer);
+                    let merged =
+                        self.merge_replica(place, &bucket, *stored, sent, source, committer);
                     return Ok(merged.await?.map_or(Attempt::Retry(body), Attempt::Done));
                 }
                 None => return Ok(Attempt::Retry(body)),

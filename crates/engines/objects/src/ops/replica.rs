@@ -132,6 +132,7 @@ impl Engine {
         bucket: &BucketState,
         stored: StoredVersion,
         sent: &Object,
+        source: &ReplicaSource,
         committer: &Committer<'_>,
     ) -> Result<Option<WriteResult>, Failure> {
         let is_same = |old: &&Object| (old.len, old.etag) == (sent.len, sent.etag);
@@ -150,7 +151,7 @@ impl Engine {
             kinds.push(ChangeKind::Held);
         }
         new.lock.retention =
-            self.merge_retention(bucket, old.lock.retention, sent.lock.retention).await?;
+            self.merge_retention(bucket, old.lock.retention, sent.lock.retention, source).await?;
         kinds.extend((new.lock.retention != old.lock.retention).then_some(ChangeKind::Retained));
         if new != *old {
             let mut ledger = Ledger::new(self.now()).caused_by(ChangeCause::Replica);
@@ -190,7 +191,7 @@ impl Engine {
             (sent.tags, sent.lock, sent.etag) =
                 (tags.clone(), lock, source.etag.unwrap_or(sent.etag));
             (sent.replication.tags_at, sent.replication.hold_at) = (source.tags_at, source.hold_at);
-            Ok(self.merge_replica(place, &key.bucket, stored, &sent, committer).await?)
+            Ok(self.merge_replica(place, &key.bucket, stored, &sent, source, committer).await?)
         })
         .await
     }

@@ -141,6 +141,18 @@ class Replicas(UserCase):
         rest = self.s3.list_object_versions(Bucket=self.bucket, KeyMarker="a", VersionIdMarker=marker)
         self.assertEqual([version["VersionId"] for version in rest["Versions"]], [older])
 
+    def test_a_deny_of_the_bypass_keeps_a_governance_retention_and_admits_new_versions(self) -> None:
+        governance = RETAINED | {"x-amz-object-lock-retain-until-date": "2090-01-02T03:04:05Z"}
+        compliance = governance | {"x-amz-object-lock-mode": "COMPLIANCE"}
+        copy = {"x-amz-copy-source": f"/{self.bucket}/a?versionId={UUID}"}
+        self.deny("BypassGovernanceRetention")
+        self.assertEqual(self.replica("PUT", "new", compliance), 200)
+        self.assertEqual([self.replica("PUT", "a", it) for it in (governance, compliance, copy | compliance)], [200, 403, 403])
+        self.assertEqual(self.s3.get_object_retention(Bucket=self.bucket, Key="a")["Retention"]["Mode"], "GOVERNANCE")
+        self.set_policy({"Effect": "Allow", "Action": "s3:Replicate*", "Resource": "*"})
+        self.assertEqual(self.replica("PUT", "a", copy | compliance), 200)
+        self.assertEqual(self.s3.get_object_retention(Bucket=self.bucket, Key="a")["Retention"]["Mode"], "COMPLIANCE")
+
     def test_an_import_skips_no_default_retention_that_a_policy_enforces(self) -> None:
         imported = {"x-undercroft-import": "true"}
         self.deny("PutObjectRetention", Condition={"NumericLessThan": {"s3:object-lock-remaining-retention-days": 1}})
