@@ -326,6 +326,7 @@ impl Kv for Etcd {
         let members = client.read(&MEMBER_LIST, &Empty {}).await.map_err(CallError::of_read)?;
         let (commits, syncs) = self.shared.front.figures();
         let is_full = status.errors.iter().any(|error| error.contains("NOSPACE"));
+        let alarm = is_full.then(|| client::full("alarm NOSPACE").to_string());
         Ok(KvStatus {
             engine: "etcd",
             replicas: u32::try_from(members.members.len()).unwrap_or(u32::MAX),
@@ -333,7 +334,7 @@ impl Kv for Etcd {
             commits,
             syncs,
             members: Vec::new(),
-            trouble: is_full.then(|| client::full("alarm NOSPACE").to_string()),
+            trouble: alarm.or_else(|| self.shared.front.recent_failure()),
             refuses_writes: is_full,
             warnings: Vec::new(),
         })

@@ -219,6 +219,9 @@ impl Kv for Mongo {
         let findings = self.shared.findings.lock().clone();
         troubles.extend(not_spread);
         troubles.extend(findings.write_refusal.clone());
+        if troubles.is_empty() {
+            troubles.extend(self.lanes.iter().find_map(|lane| lane.recent_failure()));
+        }
         Ok(KvStatus {
             engine: "mongodb",
             replicas: 1,

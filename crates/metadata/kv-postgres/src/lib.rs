@@ -405,7 +405,7 @@ impl Kv for Postgres {
             commits,
             syncs,
             members: Vec::new(),
-            trouble: state.obstacle.map(str::to_owned),
+            trouble: state.obstacle.map(str::to_owned).or_else(|| self.front.recent_failure()),
             refuses_writes: state.obstacle.is_some(),
             warnings: Vec::new(),
         })

@@ -18,13 +18,16 @@ const PROBE: &str = "
             OR (current_setting('synchronous_standby_names') <> '' AND current_setting('synchronous_commit') <> 'local'
                 AND current_setting('max_wal_senders') <> '0' AND NOT EXISTS (SELECT FROM pg_stat_replication)),
         EXISTS (SELECT FROM stuck WHERE wait_event_type = 'Lock'),
+        -- This session has overridden the setting, but it makes each new connection fail.
+        EXISTS (SELECT FROM pg_settings WHERE name = 'default_transaction_read_only' AND reset_val = 'on'),
         EXISTS (SELECT FROM all_records WHERE key = '/cluster')
     FROM store";
 
-const OBSTACLES: [&str; 3] = [
+const OBSTACLES: [&str; 4] = [
     "its PostgreSQL role may not write: grant SELECT, INSERT, UPDATE and DELETE on all tables of the schema",
     "commits wait for a synchronous standby of PostgreSQL: bring it back, or change synchronous_standby_names",
-    "commits wait for a lock on PostgreSQL's table store: find its holder with pg_blocking_pids, and end it",
+    "commits wait for a lock in PostgreSQL: find its holder with pg_blocking_pids, and end it",
+    "PostgreSQL is read-only: check its free space, and turn default_transaction_read_only off",
 ];
 
 pub(super) struct ServerState {

@@ -26,6 +26,17 @@ async fn health_names_what_stops_commits_and_fails_when_reads_do() {
     let bench = Bench::new(open(&server.url_of("app", "postgres", "s")).await).await;
     assert_eq!(bench.store.status().await.expect("answers").trouble, None);
 
+    let full_disk = "CREATE FUNCTION s.no_room() RETURNS trigger LANGUAGE plpgsql
+            AS $$ BEGIN RAISE 'could not extend file' USING errcode = 'disk_full'; END $$;
+        CREATE TRIGGER no_room BEFORE INSERT OR UPDATE ON s.records FOR EACH ROW EXECUTE FUNCTION s.no_room()";
+    server.sql("postgres", full_disk);
+    assert!(bench.add("/n").await.is_err());
+    let trouble = bench.store.status().await.expect("answers").trouble.unwrap_or_default();
+    assert!(trouble.contains("the last write of this machine failed"), "{trouble}");
+    server.sql("postgres", "DROP TRIGGER no_room ON s.records");
+    bench.add("/n").await.expect("commits");
+    assert_eq!(bench.store.status().await.expect("answers").trouble, None);
+
     let holder = connect::get(&bench.store.shared.snapshot_pool, Duration::from_secs(30)).await;
     let holder = holder.ok().expect("connects");
     holder.batch_execute("BEGIN; SELECT FROM store FOR UPDATE").await.expect("locks");
@@ -37,6 +48,11 @@ async fn health_names_what_stops_commits_and_fails_when_reads_do() {
     tokio::join!(writing, watching);
 
     server.sql("postgres", "ALTER ROLE uc SET synchronous_commit = local");
+    server.sql("postgres", "ALTER ROLE uc SET default_transaction_read_only = off");
+    server.sql("postgres", "ALTER SYSTEM SET default_transaction_read_only = on");
+    server.sql("postgres", "SELECT pg_reload_conf()");
+    await_obstacle(&bench.store, "read-only").await;
+    server.sql("postgres", "ALTER SYSTEM RESET default_transaction_read_only");
     server.sql("postgres", "ALTER SYSTEM SET synchronous_standby_names = 'absent'");
     server.sql("postgres", "SELECT pg_reload_conf()");
     await_obstacle(&bench.store, "synchronous standby").await;

@@ -30,6 +30,9 @@ const RELEASE_MAX: Duration = Duration::from_secs(1);
 /// How much longer than to the deadline a caller waits: for an attempt that began before, and for its answer.
 const GRACE: Duration = Duration::from_millis(1500);
 
+/// Health shows a failed write for so long. An idle process makes no later commit that would show the recovery.
+const FAILURE_SHOWN: Duration = Duration::from_secs(15);
+
 /// How a [`Front`] behaves.
 #[derive(Clone, Copy)]
 pub struct FrontOptions {
@@ -49,6 +52,13 @@ struct Pending {
     in_doubt: bool,
 }
 
+/// A write that the server refused, or did not take before its deadline.
+struct WriteFailure {
+    /// On the monotonic clock.
+    at: Duration,
+    cause: String,
+}
+
 /// The queue, and what its task and the callers share.
 pub struct Front<S> {
     store: Arc<S>,
@@ -58,6 +68,8 @@ pub struct Front<S> {
     recent: Mutex<Recent>,
     /// Of each session the highest sequence whose outcome the server has said it keeps.
     kept: Mutex<HashMap<SessionId, u64>>,
+    /// The next commit clears it.
+    last_failure: Mutex<Option<WriteFailure>>,
     commits: AtomicU64,
     writes: AtomicU64,
     stopped: watch::Sender<bool>,
@@ -73,6 +85,7 @@ impl<S: RemoteStore> Front<S> {
             deadline: options.deadline,
             recent: Mutex::default(),
             kept: Mutex::default(),
+            last_failure: Mutex::default(),
             commits: AtomicU64::new(0),
             writes: AtomicU64::new(0),
             stopped: watch::channel(false).0,
@@ -121,6 +134,20 @@ impl<S: RemoteStore> Front<S> {
     /// Batches committed, and writes that carried them, since the start.
     pub fn figures(&self) -> (u64, u64) {
         (self.commits.load(Ordering::Relaxed), self.writes.load(Ordering::Relaxed))
+    }
+
+    /// For health: why the last write failed, if that was just now. It covers faults that no probe sees, such as a full
+    /// disk.
+    pub fn recent_failure(&self) -> Option<String> {
+        let now = self.clock().monotonic();
+        let last = self.last_failure.lock();
+        let recent = last.as_ref().filter(|failure| now < failure.at + FAILURE_SHOWN)?;
+        Some(format!("the last write of this machine failed: {}", recent.cause))
+    }
+
+    fn note_failure(&self, error: &KvError) {
+        let failure = WriteFailure { at: self.clock().monotonic(), cause: error.to_string() };
+        *self.last_failure.lock() = Some(failure);
     }
 
     /// An error once it was closed.
@@ -218,6 +245,7 @@ impl<S: RemoteStore> Front<S> {
                     continue;
                 }
                 Trouble::Refused(error) => {
+                    self.note_failure(&error);
                     group.extend(rest);
                     return self.give_up(group, &error);
                 }
@@ -246,6 +274,7 @@ impl<S: RemoteStore> Front<S> {
             return group;
         }
         let (late, live) = group.into_iter().partition(is_late);
+        self.note_failure(error);
         self.give_up(late, error);
         live
     }
@@ -287,6 +316,9 @@ impl<S: RemoteStore> Front<S> {
             )),
         }
         self.keep(&decided);
+        if decided.commits > 0 {
+            *self.last_failure.lock() = None;
+        }
         self.commits.fetch_add(decided.commits, Ordering::Relaxed);
         self.writes.fetch_add(1, Ordering::Relaxed);
         Ok(done)
