@@ -215,8 +215,10 @@ async fn receive(call: &EventCall<'_>, exchange: &mut Exchange) -> ApiResult<Val
     if wait_s > 0 {
         exchange.begin_waiting();
     }
+    let mut has_waited = false;
     let give_up = async {
         if wait_s > 0 {
+            has_waited = true;
             let _ = runtime::timeout(
                 clock,
                 Duration::from_secs(wait_s),
@@ -226,6 +228,17 @@ async fn receive(call: &EventCall<'_>, exchange: &mut Exchange) -> ApiResult<Val
         }
     };
     let messages = call.events.receive(&queue, max, visibility_s, give_up).await?;
+    // The caller may have lost its rights before these messages arrived.
+    if has_waited
+        && !messages.is_empty()
+        && let Err(refusal) = self::queue::<action::ReceiveMessage>(call).await
+    {
+        for taken in &messages {
+            // After an error, the message returns when its visibility timeout ends.
+            let _ = call.events.change_visibility(&queue, taken.receipt, 0).await;
+        }
+        return Err(refusal);
+    }
     let messages = Vec::from_iter(messages.iter().map(|it| message(it, input)));
     Ok(if messages.is_empty() { json!({}) } else { json!({ "Messages": messages }) })
 }

@@ -4,6 +4,8 @@ import json
 import os
 import socket
 import subprocess
+import threading
+from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
@@ -68,6 +70,25 @@ class Queues(EventCase):
 
         wait_for(has_all, lambda: records)
         return sorted(records, key=lambda record: record["s3"]["object"]["sequencer"])
+
+    def test_a_waiting_receiver_gets_no_event_after_it_has_lost_its_right(self) -> None:
+        iam = client("iam", ENDPOINT)
+        rule = {"Effect": "Allow", "Action": "sqs:ReceiveMessage", "Resource": "*"}
+        iam.create_user(UserName=self.bucket)
+        iam.put_user_policy(UserName=self.bucket, PolicyName="own", PolicyDocument=json.dumps({"Version": "2012-10-17", "Statement": [rule]}))
+        made = iam.create_access_key(UserName=self.bucket)["AccessKey"]
+        receiver = client("sqs", ENDPOINT, Identity(made["AccessKeyId"], made["SecretAccessKey"]))
+        sent = threading.Event()
+        receiver.meta.events.register("before-send", lambda **_: sent.set())
+        with ThreadPoolExecutor() as pool:
+            waiting = pool.submit(receiver.receive_message, QueueUrl=self.url, WaitTimeSeconds=20)
+            self.assertTrue(sent.wait(60))
+            # A whole poll of the owner passes, so the other one is waiting too.
+            self.assertEqual(self.receive(1), [])
+            iam.delete_user_policy(UserName=self.bucket, PolicyName="own")
+            self.route(self.arn, CREATED)
+            self.assertIn("AccessDenied", str(waiting.exception()))
+        self.assertIn("s3:TestEvent", self.receive()[0]["Body"])
 
     def test_each_kind_of_change_arrives_in_the_form_of_aws(self) -> None:
         name = {"Bucket": self.bucket, "Key": "in/a b+é.txt"}
