@@ -1,7 +1,7 @@
 //! The errors of requests and of steps.
 
 use kv::KvError;
-use objects::{GetError, PutError};
+use objects::{GetError, PutError, SnapshotError};
 use tenancy::Refusal;
 use types::{ErrorKind, UnixMillis};
 
@@ -62,6 +62,14 @@ impl BackupError {
         Self::Failed(DATA_CORRUPTED, format!("{what} is missing or damaged"))
     }
 
+    /// Names the file in an error that ends an import.
+    pub(crate) fn in_file(self, key: &str) -> Self {
+        match self.permanent() {
+            Some((code, cause)) => Self::Failed(code, format!("{key}: {cause}")),
+            None => self,
+        }
+    }
+
     /// The code and the cause, unless a later attempt may succeed.
     pub(crate) fn permanent(&self) -> Option<(&'static str, String)> {
         let code = match self {
@@ -91,6 +99,9 @@ impl From<objects::Failure> for BackupError {
         match failure {
             // Clients get one refusal for a quota, whichever engine has met it.
             objects::Failure::Quota(exceeded) => Self::Tables(exceeded.into()),
+            objects::Failure::Snapshot(error @ SnapshotError::ForkFailed) => {
+                Self::Failed("S3NoSuchBucket", error.to_string())
+            }
             other => Self::Objects(other),
         }
     }

@@ -4,7 +4,7 @@ use std::io::Write as _;
 
 use base64::Engine as _;
 use base64::prelude::BASE64_STANDARD;
-use objects::{ChecksumAlgorithm, ChecksumValue, PutRequest};
+use objects::{ChecksumAlgorithm, ChecksumValue, EncryptionRequest, PutRequest};
 use serde_json::json;
 use tables::Item;
 use tenancy::Refusal;
@@ -15,7 +15,7 @@ use types::{AccountId, UnixMillis, hex};
 use crate::TableBackups;
 use crate::error::BackupError;
 use crate::store::{QuotaRule, object_key};
-use crate::transfer::{BucketFolder, Transfer, TransferKind, TransferStatus};
+use crate::transfer::{BucketFolder, ExportEncryption, Transfer, TransferKind, TransferStatus};
 
 impl BucketFolder {
     /// The start of the keys of all exports to this folder.
@@ -32,6 +32,23 @@ impl BucketFolder {
     }
 }
 
+impl ExportEncryption {
+    /// The condition keys of a client's PUT with this encryption, which each file of the export has too.
+    pub fn put_keys(self) -> KeyValues {
+        let mut keys = KeyValues::new();
+        keys.push("s3:ObjectCreationOperation", "true");
+        if self == Self::Aes256 {
+            keys.push("s3:x-amz-server-side-encryption", "AES256");
+        }
+        keys
+    }
+}
+
+pub(crate) fn incomplete_export(id: &str) -> BackupError {
+    let cause = format!("the prefix covers the export {id}, which is not complete");
+    BackupError::Failed("IncompleteExport", cause)
+}
+
 fn md5(bytes: &[u8]) -> Vec<u8> {
     ChecksumValue::of(ChecksumAlgorithm::Md5, bytes).as_bytes().to_vec()
 }
@@ -42,6 +59,23 @@ fn line_name(transfer: &Transfer, number: u64) -> String {
 }
 
 impl TableBackups {
+    /// The id of a running or failed export of the tenant whose files would lie in `from`.
+    pub(crate) async fn incomplete_export_at(
+        &self,
+        owner: AccountId,
+        from: &BucketFolder,
+    ) -> Result<Option<String>, BackupError> {
+        let is_it = |transfer: &Transfer| {
+            let TransferKind::Export { to, .. } = &transfer.kind else { return false };
+            let data = to.export_key(&transfer.id, "data/");
+            let overlaps = data.starts_with(&from.prefix) || from.prefix.starts_with(&data);
+            overlaps
+                && to.bucket_id == from.bucket_id
+                && transfer.status() != TransferStatus::Complete
+        };
+        Ok(self.list(Some(owner)).await?.into_iter().find(is_it).map(|export| export.id))
+    }
+
     /// Refuses to import a file of the tenant's running or failed export, which has only a part of its table.
     pub(crate) async fn refuse_partial_export(
         &self,
@@ -55,8 +89,7 @@ impl TableBackups {
         let TransferKind::Export { to, .. } = &export.kind else { return Ok(()) };
         let is_its_file = to.bucket_id == from.bucket_id && to.export_key(id, name) == key;
         if is_its_file && export.status() != TransferStatus::Complete {
-            let cause = format!("the prefix has files of the export {id}, which is not complete");
-            return Err(BackupError::Failed("IncompleteExport", cause));
+            return Err(incomplete_export(id));
         }
         Ok(())
     }
@@ -146,14 +179,18 @@ impl TableBackups {
         bytes: Vec<u8>,
     ) -> Result<(), BackupError> {
         let place = (to.bucket.clone(), object_key(&to.export_key(&transfer.id, name))?);
-        let proof = self.authorize_s3::<PutObject>(transfer, place, &KeyValues::new()).await?;
+        let keys = transfer.encryption.put_keys();
+        let proof = self.authorize_s3::<PutObject>(transfer, place, &keys).await?;
         if proof.resource().bucket.id != to.bucket_id {
             return Err(Refusal::NoSuchBucket.into());
         }
         let media_type =
             if name.ends_with(".gz") { "application/gzip" } else { "application/json" };
-        Box::pin(self.objects.put_object(proof, PutRequest::of_bytes(bytes.into(), media_type)))
-            .await?;
+        let mut request = PutRequest::of_bytes(bytes.into(), media_type);
+        if transfer.encryption == ExportEncryption::Aes256 {
+            request.options.encryption = EncryptionRequest::Managed;
+        }
+        Box::pin(self.objects.put_object(proof, request)).await?;
         Ok(())
     }
 }

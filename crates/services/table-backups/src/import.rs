@@ -9,22 +9,25 @@ use std::sync::Arc;
 use base64::Engine as _;
 use bytes::{Buf as _, Bytes};
 use futures::StreamExt as _;
-use objects::{EtagCondition, GetRequest, ListRequest, OutputStream};
+use objects::{EtagCondition, GetError, GetRequest, ListRequest, OutputStream};
 use saved_files::{CsvDialect, CsvReader, FileError, Input, decompressed};
 use tables::definition::{Definition, KeyKind};
 use tables::value::item_size;
 use tables::{Item, Value};
+use tenancy::Refusal;
 use tenancy::action::{GetObject, ListBucket};
 use tenancy::policy::KeyValues;
-use tenancy::{Authorized, Refusal};
 use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 
 use crate::TableBackups;
 use crate::error::{BackupError, INTERNAL_ERROR, INVALID_ITEM};
+use crate::export::incomplete_export;
 use crate::json_rows::{JsonRow, JsonRows};
 use crate::store::object_key;
-use crate::transfer::{BucketFolder, ImportFormat, Transfer, TransferKind, TransferStage};
+use crate::transfer::{
+    BucketFolder, FilePosition, ImportFormat, Transfer, TransferKind, TransferStage,
+};
 
 const STEP_ROWS: usize = 2048;
 const STEP_BYTES: usize = 1 << 20;
@@ -38,10 +41,10 @@ const MANIFESTS: [&str; 5] = [
     "_started",
 ];
 
-/// A file whose next items follow the row `rows`.
+/// A file whose next items follow `position`.
 pub(crate) struct OpenFile {
     key: String,
-    rows: u64,
+    position: FilePosition,
     pieces: mpsc::Receiver<Result<FilePiece, BackupError>>,
 }
 
@@ -49,28 +52,34 @@ pub(crate) struct OpenFile {
 struct FilePiece {
     items: Vec<Item>,
     bytes: usize,
-    /// The row of the last item.
-    row: u64,
+    /// The position behind the last item.
+    end: FilePosition,
     is_last: bool,
 }
 
 impl TableBackups {
     /// Stores the next items, or turns to the next file. Gives whether the import is complete.
     pub(crate) async fn import_step(&self, transfer: &mut Transfer) -> Result<bool, BackupError> {
-        let (TransferKind::Import { from, format, .. }, TransferStage::Import { key, etag, rows }) =
-            (&transfer.kind, transfer.stage.clone())
-        else {
+        let TransferKind::Import { from, format, .. } = &transfer.kind else { return Ok(true) };
+        let TransferStage::Import { key, etag, rows, values } = transfer.stage.clone() else {
             return Ok(true);
         };
+        let position = FilePosition { rows, values };
         // This also fails the import of a table that was deleted meanwhile.
         transfer.table_uuid = Some(self.tables.table_of(&transfer.table).await?.0.uuid());
         let (Some(key), Some(etag)) = (key.clone(), etag) else {
-            // As on AWS, a prefix without files gives an empty table.
+            // Before the listing, because the export may write its files and complete in between.
+            let unfinished = match key {
+                None => self.incomplete_export_at(transfer.table.owner, from).await?,
+                Some(_) => None,
+            };
             let Some((key, etag)) = self.next_file(transfer, from, key).await? else {
-                return Ok(true);
+                // As on AWS, a prefix without files gives an empty table. But an export's files may yet be missing.
+                return unfinished.map_or(Ok(true), |id| Err(incomplete_export(&id)));
             };
             self.refuse_partial_export(transfer.table.owner, from, &key).await?;
-            transfer.stage = TransferStage::Import { key: Some(key), etag: Some(etag), rows: 0 };
+            transfer.stage =
+                TransferStage::import_at(Some(key), Some(etag), FilePosition::default());
             return Ok(false);
         };
         // An open file is authorised again, because reading it may take hours.
@@ -83,24 +92,32 @@ impl TableBackups {
             .open_files
             .lock()
             .remove(&transfer.id)
-            .filter(|open| open.key == key && open.rows == rows);
+            .filter(|open| open.key == key && open.position == position);
+        let mut request = GetRequest::default();
+        request.conditions.if_match = Some(EtagCondition::OneOf(vec![etag.clone()]));
+        let unreadable = |error: GetError| BackupError::from(error).in_file(&key);
         let mut open = match open {
-            Some(open) => open,
-            None => self.open_file(transfer, proof, format, (&key, &etag), rows).await?,
+            Some(open) => {
+                // The engine completes a decision that depends on the file's tags or ACL.
+                Box::pin(self.objects.head_object(proof, request)).await.map_err(unreadable)?;
+                open
+            }
+            None => {
+                let found = Box::pin(self.objects.get_object(proof, request)).await;
+                let stream = found.map_err(unreadable)?.body;
+                self.open_file(transfer, stream, format, &key, position).await?
+            }
         };
         let piece = open.pieces.recv().await.unwrap_or_else(|| Err(BackupError::damaged(&key)))?;
         self.tables.load_items(&transfer.table, &piece.items).await?;
         transfer.items += piece.items.len() as u64;
         transfer.bytes += piece.bytes as u64;
-        transfer.stage = TransferStage::Import {
-            key: Some(key),
-            etag: Some(etag).filter(|_| !piece.is_last),
-            rows: piece.row,
-        };
+        let etag = Some(etag).filter(|_| !piece.is_last);
+        transfer.stage = TransferStage::import_at(Some(key), etag, piece.end);
         if !piece.is_last {
             self.open_files
                 .lock()
-                .insert(transfer.id.clone(), OpenFile { rows: piece.row, ..open });
+                .insert(transfer.id.clone(), OpenFile { position: piece.end, ..open });
         }
         Ok(false)
     }
@@ -143,20 +160,17 @@ impl TableBackups {
     async fn open_file(
         &self,
         transfer: &Transfer,
-        proof: Authorized<GetObject>,
+        stream: OutputStream,
         format: &ImportFormat,
-        (key, etag): (&str, &str),
-        rows: u64,
+        key: &str,
+        position: FilePosition,
     ) -> Result<OpenFile, BackupError> {
-        let mut request = GetRequest::default();
-        request.conditions.if_match = Some(EtagCondition::OneOf(vec![etag.to_owned()]));
-        let stream = Box::pin(self.objects.get_object(proof, request)).await?.body;
         let (sender, pieces) = mpsc::channel(1);
         let reader = FileReader {
             table: self.tables.table_of(&transfer.table).await?.0,
             read_item: self.read_item,
             sender,
-            stored_rows: rows,
+            stored: position,
             piece: FilePiece::default(),
         };
         let (name, format, runtime) = (key.to_owned(), format.clone(), Handle::current());
@@ -169,7 +183,7 @@ impl TableBackups {
         };
         runtime::spawn_detached("import", STACK_BYTES, read)
             .map_err(|_| tables::Failure::Contended)?;
-        Ok(OpenFile { key: key.to_owned(), rows, pieces })
+        Ok(OpenFile { key: key.to_owned(), position, pieces })
     }
 }
 
@@ -209,7 +223,7 @@ struct FileReader {
     table: Arc<tables::schema::table::Table>,
     read_item: fn(&[u8]) -> Result<Item, String>,
     sender: mpsc::Sender<Result<FilePiece, BackupError>>,
-    stored_rows: u64,
+    stored: FilePosition,
     piece: FilePiece,
 }
 
@@ -217,7 +231,7 @@ impl FileReader {
     fn run(mut self, name: &str, format: &ImportFormat, mut file: BlockingFile) {
         let read = runtime::catch_panic(|| self.read_file(format, &mut file));
         drop(self.sender.blocking_send(match (file.failure.take(), read) {
-            (Some(failure), _) => Err(failure.into()),
+            (Some(failure), _) => Err(BackupError::from(failure).in_file(name)),
             (None, Err(panicked)) => Err(BackupError::Failed(INTERNAL_ERROR, panicked.to_string())),
             (None, Ok(Err(cause))) => {
                 let cause = &cause[..cause.floor_char_boundary(500)];
@@ -243,9 +257,9 @@ impl FileReader {
 
     fn read_json(&mut self, input: Input<impl Read>) -> Result<(), String> {
         let mut rows = JsonRows::new(io::BufReader::new(input));
-        while let Some(JsonRow { number, value }) = rows.next_row()? {
-            if number > self.stored_rows {
-                self.take(number, (self.read_item)(value.get().as_bytes()))?;
+        while let Some(JsonRow { number, end, value }) = rows.next_row()? {
+            if end > self.stored {
+                self.take(number, end, (self.read_item)(value.get().as_bytes()))?;
             }
         }
         Ok(())
@@ -278,20 +292,27 @@ impl FileReader {
                 names = Some(header);
                 continue;
             };
-            if csv.number() > self.stored_rows {
+            let end = FilePosition { rows: csv.number(), values: 0 };
+            if end > self.stored {
                 let item = csv_item(&self.table.definition, names, &Vec::from_iter(csv.fields()));
-                self.take(csv.number(), item.map_err(|cause| cause + &hint()))?;
+                self.take(csv.number(), end, item.map_err(|cause| cause + &hint()))?;
             }
         }
         Ok(())
     }
 
-    fn take(&mut self, row: u64, item: Result<Item, String>) -> Result<(), String> {
+    fn take(
+        &mut self,
+        row: u64,
+        end: FilePosition,
+        item: Result<Item, String>,
+    ) -> Result<(), String> {
         let admitted = item.and_then(|item| {
             self.table.definition.admit(&item).map(|()| item).map_err(|error| error.to_string())
         });
         let item = admitted.map_err(|cause| format!("row {row}: {cause}"))?;
-        (self.piece.row, self.piece.bytes) = (row, self.piece.bytes + item_size(&item));
+        self.piece.end = end;
+        self.piece.bytes += item_size(&item);
         self.piece.items.push(item);
         if self.piece.items.len() >= STEP_ROWS || self.piece.bytes >= STEP_BYTES {
             self.sender

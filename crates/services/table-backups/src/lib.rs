@@ -38,7 +38,8 @@ pub use archiver::{LogArchiver, LoggedTable};
 pub use error::BackupError;
 pub use requests::{ExportOrder, ImportOrder, RestoreSource, RestoreTarget};
 pub use transfer::{
-    BucketFolder, ImportFormat, Transfer, TransferFailure, TransferKind, TransferStatus,
+    BucketFolder, ExportEncryption, ImportFormat, Transfer, TransferFailure, TransferKind,
+    TransferStatus,
 };
 
 /// The handles of [`TableBackups`].

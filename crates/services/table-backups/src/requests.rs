@@ -20,7 +20,8 @@ use crate::archiver::LoggedTable;
 use crate::cut::CutReader;
 use crate::error::{BackupError, INVALID_ITEM};
 use crate::transfer::{
-    BucketFolder, ImportFormat, Transfer, TransferKind, TransferStage, TransferStatus,
+    BucketFolder, ExportEncryption, FilePosition, ImportFormat, Transfer, TransferKind,
+    TransferStage, TransferStatus,
 };
 
 const RUNNING_MAX: usize = 50;
@@ -55,6 +56,8 @@ pub struct ExportOrder {
     pub bucket: BucketRef,
     /// The start of its keys.
     pub prefix: String,
+    /// The encryption of its files.
+    pub encryption: ExportEncryption,
     /// See [`Transfer::token`].
     pub token: Option<String>,
     /// The caller, whose rights each step needs.
@@ -63,8 +66,10 @@ pub struct ExportOrder {
 
 /// The parameters of an import.
 pub struct ImportOrder {
-    /// Its files.
-    pub from: BucketFolder,
+    /// The bucket that it reads.
+    pub bucket: BucketRef,
+    /// The start of the keys of its files.
+    pub prefix: String,
     /// Their form.
     pub format: ImportFormat,
     /// The request, which the face shows again.
@@ -332,7 +337,7 @@ impl TableBackups {
         proof: Authorized<ExportTableToPointInTime>,
         order: ExportOrder,
     ) -> Result<Transfer, BackupError> {
-        let ExportOrder { time, bucket, prefix, token, author } = order;
+        let ExportOrder { time, bucket, prefix, encryption, token, author } = order;
         let to = BucketFolder::new(&bucket, prefix);
         if let Some(earlier) =
             self.find_repeated(proof.resource(), "export", token.as_deref()).await?
@@ -356,6 +361,7 @@ impl TableBackups {
             );
             Ok(Transfer {
                 token: token.clone(),
+                encryption,
                 table_uuid: Some(source.table.uuid()),
                 author: Some(author.clone()),
                 ..begun
@@ -374,7 +380,8 @@ impl TableBackups {
         target: RestoreTarget<ImportTable>,
         order: ImportOrder,
     ) -> Result<Transfer, BackupError> {
-        let ImportOrder { from, format, request, token, author } = order;
+        let ImportOrder { bucket, prefix, format, request, token, author } = order;
+        let from = BucketFolder::new(&bucket, prefix);
         if let ImportFormat::Csv(_, Some(names)) = &format
             && let Some(key) = target.definition.keys.all().find(|key| !names.contains(&key.name))
         {
@@ -387,6 +394,8 @@ impl TableBackups {
             return if earlier.kind == kind { Ok(earlier) } else { Err(BackupError::TokenReused) };
         }
         self.admit(place.owner).await?;
+        // It writes no file, so only a bucket that will never serve one is refused.
+        self.objects.check_room(&bucket, Growth::default()).await?;
         self.tables.check_room(place.owner, Growth { bytes: UNKNOWN_BYTES, objects: 0 })?;
         let (id, _, now) = self.new_ids();
         let begin = |table: &TableHandle| {
@@ -394,7 +403,7 @@ impl TableBackups {
                 &id,
                 table,
                 kind.clone(),
-                TransferStage::Import { key: None, etag: None, rows: 0 },
+                TransferStage::import_at(None, None, FilePosition::default()),
                 now,
             );
             Transfer { token: token.clone(), author: Some(author.clone()), ..begun }.batch(None)

@@ -129,7 +129,13 @@ impl TableBackups {
         Box::pin(self.authorize_table(transfer)).await?;
         if let TransferKind::Restore { target, .. } = &transfer.kind {
             // A step that stores no item would not notice that the new table was deleted.
-            self.tables.table_of(target).await?;
+            self.tables.table_of(target).await.map_err(|failure| match failure {
+                tables::Failure::NoTable => {
+                    let cause = format!("the new table {} was deleted", target.name);
+                    BackupError::Failed("TableNotFound", cause)
+                }
+                other => BackupError::from(other),
+            })?;
         }
         let now = self.runtime.clock.now();
         match transfer.stage.clone() {

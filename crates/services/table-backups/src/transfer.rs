@@ -43,6 +43,9 @@ pub struct Transfer {
     pub(crate) author: Option<Author>,
     /// The bytes that a backup's table counted against the quota. Release 0.3 stored none.
     pub(crate) table_bytes: Option<u64>,
+    /// The encryption of an export's files. Release 0.3 stored none.
+    #[serde(default)]
+    pub(crate) encryption: ExportEncryption,
     pub(crate) stage: TransferStage,
     /// The number of its files.
     pub(crate) files: u64,
@@ -106,6 +109,17 @@ impl BucketFolder {
     }
 }
 
+/// The encryption that an export asks of its bucket.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ExportEncryption {
+    /// The request names none.
+    #[default]
+    BucketDefault,
+    /// SSE-S3.
+    Aes256,
+}
+
 /// The form of an import's files. They may be compressed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "snake_case")]
@@ -151,10 +165,28 @@ pub(crate) enum TransferStage {
         key: Option<String>,
         etag: Option<String>,
         rows: u64,
+        /// See [`FilePosition::values`].
+        #[serde(default)]
+        values: u64,
     },
     /// It removes its files.
     Clean,
     Done,
+}
+
+/// How much of a file an import has read.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct FilePosition {
+    /// Whole lines of JSON, or rows of CSV. Release 0.3 continues behind these.
+    pub(crate) rows: u64,
+    /// The JSON values that end in the next line. Release 0.3 ignores this count, and fails on such a line.
+    pub(crate) values: u64,
+}
+
+impl TransferStage {
+    pub(crate) fn import_at(key: Option<String>, etag: Option<String>, at: FilePosition) -> Self {
+        Self::Import { key, etag, rows: at.rows, values: at.values }
+    }
 }
 
 impl Transfer {
@@ -179,6 +211,7 @@ impl Transfer {
             table_uuid: None,
             author: None,
             table_bytes: None,
+            encryption: ExportEncryption::default(),
             stage,
             files: 0,
         }

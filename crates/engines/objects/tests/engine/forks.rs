@@ -117,6 +117,9 @@ async fn half_a_fork_stays_closed_until_it_is_deleted() {
         assert!(matches!(finish(world, fork).await, Err(Failure::AccessDenied)), "{action}");
         let listed = list(world, "fork").await;
         assert!(matches!(listed, Err(Failure::Snapshot(SnapshotError::ForkFailed))));
+        let proof = world.on_bucket::<tenancy::action::ListBucket>("fork").await;
+        let room = engine.check_room(proof.resource(), Growth::default()).await;
+        assert!(matches!(room, Err(Failure::Snapshot(SnapshotError::ForkFailed))));
         assert!(finish(world, fork).await.expect("emptied"));
         assert_eq!(stored_objects(world, "fork").await, 0);
         assert!(list(world, "fork").await.is_err());

@@ -22,9 +22,10 @@ use tables::settings::Settings;
 use tables::spec::{KeyRole, TableSpec};
 use tables::{Item, Value};
 use tenancy::action::{Action, CreateBucket, ListBucket, PutObject};
+use tenancy::identity::{Session, SessionOrigin, SessionPolicies, SourceKey};
 use tenancy::{
-    Author, Authorized, BucketRef, Gate, Keychain, Principal, Refusal, RequestContext, Requester,
-    TableRef,
+    Author, Authorized, BucketRef, CredentialKind, Gate, Keychain, Principal, Refusal,
+    RequestContext, Requester, TableRef,
 };
 use types::{
     AccessKeyId, AccountId, BatchId, BucketName, DriveId, NodeId, ObjectKey, SessionId, TableName,
@@ -32,12 +33,13 @@ use types::{
 };
 
 use crate::{
-    BackupConfig, BackupError, BucketFolder, ExportOrder, ImportFormat, ImportOrder, RestoreSource,
-    RestoreTarget, TableBackups, Transfer,
+    BackupConfig, BackupError, ExportEncryption, ExportOrder, ImportFormat, ImportOrder,
+    RestoreSource, RestoreTarget, TableBackups, Transfer,
 };
 
 /// Exporting or importing the item with this id panics.
 pub(super) const POISON: &str = "poison";
+pub(super) const SESSION_MS: u64 = 900_000;
 const REGION: &str = "us-east-1";
 
 /// Its wall time moves only when a test sets it. Sleeps are real.
@@ -107,7 +109,7 @@ fn item(id: &str) -> Item {
     item
 }
 
-fn line(id: &str) -> String {
+pub(super) fn line(id: &str) -> String {
     serde_json::json!({ "id": id }).to_string()
 }
 
@@ -251,11 +253,15 @@ impl TestBed {
 
     /// Stores a file with one item, under that item's id.
     pub(super) async fn create_file(&self, id: &str) {
-        let place = (bucket_name(), ObjectKey::new(id).unwrap());
+        self.put(id, line(id)).await;
+    }
+
+    pub(super) async fn put(&self, key: &str, text: String) {
+        let place = (bucket_name(), ObjectKey::new(key).unwrap());
         let gate = &self.backups.gate;
         let proof =
             gate.authorize::<PutObject>(&self.caller, place, &self.context()).await.unwrap();
-        let request = PutRequest::of_bytes(line(id).into(), "application/json");
+        let request = PutRequest::of_bytes(text.into(), "application/json");
         self.backups.objects.put_object(proof, request).await.unwrap();
     }
 
@@ -286,14 +292,21 @@ impl TestBed {
     pub(super) async fn export(&self, table: &str, prefix: &str) -> Transfer {
         let bucket = self.bucket().await.unwrap();
         let author = self.author().await;
-        let order =
-            ExportOrder { time: None, bucket, prefix: prefix.to_owned(), token: None, author };
+        let order = ExportOrder {
+            time: None,
+            bucket,
+            prefix: prefix.to_owned(),
+            encryption: ExportEncryption::default(),
+            token: None,
+            author,
+        };
         self.backups.export(self.may(table).await, order).await.unwrap()
     }
 
     pub(super) async fn import(&self, prefix: &str, table: &str) -> Result<Transfer, BackupError> {
         let order = ImportOrder {
-            from: BucketFolder::new(&self.bucket().await.unwrap(), prefix.to_owned()),
+            bucket: self.bucket().await.unwrap(),
+            prefix: prefix.to_owned(),
             format: ImportFormat::Json,
             request: serde_json::Value::Null,
             token: None,
@@ -304,6 +317,34 @@ impl TestBed {
 
     pub(super) async fn current(&self, transfer: &Transfer) -> Transfer {
         self.backups.read(transfer.table.owner, &transfer.id).await.unwrap().unwrap().0
+    }
+
+    pub(super) async fn step(&self, transfer: &Transfer) -> Transfer {
+        let found = self.backups.read(transfer.table.owner, &transfer.id).await;
+        let (current, read) = found.unwrap().unwrap();
+        self.backups.take_step(current, read).await.unwrap().unwrap()
+    }
+
+    /// Lets a temporary key make the further requests. Its session policy allows all but `deny`.
+    pub(super) fn begin_session(&mut self, deny: &serde_json::Value) {
+        let allow = serde_json::json!({ "Effect": "Allow", "Action": "*", "Resource": "*" });
+        let policy = serde_json::json!({ "Version": "2012-10-17", "Statement": [allow, deny] });
+        let issued_at = self.clock.now();
+        self.caller.access_key = AccessKeyId::new("TEMPORARY").unwrap();
+        self.caller.credential = CredentialKind::Temporary(Arc::new(Session {
+            origin: SessionOrigin::Key(SourceKey::Configured(root().access_key)),
+            key_generation: None,
+            assumed_by: None,
+            is_login: false,
+            issued_at,
+            expires_at: UnixMillis(issued_at.0 + SESSION_MS),
+            policies: Some(SessionPolicies {
+                inline: Some(policy.to_string()),
+                attached: Vec::new(),
+            }),
+            tags: Vec::new(),
+            claims: Vec::new(),
+        }));
     }
 
     /// Runs until all transfers have ended and have cleaned up.

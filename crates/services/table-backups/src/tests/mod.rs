@@ -2,17 +2,18 @@
 
 mod bed;
 
-use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use jobs::JobState;
 use runtime::Clock as _;
-use tenancy::identity::{Session, SessionOrigin, SessionPolicies, SourceKey};
-use tenancy::{CredentialKind, Refusal};
-use types::{AccessKeyId, UnixMillis};
+use serde_json::json;
+use tenancy::Refusal;
 
 use crate::{BackupError, TransferStatus};
-use bed::{POISON, TestBed, root};
+use bed::{POISON, SESSION_MS, TestBed, line, root};
+
+/// More than one step of an import stores.
+const MANY_ITEMS: usize = 2100;
 
 #[tokio::test]
 async fn a_crash_in_a_request_leaves_no_table_or_one_that_is_completed() {
@@ -96,34 +97,17 @@ async fn a_transfer_outlives_its_temporary_key_but_not_the_limits_of_that_sessio
     bed.create_table("source", &["one"]).await;
     bed.create_file("one").await;
     bed.create_file("secret").await;
-    let policy = serde_json::json!({ "Version": "2012-10-17", "Statement": [
-        { "Effect": "Allow", "Action": "*", "Resource": "*" },
-        { "Effect": "Deny", "Action": "s3:*", "Resource": "arn:aws:s3:::files/secret*" },
-    ] });
-    let issued_at = bed.clock.now();
-    let expires_at = UnixMillis(issued_at.0 + 900_000);
-    bed.caller.access_key = AccessKeyId::new("TEMPORARY").unwrap();
-    bed.caller.credential = CredentialKind::Temporary(Arc::new(Session {
-        origin: SessionOrigin::Key(SourceKey::Configured(root().access_key)),
-        key_generation: None,
-        assumed_by: None,
-        is_login: false,
-        issued_at,
-        expires_at,
-        policies: Some(SessionPolicies { inline: Some(policy.to_string()), attached: Vec::new() }),
-        tags: Vec::new(),
-        claims: Vec::new(),
-    }));
+    let secrets = "arn:aws:s3:::files/secret*";
+    bed.begin_session(&json!({ "Effect": "Deny", "Action": "s3:*", "Resource": secrets }));
     let allowed =
         [bed.export("source", "exported").await, bed.import("one", "imported").await.unwrap()];
     let denied =
         [bed.export("source", "secret").await, bed.import("secret", "leaked").await.unwrap()];
-    for (transfer, read) in bed.backups.read_unfinished(None).await.unwrap() {
-        let stored = bed.backups.take_step(transfer, read).await.unwrap().unwrap();
-        assert_eq!(stored.status(), TransferStatus::Running);
+    for begun in allowed.iter().chain(&denied) {
+        assert_eq!(bed.step(begun).await.status(), TransferStatus::Running);
     }
 
-    bed.clock.now_ms.store(expires_at.0 + 1, Ordering::Relaxed);
+    bed.clock.now_ms.fetch_add(SESSION_MS + 1, Ordering::Relaxed);
     assert!(matches!(bed.bucket().await, Err(Refusal::AccessDenied)), "the key has expired");
     bed.run_jobs().await;
     for begun in &allowed {
@@ -138,4 +122,56 @@ async fn a_transfer_outlives_its_temporary_key_but_not_the_limits_of_that_sessio
     assert!(bed.serves("imported", "one").await);
     assert!(bed.serves("returned", "one").await);
     assert!(!bed.has_table("leaked").await);
+}
+
+#[tokio::test]
+async fn a_deny_by_the_tags_of_an_open_file_stops_its_import() {
+    let mut bed = TestBed::new().await;
+    bed.put("long", line("one").repeat(MANY_ITEMS)).await;
+    bed.begin_session(&json!({
+        "Effect": "Deny", "Action": "s3:GetObject", "Resource": "*",
+        "Condition": {
+            "StringNotEquals": { "s3:ExistingObjectTag/class": "public" },
+            "DateGreaterThan": { "aws:CurrentTime": bed.clock.now().to_rfc3339() },
+        },
+    }));
+    let import = bed.import("long", "target").await.unwrap();
+    bed.step(&import).await;
+    assert!(bed.step(&import).await.items > 0);
+    bed.clock.now_ms.fetch_add(60_000, Ordering::Relaxed);
+    let ended = bed.step(&import).await;
+    let failure = ended.final_failure().unwrap();
+    assert_eq!(failure.code, "S3AccessDenied");
+    assert!(failure.message.starts_with("long: "), "{failure:?}");
+}
+
+#[tokio::test]
+async fn after_a_restart_an_import_continues_within_a_line() {
+    let bed = TestBed::new().await;
+    bed.put("long", line("one").repeat(MANY_ITEMS) + &line("last")).await;
+    let import = bed.import("long", "target").await.unwrap();
+    bed.step(&import).await;
+    let stored = serde_json::to_value(bed.step(&import).await).unwrap();
+    assert_eq!(stored["stage"]["import"]["rows"], 0, "release 0.3 skips so many lines");
+    bed.backups.open_files.lock().clear();
+    bed.run_jobs().await;
+    assert_eq!(bed.current(&import).await.items, MANY_ITEMS as u64 + 1);
+    assert!(bed.serves("target", "last").await);
+}
+
+#[tokio::test]
+async fn an_export_that_has_no_file_yet_is_not_imported_as_an_empty_table() {
+    let bed = TestBed::new().await;
+    bed.create_table("source", &["one"]).await;
+    let export = bed.export("source", "out").await;
+    let data = format!("out/AWSDynamoDB/{}/data/0", export.id);
+    for _ in ["running", "failed"] {
+        for prefix in ["out/", data.as_str()] {
+            let ended = bed.step(&bed.import(prefix, "target").await.unwrap()).await;
+            assert_eq!(ended.final_failure().unwrap().code, "IncompleteExport");
+        }
+        bed.backups.abort(export.table.owner, &export.id, "Aborted", "a test").await.unwrap();
+    }
+    let ended = bed.step(&bed.import("elsewhere/", "target").await.unwrap()).await;
+    assert_eq!(ended.status(), TransferStatus::Complete);
 }

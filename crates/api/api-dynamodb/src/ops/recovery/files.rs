@@ -4,8 +4,8 @@
 use serde::Deserialize;
 use serde_json::{Value as Json, json};
 use table_backups::{
-    BackupError, BucketFolder, ExportOrder, ImportFormat, ImportOrder, RestoreTarget, Transfer,
-    TransferKind, TransferStatus,
+    BackupError, BucketFolder, ExportEncryption, ExportOrder, ImportFormat, ImportOrder,
+    RestoreTarget, Transfer, TransferKind, TransferStatus,
 };
 use tables::CreateError;
 use tables::access::TableAccess;
@@ -14,6 +14,7 @@ use tenancy::action::{
     Action, DescribeExport, DescribeImport, GetObject, ListBucket, ListExports, ListImports,
     PutObject,
 };
+use tenancy::policy::KeyValues;
 use tenancy::{Author, BucketRef, ObjectRef, Refusal, Requester};
 use types::BucketName;
 
@@ -100,11 +101,19 @@ fn denied(refusal: Refusal, action: &str, given: &BucketSource) -> ApiError {
     }
 }
 
+/// The condition keys that describe the caller to a bucket.
+fn s3_keys(call: &Call) -> KeyValues {
+    let mut keys = call.client.clone();
+    keys.push("s3:signatureversion", "AWS4-HMAC-SHA256");
+    keys
+}
+
 /// The bucket, if the caller may do `A` to every key that begins with `prefix`.
 async fn allowed_bucket<A: Action<Resource = ObjectRef>>(
     call: &Call,
     given: &BucketSource,
     prefix: &str,
+    keys: &KeyValues,
 ) -> ApiResult<BucketRef> {
     let name = BucketName::new(required("s3Bucket", given.s3_bucket.as_deref())?)
         .ok()
@@ -112,8 +121,7 @@ async fn allowed_bucket<A: Action<Resource = ObjectRef>>(
     let name = name.ok_or_else(|| {
         ApiError::invalid("The bucket's name is not valid, or the prefix is too long.")
     })?;
-    let requester =
-        Requester { keys: &call.client, ..Requester::new(&call.principal, &call.context) };
+    let requester = Requester { keys, ..Requester::new(&call.principal, &call.context) };
     let found = Box::pin(call.config.gate.require_all::<A>(requester, name, prefix)).await;
     // Without an owner in the request, a mistyped name must not reach another tenant's bucket.
     let owner = given.s3_bucket_owner.clone().unwrap_or_else(|| call.principal.account.to_string());
@@ -124,8 +132,8 @@ async fn allowed_bucket<A: Action<Resource = ObjectRef>>(
 }
 
 async fn author(call: &Call) -> ApiResult<Author> {
-    let requester =
-        Requester { keys: &call.client, ..Requester::new(&call.principal, &call.context) };
+    let keys = s3_keys(call);
+    let requester = Requester { keys: &keys, ..Requester::new(&call.principal, &call.context) };
     call.config.gate.author(requester).await.map_err(|refusal| match refusal {
         Refusal::Kv(error) => mapping::failure(error.into()),
         _ => ApiError::new(Code::AccessDenied, "The caller's key, user or role was revoked."),
@@ -155,11 +163,17 @@ pub(in crate::ops) async fn export(call: &Call, request: Request) -> ApiResult<V
     }
     let proof = call.may(&table).await?;
     let exports = BucketFolder::exports(&request.s3_prefix);
-    let bucket = allowed_bucket::<PutObject>(call, &request.target(), &exports).await?;
+    let encryption = match request.s3_sse_algorithm {
+        Some(_) => ExportEncryption::Aes256,
+        None => ExportEncryption::BucketDefault,
+    };
+    let keys = s3_keys(call).with(&encryption.put_keys());
+    let bucket = allowed_bucket::<PutObject>(call, &request.target(), &exports, &keys).await?;
     let order = ExportOrder {
         time: request.export_time.map(millis),
         bucket,
         prefix: request.s3_prefix.clone(),
+        encryption,
         token: token(&request)?,
         author: author(call).await?,
     };
@@ -198,16 +212,22 @@ pub(in crate::ops) async fn import(call: &Call, mut request: Request) -> ApiResu
         settings,
     };
     let source = request.s3_bucket_source.take().unwrap_or_default();
-    let bucket = allowed_bucket::<GetObject>(call, &source, &source.s3_prefix).await?;
-    let from = BucketFolder::new(&bucket, source.s3_prefix.clone());
-    let mut keys = call.client.clone();
-    keys.push("s3:prefix", from.prefix.clone());
+    let prefix = source.s3_prefix.clone();
+    let mut keys = s3_keys(call);
+    let bucket = allowed_bucket::<GetObject>(call, &source, &prefix, &keys).await?;
+    keys.push("s3:prefix", prefix.clone());
     let requester = Requester { keys: &keys, ..Requester::new(&call.principal, &call.context) };
-    let listing = call.config.gate.authorize_request::<ListBucket>(requester, from.bucket.clone());
+    let listing = call.config.gate.authorize_request::<ListBucket>(requester, bucket.name.clone());
     drop(listing.await.map_err(|refusal| denied(refusal, ListBucket::NAME, &source))?);
     let author = author(call).await?;
-    let order =
-        ImportOrder { from, format, request: read(&call.body)?, token: token(&request)?, author };
+    let order = ImportOrder {
+        bucket,
+        prefix,
+        format,
+        request: read(&call.body)?,
+        token: token(&request)?,
+        author,
+    };
     let begun = service(call)?.import(target, order).await;
     let import = begun.map_err(|error| match error {
         BackupError::TokenReused => ApiError::new(Code::ImportConflict, error),

@@ -208,6 +208,19 @@ class Callers(Case):
         self.assertEqual(refusals("allowed"), ["", ""])
         self.assertEqual([len(items(name)) for name in ("backup-allowed", "time-allowed")], [1, 1])
 
+    def test_the_files_of_an_export_have_its_encryption_and_the_condition_keys_of_a_put(self) -> None:
+        default = {"ApplyServerSideEncryptionByDefault": {"SSEAlgorithm": "aws:kms"}}
+        self.s3.put_bucket_encryption(Bucket=self.bucket, ServerSideEncryptionConfiguration={"Rules": [default]})
+        self.addCleanup(self.s3.delete_bucket_encryption, Bucket=self.bucket)
+        deny = {"Effect": "Deny", "Principal": "*", "Action": "s3:PutObject", "Resource": f"arn:aws:s3:::{self.bucket}/strict/*"}
+        keys = {"s3:x-amz-server-side-encryption": "AES256", "s3:signatureversion": "AWS4-HMAC-SHA256", "s3:ObjectCreationOperation": "true"}
+        denies = [deny | {"Condition": {"StringNotEquals": {key: value}}} for key, value in keys.items()]
+        self.s3.put_bucket_policy(Bucket=self.bucket, Policy=policy(*denies))
+        request = {"db": DB, "table": recoverable_table(DB), "bucket": self.bucket, "S3Prefix": "strict"}
+        self.assertIn("AccessDenied", refusal(begin_export, **request))
+        export = ended(DB.describe_export, "Export", begin_export(**request, S3SseAlgorithm="AES256"))
+        self.assertEqual(self.s3.head_object(Bucket=self.bucket, Key=export["ExportManifest"])["ServerSideEncryption"], "AES256")
+
     def test_an_export_outlives_its_key_and_is_audited_as_its_caller(self) -> None:
         user = User()
         table = recoverable_table(DB)
