@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use jobs::{Job, JobError, Jobs};
+use jobs::{Job, JobError, JobKind, Jobs};
 use runtime::Clock;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -13,6 +13,7 @@ use usage::RecountJob;
 
 pub use jobs::JobState;
 
+use crate::buckets::snapshot_jobs::SnapshotJobs;
 use crate::handles::Control;
 use crate::health::{Findings, HealthCheck};
 use crate::operation::{Operation, OperationError, Progress};
@@ -128,9 +129,13 @@ impl JobInfo {
             _ => return None,
         };
         let (id, error) = (&self.id, self.error.as_ref()?);
+        let exception = match self.state {
+            JobState::Failed => " (a fork or a table's transfer needs a new request instead)",
+            _ => "",
+        };
         Some(format!(
             "job {id} {verb} with {error:?}: remove the cause and run \
-             `undercroft job start {id}`, or give up with `undercroft job cancel {id}`"
+             `undercroft job start {id}`{exception}, or give up with `undercroft job cancel {id}`"
         ))
     }
 }
@@ -167,7 +172,8 @@ impl Operation for CancelJob {
     type Error = JobError;
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
-        control.jobs.cancel(&self.id).await.map(JobInfo::from)
+        let kinds = awaited_kinds(control);
+        control.jobs.cancel_work(&self.id, &kinds).await.map(JobInfo::from)
     }
 }
 
@@ -177,7 +183,8 @@ impl Operation for StartJob {
     type Error = JobError;
 
     async fn run(self, control: &Control, _: &Progress) -> Result<Self::Reply, Self::Error> {
-        let job = match control.jobs.resume(&self.id).await {
+        let kinds = awaited_kinds(control);
+        let job = match control.jobs.resume_work(&self.id, &kinds).await {
             Err(JobError::NotFound(id) | JobError::AlreadyDone(id)) if id == RecountJob::NAME => {
                 control.jobs.submit(&id, "", Value::Null).await
             }
@@ -185,6 +192,16 @@ impl Operation for StartJob {
         };
         job.map(JobInfo::from)
     }
+}
+
+/// The kinds whose outcome a client awaits.
+fn awaited_kinds(control: &Control) -> Vec<Arc<dyn JobKind>> {
+    let snapshots = SnapshotJobs { engine: control.engine.clone(), gate: control.gate.clone() };
+    let mut kinds: Vec<Arc<dyn JobKind>> = vec![Arc::new(snapshots)];
+    if let Some(backups) = &control.table_backups {
+        kinds.push(Arc::new(backups.clone()));
+    }
+    kinds
 }
 
 /// Gives health the running jobs, a problem for each failing one, and notes on refused and paused ones.

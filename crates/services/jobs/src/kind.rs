@@ -55,7 +55,8 @@ pub trait JobKind: Send + Sync + 'static {
     }
 
     /// Records `cause` for the client whose work is still due, although its job was cancelled or has failed permanently.
-    /// It must be short and repeatable: a long clean-up becomes due under another subject.
+    /// It must be short and repeatable: a long clean-up becomes due under another subject. Work that has ended keeps its
+    /// outcome.
     ///
     /// By default the work waits until an operator starts the job again.
     ///
@@ -64,6 +65,23 @@ pub trait JobKind: Send + Sync + 'static {
     async fn abandon(&self, _subject: &str, _cause: &str) -> Result<(), StepError> {
         Ok(())
     }
+
+    /// How the work has ended for its client; `None` while it can continue, or if no client awaits it.
+    ///
+    /// # Errors
+    /// The outcome is unknown.
+    async fn outcome(&self, _subject: &str) -> Result<Option<WorkOutcome>, StepError> {
+        Ok(None)
+    }
+}
+
+/// The final state of accepted work.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WorkOutcome {
+    /// The client has its result.
+    Complete,
+    /// The client has no result, or has deleted it.
+    Failed,
 }
 
 /// The result of a step.

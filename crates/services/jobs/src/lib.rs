@@ -9,6 +9,7 @@
 mod intake;
 mod kind;
 mod leftovers;
+mod orders;
 mod record;
 mod runner;
 mod slice;
@@ -17,7 +18,7 @@ mod summary;
 #[cfg(test)]
 mod tests;
 
-pub use kind::{JobKind, StepError, StepOutcome};
+pub use kind::{JobKind, StepError, StepOutcome, WorkOutcome};
 pub use leftovers::leftovers;
 pub use record::{Job, JobProgress, JobState};
 pub use runner::JobRunner;

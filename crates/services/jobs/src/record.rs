@@ -7,6 +7,8 @@ use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 use types::{AccountId, UnixMillis};
 
+pub(crate) const CANCELLED_CAUSE: &str = "an operator cancelled the job";
+
 /// The latest run of one kind of work on one subject.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Job {
@@ -123,7 +125,7 @@ impl Job {
     /// Why the job waits for an operator; `None` if it runs or may start again by itself.
     pub(crate) fn stop_cause(&self) -> Option<&str> {
         match self.state {
-            JobState::Cancelled => Some("an operator cancelled the job"),
+            JobState::Cancelled => Some(CANCELLED_CAUSE),
             JobState::Failed if !self.is_refused => {
                 Some(self.error.as_deref().unwrap_or("the job failed"))
             }

@@ -39,6 +39,15 @@ pub enum JobError {
     /// The job has no steps left to cancel or resume.
     #[error("job {0} is already done; nothing was changed")]
     AlreadyDone(String),
+    /// The job is cancelled, but its work could not be abandoned for this cause.
+    #[error("job {0} is cancelled, but its work may still finish: {1}; cancel it again")]
+    NotStopped(String, String),
+    /// The client may have seen the failure, so the work cannot continue.
+    #[error(
+        "the work of job {0} has failed and cannot continue: its tenant must request it again, and \
+         `undercroft job cancel {0}` dismisses the failure"
+    )]
+    WorkFailed(String),
     /// The limit of running jobs is reached.
     #[error("{RUNNING_MAX} jobs of this kind are running; wait for one to end, or cancel one")]
     TooMany,
@@ -62,8 +71,8 @@ impl JobError {
         match self {
             Self::NotFound(_) => ErrorKind::NotFound,
             Self::InvalidId => ErrorKind::Invalid,
-            Self::AlreadyDone(_) | Self::NotFinalized => ErrorKind::Conflict,
-            Self::TooMany => ErrorKind::Unavailable,
+            Self::AlreadyDone(_) | Self::WorkFailed(_) | Self::NotFinalized => ErrorKind::Conflict,
+            Self::TooMany | Self::NotStopped(..) => ErrorKind::Unavailable,
             Self::Store(error) => error.kind(),
         }
     }
@@ -113,13 +122,8 @@ impl Jobs {
         Ok(summarize(job, &self.list().await?))
     }
 
-    /// Stops a job and keeps its cursor, or dismisses a failed one. Steps under way still finish. The name of a kind with
-    /// subjects pauses its running jobs, and no later one.
-    ///
-    /// # Errors
-    /// As [`Self::get`], and [`JobError::AlreadyDone`].
-    #[runtime::boxed]
-    pub async fn cancel(&self, id: &str) -> Result<Job, JobError> {
+    /// The part of [`Self::cancel_work`] that changes the records of jobs. A slice under way still finishes.
+    pub(crate) async fn cancel(&self, id: &str) -> Result<Job, JobError> {
         self.change_with_parts(id, &|job| {
             // Work fails only when the operator names its own job.
             job.keeps_work = job.id() != id;
@@ -130,13 +134,8 @@ impl Jobs {
         .await
     }
 
-    /// Continues a cancelled or failed job from its cursor, or ends the back-off of a failing one. The name of a kind with
-    /// subjects does so for its paused and running jobs.
-    ///
-    /// # Errors
-    /// As [`Self::cancel`], and [`JobError::TooMany`].
-    #[runtime::boxed]
-    pub async fn resume(&self, id: &str) -> Result<Job, JobError> {
+    /// The part of [`Self::resume_work`] that changes the records of jobs.
+    pub(crate) async fn resume(&self, id: &str) -> Result<Job, JobError> {
         self.change_with_parts(id, &Job::resume).await
     }
 

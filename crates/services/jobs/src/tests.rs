@@ -232,7 +232,7 @@ impl OrderKind {
         self.0.lock().unwrap().insert(subject.to_owned(), outcome.map(str::to_owned));
     }
 
-    fn outcome(&self, subject: &str) -> String {
+    fn answer(&self, subject: &str) -> String {
         self.0.lock().unwrap()[subject].clone().unwrap_or_default()
     }
 }
@@ -246,7 +246,7 @@ impl JobKind for OrderKind {
     async fn step(&self, job: &Job) -> Result<StepOutcome, StepError> {
         match job.subject.as_str() {
             "panics" => panic!("on purpose"),
-            "stuck" | "slow" if self.outcome(&job.subject).is_empty() => {
+            "stuck" | "slow" if self.answer(&job.subject).is_empty() => {
                 Err(StepError::transient("offline"))
             }
             "denied" => {
@@ -277,8 +277,18 @@ impl JobKind for OrderKind {
     }
 
     async fn abandon(&self, subject: &str, cause: &str) -> Result<(), StepError> {
-        self.set(subject, Some(cause));
+        if self.answer(subject).is_empty() {
+            self.set(subject, Some(cause));
+        }
         Ok(())
+    }
+
+    async fn outcome(&self, subject: &str) -> Result<Option<WorkOutcome>, StepError> {
+        Ok(match self.answer(subject).as_str() {
+            "" => None,
+            "done" => Some(WorkOutcome::Complete),
+            _ => Some(WorkOutcome::Failed),
+        })
     }
 }
 
@@ -302,7 +312,7 @@ async fn each_subject_ends_with_its_own_outcome() {
         let job = bed.job(&format!("order.{subject}")).await;
         assert_eq!(job.state, state, "{subject}");
         assert_eq!(job.is_refused, subject == "denied");
-        assert_eq!(orders.outcome(subject), outcome);
+        assert_eq!(orders.answer(subject), outcome);
     }
 }
 
@@ -340,8 +350,8 @@ async fn cancelling_by_the_name_of_a_kind_fails_no_work_and_stops_no_later_work(
     assert_eq!((cancelled.id().as_str(), cancelled.state), ("order", JobState::Cancelled));
     orders.set("later", None);
     bed.run_kinds(vec![orders.clone()], 5).await;
-    assert_eq!(orders.outcome("later"), "done");
-    assert_eq!(orders.outcome("stuck"), "");
+    assert_eq!(orders.answer("later"), "done");
+    assert_eq!(orders.answer("stuck"), "");
     assert!(bed.job("order.stuck").await.is_paused());
     assert_eq!(bed.jobs.resume("order").await.unwrap().state, JobState::Running);
     assert_eq!(bed.job("order.stuck").await.state, JobState::Running);
@@ -360,11 +370,33 @@ async fn a_paused_job_ends_by_its_own_cancellation_or_with_its_work() {
     bed.jobs.cancel("order.stuck").await.unwrap();
     orders.set("slow", Some("done"));
     bed.run_kinds(vec![orders.clone()], 5).await;
-    assert_eq!(orders.outcome("stuck"), "an operator cancelled the job");
+    assert_eq!(orders.answer("stuck"), "an operator cancelled the job");
     assert_eq!(bed.job("order.slow").await.state, JobState::Done);
     bed.jobs.resume("order").await.unwrap();
     bed.run_kinds(vec![orders], 5).await;
     assert_eq!(bed.job("order").await.state, JobState::Done);
+    assert_eq!(bed.job("order.stuck").await.state, JobState::Cancelled);
+}
+
+#[tokio::test]
+async fn a_cancellation_fails_the_work_before_it_answers_or_is_too_late() {
+    let bed = TestBed::new(false).await;
+    let orders = Arc::new(OrderKind::default());
+    let kinds: Vec<Arc<dyn JobKind>> = vec![orders.clone()];
+    for subject in ["stuck", "slow"] {
+        orders.set(subject, None);
+    }
+    bed.run_kinds(kinds.clone(), 5).await;
+    bed.jobs.cancel_work("order.stuck", &kinds).await.unwrap();
+    assert_eq!(orders.answer("stuck"), "an operator cancelled the job");
+    let revived = bed.jobs.resume_work("order.stuck", &kinds).await;
+    assert!(matches!(revived, Err(JobError::WorkFailed(_))));
+    // The last step has ended, and its slice has not stored that yet.
+    orders.set("slow", Some("done"));
+    let late = bed.jobs.cancel_work("order.slow", &kinds).await;
+    assert!(matches!(late, Err(JobError::AlreadyDone(_))));
+    bed.run_kinds(kinds, 5).await;
+    assert_eq!(bed.job("order.slow").await.state, JobState::Done);
     assert_eq!(bed.job("order.stuck").await.state, JobState::Cancelled);
 }
 

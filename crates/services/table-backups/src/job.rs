@@ -5,13 +5,13 @@
 
 use std::fmt;
 
-use jobs::{Job, JobKind, JobProgress, StepError, StepOutcome};
+use jobs::{Job, JobKind, JobProgress, StepError, StepOutcome, WorkOutcome};
 use serde_json::Value;
 use types::AccountId;
 
 use crate::TableBackups;
 use crate::error::{DATA_CORRUPTED, INTERNAL_ERROR, INVALID_ITEM};
-use crate::transfer::{Transfer, TransferFailure, TransferStage};
+use crate::transfer::{Transfer, TransferFailure, TransferStage, TransferStatus};
 
 /// A transfer fails after so many failed steps in a row, which take about a day. A count is immune to a wrong clock.
 const FAILURES_MAX: u32 = 300;
@@ -94,6 +94,18 @@ impl JobKind for TableBackups {
 
     async fn owner(&self, subject: &str) -> Result<Option<AccountId>, StepError> {
         Ok(Some(JobSubject::parse(subject)?.owner))
+    }
+
+    async fn outcome(&self, subject: &str) -> Result<Option<WorkOutcome>, StepError> {
+        let JobSubject { id, owner, is_clean_up } = JobSubject::parse(subject)?;
+        if is_clean_up {
+            return Ok(None);
+        }
+        Ok(match self.read(owner, id).await?.map(|(transfer, _)| transfer.status()) {
+            Some(TransferStatus::Running) => None,
+            Some(TransferStatus::Complete) => Some(WorkOutcome::Complete),
+            Some(TransferStatus::Failed) | None => Some(WorkOutcome::Failed),
+        })
     }
 
     async fn abandon(&self, subject: &str, cause: &str) -> Result<(), StepError> {

@@ -1,9 +1,9 @@
 //! The jobs of the kind `snapshots`. A subject is the id of a bucket and a task: `ID-fork` fills a fork, `ID-clean`
 //! empties a failed one, and `ID-free-SNAPSHOT` frees what deleted snapshots have kept.
 
-use jobs::{Job, JobKind, JobProgress, StepError, StepOutcome};
+use jobs::{Job, JobKind, JobProgress, StepError, StepOutcome, WorkOutcome};
 use object_records::snapshot::SnapshotWork;
-use objects::{Engine, Failure, WorkStep};
+use objects::{Engine, Failure, SnapshotError, WorkStep};
 use serde_json::Value;
 use tenancy::Gate;
 use types::{AccountId, BucketId};
@@ -76,6 +76,20 @@ impl JobKind for SnapshotJobs {
             Err(Failure::Kv(error)) => Err(error.into()),
             // The job of a deleted or damaged bucket must still start, to end the work or to report the damage.
             found => Ok(found.ok()),
+        }
+    }
+
+    async fn outcome(&self, subject: &str) -> Result<Option<WorkOutcome>, StepError> {
+        let due = self.due_subjects().await?;
+        if !subject.ends_with(FORK_SUFFIX) || due.iter().any(|due| due == subject) {
+            return Ok(None);
+        }
+        match self.engine.conclude_fork(bucket_of(subject)?, None).await {
+            Ok(()) => Ok(Some(WorkOutcome::Complete)),
+            Err(Failure::NoSuchBucket | Failure::Snapshot(SnapshotError::ForkFailed)) => {
+                Ok(Some(WorkOutcome::Failed))
+            }
+            Err(error) => Err(error.into()),
         }
     }
 
