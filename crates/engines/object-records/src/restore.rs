@@ -37,6 +37,9 @@ pub struct RestoreTask {
     pub key: String,
     /// The version's id; `None` for the null version, whose id may change.
     pub version: Option<VersionId>,
+    /// The id under which a snapshot would keep the null version after its deletion. Release 0.3 stored none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub kept_as: Option<VersionId>,
 }
 
 json_record!(RestoreTask, "restore task");
@@ -103,7 +106,8 @@ mod tests {
         }
         assert_eq!(Restore::from_wire(Wire { until_ms: 5, running_days: 7 }), None);
         let (bucket, key) = (BucketId::new(7), "a".to_owned());
-        let task = RestoreTask { v: 1, due_ms: UnixMillis(5), bucket, key, version: None };
+        let task =
+            RestoreTask { v: 1, due_ms: UnixMillis(5), bucket, key, version: None, kept_as: None };
         let json = r#"{"v":1,"due_ms":5,"bucket":"0000000000000007","key":"a","version":null}"#;
         assert_eq!(task.encode(), json);
         assert_eq!(RestoreTask::decode(json.as_bytes()), Ok(task));

@@ -13,7 +13,7 @@ use bucket_rules::ChangeKind;
 use object_records::object::Object;
 use object_records::replica::ChangeCause;
 use object_records::restore::{self, Restore, RestoreTask};
-use object_records::version::VersionName;
+use object_records::version::{Version, VersionName};
 use object_records::{Place, Record as _};
 use tenancy::Authorized;
 use tenancy::action::RestoreObject;
@@ -107,7 +107,7 @@ impl Engine {
                 _ if !self.is_archive(&object.class) => {
                     Err(ArchiveError::NotArchived(object.class.clone()))
                 }
-                // A version that was deleted during its restore may have lost its task, so a request files it again.
+                // A version that was deleted during a restore of release 0.3 has lost its task, so a request files it again.
                 Some(Restore::Running { .. }) if !object.snapshot.is_kept => {
                     Err(ArchiveError::RestoreRunning)
                 }
@@ -158,8 +158,9 @@ fn set_restore(ledger: &mut Ledger, place: Place<'_>, object: &mut Object, state
         // The name `null` of a deleted version may have passed to another.
         VersionName::Null => object.snapshot.is_kept.then_some(object.version),
     };
+    let kept_as = version.is_none().then(|| Version::Object(object.clone()).ordered_id());
     let (bucket, key) = (place.home.bucket(), place.key.to_owned());
-    let task = RestoreTask { v: 1, due_ms: state.due(), bucket, key, version };
+    let task = RestoreTask { v: 1, due_ms: state.due(), bucket, key, version, kept_as };
     ledger.put(restore::task_key(task.due_ms, task_id(place, object)), task.encode());
 }
 

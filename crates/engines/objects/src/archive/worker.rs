@@ -97,6 +97,13 @@ impl RestoreWorker {
     /// The task's version, also if only snapshots keep it.
     async fn find(&self, place: Place<'_>, task: &RestoreTask) -> Result<StoredObject, GetError> {
         let engine = &self.engine;
+        // The id comes first, because the name `null` may have passed to another version.
+        if let Some(id) = task.kept_as {
+            let bucket = engine.read_bucket(place.home).await?;
+            if let Some(stored) = engine.read_with_body(place, bucket, id).await? {
+                return Ok(stored);
+            }
+        }
         let name = task.version.map_or(VersionName::Null, VersionName::Id);
         let found = engine.find_object(place, Some(name), Default::default()).await;
         // The id is not the name of a foreign version, and a deleted version has none.

@@ -1,5 +1,6 @@
 //! A fork ends complete or failed, and a part of one is never served.
 
+use std::num::NonZeroU32;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
@@ -12,7 +13,9 @@ use tenancy::metering::{Growth, GrowthLimit, QuotaExceeded, QuotaLimit};
 use tenancy::{RequestContext, Requester};
 use types::{AccountId, BucketId, BucketName, UnixMillis};
 
+use crate::repair::Crew;
 use crate::support::*;
+use crate::tiers::class;
 use crate::usage::first;
 
 /// More than one step copies.
@@ -41,8 +44,8 @@ impl GrowthLimit for Room {
     }
 }
 
-/// The snapshot `taken` has the object `0` of 100,000 bytes, and `small` objects of one byte.
-async fn with_snapshot(small: usize) -> World {
+/// The bucket can have snapshots once it is versioned.
+async fn counted() -> World {
     let world = World::new().await;
     world.use_format_3().await;
     // The gate refuses an author whose tenant has no record.
@@ -55,6 +58,12 @@ async fn with_snapshot(small: usize) -> World {
     while let Some(from) = cursor {
         cursor = world.engine.recount_step(id, &from).await.expect("counted").next;
     }
+    world
+}
+
+/// The snapshot `taken` has the object `0` of 100,000 bytes, and `small` objects of one byte.
+async fn with_snapshot(small: usize) -> World {
+    let world = counted().await;
     world.engine.put_versioning(world.on_bucket("first").await, true).await.expect("versioned");
     world.put("0", &bytes(100_000, 1)).await;
     let keys: Vec<String> = (1..=small).map(|number| number.to_string()).collect();
@@ -172,4 +181,19 @@ async fn a_fork_of_release_0_3_finishes_as_before() {
     world.engine.set_growth_limit(Arc::new(Room(AtomicU64::new(0))));
     assert!(finish(world, fork).await.expect("filled"));
     assert_eq!(list(world, "fork").await.expect("open"), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restore_through_a_snapshot_outlives_the_deletion_of_a_null_version() {
+    let world = &counted().await;
+    let engine = &world.engine;
+    let archived = PutRequest { class: Some(class("GLACIER")), ..request(b"cold") };
+    world.try_put("k", archived).await.expect("a put");
+    engine.put_versioning(world.on_bucket("first").await, true).await.expect("versioned");
+    engine.create_snapshot(world.on_bucket("first").await, "taken").await.expect("taken");
+    engine.restore_in_snapshot(world.on("k").await, "taken", NonZeroU32::MIN).await.expect("begun");
+    crate::versions::delete(world, "k", Some(VersionName::Null)).await;
+    Crew::of(engine).run("restore").await;
+    let proof = ReadProof::in_snapshot(world.on("k").await, "taken");
+    assert!(engine.get_object(proof, GetRequest::default()).await.is_ok());
 }

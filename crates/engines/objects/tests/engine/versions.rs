@@ -146,7 +146,7 @@ async fn deletion(world: &World, key: &str, name: Option<VersionName>) -> Delete
     }
 }
 
-async fn delete(world: &World, key: &str, name: Option<VersionName>) -> DeleteOutcome {
+pub async fn delete(world: &World, key: &str, name: Option<VersionName>) -> DeleteOutcome {
     world.engine.delete_object(deletion(world, key, name).await).await.expect("a delete")
 }
 
