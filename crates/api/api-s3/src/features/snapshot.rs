@@ -45,7 +45,7 @@ pub(crate) async fn may_read(call: &Call) -> ApiResult<ReadProof> {
     })
 }
 
-/// A page of the bucket's objects, or of the snapshot that the request names. `None` only checks the permission.
+/// A page of the bucket's objects, or of the snapshot that the request names. `None` asks for an empty page.
 pub(crate) async fn list(
     call: &Call,
     request: Option<ListRequest>,
@@ -54,8 +54,7 @@ pub(crate) async fn list(
         None => {
             let proof = call.may_bucket::<ListBucket>().await?;
             let bucket = proof.resource().clone();
-            let Some(request) = request else { return Ok((bucket, ListPage::default())) };
-            (bucket, call.engine().list_objects(proof, request).await)
+            (bucket, call.engine().list_objects(proof, request.unwrap_or_default()).await)
         }
         Some(snapshot) => {
             let proof = Box::pin(call.may_bucket::<ListBucketVersions>()).await?;
