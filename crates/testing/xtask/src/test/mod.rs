@@ -33,6 +33,9 @@ const WAITING_THREADS: usize = 4;
 const MALLOC_TUNING: &str =
     "glibc.malloc.mmap_threshold=33554432:glibc.malloc.trim_threshold=268435456";
 
+/// Makes the compiler's jemalloc use huge pages, which saves at least a twentieth of the build in a virtual machine.
+const COMPILER_MALLOC_TUNING: &str = "thp:always,metadata_thp:always";
+
 /// The longest programs, longest first: they begin first, so that none of them is left alone at the end.
 const LONGEST: [&str; 10] = [
     "conformance",
@@ -177,6 +180,7 @@ fn build(root: &Path, args: &TestArgs) -> anyhow::Result<Vec<Program>> {
     // Makefile must give `make run` the same wrapper.
     let wrapper = if args.clippy { ".cargo/clippy.sh" } else { ".cargo/rustc.sh" };
     command.env("RUSTC_WORKSPACE_WRAPPER", root.join(wrapper));
+    command.env("MALLOC_CONF", COMPILER_MALLOC_TUNING);
     command.args(args.clippy.then_some("--all-targets"));
     command.args(["--message-format", "json-render-diagnostics"]).current_dir(root);
     let output = command.stderr(Stdio::inherit()).output().context("cargo does not run")?;
