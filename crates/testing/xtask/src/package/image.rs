@@ -29,22 +29,37 @@ struct ImageBlob {
     descriptor: Value,
 }
 
+/// A layer that is compressed and hashed once, for all images that have it.
+struct PackedLayer {
+    file: PathBuf,
+    blob: ImageBlob,
+    /// The checksum before compression.
+    diff_id: String,
+}
+
 pub(super) fn build(build: &ReleaseBuild, payload: &Payload) -> anyhow::Result<Vec<PathBuf>> {
-    let layers = [layer(build, payload)?, compat::layer(build, payload)?];
+    let base = pack(build, &layer(build, payload)?)?;
+    let shell = pack(build, &compat::layer(build, payload)?)?;
+    let layers = [base, shell];
     Ok([archives(build, &layers[..1])?, archives(build, &layers)?].concat())
 }
 
-fn archives(build: &ReleaseBuild, plain_layers: &[PathBuf]) -> anyhow::Result<[PathBuf; 2]> {
-    let (suffix, infix) = if plain_layers.len() > 1 { ("-compat", "compat.") } else { ("", "") };
+fn pack(build: &ReleaseBuild, plain: &Path) -> anyhow::Result<PackedLayer> {
+    let file = plain.with_extension("tar.gz");
+    build.gzip(plain, &file)?;
+    let blob = describe_blob(&file, "application/vnd.oci.image.layer.v1.tar+gzip")?;
+    Ok(PackedLayer { file, blob, diff_id: format!("sha256:{}", tools::sha256(plain)?) })
+}
+
+fn archives(build: &ReleaseBuild, layers: &[PackedLayer]) -> anyhow::Result<[PathBuf; 2]> {
+    let (suffix, infix) = if layers.len() > 1 { ("-compat", "compat.") } else { ("", "") };
     let tree = build.tree(&format!("image{suffix}"))?;
     let unnamed = build.staging.join("blob");
     let store = |media_type| store_blob(&tree, &unnamed, media_type);
-    let (mut layers, mut sums) = (Vec::new(), Vec::new());
-    for plain in plain_layers {
-        build.gzip(plain, &unnamed)?;
-        layers.push(store("application/vnd.oci.image.layer.v1.tar+gzip")?);
-        sums.push(format!("sha256:{}", tools::sha256(plain)?));
+    for layer in layers {
+        tree.copy(&layer.blob.path, &layer.file)?;
     }
+    let sums: Vec<_> = layers.iter().map(|layer| layer.diff_id.clone()).collect();
     let mut config = configuration(build, &sums)?;
     if layers.len() > 1 {
         compat::configure(&mut config["config"]);
@@ -54,7 +69,7 @@ fn archives(build: &ReleaseBuild, plain_layers: &[PathBuf]) -> anyhow::Result<[P
     let name = format!("undercroft:{VERSION}{suffix}");
 
     let (paths, descriptors): (Vec<_>, Vec<_>) =
-        layers.into_iter().map(|it| (it.path, it.descriptor)).unzip();
+        layers.iter().map(|it| (&it.blob.path, &it.blob.descriptor)).unzip();
     let saved = json!([{ "Config": config.path, "RepoTags": [name], "Layers": paths }]);
     tree.write("manifest.json", &saved.to_string())?;
     let for_docker = build.artefact(&format!("{infix}docker.tar"));
@@ -84,9 +99,15 @@ fn archives(build: &ReleaseBuild, plain_layers: &[PathBuf]) -> anyhow::Result<[P
 
 /// Moves `file` among the blobs.
 fn store_blob(tree: &FileTree, file: &Path, media_type: &str) -> anyhow::Result<ImageBlob> {
-    let (sum, size) = (tools::sha256(file)?, file.metadata()?.len());
+    let blob = describe_blob(file, media_type)?;
+    std::fs::rename(file, tree.place(&blob.path)?)?;
+    Ok(blob)
+}
+
+fn describe_blob(file: &Path, media_type: &str) -> anyhow::Result<ImageBlob> {
+    let sum = tools::sha256(file)?;
+    let size = file.metadata()?.len();
     let path = format!("blobs/sha256/{sum}");
-    std::fs::rename(file, tree.place(&path)?)?;
     let descriptor =
         json!({ "mediaType": media_type, "digest": format!("sha256:{sum}"), "size": size });
     Ok(ImageBlob { path, descriptor })
