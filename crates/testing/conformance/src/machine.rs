@@ -10,6 +10,9 @@ use crate::{Launch, MetaOutput, Network, Scratch, Server};
 
 /// How long anything may take that a cluster does by itself.
 const LIMIT: Duration = Duration::from_secs(180);
+/// Bounds of the pause between two polls. Each starts a process, so they become rarer as a wait goes on.
+const POLL_PAUSE_MIN: Duration = Duration::from_millis(300);
+const POLL_PAUSE_MAX: Duration = Duration::from_secs(1);
 
 /// Where a machine is.
 #[derive(Clone, Copy, Debug)]
@@ -155,7 +158,7 @@ impl Machine {
                 return answer;
             }
             assert!(begin.elapsed() < LIMIT, "{args:?} is still answered with {answer:#}");
-            std::thread::sleep(Duration::from_millis(200));
+            std::thread::sleep((begin.elapsed() / 2).clamp(POLL_PAUSE_MIN, POLL_PAUSE_MAX));
         }
     }
 

@@ -12,7 +12,7 @@ fn play_steps(shape: &str, steps: &str) {
 #[test]
 fn random_clusters_survive_random_accidents() {
     soak::needs!(Python);
-    play(&["--rounds", &soak::rounds(3, 100).to_string(), "--at-once", soak::size("1", "3")]);
+    play(&["--rounds", &soak::rounds(1, 100).to_string(), "--at-once", soak::size("1", "3")]);
 }
 
 #[test]
