@@ -152,6 +152,12 @@ pub enum ReplicaError {
     /// The id has no place among the versions of a key.
     #[error("The version id of a replica must be a UUID, null, or an id that Undercroft has made.")]
     UnusableId,
+    /// Everything was merged but the mode of the retention. The words "object lock" tell a sender not to retry.
+    #[error(
+        "A Deny of s3:BypassGovernanceRetention keeps the object lock in GOVERNANCE mode: exempt the sender. \
+         The date, the hold and the tags were stored."
+    )]
+    ModeKept,
 }
 
 /// CreateBucket.

@@ -180,6 +180,7 @@ pub(crate) fn error(error: ReplicaError) -> ApiError {
         // MinIO takes this answer as done.
         ReplicaError::Removed | ReplicaError::Stored => Code::PreconditionFailed,
         ReplicaError::Differs | ReplicaError::UnusableId => Code::InvalidRequest,
+        ReplicaError::ModeKept => Code::AccessDenied,
     };
     ApiError::with(code, error.to_string())
 }

@@ -192,10 +192,8 @@ impl Engine {
         {
             return Ok(Some(old));
         }
-        if source.is_bypass_denied && new.mode != old.mode && !has_ended {
-            return Err(LockError::Protected.into());
-        }
-        Ok(Some(Retention { deadline_ms: new.deadline_ms.max(old.deadline_ms), ..new }))
+        let mode = if source.is_bypass_denied && !has_ended { old.mode } else { new.mode };
+        Ok(Some(Retention { mode, deadline_ms: new.deadline_ms.max(old.deadline_ms), ..new }))
     }
 
     /// Turns object lock on, and replaces the default retention.

@@ -163,6 +163,14 @@ impl Engine {
                 return Ok(None);
             }
         }
+        // The refusal follows the commit, so that a Deny never withholds a later date or a hold.
+        if source.is_bypass_denied
+            && let Some((kept, wanted)) = new.lock.retention.zip(sent.lock.retention)
+            && kept.until == wanted.until
+            && kept.mode != wanted.mode
+        {
+            return Err(ReplicaError::ModeKept.into());
+        }
         Ok(Some(self.result_of(place, bucket, new).await))
     }
 
