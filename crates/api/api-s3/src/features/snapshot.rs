@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use front::signature::VendorHeader;
-use objects::{Failure, ListPage, ListRequest, ReadProof, SnapshotError};
+use objects::{Failure, ListPage, ListRequest, ObjectInfo, ReadProof, SnapshotError, VersionName};
 use tenancy::BucketRef;
 use tenancy::action::{GetObject, GetObjectVersion, ListBucket, ListBucketVersions};
 
@@ -11,6 +11,7 @@ use crate::call::{Call, CallHead};
 use crate::error::{ApiError, ApiResult, Code};
 use crate::headers::only_header;
 use crate::mapping;
+use crate::query::Query;
 
 /// `true; name=NAME` takes a snapshot, and a bucket's name lists them.
 pub(crate) const SNAPSHOT: &str = VendorHeader::Snapshot.name();
@@ -43,6 +44,18 @@ pub(crate) async fn may_read(call: &Call) -> ApiResult<ReadProof> {
             ReadProof::in_snapshot(Box::pin(call.may_object::<GetObjectVersion>()).await?, snapshot)
         }
     })
+}
+
+/// A read of a snapshot as the read of the version that it has found, for further decisions. `None` for any other read.
+pub(crate) fn as_read_of_version(call: &Call, found: &ObjectInfo) -> ApiResult<Option<Call>> {
+    if named(call)?.is_none() {
+        return Ok(None);
+    }
+    let parameter = format!("versionId={}", found.version.unwrap_or(VersionName::Null));
+    let query = Query::parse(Some(parameter.as_str()))?;
+    let mut head = CallHead { query, ..call.head().clone() };
+    head.headers.remove(VERSION);
+    Ok(Some(call.derive(head)))
 }
 
 /// A page of the bucket's objects, or of the snapshot that the request names. `None` asks for an empty page.

@@ -236,7 +236,12 @@ async fn as_reader(
     }
     let requester = Requester { context: &context, keys: &keys, ..acting.requester() };
     let proof = authorize(&call, requester, wanted).await?;
-    Ok((call, proof))
+    if reader.names_version {
+        return Ok((call, proof));
+    }
+    // The proof has the version. The decisions on tags and locks must be those of the client, who named none.
+    let head = CallHead { query: Query::parse(None)?, ..call.head().clone() };
+    Ok((call.derive(head), proof))
 }
 
 fn functions(call: &Call) -> ApiResult<&ObjectFunctions> {

@@ -5,11 +5,14 @@ use xml::Writer;
 use super::listed_metadata::hide_forbidden;
 use super::listing::{Listing, Token, parse_position};
 use crate::call::Call;
-use crate::error::ApiResult;
+use crate::error::{ApiError, ApiResult};
 use crate::features::snapshot;
 use crate::reply::Reply;
 
 pub(super) async fn run(call: Call) -> ApiResult<Reply> {
+    if call.query.get("metadata") == Some("true") && snapshot::named(&call)?.is_some() {
+        return Err(ApiError::unbuilt("metadata in the listing of a snapshot"));
+    }
     let listing = Listing::read(&call, "max-keys")?.with_metadata(&call.query);
     let start_after = parse_position(&call.query, "start-after")?;
     let after = Token::read(&call.query)?.or_else(|| start_after.clone());

@@ -16,7 +16,7 @@ use crate::address::{clip, parse_bucket};
 use crate::call::Call;
 use crate::condition_keys::KeyScope;
 use crate::dates::iso8601_millis;
-use crate::error::{ApiError, ApiResult};
+use crate::error::{ApiError, ApiResult, Code};
 use crate::features::snapshot::{self, FORK_SNAPSHOT, SNAPSHOT, VERSION, WORK_IN_REQUEST};
 use crate::headers::only_header;
 use crate::mapping;
@@ -87,7 +87,15 @@ pub(super) async fn fork(
     let source = gate
         .authorize_fork(&author, parse_bucket(source)?, name, call.context.time)
         .await
-        .map_err(mapping::refusal)?;
+        .map_err(|refusal| match refusal {
+            tenancy::Refusal::AccessDenied => ApiError::with(
+                Code::AccessDenied,
+                "Access Denied. A fork needs the right to list and read all versions of its source. Any Deny of \
+                 reading their tags, or of s3:PutBucketVersioning, s3:PutObject or s3:PutObjectTagging on the fork, \
+                 also refuses it.",
+            ),
+            other => mapping::refusal(other),
+        })?;
     let source_id = source.resource().id;
     let fork = engine
         .fork_bucket(proof, setup, source, snapshot, Some(&author))

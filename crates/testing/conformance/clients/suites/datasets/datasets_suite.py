@@ -358,7 +358,7 @@ class Functions(Case):
         bucket = unique("function")
         self.s3.create_bucket(Bucket=bucket)
         self.s3.put_bucket_versioning(Bucket=bucket, VersioningConfiguration={"Status": "Enabled"})
-        version = self.s3.put_object(Bucket=bucket, Key="text", Body=b"abc")["VersionId"]
+        version = self.s3.put_object(Bucket=bucket, Key="text", Body=b"abc", Tagging="t=1")["VersionId"]
         path = f"/{bucket}/text"
         allow(self.s3, bucket, "s3:GetObjectThroughFunction", "*")
         with self.function("caller") as query:
@@ -368,6 +368,11 @@ class Functions(Case):
             self.s3.put_object(Bucket=bucket, Key="text", Body=b"newer")
             with urllib.request.urlopen(Upper.url) as source:
                 self.assertEqual(source.read(), b"abc")
+            for action, count in [("s3:GetObjectT*", "1"), ("s3:GetObject*ion*", None)]:
+                # Both allow the function; the first also the current tags, the second those of versions.
+                allow(self.s3, bucket, action, "*")
+                with urllib.request.urlopen(Upper.url) as source:
+                    self.assertEqual(source.headers["x-amz-tagging-count"], count)
             self.s3.delete_bucket_policy(Bucket=bucket)
             with self.assertRaisesRegex(urllib.error.HTTPError, "403"):
                 urllib.request.urlopen(Upper.url)

@@ -70,6 +70,17 @@ class Snapshots(UserCase):
             with tarfile.open(fileobj=io.BytesIO(bundle.body)) as archive:
                 self.assertEqual(key in archive.getnames(), status == 200)
 
+    def test_a_snapshot_shows_only_the_tags_and_holds_that_its_version_shows(self) -> None:
+        written = self.s3.put_object(Bucket=self.bucket, Key="a", Tagging="t=1", ObjectLockLegalHoldStatus="ON")
+        self.assertEqual(signed("PUT", f"/{self.bucket}", headers={"x-tigris-snapshot": "true; name=old"}).status, 200)
+        old = {"x-tigris-snapshot-version": "old"}
+        headers = {"GetObjectVersionTagging": "x-amz-tagging-count", "GetObjectLegalHold": "x-amz-object-lock-legal-hold"}
+        for action, hidden in headers.items():
+            self.deny(action, Condition={"StringEquals": {"s3:VersionId": written["VersionId"]}})
+            answer = signed("GET", f"/{self.bucket}/a", headers=old, identity=self.key)
+            self.assertEqual([name for name in headers.values() if name not in answer.headers], [hidden])
+        self.assertEqual(signed("GET", f"/{self.bucket}", [("list-type", "2"), ("metadata", "true")], old).status, 501)
+
 
 class Replicas(UserCase):
     def test_each_deny_stops_exactly_the_writes_with_its_effect(self) -> None:
@@ -143,12 +154,19 @@ class Replicas(UserCase):
 
     def test_a_deny_of_the_bypass_keeps_a_governance_retention_and_admits_new_versions(self) -> None:
         governance = RETAINED | {"x-amz-object-lock-retain-until-date": "2090-01-02T03:04:05Z"}
-        compliance = governance | {"x-amz-object-lock-mode": "COMPLIANCE"}
+        compliance = {
+            "x-amz-object-lock-mode": "COMPLIANCE",
+            "x-amz-object-lock-retain-until-date": "2091-01-02T03:04:05Z",
+            "x-amz-object-lock-legal-hold": "ON",
+        }
         copy = {"x-amz-copy-source": f"/{self.bucket}/a?versionId={UUID}"}
         self.deny("BypassGovernanceRetention")
         self.assertEqual(self.replica("PUT", "new", compliance), 200)
         self.assertEqual([self.replica("PUT", "a", it) for it in (governance, compliance, copy | compliance)], [200, 403, 403])
-        self.assertEqual(self.s3.get_object_retention(Bucket=self.bucket, Key="a")["Retention"]["Mode"], "GOVERNANCE")
+        stored = self.s3.head_object(Bucket=self.bucket, Key="a")
+        self.assertEqual(stored["ObjectLockMode"], "GOVERNANCE")
+        self.assertEqual(stored["ObjectLockRetainUntilDate"].year, 2091)
+        self.assertEqual(stored["ObjectLockLegalHoldStatus"], "ON")
         self.set_policy({"Effect": "Allow", "Action": "s3:Replicate*", "Resource": "*"})
         self.assertEqual(self.replica("PUT", "a", copy | compliance), 200)
         self.assertEqual(self.s3.get_object_retention(Bucket=self.bucket, Key="a")["Retention"]["Mode"], "COMPLIANCE")
