@@ -62,12 +62,16 @@ impl Total {
     fn keep_if(&mut self, wanted: Ordering, value: Value<'_>) -> SelectResult<()> {
         let is_nan = |it: &Value<'_>| matches!(it, Value::Float(number) if number.is_nan());
         let extreme = self.value.value();
-        let order = match value.compare(&extreme)? {
+        // A text may compare with a number, but has another order among texts.
+        let are_alike = value.as_str().is_some() == extreme.as_str().is_some();
+        let order = match value.compare(&extreme)?.filter(|_| are_alike) {
             Some(order) => order,
-            None if is_nan(&value) || is_nan(&extreme) => is_nan(&value).cmp(&is_nan(&extreme)),
+            None if are_alike && (is_nan(&value) || is_nan(&extreme)) => {
+                is_nan(&value).cmp(&is_nan(&extreme))
+            }
             None => {
                 return Err(SelectError::arguments(format!(
-                    "MIN and MAX cannot compare {:?} with {:?}; exclude one type with WHERE",
+                    "MIN and MAX cannot compare {:?} with {:?}; CAST them to one type",
                     clip(&value.to_text()),
                     clip(&extreme.to_text())
                 )));

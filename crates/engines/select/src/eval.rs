@@ -182,7 +182,12 @@ impl<'a> Scope<'a> {
             SelectResult::Ok(answer == Some(true))
         };
         for candidate in candidates {
-            let is_found = match self.value(candidate)? {
+            let candidate = self.value(candidate)?;
+            // A list may be one of the candidates, as well as an item of one.
+            if matches!(value, Value::Nested(_) | Value::Matches(_)) && equals(&candidate)? {
+                return Ok(Some(true));
+            }
+            let is_found = match candidate {
                 Value::Nested(Node::List(items)) => {
                     let mut answers = items.iter().map(|item| equals(&item.value()));
                     answers.find(|answer| *answer != Ok(false)).unwrap_or(Ok(false))?

@@ -13,7 +13,7 @@ pub trait SelectMemory: Send + Sync {
     /// The most that the query can get in total, if no other runs.
     fn max_bytes(&self) -> u64;
 
-    /// Grants `bytes` more, or returns `false` because other queries hold them. It may block.
+    /// Grants `bytes` more, or returns `false` because other queries hold them.
     fn grant(&self, bytes: u64) -> bool;
 }
 

@@ -58,7 +58,7 @@ pub(super) fn read(
         name if header == CsvHeader::Use && !name.is_empty() => name.to_owned(),
         _ => format!("_{}", index + 1),
     };
-    let _names_memory = scan.memory.reserve(reader.fields().len() as u64 * COLUMN_BYTES)?;
+    let mut memory = scan.memory.reserve(reader.fields().len() as u64 * COLUMN_BYTES)?;
     let names: Vec<_> = reader.fields().enumerate().map(name).collect();
     let columns = scan.query.paths.iter().map(|path| bind(path, &names, reader.likely_separator()));
     let mut record = CsvRecord { columns: columns.collect::<SelectResult<_>>()?, names, reader };
@@ -71,6 +71,7 @@ pub(super) fn read(
         && record.reader.advance()?
         && offset + record.reader.began_at() < range.end
     {
+        memory.grow_to(record.reader.fields().len() as u64 * COLUMN_BYTES)?;
         scan.take(&record, record.reader.number())?;
     }
     Ok(record.reader.consumed())

@@ -15,10 +15,11 @@ use futures::{StreamExt as _, stream};
 use http::{StatusCode, header};
 use runtime::Clock;
 use select::{SelectSink, SelectSource};
+use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use xml::Element;
 
-use self::memory::QueryShare;
+use self::memory::QueryPool;
 use super::strict_document::verify;
 use crate::blocking::{self, BlockingBody};
 use crate::call::Call;
@@ -72,12 +73,11 @@ pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
     let (body, (sender, events)) = (BlockingBody::new(&call, reader), mpsc::channel(2));
     let (source, mut sink) = (body.clone(), ResultSender(sender));
     let clock = call.shared.config.runtime.clock.clone();
-    let pool = call.shared.query_memory.clone();
-    let memory = Arc::new(QueryShare::new(pool, call.claimant(), clock.clone()));
-    // The memory returns when the query ends, before its client can send the next.
-    let running_memory = Arc::downgrade(&memory);
+    let pool = QueryPool { bytes: call.shared.query_memory.clone(), claimant: call.claimant() };
+    let timer = clock.clone();
     blocking::spawn(&call, move || {
-        let outcome = select::run(&request, Arc::new(source.clone()), memory, &mut sink);
+        let sleep = |pause: Duration| Handle::current().block_on(timer.sleep(pause));
+        let outcome = pool.run(&request, Arc::new(source.clone()), &mut sink, sleep);
         let outcome = outcome.map_err(|error| {
             let own = || {
                 ApiError::with(
@@ -93,9 +93,6 @@ pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
     let mut query =
         RunningQuery { events, body, clock, wants_progress, returned: 0, has_ended: false };
     let first = query.next_frames().await?;
-    if let Some(memory) = running_memory.upgrade() {
-        memory.allow_waiting(call.shared.config.limits.admission_wait);
-    }
     let rest = stream::unfold(query, |mut query| async move {
         if query.has_ended {
             return None;

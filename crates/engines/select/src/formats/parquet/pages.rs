@@ -25,8 +25,9 @@ use crate::memory::{QueryMemory, Reservation};
 pub(super) const BATCH_ROWS: usize = 128;
 /// The library's decoders and buffers for one column.
 const COLUMN_BYTES: u64 = 16 << 10;
-/// The library keeps a context of zstd for each column.
-const ZSTD_BYTES: u64 = 96 << 10;
+/// The library keeps a context of zstd for each column: its tables, and a buffer that only long pages fill.
+const ZSTD_TABLES_BYTES: u64 = 32 << 10;
+const ZSTD_BUFFER_BYTES: i64 = 64 << 10;
 /// Only long statistics make a header exceed the first length.
 const HEADER_BYTES: [u64; 4] = [128, 32 << 10, 1 << 20, PIECE_MAX_BYTES];
 const LZ4_FRAME_MAGICS: [[u8; 4]; 2] = [[0x04, 0x22, 0x4d, 0x18], [0x02, 0x21, 0x4c, 0x18]];
@@ -87,7 +88,8 @@ impl CheckedPages {
         let mut held = memory.reserve(COLUMN_BYTES)?;
         let compression = chunk.compression();
         if matches!(compression, Compression::ZSTD(_)) {
-            held.add(ZSTD_BYTES)?;
+            let buffer_bytes = chunk.uncompressed_size().clamp(0, ZSTD_BUFFER_BYTES) as u64;
+            held.add(ZSTD_TABLES_BYTES + buffer_bytes)?;
         }
         let for_library = match compression {
             // The library would inflate without a bound.

@@ -13,8 +13,8 @@ use crate::value::Node;
 
 /// Of a record in memory. A few bytes of a file can repeat a long value millions of times.
 const ROW_MAX_BYTES: usize = 64 << 20;
-/// The record, the spare room of its vectors, and its JSON, in which one byte may become six.
-const ROW_COPIES: u64 = 8;
+/// The record, the spare room of its vectors, and its text in the result.
+const ROW_COPIES: u64 = 3;
 
 pub(super) struct RowReader {
     columns: Vec<Box<dyn Column>>,
@@ -24,6 +24,11 @@ pub(super) struct RowReader {
 
 fn columns_disagree() -> SelectError {
     unreadable("its columns disagree about the nesting of a row")
+}
+
+/// JSON takes six bytes for a control character, so it counts three times in each of the [`ROW_COPIES`].
+fn text_bytes(text: &str) -> usize {
+    text.len() + 2 * text.bytes().filter(u8::is_ascii_control).count()
 }
 
 impl RowReader {
@@ -88,12 +93,16 @@ impl RowReader {
                 reader.member(name, value)
             })?),
         };
-        self.charge(size_of::<Node>() + node.heap_bytes())?;
+        let heap_bytes = match &node {
+            Node::Text(text) => text_bytes(text),
+            other => other.heap_bytes(),
+        };
+        self.charge(size_of::<Node>() + heap_bytes)?;
         Ok(node)
     }
 
     fn member(&mut self, name: String, shape: &Shape) -> SelectResult<(String, Node)> {
-        self.charge(size_of::<String>() + name.len())?;
+        self.charge(size_of::<String>() + text_bytes(&name))?;
         Ok((name, self.node(shape)?))
     }
 
