@@ -41,7 +41,7 @@ impl JobIntake {
         let due = self.kind.due_subjects().await?;
         self.trim_history(&own, &due).await?;
         self.update_summary(whole, &own, &due).await?;
-        self.resume_settled(&own, &due).await?;
+        self.end_pauses(whole, &own, &due).await?;
         self.serve_subjects(&own, &due).await
     }
 
@@ -71,10 +71,17 @@ impl JobIntake {
         Ok(())
     }
 
-    /// The work of a paused job can end without it, as when a fork is deleted. One more step then finds the outcome.
-    async fn resume_settled(&self, own: &[&StoredJob], due: &[String]) -> Result<(), StepError> {
+    /// Resumes a paused job whose work has ended without it, so that a step finds the outcome. Resumes all once the summary
+    /// runs, because `job start` on release 0.3 changes only that record.
+    async fn end_pauses(
+        &self,
+        summary: Option<&StoredJob>,
+        own: &[&StoredJob],
+        due: &[String],
+    ) -> Result<(), StepError> {
+        let is_started = summary.is_some_and(|(job, _)| job.state == JobState::Running);
         for (job, revision) in own.iter().copied() {
-            if job.is_paused() && !due.contains(&job.subject) {
+            if job.is_paused() && (is_started || !due.contains(&job.subject)) {
                 let mut resumed = job.clone();
                 resumed.resume();
                 self.jobs.write(&resumed, Some(*revision)).await?;

@@ -359,6 +359,19 @@ async fn cancelling_by_the_name_of_a_kind_fails_no_work_and_stops_no_later_work(
 }
 
 #[tokio::test]
+async fn a_start_by_the_former_release_ends_a_pause() {
+    let bed = TestBed::new(false).await;
+    let orders = Arc::new(OrderKind::default());
+    orders.set("stuck", None);
+    bed.run_kinds(vec![orders.clone()], 5).await;
+    let running = json!(bed.job("order").await);
+    bed.jobs.cancel("order").await.unwrap();
+    bed.put("/jobs/order", running).await;
+    bed.run_kinds(vec![orders], 5).await;
+    assert_eq!(bed.job("order.stuck").await.state, JobState::Running);
+}
+
+#[tokio::test]
 async fn a_paused_job_ends_by_its_own_cancellation_or_with_its_work() {
     let bed = TestBed::new(false).await;
     let orders = Arc::new(OrderKind::default());
