@@ -14,6 +14,7 @@ use futures::future::BoxFuture;
 use kv::KvError;
 use kv::engine::closed;
 use kv::engine::remote::AWAY_BACKOFF;
+use parking_lot::Mutex;
 use postgres_url::MakeRustlsConnect;
 use runtime::Clock;
 use tokio::task::JoinHandle;
@@ -65,6 +66,15 @@ pub(super) fn settings(place: &Place, purpose: Purpose) -> String {
 const ATTEMPT_MIN: Duration = Duration::from_secs(1);
 /// Before a connection that says nothing is asked whether it is still there.
 const KEEPALIVES_IDLE: Duration = Duration::from_secs(15);
+/// Health shows a failed connection for so long. An idle process makes no later one that would show the recovery.
+const FAILURE_SHOWN: Duration = Duration::from_secs(15);
+
+/// An attempt to connect that no host accepted.
+struct DialFailure {
+    /// On the monotonic clock.
+    at: Duration,
+    cause: String,
+}
 
 /// Makes connections to that of the hosts which takes writes. Each host has only a part of the time, so that one that
 /// swallows what is sent does not keep the others from being tried.
@@ -75,6 +85,8 @@ pub(super) struct Dialer {
     first: AtomicUsize,
     /// How long one of several hosts may take.
     each: Duration,
+    /// The next connection clears it.
+    last_failure: Mutex<Option<DialFailure>>,
     clock: Arc<dyn Clock>,
 }
 
@@ -103,6 +115,7 @@ impl Dialer {
             tls: place.tls.connector().map_err(|error| KvError::Unavailable(error.to_string()))?,
             first: AtomicUsize::new(0),
             each,
+            last_failure: Mutex::default(),
             clock,
         }))
     }
@@ -121,12 +134,25 @@ impl Dialer {
                 }
             };
             match dialed {
-                Ok(connected) => return Ok(connected),
+                Ok(connected) => {
+                    *self.last_failure.lock() = None;
+                    return Ok(connected);
+                }
                 Err(error) => why = NoConnection::Server(error),
             }
             self.pass_over(index);
         }
+        let failure = DialFailure { at: self.clock.monotonic(), cause: why.error().to_string() };
+        *self.last_failure.lock() = Some(failure);
         Err(why)
+    }
+
+    /// For health, whose own connection may be old: why the last new one failed, if that was just now.
+    pub(super) fn recent_failure(&self) -> Option<String> {
+        let now = self.clock.monotonic();
+        let last = self.last_failure.lock();
+        let recent = last.as_ref().filter(|failure| now < failure.at + FAILURE_SHOWN)?;
+        Some(format!("this machine gets no new connection: {}", recent.cause))
     }
 
     /// Of several who fail at one host, one moves on.

@@ -398,6 +398,7 @@ impl Kv for Postgres {
         self.check()?;
         let state = self.shared.read(|client| async move { probe::run(&client).await }).await?;
         let (commits, syncs) = self.front.figures();
+        let failure = self.shared.dialer.recent_failure().or_else(|| self.front.recent_failure());
         Ok(KvStatus {
             engine: "postgres",
             replicas: 1,
@@ -405,7 +406,7 @@ impl Kv for Postgres {
             commits,
             syncs,
             members: Vec::new(),
-            trouble: state.obstacle.map(str::to_owned).or_else(|| self.front.recent_failure()),
+            trouble: state.obstacle.map(str::to_owned).or(failure),
             refuses_writes: state.obstacle.is_some(),
             warnings: Vec::new(),
         })

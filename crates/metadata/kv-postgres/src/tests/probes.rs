@@ -37,6 +37,12 @@ async fn health_names_what_stops_commits_and_fails_when_reads_do() {
     bench.add("/n").await.expect("commits");
     assert_eq!(bench.store.status().await.expect("answers").trouble, None);
 
+    server.sql("postgres", "ALTER ROLE app CONNECTION LIMIT 0");
+    assert!(bench.store.shared.dialer.dial().await.is_err());
+    let trouble = bench.store.status().await.expect("answers").trouble.unwrap_or_default();
+    assert!(trouble.contains("gets no new connection"), "{trouble}");
+    server.sql("postgres", "ALTER ROLE app CONNECTION LIMIT -1");
+
     let holder = connect::get(&bench.store.shared.snapshot_pool, Duration::from_secs(30)).await;
     let holder = holder.ok().expect("connects");
     holder.batch_execute("BEGIN; SELECT FROM store FOR UPDATE").await.expect("locks");
