@@ -59,12 +59,12 @@ fn line_name(transfer: &Transfer, number: u64) -> String {
 }
 
 impl TableBackups {
-    /// The id of a running or failed export of the tenant whose files would lie in `from`.
-    pub(crate) async fn incomplete_export_at(
+    /// The running and the failed exports of the tenant whose files would lie in `from`.
+    pub(crate) async fn incomplete_exports_at(
         &self,
         owner: AccountId,
         from: &BucketFolder,
-    ) -> Result<Option<String>, BackupError> {
+    ) -> Result<Vec<Transfer>, BackupError> {
         let is_it = |transfer: &Transfer| {
             let TransferKind::Export { to, .. } = &transfer.kind else { return false };
             let data = to.export_key(&transfer.id, "data/");
@@ -73,7 +73,7 @@ impl TableBackups {
                 && to.bucket_id == from.bucket_id
                 && transfer.status() != TransferStatus::Complete
         };
-        Ok(self.list(Some(owner)).await?.into_iter().find(is_it).map(|export| export.id))
+        Ok(self.list(Some(owner)).await?.into_iter().filter(is_it).collect())
     }
 
     /// Refuses to import a file of the tenant's running or failed export, which has only a part of its table.

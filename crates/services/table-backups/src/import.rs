@@ -69,13 +69,18 @@ impl TableBackups {
         transfer.table_uuid = Some(self.tables.table_of(&transfer.table).await?.0.uuid());
         let (Some(key), Some(etag)) = (key.clone(), etag) else {
             // Before the listing, because the export may write its files and complete in between.
-            let unfinished = match key {
-                None => self.incomplete_export_at(transfer.table.owner, from).await?,
-                Some(_) => None,
+            let exports = match key {
+                None => self.incomplete_exports_at(transfer.table.owner, from).await?,
+                Some(_) => Vec::new(),
             };
+            if let Some(running) = exports.iter().find(|export| export.ended_at_ms.is_none()) {
+                return Err(incomplete_export(&running.id));
+            }
             let Some((key, etag)) = self.next_file(transfer, from, key).await? else {
-                // As on AWS, a prefix without files gives an empty table. But an export's files may yet be missing.
-                return unfinished.map_or(Ok(true), |id| Err(incomplete_export(&id)));
+                // As on AWS, a prefix without files gives an empty table. But an export may have failed to write them.
+                return exports
+                    .first()
+                    .map_or(Ok(true), |failed| Err(incomplete_export(&failed.id)));
             };
             self.refuse_partial_export(transfer.table.owner, from, &key).await?;
             transfer.stage =

@@ -394,7 +394,7 @@ impl TableBackups {
             return if earlier.kind == kind { Ok(earlier) } else { Err(BackupError::TokenReused) };
         }
         self.admit(place.owner).await?;
-        // It writes no file, so only a bucket that will never serve one is refused.
+        // It writes no file, so only a fork that is not complete is refused.
         self.objects.check_room(&bucket, Growth::default()).await?;
         self.tables.check_room(place.owner, Growth { bytes: UNKNOWN_BYTES, objects: 0 })?;
         let (id, _, now) = self.new_ids();

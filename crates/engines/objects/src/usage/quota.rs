@@ -17,7 +17,7 @@ use types::BucketName;
 
 use super::{ListedBucket, read_usages, value_of};
 use crate::engine::Engine;
-use crate::error::{Failure, SnapshotError};
+use crate::error::Failure;
 use crate::metadata::bucket_settings::BucketState;
 
 impl Engine {
@@ -111,12 +111,10 @@ impl Engine {
     /// Checks that the quotas of a bucket and its tenant have room for later writes. This reserves nothing.
     ///
     /// # Errors
-    /// [`Failure::Quota`], that of a failed fork, or those of the store.
+    /// [`Failure::Quota`], that of a fork that is not complete, or those of the store.
     #[runtime::boxed]
     pub async fn check_room(&self, bucket: &BucketRef, growth: Growth) -> Result<(), Failure> {
-        if self.read_bucket_even_if_filling(Home::of(bucket.id)).await?.flags.is_failed_fork {
-            return Err(SnapshotError::ForkFailed.into());
-        }
+        self.read_bucket(Home::of(bucket.id)).await?;
         self.admit(bucket, growth).await
     }
 

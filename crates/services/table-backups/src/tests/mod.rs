@@ -96,13 +96,13 @@ async fn a_transfer_outlives_its_temporary_key_but_not_the_limits_of_that_sessio
     let mut bed = TestBed::new().await;
     bed.create_table("source", &["one"]).await;
     bed.create_file("one").await;
-    bed.create_file("secret").await;
+    bed.create_file("secret-in").await;
     let secrets = "arn:aws:s3:::files/secret*";
     bed.begin_session(&json!({ "Effect": "Deny", "Action": "s3:*", "Resource": secrets }));
     let allowed =
         [bed.export("source", "exported").await, bed.import("one", "imported").await.unwrap()];
     let denied =
-        [bed.export("source", "secret").await, bed.import("secret", "leaked").await.unwrap()];
+        [bed.export("source", "secret").await, bed.import("secret-in", "leaked").await.unwrap()];
     for begun in allowed.iter().chain(&denied) {
         assert_eq!(bed.step(begun).await.status(), TransferStatus::Running);
     }
@@ -174,4 +174,10 @@ async fn an_export_that_has_no_file_yet_is_not_imported_as_an_empty_table() {
     }
     let ended = bed.step(&bed.import("elsewhere/", "target").await.unwrap()).await;
     assert_eq!(ended.status(), TransferStatus::Complete);
+
+    // Older files under the prefix do not stand in for those of a running export.
+    bed.create_file("out/older").await;
+    bed.export("source", "out").await;
+    let ended = bed.step(&bed.import("out/", "stale").await.unwrap()).await;
+    assert_eq!(ended.final_failure().unwrap().code, "IncompleteExport");
 }

@@ -105,6 +105,7 @@ fn denied(refusal: Refusal, action: &str, given: &BucketSource) -> ApiError {
 fn s3_keys(call: &Call) -> KeyValues {
     let mut keys = call.client.clone();
     keys.push("s3:signatureversion", "AWS4-HMAC-SHA256");
+    keys.push("s3:authType", "REST-HEADER");
     keys
 }
 

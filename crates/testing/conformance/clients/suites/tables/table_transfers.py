@@ -214,6 +214,7 @@ class Callers(Case):
         self.addCleanup(self.s3.delete_bucket_encryption, Bucket=self.bucket)
         deny = {"Effect": "Deny", "Principal": "*", "Action": "s3:PutObject", "Resource": f"arn:aws:s3:::{self.bucket}/strict/*"}
         keys = {"s3:x-amz-server-side-encryption": "AES256", "s3:signatureversion": "AWS4-HMAC-SHA256", "s3:ObjectCreationOperation": "true"}
+        keys["s3:authType"] = "REST-HEADER"
         denies = [deny | {"Condition": {"StringNotEquals": {key: value}}} for key, value in keys.items()]
         self.s3.put_bucket_policy(Bucket=self.bucket, Policy=policy(*denies))
         request = {"db": DB, "table": recoverable_table(DB), "bucket": self.bucket, "S3Prefix": "strict"}
