@@ -1,5 +1,7 @@
 //! The settings that a command line defines.
 
+use std::ffi::OsStr;
+
 use clap::builder::ValueParser;
 use clap::{Arg, ArgAction, Command};
 
@@ -115,6 +117,12 @@ impl SettingSpec {
     }
 }
 
+/// Whether [`SettingSpec::of`] accepts `arg`. This copies nothing: each start asks it for all flags of all commands.
+pub(crate) fn is_setting(arg: &Arg, prefix: &str) -> bool {
+    let variable = arg.get_env().and_then(OsStr::to_str);
+    variable.is_some_and(|name| name.starts_with(prefix)) && arg.get_long().is_some()
+}
+
 fn name_of(variable: &str) -> String {
     variable.to_lowercase().replace('_', "-")
 }
@@ -129,7 +137,7 @@ fn collect(command: &Command, prefix: &str, settings: &mut Vec<SettingSpec>) {
 }
 
 fn with_file_flag(command: Command, prefix: &str, file: &Arg) -> Command {
-    let has_settings = command.get_arguments().any(|arg| SettingSpec::of(arg, prefix).is_some());
+    let has_settings = command.get_arguments().any(|arg| is_setting(arg, prefix));
     let command = command.mut_subcommands(|command| with_file_flag(command, prefix, file));
     if has_settings { command.arg(file) } else { command }
 }

@@ -10,7 +10,7 @@ use clap::error::ErrorKind;
 use clap::parser::ValueSource;
 use clap::{Arg, ArgMatches, Command};
 
-use crate::catalog::{FILE_FLAG, SettingSpec, SettingsCatalog};
+use crate::catalog::{FILE_FLAG, SettingSpec, SettingsCatalog, is_setting};
 use crate::environment::EnvironmentVariables;
 use crate::resolved::{ResolvedSettings, SettingValue, ValueOrigin};
 use crate::value::{GivenValue, Layer, is_on};
@@ -195,7 +195,7 @@ impl StoreChoice<'_> {
 
 fn map_settings(command: Command, prefix: &str, change: fn(Arg) -> Arg) -> Command {
     command
-        .mut_args(|arg| if SettingSpec::of(&arg, prefix).is_some() { change(arg) } else { arg })
+        .mut_args(|arg| if is_setting(&arg, prefix) { change(arg) } else { arg })
         .mut_subcommands(|command| map_settings(command, prefix, change))
 }
 
