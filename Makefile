@@ -41,6 +41,9 @@ build: $(BUILT)
 # The program embeds templates and scripts too. A folder's time shows that a file was removed.
 SOURCES := $(shell find crates \( -path crates/testing -o -name tests \) -prune -o -print)
 
+# Without this, make tries each of its built-in rules on each source.
+.SUFFIXES:
+
 # Make compares the times itself, so `make build && sudo make install` never runs cargo as root.
 $(BUILT): Cargo.toml Cargo.lock .cargo/config.toml $(SOURCES)
 	cargo build --profile dist --locked -p undercroft --target-dir "$(CARGO_TARGET_DIR)"

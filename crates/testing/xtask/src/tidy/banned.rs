@@ -52,7 +52,10 @@ fn check_file(file: &SourceFile) -> Vec<Violation> {
         Scope::Rust => file.is_rust(),
         Scope::Product => file.is_rust() && !file.is_test() && !talks,
     };
-    let rules: Vec<_> = BANNED.iter().filter(|(scope, _, _)| applies(*scope)).collect();
+    let rules: Vec<_> = BANNED
+        .iter()
+        .filter(|(scope, text, _)| applies(*scope) && file.text.contains(text))
+        .collect();
     let mut violations = Vec::new();
     for (index, line) in file.text.lines().enumerate() {
         for (_, text, reason) in rules.iter().filter(|(_, text, _)| line.contains(text)) {

@@ -42,7 +42,7 @@ pub(super) fn check(workspace: &Workspace) -> Vec<Violation> {
 /// The line of each reference, and its target from the workspace's root.
 fn references(file: &SourceFile) -> Vec<(usize, String)> {
     let mut found = Vec::new();
-    for (number, line) in (1..).zip(file.text.lines()) {
+    for (number, line) in (1..).zip(file.text.lines()).filter(|(_, line)| line.contains(".md")) {
         found.extend(cited_pages(line).map(|page| (number, page.to_owned())));
     }
     if file.path.ends_with(".md") {
