@@ -16,11 +16,12 @@ from typing import Any
 
 import tigris_boto3_ext as tigris
 from botocore.exceptions import BotoCoreError, ClientError
-from harness.common import data
+from harness.common import SOAK, data
 from harness.feeds import client, wait_for
 
 BUCKET, TABLE, STOP = "sets", "accounts", Path("stop")
 WRITERS, KEYS, SUM = 2, 5, 1000
+LEAD_MAX = 30
 local = threading.local()
 # For each writer, the number of its writes that are known to be stored.
 stored = [0] * WRITERS
@@ -72,7 +73,8 @@ def snapshot(number: int) -> None:
     if number % 3 == 2:
         gone, *_ = snapshots.pop(random.randrange(len(snapshots)))
         persist("s3", lambda s3: tigris.delete_snapshot(s3, BUCKET, gone), "NoSuchSnapshot")
-    time.sleep(0.2)
+    # Each snapshot is read back at the end, so a slow machine must not take many more than a fast one.
+    time.sleep(0.2 if SOAK else min(0.2 + number / 50, 1))
 
 
 def expire(_: int) -> None:
@@ -107,8 +109,9 @@ def balances(db: Any, table: str) -> list[tuple[int, int]]:
 def repeat(step: Callable[[int], None]) -> None:
     for number in itertools.takewhile(lambda _: not STOP.exists(), itertools.count()):
         step(number)
-        # Leaves the processor to the servers.
-        time.sleep(0.03)
+        # Leaves the processor to the servers. The test waits for the transfers, so a writer far ahead of them slows down.
+        is_ahead = not SOAK and number > len(transfers) + LEAD_MAX
+        time.sleep(0.3 if is_ahead else 0.03)
 
 
 def read_all(s3: Any, bucket: str) -> dict[str, bytes]:
