@@ -74,7 +74,7 @@ macro_rules! fresh_checks {
 }
 
 /// Promises about filling a store.
-const IMPORT_CHECKS: &[(&str, FreshCheck)] = fresh_checks![
+static IMPORT_CHECKS: &[(&str, FreshCheck)] = fresh_checks![
     imports::what_was_brought_over_is_there,
     imports::what_was_written_is_not_filled,
     imports::what_was_given_up_serves_nothing,
@@ -89,8 +89,8 @@ macro_rules! checks {
     };
 }
 
-/// All promises.
-const CHECKS: &[(&str, Check)] = checks![
+/// All promises. As a `const`, they would compile again in the tests of each engine.
+static CHECKS: &[(&str, Check)] = checks![
     values::keys_are_ordered_by_their_bytes,
     values::the_longest_keys_are_told_apart,
     values::bare_keys_and_empty_values_are_kept,

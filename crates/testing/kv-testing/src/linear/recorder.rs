@@ -124,6 +124,7 @@ pub async fn run(stores: Vec<Arc<dyn Kv>>, options: Options) -> Summary {
 ///
 /// # Panics
 /// When the store did not come back.
+#[runtime::boxed]
 pub async fn record(stores: Vec<Arc<dyn Kv>>, options: Options) -> (History, Summary) {
     assert!(!stores.is_empty(), "a history needs a store");
     let groups = match stores[0].is_sliced() {

@@ -22,32 +22,31 @@ fn log() -> LogStore {
     LogStore::new(Arc::new(made.expect("created")))
 }
 
-struct InMemory;
-
-impl StoreBuilder<TypeConfig, LogStore, Machine> for InMemory {
-    async fn build(&self) -> Result<((), LogStore, Machine), StorageError<TypeConfig>> {
-        Ok(((), log(), in_memory(&MemoryPlace::default())))
-    }
+/// One type for both, because the whole suite compiles again for each type.
+enum MachineBuilder {
+    InMemory,
+    OnDisk,
 }
 
-struct OnDisk;
-
-impl StoreBuilder<TypeConfig, LogStore, Machine, tempfile::TempDir> for OnDisk {
+impl StoreBuilder<TypeConfig, LogStore, Machine, tempfile::TempDir> for MachineBuilder {
     async fn build(
         &self,
     ) -> Result<(tempfile::TempDir, LogStore, Machine), StorageError<TypeConfig>> {
         let dir = soak::scratch();
-        let machine = on_disk(&dir.path().join("machine"));
+        let machine = match self {
+            Self::InMemory => in_memory(&MemoryPlace::default()),
+            Self::OnDisk => on_disk(&dir.path().join("machine")),
+        };
         Ok((dir, log(), machine))
     }
 }
 
 #[tokio::test]
 async fn the_library_s_suite_passes_in_memory() {
-    Suite::test_all(InMemory).await.expect("passes");
+    Suite::test_all(MachineBuilder::InMemory).await.expect("passes");
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn the_library_s_suite_passes_on_a_disk() {
-    Suite::test_all(OnDisk).await.expect("passes");
+    Suite::test_all(MachineBuilder::OnDisk).await.expect("passes");
 }
