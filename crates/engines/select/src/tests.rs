@@ -24,7 +24,8 @@ fn select(input: InputFormat, file: &str, sql: &str, range: Option<Range<u64>>) 
 }
 
 fn csv(file: &str, sql: &str) -> String {
-    select(InputFormat::Csv(CsvDialect::default(), CsvHeader::Use), file, sql, None)
+    let dialect = CsvDialect { keeps_empty_rows: true, ..CsvDialect::default() };
+    select(InputFormat::Csv(dialect, CsvHeader::Use), file, sql, None)
 }
 
 #[test]
