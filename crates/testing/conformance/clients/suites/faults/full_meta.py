@@ -15,10 +15,13 @@ from concurrent.futures import ThreadPoolExecutor
 from harness.common import HOST, ROOT, boto, request
 from harness.sigv4 import UNSIGNED, Response, Wire
 
-BUCKET, CLIENTS, BYTES = "small", 8, 8000
+BUCKET, CLIENTS = "small", 8
+# The largest body that is metadata (`INLINE_MAX_BYTES`). A larger one goes to the drives, and fills nothing here.
+BYTES = 1024
 REFILLS_MAX = 10
-# User metadata near its limit makes each record a quarter larger, so that fewer requests fill the store.
+# User metadata near its limit makes each record three times as large, so that fewer requests fill the store.
 PADDING = {"x-amz-meta-padding": random.Random(0).randbytes(1000).hex()}
+RECORD_BYTES = BYTES + sum(map(len, PADDING.values()))
 
 
 def body(number: int) -> bytes:
@@ -117,7 +120,7 @@ def main() -> None:
         written = {"refused": refused, "empty": empty, "written": written_again}[step](written) or written
     with open(path, "w", encoding="ascii") as file:
         json.dump(written, file)
-    print(json.dumps({"objects": len(written), "bytes": len(written) * BYTES}))
+    print(json.dumps({"objects": len(written), "bytes": len(written) * RECORD_BYTES}))
 
 
 if __name__ == "__main__":
