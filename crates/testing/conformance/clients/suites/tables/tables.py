@@ -175,8 +175,8 @@ class Tables(Case):
     def test_items_go_when_their_time_has_come(self) -> None:
         table = self.table(StreamSpecification={"StreamEnabled": True, "StreamViewType": "OLD_IMAGE"})
         self.client.update_time_to_live(TableName=table.name, TimeToLiveSpecification={"Enabled": True, "AttributeName": "t"})
-        table.put_item(Item={"pk": "old", "t": int(time.time()) - 10})
         table.put_item(Item={"pk": "new", "t": int(time.time()) + 3600})
+        table.put_item(Item={"pk": "old", "t": int(time.time()) - 10})
         while "Item" in table.get_item(Key={"pk": "old"}):
             time.sleep(0.05)
         self.assertIn("Item", table.get_item(Key={"pk": "new"}))
