@@ -14,7 +14,7 @@ use federation::Federation;
 pub use federation::{LdapError, OidcError};
 use tenancy::audit::RefusingRule;
 use tenancy::identity::{
-    Entity as _, ManagedPolicy, PolicyRef, Session, SessionOrigin, SessionPolicies, UserRef,
+    Entity as _, ManagedPolicy, PolicyRef, RoleCaller, Session, SessionOrigin, SessionPolicies,
     canned, find_named,
 };
 use tenancy::policy::Subject;
@@ -52,12 +52,22 @@ struct SessionDraft {
     seconds: u32,
     tags: Vec<(String, String)>,
     claims: Vec<(String, String)>,
-    assumed_by: Option<UserRef>,
+    assumed_by: Option<RoleCaller>,
+    /// Cuts `seconds` short.
+    ends_by: Option<UnixMillis>,
 }
 
 impl SessionDraft {
     fn new(account: AccountId, origin: SessionOrigin, seconds: u32) -> Self {
-        Self { account, origin, seconds, tags: Vec::new(), claims: Vec::new(), assumed_by: None }
+        Self {
+            account,
+            origin,
+            seconds,
+            tags: Vec::new(),
+            claims: Vec::new(),
+            assumed_by: None,
+            ends_by: None,
+        }
     }
 }
 
@@ -90,7 +100,7 @@ impl Iam {
     /// Issues a session that the caller has been authorised for.
     async fn issue(
         &self,
-        SessionDraft { account, origin, seconds, tags, claims, assumed_by }: SessionDraft,
+        SessionDraft { account, origin, seconds, tags, claims, assumed_by, ends_by }: SessionDraft,
         request: &SessionRequest,
     ) -> Result<IssuedSession, StsError> {
         if !formats::is_format_2(&*self.kv).await? {
@@ -103,8 +113,8 @@ impl Iam {
         let policies = request.is_narrowed().then_some(policies);
         let issued_at = self.runtime.clock.now();
         let expires_at = UnixMillis((issued_at.seconds() + u64::from(seconds)) * 1000);
-        let expires_at =
-            confinement::claimed_expiry(&claims).map_or(expires_at, |end| end.min(expires_at));
+        let limits = [confinement::claimed_expiry(&claims), ends_by];
+        let expires_at = limits.into_iter().flatten().fold(expires_at, Ord::min);
         let session = Session {
             key_generation: None,
             assumed_by,

@@ -4,7 +4,7 @@ use federation::WebToken;
 use tenancy::action::Action;
 use tenancy::action::sts::{AssumeRole, AssumeRoleWithWebIdentity, SetSourceIdentity, TagSession};
 use tenancy::identity::{
-    Entity as _, OidcProvider, Role, Session, SessionOrigin, UserRef, find_named,
+    Entity as _, OidcProvider, Role, RoleCaller, Session, SessionOrigin, UserRef, find_named,
 };
 use tenancy::policy::{KeyValues, Subject, SubjectKind};
 use tenancy::{Caller, CredentialKind, IamResource, Principal, RequestContext, Requester};
@@ -82,23 +82,34 @@ impl Iam {
         require(!is_chained || draft.seconds <= HOUR_SECONDS, || {
             "The requested DurationSeconds exceeds the 1 hour session limit for roles assumed by role chaining.".to_owned()
         })?;
-        draft.assumed_by = self.user_behind(caller).await?;
+        draft.assumed_by = self.role_caller(caller).await?;
+        if let (None, CredentialKind::Temporary(session)) = (&draft.assumed_by, &caller.credential)
+        {
+            // Its user is unknown and may be disabled, so it must not renew itself.
+            draft.ends_by = Some(session.expires_at);
+        }
         draft.claims.extend(self.confining_claims(caller).await?);
         self.issue(draft, &request.session).await
     }
 
-    /// The user that the caller is, or that began its chain of roles.
-    async fn user_behind(&self, caller: &Principal) -> Result<Option<UserRef>, StsError> {
+    /// The caller, or the one that began its chain of roles. It is unknown if version 0.3 issued a session of the chain.
+    async fn role_caller(&self, caller: &Principal) -> Result<Option<RoleCaller>, StsError> {
         let subject = self.caller_identity(caller).await?;
         Ok(match (subject.kind, &caller.credential) {
             (SubjectKind::User(user), _) => {
                 let user = UserRef::read(&*self.kv, caller.account, user.id).await?;
                 // The read may have seen the revocation of a user that was deleted meanwhile.
                 self.caller_identity(caller).await?;
-                Some(user)
+                Some(RoleCaller::User(user))
             }
-            (_, CredentialKind::Temporary(session)) => session.assumed_by.clone(),
-            _ => None,
+            (_, CredentialKind::Temporary(session)) => match &session.origin {
+                SessionOrigin::Role { .. } => session.assumed_by.clone(),
+                SessionOrigin::Directory { groups, .. } => {
+                    Some(RoleCaller::Directory { account: caller.account, groups: groups.clone() })
+                }
+                _ => Some(RoleCaller::Other),
+            },
+            _ => Some(RoleCaller::Other),
         })
     }
 
@@ -202,7 +213,8 @@ impl Iam {
             seconds,
             tags: request.tags.pairs.clone(),
             claims,
-            assumed_by: None,
+            assumed_by: Some(RoleCaller::Other),
+            ends_by: None,
         })
     }
 

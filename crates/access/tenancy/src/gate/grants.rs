@@ -11,7 +11,7 @@ use super::{Caller, Gate};
 use crate::access_keys::Listed;
 use crate::identity::{
     AuthorIdentity, Entity, Group, ManagedPolicy, PolicyRef, PolicySet, RightsHolder, Role,
-    Session, SessionOrigin, SessionTerms, SourceKey, User, UserRef, canned, record_key,
+    RoleCaller, Session, SessionOrigin, SessionTerms, SourceKey, User, canned, record_key,
 };
 use crate::policy::{EntityId, NamedPolicy, Policy, PolicyKind, Subject, SubjectKind};
 use crate::{CredentialKind, Principal, access_keys, account};
@@ -282,23 +282,39 @@ impl<'a> GrantsReader<'a> {
         subject.tags.extend_from_slice(&session.tags);
         subject.claims.clone_from(&session.claims);
         subject.token_issued_at = session.token_issued_at_ms;
-        if let Some(user) = &session.assumed_by {
-            if user.is_revoked(self.snapshot).await? {
-                return Ok(None);
-            }
-            self.tie_to_user(&mut grants, user).await?;
+        if let Some(RoleCaller::User(user)) = &session.assumed_by
+            && user.is_revoked(self.snapshot).await?
+        {
+            return Ok(None);
+        }
+        if let Some(caller) = &session.assumed_by {
+            self.tie_to_caller(&mut grants, caller).await?;
         }
         Ok(Some(grants))
     }
 
     /// Stops a role's session while the user that assumed it is disabled. As on AWS, the session outlives a deleted user.
-    async fn tie_to_user(&self, grants: &mut Grants, user: &UserRef) -> Result<(), KvError> {
-        let mut reader = Self::new(self.snapshot, self.cache, user.account);
-        grants.is_disabled |= reader.user(&user.id).await?.is_some_and(|user| user.is_disabled);
-        if user.account != self.account {
-            let tenant = self.snapshot.get(&account::record_key(user.account)?).await?;
+    async fn tie_to_caller(&self, grants: &mut Grants, caller: &RoleCaller) -> Result<(), KvError> {
+        let reader = |account| Self::new(self.snapshot, self.cache, account);
+        let account = match caller {
+            RoleCaller::User(user) => {
+                let found = reader(user.account).user(&user.id).await?;
+                grants.is_disabled |= found.is_some_and(|user| user.is_disabled);
+                user.account
+            }
+            RoleCaller::Directory { account, groups } => {
+                for id in groups {
+                    let found = reader(*account).entity::<Group>(id).await?;
+                    grants.is_disabled |= found.is_some_and(|group| group.policies.is_disabling());
+                }
+                *account
+            }
+            RoleCaller::Other => return Ok(()),
+        };
+        if account != self.account {
+            let tenant = self.snapshot.get(&account::record_key(account)?).await?;
             grants.other_tenant =
-                tenant.map(|it| TenantRevision { account: user.account, revision: it.revision });
+                tenant.map(|it| TenantRevision { account, revision: it.revision });
         }
         Ok(())
     }

@@ -3,7 +3,7 @@
 use serde::{Deserialize, Serialize};
 use types::{AccessKeyId, UnixMillis};
 
-use super::{SessionPolicies, UserRef};
+use super::{RoleCaller, SessionPolicies};
 use crate::policy::EntityId;
 
 /// The source of an author's rights, and everything that narrowed them.
@@ -41,5 +41,5 @@ pub(crate) struct SessionTerms {
     pub(crate) tags: Vec<(String, String)>,
     pub(crate) claims: Vec<(String, String)>,
     pub(crate) token_issued_at_ms: Option<UnixMillis>,
-    pub(crate) assumed_by: Option<UserRef>,
+    pub(crate) assumed_by: Option<RoleCaller>,
 }

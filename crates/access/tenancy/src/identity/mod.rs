@@ -27,6 +27,6 @@ pub use provider::OidcProvider;
 pub use revision::IdentityRevision;
 pub use revocation::revoke_role_sessions;
 pub use session::{
-    SESSION_MAX_SECONDS, Session, SessionOrigin, SessionPolicies, SourceKey, UserRef,
+    RoleCaller, SESSION_MAX_SECONDS, Session, SessionOrigin, SessionPolicies, SourceKey, UserRef,
 };
 pub use stored_policy::{StorePolicyError, StoredPolicy};

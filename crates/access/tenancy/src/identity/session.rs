@@ -17,9 +17,9 @@ pub struct Session {
     /// The generation of the origin's key, which [`crate::access_keys::AccessKeys::issue_session`] sets.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub key_generation: Option<u64>,
-    /// The user that assumed the role, or the first role of the chain. Disabling that user stops the session.
+    /// The caller that assumed the role, or the first role of the chain. Version 0.3 did not record it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub assumed_by: Option<UserRef>,
+    pub assumed_by: Option<RoleCaller>,
     /// Whether it is a login of the console, which stands for its origin in IAM too. STS never issues one.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_login: bool,
@@ -48,6 +48,23 @@ impl Session {
             assumed_by: self.assumed_by.clone(),
         }
     }
+}
+
+/// The caller behind a role's session. Disabling it stops the session.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum RoleCaller {
+    /// A user of IAM.
+    User(UserRef),
+    /// A user of the directory, which is disabled through one of its groups.
+    Directory {
+        /// The tenant of the groups.
+        account: AccountId,
+        /// The groups.
+        groups: Vec<EntityId>,
+    },
+    /// A root or a web identity, which cannot be disabled.
+    Other,
 }
 
 /// The user behind a role's session. It may belong to any tenant.

@@ -184,3 +184,42 @@ async fn a_limited_credential_obtains_no_lasting_one() {
         assert!(bench.denials.has(&id, "iam:CreateAccessKey"), "{id}");
     }
 }
+
+#[tokio::test]
+async fn a_disabled_group_stops_the_role_sessions_of_its_directory_users() {
+    let bench = Bench::of_format(3).await;
+    let iam = &bench.iam;
+    let staff = Group.named("staff");
+    let groups = vec![bench.create("staff", EntitySpec::Group).await.head().id.clone()];
+    let everything = allowing("Action", "*");
+    iam.put_inline(&OPERATOR, staff, "own", &everything).await.unwrap();
+    let origin = SessionOrigin::Directory { name: "ldap:ann".to_owned(), groups };
+    let mut caller = bench.session(origin, None, 3600).await.0.principal();
+    let mut chain = Vec::new();
+    for account in [ACCOUNT, AccountId::new(2).unwrap()] {
+        let role = admin_role(&bench, account).await;
+        caller = assume(&bench, &caller, &role).await.credentials.key.principal();
+        chain.push(caller.clone());
+    }
+    let deny_all = everything.replace("Allow", "Deny");
+    iam.put_inline(&OPERATOR, staff, DISABLING_POLICY, &deny_all).await.unwrap();
+    for session in &chain {
+        assert!(matches!(iam.caller_identity(session).await, Err(StsError::Revoked)));
+    }
+}
+
+#[tokio::test]
+async fn a_role_session_that_names_no_caller_cannot_renew_itself() {
+    let bench = Bench::of_format(3).await;
+    let role = bench.iam.create(&OPERATOR, &new_role("admin")).await.unwrap();
+    let everything = allowing("Action", "*");
+    bench.iam.put_inline(&OPERATOR, Role.named("admin"), "own", &everything).await.unwrap();
+    let origin = SessionOrigin::Role { role: role.head().id.clone(), name: "old".to_owned() };
+    let mut caller = bench.session(origin, None, 900).await.0.principal();
+    let end = UnixMillis(bench.runtime.clock.now().0 + 900_000);
+    for _ in 0..2 {
+        let renewed = assume(&bench, &caller, &role.arn).await;
+        assert!(renewed.expires_at <= end);
+        caller = renewed.credentials.key.principal();
+    }
+}

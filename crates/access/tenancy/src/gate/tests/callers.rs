@@ -106,7 +106,7 @@ async fn every_credential_and_author_of_a_user_stops_while_it_is_disabled() {
         (changed(session("LOGIN", password, None), |it| it.is_login = true), true),
         (
             changed(session_of(&tenant.role_with(everything).await), |it| {
-                it.assumed_by = assumed_by
+                it.assumed_by = assumed_by.map(RoleCaller::User)
             }),
             true,
         ),
@@ -151,7 +151,7 @@ async fn a_revocation_ends_earlier_role_sessions_and_their_work_whatever_the_clo
     let role = tenant.role_with(inline(document("Allow", "*"))).await;
     for now in [NOW, NOW, UnixMillis(0)] {
         let ann = UserRef::read(&*tenant.kv, account(), user.head.id.clone()).await.unwrap();
-        let caller = changed(session_of(&role), |it| it.assumed_by = Some(ann));
+        let caller = changed(session_of(&role), |it| it.assumed_by = Some(RoleCaller::User(ann)));
         let author = tenant.author_of(&caller).await;
         assert!(tenant.lets::<PutObject>(&author).await);
         let mut batch = Batch::default();
