@@ -5,6 +5,10 @@ use objects::{GetError, PutError, SnapshotError};
 use tenancy::Refusal;
 use types::{ErrorKind, UnixMillis};
 
+/// The code of a transfer that may not use its bucket or one of its files.
+pub(crate) const ACCESS_DENIED: &str = "S3AccessDenied";
+/// The code of an import that would read only a part of an export.
+pub(crate) const INCOMPLETE_EXPORT: &str = "IncompleteExport";
 /// The code of a transfer that met damaged data.
 pub(crate) const DATA_CORRUPTED: &str = "DataCorrupted";
 /// The code of a transfer that failed by another fault of the cluster.
@@ -86,7 +90,7 @@ impl BackupError {
             Self::Objects(failure)
                 if [ErrorKind::Denied, ErrorKind::Invalid].contains(&failure.kind()) =>
             {
-                "S3AccessDenied"
+                ACCESS_DENIED
             }
             _ => return None,
         };
@@ -133,7 +137,7 @@ impl From<Refusal> for BackupError {
                 Self::Failed("S3NoSuchBucket", "the bucket does not exist".to_owned())
             }
             Refusal::AccessDenied => {
-                Self::Failed("S3AccessDenied", "a policy denies access to the bucket".to_owned())
+                Self::Failed(ACCESS_DENIED, "a policy denies access to the bucket".to_owned())
             }
         }
     }

@@ -13,7 +13,7 @@ use tenancy::policy::KeyValues;
 use types::{AccountId, UnixMillis, hex};
 
 use crate::TableBackups;
-use crate::error::BackupError;
+use crate::error::{BackupError, INCOMPLETE_EXPORT};
 use crate::store::{QuotaRule, object_key};
 use crate::transfer::{BucketFolder, ExportEncryption, Transfer, TransferKind, TransferStatus};
 
@@ -46,7 +46,7 @@ impl ExportEncryption {
 
 pub(crate) fn incomplete_export(id: &str) -> BackupError {
     let cause = format!("the prefix covers the export {id}, which is not complete");
-    BackupError::Failed("IncompleteExport", cause)
+    BackupError::Failed(INCOMPLETE_EXPORT, cause)
 }
 
 fn md5(bytes: &[u8]) -> Vec<u8> {

@@ -3,6 +3,7 @@
 //! A compressed file can only be read from its start, so a thread keeps the current one open between the steps. After a
 //! restart it skips the rows that are stored.
 
+use std::collections::BTreeSet;
 use std::io::{self, Read};
 use std::sync::Arc;
 
@@ -24,11 +25,13 @@ use crate::TableBackups;
 use crate::error::{BackupError, INTERNAL_ERROR, INVALID_ITEM};
 use crate::export::incomplete_export;
 use crate::json_rows::{JsonRow, JsonRows};
+use crate::manifest::export_folder;
 use crate::store::object_key;
 use crate::transfer::{
     BucketFolder, FilePosition, ImportFormat, Transfer, TransferKind, TransferStage,
 };
 
+const PAGE_KEYS: usize = 16;
 const STEP_ROWS: usize = 2048;
 const STEP_BYTES: usize = 1 << 20;
 const STACK_BYTES: usize = 8 << 20;
@@ -40,6 +43,11 @@ const MANIFESTS: [&str; 5] = [
     "manifest-summary.md5",
     "_started",
 ];
+
+fn is_manifest(key: &str) -> bool {
+    key.contains("AWSDynamoDB/")
+        && key.rsplit('/').next().is_some_and(|name| MANIFESTS.contains(&name))
+}
 
 /// A file whose next items follow `position`.
 pub(crate) struct OpenFile {
@@ -134,32 +142,49 @@ impl TableBackups {
         from: &BucketFolder,
         mut after: Option<String>,
     ) -> Result<Option<(String, String)>, BackupError> {
-        let mut keys = KeyValues::new();
-        keys.push("s3:prefix", from.prefix.clone());
-        loop {
-            let proof =
-                self.authorize_s3::<ListBucket>(transfer, from.bucket.clone(), &keys).await?;
-            if proof.resource().id != from.bucket_id {
-                return Err(Refusal::NoSuchBucket.into());
+        let last_export = after.as_deref().and_then(export_folder).map(str::to_owned);
+        let mut exports = BTreeSet::from_iter(last_export.clone());
+        exports.extend(export_folder(&from.prefix).map(str::to_owned));
+        let found = 'pages: loop {
+            let page = self.list_files(transfer, from, after, PAGE_KEYS).await?;
+            for object in page.objects {
+                exports.extend(export_folder(&object.key).map(str::to_owned));
+                if object.len > 0 && !is_manifest(&object.key) {
+                    break 'pages Some((object.key, object.etag));
+                }
             }
-            let request = ListRequest {
-                prefix: from.prefix.clone(),
-                after,
-                max: 16,
-                ..ListRequest::default()
-            };
-            let page = Box::pin(self.objects.list_objects(proof, request)).await?;
-            let is_manifest = |key: &str| {
-                key.contains("AWSDynamoDB/")
-                    && key.rsplit('/').next().is_some_and(|name| MANIFESTS.contains(&name))
-            };
-            let found =
-                page.objects.into_iter().find(|object| object.len > 0 && !is_manifest(&object.key));
-            if found.is_some() || page.next.is_none() {
-                return Ok(found.map(|object| (object.key, object.etag)));
+            if page.next.is_none() {
+                break None;
             }
             after = page.next;
+        };
+        // An export is checked on entering it, for files that have yet to arrive, and on leaving it, for deleted ones.
+        let next_export = found.as_ref().and_then(|(key, _)| export_folder(key));
+        if next_export.is_none() || next_export != last_export.as_deref() {
+            for folder in &exports {
+                self.check_manifest(transfer, from, folder).await?;
+            }
         }
+        Ok(found)
+    }
+
+    /// Up to `max` objects under the import's prefix.
+    pub(crate) async fn list_files(
+        &self,
+        transfer: &Transfer,
+        from: &BucketFolder,
+        after: Option<String>,
+        max: usize,
+    ) -> Result<objects::ListPage, BackupError> {
+        let mut keys = KeyValues::new();
+        keys.push("s3:prefix", from.prefix.clone());
+        let proof = self.authorize_s3::<ListBucket>(transfer, from.bucket.clone(), &keys).await?;
+        if proof.resource().id != from.bucket_id {
+            return Err(Refusal::NoSuchBucket.into());
+        }
+        let request =
+            ListRequest { prefix: from.prefix.clone(), after, max, ..ListRequest::default() };
+        Ok(Box::pin(self.objects.list_objects(proof, request)).await?)
     }
 
     async fn open_file(

@@ -16,6 +16,7 @@ mod export;
 mod import;
 mod job;
 mod json_rows;
+mod manifest;
 mod requests;
 mod segment;
 mod steps;

@@ -181,3 +181,35 @@ async fn an_export_that_has_no_file_yet_is_not_imported_as_an_empty_table() {
     let ended = bed.step(&bed.import("out/", "stale").await.unwrap()).await;
     assert_eq!(ended.final_failure().unwrap().code, "IncompleteExport");
 }
+
+#[tokio::test]
+async fn an_import_needs_each_file_that_the_manifest_of_its_export_names() {
+    let bed = TestBed::new().await;
+    let file = |name: &str| format!("copy/AWSDynamoDB/1/{name}");
+    let manifest = ["a", "b"].map(|name| {
+        format!(r#"{{"itemCount":1,"dataFileS3Key":"out/AWSDynamoDB/1/data/{name}"}}"#)
+    });
+    bed.put(&file("manifest-files.json"), manifest.join("\n")).await;
+    let assert_lacks = |ended: crate::Transfer, name: &str| {
+        let failure = ended.final_failure().unwrap();
+        assert_eq!(failure.code, "IncompleteExport");
+        assert!(failure.message.contains(&file(name)), "{failure:?}");
+    };
+    for name in ["data/a", "data/b"] {
+        for prefix in ["copy/", &file("data/")] {
+            assert_lacks(bed.step(&bed.import(prefix, "target").await.unwrap()).await, name);
+        }
+        bed.create_file(&file(name)).await;
+    }
+    let whole = bed.import("copy/", "whole").await.unwrap();
+    bed.run_jobs().await;
+    assert_eq!(bed.current(&whole).await.status(), TransferStatus::Complete);
+
+    let overtaken = bed.import("copy/", "overtaken").await.unwrap();
+    bed.step(&overtaken).await;
+    bed.put(&file("data/b"), String::new()).await;
+    let one_file = bed.import(&file("data/a"), "one-file").await.unwrap();
+    bed.run_jobs().await;
+    assert_lacks(bed.current(&overtaken).await, "data/b");
+    assert_eq!(bed.current(&one_file).await.status(), TransferStatus::Complete);
+}
