@@ -49,6 +49,11 @@ impl<'a> Scan<'a> {
         self.query.limit.is_none_or(|limit| self.matched < limit) && self.sink.is_open()
     }
 
+    /// Whether the client has gone.
+    pub(crate) fn is_abandoned(&self) -> bool {
+        !self.sink.is_open()
+    }
+
     /// Takes the record of this row.
     pub(crate) fn take(&mut self, record: &dyn Record, row: u64) -> SelectResult<()> {
         self.evaluate(Scope { record, totals: &[] }).map_err(|error| error.in_row(row))

@@ -273,5 +273,8 @@ fn the_order_of_a_file_never_decides_between_two_results() {
     let twins = r#"{"a":[1],"A":[2]}"#;
     assert_eq!(json(twins, "select * from S3Object[*].a[*]"), r#"{"_1":1}"#);
     assert!(json(twins, "select * from S3Object[*].A[*]").starts_with("AmbiguousFieldName"));
+    let limited = "select * from S3Object[*].A[*] limit 1";
+    assert!(json(twins, limited).starts_with("AmbiguousFieldName"));
+    assert_eq!(json(r#"{"a":[1,2]} unread"#, limited), r#"{"_1":1}"#);
     assert_eq!(json(twins, r#"select * from S3Object[*]."A"[*]"#), r#"{"_1":2}"#);
 }

@@ -80,6 +80,8 @@ struct PathWalk<'s, 'a> {
     /// The number of the line, or of the record if `counts_records`.
     row: u64,
     counts_records: bool,
+    /// The open objects in which a name has matched in another case. Only their end shows that it was not ambiguous.
+    unconfirmed_names: u32,
     /// The reason for which the walk has stopped the parser.
     outcome: Option<SelectResult<()>>,
 }
@@ -96,6 +98,7 @@ impl<'s, 'a> PathWalk<'s, 'a> {
             record_memory,
             row: 0,
             counts_records: false,
+            unconfirmed_names: 0,
             outcome: None,
         }
     }
@@ -128,11 +131,19 @@ impl<'s, 'a> PathWalk<'s, 'a> {
     fn take<E: de::Error>(&mut self, record: Option<&Node>) -> Result<(), E> {
         self.row += u64::from(self.counts_records);
         let taken = match record {
+            _ if !self.scan.wants_more() => Ok(()),
             Some(record) => self.scan.take_tree(record, self.row),
             None => self.scan.take_missing(self.row),
         };
-        if taken.is_err() || !self.scan.wants_more() {
-            return Err(self.stop(taken));
+        match taken {
+            Ok(()) => self.stop_if_done(),
+            Err(_) => Err(self.stop(taken)),
+        }
+    }
+
+    fn stop_if_done<E: de::Error>(&mut self) -> Result<(), E> {
+        if !self.scan.wants_more() && (self.unconfirmed_names == 0 || self.scan.is_abandoned()) {
+            return Err(self.stop(Ok(())));
         }
         Ok(())
     }
@@ -210,15 +221,19 @@ impl<'de> Visitor<'de> for OnPath<'_, '_, '_> {
     fn visit_map<A: MapAccess<'de>>(self, mut members: A) -> Result<(), A::Error> {
         let Self(walk, steps) = self;
         let mut has_match = false;
-        let mut has_exact_match = false;
+        let mut is_unconfirmed = false;
         loop {
             walk.left.renew(SKIPPED_MAX_BYTES);
             match members.next_key::<String>()? {
+                None if is_unconfirmed => {
+                    walk.unconfirmed_names -= 1;
+                    return walk.stop_if_done();
+                }
                 None if has_match => return Ok(()),
                 None => return walk.take(None),
                 Some(name) if steps[0] == PathStep::Each || steps[0].names(&name) => {
                     if let PathStep::Name { text, .. } = &steps[0] {
-                        if has_exact_match && name != *text {
+                        if has_match && !is_unconfirmed && name != *text {
                             members.next_value::<IgnoredAny>()?;
                             continue;
                         }
@@ -226,7 +241,8 @@ impl<'de> Visitor<'de> for OnPath<'_, '_, '_> {
                         if has_match {
                             return Err(walk.stop(Err(ambiguous(text))));
                         }
-                        has_exact_match = name == *text;
+                        is_unconfirmed = name != *text;
+                        walk.unconfirmed_names += u32::from(is_unconfirmed);
                     }
                     has_match = true;
                     members.next_value_seed(OnPath(walk, &steps[1..]))?;

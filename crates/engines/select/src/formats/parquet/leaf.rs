@@ -115,12 +115,15 @@ pub(super) fn int96(stored: &Int96) -> SelectResult<Node> {
     timestamp(days * DAY_NANOS + nanos, "INT96 TIMESTAMP")
 }
 
-/// Goes through the shortest text, so that 0.1 stays 0.1. That text would round the last digits of an integer.
+/// Goes through the shortest text, so that 0.1 stays 0.1. That text would round some short values, such as 1048576.25.
 pub(super) fn float32(stored: f32) -> Node {
-    if stored.fract() == 0.0 && stored.abs() <= i64::MAX as f32 {
-        return Node::Float(stored.into());
+    let exact = f64::from(stored);
+    let is_integer = stored.fract() == 0.0 && stored.abs() <= i64::MAX as f32;
+    let fits_nine_digits = || format!("{exact:.8e}").parse::<f64>() == Ok(exact);
+    if is_integer || fits_nine_digits() {
+        return Node::Float(exact);
     }
-    Node::Float(stored.to_string().parse().unwrap_or(f64::from(stored)))
+    Node::Float(stored.to_string().parse().unwrap_or(exact))
 }
 
 /// IEEE 754's binary16: a sign, 5 bits of exponent and 10 of fraction.

@@ -216,4 +216,5 @@ fn a_page_must_match_its_checksum() {
 fn a_float_of_32_bits_keeps_its_integer_or_its_text() {
     let text = |stored| super::leaf::float32(stored).value().to_text().into_owned();
     assert_eq!([(1_u32 << 30) as f32, 0.1, 1e30].map(text), ["1073741824", "0.1", "1e30"]);
+    assert_eq!(text(1_048_576.0 + 0.25), "1048576.25");
 }
