@@ -10,8 +10,8 @@ use crate::binary::repository;
 use crate::scratch::Scratch;
 use crate::server::Server;
 
-/// Longest run of one client program.
-const RUN_LIMIT: Duration = Duration::from_secs(540);
+/// Ends a client program that hangs. The longest one needs ten minutes while the other tests share two slow cores with it.
+const RUN_LIMIT: Duration = Duration::from_secs(1500);
 
 /// A client program about to run.
 #[derive(Debug)]
@@ -154,7 +154,7 @@ impl Client {
     /// Runs it to its end.
     ///
     /// # Panics
-    /// When it cannot be started or takes longer than nine minutes.
+    /// When it cannot be started or takes longer than 25 minutes.
     pub fn run(mut self) -> Finished {
         self.command.stdin(Stdio::null()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut child = self.command.spawn().expect("the client can be started");
