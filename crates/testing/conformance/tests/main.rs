@@ -62,6 +62,7 @@ mod table_permissions;
 mod tables;
 mod tls;
 mod traces;
+mod two_sites;
 mod usage_history;
 mod usage_model;
 mod version_history;
