@@ -101,6 +101,8 @@ kinds! {
     IDENTITY: "/identities/*/*/*", Json;
     /// The identity that has a name: by account, kind and name.
     IDENTITY_NAME: "/identity-names/*/*/*", Json;
+    /// An identity that an import has brought, even if it was removed since: by account, kind and name.
+    IMPORTED_IDENTITY: "/imported-identities/*/*/*", Json;
     /// An inventory of a bucket, and its last run: by bucket and name.
     INVENTORY: "/inventories/*/*", Json;
     /// A piece of long, resumable work.
