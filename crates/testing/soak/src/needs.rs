@@ -50,9 +50,8 @@ impl Need {
             }
             Self::Program(name) => {
                 let path = std::env::var_os("PATH").unwrap_or_default();
-                let unpacked =
-                    ["usr/bin", "usr/sbin", "helm/bin", "mc/bin", "minio/bin", "mongod/bin"]
-                        .map(|dir| repository.join(".servers").join(dir));
+                let unpacked = ["usr/bin", "usr/sbin", "mongod/bin", &format!("{name}/bin")]
+                    .map(|dir| repository.join(".servers").join(dir));
                 (
                     name,
                     std::env::split_paths(&path)

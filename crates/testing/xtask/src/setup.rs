@@ -3,9 +3,9 @@
 //!
 //! Debian packages for the clients that are programs and for PostgreSQL, a Python environment in `.venv` with the
 //! versions pinned in `crates/testing/conformance/requirements.txt` for those that are Python. Of etcd, NATS, nginx, slapd and promtool only the
-//! programs are needed: their packages are unpacked into `.servers` and not installed. Debian lacks helm, actionlint, MongoDB, MinIO and mc, so they come
-//! from conda-forge, as does Node unless the machine has a recent one. npm installs the console's checkers into `node_modules`. The
-//! machine's configuration chooses the mirrors.
+//! programs are needed: their packages are unpacked into `.servers` and not installed. Debian lacks helm, actionlint, MongoDB, MinIO, mc, Garage
+//! and SeaweedFS, so they come from conda-forge, as does Node unless the machine has a recent one.
+//! npm installs the console's checkers into `node_modules`. The machine's configuration chooses the mirrors.
 //!
 //! No server is started or left to be started by the system: the tests start their own, on ports and in directories
 //! that go away.
@@ -39,11 +39,13 @@ const DATA: [(&str, &str); 2] = [
 ];
 const REQUIREMENTS: &str = "crates/testing/conformance/requirements.txt";
 /// Programs of conda-forge: package, program, and an argument that succeeds at once. The next major version may change flags and output.
-const CONDA: [(&str, &str, &str); 6] = [
+const CONDA: [(&str, &str, &str); 8] = [
     // The packages of 8.x are debug builds.
     ("mongodb=7.0", "mongod", "--version"),
     ("minio-client", "mc", "--version"),
     ("minio-server=2025.01.20.14.49.07", "minio", "--version"),
+    ("garage=2.2", "garage", "--version"),
+    ("seaweedfs=4.18", "weed", "version"),
     ("kubernetes-helm=4", "helm", "version"),
     ("actionlint=1", "actionlint", "-version"),
     // This feature marks Node 20.19, the oldest that eslint supports. Debian 12 has Node 18.
@@ -230,8 +232,8 @@ fn missing(root: &Path) -> Vec<InstallStep> {
         steps.push(InstallStep::Focus);
     }
     for (package, program, argument) in CONDA {
-        // Debian's `mc` is another program, and the tests need these releases of MinIO and MongoDB.
-        let is_there = match package.starts_with("minio") || program == "mongod" {
+        // Debian's `mc` is another program, and the tests need these releases of the servers.
+        let is_there = match ["mc", "minio", "mongod", "garage", "weed"].contains(&program) {
             true => root.join(SERVERS).join(program).join("bin").join(program).exists(),
             false => has(&format!("{program}/bin"), program, argument),
         };

@@ -17,7 +17,7 @@ import boto3
 import botocore.loaders
 import botocore.session
 from botocore.config import Config
-from harness.common import REGION, ROOT
+from harness.common import ROOT
 from harness.sigv4 import Identity
 
 SERVERS = Path(__file__).resolve().parents[5] / ".servers"
@@ -42,7 +42,7 @@ def client(service: str, endpoint: str, key: Identity = ROOT) -> Any:
     secrets = {"aws_access_key_id": key.key_id, "aws_secret_access_key": key.secret}
     session = botocore.session.get_session()
     session.register_component("data_loader", MODELS)
-    return boto3.Session(botocore_session=session).client(service, REGION, endpoint_url=endpoint, config=config, **secrets)
+    return boto3.Session(botocore_session=session).client(service, key.region, endpoint_url=endpoint, config=config, **secrets)
 
 
 class Site:
