@@ -6,12 +6,15 @@
 
 mod drives;
 pub mod meta;
+mod pools;
 mod quorum;
 mod shards;
 mod system;
+#[cfg(test)]
+mod tests;
 mod walk;
 
 pub use drives::{MinioDrives, OpenError, SYSTEM_FOLDER};
-pub use quorum::FoundVersion;
+pub use quorum::{FoundVersion, VersionQuorum};
 pub use shards::VersionReader;
-pub use walk::FoundKey;
+pub use walk::{FoundEntry, FoundKey};

@@ -60,6 +60,8 @@ pub struct VersionFacts {
     pub(crate) data_shards: usize,
     pub(crate) parity_shards: usize,
     pub(crate) block_bytes: u64,
+    /// The shard, from 0, that the drive at each position of the set holds.
+    pub(crate) distribution: Vec<usize>,
 }
 
 /// The checksum that a client has given an object.
@@ -82,7 +84,7 @@ pub struct VersionRecord {
     pub facts: VersionFacts,
     /// Its ETag, headers, tags and lock, under names in lower case. They may have changed while a drive was away.
     pub metadata: BTreeMap<String, Vec<u8>>,
-    /// From 0.
+    /// From 0. It follows from the position of the drive, so only [`parse_at`] sets it.
     pub(crate) shard: usize,
     pub(crate) inline: Option<Arc<[u8]>>,
 }
@@ -111,7 +113,7 @@ pub(crate) fn entries<'a, 'b>(
     pairs.iter().filter_map(|(name, value)| Some((bytes_of(name)?, value)))
 }
 
-fn field<'a, 'b>(map: &'a ValueRef<'b>, name: &str) -> Option<&'a ValueRef<'b>> {
+pub(crate) fn field<'a, 'b>(map: &'a ValueRef<'b>, name: &str) -> Option<&'a ValueRef<'b>> {
     entries(map).find(|(it, _)| *it == name.as_bytes()).map(|(_, value)| value)
 }
 
@@ -140,6 +142,18 @@ pub fn parse(file: &[u8]) -> Result<Vec<VersionRecord>, MetaError> {
         }
         None => Err(MetaError::Damaged),
     }
+}
+
+/// Reads the file of the drive at `position` in its set.
+///
+/// A record's `EcIndex` seems to name its shard, but a copy of an object onto itself overwrites that with the position.
+/// The hashes cover no shard number, so they would pass with the shards in the wrong order.
+pub(crate) fn parse_at(file: &[u8], position: usize) -> Result<Vec<VersionRecord>, MetaError> {
+    let mut records = parse(file)?;
+    for record in records.iter_mut().filter(|it| it.facts.data_shards > 0) {
+        record.shard = *record.facts.distribution.get(position).ok_or(MetaError::Damaged)?;
+    }
+    Ok(records)
 }
 
 fn parse_versions(mut rest: &[u8]) -> Option<Vec<VersionRecord>> {
@@ -196,7 +210,9 @@ fn parse_record(outer: &ValueRef<'_>) -> Option<Option<VersionRecord>> {
     let numbers = |name| {
         field(map, name)?.as_array()?.iter().map(ValueRef::as_u64).collect::<Option<Vec<_>>>()
     };
-    let (data, parity, index) = (number("EcM")?, number("EcN")?, number("EcIndex")?);
+    let data = number("EcM")?;
+    let parity = number("EcN")?;
+    let distribution = numbers("EcDist")?;
     (facts.size, facts.block_bytes, facts.data_dir) =
         (number("Size")?, number("EcBSize")?, uuid(field(map, "DDir")?)?);
     facts.parts = numbers("PartNums")
@@ -212,18 +228,15 @@ fn parse_record(outer: &ValueRef<'_>) -> Option<Option<VersionRecord>> {
     );
     let is_sound = data > 0
         && total <= SHARDS_MAX
-        && (1..=total).contains(&index)
+        && distribution.len() as u64 == total
+        && (1..=total).all(|shard| distribution.contains(&shard))
         && (1..=BLOCK_MAX_BYTES).contains(&facts.block_bytes)
         && sum <= 1 << 50
         && (sum == facts.size || facts.unreadable.is_some());
     (facts.data_shards, facts.parity_shards) = (data as usize, parity as usize);
     is_sound.then(|| {
-        Some(VersionRecord {
-            facts,
-            metadata: texts(map, "MetaUsr"),
-            shard: index as usize - 1,
-            inline: None,
-        })
+        facts.distribution = distribution.iter().map(|shard| *shard as usize - 1).collect();
+        Some(VersionRecord { facts, metadata: texts(map, "MetaUsr"), ..VersionRecord::default() })
     })
 }
 

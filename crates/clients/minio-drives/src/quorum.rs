@@ -17,10 +17,21 @@ pub struct FoundVersion {
     pub facts: VersionFacts,
     /// The metadata that most drives have.
     pub metadata: BTreeMap<String, Vec<u8>>,
-    /// Set when it exists, but too few of its drives are here to read it.
-    pub lacks_drives: bool,
+    /// Whether enough drives have it.
+    pub quorum: VersionQuorum,
     /// The key's directory on each drive, and that drive's record.
     pub(crate) copies: Vec<(PathBuf, VersionRecord)>,
+}
+
+/// What the number of its drives says about a version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum VersionQuorum {
+    /// It exists.
+    Reached,
+    /// The missing or damaged drives would decide.
+    LacksDrives,
+    /// MinIO would not serve it even with all drives.
+    Leftover,
 }
 
 /// The state of one erasure set for one key.
@@ -28,14 +39,14 @@ pub(crate) struct SetView {
     pub(crate) records: Vec<(PathBuf, VersionRecord)>,
     /// Drives that have answered, with or without the key.
     pub(crate) known: usize,
-    /// Drives that are missing, or whose record is damaged.
-    pub(crate) unknown: usize,
+    /// All its drives, with those that are missing or whose record is damaged.
+    pub(crate) width: usize,
 }
 
-/// The versions of all sets, newest first.
+/// The versions of all sets, newest first. Leftovers come last, so that none passes for the current version.
 pub(crate) fn decide(sets: Vec<SetView>) -> Vec<FoundVersion> {
-    let mut all: Vec<(bool, FoundVersion)> = Vec::new();
-    for SetView { mut records, known, unknown } in sets {
+    let mut all: Vec<FoundVersion> = Vec::new();
+    for SetView { mut records, known, width } in sets {
         records.sort_by(|(_, a), (_, b)| {
             (&a.facts.id, a.facts.date_ns, &a.facts.data_dir).cmp(&(
                 &b.facts.id,
@@ -51,39 +62,37 @@ pub(crate) fn decide(sets: Vec<SetView>) -> Vec<FoundVersion> {
             else {
                 continue;
             };
-            let needed = if facts.is_marker { known.div_ceil(2) } else { facts.data_shards };
-            let is_leftover = copies.len() + if facts.is_marker { 0 } else { unknown } < needed;
-            let unreadable = match is_leftover {
-                true => {
+            let needed = |drives: usize| {
+                if facts.is_marker { drives.div_ceil(2) } else { facts.data_shards }
+            };
+            let quorum = if copies.len() >= needed(known) {
+                VersionQuorum::Reached
+            } else if copies.len() + (width - known) >= needed(width) {
+                VersionQuorum::LacksDrives
+            } else {
+                VersionQuorum::Leftover
+            };
+            let unreadable = match quorum {
+                VersionQuorum::Reached => facts.unreadable,
+                VersionQuorum::LacksDrives => Some("too few of its drives are here and intact"),
+                VersionQuorum::Leftover => {
                     Some("too few drives have it: it was deleted, its write failed, or it is lost")
                 }
-                false if copies.len() < needed => Some("too few of its drives are here and intact"),
-                false => facts.unreadable,
             };
-            let facts = VersionFacts { unreadable, ..facts.clone() };
-            all.push((
-                is_leftover,
-                FoundVersion {
-                    facts,
-                    lacks_drives: !is_leftover && copies.len() < needed,
-                    metadata: metadata.clone(),
-                    copies: copies.to_vec(),
-                },
-            ));
+            all.push(FoundVersion {
+                facts: VersionFacts { unreadable, ..facts.clone() },
+                quorum,
+                metadata: metadata.clone(),
+                copies: copies.to_vec(),
+            });
         }
     }
-    all.sort_by_cached_key(|(is_leftover, it)| {
-        (
-            it.facts.id.clone(),
-            *is_leftover,
-            Reverse(it.facts.date_ns),
-            it.facts.unreadable.is_some(),
-        )
-    });
-    all.dedup_by(|(_, later), (_, kept)| later.facts.id == kept.facts.id);
-    let mut versions = Vec::from_iter(all.into_iter().map(|(_, version)| version));
-    versions.sort_by_key(|it| Reverse(it.facts.date_ns));
-    versions
+    let rank =
+        |it: &FoundVersion| (it.quorum == VersionQuorum::Leftover, Reverse(it.facts.date_ns));
+    all.sort_by_cached_key(|it| (it.facts.id.clone(), rank(it), it.facts.unreadable.is_some()));
+    all.dedup_by(|later, kept| later.facts.id == kept.facts.id);
+    all.sort_by_key(rank);
+    all
 }
 
 #[cfg(test)]
@@ -103,7 +112,7 @@ mod tests {
         };
         let records =
             writes.iter().flat_map(|&(date, drives)| vec![record(date); drives]).collect();
-        let found = decide(vec![SetView { records, known: 6 - unknown, unknown }]);
+        let found = decide(vec![SetView { records, known: 6 - unknown, width: 6 }]);
         found.iter().map(|it| (it.facts.date_ns, it.facts.unreadable.is_none())).collect()
     }
 

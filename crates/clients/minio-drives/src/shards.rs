@@ -15,7 +15,7 @@ use crate::quorum::FoundVersion;
 
 const HASH_BYTES: usize = 32;
 /// The fixed key of the hashes, which are HighwayHash-256.
-const HASH_KEY: Key = Key([
+pub(crate) const HASH_KEY: Key = Key([
     0xcd8a_238e_fa34_e74b,
     0x5285_96bb_e683_3e26,
     0x1444_9fa3_5d93_0f04,

@@ -14,6 +14,7 @@ use serde_json::{Value, from_value};
 use crate::drives::{MinioDrives, SYSTEM_FOLDER};
 use crate::meta::{bytes_of, entries, next};
 use crate::quorum::FoundVersion;
+use crate::walk::FoundEntry;
 
 const IDENTITIES: &str = "config/iam/";
 const OBJECT_MAX_BYTES: u64 = 16 << 20;
@@ -31,7 +32,10 @@ const SETTINGS: [(&str, &str); 9] = [
 ];
 
 impl MinioDrives {
-    fn read_current(&self, versions: Result<Vec<FoundVersion>, String>) -> io::Result<Vec<u8>> {
+    pub(crate) fn read_current(
+        &self,
+        versions: Result<Vec<FoundVersion>, String>,
+    ) -> io::Result<Vec<u8>> {
         let version = versions
             .map_err(io::Error::other)?
             .into_iter()
@@ -44,10 +48,11 @@ impl MinioDrives {
     /// The documents of a bucket's settings, under names such as `lifecycle`.
     ///
     /// # Errors
-    /// When the bucket's record is missing or damaged.
+    /// When the bucket's record is damaged, or may be on drives that are missing.
     pub fn settings(&self, bucket: &str) -> io::Result<BTreeMap<&'static str, Vec<u8>>> {
         let path = Path::new(SYSTEM_FOLDER).join("buckets").join(bucket).join(".metadata.bin");
-        let Some(versions) = self.versions_at(&path, &Vec::from_iter(0..self.drives.len())) else {
+        let Some(versions) = self.versions_at(&path, &self.all_drives()) else {
+            self.require_complete()?;
             return Ok(BTreeMap::new());
         };
         let bytes = self.read_current(versions)?;
@@ -65,10 +70,17 @@ impl MinioDrives {
     /// All identities.
     ///
     /// # Errors
-    /// When one cannot be read: it may hold a deny, so that the others would allow too much.
+    /// When one is unreadable or may be missing: it may hold a deny, so that the others would allow too much.
     pub fn identities(&self) -> io::Result<IdentityExport> {
         let (mut export, mut outcome) = (IdentityExport::default(), Ok(()));
-        self.walk(SYSTEM_FOLDER, IDENTITIES, &mut |found| {
+        self.walk(SYSTEM_FOLDER, IDENTITIES, &mut |entry| {
+            let found = match entry {
+                FoundEntry::Key(found) => found,
+                FoundEntry::Unlisted { cause, .. } => {
+                    outcome = Err(cause);
+                    return ControlFlow::Break(());
+                }
+            };
             let path = found.key.strip_prefix(IDENTITIES).unwrap_or_default();
             if path.starts_with("sts/") || path == "format.json" {
                 return ControlFlow::Continue(());
@@ -84,6 +96,7 @@ impl MinioDrives {
             outcome = read.map_err(|error| io::Error::other(format!("{path}: {error}")));
             if outcome.is_ok() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         });
+        self.require_complete()?;
         outcome.map(|()| export)
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::ops::ControlFlow;
-use std::path::{Path, PathBuf};
+use std::path::Path;
 
 use crate::drives::{MinioDrives, read_file};
 use crate::meta::{self, MetaError};
@@ -11,12 +11,27 @@ use crate::quorum::{self, FoundVersion, SetView};
 
 /// Stands for the slash that ends a key.
 const FOLDER_KEY: &str = "__XLDIR__";
+const NAME_MAX_BYTES: usize = 255;
 const META_MAX_BYTES: u64 = 256 << 20;
+
+/// A step of a walk.
+#[derive(Debug)]
+pub enum FoundEntry {
+    /// A key.
+    Key(FoundKey),
+    /// A folder that too few drives can list.
+    Unlisted {
+        /// Any key that begins with this may exist.
+        prefix: String,
+        /// The error of one drive.
+        cause: io::Error,
+    },
+}
 
 /// A key on the drives.
 #[derive(Debug)]
 pub struct FoundKey {
-    /// The key, or the prefix of a folder that cannot be listed.
+    /// The key.
     pub key: String,
     /// Its versions, newest first, or the reason why none can be read.
     pub versions: Result<Vec<FoundVersion>, String>,
@@ -27,27 +42,61 @@ fn is_absent(error: &io::Error) -> bool {
 }
 
 impl MinioDrives {
-    /// The folders in `path`, each with the drives that have it. A drive that fails is left out, unless all fail.
+    /// The folders in `path`, each with the drives that may have it. Drives may fail while the others cover their set.
     pub(crate) fn folders(
         &self,
         path: &Path,
         drives: &[usize],
     ) -> io::Result<BTreeMap<String, Vec<usize>>> {
-        let (mut names, mut failures) = (BTreeMap::<_, Vec<_>>::new(), BTreeMap::new());
+        let mut names = BTreeMap::<_, Vec<_>>::new();
+        let mut failed = Vec::new();
         for &index in drives {
             let drive = &self.drives[index];
             match self.disk.list(&drive.root.join(path)) {
-                Err(error) if !is_absent(&error) => {
-                    failures.entry(drive.set).or_insert(Some(error));
+                Ok(entries) => {
+                    // MinIO follows a link in the place of a bucket.
+                    let is_linked_bucket = |name: &str| {
+                        path.as_os_str().is_empty()
+                            && self.disk.list(&drive.root.join(name)).is_ok()
+                    };
+                    for entry in
+                        entries.into_iter().filter(|it| it.is_dir || is_linked_bucket(&it.name))
+                    {
+                        names.entry(entry.name).or_default().push(index);
+                    }
                 }
-                listed => {
-                    failures.insert(drive.set, None);
-                    let folders = listed.unwrap_or_default().into_iter().filter(|it| it.is_dir);
-                    folders.for_each(|it| names.entry(it.name).or_default().push(index));
+                Err(error) if is_absent(&error) => {}
+                Err(error) => {
+                    failed.push(index);
+                    let others = self.whole_drives(drive.set).filter(|it| !failed.contains(it));
+                    if !self.sets[drive.set].is_covered_by(others.count()) {
+                        return Err(error);
+                    }
                 }
             }
         }
-        failures.into_values().flatten().next().map_or(Ok(names), Err)
+        // Otherwise a failed drive would vote against each version below.
+        for holders in names.values_mut() {
+            holders.extend_from_slice(&failed);
+        }
+        Ok(names)
+    }
+
+    /// Looks up one key without a listing.
+    pub fn find(&self, bucket: &str, key: &str) -> Option<FoundKey> {
+        let name = match key.strip_suffix('/') {
+            Some(stem) => format!("{bucket}/{stem}{FOLDER_KEY}"),
+            None => format!("{bucket}/{key}"),
+        };
+        // MinIO stores no such key, and its path would lead to another one or off the drive.
+        if name
+            .split('/')
+            .any(|part| matches!(part, "" | "." | "..") || part.len() > NAME_MAX_BYTES)
+        {
+            return None;
+        }
+        let versions = self.versions_at(Path::new(&name), &self.all_drives())?;
+        Some(FoundKey { key: key.to_owned(), versions })
     }
 
     /// Visits the keys that begin with `prefix`, which is empty or ends in a slash.
@@ -55,13 +104,11 @@ impl MinioDrives {
         &self,
         bucket: &str,
         prefix: &str,
-        visit: &mut dyn FnMut(FoundKey) -> ControlFlow<()>,
+        visit: &mut dyn FnMut(FoundEntry) -> ControlFlow<()>,
     ) {
-        let drives = Vec::from_iter(0..self.drives.len());
-        if let Some(path) = prefix.strip_suffix('/')
-            && let Some(versions) =
-                self.versions_at(&Path::new(bucket).join(format!("{path}{FOLDER_KEY}")), &drives)
-            && visit(FoundKey { key: prefix.to_owned(), versions }).is_break()
+        let drives = self.all_drives();
+        if let Some(found) = self.find(bucket, prefix)
+            && visit(FoundEntry::Key(found)).is_break()
         {
             return;
         }
@@ -73,16 +120,11 @@ impl MinioDrives {
         path: &Path,
         prefix: &str,
         drives: &[usize],
-        visit: &mut dyn FnMut(FoundKey) -> ControlFlow<()>,
+        visit: &mut dyn FnMut(FoundEntry) -> ControlFlow<()>,
     ) -> ControlFlow<()> {
         let names = match self.folders(path, drives) {
             Ok(names) => names,
-            Err(error) => {
-                return visit(FoundKey {
-                    key: prefix.to_owned(),
-                    versions: Err(format!("its folder cannot be listed: {error}")),
-                });
-            }
+            Err(cause) => return visit(FoundEntry::Unlisted { prefix: prefix.to_owned(), cause }),
         };
         // A name is a key, and a folder of further keys. Other names may sort between the two.
         let mut steps = Vec::from_iter(names.keys().flat_map(|name| [(name, false), (name, true)]));
@@ -99,7 +141,7 @@ impl MinioDrives {
             if descends {
                 self.walk_folder(&path, &key, &names[name], visit)?;
             } else if let Some(versions) = self.versions_at(&path, &names[name]) {
-                visit(FoundKey { key, versions })?;
+                visit(FoundEntry::Key(FoundKey { key, versions }))?;
             }
         }
         ControlFlow::Continue(())
@@ -111,20 +153,22 @@ impl MinioDrives {
         path: &Path,
         drives: &[usize],
     ) -> Option<Result<Vec<FoundVersion>, String>> {
-        let view = |(set, &unknown): (usize, &usize)| SetView {
+        let mut sets = Vec::from_iter(self.sets.iter().enumerate().map(|(index, set)| SetView {
             records: Vec::new(),
-            known: self.drives.iter().filter(|it| it.set == set).count(),
-            unknown,
-        };
-        let (mut sets, mut problem) =
-            (Vec::from_iter(self.missing.iter().enumerate().map(view)), None);
+            known: self.whole_drives(index).count(),
+            width: set.drive_ids.len(),
+        }));
+        let mut problem = None;
         for drive in drives.iter().map(|&index| &self.drives[index]) {
-            let (dir, set): (PathBuf, _) = (drive.root.join(path), &mut sets[drive.set]);
-            let parsed = match read_file(&*self.disk, &dir.join("xl.meta"), META_MAX_BYTES) {
-                Ok(bytes) => meta::parse(&bytes).map_err(|error| error.to_string()),
-                Err(error) if !is_absent(&error) => {
-                    Err(format!("its xl.meta cannot be read: {error}"))
+            let dir = drive.root.join(path);
+            let set = &mut sets[drive.set];
+            let file = read_file(&*self.disk, &dir.join("xl.meta"), META_MAX_BYTES);
+            let is_drive_fault = file.as_ref().is_err_and(|error| !is_absent(error));
+            let parsed = match file {
+                Ok(bytes) => {
+                    meta::parse_at(&bytes, drive.position).map_err(|error| error.to_string())
                 }
+                Err(error) if is_drive_fault => Err(format!("its xl.meta cannot be read: {error}")),
                 Err(_) if self.disk.exists(&dir.join("xl.json")).unwrap_or(false) => {
                     Err(MetaError::OtherFormat.to_string())
                 }
@@ -132,14 +176,25 @@ impl MinioDrives {
             };
             match parsed {
                 Ok(records) => {
-                    set.records.extend(records.into_iter().map(|record| (dir.clone(), record)))
+                    set.known += usize::from(drive.is_healing);
+                    set.records.extend(records.into_iter().map(|record| (dir.clone(), record)));
                 }
                 Err(why) => {
-                    (set.known, set.unknown, problem) = (set.known - 1, set.unknown + 1, Some(why))
+                    set.known -= usize::from(!drive.is_healing);
+                    // A drive that fails every read must not turn each folder into a damaged key.
+                    if !is_drive_fault || !self.sets[drive.set].is_covered_by(set.known) {
+                        problem = Some((drive.set, why));
+                    }
                 }
             }
         }
+        // A set that cannot show its versions may have the newest, whatever another pool has.
+        if let Some((set, why)) = problem
+            && sets[set].records.is_empty()
+        {
+            return Some(Err(why));
+        }
         let versions = quorum::decide(sets);
-        if versions.is_empty() { problem.map(Err) } else { Some(Ok(versions)) }
+        (!versions.is_empty()).then_some(Ok(versions))
     }
 }

@@ -26,6 +26,7 @@ pub(super) fn seeds() -> Vec<Vec<u8>> {
         [("MTime", 9), ("EcM", 2), ("EcN", 2), ("EcIndex", 1), ("EcBSize", 64), ("Size", 7)];
     object.extend(numbers.map(|(name, number)| (name, vec![number])));
     object.extend([("PartNums", vec![0x92, 1, 2]), ("PartSizes", vec![0x92, 3, 4])]);
+    object.push(("EcDist", vec![0x94, 2, 3, 4, 1]));
     let checksum = blob(&[0xc8, 1, 1, 1, 1, 1, 2, 2, 2, 2, 2, 3, 3, 3, 3]);
     object.extend([
         ("MetaSys", map(&[("x-minio-internal-crc", checksum)])),
