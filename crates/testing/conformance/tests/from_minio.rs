@@ -1,4 +1,4 @@
-//! The move from MinIO: `mirror`, the dialect and `mc admin`. The scripts start their own servers, and a real MinIO.
+//! The move from MinIO: `mirror`, the dialect and `mc admin`. The scripts start their own servers, and real peers.
 
 use conformance::{Client, Launch, Scratch, server_binary};
 
@@ -17,6 +17,7 @@ fn pass(script: &str, classes: &[&str]) {
     let finished = script
         .env("UC_BINARY", &server_binary().display().to_string())
         .env("UC_FREE_PORTS", &ports)
+        .env("UC_SEED", &soak::seed().to_string())
         .succeed();
     assert!(!finished.stdout.contains("ran 0 "), "{finished}");
 }
@@ -31,6 +32,30 @@ fn minio_moves_in_under_kills_and_from_its_drives() {
 fn a_mirror_names_what_it_cannot_carry() {
     soak::needs!(Python, Program("minio"), Program("mc"));
     pass("minio/mirror_suite.py", &["Unreadable", "Directories", "Failures"]);
+}
+
+#[test]
+fn an_aged_minio_is_read_from_its_drives() {
+    soak::needs!(Python, Program("minio"));
+    pass("minio/drives_suite.py", &[]);
+}
+
+#[test]
+fn a_bucket_moves_from_minio_and_back() {
+    soak::needs!(Python, Program("minio"));
+    pass("minio/peers_suite.py", &["RoundTrip.test_minio"]);
+}
+
+#[test]
+fn a_bucket_moves_from_garage_and_back() {
+    soak::needs!(Python, Program("garage"));
+    pass("minio/peers_suite.py", &["RoundTrip.test_garage"]);
+}
+
+#[test]
+fn a_bucket_moves_from_seaweedfs_and_back() {
+    soak::needs!(Python, Program("weed"));
+    pass("minio/peers_suite.py", &["RoundTrip.test_seaweedfs"]);
 }
 
 #[test]

@@ -71,7 +71,7 @@ class Store:
 def minio(drives: str, root: Identity = MINIO_ROOT, **more: str) -> Iterator[Store]:
     store = Store(f"http://127.0.0.1:{next(PORTS)}", root)
     settings = QUIET | {"MINIO_ROOT_USER": root.key_id, "MINIO_ROOT_PASSWORD": root.secret} | more
-    with running("minio", "server", drives, "--address", store.url[7:], log="minio.log", **settings):
+    with running("minio", "server", *drives.split(), "--address", store.url[7:], log="minio.log", **settings):
         wait_for(store.is_ready, "MinIO")
         yield store
 

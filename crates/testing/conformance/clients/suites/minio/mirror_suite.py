@@ -371,12 +371,17 @@ class Unreadable(unittest.TestCase):
             self.assertEqual(new.ask("quota list")[0]["size"]["limit"], 1 << 30)
             mirror("old", "new", "--delete", "--no-users", old=old, new=new)
             self.assertEqual(new.s3.list_objects_v2(Bucket="mixed")["KeyCount"], len(bodies))
+            old.s3.create_bucket(Bucket="history")
+            set_versioning(old.s3, "history", "Enabled")
+            for body in (b"too short to compress", data(9000)):
+                old.s3.put_object(Bucket="history", Key="grown.txt", Body=body)
             secret = {"SSECustomerAlgorithm": "AES256", "SSECustomerKey": b"k" * 32}
         with undercroft() as new:
             left = named(mirror("./one", "new", code=3, new=new), "not_carried_over")
             causes = {"mixed/kms": "encrypted", "mixed/sealed": "encrypted", "mixed/packed.txt": "compressed"}
             for name, word in (causes | {"users, groups, policies and keys": "encrypted"}).items():
                 self.assertIn(word, left[name])
+            self.assertEqual(versions(new.s3, "history"), [], "the older version would pass for the current one")
             self.assertEqual(
                 new.s3.get_object(Bucket="mixed", Key="plain/hidden")["Body"].read(), bodies["plain/hidden"]
             )

@@ -1,0 +1,106 @@
+"""`undercroft mirror` from and to MinIO, Garage and SeaweedFS. boto3 writes the objects and judges the copies."""
+
+import io
+import unittest
+from concurrent.futures import ThreadPoolExecutor
+from typing import Any
+
+from harness.cases import main
+from harness.common import MIB, SOAK, data, md5
+from harness.moves import Store, minio, mirror, undercroft
+from harness.peers import garage, seaweedfs
+from harness.sigv4 import Identity
+
+# More than a page of 1,000, which ends inside a folder: SeaweedFS then skips keys in its listing of versions.
+MANY = {f"many/{number % 21:02}/{number}": data(20, number) for number in range(5000 if SOAK else 1071)}
+ODD_NAMES = [
+    "a b+c%2F&<>'\".txt",
+    "ü/😀",
+    "u\u0308",
+    "at 9.41\u202fAM.png",
+    "q?#=;,@$[]{}^`~|*",
+    " lead",
+    "trail ",
+    "100%",
+    "x" * 200,
+    # A walk of folders gives these in another order than their bytes.
+    "logs/1",
+    "logs-old/1",
+    "logs.2",
+]
+HEADERS = {"ContentType": "text/x-a", "CacheControl": "no-cache", "Metadata": {"colour": "dark red"}}
+
+
+def fill(s3: Any) -> dict[str, bytes]:
+    s3.create_bucket(Bucket="first")
+    # Above 8 MiB, boto3 uploads in parts with checksums, and SeaweedFS splits a single PUT.
+    bodies = MANY | {name: name.encode() for name in ODD_NAMES} | {"empty": b"", "whole": data(9 * MIB)}
+    with ThreadPoolExecutor(4) as pool:
+        list(pool.map(lambda name: s3.put_object(Bucket="first", Key=name, Body=bodies[name]), bodies))
+    bodies["parts"] = data(9 * MIB, 1)
+    s3.upload_fileobj(io.BytesIO(bodies["parts"]), "first", "parts", dict(HEADERS))
+    return bodies
+
+
+def sizes(s3: Any, bucket: str) -> dict[str, int]:
+    pages = s3.get_paginator("list_objects_v2").paginate(Bucket=bucket)
+    return {it["Key"]: it["Size"] for page in pages for it in page.get("Contents", [])}
+
+
+class RoundTrip(unittest.TestCase):
+    def assert_holds(self, s3: Any, bucket: str, bodies: dict[str, bytes], to_read: set[str]) -> None:
+        expected = {name: len(body) for name, body in bodies.items()}
+        self.assertEqual(sizes(s3, bucket).items() ^ expected.items(), set())
+        for name in to_read:
+            self.assertEqual(md5(s3.get_object(Bucket=bucket, Key=name)["Body"].read()), md5(bodies[name]), name)
+        head = s3.head_object(Bucket=bucket, Key="parts")
+        head["Metadata"] = {name.lower(): value for name, value in head["Metadata"].items()}
+        self.assertEqual({name: head.get(name) for name in HEADERS}, HEADERS)
+
+    def round_trip(self, peer: Store, ours: Store) -> None:
+        def there_and_back(*flags: str) -> list[int]:
+            there = mirror("peer/first", "ours", *flags, peer=peer, ours=ours)
+            back = mirror("ours/first", "peer/second", *flags, peer=peer, ours=ours)
+            return [there["copied_versions"], back["copied_versions"]]
+
+        bodies = fill(peer.s3)
+        self.assertEqual(there_and_back(), [len(bodies)] * 2)
+        # The same size, so that only a digest or the bytes show the change.
+        bodies["logs/1"] = b"LOGS/1"
+        peer.s3.put_object(Bucket="first", Key="logs/1", Body=bodies["logs/1"])
+        del bodies["logs.2"]
+        peer.s3.delete_object(Bucket="first", Key="logs.2")
+        self.assertEqual(there_and_back("--delete", *(["--verify"] if SOAK else [])), [1, 1])
+        # The second copy was made from the first, so its bytes vouch for both.
+        self.assert_holds(ours.s3, "first", bodies, bodies.keys() - MANY.keys())
+        self.assert_holds(peer.s3, "second", bodies, set(bodies))
+
+    def test_minio(self) -> None:
+        root = Identity("minio.admin", "not-a-secret", "eu-west-1")
+        with minio("drive", root, MINIO_SITE_REGION=root.region) as peer, undercroft() as ours:
+            # MinIO lists its buckets for any region, and refuses only the later requests.
+            peer.s3.create_bucket(Bucket="regional")
+            peer.s3.put_object(Bucket="regional", Key="k", Body=b"x")
+            mirror("peer", "ours", "--no-users", peer=peer, ours=ours)
+            self.assertEqual(sizes(ours.s3, "regional"), {"k": 1})
+            self.round_trip(peer, ours)
+
+    def test_garage(self) -> None:
+        with garage() as peer, undercroft() as ours:
+            self.round_trip(peer, ours)
+
+    def test_seaweedfs(self) -> None:
+        with seaweedfs() as peer, undercroft() as ours:
+            self.round_trip(peer, ours)
+            name = {"Bucket": "history", "Key": "k"}
+            peer.s3.create_bucket(Bucket="history")
+            peer.s3.put_object(**name, Body=b"before versioning")
+            peer.s3.put_bucket_versioning(Bucket="history", VersioningConfiguration={"Status": "Enabled"})
+            peer.s3.put_object(**name, Body=b"after")
+            mirror("peer/history", "ours", peer=peer, ours=ours)
+            self.assertEqual(ours.s3.get_object(**name)["Body"].read(), b"after")
+            self.assertEqual(ours.s3.get_object(**name, VersionId="null")["Body"].read(), b"before versioning")
+
+
+if __name__ == "__main__":
+    main()
