@@ -10,6 +10,7 @@ use tenancy::identity::{NameEntry, PolicyRef, canned};
 use tenancy::policy::{EntityId, Policy, PolicyKind};
 use types::AccountId;
 
+use crate::imports::ImportRecord;
 use crate::key_uses::UseRecord;
 use crate::named_operators::OperatorRecord;
 use crate::transaction::SCAN_ENTRIES;
@@ -18,12 +19,13 @@ use crate::{EntityKind, IdentityRecord};
 /// Returns one sentence for each fault.
 pub async fn verify(reader: &dyn Reader) -> Result<Vec<String>, KvError> {
     let mut check = IdentityCheck::default();
-    let passes: [(ControlKind, Pass); 5] = [
+    let passes: [(ControlKind, Pass); 6] = [
         (control::IDENTITY_NAME, IdentityCheck::name),
         (control::IDENTITY, IdentityCheck::entity),
         (control::ACCESS_KEY, IdentityCheck::access_key),
         (control::ACCESS_KEY_USE, IdentityCheck::key_use),
         (control::OPERATOR, IdentityCheck::operator),
+        (control::IMPORTED_IDENTITY, IdentityCheck::import),
     ];
     for (kind, pass) in passes {
         let range = KeyRange::prefix(&kind.prefix(&[])?);
@@ -136,6 +138,11 @@ impl IdentityCheck {
             self.references.push((entry.key.clone(), kind.record_key(record.account, id).ok()?));
         }
         Some(())
+    }
+
+    /// The record outlives its identity, so it refers to nothing.
+    fn import(&mut self, entry: &Entry) -> Option<()> {
+        control::parse::<ImportRecord>(&entry.value).map(drop)
     }
 
     fn key_use(&mut self, entry: &Entry) -> Option<()> {

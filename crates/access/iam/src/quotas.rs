@@ -23,7 +23,7 @@ impl Quota {
 
 macro_rules! quotas {
     ($($constant:ident: $name:literal = $max:literal;)*) => {
-        $(pub(crate) const $constant: Quota = Quota { name: $name, max: $max };)*
+        $(#[doc = concat!("AWS's quota `", $name, "`.")] pub const $constant: Quota = Quota { name: $name, max: $max };)*
         /// All limits.
         pub const ALL: &[Quota] = &[$($constant),*];
     };

@@ -9,6 +9,16 @@ use serde_json::{Map, Value};
 
 /// The most bytes of an export, packed or unpacked.
 pub const EXPORT_MAX_BYTES: usize = 8 << 20;
+/// The label under which a mirror adds MinIO's root key to an export.
+pub const ROOT_KEY_LABEL: &str = "the root key of MinIO";
+/// MinIO's word for policies in an [`ImportResult`].
+pub const POLICIES: &str = "policies";
+/// Its word for users.
+pub const USERS: &str = "users";
+/// Its word for groups.
+pub const GROUPS: &str = "groups";
+/// Its word for service accounts.
+pub const KEYS: &str = "serviceAccounts";
 const FOLDER: &str = "iam-assets/";
 
 /// All identities of a MinIO, by name. Each field is one file.
@@ -66,6 +76,8 @@ pub struct ExportedKey {
     pub status: String,
     /// Its label.
     pub name: String,
+    /// A comment, which an import does not keep.
+    pub description: String,
     /// In RFC 3339; a date up to 1970 means none.
     pub expiration: Option<String>,
 }
@@ -88,6 +100,44 @@ pub struct ImportResult {
     pub failed: BTreeMap<String, Vec<ImportProblem>>,
     /// The entries that exist here and not in the export. They stay.
     pub only_here: BTreeMap<String, Vec<String>>,
+    /// Those of them that are still valid, and that the source may have revoked.
+    pub withdrawn: BTreeMap<String, Vec<String>>,
+    /// The entries that it has left different from the export, to keep a change that was made here.
+    pub kept: BTreeMap<String, Vec<ImportProblem>>,
+    /// The entries of `added` that were here before, in another state.
+    pub replaced: BTreeMap<String, Vec<String>>,
+    /// The entries that have the same effect here, but another name or form.
+    pub adapted: BTreeMap<String, Vec<ImportProblem>>,
+    /// Set by a server that knows [`ImportMode`], which version 0.3 does not.
+    pub knows_modes: bool,
+}
+
+/// The parameter `mode` of an import. It overrides `dry-run`, so a caller that sends both changes nothing in a server
+/// of version 0.3.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ImportMode {
+    /// Answers as [`Self::Merge`], and changes nothing.
+    Compare,
+    /// Keeps what was changed or removed in the server.
+    Merge,
+    /// Brings every entry of the export into its exported state.
+    Overwrite,
+}
+
+impl ImportMode {
+    /// The parameter's value.
+    pub fn word(self) -> &'static str {
+        match self {
+            Self::Compare => "compare",
+            Self::Merge => "merge",
+            Self::Overwrite => "overwrite",
+        }
+    }
+
+    /// Reads the parameter's value.
+    pub fn of_word(word: &str) -> Option<Self> {
+        [Self::Compare, Self::Merge, Self::Overwrite].into_iter().find(|mode| mode.word() == word)
+    }
 }
 
 /// An entry that was refused or narrowed.

@@ -23,9 +23,10 @@ const RECHECK: Duration = Duration::from_secs(5);
 /// Leaves room for the guards of a [`LeftoverRemoval`].
 const RECORDS_PER_BATCH: usize = limits::SMALL_BATCH_MAX_OPS - 2;
 /// Kinds whose first part is an account, and on which no other record depends once the tenant has no data.
-const PLAIN_KINDS: [ControlKind; 7] = [
+const PLAIN_KINDS: [ControlKind; 8] = [
     control::EVENT_TARGET,
     control::FUNCTION,
+    control::IMPORTED_IDENTITY,
     control::NAMED_KEY,
     control::OPERATOR,
     control::TABLE_POLICY,

@@ -85,13 +85,25 @@ pub struct Listed {
     pub user: Option<EntityId>,
     /// Its own policy and its end.
     pub limits: KeyLimits,
+    /// Changes with its secret, label or limits, and when it is enabled again.
+    pub generation: Option<u64>,
+    /// Set if a person has chosen its secret.
+    pub is_chosen: bool,
 }
 
 impl Listed {
     fn new(id: AccessKeyId, record: Record) -> Self {
-        let Record { account, is_disabled, created_at_ms: created_at, label, user, limits, .. } =
-            record;
-        Self { id, account, is_disabled, created_at, label, user, limits }
+        Self {
+            id,
+            account: record.account,
+            is_disabled: record.is_disabled,
+            created_at: record.created_at_ms,
+            label: record.label,
+            user: record.user,
+            limits: record.limits,
+            generation: record.generation,
+            is_chosen: record.is_chosen,
+        }
     }
 }
 
