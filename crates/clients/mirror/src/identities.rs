@@ -1,18 +1,34 @@
-//! Carries MinIO's identities over. The target translates them.
+//! Carries MinIO's identities over. The target translates them, and remembers what it has imported.
 
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use http::Method;
-use minio_forms::identities::{ExportedKey, ImportResult};
+use minio_forms::identities::{
+    ExportedKey, GROUPS, IdentityExport, ImportMode, ImportProblem, ImportResult, POLICIES,
+    ROOT_KEY_LABEL, USERS,
+};
+use minio_forms::policy::BUILT_IN;
+use s3_client::{Credentials, S3Error};
 
 use crate::fault::{FaultKind, MirrorFault, MirrorResult, retry};
+use crate::plan::Harm;
+use crate::plan::settings::import_mode;
 use crate::report::{Findings, Severity};
 use crate::run::MirrorJob;
 use crate::stores::MirrorTarget;
+use crate::stores::server::ServerStore;
 
 /// MinIO's published default, which must not become a key here.
 const DEFAULT_SECRET: &str = "minioadmin";
+
+/// The target's import of one export.
+struct ImportCall<'a> {
+    server: &'a ServerStore,
+    export: &'a IdentityExport,
+    /// The name of the source's root user; empty if it is unknown.
+    root: &'a str,
+}
 
 /// Sends MinIO's users, groups, policies and keys to the target's import. Returns their numbers by kind.
 pub(crate) async fn carry_identities(
@@ -23,74 +39,175 @@ pub(crate) async fn carry_identities(
     let Some((mut export, root)) = retry(&*job.clock, || job.source.identities()).await? else {
         return Ok(BTreeMap::new());
     };
+    // The export of an incomplete source may lack the policy or the group that denies something.
+    job.source.health().await?;
     let counts = [
         ("users", export.users.len()),
         ("groups", export.groups.len()),
         ("service accounts", export.svcaccts.len()),
     ];
-    if root.is_none() {
-        let cause = "MinIO's root key is not known here: if applications use it, store it with `undercroft key create --root --id`";
-        findings.add_once(Severity::Note, cause);
+    for (id, _) in export.svcaccts.iter().filter(|(_, key)| !key.description.is_empty()) {
+        let cause = "its description stays behind, because a key has only a name here";
+        findings.add(Severity::Note, cause, &format!("key {id}"));
     }
-    let root_name = root.as_ref().map(|it| it.access_key_id.clone()).unwrap_or_default();
-    match root.filter(|it| it.access_key_id != server.credentials.access_key_id) {
-        Some(key) if key.secret_access_key == DEFAULT_SECRET => findings.add(
-            Severity::Left,
-            "the root key has MinIO's default secret, and stays behind",
-            &root_name,
-        ),
-        Some(key) => {
-            let (parent, name) = (root_name.clone(), "the root key of MinIO".to_owned());
-            export.svcaccts.insert(
-                key.access_key_id,
-                ExportedKey {
-                    parent,
-                    name,
-                    secret_key: key.secret_access_key,
-                    ..ExportedKey::default()
-                },
-            );
-        }
-        None => {}
-    }
-    let archive =
-        Bytes::from(export.to_zip().map_err(|error| MirrorFault::new(FaultKind::Refused, error))?);
-    let request = || {
-        server
-            .admin(Method::PUT, "import-iam-v2")
-            .query("root", &root_name)
-            .query("dry-run", &job.options.is_dry.to_string())
-    };
-    let reply = server.send(|| request().document(archive.clone())).await?;
-    let result: ImportResult = serde_json::from_slice(&reply.body)
-        .map_err(|_| server.fault(s3_client::S3Error::Malformed))?;
-    report(&result, job.options.is_dry, findings);
+    add_root_key(&mut export, root.as_ref(), server, findings);
+    let root = root.map(|key| key.access_key_id).unwrap_or_default();
+    let mode = import_mode(&job.mandate());
+    let result = Box::pin(ImportCall { server, export: &export, root: &root }.run(mode)).await?;
+    report(job, &result, mode, findings);
     Ok(counts.into())
 }
 
-fn report(result: &ImportResult, is_dry: bool, findings: &mut Findings) {
-    let name = |kind: &str, name: &str| {
-        let word = [("policies", "policy"), ("users", "user"), ("groups", "group")]
-            .into_iter()
-            .find(|(it, _)| *it == kind);
-        format!("{} {name}", word.map_or("key", |(_, word)| word))
+fn add_root_key(
+    export: &mut IdentityExport,
+    root: Option<&Credentials>,
+    target: &ServerStore,
+    findings: &mut Findings,
+) {
+    match root {
+        None => {
+            let cause = "MinIO's root key is not known here: if applications use it, store it with `undercroft key create --root --id`";
+            findings.add_once(Severity::Note, cause);
+        }
+        Some(root) if root.access_key_id == target.credentials.access_key_id => {}
+        Some(root) if root.secret_access_key == DEFAULT_SECRET => {
+            let cause = "the root key has MinIO's default secret, and stays behind";
+            findings.add(Severity::Left, cause, &root.access_key_id);
+        }
+        Some(root) => {
+            let key = ExportedKey {
+                parent: root.access_key_id.clone(),
+                name: ROOT_KEY_LABEL.to_owned(),
+                secret_key: root.secret_access_key.clone(),
+                ..ExportedKey::default()
+            };
+            export.svcaccts.insert(root.access_key_id.clone(), key);
+        }
+    }
+}
+
+impl ImportCall<'_> {
+    /// Version 0.3 overwrites every entry that differs. It takes the first request as a dry run, and gets a second only
+    /// if that can undo no change of the target, or is allowed to.
+    async fn run(&self, mode: ImportMode) -> MirrorResult<ImportResult> {
+        let mut result = self.send(mode, "true").await?;
+        if result.knows_modes || mode == ImportMode::Compare || result.added.is_empty() {
+            return Ok(result);
+        }
+        if mode == ImportMode::Overwrite || self.is_first(&result).await? {
+            return self.send(mode, "false").await;
+        }
+        let message =
+            "it differs in the target, whose version 0.3 cannot tell which side has changed";
+        for (kind, names) in std::mem::take(&mut result.added) {
+            let kept =
+                names.into_iter().map(|name| ImportProblem { name, message: message.to_owned() });
+            result.kept.insert(kind, kept.collect());
+        }
+        Ok(result)
+    }
+
+    async fn send(&self, mode: ImportMode, dry_run: &str) -> MirrorResult<ImportResult> {
+        let archive =
+            self.export.to_zip().map_err(|error| MirrorFault::new(FaultKind::Refused, error))?;
+        let archive = Bytes::from(archive);
+        let request = || {
+            self.server
+                .admin(Method::PUT, "import-iam-v2")
+                .query("root", self.root)
+                .query("mode", mode.word())
+                .query("dry-run", dry_run)
+                .document(archive.clone())
+        };
+        let reply = self.server.send(request).await?;
+        serde_json::from_slice(&reply.body).map_err(|_| self.server.fault(S3Error::Malformed))
+    }
+
+    /// Whether the target has no exported user or key, and no group or policy that the import would change.
+    async fn is_first(&self, compared: &ImportResult) -> MirrorResult<bool> {
+        let differing = |kind: &str| compared.added.get(kind).cloned().unwrap_or_default();
+        let mut policies = differing(POLICIES);
+        // The server shows these even if it has not stored them.
+        policies.retain(|name| !BUILT_IN.contains(&name.as_str()));
+        let users = Vec::from_iter(self.export.users.keys().cloned());
+        let keys = Vec::from_iter(self.export.svcaccts.keys().cloned());
+        Ok(self.lacks_all("user-info", "accessKey", users).await?
+            && self.lacks_all("info-service-account", "accessKey", keys).await?
+            && self.lacks_all("group", "group", differing(GROUPS)).await?
+            && self.lacks_all("info-canned-policy", "name", policies).await?)
+    }
+
+    async fn lacks_all(
+        &self,
+        route: &str,
+        parameter: &'static str,
+        names: Vec<String>,
+    ) -> MirrorResult<bool> {
+        for name in names {
+            let request = || self.server.admin(Method::GET, route).query(parameter, &name);
+            match self.server.send(request).await {
+                Ok(_) => return Ok(false),
+                // No entry has a name that the server calls invalid.
+                Err(fault) if fault.is_gone() || fault.code == "XMinioAdminInvalidArgument" => {}
+                Err(fault) => return Err(fault),
+            }
+        }
+        Ok(true)
+    }
+}
+
+fn shown(kind: &str, name: &str) -> String {
+    let word = match kind {
+        POLICIES => "policy",
+        USERS => "user",
+        GROUPS => "group",
+        _ => "key",
     };
-    for (kind, names) in result.added.iter().filter(|_| is_dry) {
-        names.iter().for_each(|it| {
-            findings.add(
-                Severity::Differs,
-                "it is missing or differs in the target",
-                &name(kind, it),
-            )
-        });
+    format!("{word} {name}")
+}
+
+fn names_in(entries: &BTreeMap<String, Vec<String>>) -> Vec<String> {
+    entries.iter().flat_map(|(kind, names)| names.iter().map(|name| shown(kind, name))).collect()
+}
+
+fn report(job: &MirrorJob, result: &ImportResult, mode: ImportMode, findings: &mut Findings) {
+    if mode == ImportMode::Compare {
+        for name in names_in(&result.added) {
+            findings.add(Severity::Differs, "it is missing or differs in the target", &name);
+        }
+    } else {
+        let changed = if result.knows_modes { &result.replaced } else { &result.added };
+        for name in names_in(changed) {
+            job.progress.say(&format!("Set {name} to its state in the source"));
+            job.remark(Severity::Note, "it was set to its state in the source", &name);
+        }
     }
-    for (kind, problems) in &result.failed {
-        problems
-            .iter()
-            .for_each(|it| findings.add(Severity::Left, &it.message, &name(kind, &it.name)));
+    let refusal = job.mandate().judge(Harm::Loss).err();
+    for (severity, entries) in [
+        (Severity::Differs, &result.kept),
+        (Severity::Left, &result.failed),
+        (Severity::Note, &result.adapted),
+    ] {
+        let refusal = refusal.as_ref().filter(|_| severity == Severity::Differs);
+        for (kind, problems) in entries {
+            for ImportProblem { name, message } in problems {
+                let cause = refusal.map_or_else(|| message.clone(), |it| it.explain(message));
+                findings.add(severity, &cause, &shown(kind, name));
+            }
+        }
     }
-    let cause = "only the target has it, and it stays valid: `undercroft user delete` or `key delete` removes it";
-    result.only_here.iter().for_each(|(kind, names)| {
-        names.iter().for_each(|it| findings.add(Severity::Note, cause, &name(kind, it)))
-    });
+    let withdrawn =
+        names_in(if result.knows_modes { &result.withdrawn } else { &result.only_here });
+    for name in names_in(&result.only_here) {
+        if withdrawn.contains(&name) {
+            let cause = "only the target has it, and it stays valid. If the source has revoked it, run `undercroft user delete` or `key delete`";
+            findings.add(Severity::Differs, cause, &name);
+        } else {
+            findings.add(Severity::Note, "only the target has it", &name);
+        }
+    }
+    if !result.knows_modes {
+        let cause = "a target of version 0.3 does not name revoked keys of root: check `undercroft key list`";
+        findings.add_once(Severity::Note, cause);
+    }
 }
