@@ -59,6 +59,12 @@ fn a_bucket_moves_from_seaweedfs_and_back() {
 }
 
 #[test]
+fn the_guide_works_and_later_runs_keep_the_targets_changes() {
+    soak::needs!(Python, Program("minio"), Program("mc"));
+    pass("minio/cutover_suite.py", &[]);
+}
+
+#[test]
 fn mc_and_the_dialect_work_as_with_minio() {
     soak::needs!(Python, Program("mc"));
     pass("minio/dialect_suite.py", &[]);

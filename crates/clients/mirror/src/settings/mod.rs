@@ -232,8 +232,8 @@ impl BucketSettings<'_> {
         let Some(source) = self.wanted(setting).await? else { return Ok(CarryOutcome::Settled) };
         let target = bucket.read(setting).await?;
         let is_default = |side: &Observed<SettingDocument>| matches!(side, Observed::Present(it) if setting.is_default(it));
-        // Any encryption of the target satisfies a source that asks only for AES256.
-        if setting == Setting::Encryption
+        // A source with only AES256, or with a lock and no default retention, must not weaken the target's choice.
+        if matches!(setting, Setting::Encryption | Setting::ObjectLock)
             && is_default(&source)
             && matches!(target, Observed::Present(_))
         {

@@ -11,7 +11,8 @@ from harness.cases import main
 from harness.common import ENDPOINT, ROOT
 from harness.console.harness import admin, allow
 from harness.feeds import Site, Webhook, wait_for
-from suites.access.routes.scene import FOREIGN, REPLICA, Scene, elements, policy
+from harness.identity_export import archive
+from suites.access.routes.scene import FOREIGN, REPLICA, Scene, elements, policy, s3_request, send
 
 NUMBER = "777000777000"
 SITE = Site(ENDPOINT, os.environ["UC_META"])
@@ -89,6 +90,8 @@ class Deletion(unittest.TestCase):
         scene.call("dynamodb", "ExportTableToPointInTime", TableArn=table, S3Bucket="$empty")
         scene.state()
 
+        export = archive(svcaccts={"canaryimport": {"parent": scene.root.key_id, "secretKey": "not-a-secret"}})
+        send(s3_request("PUT /minio/admin/v3/import-iam", body=export).sign(scene.root))
         scene.new_user("ann")
         scene.operate("POST", "/v1/operators", kind="user", name="ann")
         scene.operate("POST", "/v1/operators", kind="root")
