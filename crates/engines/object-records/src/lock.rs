@@ -22,6 +22,21 @@ pub struct Retention {
     pub deadline_ms: u64,
 }
 
+impl ObjectLock {
+    /// Whether it protects a version from `now` on at least as `other` does. Dates count in whole seconds, because other
+    /// servers keep no more.
+    pub fn covers(&self, other: &Self, now: UnixMillis) -> bool {
+        let is_retained = |wanted: Retention| {
+            self.retention.is_some_and(|own| {
+                own.until.seconds() >= wanted.until.seconds()
+                    && (own.mode == wanted.mode || own.mode == RetentionMode::Compliance)
+            })
+        };
+        let is_held = self.legal_hold == Some(true) || other.legal_hold != Some(true);
+        is_held && other.retention.filter(|wanted| wanted.until > now).is_none_or(is_retained)
+    }
+}
+
 impl Retention {
     /// A retention as a request names it.
     pub const fn new(mode: RetentionMode, until: UnixMillis) -> Self {

@@ -2,6 +2,11 @@
 //! version was removed, so that no other site brings it back. It needs format 3, and outlives its bucket.
 //!
 //! Key: [`Kind::Name`], `bucket id (8), key (escaped), name (16)`. The null version has the name 0.
+//!
+//! A key can have one null version after another, and each site its own. So a removed one has a second record under its
+//! [`VersionStamp`]. That record, and the one of a key's last expired delete marker, lie under reserved names.
+
+use std::fmt;
 
 use bytes::Bytes;
 use kv::{Key, KeyRange};
@@ -10,11 +15,22 @@ use types::{BucketId, UnixMillis, VersionId};
 use super::codec::{self, Record, Undecodable};
 use super::key::{self, Home};
 use super::replica::ChangeCause;
-use super::version::{self, NameWire, VersionName};
-use super::{Kind, Place};
+use super::version::{self, NameWire, Version, VersionName};
+use super::{Etag, Kind, Place};
 
 /// The record of a removed version stays this long.
 pub const REMOVED_KEPT_DAYS: u64 = 180;
+/// The high 64 bits of the names of removed null versions. No id and no valid UUID begins with this or a higher number.
+const NULL_PREFIX: u64 = u64::MAX - 1;
+
+/// The date and the ETag of a version, which are the same on every site. They tell null versions apart.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct VersionStamp {
+    /// The time of its write.
+    pub date: UnixMillis,
+    /// `None` for a delete marker.
+    pub etag: Option<Etag>,
+}
 
 /// The state of a name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -25,6 +41,57 @@ pub struct NameRecord {
     pub id: Option<VersionId>,
     /// The time and the cause of its removal.
     pub removed: Option<(UnixMillis, ChangeCause)>,
+    /// The stamp of a removed version; `None` if release 0.3 has written the record, or the sender has named none.
+    pub stamp: Option<VersionStamp>,
+}
+
+impl VersionStamp {
+    /// The stamp of a stored version.
+    pub fn of(version: &Version) -> Self {
+        Self { date: version.last_modified(), etag: version.object().map(|object| object.etag) }
+    }
+
+    /// Reads the displayed form: the date in milliseconds and, for an object, a slash and the ETag.
+    pub fn parse(text: &str) -> Option<Self> {
+        let (date, etag) = match text.split_once('/') {
+            Some((date, etag)) => (date, Some(Etag::parse(etag)?)),
+            None => (text, None),
+        };
+        Some(Self { date: UnixMillis(date.parse().ok()?), etag })
+    }
+}
+
+impl fmt::Display for VersionStamp {
+    fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.etag {
+            Some(etag) => write!(out, "{}/{}", self.date.0, etag.to_text()),
+            None => write!(out, "{}", self.date.0),
+        }
+    }
+}
+
+/// Whether the record of `name` would take the place of another record.
+pub fn is_reserved(name: VersionName) -> bool {
+    let (high, _) = codec::halves(name.number());
+    name != VersionName::Null && (name.number() == 0 || high >= NULL_PREFIX)
+}
+
+/// The key of the record of one removed null version.
+pub fn null_key(place: Place<'_>, stamp: VersionStamp) -> Key {
+    let low = stamp.date.0 ^ stamp.etag.map_or(0, |etag| etag.halves().0);
+    key(place, VersionName::Id(VersionId::new(codec::whole(NULL_PREFIX, low))))
+}
+
+/// All such records of an object's key.
+pub fn null_range(place: Place<'_>) -> KeyRange {
+    let bucket = place.home.bucket().to_bytes();
+    let text = version::escaped(place.key);
+    key::range(place.home.token(), Kind::Name, &[&bucket, &text, &NULL_PREFIX.to_be_bytes()])
+}
+
+/// The key of the record of the last delete marker that lifecycle has removed because it hid no version.
+pub fn expired_marker_key(place: Place<'_>) -> Key {
+    key(place, VersionName::Id(VersionId::new(u128::MAX)))
 }
 
 /// The record's key.
@@ -53,6 +120,8 @@ struct Wire {
     removed_at_ms: Option<u64>,
     #[prost(uint32, tag = "4")]
     cause: u32,
+    #[prost(string, optional, tag = "5")]
+    stamp: Option<String>,
 }
 
 impl Record for NameRecord {
@@ -64,6 +133,7 @@ impl Record for NameRecord {
             id: self.id.map(|id| id.to_bytes().to_vec()),
             removed_at_ms: self.removed.map(|(at, _)| at.0),
             cause: self.removed.map_or(0, |(_, cause)| cause as u32),
+            stamp: self.stamp.map(|stamp| stamp.to_string()),
         };
         codec::seal(1, &wire)
     }
@@ -76,6 +146,7 @@ impl Record for NameRecord {
             name: wire.name.as_ref().and_then(VersionName::from_wire).ok_or(wrong)?,
             id: codec::optional(Self::NAME, wire.id.as_deref(), VersionId::from_slice)?,
             removed: wire.removed_at_ms.map(|at| (UnixMillis(at), cause)),
+            stamp: codec::optional(Self::NAME, wire.stamp.as_deref(), VersionStamp::parse)?,
         })
     }
 }
@@ -88,10 +159,21 @@ mod tests {
     #[test]
     fn golden_bytes() {
         let (name, id) = (VersionName::Uuid(VersionId::new(7)), Some(VersionId::new(9)));
-        let record = NameRecord { name, id, removed: Some((UnixMillis(5), ChangeCause::Replica)) };
+        let removed = Some((UnixMillis(5), ChangeCause::Replica));
+        let record = NameRecord { name, id, removed, stamp: None };
         golden(&record, &format!("010a140a10{:032x}10011210{:032x}18052001", 7, 9));
         let key = key(Place { home: Home::of(BucketId::new(3)), key: "a" }, name);
         let expected = [&b"\x15\0\0\0\0\0\0\0\x03a\0\x01"[..], &[0; 15], &[7]].concat();
         assert_eq!(key.as_bytes()[key::HEAD_LEN - 1..], expected);
+    }
+
+    #[test]
+    fn golden_bytes_of_a_removed_null_version() {
+        let stamp = VersionStamp { date: UnixMillis(3), etag: Some(Etag::of_md5([0x11; 16])) };
+        let removed = Some((UnixMillis(5), ChangeCause::Client));
+        let record = NameRecord { name: VersionName::Null, id: None, removed, stamp: Some(stamp) };
+        golden(&record, &format!("010a0018052a22332f{}", "31".repeat(32)));
+        let key = null_key(Place { home: Home::of(BucketId::new(3)), key: "a" }, stamp);
+        assert!(types::hex::encode(key.as_bytes()).ends_with("fffffffffffffffe1111111111111112"));
     }
 }

@@ -3,6 +3,7 @@
 use types::{UnixMillis, VersionId};
 
 use super::Etag;
+use super::name::VersionStamp;
 use super::version::{NameWire, VersionName, ordered_id};
 
 const NANOS_PER_MILLI: u64 = 1_000_000;
@@ -63,6 +64,40 @@ pub struct ReplicaSource {
     pub is_bypass_denied: bool,
 }
 
+/// A site's answer about a version of another site, in the header `x-undercroft-replica-state`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ReplicaState {
+    /// It holds the version, with at least the lock that was sent.
+    Held,
+    /// It lacks the version, and would store it.
+    Lacking,
+    /// A client has deleted the version there or on another site.
+    Deleted,
+    /// It had the version, and one of its lifecycle rules has removed it.
+    Expired,
+}
+
+impl ReplicaState {
+    /// The header of the answer. In a HEAD request, it asks for the state, and holds the version's [`VersionStamp`].
+    pub const HEADER: &'static str = "x-undercroft-replica-state";
+
+    /// The header's value.
+    pub const fn as_str(self) -> &'static str {
+        match self {
+            Self::Held => "held",
+            Self::Lacking => "lacking",
+            Self::Deleted => "deleted",
+            Self::Expired => "expired",
+        }
+    }
+
+    /// Reads the header's value.
+    pub fn parse(text: &str) -> Option<Self> {
+        let all = [Self::Held, Self::Lacking, Self::Deleted, Self::Expired];
+        all.into_iter().find(|state| state.as_str() == text)
+    }
+}
+
 impl ChangeCause {
     pub(super) fn from_code(code: u32) -> Option<Self> {
         [Self::Client, Self::Replica, Self::Lifecycle].get(code as usize).copied()
@@ -70,6 +105,25 @@ impl ChangeCause {
 }
 
 impl ReplicaSource {
+    /// A version of which only the name and the stamp are known.
+    pub fn stamped(name: VersionName, stamp: VersionStamp) -> Self {
+        Self {
+            name,
+            written_ns: Some(stamp.date.0.saturating_mul(NANOS_PER_MILLI)),
+            etag: stamp.etag,
+            tags_at: UnixMillis(0),
+            hold_at: UnixMillis(0),
+            revives: false,
+            is_import: false,
+            is_bypass_denied: false,
+        }
+    }
+
+    /// Its stamp, if the sender has named its date.
+    pub fn stamp(&self) -> Option<VersionStamp> {
+        Some(VersionStamp { date: UnixMillis(self.written_ns? / NANOS_PER_MILLI), etag: self.etag })
+    }
+
     /// The actor that its write is recorded under.
     pub fn cause(&self) -> ChangeCause {
         if self.is_import { ChangeCause::Client } else { ChangeCause::Replica }

@@ -246,6 +246,13 @@ pub fn ordered_id(time: UnixMillis, random: VersionId) -> VersionId {
     VersionId::new(u128::from(time.0) << 64 | u128::from(random.get() as u64))
 }
 
+/// The id of the delete marker that expires the version `expired`. It has only 32 random bits, so it sorts before the
+/// other ids of the next millisecond, and thus before every version that another site has written over `expired`.
+pub fn expiry_id(expired: VersionId, random: VersionId) -> VersionId {
+    let time = UnixMillis(time_of(expired).0.saturating_add(1));
+    ordered_id(time, VersionId::new(random.get() & u128::from(u32::MAX)))
+}
+
 /// The time in an ordered id.
 pub fn time_of(id: VersionId) -> UnixMillis {
     UnixMillis((id.get() >> 64) as u64)

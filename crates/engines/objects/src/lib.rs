@@ -44,7 +44,8 @@ pub use object_records::lock::{
     DefaultRetention, ObjectLock, Retention, RetentionMode, RetentionPeriod,
 };
 pub use object_records::logging::{BucketLogging, LogKeyFormat};
-pub use object_records::replica::ReplicaSource;
+pub use object_records::name::VersionStamp;
+pub use object_records::replica::{ReplicaSource, ReplicaState};
 pub use object_records::restore::Restore;
 pub use object_records::seal::{BucketEncryption, EncryptionInfo, KmsOptions};
 pub use object_records::snapshot::Snapshot;

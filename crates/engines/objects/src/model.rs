@@ -152,6 +152,8 @@ pub struct WriteResult {
     pub encryption: Option<EncryptionInfo>,
     /// Its expiry by a lifecycle rule.
     pub expiry: Option<ExpiryDate>,
+    /// The lock that it has now.
+    pub lock: ObjectLock,
     /// The version that a copy has read.
     pub source_version: Option<VersionName>,
 }

@@ -2,10 +2,10 @@
 //! of those of an ordinary write, and the gate also applies the denies of the ordinary actions.
 
 use front::signature::VendorHeader;
-use http::{HeaderMap, header};
+use http::{HeaderMap, HeaderName, header};
 use objects::{
-    Etag, ObjectLock, ReplicaError, ReplicaSource, ReplicationStatus, Retention, RetentionMode,
-    Tags, VersionName,
+    Etag, ObjectLock, ReplicaError, ReplicaSource, ReplicaState, ReplicationStatus, Retention,
+    RetentionMode, Tags, VersionName, VersionStamp, WriteResult,
 };
 use tenancy::Authorized;
 use tenancy::action::{
@@ -39,6 +39,7 @@ const PROXY: &str = "x-minio-source-proxy-request";
 const REVIVE: &str = VendorHeader::ReplicaRevive.name();
 /// See [`ReplicaSource::is_import`].
 const IMPORT: &str = VendorHeader::ReplicaImport.name();
+const STATE: &str = VendorHeader::ReplicaState.name();
 
 fn is_set(headers: &HeaderMap, name: &str) -> bool {
     headers.get(name).is_some_and(|value| value.as_bytes().eq_ignore_ascii_case(b"true"))
@@ -161,6 +162,33 @@ pub(crate) fn names_marker(headers: &HeaderMap) -> bool {
 /// Whether the sender is MinIO, which removes a marker with the request that adds it.
 pub(crate) fn toggles_markers(headers: &HeaderMap) -> bool {
     headers.get(header::USER_AGENT).is_some_and(|agent| agent.as_bytes().starts_with(b"MinIO"))
+}
+
+/// Confirms that the stored version has at least the lock that its sender asked for, which spares the sender a read.
+pub(crate) fn confirm(call: &Call, reply: &mut Reply, asked: &ObjectLock, stored: &WriteResult) {
+    if call.is_replica() && stored.lock.covers(asked, call.context.time) {
+        reply.set_amz(STATE, ReplicaState::Held.as_str());
+    }
+}
+
+/// The answer to a HEAD of an absent version. It has the reason if the caller asks for it and may send that version.
+pub(crate) async fn explain_absence(call: &Call, name: VersionName) -> ApiResult<ApiError> {
+    let missing = version::missing(name);
+    let Some(text) = only_header(&call.headers, STATE)? else { return Ok(missing) };
+    let stamp = VersionStamp::parse(text).ok_or_else(|| {
+        let message = "The value must be a date in milliseconds and, for an object, /ETAG.";
+        ApiError::argument(STATE, clip(text), message)
+    })?;
+    if !call.is_permitted::<ReplicateObject>(call.object()?, KeyScope::Operation).await? {
+        return Ok(missing);
+    }
+    let proof = call.may_object::<ReplicateObject>().await?;
+    match call.engine().absent_replica(proof, name, stamp).await {
+        Ok(Some(state)) => Ok(missing.header(HeaderName::from_static(STATE), state.as_str())),
+        // A reply to HEAD has no room for the refusal; the write will get it.
+        Ok(None) | Err(objects::Failure::Replica(_)) => Ok(missing),
+        Err(failure) => Err(crate::mapping::failure(failure)),
+    }
 }
 
 pub(crate) fn describe(reply: &mut Reply, status: Option<ReplicationStatus>) {

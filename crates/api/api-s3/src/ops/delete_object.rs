@@ -56,7 +56,7 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
 
 /// Stores another site's delete marker, or removes a version that it has removed.
 async fn delete_replica(call: &Call) -> ApiResult<Reply> {
-    let source = replica::source(call)?;
+    let mut source = replica::source(call)?;
     // As in an ordinary delete, only a removal has the condition key of its version.
     let removed = (!replica::names_marker(&call.headers)).then_some(source.name);
     let proof = replica::may::<ReplicateDelete>(call, KeyScope::Deletion(removed, None)).await?;
@@ -66,6 +66,10 @@ async fn delete_replica(call: &Call) -> ApiResult<Reply> {
             "",
             "The delete of a replica must name a version.",
         ));
+    }
+    // The date in MinIO's removal is not that of the version.
+    if removed.is_some() && replica::toggles_markers(&call.headers) {
+        source.written_ns = None;
     }
     let outcome = match removed {
         None => Box::pin(mark_replica(call, proof, &source)).await?,

@@ -48,6 +48,9 @@ pub(super) async fn purge(call: &Call, path: Option<&str>) -> ApiResult<()> {
         let request = VersionsRequest { list, after_version: after_version.flatten() };
         let proof = may_list().await?;
         let page = call.engine().list_versions(proof, request).await.map_err(mapping::failure)?;
+        if path.is_none() {
+            Box::pin(refuse_replication(call)).await?;
+        }
         let mut targets = Vec::new();
         for version in page.versions.iter().filter(|version| is_meant(version.key())) {
             targets.push(DeleteTarget::new(
@@ -64,6 +67,20 @@ pub(super) async fn purge(call: &Call, path: Option<&str>) -> ApiResult<()> {
             target.judge(outcome)?;
         }
         next = page.next.map(Some);
+    }
+    Ok(())
+}
+
+/// Deleting a bucket leaves its replicas, but these removals would reach them. Each page checks, as a rule may be new.
+async fn refuse_replication(call: &Call) -> ApiResult<()> {
+    let proof = call.shared.config.gate.own_settings(call.bucket()?.clone()).await;
+    let replicates = call.engine().replicates_removals(proof.map_err(mapping::refusal)?).await;
+    if replicates.map_err(mapping::failure)? {
+        return Err(ApiError::with(
+            Code::MethodNotAllowed,
+            "The bucket replicates deletions, so a forced deletion would empty its target too. The bucket was kept. \
+             Delete its replication configuration first.",
+        ));
     }
     Ok(())
 }

@@ -6,7 +6,7 @@ use super::get_object::{Wanted, range_text};
 use super::object_reply::{Overrides, described};
 use crate::call::Call;
 use crate::error::ApiResult;
-use crate::features::snapshot;
+use crate::features::{replica, snapshot};
 use crate::mapping;
 use crate::reply::Reply;
 
@@ -18,6 +18,9 @@ pub(super) async fn run(call: Call) -> ApiResult<Reply> {
     if let (Err(GetError::PreconditionFailed), Some(whole)) = (&result, &wanted.otherwise) {
         let proof = snapshot::may_read(&call).await?;
         result = call.engine().head_object(proof, whole.clone()).await;
+    }
+    if let Err(GetError::NoSuchVersion(name)) = result {
+        return Err(Box::pin(replica::explain_absence(&call, name)).await?);
     }
     let mut info = result.map_err(|error| mapping::get(error, range_text(&call.headers)))?;
     crate::features::hide_forbidden(&call, &mut info).await?;

@@ -20,9 +20,12 @@ pub(super) async fn run(mut call: Call) -> ApiResult<Reply> {
     let owner = proof.resource().bucket.owner;
     let proof = features::permission::to_compare(&call, proof, &conditions).await?;
     let options = features::write_options(&call, &proof.writer).await?;
+    let lock = options.lock;
     let len = body.len();
     let body = body.into_stream().await.map_err(mapping::body)?;
     let request = PutRequest { len, headers, class, digests, conditions, body, options };
     let result = call.engine().put_object(proof, request).await.map_err(mapping::put)?;
-    Ok(written(&call, owner, &result))
+    let mut reply = written(&call, owner, &result);
+    features::replica::confirm(&call, &mut reply, &lock, &result);
+    Ok(reply)
 }

@@ -41,6 +41,29 @@ pub(super) struct Variant {
     unsorted_values: bool,
     /// The client has signed this `Accept-Encoding`, which a proxy has replaced or removed.
     accept_encoding: Option<&'static str>,
+    blanks: FoldedBlanks,
+}
+
+/// The characters of a header's value that a client of S3 folds into one space.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum FoldedBlanks {
+    /// All whitespace, as boto3 and MinIO's clients do.
+    #[default]
+    Unicode,
+    /// Spaces and tabs, as release 0.3 does.
+    Ascii,
+    /// Only spaces, as AWS's SDKs for Go and Rust do.
+    Spaces,
+}
+
+impl FoldedBlanks {
+    fn contains(self, letter: char) -> bool {
+        match self {
+            Self::Unicode => letter.is_whitespace(),
+            Self::Ascii => letter.is_ascii_whitespace(),
+            Self::Spaces => letter == ' ',
+        }
+    }
 }
 
 impl CanonicalRequest<'_> {
@@ -52,10 +75,11 @@ impl CanonicalRequest<'_> {
                     raw_path,
                     unsorted_values,
                     accept_encoding,
+                    blanks: FoldedBlanks::Unicode,
                 },
             )
         });
-        all.filter(|variant| {
+        let possible = all.filter(|variant| {
             let is_s3 = self.service == Service::S3;
             let has_odd_path = || is_s3 && !self.head.uri.path().bytes().all(is_plain_in_path);
             let has_unsorted_values = || is_s3 && self.parameters(true) != self.parameters(false);
@@ -63,7 +87,18 @@ impl CanonicalRequest<'_> {
             (variant.accept_encoding.is_none() || signs_encoding())
                 && (!variant.raw_path || has_odd_path())
                 && (!variant.unsorted_values || has_unsorted_values())
-        })
+        });
+        let foldings = [FoldedBlanks::Unicode, FoldedBlanks::Ascii, FoldedBlanks::Spaces];
+        possible
+            .flat_map(move |variant| foldings.map(|blanks| Variant { blanks, ..variant }))
+            .filter(|variant| variant.blanks == FoldedBlanks::Unicode || self.has_odd_blanks())
+    }
+
+    /// Whether a header of S3 may have whitespace other than spaces.
+    fn has_odd_blanks(&self) -> bool {
+        let in_url = self.url_headers.into_iter().flat_map(HeaderMap::values);
+        let mut bytes = self.head.headers.values().chain(in_url).flat_map(HeaderValue::as_bytes);
+        self.service == Service::S3 && bytes.any(|byte| *byte == b'\t' || !byte.is_ascii())
     }
 
     /// The SHA-256 of the canonical request; `None` when a signed header is missing.
@@ -155,18 +190,18 @@ impl CanonicalRequest<'_> {
             // A proxy answers this header itself, and HTTP defines only one value.
             ("expect", None, _) => text.extend_from_slice(b"100-continue"),
             _ => {
-                self.write_value(text, first?);
+                self.write_value(text, first?, variant.blanks);
                 for value in values {
                     text.push(b',');
-                    self.write_value(text, value);
+                    self.write_value(text, value, variant.blanks);
                 }
             }
         }
         Some(())
     }
 
-    /// Trims a value and folds each run of blanks into one space. Clients of S3 fold all whitespace, other clients only spaces.
-    fn write_value(&self, text: &mut Vec<u8>, value: &HeaderValue) {
+    /// Trims a value and folds each run of blanks into one space. Clients of other services than S3 fold only spaces.
+    fn write_value(&self, text: &mut Vec<u8>, value: &HeaderValue, blanks: FoldedBlanks) {
         let bytes = value.as_bytes();
         if bytes.iter().all(u8::is_ascii_graphic) {
             return text.extend_from_slice(bytes);
@@ -176,8 +211,8 @@ impl CanonicalRequest<'_> {
             Ok(value) => value.into(),
             Err(_) => bytes.iter().copied().map(char::from).collect(),
         };
-        let is_s3 = self.service == Service::S3;
-        let words = value.split(|letter: char| letter == ' ' || (is_s3 && letter.is_whitespace()));
+        let blanks = if self.service == Service::S3 { blanks } else { FoldedBlanks::Spaces };
+        let words = value.split(|letter: char| blanks.contains(letter));
         for (at, word) in words.filter(|word| !word.is_empty()).enumerate() {
             text.extend((at > 0).then_some(b' '));
             text.extend_from_slice(word.as_bytes());

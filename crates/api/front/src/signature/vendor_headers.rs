@@ -50,6 +50,8 @@ vendor_headers! {
     ReplicaRevive = "x-undercroft-revive";
     /// Stores a replica as this site's own version.
     ReplicaImport = "x-undercroft-import";
+    /// Asks why a version is absent.
+    ReplicaState = "x-undercroft-replica-state";
     /// Takes a snapshot, or lists those of a bucket.
     Snapshot = "x-tigris-snapshot";
     /// The snapshot to read or delete.

@@ -12,7 +12,7 @@ use object_records::bucket::{Counting, Versioning};
 use object_records::change::ObjectChange;
 use object_records::counter::Counter;
 use object_records::garbage::{self, Candidate, Garbage};
-use object_records::name::{self, NameRecord};
+use object_records::name::{self, NameRecord, VersionStamp};
 use object_records::object::Object;
 use object_records::reference::{Owner, Target, target_of};
 use object_records::repair::{Reason, Repair};
@@ -135,11 +135,21 @@ impl Ledger {
         displaced: &Displaced,
         marker: DeleteMarker,
     ) -> Result<VersionName, Failure> {
-        let (id, lineage) = self.displace(place, displaced, marker.version, true)?;
-        let marker = DeleteMarker { replication: self.new_facts(), ..marker };
+        let (mut id, lineage) = self.displace(place, displaced, marker.version, true)?;
+        let mut marker = DeleteMarker { replication: self.new_facts(), ..marker };
+        let is_expiry = self.cause == ChangeCause::Lifecycle;
+        if let Some(expired) = displaced.key.head.as_ref().filter(|_| is_expiry) {
+            // The rule is due for this version only, and a newer one may still be on its way here.
+            if lineage.naming == VersionNaming::Id {
+                id = version::expiry_id(expired.version.ordered_id(), marker.version);
+            }
+            // A link back to the replica's site may be added later, and must not send this marker.
+            if expired.version.replication().cause == ChangeCause::Replica {
+                marker.replication.cause = ChangeCause::Lifecycle;
+            }
+        }
         self.enter(place, Version::Marker(marker).placed(id, lineage), true);
         self.use_reserve();
-        let is_expiry = self.cause == ChangeCause::Lifecycle;
         let kind = if is_expiry { ChangeKind::ExpiryMarked } else { ChangeKind::Marked };
         self.announce(place, kind, lineage.name(id), None);
         Ok(lineage.name(id))
@@ -200,7 +210,7 @@ impl Ledger {
             }
         }
         if let VersionName::Uuid(_) = name {
-            let record = NameRecord { name, id: Some(id), removed: None };
+            let record = NameRecord { name, id: Some(id), removed: None, stamp: None };
             self.overwrite(name::key(place, name), record.encode());
         }
         self.announce(place, kind, name, new.object());
@@ -256,9 +266,33 @@ impl Ledger {
     }
 
     /// Records that the version `name` is removed, so that no other site brings it back.
-    pub(crate) fn bury(&mut self, place: Place<'_>, name: VersionName, id: Option<VersionId>) {
-        let record = NameRecord { name, id, removed: Some((self.now, self.cause)) };
+    pub(crate) fn bury(
+        &mut self,
+        place: Place<'_>,
+        name: VersionName,
+        id: Option<VersionId>,
+        stamp: Option<VersionStamp>,
+    ) {
+        let record = NameRecord { name, id, removed: Some((self.now, self.cause)), stamp };
+        // Release 0.3 reads only this record, also for a null version.
         self.overwrite(name::key(place, name), record.encode());
+        if let Some(stamp) = stamp.filter(|_| name == VersionName::Null) {
+            self.overwrite(name::null_key(place, stamp), record.encode());
+        }
+    }
+
+    /// Remembers a client's delete marker that hides nothing here, because an older version may still arrive.
+    fn note_expired_marker(&mut self, place: Place<'_>, head: &Version) {
+        if head.object().is_some() || head.replication().cause == ChangeCause::Lifecycle {
+            return;
+        }
+        let record = NameRecord {
+            name: head.name(),
+            id: Some(head.id()),
+            removed: Some((self.now, self.cause)),
+            stamp: Some(VersionStamp::of(head)),
+        };
+        self.put(name::expired_marker_key(place), record.encode());
     }
 
     /// The bucket is unchanged, and the key has got no version.
@@ -379,7 +413,10 @@ impl Ledger {
             || self.cause == ChangeCause::Replica
             || self.bucket.is_some_and(|it| it.is_replicated())
         {
-            self.bury(place, name, Some(old.version.id()));
+            self.bury(place, name, Some(old.version.id()), Some(VersionStamp::of(&old.version)));
+            if is_expiry && old.is_head {
+                self.note_expired_marker(place, &old.version);
+            }
         }
         if let Some(successor) = successor {
             self.leave(place, &successor);
@@ -451,6 +488,13 @@ impl Ledger {
         let key = place.object_key(object, is_head);
         self.guard(Guard::Revision(key.clone(), revision));
         self.put(key, object.encode());
+    }
+
+    /// Rewrites the record of an object or a marker, of which only the facts of replication have changed.
+    pub(crate) fn update_facts(&mut self, place: Place<'_>, changed: &StoredVersion) {
+        let key = place.version_key(&changed.version, changed.is_head);
+        self.guard(Guard::Revision(key.clone(), changed.revision));
+        self.put(key, changed.version.encode());
     }
 
     /// The only place where a version ceases to exist.

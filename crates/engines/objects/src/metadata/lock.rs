@@ -171,7 +171,9 @@ impl Engine {
         Ok(ObjectLock { retention: retention.map(|retention| now.start(retention)), ..asked })
     }
 
-    /// The retention of a version after another site has sent `new`. It is never weaker than `old`.
+    /// The retention of a version after another site has sent `new`. It is never weaker than `old`. A version has one
+    /// retention, so compliance over a longer governance retention takes the later date: the earlier one would let a
+    /// sender end that retention.
     pub(crate) async fn merge_retention(
         &self,
         bucket: &BucketState,
@@ -187,13 +189,16 @@ impl Engine {
         let new = now.start(new);
         let Some(old) = old else { return Ok(Some(new)) };
         let has_ended = LockWaiver { now, bypasses_governance: false }.check_lifted(old).is_ok();
-        if new.until < old.until
+        let is_stricter =
+            new.mode == RetentionMode::Compliance && new.mode != old.mode && new.until > now.wall;
+        if (new.until < old.until && !is_stricter)
             || (new.mode == RetentionMode::Governance && new.mode != old.mode && !has_ended)
         {
             return Ok(Some(old));
         }
         let mode = if source.is_bypass_denied && !has_ended { old.mode } else { new.mode };
-        Ok(Some(Retention { mode, deadline_ms: new.deadline_ms.max(old.deadline_ms), ..new }))
+        let until = new.until.max(old.until);
+        Ok(Some(Retention { mode, until, deadline_ms: new.deadline_ms.max(old.deadline_ms) }))
     }
 
     /// Turns object lock on, and replaces the default retention.

@@ -12,7 +12,7 @@ use object_records::version::{Version, VersionName};
 use object_records::{Home, Place, Record as _};
 use tenancy::Authorized;
 use tenancy::action::ReplicateOwnBucket;
-use types::Revision;
+use types::{BucketId, Revision};
 
 use crate::bodies::cache::ReadPath;
 use crate::engine::Engine;
@@ -46,6 +46,8 @@ pub struct RemovedVersion {
     pub key: String,
     /// Its name.
     pub name: VersionName,
+    /// [`ChangeCause::Replica`] if the client was another site's.
+    pub cause: ChangeCause,
     /// The revision of the removal.
     pub revision: Revision,
 }
@@ -177,7 +179,7 @@ impl Engine {
         .await
     }
 
-    /// A page of the versions that this site's clients have removed, from the position `from` on.
+    /// A page of the versions that clients of any site have removed, from the position `from` on.
     ///
     /// # Errors
     /// [`Failure`].
@@ -193,20 +195,48 @@ impl Engine {
         let Some(range) = range else { return Ok(RemovedPage::default()) };
         let page = self.inner.kv.scan(&range, REMOVED_PER_PAGE, Direction::Forward).await?;
         let removal = |entry: &kv::Entry| {
-            let NameRecord { name, removed, .. } = NameRecord::decode(&entry.value).ok()?;
+            let NameRecord { name, removed, stamp, .. } = NameRecord::decode(&entry.value).ok()?;
             let (_, key) = name::parse_key(entry.key.as_bytes())?;
-            (removed?.1 == ChangeCause::Client).then_some(RemovedVersion {
-                key,
-                name,
-                revision: entry.revision,
-            })
+            let (_, cause) = removed.filter(|(_, cause)| *cause != ChangeCause::Lifecycle)?;
+            let is_duplicate = name == VersionName::Null
+                && stamp.is_some()
+                && entry.key == name::key(place_of(proof, &key), name);
+            (!is_duplicate).then_some(RemovedVersion { key, name, cause, revision: entry.revision })
         };
         let next =
             page.entries.last().filter(|_| page.more).map(|last| last.key.as_bytes().to_vec());
         Ok(RemovedPage { versions: page.entries.iter().filter_map(removal).collect(), next })
     }
 
-    /// Notes whether the destination in `slot` has got an object, and adds the event.
+    /// The records of the versions of this name that clients have removed, each with its revision. Only `null` can have
+    /// several. It takes no proof, because a deleted bucket has none and still sends its last removals.
+    ///
+    /// # Errors
+    /// [`Failure`].
+    #[runtime::boxed]
+    pub async fn export_removals_of(
+        &self,
+        bucket: BucketId,
+        key: &str,
+        name: VersionName,
+    ) -> Result<Vec<(NameRecord, Revision)>, Failure> {
+        let place = Place { home: Home::of(bucket), key };
+        let mut records = Vec::from_iter(self.read_name(place, name).await?);
+        if name == VersionName::Null {
+            records.retain(|(record, _)| record.stamp.is_none());
+            let range = name::null_range(place);
+            let page = self.inner.kv.scan(&range, REMOVED_PER_PAGE, Direction::Forward).await?;
+            for entry in page.entries {
+                records.push((NameRecord::decode(&entry.value)?, entry.revision));
+            }
+        }
+        records.retain(|(record, _)| {
+            record.removed.is_some_and(|(_, cause)| cause != ChangeCause::Lifecycle)
+        });
+        Ok(records)
+    }
+
+    /// Notes whether the destination in `slot` has got a version, and adds the event of an object.
     ///
     /// # Errors
     /// [`Failure`].
@@ -222,20 +252,25 @@ impl Engine {
         let place = place_of(proof, key);
         let committer = Committer::new(self, place.current_key());
         kv::transact(&self.inner.runtime, || async {
-            let found = self.find_object(place, Some(name), Default::default()).await;
-            let Some(mut found) = unless_gone(found)? else { return Ok(Some(())) };
+            let found = self.find_version(place, Some(name)).await.map_err(GetError::from);
+            let Some((state, Some(mut stored))) = unless_gone(found)? else { return Ok(Some(())) };
             let mut ledger = Ledger::new(self.now());
-            ledger.bucket_unchanged(&found.bucket);
+            ledger.bucket_unchanged(&state.bucket);
             ledger.use_reserve();
-            let former = found.object.replication.failed_slots;
-            found.object.replication.failed_slots =
-                former & !(1 << slot) | u8::from(has_failed) << slot;
-            if found.object.replication.failed_slots != former {
-                ledger.update(place, &found.object, found.revision, found.is_head);
+            let facts = match &mut stored.version {
+                Version::Object(object) => &mut object.replication,
+                Version::Marker(marker) => &mut marker.replication,
+            };
+            let former = facts.failed_slots;
+            facts.failed_slots = former & !(1 << slot) | u8::from(has_failed) << slot;
+            if facts.failed_slots != former {
+                ledger.update_facts(place, &stored);
             }
-            let kind =
-                if has_failed { ChangeKind::ReplicationFailed } else { ChangeKind::Replicated };
-            ledger.announce_object(place, kind, &found.object);
+            if let Some(object) = stored.version.object() {
+                let kind =
+                    if has_failed { ChangeKind::ReplicationFailed } else { ChangeKind::Replicated };
+                ledger.announce_object(place, kind, object);
+            }
             Ok(committer.commit(ledger.finish()).await?.is_committed().then_some(()))
         })
         .await

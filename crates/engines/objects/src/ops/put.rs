@@ -250,6 +250,7 @@ impl Engine {
     ) -> Result<WriteResult, PutError> {
         let committer = &Committer::new(self, place.current_key());
         let sent = &self.as_replica(Object { lock: terms.lock, ..object }, source)?;
+        let source = &ReplicaSource { etag: Some(sent.etag), ..*source };
         kv::transact_with(&self.inner.runtime, &mut taken.bytes, |body| async move {
             let (mut ledger, displaced) = match self.place_replica(place, source).await? {
                 Some(ReplicaPlace::Free(ledger, displaced)) => (ledger, displaced),
@@ -294,6 +295,7 @@ impl Engine {
             checksum: object.checksum,
             last_modified: object.last_modified,
             len: object.len,
+            lock: object.lock,
         }
     }
 

@@ -16,7 +16,7 @@ use object_records::setting::{self, BucketSetting};
 use object_records::{Home, Record as _, Tags};
 use tenancy::action::{
     Action, GetBucketNotification, GetReplicationConfiguration, ListenBucketNotification,
-    PutBucketNotification, PutReplicationConfiguration, ReplicateOwnBucket,
+    PutBucketNotification, PutReplicationConfiguration, ReadOwnSettings, ReplicateOwnBucket,
 };
 use tenancy::{Authorized, BucketRef};
 use types::{BucketId, Revision, UnixMillis};
@@ -176,7 +176,22 @@ impl Engine {
         Ok(self.read_setting(Home::of(proof.resource().id)).await?.1)
     }
 
-    /// Changes these rules; without any, replication ends. The caller validates them and their destinations.
+    /// Whether a rule repeats the removal of the bucket's versions at a target.
+    ///
+    /// # Errors
+    /// [`Failure`].
+    #[runtime::boxed]
+    pub async fn replicates_removals(
+        &self,
+        proof: Authorized<ReadOwnSettings>,
+    ) -> Result<bool, Failure> {
+        let (_, found) =
+            self.read_setting::<ReplicationRules>(Home::of(proof.resource().id)).await?;
+        let rules = found.unwrap_or_default().rules;
+        Ok(rules.iter().any(|rule| rule.is_enabled && rule.deletes == Some(true)))
+    }
+
+    /// Changes the replication rules; without any, replication ends. The caller validates them and their destinations.
     ///
     /// # Errors
     /// [`ReplicaError::NotVersioned`], another [`Failure`], or the error of `edit`.

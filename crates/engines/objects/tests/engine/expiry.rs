@@ -24,6 +24,8 @@ use crate::fsck::versions_of;
 use crate::hooked::{Fate, hooked};
 use crate::support::*;
 
+mod replicas;
+
 const DAY: Duration = Duration::from_secs(24 * 3600);
 
 struct RuledWorld {

@@ -125,6 +125,10 @@ fn s3_folds_whitespace_and_reads_both_encodings() {
         (b"  a \t b ", "a b", true),
         ("é\u{a0}€".as_bytes(), "é €", true),
         (b"\xe9", "é", true),
+        ("9\u{202f}AM \t b".as_bytes(), "9 AM b", true),
+        ("9\u{202f}AM \t b".as_bytes(), "9\u{202f}AM b", true),
+        ("9\u{202f}AM  \t b".as_bytes(), "9\u{202f}AM \t b", true),
+        (b"9 AM", "9\u{202f}AM", false),
         (b"a b", "ab", false),
     ] {
         assert_eq!(accepts("/b", sent, ["/b", "", signed]), is_same, "{signed}");

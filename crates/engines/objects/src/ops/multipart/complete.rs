@@ -128,7 +128,7 @@ impl Engine {
     ) -> Result<Option<(Ledger, Displaced)>, Failure> {
         let last = request.replica.as_deref().unwrap_or(begun);
         let (written_ns, etag) = (last.written_ns.or(begun.written_ns), last.etag.or(begun.etag));
-        let source = ReplicaSource { written_ns, etag, ..*begun };
+        let source = ReplicaSource { written_ns, etag: etag.or(Some(object.etag)), ..*begun };
         *object = self.as_replica(object.clone(), &source)?;
         match self.place_replica(target, &source).await? {
             Some(ReplicaPlace::Free(ledger, displaced)) => Ok(Some((*ledger, *displaced))),

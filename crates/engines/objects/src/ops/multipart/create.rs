@@ -44,9 +44,7 @@ impl Engine {
         let WriteOptions { tags, lock, encryption, acl, replica, .. } = options;
         if let Some(source) = &replica {
             let target = Place { home: place.home, key: &place.key };
-            if let Some(ReplicaPlace::Taken(..)) =
-                Box::pin(self.place_replica(target, source)).await?
-            {
+            if let Some(ReplicaPlace::Taken(..)) = self.place_replica(target, source).await? {
                 return Err(Failure::from(ReplicaError::Stored).into());
             }
         }

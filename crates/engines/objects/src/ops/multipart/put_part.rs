@@ -193,6 +193,7 @@ fn algorithm_for(
 
 fn result_of(part: Part) -> WriteResult {
     WriteResult {
+        lock: Default::default(),
         etag: part.etag().to_text(),
         checksum: part.checksum.map(|value| StoredChecksum {
             value,

@@ -1,19 +1,49 @@
 //! Stores what another site sends: versions with their own name, date and ETag, their later tags and locks, delete
 //! markers, and removals.
 //!
-//! Each of these writes may be repeated, and they commute: the ids order the versions, the later tags win, a lock only
-//! grows, and a removed name stays removed. So two sites that have exchanged their writes hold the same versions.
+//! # Why two sites converge
+//!
+//! The *history* of a key is the set of objects and delete markers that clients have written on any site, without those
+//! that clients have removed. Once all writes are delivered, each site holds that history, less the versions for which
+//! one of its own lifecycle rules was due. The order of delivery and repetitions do not matter:
+//!
+//! 1. **A version has one identity.** That is its id or UUID. Every version from before versioning is named `null`, so
+//!    its identity is its stamp: the date and the ETag. A removal and its record name one identity, and affect no other.
+//! 2. **Versions have one order.** Each site derives it from the identity, so equal sets have the same current version.
+//! 3. **A removal wins over a write.** It leaves a record, even if the version has not arrived or has expired here.
+//! 4. **Changes to a version merge.** The later tags win, and a lock only grows.
+//!
+//! Lifecycle is a third writer. Its changes are never sent, and it judges a history that may be incomplete. So each of
+//! its actions must stay right when more versions arrive:
+//!
+//! 5. **Its marker hides only the version that was due**, and older ones. The marker sorts directly behind that version
+//!    ([`version::expiry_id`]), so a newer write of another site lands above it, however late it arrives.
+//! 6. **An expired delete marker returns when it has something to hide.** A marker may expire alone because it overtook
+//!    its version. The site restores it before it stores an older version. It also takes any expired marker again that
+//!    would hide the current object.
+//! 7. **An expired object stays removed**, and the site reports it as expired, so no comparison sends it again.
+//! 8. **It spares a version that a target has not confirmed**, so no write leaves the history before it is delivered.
+//!
+//! # The limits of the argument
+//!
+//! * A key has room for one null version. If two sites have different ones, each keeps its own and refuses the other,
+//!   which is then `FAILED`. With equal bytes, each stands for the other, but only its own removal ends it.
+//! * Records of removals last 180 days, and a restore of metadata loses the latest. A resync from the other site
+//!   repeats the removals that it knows, those that it has received included.
+//! * A lock refuses a removal, and the loosening of a lock is not sent.
+//! * A machine of release 0.3 keeps rules 2 to 4 only.
+
+mod deletes;
+mod names;
 
 use bucket_rules::ChangeKind;
-use object_records::Place;
-use object_records::bucket::Versioning;
 use object_records::lock::ObjectLock;
 use object_records::object::Object;
 use object_records::replica::{ChangeCause, ReplicaSource, ReplicationFacts};
-use object_records::version::{self, DeleteMarker, Lineage, Version, VersionName, VersionNaming};
-use object_records::{Tags, name};
+use object_records::version::{self, DeleteMarker, Lineage, VersionName, VersionNaming};
+use object_records::{Place, Tags};
 use tenancy::Authorized;
-use tenancy::action::{ReplicateDelete, ReplicateObject};
+use tenancy::action::ReplicateObject;
 use types::{UnixMillis, VersionId};
 
 use crate::engine::Engine;
@@ -23,7 +53,6 @@ use crate::metadata::commit::Committer;
 use crate::metadata::ledger::Ledger;
 use crate::metadata::versions::{Displaced, StoredVersion};
 use crate::model::WriteResult;
-use crate::ops::delete::DeleteOutcome;
 
 pub(crate) const FEATURE: &str = "a replica";
 /// The end of the year 9999. Ids that other servers make at random lie far beyond it.
@@ -38,47 +67,6 @@ pub(crate) enum ReplicaPlace {
 }
 
 impl Engine {
-    /// Finds the place of a replica. `None`: the head has changed.
-    pub(crate) async fn place_replica(
-        &self,
-        place: Place<'_>,
-        source: &ReplicaSource,
-    ) -> Result<Option<ReplicaPlace>, Failure> {
-        let (record, read) = self.read_name(place, source.name).await?.unzip();
-        // The record spares the search by UUID its own read.
-        let name = match (source.name, record.and_then(|record| record.id)) {
-            (VersionName::Null, _) => VersionName::Null,
-            (name, id) => VersionName::Id(id.unwrap_or(VersionId::new(name.number()))),
-        };
-        let (mut key, mut found) = self.find_by_name_or_id(place, Some(name)).await?;
-        match key.bucket.flags.versioning {
-            Versioning::Enabled => {}
-            // An import places its versions as if versioning were enabled.
-            Versioning::Suspended if source.is_import => {
-                key.bucket.flags.versioning = Versioning::Enabled
-            }
-            // It replaces the object, as any write does.
-            Versioning::Off if source.is_import && name == VersionName::Null => found = None,
-            _ => return Err(ReplicaError::NotVersioned.into()),
-        }
-        if let Some(found) = found {
-            if !found.version.has_name(source.name) {
-                return Err(ReplicaError::Differs.into());
-            }
-            return Ok(Some(ReplicaPlace::Taken(key.bucket, Box::new(found))));
-        }
-        let mut ledger = Ledger::new(self.now()).caused_by(source.cause());
-        ledger.guard_unchanged(name::key(place, source.name), read);
-        if let Some(record) = record {
-            if record.removed.is_some() && !source.revives && !source.is_import {
-                return Err(ReplicaError::Removed.into());
-            }
-            ledger.delete(name::key(place, source.name));
-        }
-        let displaced = self.read_displaced(place, key).await?;
-        Ok(displaced.map(|displaced| ReplicaPlace::Free(Box::new(ledger), Box::new(displaced))))
-    }
-
     /// The date, the id and the lineage that `source` has here.
     fn identify(
         &self,
@@ -94,6 +82,12 @@ impl Engine {
             VersionName::Uuid(name) => VersionNaming::Foreign(name),
         };
         Ok((date, id, Lineage { naming, ..Lineage::default() }))
+    }
+
+    /// A delete marker with the identity of `source`.
+    fn marker_of(&self, source: &ReplicaSource) -> Result<DeleteMarker, Failure> {
+        let (last_modified, version, lineage) = self.identify(source)?;
+        Ok(DeleteMarker { version, last_modified, lineage, replication: Default::default() })
     }
 
     /// `object` with the identity of `source`.
@@ -166,7 +160,7 @@ impl Engine {
         // The refusal follows the commit, so that a Deny never withholds a later date or a hold.
         if source.is_bypass_denied
             && let Some((kept, wanted)) = new.lock.retention.zip(sent.lock.retention)
-            && kept.until == wanted.until
+            && (kept.until == wanted.until || wanted.until > self.now())
             && kept.mode != wanted.mode
         {
             return Err(ReplicaError::ModeKept.into());
@@ -200,86 +194,6 @@ impl Engine {
                 (tags.clone(), lock, source.etag.unwrap_or(sent.etag));
             (sent.replication.tags_at, sent.replication.hold_at) = (source.tags_at, source.hold_at);
             Ok(self.merge_replica(place, &key.bucket, stored, &sent, source, committer).await?)
-        })
-        .await
-    }
-
-    /// Stores another site's delete marker.
-    ///
-    /// # Errors
-    /// [`ReplicaError::Stored`] if the key has it already, or another [`Failure`].
-    #[runtime::boxed]
-    pub async fn mark_replica(
-        &self,
-        proof: Authorized<ReplicateDelete>,
-        source: &ReplicaSource,
-    ) -> Result<DeleteOutcome, Failure> {
-        self.require_format_3(FEATURE).await?;
-        let (target, (last_modified, version, lineage)) =
-            (proof.into_resource(), self.identify(source)?);
-        let marker =
-            DeleteMarker { version, last_modified, lineage, replication: Default::default() };
-        let place = Place::of(&target);
-        let committer = &Committer::new(self, place.current_key());
-        kv::transact(&self.inner.runtime, || async {
-            let (ledger, outcome) = match self.place_replica(place, source).await {
-                Ok(Some(ReplicaPlace::Free(mut ledger, displaced))) => {
-                    ledger.import(
-                        place,
-                        &displaced,
-                        Version::Marker(marker),
-                        &[],
-                        ChangeKind::Marked,
-                    )?;
-                    (*ledger, DeleteOutcome::Marked(source.name))
-                }
-                Ok(Some(ReplicaPlace::Taken(_, stored))) => match stored.version {
-                    Version::Object(_) => return Err(ReplicaError::Differs.into()),
-                    Version::Marker(_) => return Err(ReplicaError::Stored.into()),
-                },
-                Ok(None) => return Ok(None),
-                Err(Failure::Replica(ReplicaError::Removed)) => {
-                    return Ok(Some(DeleteOutcome::Absent));
-                }
-                Err(failure) => return Err(failure),
-            };
-            Ok(committer.commit(ledger.finish()).await?.is_committed().then_some(outcome))
-        })
-        .await
-    }
-
-    /// Removes a version that another site has removed, unless its lock keeps it. One that has not arrived yet never will.
-    ///
-    /// # Errors
-    /// [`Failure`].
-    #[runtime::boxed]
-    pub async fn remove_replica(
-        &self,
-        proof: Authorized<ReplicateDelete>,
-        source: &ReplicaSource,
-    ) -> Result<DeleteOutcome, Failure> {
-        self.require_format_3(FEATURE).await?;
-        let (target, source) =
-            (proof.into_resource(), &ReplicaSource { revives: false, ..*source });
-        let place = Place::of(&target);
-        let committer = &Committer::new(self, place.current_key());
-        kv::transact(&self.inner.runtime, || async {
-            let (ledger, outcome) = match self.place_replica(place, source).await {
-                Ok(Some(ReplicaPlace::Taken(bucket, stored))) => {
-                    self.plan_removal(place, &bucket, &stored, false, ChangeCause::Replica).await?
-                }
-                Ok(Some(ReplicaPlace::Free(mut ledger, displaced))) => {
-                    ledger.key_unchanged(place, &displaced.key);
-                    ledger.bury(place, source.name, None);
-                    (*ledger, DeleteOutcome::Absent)
-                }
-                Ok(None) => return Ok(None),
-                Err(Failure::Replica(ReplicaError::Removed)) => {
-                    return Ok(Some(DeleteOutcome::Absent));
-                }
-                Err(failure) => return Err(failure),
-            };
-            Ok(committer.commit(ledger.finish()).await?.is_committed().then_some(outcome))
         })
         .await
     }
