@@ -1,11 +1,10 @@
 //! The headers and documents that describe a version to a target. Those of replicas are MinIO's.
 
-use base64::Engine as _;
-use base64::prelude::BASE64_STANDARD;
+use object_records::name::VersionStamp;
 use object_records::object::Object;
 use object_records::replica::foreign_date_ns;
 use object_records::version::{self, Version, VersionName};
-use objects::{ChecksumAlgorithm, ChecksumValue, RetentionMode, Tags};
+use objects::{ChecksumAlgorithm, ObjectHeaders, RetentionMode, Tags};
 use s3_client::S3Request;
 use s3_client::sign::encode;
 use time::UtcDateTime;
@@ -15,6 +14,8 @@ use types::UnixMillis;
 use crate::target::TargetKind;
 
 const NANOS_PER_MILLI: u64 = 1_000_000;
+/// The type that readers get for an object without one.
+pub(crate) const DEFAULT_TYPE: &str = "binary/octet-stream";
 
 impl TargetKind {
     /// The name of a version as the target spells it.
@@ -71,6 +72,39 @@ pub(crate) fn with_identity(request: S3Request, kind: TargetKind, version: &Vers
     }
 }
 
+/// Names the null version that a removal means.
+pub(crate) fn with_stamp(request: S3Request, stamp: VersionStamp) -> S3Request {
+    let request = request.header("x-minio-source-mtime", date_text(stamp.date));
+    match stamp.etag {
+        Some(etag) => request.header("x-minio-source-etag", etag.to_text()),
+        None => request,
+    }
+}
+
+/// HTTP's headers of an object, in the bytes that a reader gets here: ISO-8859-1 if the text fits.
+pub(crate) fn standard_headers(headers: &ObjectHeaders) -> [(&'static str, Option<Vec<u8>>); 6] {
+    let bytes = |text: &str| {
+        let latin1: Option<Vec<u8>> = text.chars().map(|it| u8::try_from(it).ok()).collect();
+        latin1.unwrap_or_else(|| text.as_bytes().to_vec())
+    };
+    [
+        ("content-type", &headers.content_type),
+        ("content-encoding", &headers.content_encoding),
+        ("content-disposition", &headers.content_disposition),
+        ("content-language", &headers.content_language),
+        ("cache-control", &headers.cache_control),
+        ("expires", &headers.expires),
+    ]
+    .map(|(name, text)| (name, text.as_deref().map(bytes)))
+}
+
+/// The headers of the user metadata that a target gets.
+pub(crate) fn user_headers(headers: &ObjectHeaders) -> impl Iterator<Item = (String, String)> {
+    let user =
+        headers.user.iter().map(|(name, value)| (format!("x-amz-meta-{name}"), value.clone()));
+    user.filter(|(name, value)| !s3_client::is_unpack_order(name, value.as_bytes()))
+}
+
 /// Adds the headers, the tags and the lock of an object.
 pub(crate) fn with_metadata(
     mut request: S3Request,
@@ -78,22 +112,15 @@ pub(crate) fn with_metadata(
     object: &Object,
 ) -> S3Request {
     let headers = &object.headers;
-    for (name, text) in [
-        ("content-type", &headers.content_type),
-        ("content-encoding", &headers.content_encoding),
-        ("content-disposition", &headers.content_disposition),
-        ("content-language", &headers.content_language),
-        ("cache-control", &headers.cache_control),
-        ("expires", &headers.expires),
-    ] {
-        let Some(text) = text else { continue };
-        // The bytes that a reader gets here: ISO-8859-1 if the text fits.
-        let latin1: Option<Vec<u8>> = text.chars().map(|it| u8::try_from(it).ok()).collect();
-        request = request.raw_header(name, latin1.unwrap_or_else(|| text.clone().into_bytes()));
+    for (name, value) in standard_headers(headers) {
+        if let Some(value) = value {
+            request = request.raw_header(name, value);
+        }
     }
-    let user =
-        headers.user.iter().map(|(name, value)| (format!("x-amz-meta-{name}"), value.clone()));
-    let user = user.filter(|(name, value)| !s3_client::is_unpack_order(name, value.as_bytes()));
+    // Some servers would guess another type.
+    if kind == TargetKind::S3 && headers.content_type.is_none() {
+        request = request.header("content-type", DEFAULT_TYPE);
+    }
     let (retention, facts) = (object.lock.retention, object.replication);
     let changed_at = |at: UnixMillis| (kind != TargetKind::S3 && at.0 > 0).then(|| date_text(at));
     let others = [
@@ -109,7 +136,9 @@ pub(crate) fn with_metadata(
         ("x-minio-source-replication-legalhold-timestamp", changed_at(facts.hold_at)),
     ];
     let others = others.into_iter().filter_map(|(name, value)| Some((name.to_owned(), value?)));
-    user.chain(others).fold(request, |request, (name, value)| request.header(&name, value))
+    user_headers(headers)
+        .chain(others)
+        .fold(request, |request, (name, value)| request.header(&name, value))
 }
 
 pub(crate) fn mode_name(mode: RetentionMode) -> &'static str {
@@ -124,22 +153,6 @@ fn tags_header(tags: &Tags) -> String {
         tags.iter().map(|(key, value)| format!("{}={}", encode(key, false), encode(value, false))),
     )
     .join("&")
-}
-
-/// The name of an algorithm in headers and, behind `Checksum`, in documents.
-pub(crate) fn algorithm_name(algorithm: ChecksumAlgorithm) -> String {
-    format!("{algorithm:?}").to_ascii_uppercase()
-}
-
-pub(crate) fn with_checksum(request: S3Request, checksum: Option<&ChecksumValue>) -> S3Request {
-    let Some(checksum) = checksum else { return request };
-    let name = algorithm_name(checksum.algorithm()).to_ascii_lowercase();
-    request.header(&format!("x-amz-checksum-{name}"), checksum.to_base64())
-}
-
-/// Lets the target verify the body against the digest of its first upload.
-pub(crate) fn with_md5(request: S3Request, md5: &[u8]) -> S3Request {
-    request.header("content-md5", BASE64_STANDARD.encode(md5))
 }
 
 /// A tag has no character that XML must escape.

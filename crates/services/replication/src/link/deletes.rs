@@ -1,0 +1,187 @@
+//! Delivers delete markers and the removals of versions.
+
+use bucket_rules::ReplicationRule;
+use http::Method;
+use object_records::name::{NameRecord, VersionStamp};
+use object_records::replica::{ChangeCause, ReplicaState};
+use object_records::version::{Version, VersionName};
+use outbound::RequestBody;
+use s3_client::S3Error;
+
+use super::inspect::HeadAnswer;
+use super::send::{NOT_STORED, OTHER_VERSION};
+use super::stored::StoredHeaders;
+use super::{OpenLink, SendError, SendOutcome, SendReason};
+use crate::setup::keeps_versions;
+use crate::target::TargetKind;
+use crate::wire;
+
+impl OpenLink {
+    pub(super) async fn send_marker(
+        &self,
+        key: &str,
+        marker: &Version,
+        rule: &ReplicationRule,
+        reason: SendReason,
+    ) -> Result<SendOutcome, SendError> {
+        let kind = self.target.kind;
+        let mut request = self.write(Method::DELETE, key, marker, reason);
+        // The same request twice would remove the marker from MinIO, and add a second one to other servers.
+        if kind != TargetKind::Undercroft {
+            match (self.look_for(key, marker).await?, kind) {
+                (HeadAnswer::Marker(_), _) | (HeadAnswer::Absent(_), TargetKind::S3) => {
+                    return Ok(SendOutcome::Held);
+                }
+                (HeadAnswer::Object(_), TargetKind::Minio) => {
+                    return Err(SendError::Impossible(OTHER_VERSION));
+                }
+                _ => request = request.body(RequestBody::once(Default::default()), 0),
+            }
+        }
+        if kind == TargetKind::S3 {
+            // Without versions the DELETE is a removal, which this rule does not send.
+            if rule.deletes != Some(true) && !keeps_versions(&self.client).await? {
+                return Ok(SendOutcome::Skipped);
+            }
+            request.send().await?;
+            return Ok(SendOutcome::Held);
+        }
+        let reply = request.header("x-minio-source-deletemarker", "true").send().await?;
+        if StoredHeaders(reply.headers).is_marker() {
+            return Ok(SendOutcome::Held);
+        }
+        // An Undercroft answers 204 also for a marker that it has removed.
+        match self.look_for(key, marker).await? {
+            HeadAnswer::Marker(_) => Ok(SendOutcome::Held),
+            HeadAnswer::Absent(Some(ReplicaState::Expired)) => Ok(SendOutcome::Expired),
+            HeadAnswer::Absent(Some(ReplicaState::Deleted) | None)
+                if kind == TargetKind::Undercroft =>
+            {
+                Ok(SendOutcome::Deleted)
+            }
+            _ => Err(SendError::Impossible(NOT_STORED)),
+        }
+    }
+
+    /// Sends the key's current marker again after an older version: the target may have expired it while it hid nothing.
+    pub(super) async fn repeat_marker(&self, key: &str) -> Result<(), SendError> {
+        let Some(head) = self.read(key, None).await? else { return Ok(()) };
+        let marker = &head.version;
+        let is_own = marker.object().is_none() && marker.replication().cause == ChangeCause::Client;
+        let Some(rule) = self.rule_for(key, marker).filter(|_| is_own) else { return Ok(()) };
+        let HeadAnswer::Absent(reason) = self.look_for(key, marker).await? else { return Ok(()) };
+        // Release 0.3 states no reason, and takes an expired marker only as a revival.
+        let revives = reason.is_none() && self.target.kind == TargetKind::Undercroft;
+        match self.send_marker(key, marker, rule, SendReason::Scanned { revives }).await {
+            // The marker's own delivery reports a refusal.
+            Err(SendError::Target(error)) if error.status() == Some(403) => Ok(()),
+            sent => sent.map(drop),
+        }
+    }
+
+    /// Removes a version from the target. One without our ids gets the key's current state. The caller has the key's turn.
+    pub(crate) async fn send_removal(&self, key: &str, name: VersionName) -> Result<(), SendError> {
+        if !self.keeps_ids() {
+            return Box::pin(self.send_current_state(key, name)).await;
+        }
+        // A resync of the other site may have brought it back since.
+        let held = self.read(key, Some(name)).await?.map(|it| VersionStamp::of(&it.version));
+        if name != VersionName::Null {
+            if held.is_none() {
+                self.delete_version(key, name, None).await?;
+            }
+            return Ok(());
+        }
+        for record in self.removals(key, name).await? {
+            if held.is_some_and(|held| record.stamp.is_none_or(|stamp| stamp == held)) {
+                continue;
+            }
+            // MinIO and release 0.3 ignore the stamp, so the sender compares it too.
+            let is_meant = match self.look(key, name, record.stamp).await? {
+                HeadAnswer::Object(stored) | HeadAnswer::Marker(stored) => {
+                    stored.is_removed_by(&record)
+                }
+                // Release 0.3 would refuse every later null version of the key.
+                HeadAnswer::Absent(reason) => reason.is_some(),
+            };
+            if is_meant {
+                self.delete_version(key, name, record.stamp).await?;
+            }
+        }
+        Ok(())
+    }
+
+    /// The removals of versions of this name since the rule of `key` sends removals.
+    async fn removals(&self, key: &str, name: VersionName) -> Result<Vec<NameRecord>, SendError> {
+        let since = self.rule_of_key(key).map_or(u64::MAX, |rule| rule.deletes_since);
+        let mut records = self.engine.export_removals_of(self.target.bucket_id, key, name).await?;
+        records.retain(|(_, revision)| revision.0 >= since);
+        Ok(records.into_iter().map(|(record, _)| record).collect())
+    }
+
+    async fn delete_version(
+        &self,
+        key: &str,
+        name: VersionName,
+        stamp: Option<VersionStamp>,
+    ) -> Result<(), S3Error> {
+        let kind = self.target.kind;
+        let mut request =
+            wire::as_replica(self.client.object(Method::DELETE, key), &kind.spell(name));
+        if let Some(stamp) = stamp.filter(|_| kind == TargetKind::Undercroft) {
+            request = wire::with_stamp(request, stamp);
+        }
+        match request.send().await {
+            Err(error) if ["NoSuchKey", "NoSuchVersion"].contains(&error.code()) => Ok(()),
+            reply => reply.map(drop),
+        }
+    }
+
+    /// Gives a target without our ids the state of a key from which the version `removed` has gone.
+    async fn send_current_state(&self, key: &str, removed: VersionName) -> Result<(), SendError> {
+        let head = self.read(key, None).await?;
+        if let Some(head) = &head {
+            let Some(rule) = self.rule_for(key, &head.version) else { return Ok(()) };
+            // A version from before an `--only-new` rule stays here.
+            if rule.covers(head.version.replication().written_under) {
+                let reason = SendReason::Scanned { revives: false };
+                return Box::pin(self.send(key, head, rule, reason)).await.map(drop);
+            }
+        }
+        let HeadAnswer::Object(stored) = self.look(key, removed, None).await? else {
+            return Ok(());
+        };
+        let current = head.as_ref().and_then(|head| head.version.object());
+        if current.is_some_and(|object| stored.matches_bytes(object) != Some(false)) {
+            return Ok(());
+        }
+        if self.may_be_copy(key, removed, &stored).await? {
+            self.client.object(Method::DELETE, key).send().await?;
+        }
+        Ok(())
+    }
+
+    /// Whether the object of a target without our ids stems from this site. A version that is older than the link may
+    /// never have been sent, and its removal must spare the target's own object.
+    async fn may_be_copy(
+        &self,
+        key: &str,
+        removed: VersionName,
+        stored: &StoredHeaders,
+    ) -> Result<bool, SendError> {
+        let sends_all = self.rule_of_key(key).is_some_and(|rule| rule.existing == Some(true));
+        // A null version is always older than the link.
+        let may_be_new = removed != VersionName::Null;
+        if sends_all && may_be_new {
+            return Ok(true);
+        }
+        let was_selected = sends_all || may_be_new;
+        let matches = |record: &NameRecord| match record.stamp.map(|stamp| stamp.etag) {
+            Some(Some(etag)) => stored.matches_etag(etag).unwrap_or(was_selected),
+            Some(None) => false,
+            // Release 0.3 notes no stamp.
+            None => was_selected,
+        };
+        Ok(self.removals(key, removed).await?.iter().any(matches))
+    }
+}
