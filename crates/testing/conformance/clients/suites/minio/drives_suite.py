@@ -97,15 +97,20 @@ class AgedDrives(unittest.TestCase):
     def test_the_drives_give_what_minio_served_and_a_part_of_them_removes_nothing(self) -> None:
         print(f"seed {SEED}")
         chance = random.Random(SEED)
-        steps = 1000 if SOAK else 70
+        steps = 1000 if SOAK else 150
         with minio(POOLS[0]) as old:
             for bucket in BUCKETS:
                 old.s3.create_bucket(Bucket=bucket)
             old.s3.put_bucket_versioning(Bucket="history", VersioningConfiguration={"Status": "Enabled"})
             Ageing(old.s3, chance).run(steps)
         with minio(" ".join(POOLS), MINIO_ERASURE_SET_DRIVE_COUNT="4") as old:
-            Ageing(old.s3, chance).run(steps)
-            # MinIO chooses the pool of a new key at random.
+            # MinIO makes these folders in the background, and refuses writes to the new pool until then.
+            for drive in SETS[1] + SETS[2]:
+                for bucket in BUCKETS:
+                    Path(drive, bucket).mkdir(exist_ok=True)
+            # MinIO chooses the pool of a new key at random, so from here on a seed does not repeat a run.
+            if SOAK:
+                Ageing(old.s3, chance).run(steps)
             while not all(any(Path(drives[0], "plain").glob("*/xl.meta")) for drives in SETS):
                 old.s3.put_object(Bucket="plain", Key=f"new-{chance.random()}", Body=b"new")
             expected = served(old.s3)

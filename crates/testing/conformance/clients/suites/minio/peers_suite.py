@@ -11,8 +11,8 @@ from harness.moves import Store, minio, mirror, undercroft
 from harness.peers import garage, seaweedfs
 from harness.sigv4 import Identity
 
-# More than a page of 1,000, which ends inside a folder: SeaweedFS then skips keys in its listing of versions.
-MANY = {f"many/{number % 21:02}/{number}": data(20, number) for number in range(5000 if SOAK else 1071)}
+# More than a page of 1,000, which ends inside this folder: SeaweedFS then skips `logs-old` in its listing of versions.
+MANY = {f"logs/{number:04}": data(20, number) for number in range(5000 if SOAK else 1010)}
 ODD_NAMES = [
     "a b+c%2F&<>'\".txt",
     "ü/😀",
