@@ -2,6 +2,7 @@
 //!
 //! Age removes only entries that all consumers have read, so a wrong clock loses nothing. Only the bound removes others.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use kv::{Batch, Guard, KvError, Write, control};
@@ -42,6 +43,8 @@ pub struct FeedKeeper {
     entries_max: u64,
     news: Option<Revision>,
     feeds: Vec<(FeedRecord, Revision)>,
+    /// The revision of each record at which no removed consumer had parked entries.
+    swept: BTreeMap<Feed, Revision>,
     next: usize,
     removed: u64,
 }
@@ -50,13 +53,24 @@ impl FeedKeeper {
     /// Keeps at most `entries_max` entries in each feed.
     pub fn new(store: FeedStore, owner: impl FeedOwner, entries_max: u64) -> Self {
         let owner = Box::new(owner);
-        Self { store, owner, entries_max, news: None, feeds: Vec::new(), next: 0, removed: 0 }
+        Self {
+            store,
+            owner,
+            entries_max,
+            news: None,
+            feeds: Vec::new(),
+            swept: BTreeMap::new(),
+            next: 0,
+            removed: 0,
+        }
     }
 
     async fn reload(&mut self) -> Result<(), KvError> {
         let news = self.store.kv.get(&news_key()?).await?.map(|news| news.revision);
         if news != self.news {
             (self.feeds, self.news) = (self.store.feeds().await?, news);
+            let current = BTreeMap::from_iter(self.feeds.iter().map(|(it, read)| (it.feed, *read)));
+            self.swept.retain(|feed, read| current.get(feed) == Some(&*read));
         }
         Ok(())
     }
@@ -80,7 +94,12 @@ impl FeedKeeper {
         while self.trim(record, read, &view, surplus_end).await? {
             view = self.store.view(record).await?;
         }
-        if record.is_closed && record.consumers.is_empty() && view.head.count == view.start.count {
+        let is_swept = self.swept.contains_key(&record.feed);
+        if is_swept
+            && record.is_closed
+            && record.consumers.is_empty()
+            && view.head.count == view.start.count
+        {
             let (feed, key) = (record.feed, FeedRecord::key(record.feed)?);
             batch.unchanged(key.clone(), Some(read)).put(news_key()?, Vec::new());
             batch.writes.extend([key, feed.head_key(), feed.start_key()].map(Write::Delete));
@@ -99,9 +118,10 @@ impl FeedKeeper {
         let has_ended = |(consumer, state, _): &&(String, ConsumerState, Revision)| {
             let ends_at = record.consumers.get(consumer).and_then(|it| it.ends_at);
             let Some(end) = ends_at.or(record.is_closed.then_some(view.head)) else { return false };
-            let failing =
-                state.failure.as_ref().map_or(0, |it| now.0.saturating_sub(it.since_ms.0));
-            end.entries_since(state.cursor) == 0 || failing > ABANDONED_MS
+            let since = state.stalled_since().or(state.failure.as_ref().map(|it| it.since_ms));
+            let failing = since.map_or(0, |since| now.0.saturating_sub(since.0));
+            let is_done = end.entries_since(state.cursor) == 0 && state.stalled_since().is_none();
+            is_done || failing > ABANDONED_MS
         };
         let ended = Vec::from_iter(view.states.iter().filter(has_ended));
         if ended.is_empty() {
@@ -203,6 +223,11 @@ impl Worker for FeedKeeper {
         for _ in 0..self.feeds.len().min(FEEDS_PER_STEP) {
             self.next = (self.next + 1) % self.feeds.len();
             let (record, read) = &self.feeds[self.next];
+            if !self.swept.contains_key(&record.feed)
+                && self.store.sweep_parked(record, *read).await.map_err(|it| it.to_string())?
+            {
+                self.swept.insert(record.feed, *read);
+            }
             let (removed, closing) = self.tend(record, *read).await.map_err(|it| it.to_string())?;
             self.removed += removed;
             if let Some(batch) = closing {

@@ -5,6 +5,7 @@
 //! | `0` | a counter of all entries that were ever appended |
 //! | `1` | the cursor of the last removed entry, as JSON |
 //! | `2`, revision (8), index in the batch (1) | the time in milliseconds (8), then the payload |
+//! | `3` and `4`, and more | see `parking` |
 
 use std::fmt;
 
@@ -18,6 +19,8 @@ pub const KEY_KIND: u8 = 0x58;
 const HEAD: u8 = 0;
 const START: u8 = 1;
 const ENTRIES: u8 = 2;
+pub(crate) const PARKED: u8 = 3;
+pub(crate) const PARKED_COUNTS: u8 = 4;
 
 /// The feed of one owner, such as a bucket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
@@ -43,6 +46,11 @@ pub struct FeedEntry {
 }
 
 impl FeedCursor {
+    /// The revision of the batch that has appended the entry.
+    pub fn revision(self) -> Revision {
+        self.revision
+    }
+
     /// The number of entries from `earlier` to this position.
     pub fn entries_since(self, earlier: Self) -> u64 {
         self.count.saturating_sub(earlier.count)
@@ -129,7 +137,7 @@ impl Feed {
     }
 
     #[allow(clippy::expect_used, reason = "a short key under a token is valid")]
-    fn key(self, rest: &[u8]) -> Key {
+    pub(crate) fn key(self, rest: &[u8]) -> Key {
         let id = self.0.to_be_bytes();
         Key::data(Token::of(&id), &[&[KEY_KIND], &id, rest]).expect("a short key")
     }

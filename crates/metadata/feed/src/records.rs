@@ -11,7 +11,11 @@ use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use types::{AccountId, Revision, UnixMillis};
 
+use crate::comparison::ComparisonState;
 use crate::log::{Feed, FeedCursor, head_of};
+use crate::parking::{ParkedEntry, ParkedStatus, ParkingClass};
+
+const CAUSE_MAX_CHARS: usize = 500;
 
 /// `/feeds/ID`. It outlives the feed's owner until all consumers have read all entries.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
@@ -45,9 +49,9 @@ pub struct FeedSubscription {
 
 /// `/feed-consumers/ID/NAME`.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
+#[serde(from = "StoredState", into = "StoredState")]
 pub struct ConsumerState {
-    v: u32,
-    /// All entries up to here are delivered, or belong to the gap.
+    /// All entries up to here are delivered or parked, or belong to the gap.
     pub cursor: FeedCursor,
     /// Set while deliveries fail.
     pub failure: Option<ConsumerFailure>,
@@ -55,8 +59,46 @@ pub struct ConsumerState {
     pub gap: Option<FeedGap>,
     /// The scan that is under way.
     pub rescan: Option<FeedRescan>,
-    /// Deliveries that the sink has given up.
+    /// Deliveries that 0.3 has given up without parking them.
     pub refused: Option<RefusedEntries>,
+    /// The progress of the background comparison.
+    pub comparison: Option<ComparisonState>,
+    pub(crate) parking: Option<ParkingMark>,
+    /// Set if a release that knows no parking must scan in its place.
+    pub(crate) has_fallback_scan: bool,
+}
+
+/// Sums up a consumer's parked entries while it has any.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct ParkingMark {
+    /// All parked work is later than this revision.
+    after: Revision,
+    since_ms: UnixMillis,
+    /// Set while entries are stalled.
+    pub(crate) stalled_since_ms: Option<UnixMillis>,
+}
+
+/// The stored form of a [`ConsumerState`]. 0.3 reads no parked entries, so `rescan` shows it a scan that covers them.
+/// When 0.3 rewrites the record it drops `actual`, and that scan becomes real.
+#[derive(Serialize, Deserialize)]
+struct StoredState {
+    v: u32,
+    cursor: FeedCursor,
+    failure: Option<ConsumerFailure>,
+    gap: Option<FeedGap>,
+    rescan: Option<FeedRescan>,
+    refused: Option<RefusedEntries>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    comparison: Option<ComparisonState>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    parking: Option<ParkingMark>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    actual: Option<ActualScan>,
+}
+
+#[derive(Serialize, Deserialize)]
+struct ActualScan {
+    rescan: Option<FeedRescan>,
 }
 
 /// The failure of a consumer's current deliveries.
@@ -140,7 +182,16 @@ impl FeedSubscription {
 
 impl ConsumerState {
     pub(crate) fn at(cursor: FeedCursor) -> Self {
-        Self { v: FORMAT_VERSION, cursor, failure: None, gap: None, rescan: None, refused: None }
+        Self {
+            cursor,
+            failure: None,
+            gap: None,
+            rescan: None,
+            refused: None,
+            comparison: None,
+            parking: None,
+            has_fallback_scan: false,
+        }
     }
 
     pub(crate) fn key(feed: Feed, consumer: &str) -> Result<Key, KvError> {
@@ -159,16 +210,83 @@ impl ConsumerState {
         self.rescan = Some(new);
     }
 
-    pub(crate) fn add_refusals(&mut self, more: &RefusedEntries) {
-        if more.count > 0 {
-            let count = self.refused.as_ref().map_or(0, |old| old.count) + more.count;
-            self.refused = Some(RefusedEntries { count, cause: more.cause.clone() });
+    /// The time since which entries have been stalled without a break.
+    pub(crate) fn stalled_since(&self) -> Option<UnixMillis> {
+        self.parking?.stalled_since_ms
+    }
+}
+
+impl From<ConsumerState> for StoredState {
+    fn from(mut state: ConsumerState) -> Self {
+        let mut actual = None;
+        if state.has_fallback_scan
+            && let Some(ParkingMark { after, since_ms, .. }) = state.parking
+        {
+            actual = Some(ActualScan { rescan: state.rescan.clone() });
+            state.request_rescan(FeedRescan { after, since_ms, ..FeedRescan::default() });
+        }
+        let ConsumerState { cursor, failure, gap, rescan, refused, comparison, parking, .. } =
+            state;
+        Self {
+            v: FORMAT_VERSION,
+            cursor,
+            failure,
+            gap,
+            rescan,
+            refused,
+            comparison,
+            parking,
+            actual,
         }
     }
 }
 
+impl From<StoredState> for ConsumerState {
+    fn from(stored: StoredState) -> Self {
+        let StoredState {
+            cursor, failure, gap, rescan, refused, comparison, parking, actual, ..
+        } = stored;
+        let has_fallback_scan = actual.is_some();
+        let rescan = actual.map_or(rescan, |actual| actual.rescan);
+        Self { cursor, failure, gap, rescan, refused, comparison, parking, has_fallback_scan }
+    }
+}
+
+impl ParkingMark {
+    /// The mark that also covers `entry`.
+    pub(crate) fn with(former: Option<Self>, entry: &ParkedEntry) -> Self {
+        let after = Revision(entry.work.revision.0.saturating_sub(1));
+        let mut mark =
+            former.unwrap_or(Self { after, since_ms: entry.since_ms, stalled_since_ms: None });
+        mark.after = mark.after.min(after);
+        if entry.class == ParkingClass::Stalled {
+            mark.stalled_since_ms.get_or_insert(entry.since_ms);
+        }
+        mark
+    }
+
+    /// The mark that agrees with these counts.
+    pub(crate) fn fitted(
+        former: Option<Self>,
+        parked: &ParkedStatus,
+        now: UnixMillis,
+    ) -> Option<Self> {
+        let mut mark =
+            former.unwrap_or(Self { after: Revision(0), since_ms: now, stalled_since_ms: None });
+        mark.stalled_since_ms =
+            (parked.stalled > 0).then_some(mark.stalled_since_ms.unwrap_or(now));
+        (parked.stalled + parked.refused > 0).then_some(mark)
+    }
+}
+
+/// A text that may quote a receiver, cut for a record.
+pub(crate) fn shortened(text: &str) -> String {
+    text.chars().take(CAUSE_MAX_CHARS).collect()
+}
+
 impl Feed {
     /// Whether one of the consumers `names` of `group` may still lack the record that was written at `revision`.
+    /// Parked work does not count: the owner records it in [`crate::FeedSink::before_parking`].
     ///
     /// # Errors
     /// Those of the store.

@@ -9,7 +9,9 @@ use types::{AccountId, Revision, UnixMillis, limits};
 
 use crate::edit::FeedEdit;
 use crate::log::{Feed, FeedCursor, head_of, start_of};
-use crate::records::{ConsumerState, FeedRecord, FeedSubscription};
+use crate::parking::{ParkedStatus, ParkingClass};
+use crate::records::{ConsumerFailure, ConsumerState, FeedRecord, FeedSubscription};
+use crate::tuning::FeedTuning;
 
 /// The feeds of a cluster.
 #[derive(Clone)]
@@ -20,6 +22,8 @@ pub struct FeedStore {
     pub writer: BatchIds,
     /// Clock and entropy.
     pub runtime: Runtime,
+    /// The sizes and pauses of lanes.
+    pub tuning: FeedTuning,
 }
 
 /// A consumer and its backlog.
@@ -37,10 +41,12 @@ pub struct ConsumerStatus {
     pub subscription: FeedSubscription,
     /// Its progress.
     pub state: ConsumerState,
-    /// The entries behind its cursor, also those that it will skip.
+    /// The entries behind its cursor, also those that it will skip, and the stalled ones.
     pub pending: u64,
     /// The age of the first of them in seconds.
     pub lag_s: u64,
+    /// The entries that are retried apart.
+    pub parked: ParkedStatus,
 }
 
 /// The ends of a feed and the states of its consumers, at one revision.
@@ -49,6 +55,20 @@ pub(crate) struct FeedView {
     pub(crate) start: FeedCursor,
     pub(crate) start_read: Option<Revision>,
     pub(crate) states: Vec<(String, ConsumerState, Revision)>,
+}
+
+impl ConsumerStatus {
+    /// The failure of the receiver, or else that of a stalled entry.
+    pub fn failure(&self) -> Option<ConsumerFailure> {
+        self.state.failure.clone().or_else(|| {
+            let example = self.parked.example(ParkingClass::Stalled)?;
+            let cause = format!(
+                "changes are parked ({}) while the others go on, such as {example}",
+                self.parked.stalled
+            );
+            Some(ConsumerFailure { since_ms: self.state.stalled_since()?, cause })
+        })
+    }
 }
 
 impl FeedStore {
@@ -112,6 +132,10 @@ impl FeedStore {
                     0 => None,
                     _ => record.feed.read(&*self.kv, state.cursor, 1).await?.pop(),
                 };
+                // Read after the cursor, so that an entry on its way here is counted.
+                let parked = self.parking_lot(record.feed, &consumer).status().await?;
+                let stalled_since = state.stalled_since().filter(|_| parked.stalled > 0);
+                let oldest = oldest.map(|entry| entry.time).into_iter().chain(stalled_since).min();
                 all.push(ConsumerStatus {
                     feed: record.feed,
                     owner: record.name.clone(),
@@ -119,8 +143,9 @@ impl FeedStore {
                     name: name.to_owned(),
                     subscription: subscription.clone(),
                     state: state.clone(),
-                    pending,
-                    lag_s: oldest.map_or(0, |it| now.seconds().saturating_sub(it.time.seconds())),
+                    pending: pending + parked.stalled,
+                    parked,
+                    lag_s: oldest.map_or(0, |it| now.seconds().saturating_sub(it.seconds())),
                 });
             }
         }

@@ -14,9 +14,10 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use types::Revision;
 
-use crate::lane::{LaneContext, LaneOrder};
+use crate::lane::{LaneContext, LaneOrder, LaneRest};
 use crate::log::{Feed, FeedCursor, head_of};
 use crate::records::{FeedRecord, FeedSubscription, news_key};
+use crate::schedule::ChoreSchedule;
 use crate::sink::ConsumerKind;
 use crate::store::FeedStore;
 
@@ -49,10 +50,12 @@ struct FollowedFeed {
 struct LaneHandle {
     subscription: FeedSubscription,
     /// At most one task, which ends when the handle is dropped.
-    task: JoinSet<Result<Option<FeedCursor>, KvError>>,
+    task: JoinSet<Result<Option<LaneRest>, KvError>>,
     head: Option<watch::Sender<FeedCursor>>,
     /// Set when the last lane has ended without work at this position.
     idle_at: Option<FeedCursor>,
+    /// That lane's schedule.
+    schedule: ChoreSchedule,
     /// On the monotonic clock.
     starts_at: Duration,
 }
@@ -83,7 +86,9 @@ impl FeedWorker {
                 let Some(head) = lane.advance(head_of(counter.as_ref()), now) else { continue };
                 let (context, record, name) = (context.clone(), record.clone(), name.clone());
                 let subscription = lane.subscription.clone();
-                lane.task.spawn(LaneOrder { context, record, name, subscription, head }.run());
+                let schedule = std::mem::take(&mut lane.schedule);
+                let order = LaneOrder { context, record, name, subscription, head, schedule };
+                lane.task.spawn(order.run());
             }
         }
         let is_busy = self.feeds.values().any(FollowedFeed::is_busy);
@@ -114,6 +119,7 @@ impl FeedWorker {
                 if lane.subscription != *subscription {
                     (lane.subscription, lane.head) = (subscription.clone(), None);
                     (lane.idle_at, lane.starts_at) = (None, Duration::ZERO);
+                    lane.schedule = ChoreSchedule::default();
                 }
                 lanes.insert(name.to_owned(), lane);
             }
@@ -138,14 +144,17 @@ impl LaneHandle {
         if let Some(ended) = self.task.try_join_next()
             && self.head.take().is_some()
         {
-            self.idle_at = ended.ok().and_then(Result::ok).flatten();
+            let rest = ended.ok().and_then(Result::ok).flatten();
+            self.idle_at = rest.as_ref().map(|rest| rest.cursor);
+            self.schedule = rest.map(|rest| rest.schedule).unwrap_or_default();
             self.starts_at = if self.idle_at.is_some() { now } else { now + RESTART_PAUSE };
         }
         if let Some(sender) = &self.head {
             sender.send_if_modified(|known| std::mem::replace(known, head) != head);
         }
         let has_work =
-            self.idle_at.is_none_or(|at| self.subscription.end(head).entries_since(at) > 0);
+            self.idle_at.is_none_or(|at| self.subscription.end(head).entries_since(at) > 0)
+                || self.schedule.is_due(now);
         if !self.task.is_empty() || !has_work || now < self.starts_at {
             return None;
         }

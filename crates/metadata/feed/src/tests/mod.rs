@@ -1,6 +1,8 @@
 //! Workers on a store in memory, with a clock that the test moves.
 
-use std::collections::BTreeMap;
+mod parking;
+
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 use std::time::Duration;
@@ -24,6 +26,11 @@ struct Receiver {
     is_down: AtomicBool,
     /// Every third call fails after it has taken the entry.
     is_flaky: AtomicBool,
+    /// The answers to single numbers, which are then not taken.
+    faults: Mutex<BTreeMap<u8, Result<DeliveryOutcome, String>>>,
+    /// The deliveries of these numbers never end.
+    hanging: Mutex<BTreeSet<u8>>,
+    compared_pages: Mutex<Vec<u64>>,
     calls: AtomicU64,
     taken: Mutex<Vec<[u8; 2]>>,
     scans: Mutex<Vec<FeedRescan>>,
@@ -43,17 +50,36 @@ impl FeedSink for Receiver {
         if self.is_down.load(SeqCst) {
             return Err("down".to_owned());
         }
+        let hangs = self.hanging.lock().contains(&entry.payload[1]);
+        if hangs {
+            std::future::pending::<()>().await;
+        }
+        if let Some(fault) = self.faults.lock().get(&entry.payload[1]) {
+            return fault.clone();
+        }
         self.taken.lock().push([entry.payload[0], entry.payload[1]]);
         let fails = self.is_flaky.load(SeqCst) && self.calls.fetch_add(1, SeqCst).is_multiple_of(3);
         if fails { Err("flaky".to_owned()) } else { Ok(DeliveryOutcome::Done) }
     }
 
-    async fn rescan(&self, rescan: &FeedRescan) -> Result<RescanStep, String> {
+    async fn rescan(&self, rescan: &FeedRescan) -> Result<ScanStep, String> {
         if self.is_down.load(SeqCst) {
             return Err("down".to_owned());
         }
         self.scans.lock().push(rescan.clone());
-        Ok(RescanStep::default())
+        Ok(ScanStep::default())
+    }
+
+    /// A comparison has three pages, each with one doubt.
+    async fn compare(&self, position: &serde_json::Value) -> Result<ScanStep, String> {
+        let page = position.as_u64().unwrap_or_default();
+        self.compared_pages.lock().push(page);
+        let tally = ScanTally { scanned: 2, sent: 0, in_doubt: 1, doubts: vec![page.to_string()] };
+        Ok(ScanStep { next: (page < 2).then(|| (page + 1).into()), tally, failed: Vec::new() })
+    }
+
+    async fn probe(&self) -> Result<(), String> {
+        if self.is_down.load(SeqCst) { Err("down".to_owned()) } else { Ok(()) }
     }
 
     async fn is_stale(&self) -> bool {
@@ -98,6 +124,10 @@ struct TestBed {
 
 impl TestBed {
     async fn new(rescans: bool) -> Self {
+        Self::tuned(rescans, FeedTuning::STANDARD).await
+    }
+
+    async fn tuned(rescans: bool, tuning: FeedTuning) -> Self {
         let (kv, clock, session) =
             (Memory::new(), Arc::new(SimClock::default()), SessionId::new(1));
         kv.open_session(session, "test", UnixMillis(0)).await.expect("a session");
@@ -105,7 +135,8 @@ impl TestBed {
         let writer: BatchIds =
             Arc::new(move || BatchId { session, sequence: next.fetch_add(1, SeqCst) });
         let runtime = Runtime { clock: clock.clone(), ..Runtime::simulated(1) };
-        let (store, receiver) = (FeedStore { kv, writer, runtime }, Arc::<Receiver>::default());
+        let store = FeedStore { kv, writer, runtime, tuning };
+        let receiver = Arc::<Receiver>::default();
         let worker = FeedWorker::new(store.clone(), receiver.clone());
         let keeper = FeedKeeper::new(store.clone(), store.clone(), LIMIT);
         let bed = Self { store, clock, receiver, worker, keeper };
@@ -156,7 +187,7 @@ impl TestBed {
     /// The numbers that have arrived since the last call, each once.
     fn arrived(&self) -> Vec<u8> {
         let taken = std::mem::take(&mut *self.receiver.taken.lock());
-        Vec::from_iter(std::collections::BTreeSet::from_iter(taken.iter().map(|it| it[1])))
+        Vec::from_iter(BTreeSet::from_iter(taken.iter().map(|it| it[1])))
     }
 }
 
